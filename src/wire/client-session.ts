@@ -19,6 +19,8 @@ export interface ClientEnd {
   readonly bufferedBytes: number
   /** With close codes, the client can distinguish a restart from an end. */
   readonly receivesCloseCodes: boolean
+  /** The client has sent its own close code. `closed` follows. */
+  readonly isLeaving?: boolean
   /** `written`: called when the data has been written, unless the client has disconnected. */
   send(data: string | Uint8Array, written: () => void): void
   setReading(reads: boolean): void

@@ -366,7 +366,7 @@ export class ClientSessions {
     if (session.hasEnded || session.clientClose !== undefined) return
     session.clientClose = [code, reason]
     const isBetweenHosts = session.opening === undefined && session.link === undefined
-    if (session.hasUnacked || isBetweenHosts) {
+    if (!this.#stopping && (session.hasUnacked || isBetweenHosts)) {
       const timer = setTimeout(() => this.#closeAtHost(session), this.#limits.ownerTimeoutMs)
       timer.unref()
       return
@@ -386,7 +386,9 @@ export class ClientSessions {
   }
 
   #end(session: ClientSession, code: number, reason: string): void {
-    session.clientClose = [code, reason]
+    // A client that leaves by itself keeps its own code, which the host may not know yet.
+    if (session.clientClose === undefined && session.client?.isLeaving) return
+    session.clientClose ??= [code, reason]
     this.#closeAtHost(session)
     session.client?.close(code, reason)
   }

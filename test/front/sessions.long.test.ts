@@ -262,6 +262,39 @@ t.test('closes with 1008 after a message in too many frames', async (t) => {
   t.equal(host.of('message').length, 1)
 })
 
+t.test('a front that stops keeps the close code of a client that left before', async (t) => {
+  const host = await StubHost.open(t, 'n1')
+  host.onFrame = (frame) => {
+    if (frame.type === 'open') host.send({ type: 'accept', sid: frame.sid, protocol: '' })
+  }
+  const { port, front: running } = await front(t, host.owner(1))
+  const client = new Client(t, port)
+  await client.opened
+  client.ws.send('last words')
+  client.ws.close(4001, 'bye')
+  await client.closed
+  await until('the front has seen it leave', () => running.stats().sessions === 0)
+  await running.stop()
+  t.match(host.of('close'), [{ code: 4001, reason: 'bye' }])
+})
+
+t.test('a front that stops keeps the close code of a client that is leaving', async (t) => {
+  const host = accepting(await StubHost.open(t, 'n1'))
+  const { port, front: running } = await front(t, host.owner(1))
+  const client = await dial(t, port, true)
+  const key = 'sec-websocket-key: dGhlIHNhbXBsZSBub25jZQ=='
+  const upgrade = `connection: upgrade\r\nupgrade: websocket\r\nsec-websocket-version: 13\r\n${key}`
+  client.write(`GET /room/lobby HTTP/1.1\r\nhost: x\r\n${upgrade}\r\n\r\n`)
+  await client.has('101')
+  // A close frame with 4001 and a mask of zeros. The client does not end its connection.
+  client.write(Buffer.from([0x88, 0x82, 0, 0, 0, 0, 4001 >> 8, 4001 & 0xff]))
+  await until('the front has answered it', () => client.ended)
+  const stopped = running.stop()
+  client.socket.end()
+  await stopped
+  t.match(host.of('close'), [{ code: 4001 }])
+})
+
 t.test('a front that stops closes with 1001 and tells the hosts', async (t) => {
   const host = accepting(await StubHost.open(t, 'n1'))
   const { port, front: running } = await front(t, host.owner(1))

@@ -62,6 +62,10 @@ export class WebSocketEnd implements ClientEnd {
     return this.#ws.bufferedAmount
   }
 
+  get isLeaving(): boolean {
+    return this.#ws.readyState === 2
+  }
+
   /** `handedOn` is called when the data has been passed to the operating system. */
   send(data: string | Uint8Array, handedOn: () => void): void {
     if (this.#ws.readyState !== 1) handedOn()
@@ -147,6 +151,10 @@ export class ResumableEnd implements ClientEnd {
 
   get bufferedBytes(): number {
     return this.#end.bufferedBytes
+  }
+
+  get isLeaving(): boolean {
+    return this.#end.isLeaving
   }
 
   send(data: string | Uint8Array, handedOn: () => void): void {
