@@ -35,6 +35,8 @@ export interface Native {
    * than 2 GiB.
    */
   sendFile(socket: number, file: number, start: number, bytes: number): number
+  /** Reads what the socket has, without waiting. Returns how much that was; below zero, the negative `errno`. */
+  receive(socket: number, address: number, bytes: number): number
   /** Whether the system has that byte of the file in memory. */
   isCached(file: number, at: number): boolean
   eventfd(): number
@@ -68,6 +70,8 @@ const F_SETFL = 4
 const O_RDWR = 2
 const O_NONBLOCK = 0o4000
 const RWF_NOWAIT = 8
+/** Flag of `send` and `recv`. */
+export const DONT_WAIT = 0x40
 /** Arguments of `shutdown`. */
 const SIDES = { writing: 1, both: 2 }
 const [SOL_SOCKET, IPPROTO_TCP] = [1, 6]
@@ -76,6 +80,10 @@ const OPTIONS = {
   keepAlive: [SOL_SOCKET, 9],
   /** Seconds until the first probe. */
   keepAliveDelay: [IPPROTO_TCP, 4],
+  /** Seconds between the probes. */
+  keepAliveInterval: [IPPROTO_TCP, 5],
+  /** Unanswered probes after which the connection fails. */
+  keepAliveProbes: [IPPROTO_TCP, 6],
   noDelay: [IPPROTO_TCP, 1],
   /** How many seconds `close` waits for unsent data. 0: it sends a reset. */
   linger: [SOL_SOCKET, 13],
@@ -157,6 +165,12 @@ function bind(): Native | undefined {
     'sendfile',
     [int, int, long, long],
   )
+  const recv = find<(from: number, to: bigint, bytes: bigint, flags: number) => number>('recv', [
+    int,
+    long,
+    long,
+    int,
+  ])
   const offset = Buffer.alloc(8)
   const offsetAt = ffi.getRawPointer(offset)
   const isCached = cacheCheck(ffi, library)
@@ -185,6 +199,10 @@ function bind(): Native | undefined {
       const result = sent < 0 ? -errno() : sent
       fcntl(socket, F_SETFL, O_RDWR)
       return result
+    },
+    receive: (socket, to, bytes) => {
+      const received = recv(socket, BigInt(to), BigInt(bytes), DONT_WAIT)
+      return received < 0 ? -errno() : received
     },
     isCached,
     eventfd: () => eventfd(0, EFD_CLOEXEC_NONBLOCK),

@@ -5,6 +5,8 @@ import { type Connection, type DirectStream, type FileData, systemError } from '
 import { withCachedTime } from '../time.ts'
 import {
   type Data,
+  EAGAIN,
+  ECANCELED,
   NOT_EMPTY,
   NOTHING,
   POLL,
@@ -32,9 +34,8 @@ const CHECK_BYTES = 1_048_576
 /** After `destroy`, how long the peer may take to receive the rest of a small piece. */
 const CLOSE_TIMEOUT_MS = 5_000
 
-const ENOBUFS = -105
-const ECANCELED = -125
-const EAGAIN = -11
+/** What libuv sets for Node's sockets. With the defaults of the system, a vanished peer would stay for 11 minutes more. */
+const KEEP_ALIVE = { intervalS: 1, probes: 10 }
 
 /** A connection over io_uring, with the parts of `net.Socket` that the front uses. */
 export class RingConnection extends Duplex implements Connection, DirectStream, RingUser, Sender {
@@ -182,11 +183,9 @@ export class RingConnection extends Duplex implements Connection, DirectStream, 
       try {
         this.#pass(data)
       } finally {
-        const hasData = (flags & NOT_EMPTY) !== 0
-        if (hasData && this.#ring.lacksBuffers) this.#ring.atEndOfTurn(() => this.#receive(true))
-        else this.#receive(hasData)
+        this.#receive((flags & NOT_EMPTY) !== 0)
       }
-    } else if (result === ENOBUFS) this.#receive(true)
+    } else if (result === EAGAIN) this.#receive(false)
     else if (result === ECANCELED || this.destroyed) return
     else if (result === 0) this.#end()
     else this.destroy(this.#writeError ?? systemError('read', result))
@@ -571,6 +570,7 @@ export class RingConnection extends Duplex implements Connection, DirectStream, 
   }
 
   setNoDelay(on = true): this {
+    if (this.connecting) return this.once('connect', () => this.setNoDelay(on))
     if (on === this.#hasNoDelay) return this
     this.#hasNoDelay = on
     if (this.#file >= 0) this.#ring.native.setOption(this.#file, 'noDelay', Number(on))
@@ -578,11 +578,15 @@ export class RingConnection extends Duplex implements Connection, DirectStream, 
   }
 
   setKeepAlive(on = false, initialDelayMs = 0): this {
+    if (this.connecting) return this.once('connect', () => this.setKeepAlive(on, initialDelayMs))
     if (this.#file < 0) return this
     const { native } = this.#ring
     const delayS = Math.trunc(initialDelayMs / 1_000)
     native.setOption(this.#file, 'keepAlive', Number(on))
-    if (on && delayS > 0) native.setOption(this.#file, 'keepAliveDelay', delayS)
+    if (!on || delayS === 0) return this
+    native.setOption(this.#file, 'keepAliveDelay', delayS)
+    native.setOption(this.#file, 'keepAliveInterval', KEEP_ALIVE.intervalS)
+    native.setOption(this.#file, 'keepAliveProbes', KEEP_ALIVE.probes)
     return this
   }
 

@@ -69,7 +69,10 @@ export class RingTransport implements Transport {
 export function openRing(resources?: SharedArrayBuffer): Transport | undefined {
   if (whyNoRing() !== undefined) return undefined
   try {
-    return new RingTransport(new Ring(new RingResources(resources)))
+    const ring = new Ring(new RingResources(resources))
+    // Node's sockets write at once, so what was written before a crash arrives.
+    process.once('exit', () => ring.flush())
+    return new RingTransport(ring)
   } catch {
     // For example, there was not enough memory for it.
     return undefined

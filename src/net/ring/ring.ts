@@ -1,9 +1,9 @@
-import { loadNative, type Mapped, type Native, SYS_ENTER } from './native.ts'
+import { DONT_WAIT, loadNative, type Mapped, type Native, SYS_ENTER } from './native.ts'
 import { ACCEPT, type QueueOffsets, RingResources } from './ring-resources.ts'
 
 /** Submits operations under its id and handles their completions. */
 export interface RingUser {
-  /** `result`: of the system call; below zero, the negative `errno`. `data`: what was received. */
+  /** `result`: of the system call; below zero, the negative `errno`. */
   completed(operation: number, result: number, flags: number): void
 }
 
@@ -47,7 +47,9 @@ const COPY_BYTES_MAX = 16_384
 const PARTS_MAX = 16
 /** `struct msghdr`, which is followed by an address and a length for each part. */
 const MESSAGE_HEAD_WORDS = 14
-const MESSAGE_BYTES = 8 + 4 * MESSAGE_HEAD_WORDS + 16 * PARTS_MAX
+const MESSAGE_WORDS = MESSAGE_HEAD_WORDS + 4 * PARTS_MAX
+/** With what its alignment may take. */
+const MESSAGE_BYTES = 8 + 4 * MESSAGE_WORDS
 
 // Operations.
 export const NOTHING = 0
@@ -69,10 +71,12 @@ const SQ_OVERFLOW = 1 << 1
 
 const ENTER_GETEVENTS = 1
 const REGISTER_EVENTFD = 4
-const REGISTER_BUFFERS = 22
+const REGISTER_BUFFER_RING = 22
 const OFFSET_SUBMISSIONS = 0x10000000
 const SUBMISSION_BYTES = 64
 const COMPLETION_BYTES = 16
+/** `struct io_uring_buf`. */
+const BUFFER_ENTRY_BYTES = 16
 
 /** The kernel chooses the buffer. */
 const BUFFER_SELECT = 1 << 5
@@ -87,13 +91,15 @@ const POLL_FIRST = 1
 const CANCEL_ALL_OF_FILE = 3
 const CLOSE_ON_EXEC = 0x80000
 const NO_SIGNAL = 0x4000
-const DONT_WAIT = 0x40
 const MORE_FOLLOWS = 0x8000
 const WRITABLE = 4
 
 /** EINTR, and EAGAIN: the kernel was short of memory. */
 const TEMPORARY = new Set([4, 11])
-const ENOBUFS = 105
+const ENOBUFS = -105
+/** Results of operations. */
+export const EAGAIN = -11
+export const ECANCELED = -125
 
 /** The flags with which `Ring` sets up io_uring. */
 export const SETUP_FLAGS =
@@ -122,12 +128,19 @@ export class Ring {
   #tail = 0
   #unsubmitted = 0
 
-  readonly #received: Mapped
+  readonly #receivedAddress: number
   readonly #receivedBytes: Buffer
-  readonly #bufferRing: Uint32Array
-  readonly #bufferRingTail: Uint16Array
+  /** The entries of the free buffers, in words and in halves of words. */
+  readonly #bufferRing: Int32Array
+  readonly #bufferRingHalves: Uint16Array
   readonly #bufferRingMask: number
-  #providedBuffers = 0
+  #bufferRingTail = 0
+  /** The number of the last buffer, which the kernel does not know: see `#receiveNow`. */
+  readonly #spareBuffer: number
+  /** The file from which each user receives, by its id. Below zero: the user has cancelled that. */
+  readonly #receivesFrom: number[] = []
+  /** Files that the next submission closes. */
+  readonly #closing: number[] = []
 
   /**
    * The kernel sends from here. It takes the data during the call that submits it, so each submission uses the same
@@ -141,9 +154,6 @@ export class Ring {
 
   readonly #pipe: Pipe
   #isScheduled = false
-  /** `stats.withoutBuffer` at the start of the last turn. */
-  #withoutBuffer = 0
-  #endOfTurn: (() => void)[] = []
   #loopUsers = 0
 
   /** Submits the operations requested since the last turn, and handles completions. */
@@ -152,18 +162,12 @@ export class Ring {
     const queues = this.#queues
     this.#isScheduled = false
     Atomics.store(queues, cqFlags, 1)
-    for (const sender of this.#senders) sender.submitData()
-    this.#senders.length = 0
+    this.#collectData()
     if (this.#unsubmitted > 0 || Atomics.load(queues, sqFlags) !== 0) this.#enter()
     const end = Atomics.load(queues, cqTail)
-    const { withoutBuffer } = this.stats
     try {
       while (queues[cqHead] !== end) this.#complete()
     } finally {
-      this.#withoutBuffer = withoutBuffer
-      if (this.#endOfTurn.length > 0) {
-        for (const receive of this.#endOfTurn.splice(0)) receive()
-      }
       if (!this.#isScheduled) Atomics.store(queues, cqFlags, 0)
       const flags = Atomics.load(queues, sqFlags)
       if ((flags & SQ_OVERFLOW) !== 0) this.stats.overflows++
@@ -193,16 +197,18 @@ export class Ring {
     this.#submissions = new Int32Array(submissions.memory)
     for (let entry = 0; entry < entries; entry++) this.#queues[sqArray + entry] = entry
 
-    this.#received = this.#map(receiveBuffers * RECEIVE_BYTES)
-    this.#receivedBytes = Buffer.from(this.#received.memory)
-    const offers = this.#map(receiveBuffers * 16)
-    this.#bufferRing = new Uint32Array(offers.memory)
-    this.#bufferRingTail = new Uint16Array(offers.memory, 14, 1)
+    const received = this.#map((receiveBuffers + 1) * RECEIVE_BYTES)
+    this.#receivedAddress = Number(received.pointer)
+    this.#receivedBytes = Buffer.from(received.memory)
+    this.#spareBuffer = receiveBuffers
+    const offers = this.#map(receiveBuffers * BUFFER_ENTRY_BYTES)
+    this.#bufferRing = new Int32Array(offers.memory)
+    this.#bufferRingHalves = new Uint16Array(offers.memory)
     this.#bufferRingMask = receiveBuffers - 1
     const registration = Buffer.alloc(40)
     registration.writeBigUInt64LE(offers.pointer, 0)
     registration.writeUInt32LE(receiveBuffers, 8)
-    this.#register(REGISTER_BUFFERS, registration)
+    this.#register(REGISTER_BUFFER_RING, registration)
     for (let buffer = 0; buffer < receiveBuffers; buffer++) this.#provideBuffer(buffer)
     const outgoing = this.#map(sendBytes)
     this.#outgoing = Buffer.from(outgoing.memory) as Memory
@@ -215,6 +221,7 @@ export class Ring {
   add(user: RingUser): number {
     const id = this.#freeIds.pop() ?? this.#users.length
     this.#users[id] = user
+    this.#receivesFrom[id] = -1
     return id
   }
 
@@ -240,9 +247,10 @@ export class Ring {
     this.#submissions[entry + 7] = CLOSE_ON_EXEC
   }
 
-  /** `hasData`: the socket is known to have some. */
+  /** `hasData`: the socket is known to have some. The result is `EAGAIN` if the user has to ask again. */
   receive(id: number, file: number, hasData: boolean): void {
     const entry = this.#push(RECEIVE, id, file)
+    this.#receivesFrom[id] = file
     const how = hasData ? 0 : POLL_FIRST
     this.#submissions[entry] = RECEIVE | (BUFFER_SELECT << 8) | (how << 16)
   }
@@ -305,7 +313,7 @@ export class Ring {
     const words = this.#outgoingWords
     const message = Math.ceil(this.#outgoingBytes / 8) * 2
     const parts = message + MESSAGE_HEAD_WORDS
-    this.#outgoingBytes = message * 4 + MESSAGE_BYTES
+    this.#outgoingBytes = (message + MESSAGE_WORDS) * 4
     words.fill(0, message, parts)
     let left = size
     let count = 0
@@ -353,23 +361,12 @@ export class Ring {
   cancel(id: number, file: number): void {
     const entry = this.#push(CANCEL, id, file)
     this.#submissions[entry + 7] = CANCEL_ALL_OF_FILE
+    this.#receivesFrom[id] = -1
   }
 
   close(id: number, file: number): void {
-    this.resources.removeFile(file)
     this.#push(CLOSE, id, file)
-  }
-
-  /**
-   * Whether some users got no buffer in this turn. Users that did receive data then request more in `atEndOfTurn`, so that
-   * the others come first.
-   */
-  get lacksBuffers(): boolean {
-    return this.stats.withoutBuffer !== this.#withoutBuffer
-  }
-
-  atEndOfTurn(receive: () => void): void {
-    this.#endOfTurn.push(receive)
+    this.#closing.push(file)
   }
 
   /** Returns a copy of received data and gives its buffer back to the kernel. `flags`: of the completion. */
@@ -423,8 +420,21 @@ export class Ring {
     if (this.#unsubmitted > 0) this.#enter()
   }
 
+  /** Submits what was written, too, for a thread that ends before its next turn. */
+  flush(): void {
+    this.#collectData()
+    this.submit()
+  }
+
+  #collectData(): void {
+    for (const sender of this.#senders) sender.submitData()
+    this.#senders.length = 0
+  }
+
   #enter(): void {
     this.stats.calls++
+    // Until now, the parent of the thread has to close them if it ends. From now on, their numbers may be another's.
+    while (this.#closing.length > 0) this.resources.removeFile(this.#closing.pop()!)
     Atomics.store(this.#queues, this.#offsets.sqTail, this.#tail)
     do {
       const submitted = this.native.enter(
@@ -454,30 +464,45 @@ export class Ring {
     const { cqHead, cqes } = this.#offsets
     const head = queues[cqHead]!
     const entry = cqes + ((head & this.#completionMask) << 2)
-    const user = this.#users[queues[entry]!]
+    const id = queues[entry]!
     const operation = queues[entry + 1]!
-    const result = queues[entry + 2]!
-    const flags = queues[entry + 3]!
+    let result = queues[entry + 2]!
+    let flags = queues[entry + 3]!
     // Before the callback, which may throw.
     Atomics.store(queues, cqHead, (head + 1) | 0)
     this.stats.completions++
-    if (result === -ENOBUFS) this.stats.withoutBuffer++
-    else if (result <= 0 && (flags & HAS_BUFFER) !== 0) this.#provideBuffer(flags >>> 16)
-    user?.completed(operation, result, flags)
+    if (result <= 0 && (flags & HAS_BUFFER) !== 0) this.#provideBuffer(flags >>> 16)
+    else if (result === ENOBUFS && operation === RECEIVE) {
+      result = this.#receiveNow(id)
+      flags = (this.#spareBuffer << 16) | (result === RECEIVE_BYTES ? NOT_EMPTY : 0)
+    }
+    this.#users[id]?.completed(operation, result, flags)
     // The next callback may depend on them. For example, a request must not use a connection that has just ended.
     runTicks()
   }
 
+  /**
+   * Reads by a call of its own, as Node does, when the kernel had no buffer left. If the user asked again instead, the
+   * work would grow with the square of the busy connections, and some of them would always come too late.
+   */
+  #receiveNow(id: number): number {
+    this.stats.withoutBuffer++
+    const file = this.#receivesFrom[id]!
+    if (file < 0) return ECANCELED
+    const address = this.#receivedAddress + this.#spareBuffer * RECEIVE_BYTES
+    return this.native.receive(file, address, RECEIVE_BYTES)
+  }
+
   /** Lets the kernel use the buffer for what it receives next. */
   #provideBuffer(buffer: number): void {
-    const entry = (this.#providedBuffers & this.#bufferRingMask) << 2
-    const address = this.#received.pointer + BigInt(buffer * RECEIVE_BYTES)
-    this.#bufferRing[entry] = Number(BigInt.asUintN(32, address))
-    this.#bufferRing[entry + 1] = Number(address >> 32n)
+    if (buffer === this.#spareBuffer) return
+    const entry = (this.#bufferRingTail & this.#bufferRingMask) << 2
+    writeLong(this.#bufferRing, entry, this.#receivedAddress + buffer * RECEIVE_BYTES)
     this.#bufferRing[entry + 2] = RECEIVE_BYTES
-    this.#bufferRing[entry + 3] = buffer
-    this.#providedBuffers++
-    Atomics.store(this.#bufferRingTail, 0, this.#providedBuffers)
+    // 16 bits only: in the first entry, the next 16 are the tail, which the kernel may read at any moment.
+    this.#bufferRingHalves[entry * 2 + 6] = buffer
+    this.#bufferRingTail = (this.#bufferRingTail + 1) & 0xffff
+    Atomics.store(this.#bufferRingHalves, 7, this.#bufferRingTail)
   }
 
   // Setup.

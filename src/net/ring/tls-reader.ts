@@ -1,8 +1,7 @@
 import type { TLSSocket } from 'node:tls'
 import { systemError } from '../connection.ts'
-import { NOT_EMPTY, RECEIVE, type Ring, type RingUser } from './ring.ts'
+import { EAGAIN, NOT_EMPTY, RECEIVE, type Ring, type RingUser } from './ring.ts'
 
-const ENOBUFS = -105
 /** Node's own way is cheaper for larger reads, because it copies less. */
 const SMALL_BYTES = 16_384
 
@@ -118,7 +117,7 @@ class TlsReader implements RingUser {
         else this.#receive((flags & NOT_EMPTY) !== 0)
       }
     } else if (this.#file < 0) return
-    else if (result === ENOBUFS) this.#receive(true)
+    else if (result === EAGAIN) this.#receive(false)
     else if (result === 0) this.#returnToNode()
     else this.#socket.destroy(systemError('read', result))
   }

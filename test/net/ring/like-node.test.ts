@@ -2,7 +2,8 @@ import { once } from 'node:events'
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net'
 import t, { type Test } from 'tap'
 import type { Connection, Transport } from '../../../src/net/connection.ts'
-import { nodeTransport } from '../../../src/net/node-transport.ts'
+import { keepAlive } from '../../../src/net/keep-alive.ts'
+import { fdOf, nodeTransport } from '../../../src/net/node-transport.ts'
 import { openRing } from '../../../src/net/ring/ring-transport.ts'
 import { until } from '../../helpers/until.ts'
 import { NEEDS_RING } from './harness.ts'
@@ -89,6 +90,38 @@ same('nothing can be written after the end', async (pair) => {
   pair.connection.end()
   pair.connection.write('more', (error) => pair.events.push(String(error)))
   await closed(pair)
+})
+
+/** SO_KEEPALIVE, TCP_KEEPIDLE, TCP_KEEPINTVL, TCP_KEEPCNT and TCP_NODELAY, as the system has them. */
+function optionsOf(connection: Connection): number[] {
+  type Get = (...args: [number, number, number, Buffer, Buffer]) => number
+  const { DynamicLibrary } = process.getBuiltinModule('node:ffi') as {
+    DynamicLibrary: new (path: null) => { getFunction(name: string, signature: object): Get }
+  }
+  const signature = { arguments: ['int32', 'int32', 'int32', 'buffer', 'buffer'], return: 'int32' }
+  const get = new DynamicLibrary(null).getFunction('getsockopt', signature)
+  const file = 'fd' in connection ? (connection.fd as number) : fdOf(connection as Socket)
+  return [9, 4, 5, 6, 1].map((option, i) => {
+    const value = Buffer.alloc(4)
+    get(file, i === 0 ? 1 : 6, option, value, Buffer.from([4, 0, 0, 0]))
+    return value.readInt32LE()
+  })
+}
+
+same('a silent peer is probed as often', async ({ connection }) => {
+  keepAlive(connection.setNoDelay(true))
+  return optionsOf(connection)
+})
+
+t.test('options that are set while it connects take effect', NEEDS_RING, async (t) => {
+  const { port } = await listening(t)
+  for (const transport of [nodeTransport, openRing()!]) {
+    const connection = transport.connect({ host: '127.0.0.1', port })
+    keepAlive(connection.setNoDelay(false))
+    await once(connection, 'connect')
+    t.strictSame(optionsOf(connection), [1, 60, 1, 10, 0], transport.name)
+    connection.destroy()
+  }
 })
 
 t.test('a write completes after `connect`', NEEDS_RING, async (t) => {

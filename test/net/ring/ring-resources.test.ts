@@ -10,11 +10,17 @@ import { Client, NEEDS_RING } from './harness.ts'
 const openFiles = (): number => readdirSync('/proc/self/fd').length
 const maps = (): number => readFileSync('/proc/self/maps', 'utf8').split('io_uring').length
 
-/** A thread listens and is terminated; then its files are closed. */
-async function terminate(t: Test): Promise<void> {
+async function start(): Promise<{ thread: Worker; resources: RingResources; ports: number[] }> {
   const resources = new RingResources()
   const thread = new Worker(new URL('thread.ts', import.meta.url), { workerData: resources.buffer })
-  const [[port, tlsPort]] = (await once(thread, 'message')) as [[number, number]]
+  const [ports] = (await once(thread, 'message')) as [number[]]
+  return { thread, resources, ports }
+}
+
+/** A thread listens and is terminated; then its files are closed. */
+async function terminate(t: Test): Promise<void> {
+  const { thread, resources, ports } = await start()
+  const [port, tlsPort] = ports as [number, number]
   const served = new Client(t, port)
   served.socket.write('hello')
   await until('the echo', () => served.text === 'hello')
@@ -45,6 +51,27 @@ t.test('a terminated thread leaves no port, connection, file or memory', NEEDS_R
   await terminate(t)
   await until('all files to be closed', () => openFiles() <= before.files)
   t.equal(maps(), before.maps)
+})
+
+t.test('what a thread wrote before it crashed arrives', NEEDS_RING, async (t) => {
+  const { thread, resources, ports } = await start()
+  const client = new Client(t, ports[2]!)
+  client.socket.write('go')
+  await new Promise((resolve) => thread.on('error', () => {}).on('exit', resolve))
+  resources.release()
+  await until('the end', () => client.socket.closed)
+  t.equal(client.text, 'last words')
+})
+
+t.test('what a thread closed in its last turn is closed', NEEDS_RING, async (t) => {
+  const { thread, resources, ports } = await start()
+  const client = new Client(t, ports[3]!)
+  client.socket.write('go')
+  await once(thread, 'message')
+  await thread.terminate()
+  resources.release()
+  await until('the end', () => client.socket.closed)
+  t.ok(client.hasEnded)
 })
 
 t.test('a thread without a ring leaves nothing to do', (t) => {

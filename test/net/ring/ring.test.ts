@@ -46,6 +46,12 @@ t.test('handles more data than there are buffers', NEEDS_RING, async (t) => {
   t.ok(ring.stats.withoutBuffer > 0, `${ring.stats.withoutBuffer} reads had to wait`)
 })
 
+t.test('asks once for the data of each client, however many send', NEEDS_RING, async (t) => {
+  const { port, ring } = await serve(t, echo, { receiveBuffers: 2 })
+  await talk(await clientsOf(t, port), 1)
+  t.ok(ring.stats.withoutBuffer <= 200, `the kernel refused ${ring.stats.withoutBuffer} reads`)
+})
+
 t.test('peers that do not read take no buffers from the others', NEEDS_RING, async (t) => {
   const big = 'x'.repeat(5_000_000)
   const { port, accepted } = await serve(

@@ -31,10 +31,25 @@ const tlsPort = await serve((connection) =>
     })
   }),
 )
-parentPort!.postMessage([port, tlsPort])
-parentPort!.on('message', () => {
-  // Clients that connect now are accepted by the kernel, and never seen by the thread.
+const crashPort = await serve((connection) =>
+  connection.on('data', () => {
+    connection.write('last words')
+    connection.destroy()
+    throw new Error('a fault')
+  }),
+)
+const hangPort = await serve((connection) =>
+  connection.on('data', () => {
+    connection.destroy()
+    block()
+  }),
+)
+parentPort!.postMessage([port, tlsPort, crashPort, hangPort])
+// Clients that connect then are accepted by the kernel, and never seen by the thread.
+parentPort!.on('message', block)
+
+function block(): void {
   const cell = new Int32Array(new SharedArrayBuffer(4))
   parentPort!.postMessage('blocked')
   Atomics.wait(cell, 0, 0)
-})
+}
