@@ -4,7 +4,7 @@
  * error.
  */
 import { isIPv4, isIPv6 } from 'node:net'
-import { addressIn, plainAddress } from '../base/address.ts'
+import { addressIn, isAddress, plainHost } from '../base/address.ts'
 import { AriesError } from '../base/errors.ts'
 import type { Connection } from './connection.ts'
 
@@ -70,12 +70,17 @@ function parseV1(bytes: Buffer): ProxyHeader | undefined {
   const isAddress = family === '4' ? isIPv4 : isIPv6
   if (!isAddress(from!) || !isAddress(to!)) throw fault('a PROXY line has a malformed address')
   const peer = {
-    remoteAddress: from!,
+    remoteAddress: withoutZone(from!),
     remotePort: portOf(fromPort!),
-    localAddress: to!,
+    localAddress: withoutZone(to!),
     localPort: portOf(toPort!),
   }
   return { bytes: used, peer }
+}
+
+/** The address in its one spelling. A zone has a meaning only on the machine that wrote it. */
+function withoutZone(address: string): string {
+  return plainHost(address.split('%', 1)[0]!)
 }
 
 function portOf(text: string): number {
@@ -176,29 +181,35 @@ export function proxyHeader(version: ProxyVersion, peer: ProxiedPeer | undefined
   return Buffer.concat([V2, head, addresses])
 }
 
-/** Both addresses in one family: IPv4 addresses of a dual-stack socket get their plain form. */
+/**
+ * A header has one family. IPv4 addresses of a dual-stack socket get their plain form, and one beside an IPv6 address
+ * its mapped form. Undefined for a Unix socket.
+ */
 function ipFamily(peer: ProxiedPeer): { family: 4 | 6; peer: ProxiedPeer } | undefined {
-  const remoteAddress = plainAddress(peer.remoteAddress)
-  const localAddress = plainAddress(peer.localAddress)
-  const both = { ...peer, remoteAddress, localAddress }
-  if (isIPv4(remoteAddress) && isIPv4(localAddress)) return { family: 4, peer: both }
-  if (isIPv6(remoteAddress) && isIPv6(localAddress)) return { family: 6, peer: both }
-  return undefined
+  const plain = [peer.remoteAddress, peer.localAddress].map(withoutZone)
+  if (!plain.every(isAddress)) return undefined
+  const family = plain.every(isIPv4) ? 4 : 6
+  const [remoteAddress, localAddress] = plain.map((address) =>
+    family === 6 && isIPv4(address) ? `::ffff:${address}` : address,
+  ) as [string, string]
+  return { family, peer: { ...peer, remoteAddress, localAddress } }
 }
 
 function bytesOf(address: string): Buffer {
   if (isIPv4(address)) return Buffer.from(address.split('.').map(Number))
+  const [front, back] = address.split('::').map((half) => {
+    const groups = half === '' ? [] : half.split(':')
+    return Buffer.concat(groups.map(groupBytes))
+  })
   const bytes = Buffer.alloc(16)
-  const [front, back = ''] = address.split('%')[0]!.split('::') as [string, string?]
-  const groups = (text: string): number[] => (text === '' ? [] : text.split(':').map(hex))
-  for (const [i, group] of groups(front).entries()) bytes.writeUInt16BE(group, i * 2)
-  const tail = groups(back)
-  for (const [i, group] of tail.entries()) bytes.writeUInt16BE(group, 16 - (tail.length - i) * 2)
+  front!.copy(bytes)
+  back?.copy(bytes, 16 - back.length)
   return bytes
 }
 
-function hex(text: string): number {
-  return Number.parseInt(text, 16)
+/** The last group of an IPv6 address may be an IPv4 address. */
+function groupBytes(group: string): Buffer {
+  return isIPv4(group) ? bytesOf(group) : Buffer.from(group.padStart(4, '0'), 'hex')
 }
 
 function fault(message: string): AriesError {

@@ -129,8 +129,18 @@ export function withSocket(connection: Connection, use: (socket: Socket) => void
   const peer = knownPeer(connection)
   asSocket(connection, (socket) => {
     if (peer !== undefined && socket !== connection) setPeer(socket, peer)
-    use(socket)
+    if (!closeIfNameless(socket)) use(socket)
   })
+}
+
+/**
+ * The system forgets the address of a client that resets its connection, but its data can still be read. Servers
+ * would take that data for the front's own. A socket keeps an address that was read once.
+ */
+export function closeIfNameless(socket: Connection): boolean {
+  if (socket.remoteAddress !== undefined) return false
+  socket.destroy()
+  return true
 }
 
 function parsed(bytes: Buffer) {

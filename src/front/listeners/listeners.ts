@@ -4,7 +4,7 @@ import type { Connection, Listener, Transport } from '../../net/connection.ts'
 import type { Challenge } from '../acme/challenge.ts'
 import type { TlsTerms } from './certificates.ts'
 import { type ListeningSocket, listenAt } from './inherited.ts'
-import { Intake, type IntakeDeps, withSocket } from './intake.ts'
+import { closeIfNameless, Intake, type IntakeDeps, withSocket } from './intake.ts'
 import { type ListenerAddress, listen, listenerKey, protocolOf } from './listen.ts'
 import { type TlsDeps, TlsTerminator } from './tls.ts'
 import { inodeOf, removeSocket } from './unix-socket.ts'
@@ -103,6 +103,7 @@ export class Listeners {
       log,
       stats,
       onClient: (socket) => {
+        if (closeIfNameless(socket)) return
         if (socket.alpnProtocol !== 'h2') transport.readFor(socket)
         onClient(socket, open.address)
       },
@@ -114,7 +115,7 @@ export class Listeners {
       stats,
       onClient: (client) => {
         if (open.address.tls) withSocket(client, (socket) => tls.accept(socket))
-        else onClient(client, open.address)
+        else if (!closeIfNameless(client)) onClient(client, open.address)
       },
     })
     intake.set(address.proxies)

@@ -36,11 +36,6 @@ export class TcpClients {
     const { log, sessions, stats } = this.#deps
     socket.on('error', () => socket.destroy())
     socket.pause()
-    // The client has already disconnected. Without its address, the worker key cannot be computed.
-    if (socket.remoteAddress === undefined) {
-      socket.destroy()
-      return
-    }
     const key = keyOf(socket, worker)
     const fault = sessions.fault()
     if (fault !== undefined || !isWorkerKey(key)) {
