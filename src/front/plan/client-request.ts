@@ -10,7 +10,7 @@ import {
   type Forwarding,
   forwardedElement,
   passedOnLines,
-  publicHostOf,
+  reportedHost,
   type Scheme,
   schemeOf,
 } from './forwarding.ts'
@@ -46,6 +46,12 @@ const REQUEST_KEPT_NO_HOST = kindTable((kind) => kind === OTHER)
 
 /** Methods that usually have no body. For others, a missing length is sent as 0 (RFC 9110 §8.6). */
 const BODILESS: ReadonlySet<string> = new Set(['GET', 'HEAD', 'DELETE', 'OPTIONS', 'TRACE'])
+
+/**
+ * Offers in `Upgrade` that the front ignores: the protocols between members, which a target would open on the
+ * authority of the front, and those that would carry further requests past the routes.
+ */
+const NEVER_OFFERED = /^(?:aries-|(?:h2c?|http|tls)(?:\/|$))/i
 
 /** A client's request: its head, as the client sent it and as a target gets it. */
 export class ClientRequest extends ParsedRequest implements RequestHead {
@@ -95,6 +101,7 @@ export class ClientRequest extends ParsedRequest implements RequestHead {
     super(text, undefined, sender.init.connectTo.length > 0)
     const { address, scheme, trust } = sender
     this.sender = sender
+    if (this.upgrade !== undefined && NEVER_OFFERED.test(this.upgrade)) this.upgrade = undefined
     if (RESPELLED.test(this.path)) {
       this.spelling = new Spelling(this.path)
       this.target = this.spelling.sent + this.target.slice(this.path.length)
@@ -123,7 +130,8 @@ export class ClientRequest extends ParsedRequest implements RequestHead {
   }
 
   get publicHost(): string {
-    return this.sender.trust !== undefined ? publicHostOf(this.fields, this.host) : this.host
+    const reported = this.sender.trust && reportedHost(this.fields, this.route?.host)
+    return reported ?? this.host
   }
 
   header(name: string): string | undefined {
@@ -158,6 +166,12 @@ export class ClientRequest extends ParsedRequest implements RequestHead {
   get headers(): readonly (readonly [string, string])[] {
     this.#pairs ??= this.fields.pairs()
     return this.#pairs
+  }
+
+  get passedHeaders(): readonly (readonly [string, string])[] {
+    const own = this.fields.copy(REQUEST_KEPT_NO_HOST, this.connection.nominated)
+    const lines = `Host: ${this.host}\r\n${own}${this.#aboutClient()}\r\n`
+    return new Fields(lines, 0, Number.POSITIVE_INFINITY).pairs()
   }
 
   /**

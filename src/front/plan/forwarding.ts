@@ -2,7 +2,7 @@ import { isIP } from 'node:net'
 import { plainAddress } from '../../base/address.ts'
 import { type Fields, matchesAt } from '../../wire/http1/fields.ts'
 import { FORWARDED } from '../../wire/http1/grammar.ts'
-import { isHost } from '../../wire/http1/request-head.ts'
+import { bareHost, isHost } from '../../wire/http1/request-head.ts'
 import { AddressList } from './address-list.ts'
 
 /**
@@ -99,9 +99,26 @@ export function schemeOf(fields: Fields, own: Scheme): Scheme {
   return scheme === 'http' || scheme === 'ws' ? 'http' : own
 }
 
-/** The host that a trusted proxy reports for its client. `own`: the one that the proxy asked for. */
-export function publicHostOf(fields: Fields, own: string): string {
-  return valuesOf(fields, 'x-forwarded-host') || lastHop(fields)?.host || own
+/** Stricter than `isHost`: URL parsers disagree about where a name with other characters ends. */
+const PLAIN_HOST = /^(?:[\w.-]+|\[[\da-f:.]+\])(?::\d{1,5})?$/i
+
+/**
+ * The host that a trusted proxy reports for its client. Many proxies pass on what a client wrote there, so a host
+ * counts only if it matches `accepted`, the `host` of the route. Of a list, the last such host counts.
+ */
+export function reportedHost(fields: Fields, accepted: string | undefined): string | undefined {
+  const reported = valuesOf(fields, 'x-forwarded-host') || (lastHop(fields)?.host ?? '')
+  return reported
+    .split(',')
+    .map((host) => host.trim())
+    .findLast((host) => PLAIN_HOST.test(host) && (accepted === undefined || fits(host, accepted)))
+}
+
+function fits(host: string, accepted: string): boolean {
+  const name = bareHost(host)
+  const pattern = bareHost(accepted)
+  if (!pattern.startsWith('*.')) return name === pattern
+  return name.length >= pattern.length && name.endsWith(pattern.slice(1))
 }
 
 function lastHop(fields: Fields): Hop | undefined {

@@ -3,6 +3,7 @@ import type { LookupFunction } from 'node:net'
 import type { Duplex } from 'node:stream'
 import type { Spelling } from '../../config/text/path-spelling.ts'
 import type { ProxyVersion } from '../../net/proxy-protocol.ts'
+import type { Fields } from '../../wire/http1/fields.ts'
 import type { TargetMeter } from '../metrics/meters.ts'
 import type { ServedFolder } from './file-answer.ts'
 
@@ -35,8 +36,13 @@ export interface RequestHead {
   readonly headers: readonly (readonly [string, string])[]
   /** Replaces all lines of a header. Undefined: removes them. `value`: valid, as on the wire. */
   setHeader(name: string, value: string | undefined): void
-  /** Value of `Upgrade` when the client asks for one (and `Connection` names it). */
-  readonly upgrade: string | undefined
+  /** The headers as a target gets them: without those of the connection, with the front's lines about the client. */
+  readonly passedHeaders: readonly (readonly [string, string])[]
+  /** For the edits of a route. */
+  readonly fields: Fields
+  readonly hasBody: boolean
+  /** The protocol that the client offers in `Upgrade`. The planner removes an offer that its route cannot take. */
+  upgrade: string | undefined
   readonly remoteAddress: string
   /** Undefined if the listener requests no certificates. */
   readonly identity?: ClientIdentity | undefined
@@ -44,14 +50,16 @@ export interface RequestHead {
   readonly bytes: number
   /** Scheme of the client's connection, or the one that a trusted proxy reports. */
   readonly scheme: 'http' | 'https'
-  /** Host that the client asked for, or the one that a trusted proxy reports. */
+  /** Host that the client asked for, or the one that a trusted proxy reports if `route` accepts it. */
   readonly publicHost: string
   /** Identifies the request in logs and to clients; undefined when requests get no ids. */
   readonly requestId?: string | undefined
   /** Headers that only the front may set, in lower case. The planner sets it. */
   guarded?: readonly string[]
   /** The matching route. The planner sets it. */
-  route?: { readonly name: string; readonly kind: string } | undefined
+  route?:
+    | { readonly name: string; readonly kind: string; readonly host?: string | undefined }
+    | undefined
 }
 
 /** The destination of an attempt. Targets with the same `poolKey` share keep-alive connections. */

@@ -7,6 +7,7 @@ import type { ConfigFile } from '../../config/schema.ts'
 import { fillTemplate, type PathParts, REST } from '../../config/text/path-pattern.ts'
 import { pathFault } from '../../config/text/path-spelling.ts'
 import type { Priority } from '../../config/text/words.ts'
+import { bareHost } from '../../wire/http1/request-head.ts'
 import { CHALLENGE_PATH, type Challenge } from '../acme/challenge.ts'
 import type { Place } from '../balance/balanced.ts'
 import type { Balancing } from '../balance/balancing.ts'
@@ -36,7 +37,6 @@ import { RouteHedging } from './hedges.ts'
 import { RouteMirror } from './mirrors.ts'
 import { type PublicUrls, UrlTable } from './public-urls.ts'
 import { RateLimits, type RateTable, type RateVerdict } from './rate-limits.ts'
-import { bareHost } from './route-index.ts'
 import type { CompiledRoute, Match, RouteOf, RouteTable } from './routes.ts'
 import type { Shedder } from './shedder.ts'
 
@@ -266,6 +266,7 @@ export class RoutePlanner implements Planner {
     if (exact !== undefined) parts = withAccess(parts, partsOf.get(exact)!)
     if (limiter !== undefined) parts = withLimits(parts, partsOf.get(limiter)!)
     head.route = route
+    if (head.upgrade !== undefined && !mayUpgrade(route, head)) head.upgrade = undefined
     const plan = this.#planFor(head, match, parts)
     return parts.editReply === undefined ? plan : { ...plan, editReply: parts.editReply }
   }
@@ -381,12 +382,12 @@ export class RoutePlanner implements Planner {
     answerHeaders: AnswerHeaders,
   ): Plan {
     const { balancing, webSockets, workers } = this.#deps
-    const isForWebSocket = head.upgrade?.toLowerCase() === 'websocket'
+    const isForWebSocket = head.upgrade !== undefined
     const fault = isForWebSocket ? webSockets.fault(head) : undefined
     if (fault !== undefined) return this.#reply(fault, meter)
     const { place, targets, called } = tasks!
     const pools = (): TaskPicker => new TaskPicker(balancing.taskBalance, place, targets)
-    const isParallel = called !== undefined && head.upgrade === undefined
+    const isParallel = called !== undefined && !isForWebSocket
     return {
       kind: 'forward',
       meter,
@@ -419,7 +420,8 @@ export class RoutePlanner implements Planner {
     { meter, bodyLimit, terms, editReply }: RouteParts,
     answerHeaders: AnswerHeaders,
   ): Plan {
-    if (head.upgrade?.toLowerCase() === 'websocket') {
+    if (head.upgrade !== undefined) {
+      terms?.request?.(head.fields, head)
       return this.#planSession(head, worker, meter, { editReply, answerHeaders })
     }
     const repeatable = head.header('idempotency-key') !== undefined
@@ -617,6 +619,12 @@ function methodFault(route: CompiledRoute, method: string): AriesError | undefin
 function isReadByNode(route: CompiledRoute): boolean {
   if (route.kind === 'upstreams') return route.forwarder === 'http-proxy'
   return route.kind === 'task' || route.kind === 'worker'
+}
+
+/** Tasks, workers and http-proxy take only WebSockets. To them, a request with another offer is an ordinary one. */
+function mayUpgrade(route: CompiledRoute, { upgrade, method, hasBody }: RequestHead): boolean {
+  if (!isReadByNode(route)) return true
+  return upgrade?.toLowerCase() === 'websocket' && method === 'GET' && !hasBody
 }
 
 function isPlainRead({ method, upgrade }: RequestHead): boolean {

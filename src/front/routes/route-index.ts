@@ -1,5 +1,6 @@
 /** Finds routes by host, then segment by segment, in a time that does not grow with their number. Pure. */
 import type { PathPattern } from '../../config/text/path-pattern.ts'
+import { bareHost } from '../../wire/http1/request-head.ts'
 import type { RequestHead } from '../plan/request.ts'
 
 export interface IndexedRoute {
@@ -103,8 +104,4 @@ function getOrMake<E>(steps: Map<string, Step<E>>, name: string): Step<E> {
 /** The requested host in lower case, without its port and trailing dot. */
 export function hostOf(head: Pick<RequestHead, 'header'>): string {
   return bareHost(head.header('host') ?? '')
-}
-
-export function bareHost(host: string): string {
-  return host.replace(/\.?(?::\d*)?$/, '').toLowerCase()
 }

@@ -141,7 +141,7 @@ export class WebSocketClients {
     id: WorkerId,
     client: Client,
     answers: SessionAnswers = {},
-    sent: SentRequest = head,
+    sent: SentRequest = { target: head.target, headers: head.passedHeaders },
   ): void {
     const { sessions, stats } = this.#deps
     const { socket } = client

@@ -77,8 +77,8 @@ export class ParsedRequest {
   /** `target` up to the first `?`. */
   path: string
   readonly minorVersion: 0 | 1
-  /** The protocol, if the client requests an upgrade and `Connection` names it. */
-  readonly upgrade: string | undefined
+  /** The protocol, if the client offers exactly one and `Connection` names `Upgrade`. */
+  upgrade: string | undefined
   readonly fields: Fields
   readonly connection: ConnectionOptions
   /**
@@ -127,8 +127,8 @@ export class ParsedRequest {
     this.hasBody = this.chunked || this.contentLength > 0
     this.connection = connectionOptions(this.fields)
     this.expectContinue = framing.expectContinue && this.minorVersion === 1 && this.hasBody
-    const isSwitch = framing.upgrade !== undefined && this.connection.upgrade
-    this.upgrade = isSwitch && this.minorVersion === 1 ? protocolOf(framing.upgrade!) : undefined
+    const offer = this.connection.upgrade && this.minorVersion === 1 ? framing.upgrade : undefined
+    this.upgrade = offer !== undefined && isProtocol(offer) ? offer : undefined
     const isPersistent = this.minorVersion === 1 || this.connection.keepAlive
     this.keepAlive = isPersistent && !this.connection.close
     const isBodiless = this.method === 'TRACE' || this.method === 'CONNECT'
@@ -136,13 +136,10 @@ export class ParsedRequest {
   }
 }
 
-/**
- * The protocol, if it is accepted: one, and never h2c, which would carry requests past the routes.
- */
-function protocolOf(upgrade: string): string | undefined {
-  const [name = '', version = '1'] = upgrade.split('/', 2)
-  if (!isToken(name) || !isToken(version) || name.toLowerCase() === 'h2c') return undefined
-  return upgrade
+/** `protocol-name ["/" protocol-version]` (RFC 9110 §7.8). */
+function isProtocol(upgrade: string): boolean {
+  const parts = upgrade.split('/')
+  return parts.length <= 2 && parts.every(isToken)
 }
 
 function targetTooLong(): AriesError {
@@ -261,3 +258,8 @@ export function isHost(value: string): boolean {
 
 /** Cached, because most requests have the same host as the previous one. */
 let lastHost: string | undefined
+
+/** A host in lower case, without its port and trailing dot. */
+export function bareHost(host: string): string {
+  return host.replace(/\.?(?::\d*)?$/, '').toLowerCase()
+}
