@@ -247,7 +247,7 @@ const rows = {
   ARIES_E_KEY_REUSED: {
     status: 422,
     means:
-      'The `Idempotency-Key` was already used for a request with another method, path or body.',
+      'The `Idempotency-Key` was already used for a request with another method, path or body, or with other credentials.',
     todo: 'Use a new key for each new request, and the old key only to repeat the same request.',
   },
   ARIES_E_REPLY_TOO_LARGE: {

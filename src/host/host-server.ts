@@ -8,6 +8,7 @@ import type { Logger } from '../base/log.ts'
 import type { Clock } from '../base/world.ts'
 import { formatOwner, HEADER, LINK_PROTOCOL, type OwnerAddress } from '../wire/headers.ts'
 import type { ParsedRequest } from '../wire/http1/request-head.ts'
+import { holderIn } from '../wire/key-holder.ts'
 import { isNotOwner } from '../wire/next-attempt.ts'
 import { callerIn, parseChain } from '../worker/call-chain.ts'
 import { responseOf } from '../worker/foreign-response.ts'
@@ -288,6 +289,10 @@ export class HostServer implements ServerHandlers {
       calls: fields.get(HEADER.call),
       takesStreams: fields.get(HEADER.streams) !== undefined,
       key,
+      holder:
+        key === undefined
+          ? undefined
+          : holderIn(fields, key, fields.get(HEADER.node) !== undefined),
     })
     if (worker) {
       if (fields.get(HEADER.ifNew) !== undefined && worker.hadTurns) {

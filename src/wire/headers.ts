@@ -33,6 +33,8 @@ export const HEADER = {
   data: 'aries-data',
   /** To a host: the workers that are waiting for this call, outermost first (see `formatChain`). */
   chain: 'aries-chain',
+  /** To a pool or host: who sent the `Idempotency-Key` (see `formatHolder`). */
+  holder: 'aries-holder',
   /** To a pool or host: the name of the task. */
   task: 'aries-task',
   /**

@@ -3,6 +3,7 @@
 import { inspect } from 'node:util'
 import { formatWorkerId, isClassName, isWorkerKey, type WorkerId } from '../base/identity.ts'
 import { isInnerHeader } from '../wire/http1/fields.ts'
+import { holderOfCall, type KeyedRequest, type KeyHolder } from '../wire/key-holder.ts'
 import { CallError, toCallError } from './call-error.ts'
 import type { CallOptions, ListOptions, WorkerCalls, WorkerHandle, Workers } from './calls.ts'
 import type { ForwardTarget } from './forward-target.ts'
@@ -22,7 +23,16 @@ export interface OutgoingCall {
   /** The method to call, with its arguments in `body`. Undefined: `fetch`. */
   readonly calls: string | undefined
   readonly key: string | undefined
+  /** Set if the key comes from a request: see `forRequest`. */
+  readonly holder?: KeyHolder | undefined
   readonly timeoutMs: number | undefined
+}
+
+/** The call that code makes while it handles `request`. */
+export function forRequest(call: OutgoingCall, request: KeyedRequest | undefined): OutgoingCall {
+  const { key, url } = call
+  if (typeof key !== 'string' || request === undefined) return call
+  return { ...call, holder: holderOfCall({ key, url }, request) }
 }
 
 export interface CallAnswer {

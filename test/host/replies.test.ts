@@ -93,3 +93,14 @@ t.test('each key has the reply that counts, after random requests', async (t) =>
   }
   t.pass('50 seeds')
 })
+
+t.test('a reply that was stored without its sender counts for every user', async (t) => {
+  const kept = new Kept()
+  const holder = { user: 'ann', credentials: '' }
+  kept.keep('old', reply(1))
+  kept.keep('new', { ...reply(2), holder })
+  kept.reopen()
+  t.same(kept.replies.get('old', 3, 'bob'), reply(1))
+  t.equal(kept.replies.get('new', 3, 'bob'), undefined)
+  t.match(kept.replies.get('new', 3), { holder }, 'a request without a name must not run again')
+})

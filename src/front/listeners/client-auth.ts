@@ -23,7 +23,9 @@ export function setIdentity(socket: TLSSocket, terms: ClientAuth): void {
   if (certificate !== undefined && socket.authorized) {
     const { subjectHeader } = terms
     const subject = subjectText(certificate.subject)
-    identities.set(socket, subjectHeader ? { header: [subjectHeader, subject] } : {})
+    const { issuer, subjectAltName } = certificate
+    const login = { user: subject || subjectAltName, credentials: `${issuer}\n${subjectAltName}` }
+    identities.set(socket, subjectHeader ? { login, header: [subjectHeader, subject] } : { login })
   } else if (terms.verify === 'required') {
     const why = certificate && String(socket.authorizationError)
     const fault = why ? `is not valid: ${why}` : 'is missing'

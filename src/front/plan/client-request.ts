@@ -6,6 +6,7 @@ import { HEADER } from '../../wire/headers.ts'
 import { Fields } from '../../wire/http1/fields.ts'
 import { EXPECT, HOST, kindTable, OTHER } from '../../wire/http1/grammar.ts'
 import { ParsedRequest } from '../../wire/http1/request-head.ts'
+import { credentialsIn, formatHolder, keyHolder } from '../../wire/key-holder.ts'
 import {
   type Forwarding,
   forwardedElement,
@@ -89,6 +90,7 @@ export class ClientRequest extends ParsedRequest implements RequestHead {
   traceFlags = 0
   guarded: readonly string[] = []
   route: RequestHead['route']
+  login: RequestHead['login']
   recording: Recording | undefined
   /** Set if a gRPC-Web request is translated to gRPC for the target. */
   web: GrpcWeb | undefined
@@ -198,8 +200,22 @@ export class ClientRequest extends ParsedRequest implements RequestHead {
     out += this.#aboutClient()
     if (this.upgrade !== undefined) out += `Connection: Upgrade\r\nUpgrade: ${this.upgrade}\r\n`
     if (target.lines !== undefined) out += target.lines
+    if (target.process !== undefined) out += this.#holderLine()
     if (target.token && !isAuthenticated) out += `${HEADER.auth}: ${target.token}\r\n`
     return `${out}\r\n`
+  }
+
+  /** Tells a worker whose `Idempotency-Key` it is, if the front knows more than the headers show. */
+  #holderLine(): string {
+    const { login, sender, fields } = this
+    // That of a proxy says nothing about its clients.
+    const certificate = sender.trust === undefined ? sender.identity?.login : undefined
+    const key = (login ?? certificate) && fields.list('idempotency-key')
+    if (key === undefined) return ''
+    const credentials = [login?.credentials ?? credentialsIn(fields), certificate]
+    const user = login?.user ?? certificate?.user ?? ''
+    const holder = keyHolder(key, user, JSON.stringify(credentials))
+    return `${HEADER.holder}: ${formatHolder(holder)}\r\n`
   }
 
   /** The lines about the client and its path. */

@@ -9,10 +9,20 @@ import type { ServedFolder } from './file-answer.ts'
 
 /** Result of checking a client's certificate. */
 export interface ClientIdentity {
+  /** Set if the certificate is valid. */
+  readonly login?: Login
   /** The name and the value of `subjectHeader`. */
   readonly header?: readonly [name: string, subject: string]
   /** Why the client may not send requests. */
   readonly fault?: string
+}
+
+/** What a login has found out about the sender of a request: see `KeyHolder`. */
+export interface Login {
+  /** Stays the same when the user logs in again. Undefined: the login has no name for them. */
+  readonly user: string | undefined
+  /** What else may tell users apart. */
+  readonly credentials: string
 }
 
 /** A parsed and validated request head. Header names are as sent; look-ups ignore case. */
@@ -46,6 +56,8 @@ export interface RequestHead {
   readonly remoteAddress: string
   /** Undefined if the listener requests no certificates. */
   readonly identity?: ClientIdentity | undefined
+  /** The login of the route sets it. */
+  login?: Login | undefined
   /** Length of the whole head. */
   readonly bytes: number
   /** Scheme of the client's connection, or the one that a trusted proxy reports. */

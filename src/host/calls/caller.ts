@@ -14,6 +14,7 @@ import type { ConfigFile } from '../../config/schema.ts'
 import { HEADER, type OwnerAddress, parseOwner } from '../../wire/headers.ts'
 import { HostPools, isUnsent } from '../../wire/host-pools.ts'
 import { isInnerHeader } from '../../wire/http1/fields.ts'
+import { formatHolder } from '../../wire/key-holder.ts'
 import type { Links } from '../../wire/links.ts'
 import {
   type FailedAttempt,
@@ -107,6 +108,7 @@ function headersOf({ node, call, chain, token }: AttemptInit, owner: OwnerAddres
   if (chain.length > 0) headers.push(HEADER.chain, formatChain(chain))
   if (call.calls !== undefined) headers.push(HEADER.call, call.calls, HEADER.streams, '1')
   if (call.key !== undefined) headers.push('idempotency-key', call.key)
+  if (call.holder !== undefined) headers.push(HEADER.holder, formatHolder(call.holder))
   return headers
 }
 

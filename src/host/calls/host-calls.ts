@@ -7,6 +7,7 @@ import type { Logger } from '../../base/log.ts'
 import type { Clock } from '../../base/world.ts'
 import type { OwnerAddress } from '../../wire/headers.ts'
 import { isInnerHeader } from '../../wire/http1/fields.ts'
+import { holderIn } from '../../wire/key-holder.ts'
 import type { Links } from '../../wire/links.ts'
 import type { PlainAnswer } from '../../wire/session-frames.ts'
 import { callerIn } from '../../worker/call-chain.ts'
@@ -18,7 +19,13 @@ import { leanParts } from '../../worker/lean-response.ts'
 import { withField } from '../../worker/request.ts'
 import { RESULT_STREAM, ResultBytes } from '../../worker/result-stream.ts'
 import type { Worker } from '../../worker/worker.ts'
-import type { CallAnswer, KeyPage, ListKeys, OutgoingCall } from '../../worker/workers.ts'
+import {
+  type CallAnswer,
+  forRequest,
+  type KeyPage,
+  type ListKeys,
+  type OutgoingCall,
+} from '../../worker/workers.ts'
 import { readUpTo } from '../http/read-up-to.ts'
 import type { OpenWorker } from '../worker/open-worker.ts'
 import { type IncomingRequest, Reply, RequestMail } from '../worker/request-mail.ts'
@@ -193,7 +200,8 @@ export class HostCalls {
         node = on
       }
       const passesOn = from.running.interleaves
-      answer = await this.caller.call(call, { chain, signal, after, reached, passesOn })
+      const sent = forRequest(call, turn?.mail.keyed)
+      answer = await this.caller.call(sent, { chain, signal, after, reached, passesOn })
       const bytes = (call.body?.length ?? 0) + (answer.body?.length ?? 0)
       from.meter.exchanged({ with: formatWorkerId(call.id), node }, bytes)
       return answer
@@ -297,7 +305,8 @@ export class HostCalls {
   }
 }
 
-function askedBy({ method, url, headers, body, calls, key }: OutgoingCall): IncomingRequest {
+function askedBy(call: OutgoingCall): IncomingRequest {
+  const { method, url, headers, body, calls, key, holder } = call
   return {
     method,
     proto: headers.list('x-forwarded-proto'),
@@ -308,6 +317,7 @@ function askedBy({ method, url, headers, body, calls, key }: OutgoingCall): Inco
     calls,
     takesStreams: true,
     key,
+    holder: key === undefined ? undefined : (holder ?? holderIn(headers, key, true)),
   }
 }
 

@@ -3,6 +3,7 @@
 import { type AriesError, ERRORS, forClient, REQUEST_ID, requestIdOf } from '../../base/errors.ts'
 import { HEADER } from '../../wire/headers.ts'
 import { isInnerHeader } from '../../wire/http1/fields.ts'
+import type { KeyHolder } from '../../wire/key-holder.ts'
 import { copyChunk } from '../../worker/bytes.ts'
 import { packedCause } from '../../worker/call-error.ts'
 import type { LeanParts } from '../../worker/lean-response.ts'
@@ -13,6 +14,8 @@ import type { OpenStreams } from './open-streams.ts'
 export interface KeptReply {
   /** Fingerprint of the request. A different request with the same key is refused. */
   readonly fingerprint: string
+  /** Undefined: the reply is for everybody who repeats the request. */
+  readonly holder?: KeyHolder | undefined
   /** Wall clock in milliseconds, because replies outlive processes and move between machines. */
   readonly atMs: number
   readonly status: number

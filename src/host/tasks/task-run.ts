@@ -2,6 +2,7 @@ import { AsyncLocalStorage } from 'node:async_hooks'
 import { AriesError, REQUEST_ID, requestIdOf, toAriesError } from '../../base/errors.ts'
 import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
 import { HEADER, HOLDS } from '../../wire/headers.ts'
+import { holderIn, type KeyedRequest } from '../../wire/key-holder.ts'
 import type { Workers } from '../../worker/calls.ts'
 import { type Outgoing, setOutgoing } from '../../worker/connection.ts'
 import { faultOf, responseOf } from '../../worker/foreign-response.ts'
@@ -9,7 +10,7 @@ import { type ForwardTarget, forwardTargetOf, forwardTo } from '../../worker/for
 import { leanParts } from '../../worker/lean-response.ts'
 import { abortRequest, ReceivedRequest } from '../../worker/request.ts'
 import { SURVIVES_ERRORS, type Task, type TaskContext } from '../../worker/task.ts'
-import { type ListKeys, type MakeCall, workersBy } from '../../worker/workers.ts'
+import { forRequest, type ListKeys, type MakeCall, workersBy } from '../../worker/workers.ts'
 import { kindOf, messageOf } from '../authors/author-errors.ts'
 import type { ServerExchange } from '../http/exchange.ts'
 import { sendError, sendLean, sendResponse } from '../http/response.ts'
@@ -75,6 +76,13 @@ export class TaskRun implements TaskContext {
     this.workers = place.workers
     this.#beganMs = nowMs
     http.onGone = () => this.#clientDisconnected()
+  }
+
+  /** Undefined: the request has no `Idempotency-Key`. */
+  get keyed(): KeyedRequest | undefined {
+    const { fields, target } = this.#http.head
+    const key = fields.list('idempotency-key')
+    return key === undefined ? undefined : { key, target, holder: holderIn(fields, key, false) }
   }
 
   get requestId(): string | undefined {
@@ -285,7 +293,7 @@ export class TaskRuns {
     const call: MakeCall = (made, signal) => {
       const run = this.current
       if (run !== undefined) run.called = made.id
-      return calls.call(made, signal)
+      return calls.call(made.key === undefined ? made : forRequest(made, run?.keyed), signal)
     }
     this.#bodyBytesMax = limits.bodyBytesMax
     this.#place = {

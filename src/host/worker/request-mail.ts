@@ -6,6 +6,7 @@ import type { Logger } from '../../base/log.ts'
 import type { Clock } from '../../base/world.ts'
 import type { OwnerAddress } from '../../wire/headers.ts'
 import { isInnerHeader } from '../../wire/http1/fields.ts'
+import type { KeyedRequest, KeyHolder } from '../../wire/key-holder.ts'
 import { faultOf, responseOf } from '../../worker/foreign-response.ts'
 import { type LeanParts, leanParts } from '../../worker/lean-response.ts'
 import { abortRequest, giveBody, ReceivedRequest, type RequestParts } from '../../worker/request.ts'
@@ -30,6 +31,7 @@ export interface IncomingRequest extends RequestParts {
   readonly takesStreams: boolean
   /** `Idempotency-Key` */
   readonly key: string | undefined
+  readonly holder: KeyHolder | undefined
 }
 
 /** A reply saved by `Idempotency-Key`. `replayed`: it was sent before. */
@@ -77,6 +79,11 @@ export abstract class RequestMail implements Mail {
     return this.incoming.calls
   }
 
+  get keyed(): KeyedRequest | undefined {
+    const { key, target, holder } = this.incoming
+    return key === undefined ? undefined : { key, target, holder }
+  }
+
   /** Not with a key, because the reply is saved. */
   get isRead(): boolean {
     const { method, calls, key } = this.incoming
@@ -84,8 +91,9 @@ export abstract class RequestMail implements Mail {
   }
 
   get isAnswered(): boolean {
-    const { key } = this.incoming
-    if (key !== undefined) this.#saved = this.worker!.replies.get(key, this.#deps.clock.wallMs())
+    const { key, holder } = this.incoming
+    if (key === undefined) return false
+    this.#saved = this.worker!.replies.get(key, this.#deps.clock.wallMs(), holder?.user)
     return this.#saved !== undefined
   }
 
@@ -160,30 +168,30 @@ export abstract class RequestMail implements Mail {
   #handleOnce(instance: Worker, key: string): Reply | Promise<Reply> {
     const atMs = this.#deps.clock.wallMs()
     const fingerprint = fingerprintOf(this.incoming)
+    const { holder } = this.incoming
     // Read before the turn runs: if the turn times out, the worker gets a new `Replies` object.
     const { replies, running } = this.worker!
     const first = replies.pending.get(key)
     if (first) return first.then(() => this.#handleOnce(instance, key))
-    const saved = this.#saved ?? replies.get(key, atMs)
+    const saved = this.#saved ?? replies.get(key, atMs, holder?.user)
     if (!saved) {
-      const reply = this.#runAndSave(instance, replies, { key, fingerprint, atMs })
+      const reply = this.#runAndSave(instance, replies, { key, fingerprint, holder, atMs })
       if (running.interleaves) {
         const end = (): void => void replies.pending.delete(key)
         replies.pending.set(key, reply.then(end, end))
       }
       return reply
     }
-    if (saved.fingerprint === fingerprint) return new Reply(saved, true)
-    throw new AriesError(
-      'ARIES_E_KEY_REUSED',
-      `the Idempotency-Key "${key}" was used for another request`,
-    )
+    // The holder comes first: others must not find out what the request was.
+    if (!isSameHolder(saved.holder, holder)) throw reused(key, 'with other credentials')
+    if (saved.fingerprint !== fingerprint) throw reused(key, 'for another request')
+    return new Reply(saved, true)
   }
 
   async #runAndSave(
     instance: Worker,
     replies: Replies,
-    { key, ...info }: Pick<KeptReply, 'fingerprint' | 'atMs'> & { readonly key: string },
+    { key, ...info }: Pick<KeptReply, 'fingerprint' | 'holder' | 'atMs'> & { readonly key: string },
   ): Promise<Reply> {
     const response: unknown = await this.#handle(instance)
     const fault = this.fault(response)
@@ -193,6 +201,14 @@ export abstract class RequestMail implements Mail {
     this.#replies = replies
     return new Reply(reply, false)
   }
+}
+
+function reused(key: string, how: string): AriesError {
+  return new AriesError('ARIES_E_KEY_REUSED', `the Idempotency-Key "${key}" was used ${how}`)
+}
+
+function isSameHolder(a: KeyHolder | undefined, b: KeyHolder | undefined): boolean {
+  return !a || !b || (a.user === b.user && a.credentials === b.credentials)
 }
 
 function fingerprintOf({ method, target, body }: IncomingRequest): string {

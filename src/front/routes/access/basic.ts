@@ -37,6 +37,8 @@ export class BasicAuth implements Auth {
 
   #decide(head: RequestHead, { user }: Login, mayPass: boolean): AuthVerdict {
     if (!mayPass) return this.#refuse('the user name or the password is wrong')
+    // Another route may have another user of this name.
+    head.login = { user: `basic ${user}`, credentials: this.#hashes.get(user)! }
     // The target must not receive the password.
     head.setHeader('Authorization', undefined)
     const { userHeader } = this.#config

@@ -2,7 +2,7 @@ import type { ForwardConfig } from '../../../config/schema/auth.ts'
 import type { RequestHead } from '../../plan/request.ts'
 import { COOKIE_OF_ONE } from '../../plan/response-headers.ts'
 import type { AuthClient } from './auth-client.ts'
-import type { Auth, AuthVerdict } from './verdict.ts'
+import { type Auth, type AuthVerdict, credentialsOf, loginByHeaders } from './verdict.ts'
 
 /** Headers that the service does not get: about connection, body and client, and other forms of the URL. */
 const NOT_ASKED =
@@ -29,11 +29,13 @@ export class ForwardAuth implements Auth {
       const own = headers.filter(([name]) => !NOT_ANSWERED.test(name))
       return { refusal: { status, headers: own, body } }
     }
+    const sent = credentialsOf(head)
     for (const name of passed) {
       const lower = name.toLowerCase()
       const values = headers.filter(([each]) => each.toLowerCase() === lower)
       head.setHeader(name, values.map(([, value]) => value).join(', ') || undefined)
     }
+    head.login = loginByHeaders(head, passed, sent)
     // The service may renew its session.
     const cookies = headers.filter(([name]) => name.toLowerCase() === 'set-cookie')
     return { answerHeaders: cookies.length === 0 ? cookies : [...cookies, COOKIE_OF_ONE] }

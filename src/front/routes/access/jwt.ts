@@ -6,7 +6,14 @@ import { replyError } from '../../plan/reply.ts'
 import type { RequestHead } from '../../plan/request.ts'
 import { cookiesOf } from '../../plan/request-key.ts'
 import { type AuthClient, unavailable } from './auth-client.ts'
-import { type Auth, type AuthVerdict, headerText, loginRequired, PASSED } from './verdict.ts'
+import {
+  type Auth,
+  type AuthVerdict,
+  headerText,
+  loginByHeaders,
+  loginRequired,
+  PASSED,
+} from './verdict.ts'
 
 const require = createRequire(import.meta.url)
 
@@ -207,6 +214,10 @@ export class JwtAuth implements Auth {
       const text = textOf(claimOf(payload, claim))
       head.setHeader(name, text && headerText(text))
     }
+    const subject = textOf(payload.sub)
+    head.login = subject
+      ? { user: `jwt ${payload.iss} ${subject}`, credentials: '' }
+      : loginByHeaders(head, Object.keys(headers), token)
     return PASSED
   }
 }

@@ -1,5 +1,6 @@
 import type { AriesError } from '../../../base/errors.ts'
 import type { OwnerAddress } from '../../../wire/headers.ts'
+import type { KeyedRequest } from '../../../wire/key-holder.ts'
 import type { Worker } from '../../../worker/index.ts'
 
 /** An event for a worker, such as a request or a message of a session. It runs as one turn. */
@@ -11,6 +12,8 @@ export interface Mail {
   readonly calls?: string | undefined
   /** Id of the client request that caused it, for the log. */
   readonly requestId?: string | undefined
+  /** Set if it has an `Idempotency-Key`. */
+  readonly keyed?: KeyedRequest | undefined
   /** The sender is gone, so the mail does not have to run. */
   readonly abandoned: boolean
   /** While the worker is frozen. Undefined: refused. `runs`: it calls no author code, not even `start`. */

@@ -20,6 +20,7 @@ type ReplyFields = [
   KeptReply['status'],
   KeptReply['headers'],
   KeptReply['body'],
+  ...([] | [user: string, credentials: string]),
 ]
 
 const packr = new Packr({ useRecords: false })
@@ -33,9 +34,12 @@ const KEY = 13
 function appendReply(
   page: Uint8Array | undefined,
   key: string,
-  { fingerprint, atMs, status, headers, body }: KeptReply,
+  { fingerprint, holder, atMs, status, headers, body }: KeptReply,
 ): { bytes: Uint8Array; at: number } {
-  const packed = packr.pack([fingerprint, status, headers, body] satisfies ReplyFields)
+  const fields: ReplyFields = holder
+    ? [fingerprint, status, headers, body, holder.user, holder.credentials]
+    : [fingerprint, status, headers, body]
+  const packed = packr.pack(fields)
   const at = page?.length ?? 0
   const length = KEY + key.length + packed.length
   // Not a slice of a shared buffer: pages live long and would keep all of it in memory.
@@ -60,10 +64,11 @@ function replyAt(page: Uint8Array, at: number): KeptReply {
   const bytes = bufferOf(page)
   const begin = at + KEY + bytes.readUInt8(at + KEY_BYTES)
   const end = at + bytes.readUInt32LE(at)
-  const [fingerprint, status, headers, body] = packr.unpack(
+  const [fingerprint, status, headers, body, user, credentials = ''] = packr.unpack(
     bytes.subarray(begin, end),
   ) as ReplyFields
-  return { fingerprint, atMs: bytes.readDoubleLE(at + AT_MS), status, headers, body }
+  const reply = { fingerprint, atMs: bytes.readDoubleLE(at + AT_MS), status, headers, body }
+  return user === undefined ? reply : { ...reply, holder: { user, credentials } }
 }
 
 function keyAt(bytes: Buffer, at: number): string {
@@ -83,9 +88,42 @@ export function isReplies(section: string): boolean {
 }
 
 interface ReplyPosition {
+  readonly key: string
   readonly atMs: number
   readonly page: number
   readonly at: number
+  /** Of its holder; empty if it has none. Undefined until the reply is decoded. */
+  user?: string
+}
+
+/** The positions of the replies that count. */
+class ReplyIndex {
+  /** Oldest first. */
+  readonly all = new Set<ReplyPosition>()
+  /** Oldest first. Each user may have used the key. */
+  readonly byKey = new Map<string, ReplyPosition[]>()
+
+  get first(): ReplyPosition | undefined {
+    return this.all.values().next().value
+  }
+
+  add(position: ReplyPosition): void {
+    this.all.add(position)
+    const others = this.byKey.get(position.key)
+    if (others) others.push(position)
+    else this.byKey.set(position.key, [position])
+  }
+
+  /** Removes the oldest replies while there are more than `countMax`, or they are from before `beforeMs`. */
+  trim(countMax: number, beforeMs: number): void {
+    for (const position of this.all) {
+      if (this.all.size <= countMax && position.atMs >= beforeMs) break
+      this.all.delete(position)
+      const ofKey = this.byKey.get(position.key)!
+      ofKey.shift()
+      if (ofKey.length === 0) this.byKey.delete(position.key)
+    }
+  }
 }
 
 export class Replies {
@@ -94,8 +132,8 @@ export class Replies {
   readonly #state: SectionState
   readonly #keysMax: number
   readonly #ageMs: number
-  /** By key, oldest first. Built on first use: most requests have no key, and many workers may open at once. */
-  #index: Map<string, ReplyPosition> | undefined
+  /** Built on first use: most requests have no key, and many workers may open at once. */
+  #index: ReplyIndex | undefined
   #firstPage = 0
   #lastPage = 0
 
@@ -105,13 +143,21 @@ export class Replies {
     this.#ageMs = limits.ageMs ?? AGE_MS_DEFAULT
   }
 
-  get(key: string, nowMs: number): KeptReply | undefined {
-    const position = this.#positions.get(key)
-    if (position === undefined || nowMs - position.atMs > this.#ageMs) return undefined
-    return replyAt(this.#page(position.page)!, position.at)
+  /**
+   * The reply to an earlier request with the key that `user` may have sent. Without a name on either side that may be
+   * anybody's: the same user can also come by a way that does not name them.
+   */
+  get(key: string, nowMs: number, user = ''): KeptReply | undefined {
+    const position = this.#positions.byKey.get(key)?.findLast((one) => {
+      if (nowMs - one.atMs > this.#ageMs) return false
+      if (user === '') return true
+      one.user ??= this.#replyAt(one).holder?.user ?? ''
+      return one.user === user || one.user === ''
+    })
+    return position && this.#replyAt(position)
   }
 
-  get #positions(): Map<string, ReplyPosition> {
+  get #positions(): ReplyIndex {
     this.#index ??= this.#read()
     return this.#index
   }
@@ -127,16 +173,16 @@ export class Replies {
     }
     this.#state.setReserved(PREFIX + page, value.bytes)
     this.#lastPage = page
-    setLast(positions, key, { atMs: reply.atMs, page, at: value.at })
-    this.#removeExpired(positions, reply.atMs)
-    const [first] = positions.values()
-    while (this.#firstPage < first!.page)
+    positions.add({ key, atMs: reply.atMs, page, at: value.at })
+    positions.trim(this.#keysMax, reply.atMs - this.#ageMs)
+    const first = positions.first!
+    while (this.#firstPage < first.page)
       this.#state.setReserved(PREFIX + this.#firstPage++, undefined)
   }
 
   /** When the last reply expires, by the wall clock. Undefined: there is none. */
   get expireMs(): number | undefined {
-    const last = Array.from(this.#positions.values()).at(-1)
+    const last = Array.from(this.#positions.all).at(-1)
     return last && last.atMs + this.#ageMs
   }
 
@@ -152,7 +198,7 @@ export class Replies {
     this.#index = undefined
   }
 
-  #read(): Map<string, ReplyPosition> {
+  #read(): ReplyIndex {
     const pages: number[] = []
     for (const name of this.#state.sections.keys()) {
       if (isReplies(name)) pages.push(Number(name.slice(PREFIX.length)))
@@ -160,31 +206,20 @@ export class Replies {
     pages.sort((a, b) => a - b)
     this.#firstPage = pages[0] ?? 0
     this.#lastPage = pages.at(-1) ?? 0
-    const positions = new Map<string, ReplyPosition>()
+    const positions = new ReplyIndex()
     for (const page of pages) {
-      for (const { key, atMs, at } of repliesIn(this.#page(page)!)) {
-        setLast(positions, key, { atMs, page, at })
-      }
+      for (const reply of repliesIn(this.#page(page)!)) positions.add({ ...reply, page })
     }
     // Removed replies stay in their page while it has others.
-    this.#removeExpired(positions, Number.NEGATIVE_INFINITY)
+    positions.trim(this.#keysMax, Number.NEGATIVE_INFINITY)
     return positions
+  }
+
+  #replyAt({ page, at }: ReplyPosition): KeptReply {
+    return replyAt(this.#page(page)!, at)
   }
 
   #page(page: number): Uint8Array | undefined {
     return this.#state.reserved(PREFIX + page)
   }
-
-  #removeExpired(positions: Map<string, ReplyPosition>, nowMs: number): void {
-    for (const [key, { atMs }] of positions) {
-      if (positions.size <= this.#keysMax && nowMs - atMs <= this.#ageMs) break
-      positions.delete(key)
-    }
-  }
-}
-
-/** Puts a reply last, even if the key had an older one. */
-function setLast(positions: Map<string, ReplyPosition>, key: string, at: ReplyPosition): void {
-  positions.delete(key)
-  positions.set(key, at)
 }

@@ -1,0 +1,72 @@
+/**
+ * Who sent a request with an `Idempotency-Key`. Only they get its reply again. Users with a name have keys of their own.
+ * Other credentials may be another user's or the same user's renewed ones, so a request with them is refused: neither a
+ * new run nor the reply would be right for both.
+ */
+import { hash } from 'node:crypto'
+import { HEADER } from './headers.ts'
+
+/** Both parts are digests, or empty. */
+export interface KeyHolder {
+  /** The user that the front has identified, by a login or a certificate. */
+  readonly user: string
+  /** What else the sender has shown. */
+  readonly credentials: string
+}
+
+interface Headers {
+  list(name: string): string | undefined
+}
+
+/** In base64: 132 bits. A worker saves a thousand of them. */
+const DIGEST_LENGTH = 22
+
+/** The digests differ for each key, so stored replies do not show which have the same sender. */
+export function keyHolder(key: string, user: string, credentials: string): KeyHolder {
+  const digest = (text: string): string =>
+    text === '' ? '' : hash('sha256', `${key}\n${text}`, 'base64').slice(0, DIGEST_LENGTH)
+  return { user: digest(user), credentials: digest(credentials) }
+}
+
+/** What an application may know its users by. Cookies count last, because they also change for other reasons. */
+export function credentialsIn(headers: Headers): string {
+  const tokens = [headers.list('authorization'), headers.list('x-api-key')]
+  if (tokens.some((token) => token !== undefined)) return tokens.join('\n')
+  return headers.list('cookie') ?? ''
+}
+
+export function formatHolder({ user, credentials }: KeyHolder): string {
+  return `${user};${credentials}`
+}
+
+/** The holder of the key of a request. Undefined: code of the application calls with a key of its own. */
+export function holderIn(headers: Headers, key: string, isCall: boolean): KeyHolder | undefined {
+  const named = headers.list(HEADER.holder)
+  if (named !== undefined) {
+    const [user = '', credentials = ''] = named.split(';')
+    return { user, credentials }
+  }
+  const credentials = credentialsIn(headers)
+  return isCall && credentials === '' ? undefined : keyHolder(key, '', credentials)
+}
+
+/** A request with a key, for which code makes calls. */
+export interface KeyedRequest {
+  readonly key: string
+  /** Path and query. */
+  readonly target: string
+  readonly holder: KeyHolder | undefined
+}
+
+/**
+ * The holder of the key of a call, if that was made from the key of the request. Only a request that is passed on runs
+ * for each user: otherwise users could choose a key of the application, and have its call applied once for each of them.
+ */
+export function holderOfCall(
+  call: { readonly key: string; readonly url: string },
+  { key, target, holder }: KeyedRequest,
+): KeyHolder | undefined {
+  if (holder === undefined || !call.key.includes(key)) return undefined
+  if (call.key === key && call.url === target) return holder
+  return { user: '', credentials: holder.user + holder.credentials }
+}
