@@ -4,7 +4,7 @@ import type { IncomingMessage, ServerResponse } from 'node:http'
 import { isIP } from 'node:net'
 import { isLoopback } from '../base/address.ts'
 import { AriesError } from '../base/errors.ts'
-import { adminTokens, matchesInConstantTime } from '../base/keys.ts'
+import { adminTokens, matchesInConstantTime, withSpellings } from '../base/keys.ts'
 import type { Logger } from '../base/log.ts'
 import type { Config } from '../config/schema.ts'
 import { canBeRead, plainRefused } from '../net/member-tls.ts'
@@ -62,7 +62,11 @@ export class Guard {
   #hasKey({ headers }: GuardedRequest): boolean {
     const keys = this.#init.keys()
     const shown = headers[HEADER.auth]?.toString() ?? credentials(headers.authorization, 'bearer')
-    return shown !== undefined && keys.length > 0 && matchesInConstantTime(adminTokens(keys), shown)
+    return (
+      shown !== undefined &&
+      keys.length > 0 &&
+      matchesInConstantTime(adminTokens(withSpellings(keys)), shown)
+    )
   }
 
   #hasPassword(endpoint: AdminEndpoint, { headers }: GuardedRequest): boolean {

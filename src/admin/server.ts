@@ -2,7 +2,7 @@ import type { IncomingMessage, Server, ServerResponse } from 'node:http'
 import { pipeline } from 'node:stream/promises'
 import { AriesError, toAriesError } from '../base/errors.ts'
 import { parseWorkerId } from '../base/identity.ts'
-import { tlsKeysOf } from '../base/keys.ts'
+import { tlsKeysOf, withSpellings } from '../base/keys.ts'
 import { closeNow, listenOn } from '../base/listen.ts'
 import type { Logger } from '../base/log.ts'
 import { createServer } from '../base/node-http.ts'
@@ -62,7 +62,7 @@ export class AdminServer {
     this.#server = createServer((request, response) => void this.#serve(request, response))
     this.#tls = acceptTls(this.#server, {
       get tlsKeys() {
-        return tlsKeysOf(keys.keys)
+        return tlsKeysOf(withSpellings(keys.keys))
       },
     })
     deps.clusterKeys?.attach(this.#server)

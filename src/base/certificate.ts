@@ -2,7 +2,7 @@
 import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import { AriesError } from './errors.ts'
-import { decodeText } from './files.ts'
+import { decodeText } from './text.ts'
 
 export interface CertificateFiles {
   readonly cert: string

@@ -1,4 +1,4 @@
-/** Reads text files in the encodings that editors use, and creates folders and temporary files. */
+/** Creates folders and temporary files, and notices changes of files. */
 
 import { randomUUID } from 'node:crypto'
 import {
@@ -11,7 +11,7 @@ import {
   unlinkSync,
   writeSync,
 } from 'node:fs'
-import { readFile, stat } from 'node:fs/promises'
+import { stat } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { AriesError, type ErrorCode } from './errors.ts'
@@ -90,25 +90,4 @@ export async function fileFingerprint(file: string): Promise<string> {
   } catch {
     return 'absent'
   }
-}
-
-export const UNREADABLE = '\ufffd'
-
-export const UNREADABLE_MESSAGE =
-  'has a character in an older encoding such as Windows-1252; save the file as UTF-8'
-
-export async function readText(file: string): Promise<string> {
-  return decodeText(await readFile(file))
-}
-
-/** Decodes UTF-8 and UTF-16, without the byte-order mark. Characters in other encodings become `UNREADABLE`. */
-export function decodeText(bytes: Buffer): string {
-  return new TextDecoder(encodingOf(bytes)).decode(bytes).replace(/\r(?!\n)/g, '\n')
-}
-
-/** Detects UTF-16 by the byte-order mark or by the first character, which is always ASCII in these files. */
-function encodingOf([first, second]: Buffer): string {
-  if ((first === 0xff && second === 0xfe) || (first && second === 0)) return 'utf-16le'
-  if ((first === 0xfe && second === 0xff) || (first === 0 && second)) return 'utf-16be'
-  return 'utf-8'
 }

@@ -21,6 +21,19 @@ export function adminTokens(keys: readonly string[]): string[] {
   return keys.map((key) => deriveKeyHex(key, 'aries admin'))
 }
 
+/**
+ * The keys, and after them the other spellings of each that members accept. Windows leaves a byte-order mark, a
+ * carriage return or a space in variables. A member uses its key as it got it, because one of release 0.3.0 that got
+ * the same accepts nothing else.
+ */
+export function withSpellings(keys: readonly string[]): string[] {
+  const spellings = keys.flatMap((each) => {
+    const key = each.trim()
+    return [key, `${key}\r`, `\ufeff${key}`, `\ufeff${key}\r`, `${key} `, `${key} \r`]
+  })
+  return [...new Set([...keys, ...spellings])]
+}
+
 function deriveKey(key: string, purpose: string): Buffer {
   return Buffer.from(hkdfSync('sha256', key, '', purpose, 32))
 }
@@ -59,7 +72,8 @@ export function tokenSet(
   { encrypts, requiresTls }: Pick<MemberCredentials, 'encrypts' | 'requiresTls'>,
 ): MemberCredentials {
   if (keys.length === 0) return NO_TOKENS
-  return { tokens: dataTokens(keys), tlsKeys: tlsKeysOf(keys), encrypts, requiresTls }
+  const accepted = withSpellings(keys)
+  return { tokens: dataTokens(accepted), tlsKeys: tlsKeysOf(accepted), encrypts, requiresTls }
 }
 
 export function tlsKeysOf(keys: readonly string[]): TlsKey[] {
@@ -108,19 +122,16 @@ export class Tokens {
   }
 }
 
-/** Whether `received` is one of the tokens. The time depends only on its length. */
+/** Whether `received` is one of the tokens. The time of a refusal depends only on its length. */
 export function matchesInConstantTime(
   tokens: readonly string[],
   received: string | undefined,
 ): boolean {
   const bytes = Buffer.from(received ?? '')
-  let isAccepted = false
-  for (const token of tokens) {
+  return tokens.some((token) => {
     const expected = Buffer.from(token)
-    const equal = bytes.length === expected.length && timingSafeEqual(bytes, expected)
-    isAccepted ||= equal
-  }
-  return isAccepted
+    return bytes.length === expected.length && timingSafeEqual(bytes, expected)
+  })
 }
 
 /** Maximum number of keys that a member accepts. A rotation needs two. */

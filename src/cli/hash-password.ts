@@ -3,6 +3,7 @@ import { createInterface } from 'node:readline/promises'
 import { Writable } from 'node:stream'
 import { AriesError } from '../base/errors.ts'
 import { hashPassword } from '../base/passwords.ts'
+import { textOf } from '../base/text.ts'
 import { print } from './terminal/output.ts'
 
 export async function printPasswordHash(): Promise<void> {
@@ -31,6 +32,10 @@ async function typed(): Promise<string> {
 }
 
 async function firstLine(): Promise<string> {
-  for await (const line of createInterface({ input: process.stdin })) return line
-  return ''
+  const pieces: Buffer[] = []
+  for await (const piece of process.stdin) {
+    pieces.push(piece)
+    if (piece.includes('\n')) break
+  }
+  return textOf(Buffer.concat(pieces), 'the standard input').split(/\r?\n/, 1)[0]!
 }

@@ -4,6 +4,7 @@ import { findPackageJSON } from 'node:module'
 import { basename, dirname, join, relative, resolve } from 'node:path'
 import { AriesError } from '../base/errors.ts'
 import { ensureFolder } from '../base/files.ts'
+import { decodeText } from '../base/text.ts'
 import { formatFile } from '../config/text/problems.ts'
 import { wranglerFileIn } from '../config/wrangler/names.ts'
 import {
@@ -100,7 +101,7 @@ export function ariesSource(folder = dirname(findPackageJSON(import.meta.url)!))
 
 function readJson(file: string): unknown {
   try {
-    return JSON.parse(readFileSync(file, 'utf8'))
+    return JSON.parse(decodeText(readFileSync(file)))
   } catch {
     return {}
   }

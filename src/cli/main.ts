@@ -1,6 +1,8 @@
 /** Entry point of the `aries` process. */
+import { cleanOwnVariables } from '../config/environment.ts'
 import { commandLine } from './command-line.ts'
 import { handleOutputErrors } from './terminal/output.ts'
 
+cleanOwnVariables()
 handleOutputErrors()
 process.exitCode = await commandLine(process.argv.slice(2))

@@ -2,9 +2,10 @@
 import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { builtinModules, createRequire } from 'node:module'
-import { dirname, join } from 'node:path'
+import { dirname, extname, join } from 'node:path'
 import type { OnLoadResult, OnResolveArgs, OnResolveResult, Plugin, PluginBuild } from 'esbuild'
 import { entryUrl } from '../base/child-process.ts'
+import { type Syntax, textOf } from '../base/text.ts'
 import type { CloudflareProject } from '../config/wrangler/project.ts'
 
 /** Namespaces for esbuild: modules that are generated here, and files that are not code. */
@@ -87,12 +88,17 @@ function addFiles(build: PluginBuild, { bundle }: CloudflareProject): void {
     return find(args, patterns.find(({ pattern }) => pattern.test(args.path))!.type)
   })
   build.onLoad({ filter: /./, namespace: FILES }, async ({ path, pluginData }) => {
-    return LOADERS[pluginData as FileType](await readFile(path))
+    return LOADERS[pluginData as FileType](await readFile(path), path)
   })
 }
 
-const LOADERS: Readonly<Record<FileType, (bytes: Buffer) => OnLoadResult>> = {
-  Text: (contents) => ({ contents, loader: 'text' }),
+const SYNTAX_BY_ENDING: Readonly<Record<string, Syntax>> = { '.sql': 'sql', '.html': 'html' }
+
+const LOADERS: Readonly<Record<FileType, (bytes: Buffer, file: string) => OnLoadResult>> = {
+  Text: (bytes, file) => ({
+    contents: textOf(bytes, file, SYNTAX_BY_ENDING[extname(file)]),
+    loader: 'text',
+  }),
   Data: (bytes) => ({ contents: `export default ${bufferText(bytes)}` }),
   CompiledWasm: (bytes) => ({
     contents: `export default new WebAssembly.Module(${bufferText(bytes)})`,

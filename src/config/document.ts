@@ -1,3 +1,4 @@
+import { readFile } from 'node:fs/promises'
 import {
   type Document,
   isMap,
@@ -10,13 +11,14 @@ import {
   type Scalar,
   visit,
 } from 'yaml'
-import { readText, UNREADABLE, UNREADABLE_MESSAGE } from '../base/files.ts'
+import { decodeText, UNREADABLE, UNREADABLE_MESSAGE, ZERO_MESSAGE } from '../base/text.ts'
 import {
   bareVariable,
   type Environment,
   interpolate,
   maskVariables,
   unmask,
+  verbatim,
 } from './text/interpolate.ts'
 import { namesIn } from './text/key-parts.ts'
 import { formatPath, type KeyPath, type Position, type Problems } from './text/problems.ts'
@@ -34,7 +36,8 @@ export class ConfigDocument {
   readonly #lines = new LineCounter()
   readonly #text: string
   readonly #conversions: string[] = []
-  readonly #interpolated = new Set<Scalar>()
+  /** The scalars with variables, and their text with the values exactly as the environment has them. */
+  readonly #interpolated = new Map<Scalar, string>()
   #data: unknown
 
   private constructor(file: string, text: string, problems: Problems) {
@@ -57,7 +60,7 @@ export class ConfigDocument {
   ): Promise<ConfigDocument | undefined> {
     let text: string
     try {
-      text = generatedText(file) ?? (await readText(file))
+      text = generatedText(file) ?? decodeText(await readFile(file))
     } catch (error) {
       const { code, message } = error as NodeJS.ErrnoException
       problems.addAt(file, undefined, code === 'ENOENT' ? 'there is no such file' : message)
@@ -93,6 +96,15 @@ export class ConfigDocument {
   /** The value of a setting at the top level. */
   setting(name: string): unknown {
     return (Object(this.data) as Readonly<Record<string, unknown>>)[name]
+  }
+
+  /** Like `setting`, but variables keep the marks and line ends that Windows has left in them. */
+  verbatim(name: string): unknown {
+    const at = (path: KeyPath, value: unknown): unknown => {
+      return this.#interpolated.get(this.#nodeAt(path) as Scalar) ?? value
+    }
+    const value = this.setting(name)
+    return Array.isArray(value) ? value.map((each, i) => at([name, i], each)) : at([name], value)
   }
 
   /** The entries of the list `name` with their paths, or none if it is not a list. */
@@ -202,6 +214,11 @@ export class ConfigDocument {
   }
 
   #checkSyntax(): void {
+    const zero = this.#text.indexOf('\0')
+    if (zero >= 0) {
+      this.#addAt(zero, ZERO_MESSAGE)
+      return
+    }
     const masked = maskVariables(this.#text)
     const mistakes = parseMistakes(this.#doc, masked)
     for (const { offset, words } of mistakes.length > 0 ? mistakes : oddities(this.#doc, masked)) {
@@ -211,7 +228,8 @@ export class ConfigDocument {
 
   #inlineAliases(): void {
     const mistake = inlineAliases(this.#doc, (from, to) => {
-      if (this.#interpolated.has(from)) this.#interpolated.add(to)
+      const text = this.#interpolated.get(from)
+      if (text !== undefined) this.#interpolated.set(to, text)
     })
     if (mistake) this.#addAt(mistake.offset, mistake.words)
   }
@@ -234,7 +252,7 @@ export class ConfigDocument {
         const hint = problems.length > 0 ? segmentHint(written, ancestors) : ''
         for (const words of problems) this.#addAt(offset, words + hint)
         scalar.value = text
-        this.#interpolated.add(scalar)
+        this.#interpolated.set(scalar, verbatim(written, env))
       },
     })
   }

@@ -1,12 +1,25 @@
 /** The values for `${VAR}`. A file can override the environment, which stays the same while a process runs. */
 import { accessSync, constants } from 'node:fs'
+import { readFile } from 'node:fs/promises'
 import { resolve } from 'node:path'
-import { readText, reasonOf } from '../base/files.ts'
+import { reasonOf } from '../base/files.ts'
+import { cleanValue, decodeText } from '../base/text.ts'
 import type { Environment } from './text/interpolate.ts'
 
 const NAME = 'ARIES_ENVIRONMENT_FILE'
 /** An assignment as systemd and shells write it, with double, single or no quotes. */
 const LINE = /^[ \t]*([A-Za-z_]\w*)=[ \t]*(?:"((?:\\[\s\S]|[^"\\])*)"|'([^']*)'|(.*?))[ \t\r]*$/gm
+
+/** Variables that Aries and its driver for PostgreSQL read by name. The cluster key stays as it is. */
+const OWN =
+  /^(?:ARIES_(?:ADMIN|CONFIG|ENVIRONMENT_FILE|LOG|RESTART_CODE|SOCKETS)|CLOUDFLARE_ENV|NODE_ENV|PG[A-Z]+)$/
+
+/** Removes what a file from Windows has left in these variables, also for the processes that this one starts. */
+export function cleanOwnVariables(): void {
+  for (const [name, value = ''] of Object.entries(process.env)) {
+    if (OWN.test(name)) process.env[name] = cleanValue(value)
+  }
+}
 
 /** Absolute path of the file, if one is set. */
 export function environmentFile(): string | undefined {
@@ -31,7 +44,8 @@ export async function currentEnvironment(): Promise<Environment> {
   const file = environmentFile()
   if (file === undefined) return process.env
   // If the file cannot be read, the process uses the environment that it was started with.
-  const text = await readText(file).catch(() => '')
+  // A garbled value is refused where it is used.
+  const text = await readFile(file).then(decodeText, () => '')
   return { ...process.env, ...valuesIn(text) }
 }
 

@@ -2,8 +2,8 @@
 import { existsSync } from 'node:fs'
 import { chmod, chown, realpath, rename, rm, stat, writeFile } from 'node:fs/promises'
 import { dirname, resolve } from 'node:path'
-import { readText, UNREADABLE, UNREADABLE_MESSAGE } from '../base/files.ts'
 import { KEY_CHARACTERS_MIN, KEYS_MAX } from '../base/keys.ts'
+import { readText } from '../base/text.ts'
 import type { ConfigDocument } from './document.ts'
 import type { Config } from './schema.ts'
 
@@ -59,7 +59,10 @@ export async function resolveKeys(
   return { keys, keyFile: undefined }
 }
 
-/** Splits the value of `key`. `$(cat FILE)` of a key file gives several keys during a rotation. */
+/**
+ * Splits the value of `key`. `$(cat FILE)` of a key file gives several keys during a rotation. A single line is not
+ * trimmed: see `withSpellings`.
+ */
 export function keysOf(text: string): string[] {
   return text.includes('\n') ? keysIn(text) : [text]
 }
@@ -85,9 +88,8 @@ async function readKeyFile(file: string): Promise<string[] | string> {
         uid === 0 ? 'chmod 640 on it, or set defaultMode 0440 of a secret' : 'chmod 600 on it'
       return `other users can access the key file (mode ${(mode & 0o777).toString(8)}); run ${how}`
     }
-    const keys = keysIn(await readText(file))
+    const keys = keysIn(await readText(file, 'lines'))
     if (keys.length === 0) return `the key file is empty; ${HOW}`
-    if (keys.join('').includes(UNREADABLE)) return `a key ${UNREADABLE_MESSAGE}`
     return keysProblem(keys)?.words ?? keys
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException
@@ -114,7 +116,7 @@ function keysProblem(keys: readonly string[]): { words: string; index: number } 
 export async function writeKeyFile(file: string, keys: readonly string[]): Promise<void> {
   const target = await realpath(file)
   const draft = `${target}.${process.pid}.new`
-  const [before, { mode, uid, gid }] = await Promise.all([readText(target), stat(target)])
+  const [before, { mode, uid, gid }] = await Promise.all([readText(target, 'lines'), stat(target)])
   try {
     await writeFile(draft, withKeys(before, keys), { mode: 0o600, flush: true })
     // If root writes the file, the members must still be able to read it.

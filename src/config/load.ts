@@ -1,3 +1,4 @@
+import { existsSync } from 'node:fs'
 import { dirname, resolve } from 'node:path'
 import { parseAddress, UNIX_PREFIX, unixPath } from '../base/address.ts'
 import type { CertificateFiles } from '../base/certificate.ts'
@@ -9,6 +10,7 @@ import { validate } from './issues.ts'
 import { memberFiles, resolveKeys } from './keys.ts'
 import { checkDoubles, type Listen, listenerListens } from './listens.ts'
 import { checkMap } from './map.ts'
+import { foreignPathHint } from './paths.ts'
 import { checkRoutes, checkUpstreams } from './route-checks.ts'
 import { nodeKeyOf } from './routes.ts'
 import { DEV } from './running.ts'
@@ -16,7 +18,7 @@ import { checkSchedules, schedulesByClass, schedulesIn } from './schedules.ts'
 import { resolveClasses } from './schema/classes.ts'
 import { listenerSchema } from './schema/listeners.ts'
 import { mapSchema } from './schema/map.ts'
-import { type Config, configSchema, type Listener } from './schema.ts'
+import { type Config, type ConfigFile, configSchema, type Listener } from './schema.ts'
 import { resolveStore, sqliteFile, storeProblem } from './store.ts'
 import { listenWords } from './text/address-words.ts'
 import type { Environment } from './text/interpolate.ts'
@@ -78,10 +80,14 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
   })
   await checkSchedules(document)
   const listens = checkListeners(document)
+  if (parsed) checkCreatedPaths(document, parsed)
   const store = document.setting('store')
   const storeWords = typeof store === 'string' ? storeProblem(store) : undefined
   if (storeWords) document.add(['store'], storeWords)
-  const keys = await resolveKeys(document, Object(document.data))
+  const keys = await resolveKeys(document, {
+    ...Object(document.data),
+    key: document.verbatim('key'),
+  })
   if (mapDocument !== undefined) {
     const { machines, exposed, listens: others } = checkMap(mapDocument)
     // The default is SQLite, too.
@@ -111,7 +117,7 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
     mapFile,
     map,
     host: { ...parsed.host, freezeState: parsed.host.freezeState ?? env[DEV] === '1' },
-    store: resolveStore(parsed.store, folder),
+    store: storeOf(document, parsed.store),
     accessLog: parsed.accessLog && {
       ...parsed.accessLog,
       file: parsed.accessLog.file === STDOUT ? STDOUT : resolve(folder, parsed.accessLog.file),
@@ -137,6 +143,30 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
       parsed.classes,
       schedulesByClass(parsed.schedules, project),
     ),
+  }
+}
+
+/** A store whose name has the carriage return of a variable keeps its data: a clean name would begin an empty one. */
+function storeOf(document: ConfigDocument, store: string): string {
+  const folder = dirname(document.file)
+  const clean = resolveStore(store, folder)
+  const given = resolveStore(String(document.verbatim('store') ?? store), folder)
+  return given !== clean && existsSync(sqliteFile(given) ?? '') ? given : clean
+}
+
+/** Members create these files, so a foreign path would not fail by itself. */
+function checkCreatedPaths(document: ConfigDocument, config: ConfigFile): void {
+  const check = (at: KeyPath, path: string | undefined): void => {
+    const hint = path && foreignPathHint(resolve(dirname(document.file), path))
+    if (hint) document.add(at, `is not a path of this system; ${hint}`)
+  }
+  check(['store'], sqliteFile(config.store))
+  check(['accessLog', 'file'], config.accessLog?.file)
+  check(['jobs', 'output'], config.jobs.output)
+  if (config.certificate) check(['keyFile'], config.keyFile)
+  for (const [i, each] of config.listeners.entries()) {
+    if ('http' in each) check(['listeners', i, 'http'], unixPath(each.http))
+    else check(['listeners', i, 'tcp'], unixPath(each.tcp))
   }
 }
 

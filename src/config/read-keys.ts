@@ -2,7 +2,7 @@ import { dirname } from 'node:path'
 import { ConfigDocument } from './document.ts'
 import { memberFiles, resolveKeys } from './keys.ts'
 import type { Config } from './schema.ts'
-import { interpolate } from './text/interpolate.ts'
+import { interpolate, verbatim } from './text/interpolate.ts'
 import { Problems } from './text/problems.ts'
 
 const NAMES = ['key', 'keyFile', 'certificate', 'encryption'] as const
@@ -21,7 +21,7 @@ export async function readKeys(
     [N in (typeof NAMES)[number]]?: unknown
   }
   const data = {
-    key: Array.isArray(key) ? key.map(interpolated) : interpolated(key),
+    key: Array.isArray(key) ? key.map(asGiven) : asGiven(key),
     keyFile: interpolated(keyFile),
   }
   const { keys } = await resolveKeys(document, data)
@@ -45,4 +45,8 @@ async function certificateFiles(certificate: unknown) {
 
 function interpolated(value: unknown): unknown {
   return typeof value === 'string' ? interpolate(value, process.env).text : value
+}
+
+function asGiven(key: unknown): unknown {
+  return typeof key === 'string' ? verbatim(key, process.env) : key
 }

@@ -5,7 +5,7 @@ import { parseUpstream } from '../base/address.ts'
 import { isClassName } from '../base/identity.ts'
 import type { ConfigDocument } from './document.ts'
 import { moduleName } from './module-name.ts'
-import { pathHint } from './path-hint.ts'
+import { pathHint } from './paths.ts'
 import {
   checkPlaces,
   hasPlaceholder,
@@ -277,7 +277,6 @@ async function moduleProblem(file: string, configFile: string): Promise<string |
   try {
     return (await stat(file)).isFile() ? undefined : `${formatFile(file)} is not a file`
   } catch {
-    const hint = process.platform !== 'win32' && file.includes('\\') ? '; write / for \\' : ''
-    return `there is no file ${formatFile(file)}${hint || pathHint(file, configFile)}`
+    return `there is no file ${formatFile(file)}${pathHint(file, configFile)}`
   }
 }

@@ -2,6 +2,7 @@
 import { existsSync } from 'node:fs'
 import { basename, dirname, resolve } from 'node:path'
 import { suggest } from '../base/suggest.ts'
+import { EncodingError } from '../base/text.ts'
 import { valueAt, words } from './issues.ts'
 import type { Environment } from './text/interpolate.ts'
 import { formatFile, type KeyPath, Problems } from './text/problems.ts'
@@ -40,8 +41,10 @@ export function readProject(
     const files = new Set([document.file, named, redirectOf(named)])
     return project && { ...project, files: [...files, ...project.files] }
   } catch (error) {
-    if (!(error instanceof WranglerFileError)) throw error
-    problems.addAt(error.file, error.position, error.message)
+    if (error instanceof EncodingError) problems.addAt(error.file, error.position, error.words)
+    else if (error instanceof WranglerFileError)
+      problems.addAt(error.file, error.position, error.message)
+    else throw error
     return undefined
   }
 }
@@ -81,7 +84,12 @@ class ProjectReader {
     const isNamed = isEnvironment && 'name' in Object(valueAt(this.#document.data, this.#at))
     const name = isEnvironment && !isNamed ? `${named}-${environment}` : named
     const classes = objectClasses(data, name)
-    const variables = variablesOf(data, { folder: this.#init.folder, environment, env })
+    const variables = variablesOf(data, {
+      folder: this.#init.folder,
+      environment,
+      env,
+      refuse: (words) => this.#refuse([], words),
+    })
     this.#checkSecrets(variables.missing)
     this.#checkAssets(data, folder)
     this.#checkFlags(data)

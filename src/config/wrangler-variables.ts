@@ -1,8 +1,7 @@
 /** Reads the variables and secrets of a project, from the same files and in the same order as `wrangler dev`. */
-import { readFileSync } from 'node:fs'
 import { basename, join } from 'node:path'
-import { parseEnv } from 'node:util'
-import { decodeText } from '../base/files.ts'
+import { cleanValue, valueProblem } from '../base/text.ts'
+import { readDotEnv } from './dot-env.ts'
 import { DEV } from './running.ts'
 import type { Environment } from './text/interpolate.ts'
 import type { Wrangler } from './wrangler/schema.ts'
@@ -22,6 +21,8 @@ interface VariablesInit {
   /** The environment of the project, for example `staging`. */
   readonly environment: string | undefined
   readonly env: Environment
+  /** Called for a secret that cannot be used. */
+  refuse(words: string): void
 }
 
 /**
@@ -30,7 +31,7 @@ interface VariablesInit {
  */
 export function variablesOf(
   { vars = {}, secrets }: Pick<Wrangler, 'vars' | 'secrets'>,
-  { folder, environment, env }: VariablesInit,
+  { folder, environment, env, refuse }: VariablesInit,
 ): Variables {
   const required = secrets?.required ?? []
   const files = namesFor(environment).map((names) => names.map((name) => join(folder, name)))
@@ -42,7 +43,11 @@ export function variablesOf(
   const values: Record<string, unknown> = { ...vars }
   const missing: string[] = []
   const secretOf = (name: string): string | undefined => {
-    return env[DEV] === '1' ? (found[name] ?? env[name]) : (env[name] ?? found[name])
+    const given = env[name]
+    if (given === undefined || (env[DEV] === '1' && name in found)) return found[name]
+    const garbled = valueProblem(name, given)
+    if (garbled) refuse(garbled)
+    return cleanValue(given)
   }
   for (const name of names) {
     const value = secretOf(name)
@@ -66,9 +71,9 @@ function namesFor(environment: string | undefined): string[][] {
 
 function secretsIn(groups: readonly (readonly string[])[], env: Environment): NodeJS.Dict<string> {
   for (const files of groups) {
-    const texts = files.map(textOf).filter((text) => text !== undefined)
-    if (texts.length === 0) continue
-    const found = Object.assign({}, ...texts.map((text) => parseEnv(text))) as NodeJS.Dict<string>
+    const read = files.map(readDotEnv).filter((values) => values !== undefined)
+    if (read.length === 0) continue
+    const found = Object.assign({}, ...read) as NodeJS.Dict<string>
     return files.some((file) => basename(file) === '.env') ? expandReferences(found, env) : found
   }
   return {}
@@ -86,17 +91,8 @@ function expandReferences(values: NodeJS.Dict<string>, env: Environment): NodeJS
     done[name] = value.replace(REFERENCE, (_, short, long, fallback) => {
       const other = (short ?? long) as string | undefined
       if (other === undefined) return '$'
-      return (done[other] ?? values[other] ?? env[other]) || (fallback ?? '')
+      return (done[other] ?? values[other] ?? cleanValue(env[other] ?? '')) || (fallback ?? '')
     })
   }
   return done
-}
-
-function textOf(file: string): string | undefined {
-  try {
-    return decodeText(readFileSync(file))
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined
-    throw error
-  }
 }

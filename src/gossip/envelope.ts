@@ -7,7 +7,7 @@ import {
   randomInt,
 } from 'node:crypto'
 import { crc32 } from 'node:zlib'
-import { keyId } from '../base/keys.ts'
+import { keyId, withSpellings } from '../base/keys.ts'
 import { Writer } from './bytes.ts'
 import {
   HEADER_BYTES_MAX,
@@ -283,7 +283,7 @@ export class Envelope {
 }
 
 function byId(keys: readonly string[]): Map<string, string> {
-  return new Map(keys.map((key) => [keyId(key), key]))
+  return new Map(withSpellings(keys).map((key) => [keyId(key), key]))
 }
 
 function newRun(id: string, boot: number): MemberRun {

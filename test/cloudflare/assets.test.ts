@@ -219,3 +219,12 @@ t.test('answers conditional and range requests', async (t) => {
   }
   t.equal((await ask('/large.txt')).body, large)
 })
+
+t.test('rules are read as editors save them, and have paths in any script', async (t) => {
+  const saved = Buffer.from('\ufeff/köln /東京 301\r\n', 'utf16le') as never
+  t.equal(await answer(assets(t, {}, { _redirects: saved }), '/köln'), '301 /%E6%9D%B1%E4%BA%AC')
+  t.match(parseRedirects('/a /k\ufffdln', true), {
+    rules: { length: 0 },
+    mistakes: [{ words: /UTF-8/ }],
+  })
+})

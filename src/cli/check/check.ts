@@ -54,6 +54,15 @@ function ownStoreWarnings(config: Pick<Config, 'store' | 'listeners' | 'map'>): 
     : ['store: fronts on several machines need PostgreSQL, or a node, to share certificates']
 }
 
+/** Such a key looks like the right one. */
+function keyWarnings({ keys }: Pick<Config, 'keys'>): string[] {
+  return keys.some((key) => /^[\s"']|[\s"']$/.test(key))
+    ? [
+        'key: has a carriage return, a byte-order mark, a space or a quote at one end; see docs/guides/keys.md',
+      ]
+    : []
+}
+
 /** The permissions of users outside the group. */
 const OTHERS = 0o007
 
@@ -98,6 +107,7 @@ export async function check(options: ConfigOptions & { readonly json?: boolean }
     ...routeWarnings(config),
     ...gapWarnings(config),
     ...missingFiles(config),
+    ...keyWarnings(config),
     ...jobFolderWarnings(config),
     ...openStoreWarnings(config),
     ...ownStoreWarnings(config),

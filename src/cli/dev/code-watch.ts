@@ -7,6 +7,7 @@ import { type FSWatcher, realpathSync, statSync, watch } from 'node:fs'
 import { readdir, readFile, stat } from 'node:fs/promises'
 import { findPackageJSON } from 'node:module'
 import { basename, dirname, extname, join, resolve } from 'node:path'
+import { isSystemFile } from '../../base/text.ts'
 import type { Config } from '../../config/schema.ts'
 import { isWranglerFile } from '../../config/wrangler/names.ts'
 
@@ -25,7 +26,7 @@ interface Imports {
   readonly packages: ReadonlySet<string>
 }
 
-async function importsOf(modules: Iterable<string>): Promise<Imports> {
+export async function importsOf(modules: Iterable<string>): Promise<Imports> {
   const files = new Set(modules)
   const packages = new Set<string>()
   // The loop also visits files that are added during it.
@@ -185,7 +186,7 @@ export class CodeWatch {
 
   #isSource(file: string): boolean {
     const { files, folders } = this.#project
-    if (isWranglerFile(file)) return false
+    if (isWranglerFile(file) || isSystemFile(file)) return false
     const isBelow = (folder: string): boolean => file.startsWith(`${folder}/`)
     if (CODE.has(extname(file)) || this.#imported.has(file)) return true
     return files.includes(file) || folders.some(isBelow)

@@ -110,7 +110,7 @@ export async function dev(options: DevOptions): Promise<number> {
   let cluster: DevCluster | undefined
   let build: ProjectBuild | undefined
   const removeHandlers = handleStops(stopping.resolve, () => cluster?.kill())
-  const stopDotEnv = await loadDotEnv(remark)
+  const stopDotEnv = loadDotEnv(remark)
   try {
     // The members receive the configuration that this process loads.
     process.env[DEV] = '1'

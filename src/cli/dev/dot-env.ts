@@ -1,22 +1,19 @@
 /** Loads `.env` for the members of `aries dev`, as frameworks do during development. */
 import { type Stats, unwatchFile, watchFile } from 'node:fs'
 import { resolve } from 'node:path'
-import { parseEnv } from 'node:util'
-import { readText } from '../../base/files.ts'
+import { readDotEnv } from '../../config/dot-env.ts'
 
 const POLL_MS = 1000
 
 /** Variables that are already set take precedence. Returns a function that stops watching the file. */
-export async function loadDotEnv(tell: (line: string) => void): Promise<() => void> {
+export function loadDotEnv(tell: (line: string) => void): () => void {
   const file = resolve('.env')
   try {
-    for (const [name, value] of Object.entries(parseEnv(await readText(file)))) {
+    for (const [name, value] of Object.entries(readDotEnv(file) ?? {})) {
       process.env[name] ??= value
     }
   } catch (error) {
-    const { code, message } = error as NodeJS.ErrnoException
-    // Python projects have a folder with this name.
-    if (code !== 'ENOENT' && code !== 'EISDIR') tell(`.env has no effect: ${message}`)
+    tell(`.env has no effect: ${(error as Error).message}`)
   }
   const listener = (now: Stats, before: Stats): void => {
     // Node also calls it once for a file that does not exist.

@@ -2,6 +2,7 @@
 import { readdir, readFile, realpath, stat } from 'node:fs/promises'
 import { join, sep } from 'node:path'
 import { fileFingerprint } from '../../base/files.ts'
+import { decodeText } from '../../base/text.ts'
 import { formatFile } from '../../config/text/problems.ts'
 import type { AssetSettings } from '../../config/wrangler/project.ts'
 import { ignoredBy } from './ignored.ts'
@@ -76,7 +77,7 @@ async function topOf(folder: string): Promise<Top | undefined> {
 /** The lines of `_headers` and `_redirects` that have no effect, with the reason. */
 export async function ruleMistakes({ directory, html }: AssetSettings): Promise<string[]> {
   const read = (name: string): Promise<string> => {
-    return readFile(join(directory, name), 'utf8').catch(() => '')
+    return readFile(join(directory, name)).then(decodeText, () => '')
   }
   const parsed = {
     [HEADERS]: parseHeaders(await read(HEADERS)),
@@ -103,8 +104,8 @@ function following<T>(file: string, parse: (text: string) => T): () => Promise<T
     const now = await fileFingerprint(file)
     untilMs = performance.now() + FRESH_MS
     if (!parsed || now !== sign)
-      parsed = readFile(file, 'utf8')
-        .catch(() => '')
+      parsed = readFile(file)
+        .then(decodeText, () => '')
         .then(parse)
     sign = now
     return parsed

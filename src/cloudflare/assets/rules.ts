@@ -1,4 +1,5 @@
 /** The rules of `_headers` and `_redirects`: https://developers.cloudflare.com/workers/static-assets/ */
+import { UNREADABLE, UNREADABLE_MESSAGE } from '../../base/text.ts'
 
 /** Matches a request. Returns the values of `*` (`splat`) and the placeholders. */
 type Matches = (url: URL) => Readonly<Record<string, string>> | undefined
@@ -29,6 +30,8 @@ export function parseHeaders(text: string): Parsed<HeaderRule> {
   const mistakes: { line: number; words: string }[] = []
   let rule: { set: [string, string][]; removed: string[] } | undefined
   for (const { line, words } of linesOf(text)) {
+    const isGarbled = words.includes(UNREADABLE)
+    if (isGarbled) mistakes.push({ line, words: UNREADABLE_MESSAGE })
     if (/^(?:\/|\S+:\/\/)/.test(words)) {
       const matches = matcherOf(words)
       rule = { set: [], removed: [] }
@@ -37,6 +40,7 @@ export function parseHeaders(text: string): Parsed<HeaderRule> {
       continue
     }
     const [, name, value] = /^([^\s:]+):\s*(\S.*)$/.exec(words) ?? []
+    if (isGarbled) continue
     if (rule === undefined) mistakes.push({ line, words: 'stands before the first path' })
     else if (words.startsWith('! ')) rule.removed.push(words.slice(2).trim())
     else if (name === undefined)
@@ -63,7 +67,7 @@ export function parseRedirects(text: string, hasHtmlHandling: boolean): Parsed<R
     const matches = matcherOf(from)
     const written = { from, to, status, parts: parts.length, hasHtmlHandling }
     const wrong = redirectMistake(written) ?? (matches ? undefined : TWICE)
-    if (matches && !wrong) rules.push({ matches, to, status })
+    if (matches && !wrong) rules.push({ matches, to: escaped(to), status })
     else mistakes.push({ line, words: wrong! })
   }
   return { rules, mistakes }
@@ -79,6 +83,7 @@ interface RuleText {
 
 function redirectMistake(written: RuleText): string | undefined {
   const { from, to, status, parts, hasHtmlHandling } = written
+  if ((from + to).includes(UNREADABLE)) return UNREADABLE_MESSAGE
   if (parts < 2 || parts > 3) return 'needs two addresses and perhaps a status'
   if (!from.startsWith('/')) return 'must begin with a path'
   if (!/^(?:\/|https?:\/\/)/.test(to)) return 'must lead to a path or a URL'
@@ -101,7 +106,7 @@ function matcherOf(rule: string): Matches | undefined {
   const [, host, path] = /^https:\/\/([^/]+)(\/.*)?$/.exec(rule) ?? [undefined, undefined, rule]
   try {
     const hosts = host === undefined ? /^/ : patternOf(host, '[^/.]+')
-    const paths = patternOf(path ?? '/', '[^/]+')
+    const paths = patternOf(escaped(path ?? '/'), '[^/]+')
     return ({ hostname, pathname }) => {
       const [inHost, inPath] = [hosts.exec(hostname), paths.exec(pathname)]
       return inHost && inPath ? { ...inHost.groups, ...inPath.groups } : undefined
@@ -109,6 +114,11 @@ function matcherOf(rule: string): Matches | undefined {
   } catch {
     return undefined
   }
+}
+
+/** Spells other characters than ASCII as URLs do. */
+function escaped(address: string): string {
+  return address.replace(/\P{ASCII}+/gu, encodeURI)
 }
 
 function patternOf(text: string, segment: string): RegExp {

@@ -1,3 +1,5 @@
+import { cleanValue, valueProblem } from '../../base/text.ts'
+
 export type Environment = Readonly<Record<string, string | undefined>>
 
 const PLACEHOLDER = /\$\$\{|\$\{([^}]*)\}?/g
@@ -14,9 +16,9 @@ interface Interpolated {
 /**
  * Replaces `${VAR}` and `${VAR:-default}`. As in a shell, the default applies if VAR is unset or
  * empty. `$${` is an escaped `${`. This works on parsed scalars, so environment values cannot
- * change the structure of the file.
+ * change the structure of the file. `clean`: what is taken of each value.
  */
-export function interpolate(text: string, env: Environment): Interpolated {
+export function interpolate(text: string, env: Environment, clean = cleanValue): Interpolated {
   const problems: string[] = []
   const filled = text.replace(PLACEHOLDER, (whole, expression: string | undefined) => {
     if (whole === '$${') return '${'
@@ -26,7 +28,10 @@ export function interpolate(text: string, env: Environment): Interpolated {
       return ''
     }
     const [, name, fallback] = match
-    const value = env[name!]
+    const given = env[name!]
+    const value = given && clean(given)
+    const garbled = value && valueProblem(name!, value)
+    if (garbled) problems.push(garbled)
     if (fallback !== undefined) return value === undefined || value === '' ? fallback : value
     if (value === undefined) {
       problems.push(
@@ -36,6 +41,11 @@ export function interpolate(text: string, env: Environment): Interpolated {
     return value ?? ''
   })
   return { text: filled, problems }
+}
+
+/** Like `interpolate`, with each value exactly as the environment has it. */
+export function verbatim(text: string, env: Environment): string {
+  return interpolate(text, env, (value) => value).text
 }
 
 /** The name of a variable without braces, which is not replaced. */

@@ -1,4 +1,4 @@
-import { existsSync, readFileSync } from 'node:fs'
+import { existsSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import {
   findNodeAtLocation,
@@ -10,7 +10,7 @@ import {
 } from 'jsonc-parser'
 import { parse as parseToml, TomlError } from 'smol-toml'
 import { toAriesError } from '../../base/errors.ts'
-import { decodeText } from '../../base/files.ts'
+import { EncodingError, readTextSync } from '../../base/text.ts'
 import type { KeyPath, Position } from '../text/problems.ts'
 
 /** The file in which build tools, such as Cloudflare's plugin for Vite, name their wrangler file. */
@@ -18,12 +18,18 @@ export function redirectOf(file: string): string {
   return join(dirname(file), '.wrangler/deploy/config.json')
 }
 
+/** Wrangler and build tools take paths with backslashes on Windows, and the project must run here unchanged. */
+export function withSlashes(path: string): string {
+  return path.replaceAll('\\', '/')
+}
+
 /** The wrangler file of the built project, if a build tool has written one. */
 export function builtFileFor(file: string): string | undefined {
   const redirect = redirectOf(file)
   if (!existsSync(redirect)) return undefined
   const { configPath } = Object(new WranglerFile(redirect).data) as { configPath?: unknown }
-  const built = typeof configPath === 'string' && resolve(dirname(redirect), configPath)
+  const built =
+    typeof configPath === 'string' && resolve(dirname(redirect), withSlashes(configPath))
   return built && existsSync(built) ? built : undefined
 }
 
@@ -46,7 +52,7 @@ export class WranglerFile {
   readonly #text: string
   readonly #tree: Node | undefined
 
-  /** Throws `WranglerFileError` with the position of the first mistake. */
+  /** Throws `WranglerFileError` or `EncodingError` with the position of the first mistake. */
   constructor(file: string) {
     this.file = file
     this.#text = textOf(file)
@@ -101,8 +107,9 @@ function reasonIn(message: string): string {
 
 function textOf(file: string): string {
   try {
-    return decodeText(readFileSync(file))
+    return readTextSync(file, file.endsWith('.toml') ? 'settings' : 'script')
   } catch (error) {
+    if (error instanceof EncodingError) throw error
     throw new WranglerFileError(file, `cannot be read: ${toAriesError(error).message}`)
   }
 }

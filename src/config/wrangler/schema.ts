@@ -1,7 +1,15 @@
 /** The schema of the settings that Aries uses. `keys.ts` lists all keys. */
 import { z } from 'zod'
+import { withSlashes } from './file.ts'
 
 const names = z.array(z.string()).optional()
+const path = z
+  .string()
+  .refine(
+    (text) => process.platform === 'win32' || !/^[A-Z]:[\\/]/i.test(text),
+    'is on a drive of Windows; write a relative path',
+  )
+  .overwrite(withSlashes)
 const texts = z.record(z.string(), z.string())
 
 const migrationSchema = z.looseObject({
@@ -24,8 +32,8 @@ const exportSchema = z.looseObject({
 export const wranglerSchema = z.looseObject({
   name: z.string().optional(),
   account_id: z.string().optional(),
-  main: z.string().optional(),
-  tsconfig: z.string().optional(),
+  main: path.optional(),
+  tsconfig: path.optional(),
   jsx_factory: z.string().optional(),
   jsx_fragment: z.string().optional(),
   keep_names: z.boolean().optional(),
@@ -45,8 +53,8 @@ export const wranglerSchema = z.looseObject({
   build: z
     .looseObject({
       command: z.string().optional(),
-      cwd: z.string().optional(),
-      watch_dir: z.union([z.string(), z.array(z.string())]).optional(),
+      cwd: path.optional(),
+      watch_dir: z.union([path, z.array(path)]).optional(),
     })
     .optional(),
   vars: z.record(z.string(), z.unknown()).optional(),
@@ -75,7 +83,7 @@ export const wranglerSchema = z.looseObject({
   exports: z.record(z.string(), exportSchema).optional(),
   assets: z
     .looseObject({
-      directory: z.string().optional(),
+      directory: path.optional(),
       binding: z.string().optional(),
       html_handling: z
         .enum(['auto-trailing-slash', 'force-trailing-slash', 'drop-trailing-slash', 'none'])
@@ -92,7 +100,7 @@ export const wranglerSchema = z.looseObject({
       z.looseObject({
         binding: z.string(),
         database_name: z.string().optional(),
-        migrations_dir: z.string().optional(),
+        migrations_dir: path.optional(),
         migrations_table: z.string().optional(),
       }),
     )

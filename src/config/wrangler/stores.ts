@@ -1,8 +1,9 @@
 /** Settings of the products that Aries implements with workers: KV, D1, queues, rate limits and cron triggers. */
-import { readdirSync, readFileSync } from 'node:fs'
+import { readdirSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import type { AlarmRule } from '../../base/alarm-rule.ts'
 import { toAriesError } from '../../base/errors.ts'
+import { isSystemFile, readTextSync } from '../../base/text.ts'
 import type { Schedule } from '../schema/schedules.ts'
 import type { Problems } from '../text/problems.ts'
 import type { Wrangler } from './schema.ts'
@@ -108,11 +109,11 @@ export function storesOf(data: Wrangler, folder: string): StoreSettings {
 function migrationsIn(folder: string): Migration[] {
   let names: string[]
   try {
-    names = readdirSync(folder).filter((name) => name.endsWith('.sql'))
+    names = readdirSync(folder).filter((name) => name.endsWith('.sql') && !isSystemFile(name))
   } catch {
     return []
   }
-  return names.sort().map((name) => ({ name, text: readFileSync(join(folder, name), 'utf8') }))
+  return names.sort().map((name) => ({ name, text: readTextSync(join(folder, name), 'sql') }))
 }
 
 export function storeClasses(stores: StoreSettings): string[] {

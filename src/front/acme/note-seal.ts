@@ -1,4 +1,4 @@
-import { keyId, seal, unseal } from '../../base/keys.ts'
+import { keyId, seal, unseal, withSpellings } from '../../base/keys.ts'
 import type { Config } from '../../config/schema.ts'
 
 type SealConfig = Pick<Config, 'keys' | 'encryption'>
@@ -27,7 +27,7 @@ export class NoteSeal {
   decrypt(name: string, text: string): string | undefined {
     const [prefix, id] = SEALED.exec(text) ?? []
     if (prefix === undefined) return text
-    const key = this.terms.keys.find((each) => keyId(each) === id)
+    const key = withSpellings(this.terms.keys).find((each) => keyId(each) === id)
     return key && unseal(key, PURPOSE, text.slice(prefix.length), name)
   }
 

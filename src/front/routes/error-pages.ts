@@ -1,7 +1,6 @@
-import { readFileSync } from 'node:fs'
-import { readFile } from 'node:fs/promises'
 import type { Logger } from '../../base/log.ts'
 import { STATUS_CODES } from '../../base/node-http.ts'
+import { readText, readTextSync } from '../../base/text.ts'
 import type { ResponseEdit } from '../plan/head-edits.ts'
 import type { Reply } from '../plan/plan.ts'
 import type { RequestHead } from '../plan/request.ts'
@@ -28,7 +27,7 @@ class Page {
   constructor(log: Logger, file: string) {
     this.#file = file
     try {
-      this.#text = readFileSync(file, 'utf8')
+      this.#text = readTextSync(file, 'html')
     } catch (error) {
       log.warn({ err: error, file }, 'an error page cannot be read')
     }
@@ -39,7 +38,7 @@ class Page {
     const nowMs = performance.now()
     if (nowMs >= this.#freshUntilMs) {
       this.#freshUntilMs = nowMs + FRESH_MS
-      readFile(this.#file, 'utf8').then(
+      readText(this.#file, 'html').then(
         (text) => (this.#text = text),
         () => {},
       )

@@ -5,6 +5,7 @@ import { fileURLToPath, pathToFileURL } from 'node:url'
 import { isOwnModule } from '../../base/child-process.ts'
 import { AriesError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
+import { decodeText } from '../../base/text.ts'
 
 /** Author modules that fail to load, by the name of their class or task. Each failure is logged only once. */
 export class FailedModules {
@@ -55,7 +56,7 @@ function commonJsHint(file: string, { message }: SyntaxError): string {
   if (!/outside a module|Unexpected token 'export'|await is only valid/.test(message)) return ''
   const packageFile = findPackageJSON(pathToFileURL(file))
   if (packageFile === undefined) return ''
-  const { type } = JSON.parse(readFileSync(packageFile, 'utf8')) as { type?: unknown }
+  const { type } = JSON.parse(decodeText(readFileSync(packageFile))) as { type?: unknown }
   return type === 'commonjs' ? `; set "type": "module" in ${packageFile}` : ''
 }
 

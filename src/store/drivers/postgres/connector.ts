@@ -1,7 +1,7 @@
-import { readFile } from 'node:fs/promises'
 import pg from 'pg'
 import { AriesError } from '../../../base/errors.ts'
 import type { Logger } from '../../../base/log.ts'
+import { readText } from '../../../base/text.ts'
 import { type PostgresOptions, parsePostgresUrl } from './url.ts'
 
 /** The members of `pg.Client` that its types do not have. */
@@ -87,7 +87,7 @@ export class Connector {
 
 async function passwordIn(file: string): Promise<string> {
   try {
-    return (await readFile(file, 'utf8')).replace(/\r?\n$/, '')
+    return (await readText(file)).replace(/[\r\n]+$/, '')
   } catch (error) {
     throw new Error(`passwordFile cannot be read: ${(error as Error).message}`, { cause: error })
   }

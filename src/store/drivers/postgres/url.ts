@@ -3,6 +3,7 @@ import { readFileSync } from 'node:fs'
 import { isAbsolute } from 'node:path'
 import type { ConnectionOptions } from 'node:tls'
 import { suggest } from '../../../base/suggest.ts'
+import { decodeText } from '../../../base/text.ts'
 
 /** Connections that stay open while idle, so that a failover finds them ready in every process. */
 export const CONNECTIONS_KEPT = 3
@@ -380,7 +381,7 @@ function textOf(name: string, file: string): string {
   // An absolute path, because processes with other working directories read the file, too.
   if (!isAbsolute(file)) throw new Error(`${name} must be an absolute path`)
   try {
-    return readFileSync(file, 'utf8')
+    return decodeText(readFileSync(file))
   } catch (error) {
     throw new Error(`${name} cannot be read: ${(error as Error).message}`, { cause: error })
   }
