@@ -140,17 +140,58 @@ t.test('objects are read and replaced under conditions', async (t) => {
   t.equal(await bucket.put('page', 'x', { onlyIf: { etagDoesNotMatch: '*' } }), null)
   t.equal(await bucket.put('page', 'x', { onlyIf: { uploadedBefore: new Date(0) } }), null)
   t.ok(await bucket.put('page', 'second', { onlyIf: { etagMatches: etag } }))
-
-  // Somebody else is faster than an upload whose conditions held.
-  store.onRequest = ({ method }) => {
-    if (method !== 'PUT') return
-    store.onRequest = () => undefined
-    store.objects.set('page', store.objects.get('digits')!)
-    store.objects.set('fresh', store.objects.get('digits')!)
-  }
-  t.equal(await bucket.put('page', 'x', { onlyIf: { etagDoesNotMatch: etag } }), null)
-  t.equal(await (await read('page')).text(), '0123456789')
+  const weak = new Headers({ 'if-match': `W/${(await bucket.head('page'))!.httpEtag}` })
+  t.equal(await bucket.put('page', 'x', { onlyIf: weak }), null)
 })
+
+t.test('arguments are converted as at Cloudflare', async (t) => {
+  type Untyped = Record<keyof R2Bucket, (...args: unknown[]) => Promise<never>>
+  const untyped = bucket as unknown as Untyped
+  const options = { httpMetadata: { contentType: 5, cacheExpiry: 5_000 }, customMetadata: { a: 1 } }
+  for (const key of [42, 43n, 0]) await untyped.put(key, '0123456789', options)
+  t.match(await untyped.head(42), {
+    key: '42',
+    httpMetadata: { contentType: '5', cacheExpiry: new Date(5_000) },
+    customMetadata: { a: '1' },
+  })
+  const range = { offset: '2', length: '3' }
+  const part: R2ObjectBody = await untyped.get(42, { range, onlyIf: { uploadedAfter: 5 } })
+  t.equal(await part.text(), '234')
+  t.same(namesOf(await untyped.list({ prefix: 4, limit: '1', cursor: null })), ['42'])
+  await untyped.delete(42)
+  await untyped.delete([43, 0])
+  for (const key of ['42', '43', '0']) t.equal(await untyped.get(key, null), null)
+  const upload = await bucket.createMultipartUpload(7 as never)
+  const uploaded = await upload.uploadPart('1' as never, 'x')
+  t.equal(uploaded.partNumber, 1)
+  t.equal((await upload.complete([uploaded])).key, '7')
+  for (const wrong of [5, { onlyIf: 'etag' }, { onlyIf: { etagMatches: 5 } }, { md5: '' }]) {
+    await t.rejects(untyped.put('wrong', 'x', wrong), TypeError)
+  }
+  await t.rejects(untyped.get('7', { range: 'bytes=1-2' }), TypeError)
+  await t.rejects(untyped.get('7', { range: { offset: 1, suffix: 1 } }), TypeError)
+
+  const bytes = Buffer.from('before')
+  const written = bucket.put('reused', bytes)
+  bytes.fill(0)
+  await written
+  t.equal(await (await read('reused')).text(), 'before')
+})
+
+t.test(
+  'metadata in other scripts fits the store, and is read as other programs write it',
+  async (t) => {
+    const customMetadata = { about: 'я'.repeat(600), subject: '=?UTF-8?B?w6k=?=' }
+    await bucket.put('described', 'x', { customMetadata })
+    t.same((await bucket.head('described'))!.customMetadata, customMetadata)
+    const headers = {
+      'x-amz-meta-words': '=?UTF-8?Q?caf=C3=A9_?= =?utf-8?B?4piD?=',
+      'x-amz-meta-bytes': Buffer.from('été').toString('latin1'),
+    }
+    store.objects.set('foreign', { ...store.objects.get('described')!, headers })
+    t.same((await bucket.head('foreign'))!.customMetadata, { words: 'café ☃', bytes: 'été' })
+  },
+)
 
 t.test('objects are listed in pages, by folder, and deleted together', async (t) => {
   const keys = ['l/a b', 'l/c/1', 'l/c/2', 'l/é&', 'l/é+']
@@ -170,7 +211,7 @@ t.test('objects are listed in pages, by folder, and deleted together', async (t)
   )
   await t.rejects(bucket.list({ limit: 2_000 }), /positive integer <= 1000/)
   await bucket.delete('l/a b')
-  await bucket.delete([...keys, 'none'])
+  await bucket.delete([...Array.from({ length: 1_000 }, (_, i) => `none ${i}`), ...keys])
   t.same(namesOf(await bucket.list({ prefix: 'l/' })), [])
 })
 
@@ -230,7 +271,7 @@ t.test('keys that would lead elsewhere are refused', async (t) => {
     await t.rejects(unsafe.put(key, 'x'), /object name is not valid/)
     await t.rejects(unsafe.delete(key), /object name is not valid/)
   }
-  await t.rejects(unsafe.get(undefined as never), TypeError)
+  await t.rejects(unsafe.get(Symbol() as never), TypeError)
 })
 
 t.test('errors have the message of the store, or why it was not reached', async (t) => {

@@ -1,6 +1,7 @@
 /** The conditions of reads and writes in R2. S3 has fewer, and different ones for writes. */
+import { optional, toDate, toOptions, wrongType } from '../arguments.ts'
 
-interface Conditions {
+interface ConditionsInit {
   readonly etagMatches?: string
   readonly etagDoesNotMatch?: string
   readonly uploadedBefore?: Date
@@ -8,14 +9,14 @@ interface Conditions {
   readonly secondsGranularity?: boolean
 }
 
-export type OnlyIf = Conditions | Headers
+export type OnlyIf = ConditionsInit | Headers
 
 interface StoredObject {
   readonly etag: string
   readonly uploaded: Date
 }
 
-interface Checked {
+export interface Conditions {
   readonly same: readonly string[] | undefined
   readonly other: readonly string[] | undefined
   readonly before: Date | undefined
@@ -23,10 +24,17 @@ interface Checked {
   readonly isInSeconds: boolean
 }
 
+/** Undefined: there are none, as in the headers of most requests. */
+export function conditionsOf(onlyIf: OnlyIf | undefined): Conditions | undefined {
+  const conditions =
+    onlyIf instanceof Headers ? fromHeaders(onlyIf) : checked(toOptions(onlyIf, 'onlyIf'))
+  const { same, other, before, after } = conditions
+  return (same ?? other ?? before ?? after) && conditions
+}
+
 /** Whether the conditions hold. `stored`: undefined if there is no object. */
-export function isMet(onlyIf: OnlyIf, stored: StoredObject | undefined): boolean {
-  const { same, other, before, after, isInSeconds } =
-    onlyIf instanceof Headers ? fromHeaders(onlyIf) : checked(onlyIf)
+export function isMet(conditions: Conditions, stored: StoredObject | undefined): boolean {
+  const { same, other, before, after, isInSeconds } = conditions
   if (!stored) return !same && !after
   const { etag } = stored
   const isIn = (etags: readonly string[]): boolean => etags.includes(etag) || etags.includes('*')
@@ -39,24 +47,25 @@ export function isMet(onlyIf: OnlyIf, stored: StoredObject | undefined): boolean
   return !(other ? isIn(other) : after && uploaded <= timeOf(after))
 }
 
-function checked(conditions: Conditions): Checked {
-  const { etagMatches, etagDoesNotMatch, uploadedBefore, uploadedAfter } = conditions
+function checked(init: ConditionsInit): Conditions {
+  const { etagMatches, etagDoesNotMatch, uploadedBefore, uploadedAfter } = init
   return {
-    same: plain(etagMatches),
-    other: plain(etagDoesNotMatch),
-    before: uploadedBefore,
-    after: uploadedAfter,
-    isInSeconds: conditions.secondsGranularity ?? false,
+    same: optional(etagMatches, (etag) => plain(etag, 'etagMatches')),
+    // Null is a header that a request does not have, and no ETag matches it.
+    other: optional(etagDoesNotMatch ?? undefined, (etag) => plain(etag, 'etagDoesNotMatch')),
+    before: optional(uploadedBefore ?? undefined, (date) => toDate(date, 'uploadedBefore')),
+    after: optional(uploadedAfter ?? undefined, (date) => toDate(date, 'uploadedAfter')),
+    isInSeconds: Boolean(init.secondsGranularity),
   }
 }
 
-function plain(etag: string | undefined): readonly string[] | undefined {
-  if (etag === undefined) return undefined
-  if (!/^(W\/)?".*"$/.test(etag)) return [etag]
+function plain(etag: unknown, name: string): readonly string[] {
+  if (typeof etag !== 'string') throw wrongType(name, 'string')
+  if (!/^".*"$/.test(etag)) return [etag]
   throw new TypeError(`Conditional ETag should not be wrapped in quotes (${etag}).`)
 }
 
-function fromHeaders(headers: Headers): Checked {
+function fromHeaders(headers: Headers): Conditions {
   return {
     same: etagsIn(headers, 'if-match'),
     other: etagsIn(headers, 'if-none-match'),
@@ -73,7 +82,10 @@ function etagsIn(headers: Headers, name: string): readonly string[] | undefined 
   if (!/^(?:W\/)?"[^"]*"(?:\s*,\s*(?:W\/)?"[^"]*")*$/.test(value)) {
     throw new Error(`Invalid ETag in ${name} header`)
   }
-  return Array.from(value.matchAll(/"([^"]*)"/g), ([, etag]) => etag!)
+  // If-Match compares strongly, so a weak ETag never matches (RFC 9110, 13.1.1).
+  return Array.from(value.matchAll(/(W\/)?"([^"]*)"/g))
+    .filter(([, isWeak]) => !isWeak || name !== 'if-match')
+    .map(([, , etag]) => etag!)
 }
 
 function dateIn(headers: Headers, name: string): Date | undefined {

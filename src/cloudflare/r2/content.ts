@@ -2,22 +2,34 @@
 import { createHash, type Hash } from 'node:crypto'
 import { lengthOf } from '../http/body-length.ts'
 import { type BytesLike, bytesOf } from '../stores/bytes.ts'
+import type { Body } from './store.ts'
 
 export interface Content {
   readonly length: number
-  readonly body: Uint8Array | AsyncIterable<Uint8Array>
+  readonly body: Body
 }
 
 export type ContentLike = BytesLike | ReadableStream<BytesLike> | Blob | null
 
 /** Largest stream of unknown length, which is buffered in memory. Cloudflare refuses such streams. */
 const HELD_BYTES_MAX = 32 * 1024 * 1024
+/** Content up to this length is read first, so that it can be sent again if the store fails. */
+const REPEATED_BYTES_MAX = 1024 * 1024
 
-export async function contentOf(given: ContentLike): Promise<Content> {
-  const stream = given instanceof Blob ? given.stream() : given
-  if (!(stream instanceof ReadableStream)) return bytesContent(bytesOf(stream ?? ''))
-  const length = lengthOf(stream)
-  if (length) return { length, body: chunksOf(stream) }
+/** Takes the content now, because the caller may change its buffer at once. The function reads a stream. */
+export function contentOf(given: ContentLike | undefined): () => Promise<Content> {
+  if (given instanceof ReadableStream) return () => streamContent(given)
+  if (given instanceof Blob && given.size === 0) return contentOf('')
+  const content =
+    given instanceof Blob
+      ? { length: given.size, body: () => chunksOf(given.stream()) }
+      : bytesContent(typeof given === 'string' ? bytesOf(given) : Buffer.from(bytesOf(given ?? '')))
+  return async () => content
+}
+
+async function streamContent(stream: ReadableStream<BytesLike>): Promise<Content> {
+  const length = lengthOf(stream) ?? 0
+  if (length > REPEATED_BYTES_MAX) return { length, body: chunksOf(stream) }
   const received: Uint8Array[] = []
   let bytes = 0
   for await (const chunk of chunksOf(stream)) {
@@ -29,7 +41,8 @@ export async function contentOf(given: ContentLike): Promise<Content> {
       )
     }
   }
-  return bytesContent(Buffer.concat(received))
+  if (length === 0 || bytes === length) return bytesContent(Buffer.concat(received))
+  throw new TypeError(`The stream has ${bytes} bytes, but ${length} were announced.`)
 }
 
 function bytesContent(bytes: Uint8Array): Content {
@@ -59,7 +72,9 @@ export interface Checksum {
 }
 
 export function checksumIn(given: ChecksumInit): Checksum | undefined {
-  const [algorithm, other] = (Object.keys(ALGORITHMS) as Algorithm[]).filter((name) => given[name])
+  const [algorithm, other] = (Object.keys(ALGORITHMS) as Algorithm[]).filter((name) => {
+    return given[name] !== undefined && given[name] !== null
+  })
   if (!algorithm) return undefined
   if (other) throw new TypeError('You cannot specify multiple hashing algorithms.')
   const value = given[algorithm]!
@@ -73,29 +88,27 @@ export function checksumIn(given: ChecksumInit): Checksum | undefined {
 }
 
 /** Verifies the checksum. A stream fails before its last chunk, so that the store discards the incomplete upload. */
-export function verified({ length, body }: Content, { algorithm, expected }: Checksum): Content {
-  const hash = createHash(algorithm)
-  const verify = (): void => {
-    const actual = hash.digest('hex')
-    if (actual === expected) return
-    const name = ALGORITHMS[algorithm]
-    throw new Error(`put: The ${name} checksum you specified did not match what we received.
+export function verified({ length, body }: Content, checksum: Checksum): Content {
+  if (typeof body === 'function') return { length, body: () => checkedChunks(body(), checksum) }
+  if (!(body instanceof Uint8Array)) return { length, body: checkedChunks(body, checksum) }
+  verify(createHash(checksum.algorithm).update(body), checksum)
+  return { length, body }
+}
+
+function verify(hash: Hash, { algorithm, expected }: Checksum): void {
+  const actual = hash.digest('hex')
+  if (actual === expected) return
+  const name = ALGORITHMS[algorithm]
+  throw new Error(`put: The ${name} checksum you specified did not match what we received.
 You provided a ${name} checksum with value: ${expected}
 Actual ${name} was: ${actual} (BadDigest)`)
-  }
-  if (body instanceof Uint8Array) {
-    hash.update(body)
-    verify()
-    return { length, body }
-  }
-  return { length, body: checkedChunks(body, hash, verify) }
 }
 
 async function* checkedChunks(
   chunks: AsyncIterable<Uint8Array>,
-  hash: Hash,
-  verify: () => void,
+  checksum: Checksum,
 ): AsyncGenerator<Uint8Array> {
+  const hash = createHash(checksum.algorithm)
   let last: Uint8Array | undefined
   for await (const chunk of chunks) {
     if (chunk.length === 0) continue
@@ -103,6 +116,6 @@ async function* checkedChunks(
     if (last) yield last
     last = chunk
   }
-  verify()
+  verify(hash, checksum)
   if (last) yield last
 }

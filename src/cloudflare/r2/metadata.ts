@@ -1,4 +1,6 @@
 /** Converts the metadata of R2 objects to headers of S3 and back. */
+import { toDate, toOptions, toText } from '../arguments.ts'
+import { encodedWord, textOfBytes, textOfWords } from './header-text.ts'
 import type { Fields } from './store.ts'
 
 type Texts = Readonly<Record<string, string>>
@@ -28,6 +30,8 @@ export interface Metadata {
   readonly storageClass: string
   /** As hexadecimal text, by the name of the algorithm. */
   readonly checksums: Texts
+  /** Lets a put with conditions recognize its own object, if the response of the store was lost. */
+  readonly putId?: string | undefined
 }
 
 export interface MetadataInit {
@@ -39,30 +43,43 @@ export interface MetadataInit {
 const CUSTOM = 'x-amz-meta-'
 /** Metadata as JSON that headers cannot represent: names with capital letters, and values with special characters. */
 const REST = `${CUSTOM}r2`
+/** Limit of S3 and MinIO for the names and values of these headers together. */
+const CUSTOM_BYTES_MAX = 2_048
 /** S3's default for objects without a type. */
 const NO_TYPE = 'binary/octet-stream'
 const CLASS = 'x-amz-storage-class'
 const RARELY_READ = { name: 'InfrequentAccess', inS3: 'STANDARD_IA' }
 
 export function metadataOf(init: MetadataInit, checksums: Texts = {}): Metadata {
-  const { httpMetadata = {}, customMetadata = {}, storageClass = 'Standard' } = init
-  const custom = Object.entries(customMetadata).map(([name, value]) => [name, String(value)])
+  const { httpMetadata, customMetadata, storageClass } = init
+  const custom = Object.entries(toOptions(customMetadata, 'customMetadata'))
   return {
-    httpMetadata: httpMetadata instanceof Headers ? httpIn(httpMetadata) : httpMetadata,
-    customMetadata: Object.fromEntries(custom) as Texts,
-    storageClass,
+    httpMetadata:
+      httpMetadata instanceof Headers
+        ? httpIn((name) => httpMetadata.get(name) ?? undefined)
+        : httpOf(toOptions(httpMetadata, 'httpMetadata')),
+    customMetadata: Object.fromEntries(custom.map(([name, value]) => [name, toText(value)])),
+    storageClass: toText(storageClass ?? 'Standard'),
     checksums,
   }
 }
 
+function httpOf(init: HttpMetadata): HttpMetadata {
+  const given = HTTP_NAMES.filter((name) => init[name] !== undefined && init[name] !== null)
+  return Object.fromEntries(
+    given.map((name) => [name, (name === 'cacheExpiry' ? toDate : toText)(init[name], name)]),
+  )
+}
+
 export function headersOf(metadata: Metadata): Fields {
-  const { httpMetadata, customMetadata, storageClass, checksums } = metadata
+  const { httpMetadata, customMetadata, storageClass, checksums, putId } = metadata
   const fields = new Map([[HTTP.contentType, NO_TYPE]])
   const rest = Object.entries(checksums).map(([name, value]) => [`checksum:${name}`, value])
+  if (putId !== undefined) rest.push(['put:id', putId])
   for (const name of HTTP_NAMES) {
     const given = httpMetadata[name]
-    if (given === undefined || given === null) continue
-    const value = given instanceof Date ? given.toUTCString() : String(given)
+    if (given === undefined) continue
+    const value = given instanceof Date ? given.toUTCString() : given
     if (isCarried(value)) fields.set(HTTP[name], value)
     else rest.push([`http:${name}`, value])
   }
@@ -71,7 +88,7 @@ export function headersOf(metadata: Metadata): Fields {
     if (/^[a-z\d-]+$/.test(name) && field !== REST && isCarried(value)) fields.set(field, value)
     else rest.push([`custom:${name}`, value])
   }
-  if (rest.length > 0) fields.set(REST, ascii(JSON.stringify(Object.fromEntries(rest))))
+  if (rest.length > 0) fields.set(REST, restField(JSON.stringify(Object.fromEntries(rest)), fields))
   if (storageClass === RARELY_READ.name) fields.set(CLASS, RARELY_READ.inS3)
   return Object.fromEntries(fields)
 }
@@ -82,20 +99,20 @@ export function metadataIn(fields: Fields): Metadata {
     const own = rest.filter(([name]) => name.startsWith(`${kind}:`))
     return own.map(([name, value]) => [name.slice(kind.length + 1), value])
   }
-  const http = new Headers()
-  for (const name of Object.values(HTTP)) {
-    const value = fields[name]
-    if (value !== undefined && value !== NO_TYPE) http.set(name, value)
-  }
+  const http = httpIn((name) => (fields[name] === NO_TYPE ? undefined : fields[name]))
   const custom = Object.entries(fields).filter(([name]) => name.startsWith(CUSTOM) && name !== REST)
   return {
-    httpMetadata: { ...httpIn(http), ...Object.fromEntries(restOf('http')) },
+    httpMetadata: { ...http, ...Object.fromEntries(restOf('http')) },
     customMetadata: Object.fromEntries([
-      ...custom.map(([name, value]) => [name.slice(CUSTOM.length), value]),
+      ...custom.map(([name, value]) => [
+        name.slice(CUSTOM.length),
+        textOfWords(textOfBytes(value)),
+      ]),
       ...restOf('custom'),
     ]) as Texts,
     storageClass: storageClassOf(fields[CLASS]),
     checksums: Object.fromEntries(restOf('checksum')),
+    putId: restOf('put')[0]?.[1],
   }
 }
 
@@ -113,11 +130,16 @@ export function writeHttp(metadata: HttpMetadata, headers: Headers): void {
   }
 }
 
-function httpIn(headers: Headers): HttpMetadata {
+function httpIn(field: (name: string) => string | undefined): HttpMetadata {
   const found = HTTP_NAMES.flatMap((name) => {
-    const value = headers.get(HTTP[name])
-    if (value === null) return []
-    return [[name, name === 'cacheExpiry' ? new Date(value) : value] as const]
+    const value = field(HTTP[name])
+    if (value === undefined) return []
+    return [
+      [
+        name,
+        name === 'cacheExpiry' ? new Date(Date.parse(value) || 0) : textOfBytes(value),
+      ] as const,
+    ]
   })
   return Object.fromEntries(found)
 }
@@ -125,17 +147,24 @@ function httpIn(headers: Headers): HttpMetadata {
 /** Another program may use the same name for other metadata. */
 function restIn(text = '{}'): Texts {
   try {
-    return Object(JSON.parse(text)) as Texts
+    return Object(JSON.parse(textOfWords(text))) as Texts
   } catch {
     return {}
   }
 }
 
-/** Multiple spaces are excluded, because signatures of S3 collapse them. */
+/** Multiple spaces are excluded, because signatures of S3 collapse them, and `=?`, because S3 decodes what follows. */
 function isCarried(value: string): boolean {
-  return /^[!-~]+(?: [!-~]+)*$/.test(value)
+  return /^[!-~]+(?: [!-~]+)*$/.test(value) && !value.includes('=?')
 }
 
-function ascii(json: string): string {
-  return json.replace(/[^ -~]/g, (sign) => `\\u${sign.charCodeAt(0).toString(16).padStart(4, '0')}`)
+/** With escapes, which other programs can read as JSON. They take six bytes for a letter, so Base64 is used if they do not fit. */
+function restField(json: string, others: ReadonlyMap<string, string>): string {
+  const escaped = json.replace(/[^ -~]|(?<==)\?|(?<= ) /g, (sign) => {
+    return `\\u${sign.charCodeAt(0).toString(16).padStart(4, '0')}`
+  })
+  const custom = [...others, [REST, escaped] as const].filter(([name]) => name.startsWith(CUSTOM))
+  if (custom.flat().join('').length <= CUSTOM_BYTES_MAX) return escaped
+  const encoded = encodedWord(json)
+  return encoded.length < escaped.length ? encoded : escaped
 }

@@ -7,7 +7,7 @@ export interface Range {
   readonly length: number
 }
 
-interface Details extends Metadata {
+export interface Details extends Metadata {
   readonly size: number
   readonly etag: string
   readonly uploaded: Date

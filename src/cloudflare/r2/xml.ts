@@ -15,6 +15,13 @@ export function textIn(xml: string, name: string): string | undefined {
   })
 }
 
+/** Whether the root element has ended. A page of HTML comes from a server that is no store. */
+export function isWhole(xml: string): boolean {
+  const [, root, isEmpty] = /<([\w:]+)[^>]*?(\/)?>/.exec(xml) ?? []
+  if (root === undefined || root.toLowerCase() === 'html') return false
+  return isEmpty !== undefined || xml.includes(`</${root}>`)
+}
+
 const REFERENCE = /&(#x[\da-f]{1,5}|#\d{1,6}|\w+);/gi
 const ENTITIES: Readonly<Record<string, string>> = {
   amp: '&',

@@ -37,7 +37,7 @@ const KEPT =
   /^(?:x-amz-meta-.+|x-amz-storage-class|content-(?:type|language|disposition|encoding)|cache-control|expires)$/
 const PART_BYTES_MIN = 5 * 1024 * 1024
 
-class Refusal extends Error {
+export class Refusal extends Error {
   readonly status: number
   readonly code: string
 
@@ -51,8 +51,8 @@ class Refusal extends Error {
 export class S3Server {
   readonly objects: Map<string, Stored> = new Map()
   readonly uploads: Map<string, Upload> = new Map()
-  /** Each request waits for it. */
-  onRequest: (request: IncomingMessage) => unknown = () => undefined
+  /** Each request waits for it. It may answer in place of the store. */
+  onRequest: (request: IncomingMessage, response: ServerResponse) => unknown = () => undefined
   readonly #server = createServer((request, response) => void this.#answer(request, response))
 
   static async start(t: { teardown: (end: () => void) => void }): Promise<S3Server> {
@@ -72,7 +72,8 @@ export class S3Server {
 
   async #answer(request: IncomingMessage, response: ServerResponse): Promise<void> {
     try {
-      await this.onRequest(request)
+      await this.onRequest(request, response)
+      if (response.writableEnded || request.socket.destroyed) return
       if (!isSigned(request, OWN)) throw new Refusal(403, 'SignatureDoesNotMatch')
       const { pathname, searchParams: query } = new URL(request.url!, 'http://store')
       const [, bucket, ...path] = pathname.split('/').map(decodeURIComponent)
@@ -89,11 +90,13 @@ export class S3Server {
   }
 
   async #object({ request, response, key }: Asked): Promise<void> {
-    const found = this.objects.get(key)
     const { method, headers } = request
+    const body = await buffer(request)
+    const found = this.objects.get(key)
     if (method === 'PUT') {
-      const stored = storedFrom(await buffer(request), headers)
+      const stored = storedFrom(body, headers)
       const { 'if-match': same, 'if-none-match': none } = headers
+      if (same !== undefined && !found) throw new Refusal(404, 'NoSuchKey')
       const isOther = same !== undefined && same !== found?.etag
       if (isOther || (none === '*' && found)) throw new Refusal(412, 'PreconditionFailed')
       this.objects.set(key, stored)
@@ -121,12 +124,14 @@ export class S3Server {
     if (request.method === 'PUT') {
       const part = storedFrom(body, request.headers)
       upload.parts.set(Number(query.get('partNumber')), part)
-      response.setHeader('etag', part.etag)
-    } else {
-      if (request.method === 'POST') this.objects.set(key, joined(upload, String(body)))
-      this.uploads.delete(id)
+      response.setHeader('etag', part.etag).end()
+      return
     }
-    response.end()
+    const stored = request.method === 'POST' ? joined(upload, String(body)) : undefined
+    if (stored) this.objects.set(key, stored)
+    this.uploads.delete(id)
+    const result = 'CompleteMultipartUploadResult'
+    response.end(stored && `<${result}><ETag>${stored.etag}</ETag></${result}>`)
   }
 
   async #bucket({ request, response, query }: Asked): Promise<void> {
@@ -134,8 +139,12 @@ export class S3Server {
       const xml = await buffer(request)
       const md5 = createHash('md5').update(xml).digest('base64')
       if (request.headers['content-md5'] !== md5) throw new Refusal(400, 'InvalidDigest')
-      for (const key of textsIn(String(xml), 'Key')) this.objects.delete(key)
-      response.end('<DeleteResult></DeleteResult>')
+      const keys = textsIn(String(xml), 'Key')
+      if (keys.length > 1_000) throw new Refusal(400, 'MalformedXML')
+      // As Garage does.
+      const gone = keys.filter((key) => !this.objects.delete(key))
+      const errors = '<Error><Code>NoSuchKey</Code></Error>'.repeat(gone.length)
+      response.end(`<DeleteResult>${errors}</DeleteResult>`)
     } else response.end(listOf(this.objects, query))
   }
 }
@@ -143,6 +152,8 @@ export class S3Server {
 function storedFrom(body: Buffer, headers: IncomingHttpHeaders): Stored {
   const md5 = createHash('md5').update(body).digest('hex')
   const kept = Object.entries(headers).filter(([name]) => KEPT.test(name))
+  const custom = kept.filter(([name]) => name.startsWith('x-amz-meta-'))
+  if (custom.flat().join('').length > 2_048) throw new Refusal(400, 'MetadataTooLarge')
   return {
     body,
     etag: `"${md5}"`,
@@ -179,8 +190,9 @@ function joined({ parts, headers }: Upload, xml: string): Stored {
   })
   if (chosen.slice(0, -1).some((part) => part.length < PART_BYTES_MIN))
     throw new Refusal(400, 'EntityTooSmall')
-  const stored = storedFrom(Buffer.concat(chosen), headers)
-  return { ...stored, etag: stored.etag.replace(/"$/, `-${chosen.length}"`) }
+  const digests = chosen.map((part) => createHash('md5').update(part).digest())
+  const md5 = createHash('md5').update(Buffer.concat(digests)).digest('hex')
+  return { ...storedFrom(Buffer.concat(chosen), headers), etag: `"${md5}-${chosen.length}"` }
 }
 
 function listOf(objects: ReadonlyMap<string, Stored>, query: URLSearchParams): string {

@@ -17,10 +17,8 @@ export function isSigned(
   const pairs = query.map((pair) => pair.split('=').map((part) => strict(decodeURIComponent(part))))
   const request = [
     method,
-    pathname
-      .split('/')
-      .map((part) => strict(decodeURIComponent(part)))
-      .join('/'),
+    // Some stores check the path as it arrives.
+    pathname,
     pairs
       .map(([name, value = '']) => `${name}=${value}`)
       .sort()
