@@ -9,6 +9,7 @@ export interface UpstreamInfo {
   /** Remaining time: until an outlier is tried again, or until bound clients must leave a draining upstream. */
   readonly leftMs?: number
   readonly inFlight: number
+  /** For the server of a TCP listener: connections. */
   readonly requests: number
   /** Responses with status 500 to 599, and requests without a response. */
   readonly failed: number

@@ -6,6 +6,7 @@ import { fileFingerprint } from '../base/files.ts'
 import { checkClasses } from './class-checks.ts'
 import { ConfigDocument } from './document.ts'
 import { currentEnvironment, environmentFile } from './environment.ts'
+import { healthKind } from './health-kind.ts'
 import { validate } from './issues.ts'
 import { memberFiles, resolveKeys } from './keys.ts'
 import { checkDoubles, type Listen, listenerListens } from './listens.ts'
@@ -16,6 +17,7 @@ import { nodeKeyOf } from './routes.ts'
 import { DEV } from './running.ts'
 import { checkSchedules, schedulesByClass, schedulesIn } from './schedules.ts'
 import { resolveClasses } from './schema/classes.ts'
+import type { ListenerHealth } from './schema/health.ts'
 import { listenerSchema } from './schema/listeners.ts'
 import { mapSchema } from './schema/map.ts'
 import { type Config, type ConfigFile, configSchema, type Listener } from './schema.ts'
@@ -220,6 +222,7 @@ function checkListeners(document: ConfigDocument): Listen[] {
     }
     if ('upstreams' in listener) {
       checkUpstreams(document, listener.upstreams, 'tcp', [...path, 'upstreams'])
+      checkHealth(document, listener.health ?? {}, [...path, 'health'])
     }
     if ('sni' in listener) {
       for (const [i, { upstreams }] of listener.sni.entries()) {
@@ -238,6 +241,20 @@ function checkUnixPath(document: ConfigDocument, text: string, at: KeyPath): voi
   const path = resolve(dirname(document.file), unixPath(text)!)
   if (Buffer.byteLength(path) > UNIX_PATH_BYTES_MAX) {
     document.add(at, `its path ${path} is longer than ${UNIX_PATH_BYTES_MAX} bytes`)
+  }
+}
+
+/** A listener's check that leaves out one of its settings would send clients to the wrong server. */
+function checkHealth(document: ConfigDocument, health: ListenerHealth, path: KeyPath): void {
+  const kind = healthKind(health)
+  const settings = { http: ['path', 'host', 'expect'], tcp: ['send', 'expectText'] }
+  for (const [ofKind, names] of Object.entries(settings)) {
+    for (const name of names.filter((each) => ofKind !== kind && each in health)) {
+      document.add(
+        [...path, name],
+        `is for checks of the kind \`${ofKind}\`, and this one is \`${kind}\``,
+      )
+    }
   }
 }
 

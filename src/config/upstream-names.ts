@@ -29,7 +29,7 @@ type Served = Pick<Config, 'routes' | 'listeners'>
 /** Uses the shortest spelling of each upstream, so that the order of entries does not matter. */
 export function withUpstreamNames({ routes, listeners }: Served): Served {
   const names = new Map<string, string>()
-  for (const url of urlsIn({ routes, listeners })) {
+  for (const url of [...routes, ...listeners].flatMap(upstreamUrls)) {
     const normal = normalUpstream(url)
     const other = names.get(normal)
     if (other === undefined || isBetter(url, other)) names.set(normal, url)
@@ -60,12 +60,13 @@ export function withUpstreamNames({ routes, listeners }: Served): Served {
   }
 }
 
-function urlsIn({ routes, listeners }: Served): string[] {
-  return [...routes, ...listeners].flatMap((each: Route | Listener) => [
-    ...('upstreams' in each ? each.upstreams.flatMap(urlsOf) : []),
-    ...('mirror' in each ? (each.mirror?.upstreams ?? []) : []),
-    ...('sni' in each ? each.sni : []).flatMap(({ upstreams }) => upstreams.flatMap(urlsOf)),
-  ])
+/** All upstreams and mirrors that a route or listener names. */
+export function upstreamUrls(owner: Route | Listener): string[] {
+  return [
+    ...('upstreams' in owner ? owner.upstreams.flatMap(urlsOf) : []),
+    ...('mirror' in owner ? (owner.mirror?.upstreams ?? []) : []),
+    ...('sni' in owner ? owner.sni : []).flatMap(({ upstreams }) => upstreams.flatMap(urlsOf)),
+  ]
 }
 
 /** Prefers the shorter URL, and lowercase over uppercase letters. */

@@ -27,7 +27,7 @@ import type { Inheritance } from './handover/handover.ts'
 import { UpstreamStates } from './health/upstream-states.ts'
 import { Certificates } from './listeners/certificates.ts'
 import type { ListeningSocket } from './listeners/inherited.ts'
-import { type ListenerAddress, listenerKey, parseListener, probe } from './listeners/listen.ts'
+import { type ListenerAddress, listenerKey, parseListeners, probe } from './listeners/listen.ts'
 import type { TrafficSum } from './metrics/meters.ts'
 import type { FrontStats } from './metrics/metrics.ts'
 import { INTERVAL_MS, TrafficHistory } from './metrics/traffic-history.ts'
@@ -154,7 +154,7 @@ export class Front {
     await this.certificates.load(this.#config)
     const inherited = this.#inheritance
     const ports = new Map(inherited?.sockets.map(({ listener, port }) => [listener, port]))
-    this.#listeners = await probeNew(listeners.map(parseListener), ports)
+    this.#listeners = await probeNew(parseListeners(listeners), ports)
     closeUnused(inherited?.sockets ?? [], this.#listeners)
     await this.states.lookUp(table, this.#listeners)
     await this.#setAcme(this.#config)
@@ -274,7 +274,7 @@ export class Front {
     const table = new RouteTable(config.routes)
     if (config.accessLog) await checkAccessFile(config.accessLog.file)
     const open = new Map(this.#listeners.map((each) => [listenerKey(each), each.port]))
-    const listeners = await probeNew(config.listeners.map(parseListener), open)
+    const listeners = await probeNew(parseListeners(config.listeners), open)
     const before = this.#shardConfig(this.#config, this.#listeners)
     await this.certificates.load(config)
     await this.states.lookUp(table, listeners)

@@ -23,6 +23,14 @@ export const REFUSED: readonly {
     says: [/aries\.yaml:8:8: log\.colour: is not a known key; known are `level`/],
   },
   {
+    name: 'a check of a listener that would ignore some of its settings',
+    config: CONFIG.replace(
+      'listeners:\n',
+      "listeners:\n  - { tcp: 127.0.0.1:1, upstreams: ['tcp://h:1'], health: { path: /, expectText: ok } }\n",
+    ),
+    says: [/health\.expectText: is for checks of the kind `tcp`, and this one is `http`/],
+  },
+  {
     name: 'a PROXY header of two kinds, and by a forwarder that sends none',
     config: `${CONFIG}  - { path: /a, upstreams: [{ url: http://h:1, sendProxyProtocol: v1 }] }
   - path: /b

@@ -1,12 +1,12 @@
 /** Active and passive health checks of upstreams. */
 import { z } from 'zod'
-import { fraction, integer, ms } from './values.ts'
+import { fraction, integer, ms, port, text } from './values.ts'
 
 const check = {
   kind: z
-    .enum(['http', 'tcp', 'grpc'])
+    .enum(['http', 'tcp', 'grpc', 'none'])
     .describe(
-      '`http`: sends a request for `path`. `tcp`: only opens a connection (always used for `tcp://` upstreams). `grpc`: calls `grpc.health.v1.Health/Check` of `h2://` and `h2c://` upstreams, and opens a connection to others. Default: `http` if `path`, `host` or `expect` is set, else `tcp`.',
+      '`http`: sends a request for `path`. `tcp`: only opens a connection. `grpc`: calls `grpc.health.v1.Health/Check` of `h2://` and `h2c://` upstreams, and opens a connection to others. `none`: no checks; an upstream that cannot be reached is out for `intervalMs`. Default: `http` if `path`, `host` or `expect` is set, else `tcp`. The servers of TCP listeners get requests only by the `health` of their listener.',
     ),
   service: z
     .string()
@@ -25,7 +25,7 @@ const check = {
     .describe('Statuses that count as healthy, such as `204` or `200-399`. Default: `100-499`.'),
   intervalMs: ms.describe('Interval in milliseconds between two checks of an upstream.'),
   idleIntervalMs: ms.describe(
-    'Interval for a healthy upstream that received no request since its last check. Absent: `intervalMs`.',
+    'Interval for a healthy upstream that received no request since its last check. Absent: `intervalMs`; for a server of a TCP listener that is only connected to, it grows fourfold with each check, because MySQL blocks an address that keeps connecting without a login.',
   ),
   jitter: fraction.describe(
     'Random variation of the interval, as a fraction of it, so that checks do not coincide.',
@@ -54,12 +54,37 @@ export const healthSchema = z
     fall: check.fall.default(2),
   })
   .prefault({})
-  .describe('Health checks of the upstreams. A route can override them.')
+  .describe('Health checks of the upstreams. A route or a TCP listener can override them.')
 
 export const routeHealthSchema = z
   .strictObject(check)
   .partial()
   .describe('Overrides `health` for the upstreams of this route.')
+
+const { service: _service, ...ofListeners } = check
+
+export const listenerHealthSchema = z
+  .strictObject({
+    ...ofListeners,
+    kind: z
+      .enum(['tcp', 'http', 'none'])
+      .describe(
+        '`tcp`: opens a connection, with `send` and `expectText` if they are set. `http`: sends a request for `path`. `none`: no checks; a server that cannot be reached is out for `intervalMs`. Default: `http` if `path`, `host` or `expect` is set, else `tcp`.',
+      ),
+    port: port.describe(
+      'Port of the check, which then has no PROXY header. Absent: that of the server.',
+    ),
+    send: text.describe('Text that a `tcp` check sends, such as `"PING\\r\\n"`.'),
+    expectText: text.describe(
+      'Text that the answer to a `tcp` check must contain, such as `+PONG`.',
+    ),
+  })
+  .partial()
+  .describe(
+    'Overrides `health` for the servers of this listener. If the check expects a text or a status, servers that fail it get no clients, even when all fail.',
+  )
+
+export type ListenerHealth = z.infer<typeof listenerHealthSchema>
 
 const rules = {
   consecutive5xx: integer(0).describe(

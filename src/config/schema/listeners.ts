@@ -4,6 +4,7 @@ import { isSubnet } from '../../base/address.ts'
 import { KEY_BYTES_MAX } from '../../base/identity.ts'
 import { UNIX_PEER } from '../text/words.ts'
 import { passedName } from './auth.ts'
+import { listenerHealthSchema } from './health.ts'
 import { asciiHost, certificateFiles, ms, proxyVersion, text, weight } from './values.ts'
 
 export const trustable = z.string().refine((text) => text === UNIX_PEER || isSubnet(text), {
@@ -178,6 +179,7 @@ export const listenerSchema = z.union([
       tcp,
       upstreams: tcpUpstreams.min(1).describe('The servers that receive the connections.'),
       sendProxyProtocol,
+      health: listenerHealthSchema.optional(),
       ...base,
     })
     .describe('Forwards each TCP connection to one of its upstreams.'),
@@ -220,6 +222,7 @@ export const listenerSchema = z.union([
           'Upstreams for connections that match no entry, including those without TLS. Empty: these connections are closed.',
         ),
       sendProxyProtocol,
+      health: listenerHealthSchema.optional(),
       ...base,
     })
     .describe('Forwards TLS connections by server name.'),

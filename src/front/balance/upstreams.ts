@@ -5,6 +5,7 @@ import type { WeightedUpstreams } from '../listeners/listen.ts'
 import type { RouteMeter } from '../metrics/meters.ts'
 import type { AnswerFields, AttemptFailure, AttemptOutcome, Refusal } from '../plan/plan.ts'
 import type { RequestHead, Target } from '../plan/request.ts'
+import { isAsked } from '../upstreams/addresses.ts'
 import type { Upstream, Upstreams } from '../upstreams/upstreams.ts'
 import { type Balance, BalancedPicker, type Candidate } from './balanced.ts'
 import type { Stickiness } from './stickiness.ts'
@@ -28,8 +29,8 @@ export interface BoundGroup {
  * Picks the upstream for a raw connection: draws an entry by weight, then takes its upstream with the
  * fewest connections, ties at random. Only healthy upstreams that were not tried yet count. When there
  * is none, unhealthy ones count too (panic): the health checks may be wrong, and without an upstream the
- * front would have to refuse the connection anyway. The weights and priorities of SRV records apply
- * within an entry.
+ * front would have to refuse the connection anyway. That excludes servers which have not said that they
+ * are the right one. The weights and priorities of SRV records apply within an entry.
  */
 export function upstreamForConnection(
   entries: readonly WeightedUpstreams<Upstream>[],
@@ -67,7 +68,7 @@ function leastLoaded(
   let ties = 0
   for (const upstream of upstreams) {
     if (upstream.draining || tried?.has(upstream)) continue
-    if (healthyOnly && !upstream.healthy) continue
+    if (!upstream.healthy && (healthyOnly || isAsked(upstream.address))) continue
     const order = best === undefined ? -1 : compareLoads(upstream, best)
     if (order < 0) {
       best = upstream

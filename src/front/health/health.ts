@@ -3,19 +3,26 @@
  * and send changes to the shards. A shard that cannot connect reports it at once (`failed`). The upstream
  * is then unhealthy until a check that began later passes.
  */
-import { connect } from 'node:net'
 import { isDeepStrictEqual } from 'node:util'
 import type { buildConnector, Dispatcher } from 'undici'
 import { formatAddress } from '../../base/address.ts'
 import { Agent } from '../../base/undici.ts'
 import type { TimerHandle, World } from '../../base/world.ts'
+import { healthKind } from '../../config/health-kind.ts'
+import type { ListenerHealth } from '../../config/schema/health.ts'
 import type { ConfigFile } from '../../config/schema.ts'
-import { proxyHeader } from '../../net/proxy-protocol.ts'
-import { lookupOf, serverId, type UpstreamAddress } from '../upstreams/addresses.ts'
-import { connectClear, TlsConnector, type UpstreamTls } from '../upstreams/upstream-tls.ts'
+import { peerOf, proxyHeader } from '../../net/proxy-protocol.ts'
+import { isAsked, serverId, type UpstreamAddress } from '../upstreams/addresses.ts'
+import {
+  connectClear,
+  type First,
+  TlsConnector,
+  type UpstreamTls,
+} from '../upstreams/upstream-tls.ts'
 import { HEALTH_HEADERS, HEALTH_PATH, healthFault, healthQuestion } from './grpc-health.ts'
+import { tcpFault } from './tcp-check.ts'
 
-type HealthSettings = ConfigFile['health']
+type HealthSettings = ConfigFile['health'] & Pick<ListenerHealth, 'send' | 'expectText'>
 
 /** Statuses that count as healthy if the configuration names none. */
 const EXPECTED = ['100-499']
@@ -38,7 +45,8 @@ interface HealthDeps {
 
 interface CheckedServer {
   readonly id: string
-  readonly address: UpstreamAddress
+  /** Where the check goes. */
+  address: UpstreamAddress
   readonly tls: UpstreamTls | undefined
   /** Undefined: the shared agent. */
   readonly dispatcher: Dispatcher | undefined
@@ -48,6 +56,8 @@ interface CheckedServer {
   contradictions: number
   /** Failures that shards have reported. Checks that began before the last one do not count. */
   failures: number
+  /** Intervals in a row in which the server was healthy and had no client. */
+  idleIntervals: number
   timer: TimerHandle | undefined
 }
 
@@ -71,29 +81,34 @@ export class HealthChecks {
     const failedServers = new Set<string>()
     for (const [id, checked] of this.#checked) {
       const now = wanted.get(id)
-      const isToldAlike = now?.sendProxy === checked.address.sendProxy
-      if (now && isToldAlike && isDeepStrictEqual(checked.tls, tls.get(now.url))) continue
+      const isAlike = now !== undefined && connectsAlike(checkAddress(now), checked.address)
+      if (isAlike && isDeepStrictEqual(checked.tls, tls.get(now.url))) continue
       // The connection settings have changed: restart the checks, but keep the health until they have a result.
       if (!checked.healthy) failedServers.add(id)
       this.#forget(id, checked)
     }
-    for (const [id, address] of wanted) {
+    for (const [id, server] of wanted) {
+      const address = checkAddress(server)
       const own = settingsOf(address, settings)
       const known = this.#checked.get(id)
       if (known !== undefined) {
+        known.address = address
         known.settings = own
         continue
       }
       const terms = tls.get(address.url)
+      const healthy = !failedServers.has(id) && !unhealthy.includes(id)
       const checked: CheckedServer = {
         id,
         address,
         tls: terms,
         dispatcher: dispatcherOf(address, terms),
         settings: own,
-        healthy: !failedServers.has(id) && !unhealthy.includes(id),
-        contradictions: 0,
+        healthy,
+        // A server that may be a replica has to pass its first check.
+        contradictions: isAsked(address) && healthy ? own.fall - 1 : 0,
         failures: 0,
+        idleIntervals: 0,
         timer: undefined,
       }
       this.#checked.set(id, checked)
@@ -108,6 +123,8 @@ export class HealthChecks {
     checked.failures += 1
     checked.contradictions = 0
     if (checked.healthy) this.#decide(checked, false, why)
+    // Without checks, the server is out for one whole interval.
+    if (checked.settings.kind === 'none') this.#pause(checked)
   }
 
   async stop(): Promise<void> {
@@ -122,22 +139,32 @@ export class HealthChecks {
   }
 
   async #check(checked: CheckedServer): Promise<void> {
-    const { id, address, settings, failures } = checked
-    const fault =
-      settings.kind === 'tcp'
-        ? await connectFault(address, settings.timeoutMs)
-        : await this.#answerFault(checked)
+    const { id, failures } = checked
+    const fault = await this.#faultOf(checked)
     if (this.#checked.get(id) !== checked) return
     if (checked.failures === failures) this.#count(checked, fault)
-    const { clock } = this.#deps.world
-    checked.timer = clock.after(this.#pauseMs(checked), () => void this.#check(checked))
+    this.#pause(checked)
   }
 
-  #pauseMs({ id, settings, healthy, contradictions }: CheckedServer): number {
+  #pause(checked: CheckedServer): void {
+    const { id, settings, healthy, contradictions } = checked
     const { intervalMs, idleIntervalMs = intervalMs, jitter } = settings
+    const { clock, random } = this.#deps.world
     const isBusy = this.#deps.hadTraffic(id) || !healthy || contradictions > 0
-    const ms = isBusy ? intervalMs : idleIntervalMs
-    return ms * (1 + jitter * (2 * this.#deps.world.random.next() - 1))
+    checked.idleIntervals = isBusy ? 0 : checked.idleIntervals + 1
+    const ms = (isBusy ? intervalMs : idleIntervalMs) * (1 + jitter * (2 * random.next() - 1))
+    checked.timer?.cancel()
+    checked.timer = clock.after(ms, () => {
+      if (isSpared(checked)) this.#pause(checked)
+      else void this.#check(checked)
+    })
+  }
+
+  async #faultOf(checked: CheckedServer): Promise<string | undefined> {
+    const { address, settings } = checked
+    if (settings.kind === 'none') return undefined
+    if (settings.kind !== 'tcp') return this.#answerFault(checked)
+    return tcpFault(connectClear(address, proxyHeaderOf(address)), settings)
   }
 
   /** Returns undefined when the response has an expected status. */
@@ -178,7 +205,7 @@ export class HealthChecks {
 
   #count(checked: CheckedServer, fault: string | undefined): void {
     const passed = fault === undefined
-    if (passed) this.#deps.onPassed(checked.id)
+    if (passed && checked.settings.kind !== 'none') this.#deps.onPassed(checked.id)
     if (passed === checked.healthy) {
       checked.contradictions = 0
       return
@@ -192,6 +219,42 @@ export class HealthChecks {
     checked.healthy = healthy
     checked.contradictions = 0
     this.#deps.onChange(checked.id, healthy, why)
+  }
+}
+
+/**
+ * MySQL blocks an address after 100 connections in a row without a login. So while the server of a TCP listener gets
+ * no client, a check that only connects is made after 1, 4, 16, 64… intervals.
+ */
+function isSpared({ address, settings, healthy, idleIntervals }: CheckedServer): boolean {
+  const onlyConnects = address.scheme === 'tcp' && settings.send === undefined && !isAsked(address)
+  if (!onlyConnects || !healthy || settings.idleIntervalMs !== undefined) return false
+  return idleIntervals > 0 && Math.log2(idleIntervals) % 2 !== 0
+}
+
+/** Another port belongs to another program, which expects no PROXY header. */
+function checkAddress(server: UpstreamAddress): UpstreamAddress {
+  const port = server.health?.port
+  return port === undefined ? server : { ...server, port, sendProxy: undefined }
+}
+
+function connectsAlike(a: UpstreamAddress, b: UpstreamAddress): boolean {
+  return a.sendProxy === b.sendProxy && a.port === b.port
+}
+
+/** Version 2 has a command for the proxy's own connections. Varnish refuses `UNKNOWN` of version 1. */
+function proxyHeaderOf({ sendProxy }: UpstreamAddress): First | undefined {
+  if (sendProxy !== 'v1') return sendProxy && proxyHeader(sendProxy, undefined)
+  return (socket) => {
+    const ends = peerOf(socket)
+    // The front is the client here.
+    const own = ends && {
+      remoteAddress: ends.localAddress,
+      remotePort: ends.localPort,
+      localAddress: ends.remoteAddress,
+      localPort: ends.remotePort,
+    }
+    return proxyHeader('v1', own)
   }
 }
 
@@ -209,8 +272,7 @@ function dispatcherOf(address: UpstreamAddress, tls?: UpstreamTls): Dispatcher |
   const { scheme, socketPath, ips, sendProxy } = address
   if (scheme === 'http' && !socketPath && !ips && !sendProxy) return undefined
   const isHttp2 = scheme === 'h2' || scheme === 'h2c'
-  // There is no client behind a check, so the PROXY header has no client address.
-  const first = sendProxy && proxyHeader(sendProxy, undefined)
+  const first = proxyHeaderOf(address)
   const secure = isSecure(address) ? new TlsConnector(address, tls) : undefined
   const connect: Connector = (_, done) => {
     const socket =
@@ -228,15 +290,13 @@ function dispatcherOf(address: UpstreamAddress, tls?: UpstreamTls): Dispatcher |
   return new Agent({ ...(isHttp2 ? undefined : { pipelining: 0 }), allowH2: isHttp2, connect })
 }
 
-/**
- * Settings of the route override the general ones. Only a configured request is sent: the front cannot
- * know what is cheap for the upstream. Raw TCP only supports checks that connect.
- */
-function settingsOf({ scheme, health }: UpstreamAddress, settings: HealthSettings): HealthSettings {
-  const own = { ...settings, ...health } as HealthSettings
-  const usesHttp = own.path !== undefined || own.host !== undefined || own.expect !== undefined
-  const kind = own.kind ?? (usesHttp ? 'http' : 'tcp')
-  const isPossible = kind === 'grpc' ? scheme === 'h2' || scheme === 'h2c' : scheme !== 'tcp'
+/** Settings of the route or listener override the general ones, whose request is not meant for raw TCP. */
+function settingsOf({ scheme, health }: UpstreamAddress, general: HealthSettings): HealthSettings {
+  const { kind: generalKind, path: _path, host: _host, expect: _expect, ...times } = general
+  const isOff = generalKind === 'none' && health === undefined
+  const own = { ...(scheme === 'tcp' && !isOff ? times : general), ...health } as HealthSettings
+  const kind = healthKind(own)
+  const isPossible = kind !== 'grpc' || scheme === 'h2' || scheme === 'h2c'
   return { ...own, kind: isPossible ? kind : 'tcp' }
 }
 
@@ -244,27 +304,5 @@ function isExpected(status: number, expect: readonly string[]): boolean {
   return expect.some((range) => {
     const [first, last = first] = range.split('-').map(Number)
     return status >= first! && status <= last!
-  })
-}
-
-function connectFault(
-  { host, port, socketPath, ips, sendProxy }: UpstreamAddress,
-  timeoutMs: number,
-): Promise<string | undefined> {
-  return new Promise((resolve) => {
-    const place =
-      socketPath === undefined ? { host, port, lookup: lookupOf(ips) } : { path: socketPath }
-    const socket = connect({ ...place, timeout: timeoutMs })
-    const end = (fault: string | undefined): void => {
-      socket.destroy()
-      resolve(fault)
-    }
-    socket.once('connect', () => {
-      // Without a PROXY header, the server would log a protocol error.
-      if (sendProxy !== undefined) socket.end(proxyHeader(sendProxy, undefined))
-      end(undefined)
-    })
-    socket.once('timeout', () => end(`no connection within ${timeoutMs} ms`))
-    socket.once('error', ({ code }: NodeJS.ErrnoException) => end(`no connection (${code})`))
   })
 }

@@ -1,5 +1,6 @@
 /** Parses the addresses of listeners, and checks whether they are free. */
 import { createServer, type Server } from 'node:net'
+import { isDeepStrictEqual } from 'node:util'
 import { unixPath } from '../../base/address.ts'
 import { AriesError } from '../../base/errors.ts'
 import { listenOn } from '../../base/listen.ts'
@@ -7,6 +8,7 @@ import { randomInt, realWorld } from '../../base/world.ts'
 import { moduleName } from '../../config/module-name.ts'
 import { urlsOf, type WeighedEntry } from '../../config/routes.ts'
 import type { Listener } from '../../config/schema.ts'
+import { upstreamUrls } from '../../config/upstream-names.ts'
 import type { ProxyVersion } from '../../net/proxy-protocol.ts'
 import { type UpstreamAddress, upstreamAddress } from '../upstreams/addresses.ts'
 import type { TlsTerms } from './certificates.ts'
@@ -76,9 +78,9 @@ export function listenerKey(
 
 /**
  * Throws `ARIES_E_CONFIG` unless the address is a Unix socket or `host:port` (port 0: any free
- * port). `Certificates` adds the TLS terms.
+ * port). `Certificates` adds the TLS terms. `all`: the listeners of the configuration.
  */
-export function parseListener(listener: Listener): ListenerAddress {
+export function parseListener(listener: Listener, all: readonly Listener[] = []): ListenerAddress {
   const name = 'http' in listener ? listener.http : listener.tcp
   const path = unixPath(name)
   const match = /^(?:\[([0-9a-fA-F:.]+)\]|([^:[\]]+)):(\d{1,5})$/.exec(name)
@@ -86,7 +88,9 @@ export function parseListener(listener: Listener): ListenerAddress {
   if (path === undefined && (match === null || port > 65_535)) {
     throw new AriesError('ARIES_E_CONFIG', `listener "${name}" is not host:port`)
   }
-  const upstreams = 'upstreams' in listener ? compileEntries(listener.upstreams) : undefined
+  const serverOf = (url: string): UpstreamAddress => tcpServer(url, listener as TcpListener, all)
+  const upstreams =
+    'upstreams' in listener ? compileEntries(listener.upstreams, serverOf) : undefined
   const worker =
     'worker' in listener ? { class: moduleName(listener.worker), key: listener.key } : undefined
   const http2 = 'http' in listener && (listener.http2 ?? listener.tls !== undefined)
@@ -95,7 +99,7 @@ export function parseListener(listener: Listener): ListenerAddress {
       ? listener.sni.map(({ names, alpn, upstreams: entries }) => ({
           names,
           alpn,
-          upstreams: compileEntries(entries),
+          upstreams: compileEntries(entries, serverOf),
         }))
       : undefined
   return {
@@ -113,10 +117,33 @@ export function parseListener(listener: Listener): ListenerAddress {
   }
 }
 
+export function parseListeners(all: readonly Listener[]): ListenerAddress[] {
+  return all.map((listener) => parseListener(listener, all))
+}
+
+type TcpListener = Extract<Listener, { upstreams: unknown }>
+
+/**
+ * A server that listeners check differently, as the primary and as a replica, has one health for each of them. So it
+ * is one upstream for each, with the listener in its name.
+ */
+function tcpServer(url: string, listener: TcpListener, all: readonly Listener[]): UpstreamAddress {
+  const { tcp, health, sendProxyProtocol: sendProxy } = listener
+  const differs = (other: Listener): boolean =>
+    'upstreams' in other &&
+    !isDeepStrictEqual(other.health, health) &&
+    upstreamUrls(other).includes(url)
+  const name = health !== undefined && all.some(differs) ? `${url}#${tcp}` : url
+  return { ...upstreamAddress(url, 'tcp'), url: name, health, sendProxy }
+}
+
 /** Without weights, all servers form one entry. */
-function compileEntries(entries: readonly WeighedEntry[]): WeightedUpstreams<UpstreamAddress>[] {
+function compileEntries(
+  entries: readonly WeighedEntry[],
+  serverOf: (url: string) => UpstreamAddress,
+): WeightedUpstreams<UpstreamAddress>[] {
   const compiled = entries.map((entry) => ({
-    upstreams: urlsOf(entry).map((url) => upstreamAddress(url, 'tcp')),
+    upstreams: urlsOf(entry).map(serverOf),
     weight: typeof entry === 'string' ? undefined : entry.weight,
   }))
   if (compiled.some(({ weight }) => weight !== undefined)) {

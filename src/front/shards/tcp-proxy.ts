@@ -27,7 +27,7 @@ interface TcpDeps {
   readonly log: Logger
   readonly random: Random
   readonly stats: ShardStats
-  readonly upstreams: Pick<Upstreams, 'of' | 'isLookedUp'>
+  readonly upstreams: Pick<Upstreams, 'of' | 'isLookedUp' | 'counted'>
   readonly onFailed: (upstream: Upstream) => void
 }
 
@@ -158,6 +158,7 @@ export class TcpProxy {
     client.once('close', abandon)
     server.once('connect', () => {
       connected = true
+      this.#deps.upstreams.counted.connected(upstream.slot)
       meter.opened(performance.now() - startedMs)
       stopWaiting()
       client.off('close', abandon)

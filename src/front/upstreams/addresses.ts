@@ -2,7 +2,9 @@
 import { isIP, type LookupFunction } from 'node:net'
 import { formatAddress, parseUpstream, type UpstreamUrl } from '../../base/address.ts'
 import { AriesError } from '../../base/errors.ts'
+import { healthKind } from '../../config/health-kind.ts'
 import { type UpstreamEntry, type UpstreamsRoute, urlsOf } from '../../config/routes.ts'
+import type { ListenerHealth } from '../../config/schema/health.ts'
 import { upstreamWords } from '../../config/text/address-words.ts'
 import type { ProxyVersion } from '../../net/proxy-protocol.ts'
 import type { ServiceRank, ServiceServer } from './services.ts'
@@ -24,8 +26,8 @@ export interface UpstreamAddress extends UpstreamUrl {
   readonly connectionsMax?: number | undefined
   /** Version of the PROXY header that connections begin with; undefined: none. */
   readonly sendProxy?: ProxyVersion | undefined
-  /** Settings of its route that override the general ones. */
-  readonly health?: UpstreamsRoute['health']
+  /** Settings of its route or listener that override the general ones. */
+  readonly health?: (UpstreamsRoute['health'] & Omit<ListenerHealth, 'kind'>) | undefined
   readonly outliers?: UpstreamsRoute['outliers']
 }
 
@@ -109,6 +111,11 @@ export function serverId(address: UpstreamAddress): string {
 export function placeOf({ ips, port, rank }: UpstreamAddress): string | undefined {
   const ip = ips?.[0]
   return ip === undefined || rank === undefined ? ip : formatAddress(ip, port)
+}
+
+/** Whether the check of a listener's server asks for more than a connection, such as whether it is the primary. */
+export function isAsked({ scheme, health = {} }: UpstreamAddress): boolean {
+  return scheme === 'tcp' && (health.expectText !== undefined || healthKind(health) === 'http')
 }
 
 /** A `lookup` function for `connect` that returns these addresses. */

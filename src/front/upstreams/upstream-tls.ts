@@ -17,12 +17,19 @@ export interface UpstreamTls {
 
 type Endpoint = Pick<UpstreamAddress, 'host' | 'port' | 'socketPath' | 'ips'>
 
-/** `first`: bytes to send before everything else. */
-export function connectClear({ host, port, socketPath, ips }: Endpoint, first?: Buffer): Socket {
+/** Bytes to send before everything else, or a function that returns them when the socket has connected. */
+export type First = Buffer | ((socket: Socket) => Buffer)
+
+function sendFirst(socket: Socket, first: First): void {
+  if (typeof first !== 'function') socket.write(first)
+  else socket.prependOnceListener('connect', () => socket.write(first(socket)))
+}
+
+export function connectClear({ host, port, socketPath, ips }: Endpoint, first?: First): Socket {
   const socket = new Socket().setNoDelay()
   if (socketPath === undefined) socket.connect({ host, port, lookup: lookupOf(ips) })
   else socket.connect(socketPath)
-  if (first !== undefined) socket.write(first)
+  if (first !== undefined) sendFirst(socket, first)
   return socket
 }
 
@@ -43,7 +50,7 @@ export class TlsConnector {
   }
 
   /** Fails if the upstream does not agree to `h2`. `first`: bytes to send before the handshake. */
-  connect(protocol: 'http/1.1' | 'h2', first?: Buffer): TLSSocket {
+  connect(protocol: 'http/1.1' | 'h2', first?: First): TLSSocket {
     const { host, port, ips } = this.#address
     const lookup = lookupOf(ips)
     const { serverName, verify } = this.#terms
@@ -60,7 +67,7 @@ export class TlsConnector {
       ...(session && { session }),
       ...(clear && { socket: clear }),
     })
-    if (clear) clear.connect({ host, port, lookup }).write(first!)
+    if (clear) sendFirst(clear.connect({ host, port, lookup }), first!)
     socket.setNoDelay(true)
     socket.on('session', (next) => this.#sessions.set(protocol, next))
     if (protocol === 'h2') {
