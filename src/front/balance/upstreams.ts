@@ -3,6 +3,7 @@ import type { Random } from '../../base/world.ts'
 import { NO_TARGET } from '../../placement/request-chooser.ts'
 import type { WeightedUpstreams } from '../listeners/listen.ts'
 import type { RouteMeter } from '../metrics/meters.ts'
+import type { ConnectionLogin } from '../plan/connection-login.ts'
 import type { AnswerFields, AttemptFailure, AttemptOutcome, Refusal } from '../plan/plan.ts'
 import type { RequestHead, Target } from '../plan/request.ts'
 import { isAsked } from '../upstreams/addresses.ts'
@@ -115,7 +116,25 @@ export class UpstreamPicker extends BalancedPicker {
       const bound = stickiness!.choose(this.#key, nowMs, tried, this.tunnel)
       if (bound !== NO_TARGET) return bound
     }
+    const login = this.#head.connectionLogin
+    const known = login && this.#serverOf(login, nowMs, tried)
+    if (known !== undefined) return group.chooser.admit(known, nowMs, this.tunnel)
     return group.choose(nowMs, tried, this.tunnel)
+  }
+
+  /** The slot of the server at which the client has logged in, or is doing so. */
+  #serverOf(
+    { servers }: ConnectionLogin,
+    nowMs: number,
+    tried: ReadonlySet<number> | undefined,
+  ): number | undefined {
+    const { members, chooser } = this.#bound.group
+    for (const id of servers) {
+      const member = members.find(({ upstream }) => upstream.id === id)
+      if (member === undefined || tried?.has(member.slot) === true) continue
+      if (chooser.isHealthy(member.slot) && !member.upstream.isDrained(nowMs)) return member.slot
+    }
+    return undefined
   }
 
   protected override get tunnel(): boolean {
@@ -135,6 +154,7 @@ export class UpstreamPicker extends BalancedPicker {
     this.#slot = slot
     this.#upstream = this.#balance.upstreams.bySlot(slot)
     this.#upstream?.begin()
+    if (this.#upstream !== undefined) this.#head.connectionLogin?.sentTo(this.#upstream.id)
     return this.#upstream?.target(this.#bound.group.forwarder)
   }
 

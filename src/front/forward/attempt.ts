@@ -100,8 +100,7 @@ export class Attempt implements UpstreamUser, PoolWaiter {
     this.#clientResponse = clientResponse
     this.#engine = clientResponse.engine
     this.#head = head
-    this.#pools =
-      target.sendProxy === undefined ? clientResponse.engine.pools : clientResponse.peer.pools
+    this.#pools = clientResponse.peer.poolsFor(target, head.connectionLogin)
     this.picker = picker
     this.target = target
     this.connectTimeoutMs = head.times.connectTimeoutMs

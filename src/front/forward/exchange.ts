@@ -127,6 +127,7 @@ export class Exchange implements AttemptHandler {
     else if (bodyLimit !== undefined && bodyLimit.bytesMax < this.#bodyLimit.bytesMax) {
       this.#bodyLimit = bodyLimit
     }
+    const login = head.findConnectionLogin()
     if (plan.rewritten !== undefined) head.rewritten = plan.rewritten
     if (plan.host !== undefined) head.sentHost = plan.host
     // The target would close the connection while the body is being sent, and its response might
@@ -137,7 +138,10 @@ export class Exchange implements AttemptHandler {
     if (client.body.ended) {
       if (head.chunked) this.#setLength()
       if (this.#mirror !== undefined) this.#sendToMirror()
-      if (plan.hedging !== undefined) this.#hedge = new Hedge(this, plan.hedging)
+      // A second server does not know the user, and its 401 would be the first response.
+      if (plan.hedging !== undefined && login === undefined) {
+        this.#hedge = new Hedge(this, plan.hedging)
+      }
     }
     if (!response.isOver && !this.#awaitsBody()) this.#choose(undefined)
   }

@@ -4,6 +4,8 @@
 export const TARGET_CONNECTIONS_MAX = 1_024
 /** Idle connections to one target that are kept for a single client. HAProxy's default. */
 export const IDLE_PER_CLIENT_MAX = 5
+/** Logins on one connection of a trusted proxy. The oldest one ends, and its client must log in again. */
+export const LOGINS_PER_PROXY_MAX = 128
 /** Attempts for one request. The pauses between attempts leave time for fewer. */
 export const ATTEMPTS_MAX = 32
 /**

@@ -5,6 +5,7 @@ import type { ParsedResponse } from '../plan/response-head.ts'
 import type { PoolWaiter } from './connection-queue.ts'
 import type { EngineContext } from './context.ts'
 import type { UpstreamLink, UpstreamUser } from './upstream-connection.ts'
+import { UpstreamPools } from './upstream-pools.ts'
 
 /** A request as it was sent to its original target. */
 interface Mirrored {
@@ -26,6 +27,8 @@ class MirrorAttempt implements UpstreamUser, PoolWaiter {
   readonly #mirror: Mirror
   readonly #target: Target
   readonly #bytes: number
+  /** Set if the copy may log its connection in. The client's own pools would end when it disconnects. */
+  readonly #ownPools: UpstreamPools | undefined
   #link: UpstreamLink | undefined
   #isDone = false
 
@@ -36,11 +39,13 @@ class MirrorAttempt implements UpstreamUser, PoolWaiter {
     this.#mirror = mirror
     this.#target = target
     this.#bytes = request.body.reduce((sum, piece) => sum + piece.length, 0)
+    this.#ownPools = request.head.connectionLogin && new UpstreamPools(engine.pools.deps)
   }
 
   begin(): void {
     this.#engine.bufferedBytes += this.#bytes
-    this.#engine.pools.acquire(this.#target, this, false)
+    const pools = this.#ownPools ?? this.#engine.pools
+    pools.acquire(this.#target, this, false)
   }
 
   connected(link: UpstreamLink): void {
@@ -96,6 +101,7 @@ class MirrorAttempt implements UpstreamUser, PoolWaiter {
     if (this.#isDone) return
     this.#isDone = true
     this.#engine.bufferedBytes -= this.#bytes
+    this.#ownPools?.close()
     this.#mirror.ended(answered)
   }
 }

@@ -3,10 +3,11 @@ import type { Connection } from '../../net/connection.ts'
 import { peerOf } from '../../net/proxy-protocol.ts'
 import { identityOf } from '../listeners/client-auth.ts'
 import type { Sender } from '../plan/client-request.ts'
+import { ConnectionLogin } from '../plan/connection-login.ts'
 import { type Forwarding, forwardedLines, type Scheme } from '../plan/forwarding.ts'
-import type { ClientIdentity } from '../plan/request.ts'
+import type { ClientIdentity, Target } from '../plan/request.ts'
 import type { EngineContext } from './context.ts'
-import { IDLE_PER_CLIENT_MAX } from './limits.ts'
+import { LOGINS_PER_PROXY_MAX } from './limits.ts'
 import { UpstreamPools } from './upstream-pools.ts'
 
 /** The other end of a client connection. */
@@ -19,7 +20,10 @@ export class Peer implements Sender {
   init: EngineContext['init']
   readonly socket: Connection
   readonly #engine: EngineContext
+  /** For targets that get a PROXY header. */
   #pools: UpstreamPools | undefined
+  /** By the address of the client, because a trusted proxy may send the requests of several on one connection. */
+  #logins: Map<string, ConnectionLogin> | undefined
 
   constructor(engine: EngineContext, socket: Connection) {
     this.#engine = engine
@@ -39,18 +43,39 @@ export class Peer implements Sender {
     this.trust = forwarding.trusts(this.address) ? forwarding : undefined
   }
 
-  /** Connections for this client alone, to targets that get a PROXY header. */
-  get pools(): UpstreamPools {
-    this.#pools ??= new UpstreamPools(this.#engine.pools.deps, {
-      idleMax: IDLE_PER_CLIENT_MAX,
-      client: peerOf(this.socket),
-    })
+  loginOf(address: string, begins: boolean): ConnectionLogin | undefined {
+    const known = this.#logins?.get(address)
+    if (known !== undefined || !begins) return known
+    const login = new ConnectionLogin()
+    this.#logins ??= new Map()
+    this.#logins.set(address, login)
+    if (this.#logins.size > LOGINS_PER_PROXY_MAX) {
+      const [oldest] = this.#logins.keys()
+      this.#logins.get(oldest!)!.close()
+      this.#logins.delete(oldest!)
+    }
+    return login
+  }
+
+  /** The pools for a request to `target`: those of this client alone if the target ties a connection to a client. */
+  poolsFor(target: Target, login: ConnectionLogin | undefined): UpstreamPools {
+    const shared = this.#engine.pools
+    if (login !== undefined && target.process === undefined) {
+      return login.own(shared, () => this.#newPools(true))
+    }
+    if (target.sendProxy === undefined) return shared
+    this.#pools ??= this.#newPools(false)
     return this.#pools
+  }
+
+  #newPools(isOfLogin: boolean): UpstreamPools {
+    return new UpstreamPools(this.#engine.pools.deps, { client: peerOf(this.socket), isOfLogin })
   }
 
   /** Call it when the client disconnects. Closes the connections that only this client uses. */
   left(): void {
     this.#pools?.close()
     this.#pools?.destroy()
+    if (this.#logins !== undefined) for (const login of this.#logins.values()) login.close()
   }
 }

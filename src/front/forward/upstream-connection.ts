@@ -8,6 +8,7 @@ import { BodyReader } from '../../wire/http1/body-reader.ts'
 import { HeadFinder } from '../../wire/http1/request-head.ts'
 import { MuxStream } from '../../wire/link.ts'
 import type { ClientRequest } from '../plan/client-request.ts'
+import { LOGIN_IDLE_MS } from '../plan/connection-login.ts'
 import type { Target } from '../plan/request.ts'
 import { type ParsedResponse, readResponse } from '../plan/response-head.ts'
 import { isTlsFault } from '../upstreams/upstream-tls.ts'
@@ -64,6 +65,8 @@ export interface UpstreamLink {
 
 /** The pool of a connection, which is notified when the connection is free or closed. */
 export interface UpstreamPool {
+  /** The connections belong to one client, whose login ends with them. */
+  readonly isOfLogin: boolean
   opened(connection: UpstreamConnection): void
   openFailed(connection: UpstreamConnection, error: AriesError): void
   released(connection: UpstreamConnection): void
@@ -320,11 +323,12 @@ export class UpstreamConnection implements StreamHandler, Timed, UpstreamLink {
     // Some servers send a body after a 204. It would be taken for the next response.
     const hasUnexpectedBody =
       response.status === 204 && (response.chunked || response.contentLength > 0)
-    this.#reusable = response.keepAlive && !this.#requestedUpgrade && !hasUnexpectedBody
-    this.#idleMs =
-      response.keepAliveMs < 0
-        ? POOL_IDLE_MS
-        : Math.min(response.keepAliveMs - 1_000, POOL_IDLE_MS_MAX)
+    const { isOfLogin } = this.#pool
+    // The login for a WebSocket continues on the connection of its challenge.
+    const mayRead = !this.#requestedUpgrade || (isOfLogin && response.status === 401)
+    this.#reusable = response.keepAlive && mayRead && !hasUnexpectedBody
+    if (response.keepAliveMs < 0) this.#idleMs = isOfLogin ? LOGIN_IDLE_MS : POOL_IDLE_MS
+    else this.#idleMs = Math.min(response.keepAliveMs - 1_000, POOL_IDLE_MS_MAX)
     if (response.chunked && follows !== 'none') this.#body.chunked()
     else {
       const length = follows === 'none' ? 0 : response.contentLength

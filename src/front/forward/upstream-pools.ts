@@ -10,7 +10,7 @@ import type { Links } from '../../wire/links.ts'
 import type { Target } from '../plan/request.ts'
 import { ConnectionQueue, type PoolWaiter } from './connection-queue.ts'
 import { Http2Pool } from './http2-upstreams.ts'
-import { TARGET_CONNECTIONS_MAX } from './limits.ts'
+import { IDLE_PER_CLIENT_MAX, TARGET_CONNECTIONS_MAX } from './limits.ts'
 import { UpstreamConnection, type UpstreamPool } from './upstream-connection.ts'
 
 interface UpstreamPoolsDeps {
@@ -19,10 +19,12 @@ interface UpstreamPoolsDeps {
   readonly deadlines: Deadlines
 }
 
+/** For the pools of a single client. */
 interface UpstreamPoolsInit {
-  readonly idleMax: number
-  /** The client of these connections, for targets that get a PROXY header. */
+  /** For targets that get a PROXY header. */
   readonly client: ProxiedPeer | undefined
+  /** The client logs its connections in. */
+  readonly isOfLogin: boolean
 }
 
 /** The connections to one target, or its queue. */
@@ -39,6 +41,7 @@ interface TargetPool {
 export class UpstreamPools {
   readonly deps: UpstreamPoolsDeps
   readonly idleMax: number
+  readonly isOfLogin: boolean
   readonly #client: ProxiedPeer | undefined
   readonly #http1 = new Map<string, TargetPool>()
   readonly #http2 = new Map<string, TargetPool>()
@@ -48,7 +51,8 @@ export class UpstreamPools {
 
   constructor(deps: UpstreamPoolsDeps, init?: UpstreamPoolsInit) {
     this.deps = deps
-    this.idleMax = init?.idleMax ?? Number.POSITIVE_INFINITY
+    this.idleMax = init === undefined ? Number.POSITIVE_INFINITY : IDLE_PER_CLIENT_MAX
+    this.isOfLogin = init?.isOfLogin === true
     this.#client = init?.client
   }
 
@@ -135,6 +139,7 @@ interface Http1PoolInit {
  * request without an idle connection waits in the queue for the next one that opens or becomes free.
  */
 class Http1Pool implements UpstreamPool, TargetPool {
+  readonly isOfLogin: boolean
   readonly #pools: UpstreamPools
   readonly #links: Links | undefined
   readonly #onEmpty: () => void
@@ -146,6 +151,7 @@ class Http1Pool implements UpstreamPool, TargetPool {
   #streams = 0
 
   constructor(pools: UpstreamPools, { links, onEmpty }: Http1PoolInit) {
+    this.isOfLogin = pools.isOfLogin
     this.#pools = pools
     this.#links = links
     this.#onEmpty = onEmpty

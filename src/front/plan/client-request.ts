@@ -7,6 +7,7 @@ import { Fields } from '../../wire/http1/fields.ts'
 import { EXPECT, HOST, kindTable, OTHER } from '../../wire/http1/grammar.ts'
 import { ParsedRequest } from '../../wire/http1/request-head.ts'
 import { credentialsIn, formatHolder, keyHolder } from '../../wire/key-holder.ts'
+import { type ConnectionLogin, logsConnectionIn } from './connection-login.ts'
 import {
   type Forwarding,
   forwardedElement,
@@ -33,6 +34,8 @@ export interface Sender {
   /** Undefined: the listener asks for no certificates. */
   readonly identity?: ClientIdentity | undefined
   readonly init: Pick<ConfigFile['front'], 'connectTo' | 'forwarded' | 'via'>
+  /** The login of the client at `address`. `begins`: creates it if there is none. */
+  loginOf?(address: string, begins: boolean): ConnectionLogin | undefined
 }
 
 /** Unary calls of the Connect protocol have the type of their message, without `connect+`. */
@@ -96,6 +99,7 @@ export class ClientRequest extends ParsedRequest implements RequestHead {
   web: GrpcWeb | undefined
   /** `Host` for the target, when it differs from the client's. Empty: the target's own address. */
   sentHost: string | undefined
+  connectionLogin: ConnectionLogin | undefined
   #pairs: [string, string][] | undefined
 
   /** `http2`: `text` was made from an HTTP/2 request. Throws the `AriesError` to answer with. */
@@ -129,6 +133,11 @@ export class ClientRequest extends ParsedRequest implements RequestHead {
 
   get identity(): ClientIdentity | undefined {
     return this.sender.identity
+  }
+
+  findConnectionLogin(): ConnectionLogin | undefined {
+    this.connectionLogin = this.sender.loginOf?.(this.remoteAddress, logsConnectionIn(this.fields))
+    return this.connectionLogin
   }
 
   get publicHost(): string {

@@ -5,6 +5,7 @@ import type { Spelling } from '../../config/text/path-spelling.ts'
 import type { ProxyVersion } from '../../net/proxy-protocol.ts'
 import type { Fields } from '../../wire/http1/fields.ts'
 import type { TargetMeter } from '../metrics/meters.ts'
+import type { ConnectionLogin } from './connection-login.ts'
 import type { ServedFolder } from './file-answer.ts'
 
 /** Result of checking a client's certificate. */
@@ -58,6 +59,10 @@ export interface RequestHead {
   readonly identity?: ClientIdentity | undefined
   /** The login of the route sets it. */
   login?: Login | undefined
+  /** Set if this request or an earlier one of its client logs connections in. `findConnectionLogin` sets it. */
+  readonly connectionLogin: ConnectionLogin | undefined
+  /** Call it before the request is sent anywhere, after the last change of its headers. */
+  findConnectionLogin(): ConnectionLogin | undefined
   /** Length of the whole head. */
   readonly bytes: number
   /** Scheme of the client's connection, or the one that a trusted proxy reports. */

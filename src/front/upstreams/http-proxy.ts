@@ -16,8 +16,14 @@ interface HttpProxyForwarderInit {
   readonly lookup?: LookupFunction | undefined
 }
 
-/** Most connections to one upstream. Equal to the limit of the engine. */
-const SOCKETS_MAX = 1_024
+/** One connection of the engine. */
+interface Passage {
+  /** The engine's end. */
+  readonly near: Duplex
+  /** Has one connection to the upstream, so that the engine alone decides which requests share one. */
+  readonly agent: InstanceType<typeof Agent>
+}
+
 const HEAD_BYTES_MAX = 1_048_576
 
 /**
@@ -27,19 +33,19 @@ const HEAD_BYTES_MAX = 1_048_576
 export class HttpProxyForwarder {
   readonly #log: Logger
   readonly #upstream: string
-  readonly #agent: InstanceType<typeof Agent>
+  readonly #lookup: LookupFunction | undefined
   readonly #proxy: ReturnType<typeof httpProxy.createProxyServer>
   readonly #server: Server
-  /** Server's end of each open connection → the engine's end. */
-  readonly #ends = new Map<Duplex, Duplex>()
+  /** By the server's end. */
+  readonly #passages = new Map<Duplex, Passage>()
 
   constructor(deps: { readonly log: Logger }, init: HttpProxyForwarderInit) {
     this.#log = deps.log
     this.#upstream = init.upstream
-    this.#agent = new Agent({ keepAlive: true, maxSockets: SOCKETS_MAX, lookup: init.lookup })
+    this.#lookup = init.lookup
     // Load http-proxy only when a route uses it.
     const { createProxyServer } = require('http-proxy') as typeof httpProxy
-    this.#proxy = createProxyServer({ target: init.upstream, agent: this.#agent })
+    this.#proxy = createProxyServer({ target: init.upstream })
     this.#proxy.before('web', 'timeout', restoreFraming)
     // http-proxy does not end a response that the upstream aborts, so the client would wait forever.
     this.#proxy.on('proxyRes', (response: IncomingMessage, request: IncomingMessage) => {
@@ -51,7 +57,9 @@ export class HttpProxyForwarder {
     this.#proxy.on('error', (error, request) => this.#failed(error as Error, request))
     this.#server = createServer(
       { maxHeaderSize: HEAD_BYTES_MAX, requestTimeout: 0, headersTimeout: 0, keepAliveTimeout: 0 },
-      (request, response) => this.#proxy.web(request, response),
+      (request, response) => {
+        this.#proxy.web(request, response, { agent: this.#passages.get(request.socket)?.agent })
+      },
     )
     // No agent: after a refused upgrade, the upstream may not read another request on the connection.
     this.#server.on('upgrade', (request, socket, head) => {
@@ -63,10 +71,12 @@ export class HttpProxyForwarder {
   /** Opens a connection to the upstream through http-proxy and returns the engine's end. */
   connect(): Duplex {
     const [clientSocket, far] = duplexPair()
-    this.#ends.set(far, clientSocket)
+    const agent = new Agent({ keepAlive: true, maxSockets: 1, lookup: this.#lookup })
+    this.#passages.set(far, { near: clientSocket, agent })
     clientSocket.once('close', () => far.destroy())
     far.once('close', () => {
-      this.#ends.delete(far)
+      this.#passages.delete(far)
+      agent.destroy()
       clientSocket.end()
       if (clientSocket.readableEnded) clientSocket.destroy()
     })
@@ -76,10 +86,9 @@ export class HttpProxyForwarder {
   }
 
   close(): void {
-    for (const clientSocket of this.#ends.values()) clientSocket.destroy()
+    for (const { near } of this.#passages.values()) near.destroy()
     this.#server.close()
     this.#proxy.close()
-    this.#agent.destroy()
   }
 
   #failed(error: Error & { syscall?: string }, request: IncomingMessage): void {
@@ -98,7 +107,7 @@ export class HttpProxyForwarder {
   }
 
   #abort(socket: Duplex, error: Error): void {
-    this.#ends.get(socket)?.destroy(error)
+    this.#passages.get(socket)?.near.destroy(error)
     socket.destroy()
   }
 }

@@ -1,6 +1,7 @@
 import type { Agent as AgentTypes, Dispatcher } from 'undici'
 import { AriesError } from '../../../base/errors.ts'
 import { Agent } from '../../../base/undici.ts'
+import { type ConnectionLogin, LOGIN_IDLE_MS } from '../../plan/connection-login.ts'
 
 const BODY_BYTES_MAX = 1_048_576
 const CONNECTIONS_MAX = 256
@@ -20,14 +21,23 @@ export class AuthClient {
   /** Without keep-alive: repeats a request that failed because an idle connection was closed. */
   #freshAgent: Agent | undefined
 
-  /** `headers`: alternating names and values. Throws `ARIES_E_AUTH_UNAVAILABLE`. */
-  async get(url: string, headers: string[], timeoutMs: number): Promise<AuthAnswer> {
+  /**
+   * `headers`: alternating names and values. `login`: of a client that needs a connection of its own. Throws
+   * `ARIES_E_AUTH_UNAVAILABLE`.
+   */
+  async get(
+    url: string,
+    headers: string[],
+    timeoutMs: number,
+    login?: ConnectionLogin,
+  ): Promise<AuthAnswer> {
     const { origin, pathname, search } = new URL(url)
     const signal = AbortSignal.timeout(timeoutMs)
     const question = { origin, path: pathname + search, method: 'GET', headers, signal } as const
     try {
       this.#agent ??= createAgent()
-      return await send(this.#agent, question).catch((thrown: NodeJS.ErrnoException) => {
+      const agent = login?.own(this, createLoginAgent) ?? this.#agent
+      return await send(agent, question).catch((thrown: NodeJS.ErrnoException) => {
         if (!CLOSED.includes(thrown.code ?? '')) throw thrown
         this.#freshAgent ??= createAgent({ pipelining: 0 })
         return send(this.#freshAgent, question)
@@ -45,6 +55,10 @@ function createAgent(options: AgentTypes.Options = {}): Agent {
     maxResponseSize: BODY_BYTES_MAX,
     ...options,
   })
+}
+
+function createLoginAgent(): Agent {
+  return createAgent({ connections: 1, keepAliveTimeout: LOGIN_IDLE_MS })
 }
 
 async function send(agent: Agent, question: Dispatcher.RequestOptions): Promise<AuthAnswer> {

@@ -23,7 +23,12 @@ export class ForwardAuth implements Auth {
 
   async check(head: RequestHead): Promise<AuthVerdict> {
     const { url, headers: passed, timeoutMs } = this.#config
-    const answer = await this.#client.get(url, questionHeaders(head), timeoutMs)
+    const answer = await this.#client.get(
+      url,
+      questionHeaders(head),
+      timeoutMs,
+      head.findConnectionLogin(),
+    )
     const { status, headers, body } = answer
     if (status < 200 || status > 299) {
       const own = headers.filter(([name]) => !NOT_ANSWERED.test(name))
