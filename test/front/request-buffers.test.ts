@@ -1,8 +1,10 @@
+import { text } from 'node:stream/consumers'
 import t from 'tap'
 import { until } from '../helpers/until.ts'
 import { dial, rawOrigin } from './forward/harness.ts'
+import { session } from './http2/harness.ts'
 import { startFront } from './start.ts'
-import { StubMembership, testConfig } from './stubs.ts'
+import { StubMembership, serve, testConfig } from './stubs.ts'
 
 const OK = 'HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok'
 
@@ -75,4 +77,50 @@ t.test('an upstream gets a request when its body is there', async (t) => {
   for (const client of many) client.write('end')
   for (const client of many) await client.has('ok')
   await front.stop()
+})
+
+t.test('an upstream gets a body without a length with one, or not at all', async (t) => {
+  /** What a server that relies on `Content-Length` reads. */
+  const lengths: number[] = []
+  const server = await serve(t, (request, response) => {
+    lengths.push(Number(request.headers['content-length'] ?? 0))
+    request.resume().on('end', () => response.end(`read ${request.headers['content-length']}.`))
+  })
+  const route = { upstreams: [`http://127.0.0.1:${server.port}`], requestBuffers: 1_000 }
+  const config = testConfig({
+    listeners: [{ http: '127.0.0.1:0', http2: true }],
+    routes: [
+      { path: '/late', ...route, limits: { requestTimeoutMs: 100 } },
+      { path: '/*', ...route },
+    ],
+    front: { keptBytesMax: 800_000 },
+  })
+  const { port } = await startFront(t, new StubMembership(), config)
+  const begin = async (bytes: number, path = '/') => {
+    const client = await dial(t, port)
+    const head = 'Host: a\r\nTransfer-Encoding: chunked\r\nExpect: 100-continue'
+    client.write(`PUT ${path} HTTP/1.1\r\n${head}\r\n\r\n`)
+    await client.has('100 Continue')
+    client.write(`${bytes.toString(16)}\r\n${'x'.repeat(bytes)}\r\n`)
+    return client
+  }
+
+  const large = await begin(600_000)
+  const withTrailers = await begin(5)
+  withTrailers.write('0\r\nX-Sum: 1\r\n\r\n')
+  await withTrailers.has('read 5.')
+  large.write('0\r\n\r\n')
+  await large.has('read 600000.')
+  const stream = session(t, port).request({ ':method': 'PUT' })
+  t.equal(await text(stream.end('x'.repeat(500_000))), 'read 500000.', 'HTTP/2')
+
+  await (await begin(750_000)).has('HTTP/1.1 413 ')
+  await (await begin(5, '/late')).has('HTTP/1.1 408 ')
+  const two = [await begin(400_000), await begin(400_000)]
+  const isRefused = ({ text }: { text: string }) => text.includes('HTTP/1.1 503 ')
+  await until('one finds no memory', () => two.some(isRefused))
+  const other = two.find((client) => !isRefused(client))!
+  other.write('0\r\n\r\n')
+  await other.has('read 400000.')
+  t.same(lengths, [5, 600_000, 500_000, 400_000])
 })

@@ -218,7 +218,7 @@ export const routeSchema = z.union([
       requestBuffers: quantity('B', 1, 67_108_864)
         .optional()
         .describe(
-          'The upstream gets a request when its body is complete, or when so many bytes of it have arrived. For servers that serve few requests at a time, so that slow clients do not occupy them. Takes memory (`front.keptBytesMax`). Absent: bodies are passed on as they come.',
+          'The upstream gets a request when its body is complete, or when so many bytes of it have arrived. For servers that serve few requests at a time, so that slow clients do not occupy them. A body without a length is buffered to its end and sent with one, or refused. Takes memory (`front.keptBytesMax`). Absent: bodies are passed on as they come.',
         ),
       grpcWeb: z
         .boolean()

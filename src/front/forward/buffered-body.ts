@@ -5,22 +5,14 @@ import type { EngineContext } from './context.ts'
 export class BufferedBody {
   readonly #engine: EngineContext
   readonly #pieces = new ChunkList()
-  readonly #bytesMax: number
-  #bytes = 0
+  bytes = 0
 
-  /** `bytesMax`: a larger body is only buffered until a target receives it. */
-  constructor(engine: EngineContext, bytesMax: number) {
+  constructor(engine: EngineContext) {
     this.#engine = engine
-    this.#bytesMax = bytesMax
   }
 
   get list(): readonly Buffer[] {
     return this.#pieces.list
-  }
-
-  /** Whether the body is too large to keep for another attempt. */
-  get isLarge(): boolean {
-    return this.#bytes > this.#bytesMax
   }
 
   /** Returns false if the memory limit for all bodies is reached. */
@@ -28,14 +20,14 @@ export class BufferedBody {
     const engine = this.#engine
     if (engine.bufferedBytes + piece.length > engine.init.keptBytesMax) return false
     this.#pieces.add(piece)
-    this.#bytes += piece.length
+    this.bytes += piece.length
     engine.bufferedBytes += piece.length
     return true
   }
 
   /** Call it when the body is not used any more. */
   release(): void {
-    this.#engine.bufferedBytes -= this.#bytes
-    this.#bytes = 0
+    this.#engine.bufferedBytes -= this.bytes
+    this.bytes = 0
   }
 }

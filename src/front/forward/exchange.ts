@@ -15,12 +15,14 @@ import {
   type AttemptEnd,
   bodyMemoryFull,
   bodyTooLarge,
+  clientLate,
   internal,
+  lengthRequired,
   responseNotRead,
 } from './failures.ts'
 import { FileAttempt } from './file-attempt.ts'
 import { Hedge, isGatewayError } from './hedge.ts'
-import { ATTEMPTS_MAX, LENGTH_WAIT_MS } from './limits.ts'
+import { ATTEMPTS_MAX, LENGTH_MEMORY_PART, LENGTH_WAIT_MS } from './limits.ts'
 import { sendMirrored } from './mirror-attempt.ts'
 import { finalRecipientReply } from './replies.ts'
 import { isRepeatable, Retries } from './retries.ts'
@@ -149,22 +151,30 @@ export class Exchange implements AttemptHandler {
   /** Whether to choose a target only when the body is complete, so that a slow client does not occupy one. */
   #awaitsBody(): boolean {
     const head = this.#head
-    const isWanted = this.#terms?.requestBuffers !== undefined && !head.carriesMessages
-    if (!isWanted || this.#client.body.ended || this.#isBufferHalfFull) return false
+    if (!this.#buffersRequest || this.#client.body.ended) return false
+    if (!head.chunked && this.#hasBufferedEnough) return false
     this.#hasDelayed = true
     if (head.expectContinue) this.response.interim(readResponse('HTTP/1.1 100 Continue\r\n\r\n'))
-    this.#waitForBody(head.times.requestTimeoutMs, () => this.#choose(undefined))
+    const late = (): void => this.fail(clientLate(head.times, true).error)
+    this.#waitForBody(() => this.#choose(undefined), head.times.requestTimeoutMs, late)
     return true
   }
 
-  /** More than half of the memory for buffered bodies is in use. */
-  get #isBufferHalfFull(): boolean {
-    return this.#engine.bufferedBytes >= this.#engine.init.keptBytesMax / 2
+  /** Whether the route has `requestBuffers`. Then no target gets a body without a length: it might read none of it. */
+  get #buffersRequest(): boolean {
+    return this.#terms?.requestBuffers !== undefined && !this.#head.carriesMessages
   }
 
-  /** Calls `begin` when the body is complete or large, and at the latest after `ms`. */
-  #waitForBody(ms: number, begin: () => void): void {
-    this.#waitTimer = setTimeout(() => this.#endWait?.(), ms)
+  /** Whether to stop waiting for a body that may be sent before it is complete. */
+  get #hasBufferedEnough(): boolean {
+    const { bufferedBytes, init } = this.#engine
+    if (this.#isBodyLarge || bufferedBytes >= init.keptBytesMax / 2) return true
+    return this.#head.bytesIn >= (this.#terms?.requestBuffers ?? Number.POSITIVE_INFINITY)
+  }
+
+  /** Calls `begin` when the body is complete or enough of it is buffered, or else `late` after `ms`. */
+  #waitForBody(begin: () => void, ms: number, late = () => this.#endWait?.()): void {
+    this.#waitTimer = setTimeout(late, ms)
     this.#endWait = () => {
       this.#stopWaiting()
       begin()
@@ -238,10 +248,8 @@ export class Exchange implements AttemptHandler {
     const head = this.#head
     const { process, http2, folder } = target
     if (this.#client.body.ended || (process ?? http2 ?? folder) !== undefined) return false
-    if (head.carriesMessages || head.expectContinue || this.#bufferedBody?.isLarge === true)
-      return false
-    if (this.#isBufferHalfFull) return false
-    this.#waitForBody(LENGTH_WAIT_MS, () => this.#send(target, false))
+    if (head.carriesMessages || head.expectContinue || this.#hasBufferedEnough) return false
+    this.#waitForBody(() => this.#send(target, false), LENGTH_WAIT_MS)
     return true
   }
 
@@ -257,7 +265,7 @@ export class Exchange implements AttemptHandler {
     this.#bodyReceiver = attempt
     if (this.#bufferedBody !== undefined) {
       for (const piece of this.#bufferedBody.list) attempt.send(piece)
-      if (this.#bufferedBody.isLarge) this.#dropBody()
+      if (this.#isBodyLarge) this.#dropBody()
     }
     this.#flush(attempt)
   }
@@ -332,14 +340,17 @@ export class Exchange implements AttemptHandler {
     head.bytesIn += sent.length
     if (this.#refusesBody(head.bytesIn)) return
     const piece = head.web?.decoded(sent) ?? sent
+    if (head.chunked && this.#buffersRequest) {
+      if (this.#mayAwaitLength(piece.length)) this.#buffer(piece)
+      return
+    }
     if (!this.#isBodyDropped && !this.#buffer(piece)) return
-    const isLarge = this.#bufferedBody?.isLarge === true
+    const isLarge = this.#isBodyLarge
     if (this.#bodyReceiver !== undefined) {
       this.#bodyReceiver.send(piece)
       if (isLarge) this.#dropBody()
     } else if (this.#endWait !== undefined) {
-      const isEnough = head.bytesIn >= (this.#terms?.requestBuffers ?? Number.POSITIVE_INFINITY)
-      if (isLarge || isEnough || this.#isBufferHalfFull) this.#endWait()
+      if (this.#hasBufferedEnough) this.#endWait()
     } else if (isLarge) this.#client.pauseBody(true)
   }
 
@@ -387,15 +398,27 @@ export class Exchange implements AttemptHandler {
    * is already being sent continues without the copy.
    */
   #buffer(piece: Buffer): boolean {
-    this.#bufferedBody ??= new BufferedBody(this.#engine, this.#bufferMax)
+    this.#bufferedBody ??= new BufferedBody(this.#engine)
     if (this.#bufferedBody.add(piece)) return true
     if (this.#bodyReceiver !== undefined) this.#dropBody()
     else this.fail(bodyMemoryFull(this.#engine.init.keptBytesMax))
     return !this.response.isOver
   }
 
-  get #bufferMax(): number {
-    return Math.max(this.#engine.init.replayBytesMax, this.#terms?.requestBuffers ?? 0)
+  /** Returns false if the request was refused, because `bytes` more of its body cannot wait for their length. */
+  #mayAwaitLength(bytes: number): boolean {
+    const { bufferedBytes, init } = this.#engine
+    const bytesMax = Math.floor(init.keptBytesMax * LENGTH_MEMORY_PART)
+    if (bufferedBytes + bytes <= bytesMax) return true
+    const isTooLarge = this.#head.bytesIn > bytesMax
+    this.fail(isTooLarge ? lengthRequired(bytesMax) : bodyMemoryFull(init.keptBytesMax))
+    return false
+  }
+
+  /** Whether the body is too large to keep after a target has received it. */
+  get #isBodyLarge(): boolean {
+    const bytesMax = Math.max(this.#engine.init.replayBytesMax, this.#terms?.requestBuffers ?? 0)
+    return this.#bufferedBody !== undefined && this.#bufferedBody.bytes > bytesMax
   }
 
   #dropBody(): void {
@@ -413,7 +436,10 @@ export class Exchange implements AttemptHandler {
   /** Replaces chunked framing by a length, when the body is complete before the head is sent. */
   #setLength(): void {
     const head = this.#head
-    if (!head.chunked || head.carriesMessages || this.#client.body.trailers !== '') return
+    if (!head.chunked || head.carriesMessages) return
+    // A body with a length has no trailers, and a proxy may drop them (RFC 9112 §7.1.2).
+    if (this.#client.body.trailers !== '' && !this.#buffersRequest) return
+    head.fields.remove('trailer')
     head.chunked = false
     head.contentLength = head.bytesIn
     head.hasBody = head.bytesIn > 0
@@ -425,7 +451,7 @@ export class Exchange implements AttemptHandler {
     this.#mirror = undefined
     const head = this.#head
     const { body } = this.#client
-    if (this.#isBodyDropped) mirror.dropped()
+    if (this.#isBodyDropped || this.#isBodyLarge) mirror.dropped()
     else {
       const copy = {
         head,

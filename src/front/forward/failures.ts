@@ -170,6 +170,14 @@ export function bodyMemoryFull(keptBytesMax: number): AriesError {
   )
 }
 
+/** The body cannot be kept until its length is known, even if it is the only one. */
+export function lengthRequired(bytesMax: number): AriesError {
+  return new AriesError(
+    'ARIES_E_BODY_TOO_LARGE',
+    `a request body without Content-Length is larger than front.keptBytesMax allows (${bytesMax})`,
+  )
+}
+
 /** The connection was lost while the target had the request. If that is a process of a node, it has died. */
 function processDied({ id, process }: Target, cause: AriesError): AriesError {
   if (process === undefined) return cause

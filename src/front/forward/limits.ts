@@ -35,5 +35,10 @@ export const HALF_CLOSED_MS = 500
  * bodies without one. A body that takes longer is streamed.
  */
 export const LENGTH_WAIT_MS = 150
+/**
+ * Part of `front.keptBytesMax` that bodies may fill while the front waits for their length (`requestBuffers`). Slow
+ * clients may hold it for long, so the rest stays for other requests.
+ */
+export const LENGTH_MEMORY_PART = 7 / 8
 /** A response without a length that lasts longer than this is a stream: it may last for hours. */
 export const STREAM_AFTER_MS = 2_000
