@@ -27,6 +27,16 @@ groups:
           description: >-
             Most often the store is unavailable, is full or accepts no writes. Workers refuse changes with
             503 ARIES_E_STORE until it is back. `aries status` shows the reason.
+      # A node finds out when it writes, so the others may still be ready.
+      - alert: AriesStoreRefusesData
+        expr: max by (job) (aries_node_store_refusing) == 1
+        for: 15s
+        labels: { severity: critical }
+        annotations:
+          summary: "The store of {{ $labels.job }} takes no new data"
+          description: >-
+            Most often its disk or its quota is full. Changes of workers get 503 ARIES_E_STORE until it has
+            room again. `aries status` shows the reason.
       # The dead have no metrics. Who was a node tells the last day, who is alive `up` and the others.
       - alert: AriesAllNodesDown
         expr: |

@@ -61,6 +61,7 @@ async function start(setup: HostSetup): Promise<void> {
     const beside = setup.isShared ? entryUrl('host/blocked-thread.ts') : undefined
     const refusal = async (): Promise<string> => 'the node already has it open'
     const store = await openStore({ log, beside }, setup.store, refusal)
+    store.onTrouble?.((trouble) => send({ type: 'store-trouble', trouble }))
     const memoryReclaimer = new MemoryReclaimer(collector())
     host = new Host(
       { store, clock: realWorld.clock, log, send, memoryReclaimer: memoryReclaimer, heapBytes },

@@ -25,6 +25,11 @@ function restartsOf({ processes }: NodeFigures, role: string): number {
 export const NODE_METRICS: MetricTable<NodeFigures> = [
   gauge('aries_node_ready', '1 while the node is ready.', (f) => (f.ready ? 1 : 0)),
   gauge(
+    'aries_node_store_refusing',
+    '1 while the store takes no new data from the node, for example because its disk is full.',
+    (f) => (f.isStoreRefusing ? 1 : 0),
+  ),
+  gauge(
     'aries_node_workers',
     'Workers open on this node, awake or asleep.',
     (f) => by('state', { awake: f.workers - f.host.asleep, asleep: f.host.asleep }),

@@ -102,6 +102,7 @@ export class Node {
     parts.alarms.stop()
     parts.scheduled.stop()
     parts.leaseHeartbeat.stop()
+    parts.writeTest.stop()
     parts.takeover.stop()
     parts.map.stop()
     parts.joiner?.stop()
@@ -195,10 +196,11 @@ export class Node {
 
   /** Figures for `/metrics`. */
   figures() {
-    const { open, mover, takeover, ownership, children, jobs } = this.#parts
+    const { open, mover, takeover, ownership, children, jobs, writeTest } = this.#parts
     const { ready, processes } = this.status()
     return {
       ready,
+      isStoreRefusing: writeTest.refusal !== undefined,
       processes,
       workers: open.count,
       moves: mover.counts,

@@ -3,6 +3,7 @@ import { Tokens } from '../base/keys.ts'
 import { hasStandby, longestTurnMs, mayStandBy } from '../config/classes.ts'
 import type { Config } from '../config/schema.ts'
 import { listKeys } from '../host/calls/key-lists.ts'
+import type { StoreTrouble } from '../store/store.ts'
 import { credentialsFor } from '../wire/encryption.ts'
 import { Joiner } from '../wire/joiner.ts'
 import { MapHandover } from '../wire/map-handover.ts'
@@ -20,6 +21,7 @@ import { Ownership } from './ownership/ownership.ts'
 import { Recovery } from './ownership/recovery.ts'
 import { ScheduledWorkers } from './ownership/scheduled-workers.ts'
 import { Takeover } from './ownership/takeover.ts'
+import { WriteTest } from './ownership/write-test.ts'
 import { Affinities, UnreportedWorkers } from './placement/affinities.ts'
 import { Balancer } from './placement/balancer.ts'
 import { Mover } from './placement/mover.ts'
@@ -77,6 +79,12 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
     const to = owner?.node === node ? hosts.atPort(owner.port) : undefined
     if (owner && to) open.opened(to, id, owner.epoch)
   }
+  const writeTest = new WriteTest({ store, log: log.child({ component: 'store' }), world })
+  const storeTrouble = (trouble: StoreTrouble): void => {
+    if (trouble === 'went-back') lease.storeWentBack()
+    else void writeTest.run()
+  }
+  store.onTrouble?.(storeTrouble)
   const printed = new PrintedLines(world.clock.wallMs())
   const children: Children = new Children(
     { images, log, world },
@@ -111,6 +119,7 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
         }
       },
       gone,
+      storeTrouble,
     },
   )
   const { hosts, pools } = children
@@ -149,6 +158,7 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
         open.clear()
         hosts.renew(granted)
         jobs.granted()
+        scheduled.openAll()
       },
       lost: () => {
         // The hosts must not acknowledge anything any more.
@@ -267,6 +277,7 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
     children,
     lease,
     leaseHeartbeat,
+    writeTest,
     watch,
     mover,
     ownership,

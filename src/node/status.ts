@@ -24,7 +24,7 @@ interface NodeFacts {
 /** The status of a node: whether it is ready, and notes for the operator. */
 export function nodeStatus(parts: NodeParts, deps: NodeDeps, facts: NodeFacts): NodeStatusInfo {
   const { id, uptimeMs, config } = facts
-  const { lease, children, jobs, watch, admission, tokens } = parts
+  const { lease, writeTest, children, jobs, watch, admission, tokens } = parts
   const { gossip, clusterKeys } = deps
   return {
     id,
@@ -37,6 +37,7 @@ export function nodeStatus(parts: NodeParts, deps: NodeDeps, facts: NodeFacts): 
       !admission.draining &&
       lease.incarnation !== 0 &&
       lease.trouble === undefined &&
+      writeTest.refusal === undefined &&
       children.notes.length === 0 &&
       watch.note === undefined &&
       admission.minorityNote() === undefined &&
@@ -52,7 +53,7 @@ export function nodeStatus(parts: NodeParts, deps: NodeDeps, facts: NodeFacts): 
 }
 
 function notesOf(
-  { lease, children, watch, deploy, admission, tokens }: NodeParts,
+  { lease, writeTest, children, watch, deploy, admission, tokens }: NodeParts,
   { gossip, clusterKeys }: NodeDeps,
   { id, config, waitsFor }: NodeFacts,
 ): string[] {
@@ -62,6 +63,7 @@ function notesOf(
     restartNote('node', id, config.started, config.current),
     waitsFor && `it waits for the store: ${waitsFor}`,
     lease.trouble && `the store does not answer: ${lease.trouble}`,
+    writeTest.refusal && `the store takes no new data: ${writeTest.refusal}`,
     ...children.notes,
     ...children.unloaded,
     watch.note,

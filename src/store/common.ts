@@ -16,6 +16,16 @@ import type {
  */
 export const LAST_EPOCH = 'last-epoch'
 
+/** The call has failed, and it is certain that the store has written nothing of it. */
+export class StoreRefusal extends AriesError {
+  constructor(message: string, options?: { cause?: unknown }) {
+    super('ARIES_E_STORE', message, options)
+  }
+}
+
+/** Sizes of the sections of `Store.testWrite`: small and large ones are kept in different places. */
+export const TEST_SECTION_BYTES: readonly number[] = [...Array<number>(64).fill(900), 128 * 1024]
+
 /** Throws `ARIES_E_STORE_NEWER` when the schema `found` is newer than the one this code knows. */
 export function checkSchema(found: number, known: number): void {
   if (found <= known) return

@@ -18,8 +18,9 @@
  *   them won.
  *
  * Every call may reject with `ARIES_E_STORE`. A `commit` or `claim` that rejects may still have
- * succeeded, when only the answer was lost: check with `owner` and `load` before continuing. Names
- * (class, key, section) are Unicode text without NUL; see `arguments.ts`.
+ * succeeded, when only the answer was lost: check with `owner` and `load` before continuing. Only
+ * a `StoreRefusal` says that nothing was written. Names (class, key, section) are Unicode text
+ * without NUL; see `arguments.ts`.
  */
 import type { WorkerId } from '../base/identity.ts'
 
@@ -215,6 +216,9 @@ export interface JobStore {
   forgetJobs(keep: number, keepMs: number): Promise<void>
 }
 
+/** `went-back`: the store lacks a claim or a commit that it has confirmed. `refused`: one got a `StoreRefusal`. */
+export type StoreTrouble = 'went-back' | 'refused'
+
 export interface Store extends JobStore {
   /** For logs and `aries status`. Never contains a password. */
   readonly description: string
@@ -230,6 +234,12 @@ export interface Store extends JobStore {
   onMoved?(moved: () => void): void
   /** Connects anew, to notice that the host name leads to another server. */
   checkMoved?(): Promise<void>
+
+  // A store in memory lacks the following two.
+  /** Watches the claims and commits of this process from now on. Those before a `register` do not count. */
+  onTrouble?(report: (trouble: StoreTrouble) => void): void
+  /** Writes data that needs room, and keeps none of it. Rejects when the store does not take it. */
+  testWrite?(): Promise<void>
 
   /** Texts beside the state: the cluster and the addresses of its nodes. See `src/node/ownership/enter-store.ts`. */
   notes(): Promise<ReadonlyMap<string, string>>

@@ -53,15 +53,13 @@ async function fillAndFree(t: Test, folder: string): Promise<void> {
   t.teardown(() => cluster.stop())
   const url = `${cluster.url}/counter/a`
   let acknowledged = 0
-  let unknown = 0
   const post = async (): Promise<{ status: number; code: string | undefined }> => {
     const response = await fetch(url, POST)
     const body = (await response.json()) as { value: number; error?: { code: string } }
     if (response.status === 200) {
       acknowledged++
-      t.ok(body.value >= acknowledged && body.value <= acknowledged + unknown, 'counted once each')
+      t.equal(body.value, acknowledged, 'counted once each')
     }
-    if (body.error?.code === 'ARIES_E_OUTCOME_UNKNOWN') unknown++
     return { status: response.status, code: body.error?.code }
   }
   // The first one finds an owner, for which there is little time here.
@@ -76,16 +74,15 @@ async function fillAndFree(t: Test, folder: string): Promise<void> {
     if (code) codes.add(code)
     return code === 'ARIES_E_STORE'
   })
-  const told = ['ARIES_E_STORE', 'ARIES_E_OUTCOME_UNKNOWN']
-  t.same(
-    [...codes].filter((code) => !told.includes(code!)),
-    [],
-  )
+  t.same([...codes], ['ARIES_E_STORE'], 'no change is in doubt')
   t.match(cluster.logs(200), /database or disk is full/, 'the log says what it is')
+  const isReady = async (): Promise<boolean> => (await fetch(`${cluster.adminUrl('n1')}/readyz`)).ok
+  await until('the node is not ready', async () => !(await isReady()))
   rmSync(ballast)
+  await until('the node is ready', isReady)
   await until('writes go on', async () => (await post()).status === 200)
   const { value } = (await (await fetch(url)).json()) as { value: number }
-  t.ok(value >= acknowledged && value <= acknowledged + unknown, `${value} of ${acknowledged}`)
+  t.equal(value, acknowledged)
   if (!t.passing()) t.comment(cluster.logs())
 }
 

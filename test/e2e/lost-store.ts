@@ -27,8 +27,8 @@ export async function storeLostForAWhile(t: Test, cluster: TestCluster): Promise
   t.equal(read.status, 200)
   t.match(await read.json(), { value: 1 })
   const sent = await write
-  t.equal(sent.status, 502)
-  t.match(await sent.json(), { error: { code: 'ARIES_E_OUTCOME_UNKNOWN' } })
+  t.equal(sent.status, 503, 'it never got the lock, so it is not in doubt')
+  t.match(await sent.json(), { error: { code: 'ARIES_E_STORE' } })
 
   db.exec('ROLLBACK')
   await until('it is ready again', async () => (await fetch(readyz)).status === 200)

@@ -1,10 +1,9 @@
 import { copyFileSync, existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import pg from 'pg'
 import t, { type Test } from 'tap'
 import { pidsOf } from '../chaos/processes.ts'
 import { TestCluster } from '../helpers/cluster.ts'
-import { startPostgres } from '../helpers/postgres.ts'
+import { administer, setReadOnly, startPostgres } from '../helpers/postgres.ts'
 import { until } from '../helpers/until.ts'
 import { storeLostForAWhile } from './lost-store.ts'
 
@@ -66,9 +65,28 @@ t.test('a PostgreSQL in trouble', async (t) => {
   }
 
   await t.test('PostgreSQL is read-only', async (t) => {
-    await readOnly('on')
+    await setReadOnly(postgres, 'on')
     await isToldOf(TOLD)
-    await readOnly('off')
+    await setReadOnly(postgres, 'off')
+    await counting.recovers(t)
+  })
+
+  await t.test('its tables cannot grow, but leases are renewed', async (t) => {
+    await administer(
+      postgres,
+      `CREATE FUNCTION no_room() RETURNS trigger LANGUAGE plpgsql AS
+        'BEGIN RAISE disk_full USING MESSAGE = ''No space left on device''; END'`,
+      'CREATE TRIGGER no_room BEFORE INSERT ON aries_sections FOR EACH ROW EXECUTE FUNCTION no_room()',
+    )
+    t.equal(await counting.post(), 'ARIES_E_STORE', 'a refused change is not in doubt')
+    const ask = (path: string): Promise<Response> => fetch(cluster.adminUrl('n1') + path)
+    await until('the node is not ready, and says why', async () => {
+      const response = await ask('/readyz')
+      return response.status === 503 && /no new data.*No space left/.test(await response.text())
+    })
+    t.match(await (await ask('/metrics')).text(), /^aries_node_store_refusing\S* 1$/m)
+    await administer(postgres, 'DROP TRIGGER no_room ON aries_sections')
+    await until('it is ready without a request', async () => (await ask('/readyz')).ok)
     await counting.recovers(t)
   })
 
@@ -90,15 +108,6 @@ t.test('a PostgreSQL in trouble', async (t) => {
   })
   if (!t.passing()) t.comment(cluster.logs())
 })
-
-async function readOnly(value: 'on' | 'off'): Promise<void> {
-  const admin = new pg.Client({ connectionString: postgres.url })
-  await admin.connect()
-  await admin.query('SET default_transaction_read_only = off')
-  await admin.query(`ALTER SYSTEM SET default_transaction_read_only = ${value}`)
-  await admin.query('SELECT pg_reload_conf()')
-  await admin.end()
-}
 
 t.test('an SQLite in trouble', async (t) => {
   const cluster = await TestCluster.start({ nodes: 1, config: { host: { leaseMs: 9_000 } } })

@@ -27,6 +27,8 @@ const PASSWORD = 'secret-of-the-tests'
 export interface Postgres {
   /** `postgres://user:password@127.0.0.1:port/postgres` */
   readonly url: string
+  /** The folder with its data. */
+  readonly data: string
   /** Ends the server and removes its files. */
   stop(): Promise<void>
   /** Ends the server (as an administrator would), and starts it again on the same port and data. */
@@ -69,6 +71,7 @@ export async function startPostgres({ at, tls }: PostgresOptions = {}): Promise<
     const halt = (): Promise<void> => endServer(server)
     return {
       url,
+      data: join(dir, 'data'),
       halt,
       async stop() {
         await halt()
@@ -83,6 +86,23 @@ export async function startPostgres({ at, tls }: PostgresOptions = {}): Promise<
     rmSync(dir, { recursive: true, force: true })
     throw error
   }
+}
+
+/** Runs statements as the superuser, also while the server is set to read-only. */
+export async function administer({ url }: Postgres, ...statements: string[]): Promise<void> {
+  const admin = new pg.Client({ connectionString: url })
+  await admin.connect()
+  try {
+    await admin.query('SET default_transaction_read_only = off')
+    for (const statement of statements) await admin.query(statement)
+  } finally {
+    await admin.end()
+  }
+}
+
+export function setReadOnly(server: Postgres, value: 'on' | 'off'): Promise<void> {
+  const set = `ALTER SYSTEM SET default_transaction_read_only = ${value}`
+  return administer(server, set, 'SELECT pg_reload_conf()')
 }
 
 /** An existing user without rights; initdb wants one that the system knows by name. */

@@ -67,6 +67,7 @@ async function start(
       arrived: () => undefined,
       claimed: () => undefined,
       gone: () => undefined,
+      storeTrouble: () => undefined,
       printed: () => undefined,
     },
   )

@@ -1,27 +1,18 @@
 import { execFileSync } from 'node:child_process'
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
-import pg from 'pg'
 import t from 'tap'
 import { createLogger } from '../../src/base/log.ts'
 import { openStore } from '../../src/store/drivers/open.ts'
-import { type Postgres, startPostgres } from '../helpers/postgres.ts'
+import { startPostgres } from '../helpers/postgres.ts'
 import { ownedWorker, stateOf, turn } from './helpers.ts'
 
 const log = createLogger({ role: 'node', id: 'test' }, 'silent')
 
-async function folderOf({ url }: Postgres): Promise<string> {
-  const client = new pg.Client({ connectionString: url })
-  await client.connect()
-  const { rows } = await client.query('SHOW data_directory')
-  await client.end()
-  return rows[0].data_directory
-}
-
 t.test('finds the primary server among several hosts', async (t) => {
   const [a, b] = await Promise.all([startPostgres(), startPostgres()])
   t.teardown(() => Promise.all([a.stop(), b.stop()]))
-  const [ofA, ofB] = await Promise.all([folderOf(a), folderOf(b)])
+  const [ofA, ofB] = [a.data, b.data]
   /** Both have the data of A then. One of them is a standby, which only reads. */
   const setStandby = async (folder: string): Promise<void> => {
     await Promise.all([a.halt(), b.halt()])

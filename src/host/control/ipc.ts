@@ -9,6 +9,7 @@ import type { WorkerId } from '../../base/identity.ts'
 import type { MemberCredentials } from '../../base/keys.ts'
 import type { PortRange } from '../../base/listen.ts'
 import type { ClassConfig, ConfigFile } from '../../config/schema.ts'
+import type { StoreTrouble } from '../../store/store.ts'
 import type { HostAddress, OwnerAddress } from '../../wire/headers.ts'
 import type { PrintedMessage } from '../../wire/printed.ts'
 import type { CommandCall, CommandParams, MoveReport, WorkerInfo } from '../../wire/rpc.ts'
@@ -232,6 +233,8 @@ export type FromHost =
       readonly owner: OwnerAddress | undefined
       readonly why: 'moved' | 'fenced' | 'store' | 'closed'
     }
+  /** See `Store.onTrouble`. */
+  | { readonly type: 'store-trouble'; readonly trouble: StoreTrouble }
   /** `unloaded`: why author modules failed to load. */
   | {
       readonly type: 'stats'

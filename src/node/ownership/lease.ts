@@ -44,6 +44,7 @@ export class Lease {
   #stopped = false
   #trouble: string | undefined
   #timesReplaced = 0
+  #mustEvictAll = false
 
   constructor(
     deps: { store: Store; log: Logger; world: World },
@@ -96,6 +97,35 @@ export class Lease {
     return incarnation !== 0 && incarnation === this.#incarnation && this.#trouble === undefined
   }
 
+  /**
+   * The store lacks writes that it has confirmed, so workers in memory may be ahead of it. A new incarnation ends the
+   * processes that hold them.
+   */
+  storeWentBack(): void {
+    if (this.#stopped || this.#incarnation === 0) return
+    this.#deps.log.error(
+      { store: this.#deps.store.description },
+      'the store has lost changes that it had confirmed, by a restore or a failover; all workers open anew',
+    )
+    this.#mustEvictAll = true
+    this.#lose('the store went back')
+    // A renewal that is under way does not register.
+    void Promise.resolve(this.#renewing).then(() => (this.#stopped ? undefined : this.#renew()))
+  }
+
+  /**
+   * Makes the other nodes register anew, too. The store will give out the lost epochs a second time, and their standbys
+   * could be taken for copies of the new ones. If this node is evicted already, another one has done that.
+   */
+  async #evictAll(): Promise<void> {
+    const { store } = this.#deps
+    const active = (await store.nodes()).filter(({ status }) => status === 'active')
+    if (active.some(({ id }) => id === this.#init.node)) {
+      await Promise.all(active.map(({ id, incarnation }) => store.evict(id, incarnation)))
+    }
+    this.#mustEvictAll = false
+  }
+
   #scheduleRenewal(): void {
     if (this.#stopped) return
     const renewMs = this.#init.leaseMs / 3
@@ -106,6 +136,7 @@ export class Lease {
   }
 
   async #register(): Promise<void> {
+    if (this.#mustEvictAll) await this.#evictAll()
     const askedMs = machineMs()
     const incarnation = await this.#deps.store.register(this.#init.node, this.#init.leaseMs)
     if (this.#stopped) return

@@ -45,6 +45,13 @@ export class ScheduledWorkers {
     void this.#open()
   }
 
+  /** Opens all workers with schedules: the store may be from before they set their alarms. */
+  openAll(): void {
+    const classes = this.#classes
+    this.#classes = new Map()
+    this.set(classes)
+  }
+
   stop(): void {
     this.#stopped = true
     this.#timer?.cancel()

@@ -10,6 +10,7 @@ import type { Config } from '../../config/schema.ts'
 import { answerResolve, type ResolveOwner } from '../../host/calls/ipc-requests.ts'
 import type { Answer, FromHost, HostSetup, HostStats, ToHost } from '../../host/control/ipc.ts'
 import type { LastTurn } from '../../host/worker/state-reader.ts'
+import type { StoreTrouble } from '../../store/store.ts'
 import type { OwnerAddress } from '../../wire/headers.ts'
 import type { PrintedLine } from '../../wire/printed.ts'
 import type { CommandCall, CommandParams, MoveReport } from '../../wire/rpc.ts'
@@ -78,6 +79,8 @@ const CRASHES: ReadonlySet<string | null> = new Set<NodeJS.Signals>([
 export interface HostEvents {
   /** The process is gone, and every worker in it is closed. */
   readonly down: (host: HostClient, how: string, ranMs: number) => void
+  /** See `Store.onTrouble`. */
+  readonly storeTrouble: (trouble: StoreTrouble) => void
   /** A worker in the process calls another worker and needs its owner. */
   readonly resolve: ResolveOwner
   /** The code of authors in the process printed something. */
@@ -444,6 +447,9 @@ export class HostClient {
         this.stats = message.stats
         this.unloaded = message.unloaded
         this.workers.update(message.stats.changed)
+        break
+      case 'store-trouble':
+        this.#events.storeTrouble(message.trouble)
         break
       case 'printed':
         this.#events.printed(message.lines)

@@ -6,6 +6,7 @@ import { AriesError } from '../../../base/errors.ts'
 import type { WorkerId } from '../../../base/identity.ts'
 import type { Logger } from '../../../base/log.ts'
 import type { Clock } from '../../../base/world.ts'
+import { StoreRefusal } from '../../../store/common.ts'
 import type { CommitRecord } from '../../../store/store.ts'
 import { SECTION_BYTES_REPORTED, SECTION_BYTES_WARNED } from '../../../worker/section.ts'
 import type { Changes } from '../../../worker/state.ts'
@@ -75,6 +76,8 @@ export class TurnCommits implements CommitOwner {
   readonly #classVersion: number
   /** Calls that are sent when the turns before them are durable. */
   readonly #waiters: { seq: number; resolve(): void; reject(error: AriesError): void }[] = []
+  /** The answer for turns whose changes the store has refused. Another attempt would meet the same store. */
+  #refusal: AriesError | undefined
 
   constructor(deps: TurnCommitsDeps, init: TurnCommitsInit) {
     this.#deps = deps
@@ -192,7 +195,10 @@ export class TurnCommits implements CommitOwner {
       // The turns will be committed later, but the time is unknown.
       if (why !== 'fenced') this.expire(Number.POSITIVE_INFINITY)
     } else if (why === 'fenced') this.#deps.onFailed('fenced', 0)
-    else this.#deps.onFailed('store', seq)
+    else if (why instanceof StoreRefusal && seq > 0) {
+      this.#refusal = this.storeError(true)
+      this.#deps.onFailed('store', 0)
+    } else this.#deps.onFailed('store', seq)
   }
 
   /** Fails requests that arrived before `beforeMs`, because the store takes too long to answer. */
@@ -221,7 +227,8 @@ export class TurnCommits implements CommitOwner {
     for (const { reject } of this.#waiters.splice(0)) reject(error)
     for (const { turn } of this.#finished.splice(0)) {
       const unknown = turn.ownSeq !== 0 && turn.ownSeq <= unknownSeq
-      turn.mail.fail(unknown ? outcomeUnknown(this.#name) : error)
+      const known = (turn.ownSeq !== 0 && this.#refusal) || error
+      turn.mail.fail(unknown ? outcomeUnknown(this.#name) : known)
     }
   }
 

@@ -1,6 +1,7 @@
 import type { PoolClient } from 'pg'
 import { AriesError } from '../../../base/errors.ts'
 import { type Change, type Changes, changesOf } from '../../arguments.ts'
+import { StoreRefusal, TEST_SECTION_BYTES } from '../../common.ts'
 import type { CommitRecord, CommitResult, Incarnation } from '../../store.ts'
 import { deleteWorkers } from './delete.ts'
 import { LOCKED_WORKER } from './records.ts'
@@ -54,6 +55,11 @@ const COMMIT = {
 /** A write without effect, which tests whether the server accepts writes. */
 const TOUCH = { text: 'UPDATE aries_nodes SET lease_until_ms = lease_until_ms WHERE id = $1' }
 
+/** No worker has the id 0. The names differ for each connection, so that nodes do not wait for each other. */
+const TEST_WRITE = `INSERT INTO aries_sections
+  SELECT 0, pg_backend_pid() || ' ' || n, convert_to(repeat('0', bytes), 'UTF8')
+  FROM unnest($1::int[]) WITH ORDINALITY AS s (bytes, n)`
+
 /** Items that the store already holds, from an earlier attempt whose answer was lost. */
 const COMMITTED = `SELECT i.item
     FROM unnest($3::text[], $4::text[], $5::bigint[], $6::bigint[])
@@ -73,12 +79,26 @@ export async function commitRecords(
   const turns = changes.filter(hasTurns)
   const done = await applyTurns(session, node, incarnation, { changes: turns, values })
   const ends = changes.filter((change) => change.ends && (done.has(change) || !hasTurns(change)))
-  const ended = ends.length > 0 ? await deleteWorkers(session, node, incarnation, ends) : []
+  let ended: Change[] = []
+  try {
+    if (ends.length > 0) ended = await deleteWorkers(session, node, incarnation, ends)
+  } catch (error) {
+    // The turns are written, so the store has not refused the whole call.
+    const isPart = done.size > 0 && error instanceof StoreRefusal
+    throw isPart ? new AriesError(error.code, error.message, { cause: error }) : error
+  }
   return places.map((place, i) => {
     const change = changes[place]
     const ok = change && (records[i]!.ends ? ended.includes(change) : done.has(change))
     return ok ? 'ok' : 'fenced'
   })
+}
+
+/** See `Store.testWrite`. */
+export async function testWrite(client: PoolClient): Promise<void> {
+  await client.query('BEGIN')
+  await client.query(TEST_WRITE, [TEST_SECTION_BYTES])
+  await client.query('ROLLBACK')
 }
 
 function hasTurns({ firstSeq, lastSeq }: Change): boolean {

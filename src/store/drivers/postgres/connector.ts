@@ -39,7 +39,7 @@ export class Connector {
     }
   }
 
-  /** The host is unreachable or a standby. New connections go to the next one, if the URL has several. */
+  /** The host is unreachable, a standby or read-only. New connections go to the next one, if the URL has several. */
   skipHost(hostIndex: number): void {
     if (hostIndex === this.hostIndex) this.hostIndex += 1
   }

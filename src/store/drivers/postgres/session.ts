@@ -2,6 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import pg from 'pg'
 import { AriesError } from '../../../base/errors.ts'
 import type { Logger } from '../../../base/log.ts'
+import { StoreRefusal } from '../../common.ts'
 import type { Connector } from './connector.ts'
 import { poolerAdvice } from './pooler.ts'
 import { CONNECTIONS_KEPT, type PostgresOptions } from './url.ts'
@@ -14,6 +15,8 @@ const BACKOFF_MIN_MS = 20
 const BACKOFF_MAX_MS = 500
 
 const BIGINT_OID = 20
+/** The server reports a change of this setting with its next answer. */
+const READ_ONLY = 'default_transaction_read_only'
 
 /** A statement. Named statements are parsed and planned once for each connection. */
 export interface Statement {
@@ -41,7 +44,9 @@ function settings({ statementTimeoutMs }: PostgresOptions): string {
   const set = Object.entries(values).map(
     ([name, value]) => `set_config('${name}', '${value}', false)`,
   )
-  return `SELECT ${set.join(', ')}, pg_is_in_recovery() AS standby`
+  return `SELECT ${set.join(', ')}, pg_is_in_recovery() AS standby,
+    current_setting('transaction_read_only') = 'on' AS read_only,
+    extract(epoch FROM pg_postmaster_start_time())::text AS started`
 }
 
 /**
@@ -65,7 +70,10 @@ type Failure = 'rolled-back' | 'unreachable' | 'unknown' | 'final'
 
 interface SessionInit {
   readonly description: string
+  /** Accepts a new connection, or rejects with the reason why it cannot be used. */
   readonly check: (client: pg.ClientBase) => Promise<void>
+  /** Called before the first call to a server that has restarted, or to another one. */
+  readonly serverChanged: () => void
 }
 
 /**
@@ -81,6 +89,8 @@ export class Session {
   /** The generation in which each connection was made. */
   readonly #generations = new WeakMap<pg.ClientBase, number>()
   #generation = 0
+  /** When the server of the newest connection started. That tells it from others, also behind one address. */
+  #serverStarted: unknown
   /** A connection has worked. */
   #hasWorked = false
   #lostAtMs: number | undefined
@@ -89,12 +99,11 @@ export class Session {
   /** Resolves the wait of `close` when no call is running. */
   #onIdle: (() => void) | undefined
 
-  /** `check` accepts a new connection, or rejects with the reason why it cannot be used. */
-  constructor(deps: { log: Logger; connector: Connector }, { description, check }: SessionInit) {
+  constructor(deps: { log: Logger; connector: Connector }, init: SessionInit) {
     const { options, Client } = deps.connector
     this.#connector = deps.connector
     this.#log = deps.log
-    this.#description = description
+    this.#description = init.description
     this.#pool = new pg.Pool({
       Client,
       application_name: 'aries',
@@ -102,19 +111,33 @@ export class Session {
       min: Math.min(CONNECTIONS_KEPT, options.connections),
       connectionTimeoutMillis: options.connectTimeoutMs,
       query_timeout: options.statementTimeoutMs + SILENCE_MS,
-      onConnect: async (client) => {
-        const { rows } = await client.query<Row>(settings(options))
-        // After a failover, the host name may lead to the old server for a while.
-        if (rows[0]?.['standby'] === true) throw new Error('the server is a standby')
-        await check(client)
-        this.#generations.set(client, this.#generation)
-      },
+      onConnect: (client) => this.#accept(client as pg.Client, init),
       types: { getTypeParser: parserOf },
     })
     // Errors also reject the running query. Without a listener they would end the process.
     this.#pool.on('connect', (client) => client.on('error', () => undefined))
     // An idle connection that ends is replaced when needed.
     this.#pool.on('error', (error) => this.#log.debug({ reason: error.message }, 'store lost'))
+  }
+
+  async #accept(client: pg.Client, { check, serverChanged }: SessionInit): Promise<void> {
+    const { options } = this.#connector
+    const { standby, read_only, started } = (await client.query<Row>(settings(options))).rows[0]!
+    // After a failover, the host name may lead to the old server for a while.
+    if (standby === true) throw new Error('the server is a standby')
+    if (options.needsReadWrite) {
+      if (read_only === true) throw new Error('the server is read-only')
+      // A process that only reads would stay with the old server, whose data no longer changes.
+      client.connection.on('parameterStatus', ({ parameterName, parameterValue }) => {
+        if (parameterName === READ_ONLY && parameterValue === 'on') this.renew()
+      })
+    }
+    await check(client)
+    const isOtherServer = this.#serverStarted !== undefined && started !== this.#serverStarted
+    this.#serverStarted = started
+    if (isOtherServer) this.renew()
+    this.#generations.set(client, this.#generation)
+    if (isOtherServer) serverChanged()
   }
 
   /** Returns the rows of a statement that is safe to repeat. */
@@ -162,14 +185,16 @@ export class Session {
         this.#markReachable()
         return result
       } catch (thrown) {
-        // The state of the connection is unknown, so it is not reused.
-        client?.release(true)
         const error = thrown as Error
         const failure = this.#classify(error, client !== undefined)
-        if (failure === 'final') throw this.#error(error)
+        const isUndone: boolean =
+          failure === 'final' ? await hasRolledBack(client, error) : failure !== 'unknown'
+        // The state of the connection is unknown, so it is not reused.
+        client?.release(true)
+        repeated ||= !isUndone
+        if (failure === 'final') throw this.#error(error, repeated)
         const sinceMs = failure === 'rolled-back' ? startMs : this.#markUnreachable(error)
-        if (performance.now() - sinceMs >= UNREACHABLE_MS_MAX) throw this.#error(error)
-        repeated ||= failure === 'unknown'
+        if (performance.now() - sinceMs >= UNREACHABLE_MS_MAX) throw this.#error(error, repeated)
       }
       await sleep(pauseMs * (0.5 + Math.random() / 2))
     }
@@ -210,9 +235,10 @@ export class Session {
     this.#log.info({ store: this.#description, lostMs }, 'store back')
   }
 
-  #error(error: Error): AriesError {
+  #error(error: Error, mayBeDone: boolean): AriesError {
     if (error instanceof AriesError) return error
     const text = `${this.#description}: ${reasonOf(error)}`
+    if (!mayBeDone) return new StoreRefusal(text, { cause: error })
     return new AriesError('ARIES_E_STORE', text, { cause: error })
   }
 }
@@ -235,6 +261,19 @@ const UNREACHABLE = /^(08...|57P01|57P02|57P03|57P05)$/
 
 /** The server does not accept the user or the password. */
 const REFUSED = /^28...$/
+
+/**
+ * Whether the server has undone the statement that failed. It has if it goes on answering. A full disk can also make it
+ * end while it commits, with the same code; the word for the severity is in the language of the server.
+ */
+async function hasRolledBack(client: pg.PoolClient | undefined, error: Error): Promise<boolean> {
+  if (client === undefined) return true
+  if (!(error instanceof pg.DatabaseError)) return false
+  return client.query('').then(
+    () => true,
+    () => false,
+  )
+}
 
 function reasonOf(error: Error): string {
   const message = error.message === '' ? error.name : error.message

@@ -11,6 +11,7 @@ import {
 } from '../../arguments.ts'
 import { Batcher } from '../../batcher.ts'
 import { toListed, toNode, toOwner } from '../../common.ts'
+import { StoreMonitor } from '../../monitor.ts'
 import { ALARM_SECTION, alarmBound, decodeAlarm } from '../../sections.ts'
 import type {
   BeginLoad,
@@ -26,10 +27,11 @@ import type {
   NodeRecord,
   OwnerRecord,
   Store,
+  StoreTrouble,
   WorkerPage,
 } from '../../store.ts'
 import { claimAll, prepareClaim } from './claim.ts'
-import { commitRecords, prepareCommit } from './commit.ts'
+import { commitRecords, prepareCommit, testWrite } from './commit.ts'
 import { Connector } from './connector.ts'
 import { JobCalls } from './jobs.ts'
 import { Loads, prepareLoad } from './loads.ts'
@@ -66,6 +68,11 @@ class NodeWatch {
     this.#stopped = true
     clearTimeout(this.#timer)
     await this.#client?.end().catch(() => undefined)
+  }
+
+  /** Leaves the server, which may still run although another one has taken its place. */
+  reconnect(): void {
+    void this.#client?.end().catch(() => undefined)
   }
 
   async #connect(): Promise<void> {
@@ -188,6 +195,7 @@ export class PostgresStore extends JobCalls implements Store {
   /** Grouped, because all workers of a dead node are requested at once. */
   readonly #owners: Batcher<WorkerId, OwnerRecord | undefined>
   readonly #loads: Loads
+  readonly #monitor = new StoreMonitor(this)
   /** 0 before the first connection. */
   id = 0
   #onMoved: () => void = () => undefined
@@ -201,7 +209,14 @@ export class PostgresStore extends JobCalls implements Store {
     this.description = description
     this.#connector = new Connector(deps, init.url)
     const check = (client: pg.ClientBase): Promise<void> => this.#check(client)
-    const session = new Session({ ...deps, connector: this.#connector }, { description, check })
+    const serverChanged = (): void => {
+      this.#monitor.check()
+      for (const watch of this.#watches) watch.reconnect()
+    }
+    const session = new Session(
+      { ...deps, connector: this.#connector },
+      { description, check, serverChanged },
+    )
     this.session = session
     this.#claims = new Batcher((requests) => claimAll(session, requests), CLAIMS_MAX)
     this.#owners = new Batcher((ids) => readOwners(session, ids), OWNERS_MAX)
@@ -259,6 +274,14 @@ export class PostgresStore extends JobCalls implements Store {
     this.#onMoved()
   }
 
+  onTrouble(report: (trouble: StoreTrouble) => void): void {
+    this.#monitor.start(report)
+  }
+
+  testWrite(): Promise<void> {
+    return this.session.use(testWrite)
+  }
+
   async notes(): Promise<ReadonlyMap<string, string>> {
     const rows = await this.session.query(NOTES, [])
     return new Map(rows.map((row) => [String(row['name']), String(row['value'])]))
@@ -275,6 +298,7 @@ export class PostgresStore extends JobCalls implements Store {
   async register(node: string, leaseMs: number): Promise<Incarnation> {
     checkNode(node)
     checkCount('leaseMs', leaseMs)
+    this.#monitor.forget()
     return this.session.use(async (client) => {
       await client.query('BEGIN')
       await client.query({ text: LOCKED, values: [node] })
@@ -334,7 +358,7 @@ export class PostgresStore extends JobCalls implements Store {
 
   async claim(request: ClaimRequest): Promise<ClaimResult> {
     checkClaim(request)
-    return this.#claims.add(request)
+    return this.#monitor.claimed(request.id, this.#claims.add(request))
   }
 
   async commit(
@@ -344,7 +368,7 @@ export class PostgresStore extends JobCalls implements Store {
   ): Promise<CommitResult[]> {
     checkNode(node)
     checkCount('incarnation', incarnation)
-    return commitRecords(this.session, node, incarnation, records)
+    return this.#monitor.committed(records, commitRecords(this.session, node, incarnation, records))
   }
 
   async load(id: WorkerId, begin?: BeginLoad): Promise<LoadedWorker | undefined> {
@@ -367,6 +391,7 @@ export class PostgresStore extends JobCalls implements Store {
   }
 
   async #close(): Promise<void> {
+    this.#monitor.stop()
     const groups = [this.#claims, this.#owners, this.#loads]
     await Promise.all(groups.map((group) => group.close()))
     await Promise.all(Array.from(this.#watches, (watch) => watch.stop()))

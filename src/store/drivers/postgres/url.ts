@@ -70,7 +70,7 @@ const OWN_PARAMETERS = [
   'ssl_max_protocol_version',
   'channel_binding',
 ]
-/** Parameters that Aries does not use. They are accepted if the value is what Aries does anyway. */
+/** Parameters that are accepted only with the values that fit what Aries does. */
 const FIXED_PARAMETERS: Readonly<Record<string, readonly [values: RegExp, why: string]>> = {
   client_encoding: [/^(utf-?8|unicode|auto)$/i, 'Aries needs UTF8'],
   gssencmode: [/^(disable|prefer)$/, 'Aries encrypts with TLS only; see sslmode'],
@@ -136,6 +136,8 @@ export interface PostgresOptions {
   /** Whether TLS starts directly or is negotiated first. */
   readonly sslnegotiation: (typeof SSL_NEGOTIATIONS)[number]
   readonly channelBinding: ChannelBinding
+  /** Whether a primary server that is set to read-only is passed over, like a standby. */
+  readonly needsReadWrite: boolean
   readonly connectTimeoutMs: number
   /** Idle time after which the system tests a connection. */
   readonly keepAliveMs: number
@@ -193,6 +195,7 @@ function optionsOf(url: URL): PostgresOptions {
     ssl,
     sslnegotiation: sslnegotiation ?? 'postgres',
     channelBinding: binding ?? 'disable',
+    needsReadWrite: take('target_session_attrs') === 'read-write',
     connectTimeoutMs: number('connect_timeout') * 1_000,
     keepAliveMs: number('keepalives_idle') * 1_000,
     connections: number('connections'),

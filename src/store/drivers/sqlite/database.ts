@@ -6,6 +6,7 @@ import { pathToFileURL } from 'node:url'
 import { crc32 } from 'node:zlib'
 import { AriesError, toAriesError } from '../../../base/errors.ts'
 import { ensureFolder } from '../../../base/files.ts'
+import { StoreRefusal } from '../../common.ts'
 import { migrate } from './migrate.ts'
 
 /** Size in bytes to which the write-ahead log is truncated when it restarts. */
@@ -93,18 +94,23 @@ const YIELDS_MAX = 16
 
 // Result codes, https://www.sqlite.org/rescode.html
 const SQLITE_BUSY = 5
+const SQLITE_FULL = 13
 const SQLITE_PROTOCOL = 15
 
 const sleeper = new Int32Array(new SharedArrayBuffer(4))
 let yieldsLeft = 0
 
-/** Runs `work` as one write transaction. Without `durable`, its changes reach the disk with the next durable one. */
+/**
+ * Runs `work` as one write transaction. Without `durable`, its changes reach the disk with the next durable one. Throws
+ * a `StoreRefusal` if the store has certainly none of them.
+ */
 export function inTransaction<T>(db: DatabaseSync, work: () => T, durable = true): T {
   if (yieldsLeft > 0) {
     yieldsLeft--
     pause(YIELD_MS)
   }
   if (!durable) retryWhileLocked(() => db.exec('PRAGMA synchronous = NORMAL'))
+  let isCommitting = false
   try {
     try {
       db.exec('BEGIN IMMEDIATE')
@@ -114,11 +120,15 @@ export function inTransaction<T>(db: DatabaseSync, work: () => T, durable = true
       yieldsLeft = YIELDS_MAX
     }
     const result = work()
+    isCommitting = true
     db.exec('COMMIT')
     return result
   } catch (error) {
     if (db.isTransaction) db.exec('ROLLBACK')
-    throw error
+    // After a failed sync the log has the whole transaction, which comes back when SQLite next recovers the log.
+    const isUndone = !isCommitting || resultCode(error) === SQLITE_FULL
+    const { code, message } = failureOf(error)
+    throw isUndone && code === 'ARIES_E_STORE' ? new StoreRefusal(message) : error
   } finally {
     if (!durable) retryWhileLocked(() => db.exec('PRAGMA synchronous = FULL'))
   }

@@ -51,4 +51,10 @@ export type FromThread =
   | { readonly evicted: string }
   /** Of the batch with this number. A commit gets a boolean for each change: whether it was applied. */
   | { readonly number: number; readonly replies: readonly unknown[] }
-  | { readonly number: number; readonly code: ErrorCode; readonly message: string }
+  /** `isUndone`: it is certain that the batch has written nothing. */
+  | {
+      readonly number: number
+      readonly code: ErrorCode
+      readonly message: string
+      readonly isUndone: boolean
+    }

@@ -14,6 +14,8 @@ import {
   pageBounds,
 } from '../../arguments.ts'
 import { Batcher } from '../../batcher.ts'
+import { StoreRefusal } from '../../common.ts'
+import { StoreMonitor } from '../../monitor.ts'
 import type {
   BeginLoad,
   ClaimRequest,
@@ -34,6 +36,7 @@ import type {
   OwnerRecord,
   Section,
   Store,
+  StoreTrouble,
   WorkerPage,
 } from '../../store.ts'
 import type { OpenMode } from './database.ts'
@@ -67,6 +70,7 @@ export class SqliteStore implements Store {
   readonly #reads: Batcher<Call, unknown>
   readonly #writes: Batcher<Call, unknown>
   readonly #watches = new Set<Watch>()
+  readonly #monitor = new StoreMonitor(this)
   readonly #openAnother: () => Promise<SqliteStore>
   /**
    * Another thread with a read-only connection, for `holds`: checks the lease when renewing it takes too
@@ -104,6 +108,15 @@ export class SqliteStore implements Store {
     return store
   }
 
+  onTrouble(report: (trouble: StoreTrouble) => void): void {
+    this.#monitor.start(report)
+  }
+
+  /** In a transaction of its own, so that it cannot make a renewal fail. */
+  async testWrite(): Promise<void> {
+    await this.#send({ writes: [{ name: 'testWrite' satisfies keyof Writes, args: [] }] })
+  }
+
   async notes(): Promise<ReadonlyMap<string, string>> {
     return this.#read('notes')
   }
@@ -115,6 +128,7 @@ export class SqliteStore implements Store {
   async register(node: string, leaseMs: number): Promise<Incarnation> {
     checkNode(node)
     checkCount('leaseMs', leaseMs)
+    this.#monitor.forget()
     return this.#write('register', node, leaseMs)
   }
 
@@ -169,7 +183,7 @@ export class SqliteStore implements Store {
 
   async claim(request: ClaimRequest): Promise<ClaimResult> {
     checkClaim(request)
-    return this.#write('claim', request)
+    return this.#monitor.claimed(request.id, this.#write('claim', request))
   }
 
   async commit(
@@ -179,8 +193,10 @@ export class SqliteStore implements Store {
   ): Promise<CommitResult[]> {
     checkCount('incarnation', incarnation)
     const { changes, values, indexes } = changesOf(records)
-    const applied = await this.#send({ node, incarnation, changes, values }, [values.buffer])
-    return indexes.map((index) => (applied[index] === true ? 'ok' : 'fenced'))
+    const commit = this.#send({ node, incarnation, changes, values }, [values.buffer]).then(
+      (applied) => indexes.map((index) => (applied[index] === true ? 'ok' : 'fenced')),
+    )
+    return this.#monitor.committed(records, commit)
   }
 
   async load(id: WorkerId, begin?: BeginLoad): Promise<LoadedWorker | undefined> {
@@ -240,6 +256,7 @@ export class SqliteStore implements Store {
   }
 
   async #close(): Promise<void> {
+    this.#monitor.stop()
     this.#watches.clear()
     const leaseReader = this.#leaseReader?.then((store) => store?.close())
     await Promise.all([this.#reads.close(), this.#writes.close(), leaseReader])
@@ -308,6 +325,8 @@ export class SqliteStore implements Store {
           const waiting = this.#batches.get(message.number)
           this.#batches.delete(message.number)
           if ('replies' in message) waiting?.resolve(message.replies)
+          else if (message.isUndone)
+            waiting?.reject(new StoreRefusal(`${this.description}: ${message.message}`))
           else waiting?.reject(this.#errorOf(message.code, message.message))
         } else if ('open' in message) {
           this.id = message.open

@@ -1,5 +1,6 @@
 /** The thread that makes the blocking SQLite calls: see `store.ts` beside it. */
 import { type MessagePort, parentPort, workerData } from 'node:worker_threads'
+import { StoreRefusal } from '../../common.ts'
 import type { NodeRecord } from '../../store.ts'
 import { failureOf, OpenFile, openDatabase, retryWhileLocked } from './database.ts'
 import { EvictionWatch } from './eviction-watch.ts'
@@ -38,7 +39,8 @@ function serve(port: MessagePort, { path, mode, pollMs, beside }: ThreadInit): v
         port.postMessage({ number, replies } satisfies FromThread, moved)
       } catch (error) {
         const { code, message } = failureOf(error)
-        port.postMessage({ number, code, message } satisfies FromThread)
+        const isUndone = error instanceof StoreRefusal
+        port.postMessage({ number, code, message, isUndone } satisfies FromThread)
       }
     } else if ('watch' in message) watch.set(message.watch)
     else {

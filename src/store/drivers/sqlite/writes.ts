@@ -1,5 +1,5 @@
 import type { DatabaseSync, StatementSync } from 'node:sqlite'
-import { claimRefusal, LAST_EPOCH, refusedClaim } from '../../common.ts'
+import { claimRefusal, LAST_EPOCH, refusedClaim, TEST_SECTION_BYTES } from '../../common.ts'
 import type {
   ClaimRequest,
   ClaimResult,
@@ -139,6 +139,13 @@ export class Writes extends JobWrites {
     }
     this.#raiseEpoch.run(node, incarnation, host, id.class, id.key)
     return { ok: true, epoch: owner.epoch + 1, seq: owner.seq }
+  }
+
+  /** No worker has the id 0. The pages go to the log although they are free again. */
+  testWrite(): void {
+    for (const [i, bytes] of TEST_SECTION_BYTES.entries())
+      this.#set.run(0, String(i), new Uint8Array(bytes))
+    this.#deleteSections.run(0)
   }
 
   /** Returns which changes were applied. Each must begin with the turn after the last one, by its active owner. */

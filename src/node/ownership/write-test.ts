@@ -1,0 +1,56 @@
+import { toAriesError } from '../../base/errors.ts'
+import type { Logger } from '../../base/log.ts'
+import { sleep, type World } from '../../base/world.ts'
+import type { Store } from '../../store/store.ts'
+
+const PAUSE_MS = 1_000
+
+interface WriteTestDeps {
+  readonly store: Pick<Store, 'testWrite'>
+  readonly log: Logger
+  readonly world: World
+}
+
+/**
+ * Finds out why the store has refused a write: the write itself, or a store that takes no new data. A full database
+ * still renews leases, because that changes a row in place.
+ */
+export class WriteTest {
+  readonly #deps: WriteTestDeps
+  #isRunning = false
+  #isStopped = false
+  /** Why the store takes no new data. Undefined when it does. */
+  refusal: string | undefined
+
+  constructor(deps: WriteTestDeps) {
+    this.#deps = deps
+  }
+
+  /** Tests the store until it takes data. */
+  async run(): Promise<void> {
+    if (this.#isRunning) return
+    this.#isRunning = true
+    do {
+      await this.#test()
+      await sleep(this.#deps.world.clock, PAUSE_MS)
+    } while (this.refusal !== undefined && !this.#isStopped)
+    this.#isRunning = false
+  }
+
+  stop(): void {
+    this.#isStopped = true
+  }
+
+  async #test(): Promise<void> {
+    const { store, log } = this.#deps
+    try {
+      await store.testWrite?.()
+      if (this.refusal !== undefined) log.info('the store takes new data again')
+      this.refusal = undefined
+    } catch (error) {
+      if (this.#isStopped) return
+      if (this.refusal === undefined) log.error({ err: error }, 'the store takes no new data')
+      this.refusal = toAriesError(error).message
+    }
+  }
+}
