@@ -36,7 +36,8 @@ const basic = (user: string, password: string) => ({
 /** An upstream that answers with the headers about the user that it got. */
 async function target(t: Teardown) {
   const stub = await serve(t, (req, res) => {
-    const { authorization, ...headers } = req.headers
+    const { authorization: sent, ...headers } = req.headers
+    const authorization = sent?.startsWith('Aries-Login ') ? undefined : sent
     const names = Object.entries(headers).filter(([name]) => /user|groups|mail/.test(name))
     let length = 0
     req.on('data', (piece: Buffer) => {
@@ -162,6 +163,46 @@ t.test('users with passwords', async (t) => {
   const http2 = session(t, port)
   t.match(await askHttp2(http2, { ':path': '/in/x' }), { status: 401 })
   t.match(await askHttp2(http2, { ':path': '/in/x', ...basic('ann', 'p:w') }), { body: ann.text })
+})
+
+t.test('a cache behind the front sees every kind of login, and tells users apart', async (t) => {
+  const cache = await serve(t, (req, res) => res.end(req.headers.authorization))
+  const upstreams = [`http://127.0.0.1:${cache.port}`]
+  const { publicKey, privateKey } = await generateKeyPair('ES256')
+  const keys = [await exportJWK(publicKey)]
+  const service = await serve(t, (req, res) =>
+    res.setHeader('X-User', req.headers['x-key'] ?? '').end(JSON.stringify({ keys })),
+  )
+  const url = `http://127.0.0.1:${service.port}`
+  const users = { ann: await hash('pw'), bob: await hash('pw') }
+  const jwt = { jwks: url, cookie: 'id', headers: { 'X-User': 'sub' } }
+  const forward = { url, headers: ['X-User'] }
+  const { ask } = await started(t, [
+    { path: '/basic', upstreams, auth: { basic: { users, userHeader: 'X-User' } } },
+    { path: '/jwt', upstreams, auth: { jwt } },
+    { path: '/forward', upstreams, auth: { forward } },
+    { path: '/off', upstreams, auth: { forward }, requestHeaders: { remove: ['Authorization'] } },
+    { path: '/*', upstreams },
+  ])
+  const token = (sub: string) =>
+    new SignJWT({ sub })
+      .setProtectedHeader({ alg: 'ES256' })
+      .setExpirationTime('1m')
+      .sign(privateKey)
+  const logins = {
+    '/basic': async (user: string) => basic(user, 'pw'),
+    '/jwt': async (user: string) => ({ cookie: `id=${await token(user)}` }),
+    '/forward': async (user: string) => ({ 'x-key': user, authorization: '' }),
+  }
+  for (const [path, login] of Object.entries(logins)) {
+    const seen = async (user: string) => (await ask(path, await login(user))).text
+    t.match(await seen('ann'), /^Aries-Login [\w-]{43}$/, path)
+    t.equal(await seen('ann'), await seen('ann'))
+    t.not(await seen('ann'), await seen('bob'))
+  }
+  const authorization = `Bearer ${await token('ann')}`
+  t.equal((await ask('/jwt', { authorization, connection: 'authorization' })).text, authorization)
+  for (const path of ['/off', '/open']) t.match(await ask(path), { status: 200, text: /^$/ }, path)
 })
 
 t.test('a client cannot name the user behind its body', async (t) => {

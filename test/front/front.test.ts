@@ -116,6 +116,7 @@ t.test('a reload changes routes and listeners and closes no connection', async (
   t.equal((await second.get('/new')).body, 'new')
   await front.setConfig(testConfig({ routes: [HELLO], listeners: [{ http: 'localhost:0' }] }))
   t.equal((await second.get('/hello')).body, 'hello', 'its listener is gone, it is not')
+  await until('that was its last request', () => second.closed)
   await t.rejects(request(`http://127.0.0.1:${port}/hello`, { dispatcher: new Agent() }))
 })
 

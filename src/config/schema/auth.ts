@@ -54,7 +54,7 @@ const oneOf = z.union([text, z.array(text).min(1).max(100)]).optional()
 
 const jwtSchema = z.strictObject({
   jwks: urlSchema.describe(
-    'URL of the public keys of the issuer (a JSON Web Key Set). They are loaded at the first request and again every 10 minutes.',
+    'URL of the public keys of the issuer (a JSON Web Key Set). They are loaded at the first request, and again when they are 10 minutes old.',
   ),
   issuer: oneOf.describe('Required `iss` of the tokens, or a list of which one is. Absent: any.'),
   audience: oneOf.describe(

@@ -1,6 +1,7 @@
 import type { Logger } from '../../base/log.ts'
 import type { ConfigFile } from '../../config/schema.ts'
 import type { ReaderContext } from '../../wire/http1/request-reader.ts'
+import type { Admission } from '../listeners/listeners.ts'
 import type { ShardStats } from '../metrics/metrics.ts'
 import type { RequestIds } from '../plan/client-request.ts'
 import type { EngineHooks } from '../plan/exchange-record.ts'
@@ -14,9 +15,9 @@ import type { UpstreamPools } from './upstream-pools.ts'
 
 /** A client connection of any HTTP version. */
 export interface ClientConnection {
-  /** The listener that accepted it. HTTP/2 only. */
-  readonly listener?: string
-  readonly peer: { renew(): void }
+  readonly peer: { readonly admission: Admission; renew(): void }
+  /** Like `shutDown`, while the front goes on serving other connections. */
+  dismiss(isGraceful: boolean): void
   /** Lets running exchanges finish. `isGraceful`: and one that the client may be sending now. */
   shutDown(isGraceful?: boolean): void
   /** Closes the connection and aborts running exchanges. `why`: for the logs. */

@@ -10,6 +10,7 @@ import { HEADER } from '../../wire/headers.ts'
 import type { Links } from '../../wire/links.ts'
 import { readFirst } from '../listeners/first-bytes.ts'
 import { withSocket } from '../listeners/intake.ts'
+import type { Admission } from '../listeners/listeners.ts'
 import { RequestIds } from '../plan/client-request.ts'
 import { fieldLines } from '../plan/field-lines.ts'
 import { Forwarding } from '../plan/forwarding.ts'
@@ -105,11 +106,15 @@ export class Engine implements ClientTracker {
 
   /**
    * Takes over a new client connection, from which nothing may have been read. `priorKnowledge`: the client may speak
-   * HTTP/2 without ALPN. `listener`: for `listenerGone`.
+   * HTTP/2 without ALPN.
    */
-  accept(socket: Connection, priorKnowledge = false, listener = ''): void {
+  accept(
+    socket: Connection,
+    priorKnowledge = false,
+    admission: Admission = { isOver: false },
+  ): void {
     if (!priorKnowledge || this.#isFull) {
-      this.#accept(socket, (socket as TLSSocket).alpnProtocol === 'h2', listener)
+      this.#accept(socket, (socket as TLSSocket).alpnProtocol === 'h2', admission)
       return
     }
     this.#undetected++
@@ -124,7 +129,7 @@ export class Engine implements ClientTracker {
     readFirst(socket, limits, detectHttp2, (first) => {
       this.#undetected--
       if (first instanceof AriesError) socket.destroy()
-      else this.#accept(socket, first.isHttp2, listener)
+      else this.#accept(socket, first.isHttp2, admission)
     })
   }
 
@@ -133,7 +138,7 @@ export class Engine implements ClientTracker {
     return stats.connections + this.#undetected >= init.connectionsMax
   }
 
-  #accept(socket: Connection, http2: boolean, listener: string): void {
+  #accept(socket: Connection, http2: boolean, admission: Admission): void {
     const { stats, init } = this.#context
     if (this.#isOver || socket.destroyed) {
       socket.destroy()
@@ -149,8 +154,8 @@ export class Engine implements ClientTracker {
       stats.connections++
     }
     // node:http2 requires a socket of Node.
-    if (http2) withSocket(socket, (own) => add(new Http2Connection(this.#context, own, listener)))
-    else add(new Http1Connection(this.#context, socket))
+    if (http2) withSocket(socket, (own) => add(new Http2Connection(this.#context, own, admission)))
+    else add(new Http1Connection(this.#context, socket, admission))
   }
 
   /**
@@ -170,12 +175,11 @@ export class Engine implements ClientTracker {
     context.deadlines.stop()
   }
 
-  /**
-   * Sends GOAWAY to the HTTP/2 clients of `listener`: running requests finish, and new ones need a
-   * new connection. HTTP/1.1 clients stay, because only a response can ask them to reconnect.
-   */
-  listenerGone(listener: string): void {
-    for (const client of this.#clients) if (client.listener === listener) client.shutDown(true)
+  /** Makes the clients of `admission` reconnect. Their running requests finish. */
+  dismiss(admission: Admission): void {
+    for (const client of this.#clients) {
+      if (client.peer.admission === admission) client.dismiss(!admission.isOver)
+    }
   }
 
   /** Gossip found the target dead. */

@@ -7,6 +7,7 @@ import { type Outbox, removeHandler, writeChunk } from '../../net/sockets.ts'
 import { dateLine, NEVER } from '../../net/time.ts'
 import type { ParsedRequest } from '../../wire/http1/request-head.ts'
 import { RequestReader } from '../../wire/http1/request-reader.ts'
+import type { Admission } from '../listeners/listeners.ts'
 import { ClientRequest } from '../plan/client-request.ts'
 import { fieldLines, type HeaderPairs, isDate } from '../plan/field-lines.ts'
 import type { Plan, Reply } from '../plan/plan.ts'
@@ -34,16 +35,23 @@ export class Http1Connection
   #probes = 0
   #bytesCounted = 0
 
-  constructor(engine: EngineContext, socket: Connection) {
+  constructor(engine: EngineContext, socket: Connection, admission: Admission) {
     super(engine, socket)
     this.#engine = engine
     this.#socket = socket
     socket.allowHalfOpen = true
     socket.setNoDelay(true)
     this.writer = new Http1Writer(engine, this.out, this)
-    this.peer = new Peer(engine, socket)
+    this.peer = new Peer(engine, socket, admission, this)
     this.stats = engine.stats
     this.listen()
+  }
+
+  dismiss(isGraceful: boolean): void {
+    this.writer.isDismissed = true
+    // A response may be on its way that has not announced the end.
+    if (!isGraceful) this.writer.last = true
+    this.shutDown(isGraceful)
   }
 
   destroy(why: string): void {
@@ -113,6 +121,11 @@ export class Http1Connection
   }
 
   protected begin(head: ClientRequest): void {
+    if (!this.peer.isAdmitted) {
+      // As when an idle connection times out. On a new one, the client may be welcome.
+      this.done(false)
+      return
+    }
     const exchange = new Exchange(this.#engine, this, head)
     this.#exchange = exchange
     exchange.begin()
@@ -222,6 +235,8 @@ class Http1Writer implements ResponseWriter {
   readonly out: Outbox
   /** Whether the connection closes after the response. */
   last = false
+  /** The next response is the last. */
+  isDismissed = false
   readonly #engine: EngineContext
   readonly #reader: Pick<RequestReader<ClientRequest>, 'body' | 'dropBody'>
   #chunked = false
@@ -285,7 +300,7 @@ class Http1Writer implements ResponseWriter {
   }
 
   #closes(request: ClientRequest, bodyEnded: boolean): boolean {
-    return !bodyEnded || !request.keepAlive || this.#engine.closing
+    return !bodyEnded || !request.keepAlive || this.#engine.closing || this.isDismissed
   }
 }
 

@@ -23,6 +23,7 @@ import {
   USELESS_FRAMES_MAX,
   WAITING_BODIES,
 } from '../http2/limits.ts'
+import type { Admission } from '../listeners/listeners.ts'
 import type { ClientConnection, EngineContext } from './context.ts'
 import { ClientStream, type StreamConnection } from './http2-client-stream.ts'
 import { Peer } from './peer.ts'
@@ -99,7 +100,6 @@ const ROUND_TRIP_MS = 1_000
 
 /** One HTTP/2 connection of a client, with its limits and its end. */
 export class Http2Connection implements ClientConnection, StreamConnection, Timed {
-  readonly listener: string
   readonly peer: Peer
   deadlineMs: number
   abortReason: string | undefined
@@ -114,10 +114,9 @@ export class Http2Connection implements ClientConnection, StreamConnection, Time
   #awaitsAck = false
   readonly #progress: SendProgress
 
-  constructor(engine: EngineContext, socket: Socket, listener: string) {
+  constructor(engine: EngineContext, socket: Socket, admission: Admission) {
     this.#engine = engine
-    this.listener = listener
-    this.peer = new Peer(engine, socket)
+    this.peer = new Peer(engine, socket, admission, this)
     this.deadlineMs = engine.deadlines.after(engine.init.idleTimeoutMs)
     // HTTP/2 has no use for a half-closed connection, and node:http2 would not notice that the
     // client has gone.
@@ -143,7 +142,7 @@ export class Http2Connection implements ClientConnection, StreamConnection, Time
    * first, because requests may be on their way (RFC 9113 §6.8).
    */
   shutDown(isGraceful = false): void {
-    if (this.#session.closed) return
+    if (this.#session.closed || this.#session.destroyed) return
     if (isGraceful) {
       this.#session.goaway(0, LAST_STREAM)
       setTimeout(() => this.shutDown(), ROUND_TRIP_MS).unref()
@@ -151,6 +150,10 @@ export class Http2Connection implements ClientConnection, StreamConnection, Time
     }
     this.#session.close()
     this.#awaitEnd()
+  }
+
+  dismiss(isGraceful: boolean): void {
+    this.shutDown(isGraceful)
   }
 
   destroy(why: string): void {
@@ -218,6 +221,12 @@ export class Http2Connection implements ClientConnection, StreamConnection, Time
   }
 
   #stream(stream: ServerHttp2Stream, flags: number, raw: readonly string[]): void {
+    if (!this.peer.isAdmitted) {
+      // The client may repeat the request on a new connection (RFC 9113 §8.7).
+      stream.on('error', () => {}).close(REFUSED_STREAM)
+      this.shutDown()
+      return
+    }
     this.#streams++
     if (!this.#session.closed) this.deadlineMs = this.#engine.deadlines.after(KEEP_ALIVE_MS)
     const bodyEnded = (flags & END_STREAM) !== 0
@@ -257,7 +266,8 @@ export class Http2Connection implements ClientConnection, StreamConnection, Time
   }
 }
 
-const { NGHTTP2_ENHANCE_YOUR_CALM: ENHANCE_YOUR_CALM } = constants
+const { NGHTTP2_ENHANCE_YOUR_CALM: ENHANCE_YOUR_CALM, NGHTTP2_REFUSED_STREAM: REFUSED_STREAM } =
+  constants
 
 /** Includes the pseudo-headers, and the lines into which a client may split its cookies. */
 const LINES_MAX = 5 + FIELDS_MAX + COOKIE_CRUMBS_MAX

@@ -2,13 +2,17 @@ import { plainAddress } from '../../base/address.ts'
 import type { Connection } from '../../net/connection.ts'
 import { peerOf } from '../../net/proxy-protocol.ts'
 import { identityOf } from '../listeners/client-auth.ts'
+import type { Admission } from '../listeners/listeners.ts'
 import type { Sender } from '../plan/client-request.ts'
 import { ConnectionLogin } from '../plan/connection-login.ts'
 import { type Forwarding, forwardedLines, type Scheme } from '../plan/forwarding.ts'
 import type { ClientIdentity, Target } from '../plan/request.ts'
-import type { EngineContext } from './context.ts'
+import type { ClientConnection, EngineContext } from './context.ts'
 import { LOGINS_PER_PROXY_MAX } from './limits.ts'
 import { UpstreamPools } from './upstream-pools.ts'
+
+/** The longest time that `setTimeout` accepts. */
+const TIMER_MS_MAX = 2 ** 31 - 1
 
 /** The other end of a client connection. */
 export class Peer implements Sender {
@@ -19,13 +23,22 @@ export class Peer implements Sender {
   readonly identity: ClientIdentity | undefined
   init: EngineContext['init']
   readonly socket: Connection
+  readonly admission: Admission
   readonly #engine: EngineContext
+  /** Ends the connection when the result of its certificate's check is out of date. */
+  readonly #expiry: NodeJS.Timeout | undefined
   /** For targets that get a PROXY header. */
   #pools: UpstreamPools | undefined
   /** By the address of the client, because a trusted proxy may send the requests of several on one connection. */
   #logins: Map<string, ConnectionLogin> | undefined
 
-  constructor(engine: EngineContext, socket: Connection) {
+  constructor(
+    engine: EngineContext,
+    socket: Connection,
+    admission: Admission,
+    client: Pick<ClientConnection, 'dismiss'>,
+  ) {
+    this.admission = admission
     this.#engine = engine
     this.init = engine.init
     this.socket = socket
@@ -34,6 +47,17 @@ export class Peer implements Sender {
     this.identity = this.scheme === 'https' ? identityOf(socket) : undefined
     this.lines = forwardedLines(this.address, this.scheme)
     this.renew()
+    const untilMs = this.identity?.untilMs
+    if (untilMs !== undefined) {
+      const leftMs = Math.min(Math.max(untilMs - Date.now(), 0), TIMER_MS_MAX)
+      this.#expiry = setTimeout(() => client.dismiss(false), leftMs).unref()
+    }
+  }
+
+  /** Whether the checks at the start of the connection still hold. If not, it may begin no request. */
+  get isAdmitted(): boolean {
+    const untilMs = this.identity?.untilMs
+    return !this.admission.isOver && (untilMs === undefined || Date.now() < untilMs)
   }
 
   /** Call it when the settings of the engine have changed. */
@@ -74,6 +98,7 @@ export class Peer implements Sender {
 
   /** Call it when the client disconnects. Closes the connections that only this client uses. */
   left(): void {
+    clearTimeout(this.#expiry)
     this.#pools?.close()
     this.#pools?.destroy()
     if (this.#logins !== undefined) for (const login of this.#logins.values()) login.close()

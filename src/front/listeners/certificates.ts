@@ -336,7 +336,7 @@ async function readListeners(listeners: readonly Listener[], read: Load): Promis
   return terms
 }
 
-function newTicketKeys(): Uint8Array {
+export function newTicketKeys(): Uint8Array {
   return new Uint8Array(randomBytes(TICKET_KEYS_BYTES))
 }
 

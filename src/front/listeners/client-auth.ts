@@ -1,8 +1,10 @@
 /** Identities of clients with certificates, at listeners with `clientAuth`. */
-import { hash } from 'node:crypto'
+import { X509Certificate } from 'node:crypto'
+import type { Socket } from 'node:net'
 import type { TLSSocket } from 'node:tls'
 import type { Connection } from '../../net/connection.ts'
 import type { ClientIdentity } from '../plan/request.ts'
+import { subjectOf } from './subject.ts'
 
 export interface ClientAuth {
   /** The authorities (PEM). */
@@ -11,42 +13,93 @@ export interface ClientAuth {
   readonly subjectHeader?: string | undefined
 }
 
+/** Most certificates whose sessions can be resumed. */
+const CHECKED_MAX = 10_000
+
 const identities = new WeakMap<Connection, ClientIdentity>()
 
 export function identityOf(socket: Connection): ClientIdentity | undefined {
   return identities.get(socket)
 }
 
-/** Call it after the handshake. A client without a valid certificate gets an HTTP error that names the fault. */
-export function setIdentity(socket: TLSSocket, terms: ClientAuth): void {
-  const certificate = socket.getPeerX509Certificate()
-  if (certificate !== undefined && socket.authorized) {
-    const { subjectHeader } = terms
-    const subject = subjectText(certificate.subject)
-    const { issuer, subjectAltName } = certificate
+/**
+ * The client certificates of one listener in one shard. OpenSSL checks a certificate only in a full handshake: a
+ * resumed session repeats the old result, has no chain, and gets a new ticket. So this class remembers until when
+ * each result holds, and says when the tickets must become invalid.
+ */
+export class ClientChecks {
+  readonly #terms: ClientAuth
+  readonly #authorityEndsMs: readonly number[]
+  readonly #acceptedMs = new WeakMap<Socket, number>()
+  /** Fingerprint → the time at which its chain expires. */
+  readonly #checked = new Map<string, number>()
+  /** From then on, a ticket may carry a result that is out of date. */
+  #ticketsUntilMs = Number.POSITIVE_INFINITY
+
+  constructor(terms: ClientAuth) {
+    this.#terms = terms
+    this.#authorityEndsMs = terms.ca
+      .split(/(?=-----BEGIN )/)
+      .map((pem) => endOf(new X509Certificate(pem)))
+  }
+
+  /** Call it before the handshake. Returns whether the keys of the tickets must be replaced first. */
+  begin(raw: Socket): boolean {
+    const nowMs = Date.now()
+    this.#acceptedMs.set(raw, nowMs)
+    if (this.#checked.size >= CHECKED_MAX) this.#checked.clear()
+    else if (nowMs < this.#ticketsUntilMs) return false
+    this.#ticketsUntilMs = Number.POSITIVE_INFINITY
+    return true
+  }
+
+  /** Call it after the handshake. A client without a valid certificate gets an HTTP error that names the fault. */
+  finish(socket: TLSSocket, raw: Socket | undefined): void {
+    const identity = this.#identify(socket, (raw && this.#acceptedMs.get(raw)) ?? 0)
+    identities.set(socket, identity)
+    const { untilMs = Number.POSITIVE_INFINITY } = identity
+    this.#ticketsUntilMs = Math.min(this.#ticketsUntilMs, untilMs)
+  }
+
+  #identify(socket: TLSSocket, acceptedMs: number): ClientIdentity {
+    const certificate = socket.getPeerX509Certificate()
+    if (certificate === undefined) return this.#refused('is missing')
+    if (!socket.authorized) {
+      const fromMs = certificate.validFromDate.getTime()
+      const refused = this.#refused(`is not valid: ${socket.authorizationError}`)
+      return fromMs > acceptedMs ? { ...refused, untilMs: fromMs } : refused
+    }
+    const { fingerprint256, issuer, subjectAltName } = certificate
+    if (!socket.isSessionReused()) {
+      this.#checked.set(fingerprint256, this.#chainEndMs(certificate, acceptedMs))
+    }
+    const untilMs = this.#checked.get(fingerprint256) ?? 0
+    const { subjectHeader } = this.#terms
+    const subject = subjectOf(certificate)
     const login = { user: subject || subjectAltName, credentials: `${issuer}\n${subjectAltName}` }
-    identities.set(socket, subjectHeader ? { login, header: [subjectHeader, subject] } : { login })
-  } else if (terms.verify === 'required') {
-    const why = certificate && String(socket.authorizationError)
-    const fault = why ? `is not valid: ${why}` : 'is missing'
-    identities.set(socket, { fault: `the certificate of the client ${fault}` })
+    return { untilMs, login, ...(subjectHeader && { header: [subjectHeader, subject] }) }
+  }
+
+  #refused(why: string): ClientIdentity {
+    const isRequired = this.#terms.verify === 'required'
+    return isRequired ? { fault: `the certificate of the client ${why}` } : {}
+  }
+
+  /**
+   * Node does not tell which chain OpenSSL has verified. So every issuer counts that the client sent or the listener
+   * trusts, unless it had expired before the handshake. A time that is too early only costs a new handshake.
+   */
+  #chainEndMs(certificate: X509Certificate, acceptedMs: number): number {
+    const endsMs = [...this.#authorityEndsMs]
+    for (let each = certificate.issuerCertificate; each; each = each.issuerCertificate) {
+      endsMs.push(endOf(each))
+    }
+    // OpenSSL counts in seconds, and may still accept a certificate in the second of its end.
+    const comingMs = endsMs.flatMap((ms) => [ms, ms + 1_000]).filter((ms) => ms > acceptedMs)
+    return Math.min(endOf(certificate), ...comingMs)
   }
 }
 
-/**
- * The subject in one line, as OpenSSL and nginx write it (RFC 2253): `CN=ann,O=Shop`. Node has a line for
- * each part, in the opposite order.
- */
-function subjectText(subject: string): string {
-  const text = subject.split('\n').reverse().join(',')
-  return Buffer.from(text.replace(/\p{Cc}/gu, ' ')).toString('latin1')
-}
-
-/**
- * TLS options for client certificates. The session context prevents that a client resumes a session of another
- * listener and bypasses the check.
- */
-export function clientAuthOptions(terms: ClientAuth | undefined) {
-  if (terms === undefined) return {}
-  return { ca: terms.ca, sessionIdContext: hash('sha256', `client-auth ${terms.ca}`).slice(0, 32) }
+function endOf(certificate: X509Certificate): number {
+  return certificate.validToDate.getTime()
 }

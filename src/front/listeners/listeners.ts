@@ -1,4 +1,5 @@
 import { createServer, type Server } from 'node:net'
+import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from '../../base/log.ts'
 import type { Connection, Listener, Transport } from '../../net/connection.ts'
 import type { Challenge } from '../acme/challenge.ts'
@@ -9,26 +10,42 @@ import { type ListenerAddress, listen, listenerKey, protocolOf } from './listen.
 import { type TlsDeps, TlsTerminator } from './tls.ts'
 import { inodeOf, removeSocket } from './unix-socket.ts'
 
+/** Shared by the connections that a listener has accepted under the same rules. */
+export interface Admission {
+  /** The rules have changed, so these connections may begin no more requests. */
+  isOver: boolean
+}
+
+/** Time in which the clients of a removed listener may send a last request. */
+const REMOVED_GRACE_MS = 2_000
+
 interface ListenersDeps {
   readonly transport: Transport
   readonly log: Logger
   /** A client connected to `address`, which has the current configuration. */
-  readonly onClient: (client: Connection, address: ListenerAddress) => void
+  readonly onClient: (client: Connection, address: ListenerAddress, admission: Admission) => void
   /**
-   * Called when the clients of a listener should reconnect: it was removed, or a host name has lost its certificate.
+   * Called when these clients should reconnect: their admission is over, their listener was removed, or a host name
+   * has lost its certificate.
    */
-  readonly onGone: (listener: string) => void
+  readonly onGone: (admission: Admission) => void
   readonly stats: TlsDeps['stats'] & IntakeDeps['stats']
+}
+
+/** The steps that a new connection passes. They are replaced when their rules change. */
+interface Entrance {
+  readonly intake: Intake
+  readonly tls: TlsTerminator
+  readonly admission: Admission
+  address: ListenerAddress
 }
 
 interface Open {
   /** Usually one. More if they were inherited from a front with more shards. */
   readonly sockets: readonly Listener[]
-  readonly intake: Intake
-  readonly tls: TlsTerminator
   /** Inode of the file of a Unix socket. */
   readonly inode: number | undefined
-  address: ListenerAddress
+  entrance: Entrance
 }
 
 /** The listening sockets of one shard. */
@@ -46,7 +63,7 @@ export class Listeners {
 
   /** The listening sockets, for another process to inherit. */
   sockets(): ListeningSocket[] {
-    return [...this.#open.values()].flatMap(({ sockets, address }) =>
+    return [...this.#open.values()].flatMap(({ sockets, entrance: { address } }) =>
       sockets.map(({ fd }) => ({ listener: listenerKey(address), port: address.port, fd })),
     )
   }
@@ -66,23 +83,40 @@ export class Listeners {
     for (const [key, open] of this.#open) {
       const address = wanted.get(key)
       if (address !== undefined) {
-        if (hasRemovedCertificate(open.address.tls, address.tls)) this.#deps.onGone(keyOf(address))
-        open.address = address
-        open.intake.set(address.proxies)
-        if (address.tls) open.tls.set(address.tls, address.http2)
+        this.#update(open, address)
         continue
       }
       void remove(open)
       this.#open.delete(key)
-      this.#deps.onGone(key)
+      const { admission } = open.entrance
+      this.#deps.onGone(admission)
+      setTimeout(() => this.#end(admission), REMOVED_GRACE_MS).unref()
     }
-    for (const open of added) this.#open.set(keyOf(open.address), open)
+    for (const open of added) this.#open.set(keyOf(open.entrance.address), open)
+  }
+
+  #update(open: Open, address: ListenerAddress): void {
+    const { entrance } = open
+    if (!isDeepStrictEqual(rulesOf(entrance.address), rulesOf(address))) {
+      open.entrance = this.#createEntrance(address)
+      this.#end(entrance.admission)
+      return
+    }
+    if (hasRemovedCertificate(entrance.address.tls, address.tls)) {
+      this.#deps.onGone(entrance.admission)
+    }
+    configure(entrance, address)
+  }
+
+  #end(admission: Admission): void {
+    admission.isOver = true
+    this.#deps.onGone(admission)
   }
 
   /** Replaces the challenges that all TLS listeners answer. */
   setChallenges(challenges: readonly Challenge[]): void {
     this.#challenges = challenges
-    for (const { tls } of this.#open.values()) tls.setChallenges(challenges)
+    for (const { entrance } of this.#open.values()) entrance.tls.setChallenges(challenges)
   }
 
   /**
@@ -93,41 +127,53 @@ export class Listeners {
     const open = [...this.#open.values()]
     this.#open.clear()
     await Promise.all(open.map((each) => (inherited ? close(each) : remove(each))))
-    await Promise.all(open.map(({ intake }) => intake.settled()))
-    await Promise.all(open.map(({ tls }) => tls.settled()))
+    await Promise.all(open.map(({ entrance }) => entrance.intake.settled()))
+    await Promise.all(open.map(({ entrance }) => entrance.tls.settled()))
   }
 
   async #listen(address: ListenerAddress): Promise<Open> {
+    const { log, transport } = this.#deps
+    const entrance = this.#createEntrance(address)
+    const servers = await this.#servers(address)
+    const inode = address.unixMode === undefined ? undefined : inodeOf(address.host)
+    const accepted = (client: Connection): void => {
+      open.entrance.intake.accept(client, open.entrance.address)
+    }
+    const failed = ({ message }: Error): void => {
+      log.error({ listener: address.name, error: message }, 'accept failed')
+    }
+    const sockets = servers.map((server) => transport.accept(server, accepted, failed))
+    const open: Open = { sockets, inode, entrance }
+    return open
+  }
+
+  #createEntrance(address: ListenerAddress): Entrance {
     const { log, stats, onClient, transport } = this.#deps
+    const admission = { isOver: false }
+    const admit = (client: Connection): void => {
+      if (admission.isOver) client.destroy()
+      else if (!closeIfNameless(client)) onClient(client, entrance.address, admission)
+    }
     const tls = new TlsTerminator({
       log,
       stats,
       onClient: (socket) => {
-        if (closeIfNameless(socket)) return
         if (socket.alpnProtocol !== 'h2') transport.readFor(socket)
-        onClient(socket, open.address)
+        admit(socket)
       },
     })
-    if (address.tls) tls.set(address.tls, address.http2)
     tls.setChallenges(this.#challenges)
     const intake = new Intake({
       log,
       stats,
       onClient: (client) => {
-        if (open.address.tls) withSocket(client, (socket) => tls.accept(socket))
-        else if (!closeIfNameless(client)) onClient(client, open.address)
+        if (entrance.address.tls) withSocket(client, (socket) => tls.accept(socket))
+        else admit(client)
       },
     })
-    intake.set(address.proxies)
-    const servers = await this.#servers(address)
-    const inode = address.unixMode === undefined ? undefined : inodeOf(address.host)
-    const accepted = (client: Connection): void => intake.accept(client, open.address)
-    const failed = ({ message }: Error): void => {
-      log.error({ listener: address.name, error: message }, 'accept failed')
-    }
-    const sockets = servers.map((server) => transport.accept(server, accepted, failed))
-    const open: Open = { sockets, intake, tls, inode, address }
-    return open
+    const entrance: Entrance = { intake, tls, admission, address }
+    configure(entrance, address)
+    return entrance
   }
 
   async #servers(address: ListenerAddress): Promise<Server[]> {
@@ -145,6 +191,17 @@ export class Listeners {
 
 const SERVER = { allowHalfOpen: true, noDelay: true, keepAlive: true }
 
+function configure(entrance: Entrance, address: ListenerAddress): void {
+  entrance.address = address
+  entrance.intake.set(address.proxies)
+  if (address.tls) entrance.tls.set(address.tls, address.http2)
+}
+
+/** The rules that are checked once for each connection, when it begins. */
+function rulesOf({ proxies, tls }: ListenerAddress): unknown {
+  return [proxies?.from, tls?.minVersion, tls?.clientAuth]
+}
+
 async function close({ sockets }: Open): Promise<void> {
   await Promise.all(sockets.map((socket) => socket.close()))
 }
@@ -152,7 +209,7 @@ async function close({ sockets }: Open): Promise<void> {
 /** Closes the listener, and removes the file of a Unix socket. */
 function remove(open: Open): Promise<void> {
   const closed = close(open)
-  removeSocket(open.address.host, open.inode)
+  removeSocket(open.entrance.address.host, open.inode)
   return closed
 }
 
@@ -164,6 +221,6 @@ function hasRemovedCertificate(before: TlsTerms | undefined, now: TlsTerms | und
 }
 
 /** Identifies a listener in its shard. */
-export function keyOf(address: ListenerAddress): string {
+function keyOf(address: ListenerAddress): string {
   return `${protocolOf(address)} ${address.host} ${address.port}`
 }

@@ -14,8 +14,8 @@ import { AriesError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import { CHALLENGE_PROTOCOL, type Challenge } from '../acme/challenge.ts'
 import type { ShardStats } from '../metrics/metrics.ts'
-import type { TlsTerms } from './certificates.ts'
-import { clientAuthOptions, setIdentity } from './client-auth.ts'
+import { newTicketKeys, type TlsTerms } from './certificates.ts'
+import { ClientChecks } from './client-auth.ts'
 import { CLIENT_HELLO_BYTES_MAX, type ClientHello, parseClientHello } from './client-hello.ts'
 import { readFirst } from './first-bytes.ts'
 import { knownPeer, setPeer } from './intake.ts'
@@ -47,6 +47,7 @@ export class TlsTerminator {
   readonly #deps: TlsDeps
   readonly #server: Server
   #terms: TlsTerms | undefined
+  #clientChecks: ClientChecks | undefined
   /** By domain. */
   #challenges: ReadonlyMap<string, SecureContext> = new Map()
   /** By name or wildcard. */
@@ -80,7 +81,7 @@ export class TlsTerminator {
       const raw = rawOf(socket)
       const peer = raw && knownPeer(raw)
       if (peer) setPeer(socket, peer)
-      if (this.#terms?.clientAuth) setIdentity(socket, this.#terms.clientAuth)
+      this.#clientChecks?.finish(socket, raw)
       deps.onClient(socket)
       this.#handshakeEnded()
     })
@@ -96,7 +97,7 @@ export class TlsTerminator {
     return server
   }
 
-  /** Applies to new handshakes. Open connections stay as they are. */
+  /** Applies to new handshakes. Another `clientAuth` needs another terminator. */
   set(terms: TlsTerms, http2: boolean): void {
     this.#http2 = http2
     // Called at each reload, even if nothing has changed here.
@@ -105,8 +106,10 @@ export class TlsTerminator {
     this.#contexts = new Map()
     this.#hasServers = false
     const { minVersion, certificates, clientAuth } = terms
-    const ticketKeys = Buffer.from(terms.ticketKeys)
-    const rest = { minVersion, ticketKeys, ...clientAuthOptions(clientAuth) }
+    this.#clientChecks ??= clientAuth && new ClientChecks(clientAuth)
+    // Only the shard that has checked a client's certificate can tell whether its session is still valid.
+    const ticketKeys = Buffer.from(clientAuth ? newTicketKeys() : terms.ticketKeys)
+    const rest = { minVersion, ticketKeys, ...(clientAuth && { ca: clientAuth.ca }) }
     askForCertificates(this.#server, clientAuth !== undefined)
     const byName = certificatesByName(certificates)
     const [first] = certificates
@@ -153,6 +156,7 @@ export class TlsTerminator {
       return
     }
     this.#handshakes++
+    if (this.#clientChecks?.begin(socket) === true) this.#endSessions()
     // Does not keep a stopping shard alive.
     socket.unref()
     // Inherited by the encrypted socket. A client that half-closes during the handshake has disconnected.
@@ -160,6 +164,13 @@ export class TlsTerminator {
     const needsNoHello = this.#challenges.size === 0 && !this.#hasServers
     if (needsNoHello && this.#terms?.redirectHttp !== true) this.#server.emit('connection', socket)
     else this.#acceptRead(socket)
+  }
+
+  /** Clients that come with an earlier ticket get a full handshake. */
+  #endSessions(): void {
+    const keys = Buffer.from(newTicketKeys())
+    const others = Array.from(this.#contexts.values(), ({ server }) => server)
+    for (const server of new Set([this.#server, ...others])) server.setTicketKeys(keys)
   }
 
   /**

@@ -16,6 +16,8 @@ export interface ClientIdentity {
   readonly header?: readonly [name: string, subject: string]
   /** Why the client may not send requests. */
   readonly fault?: string
+  /** The time at which the check may have another result, by `Date.now()`. Undefined: never. */
+  readonly untilMs?: number
 }
 
 /** What a login has found out about the sender of a request: see `KeyHolder`. */

@@ -28,7 +28,7 @@ import { ResponseHeaders } from '../plan/response-headers.ts'
 import { compileTerms, type ForwardTerms } from '../plan/route-terms.ts'
 import type { SessionAnswers, WebSocketClients } from '../sessions/websocket-clients.ts'
 import { type AddressCheck, compileAddressCheck } from './access/addresses.ts'
-import { AuthShared, compileAuth, userHeaders } from './access/auth.ts'
+import { AuthShared, compileAuth, showLogin, userHeaders } from './access/auth.ts'
 import type { Auth, AuthVerdict } from './access/verdict.ts'
 import { ConnectRules, OnlyPicker } from './connect.ts'
 import { Cors, preflightMethod } from './cors.ts'
@@ -455,6 +455,7 @@ export class RoutePlanner implements Planner {
     } catch (thrown) {
       return this.#reply(toAriesError(thrown), meter)
     }
+    if ((head.login ?? head.identity?.header) !== undefined) showLogin(head)
     return {
       kind: 'forward',
       meter,

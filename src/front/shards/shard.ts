@@ -19,7 +19,7 @@ import { Nodes } from '../balance/nodes.ts'
 import type { WorkerBalance } from '../balance/worker.ts'
 import { Engine, LASTING_GRACE_MS } from '../forward/engine.ts'
 import type { ListenerAddress } from '../listeners/listen.ts'
-import { keyOf, Listeners } from '../listeners/listeners.ts'
+import { Listeners } from '../listeners/listeners.ts'
 import { Meters } from '../metrics/meters.ts'
 import { emptyStats, type ShardStats } from '../metrics/metrics.ts'
 import { upstreamsOf } from '../routes/configured-upstreams.ts'
@@ -172,12 +172,12 @@ export class Shard {
         transport,
         log,
         stats,
-        onGone: (listener) => this.#engine.listenerGone(listener),
-        onClient: (socket, address) => {
+        onGone: (admission) => this.#engine.dismiss(admission),
+        onClient: (socket, address, admission) => {
           const { upstreams, worker, tls, http2, sni, sendProxy } = address
           if (worker !== undefined) this.#tcpClients.accept(socket, worker)
           else if (upstreams === undefined)
-            this.#engine.accept(socket, http2 && tls === undefined, keyOf(address))
+            this.#engine.accept(socket, http2 && tls === undefined, admission)
           else this.#tcpProxy.accept(socket, { upstreams, sni, sendProxy })
         },
       },

@@ -1,9 +1,12 @@
 /** The logins that routes with `auth` require. */
+import { hash } from 'node:crypto'
 import type { AuthConfig } from '../../../config/schema/auth.ts'
+import type { RequestHead } from '../../plan/request.ts'
 import { AuthClient } from './auth-client.ts'
 import { BasicAuth } from './basic.ts'
 import { ForwardAuth } from './forward.ts'
-import { JwtAuth, type KeySet } from './jwt.ts'
+import { JwtAuth } from './jwt.ts'
+import type { KeySet } from './key-set.ts'
 import { PasswordChecks } from './password-checks.ts'
 import type { Auth } from './verdict.ts'
 
@@ -20,6 +23,18 @@ export function compileAuth(config: AuthConfig, shared: AuthShared): Auth {
   return 'jwt' in config
     ? new JwtAuth(shared, [config.jwt].flat())
     : new ForwardAuth(shared.client, config.forward)
+}
+
+/**
+ * Makes sure that an upstream gets `Authorization`, because shared caches give the responses to other requests to
+ * everybody (RFC 9111 §3.5). Servers with logins of their own ignore an unknown scheme, but would refuse `Basic`
+ * without a password. The value differs for each user, for `Vary: Authorization`.
+ */
+export function showLogin(head: RequestHead): void {
+  const user = (): string => JSON.stringify(head.guarded?.map((name) => head.header(name)))
+  const value = head.header('authorization') || `Aries-Login ${hash('sha256', user(), 'base64url')}`
+  // A client's own line is set again, because its `Connection` may name it.
+  head.setHeader('Authorization', value)
 }
 
 /** Headers that clients may set on routes without `auth`, because targets have logins of their own. */

@@ -5,7 +5,8 @@ import type { JwtConfig } from '../../../config/schema/auth.ts'
 import { replyError } from '../../plan/reply.ts'
 import type { RequestHead } from '../../plan/request.ts'
 import { cookiesOf } from '../../plan/request-key.ts'
-import { type AuthClient, unavailable } from './auth-client.ts'
+import type { AuthClient } from './auth-client.ts'
+import { KeySet } from './key-set.ts'
 import {
   type Auth,
   type AuthVerdict,
@@ -17,112 +18,9 @@ import {
 
 const require = createRequire(import.meta.url)
 
-/** Keys are loaded again after this time, so that removed ones stop working. */
-const REFRESH_MS = 600_000
-/** How long the last known keys are used while no new ones can be loaded. */
-const STALE_MS = 86_400_000
-/** Minimum time between two loads that unknown keys cause. */
-const COOLDOWN_MS = 30_000
 const CLOCK_TOLERANCE_S = 5
 /** Most cookies of one name that are checked. */
 const COOKIES_MAX = 4
-
-interface KeySetDeps {
-  readonly client: AuthClient
-  readonly jose: typeof Jose
-}
-
-/** The public keys of an issuer. */
-export class KeySet {
-  readonly #url: string
-  readonly #jose: typeof Jose
-  readonly #keys: ReturnType<typeof Jose.createRemoteJWKSet>
-  #refreshAtMs = 0
-
-  constructor({ client, jose }: KeySetDeps, { jwks, timeoutMs }: JwtConfig) {
-    this.#url = jwks
-    this.#jose = jose
-    const load = async (url: string): Promise<Response> => {
-      const { status, body } = await client.get(url, ['accept', 'application/json'], timeoutMs)
-      const json = async (): Promise<unknown> => JSON.parse(body.toString())
-      return { status, json } as Response
-    }
-    this.#keys = jose.createRemoteJWKSet(new URL(jwks), {
-      timeoutDuration: timeoutMs,
-      cooldownDuration: COOLDOWN_MS,
-      cacheMaxAge: STALE_MS,
-      [jose.customFetch]: load,
-    })
-  }
-
-  /**
-   * Returns the claims of a token. Throws an error of jose when the token is not valid, and
-   * `ARIES_E_AUTH_UNAVAILABLE` when no keys can be loaded.
-   */
-  async verify(token: string, options: Jose.JWTVerifyOptions): Promise<Jose.JWTPayload> {
-    const { JWSSignatureVerificationFailed } = this.#jose.errors
-    try {
-      return await this.#verify(token, options)
-    } catch (thrown) {
-      // A token without `kid` does not tell whether its key is a new one.
-      const mayBeNew =
-        thrown instanceof JWSSignatureVerificationFailed &&
-        this.#jose.decodeProtectedHeader(token).kid === undefined &&
-        !this.#keys.coolingDown
-      if (!mayBeNew || !(await this.#reload())) throw thrown
-      return await this.#verify(token, options)
-    }
-  }
-
-  /** Tries each key that may have signed the token. */
-  async #verify(token: string, options: Jose.JWTVerifyOptions): Promise<Jose.JWTPayload> {
-    const { JWKSMultipleMatchingKeys, JWSSignatureVerificationFailed } = this.#jose.errors
-    try {
-      return (await this.#jose.jwtVerify(token, this.#find, options)).payload
-    } catch (thrown) {
-      if (!(thrown instanceof JWKSMultipleMatchingKeys)) throw thrown
-      for await (const key of thrown) {
-        try {
-          return (await this.#jose.jwtVerify(token, key, options)).payload
-        } catch (refused) {
-          if (!(refused instanceof JWSSignatureVerificationFailed)) throw refused
-        }
-      }
-      throw new JWSSignatureVerificationFailed()
-    }
-  }
-
-  readonly #find: Jose.JWTVerifyGetKey = async (header, token) => {
-    this.#refresh()
-    try {
-      return await this.#keys(header, token)
-    } catch (thrown) {
-      const { JWKSNoMatchingKey, JWKSMultipleMatchingKeys, JOSENotSupported } = this.#jose.errors
-      const ofToken = [JWKSNoMatchingKey, JWKSMultipleMatchingKeys, JOSENotSupported]
-      if (ofToken.some((kind) => thrown instanceof kind)) throw thrown
-      throw thrown instanceof AriesError ? thrown : unavailable(this.#url, thrown)
-    }
-  }
-
-  /** Loads the keys again in the background. If that fails, the known ones stay in use. */
-  #refresh(): void {
-    const nowMs = performance.now()
-    if (nowMs < this.#refreshAtMs) return
-    const isFirst = this.#refreshAtMs === 0
-    this.#refreshAtMs = nowMs + REFRESH_MS
-    if (isFirst) return
-    void this.#reload().then((isLoaded) => {
-      if (!isLoaded) this.#refreshAtMs = nowMs + COOLDOWN_MS
-    })
-  }
-
-  #reload(): Promise<boolean> {
-    return this.#keys.reload().then(
-      () => true,
-      () => false,
-    )
-  }
-}
 
 interface Provider {
   readonly config: JwtConfig
@@ -144,7 +42,7 @@ export class JwtAuth implements Auth {
     // Load jose only when a route uses it.
     this.#jose = require('jose') as typeof Jose
     this.#providers = configs.map((config) => {
-      const keys = keySets.get(config.jwks) ?? new KeySet({ client, jose: this.#jose }, config)
+      const keys = keySets.get(config.jwks) ?? new KeySet({ client, jose: this.#jose }, config.jwks)
       keySets.set(config.jwks, keys)
       return { config, keys }
     })
@@ -190,19 +88,18 @@ export class JwtAuth implements Auth {
     const { claims = {}, headers, issuer, audience } = config
     let payload: Jose.JWTPayload
     try {
-      payload = await keys.verify(token, {
+      payload = await keys.verify(token, config.timeoutMs, {
         ...(issuer === undefined ? {} : { issuer }),
         ...(audience === undefined ? {} : { audience }),
         requiredClaims: ['exp'],
         clockTolerance: CLOCK_TOLERANCE_S,
       })
     } catch (thrown) {
-      const { JOSEError, JWTExpired } = this.#jose.errors
-      if (!(thrown instanceof JOSEError)) throw thrown
+      if (thrown instanceof AriesError) throw thrown
       const why =
-        thrown instanceof JWTExpired
+        thrown instanceof this.#jose.errors.JWTExpired
           ? 'the token has expired'
-          : `the token is not valid: ${thrown.message}`
+          : `the token is not valid: ${(thrown as Error).message}`
       return invalidToken(why)
     }
     for (const [name, wanted] of Object.entries(claims)) {
