@@ -220,7 +220,7 @@ export class GossipCore {
   }
 
   latestBoot(nowMs: number): number {
-    return this.#members.latestBoot(nowMs)
+    return this.#members.clock.latestBoot(nowMs)
   }
 
   mapCensus(): MapCensus {
@@ -256,6 +256,7 @@ export class GossipCore {
   #dispatch(event: GossipEvent, nowMs: number): void {
     if (event.type === 'packet') this.#receive(event, nowMs)
     else if (event.type === 'tick') this.#tick(nowMs)
+    else if (event.type === 'clock') this.#members.clock.set(event.wallMs, nowMs)
     else if (event.type === 'load') this.#setLoad(event.load, nowMs)
     else if (event.type === 'meta') this.#setMeta(event.meta)
     else if (event.type === 'map') this.#setMap(event, nowMs)
@@ -298,7 +299,18 @@ export class GossipCore {
     for (const entry of sample(this.#random, entries, ANNOUNCEMENTS_MAX)) this.#send(entry, nowMs)
   }
 
+  /**
+   * Trusts a clock that was set, when the boots of the earlier one keep this member from others:
+   * it hears nobody, or a member that agrees with the clock does not know its boot.
+   */
+  #trustClock(nowMs: number): void {
+    const { boot } = this.#self
+    for (const { place } of this.#members.trustClock(nowMs)) this.#board.forget(place.id)
+    if (this.#self.boot !== boot) this.#contact(this.#members.others(), nowMs)
+  }
+
   #tick(nowMs: number): void {
+    if (this.#members.clock.wasSet && this.#members.present().length === 0) this.#trustClock(nowMs)
     this.#detector.tick(nowMs)
     this.#members.expire(nowMs)
     for (const { place } of this.#members.forget(nowMs)) this.#board.forget(place.id)
@@ -374,6 +386,8 @@ export class GossipCore {
     const entry = this.#table.get(event.from)
     if (!entry || entry === this.#self) return
     if (!event.current || event.boot < entry.boot) {
+      const { clock } = this.#members
+      if (clock.wasSet && clock.agreesWith(event.boot, nowMs)) this.#trustClock(nowMs)
       this.#introduce(entry, event, nowMs)
       return
     }

@@ -194,7 +194,12 @@ export class Envelope {
     const payload = this.#openBody(header, parsed.length, datagram, sender)
     if (!payload) return undefined
     const { boot, mapEpoch, mapHash } = header
-    const isLatestRun = latest === undefined || sender === latest || boot > latest.run.boot
+    const isLatestRun =
+      latest === undefined ||
+      sender === latest ||
+      boot > latest.run.boot ||
+      // That run had a wrong clock, and so had we.
+      latest.run.boot > latestBoot
     const current = header.toBoot === this.#self.boot && isLatestRun
     if (current && !sender.window.accept(header.counter)) return undefined
     if (current) this.#senders.set(from, sender)

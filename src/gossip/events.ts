@@ -26,6 +26,8 @@ export interface CoreInit {
 export type GossipEvent =
   | { readonly type: 'start' }
   | { readonly type: 'tick' }
+  /** The wall clock was set. */
+  | { readonly type: 'clock'; readonly wallMs: number }
   | {
       readonly type: 'packet'
       readonly from: string

@@ -56,6 +56,9 @@ const REFUSED_WARNING_MS = 60_000
 const UNREADABLE_MIN = 10
 const UNREADABLE_MS = 10_000
 
+/** A larger difference between the wall clock and the monotonic one means that the first was set. */
+const CLOCK_STEP_MS = 10_000
+
 type Reply = (bytes: Buffer) => void
 /**
  * How a packet arrived. `reply` answers at once, if the sender's address may not lead back there.
@@ -90,6 +93,8 @@ export class Gossip implements GossipDriver {
   #warnedMs = Number.NEGATIVE_INFINITY
   /** Datagrams rejected since the last one that was accepted, by member. */
   readonly #refused = new Map<string, { count: number; atMs: number }>()
+  /** Wall-clock time minus monotonic time, as the core knows it. */
+  #wallOffsetMs: number
   #timer: TimerHandle | undefined
   #timerAtMs = Number.POSITIVE_INFINITY
 
@@ -120,6 +125,7 @@ export class Gossip implements GossipDriver {
     this.#senders = new Senders(this.#addresses, place.bind !== undefined)
     this.#senders.isSealed = keys.length > 0
     const nowMs = clock.nowMs()
+    this.#wallOffsetMs = boot - nowMs
     const joining = init.joining && place
     const endpointInit = { selfId, map, keys, times, boot, nowMs, joining, own: init.own }
     this.#endpoint = new Endpoint({ random }, endpointInit)
@@ -357,8 +363,20 @@ export class Gossip implements GossipDriver {
     const delayMs = Math.max(0, Math.ceil(atMs - this.#world.clock.nowMs()))
     this.#timer = this.#world.clock.after(delayMs, () => {
       this.#timerAtMs = Number.POSITIVE_INFINITY
-      if (!this.#isSilent) this.#handle({ type: 'tick' })
+      if (this.#isSilent) return
+      this.#watchClock()
+      this.#handle({ type: 'tick' })
     })
+  }
+
+  #watchClock(): void {
+    const { clock } = this.#world
+    const wallMs = clock.wallMs()
+    const offsetMs = wallMs - clock.nowMs()
+    if (Math.abs(offsetMs - this.#wallOffsetMs) < CLOCK_STEP_MS) return
+    this.#log.info({ byMs: Math.round(offsetMs - this.#wallOffsetMs) }, 'the clock was set')
+    this.#wallOffsetMs = offsetMs
+    this.#handle({ type: 'clock', wallMs })
   }
 
   #notify(change: MemberChange): void {

@@ -8,7 +8,6 @@ import { JoinedMembers } from './joined.ts'
 import { sameMeta } from './member-meta.ts'
 import {
   applyClaim,
-  BOOT_AHEAD_MS_MAX,
   type Claim,
   claimOf,
   compareClaims,
@@ -23,6 +22,7 @@ import { isSeen } from './quorum.ts'
 import type { Reachability } from './reachability.ts'
 import { remainingMs, Suspicion, type SuspicionTimes, suspicionTimes } from './suspicion.ts'
 import type { MemberMeta, MemberState } from './types.ts'
+import { WallClock } from './wall-clock.ts'
 
 /**
  * The suspected members. Suspicions that expire within `cutMs` of each other take effect together
@@ -64,6 +64,9 @@ class Suspects {
   }
 }
 
+/** Below every real boot. 0 would mean that there was no contact. */
+const EARLIEST_BOOT = 1
+
 interface Transition {
   readonly entry: Entry
   readonly before: MemberState | undefined
@@ -76,6 +79,7 @@ interface Transition {
 export class Members {
   readonly self: Entry
   readonly joined: JoinedMembers
+  readonly clock: WallClock
   readonly #table: MemberTable
   readonly #news: Dissemination
   readonly #awareness: Awareness
@@ -90,8 +94,6 @@ export class Members {
    * processes do not choose the same boot.
    */
   readonly #bootStep: number
-  /** Wall-clock time minus event time. */
-  readonly #wallOffsetMs: number
   readonly #own: OwnAddress | undefined
   #leaving = false
   /** Cache of `present`; undefined after a member came or went. */
@@ -117,7 +119,7 @@ export class Members {
     this.#times = init.times
     this.#startMs = init.nowMs
     this.#bootStep = 1 + (init.boot % 1_000)
-    this.#wallOffsetMs = init.boot - init.nowMs
+    this.clock = new WallClock(init.boot, init.nowMs)
     this.#table.setMap({ map: init.map }, init.selfId, init.nowMs)
     this.joined = new JoinedMembers(deps, init)
     if (init.joining) this.#table.join(init.joining, init.nowMs, true)
@@ -159,14 +161,28 @@ export class Members {
     if (entry && entry !== this.self) applyClaim(entry, claim, nowMs)
   }
 
-  /** The latest plausible boot. A later one means that the sender's clock or ours is wrong. */
-  latestBoot(nowMs: number): number {
-    return nowMs + this.#wallOffsetMs + BOOT_AHEAD_MS_MAX
+  /**
+   * Takes the wall clock for right, and replaces the boots that stem from a wrong one. Returns the
+   * members whose boot has fallen.
+   */
+  trustClock(nowMs: number): Entry[] {
+    const { clock, self } = this
+    clock.trust()
+    const ahead = [...this.#table.values()].filter(({ boot }) => boot > clock.latestBoot(nowMs))
+    // They keep their state until they send a plausible claim, or fail their probes.
+    for (const entry of ahead) entry.boot = EARLIEST_BOOT
+    // The others may know an earlier life with a later boot, at an address where we hear nothing.
+    const isUnheard = this.present().length === 0 && self.boot < clock.wallMs(nowMs)
+    if (isUnheard || ahead.includes(self)) {
+      self.boot = clock.wallMs(nowMs)
+      this.#announceSelf(1)
+    }
+    return ahead
   }
 
   /** Handles a claim about any member, received from `from`. */
   handleClaim(claim: Claim, from: string, nowMs: number): void {
-    if (claim.boot > this.latestBoot(nowMs)) return
+    if (claim.boot > this.clock.latestBoot(nowMs)) return
     const entry = this.#table.get(claim.id) ?? this.joined.admit(claim, nowMs)
     if (!entry) return
     if (entry === this.self) {
@@ -260,7 +276,8 @@ export class Members {
     if (!this.#refutation.isPending) return
     const { isAnswered } = this.#reach
     const accusation = this.#refutation.due({ isolated: this.#isolated, isAnswered }, nowMs)
-    if (accusation) this.#refute(accusation.claim, accusation.from, nowMs)
+    if (!accusation || accusation.claim.boot > this.clock.latestBoot(nowMs)) return
+    this.#refute(accusation.claim, accusation.from, nowMs)
   }
 
   setMeta(meta: MemberMeta): void {

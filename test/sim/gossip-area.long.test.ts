@@ -1,6 +1,6 @@
 import t from 'tap'
 import { VirtualClock } from '../../src/base/virtual-clock.ts'
-import { seededRandom } from '../../src/base/world.ts'
+import { randomInt, seededRandom } from '../../src/base/world.ts'
 import { PRESETS } from '../../src/gossip/presets.ts'
 import type { Member, MemberState } from '../../src/gossip/types.ts'
 import { LOAD, mapOf } from '../gossip/helpers.ts'
@@ -68,6 +68,35 @@ t.test('quick: a killed member is unreachable to all within half a second', asyn
       if (tookMs > 500) t.fail(`${members} members, seed ${seed}: ${tookMs} ms`)
     }
     t.pass(`${members} members`)
+  }
+})
+
+t.test('members agree again when the clocks that they started with are corrected', async (t) => {
+  const DAY_MS = 86_400_000
+  for (let seed = 1; seed <= 40; seed++) {
+    const { clock, checks, cluster: made } = cluster(3 + (seed % 6), seed)
+    const random = seededRandom(seed)
+    const soon = (then: () => void): unknown => clock.after(random.next() * 1_500, then)
+    const members = [...made.members.values()]
+    const days = seed % 2 === 0 ? 3 : -3
+    for (const member of members.slice(randomInt(random, members.length))) {
+      const rightMs = member.wallOffsetMs
+      made.crash(member)
+      member.wallOffsetMs = (random.next() < 0.2 ? -days : days) * DAY_MS
+      soon(() => {
+        made.start(member)
+        soon(() => made.setClock(member, rightMs))
+      })
+    }
+    for (const when of ['after the correction', 'after a restart']) {
+      clock.runUntil(clock.nowMs() + 3_000)
+      const limitMs = clock.nowMs() + 30_000
+      while (checks.disagreement(made) && clock.nowMs() < limitMs)
+        clock.runUntil(clock.nowMs() + 50)
+      t.equal(checks.disagreement(made), undefined, `seed ${seed}, ${when}`)
+      made.crash(members.at(-1)!)
+      made.start(members.at(-1)!)
+    }
   }
 })
 

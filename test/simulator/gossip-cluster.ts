@@ -175,6 +175,11 @@ export class GossipCluster {
     this.network.detach(member.id)
   }
 
+  setClock(member: SimMember, wallOffsetMs: number): void {
+    member.wallOffsetMs = wallOffsetMs
+    this.handle(member, { type: 'clock', wallMs: this.#parts.clock.wallMs() + wallOffsetMs })
+  }
+
   pause(member: SimMember): void {
     member.paused = true
     this.network.pause(member.id)
