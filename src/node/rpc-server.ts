@@ -9,6 +9,7 @@ import { closeNow, listenOn } from '../base/listen.ts'
 import type { Logger } from '../base/log.ts'
 import { createServer } from '../base/node-http.ts'
 import { acceptTls, canBeRead, plainRefused, type TlsAcceptor } from '../net/member-tls.ts'
+import { resetWhenStuck } from '../net/stuck-path.ts'
 import type { ClusterKeys } from '../wire/cluster-keys.ts'
 import { CHECKPOINT_TYPE, HEADER, LINK_PROTOCOL, type OwnerAddress } from '../wire/headers.ts'
 import { MuxLink, MuxStream } from '../wire/link.ts'
@@ -60,6 +61,7 @@ export class RpcServer {
     })
     const [serve] = this.#server.listeners('connection') as ((stream: Duplex) => void)[]
     this.#tls = acceptTls(this.#server, tokens)
+    this.#server.on('connection', resetWhenStuck)
     deps.clusterKeys?.attach(this.#server)
     this.#server.on('upgrade', (request, socket, head) => {
       this.#link(request, socket as Socket, head, (stream) => serve!.call(this.#server, stream))

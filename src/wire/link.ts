@@ -8,6 +8,8 @@ import { Duplex } from 'node:stream'
 import type { Connection, DirectStream } from '../net/connection.ts'
 import { keepAlive } from '../net/keep-alive.ts'
 import { canBeRead } from '../net/member-tls.ts'
+import { reset } from '../net/reset.ts'
+import { type SendState, sendState } from '../net/send-progress.ts'
 import { Outbox, type StreamHandler, setHandler } from '../net/sockets.ts'
 
 /** Stream numbers only increase. */
@@ -289,7 +291,7 @@ export class MuxLink implements StreamHandler {
   readonly remoteAddress: string
   /** See `canBeRead`. */
   readonly canBeRead: boolean
-  /** Bytes in both directions since the connection opened. */
+  /** Bytes that were read since the connection opened. */
   bytes = 0
   /** Number of requests that the streams have sent. */
   requests = 0
@@ -354,6 +356,10 @@ export class MuxLink implements StreamHandler {
     )
   }
 
+  get isClosed(): boolean {
+    return this.#isClosed
+  }
+
   open(): MuxStream {
     const stream = new MuxStream(this, ++this.#last)
     this.#streams.set(stream.id, stream)
@@ -373,6 +379,24 @@ export class MuxLink implements StreamHandler {
   /** Closes the connection and all its streams. */
   destroy(): void {
     this.#socket.destroy()
+  }
+
+  /** Like `destroy`, and the system drops what it has not delivered: it must not arrive later. */
+  reset(): void {
+    reset(this.#socket)
+  }
+
+  /**
+   * Resolves when the thread at the other end has answered, or the link is closed. The probe is a
+   * stream without data, which servers of every release close.
+   */
+  probe(): Promise<void> {
+    if (!this.isOpen) return Promise.resolve()
+    return new Promise((resolve) => this.open().once('close', resolve).end().resume())
+  }
+
+  sendState(): Promise<SendState> {
+    return sendState(this.#socket)
   }
 
   // For the streams.

@@ -11,11 +11,13 @@ import { asSocket, type Connection, type Transport } from '../net/connection.ts'
 import { keepAlive } from '../net/keep-alive.ts'
 import { connectSecurely } from '../net/member-tls.ts'
 import { removeHandler, setHandler } from '../net/sockets.ts'
+import { resetWhenStuck } from '../net/stuck-path.ts'
 import { afterRunning, cachedNowMs } from '../net/time.ts'
 import { HEADER, type HostAddress, LINK_PROTOCOL } from './headers.ts'
 import { Fields } from './http1/fields.ts'
 import { HeadFinder } from './http1/request-head.ts'
 import { MuxLink, type MuxStream } from './link.ts'
+import { watchLink } from './link-watch.ts'
 
 /** Pause before another attempt to open a link. */
 const RETRY_MS = 10_000
@@ -31,6 +33,7 @@ const TLS_WAIT_FRACTION = 0.7
 const TLS_LINK_TIMEOUT_MS = 15_000
 const ANSWER_BYTES_MAX = 8_192
 const LINKS_MAX = 64
+const WITNESSES_PER_THREAD = 4
 /** Links that are still open this long after `close` are destroyed. */
 const CLOSE_MS = 1_000
 
@@ -145,6 +148,7 @@ export class Links {
       if (isDone) return
       end()
       keepAlive(stream!)
+      resetWhenStuck(stream!)
       handlers.opened(stream!, fields)
     }
     const begin = (): void => {
@@ -377,7 +381,51 @@ class ProcessLinks {
     }
     const link = new MuxLink(socket, { onClose, onLost }, head)
     this.#links.add(link)
+    void watchLink(link, () => this.#witness(threadOf(name)))
   }
+
+  /**
+   * Opens another link to that thread, which carries no requests. A pool gives a connection to the
+   * thread that has the fewest, so those that reach another thread stay open meanwhile.
+   */
+  async #witness(thread: string | undefined): Promise<MuxLink | undefined> {
+    const others: MuxLink[] = []
+    let found: MuxLink | undefined
+    while (found === undefined && others.length < this.#threads * WITNESSES_PER_THREAD) {
+      const opened = await this.#openSpare()
+      if (opened === undefined) break
+      if (opened.thread === thread) found = opened.link
+      else others.push(opened.link)
+    }
+    for (const link of others) link.destroy()
+    return found
+  }
+
+  #openSpare(): Promise<{ link: MuxLink; thread: string | undefined } | undefined> {
+    const { to } = this
+    const socket = connectTo(to, this.#transport, this.#tokens).unref()
+    const timer = setTimeout(() => socket.destroy(), LINK_TIMEOUT_MS).unref()
+    return new Promise((resolve) => {
+      requestUpgrade(
+        socket,
+        { to, protocol: LINK_PROTOCOL, lines: '', token: this.#tokens.sent },
+        (fields, rest) => {
+          clearTimeout(timer)
+          const link = new MuxLink(socket, { onClose: () => undefined }, rest)
+          resolve({ link, thread: threadOf(fields.get(HEADER.link)) })
+        },
+        () => {
+          socket.destroy()
+          resolve(undefined)
+        },
+      )
+    })
+  }
+}
+
+/** A pool names a link after its thread, with a number. Other processes have one thread, and no names. */
+function threadOf(linkName: string | undefined): string | undefined {
+  return linkName?.slice(0, linkName.lastIndexOf('-'))
 }
 
 interface Upgrade {

@@ -38,3 +38,11 @@ t.test('a node that reaches only the fronts loses its workers to others', { skip
   t.match(before, { node: 'n3', value: 1 })
   t.ok(after!.value > 1, 'with their state')
 })
+
+t.test(
+  'requests and standbys get new connections after the MTU has fallen',
+  { skip },
+  async (t) => {
+    t.equal(await run('smaller-mtu.ts'), 'recovered')
+  },
+)

@@ -120,6 +120,17 @@ export class Machines {
     execFileSync(command!, [...args, 'ip', 'route', 'add', 'blackhole', `${address}/32`])
   }
 
+  /**
+   * From now on, large packets to the machine vanish, and no ICMP message says so. New connections
+   * agree on smaller ones.
+   */
+  lowerMtu(i: number): void {
+    const [command, ...args] = this.on(i)
+    // Otherwise several segments pass as one packet of any size.
+    ip(`link set ${this.#machines[i]!.cable} gso_max_segs 1`)
+    execFileSync(command!, [...args, 'ip', 'link', 'set', 'eth0', 'mtu', '1280'])
+  }
+
   /** What runs on them has ended. */
   async stop(): Promise<void> {
     await Promise.all(

@@ -3,6 +3,7 @@ import type { AriesError } from '../../base/errors.ts'
 import type { Tokens } from '../../base/keys.ts'
 import { beginsTls, canBeRead, plainRefused } from '../../net/member-tls.ts'
 import { removeHandler } from '../../net/sockets.ts'
+import { resetWhenStuck } from '../../net/stuck-path.ts'
 import { NEVER } from '../../net/time.ts'
 import { ParsedRequest } from '../../wire/http1/request-head.ts'
 import {
@@ -242,6 +243,7 @@ export class ServerConnection extends RequestReader<ParsedRequest> implements Re
     removeHandler(stream)
     stream.on('error', () => stream.destroy())
     if (rest !== undefined) stream.unshift(rest)
+    resetWhenStuck(stream)
     upgrade.take(stream)
     return true
   }
