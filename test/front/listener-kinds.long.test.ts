@@ -256,3 +256,32 @@ t.test('a Unix socket: permissions, a stale file, a reload and its end', async (
   await front.stop()
   t.equal(existsSync(other), false)
 })
+
+t.test('a port that routes by server name passes silent clients on to its upstreams', async (t) => {
+  const mail = createServer({ allowHalfOpen: true }, (socket) => {
+    socket.on('error', () => {}).end('220 mail')
+  })
+  const named = createTls({ cert, key }, (socket) => socket.end('named'))
+  const listener = {
+    tcp: '127.0.0.1:0',
+    sni: [{ names: ['shop.example'], upstreams: [`tcp://127.0.0.1:${await open(t, named)}`] }],
+    upstreams: [`tcp://127.0.0.1:${await open(t, mail)}`],
+  }
+  const config = testConfig({
+    listeners: [listener, { ...listener, tcp: '127.0.0.2:0', helloWaitMs: 60_000 }],
+    routes: [{ path: '/', respond: {} }],
+  })
+  const { front } = await startFront(t, new StubMembership(), config)
+  const [usual, patient] = front.addresses() as readonly At[] as [At, At]
+  // Its first byte arrives in time, and the rest after the wait.
+  const slow = connect(usual.port, usual.host)
+  t.teardown(() => slow.destroy())
+  slow.write('\x16')
+  const late = connect(patient.port, patient.host)
+  t.teardown(() => late.destroy())
+  t.equal(await all(connect(usual.port, usual.host)), '220 mail')
+  t.equal(await all(connect(patient.port, patient.host).end()), '220 mail', 'it ended its side')
+  t.equal(slow.bytesRead, 0)
+  t.equal(await all(connectTls({ socket: late, servername: 'shop.example', ca: ca! })), 'named')
+  t.equal(front.stats().sniFailures, 0)
+})

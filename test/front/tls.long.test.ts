@@ -122,6 +122,9 @@ t.test('HTTP without TLS gets 400, or a redirect', async (t) => {
   const moved = await ask('/a?b')
   t.equal(moved.statusCode, 308)
   t.equal(moved.headers.location, 'https://shop.example:443/a?b')
+  const device = connectPlain(port, '127.0.0.1').setEncoding('latin1')
+  device.write('GET /?q=ü HTTP/1.1\nHost: a\n\n')
+  t.match((await device.toArray()).join(''), 'Location: https://a/?q=%C3%BC\r\n')
   await open(t, port, 'shop.example')
 })
 

@@ -22,6 +22,12 @@ export const frontSchema = z
       .describe(
         'Maximum size of a request head, in bytes. The default is twice what browsers send at most.',
       ),
+    mixedLineEnds: z
+      .boolean()
+      .default(false)
+      .describe(
+        'Accepts request heads in which some lines end with CR LF and others with LF, and chunked bodies whose lines end with LF. Leave it off behind a proxy that passes such requests on unchanged: it may see their end elsewhere (request smuggling). Heads in which all lines end with LF are always accepted.',
+      ),
     bodyBytesMax: quantity('B', 0)
       .default(104_857_600)
       .describe(

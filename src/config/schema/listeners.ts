@@ -221,6 +221,11 @@ export const listenerSchema = z.union([
         .describe(
           'Upstreams for connections that match no entry, including those without TLS. Empty: these connections are closed.',
         ),
+      helloWaitMs: ms
+        .default(2_000)
+        .describe(
+          'Time in milliseconds after which a client that has sent nothing goes to `upstreams`. Clients of servers that speak first, such as SMTP and MySQL, wait that long. At most `front.headTimeoutMs` applies.',
+        ),
       sendProxyProtocol,
       health: listenerHealthSchema.optional(),
       ...base,

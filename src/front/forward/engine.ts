@@ -51,6 +51,7 @@ function settingsOf(init: ConfigFile['front']) {
       headTimeoutLimit: 'front.headTimeoutMs',
       idleTimeoutMs: init.idleTimeoutMs,
       lingerTimeoutMs: init.bodyIdleTimeoutMs,
+      mixedLineEnds: init.mixedLineEnds,
     },
     bodyLimit: { bytesMax: init.bodyBytesMax, setting: 'front.bodyBytesMax' },
     times: timesOf(init),

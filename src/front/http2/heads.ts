@@ -210,6 +210,12 @@ function bad(why: string): AriesError {
   return new AriesError('ARIES_E_BAD_REQUEST', why)
 }
 
+/** In lower case, and without a port that is empty or the default of the scheme (RFC 3986 §6.2.3). */
+function normalHost(host: string, scheme: string): string {
+  const defaultPort = scheme === 'https' ? /:(?:443)?$/ : /:(?:80)?$/
+  return (isHost(host) ? host.replace(defaultPort, '') : host).toLowerCase()
+}
+
 /**
  * The head of a request as HTTP/1.1 text. `raw`: names and values alternate. `ended`: no body
  * follows. Throws the `AriesError` to answer with when the head is invalid or ambiguous.
@@ -259,7 +265,11 @@ export function requestText(raw: readonly string[], ended: boolean): RequestText
   else if (path.charCodeAt(0) !== 0x2f && !(path === '*' && method === 'OPTIONS')) {
     throw bad('bad :path')
   }
-  if (host !== undefined && authority !== '' && host.toLowerCase() !== authority.toLowerCase()) {
+  if (
+    host !== undefined &&
+    authority !== '' &&
+    normalHost(host, scheme) !== normalHost(authority, scheme)
+  ) {
     throw bad('Host is not :authority')
   }
   const requestedHost = authority === '' ? (host ?? '') : authority

@@ -1,5 +1,6 @@
 import { AriesError } from '../../base/errors.ts'
 import type { Connection } from '../../net/connection.ts'
+import { afterRunning } from '../../net/time.ts'
 
 interface FirstBytesLimits {
   readonly bytesMax: number
@@ -13,30 +14,31 @@ interface FirstBytesLimits {
 /**
  * Reads a fresh connection until `parse` returns a result, within limits, and puts unused bytes
  * back. `done` gets the result, or the reason why there is none. The connection is then paused.
+ * `isSilent`: no byte has arrived.
  */
 export function readFirst<T extends { readonly used: number }>(
   socket: Connection,
   { bytesMax, timeoutMs, idleTimeoutMs = timeoutMs, what }: FirstBytesLimits,
   parse: (bytes: Buffer) => T | undefined,
-  done: (result: T | AriesError) => void,
+  done: (result: T | AriesError, isSilent: boolean) => void,
 ): void {
   let bytes: Buffer = Buffer.alloc(0)
   const finish = (result: T | AriesError): void => {
-    clearTimeout(timer)
+    stopTimer()
     socket.pause()
     socket.off('data', read).off('end', left).off('close', left)
     if (!(result instanceof AriesError) && result.used < bytes.length) {
       socket.unshift(bytes.subarray(result.used))
     }
-    done(result)
+    done(result, bytes.length === 0)
   }
   const fail = (why: string): void => finish(new AriesError('ARIES_E_BAD_REQUEST', why))
-  const startTimer = (ms: number): NodeJS.Timeout =>
-    setTimeout(() => fail(`${what} did not arrive within ${ms} ms`), ms)
+  const startTimer = (ms: number): (() => void) =>
+    afterRunning(ms, () => fail(`${what} did not arrive within ${ms} ms`))
   const read = (chunk: Buffer): void => {
     if (bytes.length === 0 && idleTimeoutMs !== timeoutMs) {
-      clearTimeout(timer)
-      timer = startTimer(timeoutMs)
+      stopTimer()
+      stopTimer = startTimer(timeoutMs)
     }
     bytes = bytes.length === 0 ? chunk : Buffer.concat([bytes, chunk])
     let result: T | undefined
@@ -50,7 +52,7 @@ export function readFirst<T extends { readonly used: number }>(
     else if (bytes.length >= bytesMax) fail(`${what} is longer than ${bytesMax} bytes`)
   }
   const left = (): void => fail(`the client disconnected before ${what} arrived`)
-  let timer = startTimer(idleTimeoutMs)
+  let stopTimer = startTimer(idleTimeoutMs)
   socket.on('data', read).on('end', left).on('close', left)
   socket.resume()
 }

@@ -26,6 +26,8 @@ export interface ListenerAddress {
   readonly proxies: ProxySettings | undefined
   /** The servers behind a TCP listener, by the server name that a TLS client sends. */
   readonly sni: readonly SniRule[] | undefined
+  /** With `sni`: time after which a silent client goes to `upstreams`. */
+  readonly helloWaitMs?: number | undefined
   /** Version of the PROXY header that the servers behind a TCP listener get. */
   readonly sendProxy: ProxyVersion | undefined
   /** Servers behind a TCP listener; undefined: there are none. */
@@ -109,6 +111,7 @@ export function parseListener(listener: Listener, all: readonly Listener[] = [])
     unixMode: path === undefined ? undefined : Number.parseInt(listener.mode ?? '660', 8),
     proxies: listener.proxyProtocol,
     sni,
+    helloWaitMs: 'sni' in listener ? listener.helloWaitMs : undefined,
     sendProxy: 'sendProxyProtocol' in listener ? listener.sendProxyProtocol : undefined,
     upstreams,
     worker,

@@ -2,11 +2,7 @@
 
 import { AriesError } from '../../base/errors.ts'
 import type { Connection } from '../../net/connection.ts'
-import { isHost } from '../../wire/http1/request-head.ts'
-
-/** Origin-form, without characters that a URL or a header line cannot have. */
-const REQUEST = /^[A-Z]+ (\/[!-~]*) HTTP\/1\.[01]\r\n/
-const HOST = /\r\nhost:[ \t]*([!-~]+)[ \t]*\r\n/i
+import { ParsedRequest, withCrLf } from '../../wire/http1/request-head.ts'
 
 /** Answers that the port needs TLS, and closes the connection. */
 export function refusePlain(socket: Connection): void {
@@ -21,10 +17,18 @@ export function refusePlain(socket: Connection): void {
 
 /** Sends the client to the same URL with `https`. `head`: of its request. */
 export function redirectPlain(socket: Connection, head: string): void {
-  const path = REQUEST.exec(head)?.[1]
-  const host = HOST.exec(head)?.[1]
-  if (path === undefined || host === undefined || !isHost(host)) refusePlain(socket)
-  else answer(socket, '308 Permanent Redirect', `Location: https://${host}${path}`, '')
+  const url = secureUrlOf(head)
+  if (url === undefined) refusePlain(socket)
+  else answer(socket, '308 Permanent Redirect', `Location: ${url}`, '')
+}
+
+function secureUrlOf(head: string): string | undefined {
+  try {
+    const { host, target } = new ParsedRequest(withCrLf(head, true))
+    return host !== '' && target.startsWith('/') ? `https://${host}${target}` : undefined
+  } catch {
+    return undefined
+  }
 }
 
 function answer(socket: Connection, status: string, line: string, body: string): void {

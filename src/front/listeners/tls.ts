@@ -12,6 +12,7 @@ import {
 import { isDeepStrictEqual } from 'node:util'
 import { AriesError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
+import { HeadFinder } from '../../wire/http1/request-head.ts'
 import { CHALLENGE_PROTOCOL, type Challenge } from '../acme/challenge.ts'
 import type { ShardStats } from '../metrics/metrics.ts'
 import { newTicketKeys, type TlsTerms } from './certificates.ts'
@@ -328,8 +329,8 @@ type Hello =
 /** Parses a plain HTTP request, or a ClientHello, whose bytes are left for TLS. TLS refuses invalid ones. */
 function readHello(bytes: Buffer): Hello | undefined {
   if (/^[A-Z]/.test(bytes.toString('latin1', 0, 1))) {
-    const plain = bytes.toString('latin1')
-    return plain.includes('\r\n\r\n') ? { used: bytes.length, plain } : undefined
+    const end = new HeadFinder(true).find(bytes)
+    return end < 0 ? undefined : { used: bytes.length, plain: bytes.toString('latin1', 0, end) }
   }
   try {
     const hello = parseClientHello(bytes)

@@ -174,11 +174,11 @@ export class Shard {
         stats,
         onGone: (admission) => this.#engine.dismiss(admission),
         onClient: (socket, address, admission) => {
-          const { upstreams, worker, tls, http2, sni, sendProxy } = address
+          const { upstreams, worker, tls, http2 } = address
           if (worker !== undefined) this.#tcpClients.accept(socket, worker)
           else if (upstreams === undefined)
             this.#engine.accept(socket, http2 && tls === undefined, admission)
-          else this.#tcpProxy.accept(socket, { upstreams, sni, sendProxy })
+          else this.#tcpProxy.accept(socket, { ...address, upstreams })
         },
       },
       { inherited: setup.inherited },

@@ -37,7 +37,7 @@ type TcpLimits = Pick<
 >
 
 /** With `sni`, `upstreams` are for the clients that match none of its rules. */
-interface TcpListener extends Pick<ListenerAddress, 'sni' | 'sendProxy'> {
+interface TcpListener extends Pick<ListenerAddress, 'sni' | 'helloWaitMs' | 'sendProxy'> {
   readonly upstreams: readonly WeightedUpstreams<UpstreamAddress>[]
 }
 
@@ -91,17 +91,21 @@ export class TcpProxy {
 
   /** Chooses the upstreams by the server name that the client sends. */
   #route(client: Connection, sni: readonly SniRule[], listener: TcpListener): void {
+    const { headTimeoutMs } = this.#limits
+    const { helloWaitMs = headTimeoutMs, upstreams: others } = listener
     const limits = {
       bytesMax: CLIENT_HELLO_BYTES_MAX,
-      timeoutMs: this.#limits.headTimeoutMs,
+      idleTimeoutMs: others.length > 0 ? Math.min(helloWaitMs, headTimeoutMs) : headTimeoutMs,
+      timeoutMs: headTimeoutMs,
       what: 'the ClientHello',
     }
-    readFirst(client, limits, helloIn, (hello) => {
+    readFirst(client, limits, helloIn, (hello, isSilent) => {
       if (client.destroyed) return
       const hasHello = !(hello instanceof AriesError)
       const rule = hasHello ? sni.find((each) => fits(each, hello)) : undefined
-      const upstreams = rule?.upstreams ?? listener.upstreams
-      if (upstreams.length > 0 && hasHello) {
+      const upstreams = rule?.upstreams ?? others
+      // A silent client may be waiting for a server that speaks first.
+      if (upstreams.length > 0 && (hasHello || isSilent)) {
         this.#connect(client, upstreams, listener.sendProxy, new Set())
         return
       }

@@ -63,6 +63,7 @@ function hexDigit(byte: number): number {
  */
 export class ChunkDecoder {
   readonly #isLenient: boolean
+  #acceptsLf: boolean
   #state = SIZE_FIRST
   #size = 0
   #digits = 0
@@ -80,6 +81,7 @@ export class ChunkDecoder {
    */
   constructor(isLenient = false) {
     this.#isLenient = isLenient
+    this.#acceptsLf = isLenient
   }
 
   get ended(): boolean {
@@ -94,7 +96,9 @@ export class ChunkDecoder {
     return this.ended
   }
 
-  reset(): void {
+  /** `acceptsLf`: lines of the next body may end with a bare LF. */
+  reset(acceptsLf = false): void {
+    this.#acceptsLf = acceptsLf || this.#isLenient
     this.#state = SIZE_FIRST
     this.#size = 0
     this.#digits = 0
@@ -125,8 +129,10 @@ export class ChunkDecoder {
   }
 
   #step(byte: number): void {
-    // Treats a bare LF as CR LF.
-    if (byte === LF && this.#isLenient && !AFTER_CR.has(this.#state)) this.#step(CR)
+    if (byte === LF && !AFTER_CR.has(this.#state)) {
+      if (!this.#acceptsLf) throw bad('a line of a chunk ends with a bare LF (front.mixedLineEnds)')
+      this.#step(CR)
+    }
     switch (this.#state) {
       case SIZE_FIRST:
       case SIZE:
@@ -293,10 +299,11 @@ export class BodyReader {
     this.trailers = ''
   }
 
-  chunked(): void {
+  /** `acceptsLf`: see `ChunkDecoder.reset`. */
+  chunked(acceptsLf = false): void {
     this.#mode = CHUNKED
     this.#decoder ??= new ChunkDecoder(this.#isLenient)
-    this.#decoder.reset()
+    this.#decoder.reset(acceptsLf)
     this.ended = false
     this.trailers = ''
   }

@@ -4,6 +4,8 @@
 export const TARGET_BYTES_MAX = 8_192
 /** Most header lines in one head or trailer section of a request. Same as Envoy's default. */
 export const FIELDS_MAX = 100
+/** Most empty lines before one request. */
+export const EMPTY_LINES_MAX = 32
 /** Longest method name. */
 export const METHOD_BYTES_MAX = 32
 /** Most bytes of chunk extensions in one body. Extensions are ignored, so few are needed. */

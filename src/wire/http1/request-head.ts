@@ -19,13 +19,15 @@ import {
 } from './grammar.ts'
 
 /**
- * Finds the end of a head that arrives in pieces. Each byte is examined once. Every line must end
- * with CR LF; a bare LF is rejected at once.
+ * Finds the end of a head that arrives in pieces. Each byte is examined once. By default, every line
+ * must end with CR LF, and a bare LF is rejected at once.
  */
 export class HeadFinder {
   readonly #acceptsLf: boolean
   #lineStart = 0
   #searched = 0
+  /** Whether a line of the head that was found last ends with a bare LF. */
+  hasBareLf = false
 
   /** `acceptsLf`: accepts lines that end with a bare LF (RFC 9112 §2.2). */
   constructor(acceptsLf = false) {
@@ -42,6 +44,7 @@ export class HeadFinder {
    * the same bytes in the next call.
    */
   find(buffer: Buffer): number {
+    if (this.#searched === 0) this.hasBareLf = false
     for (;;) {
       // Lines are short, so this loop is faster than `indexOf`.
       let lf = this.#searched
@@ -51,8 +54,9 @@ export class HeadFinder {
         return -1
       }
       const isBare = lf === 0 || buffer[lf - 1] !== CR
-      if (isBare && !this.#acceptsLf) {
-        throw new AriesError('ARIES_E_BAD_REQUEST', `a line of the head ends with a bare LF`)
+      if (isBare) {
+        if (!this.#acceptsLf) throw bad('a line of the head ends with a bare LF')
+        this.hasBareLf = true
       }
       const empty = lf - this.#lineStart === (isBare ? 0 : 1)
       this.#lineStart = empty ? 0 : lf + 1
@@ -60,6 +64,17 @@ export class HeadFinder {
       if (empty) return lf + 1
     }
   }
+}
+
+/**
+ * Ends all lines of a head with CR LF. A head with both line ends needs `mayMix`: a proxy before this server may have
+ * taken a bare LF for a part of a value, and so have seen other headers and another end of the request.
+ */
+export function withCrLf(head: string, mayMix: boolean): string {
+  if (!mayMix && head.includes('\r\n')) {
+    throw bad('some lines of the head end with CR LF and others with LF (front.mixedLineEnds)')
+  }
+  return head.replace(/\r?\n/g, '\r\n')
 }
 
 function bad(why: string): AriesError {
@@ -72,7 +87,7 @@ function bad(why: string): AriesError {
  */
 export class ParsedRequest {
   readonly method: string
-  /** Path and query as sent, in origin-form. For CONNECT: host and port. */
+  /** Path and query as sent, in origin-form, with bytes above ASCII percent-encoded. For CONNECT: host and port. */
   target: string
   /** `target` up to the first `?`. */
   path: string
@@ -106,7 +121,11 @@ export class ParsedRequest {
     this.method = text.slice(0, at)
     const targetStart = ++at
     while (TARGET[text.charCodeAt(at)] === 1) at++
-    if (at - targetStart > TARGET_BYTES_MAX) throw targetTooLong()
+    const isAscii = !(text.charCodeAt(at) >= 0x80)
+    if (!isAscii) while (TARGET[text.charCodeAt(at)] === 1 || text.charCodeAt(at) >= 0x80) at++
+    const target = text.slice(targetStart, at)
+    this.target = isAscii ? target : target.replace(/[\x80-\xff]/g, percentEncoded)
+    if (this.target.length > TARGET_BYTES_MAX) throw targetTooLong()
     if (at === targetStart || text.charCodeAt(at) !== SP) throw bad('bad request target')
     if (text.startsWith('HTTP/1.1\r\n', at + 1)) this.minorVersion = 1
     else if (text.startsWith('HTTP/1.0\r\n', at + 1)) this.minorVersion = 0
@@ -114,7 +133,6 @@ export class ParsedRequest {
     this.fields = new Fields(text, at + 11, fieldsMax)
     if (this.method === 'CONNECT' && !acceptsConnect) throw bad('CONNECT is not served')
     const isPath = text.charCodeAt(targetStart) === SLASH && this.method !== 'CONNECT'
-    this.target = text.slice(targetStart, at)
     let authority: string | undefined
     if (!isPath) ({ target: this.target, authority } = parseTarget(this.method, this.target))
     const query = this.target.indexOf('?')
@@ -140,6 +158,10 @@ export class ParsedRequest {
 function isProtocol(upgrade: string): boolean {
   const parts = upgrade.split('/')
   return parts.length <= 2 && parts.every(isToken)
+}
+
+function percentEncoded(byte: string): string {
+  return `%${byte.charCodeAt(0).toString(16).toUpperCase()}`
 }
 
 function targetTooLong(): AriesError {

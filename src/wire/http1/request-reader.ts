@@ -4,13 +4,14 @@ import { reset } from '../../net/reset.ts'
 import { Outbox, type StreamHandler, setHandler } from '../../net/sockets.ts'
 import { type Deadlines, NEVER, type Timed } from '../../net/time.ts'
 import { BodyReader } from './body-reader.ts'
-import { LINGER_MS, PIPELINE_BYTES_MAX } from './grammar.ts'
+import { EMPTY_LINES_MAX, LINGER_MS, PIPELINE_BYTES_MAX } from './grammar.ts'
 import {
   checkFirstLine,
   HeadFinder,
   headTooLarge,
   type ParsedRequest,
   tooSlow,
+  withCrLf,
 } from './request-head.ts'
 
 /** Limits of the connections of one server. */
@@ -26,6 +27,8 @@ export interface ReaderLimits {
   readonly idleTimeoutMs: number
   /** Time to send the rest of the last response, and between two pieces that the peer sends then. */
   readonly lingerTimeoutMs: number
+  /** Accept a head with both CR LF and bare LF, and chunks with bare LF. */
+  readonly mixedLineEnds?: boolean
 }
 
 /** Shared by the connections of one server. */
@@ -84,7 +87,7 @@ export abstract class RequestReader<Head extends ParsedRequest> implements Strea
   /** Counts all received bytes. */
   protected abstract readonly stats: { bytesIn: number }
   readonly #context: ReaderContext
-  readonly #finder = new HeadFinder()
+  readonly #finder = new HeadFinder(true)
   /** Whether a part of the current read is still needed. */
   #isKept = false
   readonly #onPiece = (piece: Buffer): void => {
@@ -95,7 +98,7 @@ export abstract class RequestReader<Head extends ParsedRequest> implements Strea
   #pending: Buffer | undefined
   #readsBody = false
   #isPaused = false
-  #blankLineSeen = false
+  #emptyLines = 0
   /** The peer closes the connection after this request. */
   #isLast = false
   #lingering: Lingering | undefined
@@ -312,7 +315,7 @@ export abstract class RequestReader<Head extends ParsedRequest> implements Strea
       return
     }
     this.#state = READING
-    this.#blankLineSeen = false
+    this.#emptyLines = 0
     const isExpected = this.#pending !== undefined
     this.deadlineMs = deadlines.after(isExpected ? limits.headTimeoutMs : limits.idleTimeoutMs)
     this.#next()
@@ -334,7 +337,8 @@ export abstract class RequestReader<Head extends ParsedRequest> implements Strea
   #readHead(): boolean {
     const buffer = this.#pending
     if (buffer === undefined) return false
-    const { headBytesMax, headBytesLimit } = this.#context.limits
+    const { deadlines, limits } = this.#context
+    const { headBytesMax, headBytesLimit, mixedLineEnds = false } = limits
     let head: Head
     try {
       const end = this.#finder.find(buffer)
@@ -343,12 +347,13 @@ export abstract class RequestReader<Head extends ParsedRequest> implements Strea
       if (bytes > headBytesMax) throw headTooLarge(headBytesMax, headBytesLimit)
       if (end < 0) return false
       this.#pending = end < buffer.length ? buffer.subarray(end) : undefined
-      // Old clients may send one empty line before a request (RFC 9112 §2.2). Two are rejected.
-      if (end === 2 && !this.#blankLineSeen) {
-        this.#blankLineSeen = true
+      // Some clients send line ends after a body (RFC 9112 §2.2). They do not begin a head.
+      if (end <= 2 && ++this.#emptyLines <= EMPTY_LINES_MAX) {
+        if (this.#pending === undefined) this.deadlineMs = deadlines.after(limits.idleTimeoutMs)
         return true
       }
-      head = this.parse((buffer as Latin1).latin1Slice(0, end))
+      const text = (buffer as Latin1).latin1Slice(0, end)
+      head = this.parse(this.#finder.hasBareLf ? withCrLf(text, mixedLineEnds) : text)
     } catch (thrown) {
       this.#refuse(toAriesError(thrown))
       return false
@@ -356,7 +361,7 @@ export abstract class RequestReader<Head extends ParsedRequest> implements Strea
     this.#state = BUSY
     this.#isLast = !head.keepAlive
     this.deadlineMs = NEVER
-    if (head.chunked) this.body.chunked()
+    if (head.chunked) this.body.chunked(mixedLineEnds)
     else if (head.hasBody) this.body.length(head.contentLength)
     else this.body.trailers = ''
     this.begin(head)

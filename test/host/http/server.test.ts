@@ -180,7 +180,7 @@ t.test('refuses ambiguous requests and closes the connection', async (t) => {
   const { port, over } = await start(t, echo)
   const heads = [
     'GET / HTTP/1.1\r\n\r\n',
-    'GET / HTTP/1.1\nHost: a\n\n',
+    'GET / HTTP/1.1\nHost: a\r\n\r\n',
     'GET / HTTP/1.1\r\nHost: a\r\n b\r\n\r\n',
     'GET / HTTP/1.1\r\nHost : a\r\n\r\n',
     'GET  / HTTP/1.1\r\nHost: a\r\n\r\n',
@@ -189,7 +189,7 @@ t.test('refuses ambiguous requests and closes the connection', async (t) => {
     get('/', 'Content-Length: +1\r\n'),
     get('/', 'Content-Length: 1\r\nContent-Length: 1\r\n'),
     get('/', 'Content-Length: 1\r\nTransfer-Encoding: chunked\r\n'),
-    '\r\n\r\n',
+    '\r\n'.repeat(33),
     `${get('/', 'Transfer-Encoding: chunked\r\n')}0x1\r\n`,
     get('/', 'Connection: upgrade\r\nUpgrade: other\r\n'),
     get('/', 'Connection: upgrade\r\nUpgrade: echo\r\nContent-Length: 1\r\n'),

@@ -68,7 +68,7 @@ function outcome<T>(act: () => T): T | string {
 /** A slow, literal reading of what may be forwarded: the fast one must never accept more. */
 function isAcceptable(head: string): boolean {
   const lines = head.slice(0, -4).split('\r\n')
-  if (!/^[!#$%&'*+.^_`|~\w-]+ [!-~]+ HTTP\/1\.[01]$/.test(lines[0]!)) return false
+  if (!/^[!#$%&'*+.^_`|~\w-]+ [!-~\x80-\xff]+ HTTP\/1\.[01]$/.test(lines[0]!)) return false
   const fields = lines
     .slice(1)
     .map((line) => /^([!#$%&'*+.^_`|~\w-]+):[ \t]*(.*?)[ \t]*$/s.exec(line))
