@@ -231,7 +231,7 @@ export class MoveSource {
     const { worker, clock } = this.#deps
     const isShared = readsFiles && (await this.#share())
     const isWhole = await copySections(worker, clock, {
-      isWanted: () => this.#core.phase === 'copy',
+      isWanted: () => this.#core.phase === 'copy' && !worker.dropped,
       has: (name) => (isShared && isOfDatabase(name)) || this.#core.hasSent(name),
       take: (seq, set) => this.#handle({ type: 'sections', seq, set }),
       drained: () => this.#link.drained(),

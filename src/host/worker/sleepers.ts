@@ -83,6 +83,8 @@ export interface Sleeper extends Pick<LoadedState, 'epoch' | 'seq' | 'version'> 
 export function sleeperOf(worker: OpenWorker): Sleeper {
   const { name, epoch, seq, version, state, meter, isVacant } = worker
   const { sections } = state
+  // Sections that are built from a file are larger than those in the store.
+  const isSmall = state.bytes <= PACKED_BYTES_MAX && state.source === undefined
   return {
     name,
     epoch,
@@ -92,8 +94,7 @@ export function sleeperOf(worker: OpenWorker): Sleeper {
     sections: sections.size,
     openedMs: meter.openedMs,
     isVacant,
-    packed:
-      state.bytes <= PACKED_BYTES_MAX ? packr.pack([...sections]).toString('latin1') : undefined,
+    packed: isSmall ? packr.pack([...sections]).toString('latin1') : undefined,
     dueMs: wakeMs((section) => sections.get(section)),
   }
 }

@@ -343,9 +343,11 @@ export class WorkerTable {
         worker.end()
         return
       }
+      // Before `retire`, which closes the file that may have some of the sections.
+      const sleeper = sleeperOf(worker)
       worker.retire()
       this.remove(worker)
-      this.#sleepers.add(sleeperOf(worker))
+      this.#sleepers.add(sleeper)
       this.#deps.onAsleep(worker)
       this.active.note(worker.name)
     })

@@ -56,7 +56,7 @@ export const TO_TARGET = {
    * The database, in a file that the target can read. `set` has its logs as the only section. Changes that were sent before
    * are in it.
    */
-  database: { file: record({ fd: count, inode: text }), set: sections },
+  database: { file: record({ fd: count, inode: text, created: optional(text) }), set: sections },
   /** Sections as they were after turn `seq`. */
   sections: { seq: count, set: sections },
   /** The changes of turn `seq`. */

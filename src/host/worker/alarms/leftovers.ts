@@ -14,8 +14,8 @@ interface WorkerParts {
 /** Whether the worker has nothing but replies. */
 export function isVacant(state: SectionState): boolean {
   if (state.size > 0) return false
-  for (const [name, value] of state.sections) {
-    if (!isReplies(name) && !isExpiry(name, value)) return false
+  for (const name of state.sections.keys()) {
+    if (!isReplies(name) && !isExpiry(name, state)) return false
   }
   return true
 }
@@ -25,8 +25,8 @@ export function hasLeftovers({ state }: Pick<WorkerParts, 'state'>): boolean {
   return state.sections.size > 0 && isVacant(state) && !state.sections.has(ALARM_SECTION)
 }
 
-function isExpiry(name: string, value: Uint8Array): boolean {
-  return name === ALARM_SECTION && decodeAlarm(value).attempts === EXPIRY
+function isExpiry(name: string, { sections }: SectionState): boolean {
+  return name === ALARM_SECTION && decodeAlarm(sections.get(name)!).attempts === EXPIRY
 }
 
 /** The turn that removes expired replies, or sets the alarm for their end. */

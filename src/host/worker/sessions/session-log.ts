@@ -97,8 +97,10 @@ export class SessionLog {
   read(state: SectionState): FoundSession[] {
     const found: [entry: number, page: number, event: SessionEvent][] = []
     const pages: Page[] = []
-    for (const [name, value] of state.sections) {
+    // By their names, because the sections of a large database would all be read from its file.
+    for (const name of state.sections.keys()) {
       if (!name.startsWith(PREFIX)) continue
+      const value = state.sections.get(name)!
       const no = Number(name.slice(PREFIX.length))
       let last = 0
       for (const [entry, event] of packr.unpackMultiple(value) as Entry[]) {

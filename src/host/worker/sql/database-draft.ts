@@ -48,7 +48,7 @@ const page = new Uint8Array(PAGE_BYTES)
 export class DatabaseDraft implements DatabaseSource {
   readonly #folder = makeFolder()
   readonly #path = join(this.#folder, 'db')
-  #file = openSync(this.#path, 'wx+', 0o600)
+  #descriptor = openSync(this.#path, 'wx+', 0o600)
   /** By group. */
   #logs: (Log | undefined)[] = []
   /** Sections that arrived before others of the same log. */
@@ -58,6 +58,12 @@ export class DatabaseDraft implements DatabaseSource {
 
   constructor() {
     leakedDrafts.register(this, closer(this.#file, this.#folder), this)
+  }
+
+  /** Throws when the draft is closed, because another file may have its number by now. */
+  get #file(): number {
+    if (this.#isClosed) throw new Error('the file of the database is closed')
+    return this.#descriptor
   }
 
   /** Adds a section, or a new value of one, and frees its memory. `bytesBefore`: the size of its old value. */
@@ -106,7 +112,7 @@ export class DatabaseDraft implements DatabaseSource {
       throw fileErrorOf(error) ?? error
     } finally {
       this.#isCopying = false
-      if (this.#isClosed) closer(this.#file, this.#folder)()
+      if (this.#isClosed) closer(this.#descriptor, this.#folder)()
     }
     if (this.#isClosed) throw new Error('the copy is not needed any more')
     const copiedLogs = decodeLogs(logs)
@@ -126,7 +132,7 @@ export class DatabaseDraft implements DatabaseSource {
     return rebuildSection(section, { pageCount: pageCountOf(this.#read(page, 0)), read })
   }
 
-  /** Opens the database. `state` has the sections, or their names. */
+  /** Opens the database, which takes the file over. `state` has the sections, or their names. */
   open(
     state: SectionState,
     options: DatabaseSyncOptions,
@@ -144,7 +150,8 @@ export class DatabaseDraft implements DatabaseSource {
       removeFolder(this.#folder)
       return { paged, sections }
     } catch (error) {
-      this.close()
+      // The state may have no other copy of its sections. The next statement tries again.
+      if (state.source !== this) this.close()
       throw error
     }
   }
@@ -162,14 +169,14 @@ export class DatabaseDraft implements DatabaseSource {
     this.#isClosed = true
     leakedDrafts.unregister(this)
     // Otherwise another file could get the number of this one, and the rest of the copy.
-    if (!this.#isCopying) closer(this.#file, this.#folder)()
+    if (!this.#isCopying) closer(this.#descriptor, this.#folder)()
   }
 
   /** Another process has removed the folder, because it looked like one of a killed process. */
   #recreateFile(): void {
     const lost = this.#file
     mkdirSync(this.#folder, { recursive: true, mode: 0o700 })
-    this.#file = openSync(this.#path, 'wx+', 0o600)
+    this.#descriptor = openSync(this.#path, 'wx+', 0o600)
     leakedDrafts.unregister(this)
     leakedDrafts.register(this, closer(this.#file, this.#folder), this)
     for (let at = 0; readSync(lost, image, 0, image.length, at) > 0; at += image.length) {

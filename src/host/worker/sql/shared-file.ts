@@ -31,6 +31,8 @@ export interface SharedFile {
   readonly fd: number
   /** Shows whether `fd` is still the same file. */
   readonly inode: string
+  /** A new file may get the inode of a closed one, too. Older hosts do not send it. */
+  readonly created?: string | undefined
 }
 
 /** A database in a file that other hosts of this machine can read. */
@@ -88,7 +90,10 @@ export function canRead({ pid, fd, secret }: FileProof): boolean {
 }
 
 export function sharedFile(fd: number): SharedFile {
-  return { fd, inode: inodeOf(fd) }
+  const { dev, ino, birthtimeNs, ctimeNs } = fstatSync(fd, { bigint: true })
+  const inode = `${dev} ${ino}`
+  // Without `statx`, Node reports the time of the last change instead.
+  return birthtimeNs === ctimeNs ? { fd, inode } : { fd, inode, created: String(birthtimeNs) }
 }
 
 /**
@@ -103,7 +108,10 @@ export async function copyShared(
 ): Promise<void> {
   const from = openSync(pathOf(pid, shared.fd), constants.O_RDONLY)
   try {
-    if (inodeOf(from) !== shared.inode) throw new Error('the source has closed its database')
+    const { inode, created } = sharedFile(from)
+    if (inode !== shared.inode || created !== (shared.created ?? created)) {
+      throw new Error('the source has closed its database')
+    }
     const piece = Buffer.allocUnsafeSlow(PIECE_BYTES)
     for (let at = 0; isWanted(); ) {
       const { bytesRead } = await readPiece(from, piece, 0, PIECE_BYTES, at)
@@ -116,11 +124,6 @@ export async function copyShared(
   } finally {
     closeSync(from)
   }
-}
-
-function inodeOf(fd: number): string {
-  const { dev, ino } = fstatSync(fd, { bigint: true })
-  return `${dev} ${ino}`
 }
 
 function pathOf(pid: number, fd: number): string {

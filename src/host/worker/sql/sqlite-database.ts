@@ -298,8 +298,8 @@ export class SqliteDatabase implements DatabaseSource {
   }
 
   build(section: string): Uint8Array {
-    // The worker has left.
-    if (this.#isClosed) return new Uint8Array()
+    // Another file may have its number by now.
+    if (this.#isClosed) throw new Error('the file of the database is closed')
     const { paged, isAhead } = this
     const pageCount = pageCountOf(isAhead ? paged.pageBefore(1) : paged.page(1))
     return rebuildSection(section, {
@@ -309,7 +309,7 @@ export class SqliteDatabase implements DatabaseSource {
   }
 
   share(): SharedDatabase | undefined {
-    const fd = this.isAhead ? undefined : this.paged.completeFile()
+    const fd = this.isAhead || this.#isClosed ? undefined : this.paged.completeFile()
     return fd === undefined
       ? undefined
       : { file: sharedFile(fd), logs: encodeLogs(this.sections.logs) }

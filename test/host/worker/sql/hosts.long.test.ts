@@ -126,6 +126,18 @@ t.test('a worker with a database sleeps and wakes', async (t) => {
   }
 })
 
+t.test('a large database that has moved falls asleep unopened', async (t) => {
+  const hosts = await start(t, ['n1', 'n2'], {
+    classOptions: { bank: { sleepAfterMs: 700 } },
+    classes: classes('shelf'),
+  })
+  const [n1, n2] = [hosts.get('n1'), hosts.get('n2')]
+  await hosts.write(bank, 'n1', POST)
+  await n1.move(bank, n2.address)
+  await asleep(n2, bank)
+  t.equal((await n2.request(bank)).body, '2000000')
+})
+
 t.test('a turn that throws or takes too long has changed nothing', async (t) => {
   const hosts = await start(t, ['n1'], { limits: { requestTimeoutMs: 300 } })
   await hosts.create(bank, 'n1')

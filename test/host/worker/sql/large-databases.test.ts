@@ -1,6 +1,6 @@
 /** Large databases: their pages are in a file, and not in memory. */
 import { spawnSync } from 'node:child_process'
-import { readdirSync, readlinkSync, rmSync, utimesSync } from 'node:fs'
+import { mkdirSync, readdirSync, readlinkSync, rmSync, utimesSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import t from 'tap'
@@ -228,6 +228,34 @@ t.test('a file that another process has removed is written again', async (t) => 
   const copy = await shop.copy(() => undefined)
   const [folder] = readdirSync(tmpdir()).filter((name) => !LIVE.includes(name))
   rmSync(join(tmpdir(), folder!), { recursive: true })
+  t.same(copy.digest, shop.digest)
+  for (const each of [shop, copy]) each.close()
+})
+
+t.test('a closed database reads no file that has got its number', async (t) => {
+  const shop = new Shop()
+  shop.turn((sql) => sql.exec(FILL, 2_000))
+  const arrived = await shop.copy(() => undefined)
+  const shared = (arrived.state.source as DatabaseSource).share()!
+  arrived.close()
+  const next = await shop.copy(() => undefined)
+  const copy = new ArrivingSections()
+  await t.rejects(copy.copyDatabase(process.pid, shared), 'nor does another host')
+  copy.source!.close()
+  shop.close()
+  for (const { state } of [arrived, shop]) t.throws(() => [...state.sections], /is closed/)
+  next.close()
+})
+
+t.test('a database that fails to open is opened by the next statement', async (t) => {
+  const shop = new Shop()
+  shop.turn((sql) => sql.exec(FILL, 2_000))
+  const copy = await shop.copy(() => undefined)
+  const [folder] = readdirSync(tmpdir()).filter((name) => !LIVE.includes(name))
+  const obstacle = join(tmpdir(), folder!, 'db-wal')
+  mkdirSync(obstacle)
+  t.throws(() => copy.digest, { code: 'ARIES_E_DATABASE_FILE' })
+  rmSync(obstacle, { recursive: true, force: true })
   t.same(copy.digest, shop.digest)
   for (const each of [shop, copy]) each.close()
 })
