@@ -235,7 +235,7 @@ const rows = {
   ARIES_E_WORKER_FAILED: {
     status: 500,
     means:
-      'The worker threw an error. The changes of that turn were rolled back, unless the message says that they are committed.',
+      'The worker threw an error. The changes of that turn were rolled back, unless the message says that they are committed or the class has `interleaving`.',
     todo: 'See the log of the node that the header `aries-node` names.',
   },
   ARIES_E_QUARANTINED: {
@@ -253,7 +253,7 @@ const rows = {
   ARIES_E_REPLY_TOO_LARGE: {
     status: 500,
     means:
-      'The response to a request with an `Idempotency-Key` is too large to be stored. Nothing was applied.',
+      'The response to a request with an `Idempotency-Key` is too large to be stored. Nothing was applied, unless the class has `interleaving`.',
     todo: 'Return less data, for example an identifier, and serve the rest in another request.',
   },
   // Calls from workers and tasks to workers.
@@ -271,13 +271,13 @@ const rows = {
   ARIES_E_ANSWER_TOO_LARGE: {
     status: 502,
     means:
-      'The response to a call exceeds `host.bodyBytesMax`. The changes of a method call were rolled back; those of a `fetch` were committed.',
+      'The response to a call exceeds `host.bodyBytesMax`. The changes of a method call were rolled back; those of a `fetch`, or in a class with `interleaving`, were committed.',
     todo: 'Return less data, or raise the limit.',
   },
   ARIES_E_STATE_TOO_LARGE: {
     status: 500,
     means:
-      "The turn would have made the worker's state larger than its limit, or changed more than one turn can. Nothing was changed.",
+      "The turn would have made the worker's state larger than its limit, or changed more than one turn can. Nothing was changed; a class with `interleaving` keeps the earlier changes of the event.",
     todo: 'Delete unneeded data, split the worker over several keys, change less in one turn, or raise the limit that the message names.',
   },
   ARIES_E_DATABASE_FILE: {

@@ -27,6 +27,10 @@ const NOT_BEGUN: ReadonlySet<string> = new Set<ErrorCode>([
   'ARIES_E_STORE',
 ])
 
+export function promisesNoEffect(code: string): boolean {
+  return NOT_BEGUN.has(code)
+}
+
 /** Whether the error states that nothing was begun. That is only certain for the last attempt. */
 export function isMisleadingAfterRetry(method: string, code: string): boolean {
   return !SAFE_METHODS.has(method) && NOT_BEGUN.has(code)

@@ -1,5 +1,6 @@
 /** Workers with `static interleaving = true` on stores that fail, and on several hosts. */
 import t from 'tap'
+import { encodeValue } from '../../src/worker/section.ts'
 import { asleep } from '../helpers/asleep.ts'
 import { SpoiledHost } from '../helpers/host-in-process.ts'
 import { classesOf } from '../helpers/host-process.ts'
@@ -251,4 +252,47 @@ t.test('after a crash, clients go on and no event is repeated', async (t) => {
   await until('all go on', () => guests.every(({ received }) => received.length === 3))
   for (const { received, faults } of guests) t.same([received, faults], [['1', '2', '3'], []])
   t.match(JSON.parse((await hosts.get('n2').request(a!)).body), { x: 3 })
+})
+
+const keyed = (key: string, query: string) => ({
+  ...POST,
+  path: `/?${query}`,
+  headers: { 'idempotency-key': key },
+})
+
+t.test('the changes of a request with a key and its reply are one record', async (t) => {
+  const host = await SpoiledHost.start(t)
+  await host.open(a!)
+  await host.request(a!)
+  const call = keyed('call', '')
+  const requests = [
+    ...['do=add:x&body=bytes', 'do=add:x&body=packed', 'do=alone:x'].map((one) => keyed(one, one)),
+    { ...call, headers: { ...call.headers, 'aries-call': 'do' }, body: encodeValue(['add:x']) },
+  ]
+  for (const request of requests) {
+    const { seq } = (await host.store.load(a!))!
+    t.equal((await host.request(a!, request as RequestInit)).status, 200)
+    t.equal((await host.store.load(a!))!.seq, seq + 1, request.path)
+  }
+})
+
+t.test('a reply whose body waits does not hold back other events', async (t) => {
+  const [host, outside] = [await SpoiledHost.start(t), await Outside.start(t)]
+  await host.open(a!)
+  const slow = host.request(a!, keyed('slow', `do=stream:${outside.at('1')}`))
+  await until('it waits', () => outside.awaits('1'))
+  t.match(JSON.parse((await host.request(a!, path('add:x'))).body), { x: 1 })
+  outside.answer('1')
+  t.equal((await slow).body, 'begun1')
+})
+
+t.test('a refusal says that the changes are kept, and a repetition does not run', async (t) => {
+  const host = await SpoiledHost.start(t)
+  await host.open(a!)
+  for (let i = 0; i < 2; i++) {
+    const refused = await host.request(a!, keyed('large', 'do=add:x&body=large'))
+    t.match(refused, { code: 'ARIES_E_REPLY_TOO_LARGE', body: /its changes are kept/ })
+  }
+  t.match(JSON.parse((await host.request(a!)).body), { x: 1 })
+  t.match(await host.request(a!, path('add:x,flood')), { code: 'ARIES_E_WORKER_FAILED' }, 'not 503')
 })

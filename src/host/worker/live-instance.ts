@@ -114,6 +114,11 @@ export class LiveInstance {
     return this.#started
   }
 
+  /** Whether the running turn or step may have changed something. */
+  get isTouched(): boolean {
+    return this.state.touched || this.#database?.isTouched === true
+  }
+
   /** Whether reads may run concurrently. `start` and the first statement may change something. */
   get mayShareReads(): boolean {
     return this.#started && this.#database?.isReady !== false
@@ -163,7 +168,7 @@ export class LiveInstance {
       error || !sessionLog
         ? undefined
         : currentTurn.run(turn, () => sessionLog.write(turn, this.state))
-    const touched = this.state.touched || turn.migrates || this.#database?.isTouched === true
+    const touched = this.isTouched || turn.migrates
     // Nothing changed, and the node is known to own the worker. So no commit is needed.
     const fresh = !touched && commits.fresh
     const isStep = turn.kind === 'step'

@@ -1,10 +1,10 @@
 /** A request to a worker or a call of one of its methods, however it arrived. */
 
 import { createHash } from 'node:crypto'
-import { AriesError } from '../../base/errors.ts'
+import { AriesError, type ErrorCode } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import type { Clock } from '../../base/world.ts'
-import type { OwnerAddress } from '../../wire/headers.ts'
+import { HEADER, type OwnerAddress } from '../../wire/headers.ts'
 import { isInnerHeader } from '../../wire/http1/fields.ts'
 import type { KeyedRequest, KeyHolder } from '../../wire/key-holder.ts'
 import { faultOf, responseOf } from '../../worker/foreign-response.ts'
@@ -22,6 +22,14 @@ import { isPromise } from './turns/turn.ts'
 
 /** In base64: 132 bits. It only has to detect mistakes of clients, and a worker saves a thousand of them. */
 const FINGERPRINT_LENGTH = 22
+
+/** Errors for a result that comes too late to prevent the changes of an interleaving worker. */
+const OF_RESULTS: ReadonlySet<string> = new Set<ErrorCode>([
+  'ARIES_E_REPLY_TOO_LARGE',
+  'ARIES_E_ANSWER_TOO_LARGE',
+])
+
+type ReplyParts = Pick<KeptReply, 'status' | 'headers' | 'body'>
 
 export interface IncomingRequest extends RequestParts {
   readonly body: Uint8Array | undefined
@@ -100,7 +108,8 @@ export abstract class RequestMail implements Mail {
   /** Returns a `Response` or a `Reply`, unless the author's code is faulty. */
   run(instance: Worker): unknown {
     const { key } = this.incoming
-    return key === undefined ? this.#handle(instance) : this.#handleOnce(instance, key)
+    if (key !== undefined) return this.#handleOnce(instance, key)
+    return this.#withDurableBody(this.#handle(instance))
   }
 
   fault(result: unknown): AriesError | undefined {
@@ -132,11 +141,11 @@ export abstract class RequestMail implements Mail {
     if (this.#request !== undefined && this.incoming.key === undefined) abortRequest(this.#request)
   }
 
-  #handle(instance: Worker): unknown {
+  #handle(instance: Worker): Response | Promise<Response> {
     const { calls, body, takesStreams, key } = this.incoming
     if (calls === undefined) {
       this.#request = new ReceivedRequest(this.incoming)
-      return this.#withDurableBody(instance.fetch(this.#request))
+      return instance.fetch(this.#request)
     }
     // The reply to a call with a key is saved, which a stream cannot be.
     const readsStreams = takesStreams && key === undefined
@@ -146,9 +155,7 @@ export abstract class RequestMail implements Mail {
       log.warn({ err, worker: worker?.name, requestId }, 'the stream of a worker threw')
     }
     const onStreamFailed = readsStreams ? streamFailed : undefined
-    return this.#withDurableBody(
-      callMethod(instance, calls, { body, answerBytesMax, onStreamFailed }),
-    )
+    return callMethod(instance, calls, { body, answerBytesMax, onStreamFailed })
   }
 
   /** Code of an interleaving worker may still change the state, so each part waits for the changes before it. */
@@ -185,6 +192,8 @@ export abstract class RequestMail implements Mail {
     // The holder comes first: others must not find out what the request was.
     if (!isSameHolder(saved.holder, holder)) throw reused(key, 'with other credentials')
     if (saved.fingerprint !== fingerprint) throw reused(key, 'for another request')
+    const refusal = refusalIn(saved)
+    if (refusal) throw refusal
     return new Reply(saved, true)
   }
 
@@ -193,14 +202,42 @@ export abstract class RequestMail implements Mail {
     replies: Replies,
     { key, ...info }: Pick<KeptReply, 'fingerprint' | 'holder' | 'atMs'> & { readonly key: string },
   ): Promise<Reply> {
-    const response: unknown = await this.#handle(instance)
-    const fault = this.fault(response)
-    if (fault) throw fault
-    const reply = { ...info, ...(await readReply(responseOf(response))) }
-    replies.keep(key, reply)
-    this.#replies = replies
-    return new Reply(reply, false)
+    const { running } = this.worker!
+    const keep = (parts: ReplyParts): Reply => {
+      const reply = { ...info, ...parts }
+      replies.keep(key, reply)
+      this.#replies = replies
+      return new Reply(reply, false)
+    }
+    let release: (() => void) | undefined
+    try {
+      const response: unknown = await this.#handle(instance)
+      const fault = this.fault(response)
+      if (fault) throw fault
+      release = running.holdChanges()
+      return keep(await readReply(responseOf(response)))
+    } catch (error) {
+      if (!(error instanceof AriesError) || !OF_RESULTS.has(error.code)) throw error
+      const outcome = running.interleaves ? 'its changes are kept' : 'nothing was applied'
+      const refusal = new AriesError(error.code, `${error.message}; ${outcome}`)
+      // The request has had its effect, so a repetition must not run.
+      if (running.interleaves) keep(replyFor(refusal))
+      throw refusal
+    } finally {
+      release?.()
+    }
   }
+}
+
+/** No response of an author has the header. */
+function replyFor({ status, code, message }: AriesError): ReplyParts {
+  return { status, headers: [[HEADER.fault, code]], body: Buffer.from(message) }
+}
+
+function refusalIn({ headers, body }: KeptReply): AriesError | undefined {
+  const [name, code] = headers[0] ?? []
+  if (name !== HEADER.fault) return undefined
+  return new AriesError(code as ErrorCode, new TextDecoder().decode(body))
 }
 
 function reused(key: string, how: string): AriesError {
@@ -217,9 +254,7 @@ function fingerprintOf({ method, target, body }: IncomingRequest): string {
   return digest.digest('base64').slice(0, FINGERPRINT_LENGTH)
 }
 
-async function readReply(
-  response: Response,
-): Promise<Pick<KeptReply, 'status' | 'headers' | 'body'>> {
+async function readReply(response: Response): Promise<ReplyParts> {
   // Most responses are strings that were not inspected. For those, Node's own response need not be built.
   const lean = leanParts(response)
   const all = lean ? headersOf(lean) : [...response.headers]
@@ -231,7 +266,7 @@ async function readReply(
   if (!body || body.length > bytesMax) {
     throw new AriesError(
       'ARIES_E_REPLY_TOO_LARGE',
-      `the reply to a request with an Idempotency-Key is limited to ${REPLY_BYTES_MAX} bytes; nothing was applied`,
+      `the reply to a request with an Idempotency-Key is limited to ${REPLY_BYTES_MAX} bytes`,
     )
   }
   return { status: response.status, headers, body }

@@ -14,7 +14,7 @@ import type { AlarmClock } from './alarms/alarm-clock.ts'
 import type { LiveInstance } from './live-instance.ts'
 import type { WorkerSessions } from './sessions/worker-sessions.ts'
 import { InstanceScheduler } from './turns/instance-scheduler.ts'
-import { RunningEvents, Step } from './turns/interleaving.ts'
+import { despiteChanges, RunningEvents, Step } from './turns/interleaving.ts'
 import { OutboundMessagesMail, startBeforeEvent } from './turns/internal-mail.ts'
 import { type DeferredMail, type Mail, Mailbox } from './turns/mailbox.ts'
 import { type ActiveWorkers, type HostWork, WorkerMeter } from './turns/meter.ts'
@@ -243,8 +243,11 @@ export abstract class TurnRunner {
     const { concurrent } = this.running
     if (kind === 'read' || kind === 'event') concurrent.splice(concurrent.indexOf(turn), 1)
     if (kind === 'event') {
-      this.events?.ensureStep()?.addResult(turn, value, error, this.commits.seq)
-      return error
+      const { seq } = this.commits
+      const told =
+        error && (turn.seq < seq || this.instance.isTouched) ? despiteChanges(error) : error
+      this.events?.ensureStep()?.addResult(turn, value, told, seq)
+      return told
     }
     let finished: FinishedTurn
     if (kind === 'read')
@@ -332,7 +335,7 @@ export abstract class TurnRunner {
 
   #endStep(step: Step): void {
     const { events } = this
-    if (events?.step !== step || events.scheduler.keepsStep) return
+    if (events?.step !== step || events.scheduler.keepsStep(step)) return
     events.step = undefined
     const error = this.#finish(step, undefined, undefined)
     // Running events have read changes that are now undone, so they are aborted, too.

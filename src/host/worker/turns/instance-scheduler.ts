@@ -1,12 +1,23 @@
 /** Schedules the code of one instance of an interleaving worker: see `EventScheduler`, and `interleaving.ts` for the terms. */
 import { setImmediate } from 'node:timers'
-import type { Clock } from '../../../base/world.ts'
+import type { Clock, TimerHandle } from '../../../base/world.ts'
 import type { EventScheduler, Savepoint } from '../../../worker/event-order.ts'
 import { Gate } from './gate.ts'
 import { currentTurn, timeout } from './turn.ts'
 
 /** Limit for nested blocks. More are a mistake, and each takes memory. */
 const DEPTH_MAX = 64
+
+/** How long a step waits for the bodies of replies. The output of all events waits with it. */
+const HOLD_MS_MAX = 100
+
+/** The replies that a step waits for. */
+interface Hold {
+  count: number
+  /** Set when the step would have ended without them. */
+  timer?: TimerHandle
+  isOver?: true
+}
 
 interface InstanceSchedulerDeps {
   /** `formatWorkerId` of the worker. */
@@ -28,6 +39,8 @@ export class InstanceScheduler implements EventScheduler {
   blocks = 0
   transactions = 0
   #pauses = 0
+  /** By step. */
+  readonly #holds = new WeakMap<object, Hold>()
   readonly #deps: InstanceSchedulerDeps
   #isClosed = false
 
@@ -35,9 +48,36 @@ export class InstanceScheduler implements EventScheduler {
     this.#deps = deps
   }
 
-  /** The running step must not end: it would commit a part of a transaction, or of what a paused event does. */
-  get keepsStep(): boolean {
-    return this.transactions + this.#pauses > 0
+  /**
+   * Whether the running step must not end now: it would commit a part of a transaction or of what a paused event does,
+   * or changes without their reply. `endStep` is called again when it may.
+   */
+  keepsStep(step: object): boolean {
+    if (this.transactions + this.#pauses > 0) return true
+    const hold = this.#holds.get(step)
+    if (!hold || hold.count === 0 || hold.isOver) return false
+    hold.timer ??= this.#deps.clock.after(HOLD_MS_MAX, () => {
+      hold.isOver = true
+      if (!this.#isClosed) this.#deps.endStep()
+    })
+    return true
+  }
+
+  /** Keeps the step open for a reply until the returned function is called. Other events go on: its body may need them. */
+  hold(step: object): () => void {
+    const hold = this.#holds.get(step) ?? { count: 0 }
+    this.#holds.set(step, hold)
+    hold.count++
+    return () => {
+      if (--hold.count === 0 && hold.timer) this.#endStepSoon()
+    }
+  }
+
+  /** The code that runs now belongs to the same step. */
+  #endStepSoon(): void {
+    setImmediate(() => {
+      if (!this.#isClosed) this.#deps.endStep()
+    })
   }
 
   goOn(callback: () => void, isForBlocks = false): void {
@@ -62,7 +102,9 @@ export class InstanceScheduler implements EventScheduler {
       const result = await this.#withTimeout(inner.run(work))
       // Waits for the microtasks of the work.
       await new Promise<void>((resolve) => inner.enterFirst(resolve))
-      this.#deps.endStep()
+      // A reply that follows at once is saved together with the changes.
+      if (currentTurn.getStore()?.mail.keyed) this.#endStepSoon()
+      else this.#deps.endStep()
       return result
     } catch (error) {
       this.reset(error)
@@ -121,10 +163,7 @@ export class InstanceScheduler implements EventScheduler {
     return () => {
       this.#pauses--
       resume()
-      // The code after this call belongs to the same step.
-      setImmediate(() => {
-        if (!this.#isClosed) this.#deps.endStep()
-      })
+      this.#endStepSoon()
     }
   }
 

@@ -17,7 +17,7 @@
  * `InstanceScheduler` is what the code of the worker uses of this.
  */
 import { AriesError } from '../../../base/errors.ts'
-import { isTransient } from '../../../wire/repeating.ts'
+import { isTransient, promisesNoEffect } from '../../../wire/repeating.ts'
 import { interleavingCaller } from '../../../worker/call-chain.ts'
 import type { InstanceScheduler } from './instance-scheduler.ts'
 import { InternalMail } from './internal-mail.ts'
@@ -74,6 +74,13 @@ export function afterChanges(error: AriesError, worker: string): AriesError {
   if (!isTransient(error)) return error
   const message = `${worker} was lost during an event that may have changed something before`
   return new AriesError('ARIES_E_OUTCOME_UNKNOWN', message, { cause: error })
+}
+
+/** The error for an event that has failed with `error`, and may have changed something before. */
+export function despiteChanges(error: AriesError): AriesError {
+  if (!promisesNoEffect(error.code)) return error
+  const message = `${error.message}; earlier changes of the event are kept`
+  return new AriesError('ARIES_E_WORKER_FAILED', message, { cause: error })
 }
 
 export class Step extends Turn {
@@ -144,6 +151,11 @@ export class RunningEvents extends RunningTurns {
     const from = currentTurn.getStore()
     if (from?.isAborted) throw timeout(`an event of ${from.worker} was given up`)
     return this.exclusive ?? this.ensureStep() ?? super.sendingTurn
+  }
+
+  override holdChanges(): (() => void) | undefined {
+    const step = this.ensureStep()
+    return step && this.scheduler.hold(step)
   }
 
   override abortAll(): readonly Turn[] {

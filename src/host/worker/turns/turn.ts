@@ -145,6 +145,11 @@ export class RunningTurns {
     )
   }
 
+  /** Commits nothing until the returned function is called. Undefined: a turn is committed as a whole anyway. */
+  holdChanges(): (() => void) | undefined {
+    return undefined
+  }
+
   abortAll(): readonly Turn[] {
     const all = this.all
     for (const turn of all) turn.isAborted = true
