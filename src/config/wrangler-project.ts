@@ -6,6 +6,7 @@ import { EncodingError } from '../base/text.ts'
 import { valueAt, words } from './issues.ts'
 import type { Environment } from './text/interpolate.ts'
 import { formatFile, type KeyPath, Problems } from './text/problems.ts'
+import { patternOf } from './wrangler/d1-migrations.ts'
 import { builtFileFor, redirectOf, WranglerFile, WranglerFileError } from './wrangler/file.ts'
 import { FLAGS, isInherited, isNotInherited, KEYS } from './wrangler/keys.ts'
 import { objectClasses } from './wrangler/object-classes.ts'
@@ -93,6 +94,7 @@ class ProjectReader {
     this.#checkSecrets(variables.missing)
     this.#checkAssets(data, folder)
     this.#checkFlags(data)
+    this.#checkMigrations(data)
     const buckets = bucketsOf(data, name, variables.find)
     const ai = aiOf(data, variables.find)
     const databases = databasesOf(data, variables.find)
@@ -183,6 +185,14 @@ class ProjectReader {
     } else if (!build?.command && !existsSync(directory)) {
       // The build command may create the folder later.
       this.#warn(['assets', 'directory'], `there is no folder ${formatFile(directory)}`)
+    }
+  }
+
+  #checkMigrations({ d1_databases: databases = [] }: Wrangler): void {
+    for (const [i, each] of databases.entries()) {
+      if (patternOf(each) !== undefined) continue
+      const why = 'must begin with the folder that `migrations_dir` names'
+      this.#refuse(['d1_databases', i, 'migrations_pattern'], why)
     }
   }
 

@@ -12,7 +12,8 @@ import type { Store } from '../store/store.ts'
 import { HEADER } from '../wire/headers.ts'
 import { Links } from '../wire/links.ts'
 import type { CommandCall, CommandParams } from '../wire/rpc.ts'
-import { schemaOf } from '../worker/worker.ts'
+import { BEFORE_DEPLOY, schemaOf } from '../worker/worker.ts'
+import { workersBy } from '../worker/workers.ts'
 import { messageOf } from './authors/author-errors.ts'
 import { HostCalls } from './calls/host-calls.ts'
 import { IpcRequests } from './calls/ipc-requests.ts'
@@ -274,6 +275,7 @@ export class Host {
     trial: ({ id, schema }) => this.#table.trial(formatWorkerId(id), schema),
     release: ({ id }) => this.#table.release(formatWorkerId(id)),
     load: () => this.#classes.loadAll(),
+    'check-deploy': () => this.#checkDeploy(),
     move: (message) => this.#moves.move(message),
     reserved: (message) => this.#reservations.settle(message.call, message),
     resolved: (message) => this.#calls.caller.resolved(message),
@@ -317,6 +319,13 @@ export class Host {
         this.#deps.send({ type: 'failed', call, error: failed.toBody() })
       },
     )
+  }
+
+  async #checkDeploy(): Promise<void> {
+    const { call, list } = this.#calls.outside
+    for (const name of this.#classes.configs.keys()) {
+      await this.#classes.loaded(name)?.[BEFORE_DEPLOY]?.(workersBy(call, list))
+    }
   }
 
   /** Runs an operator's command as a turn of the worker. */

@@ -48,6 +48,20 @@ export interface SqlDialect {
   toSqlite(value: unknown): SQLInputValue
 }
 
+export const TRANSACTIONS: unique symbol = Symbol('the transactions of a turn')
+
+/** For Aries' own classes, whose turns may consist of several transactions. */
+export interface Transactions {
+  /** Ends the transaction, so SQLite checks what it has deferred. The turn still counts as a whole. */
+  readonly commit: () => void
+  /** Undoes all transactions of the turn. */
+  readonly undo: () => void
+}
+
+export function transactionsOf(sql: Sql): Transactions {
+  return Reflect.get(sql, TRANSACTIONS) as Transactions
+}
+
 /** The cursor of classes with a dialect. */
 export interface CountingCursor<Row extends object> extends SqlCursor<Row> {
   /** Rows that SQLite has returned so far. It is one ahead of the reader. */

@@ -7,6 +7,9 @@ import type { SQL_DIALECT, Sql, SqlDialect, SqlFunctions } from './sql.ts'
 import type { State } from './state.ts'
 import type { WebSockets, WorkerSocket } from './web-socket.ts'
 
+/** Static method of Aries' own classes. It runs in the new code while the old one serves, and throws to refuse the deploy. */
+export const BEFORE_DEPLOY: unique symbol = Symbol('the check before a deploy')
+
 /** A client's raw TCP connection. It ends at the front and stays open when the worker moves. */
 export interface WorkerTcpSocket {
   /** Unique in the cluster. Stays the same while the client is connected. */
@@ -281,4 +284,5 @@ export interface WorkerClass {
   readonly sqlFunctions?: SqlFunctions
   readonly [SQL_DIALECT]?: SqlDialect
   readonly [ANSWER_METHOD]?: string
+  readonly [BEFORE_DEPLOY]?: (workers: Workers) => Promise<void>
 }

@@ -14,6 +14,8 @@ interface Bindings {
   readonly services?: Names
   /** What the wrangler file says of them. */
   readonly stores?: Parameters<typeof storesOf>[0]
+  /** Where the wrangler file would be. */
+  readonly folder?: string
   readonly buckets?: CloudflareProject['buckets']
   readonly ai?: CloudflareProject['ai']
   readonly compatibilityFlags?: readonly string[]
@@ -26,6 +28,7 @@ export function projectHere(
     objects = {},
     services = {},
     stores = {},
+    folder = '/test',
     buckets = {},
     ai = {},
     compatibilityFlags: flags = [],
@@ -44,7 +47,7 @@ export function projectHere(
     services,
     vars: {},
     missing: {},
-    stores: storesOf(stores, '/test'),
+    stores: storesOf(stores, folder),
     buckets,
     databases: {},
     ai,

@@ -1,17 +1,34 @@
 /** D1: each database is the SQL database of a worker. */
 import { constants } from 'node:sqlite'
-import { inspect } from 'node:util'
 import { type DatabaseSettings, STORE_CLASSES } from '../../config/wrangler/stores.ts'
-import { SQL_DIALECT, type SqlDialect, type SqlInput, type SqlValue } from '../../worker/sql.ts'
-import type { WorkerClass } from '../../worker/worker.ts'
+import type { Workers } from '../../worker/calls.ts'
+import {
+  SQL_DIALECT,
+  type SqlDialect,
+  type SqlInput,
+  type SqlValue,
+  transactionsOf,
+} from '../../worker/sql.ts'
+import { BEFORE_DEPLOY, type WorkerClass } from '../../worker/worker.ts'
+import { toText } from '../arguments.ts'
 import { currentContext } from '../http/event-context.ts'
 import { dialect } from '../storage/sql-dialect.ts'
 import { explained } from '../storage/sql-errors.ts'
+import { bytesOf } from './bytes.ts'
+import {
+  checkMigrations,
+  type MigrationCalls,
+  migrate,
+  migratedIn,
+  TOGETHER,
+} from './d1-migrations.ts'
 import { StoreWorker } from './store-worker.ts'
 
 interface Query {
   readonly text: string
   readonly values: readonly SqlInput[]
+  /** A list among the values is no bytes. The statement fails with this when it runs. */
+  readonly refusal?: Error | undefined
 }
 
 interface Answer {
@@ -26,9 +43,6 @@ interface DatabaseCalls {
   query(queries: readonly Query[]): Promise<Outcome>
 }
 
-/** Savepoint around the statements of a query, which are undone if one fails. Projects cannot create savepoints. */
-const TOGETHER = 'aries_together'
-
 /** The dialect of Durable Objects, on which Cloudflare's D1 is based, too. */
 const ownDialect: SqlDialect = {
   ...dialect,
@@ -42,20 +56,38 @@ const ownDialect: SqlDialect = {
   },
 }
 
-export function databaseWorker(
-  settingsOf: (key: string) => DatabaseSettings | undefined,
-): WorkerClass {
-  return class extends StoreWorker implements DatabaseCalls {
+/** `databases`: by the key of their worker. */
+export function databaseWorker(databases: Readonly<Record<string, DatabaseSettings>>): WorkerClass {
+  return class extends StoreWorker implements DatabaseCalls, MigrationCalls {
     static override readonly schema: readonly string[] = []
     static readonly [SQL_DIALECT] = ownDialect
-    #isMigrated = false
+    #migrationFailure: string | undefined
+
+    static async [BEFORE_DEPLOY](workers: Workers): Promise<void> {
+      for (const [key, settings] of Object.entries(databases)) {
+        await checkMigrations(workers, key, settings)
+      }
+    }
+
+    /** As at Cloudflare, the database serves on if a migration fails. A start of nodes has no old code to go back to. */
+    override start(): void {
+      const settings = databases[this.key]
+      this.#migrationFailure = settings && migrate(this.sql, settings)
+      if (this.#migrationFailure !== undefined) console.error(this.#migrationFailure)
+    }
+
+    async migrated(table: string): Promise<readonly string[]> {
+      return migratedIn(this.sql, table)
+    }
+
+    async tryMigrations(settings: DatabaseSettings): Promise<string | undefined> {
+      const why = migrate(this.sql, settings)
+      transactionsOf(this.sql).undo()
+      return why
+    }
 
     async query(queries: readonly Query[]): Promise<Outcome> {
-      return this.#together(() => {
-        if (!this.#isMigrated) this.#migrate()
-        this.#isMigrated = true
-        return queries.map((query) => this.#run(query))
-      })
+      return this.#together(() => queries.map((query) => this.#run(query)))
     }
 
     /** Returns errors as results, so that they are not logged as failures of the worker. */
@@ -65,7 +97,8 @@ export function databaseWorker(
         return { answers: explained(run) }
       } catch (error) {
         this.sql.exec(`ROLLBACK TO ${TOGETHER}`)
-        return { error: error instanceof Error ? error.message : String(error) }
+        const why = error instanceof Error ? error.message : String(error)
+        return { error: this.#migrationFailure ? `${why} (${this.#migrationFailure})` : why }
       } finally {
         this.sql.exec(`RELEASE ${TOGETHER}`)
       }
@@ -101,27 +134,6 @@ export function databaseWorker(
       const { changes, id } = totals.one()
       return { changes: Number(changes), id: Number(id) }
     }
-
-    /** Runs the files that `wrangler d1 migrations apply` would run. */
-    #migrate(): void {
-      const { table, migrations } = settingsOf(this.key) ?? { table: '', migrations: [] }
-      if (migrations.length === 0) return
-      const named = `"${table.replaceAll('"', '""')}"`
-      this.sql.exec(`CREATE TABLE IF NOT EXISTS ${named} (id INTEGER PRIMARY KEY AUTOINCREMENT,
-        name TEXT UNIQUE, applied_at TIMESTAMP DEFAULT CURRENT_TIMESTAMP NOT NULL)`)
-      const stored = this.sql.exec<{ name: string }>(`SELECT name FROM ${named}`)
-      const done = new Set(Array.from(stored, ({ name }) => name))
-      for (const { name, text } of migrations) {
-        if (done.has(name)) continue
-        try {
-          this.sql.exec(text)
-        } catch (error) {
-          const why = `the migration ${name} failed: ${(error as Error).message}`
-          throw new Error(why, { cause: error })
-        }
-        this.sql.exec(`INSERT INTO ${named} (name) VALUES (?)`, name)
-      }
-    }
   }
 }
 
@@ -134,7 +146,7 @@ export class D1Database {
   }
 
   prepare(text: string): D1Statement {
-    return new D1Statement(this.#run, { text, values: [] })
+    return new D1Statement(this.#run, { text: toText(text), values: [] })
   }
 
   async batch(statements: readonly D1Statement[]): Promise<object[]> {
@@ -145,7 +157,7 @@ export class D1Database {
   /** Runs one statement per line, as at Cloudflare. */
   async exec(text: string): Promise<{ readonly count: number; readonly duration: number }> {
     const beganMs = performance.now()
-    const lines = text.split('\n').filter((line) => line.trim() !== '')
+    const lines = text.split('\n').filter((line) => !/^\s*(?:--|$)/.test(line))
     await this.#run(lines.map((line) => ({ text: line, values: [] })))
     return { count: lines.length, duration: performance.now() - beganMs }
   }
@@ -164,6 +176,7 @@ export class D1Database {
   }
 
   readonly #run = async (queries: readonly Query[]): Promise<readonly Answer[]> => {
+    for (const { refusal } of queries) if (refusal) throw refusal
     const { workers } = currentContext()
     const database = workers.get<DatabaseCalls>(STORE_CLASSES.database, this.#key)
     const outcome = await database.call.query(queries)
@@ -188,7 +201,11 @@ class D1Statement {
   }
 
   bind(...values: readonly unknown[]): D1Statement {
-    return new D1Statement(this.#run, { text: this.#query.text, values: values.map(checked) })
+    const { text } = this.#query
+    const bound = values.map(checked)
+    const refusal = bound.find((value) => value instanceof Error)
+    if (refusal) return new D1Statement(this.#run, { text, values: [], refusal })
+    return new D1Statement(this.#run, { text, values: bound as SqlInput[] })
   }
 
   async first(column?: string): Promise<unknown> {
@@ -196,7 +213,7 @@ class D1Statement {
     const [row] = rows
     if (!row) return null
     if (column === undefined) return objectOf(columns, row)
-    const at = columns.indexOf(column)
+    const at = columns.lastIndexOf(toText(column))
     if (at >= 0) return plain(row[at]!)
     throw failure('D1_COLUMN_NOTFOUND', `Column not found (${column})`)
   }
@@ -209,10 +226,10 @@ class D1Statement {
     return this.all()
   }
 
-  async raw(options: { readonly columnNames?: boolean } = {}): Promise<unknown[][]> {
+  async raw(options?: { readonly columnNames?: boolean }): Promise<unknown[][]> {
     const { columns, rows } = await this.#answer()
     const values = rows.map((row) => row.map(plain))
-    return options.columnNames ? [[...columns], ...values] : values
+    return options?.columnNames ? [[...columns], ...values] : values
   }
 
   async #answer(): Promise<Answer> {
@@ -243,11 +260,26 @@ function failure(name: string, why: string): Error {
   return new Error(`${name}: ${why}`, { cause: new Error(why) })
 }
 
-function checked(value: unknown): SqlInput {
-  if (value === null || typeof value === 'string' || typeof value === 'number') return value
+/** D1 gets values as JSON, and bytes as a list of numbers. */
+function checked(value: unknown): SqlInput | Error {
+  if (value === null || typeof value === 'string') return value
+  if (typeof value === 'number') return Number.isFinite(value) ? value : null
   if (typeof value === 'boolean') return Number(value)
-  if (value instanceof ArrayBuffer || ArrayBuffer.isView(value)) return value
-  if (Array.isArray(value)) return Uint8Array.from(value as number[])
-  const why = `Type '${typeof value}' not supported for value '${inspect(value, { depth: 0 })}'`
-  throw failure('D1_TYPE_ERROR', why)
+  if (Array.isArray(value) || ArrayBuffer.isView(value) || value instanceof ArrayBuffer) {
+    const isList = Array.isArray(value) || Reflect.get(value, 'BYTES_PER_ELEMENT') > 1
+    // A copy, because the caller may change its buffer before the statement runs.
+    if (!isList) return bytesOf(value as ArrayBuffer).slice()
+    const items = Array.from(value as ArrayLike<unknown>)
+    return items.every(isByte) ? Uint8Array.from(items) : typeFailure(value)
+  }
+  throw typeFailure(value)
+}
+
+function typeFailure(value: unknown): Error {
+  const why = `Type '${typeof value}' not supported for value '${toText(value)}'`
+  return failure('D1_TYPE_ERROR', why)
+}
+
+function isByte(item: unknown): item is number {
+  return typeof item === 'number' && Number.isInteger(item) && item >= 0 && item < 256
 }

@@ -29,7 +29,7 @@ export function storeWorkers(stores: StoreSettings): Record<string, WorkerClass>
   const { consumers, databaseSettings } = stores
   const all: Record<string, WorkerClass> = {
     [STORE_CLASSES.kv]: KvWorker,
-    [STORE_CLASSES.database]: databaseWorker((key) => databaseSettings[key]),
+    [STORE_CLASSES.database]: databaseWorker(databaseSettings),
     [STORE_CLASSES.queue]: queueWorker({
       settingsOf: (name) => consumers[name],
       run: handler('queue'),

@@ -101,6 +101,7 @@ export const wranglerSchema = z.looseObject({
         binding: z.string(),
         database_name: z.string().optional(),
         migrations_dir: path.optional(),
+        migrations_pattern: z.string().optional(),
         migrations_table: z.string().optional(),
       }),
     )

@@ -1,11 +1,9 @@
 /** Settings of the products that Aries implements with workers: KV, D1, queues, rate limits and cron triggers. */
-import { readdirSync } from 'node:fs'
-import { join, resolve } from 'node:path'
 import type { AlarmRule } from '../../base/alarm-rule.ts'
 import { toAriesError } from '../../base/errors.ts'
-import { isSystemFile, readTextSync } from '../../base/text.ts'
 import type { Schedule } from '../schema/schedules.ts'
 import type { Problems } from '../text/problems.ts'
+import { type Migration, migrationsOf } from './d1-migrations.ts'
 import type { Wrangler } from './schema.ts'
 
 /** The classes of these workers. No class of a project can have such a name. */
@@ -18,11 +16,6 @@ export const STORE_CLASSES = {
 } as const
 
 export const CRON_KEY = 'triggers'
-
-export interface Migration {
-  readonly name: string
-  readonly text: string
-}
 
 export interface DatabaseSettings {
   /** The table with the names of the migrations that have run. */
@@ -73,9 +66,9 @@ export function storesOf(data: Wrangler, folder: string): StoreSettings {
     ),
     databases: Object.fromEntries(databases.map(({ binding, key }) => [binding, key])),
     databaseSettings: Object.fromEntries(
-      databases.map(({ key, migrations_dir, migrations_table }) => {
-        const migrations = migrationsIn(resolve(folder, migrations_dir ?? 'migrations'))
-        return [key, { table: migrations_table ?? 'd1_migrations', migrations }]
+      databases.map((each) => {
+        const table = each.migrations_table ?? 'd1_migrations'
+        return [each.key, { table, migrations: migrationsOf(each, folder) }]
       }),
     ),
     queues: Object.fromEntries(
@@ -103,17 +96,6 @@ export function storesOf(data: Wrangler, folder: string): StoreSettings {
     ),
     crons: data.triggers?.crons ?? [],
   }
-}
-
-/** In the order in which they run: by name. */
-function migrationsIn(folder: string): Migration[] {
-  let names: string[]
-  try {
-    names = readdirSync(folder).filter((name) => name.endsWith('.sql') && !isSystemFile(name))
-  } catch {
-    return []
-  }
-  return names.sort().map((name) => ({ name, text: readTextSync(join(folder, name), 'sql') }))
 }
 
 export function storeClasses(stores: StoreSettings): string[] {

@@ -127,6 +127,8 @@ export type ToHost =
   | { readonly type: 'release'; readonly id: WorkerId }
   /** Load every class now. Answered with `null`, or the error of one that fails to load. */
   | { readonly type: 'load'; readonly call: number }
+  /** Run the `BEFORE_DEPLOY` of each class. Answered with `null`, or the first error. */
+  | { readonly type: 'check-deploy'; readonly call: number }
   /** Move the worker to another host. Answered with a `MoveReport`. */
   | {
       readonly type: 'move'

@@ -117,6 +117,7 @@ export class Deploy {
     try {
       await images.bundle(generation, this.#init.project(), { isDeploy: true })
       host = await hosts.begin(generation, this.#init.loadTimeoutMs())
+      await host.checkDeploy()
       return { host, pool: await pools.begin(generation) }
     } catch (error) {
       if (host) hosts.discard(host)

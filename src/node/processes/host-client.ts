@@ -352,6 +352,11 @@ export class HostClient {
     for (const name of this.#classes) this.classVersion(name).catch(() => undefined)
   }
 
+  /** Rejects if a class finds that its new code does not fit the stored data. */
+  async checkDeploy(): Promise<void> {
+    await this.#call({ type: 'check-deploy' })
+  }
+
   /** Has the process record whose code runs, for `forMs`. */
   record(forMs: number): void {
     if (this.#recordFile !== undefined) this.#child.send({ type: 'record', forMs })

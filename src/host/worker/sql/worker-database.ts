@@ -18,7 +18,14 @@ import type { DatabaseSyncOptions } from 'node:sqlite'
 import { setImmediate } from 'node:timers'
 import type { Savepoint } from '../../../worker/event-order.ts'
 import { isOfDatabase } from '../../../worker/section.ts'
-import { SQL_DIALECT, type Sql, type SqlCursor, type SqlInput } from '../../../worker/sql.ts'
+import {
+  SQL_DIALECT,
+  type Sql,
+  type SqlCursor,
+  type SqlInput,
+  TRANSACTIONS,
+  type Transactions,
+} from '../../../worker/sql.ts'
 import type { SectionState } from '../../../worker/state.ts'
 import type { WorkerClass } from '../../../worker/worker.ts'
 import { schemaOf } from '../../../worker/worker.ts'
@@ -78,6 +85,17 @@ export class WorkerDatabase {
       return this.#openForTurn().exec(text, values)
     }
     this.sql = Object.assign(all, { exec }) as Sql
+    if (init.dialect) Object.assign(all, { [TRANSACTIONS]: this.#transactions() })
+  }
+
+  #transactions(): Transactions {
+    const commit = (): void => {
+      const sqlite = this.#openForTurn()
+      sqlite.commit()
+      // A file is read one transaction at a time.
+      sqlite.paged.findChanges()
+    }
+    return { commit, undo: () => this.rollBack() }
   }
 
   /** Whether a statement that only reads needs no change of the schema before. */
