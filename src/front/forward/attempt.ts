@@ -51,9 +51,6 @@ export interface AttemptHandler {
   failed(attempt: Attempt, failure: AttemptFailure, how: AttemptEnd): void
 }
 
-/** Delay of a 100 to the client. Node servers send one even if they refuse the body at once. */
-const CONTINUE_DELAY_MS = 1
-
 /** Headers that a pool adds when it forwards a request to a worker. */
 const POOL_HEADERS = /^(content-length|date)$/i
 
@@ -365,15 +362,11 @@ export class Attempt implements UpstreamUser, PoolWaiter {
       this.#interims = 0
     }
     if (++this.#interims > INTERIMS_PER_SECOND_MAX) throw new Error('too many interim responses')
-    if (response.status !== 100) this.#clientResponse.interim(response)
-    else if (this.#head.expectContinue)
-      setTimeout(() => this.#sendContinue(response), CONTINUE_DELAY_MS)
+    // A 100 is for a client that waits for it. Java's needs it even if a refusal follows at once.
+    const { expectContinue, bytesIn } = this.#head
+    const isWanted = response.status !== 100 || (expectContinue && bytesIn === 0)
+    if (isWanted) this.#clientResponse.interim(response)
     return 'none'
-  }
-
-  /** Asks the client to send its body, unless it already does or the target has responded. */
-  #sendContinue(response: ParsedResponse): void {
-    if (this.#state === SENDING && this.#head.bytesIn === 0) this.#clientResponse.interim(response)
   }
 
   /** Drops the response. The connection may be used again. */

@@ -209,11 +209,10 @@ t.test('a refused expectation: the body is never read', async (t) => {
 })
 
 t.test(
-  'a refusal right behind a 100, as Node’s servers send it: the client keeps its body',
+  'a refusal right behind a 100, as Node’s servers send it: the client gets both',
   async (t) => {
     const origin = await rawOrigin(t, (connection) => {
-      connection.write('HTTP/1.1 100 Continue\r\n\r\n')
-      connection.write('HTTP/1.1 401 Unauthorized\r\nContent-Length: 0\r\n\r\n')
+      connection.write('HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 401 No\r\nContent-Length: 0\r\n\r\n')
     })
     const front = await startFrontTo(t, targetAt(origin.port))
     const answer = await ask(
@@ -221,7 +220,7 @@ t.test(
       front.port,
       'POST / HTTP/1.1\r\nHost: a\r\nExpect: 100-continue\r\nContent-Length: 3\r\n\r\n',
     )
-    t.match(answer, /^HTTP\/1\.1 401 /)
+    t.match(answer, /^HTTP\/1\.1 100 Continue\r\n\r\nHTTP\/1\.1 401 /)
   },
 )
 
