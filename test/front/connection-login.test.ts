@@ -37,17 +37,17 @@ async function start(t: Test, route: object, more: object = {}): Promise<number>
 }
 
 /** A client on one connection. Its requests resolve with the user that the server saw, or else the status. */
-function clientOf(t: Test, port: number) {
+function clientOf(t: Test, port: number, path = '/') {
   const connection = new KeptConnection(t, port)
-  return async (lines = '', path = '/'): Promise<string> => {
+  return async (lines = ''): Promise<string> => {
     connection.write(`GET ${path} HTTP/1.1\r\nHost: a\r\n${lines && `${lines}\r\n`}\r\n`)
     const { status, body } = await connection.answer()
     return status === 200 ? body : String(status)
   }
 }
 
-async function checkLogin(t: Test, port: number, header = 'Authorization: NTLM'): Promise<void> {
-  const [ann, bob] = [clientOf(t, port), clientOf(t, port)]
+async function checkLogin(t: Test, port: number, path = '/', header = 'Authorization: NTLM') {
+  const [ann, bob] = [clientOf(t, port, path), clientOf(t, port, path)]
   t.same([await ann(), await ann(`${header} hello`), await bob()], ['401', '401', '401'])
   t.equal(await ann(`${header} ann`), 'ann')
   for (let i = 0; i < 8; i++) t.same([await bob(), await ann()], ['401', 'ann'])
@@ -55,28 +55,22 @@ async function checkLogin(t: Test, port: number, header = 'Authorization: NTLM')
 
 t.test('a connection that is logged in serves only its client', async (t) => {
   const { url } = await windowsServer(t)
-  const cases: Record<string, [route: object, header?: string]> = {
-    NTLM: [{}],
-    'Negotiate in small letters': [{}, 'authorization: negotiate'],
-    'a second line': [{}, 'Authorization: Basic eA==\r\nAuthorization: NTLM'],
-    'http-proxy': [{ forwarder: 'http-proxy' }],
-    'credentials that the route sets': [
-      { requestHeaders: { set: { Authorization: '{header:x-login}' } } },
-      'X-Login: NTLM',
-    ],
-    'a login for a WebSocket': [
-      {},
-      'Connection: Upgrade\r\nUpgrade: websocket\r\nAuthorization: NTLM',
-    ],
-  }
-  for (const [name, [route, header]] of Object.entries(cases)) {
-    await t.test(name, async (t) => {
-      const port = await start(t, { upstreams: [url], ...route })
-      if (!name.endsWith('WebSocket')) return checkLogin(t, port, header)
-      const ann = clientOf(t, port)
-      t.same([await ann(`${header} hello`), await ann(`${header} ann`)], ['401', 'ann'])
-    })
-  }
+  const upstreams = [url]
+  const requestHeaders = { set: { Authorization: '{header:x-login}' } }
+  const routes = [
+    { path: '/library', upstreams, forwarder: 'http-proxy' },
+    { path: '/edited', upstreams, requestHeaders },
+    { path: '/*', upstreams },
+  ]
+  const port = await start(t, {}, { routes })
+  await checkLogin(t, port)
+  await checkLogin(t, port, '/', 'authorization: negotiate')
+  await checkLogin(t, port, '/', 'Authorization: Basic eA==\r\nAuthorization: NTLM')
+  await checkLogin(t, port, '/library')
+  await checkLogin(t, port, '/edited', 'X-Login: NTLM')
+  const ann = clientOf(t, port)
+  const upgrade = 'Connection: Upgrade\r\nUpgrade: websocket\r\nAuthorization: NTLM'
+  t.same([await ann(`${upgrade} hello`), await ann(`${upgrade} ann`)], ['401', 'ann'], 'WebSocket')
 })
 
 t.test('a client stays with the server that knows it, and is not hedged', async (t) => {
@@ -101,10 +95,10 @@ t.test('a login service has a connection for each client that logs in', async (t
 t.test('the copies of other clients are not logged in at a mirror', async (t) => {
   const [server, mirror] = [await windowsServer(t), await windowsServer(t)]
   const port = await start(t, { upstreams: [server.url], mirror: { upstreams: [mirror.url] } })
-  await clientOf(t, port)('Authorization: Negotiate ticket-ann', '/ann')
+  await clientOf(t, port, '/ann')('Authorization: Negotiate ticket-ann')
   await until('the first copy', () => mirror.seen.length === 1)
   await until('its connection ends', () => mirror.loggedIn() === 0, 3_000)
-  await clientOf(t, port)('', '/bob')
+  await clientOf(t, port, '/bob')()
   await until('the second copy', () => mirror.seen.length === 2)
   t.same(mirror.seen, ['/ann ticket-ann', '/bob '])
 })
