@@ -2,6 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import t from 'tap'
 import { request } from 'undici'
 import { dataTokens } from '../../src/base/keys.ts'
+import { ENCRYPTION_MARK } from '../../src/wire/encryption.ts'
 import { formatOwner, type OwnerAddress } from '../../src/wire/headers.ts'
 import { answerLine } from '../../src/wire/owner-questions.ts'
 import { until } from '../helpers/until.ts'
@@ -65,6 +66,29 @@ t.test('resolves the owner of a worker once', async (t) => {
   }
   t.equal(resolves, 1)
   t.equal(h1.seen[0], 'POST counter/a%2Fb 1')
+})
+
+t.test('repeats at the owner what is safe, when a guessed host does not answer', async (t) => {
+  const busy = await serve(t, () => {})
+  const owner = await serve(t, (req, res) => {
+    if (req.headers['aries-if-new'] === undefined) res.end()
+    else res.writeHead(502, { 'aries-fault': 'ARIES_E_OUTCOME_UNKNOWN' }).end()
+  })
+  const address = { node: 'n2', host: '127.0.0.1', port: owner.port, epoch: 2 }
+  const data = await serveData(t, () => address)
+  const meta = { poolPort: busy.port, hostPorts: [busy.port, ENCRYPTION_MARK] }
+  const membership = new StubMembership([node('n1', { dataPort: data.port }, meta)])
+  const { url } = await startFront(t, membership, testConfig({ routes: ROUTES }))
+  const answers = await Promise.all([
+    request(`${url}/counter/a`),
+    request(`${url}/counter/b`, { method: 'PUT', body: '1' }),
+    request(`${url}/counter/c`, { method: 'POST', headers: { 'idempotency-key': 'k' } }),
+    request(`${url}/counter/d`, { method: 'POST' }),
+  ])
+  t.same(
+    answers.map(({ statusCode }) => statusCode),
+    [200, 200, 200, 502],
+  )
 })
 
 t.test('waits for nodes that do not know a new route yet', async (t) => {

@@ -3,6 +3,7 @@ import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
 import { HEADER, type HostAddress, type OwnerAddress, parseOwner } from '../../wire/headers.ts'
 import { type FailedAttempt, nextAttempt, type OwnerSearch } from '../../wire/next-attempt.ts'
 import type { Owners } from '../../wire/owners.ts'
+import { IDEMPOTENT_METHODS } from '../../wire/repeating.ts'
 import type { Meters } from '../metrics/meters.ts'
 import { countRequest, type ShardStats } from '../metrics/metrics.ts'
 import type { AttemptFailure, AttemptOutcome, Picker } from '../plan/plan.ts'
@@ -19,6 +20,14 @@ export interface WorkerBalance {
   token: string
   /** How long one request may search for its owner. */
   timeoutMs: number
+}
+
+interface PickedRequest {
+  readonly method: string
+  /** It has an `Idempotency-Key`. */
+  readonly repeatable: boolean
+  /** Another host may get it, and send it on. */
+  readonly mayGuess: boolean
 }
 
 /** When the host of a guess has not answered for this long, the nodes are asked who has the worker. */
@@ -45,27 +54,28 @@ export class WorkerPicker implements Picker {
   readonly #balance: WorkerBalance
   readonly #id: WorkerId
   readonly #worker: string
+  readonly #method: string
   readonly #mayGuess: boolean
   /** Undefined as well while the worker may be new. */
   #owner: OwnerAddress | undefined
   /** The host that gets the worker if it is new. */
   #guess: HostAddress | undefined
   #guessTimer: NodeJS.Timeout | undefined
-  /** The guessed host did not answer, and another one has the worker now. */
-  #isTaken = false
+  /** The guessed host did not answer, so it may have applied the request, which is not safe to repeat. */
+  #isOnlyForNew = false
   #search: OwnerSearch | undefined
   #recording: Recording | undefined
 
-  /** `repeatable`: it has an `Idempotency-Key`. `mayGuess`: another host may get it, and send it on. */
   constructor(
     balance: WorkerBalance,
     id: WorkerId,
-    { repeatable, mayGuess }: { readonly repeatable: boolean; readonly mayGuess: boolean },
+    { method, repeatable, mayGuess }: PickedRequest,
   ) {
     this.#balance = balance
     this.#id = id
     this.#worker = formatWorkerId(id)
     this.repeatable = repeatable
+    this.#method = method
     this.#mayGuess = mayGuess
   }
 
@@ -149,7 +159,7 @@ export class WorkerPicker implements Picker {
         setTimeout(() => {
           // It has answered.
           if (this.#guess !== guess) return
-          this.#isTaken = true
+          this.#isOnlyForNew = !this.repeatable && !IDEMPOTENT_METHODS.has(this.#method)
           lost()
         }, RESPONSE_GRACE_MS)
       },
@@ -161,7 +171,7 @@ export class WorkerPicker implements Picker {
     this.#owner = owner
     this.#recording?.considered([], 'owner')
     // The key is percent-encoded.
-    const ifNew = this.#isTaken ? `${HEADER.ifNew}: 1\r\n` : ''
+    const ifNew = this.#isOnlyForNew ? `${HEADER.ifNew}: 1\r\n` : ''
     const lines = `${HEADER.worker}: ${this.#worker}\r\n${HEADER.epoch}: ${owner.epoch}\r\n${ifNew}`
     return hostOf(owner, lines, this.#balance)
   }

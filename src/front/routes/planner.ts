@@ -429,6 +429,7 @@ export class RoutePlanner implements Planner {
       kind: 'forward',
       meter,
       picker: new WorkerPicker(this.#deps.workers, worker, {
+        method: head.method,
         repeatable,
         mayGuess: mayGuess(head),
       }),
