@@ -74,9 +74,9 @@ export const frontSchema = z
         'Maximum time in milliseconds between two chunks of a response of unknown length, such as an event stream, a watch or a long poll.',
       ),
     connectTimeoutMs: ms
-      .default(1_000)
+      .optional()
       .describe(
-        'Maximum time in milliseconds to connect to a target. Within a data centre this takes about 1 ms.',
+        'Maximum time in milliseconds to connect to a target, with its TLS handshake. Absent: 20000 for an upstream if no other one can take the request or TCP connection, else 1000.',
       ),
     responseTimeoutMs: ms
       .default(60_000)

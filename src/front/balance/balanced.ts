@@ -101,6 +101,10 @@ export abstract class BalancedPicker implements Picker {
     return false
   }
 
+  protected get tried(): ReadonlySet<number> | undefined {
+    return this.#tried
+  }
+
   record(recording: Recording): void {
     this.recording = recording
   }

@@ -143,6 +143,15 @@ export class UpstreamGroup {
       : open.filter((one) => one.priority === priority && this.chooser.isHealthy(one.slot))
   }
 
+  /** Whether an untried member is as likely to accept a connection as the one in `slot`. */
+  hasOther(slot: number, tried: ReadonlySet<number> | undefined): boolean {
+    const { chooser } = this
+    return this.members.some((other) => {
+      if (other.slot === slot || !isOpen(other) || tried?.has(other.slot) === true) return false
+      return chooser.isHealthy(other.slot) || !chooser.isHealthy(slot)
+    })
+  }
+
   /** All members, to explain a choice. */
   candidates(): Candidate[] {
     return this.members.map((member) => ({

@@ -41,6 +41,17 @@ export function upstreamForConnection(
   return drawUpstream(entries, random, tried, true) ?? drawUpstream(entries, random, tried, false)
 }
 
+/** Whether another upstream is as likely to accept the connection as `chosen`. */
+export function hasOtherForConnection(
+  entries: readonly WeightedUpstreams<Upstream>[],
+  chosen: Upstream,
+  tried: ReadonlySet<Upstream>,
+): boolean {
+  const isOther = (one: Upstream): boolean =>
+    one !== chosen && !one.draining && !tried.has(one) && (one.healthy || !chosen.healthy)
+  return entries.some(({ upstreams, weight }) => weight > 0 && upstreams.some(isOther))
+}
+
 function drawUpstream(
   entries: readonly WeightedUpstreams<Upstream>[],
   random: Random,
@@ -143,6 +154,14 @@ export class UpstreamPicker extends BalancedPicker {
 
   protected candidates(): readonly Candidate[] {
     return this.#bound.group.candidates()
+  }
+
+  hasOther(): boolean {
+    return this.#bound.group.hasOther(this.#slot, this.tried)
+  }
+
+  get queueTimeoutMs(): number {
+    return this.#bound.group.queue.timeoutMs
   }
 
   bind(answer: AnswerFields): void {

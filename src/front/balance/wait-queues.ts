@@ -32,6 +32,10 @@ export class RequestQueue<T> {
     return this.#queued.length
   }
 
+  get timeoutMs(): number {
+    return this.#limits.queueTimeoutMs
+  }
+
   setLimits(limits: RequestQueueLimits): void {
     this.#limits = limits
   }

@@ -8,7 +8,7 @@ import type { AttemptFailure, AttemptOutcome, Picker, Refusal } from '../plan/pl
 import type { AttemptRecording } from '../plan/recording.ts'
 import type { Target } from '../plan/request.ts'
 import { ParsedResponse } from '../plan/response-head.ts'
-import type { TimeLimit } from '../plan/route-terms.ts'
+import { connectTimeoutOf, type TimeLimit } from '../plan/route-terms.ts'
 import type { ClientResponse } from './client-response.ts'
 import type { PoolWaiter } from './connection-queue.ts'
 import type { EngineContext } from './context.ts'
@@ -38,6 +38,8 @@ import type { UpstreamPools } from './upstream-pools.ts'
 
 /** What an attempt reports to its exchange. The response itself goes to the `ClientResponse`. */
 export interface AttemptHandler {
+  /** Whether another attempt may follow one that finds no connection. */
+  readonly mayRetry: boolean
   /** The target accepts the request body, from its beginning. Not called without a body. */
   connected(attempt: Attempt): void
   /** The target accepts more of the body. */
@@ -63,7 +65,6 @@ const DONE = 3
 export class Attempt implements UpstreamUser, PoolWaiter {
   readonly picker: Picker
   readonly target: Target
-  readonly connectTimeoutMs: number
   /**
    * Whether an HTTP/1 connection is required. Only WebSocket upgrades do. Requests with other upgrades may use HTTP/2
    * without the upgrade, which a server may ignore anyway (RFC 9110 §7.8).
@@ -100,7 +101,6 @@ export class Attempt implements UpstreamUser, PoolWaiter {
     this.#pools = clientResponse.peer.poolsFor(target, head.connectionLogin)
     this.picker = picker
     this.target = target
-    this.connectTimeoutMs = head.times.connectTimeoutMs
     this.upgrade = head.upgrade !== undefined && head.upgrade.toLowerCase() === 'websocket'
     this.#recording = head.recording?.attempt(target)
   }
@@ -154,6 +154,18 @@ export class Attempt implements UpstreamUser, PoolWaiter {
   }
 
   // The request.
+
+  get connectTimeoutMs(): number {
+    const { times, untilMs } = this.#head
+    // The pickers of nodes try again by themselves.
+    const isUpstream = this.target.process === undefined
+    const isLast = isUpstream && !(this.#exchange.mayRetry && this.picker.hasOther?.() === true)
+    return connectTimeoutOf(times.connectTimeoutMs, isLast, untilMs - this.#engine.deadlines.nowMs)
+  }
+
+  get queueTimeoutMs(): number | undefined {
+    return this.picker.queueTimeoutMs
+  }
 
   connected(link: UpstreamLink): void {
     const head = this.#head

@@ -7,6 +7,8 @@ import type { UpstreamLink } from './upstream-connection.ts'
 /** Waits for a connection. One of its methods is called once, unless the wait is cancelled. */
 export interface PoolWaiter {
   readonly connectTimeoutMs: number
+  /** How long to wait while the target has all the connections that it may have. Absent: `connectTimeoutMs`. */
+  readonly queueTimeoutMs?: number | undefined
   /** The request needs a protocol switch, which HTTP/2 does not have. */
   readonly upgrade?: boolean
   connected(link: UpstreamLink): void
@@ -16,32 +18,48 @@ export interface PoolWaiter {
 interface Waiting {
   readonly waiter: PoolWaiter
   readonly target: Target
-  readonly untilMs: number
+  readonly connectTimeoutMs: number
+  connectUntilMs: number
+  readonly queueUntilMs: number
+  /** No connection is being opened for it, because the target has all that it may have. */
+  isHeld: boolean
 }
 
 /** The requests that wait for a connection to one target. */
 export class ConnectionQueue implements Timed {
-  /** The earliest deadline of the requests, because routes have different timeouts. */
   deadlineMs = NEVER
   readonly #deadlines: Deadlines
+  readonly #heldFrom: () => number
   /** The oldest first. A plain array, because its length is read for each request. */
   readonly waiting: Waiting[] = []
 
-  constructor(deadlines: Deadlines) {
+  /** `heldFrom`: the position of the first request for which the limit of the pool allows no connection. */
+  constructor(deadlines: Deadlines, heldFrom = () => Number.POSITIVE_INFINITY) {
     this.#deadlines = deadlines
+    this.#heldFrom = heldFrom
     deadlines.add(this)
   }
 
-  add(waiter: PoolWaiter, target: Target): void {
-    const untilMs = this.#deadlines.after(waiter.connectTimeoutMs)
-    this.waiting.push({ waiter, target, untilMs })
-    this.deadlineMs = Math.min(this.deadlineMs, untilMs)
+  /** Returns the time that connecting may take. */
+  add(waiter: PoolWaiter, target: Target): number {
+    const { connectTimeoutMs, queueTimeoutMs = NEVER } = waiter
+    const connectUntilMs = this.#deadlines.after(connectTimeoutMs)
+    const queueUntilMs = this.#deadlines.after(queueTimeoutMs)
+    this.waiting.push({
+      waiter,
+      target,
+      connectTimeoutMs,
+      connectUntilMs,
+      queueUntilMs,
+      isHeld: false,
+    })
+    // At each tick, because the limit that applies to a request depends on the pool.
+    this.deadlineMs = 0
+    return connectTimeoutMs
   }
 
   shift(): PoolWaiter | undefined {
-    const waiter = this.waiting.shift()?.waiter
-    if (this.waiting.length === 0) this.deadlineMs = NEVER
-    return waiter
+    return this.waiting.shift()?.waiter
   }
 
   cancel(waiter: PoolWaiter): void {
@@ -51,20 +69,33 @@ export class ConnectionQueue implements Timed {
 
   /** Fails the requests that have waited for too long. */
   expired(): void {
+    const { nowMs } = this.#deadlines
+    const heldFrom = this.#heldFrom()
+    for (const [at, one] of this.waiting.entries()) {
+      one.isHeld = at >= heldFrom && one.queueUntilMs !== NEVER
+      if (one.isHeld) one.connectUntilMs = this.#deadlines.after(one.connectTimeoutMs)
+    }
     const findLate = (): number =>
-      this.waiting.findIndex(({ untilMs }) => untilMs <= this.#deadlines.nowMs)
+      this.waiting.findIndex((one) => (one.isHeld ? one.queueUntilMs : one.connectUntilMs) <= nowMs)
     // One at a time, because each may cancel others.
     for (let at = findLate(); at >= 0; at = findLate()) {
-      const { waiter, target } = this.waiting.splice(at, 1)[0]!
-      const message = `${nameOf(target)} gave no connection within connectTimeoutMs (${waiter.connectTimeoutMs})`
-      waiter.connectFailed(new AriesError('ARIES_E_NO_TARGET', message))
+      const late = this.waiting.splice(at, 1)[0]!
+      late.waiter.connectFailed(errorOf(late))
     }
-    this.deadlineMs = NEVER
-    for (const { untilMs } of this.waiting) this.deadlineMs = Math.min(this.deadlineMs, untilMs)
+    if (this.waiting.length === 0) this.deadlineMs = NEVER
   }
 
   /** Call it when no request will come any more. */
   close(): void {
     this.#deadlines.delete(this)
   }
+}
+
+function errorOf({ isHeld, target, connectTimeoutMs }: Waiting): AriesError {
+  if (isHeld) {
+    const message = `all connections to ${nameOf(target)} (connectionsMax) were in use for too long (balance.queueTimeoutMs)`
+    return new AriesError('ARIES_E_OVERLOADED', message)
+  }
+  const message = `${nameOf(target)} gave no connection within connectTimeoutMs (${connectTimeoutMs})`
+  return new AriesError('ARIES_E_NO_TARGET', message)
 }

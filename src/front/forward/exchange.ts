@@ -259,6 +259,10 @@ export class Exchange implements AttemptHandler {
     )
   }
 
+  get mayRetry(): boolean {
+    return !this.#isBodyDropped && !this.#areAttemptsUsedUp
+  }
+
   // Events of the attempt.
 
   connected(attempt: Attempt): void {
@@ -299,7 +303,7 @@ export class Exchange implements AttemptHandler {
     if (this.#hedge?.hasOther(attempt) === true)
       return isGatewayError(outcome) ? 'failed' : undefined
     this.#hedge?.choose(attempt)
-    if (this.#isBodyDropped || this.#areAttemptsUsedUp) return undefined
+    if (!this.mayRetry) return undefined
     const picker = this.response.picker!
     const mayRepeat = isRepeatable(this.#head.method, picker) && this.#retries?.hasLost !== true
     return picker.refused?.(outcome, mayRepeat)

@@ -30,6 +30,9 @@ export function requestInvalid(error: AriesError): Verdict {
 }
 
 export function notConnected(error: AriesError): Verdict {
+  // An upstream whose connections are all in use is not down, and the request has had its time in the queue.
+  if (error.code === 'ARIES_E_OVERLOADED')
+    return { phase: 'connect', error, how: 'final', byClient: true }
   return { phase: 'connect', error, how: 'again' }
 }
 

@@ -49,6 +49,8 @@ class UpstreamSession implements Timed {
   readonly target: Target
   deadlineMs: number
   connecting = true
+  /** Connecting took too long. That fails no request, because each has its own time limit. */
+  isLate = false
   /** Whether it carried an earlier stream. */
   reused = false
   readonly #startedMs = performance.now()
@@ -123,6 +125,7 @@ class UpstreamSession implements Timed {
 
   expired(): void {
     this.deadlineMs = NEVER
+    this.isLate = this.connecting
     if (this.connecting) this.#session.destroy(new Error('connecting took too long'))
     else if (this.#streams.size === 0) this.close()
     else this.#session.destroy(new Error('it does not respond'))
@@ -385,7 +388,9 @@ export class Http2Pool {
   constructor(deadlines: Deadlines, init: Http2PoolInit) {
     this.#deadlines = deadlines
     this.#init = init
-    this.#queue = new ConnectionQueue(deadlines)
+    this.#queue = new ConnectionQueue(deadlines, () =>
+      this.#isFull && !this.#isConnecting ? 0 : Number.POSITIVE_INFINITY,
+    )
   }
 
   acquire(target: Target, waiter: PoolWaiter): void {
@@ -420,9 +425,7 @@ export class Http2Pool {
   closed(session: UpstreamSession, error: Error | undefined, wasConnecting: boolean): void {
     this.#sessions.delete(session)
     session.target.meter?.closed()
-    if (wasConnecting) {
-      // Requests whose own deadline passes in the same tick fail with their own error.
-      this.#queue.expired()
+    if (wasConnecting && !session.isLate) {
       const why = failure(session.target, error, true)
       // Also fails the requests that joined the queue during the attempt, but not those that join it now.
       for (let n = this.#queue.waiting.length; n > 0; n--) this.#queue.shift()?.connectFailed(why)
@@ -446,15 +449,22 @@ export class Http2Pool {
     for (const session of this.#sessions) session.destroy()
   }
 
+  get #isConnecting(): boolean {
+    return [...this.#sessions].some(({ connecting }) => connecting)
+  }
+
+  get #isFull(): boolean {
+    const sessionsMax = this.#queue.waiting[0]?.target.connectionsMax ?? TARGET_SESSIONS_MAX
+    return this.#sessions.size >= sessionsMax
+  }
+
   #connect(): void {
     const next = this.#queue.waiting[0]
-    if (next === undefined) return
-    for (const { connecting } of this.#sessions) if (connecting) return
-    const { target, waiter } = next
-    if (this.#sessions.size >= (target.connectionsMax ?? TARGET_SESSIONS_MAX)) return
+    if (next === undefined || this.#isConnecting || this.#isFull) return
+    const { target, waiter, connectTimeoutMs } = next
     try {
       const socket = this.#init.open(target) as Socket
-      const init = { target, socket, timeoutMs: waiter.connectTimeoutMs }
+      const init = { target, socket, timeoutMs: connectTimeoutMs }
       this.#sessions.add(new UpstreamSession(init, this, this.#deadlines))
       target.meter?.opening()
     } catch (thrown) {

@@ -2,6 +2,7 @@ import type { ClientRequest } from '../plan/client-request.ts'
 import type { Mirror } from '../plan/plan.ts'
 import type { Target } from '../plan/request.ts'
 import type { ParsedResponse } from '../plan/response-head.ts'
+import { connectTimeoutOf } from '../plan/route-terms.ts'
 import type { PoolWaiter } from './connection-queue.ts'
 import type { EngineContext } from './context.ts'
 import type { UpstreamLink, UpstreamUser } from './upstream-connection.ts'
@@ -34,7 +35,7 @@ class MirrorAttempt implements UpstreamUser, PoolWaiter {
 
   constructor(engine: EngineContext, request: Mirrored, mirror: Mirror, target: Target) {
     this.#engine = engine
-    this.connectTimeoutMs = engine.times.connectTimeoutMs
+    this.connectTimeoutMs = connectTimeoutOf(engine.times.connectTimeoutMs, true)
     this.#request = request
     this.#mirror = mirror
     this.#target = target

@@ -68,7 +68,8 @@ export interface UpstreamPool {
   /** The connections belong to one client, whose login ends with them. */
   readonly isOfLogin: boolean
   opened(connection: UpstreamConnection): void
-  openFailed(connection: UpstreamConnection, error: AriesError): void
+  /** Without `error`, the time was up. That fails no request, because each has its own time limit. */
+  openFailed(connection: UpstreamConnection, error: AriesError | undefined): void
   released(connection: UpstreamConnection): void
   closed(connection: UpstreamConnection): void
   /** The connection carries a stream, and does not count towards the connection limit any more. */
@@ -230,7 +231,11 @@ export class UpstreamConnection implements StreamHandler, Timed, UpstreamLink {
       this.#user.upstreamExpired()
       return
     }
-    if (this.#state === CONNECTING) this.#notifyLost(new Error('connecting took too long'))
+    if (this.#state === CONNECTING) {
+      this.#state = CLOSED
+      this.#deadlines.delete(this)
+      this.#pool.openFailed(this, undefined)
+    }
     this.stream.destroy()
   }
 

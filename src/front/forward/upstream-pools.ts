@@ -155,7 +155,12 @@ class Http1Pool implements UpstreamPool, TargetPool {
     this.#pools = pools
     this.#links = links
     this.#onEmpty = onEmpty
-    this.#queue = new ConnectionQueue(pools.deps.deadlines)
+    this.#queue = new ConnectionQueue(pools.deps.deadlines, () => {
+      const target = this.#queue.waiting[0]?.target
+      return target !== undefined && this.#isFull(target)
+        ? this.#connecting
+        : Number.POSITIVE_INFINITY
+    })
   }
 
   acquire(target: Target, waiter: PoolWaiter, isNew: boolean): void {
@@ -166,8 +171,7 @@ class Http1Pool implements UpstreamPool, TargetPool {
         return
       }
     }
-    const { connectTimeoutMs } = waiter
-    this.#queue.add(waiter, target)
+    const connectTimeoutMs = this.#queue.add(waiter, target)
     let isNow = true
     const connect = (): void => {
       if (isNow) this.#connect(target, connectTimeoutMs)
@@ -188,11 +192,9 @@ class Http1Pool implements UpstreamPool, TargetPool {
     this.released(connection)
   }
 
-  openFailed(connection: UpstreamConnection, error: AriesError): void {
+  openFailed(connection: UpstreamConnection, error: AriesError | undefined): void {
     this.#connecting--
-    // Requests whose own deadline passes in the same tick fail with their own error.
-    this.#queue.expired()
-    this.#queue.shift()?.connectFailed(error)
+    if (error !== undefined) this.#queue.shift()?.connectFailed(error)
     this.closed(connection)
   }
 
@@ -248,13 +250,16 @@ class Http1Pool implements UpstreamPool, TargetPool {
   #connectNext(): boolean {
     const next = this.#queue.waiting[0]
     if (next === undefined || this.#queue.waiting.length <= this.#connecting) return false
-    this.#connect(next.target, next.waiter.connectTimeoutMs)
+    this.#connect(next.target, next.connectTimeoutMs)
     return true
   }
 
+  #isFull({ connectionsMax = TARGET_CONNECTIONS_MAX }: Target): boolean {
+    return this.#open.size - this.#streams >= connectionsMax
+  }
+
   #connect(target: Target, timeoutMs: number): void {
-    const { connectionsMax = TARGET_CONNECTIONS_MAX } = target
-    if (this.#open.size - this.#streams >= connectionsMax) return
+    if (this.#isFull(target)) return
     let stream: Duplex
     try {
       stream = this.#links?.open(processOf(target)) ?? this.#pools.open(target)

@@ -63,6 +63,10 @@ export interface Picker {
    * failover). When there is no target, throws the `AriesError` to answer the client with.
    */
   pick(failure?: AttemptFailure): Target | Promise<Target>
+  /** Whether another upstream could take the request if the last one cannot be reached. Absent: none. */
+  hasOther?(): boolean
+  /** See `PoolWaiter`. */
+  readonly queueTimeoutMs?: number
   /**
    * Whether to drop the response with that head (502 to 504) and send the request elsewhere; then
    * `pick` is called next. Not called when the body is no longer available. `mayRepeat`: it is safe

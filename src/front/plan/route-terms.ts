@@ -11,7 +11,6 @@ import { RouteCompression, wholeIfCompressed } from './route-compression.ts'
 const TIME_LIMITS = [
   'bodyIdleTimeoutMs',
   'streamIdleTimeoutMs',
-  'connectTimeoutMs',
   'responseTimeoutMs',
   'requestTimeoutMs',
   'tunnelIdleTimeoutMs',
@@ -20,6 +19,8 @@ export type TimeLimit = (typeof TIME_LIMITS)[number]
 
 /** Timeouts of one exchange. */
 export interface ForwardTimes extends Readonly<Record<TimeLimit, number>> {
+  /** See `connectTimeoutOf`. */
+  readonly connectTimeoutMs: number | undefined
   /** Names of the settings that the route overrides. The others come from `front`. */
   readonly own: readonly string[]
   /** `requestTimeoutMs` comes from the client (`grpc-timeout`). */
@@ -48,7 +49,29 @@ export function timesOf(
   limits: RouteTermsConfig['limits'] = {},
 ): ForwardTimes {
   const times = TIME_LIMITS.map((name) => [name, limits[name] ?? front[name]])
-  return { ...(Object.fromEntries(times) as Record<TimeLimit, number>), own: Object.keys(limits) }
+  return {
+    ...(Object.fromEntries(times) as Record<TimeLimit, number>),
+    connectTimeoutMs: limits.connectTimeoutMs ?? front.connectTimeoutMs,
+    own: Object.keys(limits),
+  }
+}
+
+/** Within a data centre, connecting takes about 1 ms. */
+const CONNECT_TIMEOUT_MS = 1_000
+/** Enough for a far server, and for the system to repeat a lost first packet four times. */
+const LAST_CONNECT_TIMEOUT_MS = 20_000
+
+/**
+ * How long to wait for a connection. `setting`: `connectTimeoutMs`. `isLast`: no other server can take the request, so
+ * giving up early gains nothing. `leftMs`: the time that the request has left.
+ */
+export function connectTimeoutOf(
+  setting: number | undefined,
+  isLast = false,
+  leftMs = LAST_CONNECT_TIMEOUT_MS,
+): number {
+  const patienceMs = isLast ? Math.min(Math.round(leftMs), LAST_CONNECT_TIMEOUT_MS) : 0
+  return setting ?? Math.max(CONNECT_TIMEOUT_MS, patienceMs)
 }
 
 /** Applies the deadline of the client when it is earlier than the request timeout. */

@@ -8,7 +8,7 @@ import { Tokens } from '../../base/keys.ts'
 import type { Logger } from '../../base/log.ts'
 import { realWorld } from '../../base/world.ts'
 import type { Transport } from '../../net/connection.ts'
-import { ClientSessions } from '../../wire/client-sessions.ts'
+import { ClientSessions, type SessionsLimits } from '../../wire/client-sessions.ts'
 import { Links } from '../../wire/links.ts'
 import { Owners, type OwnersInit } from '../../wire/owners.ts'
 import type { Challenge } from '../acme/challenge.ts'
@@ -22,6 +22,7 @@ import type { ListenerAddress } from '../listeners/listen.ts'
 import { Listeners } from '../listeners/listeners.ts'
 import { Meters } from '../metrics/meters.ts'
 import { emptyStats, type ShardStats } from '../metrics/metrics.ts'
+import { connectTimeoutOf } from '../plan/route-terms.ts'
 import { upstreamsOf } from '../routes/configured-upstreams.ts'
 import { type PlannerInit, RoutePlanner } from '../routes/planner.ts'
 import { RateTable } from '../routes/rate-limits.ts'
@@ -86,7 +87,7 @@ export class Shard {
     this.#nodes = new Nodes({ board, random })
     this.#resolver = new Resolver(
       { nodes: this.#nodes, onRefused: (node) => post({ type: 'refused', node }) },
-      { links, connectTimeoutMs: config.front.connectTimeoutMs },
+      { links, connectTimeoutMs: connectTimeoutOf(config.front.connectTimeoutMs) },
     )
     this.#owners = new Owners(
       {
@@ -115,7 +116,7 @@ export class Shard {
     this.#sessions = new ClientSessions(
       { log, links, owners: this.#owners, stats },
       { front: setup.front, shard: setup.shard, boot: setup.boot },
-      config.front,
+      sessionsLimits(config),
     )
     this.#webSockets = new WebSocketClients({ log, sessions: this.#sessions, stats }, config)
     this.#tcpClients = new TcpClients({
@@ -343,7 +344,7 @@ export class Shard {
       this.#shedder.setLagMax(config.front.shedLagMs)
       this.#tcpProxy.setLimits(config.front)
       this.#owners.setLimits(ownersLimits(config))
-      this.#sessions.setLimits(config.front)
+      this.#sessions.setLimits(sessionsLimits(config))
       this.#webSockets.setLimits(config)
       this.#deps.post({ type: 'done', call })
     } catch (thrown) {
@@ -366,4 +367,8 @@ function routesOf(config: ShardConfig, table: RouteTable, token: string): Planne
   const { bodyLimits, front, listeners } = config
   const subjectHeaders = listeners.flatMap(({ tls }) => tls?.clientAuth?.subjectHeader ?? [])
   return { table, token, bodyLimits, front, subjectHeaders }
+}
+
+function sessionsLimits({ front }: ShardConfig): SessionsLimits {
+  return { ...front, connectTimeoutMs: connectTimeoutOf(front.connectTimeoutMs) }
 }

@@ -10,7 +10,7 @@ import { type ProxyVersion, peerOf, proxyHeader } from '../../net/proxy-protocol
 import { reset } from '../../net/reset.ts'
 import { attachReader, DirectWriter } from '../../net/sockets.ts'
 import { afterRunning } from '../../net/time.ts'
-import { upstreamForConnection } from '../balance/upstreams.ts'
+import { hasOtherForConnection, upstreamForConnection } from '../balance/upstreams.ts'
 import {
   CLIENT_HELLO_BYTES_MAX,
   type ClientHello,
@@ -19,6 +19,7 @@ import {
 import { readFirst } from '../listeners/first-bytes.ts'
 import type { ListenerAddress, SniRule, WeightedUpstreams } from '../listeners/listen.ts'
 import type { ShardStats } from '../metrics/metrics.ts'
+import { connectTimeoutOf } from '../plan/route-terms.ts'
 import { lookupOf, type UpstreamAddress } from '../upstreams/addresses.ts'
 import type { Upstream, Upstreams } from '../upstreams/upstreams.ts'
 
@@ -135,7 +136,8 @@ export class TcpProxy {
     tried: Set<Upstream>,
   ): void {
     const { log, random, onFailed } = this.#deps
-    const upstream = upstreamForConnection(this.#serversOf(upstreams), random, tried)
+    const entries = this.#serversOf(upstreams)
+    const upstream = upstreamForConnection(entries, random, tried)
     if (upstream === undefined) {
       const areResolved = upstreams.some((entry) =>
         entry.upstreams.some((address) => this.#deps.upstreams.isLookedUp(address)),
@@ -158,7 +160,9 @@ export class TcpProxy {
     const startedMs = performance.now()
     let connected = false
     const abandon = (): void => void server.destroy()
-    const stopWaiting = afterRunning(this.#limits.connectTimeoutMs, abandon)
+    const isLast = !hasOtherForConnection(entries, upstream, tried)
+    const timeoutMs = connectTimeoutOf(this.#limits.connectTimeoutMs, isLast)
+    const stopWaiting = afterRunning(timeoutMs, abandon)
     client.once('close', abandon)
     server.once('connect', () => {
       connected = true

@@ -109,6 +109,14 @@ export class Upstream {
   }
 }
 
+/** With HTTP/1, each request needs a connection. With a PROXY header, `connectionsMax` is for each client. */
+function inFlightMaxOf(address: UpstreamAddress): number | undefined {
+  const { scheme, sendProxy, inFlightMax, connectionsMax } = address
+  const isShared = scheme !== 'h2' && scheme !== 'h2c' && sendProxy === undefined
+  if (!isShared || connectionsMax === undefined) return inFlightMax
+  return Math.min(connectionsMax, inFlightMax ?? connectionsMax)
+}
+
 let connectors = 0
 
 /** Returns the target for an upstream. `tls`: undefined for default verification. */
@@ -221,7 +229,7 @@ export class Upstreams {
     for (const [id, address] of wanted) {
       const upstream = this.#servers.get(id)!
       upstream.setAddress(address, this.#tls.get(address.url))
-      this.#chooser.setMax(upstream.slot, address)
+      this.#chooser.setMax(upstream.slot, { ...address, inFlightMax: inFlightMaxOf(address) })
       const { consecutive5xx, consecutiveGateway } = this.#rules
       this.counted.setLimits(upstream.slot, {
         consecutive5xx: address.outliers?.consecutive5xx ?? consecutive5xx,

@@ -6,7 +6,6 @@ import { until } from '../../helpers/until.ts'
 import {
   connectionsTo,
   dial,
-  FRONT,
   type Front,
   ListPicker,
   rawOrigin,
@@ -96,6 +95,6 @@ t.test('requests that still wait for a connection leave a dead target', async (t
   await ask(t, front, 'POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 0\r\n\r\n')
   await until('it is being tried', () => connectionsTo(hanging) === 1)
   front.engine.targetDown('n1')
-  await until('it is answered', () => front.records.length === 1, FRONT.connectTimeoutMs / 2)
+  await until('it is answered', () => front.records.length === 1, 500)
   t.match(front.records[0], { status: 200, attempts: 2, targetId: 'n2' })
 })
