@@ -120,6 +120,10 @@ function installSocket(): void {
       if (end) tcp!.close(end, true)
       return this.destroy()
     },
+    /** Fronts close connections that have no `remoteAddress`. */
+    _getpeername(this: Own) {
+      return ends.has(this) ? { address: '127.0.0.1', family: 'IPv4', port: 1 } : {}
+    },
     ref(this: Own) {
       return this
     },
