@@ -40,9 +40,12 @@ async function openTo(
 ): Promise<Socket> {
   const tlsKeys = isLoopback(to.host) ? [] : tlsKeysOf(keys)
   for (const [i, key] of tlsKeys.entries()) {
+    const socket = connectSecurely(to, key)
     try {
-      return await connected(connectSecurely(to, key), 'secureConnect', signal)
+      return await connected(socket, 'secureConnect', signal)
     } catch (thrown) {
+      // A server with a certificate shows that to a client whose key it does not have (RFC 8446 §4.2.11).
+      if (socket.authorizationError) Object.assign(thrown as Error, { code: UNKNOWN_KEY })
       const { code } = thrown as NodeJS.ErrnoException
       if (code === PLAIN_SERVER && encryption !== 'required') break
       if (code !== UNKNOWN_KEY || i === tlsKeys.length - 1) throw thrown
