@@ -476,7 +476,7 @@ class PendingCall {
   }
 
   #timeoutError(): AriesError {
-    const words = `${this.#worker} did not answer within ${this.#timeoutMs} ms`
+    const words = `${this.#worker} did not answer within ${this.#timeoutMs} ms (calls.timeoutMs, or timeoutMs of the call)`
     if (this.#mayHaveBegun() && !this.#isRepeatable) return this.#outcomeUnknown(words, undefined)
     return new AriesError('ARIES_E_TIMEOUT', words)
   }

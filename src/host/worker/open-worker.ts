@@ -278,7 +278,8 @@ export class OpenWorker extends TurnRunner {
       const mail = new InternalMail(clock.nowMs(), { run: (instance) => instance.stop?.(reason) })
       const timer = clock.after(limitMs, () => {
         const lateTurns = this.running.all.filter((turn) => turn.mail === mail)
-        if (lateTurns.length > 0) this.abort(lateTurns, timeout(`\`stop\` took over ${limitMs} ms`))
+        const words = `\`stop\` took over ${limitMs} ms (its share of move.turnBudgetMs)`
+        if (lateTurns.length > 0) this.abort(lateTurns, timeout(words))
       })
       this.stopped = true
       this.#onQuiet = () => {

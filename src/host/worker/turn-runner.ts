@@ -26,6 +26,7 @@ import {
   Turn,
   type TurnKind,
   timeout,
+  turnLimitText,
 } from './turns/turn.ts'
 import type { FinishedTurn, TurnCommits } from './turns/turn-commits.ts'
 
@@ -157,19 +158,20 @@ export abstract class TurnRunner {
   expire(): void {
     const limitMs = this.config.requestTimeoutMs
     const nowMs = this.#deps.clock.nowMs()
+    const limit = turnLimitText(limitMs)
     const beforeMs = nowMs - limitMs
     const lateTurns = this.running.all.filter(({ startedMs }) => startedMs < beforeMs)
     if (lateTurns.length > 0) {
       const what =
         lateTurns[0]!.kind === 'event' ? 'event took too long' : 'turn took too long and was undone'
       this.#deps.log.warn({ worker: this.name, limitMs }, what)
-      this.abort(lateTurns, timeout(`a turn of ${this.name} took over ${limitMs} ms`))
+      this.abort(lateTurns, timeout(`a turn of ${this.name} took over ${limit}`))
     }
     this.commits.expire(beforeMs - limitMs)
     // Mail that waits for a move continues on the new host, even if `start` takes all of its time there.
     if (this.isPaused || this.frozen || this.#thawedMs > beforeMs) return
     for (const mail of this.mailbox.takeOlder(beforeMs)) {
-      mail.fail(timeout(`the request waited over ${limitMs} ms for ${this.name}`))
+      mail.fail(timeout(`the request waited over ${limit} for ${this.name}`))
     }
   }
 

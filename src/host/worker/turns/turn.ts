@@ -97,6 +97,10 @@ export function isPromise(value: unknown): value is Promise<unknown> {
   return typeof (value as Promise<unknown> | undefined)?.then === 'function'
 }
 
+export function turnLimitText(ms: number): string {
+  return `${ms} ms (requestTimeoutMs of its class)`
+}
+
 export function timeout(message: string): AriesError {
   return new AriesError('ARIES_E_TIMEOUT', message)
 }
