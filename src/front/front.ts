@@ -28,6 +28,7 @@ import { UpstreamStates } from './health/upstream-states.ts'
 import { Certificates } from './listeners/certificates.ts'
 import type { ListeningSocket } from './listeners/inherited.ts'
 import { type ListenerAddress, listenerKey, parseListeners, probe } from './listeners/listen.ts'
+import { nodeWarnings } from './listeners/node-holes.ts'
 import type { TrafficSum } from './metrics/meters.ts'
 import type { FrontStats } from './metrics/metrics.ts'
 import { INTERVAL_MS, TrafficHistory } from './metrics/traffic-history.ts'
@@ -177,7 +178,7 @@ export class Front {
     }
     this.sockets = await servingSockets(this.#config.front.sockets)
     this.certificates.start()
-    this.#warnOfFiles()
+    this.#warn()
     this.#acme?.start()
     this.#setStates(table)
     this.#refreshing = setInterval(() => this.#refreshBoard(), this.#boardMs)
@@ -289,7 +290,7 @@ export class Front {
     this.requests.setKeep(recordedMax(config))
     this.spans.set(config.front.trace?.export)
     this.#setStates(table)
-    this.#warnOfFiles()
+    this.#warn()
     await this.#setAcme(config)
     await this.#acme?.reseal()
     this.#acme?.start()
@@ -299,8 +300,9 @@ export class Front {
     this.states.set(table, this.#listeners, this.#config, this.certificates.upstreams)
   }
 
-  #warnOfFiles(): void {
-    for (const words of missingFiles(this.#config)) this.#deps.log.warn(words)
+  #warn(): void {
+    const warnings = [...missingFiles(this.#config), ...nodeWarnings(this.#config)]
+    for (const words of warnings) this.#deps.log.warn(words)
   }
 
   /** The code of ACME is loaded when a listener uses it. */

@@ -235,6 +235,9 @@ t.test('check names missing files and folders that a front would serve', async (
   ])
 })
 
+/** That one depends on the Node that runs the tests. */
+const withoutNodeWarning = (text: string): string => text.replace(/^warning: Node \d.*\n/m, '')
+
 t.test('check warns when every user can read the private keys in the store', async (t) => {
   const tls = 'tls: { acme: { domains: [shop.example] } }'
   const folder = t.testdir()
@@ -244,7 +247,7 @@ t.test('check warns when every user can read the private keys in the store', asy
   const warningsAt = async (mode: number): Promise<string> => {
     writeFileSync(store, '')
     chmodSync(store, mode)
-    return (await ariesHere(['check', '--config', config])).stderr
+    return withoutNodeWarning((await ariesHere(['check', '--config', config])).stderr)
   }
   t.equal(await warningsAt(0o640), '')
   t.match(await warningsAt(0o644), /aries\.db contains private keys, .* run `chmod 600 /)
@@ -264,7 +267,7 @@ fronts:
   - { id: f2, host: ${host}, gossip: 7101, admin: 7301 }
 `,
     })
-    return (await ariesHere(['check', '--config', config])).stderr
+    return withoutNodeWarning((await ariesHere(['check', '--config', config])).stderr)
   }
   t.equal(await warningsFor('10.0.0.1'), '')
   t.match(await warningsFor('10.0.0.2'), /^warning: store: fronts on several machines need Post/)

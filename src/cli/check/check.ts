@@ -10,6 +10,7 @@ import { sqliteFile } from '../../config/store.ts'
 import { formatFile, Problems } from '../../config/text/problems.ts'
 import { missingFiles } from '../../front/files/missing-files.ts'
 import { checkCertificates } from '../../front/listeners/certificates.ts'
+import { nodeWarnings } from '../../front/listeners/node-holes.ts'
 import { type ConfigOptions, configFileOf, mapFileOf } from '../terminal/options.ts'
 import { print, printJson, remark } from '../terminal/output.ts'
 import { gapWarnings } from './gaps.ts'
@@ -112,6 +113,7 @@ export async function check(options: ConfigOptions & { readonly json?: boolean }
     ...openStoreWarnings(config),
     ...ownStoreWarnings(config),
     ...certificateWarnings,
+    ...nodeWarnings(config),
     ...(await memberCertificateWarnings(config)),
   ]
   for (const warning of options.json ? [] : warnings) remark(`warning: ${warning}`)
