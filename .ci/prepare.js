@@ -1,6 +1,7 @@
 // What npm runs (`prepare`) after `npm ci` in this folder, and before others use it: for a package, an install from
 // git, and one from the folder itself, which npm makes a link to. Any Node can read it.
 import { execFileSync } from 'node:child_process'
+import { writeFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { fileURLToPath } from 'node:url'
 
@@ -16,6 +17,15 @@ function run(...args) {
   execFileSync(process.execPath, args, { stdio: ['ignore', 2, 2] })
 }
 
+/** npm hides what the scripts of a dependency print, so this writes to the terminal itself. */
+function showStep(words) {
+  try {
+    writeFileSync('/dev/tty', `\r\x1b[Karies: ${words}\n`, { flag: 'r+' })
+  } catch {
+    // There is no terminal.
+  }
+}
+
 function isInstalled() {
   try {
     return require.resolve('esbuild') !== undefined
@@ -26,9 +36,15 @@ function isInstalled() {
 
 const isForOthers = /^(pack|publish|run)/.test(command) || project !== process.cwd()
 // npm installs what a package needs, but not what a folder needs that it links to.
-if (isForOthers && !isInstalled()) run(npm, 'ci', '--include=dev', '--no-global')
+if (isForOthers && !isInstalled()) {
+  showStep('installing what its build needs')
+  run(npm, 'ci', '--include=dev', '--no-global')
+}
 // An install without development packages runs the sources. For an install from git, npm installs them in this folder,
 // and then prepares it once more to pack it.
 const isPackedNext = process.env._PACOTE_NO_PREPARE_ !== undefined
-if (isForOthers) run(BUILD, '--types')
-else if (isInstalled() && !isPackedNext) run(BUILD)
+if (isForOthers) {
+  showStep('building')
+  run(BUILD, '--types')
+} else if (isPackedNext) showStep('npm has installed what its build needs')
+else if (isInstalled()) run(BUILD)

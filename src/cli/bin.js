@@ -102,9 +102,12 @@ if (newEnough()) {
 } else {
   const node = pinnedNode()
   if (node === undefined) {
+    const how = here.split(sep).includes('node_modules')
+      ? 'run `npm install node@24` in your project'
+      : `run \`npm ci\` in ${join(here, '..', '..')}`
     console.error(
       `aries: needs Node.js ${WANTED.join('.')} or newer; this is ${process.versions.node}.\n` +
-        '  Install a newer version, or run `npm ci` in the folder of Aries, which installs the right one.',
+        `  Install a newer version, or ${how}, which installs one.`,
     )
     process.exit(1)
   } else {

@@ -41,9 +41,10 @@ async function adminOfProject(options: ConfigOptions): Promise<string | undefine
   const named = options.config || process.env['ARIES_CONFIG']
   const configFile = named ? resolve(named) : findConfig(process.cwd())
   if (configFile === undefined) return undefined
-  const { adminOf } = await import('../config/admin.ts')
+  const { adminsOf } = await import('../config/admin.ts')
+  const { firstAnswering } = await import('./admin/first-answering.ts')
   try {
-    return await adminOf({ configFile, ...mapFileOf(options) })
+    return await firstAnswering(await adminsOf({ configFile, ...mapFileOf(options) }))
   } catch (thrown) {
     const { code, message } = toAriesError(thrown)
     throw new AriesError(code, `cannot tell which cluster to use: ${message}\n  ${ANOTHER_WAY}`)

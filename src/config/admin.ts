@@ -13,12 +13,14 @@ export interface AdminSource {
 }
 
 /**
- * Returns the admin address of the first front in the configuration, or of the first node if there
- * is no front. Throws `ARIES_E_CONFIG` if the files do not contain it, because a default address
- * could belong to another cluster. The rest of the files may be invalid, and other environment
- * variables may be unset.
+ * Returns the admin addresses of the members in the configuration, fronts first. Throws `ARIES_E_CONFIG` if the
+ * files do not contain that of the first one, because a default address could belong to another cluster. The rest of
+ * the files may be invalid, and other environment variables may be unset.
  */
-export async function adminOf({ configFile, ...options }: AdminSource): Promise<string> {
+export async function adminsOf({
+  configFile,
+  ...options
+}: AdminSource): Promise<[string, ...string[]]> {
   const { env = process.env } = options
   const problems = new Problems(configFile)
   const read = async (file: string, only: readonly string[]): Promise<ConfigDocument> => {
@@ -33,18 +35,22 @@ export async function adminOf({ configFile, ...options }: AdminSource): Promise<
     mapFile = resolve(dirname(configFile), named)
   }
   const map = await read(mapFile, ['fronts', 'nodes'])
-  const [[path, member] = [['nodes', 0], {}]] = [...map.list('fronts'), ...map.list('nodes')]
-  const at = (key: string): string | undefined =>
-    textOf(map, [...path, key], Object(member)[key], env)
-  const adminHost = at('adminHost')
-  const host = adminHostOf({ host: at('host') ?? '', ...(adminHost && { adminHost }) })
-  const port = at('admin')
-  const address = host && port ? formatAddress(host, Number(port)) : ''
-  if (problems.count === 0 && parseAddress(address) === undefined) {
-    map.add(path, 'needs a host and an admin port')
+  const addressOf = ([path, member]: readonly [KeyPath, unknown]): string | undefined => {
+    const before = problems.count
+    const at = (key: string): string | undefined =>
+      textOf(map, [...path, key], Object(member)[key], env)
+    const adminHost = at('adminHost')
+    const host = adminHostOf({ host: at('host') ?? '', ...(adminHost && { adminHost }) })
+    const port = at('admin')
+    const address = host && port ? formatAddress(host, Number(port)) : ''
+    return problems.count === before && parseAddress(address) ? address : undefined
   }
+  const [first = [['nodes', 0], {}], ...others] = [...map.list('fronts'), ...map.list('nodes')]
+  const address = addressOf(first)
+  if (problems.count === 0 && address === undefined)
+    map.add(first[0], 'needs a host and an admin port')
   if (problems.count > 0) throw problems.toError()
-  return address
+  return [address!, ...others.flatMap((member) => addressOf(member) ?? [])]
 }
 
 /** Replaces environment variables. Returns undefined for a value that is not a text or number. */

@@ -1,7 +1,7 @@
 import { join } from 'node:path'
 import t from 'tap'
 import { parse } from 'yaml'
-import { adminOf } from '../../src/config/admin.ts'
+import { adminsOf } from '../../src/config/admin.ts'
 import { onlySettings } from '../../src/config/text/top-keys.ts'
 
 const NAMES = ['map', 'key']
@@ -40,7 +40,7 @@ t.test('finds the admin address although the routes are invalid', async (t) => {
     'aries.yaml': 'routes: [ {\nmap: ./map.yaml\n',
     'map.yaml': 'join: }\nfronts:\n  - { id: f1, host: 127.0.0.1, admin: 7311 }\n',
   })
-  const refused = adminOf({ configFile: join(folder, 'none.yaml') })
+  const refused = adminsOf({ configFile: join(folder, 'none.yaml') })
   await t.rejects(refused, { code: 'ARIES_E_CONFIG' })
-  t.equal(await adminOf({ configFile: join(folder, 'aries.yaml') }), '127.0.0.1:7311')
+  t.strictSame(await adminsOf({ configFile: join(folder, 'aries.yaml') }), ['127.0.0.1:7311'])
 })

@@ -4,7 +4,7 @@ import { once } from 'node:events'
 import { delimiter, dirname, join } from 'node:path'
 import { AriesError } from '../../base/errors.ts'
 import { type Bundle, bundleProject } from '../../cloudflare/bundle.ts'
-import { adminOf } from '../../config/admin.ts'
+import { adminsOf } from '../../config/admin.ts'
 import { ConfigDocument } from '../../config/document.ts'
 import { findConfig } from '../../config/find.ts'
 import { Problems } from '../../config/text/problems.ts'
@@ -32,7 +32,7 @@ export async function buildProject(
 export async function buildHere(admin: string): Promise<void> {
   const configFile = findConfig(process.cwd())
   const build = configFile && (await buildCommandOf(configFile))
-  if (!build || (await adminOf({ configFile })) !== admin) return
+  if (!build || !(await adminsOf({ configFile })).includes(admin)) return
   const why = await runBuildCommand(build)
   if (why !== undefined) throw new AriesError('ARIES_E_CONFIG', why)
 }

@@ -16,6 +16,7 @@ import { UPSTREAMS_ID } from './banner.ts'
 import { type ChildHandlers, DevChild } from './child.ts'
 import { FrontRun } from './front-run.ts'
 import { unreadiness } from './readiness.ts'
+import { Repeats } from './repeats.ts'
 import { ProcessRun, type Run } from './run.ts'
 
 const READY_POLL_MS = 100
@@ -25,9 +26,6 @@ const PROBE_TIMEOUT_MS = 1_000
 /** Time for fronts to finish their requests. After it, the nodes stop as well. */
 const FRONTS_STOP_MS = 2_500
 const ALL_STOP_MS = 4_300
-
-const DUPLICATE_MS = 3_000
-const PRINTED_MAX = 100
 
 interface DevClusterInit {
   readonly config: Config
@@ -48,7 +46,9 @@ export class DevCluster {
   readonly #probes = new Map<string, () => Promise<string | undefined>>()
   readonly #print: (line: string) => void
   readonly #restart: boolean
-  readonly #printedMs = new Map<string, number>()
+  readonly #warnings = new Repeats((line) => {
+    if (!this.#stopping) this.#print(line)
+  })
   /** Why members are not ready, as of the last check. */
   readonly #notReady = new Map<string, string>()
   #started = false
@@ -167,8 +167,8 @@ export class DevCluster {
   #handlers(): ChildHandlers {
     return {
       tell: (child, line, isPrinted) => {
-        const isWanted = isPrinted || (!this.#stopping && this.#isNew(line))
-        if (isWanted) this.#print(`${child.id}  ${line}`)
+        if (isPrinted) this.#print(`${child.id}  ${line}`)
+        else this.#warnings.add(child.id, line)
       },
       ended: (child, how, restartMs) => {
         const members = [...this.#fronts, ...this.#nodes]
@@ -184,15 +184,6 @@ export class DevCluster {
       },
       mayRestart: (child) => this.#restart && this.#started && this.#isDeclared(child),
     }
-  }
-
-  /** Suppresses a line that several members log at the same time. */
-  #isNew(line: string): boolean {
-    const now = performance.now()
-    const printedMs = this.#printedMs.get(line)
-    if (this.#printedMs.size >= PRINTED_MAX) this.#printedMs.clear()
-    this.#printedMs.set(line, now)
-    return printedMs === undefined || now - printedMs > DUPLICATE_MS
   }
 
   #isDeclared(child: DevChild): boolean {
