@@ -358,7 +358,8 @@ const rows = {
   },
   ARIES_E_CHECKPOINT: {
     status: 422,
-    means: 'The file is not a checkpoint, or it is damaged. Nothing was changed.',
+    means:
+      'The file is not a checkpoint or is damaged, or a backup is incomplete. Nothing was changed.',
     todo: 'The message gives the reason. Use another copy of the file.',
   },
   ARIES_E_WORKER_EXISTS: {

@@ -11,14 +11,16 @@ import { remark } from '../terminal/output.ts'
 
 /** A checkpoint contains the whole state of the worker, so only the owner of the file may read it. */
 const PRIVATE = 0o600
+/** Ends the name of a file while it is written. */
+export const PART = '.part'
 
 /** The file is complete or absent. Devices and pipes are written directly. Resolves with its size. */
 export async function saveAs(file: string, download: () => Promise<Readable>): Promise<number> {
   const found = await stat(file).catch(() => undefined)
-  if (found && !found.isFile()) return write(file, download)
-  const part = `${file}.part`
+  if (found && !found.isFile()) return write(file, download, false)
+  const part = file + PART
   try {
-    const bytes = await write(part, download)
+    const bytes = await write(part, download, true)
     await rename(part, file)
     return bytes
   } catch (error) {
@@ -27,9 +29,13 @@ export async function saveAs(file: string, download: () => Promise<Readable>): P
   }
 }
 
-async function write(file: string, download: () => Promise<Readable>): Promise<number> {
+async function write(
+  file: string,
+  download: () => Promise<Readable>,
+  flush: boolean,
+): Promise<number> {
   const content = await download()
-  const to = createWriteStream(file, { mode: PRIVATE })
+  const to = createWriteStream(file, { mode: PRIVATE, flush })
   await pipeline(content, to)
   return to.bytesWritten
 }

@@ -1,7 +1,7 @@
 /** Saves all workers of a cluster to a folder with a checkpoint for each, and recovers them. */
 import { createHash } from 'node:crypto'
-import { mkdir, readdir } from 'node:fs/promises'
-import { join } from 'node:path'
+import { mkdir } from 'node:fs/promises'
+import { join, relative } from 'node:path'
 import { bytes, count } from '../../admin/text.ts'
 import { workConcurrently } from '../../base/concurrency.ts'
 import { AriesError, toAriesError } from '../../base/errors.ts'
@@ -12,66 +12,81 @@ import type { ReadOptions } from '../terminal/options.ts'
 import { print, printJson, remark } from '../terminal/output.ts'
 import { withProgress } from '../terminal/progress.ts'
 import { type RecoverOptions, saveAs, sendCheckpoint } from './file.ts'
+import { checkpointsIn, ENDING, filesIn } from './folder-check.ts'
+import { ManifestWriter } from './manifest.ts'
 
-const ENDING = '.checkpoint'
 const AT_A_TIME = 8
 /** File systems allow 255 bytes. */
 const NAME_LENGTH_MAX = 200
 
 export async function checkpointAll(folder: string, options: ReadOptions): Promise<void> {
   await mkdir(folder, { recursive: true })
-  if ((await readdir(folder)).length > 0) {
+  if ((await filesIn(folder)).length > 0) {
     throw new AriesError('ARIES_E_FILE', `${folder} is not empty; name a new folder`)
   }
-  let saved = 0
-  let size = 0
-  const save = async (client: AdminClient, id: WorkerId): Promise<void> => {
-    const file = join(folder, id.class, nameOf(id.key))
+  const report = await withClient(options, async (client) => {
+    // A cluster that does not answer leaves the folder empty, for the next try.
+    const first = await pageAfter(client, null)
+    const manifest = await ManifestWriter.create(folder)
     try {
-      size += await saveAs(file, () =>
+      const size = await withProgress(
+        async () => `saved ${count(manifest.workers, 'worker')}`,
+        () => saveAll(client, first, { folder, manifest }),
+      )
+      return { folder, workers: manifest.workers, bytes: size + (await manifest.finish()) }
+    } catch (error) {
+      remark(`the backup ${folder} is incomplete`)
+      throw error
+    } finally {
+      await manifest.close()
+    }
+  })
+  if (options.json) printJson(report)
+  else print(`${folder} has ${count(report.workers, 'worker')} with ${bytes(report.bytes)}`)
+}
+
+function pageAfter(client: AdminClient, after: string | null): Promise<StoredWorkers> {
+  const query = { limit: String(STORED_LIMIT_MAX), ...(after && { after }) }
+  return client.get('GET /api/stored-workers', {}, query)
+}
+
+/** Saves the workers from the page `first` on. Resolves with the size of their files. */
+async function saveAll(
+  client: AdminClient,
+  first: StoredWorkers,
+  { folder, manifest }: { folder: string; manifest: ManifestWriter },
+): Promise<number> {
+  let total = 0
+  const errors: unknown[] = []
+  const save = async (id: WorkerId): Promise<void> => {
+    if (errors.length > 0) return
+    const name = `${id.class}/${nameOf(id.key)}`
+    try {
+      const size = await saveAs(join(folder, name), () =>
         client.download('GET /api/workers/{class}/{key}/checkpoint', { ...id }),
       )
-      saved += 1
+      total += size
+      await manifest.add(name)
     } catch (error) {
-      // It was deleted in the meantime.
-      if (toAriesError(error).code !== 'ARIES_E_WORKER_UNKNOWN') throw error
+      // A worker may be deleted in the meantime.
+      if (toAriesError(error).code !== 'ARIES_E_WORKER_UNKNOWN') errors.push(error)
     }
   }
-  await withClient(options, (client) =>
-    withProgress(
-      async () => `saved ${count(saved, 'worker')}`,
-      async () => {
-        for (let after: string | null = ''; after !== null; ) {
-          const query: Record<string, string> = {
-            limit: String(STORED_LIMIT_MAX),
-            ...(after && { after }),
-          }
-          const { workers, next }: StoredWorkers = await client.get(
-            'GET /api/stored-workers',
-            {},
-            query,
-          )
-          for (const name of new Set(workers.map((worker) => worker.class))) {
-            await mkdir(join(folder, name), { recursive: true })
-          }
-          await eachOf(workers, (worker) => save(client, worker))
-          after = next
-        }
-      },
-    ),
-  )
-  if (options.json) printJson({ folder, workers: saved, bytes: size })
-  else print(`${folder} has ${count(saved, 'worker')} with ${bytes(size)}`)
+  for (let page = first; ; page = await pageAfter(client, page.next)) {
+    for (const name of new Set(page.workers.map((worker) => worker.class))) {
+      await mkdir(join(folder, name), { recursive: true })
+    }
+    await eachOf(page.workers, save)
+    if (errors.length > 0) throw errors[0]
+    await manifest.flush()
+    if (page.next === null) return total
+  }
 }
 
 /** `aries recover FOLDER`. Recovers what it can, and then throws the first error. */
 export async function recoverAll(folder: string, options: RecoverOptions): Promise<void> {
   if (options.as) throw new AriesError('ARIES_E_USAGE', '--as needs the file of one worker')
-  const found = await readdir(folder, { recursive: true })
-  const files = found.filter((file) => file.endsWith(ENDING)).toSorted()
-  if (files.length === 0) {
-    throw new AriesError('ARIES_E_FILE', `${folder} has no files that end with ${ENDING}`)
-  }
+  const files = await checkpointsIn(folder)
   let recovered = 0
   const errors: AriesError[] = []
   const report = await changing(options, (client) =>
@@ -80,11 +95,11 @@ export async function recoverAll(folder: string, options: RecoverOptions): Promi
       async () => {
         await eachOf(files, async (file) => {
           try {
-            await sendCheckpoint(client, join(folder, file), options)
+            await sendCheckpoint(client, file, options)
             recovered += 1
           } catch (error) {
             errors.push(toAriesError(error))
-            remark(`${file}: ${toAriesError(error).message}`)
+            remark(`${relative(folder, file)}: ${toAriesError(error).message}`)
           }
         })
         return { folder, workers: recovered, failed: errors.length }
