@@ -7,7 +7,7 @@ import { JOBS_LIMIT_MAX, type JobInfo } from '../../wire/job.ts'
 import { findModule } from './job-folders.ts'
 import { nextJobs } from './job-queue.ts'
 import type { JobEntry, JobTable } from './job-table.ts'
-import type { OwnJobs } from './own-jobs.ts'
+import { mayRunAgain, type OwnJobs } from './own-jobs.ts'
 
 const CHECK_INTERVAL_MS = 1_000
 /** With more nodes than this, each checks the queue less often, so that the load on the store stays the same. */
@@ -17,8 +17,6 @@ const QUEUED_MAX = 200
 /** See `QueueOptions`. */
 const PLACING_MS = 1_000
 const OVERTAKING_MS = 60_000
-/** A job that has ended its node this often is not tried again. */
-const RUNS_MAX = 5
 
 interface JobStarterInit {
   readonly node: string
@@ -78,12 +76,13 @@ export class JobStarter {
   }
 
   async #check(hinted: string | undefined): Promise<void> {
-    const { table } = this.#deps
+    const { table, own } = this.#deps
     const running = await table.list('running', JOBS_LIMIT_MAX)
     for (const entry of running) await this.#settleIfLost(entry)
     if (!this.#init.mayStart() || this.#init.room().cpu <= 0) return
     const capacity = this.#init.capacity()
-    const next = await table.queued(capacity, QUEUED_MAX)
+    // The store may have gone back to before the start of a job that runs here.
+    const next = (await table.queued(capacity, QUEUED_MAX)).filter(({ info }) => !own.has(info.id))
     if (next.length === 0) return
     const queued = new Map(next.map((entry) => [entry.info.id, entry]))
     const queue = next.map(({ info, ageMs }) => ({ ...info, ageMs }))
@@ -127,8 +126,10 @@ export class JobStarter {
   /** Marks a job as lost when its node is gone, or queues it again. */
   async #settleIfLost(entry: JobEntry): Promise<void> {
     const { info, nodeGone } = entry
-    if (info.state !== 'running' || !nodeGone || this.#deps.own.has(info.id)) return
-    const again = info.restart && info.runs - (info.drainedRuns ?? 0) < RUNS_MAX
+    // The store may have gone back to before the end of a job of this node.
+    const isGone = nodeGone || info.node === this.#init.node
+    if (info.state !== 'running' || !isGone || this.#deps.own.isUnsettled(info.id)) return
+    const again = mayRunAgain(info)
     const why = `${info.node} ended or was cut off while it ran there`
     const changed = await this.#deps.table.change(
       entry,

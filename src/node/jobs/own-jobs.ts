@@ -19,6 +19,8 @@ export const INPUT_WAIT_MS = 90_000
 const READER_WAIT_MS = 30_000
 /** At the stop of the node, how long the store may take to record the ends of the jobs. */
 const RECORD_MS = 2_000
+/** A job that has ended its node or its keeper this often is not tried again. */
+const RUNS_MAX = 5
 
 /** The environment variables of the node that a job gets. */
 const ENVIRONMENT = ['PATH', 'HOME', 'USER', 'LANG', 'LC_ALL', 'TZ', 'TMPDIR']
@@ -56,6 +58,11 @@ interface OwnJobsEvents {
   readonly jobStarted: (cpu: number) => void
 }
 
+/** Whether a job is queued again after the death of its node or its keeper. */
+export function mayRunAgain({ restart, runs, drainedRuns = 0 }: JobInfo): boolean {
+  return restart && runs - drainedRuns < RUNS_MAX
+}
+
 /** The jobs that run on this node, from their start until their end is in the store. */
 export class OwnJobs {
   readonly #deps: OwnJobsDeps
@@ -64,7 +71,7 @@ export class OwnJobs {
   readonly runner: JobRunner
   readonly #running = new Map<string, OwnJob>()
   /** Jobs whose end is not in the store yet. */
-  readonly #recording = new Set<Promise<void>>()
+  readonly #recording = new Map<Promise<void>, string>()
   #stopping = false
   #ended = 0
 
@@ -87,6 +94,11 @@ export class OwnJobs {
 
   has(id: string): boolean {
     return this.#running.has(id)
+  }
+
+  /** Whether the job runs here, or its end is not in the store yet. */
+  isUnsettled(id: string): boolean {
+    return this.has(id) || [...this.#recording.values()].includes(id)
   }
 
   /** The folder for its output. */
@@ -227,7 +239,7 @@ export class OwnJobs {
     }
     const untilMs = clock.nowMs() + this.#init.limits.graceMs + RECORD_MS
     while (this.#running.size > 0 && clock.nowMs() < untilMs) await sleep(clock, POLL_MS)
-    await Promise.race([Promise.all(this.#recording), sleep(clock, RECORD_MS)])
+    await Promise.race([Promise.all(this.#recording.keys()), sleep(clock, RECORD_MS)])
     this.#stopping = true
     await this.runner.stop()
   }
@@ -256,11 +268,11 @@ export class OwnJobs {
       this.#recording.delete(writing)
       this.#events.jobEnded()
     })
-    this.#recording.add(writing)
+    this.#recording.set(writing, id)
   }
 
   #endOf({ info, requeue, killed, why: done }: OwnJob, end: JobEnd, known: boolean): JobInfo {
-    if (!killed && (requeue || (!known && info.restart))) {
+    if (!killed && (requeue || (!known && mayRunAgain(info)))) {
       const drainedRuns = (info.drainedRuns ?? 0) + (requeue === 'drained' ? 1 : 0)
       return { ...info, state: 'queued', node: null, startedMs: null, drainedRuns }
     }

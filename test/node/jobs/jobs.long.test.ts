@@ -139,6 +139,36 @@ t.test('the keeper dies: its jobs end, and are lost or run again', async (t) => 
   t.notSame(await pids(f, again), processes.slice(2))
 })
 
+t.test('a job is lost when its keeper has died in five runs', async (t) => {
+  const f = await fixture(t)
+  const id = await f.begin('stay.ts', [], true)
+  for (let runs = 1; runs <= 5; runs++) {
+    await until(
+      `run ${runs} has begun`,
+      async () => (await f.jobs.info(id)).runs === runs && f.jobs.infos.length > 0,
+    )
+    await pids(f, id)
+    process.kill(f.jobs.infos[0]!.pid, 'SIGKILL')
+  }
+  await until('the fifth run is over', async () => {
+    const { state, runs } = await f.jobs.info(id)
+    return state !== 'running' || runs > 5
+  })
+  t.match(await f.jobs.info(id), { state: 'lost', runs: 5, why: /keeper process/ })
+})
+
+t.test('a job whose end the store has lost does not count as running', async (t) => {
+  const f = await fixture(t)
+  const id = await f.begin('stay.ts')
+  await is(f, id, 'running')
+  const running = (await f.store.job(id))!
+  await f.jobs.kill(id, 'SIGKILL')
+  await is(f, id, 'ended')
+  const row = { ...running, version: running.version + 1 }
+  t.equal(await f.store.writeJob({ row, by: { node: 'n1', incarnation: 1 } }), 'ok')
+  await is(f, id, 'lost')
+})
+
 t.test('drains do not use up the restarts of a job', async (t) => {
   const f = await fixture(t)
   const id = await f.begin('stay.ts', [], true)
