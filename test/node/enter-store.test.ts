@@ -91,6 +91,21 @@ t.test('nodes that start at the same time do not warn of each other', async (t) 
   t.match(warnings, [/^unknown nodes use the store/])
 })
 
+t.test('does not warn of a node that gossip is about to find', async (t) => {
+  const store = await storeOf(t)
+  await enter(store, mapOf('shop', 8_200), 'n2')
+  await store.register('n2', LEASE_MS)
+  const warnings: string[] = []
+  let looks = 0
+  const heard = {
+    get n2(): number {
+      return ++looks > 10 ? 1 : 0
+    },
+  }
+  await enter(store, mapOf('shop'), 'n1', heard, (_, text) => void warnings.push(text))
+  t.strictSame(warnings, [])
+})
+
 t.test('refuses another cluster of the same name', async (t) => {
   const store = await storeOf(t)
   await enter(store, mapOf('demo'), 'n1')

@@ -49,14 +49,15 @@ export async function enterStore(
   { map, self, leaseMs }: { map: ClusterMap; self: NodeEntry; leaseMs: number },
 ): Promise<void> {
   const { store, gossip, log, world } = deps
-  const untilMs = world.clock.nowMs() + leaseMs + HEARD_MS
+  const heardMs = world.clock.nowMs() + HEARD_MS
   const declared = new Map([...map.nodes, self].map((node) => [node.id, placeOf(node)]))
-  for (let tries = 1; ; tries++) {
+  for (let hasWarned = false; ; ) {
+    // A node writes its notes before it registers, so these notes have every node that was read.
+    const active = await activeNodes(store)
     const notes = await store.notes()
     const owner = clusterOf(notes)
     if (owner !== undefined && owner !== map.cluster)
       throw belongsToAnother(store, map.cluster, owner)
-    const active = await activeNodes(store)
     const unknown = active.filter((node) => {
       const place = notes.get(placeNote(node.id))
       return (place === undefined || place !== declared.get(node.id)) && !isHeard(gossip, node)
@@ -71,10 +72,11 @@ export async function enterStore(
       continue
     }
     const ids = unknown.map(({ id }) => id).join(', ')
-    if (world.clock.nowMs() >= untilMs) throw usedByUnknown(store, map.cluster, ids)
-    // A node that came between the two reads above is known at the second try.
-    if (tries === 2)
+    if (world.clock.nowMs() >= heardMs + leaseMs) throw usedByUnknown(store, map.cluster, ids)
+    if (!hasWarned && world.clock.nowMs() >= heardMs) {
+      hasWarned = true
       log.warn({ nodes: ids }, 'unknown nodes use the store; waiting for their leases to end')
+    }
     await sleep(world.clock, POLL_MS)
   }
 }
