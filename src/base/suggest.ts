@@ -16,10 +16,14 @@ function distance(a: string, b: string): number {
   return last[b.length]!
 }
 
-export function suggest(word: string, candidates: Iterable<string>): string | undefined {
+export function suggest(
+  word: string,
+  candidates: Iterable<string>,
+  editsMax = Number.POSITIVE_INFINITY,
+): string | undefined {
   const small = word.slice(0, 64).toLowerCase()
   let best: string | undefined
-  let bestDistance = Math.max(1, Math.floor(small.length / 3)) + 1
+  let bestDistance = Math.min(editsMax, Math.max(1, Math.floor(small.length / 3))) + 1
   for (const candidate of candidates) {
     const editDistance = distance(small, candidate.toLowerCase())
     if (editDistance < bestDistance) {

@@ -1,6 +1,11 @@
 /** Parses the `store` setting. */
 import { resolve } from 'node:path'
-import { isPostgres, lastingParts, parsePostgresUrl } from '../store/drivers/postgres/url.ts'
+import {
+  isPostgres,
+  lastingParts,
+  parsePostgresUrl,
+  urlWarnings,
+} from '../store/drivers/postgres/url.ts'
 
 const SQLITE = 'sqlite:'
 
@@ -22,6 +27,11 @@ export function storeProblem(text: string): string | undefined {
     }
   }
   return 'must be `sqlite:<file>` or `postgres://user:password@host/db`'
+}
+
+/** What Aries ignores in a valid store. */
+export function storeWarnings(store: string): string[] {
+  return isPostgres(store) ? urlWarnings(store).map((words) => `store ${words}`) : []
 }
 
 /** Makes the path of an SQLite file absolute, relative to `folder`. */

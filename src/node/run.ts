@@ -9,7 +9,7 @@ import { KeyRing } from '../config/key-ring.ts'
 import { ownEntry } from '../config/own-entry.ts'
 import { RESTART, type Running, type RunOptions } from '../config/running.ts'
 import type { Config, NodeEntry } from '../config/schema.ts'
-import { storeAtStart } from '../config/store.ts'
+import { storeAtStart, storeWarnings } from '../config/store.ts'
 import { adminBindOf, type OwnAddress } from '../config/text/places.ts'
 import { Gossip } from '../gossip/gossip.ts'
 import { ThreadedGossip } from '../gossip/thread/threaded-gossip.ts'
@@ -33,6 +33,7 @@ const DEV_POLL_MS = 500
 export async function runNode(options: RunOptions): Promise<Running> {
   const own = ownEntry('node', options)
   const { config, log, id, isDev } = options
+  for (const warning of storeWarnings(config.store)) log.warn(warning)
   const store = await openStore(
     {
       log: log.child({ component: 'store' }),

@@ -1,4 +1,5 @@
 import t from 'tap'
+import { storeWarnings } from '../../src/config/store.ts'
 import { lastingParts, parsePostgresUrl } from '../../src/store/drivers/postgres/url.ts'
 
 const URL_ = 'postgres://aries:secret@db/aries'
@@ -12,18 +13,29 @@ function problem(url: string): string {
   }
 }
 
-t.test('an unknown parameter is refused, with the one that was meant', async (t) => {
+t.test('a misspelt parameter is refused, with the one that was meant', async (t) => {
   const wrong: Record<string, RegExp> = {
     'sslMode=verify-full': /"sslMode"; did you mean sslmode\?/,
     'ssl_mode=require': /did you mean sslmode\?/,
     'conections=20': /did you mean connections\?/,
     'statementTimeout=500': /did you mean statementTimeoutMs\?/,
-    'schema=public': /unknown parameter "schema"$/,
+    'targetSessionAttr=any': /did you mean target_session_attrs\?/,
     'sslmode=require&sslmode=disable': /sslmode is set more than once/,
     'ssl=yes': /ssl must be true, false or no-verify/,
     'sslnegotiation=Direct': /sslnegotiation must be one of postgres, direct/,
   }
   for (const [query, words] of Object.entries(wrong)) t.match(problem(`${URL_}?${query}`), words)
+})
+
+t.test('parameters of other drivers are ignored with a warning', async (t) => {
+  const names =
+    'schema pgbouncer connection_limit pool_timeout socket_timeout sslaccept supa currentSchema binary'
+  for (const name of names.split(' ')) {
+    const url = `${URL_}?${name}=1`
+    t.same(parsePostgresUrl(url).urls, [URL_], name)
+    t.same(storeWarnings(url), [`store has the unknown parameter "${name}", which is ignored`])
+  }
+  t.same(storeWarnings(`${URL_}?sslmode=require`), [])
 })
 
 /** Of PostgreSQL 18: https://www.postgresql.org/docs/18/libpq-connect.html */
@@ -67,7 +79,9 @@ t.test('a URL may name several hosts, in both ways of libpq', async (t) => {
 })
 
 t.test('no part of a password is shown as a parameter', async (t) => {
-  t.match(problem('postgres://db/aries?user=a&password=top&secret=1'), /in a password write & as/)
+  const url = 'postgres://db/aries?user=a&password=top'
+  t.match(storeWarnings(`${url}&secret=1`), [/^((?!secret).)*in a password write & as/])
+  t.match(problem(`${url}&usr=1`), /^((?!usr).)*in a password write & as/)
   t.notMatch(problem('postgres://db/aries?user=a&password=top&secret=1'), /secret/)
 })
 

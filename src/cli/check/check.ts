@@ -6,7 +6,7 @@ import { folderProblem, reasonOf } from '../../base/files.ts'
 import { loadConfig } from '../../config/load.ts'
 import { usesAcme } from '../../config/routes.ts'
 import type { Config } from '../../config/schema.ts'
-import { sqliteFile } from '../../config/store.ts'
+import { sqliteFile, storeWarnings } from '../../config/store.ts'
 import { formatFile, Problems } from '../../config/text/problems.ts'
 import { missingFiles } from '../../front/files/missing-files.ts'
 import { checkCertificates } from '../../front/listeners/certificates.ts'
@@ -110,6 +110,7 @@ export async function check(options: ConfigOptions & { readonly json?: boolean }
     ...missingFiles(config),
     ...keyWarnings(config),
     ...jobFolderWarnings(config),
+    ...storeWarnings(config.store),
     ...openStoreWarnings(config),
     ...ownStoreWarnings(config),
     ...certificateWarnings,

@@ -122,6 +122,8 @@ const ALL_PARAMETERS = [
   ...Object.keys(FIXED_PARAMETERS),
   ...Object.keys(REFUSED_PARAMETERS),
 ]
+/** More would take `connection_limit` of Prisma for `connections`. */
+const MISSPELT_LETTERS_MAX = 2
 
 /** A URL with several hosts. With an @ after the comma, it is part of a password that has an unencoded slash. */
 const SEVERAL_HOSTS = /^(\w+:\/\/(?:[^/?#]*@)?)([^@/?#]*,[^@/?#]*)([/?#][^@]*)?$/
@@ -147,8 +149,8 @@ export interface PostgresOptions {
 
 /**
  * Parses the URL of a store. Every parameter of libpq is either supported or refused with the
- * reason, and so is one that does not exist: a misspelt `sslmode` would otherwise turn encryption
- * off. Throws an `Error` with the reason, without the password.
+ * reason, and so is one that resembles a real one: a misspelt `sslmode` would otherwise turn
+ * encryption off. Others are ignored, see `urlWarnings`. Throws an `Error` with the reason, without the password.
  */
 export function parsePostgresUrl(text: string): PostgresOptions {
   const hosts = urlsOf(text).map(optionsOf)
@@ -156,6 +158,11 @@ export function parsePostgresUrl(text: string): PostgresOptions {
 }
 
 function optionsOf(url: URL): PostgresOptions {
+  for (const name of unknownNames(url)) {
+    refuseMisspelt(url, name)
+    // The driver would take any name for one of its settings.
+    url.searchParams.delete(name)
+  }
   for (const name of new Set(url.searchParams.keys())) checkParameter(url, name)
   const take = (name: string): string | undefined => {
     const value = url.searchParams.get(name) ?? undefined
@@ -235,26 +242,47 @@ export function isPostgres(text: string): boolean {
   return /^postgres(ql)?:\/\//.test(text)
 }
 
+/** Warnings about the parameters of a valid URL that Aries ignores, such as those for Prisma or JDBC. */
+export function urlWarnings(text: string): string[] {
+  const url = urlsOf(text)[0]!
+  const names = unknownNames(url)
+  if (names.length === 0) return []
+  if (hasPassword(url))
+    return ['has an unknown parameter, which is ignored; in a password write & as %26']
+  return names.map((name) => `has the unknown parameter ${quoted(name)}, which is ignored`)
+}
+
+function unknownNames({ searchParams }: URL): string[] {
+  return [...new Set(searchParams.keys())].filter((name) => !ALL_PARAMETERS.includes(name))
+}
+
+/** An unknown name may then be the part of a password after an unencoded &, so it is not shown. */
+function hasPassword({ searchParams }: URL): boolean {
+  return searchParams.has('password') || searchParams.has('sslpassword')
+}
+
+function quoted(name: string): string {
+  return JSON.stringify(name.slice(0, 40))
+}
+
+function refuseMisspelt(url: URL, name: string): void {
+  const bare = (each: string): string => each.replaceAll(/[-_]/g, '')
+  const among = (names: string[]): string | undefined =>
+    suggest(bare(name), names.map(bare), MISSPELT_LETTERS_MAX)
+  const similar = among([...OWN_PARAMETERS, ...DRIVER_PARAMETERS]) ?? among(ALL_PARAMETERS)
+  if (similar === undefined) return
+  if (hasPassword(url)) throw new Error('has a misspelt parameter; in a password write & as %26')
+  const meant = ALL_PARAMETERS.find((each) => bare(each) === similar)
+  throw new Error(`has the unknown parameter ${quoted(name)}; did you mean ${meant}?`)
+}
+
 function checkParameter({ searchParams }: URL, name: string): void {
   const [value = '', ...more] = searchParams.getAll(name)
-  if (ALL_PARAMETERS.includes(name)) {
-    if (more.length > 0) throw new Error(`${name} is set more than once`)
-    const refused = REFUSED_PARAMETERS[name]
-    if (refused !== undefined) throw new Error(`${name} is not supported: ${refused}`)
-    const [values, why] = FIXED_PARAMETERS[name] ?? []
-    if (values && !values.test(value)) throw new Error(`${name}=${value} is not supported: ${why}`)
-    return
-  }
-  // The name may be the part of a password after an unencoded &, so it is not shown.
-  if (searchParams.has('password') || searchParams.has('sslpassword')) {
-    throw new Error('has an unknown parameter; in a password write & as %26')
-  }
-  const suggestion = suggest(name.replaceAll(/[-_]/g, ''), [
-    ...OWN_PARAMETERS,
-    ...DRIVER_PARAMETERS,
-  ])
-  const hint = suggestion === undefined ? '' : `; did you mean ${suggestion}?`
-  throw new Error(`has the unknown parameter ${JSON.stringify(name.slice(0, 40))}${hint}`)
+  if (more.length > 0) throw new Error(`${name} is set more than once`)
+  const refused = REFUSED_PARAMETERS[name]
+  if (refused !== undefined) throw new Error(`${name} is not supported: ${refused}`)
+  const [values, why] = FIXED_PARAMETERS[name] ?? []
+  if (values && !values.test(value)) throw new Error(`${name}=${value} is not supported: ${why}`)
 }
 
 function oneOf<T extends string>(
