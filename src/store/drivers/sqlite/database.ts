@@ -31,7 +31,9 @@ export function openDatabase(path: string, mode: OpenMode): DatabaseSync {
   if (mode === 'ro') return db
   try {
     enableWal(db)
-    db.exec(`PRAGMA synchronous = FULL; PRAGMA journal_size_limit = ${WAL_BYTES_KEPT}`)
+    db.exec(
+      `PRAGMA synchronous = FULL; PRAGMA secure_delete = ON; PRAGMA journal_size_limit = ${WAL_BYTES_KEPT}`,
+    )
     inTransaction(db, () => migrate(db))
   } catch (error) {
     db.close()
@@ -84,6 +86,7 @@ export class OpenFile {
 
 /** Maximum time to wait for the lock, in milliseconds. */
 const BUSY_DEADLINE_MS = 5_000
+const BRIEF_MS = 10
 const PAUSE_MIN_MS = 0.04
 const PAUSE_MAX_MS = 0.3
 /** The pause grows by this part of the time waited. */
@@ -154,6 +157,15 @@ export function retryWhileLocked<T>(call: () => T): T {
       pause(pauseMs * (0.5 + Math.random()))
     }
   }
+}
+
+/** Repeats `call` until it has got the locks that it needs, but not for so long that commits wait noticeably. */
+export function repeatBriefly(call: () => boolean): boolean {
+  for (const untilMs = performance.now() + BRIEF_MS; performance.now() < untilMs; ) {
+    if (call()) return true
+    pause(PAUSE_MAX_MS * (0.5 + Math.random()))
+  }
+  return false
 }
 
 function pause(ms: number): void {

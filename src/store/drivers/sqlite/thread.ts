@@ -3,6 +3,7 @@ import { type MessagePort, parentPort, workerData } from 'node:worker_threads'
 import { StoreRefusal } from '../../common.ts'
 import type { NodeRecord } from '../../store.ts'
 import { failureOf, OpenFile, openDatabase, retryWhileLocked } from './database.ts'
+import { Eraser } from './eraser.ts'
 import { EvictionWatch } from './eviction-watch.ts'
 import { type Call, type FromThread, run, type ThreadInit, type ToThread } from './ipc.ts'
 import type { LoadedSlice } from './loads.ts'
@@ -23,7 +24,8 @@ function serve(port: MessagePort, { path, mode, pollMs, beside }: ThreadInit): v
   const db = openDatabase(path, mode)
   const file = new OpenFile(path)
   const reads = new Reads(db, file, () => openDatabase(path, 'ro'))
-  const writes = new Writes(db, file, reads)
+  const eraser = new Eraser(db)
+  const writes = new Writes(db, file, reads, eraser)
   const nodes = (): NodeRecord[] => retryWhileLocked(() => reads.nodes())
   const watch = new EvictionWatch({ path, nodes, pollMs }, (node) =>
     port.postMessage({ evicted: node } satisfies FromThread),
@@ -46,6 +48,7 @@ function serve(port: MessagePort, { path, mode, pollMs, beside }: ThreadInit): v
     else {
       watch.stop()
       reads.close()
+      eraser.close()
       db.close()
       port.close()
     }

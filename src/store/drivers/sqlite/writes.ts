@@ -7,8 +7,10 @@ import type {
   JobWrite,
   JobWriteResult,
   NodeIncarnation,
+  NodeRecord,
 } from '../../store.ts'
 import { inTransaction, type OpenFile } from './database.ts'
+import type { Eraser } from './eraser.ts'
 import { type Batch, type Call, type Commit, run } from './ipc.ts'
 import { JobWrites } from './jobs.ts'
 import type { Reads } from './reads.ts'
@@ -18,6 +20,7 @@ export class Writes extends JobWrites {
   readonly #db: DatabaseSync
   readonly #file: OpenFile
   readonly #reads: Reads
+  readonly #eraser: Eraser
   readonly #addNote: StatementSync
   readonly #changeNote: StatementSync
   readonly #register: StatementSync
@@ -33,11 +36,12 @@ export class Writes extends JobWrites {
   readonly #deleteSections: StatementSync
   readonly #raiseLastEpoch: StatementSync
 
-  constructor(db: DatabaseSync, file: OpenFile, reads: Reads) {
+  constructor(db: DatabaseSync, file: OpenFile, reads: Reads, eraser: Eraser) {
     super(db)
     this.#db = db
     this.#file = file
     this.#reads = reads
+    this.#eraser = eraser
     this.#addNote = db.prepare('INSERT INTO aries_meta VALUES (?, ?) ON CONFLICT DO NOTHING')
     this.#changeNote = db.prepare('UPDATE aries_meta SET value = ? WHERE name = ? AND value = ?')
     this.#register = db.prepare(
@@ -105,6 +109,8 @@ export class Writes extends JobWrites {
   }
 
   register(node: string, leaseMs: number): Incarnation {
+    // The node may have been killed between a removal and its erasure.
+    this.#eraser.eraseSoon()
     return Number(this.#register.get(node, Date.now() + leaseMs)?.['incarnation'])
   }
 
@@ -120,7 +126,11 @@ export class Writes extends JobWrites {
     by?: NodeIncarnation,
   ): boolean {
     if (by && !this.#reads.isActive(by.node, by.incarnation)) return false
-    return this.#end.run(status, node, incarnation).changes === 1
+    const hasEnded = this.#end.run(status, node, incarnation).changes === 1
+    const isServing = (each: NodeRecord): boolean =>
+      each.status === 'active' && each.leaseLeftMs > 0
+    if (status === 'left' && !this.#reads.nodes().some(isServing)) this.#eraser.rebuildAtClose()
+    return hasEnded
   }
 
   writeJob(write: JobWrite): JobWriteResult {
@@ -160,6 +170,7 @@ export class Writes extends JobWrites {
       applied.push(row !== undefined)
       if (row === undefined) continue
       const worker = row['id'] as number
+      if (change.ends || change.remove.length > 0) this.#eraser.eraseSoon()
       if (change.ends) {
         this.#deleteSections.run(worker)
         this.#delete.run(worker)
