@@ -14,6 +14,8 @@ export interface ProxiedPeer {
   readonly remotePort: number
   readonly localAddress: string
   readonly localPort: number
+  /** Set if the proxy says that it has ended the client's TLS. */
+  readonly usesTls?: true
 }
 
 /**
@@ -34,6 +36,9 @@ const V2_REST_BYTES_MAX = 4_096
 export const PROXY_HEADER_BYTES_MAX = V2_HEAD_BYTES + V2_REST_BYTES_MAX
 
 const TLV_CRC32C = 0x03
+/** Its first byte has flags. Proxies also send it for clients without TLS. */
+const TLV_SSL = 0x20
+const CLIENT_SSL = 0x01
 /** Length of the addresses by family and transport: TCP over IPv4, IPv6 and UNIX sockets. */
 const V2_ADDRESS_BYTES = new Map([
   [0x11, 12],
@@ -108,8 +113,9 @@ function parseV2(bytes: Buffer): ProxyHeader | undefined {
   }
   if (addressBytes === undefined) throw fault('a PROXY header is not of a TCP connection')
   if (rest < addressBytes) throw fault('a PROXY header is too short for its addresses')
-  checkTlvs(header, V2_HEAD_BYTES + addressBytes)
-  return { bytes: used, peer: kind === 0x31 ? undefined : peerIn(header, kind === 0x11 ? 4 : 16) }
+  const said = readTlvs(header, V2_HEAD_BYTES + addressBytes)
+  if (kind === 0x31) return { bytes: used, peer: undefined }
+  return { bytes: used, peer: { ...peerIn(header, kind === 0x11 ? 4 : 16), ...said } }
 }
 
 function peerIn(header: Buffer, size: number): ProxiedPeer {
@@ -122,8 +128,9 @@ function peerIn(header: Buffer, size: number): ProxiedPeer {
   }
 }
 
-/** TLVs must fill the header exactly. Only the checksum is evaluated. */
-function checkTlvs(header: Buffer, from: number): void {
+/** TLVs must fill the header exactly. Only the checksum and the use of TLS are evaluated. */
+function readTlvs(header: Buffer, from: number): Pick<ProxiedPeer, 'usesTls'> {
+  let usesTls = false
   let at = from
   while (at < header.length) {
     if (at + 3 > header.length) throw fault('a PROXY header ends in a TLV')
@@ -137,9 +144,10 @@ function checkTlvs(header: Buffer, from: number): void {
       if (crc32c(whole) !== header.readUInt32BE(at + 3)) {
         throw fault('a PROXY header has a wrong checksum')
       }
-    }
+    } else if (header[at] === TLV_SSL && length > 0) usesTls = (header[at + 3]! & CLIENT_SSL) !== 0
     at = end
   }
+  return usesTls ? { usesTls } : {}
 }
 
 /** CRC-32C (RFC 3720, appendix B.4). */

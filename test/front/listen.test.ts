@@ -53,7 +53,14 @@ t.test('a probe finds free ports, and names an address that is not available', a
 t.test('listeners change as a whole or not at all; connections stay', async (t) => {
   let clients = 0
   const listeners = new Listeners(
-    { transport, log, stats: emptyStats(), onClient: () => void clients++, onGone: () => {} },
+    {
+      transport,
+      log,
+      stats: emptyStats(),
+      onClient: () => void clients++,
+      onGone: () => {},
+      handshakeTimeoutMs: () => 1,
+    },
     { inherited: [] },
   )
   t.teardown(() => listeners.close())

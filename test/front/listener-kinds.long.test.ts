@@ -11,6 +11,7 @@ import {
   writeFileSync,
 } from 'node:fs'
 import { createServer as createHttp, request } from 'node:http'
+import { connect as connectHttp2 } from 'node:http2'
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -19,6 +20,7 @@ import { fileURLToPath } from 'node:url'
 import t, { type Test } from 'tap'
 import { proxyHeader } from '../../src/net/proxy-protocol.ts'
 import { until } from '../helpers/until.ts'
+import { ask as askHttp2 } from './http2/harness.ts'
 import { startFront } from './start.ts'
 import { StubMembership, testConfig } from './stubs.ts'
 
@@ -284,4 +286,54 @@ t.test('a port that routes by server name passes silent clients on to its upstre
   t.equal(slow.bytesRead, 0)
   t.equal(await all(connectTls({ socket: late, servername: 'shop.example', ca: ca! })), 'named')
   t.equal(front.stats().sniFailures, 0)
+})
+
+t.test('behind a balancer that ends TLS, the listener or the PROXY header says so', async (t) => {
+  const proxyProtocol = { from: ['127.0.0.0/8'] }
+  const upstreams = [await whoServer(t)]
+  const config = (scheme?: string) =>
+    testConfig({
+      listeners: [
+        { http: '127.0.0.1:0', proxyProtocol, http2: true },
+        { http: '127.0.0.2:0', scheme },
+      ],
+      routes: [
+        { path: '/secret', scheme: 'https', respond: { body: 'secret' } },
+        { path: '/*', upstreams },
+      ],
+    })
+  const { front } = await startFront(t, new StubMembership(), config('https'))
+  const [proxied, told] = front.addresses()
+  const dial = ({ host, port }: At, first: Buffer | string = ''): Socket => {
+    const socket = connect(port, host)
+    t.teardown(() => socket.destroy())
+    socket.write(first)
+    return socket
+  }
+  const ask = async (socket: Socket, path = '/'): Promise<string> => {
+    socket.write(GET.replace('/', path))
+    return bodyOf(await all(socket))
+  }
+  const withTlv = (hex: string): Buffer => {
+    const header = Buffer.concat([proxyHeader('v2', PEER), Buffer.from(hex, 'hex')])
+    header.writeUInt16BE(header.length - 16, 14)
+    return header
+  }
+  // As HAProxy writes it: the flags, the result of the check, and the version of TLS.
+  const secure = withTlv('20000f0100000000210007544c5376312e33')
+  t.equal(await ask(dial(proxied!, secure)), '192.0.2.7 https')
+  t.equal(await ask(dial(proxied!, secure), '/secret'), 'secret')
+  for (const tlv of ['', '2000050000000001', '200000', '2000000100026832']) {
+    t.equal(await ask(dial(proxied!, withTlv(tlv))), '192.0.2.7 http', `TLVs: ${tlv}`)
+  }
+  const http2 = connectHttp2('http://a', { createConnection: () => dial(proxied!, secure) })
+  t.teardown(() => http2.destroy())
+  t.match(await askHttp2(http2, { ':path': '/' }), { body: '192.0.2.7 https' })
+
+  t.match(await ask(dial(told!)), / https$/)
+  const kept = dial(told!, 'GET /secret HTTP/1.1\r\nHost: a\r\n\r\n')
+  await once(kept, 'data')
+  await front.setConfig(config())
+  await until('connections of the earlier setting end', () => kept.readableEnded || kept.closed)
+  t.match(await ask(dial(told!)), / http$/)
 })

@@ -242,7 +242,7 @@ t.test('notices an HTTP/2 client that disappears', async (t) => {
 
 t.test('notices at once when a client leaves during the handshake', async (t) => {
   const { port, front } = await start(t, { certificates: [pair('shop')] })
-  // The handshake may take ten seconds.
+  // Much less than `headTimeoutMs`.
   const soonMs = 5_000
   for (const [index, begun] of ['', '\x16\x03\x01\x02\0\x01'].entries()) {
     const client = connectPlain({ port, host: '127.0.0.1', allowHalfOpen: true })
@@ -403,4 +403,37 @@ t.test('verifies client certificates', async (t) => {
     const again = await visit(required, client, session)
     t.match(again, { isResumed: true, status: '200', text: /"subject":"CN=front.example"/ })
   }
+})
+
+t.test('a handshake may take as long as `headTimeoutMs`, also after a reload', async (t) => {
+  const config = (headTimeoutMs: number) =>
+    testConfig({
+      front: { headTimeoutMs },
+      listeners: [false, true].map((redirectHttp, i) => ({
+        http: `127.0.0.${i + 1}:0`,
+        tls: { certificates: [pair('shop')], redirectHttp },
+      })),
+      routes: [{ path: '/*', respond: { body: 'https' } }],
+    })
+  const { front } = await startFront(t, new StubMembership(), config(60_000))
+  const dial = () =>
+    Promise.all(
+      front.addresses().map(async ({ host, port }) => {
+        const socket = connectPlain(port, host).on('error', () => {})
+        t.teardown(() => socket.destroy())
+        // Clients are accepted in order, so the first one was when the second one is served.
+        await open(t, port, 'shop.example', { host })
+        return socket
+      }),
+    )
+  const patient = await dial()
+  await front.setConfig(config(2_000))
+  const served = await open(t, front.addresses()[0]!.port, 'shop.example')
+  const late = await dial()
+  for (const socket of late) socket.resume().write('\x16\x03\x01\x02\0\x01', 'latin1')
+  await until('late ones are closed', () => late.every(({ closed }) => closed), 8_000)
+  await until('they are counted', () => front.stats().tlsFailures === 2)
+  t.match(await ask(served), / 200 /, 'the limit ends with the handshake')
+  for (const socket of patient)
+    t.match(await ask(await open(t, 0, 'shop.example', { socket })), / 200 /)
 })

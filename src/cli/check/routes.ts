@@ -60,7 +60,11 @@ function impossible(
   if (user !== undefined) {
     return `a login sets the header ${user}, but only when the route is known`
   }
-  const schemes = listeners.flatMap((one) => ('http' in one ? [one.tls ? 'https' : 'http'] : []))
+  const schemes = listeners.flatMap((one) => {
+    if (!('http' in one)) return []
+    if (one.tls || one.scheme) return ['https']
+    return one.proxyProtocol ? ['http', 'https'] : ['http']
+  })
   if (route.scheme && !schemes.includes(route.scheme) && front.trustedProxies.length === 0) {
     return `no listener accepts ${route.scheme}, and no trusted proxy (front.trustedProxies) can report it`
   }

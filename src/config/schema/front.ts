@@ -56,7 +56,7 @@ export const frontSchema = z
     headTimeoutMs: ms
       .default(15_000)
       .describe(
-        'Maximum time in milliseconds from the first to the last byte of a request head. Protects against clients that send slowly on purpose.',
+        'Maximum time in milliseconds from the first to the last byte of a request head, and for a TLS handshake. Protects against clients that send slowly on purpose.',
       ),
     idleTimeoutMs: ms
       .default(75_000)

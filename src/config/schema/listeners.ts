@@ -165,6 +165,12 @@ export const listenerSchema = z.union([
           'Address to accept HTTP and WebSocket: `host:port`, `0.0.0.0:80` for every IPv4 address, or `unix:PATH` for a Unix socket.',
         ),
       tls: tlsSchema.optional(),
+      scheme: z
+        .enum(['https'])
+        .optional()
+        .describe(
+          '`https`: a TCP balancer before the listener ends the TLS of all its clients, so their requests count as HTTPS. Absent: only requests with `tls`, and those of which a PROXY header or a trusted proxy says so.',
+        ),
       http2: z
         .boolean()
         .optional()

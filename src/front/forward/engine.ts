@@ -9,7 +9,7 @@ import { Deadlines } from '../../net/time.ts'
 import { HEADER } from '../../wire/headers.ts'
 import type { Links } from '../../wire/links.ts'
 import { readFirst } from '../listeners/first-bytes.ts'
-import { withSocket } from '../listeners/intake.ts'
+import { closeIfNameless, withSocket } from '../listeners/intake.ts'
 import type { Admission } from '../listeners/listeners.ts'
 import { RequestIds } from '../plan/client-request.ts'
 import { fieldLines } from '../plan/field-lines.ts'
@@ -154,9 +154,14 @@ export class Engine implements ClientTracker {
       this.#clients.add(client)
       stats.connections++
     }
-    // node:http2 requires a socket of Node.
-    if (http2) withSocket(socket, (own) => add(new Http2Connection(this.#context, own, admission)))
-    else add(new Http1Connection(this.#context, socket, admission))
+    if (!http2) {
+      add(new Http1Connection(this.#context, socket, admission))
+      return
+    }
+    // node:http2 requires a socket of Node, which reads the address anew.
+    withSocket(socket, (own) => {
+      if (!closeIfNameless(own)) add(new Http2Connection(this.#context, own, admission))
+    })
   }
 
   /**

@@ -2,6 +2,7 @@ import { plainAddress } from '../../base/address.ts'
 import type { Connection } from '../../net/connection.ts'
 import { peerOf } from '../../net/proxy-protocol.ts'
 import { identityOf } from '../listeners/client-auth.ts'
+import { knownPeer } from '../listeners/intake.ts'
 import type { Admission } from '../listeners/listeners.ts'
 import type { Sender } from '../plan/client-request.ts'
 import { ConnectionLogin } from '../plan/connection-login.ts'
@@ -43,8 +44,10 @@ export class Peer implements Sender {
     this.init = engine.init
     this.socket = socket
     this.address = plainAddress(socket.remoteAddress ?? '')
-    this.scheme = 'encrypted' in socket ? 'https' : 'http'
-    this.identity = this.scheme === 'https' ? identityOf(socket) : undefined
+    const isEncrypted = 'encrypted' in socket
+    const usesTls = isEncrypted || admission.isHttps || knownPeer(socket)?.usesTls
+    this.scheme = usesTls ? 'https' : 'http'
+    this.identity = isEncrypted ? identityOf(socket) : undefined
     this.lines = forwardedLines(this.address, this.scheme)
     this.renew()
     const untilMs = this.identity?.untilMs

@@ -1,6 +1,5 @@
 import { AriesError } from '../../base/errors.ts'
 import type { Connection } from '../../net/connection.ts'
-import { afterRunning } from '../../net/time.ts'
 
 interface FirstBytesLimits {
   readonly bytesMax: number
@@ -34,7 +33,7 @@ export function readFirst<T extends { readonly used: number }>(
   }
   const fail = (why: string): void => finish(new AriesError('ARIES_E_BAD_REQUEST', why))
   const startTimer = (ms: number): (() => void) =>
-    afterRunning(ms, () => fail(`${what} did not arrive within ${ms} ms`))
+    afterReading(ms, () => fail(`${what} did not arrive within ${ms} ms`))
   const read = (chunk: Buffer): void => {
     if (bytes.length === 0 && idleTimeoutMs !== timeoutMs) {
       stopTimer()
@@ -55,4 +54,16 @@ export function readFirst<T extends { readonly used: number }>(
   let stopTimer = startTimer(idleTimeoutMs)
   socket.on('data', read).on('end', left).on('close', left)
   socket.resume()
+}
+
+/** Calls `expired` after `ms`, but first reads what arrived while the event loop was blocked. Returns a function that cancels it. */
+function afterReading(ms: number, expired: () => void): () => void {
+  let last: NodeJS.Immediate | undefined
+  const timer = setTimeout(() => {
+    last = setImmediate(expired)
+  }, ms)
+  return () => {
+    clearTimeout(timer)
+    clearImmediate(last)
+  }
 }

@@ -129,7 +129,7 @@ export function withSocket(connection: Connection, use: (socket: Socket) => void
   const peer = knownPeer(connection)
   asSocket(connection, (socket) => {
     if (peer !== undefined && socket !== connection) setPeer(socket, peer)
-    if (!closeIfNameless(socket)) use(socket)
+    use(socket)
   })
 }
 

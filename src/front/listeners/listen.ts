@@ -36,6 +36,8 @@ export interface ListenerAddress {
   readonly worker: WorkerListener | undefined
   /** Undefined: connections are not encrypted. */
   readonly tls: TlsTerms | undefined
+  /** Clients use TLS, which a balancer before the listener ends. */
+  readonly isHttps?: boolean
   /** Whether HTTP/2 is supported: with TLS by ALPN, without TLS by prior knowledge. */
   readonly http2: boolean
 }
@@ -116,6 +118,7 @@ export function parseListener(listener: Listener, all: readonly Listener[] = [])
     upstreams,
     worker,
     tls: undefined,
+    isHttps: 'http' in listener && listener.scheme === 'https',
     http2,
   }
 }

@@ -14,12 +14,14 @@ import { inodeOf, removeSocket } from './unix-socket.ts'
 export interface Admission {
   /** The rules have changed, so these connections may begin no more requests. */
   isOver: boolean
+  /** See `ListenerAddress`. */
+  readonly isHttps?: boolean
 }
 
 /** Time in which the clients of a removed listener may send a last request. */
 const REMOVED_GRACE_MS = 2_000
 
-interface ListenersDeps {
+interface ListenersDeps extends Pick<TlsDeps, 'handshakeTimeoutMs'> {
   readonly transport: Transport
   readonly log: Logger
   /** A client connected to `address`, which has the current configuration. */
@@ -148,8 +150,8 @@ export class Listeners {
   }
 
   #createEntrance(address: ListenerAddress): Entrance {
-    const { log, stats, onClient, transport } = this.#deps
-    const admission = { isOver: false }
+    const { log, stats, onClient, transport, handshakeTimeoutMs } = this.#deps
+    const admission = { isOver: false, isHttps: address.isHttps === true }
     const admit = (client: Connection): void => {
       if (admission.isOver) client.destroy()
       else if (!closeIfNameless(client)) onClient(client, entrance.address, admission)
@@ -157,6 +159,7 @@ export class Listeners {
     const tls = new TlsTerminator({
       log,
       stats,
+      handshakeTimeoutMs,
       onClient: (socket) => {
         if (socket.alpnProtocol !== 'h2') transport.readFor(socket)
         admit(socket)
@@ -198,8 +201,8 @@ function configure(entrance: Entrance, address: ListenerAddress): void {
 }
 
 /** The rules that are checked once for each connection, when it begins. */
-function rulesOf({ proxies, tls }: ListenerAddress): unknown {
-  return [proxies?.from, tls?.minVersion, tls?.clientAuth]
+function rulesOf({ proxies, tls, isHttps }: ListenerAddress): unknown {
+  return [proxies?.from, tls?.minVersion, tls?.clientAuth, isHttps]
 }
 
 async function close({ sockets }: Open): Promise<void> {

@@ -22,8 +22,8 @@ import { readFirst } from './first-bytes.ts'
 import { knownPeer, setPeer } from './intake.ts'
 import { redirectPlain, refusePlain } from './plain-http.ts'
 
-/** A handshake takes a few round trips, so slower clients are disconnected. */
-const HANDSHAKE_TIMEOUT_MS = 10_000
+/** For the timers of a handshake's steps. `accept` limits the whole, because a server of Node cannot change its limit. */
+const UNLIMITED_MS = 2 ** 31 - 1
 /** Most concurrent handshakes. Further connections are closed. */
 const HANDSHAKES_MAX = 2_000
 /** Protocols inside TLS, the preferred one first. */
@@ -32,6 +32,8 @@ const PROTOCOLS = ['h2', 'http/1.1', 'http/1.0']
 export interface TlsDeps {
   readonly log: Logger
   readonly stats: Pick<ShardStats, 'tlsFailures'>
+  /** The time that a handshake may take from now on. */
+  readonly handshakeTimeoutMs: () => number
   /** The handshake has succeeded. */
   readonly onClient: (socket: TLSSocket) => void
 }
@@ -55,7 +57,8 @@ export class TlsTerminator {
   #contexts = new Map<string, NameContext>()
   /** Some names have a server of their own. It is chosen after the ClientHello was read. */
   #hasServers = false
-  #handshakes = 0
+  /** The raw connection of each running handshake → the function that ends its time limit. */
+  readonly #handshakes = new Map<Socket | undefined, () => void>()
   #http2 = true
   #whenSettled: (() => void)[] = []
 
@@ -71,7 +74,7 @@ export class TlsTerminator {
       // A client that supports none of them gets an alert (RFC 7301 §3.2).
       ALPNCallback: ({ protocols }) =>
         PROTOCOLS.find((one) => protocols.includes(one) && (this.#http2 || one !== 'h2')),
-      handshakeTimeout: HANDSHAKE_TIMEOUT_MS,
+      handshakeTimeout: UNLIMITED_MS,
       // Requests of clients without a valid certificate are answered with the reason.
       rejectUnauthorized: false,
       SNICallback: (name, done) => done(null, this.#contextFor(name)?.context),
@@ -84,13 +87,11 @@ export class TlsTerminator {
       if (peer) setPeer(socket, peer)
       this.#clientChecks?.finish(socket, raw)
       deps.onClient(socket)
-      this.#handshakeEnded()
+      this.#handshakes.get(raw)?.()
     })
     server.on('tlsClientError', (error: NodeJS.ErrnoException, socket) => {
-      this.#handshakeEnded()
       const raw = rawOf(socket)
       if (error.code === 'ERR_SSL_HTTP_REQUEST' && raw !== undefined) refusePlain(raw)
-      // Node does not close the socket when the client is silent.
       else socket.destroy()
       deps.stats.tlsFailures++
       deps.log.debug({ why: error.message }, 'TLS handshake failed')
@@ -151,12 +152,12 @@ export class TlsTerminator {
 
   /** The encrypted connection keeps the client address that a proxy reported for `socket`. */
   accept(socket: Socket): void {
-    if (this.#handshakes >= HANDSHAKES_MAX) {
+    if (this.#handshakes.size >= HANDSHAKES_MAX) {
       this.#deps.stats.tlsFailures++
       socket.destroy()
       return
     }
-    this.#handshakes++
+    this.#beginHandshake(socket)
     if (this.#clientChecks?.begin(socket) === true) this.#endSessions()
     // Does not keep a stopping shard alive.
     socket.unref()
@@ -184,13 +185,11 @@ export class TlsTerminator {
       if (read instanceof AriesError) {
         this.#deps.stats.tlsFailures++
         socket.destroy()
-        this.#handshakeEnded()
         return
       }
       if ('plain' in read) {
         if (this.#terms?.redirectHttp === true) redirectPlain(socket, read.plain)
         else refusePlain(socket)
-        this.#handshakeEnded()
         return
       }
       const { alpn = [], serverName = '' } = read.hello ?? {}
@@ -207,26 +206,29 @@ export class TlsTerminator {
   #answer(socket: Socket, secureContext: SecureContext): void {
     const options = { isServer: true, secureContext, ALPNProtocols: [CHALLENGE_PROTOCOL] }
     const secured = new TLSSocket(socket, options)
-    const timer = setTimeout(() => secured.destroy(), HANDSHAKE_TIMEOUT_MS)
     secured.on('error', () => secured.destroy())
     secured.once('secure', () => secured.end())
-    secured.once('close', () => {
-      clearTimeout(timer)
-      this.#handshakeEnded()
-    })
     secured.resume()
   }
 
   /** Resolves when no handshake is running. */
   settled(): Promise<void> {
-    if (this.#handshakes === 0) return Promise.resolve()
+    if (this.#handshakes.size === 0) return Promise.resolve()
     return new Promise((resolve) => this.#whenSettled.push(resolve))
   }
 
-  #handshakeEnded(): void {
-    this.#handshakes--
-    if (this.#handshakes > 0) return
-    for (const resolve of this.#whenSettled.splice(0)) resolve()
+  /** Counts the handshake until it succeeds or its connection closes, and limits its time. */
+  #beginHandshake(socket: Socket): void {
+    const timer = setTimeout(() => socket.destroy(), this.#deps.handshakeTimeoutMs()).unref()
+    const end = (): void => {
+      clearTimeout(timer)
+      socket.off('close', end)
+      this.#handshakes.delete(socket)
+      if (this.#handshakes.size > 0) return
+      for (const resolve of this.#whenSettled.splice(0)) resolve()
+    }
+    socket.on('close', end)
+    this.#handshakes.set(socket, end)
   }
 
   /** Undefined: the default certificates of the listener. */
@@ -238,7 +240,7 @@ export class TlsTerminator {
 
 const HELLO_LIMITS = {
   bytesMax: CLIENT_HELLO_BYTES_MAX,
-  timeoutMs: HANDSHAKE_TIMEOUT_MS,
+  timeoutMs: UNLIMITED_MS,
   what: 'the ClientHello',
 }
 

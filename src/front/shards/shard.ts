@@ -3,6 +3,7 @@
  * gossip and no user code.
  */
 
+import { setTimeout as sleep } from 'node:timers/promises'
 import { toAriesError } from '../../base/errors.ts'
 import { Tokens } from '../../base/keys.ts'
 import type { Logger } from '../../base/log.ts'
@@ -173,6 +174,7 @@ export class Shard {
         transport,
         log,
         stats,
+        handshakeTimeoutMs: () => this.#config.front.headTimeoutMs,
         onGone: (admission) => this.#engine.dismiss(admission),
         onClient: (socket, address, admission) => {
           const { upstreams, worker, tls, http2 } = address
@@ -280,7 +282,9 @@ export class Shard {
     const isReplaced = spreadMs !== undefined
     const untilMs = performance.now() + graceMs
     const handshakesOver = this.#listeners.close(isReplaced)
-    if (isReplaced) await handshakesOver
+    // A silent client must not use up the time that the others need to move.
+    if (isReplaced)
+      await Promise.race([handshakesOver, sleep(graceMs / 2, undefined, { ref: false })])
     const leftMs = Math.max(0, untilMs - performance.now())
     const lastingMs = isReplaced ? leftMs : Math.min(leftMs, LASTING_GRACE_MS)
     const dismissed = isReplaced && this.#sessions.dismiss(Math.min(spreadMs, leftMs))
