@@ -2,7 +2,7 @@
 
 import { has } from '../config/wrangler/compatibility.ts'
 import { ENTRY_CLASS } from '../config/wrangler/project.ts'
-import { setHeader } from '../worker/request.ts'
+import { clientOf, setHeader } from '../worker/request.ts'
 import { SURVIVES_ERRORS, type Task } from '../worker/task.ts'
 import type { WorkerClass } from '../worker/worker.ts'
 import { isForWebSocket } from '../worker/workers.ts'
@@ -66,9 +66,8 @@ export function runProject(project: Readonly<Record<string, unknown>>): RunningP
     exports[name] = entrypointExport(name)
   }
   const task: Task = async (request, ctx) => {
-    // Set by the front, so it can be trusted.
-    const [client] = request.headers.get('x-forwarded-for')?.split(',') ?? []
-    if (client) setHeader(request, 'cf-connecting-ip', client.trim())
+    const client = clientOf(request)
+    if (client) setHeader(request, 'cf-connecting-ip', client)
     if (isForWebSocket(request) && settings.bundle.main !== undefined) {
       return ctx.workers.get(ENTRY_CLASS, ctx.node).fetch(request)
     }

@@ -35,6 +35,8 @@ export const HEADER = {
   chain: 'aries-chain',
   /** To a pool or host: who sent the `Idempotency-Key` (see `formatHolder`). */
   holder: 'aries-holder',
+  /** To a pool or host: the address of a client behind a trusted proxy. It may have written the start of `X-Forwarded-For`. */
+  client: 'aries-client',
   /** To a pool or host: the name of the task. */
   task: 'aries-task',
   /**

@@ -7,7 +7,7 @@ import { Readable } from 'node:stream'
 import { markAsUncloneable } from 'node:worker_threads'
 import { AriesError } from '../base/errors.ts'
 import { dropped, release } from '../base/garbage.ts'
-import { schemeOf } from '../wire/headers.ts'
+import { HEADER, schemeOf } from '../wire/headers.ts'
 import { isInnerHeader } from '../wire/http1/fields.ts'
 import { delegate } from './delegate.ts'
 
@@ -273,6 +273,13 @@ class LeanRequest {
     request.#headers = undefined
   }
 
+  /** The address of the client, as the front knows it. */
+  static clientOf(request: Request): string | undefined {
+    if (!(#parts in request)) return undefined
+    const { headers } = request.#parts
+    return headers.list(HEADER.client) ?? headers.list('x-forwarded-for')?.split(',', 1)[0]
+  }
+
   /** Whether the request is the received one, not one that the author derived from it. */
   static isReceived(request: Request): boolean {
     return #parts in request
@@ -455,6 +462,7 @@ function clientGone(): DOMException {
 export const ReceivedRequest = LeanRequest as unknown as new (parts: RequestParts) => Request
 
 export const {
+  clientOf,
   isReceived,
   receivedBody,
   partsOf,

@@ -209,7 +209,10 @@ export class ClientRequest extends ParsedRequest implements RequestHead {
     out += this.#aboutClient()
     if (this.upgrade !== undefined) out += `Connection: Upgrade\r\nUpgrade: ${this.upgrade}\r\n`
     if (target.lines !== undefined) out += target.lines
-    if (target.process !== undefined) out += this.#holderLine()
+    if (target.process !== undefined) {
+      out += this.#holderLine()
+      if (this.sender.trust !== undefined) out += `${HEADER.client}: ${this.remoteAddress}\r\n`
+    }
     if (target.token && !isAuthenticated) out += `${HEADER.auth}: ${target.token}\r\n`
     return `${out}\r\n`
   }
