@@ -8,6 +8,7 @@ import t, { type Test } from 'tap'
 import { request } from 'undici'
 import { answerTo } from '../../src/base/file-conditions.ts'
 import { acceptedCodings } from '../../src/front/compression/codings.ts'
+import { LEAVE_ROOT, publicFolder } from '../helpers/other-user.ts'
 import { until } from '../helpers/until.ts'
 import { ask as askHttp2, session } from './http2/harness.ts'
 import { KeptConnection, startFront } from './start.ts'
@@ -175,17 +176,16 @@ t.test('sends precompressed files to clients that accept them', async (t) => {
 })
 
 t.test('files that the process cannot read get 404', (t) => {
-  const folder = t.testdir({ 'closed.txt': '', 'app.js': '', 'app.js.gz': '' })
+  const folder = publicFolder(t, 'closed.txt', 'app.js', 'app.js.gz')
   for (const name of ['closed.txt', 'app.js.gz']) chmodSync(join(folder, name), 0)
   const finder = new URL('../../src/front/files/file-finder.ts', import.meta.url)
   const code = `
     import { FileFinder } from '${finder}'
+    ${LEAVE_ROOT}
     const finder = new FileFinder({ files: '${folder}', index: 'index.html' })
     const found = await Promise.all(['/closed.txt', '/app.js'].map((name) => finder.find(name)))
     console.log(found.map((file) => file?.compressed.size))`
-  // Root can read all files.
-  const user = process.getuid?.() === 0 ? { uid: 65_534 } : {}
-  const { stdout } = spawnSync(process.execPath, ['--input-type=module', '--eval', code], user)
+  const { stdout } = spawnSync(process.execPath, ['--input-type=module', '--eval', code])
   t.equal(String(stdout), '[ undefined, 0 ]\n')
   t.end()
 })

@@ -1,37 +1,23 @@
 import { execFileSync } from 'node:child_process'
-import { chmodSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { dirname, join } from 'node:path'
-import t, { type Test } from 'tap'
+import { chmodSync } from 'node:fs'
+import { join } from 'node:path'
+import t from 'tap'
 import { cleanEnv } from '../cli/aries.ts'
+import { LEAVE_ROOT, publicFolder } from '../helpers/other-user.ts'
 
 const MODULE = new URL('../../src/front/files/missing-files.ts', import.meta.url).href
-const NOBODY = 65_534
 
 /** What a front finds as a user whom the modes of files stop. */
 function foundBy(routes: readonly object[], file = '/config/aries.yaml'): unknown {
-  // The other user may not reach the checkout, so the process changes its user after the import.
   const script = `import { missingFiles } from '${MODULE}'
-if (process.getuid?.() === 0) process.setuid(${NOBODY})
+${LEAVE_ROOT}
 console.log(JSON.stringify(missingFiles(${JSON.stringify({ routes, file })})))`
   const args = ['--input-type=module', '-e', script]
   return JSON.parse(String(execFileSync(process.execPath, args, { env: cleanEnv() })))
 }
 
-/** A folder that every user reaches, which that of a checkout may not be. */
-function folderWith(t: Test, ...files: readonly string[]): string {
-  const folder = mkdtempSync(join(tmpdir(), 'aries-missing-'))
-  t.teardown(() => rmSync(folder, { recursive: true }))
-  chmodSync(folder, 0o755)
-  for (const file of files) {
-    mkdirSync(dirname(join(folder, file)), { recursive: true })
-    writeFileSync(join(folder, file), '')
-  }
-  return folder
-}
-
 t.test('names files that exist but cannot be read', (t) => {
-  const folder = folderWith(t, 'closed/index.html', 'open/down.html')
+  const folder = publicFolder(t, 'closed/index.html', 'open/down.html')
   const [open, closed] = [join(folder, 'open'), join(folder, 'closed')]
   const page = join(open, 'down.html')
   const routes = [
@@ -51,7 +37,7 @@ t.test('names files that exist but cannot be read', (t) => {
 })
 
 t.test('a path that begins at the folder of the project is corrected', (t) => {
-  const folder = folderWith(t, 'config/aries.yaml', 'public/index.html')
+  const folder = publicFolder(t, 'config/aries.yaml', 'public/index.html')
   const files = join(folder, 'config/public')
   t.same(foundBy([{ path: '/*', files }], join(folder, 'config/aries.yaml')), [
     `routes[0] (/*): there is no folder ${files}; paths begin at the folder of the configuration: write \`../public\``,

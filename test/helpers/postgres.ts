@@ -12,12 +12,11 @@ import {
   mkdtempSync,
   readFileSync,
   rmSync,
-  statSync,
   writeFileSync,
 } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { delimiter, dirname, join } from 'node:path'
+import { delimiter, join } from 'node:path'
 import pg from 'pg'
+import { reachableTmp } from './other-user.ts'
 import { freePort } from './ports.ts'
 import { until } from './until.ts'
 
@@ -57,7 +56,7 @@ export async function startPostgres({ at, tls }: PostgresOptions = {}): Promise<
   const programs = folderOfPrograms()
   const host = at?.host ?? '127.0.0.1'
   const user = process.getuid?.() === 0 ? unprivilegedUser() : undefined
-  const dir = mkdtempSync(join(reachableTmp(user), 'aries-postgres-'))
+  const dir = mkdtempSync(join(reachableTmp(), 'aries-postgres-'))
   if (user !== undefined) chownSync(dir, user.uid, user.gid)
   try {
     await initialise(dir, programs, user)
@@ -110,19 +109,6 @@ function unprivilegedUser(): User {
   const line = readFileSync('/etc/passwd', 'utf8').match(/^nobody:[^:]*:(-?\d+):(-?\d+):/m)
   if (line === null) throw new Error('PostgreSQL does not run as root, and there is no user nobody')
   return { uid: Number(line[1]) >>> 0, gid: Number(line[2]) >>> 0 }
-}
-
-/** The first temporary directory that `user` can reach. */
-function reachableTmp(user: User | undefined): string {
-  if (user === undefined) return tmpdir()
-  for (const dir of [tmpdir(), '/tmp', '/var/tmp', '/dev/shm']) if (isReachable(dir)) return dir
-  throw new Error('no temporary directory that an unprivileged user can reach')
-}
-
-function isReachable(dir: string): boolean {
-  const mode = statSync(dir, { throwIfNoEntry: false })?.mode
-  if (mode === undefined || (mode & 0o001) === 0) return false
-  return dir === dirname(dir) || isReachable(dirname(dir))
 }
 
 /** The first folder of the `PATH` that has `initdb`, or that of Debian's newest version, which is not on the `PATH`. */
