@@ -22,22 +22,24 @@ export type HeaderReader = (name: string) => string | undefined
 
 export type Answer =
   | { readonly status: 200 | 304 | 412 | 416 }
-  | { readonly status: 206; readonly part: Part }
+  /** `more`: the other parts, in the order of the request. */
+  | { readonly status: 206; readonly part: Part; readonly more: readonly Part[] }
 
-/** The answer to a GET or HEAD request with these headers. */
-export function answerTo(header: HeaderReader, version: FileVersion): Answer {
+/** The answer to a GET or HEAD request with these headers. More than `partsMax` ranges get the whole file. */
+export function answerTo(header: HeaderReader, version: FileVersion, partsMax = 1): Answer {
   if (!isPreconditionMet(header, version)) return { status: 412 }
   if (isNotModified(header, version)) return { status: 304 }
   const range = header('range')
   if (range === undefined || !isSame(header('if-range'), version)) return { status: 200 }
   // Load the library only when a client asks for a part.
   const { parse } = require('range-parser') as typeof RangeParser
-  const { code, type, ranges } = parse(version.bytes, range)
-  // Unclear ranges and lists of ranges are answered with the whole file.
-  if (type !== 'bytes' || (code & INVALID) !== 0 || ranges.length > 1) return { status: 200 }
-  const [part] = ranges
-  if (part !== undefined) return { status: 206, part }
-  return { status: code === 0 ? 200 : 416 }
+  const { code, type, ranges } = parse(Math.max(version.bytes, 1), range)
+  if (type !== 'bytes' || (code & INVALID) !== 0 || ranges.length > partsMax) return { status: 200 }
+  const [part, ...more] = ranges
+  if (part === undefined) return { status: 416 }
+  // Ranges that overlap, and the beginning of an empty file, ask for more than there is (RFC 9110 §14.2).
+  const asked = ranges.reduce((sum, { start, end }) => sum + end - start + 1, 0)
+  return asked > version.bytes ? { status: 200 } : { status: 206, part, more }
 }
 
 /** A flag of `range-parser`. */

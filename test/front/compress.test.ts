@@ -70,20 +70,41 @@ t.test('does not compress responses that are compressed, partial, short or strea
   t.equal((await ask('/packed')).body, 'packed')
 })
 
-t.test('asks for the whole response when the client may have compressed bytes', async (t) => {
-  const upstream = await serve(t, ({ headers }, res) => res.end(headers.range ?? 'whole'))
-  const routes = [{ path: '/*', upstreams: [`http://127.0.0.1:${upstream.port}`], compress: {} }]
-  const config = testConfig({ listeners: [{ http: '127.0.0.1:0' }], routes })
-  const { url } = await startFront(t, new StubMembership(), config)
-  const ask = async (headers: Record<string, string>) =>
-    (await request(url, { headers: { range: 'bytes=2-', ...headers } })).body.text()
-  const date = 'Tue, 01 Dec 2026 00:00:00 GMT'
-  t.equal(await ask({ 'accept-encoding': 'gzip', 'if-range': 'W/"a"' }), 'whole')
-  t.equal(await ask({ 'accept-encoding': 'gzip', 'if-range': date }), 'whole')
-  t.equal(await ask({ 'accept-encoding': 'gzip', 'if-range': '"a"' }), 'bytes=2-')
-  t.equal(await ask({ 'if-range': date }), 'bytes=2-')
-  t.equal(await ask({ 'accept-encoding': 'gzip' }), 'bytes=2-')
-})
+t.test(
+  'sends the whole response for a range only if the client may have compressed bytes',
+  async (t) => {
+    const upstream = await serve(t, ({ headers, url }, res) => {
+      const type = url!.slice(1)
+      if (type !== '') res.setHeader('content-type', type)
+      if (headers.range === undefined) res.end(TEXT)
+      else res.writeHead(206, { 'content-range': `bytes 2-5/${TEXT.length}` }).end('part')
+    })
+    const files = t.testdir({ 'a.txt': TEXT, 'a.zip': TEXT, 'short.txt': 'short' })
+    const routes = [
+      { path: '/files/*', files, compress: {} },
+      { path: '/*', upstreams: [`http://127.0.0.1:${upstream.port}`], compress: {} },
+    ]
+    const { url } = await startFront(t, new StubMembership(), testConfig({ routes }))
+    const ask = async (path: string, known: string | undefined, accepted = 'gzip') => {
+      const headers = { range: 'bytes=2-', 'if-range': known, 'accept-encoding': accepted }
+      const { statusCode, body } = await request(url + path, { headers })
+      await body.bytes()
+      return statusCode
+    }
+    const date = 'Tue, 01 Dec 2026 00:00:00 GMT'
+    t.equal(await ask('/text/plain', 'W/"a"'), 200)
+    t.equal(await ask('/text/plain', date), 200)
+    t.equal(await ask('/', date), 200, 'a part that does not name its type')
+    t.equal(await ask('/application/zip', date), 206)
+    t.equal(await ask('/text/plain', '"a"'), 206)
+    t.equal(await ask('/text/plain', date, 'identity'), 206)
+    t.equal(await ask('/text/plain', undefined), 206)
+    for (const [name, status] of Object.entries({ 'a.txt': 200, 'a.zip': 206, 'short.txt': 206 })) {
+      const { headers } = await request(`${url}/files/${name}`, { method: 'HEAD' })
+      t.equal(await ask(`/files/${name}`, String(headers['last-modified'])), status, name)
+    }
+  },
+)
 
 t.test('flushes compressed data as it arrives', async (t) => {
   const { open } = await startCompressing(t, { '/live': { body: 'first' } })

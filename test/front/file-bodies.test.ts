@@ -5,9 +5,12 @@ import { readdirSync, readlinkSync } from 'node:fs'
 import { truncate, writeFile } from 'node:fs/promises'
 import { connect, type Socket } from 'node:net'
 import { join } from 'node:path'
+import { buffer } from 'node:stream/consumers'
+import { gzipSync } from 'node:zlib'
 import t, { type Test } from 'tap'
 import { request } from 'undici'
 import { until } from '../helpers/until.ts'
+import { session } from './http2/harness.ts'
 import { KeptConnection, startFront } from './start.ts'
 import { StubMembership, testConfig } from './stubs.ts'
 
@@ -58,6 +61,86 @@ t.test('large files arrive whole, and in parts', async (t) => {
     const got = Buffer.from(await body.arrayBuffer())
     t.ok(got.equals(bytes.subarray(start, end)), `${range}`)
   }
+})
+
+t.test('several ranges arrive as the parts of one response', async (t) => {
+  const [large, small] = [bytesOf(LARGE_BYTES), bytesOf(1_000)]
+  const files = t.testdir({
+    'large.txt': large,
+    'small.txt': small,
+    'small.txt.gz': gzipSync(small),
+    empty: '',
+  })
+  const { url, port } = await started(t, files, {
+    listeners: [{ http: '127.0.0.1:0', http2: true }],
+    routes: [
+      { path: '/typed/*', files, responseHeaders: { set: { 'Content-Type': 'text/x-own' } } },
+      { path: '/*', files },
+    ],
+  })
+  const get = (path: string, range: string) =>
+    request(url + path, { headers: { range: `bytes=${range}`, 'accept-encoding': 'gzip' } })
+  const http2 = session(t, port)
+  for (const [path, bytes, parts] of [
+    [
+      '/small.txt',
+      small,
+      [
+        [500, 599],
+        [0, 0],
+        [550, 560],
+      ],
+    ],
+    [
+      '/typed/small.txt',
+      small,
+      [
+        [0, 1],
+        [4, 5],
+      ],
+    ],
+    [
+      '/large.txt',
+      large,
+      [
+        [20_000_000, 25_000_000],
+        [3, 3],
+        [7, 3_000_000],
+      ],
+    ],
+    ['/large.txt', large, Array.from({ length: 1_000 }, (_, i) => [9 * i, 9 * i + 2] as const)],
+  ] as const) {
+    const range = `${parts.map((part) => part.join('-')).join()},${bytes.length}-`
+    const check = (type: unknown, body: Buffer): void => {
+      const boundary = /^multipart\/byteranges; boundary=(\S+)$/.exec(String(type))?.[1]
+      const wanted = parts.map(([start, end]) => {
+        const lines = `Content-Type: text/plain; charset=utf-8\r\nContent-Range: bytes ${start}-${end}/${bytes.length}`
+        return `\r\n--${boundary}\r\n${lines}\r\n\r\n${bytes.toString('latin1', start, end + 1)}`
+      })
+      t.ok(body.toString('latin1') === `${wanted.join('')}\r\n--${boundary}--\r\n`, path)
+    }
+    const { statusCode, headers, body } = await get(path, range)
+    t.same([statusCode, headers['content-encoding']], [206, undefined])
+    check(headers['content-type'], await buffer(body))
+    const stream = http2.request({ ':path': path, range: `bytes=${range}` })
+    const [head] = await once(stream, 'response')
+    check(head['content-type'], await buffer(stream))
+  }
+  for (const [path, range, status] of [
+    ['/small.txt', '0-,0-', 200],
+    ['/large.txt', Array(1_001).fill('0-0').join(), 200],
+    ['/small.txt', '1000-,2000-', 416],
+    ['/empty', '0-1048575', 200],
+    ['/empty', '-1', 200],
+    ['/empty', '1-', 416],
+  ] as const) {
+    const { statusCode, body } = await get(path, range)
+    await body.dump()
+    t.equal(statusCode, status, `${path} ${range.slice(0, 20)}`)
+  }
+  const slow = await get('/large.txt', '0-20000000,-1')
+  await truncate(join(files, 'large.txt'), 25_000_000)
+  await t.rejects(slow.body.bytes(), 'a part that is gone cuts the response')
 })
 
 t.test('answers pipelined requests', async (t) => {

@@ -156,7 +156,8 @@ function keyOf({ path }: FoundFile, coding: Coding | undefined): string {
 }
 
 function codingFor({ compressed }: FoundFile, headerOf: HeaderReader): Coding | undefined {
-  if (compressed.size === 0) return undefined
+  // With several ranges, clients would take the coding for that of the whole multipart body.
+  if (compressed.size === 0 || headerOf('range')?.includes(',')) return undefined
   return acceptedCodings(headerOf('accept-encoding'), [...compressed.keys()])[0]
 }
 

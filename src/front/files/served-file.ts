@@ -1,10 +1,14 @@
+import { randomUUID } from 'node:crypto'
 import { answerTo, type HeaderReader, type Part } from '../../base/file-conditions.ts'
 import type { FileContent } from '../../base/file-contents.ts'
 import { STATUS_CODES } from '../../base/node-http.ts'
 import { fieldLines, type HeaderPairs } from '../plan/field-lines.ts'
-import type { FileAnswer } from '../plan/file-answer.ts'
+import type { FileAnswer, LargeBody } from '../plan/file-answer.ts'
 import { OpenFile } from '../plan/open-file.ts'
 import { ParsedResponse } from '../plan/response-head.ts'
+
+/** Most ranges of one response. Each costs a read and a head of its own. */
+const PARTS_MAX = 1_000
 
 /** Headers of a file, and whether it may stay open between requests. */
 interface FileHeaders {
@@ -69,7 +73,7 @@ export class ServedFile {
   /** `more`: further header lines. `isEdited`: see `ServedFolder`. */
   answer(headerOf: HeaderReader, isHead: boolean, isEdited: boolean, extraLines = ''): FileAnswer {
     const { bytes } = this.#content
-    const answer = answerTo(headerOf, this.#content)
+    const answer = answerTo(headerOf, this.#content, PARTS_MAX)
     const isShared = !isEdited && extraLines === ''
     if (answer.status === 304) {
       if (!isShared) return { response: headOf(304, this.#headerLines + extraLines) }
@@ -77,29 +81,57 @@ export class ServedFile {
       return { response: this.#unchangedHead }
     }
     if (answer.status === 200) {
-      const whole = { start: 0, end: bytes - 1 }
+      const whole = [{ start: 0, end: bytes - 1 }]
       if (!isShared)
         return this.#send(headOf(200, this.#contentLines + extraLines, bytes), whole, isHead)
       this.#wholeHead ??= asShared(headOf(200, this.#contentLines, bytes))
       return this.#send(this.#wholeHead, whole, isHead)
     }
     if (answer.status === 206) {
-      const { start, end } = answer.part
-      const range = `Content-Range: bytes ${start}-${end}/${bytes}\r\n`
-      const head = headOf(206, this.#contentLines + range + extraLines, end - start + 1)
-      return this.#send(head, answer.part, isHead)
+      const { part, more } = answer
+      if (more.length > 0) return this.#sendParts([part, ...more], isHead, extraLines)
+      const lines = this.#contentLines + this.#rangeLine(part) + extraLines
+      return this.#send(headOf(206, lines, lengthOf(part)), [part], isHead)
     }
     const range = answer.status === 416 ? `Content-Range: bytes */${bytes}\r\n` : ''
     return { response: headOf(answer.status, this.#errorLines + range + extraLines, 0) }
   }
 
-  #send(response: ParsedResponse, { start, end }: Part, isHead: boolean): FileAnswer {
-    const { body, bytes } = this.#content
-    if (isHead || end < start) return { response }
-    if (body === undefined) return { response, part: { file: this.#file!.use(), start, end } }
-    const isWhole = end - start + 1 === bytes
-    return { response, body: isWhole ? body : body.subarray(start, end + 1) }
+  /** As `multipart/byteranges` (RFC 9110 §14.6). */
+  #sendParts(parts: readonly Part[], isHead: boolean, extraLines: string): FileAnswer {
+    // Random, so that no file can contain it.
+    const boundary = randomUUID()
+    const [typeLine] = TYPE_LINE.exec(this.#contentLines)!
+    const pieces = parts.flatMap((part) => [
+      Buffer.from(`\r\n--${boundary}\r\n${typeLine}${this.#rangeLine(part)}\r\n`, 'latin1'),
+      part,
+    ])
+    pieces.push(Buffer.from(`\r\n--${boundary}--\r\n`))
+    const ownType = `Content-Type: multipart/byteranges; boundary=${boundary}\r\n`
+    const lines = this.#contentLines.replace(TYPE_LINE, ownType) + extraLines
+    const bytes = pieces.reduce((sum, piece) => sum + lengthOf(piece), 0)
+    return this.#send(headOf(206, lines, bytes), pieces, isHead)
   }
+
+  #rangeLine({ start, end }: Part): string {
+    return `Content-Range: bytes ${start}-${end}/${this.#content.bytes}\r\n`
+  }
+
+  #send(response: ParsedResponse, pieces: LargeBody['pieces'], isHead: boolean): FileAnswer {
+    const { body, bytes } = this.#content
+    if (isHead || bytes === 0) return { response }
+    if (body === undefined) return { response, large: { file: this.#file!.use(), pieces } }
+    if (response.status === 200) return { response, body }
+    const bytesOf = (piece: Part | Buffer): Buffer =>
+      Buffer.isBuffer(piece) ? piece : body.subarray(piece.start, piece.end + 1)
+    return { response, body: Buffer.concat(pieces.map(bytesOf)) }
+  }
+}
+
+const TYPE_LINE = /^content-type:.*\r\n/im
+
+function lengthOf(piece: Part | Buffer): number {
+  return Buffer.isBuffer(piece) ? piece.length : piece.end - piece.start + 1
 }
 
 function asShared(head: ParsedResponse): ParsedResponse {

@@ -49,6 +49,8 @@ export interface AttemptHandler {
    * not say whether the request was applied.
    */
   responded(attempt: Attempt, outcome: AttemptOutcome): Refusal | 'unknown' | undefined
+  /** The response is of no use: another attempt at `target` must follow. */
+  repeat(target: Target): void
   /** The attempt ended without a response. */
   failed(attempt: Attempt, failure: AttemptFailure, how: AttemptEnd): void
 }
@@ -292,6 +294,10 @@ export class Attempt implements UpstreamUser, PoolWaiter {
       link.stream.pause()
       this.#setDeadline(link, NEVER)
     }
+  }
+
+  repeat(): void {
+    this.#exchange.repeat(this.target)
   }
 
   /** The client reads again. */

@@ -41,6 +41,8 @@ interface Source {
   resume(): void
   /** Aborts the attempt. */
   drop(): void
+  /** Sends the request to the same target again, when this attempt has ended. */
+  repeat(): void
 }
 
 /**
@@ -119,7 +121,7 @@ export class ClientResponse implements CompressedSink {
     client.flush()
   }
 
-  /** The body comes from `source`. Returns false when an error page replaces the response. */
+  /** The body comes from `source`. Returns false when an error page or another attempt replaces the response. */
   begin(response: ParsedResponse, isBodiless: boolean, source: Source): boolean {
     const { head } = this
     const { status, fields } = response
@@ -127,6 +129,12 @@ export class ClientResponse implements CompressedSink {
     this.#edit(response)
     if (status >= 400 && terms?.replacesError?.(status, head) === true) {
       this.reply({ status, headers: fields.pairs(), body: '' })
+      return false
+    }
+    if (terms?.compression?.isWrongPart(response, head) === true && !head.hasBody) {
+      head.setHeader('Range', undefined)
+      head.setHeader('If-Range', undefined)
+      source.repeat()
       return false
     }
     this.#attempt = source

@@ -330,6 +330,15 @@ export class Exchange implements AttemptHandler {
     else this.#choose(failure)
   }
 
+  repeat(target: Target): void {
+    // Only requests without a body are repeated in this way.
+    this.#isBodyDropped = false
+    // The attempt first has to release its connection.
+    Promise.resolve()
+      .then(() => this.#send(target, false))
+      .catch((thrown: unknown) => this.fail(internal(this.#engine, this.#head, thrown)))
+  }
+
   useAttempt(attempt: Attempt): void {
     this.#attempt = attempt
     this.response.picker = attempt.picker

@@ -1,7 +1,7 @@
 import { read } from 'node:fs'
 import { AriesError } from '../../base/errors.ts'
 import { NEVER, type Timed } from '../../net/time.ts'
-import type { FileAnswer, FilePart, ServedFolder } from '../plan/file-answer.ts'
+import type { FileAnswer, LargeBody, ServedFolder } from '../plan/file-answer.ts'
 import type { AttemptRecording } from '../plan/recording.ts'
 import type { Target } from '../plan/request.ts'
 import { limitText } from '../plan/route-terms.ts'
@@ -13,7 +13,8 @@ const READ_BYTES = 262_144
 const TRANSFER_BYTES = 1_048_576
 
 /** The exchange, as a file attempt uses it. */
-interface FailureHandler {
+interface FileHandler {
+  repeat(target: Target): void
   fail(error: AriesError): void
 }
 
@@ -24,17 +25,20 @@ interface FailureHandler {
 export class FileAttempt implements Timed {
   /** Deadline for opening the file, and then for reading the next piece. */
   deadlineMs = NEVER
-  readonly #exchange: FailureHandler
+  readonly #exchange: FileHandler
   readonly #clientResponse: ClientResponse
   readonly #target: Target
   readonly #recording: AttemptRecording | undefined
-  /** The large file that is being sent. */
-  #part: FilePart | undefined
+  /** The body that is being sent, and the index of its next piece. */
+  #large: LargeBody | undefined
+  #next = 0
+  /** The rest of the current part of the file, with its last byte. */
   #at = 0
+  #end = -1
   #isReading = false
   #isDone = false
 
-  constructor(exchange: FailureHandler, clientResponse: ClientResponse, target: Target) {
+  constructor(exchange: FileHandler, clientResponse: ClientResponse, target: Target) {
     this.#exchange = exchange
     this.#clientResponse = clientResponse
     this.#target = target
@@ -64,7 +68,7 @@ export class FileAttempt implements Timed {
   expired(): void {
     const { engine, head } = this.#clientResponse
     const isLate = engine.deadlines.nowMs >= head.untilMs
-    if (this.#part === undefined) {
+    if (this.#large === undefined) {
       const limit = limitText(head.times, isLate ? 'requestTimeoutMs' : 'responseTimeoutMs')
       const message = `no file could be opened within ${limit}`
       this.#exchange.fail(new AriesError('ARIES_E_TIMEOUT', message))
@@ -74,9 +78,9 @@ export class FileAttempt implements Timed {
     }
   }
 
-  #respond({ response, body, part }: FileAnswer): void {
+  #respond({ response, body, large }: FileAnswer): void {
     if (this.#isDone) {
-      part?.file.release()
+      large?.file.release()
       return
     }
     const clientResponse = this.#clientResponse
@@ -85,15 +89,15 @@ export class FileAttempt implements Timed {
     clientResponse.countedStatus = status
     clientResponse.picker!.answered({ target: this.#target, status, waitedMs: 0 })
     this.#recording?.answered(status)
-    this.#part = part
+    this.#large = large
     if (!clientResponse.begin(response, head.method === 'HEAD' || response.bodiless, this)) {
       this.drop()
       return
     }
-    if (part !== undefined) {
-      this.#at = part.start
+    if (large !== undefined) {
       this.deadlineMs = head.untilMs
       engine.deadlines.add(this)
+      this.#advance()
       this.resume()
       return
     }
@@ -102,16 +106,20 @@ export class FileAttempt implements Timed {
     clientResponse.end('')
   }
 
+  repeat(): void {
+    this.#exchange.repeat(this.#target)
+  }
+
   /** The client reads again. */
   resume(): void {
-    if (this.#part === undefined || this.#isReading) return
-    while (!this.#isDone && this.#transfer(this.#part)) if (!this.#flushOrEnd()) return
-    if (!this.#isDone) this.#read(this.#part)
+    if (this.#large === undefined || this.#isReading) return
+    while (!this.#isDone && this.#transfer(this.#large)) if (!this.#flushOrEnd()) return
+    if (!this.#isDone) this.#read(this.#large)
   }
 
   /** Lets the kernel send the next piece. Returns false if that is not possible. */
-  #transfer({ file, end }: FilePart): boolean {
-    const length = Math.min(TRANSFER_BYTES, end + 1 - this.#at)
+  #transfer({ file }: LargeBody): boolean {
+    const length = Math.min(TRANSFER_BYTES, this.#end + 1 - this.#at)
     const done = (): void => file.release()
     const truncated = (): void => this.#abort('the file became shorter')
     file.use()
@@ -124,19 +132,30 @@ export class FileAttempt implements Timed {
     return false
   }
 
+  /** Goes on to the next part of the file if the current one is sent. Returns false at the end of the body. */
+  #advance(): boolean {
+    while (this.#at > this.#end) {
+      const piece = this.#large!.pieces[this.#next++]
+      if (piece === undefined) return false
+      if (Buffer.isBuffer(piece)) this.#clientResponse.piece(piece)
+      else [this.#at, this.#end] = [piece.start, piece.end]
+    }
+    return true
+  }
+
   /** Returns whether to send more now. */
   #flushOrEnd(): boolean {
-    if (this.#at <= this.#part!.end) return this.#clientResponse.flush()
+    if (this.#advance()) return this.#clientResponse.flush()
     this.drop()
     this.#clientResponse.end('')
     return false
   }
 
-  #read({ file, end }: FilePart): void {
+  #read({ file }: LargeBody): void {
     const { engine, head } = this.#clientResponse
     this.#isReading = true
     this.deadlineMs = Math.min(head.untilMs, engine.deadlines.after(head.times.bodyIdleTimeoutMs))
-    const bytes = Math.min(READ_BYTES, end + 1 - this.#at)
+    const bytes = Math.min(READ_BYTES, this.#end + 1 - this.#at)
     read(file.fd, Buffer.allocUnsafeSlow(bytes), 0, bytes, this.#at, (error, count, piece) => {
       this.#isReading = false
       if (this.#isDone) file.release()
@@ -164,6 +183,6 @@ export class FileAttempt implements Timed {
     this.#recording?.ended()
     this.#clientResponse.engine.deadlines.delete(this)
     // During a read, the file descriptor must not be closed and reused.
-    if (!this.#isReading) this.#part?.file.release()
+    if (!this.#isReading) this.#large?.file.release()
   }
 }

@@ -10,18 +10,23 @@ export interface FileRequest {
   readonly fields: Pick<Fields, 'get' | 'list'>
 }
 
-/** The bytes of a file from `start` to `end`, inclusive. The receiver calls `file.release`. */
+/** The bytes of a file from `start` to `end`, inclusive. */
 export interface FilePart {
-  readonly file: OpenFile
   readonly start: number
   readonly end: number
 }
 
+/** Parts of a file, and bytes to send between them. The receiver calls `file.release`. */
+export interface LargeBody {
+  readonly file: OpenFile
+  readonly pieces: readonly (FilePart | Buffer)[]
+}
+
 export interface FileAnswer {
   readonly response: ParsedResponse
-  /** Absent if there is no body, or a `part` instead. */
+  /** Absent if there is no body, or a `large` one instead. */
   readonly body?: Buffer | undefined
-  readonly part?: FilePart | undefined
+  readonly large?: LargeBody | undefined
 }
 
 export interface ServedFolder {

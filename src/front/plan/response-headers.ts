@@ -39,10 +39,13 @@ export class ResponseHeaders {
   readonly edit: ResponseEdit = (fields, request, status) => {
     const isSuccess = (status >= 200 && status < 300) || status === 304
     const added: [string, string][] = []
+    // The type of a response with several ranges has the boundary, without which it cannot be read.
+    const isMultipart = status === 206 && request.header('range')?.includes(',') === true
     for (const name of this.#removed) fields.remove(name)
     for (const { name, lower, value, replaces } of this.#lines) {
       const text = value(request)
       if (!isSuccess && letsCachesKeep(lower, text)) continue
+      if (isMultipart && lower === 'content-type') continue
       if (replaces) fields.remove(lower)
       added.push([name, text])
     }

@@ -53,14 +53,31 @@ export class RouteCompression {
     })
   }
 
+  /**
+   * Whether the client may have the beginning of a compressed response, which this part of the plain one would not
+   * continue. A strong ETag in `If-Range` identifies a plain response, but a date is the same for both.
+   */
+  isWrongPart({ status, fields }: ParsedResponse, head: RequestHead): boolean {
+    if (status !== 206 || head.header('if-range')?.startsWith('"') !== false) return false
+    if (acceptedCodings(head.header('accept-encoding'), OFFERED).length === 0) return false
+    const [, whole = -1] = /\/(\d+)$/.exec(fields.get('content-range') ?? '') ?? []
+    // A server may omit the type from the answer to `If-Range` (RFC 9110 §15.3.7).
+    return this.#suits(fields, fields.get('content-type') ?? 'text/plain', Number(whole))
+  }
+
   #isFor({ status, fields, contentLength }: ParsedResponse): boolean {
     const isWhole = status >= 200 && status !== 204 && status !== 206 && status !== 304
-    const isLarge = contentLength < 0 || contentLength >= this.#config.bytesMin
-    if (!isWhole || !isLarge || !TYPES.test(fields.get('content-type') ?? '')) return false
+    if (!isWhole || !this.#suits(fields, fields.get('content-type') ?? '', contentLength))
+      return false
+    return !fields.has('content-range') && !CHECKSUMS.some((name) => fields.has(name))
+  }
+
+  /** Whether such content is compressed. `bytes`: -1 if unknown. */
+  #suits(fields: Fields, type: string, bytes: number): boolean {
+    if ((bytes >= 0 && bytes < this.#config.bytesMin) || !TYPES.test(type)) return false
     const coding = fields.get('content-encoding')?.toLowerCase()
     if (coding !== undefined && coding !== 'identity') return false
-    if (fields.list('cache-control')?.toLowerCase().includes('no-transform')) return false
-    return !fields.has('content-range') && !CHECKSUMS.some((name) => fields.has(name))
+    return fields.list('cache-control')?.toLowerCase().includes('no-transform') !== true
   }
 }
 
@@ -72,14 +89,9 @@ function weaken({ fields }: ParsedResponse): void {
   fields.add('ETag', `W/${etag}`)
 }
 
-/**
- * Removes `Range` if the client may have the beginning of a compressed response, which a range of the plain one would
- * not continue. A strong ETag identifies a plain response.
- */
+/** Removes `Range` if the client has a weak ETag, as that of a compressed response, which no range continues. */
 export function wholeIfCompressed(fields: Pick<Fields, 'remove'>, head: RequestHead): void {
-  const known = head.header('if-range')
-  if (known === undefined || known.startsWith('"')) return
-  if (acceptedCodings(head.header('accept-encoding'), OFFERED).length === 0) return
+  if (head.header('if-range')?.startsWith('W/') !== true) return
   fields.remove('range')
   fields.remove('if-range')
 }
