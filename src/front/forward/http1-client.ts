@@ -10,6 +10,7 @@ import { RequestReader } from '../../wire/http1/request-reader.ts'
 import type { Admission } from '../listeners/listeners.ts'
 import { ClientRequest } from '../plan/client-request.ts'
 import { fieldLines, type HeaderPairs, isDate } from '../plan/field-lines.ts'
+import { grpcHeaders } from '../plan/grpc.ts'
 import type { Plan, Reply } from '../plan/plan.ts'
 import type { ParsedResponse } from '../plan/response-head.ts'
 import type { ExchangeClient } from './client-response.ts'
@@ -288,7 +289,8 @@ class Http1Writer implements ResponseWriter {
     if (this.#chunked) this.out.text(`0\r\n${trailers}\r\n`)
   }
 
-  reply(request: ClientRequest | undefined, reply: Reply): number {
+  reply(request: ClientRequest | undefined, own: Reply): number {
+    const reply = inProtocolOf(request, own)
     const { status, headers } = reply
     const body = typeof reply.body === 'string' ? Buffer.from(reply.body) : Buffer.from(reply.body)
     this.last = request === undefined || this.#closes(request, this.#reader.dropBody())
@@ -302,6 +304,14 @@ class Http1Writer implements ResponseWriter {
   #closes(request: ClientRequest, bodyEnded: boolean): boolean {
     return !bodyEnded || !request.keepAlive || this.#engine.closing || this.isDismissed
   }
+}
+
+/** A client of gRPC-Web gets an error in the head of a 200. */
+function inProtocolOf(request: ClientRequest | undefined, reply: Reply): Reply {
+  const { error, headers } = reply
+  const type = error && request?.grpcType
+  if (error === undefined || type === undefined) return reply
+  return { status: 200, headers: grpcHeaders(error, type, headers), body: '' }
 }
 
 /**

@@ -96,8 +96,8 @@ class Http2Writer implements ResponseWriter {
 
   reply(request: ClientRequest | undefined, reply: Reply): number {
     if (!this.#isOpen) return 0
-    if (request?.isGrpc === true && reply.error !== undefined) {
-      const type = request.web?.type ?? request.fields.get('content-type')
+    const type = reply.error && request?.grpcType
+    if (reply.error !== undefined && type !== undefined) {
       const headers = grpcReplyHeaders(reply.error, type, reply, this.#nodePairs)
       respond(this.#stream, headers, { endStream: true })
       return 0
@@ -122,13 +122,14 @@ class Http2Writer implements ResponseWriter {
 
 const HEAD_END = '\r\n\r\n'
 /** Headers of the HTTP/1.1 handshake that HTTP/2 does not have. */
-const HANDSHAKE_HEADERS: ReadonlySet<string> = new Set([
+const UPGRADE_HEADERS: ReadonlySet<string> = new Set([
   'connection',
   'upgrade',
-  'sec-websocket-accept',
   'keep-alive',
   'transfer-encoding',
 ])
+/** With the answer to a key that the front has made up. */
+const HANDSHAKE_HEADERS: ReadonlySet<string> = new Set([...UPGRADE_HEADERS, 'sec-websocket-accept'])
 
 /**
  * Makes the stream of an extended CONNECT look like a socket to WebSocket code. That code first
@@ -138,10 +139,13 @@ class UpgradedStream extends Duplex {
   bytesRead = 0
   bytesWritten = 0
   readonly #stream: ServerHttp2Stream
+  readonly #omitted: ReadonlySet<string>
   #head: string | undefined = ''
 
-  constructor(stream: ServerHttp2Stream) {
+  /** `omitted`: headers of the response that the client does not get. */
+  constructor(stream: ServerHttp2Stream, omitted: ReadonlySet<string>) {
     super()
+    this.#omitted = omitted
     this.#stream = stream
     stream.on('data', (piece: Buffer) => {
       this.bytesRead += piece.length
@@ -194,7 +198,7 @@ class UpgradedStream extends Duplex {
     const fields = new Fields(text.slice(0, end + HEAD_END.length), text.indexOf('\r\n') + 2)
     for (let i = 0; i < fields.count; i++) {
       const name = fields.name(i).toLowerCase()
-      if (!HANDSHAKE_HEADERS.has(name)) headers.push(name, fields.value(i))
+      if (!this.#omitted.has(name)) headers.push(name, fields.value(i))
     }
     respond(this.#stream, headers)
     return Buffer.from(text.slice(end + HEAD_END.length), 'latin1')
@@ -244,6 +248,8 @@ export class ClientStream implements ExchangeClient, Timed {
   /** The client has not taken the last write for a whole time limit. */
   #isSlow = false
   #progress: SendProgress | undefined
+  /** Headers of a 101 that the client does not get. */
+  #omitted = HANDSHAKE_HEADERS
 
   constructor(
     engine: EngineContext,
@@ -278,6 +284,7 @@ export class ClientStream implements ExchangeClient, Timed {
       head = new ClientRequest(text, this.peer, true)
       if (parsed.connect) {
         this.body.ended = true
+        if (parsed.hasKey) this.#behaveAsHttp1()
         const { stats, init } = this.#engine
         // A tunnel counts as a client, because it has its own connection to its target.
         if (stats.connections >= init.connectionsMax) throw tooManyClients(init.connectionsMax)
@@ -293,6 +300,16 @@ export class ClientStream implements ExchangeClient, Timed {
     this.#exchange = exchange
     exchange.begin()
     if (this.#exchange === exchange) this.#setDeadline()
+  }
+
+  /**
+   * Node's `WebSocket` treats its stream like a connection of HTTP/1: it sends a key and needs the answer to it, and
+   * it never ends its own side, but waits until the server closes both.
+   */
+  #behaveAsHttp1(): void {
+    const stream = this.#stream
+    this.#omitted = UPGRADE_HEADERS
+    stream.once('finish', () => stream.close(constants.NGHTTP2_NO_ERROR))
   }
 
   expired(): void {
@@ -352,7 +369,7 @@ export class ClientStream implements ExchangeClient, Timed {
 
   take(take: Extract<Plan, { kind: 'take' }>['take']): void {
     this.#detach()
-    const upgraded = new UpgradedStream(this.#stream)
+    const upgraded = new UpgradedStream(this.#stream, this.#omitted)
     try {
       take(upgraded, Buffer.alloc(0))
     } catch (thrown) {
@@ -376,14 +393,14 @@ export class ClientStream implements ExchangeClient, Timed {
     }
     const tunnel = new Tunnel(this.#engine, init, ended)
     tunnel.begin(undefined, undefined)
-    // An HTTP/2 client sends no key, so it cannot check the answer itself.
+    // Most HTTP/2 clients send no key, so they cannot check the answer itself.
     const accept = hash('sha1', `${fields.get('sec-websocket-key')}${GUID}`, 'base64')
     const isAccepted = isPlain || response.fields.get('sec-websocket-accept') === accept
     if (stream.destroyed || !isAccepted) {
       tunnel.destroy()
       return
     }
-    respond(stream, tunnelHeaders(response, this.#engine.nodePairs))
+    respond(stream, tunnelHeaders(response, this.#engine.nodePairs, this.#omitted))
     if (fromTarget !== undefined && fromTarget.length > 0) {
       tunnel.countBytes(link.stream, fromTarget.length)
       stream.write(fromTarget)

@@ -42,13 +42,15 @@ export function responseHeaders(response: ParsedResponse, nodePairs: HeaderPairs
   return out
 }
 
-/** The response to an extended CONNECT for a 101: a 200 without the headers of the handshake. */
-export function tunnelHeaders(response: ParsedResponse, nodePairs: HeaderPairs): string[] {
+/** The response to an extended CONNECT for a 101: a 200 without the headers `omitted`. */
+export function tunnelHeaders(
+  response: ParsedResponse,
+  nodePairs: HeaderPairs,
+  omitted: ReadonlySet<string>,
+): string[] {
   const all = responseHeaders(response, nodePairs)
   const out = [':status', '200']
-  for (let i = 2; i < all.length; i += 2) {
-    if (all[i] !== 'sec-websocket-accept') out.push(all[i]!, all[i + 1]!)
-  }
+  for (let i = 2; i < all.length; i += 2) if (!omitted.has(all[i]!)) out.push(all[i]!, all[i + 1]!)
   return out
 }
 
@@ -65,15 +67,12 @@ export function replyHeaders(reply: Reply, bodyBytes: number, nodePairs: HeaderP
 /** Like `replyHeaders`, for a gRPC client, which gets the error in the head. */
 export function grpcReplyHeaders(
   error: AriesError,
-  type: string | undefined,
+  type: string,
   { headers }: Reply,
   nodePairs: HeaderPairs,
 ): string[] {
-  const out = grpcHeaders(error, type)
-  addPairs(
-    out,
-    headers.filter(([name]) => name.toLowerCase() !== 'content-type'),
-  )
+  const out = [':status', '200']
+  addPairs(out, grpcHeaders(error, type, headers))
   addPairs(out, nodePairs)
   return out
 }
@@ -204,6 +203,8 @@ export interface RequestText {
   readonly text: string
   /** The stream becomes a tunnel: the text asks for an upgrade (RFC 8441), or is a CONNECT. */
   readonly connect: boolean
+  /** The client has sent `Sec-WebSocket-Key`, although HTTP/2 needs none. */
+  readonly hasKey: boolean
 }
 
 function bad(why: string): AriesError {
@@ -288,5 +289,5 @@ export function requestText(raw: readonly string[], ended: boolean): RequestText
     if (!hasKey) lines += `Sec-WebSocket-Key: ${randomBytes(16).toString('base64')}\r\n`
   } else if (protocol !== '') throw bad(':protocol without CONNECT')
   else if (!ended && !hasLength) lines += 'Transfer-Encoding: chunked\r\n'
-  return { text: `${method} ${path} HTTP/1.1\r\n${lines}\r\n`, connect }
+  return { text: `${method} ${path} HTTP/1.1\r\n${lines}\r\n`, connect, hasKey }
 }

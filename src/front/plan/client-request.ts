@@ -17,7 +17,7 @@ import {
   schemeOf,
 } from './forwarding.ts'
 import { grpcTimeoutMs } from './grpc.ts'
-import type { GrpcWeb } from './grpc-web.ts'
+import { type GrpcWeb, webTypeFor } from './grpc-web.ts'
 import type { Recording } from './recording.ts'
 import type { ClientIdentity, RequestHead, Target } from './request.ts'
 import type { ForwardTimes, TimeLimit } from './route-terms.ts'
@@ -129,6 +129,11 @@ export class ClientRequest extends ParsedRequest implements RequestHead {
   /** Deadline that the client of a gRPC service sets, counted from the arrival of the request. */
   get timeoutMs(): number | undefined {
     return grpcTimeoutMs(this.fields.get('grpc-timeout'))
+  }
+
+  /** The content type with which the front reports its errors as a `grpc-status`. Undefined: it sends JSON. */
+  get grpcType(): string | undefined {
+    return this.web?.type ?? webTypeFor(this) ?? (this.isGrpc ? 'application/grpc' : undefined)
   }
 
   get identity(): ClientIdentity | undefined {

@@ -1,5 +1,6 @@
 /** gRPC: the errors that the front reports to clients itself, and the deadlines that clients set. */
 import type { AriesError, ErrorCode } from '../../base/errors.ts'
+import type { HeaderPairs } from './field-lines.ts'
 
 /** Status codes of gRPC (its `statuscodes.md`). */
 const UNKNOWN = 2
@@ -41,20 +42,15 @@ const UNIT_MS: Readonly<Record<string, number>> = {
 }
 
 /**
- * A `Trailers-Only` response: one head with the status and the message. Names and values alternate.
- * `type`: the content type of the request. Clients of gRPC-Web expect theirs.
+ * The headers of a `Trailers-Only` response, which has the status 200 and no body. `type`: that of gRPC or gRPC-Web.
+ * `others`: the headers that the error has for other clients.
  */
-export function grpcHeaders(error: AriesError, type = ''): string[] {
-  const message = error.message.toWellFormed().replace(ENCODED, encodeURIComponent)
+export function grpcHeaders(error: AriesError, type: string, others: HeaderPairs): HeaderPairs {
   return [
-    ':status',
-    '200',
-    'content-type',
-    type.startsWith('application/grpc-web') ? type : 'application/grpc',
-    'grpc-status',
-    String(grpcStatus(error)),
-    'grpc-message',
-    message,
+    ['content-type', type],
+    ['grpc-status', String(grpcStatus(error))],
+    ['grpc-message', error.message.toWellFormed().replace(ENCODED, encodeURIComponent)],
+    ...others.filter(([name]) => name.toLowerCase() !== 'content-type'),
   ]
 }
 

@@ -21,6 +21,13 @@ t.test('gRPC-Web of browsers reaches a server of gRPC', async (t) => {
   server.on('stream', async (stream, { ':path': path, te, 'content-type': type }) => {
     t.equal(te, 'trailers')
     const head = { 'content-type': String(type) }
+    if (path === '/crash') {
+      stream
+        .on('error', () => {})
+        .on('end', () => stream.session?.destroy())
+        .resume()
+      return
+    }
     if (path === '/none') {
       stream.respond({ ...head, 'grpc-status': '5', 'grpc-message': 'gone' }, { endStream: true })
       return
@@ -41,15 +48,17 @@ t.test('gRPC-Web of browsers reaches a server of gRPC', async (t) => {
     listeners: [{ http: '127.0.0.1:0', http2: true }],
     routes: [
       { path: '/down', upstreams: ['h2c://127.0.0.1:1'], grpcWeb: true },
+      { path: '/closed', upstreams: ['h2c://127.0.0.1:1'], grpcWeb: true, deny: ['127.0.0.1'] },
       { path: '/*', upstreams: [`h2c://127.0.0.1:${upstream}`], grpcWeb: true },
     ],
   })
   const { port, url } = await startFront(t, new StubMembership(), config)
-  const ask = async (type: string, body: string | Buffer, path = '/a.B/C') => {
-    const headers = { 'content-type': type, 'x-grpc-web': '1' }
+  const ask = async (type: string, body: string | Buffer, path = '/a.B/C', accept = '*/*') => {
+    const headers = { 'content-type': type, 'x-grpc-web': '1', accept }
     const answer = await request(url + path, { method: 'POST', headers, body })
     const text = Buffer.from(await answer.body.arrayBuffer()).toString('latin1')
-    return { type: answer.headers['content-type'], headers: answer.headers, text }
+    const { statusCode: status, headers: got } = answer
+    return { status, type: got['content-type'], headers: got, text }
   }
   const answerTo = (type: string): string =>
     Buffer.concat([
@@ -74,6 +83,25 @@ t.test('gRPC-Web of browsers reaches a server of gRPC', async (t) => {
 
   const none = await ask('application/grpc-web', frame(''), '/none')
   t.match(none, { type: 'application/grpc-web', text: '', headers: { 'grpc-status': '5' } })
+
+  const [BINARY, TEXT] = ['application/grpc-web', 'application/grpc-web-text']
+  for (const [sent, accept, wanted] of [
+    [BINARY, TEXT, TEXT],
+    [BINARY, `text/html, ${TEXT}+proto;q=0.5`, TEXT],
+    [BINARY, `${TEXT};q=0`, BINARY],
+    [BINARY, `${TEXT}, ${BINARY}`, BINARY],
+    [TEXT, BINARY, BINARY],
+  ] as const) {
+    const body = sent === TEXT ? whole : message
+    const { type, text } = await ask(sent, body, '/a.B/C', accept)
+    const start = wanted === TEXT ? message.toString('base64', 0, 3) : answerTo('application/grpc')
+    t.same([type, text.startsWith(start)], [wanted, true], `${sent} that accepts ${accept}`)
+    t.equal((await ask(sent, body, '/closed', accept)).type, wanted, 'also for an error')
+  }
+  for (const [path, code] of Object.entries({ '/down': '14', '/closed': '7', '/crash': '2' })) {
+    const headers = { 'grpc-status': code, 'grpc-message': /\w/, 'content-length': '0' }
+    t.match(await ask(BINARY, message, path), { status: 200, headers }, `${path} over HTTP/1.1`)
+  }
 
   const client = session(t, port)
   const web = { ':method': 'POST', 'content-type': 'application/grpc-web+proto' }

@@ -130,8 +130,8 @@ t.test('converts timeouts and statuses', async (t) => {
     [3_600_000, 120_000, 3_000, 4, 0.005, 0.000006, ...Array(5).fill(undefined)],
   )
   const statuses = (['ARIES_E_NO_ROUTE', 'ARIES_E_INTERNAL', 'ARIES_E_BAD_REQUEST'] as const).map(
-    (code) => grpcHeaders(new AriesError(code, 'a\nb'))[5],
+    (code) => grpcHeaders(new AriesError(code, 'a\nb'), '', [])[1]![1],
   )
   t.same(statuses, ['12', '13', '3'])
-  t.equal(grpcHeaders(new AriesError('ARIES_E_INTERNAL', 'a\nb'))[7], 'a%0Ab')
+  t.equal(grpcHeaders(new AriesError('ARIES_E_INTERNAL', 'a\nb'), '', [])[2]![1], 'a%0Ab')
 })
