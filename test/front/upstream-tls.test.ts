@@ -1,4 +1,5 @@
 /** Upstreams over TLS, and over Unix sockets. */
+import { once } from 'node:events'
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { createServer as createHttp, type RequestListener, type Server } from 'node:http'
 import {
@@ -11,10 +12,12 @@ import { createServer as createHttps, type ServerOptions } from 'node:https'
 import { type AddressInfo, connect, createServer as createTcp } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { mock } from 'node:test'
 import type { TLSSocket } from 'node:tls'
 import { fileURLToPath } from 'node:url'
 import t, { type Test } from 'tap'
 import { WebSocket, WebSocketServer } from 'ws'
+import { TlsConnector } from '../../src/front/upstreams/upstream-tls.ts'
 import { until } from '../helpers/until.ts'
 import { startFront } from './start.ts'
 import { StubMembership, testConfig } from './stubs.ts'
@@ -47,6 +50,25 @@ function frontOf(
   const routes = [{ path: '/*', upstreams: [upstream], upstreamHost: 'upstream' }]
   return startFront(t, new StubMembership(), testConfig({ routes, health }))
 }
+
+t.test('a session is not resumed after the certificate of the upstream has expired', async (t) => {
+  const { port } = await secure(t, (_, res) => res.end())
+  const terms = { ca: readFileSync(CA.ca, 'utf8'), verify: true }
+  const connector = new TlsConnector({ host: 'localhost', port }, terms)
+  const isResumed = async (): Promise<boolean> => {
+    const socket = connector.connect('http/1.1')
+    socket.write('GET / HTTP/1.1\r\nHost: a\r\n\r\n')
+    await once(socket, 'data')
+    const isReused = socket.isSessionReused()
+    socket.destroy()
+    return isReused
+  }
+  t.same([await isResumed(), await isResumed(), await isResumed()], [false, true, true])
+  const clock = mock.method(Date, 'now', () => Date.UTC(9999, 0))
+  const late = isResumed()
+  clock.mock.restore()
+  t.equal(await late, false)
+})
 
 t.test('an upstream is spoken to over TLS, its connection and its session are kept', async (t) => {
   const seen: boolean[] = []

@@ -35,12 +35,18 @@ export function connectClear({ host, port, socketPath, ips }: Endpoint, first?: 
 
 const DEFAULT_TLS: UpstreamTls = { verify: true }
 
+interface TlsSession {
+  readonly ticket: Buffer
+  /** When the certificate of its full handshake expires. A resumed handshake checks none, and gives a new ticket. */
+  readonly untilMs: number
+}
+
 /** Opens TLS connections to one upstream and resumes its TLS sessions. */
 export class TlsConnector {
   readonly #address: Endpoint
   readonly #terms: UpstreamTls
   readonly #context: SecureContext
-  readonly #sessions = new Map<string, Buffer>()
+  readonly #sessions = new Map<string, TlsSession>()
 
   constructor(address: Endpoint, terms: UpstreamTls = DEFAULT_TLS) {
     const { ca, cert, key } = terms
@@ -54,7 +60,8 @@ export class TlsConnector {
     const { host, port, ips } = this.#address
     const lookup = lookupOf(ips)
     const { serverName, verify } = this.#terms
-    const session = this.#sessions.get(protocol)
+    const last = this.#sessions.get(protocol)
+    const session = last !== undefined && Date.now() < last.untilMs ? last.ticket : undefined
     const clear = first && new Socket()
     const socket = connect({
       host,
@@ -69,7 +76,13 @@ export class TlsConnector {
     })
     if (clear) sendFirst(clear.connect({ host, port, lookup }), first!)
     socket.setNoDelay(true)
-    socket.on('session', (next) => this.#sessions.set(protocol, next))
+    let untilMs = Number.POSITIVE_INFINITY
+    // Node emits `session` only after this event.
+    socket.once('secureConnect', () => {
+      if (socket.isSessionReused()) untilMs = last!.untilMs
+      else if (verify) untilMs = Date.parse(socket.getPeerCertificate()?.valid_to)
+    })
+    socket.on('session', (ticket) => this.#sessions.set(protocol, { ticket, untilMs }))
     if (protocol === 'h2') {
       socket.prependOnceListener('secureConnect', () => {
         if (socket.alpnProtocol !== 'h2') {
