@@ -21,6 +21,10 @@ export const DISCARD_BYTES_MAX = 65_536
 export const POOL_IDLE_MS = 4_000
 /** Longest idle time of a pooled connection, whatever its target allows. */
 export const POOL_IDLE_MS_MAX = 60_000
+/** A server that closes a connection within this time after its first response probably does so with each. */
+export const CLOSES_WITHIN_MS = 500
+/** Connections to one such server that are left open to see whether it still does. */
+export const WATCHED_MAX = 32
 /** A client that half-closed its connection and waits for a response is probed after this time. */
 export const PROBE_MS = 1_000
 /** The first probe makes the system of a disconnected client send a reset, and the second one detects it. */

@@ -13,7 +13,7 @@ import type { Target } from '../plan/request.ts'
 import { type ParsedResponse, readResponse } from '../plan/response-head.ts'
 import { isTlsFault } from '../upstreams/upstream-tls.ts'
 import { type LinkLoss, nameOf } from './failures.ts'
-import { DISCARD_BYTES_MAX, POOL_IDLE_MS, POOL_IDLE_MS_MAX } from './limits.ts'
+import { CLOSES_WITHIN_MS, DISCARD_BYTES_MAX, POOL_IDLE_MS, POOL_IDLE_MS_MAX } from './limits.ts'
 
 /** The user of a link during one attempt. */
 export interface UpstreamUser {
@@ -72,6 +72,10 @@ export interface UpstreamPool {
   openFailed(connection: UpstreamConnection, error: AriesError | undefined): void
   released(connection: UpstreamConnection): void
   closed(connection: UpstreamConnection): void
+  /** The target closed the connection right after its first response, which had not announced that. */
+  closedUnannounced(connection: UpstreamConnection): void
+  /** The time of `keepIdle` is up. */
+  idled(connection: UpstreamConnection): void
   /** The connection carries a stream, and does not count towards the connection limit any more. */
   markStreaming(connection: UpstreamConnection): void
 }
@@ -118,6 +122,8 @@ export class UpstreamConnection implements StreamHandler, Timed, UpstreamLink {
   /** A server that was asked to upgrade may not read another request, even if it refused. */
   #requestedUpgrade = false
   #idleMs = POOL_IDLE_MS
+  /** When its first response ended; -1 before that, and after the second. */
+  #firstEndedMs = -1
 
   constructor(target: Target, stream: Duplex, pool: UpstreamPool, deadlines: Deadlines) {
     this.target = target
@@ -157,9 +163,13 @@ export class UpstreamConnection implements StreamHandler, Timed, UpstreamLink {
     return this.#state === IDLE && this.stream.writable && this.stream.readable
   }
 
+  get hasAnsweredOnce(): boolean {
+    return this.#firstEndedMs >= 0
+  }
+
   /** Keeps the connection open for a limited time. */
-  keepIdle(): void {
-    this.deadlineMs = this.#deadlines.after(this.#idleMs)
+  keepIdle(ms = this.#idleMs): void {
+    this.deadlineMs = this.#deadlines.after(ms)
   }
 
   assign(user: UpstreamUser): void {
@@ -231,6 +241,10 @@ export class UpstreamConnection implements StreamHandler, Timed, UpstreamLink {
       this.#user.upstreamExpired()
       return
     }
+    if (this.#state === IDLE) {
+      this.#pool.idled(this)
+      return
+    }
     if (this.#state === CONNECTING) {
       this.#state = CLOSED
       this.#deadlines.delete(this)
@@ -271,7 +285,7 @@ export class UpstreamConnection implements StreamHandler, Timed, UpstreamLink {
       user?.upstreamFlush()
       return
     }
-    this.#notifyLost(new Error('the connection was closed'))
+    this.failed(new Error('the connection was closed'))
     this.stream.destroy()
   }
 
@@ -282,6 +296,9 @@ export class UpstreamConnection implements StreamHandler, Timed, UpstreamLink {
   finished(): void {}
 
   failed(error: Error): void {
+    const isSoon = this.#deadlines.nowMs - this.#firstEndedMs <= CLOSES_WITHIN_MS
+    const isBetween = this.#state !== CLOSED && !this.#inBody
+    if (this.hasAnsweredOnce && isSoon && isBetween) this.#pool.closedUnannounced(this)
     this.#notifyLost(error)
   }
 
@@ -361,6 +378,7 @@ export class UpstreamConnection implements StreamHandler, Timed, UpstreamLink {
     const isKept = this.#reusable && this.sentAll && !hasExcess && this.#idleMs > 0 && !isRetired
     if (isKept && !this.stream.destroyed) {
       this.#state = IDLE
+      this.#firstEndedMs = this.reused ? -1 : this.#deadlines.nowMs
       this.reused = true
       if (this.stream.isPaused()) this.stream.resume()
       this.#pool.released(this)

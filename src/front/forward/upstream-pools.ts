@@ -10,7 +10,12 @@ import type { Links } from '../../wire/links.ts'
 import type { Target } from '../plan/request.ts'
 import { ConnectionQueue, type PoolWaiter } from './connection-queue.ts'
 import { Http2Pool } from './http2-upstreams.ts'
-import { IDLE_PER_CLIENT_MAX, TARGET_CONNECTIONS_MAX } from './limits.ts'
+import {
+  CLOSES_WITHIN_MS,
+  IDLE_PER_CLIENT_MAX,
+  TARGET_CONNECTIONS_MAX,
+  WATCHED_MAX,
+} from './limits.ts'
 import { UpstreamConnection, type UpstreamPool } from './upstream-connection.ts'
 
 interface UpstreamPoolsDeps {
@@ -127,6 +132,12 @@ function processOf({ id, host, port }: Target): HostAddress {
   return { node: id, host, port }
 }
 
+/**
+ * Upstreams that close each connection after its response without `Connection: close`, as uWSGI and small devices do.
+ * The next request on it would be lost, and a POST cannot be repeated. It is known here, because pools come and go.
+ */
+const closingTargets = new WeakSet<Target>()
+
 interface Http1PoolInit {
   /** Set for a process of a node. */
   readonly links: Links | undefined
@@ -145,6 +156,8 @@ class Http1Pool implements UpstreamPool, TargetPool {
   readonly #onEmpty: () => void
   readonly #queue: ConnectionQueue
   readonly #idle: UpstreamConnection[] = []
+  /** Free connections to one of `closingTargets`. They get no request unless they stay open. */
+  readonly #watched = new Set<UpstreamConnection>()
   readonly #open = new ArraySet<UpstreamConnection>()
   #connecting = 0
   /** Connections that carry a stream. */
@@ -205,12 +218,41 @@ class Http1Pool implements UpstreamPool, TargetPool {
 
   released(connection: UpstreamConnection): void {
     if (connection.isStream) this.#streamEnded(connection)
+    // A login would never be complete without a second request on its connection.
+    if (connection.hasAnsweredOnce && !this.isOfLogin && closingTargets.has(connection.target)) {
+      this.#watch(connection)
+      return
+    }
     const waiter = this.#queue.waiting.length > 0 ? this.#queue.shift() : undefined
     if (waiter !== undefined) waiter.connected(connection)
     else if (this.#mayKeep(connection)) {
       connection.keepIdle()
       this.#idle.push(connection)
     } else connection.stream.destroy()
+  }
+
+  closedUnannounced({ target }: UpstreamConnection): void {
+    if (target.process !== undefined || this.isOfLogin || closingTargets.has(target)) return
+    closingTargets.add(target)
+    for (const connection of this.#idle.splice(0)) {
+      if (connection.hasAnsweredOnce) this.#watch(connection)
+      else this.#idle.push(connection)
+    }
+  }
+
+  idled(connection: UpstreamConnection): void {
+    if (this.#watched.delete(connection)) {
+      closingTargets.delete(connection.target)
+      this.released(connection)
+    } else connection.stream.destroy()
+  }
+
+  #watch(connection: UpstreamConnection): void {
+    if (this.#pools.closing || this.#watched.size >= WATCHED_MAX) connection.stream.destroy()
+    else {
+      connection.keepIdle(CLOSES_WITHIN_MS)
+      this.#watched.add(connection)
+    }
   }
 
   #mayKeep({ isLinked, target }: UpstreamConnection): boolean {
@@ -221,6 +263,7 @@ class Http1Pool implements UpstreamPool, TargetPool {
 
   closed(connection: UpstreamConnection): void {
     this.#open.delete(connection)
+    this.#watched.delete(connection)
     if (connection.isStream) this.#streamEnded(connection)
     connection.target.meter?.closed()
     const index = this.#idle.indexOf(connection)
@@ -238,7 +281,7 @@ class Http1Pool implements UpstreamPool, TargetPool {
   }
 
   closeIdle(): void {
-    for (const connection of this.#idle) connection.stream.destroy()
+    for (const connection of [...this.#idle, ...this.#watched]) connection.stream.destroy()
   }
 
   #streamEnded(connection: UpstreamConnection): void {

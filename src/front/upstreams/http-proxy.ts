@@ -1,4 +1,4 @@
-import type { IncomingMessage, Server } from 'node:http'
+import type { IncomingMessage, Server, ServerResponse } from 'node:http'
 import { createRequire } from 'node:module'
 import type { LookupFunction } from 'node:net'
 import { type Duplex, duplexPair } from 'node:stream'
@@ -22,6 +22,9 @@ interface Passage {
   readonly near: Duplex
   /** Has one connection to the upstream, so that the engine alone decides which requests share one. */
   readonly agent: InstanceType<typeof Agent>
+  /** The last request, and its connection to the upstream. */
+  response?: ServerResponse
+  socket?: Duplex
 }
 
 const HEAD_BYTES_MAX = 1_048_576
@@ -49,6 +52,7 @@ export class HttpProxyForwarder {
     this.#proxy.before('web', 'timeout', restoreFraming)
     // http-proxy does not end a response that the upstream aborts, so the client would wait forever.
     this.#proxy.on('proxyRes', (response: IncomingMessage, request: IncomingMessage) => {
+      this.#endWith(response.socket, request.socket)
       response.once('close', () => {
         if (!response.complete)
           this.#abort(request.socket, new Error('the upstream aborted the response'))
@@ -58,7 +62,10 @@ export class HttpProxyForwarder {
     this.#server = createServer(
       { maxHeaderSize: HEAD_BYTES_MAX, requestTimeout: 0, headersTimeout: 0, keepAliveTimeout: 0 },
       (request, response) => {
-        this.#proxy.web(request, response, { agent: this.#passages.get(request.socket)?.agent })
+        const passage = this.#passages.get(request.socket)
+        if (passage === undefined) return
+        passage.response = response
+        this.#proxy.web(request, response, { agent: passage.agent })
       },
     )
     // No agent: after a refused upgrade, the upstream may not read another request on the connection.
@@ -89,6 +96,18 @@ export class HttpProxyForwarder {
     for (const { near } of this.#passages.values()) near.destroy()
     this.#server.close()
     this.#proxy.close()
+  }
+
+  /** Ends the connection of the engine when `socket` closes, so that the engine learns how the upstream treats them. */
+  #endWith(socket: Duplex, far: Duplex): void {
+    const passage = this.#passages.get(far)
+    if (passage === undefined || passage.socket === socket) return
+    passage.socket = socket
+    socket.once('close', () => {
+      const { response } = passage
+      if (response!.writableFinished) far.end()
+      else response!.once('finish', () => far.end())
+    })
   }
 
   #failed(error: Error & { syscall?: string }, request: IncomingMessage): void {

@@ -11,7 +11,16 @@ import { MuxStream } from '../../../src/wire/link.ts'
 import { Links } from '../../../src/wire/links.ts'
 import { transport } from '../../helpers/transport.ts'
 import { until } from '../../helpers/until.ts'
-import { connectionsTo, dial, rawOrigin, startFrontTo, targetAt } from './harness.ts'
+import { KeptConnection } from '../start.ts'
+import {
+  connectionsTo,
+  dial,
+  FORWARDERS,
+  forwardTo,
+  rawOrigin,
+  startFrontTo,
+  targetAt,
+} from './harness.ts'
 
 class Waiter implements PoolWaiter {
   readonly connectTimeoutMs: number
@@ -95,6 +104,38 @@ t.test('reuses the connection used last, and closes idle ones', async (t) => {
   t.equal(connectionsTo(target), 2)
   await until('idle ones to close', () => connectionsTo(target) === 0)
 })
+
+for (const forwarder of FORWARDERS) {
+  t.test(
+    `${forwarder}: learns that a server closes after each response, and that it stopped`,
+    async (t) => {
+      let closes = true
+      const answered = new Set<number>()
+      const origin = await rawOrigin(t, (connection, index) => {
+        if (!connection.text.endsWith('ab') || (closes && answered.has(index))) return
+        const body = answered.has(index) ? 'reused' : 'opened'
+        answered.add(index)
+        connection.write(`HTTP/1.1 200 OK\r\nContent-Length: 6\r\n\r\n${body}`)
+        if (closes) setTimeout(() => connection.socket.end(), 20)
+      })
+      const front = await startFrontTo(t, forwardTo(t, forwarder, origin.port))
+      const client = new KeptConnection(t, front.port)
+      const post = () => {
+        client.write('POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\n\r\nab')
+        return client.answer()
+      }
+      let failed = 0
+      // For longer than the front watches a connection.
+      for (const untilMs = performance.now() + 900; performance.now() < untilMs; ) {
+        if ((await post()).status !== 200) failed++
+      }
+      t.ok(failed <= 1, `${failed} failed`)
+      await until('all are closed', () => origin.connections.every(({ closed }) => closed))
+      closes = false
+      await until('a connection is reused', async () => (await post()).body === 'reused')
+    },
+  )
+}
 
 t.test('a target that is told of the client has connections for that client alone', async (t) => {
   const origin = await rawOrigin(t, (connection, index) => {
