@@ -5,7 +5,7 @@ import type { Socket } from 'node:net'
 import { Readable } from 'node:stream'
 import { createServer, request as send } from '../base/node-http.ts'
 import { MemorySocket } from './memory-socket.ts'
-import { isReceived, NO_BODY, receivedBody } from './request.ts'
+import { isReceived, NO_BODY, receivedBody, sentTarget } from './request.ts'
 import type { Task, TaskContext } from './task.ts'
 
 /** Above the front's own limit, so that this one never applies. */
@@ -70,7 +70,7 @@ export function currentContext(): TaskContext {
 async function sendRequest(request: Request, client: MemorySocket): Promise<Response> {
   const { method, signal } = request
   const body = receivedBody(request)
-  const { pathname, search, host } = new URL(request.url)
+  const { host } = new URL(request.url)
   const headers: Record<string, string> = { host, ...Object.fromEntries(request.headers) }
   headers['connection'] = 'close'
   // Drops a length that may be wrong, for which the app would wait: there is no body, or the author has replaced it.
@@ -85,7 +85,7 @@ async function sendRequest(request: Request, client: MemorySocket): Promise<Resp
   const outgoing = send({
     createConnection: () => client,
     method,
-    path: pathname + search,
+    path: sentTarget(request),
     headers,
     maxHeaderSize: HEAD_BYTES_MAX,
   })

@@ -177,6 +177,26 @@ function streamOf(bytes: Uint8Array, ended?: () => void): ReadableStream<Uint8Ar
   )
 }
 
+/** Registered, because an author's package may have its own copy of this module. */
+const SENT_TARGET = Symbol.for('aries.sentTarget')
+
+/** For Node's own request that stands for a received one. `target`: path and query as the client sent them. */
+export function setSentTarget(request: Request, target: string): Request {
+  return Object.defineProperty(request, SENT_TARGET, { value: target })
+}
+
+function knownTarget(input: unknown): string | undefined {
+  return (input as { readonly [SENT_TARGET]?: string } | undefined)?.[SENT_TARGET]
+}
+
+/** Path and query as the client sent them, if that is known. `url` respells them, and a signature may cover them. */
+export function sentTarget(request: Request): string {
+  const sent = knownTarget(request)
+  if (sent !== undefined) return sent
+  const { pathname, search } = new URL(request.url)
+  return pathname + search
+}
+
 class LeanRequest {
   #parts: RequestParts
   readonly #body: RequestParts['body']
@@ -292,6 +312,10 @@ class LeanRequest {
     const sent = request.#parts.body
     if (sent === undefined) return null
     return sent instanceof Uint8Array ? streamOf(sent) : sent.stream()
+  }
+
+  get [SENT_TARGET](): string {
+    return this.#parts.target
   }
 
   get method(): string {
@@ -477,7 +501,13 @@ export function useLeanRequest(): void {
   const Request: typeof Native = new Proxy(Native, {
     construct(_native, [input, ...more], target): Request {
       const type = target === Request ? Native : target
-      return Reflect.construct(Native, [LeanRequest.sendable(input), ...more], type) as Request
+      const made = Reflect.construct(
+        Native,
+        [LeanRequest.sendable(input), ...more],
+        type,
+      ) as Request
+      const sent = knownTarget(input)
+      return sent === undefined ? made : setSentTarget(made, sent)
     },
   })
   Native.prototype.constructor = Request

@@ -14,6 +14,7 @@ import {
   serverFor,
 } from './from-node.ts'
 import { Opened } from './opened.ts'
+import { sentTarget } from './request.ts'
 import type { TaskContext } from './task.ts'
 import type { WorkerSocket } from './web-socket.ts'
 import { Worker, type WorkerClass, type WorkerContext } from './worker.ts'
@@ -144,6 +145,7 @@ async function open(
       createConnection: () => localSocket,
       headers: Object.fromEntries(copiedHeaders),
       perMessageDeflate: false,
+      finishRequest: (upgrade) => Object.assign(upgrade, { path: sentTarget(request) }).end(),
     },
   )
   const { promise, resolve, reject } = Promise.withResolvers<Response | Headers>()

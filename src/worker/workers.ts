@@ -8,7 +8,14 @@ import { CallError, toCallError } from './call-error.ts'
 import type { CallOptions, ListOptions, WorkerCalls, WorkerHandle, Workers } from './calls.ts'
 import type { ForwardTarget } from './forward-target.ts'
 import { type LeanParts, leanResponse } from './lean-response.ts'
-import { fieldsOf, type HeaderFields, NO_BODY, partsOf, type RequestParts } from './request.ts'
+import {
+  fieldsOf,
+  type HeaderFields,
+  NO_BODY,
+  partsOf,
+  type RequestParts,
+  sentTarget,
+} from './request.ts'
 import { decodeBody, decodeStream, type ResultBytes } from './result-stream.ts'
 import { decodeValue, encodeValue } from './section.ts'
 
@@ -241,13 +248,13 @@ export function isForWebSocket({ headers }: Request): boolean {
 
 /** The URL and headers of a request as the worker gets them. */
 export function targetOf(id: WorkerId, request: Request): ForwardTarget {
-  const { protocol, host, pathname, search } = new URL(request.url)
+  const { protocol, host } = new URL(request.url)
   const headers: [string, string][] = [['host', host]]
   for (const [name, value] of request.headers) {
     if (!isCallHeader(name)) headers.push([name, value])
   }
   if (protocol === 'https:' && !request.headers.has(PROTOCOL)) headers.push([PROTOCOL, 'https'])
-  return { id, url: pathname + search, headers }
+  return { id, url: sentTarget(request), headers }
 }
 
 /** Headers that the call itself sets. */

@@ -1,7 +1,9 @@
 /** A Node application runs as one worker, with its sessions, uploads and WebSockets. */
 import { once } from 'node:events'
 import { readFileSync, writeFileSync } from 'node:fs'
+import { get } from 'node:http'
 import { join } from 'node:path'
+import { text } from 'node:stream/consumers'
 import { fileURLToPath } from 'node:url'
 import { io, type Socket } from 'socket.io-client'
 import t from 'tap'
@@ -131,4 +133,33 @@ t.test('an application that its worker loads runs its jobs only there', async (t
   t.not(after, before)
   await until('the end of the old process', async () => !(await running()).has(before))
   t.same(await running(), new Set([after]))
+})
+
+t.test('an application gets addresses as their clients spell them', async (t) => {
+  const fixture = (name: string): string => fileURLToPath(import.meta.resolve(`./fixtures/${name}`))
+  const routes = [
+    { path: '/as-task/*', task: fixture('own-address-task.ts') },
+    { path: '/as-worker/*', worker: fixture('own-address.ts'), key: 'a' },
+  ]
+  const cluster = await TestCluster.start({ nodes: 1, routes })
+  t.teardown(() => cluster.stop())
+  const upgrade = {
+    connection: 'upgrade',
+    upgrade: 'websocket',
+    'sec-websocket-version': '13',
+    'sec-websocket-key': 'AAAAAAAAAAAAAAAAAAAAAA==',
+  }
+  for (const [start, headers] of [
+    ['/as-task', {}],
+    ['/as-task/copy', {}],
+    ['/as-task/worker', {}],
+    ['/as-worker', {}],
+    ['/as-task/worker', upgrade],
+    ['/as-worker', upgrade],
+  ] as const) {
+    for (const path of [`${start}/{a}^?name=O'Neill&q="<b>"`, `${start}/a?`]) {
+      const [response] = await once(get(cluster.url, { path, headers }), 'response')
+      t.equal(await text(response), path)
+    }
+  }
 })

@@ -8,6 +8,7 @@ import type { Logger } from '../../base/log.ts'
 import type { Clock } from '../../base/world.ts'
 import { type OwnerAddress, schemeOf } from '../../wire/headers.ts'
 import type { Frame, SessionId } from '../../wire/session-frames.ts'
+import { setSentTarget } from '../../worker/request.ts'
 import { operatorMail } from '../worker/lifecycle-mail.ts'
 import type { OpenWorker } from '../worker/open-worker.ts'
 import { offeredProtocols } from '../worker/sessions/attached.ts'
@@ -471,7 +472,8 @@ function openRequest({ url, headers }: FrameOf<'open'>): Request {
   const identity = (wanted: string): string | undefined =>
     headers.find(([name]) => name.toLowerCase() === wanted)?.[1]
   const scheme = schemeOf(identity('x-forwarded-proto'))
-  return new Request(`${scheme}://${identity('host') ?? 'localhost'}${url}`, {
+  const request = new Request(`${scheme}://${identity('host') ?? 'localhost'}${url}`, {
     headers: headers.map(([n, v]) => [n, v]),
   })
+  return setSentTarget(request, url)
 }
