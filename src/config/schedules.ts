@@ -57,6 +57,11 @@ async function problemOf(
   }
 }
 
+export function scheduleOf(name: string, entry: ScheduleEntry): Schedule {
+  const { key, payload } = entry
+  return { name, key, rule: ruleOf(entry), ...(payload !== undefined && { payload }) }
+}
+
 function ruleOf({ everyMs, cron, timeZone = 'UTC' }: ScheduleEntry): AlarmRule {
   return cron === undefined ? { everyMs: everyMs! } : { cron, timeZone }
 }
@@ -67,14 +72,7 @@ export function schedulesByClass(
   project: CloudflareProject | undefined,
 ): ReadonlyMap<ModuleName, readonly Schedule[]> {
   const entries = Object.entries(schedules).map(([name, entry]) => {
-    const { worker, key, payload } = entry
-    const schedule: Schedule = {
-      name,
-      key,
-      rule: ruleOf(entry),
-      ...(payload !== undefined && { payload }),
-    }
-    return { class: moduleName(worker), schedule }
+    return { class: moduleName(entry.worker), schedule: scheduleOf(name, entry) }
   })
   for (const schedule of project ? cronSchedules(project.stores) : []) {
     entries.push({ class: STORE_CLASSES.cron, schedule })

@@ -3,14 +3,17 @@
  * same code as in a host. There is no store, no port and no other node.
  */
 
+import { checkedRule } from '../../base/alarm-rule.ts'
 import { AriesError } from '../../base/errors.ts'
 import { formatWorkerId, parseWorkerId, type WorkerId } from '../../base/identity.ts'
 import { Tokens } from '../../base/keys.ts'
 import { createLogger } from '../../base/log.ts'
 import { realWorld } from '../../base/world.ts'
+import { scheduleOf } from '../../config/schedules.ts'
 import { resolveClasses } from '../../config/schema/classes.ts'
 import { callsSchema, hostSchema } from '../../config/schema/members.ts'
-import type { ClassConfig } from '../../config/schema.ts'
+import { schedulesSchema } from '../../config/schema/schedules.ts'
+import type { ClassConfig, Schedule } from '../../config/schema.ts'
 import { nodeTransport } from '../../net/node-transport.ts'
 import { Links } from '../../wire/links.ts'
 import type { WorkerHandle } from '../../worker/calls.ts'
@@ -21,8 +24,6 @@ import { type KeyPage, workersBy } from '../../worker/workers.ts'
 import { HostCalls } from '../calls/host-calls.ts'
 import { missingMethod } from '../sessions/sessions.ts'
 import { type FetchApp, taskOf } from '../tasks/task-modules.ts'
-import { alarmsIn, earliest } from '../worker/alarms/alarm-book.ts'
-import { ringMail } from '../worker/alarms/alarm-clock.ts'
 import { startMail } from '../worker/lifecycle-mail.ts'
 import { OpenWorker } from '../worker/open-worker.ts'
 import { offeredProtocols } from '../worker/sessions/attached.ts'
@@ -33,6 +34,7 @@ import { WebSocketSession } from '../worker/sessions/web-socket-session.ts'
 import { openDatabase } from '../worker/sql/worker-database.ts'
 import { Committer } from '../worker/turns/committer.ts'
 import { ActiveWorkers, HostWork } from '../worker/turns/meter.ts'
+import { TestAlarms } from './alarms.ts'
 import { TestClient, TestTcpClient } from './clients.ts'
 import { passTime } from './time.ts'
 
@@ -45,6 +47,20 @@ const log = createLogger({ role: 'host', id: NODE }, 'silent')
 /** Worker classes by name. The name of a class is the file name of its module. */
 export type TestClasses = Readonly<Record<string, WorkerClass>>
 
+export interface TestOptions {
+  /** As `schedules` of the configuration, but `worker` is the name of a class, and times are numbers. */
+  readonly schedules?: Readonly<Record<string, TestSchedule>>
+}
+
+interface TestSchedule {
+  readonly worker: string
+  readonly key: string
+  readonly everyMs?: number
+  readonly cron?: string
+  readonly timeZone?: string
+  readonly payload?: unknown
+}
+
 /** A handle to a worker (`fetch`, `call`, `with`), with methods that simulate other events. */
 export interface TestWorker<W extends object> extends WorkerHandle<W> {
   /**
@@ -55,10 +71,10 @@ export interface TestWorker<W extends object> extends WorkerHandle<W> {
   /** Connects a client to a TCP listener. */
   connectTcp(): Promise<TestTcpClient>
   /**
-   * Triggers the worker's next alarm now, regardless of its time. Rejects when no alarm is set, or
-   * with the error that `alarm` threw.
+   * Triggers the worker's next alarm now, regardless of its time, or the one with this name. A name that it has no alarm
+   * for rings as a schedule does, with `payload`. Rejects when no alarm is set, or with the error that `alarm` threw.
    */
-  ring(): Promise<void>
+  ring(name?: string, payload?: unknown): Promise<void>
   /** Continues in a new instance, as after a move. State and clients are kept, fields are lost. */
   move(): Promise<void>
 }
@@ -73,6 +89,9 @@ export class TestWorkers<C extends TestClasses> {
   readonly #classes: C
   readonly #configs: ReadonlyMap<string, ClassConfig>
   readonly #open = new Map<string, OpenWorker>()
+  readonly #alarms = new Map<string, TestAlarms>()
+  /** Those of the running calls of `advance`. */
+  readonly #listeners = new Set<(error: AriesError) => void>()
   readonly #saved = new Map<string, SavedState>()
   readonly #clients = new Map<string, TestClient>()
   readonly #calls: HostCalls
@@ -92,13 +111,14 @@ export class TestWorkers<C extends TestClasses> {
     { node: NODE, incarnation: 1 },
   )
 
-  constructor(classes: C) {
+  constructor(classes: C, { schedules = {} }: TestOptions = {}) {
     const limits = hostSchema.parse({})
     this.#classes = classes
     this.#configs = resolveClasses(
       new Map(Object.keys(classes).map((name) => [name, name])),
       limits,
       {},
+      schedulesOf(schedules, classes),
     )
     const table = { has: () => true, loadIfAsleep: () => undefined, get: this.#worker.bind(this) }
     const calls = { ...callsSchema.parse({}), answerBytesMax: limits.bodyBytesMax }
@@ -108,6 +128,7 @@ export class TestWorkers<C extends TestClasses> {
       { log, clock, links, table, list: (page) => this.#list(page), send: () => undefined },
       { node: NODE, calls, showsCauses: true },
     )
+    this.#openScheduled()
   }
 
   /** Returns the worker with this class and key. It opens on first use. */
@@ -127,7 +148,10 @@ export class TestWorkers<C extends TestClasses> {
         this.#connect(name, new Request('http://test'), new TestTcpClient(whenIdle), (init) => {
           return new TcpSession({ ...init, remoteAddress: '127.0.0.1', localPort: 0 })
         }),
-      ring: () => ring(this.#worker(name)),
+      ring: (alarm, payload) => {
+        const worker = this.#worker(name)
+        return this.#alarms.get(name)!.ring(() => whenIdle(worker), alarm, payload)
+      },
       move: () => this.#move(name),
     }
   }
@@ -144,25 +168,61 @@ export class TestWorkers<C extends TestClasses> {
   }
 
   /**
-   * Moves the time on. All alarms up to then ring, each at its time. `Date` moves along, and so do timers that the
-   * test holds by `mock.timers` of Node. Rejects with the error that `alarm` threw.
+   * Moves the time on. All alarms up to then ring, each at its time, and those that fail ring again as in a cluster.
+   * `Date` moves along, and so do timers that the test holds by `mock.timers` of Node. At the end, rejects with the first
+   * error that `alarm` threw.
    */
   async advance(ms: number): Promise<void> {
     if (!(ms >= 0)) throw new RangeError(`time cannot advance by ${ms} ms`)
     const untilMs = Date.now() + ms
-    for (;;) {
-      const [next] = Array.from(this.#open.values(), (worker) => ({
-        worker,
-        atMs: alarmOf(worker)?.dueMs,
-      }))
-        .filter(({ atMs = Number.POSITIVE_INFINITY }) => atMs <= untilMs)
-        .toSorted((a, b) => a.atMs! - b.atMs!)
-      if (next === undefined) break
-      passTime(Math.max(0, next.atMs! - Date.now()))
-      await ring(next.worker)
+    const errors: AriesError[] = []
+    const listener = (error: AriesError): void => void errors.push(error)
+    this.#listeners.add(listener)
+    try {
+      do {
+        await this.#ringUntil(untilMs)
+        passTime(Math.max(0, untilMs - Date.now()))
+        // What has waited for the time may set further alarms.
+        await this.#whenIdle()
+      } while (this.#nextAlarms(untilMs))
+    } finally {
+      this.#listeners.delete(listener)
+      for (const alarms of this.#alarms.values()) alarms.follow()
     }
-    passTime(Math.max(0, untilMs - Date.now()))
-    await this.#whenIdle()
+    if (errors.length > 0) throw errors[0]
+  }
+
+  async #ringUntil(untilMs: number): Promise<void> {
+    for (let next = this.#nextAlarms(untilMs); next; next = this.#nextAlarms(untilMs)) {
+      if (next.isRinging) await next.whenQuiet()
+      else {
+        passTime(Math.max(0, next.nextMs - Date.now()))
+        next.fire()
+      }
+    }
+  }
+
+  /** Those that ring, or else those that are due first. */
+  #nextAlarms(untilMs: number): TestAlarms | undefined {
+    let next: TestAlarms | undefined
+    for (const alarms of this.#alarms.values()) {
+      if (alarms.isRinging) return alarms
+      if (alarms.nextMs <= untilMs && !(next && next.nextMs <= alarms.nextMs)) next = alarms
+    }
+    return next
+  }
+
+  /** Workers with schedules need no first request. */
+  #openScheduled(): void {
+    for (const [className, { schedules = [] }] of this.#configs) {
+      for (const { key } of schedules) {
+        const name = formatWorkerId({ class: className, key })
+        if (this.#open.has(name)) continue
+        this.#worker(name)
+        // Enters the schedules before any request.
+        this.#alarms.get(name)!.fire()
+      }
+    }
   }
 
   /** Resolves when no worker has waiting mail, for example from timers. */
@@ -180,7 +240,9 @@ export class TestWorkers<C extends TestClasses> {
     const { sections } = filled
     this.#open.get(name)?.retire()
     this.#open.delete(name)
+    this.#alarms.get(name)?.close()
     this.#saved.set(name, { sections, version })
+    this.#openScheduled()
   }
 
   /** Lists the workers that a store would have. */
@@ -229,6 +291,14 @@ export class TestWorkers<C extends TestClasses> {
         list: (from, page) => this.#calls.list(from, page),
         onDropped: () => undefined,
         onDeleted: () => undefined,
+        alarmClockOf: (deps, name) => {
+          const alarms = new TestAlarms(deps, name, (error) => {
+            for (const listener of this.#listeners) listener(error)
+          })
+          this.#alarms.get(name)?.close()
+          this.#alarms.set(name, alarms)
+          return alarms.alarmClock
+        },
       },
       { id, node: NODE, epoch: 1, seq: 0, sections, version, config, freezeState: true },
     )
@@ -295,25 +365,17 @@ function whenIdle(worker: Pick<OpenWorker, 'name' | 'offer'>): Promise<void> {
   })
 }
 
-function alarmOf(worker: OpenWorker) {
-  return earliest(alarmsIn((name) => worker.state.sections.get(name)))
-}
-
-async function ring(worker: OpenWorker): Promise<void> {
-  await whenIdle(worker)
-  const first = alarmOf(worker)
-  if (first === undefined) throw new Error(`${worker.name} has no alarm`)
-  const due = { ...clock, wallMs: () => Math.max(first.dueMs, clock.wallMs()) }
-  const deps = {
-    clock: due,
-    log,
-    state: () => worker.state,
-    offer: () => undefined,
-    schedules: () => [],
-    interleaves: worker.running.interleaves,
+/** By class. Throws for a schedule that the configuration would refuse. */
+function schedulesOf(
+  given: NonNullable<TestOptions['schedules']>,
+  classes: TestClasses,
+): Map<string, Schedule[]> {
+  const found = new Map<string, Schedule[]>()
+  for (const [name, entry] of Object.entries(schedulesSchema.parse(given))) {
+    if (!Object.hasOwn(classes, entry.worker)) throw unknownClass(entry.worker)
+    const schedule = scheduleOf(name, entry)
+    checkedRule(schedule.rule)
+    found.set(entry.worker, [...(found.get(entry.worker) ?? []), schedule])
   }
-  await new Promise<void>((resolve, reject) => {
-    const ended = (error: AriesError | undefined): void => (error ? reject(error) : resolve())
-    worker.offer(ringMail(deps, ended), true)
-  })
+  return found
 }

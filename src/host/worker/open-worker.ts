@@ -9,7 +9,7 @@ import type { Changes, SectionState } from '../../worker/state.ts'
 import type { StopReason, WorkerClass } from '../../worker/worker.ts'
 import { type CallAnswer, type KeyPage, type MakeCall, workersBy } from '../../worker/workers.ts'
 import { OpenStreams } from '../http/open-streams.ts'
-import { AlarmClock } from './alarms/alarm-clock.ts'
+import { AlarmClock, type AlarmClockDeps } from './alarms/alarm-clock.ts'
 import { isVacant } from './alarms/leftovers.ts'
 import { schedulesFor } from './alarms/schedules.ts'
 import { LiveInstance } from './live-instance.ts'
@@ -62,6 +62,8 @@ export interface OpenWorkerDeps extends TurnRunnerDeps {
   readonly onDropped: (worker: OpenWorker, why: DropReason) => void
   /** A turn deleted the worker and is committed. A new one may have begun in its place. */
   readonly onDeleted: (worker: OpenWorker) => void
+  /** Only in `aries/testing`, which moves the time of alarms. */
+  readonly alarmClockOf?: (deps: AlarmClockDeps, worker: string) => AlarmClock
 }
 
 /** `fenced`: another host owns the worker. `store`: a commit has an unknown result. `ended`: it was deleted. */
@@ -151,16 +153,9 @@ export class OpenWorker extends TurnRunner {
     )
     this.frozen = this.state.sections.has(FROZEN_SECTION)
     const schedules = (): readonly Schedule[] => this.#schedules
-    this.alarm = new AlarmClock(
-      {
-        ...deps,
-        state: () => this.instance.state,
-        schedules,
-        offer,
-        interleaves: this.running.interleaves,
-      },
-      name,
-    )
+    const state = (): SectionState => this.instance.state
+    const alarmDeps = { ...deps, state, schedules, offer, interleaves: this.running.interleaves }
+    this.alarm = deps.alarmClockOf?.(alarmDeps, name) ?? new AlarmClock(alarmDeps, name)
     // Normally the turn that sets an alarm does this, but a worker that moved asleep may have had none here.
     this.alarm.arm()
   }

@@ -36,7 +36,7 @@ const TRANSIENT_RETRY_MS = 1_000
 /** A timer cannot be longer than 2^31 ms. Longer waits use several timers. */
 const TIMER_MS_MAX = 3_600_000
 
-interface AlarmClockDeps {
+export interface AlarmClockDeps {
   readonly clock: Clock
   readonly log: Logger
   /** The current state. It is a new object after a turn was given up. */
@@ -100,6 +100,12 @@ export class AlarmClock {
   stop(): void {
     this.#stopped = true
     this.#timer?.cancel()
+  }
+
+  /** For tests: rings the chosen alarm without waiting for the timer. No alarm may be ringing. */
+  ring(choose: ChooseAlarm): void {
+    this.#timer?.cancel()
+    this.#offer(ringMail(this.#deps, this.#onEnd, choose))
   }
 
   #wait(dueMs: number): void {
@@ -180,6 +186,7 @@ function removeExpiry(state: SectionState): void {
   if (isVacant(state)) saveAlarms(state, [])
 }
 
+type ChooseAlarm = (alarms: readonly StoredAlarm[]) => StoredAlarm | undefined
 type EndHandler = (error: AriesError | undefined, alarm?: StoredAlarm) => void
 
 /** The turn of an alarm. If the worker moves, the alarm rings on its new host. */
@@ -194,7 +201,7 @@ function alarmMail({ clock }: AlarmClockDeps, onEnd: EndHandler, handlers: Parti
 }
 
 /** The turn of the earliest alarm that is due. Unless it fails, the alarm is removed or gets its next time. */
-export function ringMail(deps: AlarmClockDeps, onEnd: EndHandler): Mail {
+function ringMail(deps: AlarmClockDeps, onEnd: EndHandler, choose: ChooseAlarm = earliest): Mail {
   let attempted: StoredAlarm | undefined
   /** Only set for an interleaving worker. */
   let ringingIn: SectionState | undefined
@@ -203,7 +210,7 @@ export function ringMail(deps: AlarmClockDeps, onEnd: EndHandler): Mail {
     const nowMs = deps.clock.wallMs()
     // Includes changes of `start`, which may have run in this turn.
     const alarms = alarmsIn((name) => state.reserved(name))
-    const alarm = earliest(alarms)
+    const alarm = choose(alarms)
     // The alarm was set to a later time while this mail was waiting.
     if (alarm === undefined || alarm.dueMs > nowMs) {
       const first = state.reserved(ALARM_SECTION)
