@@ -1,5 +1,5 @@
 /** The files that `aries init` creates. `{project}` is replaced with the name of the project. */
-import { GENERATED_MAP, LONG_TIMEOUTS } from '../config/wrangler/generated-config.ts'
+import { GENERATED_MAP } from '../config/wrangler/generated-config.ts'
 
 export interface Manifest {
   readonly name: string
@@ -90,7 +90,7 @@ export const CLOUDFLARE_FILES: Readonly<Record<string, string>> = {
 store: sqlite:../.aries/aries.db
 listeners:
   - { http: 127.0.0.1:8080 }
-${LONG_TIMEOUTS}`,
+`,
   'config/cluster.yaml': GENERATED_MAP,
 }
 

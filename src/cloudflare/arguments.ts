@@ -38,3 +38,10 @@ export function optional<T>(value: unknown, convert: (value: unknown) => T): T |
 export function wrongType(name: string, type: string): TypeError {
   return new TypeError(`Incorrect type for '${name}': the provided value is not of type '${type}'.`)
 }
+
+/** Like `toInteger`, for the 32 bits that most options have. */
+export function toInt32(value: unknown): number {
+  const integer = toInteger(value)
+  if (integer === (integer | 0)) return integer
+  throw new TypeError('Value out of range. Must be between -2147483648 and 2147483647 (inclusive).')
+}

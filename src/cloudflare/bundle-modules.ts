@@ -15,9 +15,11 @@ export const FILES = 'aries-file'
 const RUNTIME: Readonly<Record<string, URL>> = {
   'cloudflare:workers': entryUrl('cloudflare/index.ts'),
   'cloudflare:email': entryUrl('cloudflare/modules/email.ts'),
+  'cloudflare:node': entryUrl('cloudflare/modules/node.ts'),
   'cloudflare:sockets': entryUrl('cloudflare/modules/sockets.ts'),
   'cloudflare:workflows': entryUrl('cloudflare/modules/workflows.ts'),
 }
+const HTTP = entryUrl('cloudflare/modules/http.ts')
 const RESOLVED = 'looked up'
 
 type FileType = 'Text' | 'Data' | 'CompiledWasm'
@@ -35,11 +37,7 @@ function isPlain(name: string): boolean {
   return /^[a-z0-9_/]+$/.test(name)
 }
 
-export function projectModules(
-  project: CloudflareProject,
-  settings: string,
-  globals: readonly string[],
-): Plugin {
+export function projectModules(project: CloudflareProject, settings: string): Plugin {
   return {
     name: OWN,
     setup(build) {
@@ -48,7 +46,7 @@ export function projectModules(
         contents: `import { configure } from 'cloudflare:workers'\nconfigure(${settings})`,
       }))
       build.onLoad({ filter: /:globals$/, namespace: OWN }, () => ({
-        contents: `export { ${globals.join(', ')} } from 'cloudflare:workers'`,
+        contents: "export { ariesGlobals } from 'cloudflare:workers'",
       }))
       addAliases(build, project)
       addFiles(build, project)
@@ -121,6 +119,13 @@ function addRuntimes(build: PluginBuild): void {
       namespace: OWN,
     }
   })
+  build.onResolve({ filter: /^(?:node:)?http$/ }, ({ kind }) => {
+    if (kind === 'require-call') return { path: `${OWN}:http-required`, namespace: OWN }
+    return { path: HTTP.href, external: true }
+  })
+  build.onLoad({ filter: /:http-required$/, namespace: OWN }, () => ({
+    contents: `import http from 'node:http'\nmodule.exports = http`,
+  }))
   build.onResolve({ filter: NODE }, ({ path }) => {
     return { path: path.startsWith('node:') ? path : `node:${path}`, external: true }
   })

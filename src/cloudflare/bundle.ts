@@ -8,6 +8,7 @@ import { DEV } from '../config/running.ts'
 import type { Position, Problems } from '../config/text/problems.ts'
 import type { CloudflareProject } from '../config/wrangler/project.ts'
 import { FILES, OWN, projectModules } from './bundle-modules.ts'
+import { GLOBAL_NAMES } from './global-names.ts'
 
 type AddProblem = (file: string, position: Position | undefined, words: string) => void
 
@@ -23,26 +24,11 @@ export interface Bundle {
   readonly warnings: readonly string[]
 }
 
-/** Globals of Cloudflare's runtime that Node lacks or has differently. */
-const GLOBALS = [
-  'caches',
-  'clearInterval',
-  'clearTimeout',
-  'crypto',
-  'fetch',
-  'FixedLengthStream',
-  'Headers',
-  'IdentityTransformStream',
-  'process',
-  'Request',
-  'Response',
-  'scheduler',
-  'setInterval',
-  'setTimeout',
-  'WebSocket',
-  'WebSocketPair',
-  'WebSocketRequestResponsePair',
-]
+/** The ways in which code names the global object. */
+const SCOPES = ['', 'globalThis.', 'global.', 'self.']
+const GLOBALS = Object.fromEntries(
+  SCOPES.flatMap((scope) => GLOBAL_NAMES.map((name) => [scope + name, `ariesGlobals.${name}`])),
+)
 
 /** Returns undefined when the project cannot be bundled, and adds the reasons to `problems`. */
 export async function bundleProject(
@@ -125,6 +111,7 @@ function optionsFor(project: CloudflareProject, folder: string) {
     loader: { '.js': 'jsx', '.mjs': 'jsx', '.cjs': 'jsx' },
     define: {
       self: 'globalThis',
+      ...GLOBALS,
       'navigator.userAgent': '"Cloudflare-Workers"',
       'process.env.NODE_ENV': nodeEnv,
       'global.process.env.NODE_ENV': nodeEnv,
@@ -138,7 +125,7 @@ function optionsFor(project: CloudflareProject, folder: string) {
     banner: {
       js: `import { createRequire as ariesRequire } from 'node:module'; const require = ariesRequire(${JSON.stringify(main ?? project.file)});`,
     },
-    plugins: [projectModules(project, SETTINGS, GLOBALS)],
+    plugins: [projectModules(project, SETTINGS)],
     sourcemap: 'inline',
     sourcesContent: false,
     logLevel: 'silent',

@@ -1,5 +1,6 @@
 /** The part of `ctx` for WebSockets that stay open while the object sleeps or moves. */
 import type { Worker } from '../worker/worker.ts'
+import { toInteger } from './arguments.ts'
 import { ProjectWebSocket, WebSocketRequestResponsePair } from './http/web-socket.ts'
 
 const TAGS_MAX = 10
@@ -108,10 +109,9 @@ export class HibernatingSockets {
     return this.#answered.get(socket) ?? null
   }
 
-  setHibernatableWebSocketEventTimeout(timeoutMs = 0): void {
-    if (!Number.isInteger(timeoutMs) || timeoutMs < 0) {
-      throw new TypeError('The event timeout must be a whole number of milliseconds.')
-    }
+  setHibernatableWebSocketEventTimeout(given?: number): void {
+    const timeoutMs = toInteger(given)
+    if (timeoutMs < 0) throw new TypeError('The event timeout must not be negative.')
     if (timeoutMs > TIMEOUT_MS_MAX) {
       throw new Error(`Event timeout should not exceed ${TIMEOUT_MS_MAX} ms.`)
     }

@@ -1,36 +1,31 @@
 /** The module `cloudflare:workers`, and the globals for the project's bundle. */
 import './rpc/http-kinds.ts'
 import './rpc/streams.ts'
+import { overridable } from './overrides.ts'
+import * as own from './settings.ts'
 
-export { ownCrypto as crypto } from './crypto.ts'
-export { FixedLengthStream, IdentityTransformStream } from './http/byte-streams.ts'
+export { ariesGlobals } from './global-scope.ts'
+export * from './globals.ts'
 export { waitUntil } from './http/event-context.ts'
-export {
-  clearTimeout as clearInterval,
-  clearTimeout,
-  fetch,
-  scheduler,
-  setInterval,
-  setTimeout,
-} from './http/external.ts'
-export { ProjectHeaders as Headers } from './http/headers.ts'
-export { ProjectRequest as Request } from './http/request.ts'
-export { ProjectResponse as Response } from './http/response.ts'
-export {
-  ProjectWebSocket as WebSocket,
-  WebSocketPair,
-  WebSocketRequestResponsePair,
-} from './http/web-socket.ts'
+export { withEnv, withEnvAndExports, withExports } from './overrides.ts'
 export { runProject } from './project.ts'
 export { DurableObject, WorkerEntrypoint, WorkflowEntrypoint } from './rpc/entrypoints.ts'
 export { RpcStub } from './rpc/local.ts'
 export { RpcTarget } from './rpc/members.ts'
 export { RpcPromise, RpcProperty, ServiceStub } from './rpc/stub.ts'
-export { configure, env, exports, process } from './settings.ts'
+export { configure } from './settings.ts'
+export { tracing } from './tracing.ts'
 
-const cache = {
-  match: async () => undefined,
-  put: async () => undefined,
-  delete: async () => false,
+export const env: Record<string, unknown> = overridable('env', own.env)
+export const exports: Record<string, unknown> = overridable('exports', own.exports)
+
+/** Responses are not cached, so nothing is left after a purge. */
+export const cache = { purge: async () => ({ success: true, errors: [] }) }
+
+export function abortIsolate(): never {
+  throw new Error('abortIsolate() is not supported; `ctx.abort()` resets an object')
 }
-export const caches = { default: cache, open: async () => cache }
+
+export function restore(): never {
+  throw new Error('restore() is not supported: stubs cannot be stored')
+}

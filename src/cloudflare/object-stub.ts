@@ -2,6 +2,7 @@
 import { untilAborted } from '../base/abort.ts'
 import type { WorkerHandle } from '../worker/calls.ts'
 import { isForWebSocket } from '../worker/workers.ts'
+import { wrongType } from './arguments.ts'
 import { connectTo } from './http/connect.ts'
 import { currentContext } from './http/event-context.ts'
 import { outsideResponse } from './http/external.ts'
@@ -141,6 +142,7 @@ export class DurableObjectNamespace {
   }
 
   get(id: DurableObjectId): object {
+    if (!(id instanceof DurableObjectId)) throw wrongType('id', 'DurableObjectId')
     return objectStub(this.#className, id)
   }
 }

@@ -20,6 +20,7 @@ import {
 } from './rpc/entrypoints.ts'
 import { assets, env, exports, settings } from './settings.ts'
 import { storeWorkers } from './stores/index.ts'
+import { tracing } from './tracing.ts'
 
 /** Binary messages of WebSockets are blobs, as in browsers. */
 const BLOBS = {
@@ -124,5 +125,20 @@ function withContext(exported: object, props: object): object {
 }
 
 function contextOf(props: object): object {
-  return { waitUntil, exports, props, passThroughOnException: () => undefined }
+  return {
+    waitUntil,
+    exports,
+    props: copyOf(props),
+    tracing,
+    passThroughOnException: () => undefined,
+  }
+}
+
+/** Each event gets its own data, so that none sees the changes of another. Stubs stay as they are. */
+function copyOf(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(copyOf)
+  if (typeof value !== 'object' || value === null) return value
+  const prototype: unknown = Object.getPrototypeOf(value)
+  if (prototype !== Object.prototype && prototype !== null) return value
+  return Object.fromEntries(Object.entries(value).map(([name, each]) => [name, copyOf(each)]))
 }

@@ -1,9 +1,11 @@
 /** The settings of the project whose code runs in this process. */
 
+import { cleanValue } from '../base/text.ts'
 import { has } from '../config/wrangler/compatibility.ts'
 import type { CloudflareProject } from '../config/wrangler/project.ts'
 import { Ai } from './ai.ts'
 import { Assets } from './assets/assets.ts'
+import { ProjectRequest } from './http/request.ts'
 import { Hyperdrive } from './hyperdrive.ts'
 import { DurableObjectNamespace } from './object-stub.ts'
 import { R2Bucket } from './r2/bucket.ts'
@@ -36,20 +38,21 @@ export function configure(project: CloudflareProject, version: object): void {
   for (const [binding, name] of Object.entries(project.objects)) {
     env[binding] = exports[project.classes[name]!]
   }
-  for (const [binding, name] of Object.entries(project.services)) {
-    env[binding] = entrypointStub(name)
+  for (const [binding, { entrypoint, props }] of Object.entries(project.services)) {
+    env[binding] = entrypointStub(entrypoint, props)
   }
   Object.assign(env, storeBindings(project.stores))
   for (const [binding, bucket] of Object.entries(project.buckets))
     env[binding] = new R2Bucket(bucket)
   for (const [binding, url] of Object.entries(project.databases)) env[binding] = new Hyperdrive(url)
   for (const [binding, account] of Object.entries(project.ai)) env[binding] = new Ai(account)
+  for (const binding of project.datasets) env[binding] = { writeDataPoint: () => undefined }
   for (const [binding, why] of Object.entries(project.missing)) env[binding] = missing(binding, why)
   if (project.version !== undefined) env[project.version] = version
   assets = project.assets && new Assets(project.assets, project)
   if (project.assets?.binding) {
     const fetch = async (input: Request | URL | string, init?: RequestInit): Promise<Response> =>
-      assets!.fetch(new Request(input, init))
+      assets!.fetch(new ProjectRequest(input, init))
     env[project.assets.binding] = { fetch }
   }
   Object.defineProperty(process, 'env', { value: processEnv(project, version), writable: true })
@@ -57,8 +60,8 @@ export function configure(project: CloudflareProject, version: object): void {
 
 /** The environment, which has the secrets in production. The project can read it by name, but not list it. */
 function hiddenEnvironment(): object {
-  const values = Object.entries(globalThis.process.env).map(([name, value]) => {
-    return [name, { value, writable: true }] as const
+  const values = Object.entries(globalThis.process.env).map(([name, value = '']) => {
+    return [name, { value: cleanValue(value), writable: true }] as const
   })
   return Object.defineProperties({}, Object.fromEntries(values))
 }

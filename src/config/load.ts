@@ -27,6 +27,7 @@ import type { Environment } from './text/interpolate.ts'
 import { formatFile, type KeyPath, Problems } from './text/problems.ts'
 import { STDOUT } from './text/words.ts'
 import { withUpstreamNames } from './upstream-names.ts'
+import { projectClassOptions, withProjectLimits } from './wrangler/limits.ts'
 import { checkCrons } from './wrangler/stores.ts'
 import { checkCloudflare } from './wrangler-checks.ts'
 
@@ -60,7 +61,8 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
   }
   const document = await read(configFile)
   if (document === undefined) throw problems.toError()
-  const parsed = validate(configSchema, document)
+  const valid = validate(configSchema, document)
+  const parsed = valid?.cloudflare === undefined ? valid : withProjectLimits(valid, document)
   const named = document.setting('map')
   const mapFile = resolve(
     folder,
@@ -142,7 +144,7 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
     classes: resolveClasses(
       routes.classes,
       parsed.host,
-      parsed.classes,
+      { ...parsed.classes, ...projectClassOptions(project?.file, routes.classes, document) },
       schedulesByClass(parsed.schedules, project),
     ),
   }

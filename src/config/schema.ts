@@ -71,7 +71,7 @@ export const configSchema = z
       .string()
       .optional()
       .describe(
-        'A project for Cloudflare Workers: its folder or its wrangler file, relative to this file. It gets the requests that no route takes, and its Durable Objects are workers (docs/guides/durable-objects.md).',
+        'A project for Cloudflare Workers: its folder or its wrangler file, relative to this file. It gets the requests that no route takes, and its Durable Objects are workers. With it, limits default to those of Cloudflare, and local time is UTC (docs/guides/durable-objects.md).',
       ),
     gossip: z
       .strictObject({

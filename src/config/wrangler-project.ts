@@ -17,7 +17,7 @@ import type {
   CloudflareProject,
 } from './wrangler/project.ts'
 import { aiOf, bucketsOf, databasesOf, databaseVariable } from './wrangler/remote.ts'
-import { type Wrangler, wranglerSchema } from './wrangler/schema.ts'
+import { type Wrangler, withUnsafeLimits, wranglerSchema } from './wrangler/schema.ts'
 import { storesOf } from './wrangler/stores.ts'
 import { variablesOf } from './wrangler-variables.ts'
 
@@ -77,7 +77,7 @@ class ProjectReader {
       }
       return undefined
     }
-    const { data } = result
+    const data = withUnsafeLimits(result.data)
     const { file } = this.#document
     const folder = dirname(file)
     const named = data.name ?? basename(folder)
@@ -99,6 +99,10 @@ class ProjectReader {
     const ai = aiOf(data, variables.find)
     const databases = databasesOf(data, variables.find)
     const missing = this.#missing(data, name, { r2_buckets: buckets, ai, hyperdrive: databases })
+    const datasets = bindingsIn(data.analytics_engine_datasets)
+    for (const each of datasets) {
+      this.#warn(['analytics_engine_datasets'], `env.${each}: its data points are dropped`)
+    }
     const bindings = data.durable_objects?.bindings ?? []
     return {
       file,
@@ -113,12 +117,16 @@ class ProjectReader {
       services: Object.fromEntries(
         (data.services ?? [])
           .filter((each) => !(each.binding in missing))
-          .map((each) => [each.binding, each.entrypoint ?? 'default']),
+          .map((each) => [
+            each.binding,
+            { entrypoint: each.entrypoint ?? 'default', props: each.props ?? {} },
+          ]),
       ),
       stores: storesOf(data, folder),
       buckets: typeof buckets === 'string' ? {} : buckets,
       databases,
       ai: typeof ai === 'string' ? {} : ai,
+      datasets,
       vars: variables.values,
       missing,
       version: data.version_metadata?.binding,

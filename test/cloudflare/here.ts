@@ -44,7 +44,10 @@ export function projectHere(
     name: 'test',
     classes,
     objects,
-    services,
+    services: Object.fromEntries(
+      Object.entries(services).map(([binding, entrypoint]) => [binding, { entrypoint, props: {} }]),
+    ),
+    datasets: [],
     vars: {},
     missing: {},
     stores: storesOf(stores, folder),

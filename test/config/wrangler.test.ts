@@ -7,6 +7,7 @@ import { findConfig } from '../../src/config/find.ts'
 import { loadConfig } from '../../src/config/load.ts'
 import type { Config } from '../../src/config/schema.ts'
 import type { CloudflareProject } from '../../src/config/wrangler/project.ts'
+import { MAP } from './config-folder.ts'
 
 type Files = Readonly<Record<string, string>>
 type Env = Readonly<Record<string, string>>
@@ -126,7 +127,7 @@ t.test('names each part that is not supported', async (t) => {
     /durable_object: is not known here, so it has no effect; did you mean durable_objects\?/,
   ])
   t.same(Object.keys(missing), ['FILES', 'MORE', 'AI', 'FAR', 'OTHER'])
-  t.same(services, { OWN: 'Prices' })
+  t.same(services, { OWN: { entrypoint: 'Prices', props: {} } })
 })
 
 t.test('an environment inherits some settings and not others', async (t) => {
@@ -284,4 +285,26 @@ fronts: [{ id: f1, host: 127.0.0.1, gossip: 7100, admin: 7300 }]
   t.match(await refusal(t, absent), /cloudflare: is neither a wrangler file nor a folder with one/)
   const broken = await refusal(t, { ...files, 'wrangler.json': '{ "name": }' })
   t.match(broken, /wrangler\.json:1:11: is not valid JSON/)
+})
+
+t.test('the limits of Cloudflare apply where the configuration sets none', async (t) => {
+  const { host, classes } = await load(t, {
+    'wrangler.json': JSON.stringify({ ...ROOM, kv_namespaces: [{ binding: 'KV' }] }),
+    'config/cluster.yaml': MAP,
+    'config/aries.yaml': `cloudflare: ..
+listeners: [{ http: 127.0.0.1:8080 }]
+host: { messageBytesMax: 1KiB }
+classes: { Room: { sqlBytesMax: 1MiB } }`,
+  })
+  t.match(host, { messageBytesMax: 1024, bodyBytesMax: 100 * 2 ** 20, requestTimeoutMs: 100_000 })
+  t.equal(classes.get('Room')!.sqlBytesMax, 2 ** 20)
+  t.equal(classes.get('cloudflare-kv')!.sqlBytesMax, 10 * 2 ** 30)
+})
+
+t.test('an incomplete rate limit of `unsafe` is refused', async (t) => {
+  const unsafe = { bindings: [{ name: 'A', type: 'ratelimit', namespace_id: '1' }] }
+  t.match(
+    await refusal(t, { 'wrangler.json': JSON.stringify({ unsafe }) }),
+    'unsafe.bindings[0].simple: is missing',
+  )
 })

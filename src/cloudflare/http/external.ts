@@ -8,15 +8,19 @@ import { ProjectRequest } from './request.ts'
 
 const BODY_METHODS = ['arrayBuffer', 'blob', 'bytes', 'formData', 'json', 'text'] as const
 
+/** Node refuses to send them. */
+const OF_CONNECTION = ['expect', 'keep-alive', 'transfer-encoding']
+
 export async function fetch(input: Request | URL | string, init?: RequestInit): Promise<Response> {
   const order = eventContext.getStore()?.order
-  const headers = new Headers(init?.headers ?? (input instanceof Request ? input.headers : {}))
-  if (headers.get('upgrade')?.toLowerCase() === 'websocket') {
-    return connectBy(new URL(input instanceof Request ? input.url : input), headers)
-  }
-  if (!order && !init?.body) return globalThis.fetch(input, init)
+  const isPlain = !order && !init && input instanceof Request
   // A copy, because the caller may change its arguments before the request is sent.
-  const request = new ProjectRequest(input, init)
+  const request = isPlain ? input : new ProjectRequest(input, init)
+  const { headers } = request
+  if (headers.get('upgrade')?.toLowerCase() === 'websocket') {
+    return connectBy(new URL(request.url), headers)
+  }
+  for (const name of OF_CONNECTION) if (headers.has(name)) headers.delete(name)
   const stored = whenStored()
   if (stored) await stored
   return outsideResponse(await whenResumed(globalThis.fetch(request)))

@@ -11,6 +11,15 @@ for (const name of ['append', 'set'] as const) {
   Object.defineProperty(Native.prototype, name, { value, writable: true, configurable: true })
 }
 
+Object.defineProperty(Native.prototype, 'getAll', {
+  writable: true,
+  configurable: true,
+  value(this: Headers, name: string): string[] {
+    if (String(name).toLowerCase() === 'set-cookie') return this.getSetCookie()
+    throw new TypeError('getAll() can only be used with the header name "Set-Cookie".')
+  },
+})
+
 /** Converts headers only if `make` fails, because most need no conversion. */
 export function withHeaders<I extends object, T>(init: I, make: (init: I) => T): T {
   try {

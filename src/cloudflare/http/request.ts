@@ -1,5 +1,6 @@
 /** The project's `Request`, and `fetch` for objects and entrypoints. */
 import { isReceived, returnRedirects } from '../../worker/request.ts'
+import { optional, toOptions, toText } from '../arguments.ts'
 import { announce } from './body-length.ts'
 import { withHeaders } from './headers.ts'
 
@@ -8,7 +9,6 @@ const Native = globalThis.Request
 type Input = Request | URL | string
 interface Init extends RequestInit {
   readonly cf?: object
-  duplex?: 'half'
 }
 
 const properties = new WeakMap<Request, object>()
@@ -34,16 +34,25 @@ function streams(request: Request): boolean {
   return length === null || Number(length) > WHOLE_BYTES
 }
 
+function isStreamed(body: unknown): boolean {
+  return typeof body === 'object' && body !== null && Symbol.asyncIterator in body
+}
+
 export const ProjectRequest: typeof Native = new Proxy(Native, {
-  construct(native, [input, init = {}]: [Input, Init | undefined], target) {
+  construct(native, [input, options]: [Input, Init | undefined], target) {
+    const init: Init = options instanceof Native ? options : converted(toOptions(options, 'init'))
     const { body } = init
     const from = input instanceof Native ? input : undefined
     // `init` may be a request.
     const owner = init instanceof Native ? init : body ? undefined : from
-    const isStream = owner ? streams(owner) : body instanceof ReadableStream
+    const isStream = owner ? streams(owner) : isStreamed(body)
     const type = target === ProjectRequest ? native : target
-    const request = withHeaders(withDuplex(init), (given) => {
-      return Reflect.construct(native, [input, given], type) as Request
+    const request = withHeaders(init, (given) => {
+      return Reflect.construct(
+        native,
+        [from ?? withoutLogin(toText(input)), given],
+        type,
+      ) as Request
     })
     if (isStream) streaming.add(request)
     if (body !== undefined && body !== null) announce(request.headers, body)
@@ -53,12 +62,23 @@ export const ProjectRequest: typeof Native = new Proxy(Native, {
   },
 })
 
-/** Node requires `duplex` for streamed bodies. */
-function withDuplex(init: RequestInit): RequestInit {
-  // A request must not be copied: spreading loses the getters of its class.
-  return init.body instanceof ReadableStream && !('duplex' in init)
-    ? { duplex: 'half', ...init }
-    : init
+/** Leaves out the options for browsers, such as `mode`, which Node would judge and Cloudflare ignores. */
+function converted(init: Init): Init {
+  const { method, redirect, headers, body, signal, cache, integrity, dispatcher, cf } =
+    init as Init & { cache?: string }
+  return {
+    method: optional(method, toText)?.toUpperCase(),
+    redirect: optional(redirect, toText)?.toLowerCase(),
+    // Node requires it for streamed bodies.
+    duplex: 'half',
+    ...{ headers, body, signal, cache, integrity, dispatcher, cf },
+  } as Init
+}
+
+/** Cloudflare does not send the user and password of a URL. Node would throw, and show them. */
+function withoutLogin(text: string): string {
+  const url = text.includes('@') ? URL.parse(text) : null
+  return url ? Object.assign(url, { username: '', password: '' }).href : text
 }
 
 const REDIRECTS: ReadonlySet<number> = new Set([301, 302, 303, 307, 308])
@@ -92,7 +112,7 @@ function redirected(request: Request, status: number, to: URL, sent: RequestInit
     const kept = [...headers].filter(([name]) => !isGet || !name.startsWith('content-'))
     return new ProjectRequest(to, { method: isGet ? 'GET' : method, headers: kept, signal })
   }
-  if (sent && !(sent instanceof ReadableStream)) {
+  if (sent && !isStreamed(sent)) {
     return new ProjectRequest(to, { method, headers, signal, body: sent })
   }
   throw new TypeError('A redirect asks for the body again, which was a stream.')

@@ -1,5 +1,6 @@
 /** The project's `Response`: with a status text, and perhaps with a WebSocket and status 101. */
 import { STATUS_CODES } from 'node:http'
+import { NO_BODY } from '../../worker/request.ts'
 import { announce } from './body-length.ts'
 import { withHeaders } from './headers.ts'
 import { ProjectWebSocket } from './web-socket.ts'
@@ -31,17 +32,20 @@ Object.defineProperty(Native.prototype, 'statusText', {
 
 const { json } = Native
 Native.json = (data: unknown, init: ResponseInit = {}) => {
-  return withHeaders(init, (given) => json.call(Native, data, given))
+  const response = withHeaders(init, (given) => json.call(Native, data ?? null, given))
+  // Node throws for the result of a function that returns nothing.
+  return data === undefined ? new Native('undefined', response) : response
 }
 
 export const ProjectResponse: typeof Native = new Proxy(Native, {
   construct(native, args: [body?: unknown, init?: Init], target) {
     const type = target === ProjectResponse ? native : target
-    const [body, init] = args
+    const [given, init] = args
+    const body = given === '' && NO_BODY.has(Number(init?.status)) ? null : given
     const { webSocket } = init ?? {}
     if (webSocket === undefined || webSocket === null) {
-      const response = withHeaders(init ?? {}, (given) => {
-        return Reflect.construct(native, [body, given], type) as Response
+      const response = withHeaders(init ?? {}, (own) => {
+        return Reflect.construct(native, [body, own], type) as Response
       })
       if (body instanceof ReadableStream) announce(response.headers, body)
       return response

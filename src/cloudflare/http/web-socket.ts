@@ -10,7 +10,7 @@ import type {
   OpenedConnection,
 } from '../../worker/connection.ts'
 import { dial } from './dial.ts'
-import { type EventContext, eventContext, eventScheduler } from './event-context.ts'
+import { type EventContext, eventContext, eventScheduler, whenResumed } from './event-context.ts'
 
 /** The data that is stored with a hibernating client's connection. */
 export interface HibernatedSocket {
@@ -44,6 +44,9 @@ const REASON_BYTES_MAX = 123
 /** Close codes for a close without a code, and for a lost connection. */
 const NO_CODE = 1005
 const LOST = 1006
+
+/** The contents of received blobs, which can so be sent on at once. */
+const blobBytes = new WeakMap<Blob, Uint8Array>()
 
 /** Argument of the constructor for WebSockets that this module creates itself. */
 const OWN = Symbol()
@@ -79,6 +82,8 @@ export class ProjectWebSocket extends EventTarget implements MessageReceiver {
   /** Receives the messages of this half after it was returned in a response. */
   #client: MessageReceiver | undefined
   #waiting: MessageOrClose[] = []
+  /** Resolves when the messages that wait for a blob are sent. */
+  #passing: Promise<void> | undefined
   #isHalfOpen = false
   /** Whether this end and the peer have closed the WebSocket. */
   #hasClosed = false
@@ -250,7 +255,8 @@ export class ProjectWebSocket extends EventTarget implements MessageReceiver {
   send(message: unknown): void {
     if (this.#hasClosed) throw new TypeError("Can't call WebSocket send() after close().")
     this.#mustBeAccepted()
-    this.#other!.receive(copyBytes(message) ?? String(message))
+    if (message instanceof Blob) this.#pass(blobBytes.get(message) ?? message.bytes())
+    else this.#pass(copyBytes(message) ?? String(message))
   }
 
   close(code?: number, reason?: string): void {
@@ -258,7 +264,22 @@ export class ProjectWebSocket extends EventTarget implements MessageReceiver {
     if (this.#hasClosed) return
     if (this.#use !== 'connecting') this.#mustBeAccepted()
     this.#hasClosed = true
-    this.#other?.receive(closing)
+    this.#pass(closing)
+  }
+
+  /** A blob takes time to read, and later messages wait for it. */
+  #pass(message: MessageOrClose | Promise<Uint8Array>): void {
+    if (!this.#passing && !(message instanceof Promise)) {
+      this.#other?.receive(message)
+      return
+    }
+    const passing = whenResumed(Promise.all([message, this.#passing]))
+      .then(([read]) => this.#other?.receive(read))
+      .catch((error: unknown) => this.#break(error))
+      .finally(() => {
+        if (this.#passing === passing) this.#passing = undefined
+      })
+    this.#passing = passing
   }
 
   serializeAttachment(attachment: unknown): void {
@@ -349,6 +370,7 @@ export class ProjectWebSocket extends EventTarget implements MessageReceiver {
     else if (received instanceof Uint8Array) {
       const bytes = new Uint8Array(received)
       const data = this.#binaryType === 'blob' ? new Blob([bytes]) : bytes.buffer
+      if (data instanceof Blob) blobBytes.set(data, bytes)
       this.#dispatch(new MessageEvent('message', { data }))
     } else this.#closed(received)
   }

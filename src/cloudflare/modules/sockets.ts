@@ -2,6 +2,7 @@
 import { once } from 'node:events'
 import { connect as connectPlain, isIP, type Socket as NodeSocket } from 'node:net'
 import { connect as connectTls } from 'node:tls'
+import { toInteger, toOptions, toText } from '../arguments.ts'
 
 type Transport = 'off' | 'on' | 'starttls'
 
@@ -58,7 +59,8 @@ class Socket {
     await this.closed
   }
 
-  startTls({ expectedServerHostname = this.#hostname }: TlsOptions = {}): Socket {
+  startTls(options?: TlsOptions): Socket {
+    const { expectedServerHostname = this.#hostname } = toOptions(options, 'options')
     if (this.secureTransport !== 'starttls' || this.upgraded) {
       throw new TypeError(
         'startTls needs a socket with `secureTransport: "starttls"`, and only one call',
@@ -71,10 +73,13 @@ class Socket {
   }
 }
 
-export function connect(address: string | Address, options: Options = {}): Socket {
-  const { secureTransport = 'off', allowHalfOpen = false } = options
-  const { hostname, port } = typeof address === 'string' ? parsed(address) : address
-  const to = { host: hostname, port, allowHalfOpen }
+export function connect(address: string | Address, options?: Options): Socket {
+  const { secureTransport = 'off', allowHalfOpen = false } = toOptions(options, 'options')
+  const { hostname, port } =
+    typeof address === 'string'
+      ? parsed(address)
+      : { hostname: toText(address.hostname), port: toInteger(address.port) }
+  const to = { host: hostname, port, allowHalfOpen: Boolean(allowHalfOpen) }
   const isSecure = secureTransport === 'on'
   const socket = isSecure ? connectTls({ ...to, ...serverName(hostname) }) : connectPlain(to)
   return new Socket(socket, hostname, secureTransport)

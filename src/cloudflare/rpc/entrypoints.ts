@@ -1,7 +1,9 @@
 /** The classes whose methods others can call, and stubs of entrypoints. These run in the process of their caller. */
 
 import { untilAborted } from '../../base/abort.ts'
+import { toOptions } from '../arguments.ts'
 import { fetchFrom } from '../http/request.ts'
+import { withoutOverrides } from '../overrides.ts'
 import { LocalObject } from './local.ts'
 import type { ReachableObject } from './members.ts'
 import { ServiceStub, withMembers } from './stub.ts'
@@ -60,7 +62,10 @@ class EntrypointStub extends ServiceStub {
     const send = async (request: Request): Promise<Response> => {
       const { signal } = request
       signal.throwIfAborted()
-      return untilAborted(Promise.resolve(entrypoint.fetch(request, props)), signal)
+      return untilAborted(
+        Promise.resolve(withoutOverrides(() => entrypoint.fetch(request, props))),
+        signal,
+      )
     }
     return fetchFrom(send, input, init)
   }
@@ -82,7 +87,9 @@ class EntrypointAddress implements Reachable {
   }
 
   async reach(path: Path, args?: readonly unknown[]): Promise<unknown> {
-    return new LocalObject(this.entrypoint.root(this.props)).reach(path, args)
+    return withoutOverrides(() =>
+      new LocalObject(this.entrypoint.root(this.props)).reach(path, args),
+    )
   }
 }
 
@@ -92,8 +99,8 @@ export function entrypointStub(name: string, props: object = {}): ServiceStub {
 
 /** An entry of `ctx.exports`: a stub that can be called to create stubs with `props`. */
 export function entrypointExport(name: string): ServiceStub {
-  const make = ({ props }: { readonly props?: object } = {}): ServiceStub => {
-    return entrypointStub(name, props)
+  const make = (options?: { readonly props?: object }): ServiceStub => {
+    return entrypointStub(name, toOptions(options, 'options').props)
   }
   Object.setPrototypeOf(make, EntrypointStub.prototype)
   return withMembers(make, new EntrypointAddress(name, {}))

@@ -42,6 +42,10 @@ export abstract class AsyncStorage {
     const { kv } = this.stored
     return this.inTime('put', () => {
       if (typeof key === 'object' && key !== null && !Array.isArray(key)) {
+        // A key that is an object, such as a URL or an id, would be taken for pairs, and the value lost.
+        if (value !== undefined && typeof value !== 'object') {
+          throw new TypeError('put() takes a key and a value, or an object with pairs and options')
+        }
         const pairs = Object.entries(key).filter(([, each]) => each !== undefined)
         this.allOrNothing(() => {
           for (const [name, each] of pairs) kv.put(name, each)

@@ -1,4 +1,5 @@
 /** `ctx.storage.kv`: synchronous access to the key-value pairs of an object. */
+import { optional, toText } from '../arguments.ts'
 import type { KeyValues } from './key-values.ts'
 import type { KeyRange } from './ordered-keys.ts'
 
@@ -19,7 +20,10 @@ export class SyncKvStorage {
   }
 
   put(key: string, value: unknown): void {
-    if (typeof key === 'object') throw new TypeError('put() of `kv` takes a key and a value')
+    // `storage.put` takes an object with pairs, and here they would be lost.
+    if (typeof key === 'object' && value === undefined) {
+      throw new TypeError('put() of `kv` takes a key and a value')
+    }
     this.#entries.put(String(key), value)
   }
 
@@ -51,11 +55,18 @@ interface Checked extends KeyRange {
 
 function checked(options: ListOptions | null = {}): Checked {
   if (typeof options !== 'object') throw new TypeError('the options of list() must be an object')
-  const { start, startAfter, end, prefix, reverse, limit } = options ?? {}
+  const range = options ?? {}
+  const { reverse, limit } = range
+  const [start, startAfter, end, prefix] = [
+    range.start,
+    range.startAfter,
+    range.end,
+    range.prefix,
+  ].map((key) => optional(key, toText))
   if (start !== undefined && startAfter !== undefined) {
     throw new TypeError('list() cannot be called with both start and startAfter values.')
   }
   const most = limit === undefined ? Number.POSITIVE_INFINITY : Math.trunc(Number(limit))
   if (!(most > 0)) throw new TypeError('List limit must be positive.')
-  return { start, startAfter, end, prefix, reverse: reverse === true, limit: most }
+  return { start, startAfter, end, prefix, reverse: Boolean(reverse), limit: most }
 }

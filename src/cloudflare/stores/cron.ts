@@ -1,4 +1,5 @@
 /** Cron triggers: a worker that calls the project's `scheduled` handler. Its schedules come from the wrangler file. */
+import { isDue } from '../../config/wrangler/crons.ts'
 import type { Worker, WorkerClass } from '../../worker/worker.ts'
 import { StoreWorker } from './store-worker.ts'
 
@@ -7,7 +8,7 @@ export function cronWorker(run: (worker: Worker, event: object) => Promise<unkno
     /** Runs in the background: a slow run must not delay the next one, and a failed run is not repeated. */
     override alarm(scheduledTime: number, cron: string): void {
       const event = { type: 'scheduled', scheduledTime, cron, noRetry: () => undefined }
-      this.waitUntil(run(this, event))
+      this.waitUntil(isDue(cron, scheduledTime).then((fires) => fires && run(this, event)))
     }
   }
 }

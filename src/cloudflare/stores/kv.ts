@@ -1,10 +1,12 @@
 /** KV: each namespace is a worker with a database. */
 import { STORE_CLASSES } from '../../config/wrangler/stores.ts'
+import { toInt32, toOptions, toText } from '../arguments.ts'
 import { currentContext } from '../http/event-context.ts'
 import { type BytesLike, bytesOf } from './bytes.ts'
 import { StoreWorker } from './store-worker.ts'
 
 const KEY_BYTES_MAX = 512
+const VALUE_BYTES_MAX = 25 * 1_024 * 1_024
 const METADATA_BYTES_MAX = 1_024
 const KEYS_AT_ONCE_MAX = 100
 const LIST_MAX = 1_000
@@ -86,7 +88,9 @@ interface Found {
   readonly metadata: unknown
 }
 
-type Type = 'text' | 'json' | 'arrayBuffer' | 'stream'
+const TYPES = ['text', 'json', 'arrayBuffer', 'stream'] as const
+
+type Type = (typeof TYPES)[number]
 type GetOptions = Type | { readonly type?: Type }
 
 interface PutOptions {
@@ -114,7 +118,7 @@ export class KvNamespace {
   }
 
   async get(key: string | readonly string[], options?: GetOptions): Promise<unknown> {
-    if (typeof key === 'string') return (await this.getWithMetadata(key, options)).value
+    if (!Array.isArray(key)) return (await this.getWithMetadata(key as string, options)).value
     const found = await this.getWithMetadata(key, options)
     return new Map(Array.from(found, ([name, entry]) => [name, entry?.value ?? null]))
   }
@@ -125,8 +129,8 @@ export class KvNamespace {
     options?: GetOptions,
   ): Promise<Map<string, Found | null>>
   async getWithMetadata(key: string | readonly string[], options?: GetOptions): Promise<object> {
-    const type = (typeof options === 'string' ? options : options?.type) ?? 'text'
-    const keys = typeof key === 'string' ? [key] : key
+    const type = typeOf(options)
+    const keys = Array.isArray(key) ? key.map(toText) : [toText(key)]
     if (keys.length > KEYS_AT_ONCE_MAX) {
       throw new Error(
         `KV GET_BULK failed: 400 You can request a maximum of ${KEYS_AT_ONCE_MAX} keys`,
@@ -139,18 +143,16 @@ export class KvNamespace {
       metadata: entry?.metadata ? (JSON.parse(entry.metadata) as unknown) : null,
       cacheStatus: null,
     }))
-    if (typeof key === 'string') return found[0]!
+    if (!Array.isArray(key)) return found[0]!
     return new Map(keys.map((each, i) => [each, entries[i] ? found[i]! : null]))
   }
 
-  async put(
-    key: string,
-    value: BytesLike | ReadableStream,
-    options: PutOptions = {},
-  ): Promise<void> {
+  async put(name: string, value: BytesLike | ReadableStream, given?: PutOptions): Promise<void> {
+    const key = toText(name)
+    const options = toOptions(given, 'options')
     checkKey('PUT', key)
     const { metadata } = options
-    const text = metadata === undefined || metadata === null ? null : JSON.stringify(metadata)
+    const text = metadata === null ? null : (JSON.stringify(metadata) ?? null)
     if (text && Buffer.byteLength(text) > METADATA_BYTES_MAX) {
       throw failure(
         'PUT',
@@ -162,16 +164,17 @@ export class KvNamespace {
     await this.#worker.write(key, { value: await contentOf(value), metadata: text }, expires)
   }
 
-  async delete(key: string): Promise<void> {
+  async delete(name: string): Promise<void> {
+    const key = toText(name)
     checkKey('DELETE', key)
     await this.#worker.remove(key)
   }
 
-  async list(options: ListOptions = {}): Promise<object> {
-    const { prefix, limit, cursor } = options
-    const size = Math.min(limit || LIST_MAX, LIST_MAX)
-    const after = cursor ? Buffer.from(cursor, 'base64url').toString() : ''
-    const found = await this.#worker.page({ prefix: prefix ?? '', after, limit: size })
+  async list(options?: ListOptions): Promise<object> {
+    const { prefix, limit, cursor } = toOptions(options, 'options')
+    const size = Math.min(Math.max(toInt32(limit), 0) || LIST_MAX, LIST_MAX)
+    const after = cursor ? Buffer.from(toText(cursor), 'base64url').toString() : ''
+    const found = await this.#worker.page({ prefix: toText(prefix ?? ''), after, limit: size })
     const isComplete = found.length <= size
     const keys = found.slice(0, size).map(({ key, expires, metadata }) => ({
       name: key,
@@ -184,16 +187,24 @@ export class KvNamespace {
   }
 }
 
+function typeOf(options: GetOptions | undefined): Type {
+  const type = toText((typeof options === 'object' ? options?.type : options) ?? 'text')
+  if (TYPES.includes(type as Type)) return type as Type
+  throw new TypeError(
+    'Unknown response type. Possible types are "text", "arrayBuffer", "json", and "stream".',
+  )
+}
+
 function valueAs(type: Type, value: Uint8Array): unknown {
   const bytes = value as Uint8Array<ArrayBuffer>
   if (type === 'arrayBuffer') return bytes.slice().buffer
   if (type === 'stream') return new Response(bytes).body
-  const text = new TextDecoder().decode(bytes)
+  const text = new TextDecoder('utf-8', { ignoreBOM: type === 'text' }).decode(bytes)
   return type === 'json' ? (JSON.parse(text) as unknown) : text
 }
 
 function checkKey(method: string, key: string): void {
-  if (typeof key !== 'string' || key === '') throw new TypeError('Key name cannot be empty.')
+  if (key === '') throw new TypeError('Key name cannot be empty.')
   if (key === '.' || key === '..') throw new TypeError(`"${key}" is not allowed as a key name.`)
   const length = Buffer.byteLength(key)
   if (length <= KEY_BYTES_MAX) return
@@ -206,17 +217,16 @@ function checkKey(method: string, key: string): void {
 
 /** Expiry in seconds since 1970. Null: never. */
 function expiryOf(options: PutOptions): number | null {
-  // Converted, because the values are often strings from variables.
   const [ttl, expiration] = [options.expirationTtl, options.expiration].map((given) => {
-    return given === undefined || given === null ? undefined : Number(given)
+    return given === undefined || given === null ? undefined : toInt32(given)
   })
   if (ttl !== undefined) {
-    if (Number.isFinite(ttl) && ttl >= TTL_MIN_S) return nowS() + Math.floor(ttl)
+    if (ttl >= TTL_MIN_S) return nowS() + ttl
     const why = `Expiration TTL must be at least ${TTL_MIN_S}.`
     throw failure('PUT', 400, `Invalid expiration_ttl of ${ttl}. ${why}`)
   }
   if (expiration === undefined) return null
-  if (Number.isFinite(expiration) && expiration >= nowS() + TTL_MIN_S) return Math.floor(expiration)
+  if (expiration >= nowS() + TTL_MIN_S) return expiration
   const why = `Expiration times must be at least ${TTL_MIN_S} seconds in the future.`
   throw failure('PUT', 400, `Invalid expiration of ${expiration}. ${why}`)
 }
@@ -227,6 +237,18 @@ function failure(method: string, status: number, why: string): Error {
 
 /** Numbers and other primitive values are stored as text, as at Cloudflare. */
 async function contentOf(value: unknown): Promise<Uint8Array> {
-  if (value instanceof ReadableStream) return new Response(value).bytes()
-  return bytesOf(Object(value) === value ? (value as BytesLike) : String(value))
+  const pieces: Uint8Array[] = []
+  let length = 0
+  const add = (piece: BytesLike): void => {
+    const bytes = bytesOf(piece)
+    length += bytes.length
+    if (length > VALUE_BYTES_MAX) {
+      throw failure('PUT', 413, `Value length of ${length} exceeds limit of ${VALUE_BYTES_MAX}.`)
+    }
+    pieces.push(bytes)
+  }
+  if (value instanceof ReadableStream) for await (const piece of value) add(piece)
+  else add(Object(value) === value ? (value as BytesLike) : toText(value))
+  // A copy, because the caller may change its bytes before they are sent.
+  return Buffer.concat(pieces)
 }

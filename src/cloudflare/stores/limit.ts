@@ -1,6 +1,7 @@
 /** Rate limits: a worker counts the requests of the whole cluster in its memory. */
 import { hash } from 'node:crypto'
 import { type LimitSettings, STORE_CLASSES } from '../../config/wrangler/stores.ts'
+import { toOptions, toText } from '../arguments.ts'
 import { currentContext } from '../http/event-context.ts'
 import { StoreWorker } from './store-worker.ts'
 
@@ -37,10 +38,11 @@ export class RateLimit {
     this.#settings = settings
   }
 
-  async limit({ key = '' }: { readonly key?: string }): Promise<{ readonly success: boolean }> {
+  async limit(options?: { readonly key?: string }): Promise<{ readonly success: boolean }> {
+    const { key = '' } = toOptions(options, 'options')
     const { workers } = currentContext()
     const counter = workers.get<CountingWorker>(STORE_CLASSES.limit, this.#settings.counter)
-    const text = String(key)
+    const text = toText(key)
     const own = text.length > KEY_LENGTH_MAX ? hash('sha256', text) : text
     return { success: await counter.call.take(own, this.#settings) }
   }

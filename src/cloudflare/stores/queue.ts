@@ -3,6 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { type ConsumerSettings, STORE_CLASSES } from '../../config/wrangler/stores.ts'
 import { decodeValue, encodeValue } from '../../worker/section.ts'
 import type { Worker, WorkerClass } from '../../worker/worker.ts'
+import { toInt32, toOptions, toText } from '../arguments.ts'
 import { currentContext } from '../http/event-context.ts'
 import { type BytesLike, bytesOf } from './bytes.ts'
 import { StoreWorker } from './store-worker.ts'
@@ -174,7 +175,7 @@ class MessageBatch {
   }
 
   retryAll(options?: RetryOptions): void {
-    for (const each of this.#stored) this.#decide(each, options ?? {})
+    for (const each of this.#stored) this.#decide(each, toOptions(options, 'options'))
   }
 
   /** Decides on the remaining messages. `dead`: they failed too often and go to the dead letter queue. */
@@ -223,8 +224,8 @@ class Message {
     this.#decide('ack')
   }
 
-  retry(options: RetryOptions = {}): void {
-    this.#decide(options)
+  retry(options?: RetryOptions): void {
+    this.#decide(toOptions(options, 'options'))
   }
 }
 
@@ -243,17 +244,16 @@ export class Queue {
     this.#delayMs = delayMs
   }
 
-  async send(body: unknown, options: SendOptions = {}): Promise<void> {
-    await this.#add([this.#sent(body, options)])
+  async send(body: unknown, options?: SendOptions): Promise<void> {
+    await this.#add([sentOf(body, toOptions(options, 'options'), this.#delayMs)])
   }
 
   async sendBatch(
     messages: Iterable<SendOptions & { readonly body: unknown }>,
-    options: SendOptions = {},
+    options?: Pick<SendOptions, 'delaySeconds'>,
   ): Promise<void> {
-    const sent = Array.from(messages, ({ body, ...own }) =>
-      this.#sent(body, { ...options, ...own }),
-    )
+    const delayMs = delayOf(toOptions(options, 'options').delaySeconds, this.#delayMs)
+    const sent = Array.from(messages, (message) => sentOf(message.body, message, delayMs))
     if (sent.length === 0) throw new TypeError('sendBatch() requires at least one message')
     const bytes = sent.reduce((sum, { body }) => sum + body.length, 0)
     if (sent.length > BATCH_MAX || bytes > BATCH_BYTES_MAX) {
@@ -269,20 +269,23 @@ export class Queue {
       .workers.get<QueueCalls>(STORE_CLASSES.queue, this.#name)
       .call.add(messages)
   }
-
-  #sent(body: unknown, { contentType: type = 'json', delaySeconds }: SendOptions): SentMessage {
-    const bytes = encoded(type, body)
-    if (bytes.length > BODY_BYTES_MAX) {
-      throw new Error(
-        `Queue send failed: message length of ${bytes.length} bytes exceeds limit of ${BODY_BYTES_MAX}`,
-      )
-    }
-    return { type, body: bytes, delayMs: delayOf(delaySeconds, this.#delayMs) }
-  }
 }
 
-function delayOf(seconds: number | undefined, otherwiseMs: number): number {
-  if (seconds === undefined) return otherwiseMs
+/** `delayMs` applies if the options have no delay. */
+function sentOf(body: unknown, options: SendOptions, delayMs: number): SentMessage {
+  const type = toText(options.contentType ?? 'json').toLowerCase() as ContentType
+  const bytes = encoded(type, body)
+  if (bytes.length > BODY_BYTES_MAX) {
+    throw new Error(
+      `Queue send failed: message length of ${bytes.length} bytes exceeds limit of ${BODY_BYTES_MAX}`,
+    )
+  }
+  return { type, body: bytes, delayMs: delayOf(options.delaySeconds, delayMs) }
+}
+
+function delayOf(given: number | undefined, otherwiseMs: number): number {
+  if (given === undefined) return otherwiseMs
+  const seconds = toInt32(given)
   if (seconds >= 0 && seconds <= DELAY_S_MAX) return seconds * 1_000
   throw new RangeError(`delaySeconds must be from 0 to ${DELAY_S_MAX}, not ${seconds}`)
 }
@@ -294,17 +297,20 @@ function encoded(type: ContentType, body: unknown): Uint8Array {
     if (text !== undefined) return Buffer.from(text)
     throw new TypeError('The message has no content that JSON can express')
   }
+  if (type !== 'text' && type !== 'bytes') {
+    throw new TypeError(`Unsupported queue message content type: ${type}`)
+  }
   const isFit =
     type === 'text'
       ? typeof body === 'string'
       : body instanceof ArrayBuffer || ArrayBuffer.isView(body)
-  if (isFit) return bytesOf(body as BytesLike)
+  if (isFit) return new Uint8Array(bytesOf(body as BytesLike))
   throw new TypeError(`The message is no ${type}, as its contentType says`)
 }
 
 function bodyOf({ type, body }: StoredMessage): unknown {
   if (type === 'v8') return decodeValue(body)
   if (type === 'bytes') return body.slice().buffer
-  const text = new TextDecoder().decode(body)
+  const text = new TextDecoder('utf-8', { ignoreBOM: true }).decode(body)
   return type === 'json' ? (JSON.parse(text) as unknown) : text
 }

@@ -15,11 +15,6 @@ fronts:
   - { id: f1, host: 127.0.0.1, gossip: 7100, admin: 7300 }
 `
 
-/** Long timeouts: projects call language models and other slow services, and Cloudflare has no such limit. */
-export const LONG_TIMEOUTS = `host: { requestTimeoutMs: 100000 }
-pool: { taskTimeoutMs: 100000 }
-`
-
 /**
  * Returns the generated configuration for a wrangler file, or its generated map. Returns undefined for other files.
  * Each environment has its own data.
@@ -32,7 +27,7 @@ map: ./${DATA}/cluster.yaml
 store: 'sqlite:./${DATA}/$\{CLOUDFLARE_ENV:-aries}.db'
 listeners:
   - { http: '${listenerOf(file)}' }
-${LONG_TIMEOUTS}`
+`
 }
 
 /** Uses the address of `dev` in the wrangler file, which the clients of the project know. */

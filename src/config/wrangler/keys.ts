@@ -87,7 +87,7 @@ const NOT_INHERITED: KeySupports = {
   ai_search: missing(CLOUDFLARE_ONLY),
   ai_search_namespaces: missing(CLOUDFLARE_ONLY),
   analytics: missing(CLOUDFLARE_ONLY),
-  analytics_engine_datasets: missing(CLOUDFLARE_ONLY),
+  analytics_engine_datasets: 'used',
   artifacts: missing(CLOUDFLARE_ONLY),
   browser: missing('no browser is started; connect to one of your own by its URL'),
   cloudchamber: missing('no container is started; call one of your own by its URL'),

@@ -44,13 +44,17 @@ export interface CloudflareProject {
   /** The worker class of each binding. */
   readonly objects: Readonly<Record<string, string>>
   /** The export of the main module for each binding to this project itself. */
-  readonly services: Readonly<Record<string, string>>
+  readonly services: Readonly<
+    Record<string, { readonly entrypoint: string; readonly props: object }>
+  >
   /** Bindings to products that Aries implements with workers. */
   readonly stores: StoreSettings
   readonly buckets: Readonly<Record<string, BucketSettings>>
   /** The URL of the database of each binding to Hyperdrive. */
   readonly databases: Readonly<Record<string, string>>
   readonly ai: Readonly<Record<string, AiSettings>>
+  /** Bindings to Analytics Engine. */
+  readonly datasets: readonly string[]
   readonly vars: Readonly<Record<string, unknown>>
   /** Why the other bindings cannot be used. */
   readonly missing: Readonly<Record<string, string>>

@@ -29,6 +29,18 @@ const exportSchema = z.looseObject({
   transfer_from: z.string().optional(),
 })
 
+const rateLimitSchema = z.looseObject({
+  name: z.string(),
+  namespace_id: z.union([z.string(), z.number().transform(String)]),
+  simple: z.looseObject({ limit: z.number(), period: z.number() }),
+})
+
+const unsafeSchema = z.looseObject({}).superRefine((binding, context) => {
+  if (binding['type'] !== 'ratelimit') return
+  for (const issue of rateLimitSchema.safeParse(binding).error?.issues ?? [])
+    context.addIssue({ ...issue })
+})
+
 export const wranglerSchema = z.looseObject({
   name: z.string().optional(),
   account_id: z.string().optional(),
@@ -76,6 +88,7 @@ export const wranglerSchema = z.looseObject({
         binding: z.string(),
         service: z.string(),
         entrypoint: z.string().optional(),
+        props: z.record(z.string(), z.unknown()).optional(),
       }),
     )
     .optional(),
@@ -139,18 +152,26 @@ export const wranglerSchema = z.looseObject({
     .array(z.looseObject({ binding: z.string(), localConnectionString: z.string().optional() }))
     .optional(),
   ai: z.looseObject({ binding: z.string() }).nullable().optional(),
-  ratelimits: z
-    .array(
-      z.looseObject({
-        name: z.string(),
-        namespace_id: z.string(),
-        simple: z.looseObject({ limit: z.number(), period: z.number() }),
-      }),
-    )
+  ratelimits: z.array(rateLimitSchema).optional(),
+  unsafe: z
+    .looseObject({ bindings: z.array(unsafeSchema).optional() })
+    .nullable()
     .optional(),
+  analytics_engine_datasets: z.array(z.looseObject({ binding: z.string() })).optional(),
   triggers: z.looseObject({ crons: z.array(z.string()).optional() }).optional(),
   version_metadata: z.looseObject({ binding: z.string() }).optional(),
   dev: z.looseObject({ ip: z.string().optional(), port: z.number().optional() }).optional(),
 })
 
 export type Wrangler = z.output<typeof wranglerSchema>
+
+/** Moves the rate limits of `unsafe.bindings`, where older projects have them, to `ratelimits`. */
+export function withUnsafeLimits(data: Wrangler): Wrangler {
+  const all = data.unsafe?.bindings ?? []
+  const limits = all.filter(({ type }) => type === 'ratelimit')
+  return {
+    ...data,
+    ratelimits: [...(data.ratelimits ?? []), ...limits.map((each) => rateLimitSchema.parse(each))],
+    unsafe: { ...data.unsafe, bindings: all.filter((each) => !limits.includes(each)) },
+  }
+}

@@ -1,8 +1,8 @@
 /** Settings of the products that Aries implements with workers: KV, D1, queues, rate limits and cron triggers. */
-import type { AlarmRule } from '../../base/alarm-rule.ts'
 import { toAriesError } from '../../base/errors.ts'
 import type { Schedule } from '../schema/schedules.ts'
 import type { Problems } from '../text/problems.ts'
+import { cronRule } from './crons.ts'
 import { type Migration, migrationsOf } from './d1-migrations.ts'
 import type { Wrangler } from './schema.ts'
 
@@ -132,12 +132,4 @@ export async function checkCrons(
 
 export function cronSchedules({ crons }: StoreSettings): Schedule[] {
   return crons.map((cron) => ({ name: cron, key: CRON_KEY, rule: cronRule(cron) }))
-}
-
-/** Converts the days of the week: 1 to 7 from Sunday at Cloudflare, 0 to 6 here. */
-export function cronRule(cron: string): AlarmRule {
-  const fields = cron.trim().split(/\s+/)
-  // A number after a slash is an interval, and one after `#` is the week of the month.
-  const days = fields[4]?.replace(/(?<![/#\d])[1-7](?!\d)/g, (day) => `${Number(day) - 1}`)
-  return { cron: days === undefined ? cron : [...fields.slice(0, 4), days].join(' ') }
 }

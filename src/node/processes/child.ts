@@ -5,6 +5,7 @@ import { fileURLToPath } from 'node:url'
 import { AriesError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import type { Clock, World } from '../../base/world.ts'
+import type { StartDeps } from './code-images.ts'
 
 const FIRST_MS = 50
 const MAX_MS = 5_000
@@ -71,6 +72,7 @@ interface ChildHandlers<From> {
 export class Child<To extends object, From extends { readonly type: string }> {
   readonly #log: Logger
   readonly #world: World
+  readonly #environment: StartDeps['environment']
   readonly #init: ChildInit<To>
   readonly #handlers: ChildHandlers<From>
   readonly #ended = Promise.withResolvers<string>()
@@ -79,13 +81,10 @@ export class Child<To extends object, From extends { readonly type: string }> {
   port = 0
   #ready: (() => void) | undefined
 
-  constructor(
-    deps: { log: Logger; world: World },
-    init: ChildInit<To>,
-    handlers: ChildHandlers<From>,
-  ) {
+  constructor(deps: Omit<StartDeps, 'images'>, init: ChildInit<To>, handlers: ChildHandlers<From>) {
     this.#log = deps.log
     this.#world = deps.world
+    this.#environment = deps.environment
     this.#init = init
     this.#handlers = handlers
   }
@@ -161,6 +160,7 @@ export class Child<To extends object, From extends { readonly type: string }> {
     const args = files[0] === undefined ? [] : [String(IMAGE_FILE)]
     const child = fork(fileURLToPath(this.#init.entry), args, {
       serialization: 'advanced',
+      env: { ...process.env, ...this.#environment?.() },
       detached: this.#init.detached ?? false,
       execArgv: [...(this.#init.execArgv ?? [])],
       stdio: ['ignore', 'inherit', 'inherit', 'ipc', ...files.map((file) => file ?? 'ignore')],

@@ -43,6 +43,9 @@ interface ChildrenInit {
   readonly isDev: boolean
 }
 
+/** Projects count on UTC and on English formats, which Cloudflare has everywhere. A thread cannot have its own. */
+const PROJECT_LOCALE = { TZ: 'UTC', LC_ALL: 'C.UTF-8' }
+
 export interface ChildrenEvents extends HostEvents, Pick<PoolsEvents, 'list'> {
   /** The ports have changed and must be announced. */
   readonly changed: () => void
@@ -75,13 +78,14 @@ export class Children {
       logLevel: started.log.level,
       version: VERSION,
     }
+    const environment = (): NodeJS.ProcessEnv => (config().project ? PROJECT_LOCALE : {})
     const generation = FIRST_GENERATION
     this.#started = started
     this.#declared = started
     this.#project = started.project?.file
     this.#store = started.store
     this.pools = new Pools(
-      { images, log: log.child({ component: 'pool' }), world },
+      { images, log: log.child({ component: 'pool' }), world, environment },
       {
         generation,
         mayRest: init.isDev,
@@ -97,7 +101,7 @@ export class Children {
       events,
     )
     this.hosts = new Hosts(
-      { images, log: log.child({ component: 'host' }), world },
+      { images, log: log.child({ component: 'host' }), world, environment },
       {
         generation,
         memoryMb: heapMb(started, log),

@@ -12,6 +12,8 @@ export interface StartDeps {
   readonly images: CodeImages
   readonly log: Logger
   readonly world: World
+  /** Variables that a process gets besides those of the node. */
+  readonly environment?: () => NodeJS.ProcessEnv
 }
 
 /** Opens an empty file. `ax+`: several processes append to it. */
