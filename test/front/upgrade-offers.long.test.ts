@@ -21,6 +21,8 @@ const cluster = await TestCluster.start({
   routes: [
     { path: '/origin', upstreams },
     { path: '/library', upstreams, forwarder: 'http-proxy' },
+    { path: '/files/*', files: import.meta.dirname },
+    { path: '/fixed', respond: { body: 'fixed' } },
   ],
 })
 t.teardown(async () => {
@@ -63,7 +65,7 @@ t.test('clients reach no protocol between members, and none that carries request
 
 t.test('an offer that nobody takes is an ordinary request', async (t) => {
   const client = new KeptConnection(t, port)
-  for (const path of ['/hello', '/counter/b', '/origin', '/library']) {
+  for (const path of ['/hello', '/counter/b', '/origin', '/library', '/fixed']) {
     for (const [method, ending] of ENDINGS) {
       // A request with a body cannot open a WebSocket.
       const isOffer = method === 'POST' && path !== '/origin'
@@ -73,6 +75,8 @@ t.test('an offer that nobody takes is an ordinary request', async (t) => {
       }
     }
   }
+  client.write(offer('declined', '/files/fixtures/tls/ca.pem'))
+  t.match(await client.answer(), { status: 200 })
   t.match(await client.get('/counter/b'), { body: /"value":4/ })
 })
 
