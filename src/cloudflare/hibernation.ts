@@ -1,6 +1,6 @@
 /** The part of `ctx` for WebSockets that stay open while the object sleeps or moves. */
 import type { Worker } from '../worker/worker.ts'
-import { toInteger } from './arguments.ts'
+import { toInteger } from './http/arguments.ts'
 import { ProjectWebSocket, WebSocketRequestResponsePair } from './http/web-socket.ts'
 
 const TAGS_MAX = 10

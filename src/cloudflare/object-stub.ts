@@ -2,7 +2,7 @@
 import { untilAborted } from '../base/abort.ts'
 import type { WorkerHandle } from '../worker/calls.ts'
 import { isForWebSocket } from '../worker/workers.ts'
-import { wrongType } from './arguments.ts'
+import { wrongType } from './http/arguments.ts'
 import { connectTo } from './http/connect.ts'
 import { currentContext } from './http/event-context.ts'
 import { outsideResponse } from './http/external.ts'

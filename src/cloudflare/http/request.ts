@@ -1,6 +1,6 @@
 /** The project's `Request`, and `fetch` for objects and entrypoints. */
 import { isReceived, returnRedirects } from '../../worker/request.ts'
-import { optional, toOptions, toText } from '../arguments.ts'
+import { optional, toOptions, toText } from './arguments.ts'
 import { announce } from './body-length.ts'
 import { withHeaders } from './headers.ts'
 

@@ -2,7 +2,7 @@
 import { once } from 'node:events'
 import { connect as connectPlain, isIP, type Socket as NodeSocket } from 'node:net'
 import { connect as connectTls } from 'node:tls'
-import { toInteger, toOptions, toText } from '../arguments.ts'
+import { toInteger, toOptions, toText } from '../http/arguments.ts'
 
 type Transport = 'off' | 'on' | 'starttls'
 

@@ -1,5 +1,5 @@
 /** The conditions of reads and writes in R2. S3 has fewer, and different ones for writes. */
-import { optional, toDate, toOptions, wrongType } from '../arguments.ts'
+import { optional, toDate, toOptions, wrongType } from '../http/arguments.ts'
 
 interface ConditionsInit {
   readonly etagMatches?: string

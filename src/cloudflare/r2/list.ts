@@ -1,4 +1,4 @@
-import { optional, toInteger, toText, wrongType } from '../arguments.ts'
+import { optional, toInteger, toText, wrongType } from '../http/arguments.ts'
 import { isProbe } from './conditional-puts.ts'
 import { storageClassOf } from './metadata.ts'
 import { plainEtag, R2Object } from './object.ts'

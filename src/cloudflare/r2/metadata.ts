@@ -1,5 +1,5 @@
 /** Converts the metadata of R2 objects to headers of S3 and back. */
-import { toDate, toOptions, toText } from '../arguments.ts'
+import { toDate, toOptions, toText } from '../http/arguments.ts'
 import { encodedWord, textOfBytes, textOfWords } from './header-text.ts'
 import type { Fields } from './store.ts'
 

@@ -1,4 +1,4 @@
-import { optional, toNumber, toOptions } from '../arguments.ts'
+import { optional, toNumber, toOptions } from '../http/arguments.ts'
 
 interface Part {
   readonly offset?: number

@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto'
-import { toInteger, toText, wrongType } from '../arguments.ts'
+import { toInteger, toText, wrongType } from '../http/arguments.ts'
 import { callExternal } from '../http/external.ts'
 import { type ContentLike, contentOf } from './content.ts'
 import { plainEtag, R2Object } from './object.ts'

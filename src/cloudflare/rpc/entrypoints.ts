@@ -1,7 +1,7 @@
 /** The classes whose methods others can call, and stubs of entrypoints. These run in the process of their caller. */
 
 import { untilAborted } from '../../base/abort.ts'
-import { toOptions } from '../arguments.ts'
+import { toOptions } from '../http/arguments.ts'
 import { fetchFrom } from '../http/request.ts'
 import { withoutOverrides } from '../overrides.ts'
 import { LocalObject } from './local.ts'

@@ -1,5 +1,5 @@
 /** `ctx.storage.kv`: synchronous access to the key-value pairs of an object. */
-import { optional, toText } from '../arguments.ts'
+import { optional, toText } from '../http/arguments.ts'
 import type { KeyValues } from './key-values.ts'
 import type { KeyRange } from './ordered-keys.ts'
 

@@ -10,7 +10,7 @@ import {
   transactionsOf,
 } from '../../worker/sql.ts'
 import { BEFORE_DEPLOY, type WorkerClass } from '../../worker/worker.ts'
-import { toText } from '../arguments.ts'
+import { toText } from '../http/arguments.ts'
 import { currentContext } from '../http/event-context.ts'
 import { dialect } from '../storage/sql-dialect.ts'
 import { explained } from '../storage/sql-errors.ts'

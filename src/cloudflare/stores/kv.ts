@@ -1,6 +1,6 @@
 /** KV: each namespace is a worker with a database. */
 import { STORE_CLASSES } from '../../config/wrangler/stores.ts'
-import { toInt32, toOptions, toText } from '../arguments.ts'
+import { toInt32, toOptions, toText } from '../http/arguments.ts'
 import { currentContext } from '../http/event-context.ts'
 import { type BytesLike, bytesOf } from './bytes.ts'
 import { StoreWorker } from './store-worker.ts'

@@ -1,7 +1,7 @@
 /** Rate limits: a worker counts the requests of the whole cluster in its memory. */
 import { hash } from 'node:crypto'
 import { type LimitSettings, STORE_CLASSES } from '../../config/wrangler/stores.ts'
-import { toOptions, toText } from '../arguments.ts'
+import { toOptions, toText } from '../http/arguments.ts'
 import { currentContext } from '../http/event-context.ts'
 import { StoreWorker } from './store-worker.ts'
 
