@@ -13,13 +13,20 @@ export const ariesGlobals: Record<GlobalName, unknown> = {
   setImmediate,
 }
 
-// The bundler does not see an assignment through another name, such as `Object.assign(globalThis, …)`.
-for (const name of ['Buffer', 'process'] as const) {
-  const ofNode = globalThis[name]
-  Object.defineProperty(globalThis, name, {
-    get: () => ofNode,
-    set: (value: unknown) => {
+const OF_NODE = { Buffer, process } as const
+
+/**
+ * The bundler does not see `Object.assign(globalThis, …)` and `Object.defineProperty`. Call it again when the
+ * project is loaded.
+ */
+export function keepGlobalsOfNode(): void {
+  for (const name of ['Buffer', 'process'] as const) {
+    const set = (value: unknown): void => {
       ariesGlobals[name] = value
-    },
-  })
+    }
+    if (globalThis[name] !== OF_NODE[name]) set(globalThis[name])
+    Object.defineProperty(globalThis, name, { get: () => OF_NODE[name], set })
+  }
 }
+
+keepGlobalsOfNode()

@@ -6,6 +6,7 @@ import { clientOf, setHeader } from '../worker/request.ts'
 import { SURVIVES_ERRORS, type Task } from '../worker/task.ts'
 import type { WorkerClass } from '../worker/worker.ts'
 import { isForWebSocket } from '../worker/workers.ts'
+import { keepGlobalsOfNode } from './global-scope.ts'
 import { runEvent, waitUntil } from './http/event-context.ts'
 import { incomingRequest } from './http/request.ts'
 import { SocketWorker } from './http/socket-worker.ts'
@@ -51,6 +52,7 @@ class EntryWorker extends SocketWorker {
 }
 
 export function runProject(project: Readonly<Record<string, unknown>>): RunningProject {
+  keepGlobalsOfNode()
   setDefaults({
     binaryType: has(BLOBS, settings.compatibility) ? 'blob' : 'arraybuffer',
     isHalfOpen: !has(ANSWERED_CLOSES, settings.compatibility),

@@ -1,6 +1,6 @@
 /** The settings of the project whose code runs in this process. */
 
-import { cleanValue } from '../base/text.ts'
+import { cleanValue, valueProblem } from '../base/text.ts'
 import { has } from '../config/wrangler/compatibility.ts'
 import type { CloudflareProject } from '../config/wrangler/project.ts'
 import { Ai } from './ai.ts'
@@ -61,9 +61,30 @@ export function configure(project: CloudflareProject, version: object): void {
 /** The environment, which has the secrets in production. The project can read it by name, but not list it. */
 function hiddenEnvironment(): object {
   const values = Object.entries(globalThis.process.env).map(([name, value = '']) => {
-    return [name, { value: cleanValue(value), writable: true }] as const
+    const problem = valueProblem(name, value)
+    return [
+      name,
+      problem ? refused(name, problem) : { value: cleanValue(value), writable: true },
+    ] as const
   })
   return Object.defineProperties({}, Object.fromEntries(values))
+}
+
+/** A variable that throws when it is read, until the project has its own of that name. */
+function refused(name: string, problem: string): PropertyDescriptor {
+  return {
+    get() {
+      throw new Error(problem)
+    },
+    set(value: unknown) {
+      Object.defineProperty(this, name, {
+        value,
+        writable: true,
+        enumerable: true,
+        configurable: true,
+      })
+    },
+  }
 }
 
 function processEnv({ vars, version, compatibility }: CloudflareProject, own: object): object {

@@ -9,7 +9,8 @@ const MIB = 1024 * 1024
 const POLYFILLS = `
 const scope = globalThis
 globalThis['process'] = {}
-Object.assign(scope, { process: { env: { MODE: 'own' }, nextTick: queueMicrotask } })
+Object.assign(scope, { process: {} })
+Object.defineProperty(scope, 'process', { value: { env: { MODE: 'own' }, nextTick: queueMicrotask } })
 const original = fetch
 globalThis.fetch = (...args) => original(...args)`
 
@@ -64,6 +65,7 @@ const cases = {
     return [{ ...imported }, ...others]
   }),
   process: async () => [process.env.MODE, globalThis.process.env.MODE, await (await fetch('data:,a')).text()],
+  secrets: (env) => Promise.try(() => env.OLD).catch((error) => [env.TOKEN, error.message]),
   count: ({ VISITS }) => tracing.enterSpan('count', (span) => {
     VISITS.writeDataPoint({ doubles: [1] })
     return span.setAttribute('a', 1).isTraced
@@ -96,7 +98,15 @@ const cluster = await startProject(
       analytics_engine_datasets: [{ binding: 'VISITS' }],
     },
   },
-  { nodes: 1, env: () => ({ TZ: 'America/Los_Angeles', LC_ALL: 'de_DE.UTF-8' }) },
+  {
+    nodes: 1,
+    env: () => ({
+      TZ: 'America/Los_Angeles',
+      LC_ALL: 'de_DE.UTF-8',
+      TOKEN: 'a\r',
+      OLD: 'K\ufffdln',
+    }),
+  },
 )
 
 async function ask(name: string, init?: RequestInit): Promise<unknown> {
@@ -123,6 +133,10 @@ t.test('values, calls, bodies and messages may be as large as at Cloudflare', as
   t.equal(answer.length, 32 * MIB)
   socket.send(new Uint8Array(32 * MIB + 1))
   t.equal((await once(socket, 'close'))[0], 1009)
+})
+
+t.test('secrets of the environment lose a carriage return, and are never garbled', async (t) => {
+  t.match(await ask('secrets'), [/^a$/, /variable OLD has a character in an older encoding/])
 })
 
 t.test('a rate limit of `unsafe` limits', async (t) => {
