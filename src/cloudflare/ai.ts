@@ -1,5 +1,6 @@
 /** Workers AI: `env.AI`, by the REST API of Cloudflare or a server with the same paths. */
 import type { AiSettings } from '../config/wrangler/remote.ts'
+import { toOptions } from './http/arguments.ts'
 import { fetch } from './http/external.ts'
 import { pathOf } from './http/path.ts'
 
@@ -56,8 +57,8 @@ export class Ai {
   }
 
   /** Resolves with the model's output: an object, or a stream of events or bytes. */
-  async run(model: string, inputs: Inputs, options: RunOptions = {}): Promise<unknown> {
-    const { gateway, extraHeaders, returnRawResponse, signal } = options
+  async run(model: string, inputs: Inputs, options?: RunOptions): Promise<unknown> {
+    const { gateway, extraHeaders, returnRawResponse, signal } = toOptions(options, 'options')
     const { path, type, body } = questionFor(model, inputs, gateway !== undefined)
     const headers = { ...extraHeaders, ...headersFor(gateway), 'content-type': type }
     const response = await this.#request(`run${path}`, { headers, body, ...(signal && { signal }) })
@@ -69,9 +70,9 @@ export class Ai {
   /** Resolves with the text of a document, or with a list of them for a list. */
   async toMarkdown(
     files: Document | readonly Document[],
-    options: MarkdownOptions = {},
+    options?: MarkdownOptions,
   ): Promise<unknown> {
-    const { conversionOptions, extraHeaders: headers = {} } = options
+    const { conversionOptions, extraHeaders: headers = {} } = toOptions(options, 'options')
     const body = new FormData()
     for (const { name, blob } of [files].flat()) body.append('files', blob, name)
     if (conversionOptions) body.append('conversionOptions', JSON.stringify(conversionOptions))

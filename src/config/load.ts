@@ -27,9 +27,9 @@ import type { Environment } from './text/interpolate.ts'
 import { formatFile, type KeyPath, Problems } from './text/problems.ts'
 import { STDOUT } from './text/words.ts'
 import { withUpstreamNames } from './upstream-names.ts'
-import { projectClassOptions, withProjectLimits } from './wrangler/limits.ts'
 import { checkCrons } from './wrangler/stores.ts'
 import { checkCloudflare } from './wrangler-checks.ts'
+import { projectClassOptions, withProjectLimits } from './wrangler-limits.ts'
 
 interface LoadOptions {
   /** Overrides the map file that the configuration names. */

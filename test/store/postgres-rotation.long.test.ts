@@ -60,7 +60,8 @@ t.test('reads the password file for each connection', async (t) => {
   const file = join(t.testdir({ password: 'second\n' }), 'password')
   const store = await openStore({ log }, urlOf('', `?passwordFile=${file}`))
   t.teardown(() => store.close())
-  writeFileSync(file, '100%:a@b/ c')
+  // As `>` of PowerShell writes it.
+  writeFileSync(file, '\ufeff100%:a@b/ c\r\n', 'utf16le')
   await rotate('100%:a@b/ c')
   t.ok(await store.nodes())
   const missing = openStore({ log }, urlOf('', '?passwordFile=/no/such'))

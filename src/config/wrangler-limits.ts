@@ -1,7 +1,7 @@
 /** Cloudflare's limits, which are the defaults of a configuration with a project. */
-import type { ConfigDocument } from '../document.ts'
-import type { ClassOptions } from '../schema/classes.ts'
-import type { ConfigFile } from '../schema.ts'
+import type { ConfigDocument } from './document.ts'
+import type { ClassOptions } from './schema/classes.ts'
+import type { ConfigFile } from './schema.ts'
 
 const MIB = 1024 * 1024
 /** Projects call language models and other slow services. */

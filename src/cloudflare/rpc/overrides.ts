@@ -1,6 +1,6 @@
 /** `withEnv` and `withExports`: they change what the imported `env` and `exports` show, while a function runs. */
 import { AsyncLocalStorage } from 'node:async_hooks'
-import { type EventContext, eventContext } from './http/event-context.ts'
+import { type EventContext, eventContext } from '../http/event-context.ts'
 
 type Name = 'env' | 'exports'
 
