@@ -2,7 +2,8 @@ import { execFileSync } from 'node:child_process'
 import { once } from 'node:events'
 import { readFileSync, writeFileSync } from 'node:fs'
 import { connect as connectHttp2 } from 'node:http2'
-import { Agent, get, type RequestOptions } from 'node:https'
+import { Agent, createServer, get, type RequestOptions } from 'node:https'
+import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { text as readText } from 'node:stream/consumers'
 import type { TLSSocket } from 'node:tls'
@@ -162,6 +163,30 @@ t.test('sessions and connections end with each certificate of their chain', asyn
     ends('both.pem', issue('visitor', { by: 'brief' })),
     begins(issue('early', { by: 'staff', fromMs: untilMs })),
   ])
+})
+
+t.test('the session of an upstream ends with the issuer of its certificate', async (t) => {
+  const { front, url } = await startFront(
+    t,
+    new StubMembership(),
+    testConfig({ routes: [{ path: '/*', respond: {} }] }),
+  )
+  const untilMs = Date.now() + 5_000
+  issue('servers', { by: 'staff', extensions: AUTHORITY, untilMs })
+  const origin = createServer(issue('shop', { by: 'servers' }), ({ socket }, res) => {
+    res.setHeader('connection', 'close').end(`resumed: ${(socket as TLSSocket).isSessionReused()}`)
+  })
+  t.teardown(() => origin.close())
+  await once(origin.listen(0, '127.0.0.1'), 'listening')
+  const { port } = origin.address() as AddressInfo
+  const tls = { ca: at('staff.pem'), serverName: 'shop' }
+  const routes = [{ path: '/*', upstreams: [{ url: `https://127.0.0.1:${port}`, tls }] }]
+  await front.setConfig(testConfig({ routes, health: { intervalMs: 60_000 } }))
+  const ask = async () => (await fetch(url)).text()
+  await ask()
+  t.equal(await ask(), 'resumed: true')
+  await until('it has expired', () => Date.now() > untilMs)
+  t.match(await ask(), /CERT_HAS_EXPIRED/)
 })
 
 t.test('open connections end when their authority is withdrawn', async (t) => {

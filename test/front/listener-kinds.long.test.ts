@@ -252,6 +252,10 @@ t.test('a Unix socket: permissions, a stale file, a reload and its end', async (
         .end()
     })
   t.equal(await ask(path), '192.0.2.9, unix http')
+  await front.setConfig(
+    testConfig({ ...settings, listeners: [{ http: `unix:${path}`, mode: '600' }] }),
+  )
+  t.equal(statSync(path).mode & 0o777, 0o600, 'a reload takes permissions away')
   await front.setConfig(testConfig({ ...settings, listeners: [{ http: `unix:${other}` }] }))
   t.equal(existsSync(path), false)
   t.equal(await ask(other), '192.0.2.9, unix http')

@@ -8,7 +8,7 @@ import { type ListeningSocket, listenAt } from './inherited.ts'
 import { closeIfNameless, Intake, type IntakeDeps, withSocket } from './intake.ts'
 import { type ListenerAddress, listen, listenerKey, protocolOf } from './listen.ts'
 import { type TlsDeps, TlsTerminator } from './tls.ts'
-import { inodeOf, removeSocket } from './unix-socket.ts'
+import { inodeOf, removeSocket, setMode } from './unix-socket.ts'
 
 /** Shared by the connections that a listener has accepted under the same rules. */
 export interface Admission {
@@ -100,6 +100,7 @@ export class Listeners {
   #update(open: Open, address: ListenerAddress): void {
     const { entrance } = open
     if (!isDeepStrictEqual(rulesOf(entrance.address), rulesOf(address))) {
+      setMode(address.host, open.inode, address.unixMode)
       open.entrance = this.#createEntrance(address)
       this.#end(entrance.admission)
       return
@@ -138,6 +139,8 @@ export class Listeners {
     const entrance = this.#createEntrance(address)
     const servers = await this.#servers(address)
     const inode = address.unixMode === undefined ? undefined : inodeOf(address.host)
+    // An inherited socket has the permissions of the earlier configuration.
+    setMode(address.host, inode, address.unixMode)
     const accepted = (client: Connection): void => {
       open.entrance.intake.accept(client, open.entrance.address)
     }
@@ -201,8 +204,8 @@ function configure(entrance: Entrance, address: ListenerAddress): void {
 }
 
 /** The rules that are checked once for each connection, when it begins. */
-function rulesOf({ proxies, tls, isHttps }: ListenerAddress): unknown {
-  return [proxies?.from, tls?.minVersion, tls?.clientAuth, isHttps]
+function rulesOf({ proxies, tls, isHttps, unixMode }: ListenerAddress): unknown {
+  return [proxies?.from, tls?.minVersion, tls?.clientAuth, isHttps, unixMode]
 }
 
 async function close({ sockets }: Open): Promise<void> {

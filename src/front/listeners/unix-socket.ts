@@ -60,6 +60,14 @@ export function inodeOf(path: string): number | undefined {
   return statSync(path, { throwIfNoEntry: false })?.ino
 }
 
+/** Changes the permissions if the file is still the socket with that inode. */
+export function setMode(path: string, inode: number | undefined, mode: number | undefined): void {
+  if (mode === undefined) return
+  const stat = statSync(path, { throwIfNoEntry: false })
+  if (stat !== undefined && stat.ino === inode && (stat.mode & 0o777) !== mode)
+    chmodSync(path, mode)
+}
+
 /** Removes the file if it is still the socket with that inode. */
 export function removeSocket(path: string, inode: number | undefined): void {
   if (inode !== undefined && inodeOf(path) === inode) unlinkSync(path)

@@ -37,8 +37,15 @@ const DEFAULT_TLS: UpstreamTls = { verify: true }
 
 interface TlsSession {
   readonly ticket: Buffer
-  /** When the certificate of its full handshake expires. A resumed handshake checks none, and gives a new ticket. */
+  /** When a certificate of its full handshake expires. A resumed handshake checks none, and gives a new ticket. */
   readonly untilMs: number
+}
+
+function chainEndMs(socket: TLSSocket): number {
+  const chain = new Set([socket.getPeerCertificate(true)])
+  // The loop also visits the issuers that it adds. A closed socket has no certificate.
+  for (const each of chain) if (each?.issuerCertificate) chain.add(each.issuerCertificate)
+  return Math.min(...Array.from(chain, (each) => Date.parse(each?.valid_to)))
 }
 
 /** Opens TLS connections to one upstream and resumes its TLS sessions. */
@@ -80,7 +87,7 @@ export class TlsConnector {
     // Node emits `session` only after this event.
     socket.once('secureConnect', () => {
       if (socket.isSessionReused()) untilMs = last!.untilMs
-      else if (verify) untilMs = Date.parse(socket.getPeerCertificate()?.valid_to)
+      else if (verify) untilMs = chainEndMs(socket)
     })
     socket.on('session', (ticket) => this.#sessions.set(protocol, { ticket, untilMs }))
     if (protocol === 'h2') {

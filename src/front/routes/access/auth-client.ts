@@ -52,6 +52,8 @@ function createAgent(options: AgentTypes.Options = {}): Agent {
   return new Agent({
     connections: CONNECTIONS_MAX,
     allowH2: false,
+    // A resumed session would outlive the certificate of the service.
+    maxCachedSessions: 0,
     maxResponseSize: BODY_BYTES_MAX,
     ...options,
   })
