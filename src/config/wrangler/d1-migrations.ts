@@ -16,7 +16,7 @@ interface MigrationsInit {
 
 /** In the order in which they run. `project`: the folder of the wrangler file. */
 export function migrationsOf(init: MigrationsInit, project: string): Migration[] {
-  const folder = resolve(project, normalized(init.migrations_dir ?? 'migrations'))
+  const folder = resolve(project, folderOf(init))
   return namesIn(folder, patternOf(init) ?? [])
     .sort(inOrder)
     .map((name) => ({ name, text: withoutTransaction(readTextSync(join(folder, name), 'sql')) }))
@@ -25,10 +25,13 @@ export function migrationsOf(init: MigrationsInit, project: string): Migration[]
 /** The pattern within `migrations_dir`. Undefined: it is not within that folder, which wrangler refuses. */
 export function patternOf(init: MigrationsInit): string | undefined {
   if (init.migrations_pattern === undefined) return '*.sql'
-  if (init.migrations_dir === undefined) return undefined
-  const [folder, pattern] = [normalized(init.migrations_dir), normalized(init.migrations_pattern)]
+  const [folder, pattern] = [folderOf(init), normalized(init.migrations_pattern)]
   if (folder === '.') return pattern
   return pattern.startsWith(`${folder}/`) ? pattern.slice(folder.length + 1) : undefined
+}
+
+function folderOf(init: MigrationsInit): string {
+  return normalized(init.migrations_dir ?? 'migrations')
 }
 
 function normalized(path: string): string {
