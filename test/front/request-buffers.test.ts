@@ -1,3 +1,4 @@
+import type { IncomingMessage } from 'node:http'
 import { text } from 'node:stream/consumers'
 import t from 'tap'
 import { until } from '../helpers/until.ts'
@@ -123,4 +124,29 @@ t.test('an upstream gets a body without a length with one, or not at all', async
   other.write('0\r\n\r\n')
   await other.has('read 400000.')
   t.same(lengths, [5, 600_000, 500_000, 400_000])
+})
+
+t.test('a buffered body takes its memory until the upstream has read it', async (t) => {
+  const held: IncomingMessage[] = []
+  const server = await serve(t, (request, response) => {
+    held.push(request.on('end', () => response.end()))
+  })
+  const upstreams = [`http://127.0.0.1:${server.port}`]
+  const config = testConfig({ routes: [{ path: '/*', upstreams, requestBuffers: 1_000 }] })
+  const { port } = await startFront(t, new StubMembership(), config)
+  const body = Buffer.alloc(40_000_000)
+  const upload = async () => {
+    const client = await dial(t, port)
+    const head = 'PUT / HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n'
+    for (const part of [`${head}${body.length.toString(16)}\r\n`, body, '\r\n0\r\n\r\n'])
+      client.write(part)
+    return client
+  }
+  const first = await upload()
+  await until('the upstream has the head', () => held.length === 1)
+  await (await upload()).has('HTTP/1.1 503 ')
+  held[0]!.resume()
+  await first.has('HTTP/1.1 200 ')
+  await upload()
+  await until('the memory is free again', () => held.length === 2)
 })

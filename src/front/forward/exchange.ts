@@ -269,12 +269,14 @@ export class Exchange implements AttemptHandler {
     this.#bodyReceiver = attempt
     if (this.#bufferedBody !== undefined) {
       for (const piece of this.#bufferedBody.list) attempt.send(piece)
-      if (this.#isBodyLarge) this.#dropBody()
+      // Its memory counts until the target has taken it.
+      if (this.#isBodyLarge) this.#isBodyDropped = true
     }
     this.#flush(attempt)
   }
 
   drained(): void {
+    if (this.#isBodyLarge) this.#dropBody()
     this.#client.pauseBody(false)
   }
 
@@ -403,6 +405,7 @@ export class Exchange implements AttemptHandler {
     const head = this.#head
     const { ended, trailers } = this.#client.body
     const isReady = attempt.flush(ended ? head.passable(trailers) : undefined)
+    if (isReady && this.#isBodyLarge) this.#dropBody()
     if (head.hasBody) this.#client.pauseBody(!isReady)
   }
 
