@@ -57,7 +57,9 @@ class ObjectAddress implements Reachable {
       const id = { class: this.className, key: DurableObjectId.keyOf(this.id) }
       return connectTo(id, request).catch(rethrow).catch(this.#rethrow)
     }
-    if (isWhole) return this.#worker().fetch(request).catch(rethrow).catch(this.#rethrow)
+    // As a header of HTTP, the hosts would take the key for theirs, and answer repetitions themselves.
+    const isPlain = isWhole && !request.headers.has('idempotency-key')
+    if (isPlain) return this.#worker().fetch(request).catch(rethrow).catch(this.#rethrow)
     const response = this.#call({ path: ['fetch'], fetches: true }, [request])
     return untilAborted(response as Promise<Response>, request.signal)
   }

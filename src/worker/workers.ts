@@ -74,6 +74,7 @@ export const METHOD_NAME: RegExp = /^[a-z][\w$]{0,127}$/i
 
 /** Header with the protocol of the URL. */
 const PROTOCOL = 'x-forwarded-proto'
+const KEY = 'idempotency-key'
 
 /** Properties that `await` and `JSON.stringify` read on their own. */
 const NOT_A_CALL: ReadonlySet<string | symbol> = new Set(['then', 'toJSON'])
@@ -198,7 +199,7 @@ async function fetchFrom(
   let body = parts?.body
   if (!parts && request.body) body = new Uint8Array(await request.arrayBuffer())
   const { timeoutMs } = options
-  const key = options.key ?? request.headers.get('idempotency-key') ?? undefined
+  const key = options.key ?? request.headers.get(KEY) ?? undefined
   const signal = options.signal ? AbortSignal.any([options.signal, request.signal]) : request.signal
   const { method } = request
   const answer = await makeCall(
@@ -239,7 +240,7 @@ function forwardedParts({
 
 function partsToSend(id: WorkerId, request: Request): Pick<OutgoingCall, 'url' | 'headers'> {
   const { url, headers } = targetOf(id, request)
-  return { url, headers: fieldsOf(headers) }
+  return { url, headers: fieldsOf(headers.filter(([name]) => name !== KEY)) }
 }
 
 export function isForWebSocket({ headers }: Request): boolean {
@@ -251,7 +252,7 @@ export function targetOf(id: WorkerId, request: Request): ForwardTarget {
   const { protocol, host } = new URL(request.url)
   const headers: [string, string][] = [['host', host]]
   for (const [name, value] of request.headers) {
-    if (!isCallHeader(name)) headers.push([name, value])
+    if (name === KEY || !isCallHeader(name)) headers.push([name, value])
   }
   if (protocol === 'https:' && !request.headers.has(PROTOCOL)) headers.push([PROTOCOL, 'https'])
   return { id, url: sentTarget(request), headers }
@@ -263,7 +264,7 @@ function isCallHeader(name: string): boolean {
     isInnerHeader(name) ||
     name === 'host' ||
     name === 'content-length' ||
-    name === 'idempotency-key' ||
+    name === KEY ||
     name === 'expect'
   )
 }

@@ -13,6 +13,7 @@ import { projectHere } from './here.ts'
 // biome-ignore lint/suspicious/noExplicitAny: stubs have any member
 type Any = any
 const encoder = new TextEncoder()
+let counted = 0
 
 const handlers: Record<
   string,
@@ -22,6 +23,7 @@ const handlers: Record<
     const { method, url, cf, redirect } = request
     return Response.json({ method, url, cf, redirect, body: await request.text() })
   },
+  '/count': ({ headers }) => new Response(`${++counted} ${headers.get('idempotency-key')}`),
   '/found': () => new Response(null, { status: 302, headers: { location: '/echo?found' } }),
   '/again': () => new Response(null, { status: 307, headers: { location: '/echo?again' } }),
   '/loop': () => new Response(null, { status: 302, headers: { location: '/loop' } }),
@@ -121,6 +123,14 @@ everywhere('redirects are followed, unless the request passes them on', async (t
   await t.rejects(service.fetch('http://a/loop'), /Too many redirects/)
   const stream = new Blob(['x']).stream()
   await t.rejects(service.fetch('http://a/again', { method: 'POST', body: stream }), /was a stream/)
+})
+
+everywhere('each request with an Idempotency-Key runs, whatever the key is', async (t, service) => {
+  for (const key of ['same', 'same', 'x'.repeat(300)]) {
+    const expected = `${counted + 1} ${key}`
+    const init = { method: 'POST', headers: { 'idempotency-key': key } }
+    t.equal(await (await service.fetch('http://a/count', init)).text(), expected)
+  }
 })
 
 everywhere('an exception reaches the caller', async (t, service) => {
