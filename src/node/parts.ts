@@ -246,7 +246,7 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
   )
 
   const recovery = new Recovery(
-    { store, ownership, open, hosts, peers, placer },
+    { store, ownership, open, hosts, peers, placer, scheduled },
     { node, incarnation, refusal: () => admission.refusal() },
   )
   const map = new MapHandover({ gossip, world }, { map: started.map })

@@ -20,6 +20,7 @@ t.test('the configuration wakes a worker that nobody has requested', async (t) =
   const tick = { worker, key: 'all', everyMs: '1s', payload: { full: true } }
   const cluster = await TestCluster.start({
     nodes: 2,
+    routes: [{ path: '/agenda/:key', worker }],
     config: { host: { sleepAfterMs: 100 }, schedules: { tick, yearly } },
   })
   t.teardown(() => cluster.stop())
@@ -54,6 +55,20 @@ t.test('the configuration wakes a worker that nobody has requested', async (t) =
   t.equal((await ariesHere(['delete', 'agenda/all', '--yes', ...admin])).code, 0)
   t.ok((await rang()).length < times.length, 'its state is gone')
   await until('its schedule is not', async () => (await rang()).length > 0)
+
+  const file = join(cluster.dir, 'unscheduled.checkpoint')
+  await (await fetch(`${cluster.url}/agenda/unscheduled?set=[1]`)).text()
+  t.match(await ariesHere(['checkpoint', 'agenda/unscheduled', '--output', file, ...admin]), {
+    code: 0,
+  })
+  t.match(await ariesHere(['recover', file, '--as', 'agenda/all', '--replace', ...admin]), {
+    code: 0,
+  })
+  await until(
+    'it rings after a checkpoint without it',
+    async () => (await rang()).at(-1)?.[1] === 'tick',
+  )
+  await ariesHere(['delete', 'agenda/unscheduled', '--yes', ...admin])
 
   configure({ yearly })
   await until('the schedule ends', async () => (await next())! > Date.now() + 60_000)

@@ -44,6 +44,7 @@ t.test('a move that is aborted during a recovery does not restore the old state'
       hosts: { hostFor: async () => host } as unknown as NodeHosts,
       ownership: { whileClosed: (_id: unknown, work: () => unknown) => work() } as Ownership,
       peers: {} as Peers,
+      scheduled: { reopen: () => undefined },
       placer: { decided: () => undefined, remember: () => undefined } as unknown as Placer,
     },
     { node: 'n1', incarnation: () => incarnation, refusal: () => undefined },

@@ -18,6 +18,7 @@ import type { Placer } from '../placement/placer.ts'
 import type { Hosts } from '../processes/hosts.ts'
 import type { OpenWorkers } from '../processes/open-workers.ts'
 import type { Ownership } from './ownership.ts'
+import type { ScheduledWorkers } from './scheduled-workers.ts'
 import { noTarget } from './search.ts'
 
 /** Size of the records of a large state. */
@@ -30,6 +31,7 @@ interface RecoveryDeps {
   readonly hosts: Hosts
   readonly peers: Peers
   readonly placer: Placer
+  readonly scheduled: Pick<ScheduledWorkers, 'reopen'>
 }
 
 interface RecoveryInit {
@@ -102,6 +104,7 @@ export class Recovery {
     const { placer } = this.#deps
     placer.remember(id, placer.decided(id, this.#init.node, 'operator'))
     const untold = before && (await this.#forgetAtOwner(before, epoch))
+    this.#deps.scheduled.reopen(id)
     const { version } = splitVersion(saved.version)
     return { ...id, seq: saved.seq, version, epoch, ...(untold ? { untold } : {}) }
   }

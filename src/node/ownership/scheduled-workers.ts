@@ -52,6 +52,14 @@ export class ScheduledWorkers {
     this.set(classes)
   }
 
+  /** Opens the worker if it has a schedule: its state was replaced, and its alarms with it. */
+  reopen(id: WorkerId): void {
+    if (!this.#classes.get(id.class)?.schedules?.some(({ key }) => key === id.key)) return
+    this.#waiting.set(formatWorkerId(id), { ...id })
+    this.#retryMs = RETRY_FIRST_MS
+    void this.#open()
+  }
+
   stop(): void {
     this.#stopped = true
     this.#timer?.cancel()
