@@ -104,8 +104,11 @@ export abstract class Worker<S extends object = Record<string, unknown>> {
    * them. If it is anything else, Aries ignores it: the class may use the name for itself.
    */
   static readonly schema?: unknown
-  /** Functions that statements of `sql` can call: `SELECT slug(title) FROM posts`. */
-  static readonly sqlFunctions?: SqlFunctions
+  /**
+   * An object with functions that statements of `sql` can call: `SELECT slug(title) FROM posts`. See
+   * `SqlFunctions`. Aries ignores everything else: the class may use the name for itself.
+   */
+  static readonly sqlFunctions?: unknown
 
   readonly key: string
   readonly className: string
@@ -182,6 +185,12 @@ export abstract class Worker<S extends object = Record<string, unknown>> {
    * worker begins anew with its stored state, and its running and waiting events fail too. Only a
    * class with `static interleaving = true` needs it: others handle one event at a time.
    */
+  blockConcurrencyWhile<T, Own = never>(
+    work: (() => Promise<T>) | NoInfer<Own>,
+    ...own: NoInfer<Own>[]
+  ): Promise<T> | NoInfer<Own>
+  /** A class can have any method of its own with this name: TypeScript compares overloads with `any` for `Own`. */
+  blockConcurrencyWhile<Own = never>(...own: NoInfer<Own>[]): NoInfer<Own>
   blockConcurrencyWhile<T>(work: () => Promise<T>): Promise<T> {
     const { order } = this.#life ?? {}
     return order ? order.block(work) : work()
@@ -251,6 +260,12 @@ export function schemaOf({ schema }: { readonly schema?: unknown }): readonly st
   return Array.isArray(schema) && schema.every(isStatement) ? schema : undefined
 }
 
+/** The functions among the `sqlFunctions` of a class. */
+export function sqlFunctionsOf({ sqlFunctions }: Pick<WorkerClass, 'sqlFunctions'>): SqlFunctions {
+  const entries = Object.entries(Object(sqlFunctions) as SqlFunctions)
+  return Object.fromEntries(entries.filter(([, value]) => typeof value === 'function'))
+}
+
 function timeOf(at: unknown): number | null {
   const atMs = at === null ? null : Math.ceil(Number(at))
   if (atMs === null || (atMs >= 0 && atMs <= ALARM_MS_MAX)) return atMs
@@ -281,7 +296,7 @@ export interface WorkerClass {
   readonly version?: number
   readonly migrate?: Migrate
   readonly schema?: unknown
-  readonly sqlFunctions?: SqlFunctions
+  readonly sqlFunctions?: unknown
   readonly [SQL_DIALECT]?: SqlDialect
   readonly [ANSWER_METHOD]?: string
   readonly [BEFORE_DEPLOY]?: (workers: Workers) => Promise<void>

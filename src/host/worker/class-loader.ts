@@ -9,7 +9,7 @@ import { SCHEMA_LENGTH_MAX, VERSION_MAX } from '../../store/class-version.ts'
 import { defaultOf } from '../../worker/author-import.ts'
 import type { SectionState } from '../../worker/state.ts'
 import type { WorkerClass } from '../../worker/worker.ts'
-import { schemaOf } from '../../worker/worker.ts'
+import { schemaOf, sqlFunctionsOf } from '../../worker/worker.ts'
 import { describeLoadError, FailedModules } from '../authors/author-errors.ts'
 import { hasDurableSessions } from './sessions/session-log.ts'
 
@@ -66,7 +66,7 @@ export class ClassLoader {
     const loaded = this.#classes.get(name)
     const schema = loaded && schemaOf(loaded)
     if (!schema || !this.#sql?.hasDatabase(state)) return
-    this.#sql.checkEdits(before, schema, loaded.sqlFunctions)
+    this.#sql.checkEdits(before, schema, sqlFunctionsOf(loaded))
   }
 
   loaded(name: string): WorkerClass | undefined {
@@ -179,7 +179,7 @@ async function faultOf(workerClass: WorkerClass): Promise<string | undefined> {
     return `the limit for static version is ${VERSION_MAX}, and that for the length of static schema ${SCHEMA_LENGTH_MAX}`
   try {
     const sql = await import('./sql/index.ts')
-    sql.checkSchema(schema, workerClass.sqlFunctions)
+    sql.checkSchema(schema, sqlFunctionsOf(workerClass))
     return undefined
   } catch (error) {
     return toAriesError(error).message

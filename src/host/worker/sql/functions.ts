@@ -2,7 +2,7 @@
 import type { DatabaseSync, SQLInputValue, SQLOutputValue } from 'node:sqlite'
 import type { SqlFunctions, SqlInput } from '../../../worker/sql.ts'
 import { authorValue } from './cursor.ts'
-import { sqlError, sqliteValue } from './values.ts'
+import { sqliteValue } from './values.ts'
 
 /** `text REGEXP pattern`, which SQLite only parses. */
 export function addRegexp(db: DatabaseSync): void {
@@ -16,7 +16,6 @@ export function addRegexp(db: DatabaseSync): void {
 /** Tables and indexes cannot use these: other programs could not open the database, and code may change. */
 export function addFunctions(db: DatabaseSync, functions: SqlFunctions): void {
   for (const [name, run] of Object.entries(functions)) {
-    if (typeof run !== 'function') throw sqlError(`sqlFunctions.${name} is not a function`)
     const call = (...values: SQLOutputValue[]): SQLInputValue => {
       const result = run(...values.map(authorValue)) as SqlInput | undefined
       return sqliteValue(result ?? null, `the result of ${name}()`)
