@@ -128,6 +128,11 @@ export class SectionState implements State<Record<string, unknown>> {
     return this.#changed.size > 0 || this.#reserved.size > 0 || this.#deletion !== undefined
   }
 
+  /** Whether the last successful turn has left internal sections. */
+  get hasHiddenSections(): boolean {
+    return this.#sections.reservedCount > 0
+  }
+
   /** Whether the running turn deletes everything. */
   get isDeleted(): boolean {
     return this.#deletion !== undefined

@@ -33,6 +33,12 @@ class Kept {
     }
   }
 
+  erase(nowMs: number): void {
+    this.state.beginTurn()
+    this.replies.erase(nowMs)
+    this.state.endTurn()
+  }
+
   reopen(): void {
     this.state = new SectionState(this.state.sections)
     this.replies = new Replies(this.state, this.#limits)
@@ -89,6 +95,9 @@ t.test('each key has the reply that counts, after random requests', async (t) =>
         model = [...model.filter((each) => each.key !== key), { key, reply: given }].slice(-keysMax)
       }
       if (randomInt(random, 10) === 0) kept.reopen()
+      if (randomInt(random, 50) > 0) continue
+      nowMs += 1_000 + randomInt(random, ageMs)
+      kept.erase(nowMs)
     }
   }
   t.pass('50 seeds')
@@ -103,4 +112,15 @@ t.test('a reply that was stored without its sender counts for every user', async
   t.same(kept.replies.get('old', 3, 'bob'), reply(1))
   t.equal(kept.replies.get('new', 3, 'bob'), undefined)
   t.match(kept.replies.get('new', 3), { holder }, 'a request without a name must not run again')
+})
+
+t.test('erases an expired reply from a page that has others', async (t) => {
+  const kept = new Kept(1_000, 2_000)
+  kept.keep('old', reply(0, 'expired'))
+  kept.keep('new', reply(2_000))
+  kept.erase(kept.replies.eraseMs!)
+  t.notMatch(Buffer.concat([...kept.state.sections.values()]).toString(), 'expired')
+  t.same(kept.replies.get('new', 3_000), reply(2_000))
+  kept.erase(kept.replies.eraseMs!)
+  t.same([kept.state.sections.size, kept.replies.eraseMs], [0, undefined])
 })

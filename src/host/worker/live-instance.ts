@@ -124,6 +124,20 @@ export class LiveInstance {
     return this.#started && this.#database?.isReady !== false
   }
 
+  /** When `erase` is due, by the wall clock. Undefined: there is nothing to erase. */
+  get eraseMs(): number | undefined {
+    const forReplies = this.replies.eraseMs
+    const inMs = this.#database?.eraseInMs
+    if (inMs === undefined) return forReplies
+    return Math.min(this.#deps.clock.wallMs() + inMs, forReplies ?? Number.POSITIVE_INFINITY)
+  }
+
+  /** Erases expired replies and deleted rows from the state, within a turn. */
+  erase(): void {
+    this.replies.erase(this.#deps.clock.wallMs())
+    this.#database?.erase()
+  }
+
   /** Runs a turn: calls the author's code, with `migrate` and `start` first if they are due. */
   readonly run = (turn: Turn, isPrepared = false): unknown => {
     if (isRecording) recordRunning()

@@ -60,6 +60,8 @@ export interface OpenWorkerDeps extends TurnRunnerDeps {
   readonly list: (from: OpenWorker, page: KeyPage) => Promise<string[]>
   /** The worker dropped itself and must be forgotten. */
   readonly onDropped: (worker: OpenWorker, why: DropReason) => void
+  /** A turn has changed hidden sections. */
+  readonly onHiddenChange?: (worker: OpenWorker) => void
   /** A turn deleted the worker and is committed. A new one may have begun in its place. */
   readonly onDeleted: (worker: OpenWorker) => void
   /** Only in `aries/testing`, which moves the time of alarms. */
@@ -92,7 +94,7 @@ export class OpenWorker extends TurnRunner {
   protected readonly answers: string | undefined
   readonly instance: LiveInstance
   readonly commits: TurnCommits
-  protected readonly alarm: AlarmClock
+  readonly #alarm: AlarmClock
   /** Whether turns were committed before the worker opened here. */
   readonly hadTurns: boolean
   readonly #deps: OpenWorkerDeps
@@ -155,9 +157,9 @@ export class OpenWorker extends TurnRunner {
     const schedules = (): readonly Schedule[] => this.#schedules
     const state = (): SectionState => this.instance.state
     const alarmDeps = { ...deps, state, schedules, offer, interleaves: this.running.interleaves }
-    this.alarm = deps.alarmClockOf?.(alarmDeps, name) ?? new AlarmClock(alarmDeps, name)
+    this.#alarm = deps.alarmClockOf?.(alarmDeps, name) ?? new AlarmClock(alarmDeps, name)
     // Normally the turn that sets an alarm does this, but a worker that moved asleep may have had none here.
-    this.alarm.arm()
+    this.#alarm.arm()
   }
 
   get epoch(): number {
@@ -234,7 +236,7 @@ export class OpenWorker extends TurnRunner {
     this.config = config
     this.mailbox.sizeMax = config.queueMax
     this.#schedules = schedulesFor(config, this.id.key)
-    this.alarm.arm()
+    this.#alarm.arm()
   }
 
   /** Resolves when all changes before the running turn are durable. Rejects if they will not be committed. */
@@ -304,7 +306,7 @@ export class OpenWorker extends TurnRunner {
     this.commits.dropped = true
     this.commits.tail = undefined
     this.commits.feed = undefined
-    this.alarm.stop()
+    this.#alarm.stop()
     this.streams.leave()
     // Discards its timers and waiting code.
     this.events?.scheduler.close()
@@ -361,6 +363,11 @@ export class OpenWorker extends TurnRunner {
       this.#deps.onDeleted(this)
     }
     return { release, undo: () => undefined }
+  }
+
+  protected onHiddenChange(): void {
+    this.#alarm.arm()
+    this.#deps.onHiddenChange?.(this)
   }
 
   protected onTurnEnd({ deletes }: Turn): void {

@@ -10,7 +10,6 @@ import type { Clock } from '../../base/world.ts'
 import type { ClassConfig } from '../../config/schema.ts'
 import { FROZEN_SECTION } from '../../store/sections.ts'
 import { messageOf } from '../authors/author-errors.ts'
-import type { AlarmClock } from './alarms/alarm-clock.ts'
 import type { LiveInstance } from './live-instance.ts'
 import type { WorkerSessions } from './sessions/worker-sessions.ts'
 import { InstanceScheduler } from './turns/instance-scheduler.ts'
@@ -54,7 +53,6 @@ export abstract class TurnRunner {
   abstract readonly sessions: WorkerSessions
   abstract readonly instance: LiveInstance
   abstract readonly commits: TurnCommits
-  protected abstract readonly alarm: AlarmClock
   /** Name of the method that receives answers for running events: see `ANSWER_METHOD`. */
   protected abstract readonly answers: string | undefined
   protected config: ClassConfig
@@ -83,6 +81,8 @@ export abstract class TurnRunner {
   protected abstract resetAfterDelete(): Output
   /** See `EventScheduler`. */
   abstract durable(): Promise<void> | undefined
+  /** Called for a turn that changed hidden sections, such as those of alarms. */
+  protected abstract onHiddenChange(): void
   /** Called for a turn that deleted the worker or ended during a pause. */
   protected abstract onTurnEnd(turn: Turn): void
 
@@ -264,7 +264,7 @@ export abstract class TurnRunner {
     }
     turn.close(this.commits.seq)
     this.commits.releaseWhenDurable(finished)
-    if (turn.changedInternalSections) this.alarm.arm()
+    if (turn.changedInternalSections) this.onHiddenChange()
     if (mail.whenFrozen === 'runs') this.#onFrozenOrThawed()
     if (turn.deletes || this.isPaused) this.onTurnEnd(turn)
     return finished.error

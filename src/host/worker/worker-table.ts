@@ -8,6 +8,7 @@ import type { WorkerClass } from '../../worker/worker.ts'
 import type { StandbyState } from '../moves/protocol/standby.ts'
 import { hasLeftovers, leftoversMail } from './alarms/leftovers.ts'
 import type { ClassLoader } from './class-loader.ts'
+import { Erasures } from './erasures.ts'
 import { fallAsleep, startMail } from './lifecycle-mail.ts'
 import { checkClassVersion } from './migrate.ts'
 import { type LoadedState, OpenWorker, type OpenWorkerDeps } from './open-worker.ts'
@@ -93,6 +94,7 @@ export class WorkerTable {
   readonly #departedWorkers: DepartedWorkers
   readonly #sleepers: Sleepers
   readonly #watch: SleepWatch
+  readonly #erasures: Erasures
   readonly #reader: StateReader
   #wakes = 0
   #fenced = false
@@ -103,6 +105,7 @@ export class WorkerTable {
     this.#reader = new StateReader(deps)
     this.#departedWorkers = new DepartedWorkers(deps.clock)
     this.#sleepers = new Sleepers(deps, { ring: (name) => void this.#ring(name) })
+    this.#erasures = new Erasures({ clock: deps.clock, open: (name) => this.toMove(name) })
     this.#watch = new SleepWatch({
       clock: deps.clock,
       awake: (name) => this.awake.get(name),
@@ -142,7 +145,7 @@ export class WorkerTable {
     })
   }
 
-  /** Returns the worker for a move. A sleeping worker gets no instance for that. */
+  /** Returns the worker for a move or an erasure. A sleeping worker gets no instance for that. */
   async toMove(name: string): Promise<OpenWorker | undefined> {
     await this.loadIfAsleep(name, () => undefined)
     return this.awake.get(name) ?? this.#wake(name)
@@ -214,6 +217,7 @@ export class WorkerTable {
           this.remove(dropped)
           onDropped(dropped, why)
         },
+        onHiddenChange: (changed) => this.#erasures.watch(changed),
         // Not at once: the response of the turn has not been sent yet.
         onDeleted: (deleted) => void setImmediate(() => endIfDeleted(deleted)),
       },
@@ -225,6 +229,7 @@ export class WorkerTable {
     this.active.note(worker.name)
     this.#deps.onAdded(worker)
     this.#watch.watch(worker)
+    this.#erasures.watch(worker)
     this.#departedWorkers.delete(worker.name)
     return worker
   }
@@ -280,6 +285,7 @@ export class WorkerTable {
   /** Removes a worker. `owner` is its new host, if there is one. */
   remove(worker: OpenWorker, owner?: OwnerAddress): void {
     if (this.awake.get(worker.name) === worker) this.awake.delete(worker.name)
+    if (!this.has(worker.name)) this.#erasures.forget(worker.name)
     if (owner) this.#departedWorkers.set(worker.name, owner)
     this.#deps.onRemoved(worker)
   }
@@ -302,6 +308,7 @@ export class WorkerTable {
   /** Forgets a sleeping worker. Returns false when it is not asleep. */
   forgetSleeper(name: string): boolean {
     if (!this.#sleepers.delete(name)) return false
+    this.#erasures.forget(name)
     this.#deps.onForgotten(name)
     return true
   }
@@ -328,6 +335,7 @@ export class WorkerTable {
   stop(): void {
     this.#watch.stop()
     this.#sleepers.stop()
+    this.#erasures.stop()
   }
 
   #fallAsleep(worker: OpenWorker): void {
@@ -344,10 +352,9 @@ export class WorkerTable {
         return
       }
       // Before `retire`, which closes the file that may have some of the sections.
-      const sleeper = sleeperOf(worker)
+      this.#sleepers.add(sleeperOf(worker))
       worker.retire()
       this.remove(worker)
-      this.#sleepers.add(sleeper)
       this.#deps.onAsleep(worker)
       this.active.note(worker.name)
     })

@@ -43,5 +43,9 @@ export function leftoversMail(worker: WorkerParts, clock: Clock): Mail {
     const dueMs = Math.ceil(expireMs) + 1
     state.setReserved(ALARM_SECTION, encodeAlarm({ dueMs, atMs: dueMs, attempts: EXPIRY }))
   }
-  return new InternalMail(clock.nowMs(), { whenFrozen: 'runs', run })
+  return new InternalMail(clock.nowMs(), {
+    whenFrozen: 'runs',
+    run,
+    undone: () => worker.replies.undone(),
+  })
 }

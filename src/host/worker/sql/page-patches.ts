@@ -30,8 +30,10 @@ export class PatchWriter {
     this.#length = 0
   }
 
-  /** `before`: undefined for a new page. `index` is below 128. */
-  add(index: number, before: Uint8Array | undefined, after: Uint8Array): void {
+  /** `oldPage`: undefined for a new page. `index` is below 128. */
+  add(index: number, oldPage: Uint8Array | undefined, after: Uint8Array): void {
+    // SQLite clears the pages of deleted rows. As differences, they would be as large as the rows.
+    const before = after[0] === 0 && Buffer.compare(after, ZEROS) === 0 ? undefined : oldPage
     const buffer = this.#buffer
     const old = wordsOf(before ?? ZEROS)
     const now = wordsOf(after)

@@ -138,6 +138,19 @@ export class PageSections {
     }
   }
 
+  /** The first group from this one on that has differences besides its pages. */
+  nextLog(from: number): number | undefined {
+    for (let group = from; group < this.#logs.length; group++) {
+      if (this.#logs[group]?.last) return group
+    }
+    return undefined
+  }
+
+  /** Replaces the log of a group by its present pages. */
+  replaceLog(group: number, page: ChangedPages['page']): void {
+    this.#replace(group, this.#logs[group]!, { pageCount: this.#pageCount, page })
+  }
+
   /** Returns the sections that were finished since the last call. */
   takeFinished(): string[] {
     const finished = this.#finished
@@ -170,7 +183,11 @@ export class PageSections {
     }
   }
 
-  #replace(group: number, log: Log, { pageCount, page }: ChangedPages): void {
+  #replace(
+    group: number,
+    log: Log,
+    { pageCount, page }: Pick<ChangedPages, 'pageCount' | 'page'>,
+  ): void {
     const pages = patchesOfGroup(group, pageCount, page)
     this.#setFinished(nameOf(group, 0), pages)
     this.#removeSections(group, 1, log.last)

@@ -17,6 +17,8 @@ const TEMPORARY: ReadonlySet<number> = new Set([
 /** What entries of a `schema` may also set. The actions of foreign keys are off anyway. */
 const PRAGMAS_OF_ENTRIES: ReadonlySet<string> = new Set(['foreign_keys', 'legacy_alter_table'])
 
+const ALWAYS_ON: ReadonlySet<string> = new Set(['foreign_keys', 'secure_delete'])
+
 /** `read`: allowed without a value. `read-with-value`: also with one. `write`: may change the database. */
 const PRAGMAS: Readonly<Record<string, 'read' | 'read-with-value' | 'write'>> = {
   application_id: 'write',
@@ -37,6 +39,7 @@ const PRAGMAS: Readonly<Record<string, 'read' | 'read-with-value' | 'write'>> = 
   page_count: 'read',
   page_size: 'read',
   quick_check: 'read-with-value',
+  secure_delete: 'read',
   table_info: 'read-with-value',
   table_list: 'read-with-value',
   table_xinfo: 'read-with-value',
@@ -66,14 +69,20 @@ function refusedPragma(name: string, value: string | null, isEntry: boolean): st
   const allowed = Object.hasOwn(PRAGMAS, pragma) && PRAGMAS[pragma]
   if (!allowed) return `PRAGMA ${name} is not allowed`
   if (allowed !== 'read' || value === null) return undefined
+  if (ALWAYS_ON.has(pragma) && /^(?:on|true|yes|1)$/i.test(value)) return undefined
   if (pragma !== 'foreign_keys') return `PRAGMA ${name} is not allowed with a value`
-  if (/^(?:on|true|yes|1)$/i.test(value)) return undefined
   return 'PRAGMA foreign_keys = OFF is not allowed: only entries of `schema` run without them. PRAGMA defer_foreign_keys is'
 }
 
 export function mayWrite([action, name]: Action): boolean {
   if (action !== constants.SQLITE_PRAGMA) return !READS.has(action)
   return PRAGMAS[name!.toLowerCase()] === 'write'
+}
+
+/** Whether the action removes data, or frees its room. `DROP` also deletes rows of the schema. */
+export function mayDelete([action, name]: Action): boolean {
+  if (action === constants.SQLITE_PRAGMA) return name!.toLowerCase() === 'incremental_vacuum'
+  return action === constants.SQLITE_DELETE || action === constants.SQLITE_ALTER_TABLE
 }
 
 /** The table whose rows, or the rows that they refer to, the action of this statement may change. */

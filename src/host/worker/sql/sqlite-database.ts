@@ -42,6 +42,8 @@ export class SqliteDatabase implements DatabaseSource {
   isAhead = false
   /** It has only empty tables, which are not saved in the state. So reading a new worker creates no state. */
   isBlank = false
+  /** Why the running turn erases: it may have deleted rows, or earlier turns have. See `Erasure`. */
+  erases: 'deleted' | 'due' | undefined
   /** Set when the changes of the running turn are lost or incomplete. The turn then fails with this error. */
   failure: unknown
   readonly #init: SqliteDatabaseInit
@@ -58,6 +60,7 @@ export class SqliteDatabase implements DatabaseSource {
     this.paged = paged
     this.sections = sections
     this.#init = init
+    paged.db.exec('PRAGMA secure_delete = ON')
     this.#statements = new Statements(paged.db, init)
     this.#readSchemaLength()
   }
@@ -76,7 +79,12 @@ export class SqliteDatabase implements DatabaseSource {
 
   /** Whether the running turn may have changed it. */
   get isTouched(): boolean {
-    return this.failure !== undefined || this.isAhead || this.paged.db.isTransaction
+    return (
+      this.failure !== undefined ||
+      this.erases !== undefined ||
+      this.isAhead ||
+      this.paged.db.isTransaction
+    )
   }
 
   setLimit(): void {
@@ -102,6 +110,7 @@ export class SqliteDatabase implements DatabaseSource {
       })
       this.isBlank = !hasRows && !hasDatabase(this.sections.state)
       this.isAhead = !this.isBlank
+      if (hasDatabase(this.sections.state)) this.erases = 'deleted'
       paged.findChanges()
       this.schemaLength = schema.length
     } catch (error) {
@@ -165,6 +174,7 @@ export class SqliteDatabase implements DatabaseSource {
     for (;;) {
       const statement = this.#acquire(last)
       if (statement.writes) this.#beginTransaction()
+      if (statement.deletes) this.erases = 'deleted'
       if (statement.rest === '') {
         if (length >= statement.valueCount) return { last, statement }
         throw sqlError(`the statement needs more values: ${statement.valueCount}, not ${length}`)

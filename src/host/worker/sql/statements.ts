@@ -8,7 +8,7 @@ import {
 } from 'node:sqlite'
 import type { SqlDialect, SqlFunctions } from '../../../worker/sql.ts'
 import { addFunctions, addRegexp } from './functions.ts'
-import { type Action, changedTable, changesSchema, mayWrite, refusal } from './rules.ts'
+import { type Action, changedTable, changesSchema, mayDelete, mayWrite, refusal } from './rules.ts'
 import { sqlError } from './values.ts'
 
 /** The cache is limited, because each text is different if authors write values into it. */
@@ -31,6 +31,7 @@ export interface Statement {
   readonly columnNames: readonly string[]
   /** False: it certainly changes nothing. */
   readonly writes: boolean
+  readonly deletes: boolean
   readonly changesSchema: boolean
   /** How many values it needs. */
   readonly valueCount: number
@@ -177,6 +178,7 @@ export class Statements {
         columnNames: isLast ? native.columns().map(({ name }) => name) : [],
         // SQLite reports nothing for VACUUM.
         writes: actions.length === 0 || actions.some(mayWrite),
+        deletes: actions.some(mayDelete),
         changesSchema: actions.some(changesSchema),
         valueCount: this.#valuesOf(sourceSQL),
         rest,

@@ -11,6 +11,7 @@
  * - `PagedDatabase` is the connection to SQLite, which finds the changed pages. There is one for databases in memory, and
  *   one for those in files.
  * - `PageSections` writes the changed pages into the sections.
+ * - `Erasure` removes deleted rows from the sections.
  * - `DatabaseDraft` is the file of a large database before SQLite opens it.
  */
 import { performance } from 'node:perf_hooks'
@@ -28,9 +29,10 @@ import {
 } from '../../../worker/sql.ts'
 import type { SectionState } from '../../../worker/state.ts'
 import type { WorkerClass } from '../../../worker/worker.ts'
-import { schemaOf } from '../../../worker/worker.ts'
+import { schemaOf, sqlFunctionsOf } from '../../../worker/worker.ts'
 import { LARGE_BYTES } from './arriving-sections.ts'
 import { copyGroups, DatabaseDraft, draftOf } from './database-draft.ts'
+import { Erasure } from './erasure.ts'
 import { fileErrorOf } from './file-database.ts'
 import { MemoryDatabase, openInMemory } from './memory-database.ts'
 import { hasDatabase } from './page-sections.ts'
@@ -59,8 +61,10 @@ export function openDatabase(
   bytesMax: () => number,
 ): WorkerDatabase | undefined {
   const schema = schemaOf(workerClass)
-  const { [SQL_DIALECT]: dialect, sqlFunctions: functions } = workerClass
-  return schema && new WorkerDatabase({ state, schema, bytesMax, dialect, functions })
+  if (!schema) return undefined
+  const dialect = workerClass[SQL_DIALECT]
+  const functions = sqlFunctionsOf(workerClass)
+  return new WorkerDatabase({ state, schema, bytesMax, dialect, functions })
 }
 
 interface WorkerDatabaseInit extends SqliteDatabaseInit {
@@ -70,6 +74,7 @@ interface WorkerDatabaseInit extends SqliteDatabaseInit {
 export class WorkerDatabase {
   readonly sql: Sql
   readonly #init: WorkerDatabaseInit
+  readonly #erasure = new Erasure()
   #sqlite: SqliteDatabase | undefined
   #isInUse = false
   #uses = 0
@@ -140,6 +145,16 @@ export class WorkerDatabase {
     if (hasDatabase(this.#init.state)) this.#openForTurn()
   }
 
+  /** The time until `erase` is due. Undefined: the state has no deleted rows. */
+  get eraseInMs(): number | undefined {
+    return this.#erasure.dueInMs(this.#init.state)
+  }
+
+  /** The running turn erases rows that earlier ones have deleted, if that is due. It runs no entries of the schema. */
+  erase(): void {
+    if (this.eraseInMs === 0) this.#use().erases ??= 'due'
+  }
+
   /** Writes the changes of the turn into the state. `accepted` or `rollBack` must follow. */
   commit(): void {
     this.endStatements()
@@ -155,15 +170,13 @@ export class WorkerDatabase {
   }
 
   #saveChanges(sqlite: SqliteDatabase): void {
-    const { paged, sections } = sqlite
+    const { paged, sections, erases } = sqlite
     const changes = paged.findChanges()
-    if (!changes) return
-    sections.write({
-      ...changes,
-      pageBefore: (page) => paged.pageBefore(page),
-      page: (page) => paged.page(page),
-    })
-    if (paged.isOutgrown) this.#moveToFile(sqlite)
+    const page = (no: number): Uint8Array => paged.page(no)
+    if (changes) sections.write({ ...changes, pageBefore: (no) => paged.pageBefore(no), page })
+    sqlite.erases = undefined
+    if (erases) this.#erasure.run(sections, page, erases === 'deleted')
+    if (changes && paged.isOutgrown) this.#moveToFile(sqlite)
   }
 
   /** The state has the changes of the turn already. */
@@ -195,6 +208,8 @@ export class WorkerDatabase {
     this.endStatements()
     if (!sqlite || !isTouched) return
     sqlite.failure = undefined
+    sqlite.erases = undefined
+    if (sqlite.isAhead) this.#erasure.restart()
     if (sqlite.isAhead || sqlite.isBlank) this.discard()
     else sqlite.rollBack()
   }
@@ -233,10 +248,9 @@ export class WorkerDatabase {
     this.discard()
   }
 
-  /** The open database, with the tables of the schema. */
-  #openForTurn(): SqliteDatabase {
-    const { state, schema } = this.#init
-    if (this.#isClosed || state.access === 'none') {
+  /** The open database. */
+  #use(): SqliteDatabase {
+    if (this.#isClosed || this.#init.state.access === 'none') {
       throw sqlError(
         'it can only be used in a turn: code that runs on after the response must call a method of its worker',
       )
@@ -249,6 +263,13 @@ export class WorkerDatabase {
       this.#uses++
       WorkerDatabase.#noteUse(this)
     }
+    return sqlite
+  }
+
+  /** The open database, with the tables of the schema. */
+  #openForTurn(): SqliteDatabase {
+    const { schema } = this.#init
+    const sqlite = this.#use()
     sqlite.setLimit()
     if (sqlite.schemaLength < schema.length) {
       sqlite.runNewEntries(schema)

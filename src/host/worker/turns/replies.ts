@@ -77,11 +77,16 @@ function keyAt(bytes: Buffer, at: number): string {
 
 const KEYS_MAX_DEFAULT = 1_000
 const AGE_MS_DEFAULT = 24 * 60 * 60 * 1_000
+/** Each erasure is a commit, and may wake the worker. */
+const ERASURES_PER_AGE = 24
+const GRACE_MS_MIN = 1_000
 
 /** Section names are this prefix and the number of the page. */
 const PREFIX = `${RESERVED}replies/`
 /** A larger page is not continued: each reply rewrites its page, and PostgreSQL compresses from 2,000 bytes. */
 const PAGE_BYTES_MAX = 1_800
+
+const NO_PAGE = new Uint8Array()
 
 export function isReplies(section: string): boolean {
   return section.startsWith(PREFIX)
@@ -134,8 +139,8 @@ export class Replies {
   readonly #ageMs: number
   /** Built on first use: most requests have no key, and many workers may open at once. */
   #index: ReplyIndex | undefined
-  #firstPage = 0
-  #lastPage = 0
+  /** Numbers of the pages. Found on first use. */
+  #range: { first: number; last: number } | undefined
 
   constructor(state: SectionState, limits: IdempotencyLimits = {}) {
     this.#state = state
@@ -165,19 +170,46 @@ export class Replies {
   /** Saves a reply within its own turn, and removes those that are too old or too many. */
   keep(key: string, reply: KeptReply): void {
     const positions = this.#positions
-    let page = this.#lastPage
+    const range = this.#pages
+    let page = range.last
     let value = appendReply(this.#page(page), key, reply)
     if (value.at > 0 && value.bytes.length > PAGE_BYTES_MAX) {
       page++
       value = appendReply(undefined, key, reply)
     }
     this.#state.setReserved(PREFIX + page, value.bytes)
-    this.#lastPage = page
+    range.last = page
     positions.add({ key, atMs: reply.atMs, page, at: value.at })
     positions.trim(this.#keysMax, reply.atMs - this.#ageMs)
-    const first = positions.first!
-    while (this.#firstPage < first.page)
-      this.#state.setReserved(PREFIX + this.#firstPage++, undefined)
+    this.#removePagesBefore(positions.first!.page)
+  }
+
+  #removePagesBefore(page: number): void {
+    const range = this.#pages
+    while (range.first < page) this.#state.setReserved(PREFIX + range.first++, undefined)
+  }
+
+  /** When `erase` is due, by the wall clock. It waits a little, to erase more in one turn. Undefined: there are no replies. */
+  get eraseMs(): number | undefined {
+    const page = this.#page(this.#pages.first)
+    const graceMs = Math.max(GRACE_MS_MIN, this.#ageMs / ERASURES_PER_AGE)
+    return page && bufferOf(page).readDoubleLE(AT_MS) + this.#ageMs + graceMs
+  }
+
+  /** Removes the replies that no longer count from the state, within a turn, if that is due. */
+  erase(nowMs: number): void {
+    if ((this.eraseMs ?? Number.POSITIVE_INFINITY) > nowMs) return
+    const positions = this.#positions
+    positions.trim(this.#keysMax, nowMs - this.#ageMs)
+    const { first } = positions
+    if (!first) {
+      this.clear()
+      return
+    }
+    this.#removePagesBefore(first.page)
+    const rest = new Uint8Array(this.#page(first.page)!.subarray(first.at))
+    this.#state.setReserved(PREFIX + first.page, rest)
+    this.#index = undefined
   }
 
   /** When the last reply expires, by the wall clock. Undefined: there is none. */
@@ -188,27 +220,41 @@ export class Replies {
 
   /** Removes all replies, within a turn. */
   clear(): void {
-    for (const name of this.#state.sections.keys())
-      if (isReplies(name)) this.#state.setReserved(name, undefined)
+    this.#removePagesBefore(this.#pages.last + 1)
+    this.#pages.last = this.#pages.first
     this.#index = undefined
   }
 
-  /** The turn that saved a reply was undone, and so was its change of the state. */
+  /** A turn that changed the replies was undone, and so was its change of the state. */
   undone(): void {
     this.#index = undefined
+    this.#range = undefined
+  }
+
+  get #pages(): { first: number; last: number } {
+    this.#range ??= this.#findPages()
+    return this.#range
+  }
+
+  #findPages(): { first: number; last: number } {
+    const { sections } = this.#state
+    let first = Number.POSITIVE_INFINITY
+    let last = 0
+    // Usually there are only the author's own sections.
+    for (const name of this.#state.hasHiddenSections ? sections.keys() : []) {
+      if (!isReplies(name)) continue
+      const page = Number(name.slice(PREFIX.length))
+      first = Math.min(first, page)
+      last = Math.max(last, page)
+    }
+    return { first: Math.min(first, last), last }
   }
 
   #read(): ReplyIndex {
-    const pages: number[] = []
-    for (const name of this.#state.sections.keys()) {
-      if (isReplies(name)) pages.push(Number(name.slice(PREFIX.length)))
-    }
-    pages.sort((a, b) => a - b)
-    this.#firstPage = pages[0] ?? 0
-    this.#lastPage = pages.at(-1) ?? 0
     const positions = new ReplyIndex()
-    for (const page of pages) {
-      for (const reply of repliesIn(this.#page(page)!)) positions.add({ ...reply, page })
+    const { first, last } = this.#pages
+    for (let page = first; page <= last; page++) {
+      for (const reply of repliesIn(this.#page(page) ?? NO_PAGE)) positions.add({ ...reply, page })
     }
     // Removed replies stay in their page while it has others.
     positions.trim(this.#keysMax, Number.NEGATIVE_INFINITY)

@@ -17,6 +17,7 @@ import {
 } from '../../../../src/host/worker/sql/index.ts'
 import type { DatabaseSource } from '../../../../src/host/worker/sql/shared-file.ts'
 import { Worker } from '../../../../src/worker/index.ts'
+import { isOfDatabase } from '../../../../src/worker/section.ts'
 import { type Changes, SectionState } from '../../../../src/worker/state.ts'
 
 // A folder of its own: other processes have such files, too.
@@ -126,7 +127,7 @@ t.test('a database moves and becomes larger while it changes', async (t) => {
   for (let i = 0; i < 100; i++) write()
   t.equal(shop.state.absentBytes, 0)
   const moved = await shop.copy(() => {
-    for (let i = 0; i < 5; i++) write()
+    for (let i = 0; i < 20; i++) write()
   })
   t.ok(shop.state.absentBytes > 1_000_000, 'meanwhile it has left the memory there')
   t.ok(moved.state.absentBytes > 1_000_000, 'and never was in memory here')
@@ -178,7 +179,9 @@ t.test('another host of the machine copies the file during changes', async (t) =
       for (const { name, value } of set) copy.set(name, value)
       for (const name of remove) copy.delete(name)
     }
-    t.same([...copy.keys()].toSorted(), [...shop.state.sections.keys()].toSorted())
+    const names = (all: ReadonlyMap<string, unknown>) =>
+      [...all.keys()].filter(isOfDatabase).toSorted()
+    t.same(names(copy), names(shop.state.sections))
     const moved = new Shop(copy)
     t.same(moved.digest, shop.digest)
     for (let i = 0; i < 50; i++)
@@ -258,6 +261,18 @@ t.test('a database that fails to open is opened by the next statement', async (t
   rmSync(obstacle, { recursive: true, force: true })
   t.same(copy.digest, shop.digest)
   for (const each of [shop, copy]) each.close()
+})
+
+t.test('to delete many rows takes a small record', async (t) => {
+  const shop = new Shop()
+  shop.turn((sql) => sql.exec(FILL, 5_000))
+  let bytes = 0
+  shop.onTurn = ({ set }) => {
+    for (const { value } of set) bytes += value.length
+  }
+  shop.turn((sql) => sql`DELETE FROM notes`)
+  t.ok(bytes < 100_000, `${bytes} bytes, though all pages are cleared`)
+  shop.close()
 })
 
 t.test('sections may come in any order', async (t) => {

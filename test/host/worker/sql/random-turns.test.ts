@@ -37,7 +37,7 @@ function statements(random: Random): string[] {
   ]
   const rare: (() => string[])[] = [
     () => [`DELETE FROM m WHERE id % 3 = ${id % 3}`, 'PRAGMA incremental_vacuum'],
-    () => [many(100 + randomInt(random, 1_500), 900)],
+    () => [many(100 + randomInt(random, 1_500), 1_800)],
     () => [
       `CREATE TABLE IF NOT EXISTS t${id % 3}(a, b)`,
       `INSERT INTO t${id % 3} VALUES (${id}, 1)`,
@@ -101,6 +101,7 @@ for (const seed of [1, 2]) {
       state.beginTurn()
       try {
         for (const text of texts) database.sql.exec(text)
+        database.erase()
         if (isUndone) throw new Undone()
         database.commit()
         if (random.next() < 0.05) throw new Undone()
