@@ -11,6 +11,15 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} does not answer on its admin port"
           description: The others take over its work, if there are any. See the log of the member.
+      # Its supervisor starts it again so soon that it is up at most scrapes.
+      - alert: AriesMemberRestartsOften
+        expr: changes(process_start_time_seconds{job=~"aries.*"}[30m]) > 2
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} has started {{ $value }} times in half an hour"
+          description: >-
+            Each time, its clients have to reconnect. See the log of the member, and that of the system for a
+            lack of memory.
       - alert: AriesNodeNotReady
         expr: aries_node_ready == 0
         for: 1m
