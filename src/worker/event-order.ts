@@ -32,3 +32,9 @@ export interface EventScheduler {
  * It runs at once, even while no other event may begin, so it must only pass the answer on.
  */
 export const ANSWER_METHOD: unique symbol = Symbol('the method for answers')
+
+/**
+ * Method of an instance: the worker is about to leave, and only waits for its running events. It runs outside of them, so
+ * it must only end those that would wait for long. Registered, because the class may stem from another copy of Aries.
+ */
+export const END_WAITS: unique symbol = Symbol.for('aries.endWaits')

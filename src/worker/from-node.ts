@@ -67,7 +67,7 @@ export function currentContext(): TaskContext {
   throw new TypeError('this only works in a request that runs by `fromNode` or `workerFromNode`')
 }
 
-async function sendRequest(request: Request, client: MemorySocket): Promise<Response> {
+export async function sendRequest(request: Request, client: MemorySocket): Promise<Response> {
   const { method, signal } = request
   const body = receivedBody(request)
   const { host } = new URL(request.url)

@@ -5,12 +5,14 @@
 import type { Server as HttpServer, IncomingMessage, RequestListener } from 'node:http'
 import type { WebSocket } from 'ws'
 import { Server } from '../base/node-http.ts'
+import { END_WAITS } from './event-order.ts'
 import {
   connectTo,
   headersOf,
   requestServer,
   responseFrom,
   runWithContext,
+  sendRequest,
   serverFor,
 } from './from-node.ts'
 import { Opened } from './opened.ts'
@@ -29,6 +31,9 @@ const NO_STATUS = 1005
 const ABNORMAL_CLOSURE = 1006
 /** nginx logs this status in the same case. */
 const CLIENT_CLOSED_REQUEST = 499
+
+/** The query of a long poll of Engine.IO, which carries Socket.IO, with its version. */
+const ENGINE_POLL = /^(?=.*[?&]transport=polling(?:&|$))(?=.*[?&]sid=).*[?&]EIO=([34])(?:&|$)/
 
 type NodeApp = HttpServer | RequestListener
 
@@ -49,6 +54,9 @@ export function workerFromNode(app: NodeApp | (() => NodeApp | Promise<NodeApp>)
     readonly #context: TaskContext
     /** The app's WebSocket for each client. */
     readonly #sockets = new Map<string, WebSocket>()
+
+    /** Each ends a long poll that waits for the app. */
+    readonly #polls = new Set<() => void>()
 
     constructor(context: WorkerContext) {
       super(context)
@@ -73,13 +81,37 @@ export function workerFromNode(app: NodeApp | (() => NodeApp | Promise<NodeApp>)
     override alarm(): void {}
 
     override async fetch(request: Request): Promise<Response> {
+      const version = request.method === 'GET' ? ENGINE_POLL.exec(request.url)?.[1] : undefined
       try {
+        if (version !== undefined) return await this.#poll(request, version)
         return await requestServer(server!, request, this.#context)
       } catch (error) {
         if (!request.signal.aborted) throw error
         // The client has disconnected, as long-polling clients do. This response is not sent.
         return new Response(null, { status: CLIENT_CLOSED_REQUEST })
       }
+    }
+
+    /** A poll may wait for 25 s, and a worker that leaves holds all other requests meanwhile. */
+    #poll(request: Request, version: string): Promise<Response> {
+      return runWithContext(this.#context, () => {
+        const socket = connectTo(server!, request, this.#context)
+        const { promise, resolve, reject } = Promise.withResolvers<Response>()
+        const end = (): void => {
+          // The packet that closes a session. Its client connects again.
+          resolve(new Response(version === '3' ? '1:1' : '1'))
+          socket.destroy()
+        }
+        this.#polls.add(end)
+        void sendRequest(request, socket)
+          .then(resolve, reject)
+          .finally(() => this.#polls.delete(end))
+        return promise
+      })
+    }
+
+    [END_WAITS](): void {
+      for (const end of this.#polls) end()
     }
 
     override async webSocketOpen(client: WorkerSocket, request: Request): Promise<Response> {

@@ -101,6 +101,22 @@ t.test('an Express application with Socket.IO', async (t) => {
     t.not(((await (await fetch(`${cluster.url}/visits`)).json()) as { pid: number }).pid, pid)
   })
 
+  await t.test('is deployed without waiting for the polls of its clients', async (t) => {
+    const [client] = clientsOf(1, ['polling'])
+    t.teardown(() => void client!.disconnect())
+    await until('its poll waits', async () => {
+      return client!.connected && (await client!.emitWithAck('say', 'now')) === 3
+    })
+    const reasons: string[] = []
+    client!.on('disconnect', (reason) => reasons.push(reason))
+    const { node } = (await cluster.get('/api/workers'))[0]!
+    const deployed = await cluster.post(`/api/nodes/${node}/deploy`)
+    t.match(deployed, { body: { failure: null, moved: 1 } })
+    await until('the new connection', () => reasons.length > 0 && client!.connected)
+    t.same(reasons, ['transport close'], 'its poll was ended, not answered by the next ping')
+    t.equal(await client!.emitWithAck('say', 'again'), 5)
+  })
+
   t.notMatch(cluster.logs(1_000), /its schedule does nothing/, 'its schedule has rung')
   t.notMatch(cluster.logs(1_000), /worker threw/, 'clients may leave')
 })

@@ -5,6 +5,7 @@ import type { Clock } from '../../base/world.ts'
 import type { ClassConfig } from '../../config/schema.ts'
 import { CallError } from '../../worker/call-error.ts'
 import type { Savepoint } from '../../worker/event-order.ts'
+import { END_WAITS } from '../../worker/event-order.ts'
 import { type Changes, NO_CHANGE, SectionState } from '../../worker/state.ts'
 import { FROZEN_HINT, isFrozenChange, StateGuard } from '../../worker/state-guard.ts'
 import type {
@@ -103,6 +104,11 @@ export class LiveInstance {
   /** Whether the worker has a `stop` method that must be called before it is released. */
   get hasStop(): boolean {
     return this.#started && this.#worker?.stop !== undefined
+  }
+
+  endWaits(): void {
+    const worker = this.#worker as { [END_WAITS]?: () => void } | undefined
+    worker?.[END_WAITS]?.()
   }
 
   /** Whether a turn has needed the author's object. */

@@ -262,6 +262,7 @@ export class OpenWorker extends TurnRunner {
 
   /** Like `pause`, for a worker that leaves. Its `stop` is the last turn, undone if it takes longer than `limitMs`. */
   pauseToLeave(reason: StopReason, limitMs: number, onQuiet: () => void): void {
+    this.instance.endWaits()
     this.pause(() => {
       // The next host cannot run this mail.
       for (const mail of this.mailbox.takeMatching((one) => one instanceof OutboundMessagesMail))
