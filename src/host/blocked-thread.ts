@@ -24,8 +24,12 @@ async function answer(): Promise<void> {
   if (result.value) node.write(`${result.value}\n`)
 }
 
-// Without V8's inspector there is no answer. An error here would end the thread of the store.
-node.on('data', () => void answer().catch(() => undefined))
+node.on('data', () => {
+  // An empty line says that the process runs at all.
+  node.write('\n')
+  // Without V8's inspector there is no answer. An error here would end the thread of the store.
+  answer().catch(() => undefined)
+})
 node.on('error', () => undefined)
 // The thread of a store ends with the store.
 if (workerData) node.unref()

@@ -1,3 +1,4 @@
+import { join } from 'node:path'
 import t from 'tap'
 import { TestCluster } from '../helpers/cluster.ts'
 import { Client } from '../helpers/load.ts'
@@ -29,4 +30,39 @@ t.test('new workers open elsewhere while the host process of a node is paused', 
     t.match(JSON.parse(body), { value: 2 }, 'nor does it take them back when it goes on')
   }
   if (!t.passing()) t.comment(cluster.logs())
+})
+
+t.test('no worker is blamed for a process that is stopped soon after a crash', async (t) => {
+  const folder = t.testdir({
+    'idle.js': `import { Worker } from 'aries'
+export default class Idle extends Worker {
+  fetch(request) {
+    if (request.method === 'POST') process.kill(process.pid, 'SIGSTOP')
+    return new Response(String(process.pid))
+  }
+}`,
+  })
+  const cluster = await TestCluster.start({
+    nodes: 1,
+    routes: [{ path: '/idle/:key', worker: join(folder, 'idle.js') }],
+    config: { host: { requestTimeoutMs: 2_000 } },
+  })
+  t.teardown(() => cluster.stop())
+  const url = `${cluster.url}/idle/a`
+  let pid = 0
+  const inAnotherProcess = (): Promise<void> =>
+    until('the worker is in another process', async () => {
+      const now = Number(await (await fetch(url)).text())
+      const isOther = now > 0 && now !== pid
+      if (isOther) pid = now
+      return isOther
+    })
+  await inAnotherProcess()
+  process.kill(pid, 'SIGABRT')
+  await inAnotherProcess()
+  // The signal arrives during a turn, as it would in a busy process.
+  await fetch(url, { method: 'POST' })
+  await inAnotherProcess()
+  t.match(cluster.logs(), 'the system does not run the host process')
+  t.notMatch(cluster.logs(), 'ARIES_E_QUARANTINED')
 })

@@ -22,6 +22,8 @@ import { WorkerView } from './worker-view.ts'
 const SILENT_MS = 2_000
 /** After this many questions without an answer, the last answer no longer counts. */
 const UNANSWERED_MAX = 4
+/** A process that confirms no question for this long counts as stopped. */
+const STOPPED_MS = 1_500
 
 /** Resource use of one host process, or of several together. `loop` is that of the busiest one. */
 export type HostTotals = Omit<HostStats, 'changed'>
@@ -148,6 +150,8 @@ export class HostClient {
   /** The worker that blocks the process. Undefined: none, or it is not known yet. */
   blocker: string | undefined
   #unanswered = 0
+  /** `silentMs` at the last sign of life from the thread that answers `askBlocker`, or at the first question. */
+  #heardMs = SILENT_MS
   /** The worker whose code ran when the process ended: the `blocker`, or one that the process was told to `record`. */
   running: string | undefined
   readonly #log: Logger
@@ -226,10 +230,12 @@ export class HostClient {
     this.silentMs = 0
     this.#child.pipe
       ?.on('error', () => undefined)
-      .on('data', (names) => {
+      .on('data', (lines) => {
+        this.#heardMs = Math.max(this.silentMs, SILENT_MS)
+        const name = String(lines).split('\n').slice(0, -1).findLast(Boolean)
         // The worker may have gone on since.
-        if (!this.isSilent) return
-        this.blocker = String(names).split('\n').at(-2)
+        if (name === undefined || !this.isSilent) return
+        this.blocker = name
         this.#unanswered = 0
       })
   }
@@ -241,6 +247,14 @@ export class HostClient {
   askBlocker(): void {
     if (++this.#unanswered > UNANSWERED_MAX) this.blocker = undefined
     this.#child.pipe?.write('?')
+  }
+
+  /**
+   * No thread of the silent process runs, so no worker is to blame: a signal, a debugger or a lack of memory has stopped
+   * it. Unknown for the process of a single worker, which has no thread that answers.
+   */
+  get isStopped(): boolean {
+    return this.onlyWorker === undefined && this.silentMs - this.#heardMs >= STOPPED_MS
   }
 
   /** `keepsSessions`: keeps the sessions of its workers for the next host that opens them. */
@@ -417,6 +431,7 @@ export class HostClient {
 
   #onMessage(message: FromHost): void {
     this.silentMs = 0
+    this.#heardMs = SILENT_MS
     this.blocker = undefined
     switch (message.type) {
       case 'answer':

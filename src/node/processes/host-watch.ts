@@ -45,12 +45,13 @@ export class HostWatch {
         host.askBlocker()
       }
       if (silentMs < this.#turnMs(host.onlyWorker) + TURN_MARGIN_MS) continue
-      host.silentMs = 0
+      const why = host.isStopped ? 'the system does not run' : 'a worker blocks'
       this.#log.error(
         { child: 'host', host: host.id, silentMs, worker: blockerOf(host) },
-        'a worker blocks the host process, which is replaced',
+        `${why} the host process, which is replaced`,
       )
-      host.crashed = true
+      host.crashed = !host.isStopped
+      host.silentMs = 0
       host.kill()
     }
   }
