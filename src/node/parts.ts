@@ -222,10 +222,11 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
   const concurrency = (): number => config().move.concurrency
   const drain = new Drain({ open, placer, mover, jobs, log, world }, { node, concurrency })
   const deploy = new Deploy(
-    { hosts, pools, images, open, mover, log, world },
+    { hosts, pools, images, open, mover, store, log, world },
     {
       node,
       project: () => config().project,
+      classes: () => config().classes.keys(),
       concurrency,
       loadTimeoutMs: () => config().host.requestTimeoutMs,
     },

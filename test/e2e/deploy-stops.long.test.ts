@@ -147,6 +147,22 @@ export default class Shop extends Worker {
     t.same(await ask(), [{ id: 1, currency: null }])
   })
 
+  await t.test('code that is older than a state on any node: no node takes it', async (t) => {
+    const shop = (code: string, more: string): string =>
+      tally(code).replace('Worker {', `Worker {\n  static schema = ['CREATE TABLE a(id)'${more}]`)
+    const shops = await Deploying.start(t, {}, { shop: shop('new', `, 'CREATE TABLE b(id)'`) })
+    const ask = async (key: string): Promise<unknown> =>
+      (await fetch(`${shops.cluster.url}/shop/${key}`)).json()
+    await ask('a')
+    t.match(await shops.cluster.post('/api/workers/shop/a/move', { to: 'n2' }), { status: 200 })
+    shops.write('shop.js', shop('old', ''))
+    const failure = /^shop\/a .* version 1 \(schema: 2\), but .* version 1 \(schema: 1\)/
+    t.match(await shops.deploy(), { code: 1, reports: [{ node: 'n1', moved: 0, failure }] })
+    t.match(await shops.cluster.post('/api/workers/shop/a/delete'), { status: 200 })
+    t.match(await shops.deploy(), { code: 0 }, 'without such a state, all do')
+    t.match(await ask('a'), { code: 'old' })
+  })
+
   await t.test('does not try new code with frozen workers', async (t) => {
     const workers = await cluster.get('/api/workers')
     const [last, ...others] = workers.filter((worker) => worker.node === 'n1')

@@ -8,13 +8,14 @@ import type { HostClient } from '../processes/host-client.ts'
 import type { PoolClient } from '../processes/pool-client.ts'
 import type { Pools } from '../processes/pools.ts'
 import { DeployMoves, type DeployMovesDeps, Stop } from './deploy-moves.ts'
+import { checkRollback, type RollbackDeps } from './rollback.ts'
 
 /** How long a new host must survive with all workers before the old ones are ended. */
 const PROBATION_MS = 1_000
 /** How long an old process may take to finish its running requests. */
 const GRACE_MS = 30_000
 
-interface DeployDeps extends DeployMovesDeps {
+interface DeployDeps extends DeployMovesDeps, RollbackDeps {
   readonly pools: Pools
   readonly images: CodeImages
   readonly log: Logger
@@ -23,6 +24,8 @@ interface DeployDeps extends DeployMovesDeps {
 interface DeployInit {
   readonly node: string
   readonly project: () => CloudflareProject | undefined
+  /** Names of the declared classes. */
+  readonly classes: () => Iterable<string>
   readonly concurrency: () => number
   /** How long the modules of all classes may take to load, in milliseconds. */
   readonly loadTimeoutMs: () => number
@@ -117,6 +120,7 @@ export class Deploy {
     try {
       await images.bundle(generation, this.#init.project(), { isDeploy: true })
       host = await hosts.begin(generation, this.#init.loadTimeoutMs())
+      await checkRollback(this.#deps, host, this.#init.classes())
       await host.checkDeploy()
       return { host, pool: await pools.begin(generation) }
     } catch (error) {

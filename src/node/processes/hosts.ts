@@ -142,7 +142,11 @@ export class Hosts {
 
   /** The process in which to open a worker that is not in one already. */
   async hostFor(id: WorkerId): Promise<HostClient | undefined> {
-    if (this.isIsolated(id)) return this.#isolated.get(id, this.generation)
+    return this.isIsolated(id) ? this.#isolated.get(id, this.generation) : this.started()
+  }
+
+  /** The current process. Starts the first one if that starts on demand. */
+  async started(): Promise<HostClient | undefined> {
     if (this.#isDormant) await this.#startFirst()
     return this.current
   }
