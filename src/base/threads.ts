@@ -8,12 +8,18 @@ import {
   type WorkerOptions,
   workerData,
 } from 'node:worker_threads'
+import { ownFilesFlags } from './own-files.ts'
 
 const preloaded = new Map<string, Worker>()
 
+/** Starts a module of Aries in a thread, which inherits no flags of Node. */
+export function newThread(entry: URL, options: WorkerOptions = {}): Worker {
+  return new Worker(entry, { ...options, execArgv: ownFilesFlags() })
+}
+
 /** Starts the thread of the next `startThread`, which then loads while the process reads its configuration. */
 export function startEarly(entry: URL, options: WorkerOptions): void {
-  const thread = new Worker(entry, options)
+  const thread = newThread(entry, options)
   // The process may end without having used it.
   thread.unref()
   preloaded.set(entry.href, thread)
@@ -22,7 +28,7 @@ export function startEarly(entry: URL, options: WorkerOptions): void {
 /** The thread reads its `workerData` by `threadSetup`. */
 export function startThread(entry: URL, options: WorkerOptions): Worker {
   const thread = preloaded.get(entry.href)
-  if (thread === undefined) return new Worker(entry, options)
+  if (thread === undefined) return newThread(entry, options)
   preloaded.delete(entry.href)
   thread.ref()
   thread.postMessage(options.workerData)

@@ -1,9 +1,10 @@
 import { readFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import { keptVersion } from './own-files.ts'
 
 /** The version of Aries, from its package.json. Works from `src/` and `dist/src/`. */
-export const VERSION: string = findVersion(dirname(fileURLToPath(import.meta.url)))
+export const VERSION: string = keptVersion ?? findVersion(dirname(fileURLToPath(import.meta.url)))
 
 function findVersion(dir: string): string {
   try {

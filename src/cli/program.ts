@@ -128,7 +128,7 @@ a folder with a wrangler file, creates only the configuration that runs its proj
     .option('--speed <factor>', 'with --ports: speed of its cores, as in the map')
     .option('--join <address>', '--advertise for a node that is not in the map')
     .example('aries node --id n4')
-    .runs(async () => (await import('./members/node.ts')).node)
+    .runs(async () => (await memberCode(() => import('./members/node.ts'))).node)
   command(program, 'proxy', 'balance HTTP requests over upstreams, without a configuration file')
     .argument('<listen>', 'address for clients: host:port, or :port for this machine only')
     .argument('<upstream...>', 'URLs of the upstreams')
@@ -146,8 +146,16 @@ the other commands. For more than one route, use a configuration: docs/guides/up
 
 /** Imports a command that runs a front. The threads of the front load their code at the same time. */
 async function frontCode<T>(load: () => Promise<T>): Promise<T> {
-  const { startFrontThreads } = await import('../front/shards/early-threads.ts')
-  startFrontThreads()
+  return memberCode(async () => {
+    const { startFrontThreads } = await import('../front/shards/early-threads.ts')
+    startFrontThreads()
+    return load()
+  })
+}
+
+async function memberCode<T>(load: () => Promise<T>): Promise<T> {
+  const { keepFiles } = await import('./members/keep-files.ts')
+  keepFiles()
   return load()
 }
 

@@ -6,6 +6,7 @@ import t from 'tap'
 import { configSchema } from '../../src/config/schema.ts'
 import { startAries } from '../cli/aries.ts'
 import { configFolder } from '../config/config-folder.ts'
+import { TestCluster } from '../helpers/cluster.ts'
 import { freePorts } from '../helpers/ports.ts'
 import { until } from '../helpers/until.ts'
 
@@ -109,5 +110,26 @@ fetch(process.env.ASKED).then(({ status }) =>
     await until('systemd is told', () => existsSync(told))
     t.equal(readFileSync(told, 'utf8'), '--ready 200', role)
     rmSync(told)
+  }
+})
+
+t.test('tasks and workers cannot speak to systemd for their node', async (t) => {
+  const answer = "new Response(String(process.env['NOTIFY_SOCKET']))"
+  const folder = t.testdir({
+    'task.js': `export default () => ${answer}`,
+    'worker.js': `import { Worker } from 'aries'
+export default class extends Worker { fetch() { return ${answer} } }`,
+  })
+  const cluster = await TestCluster.start({
+    nodes: 1,
+    routes: [
+      { path: '/task', task: join(folder, 'task.js') },
+      { path: '/worker/:key', worker: join(folder, 'worker.js') },
+    ],
+    env: () => ({ NOTIFY_SOCKET: join(folder, 'notify') }),
+  })
+  t.teardown(() => cluster.stop())
+  for (const path of ['/task', '/worker/a']) {
+    t.equal(await (await fetch(cluster.url + path)).text(), 'undefined', path)
   }
 })

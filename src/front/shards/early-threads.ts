@@ -4,7 +4,6 @@ import { GOSSIP_ENTRY, GOSSIP_OPTIONS } from '../../gossip/thread/messages.ts'
 
 export const SHARD_ENTRY = entryUrl('front/shards/shard-thread.ts')
 export const SHARD_OPTIONS = {
-  execArgv: [],
   resourceLimits: { maxYoungGenerationSizeMb: YOUNG_GENERATION_MB },
   name: 'shard 0',
 }

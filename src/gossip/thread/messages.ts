@@ -16,7 +16,7 @@ import type {
 } from '../types.ts'
 
 export const GOSSIP_ENTRY = entryUrl('gossip/thread/entry.ts')
-export const GOSSIP_OPTIONS = { execArgv: [], name: 'gossip' }
+export const GOSSIP_OPTIONS = { name: 'gossip' }
 
 export interface ThreadSetup {
   readonly gossip: GossipInit & { readonly boot: number }

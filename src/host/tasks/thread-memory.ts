@@ -6,7 +6,9 @@
  * process with all other tasks. So V8 gets a much higher limit, and the real limit is enforced from
  * outside, by checking the threads several times a second.
  */
+
 import type { Worker } from 'node:worker_threads'
+import { ownFilesFlags } from '../../base/own-files.ts'
 
 const MB = 1_048_576
 /** The measured memory includes garbage, so a thread may be above the limit for some samples. */
@@ -19,6 +21,7 @@ export function threadOptions(taskMemoryMb: number) {
   return {
     // `installCodeHooks` expects the code image there.
     argv: process.argv.slice(2),
+    execArgv: ownFilesFlags(),
     resourceLimits: { maxOldGenerationSizeMb: 2 * taskMemoryMb + HARD_EXTRA_MB },
   }
 }

@@ -4,6 +4,7 @@ import type { Duplex } from 'node:stream'
 import { fileURLToPath } from 'node:url'
 import { AriesError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
+import { ownFilesForChild } from '../../base/own-files.ts'
 import type { Clock, World } from '../../base/world.ts'
 import type { StartDeps } from './code-images.ts'
 
@@ -96,7 +97,9 @@ export class Child<To extends object, From extends { readonly type: string }> {
 
   /** The last of `ChildInit.files`, if that is a pipe. */
   get pipe(): Duplex | undefined {
-    return this.#process?.stdio.at(-1) as Duplex | undefined
+    return this.#process?.stdio[IMAGE_FILE + (this.#init.files ?? []).length - 1] as
+      | Duplex
+      | undefined
   }
 
   /** Starts the process. Resolves when it listens, and rejects when it does not. */
@@ -158,12 +161,16 @@ export class Child<To extends object, From extends { readonly type: string }> {
     const startedMs = this.#world.clock.nowMs()
     const { files = [] } = this.#init
     const args = files[0] === undefined ? [] : [String(IMAGE_FILE)]
+    // With it, libraries of authors would tell systemd that the node is ready or stops.
+    const { NOTIFY_SOCKET: _, ...env } = process.env
+    const own = ownFilesForChild(IMAGE_FILE + files.length)
+    const inherited = [...files, own.file].map((file) => file ?? 'ignore')
     const child = fork(fileURLToPath(this.#init.entry), args, {
       serialization: 'advanced',
-      env: { ...process.env, ...this.#environment?.() },
+      env: { ...env, ...this.#environment?.(), ...own.env },
       detached: this.#init.detached ?? false,
-      execArgv: [...(this.#init.execArgv ?? [])],
-      stdio: ['ignore', 'inherit', 'inherit', 'ipc', ...files.map((file) => file ?? 'ignore')],
+      execArgv: [...(this.#init.execArgv ?? []), ...own.execArgv],
+      stdio: ['ignore', 'inherit', 'inherit', 'ipc', ...inherited],
     })
     this.#process = child
     child.on('message', (message) => {

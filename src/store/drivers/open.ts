@@ -1,9 +1,9 @@
 import { existsSync, statSync } from 'node:fs'
 import { isAbsolute, normalize } from 'node:path'
 import { createSecureContext } from 'node:tls'
-import { Worker } from 'node:worker_threads'
 import { AriesError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
+import { newThread } from '../../base/threads.ts'
 import type { Store } from '../store.ts'
 import { parsePostgresUrl, postgresDescription } from './postgres/url.ts'
 import { SqliteStore } from './sqlite/store.ts'
@@ -54,7 +54,10 @@ async function openPostgres(deps: OpenDeps, url: string): Promise<Store> {
   checkPostgres(url)
   const { PostgresStore } = await import('./postgres/store.ts')
   const store = new PostgresStore(deps, { url, description: postgresDescription(url) })
-  if (deps.beside) new Worker(deps.beside, { execArgv: [] }).on('error', () => undefined).unref()
+  if (deps.beside)
+    newThread(deps.beside)
+      .on('error', () => undefined)
+      .unref()
   if (deps.connectsLater) return store
   try {
     await store.connect()

@@ -1,8 +1,9 @@
-import { Worker } from 'node:worker_threads'
+import type { Worker } from 'node:worker_threads'
 import { entryUrl } from '../../../base/child-process.ts'
 import { AriesError, type ErrorCode } from '../../../base/errors.ts'
 import type { WorkerId } from '../../../base/identity.ts'
 import type { Logger } from '../../../base/log.ts'
+import { newThread } from '../../../base/threads.ts'
 import {
   changesOf,
   checkAlarmRange,
@@ -99,7 +100,7 @@ export class SqliteStore implements Store {
   ): Promise<SqliteStore> {
     const file = entryUrl('store/drivers/sqlite/thread.ts')
     const workerData: ThreadInit = { path, mode, pollMs: deps.pollMs, beside: deps.beside?.href }
-    const thread = new Worker(file, { workerData, execArgv: [], name: 'store' })
+    const thread = newThread(file, { workerData, name: 'store' })
     const store = new SqliteStore(thread, path, () =>
       SqliteStore.open({ log: deps.log }, path, 'ro'),
     )
