@@ -154,7 +154,7 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
 function storeOf(document: ConfigDocument, store: string): string {
   const folder = dirname(document.file)
   const clean = resolveStore(store, folder)
-  const given = resolveStore(String(document.verbatim('store') ?? store), folder)
+  const given = resolveStore((document.verbatim('store') as string | undefined) ?? store, folder)
   return given !== clean && existsSync(sqliteFile(given) ?? '') ? given : clean
 }
 

@@ -109,7 +109,7 @@ t.test('fetch sends methods in capitals, and ignores what is for browsers', asyn
   const server = createServer(({ method, headers }, response) => {
     response.end(`${method} ${headers['x-price']} ${headers.authorization}`, 'latin1')
   }).listen(0, '127.0.0.1')
-  t.teardown(() => void server.close().closeAllConnections())
+  t.teardown(() => server.close().closeAllConnections())
   await once(server, 'listening')
   const url = `http://ann:secret@127.0.0.1:${(server.address() as AddressInfo).port}`
   const headers = { 'x-price': '5€', expect: '100-continue' }

@@ -9,7 +9,7 @@ export default {
   async fetch(request, env) {
     const { name, args } = await request.json()
     try {
-      return Response.json(await cases[name](env, ...args))
+      return Response.json((await cases[name](env, ...args)) ?? null)
     } catch (error) {
       return Response.json({ error: error.message })
     }

@@ -71,7 +71,13 @@ function converted(init: Init): Init {
     redirect: optional(redirect, toText)?.toLowerCase(),
     // Node requires it for streamed bodies.
     duplex: 'half',
-    ...{ headers, body, signal, cache, integrity, dispatcher, cf },
+    headers,
+    body,
+    signal,
+    cache,
+    integrity,
+    dispatcher,
+    cf,
   } as Init
 }
 
