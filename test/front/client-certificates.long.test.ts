@@ -53,6 +53,9 @@ function issue(name: string, terms: Issue = {}) {
   return { cert: read(`${name}.pem`) + (by ? read(`${by}.pem`) : ''), key: read(`${name}.key`) }
 }
 
+/** The clock of OpenSSL is coarser, and may be a little behind. */
+const passed = (ms: number) => until('the time has passed', () => Date.now() > ms + 100)
+
 issue('server')
 issue('staff')
 issue('guests')
@@ -142,7 +145,7 @@ t.test('sessions and connections end with each certificate of their chain', asyn
       t.match(await ask(options), { status: 200, isResumed: true })
     }
     const kept = await keep(client)
-    await until('it has expired', () => Date.now() > untilMs, 20_000)
+    await passed(untilMs)
     await kept.closed()
     for (const options of resuming) {
       t.match(await ask(options), { status: 403, isResumed: false, text: /CERT_HAS_EXPIRED/ })
@@ -154,6 +157,7 @@ t.test('sessions and connections end with each certificate of their chain', asyn
     const options = { ...client, agent: new Agent({ keepAlive: true }) }
     t.teardown(() => options.agent.destroy())
     t.match(await ask(options), { status: 403, text: /CERT_NOT_YET_VALID/ })
+    await passed(untilMs)
     await until('it is closed', () => Object.keys(options.agent.freeSockets).length === 0, 20_000)
     t.match(await ask(options), { status: 200 }, 'a refusal ends, too')
   }
@@ -185,7 +189,7 @@ t.test('the session of an upstream ends with the issuer of its certificate', asy
   const ask = async () => (await fetch(url)).text()
   await ask()
   t.equal(await ask(), 'resumed: true')
-  await until('it has expired', () => Date.now() > untilMs)
+  await passed(untilMs)
   t.match(await ask(), /CERT_HAS_EXPIRED/)
 })
 

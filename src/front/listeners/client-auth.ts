@@ -29,7 +29,7 @@ export function identityOf(socket: Connection): ClientIdentity | undefined {
  */
 export class ClientChecks {
   readonly #terms: ClientAuth
-  readonly #authorityEndsMs: readonly number[]
+  readonly #authorities: readonly X509Certificate[]
   readonly #acceptedMs = new WeakMap<Socket, number>()
   /** Fingerprint → the time at which its chain expires. */
   readonly #checked = new Map<string, number>()
@@ -38,9 +38,7 @@ export class ClientChecks {
 
   constructor(terms: ClientAuth) {
     this.#terms = terms
-    this.#authorityEndsMs = terms.ca
-      .split(/(?=-----BEGIN )/)
-      .map((pem) => endOf(new X509Certificate(pem)))
+    this.#authorities = terms.ca.split(/(?=-----BEGIN )/).map((pem) => new X509Certificate(pem))
   }
 
   /** Call it before the handshake. Returns whether the keys of the tickets must be replaced first. */
@@ -65,9 +63,9 @@ export class ClientChecks {
     const certificate = socket.getPeerX509Certificate()
     if (certificate === undefined) return this.#refused('is missing')
     if (!socket.authorized) {
-      const fromMs = certificate.validFromDate.getTime()
+      const [untilMs] = comingMs(certificate.validFromDate, acceptedMs)
       const refused = this.#refused(`is not valid: ${socket.authorizationError}`)
-      return fromMs > acceptedMs ? { ...refused, untilMs: fromMs } : refused
+      return untilMs === undefined ? refused : { ...refused, untilMs }
     }
     const { fingerprint256, issuer, subjectAltName } = certificate
     if (!socket.isSessionReused()) {
@@ -86,20 +84,23 @@ export class ClientChecks {
   }
 
   /**
-   * Node does not tell which chain OpenSSL has verified. So every issuer counts that the client sent or the listener
-   * trusts, unless it had expired before the handshake. A time that is too early only costs a new handshake.
+   * Node does not tell which chain OpenSSL has verified. So all possible issuers count, except those that had expired
+   * before the handshake. A time that is too early only costs a new handshake.
    */
   #chainEndMs(certificate: X509Certificate, acceptedMs: number): number {
-    const endsMs = [...this.#authorityEndsMs]
-    for (let each = certificate.issuerCertificate; each; each = each.issuerCertificate) {
-      endsMs.push(endOf(each))
+    const chain = new Set([certificate])
+    // The loop also visits the issuers that it adds. `issuerCertificate` is the next one that the client has sent.
+    for (const each of chain) {
+      if (each.issuerCertificate) chain.add(each.issuerCertificate)
+      for (const authority of this.#authorities)
+        if (each.checkIssued(authority)) chain.add(authority)
     }
-    // OpenSSL counts in seconds, and may still accept a certificate in the second of its end.
-    const comingMs = endsMs.flatMap((ms) => [ms, ms + 1_000]).filter((ms) => ms > acceptedMs)
-    return Math.min(endOf(certificate), ...comingMs)
+    const endsMs = [...chain].flatMap(({ validToDate }) => comingMs(validToDate, acceptedMs))
+    return Math.min(certificate.validToDate.getTime(), ...endsMs)
   }
 }
 
-function endOf(certificate: X509Certificate): number {
-  return certificate.validToDate.getTime()
+/** The times after `nowMs` at which OpenSSL may find that `date` has passed. It counts in seconds. */
+function comingMs(date: Date, nowMs: number): number[] {
+  return [date.getTime(), date.getTime() + 1_000].filter((ms) => ms > nowMs)
 }
