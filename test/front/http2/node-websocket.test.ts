@@ -26,7 +26,7 @@ t.test('reaches workers and upstreams by HTTPS, and learns of a refusal', async 
   const echo = new WebSocketServer({ port: 0, host: '127.0.0.1' })
   t.teardown(() => echo.close())
   echo.on('connection', (socket) =>
-    socket.on('message', (data) => {
+    socket.on('message', (data: Buffer) => {
       socket.send(Buffer.alloc(3_000_000))
       socket.close(4000, String(data))
     }),
