@@ -177,7 +177,7 @@ const rows = {
     status: 502,
     means:
       'The node failed after it received the request, and the request could not be retried safely. It may or may not have been applied.',
-    todo: 'Check the state before you retry. With an `Idempotency-Key`, a retry is never applied twice.',
+    todo: 'Check the state before you retry. With an `Idempotency-Key`, a retry is never applied twice, except for what a class with `interleaving` changed before a wait.',
   },
   ARIES_E_ADDRESS_REFUSED: {
     status: 403,

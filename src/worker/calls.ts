@@ -19,7 +19,7 @@ export interface ListOptions {
 }
 
 export interface CallOptions {
-  /** Idempotency key. Calls with the same key take effect once, also from different callers. */
+  /** Idempotency key. Calls with the same key take effect once, also from different callers. One that is made from a client's key is only for that client. */
   readonly key?: string
   /** How long to wait for the response, in milliseconds. The default is `calls.timeoutMs`. */
   readonly timeoutMs?: number

@@ -294,5 +294,8 @@ t.test('a refusal says that the changes are kept, and a repetition does not run'
     t.match(refused, { code: 'ARIES_E_REPLY_TOO_LARGE', body: /its changes are kept/ })
   }
   t.match(JSON.parse((await host.request(a!)).body), { x: 1 })
+  await host.open(b!)
+  const passed = await host.request(a!, keyed('passed', 'do=pass:b'))
+  t.equal(passed.code, 'ARIES_E_WORKER_FAILED', "the refusal of its call is the worker's failure")
   t.match(await host.request(a!, path('add:x,flood')), { code: 'ARIES_E_WORKER_FAILED' }, 'not 503')
 })

@@ -7,6 +7,7 @@ import type { Clock } from '../../base/world.ts'
 import { HEADER, type OwnerAddress } from '../../wire/headers.ts'
 import { isInnerHeader } from '../../wire/http1/fields.ts'
 import type { KeyedRequest, KeyHolder } from '../../wire/key-holder.ts'
+import { CallError } from '../../worker/call-error.ts'
 import { faultOf, responseOf } from '../../worker/foreign-response.ts'
 import { type LeanParts, leanParts } from '../../worker/lean-response.ts'
 import { abortRequest, giveBody, ReceivedRequest, type RequestParts } from '../../worker/request.ts'
@@ -22,12 +23,6 @@ import { isPromise } from './turns/turn.ts'
 
 /** In base64: 132 bits. It only has to detect mistakes of clients, and a worker saves a thousand of them. */
 const FINGERPRINT_LENGTH = 22
-
-/** Errors for a result that comes too late to prevent the changes of an interleaving worker. */
-const OF_RESULTS: ReadonlySet<string> = new Set<ErrorCode>([
-  'ARIES_E_REPLY_TOO_LARGE',
-  'ARIES_E_ANSWER_TOO_LARGE',
-])
 
 type ReplyParts = Pick<KeptReply, 'status' | 'headers' | 'body'>
 
@@ -217,7 +212,7 @@ export abstract class RequestMail implements Mail {
       release = running.holdChanges()
       return keep(await readReply(responseOf(response)))
     } catch (error) {
-      if (!(error instanceof AriesError) || !OF_RESULTS.has(error.code)) throw error
+      if (!isOfResult(error)) throw error
       const outcome = running.interleaves ? 'its changes are kept' : 'nothing was applied'
       const refusal = new AriesError(error.code, `${error.message}; ${outcome}`)
       // The request has had its effect, so a repetition must not run.
@@ -227,6 +222,12 @@ export abstract class RequestMail implements Mail {
       release?.()
     }
   }
+}
+
+/** Whether the author's code has succeeded, and its result was refused. */
+function isOfResult(error: unknown): error is AriesError {
+  if (!(error instanceof AriesError) || error instanceof CallError) return false
+  return error.code === 'ARIES_E_REPLY_TOO_LARGE' || error.code === 'ARIES_E_ANSWER_TOO_LARGE'
 }
 
 /** No response of an author has the header. */
