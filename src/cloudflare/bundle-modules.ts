@@ -113,31 +113,31 @@ function addRuntimes(build: PluginBuild): void {
     if (found) return { path: found.href, external: true }
     return { errors: [{ text: `${path} is not supported` }] }
   })
-  build.onResolve({ filter: /^(?:node:)?process$/ }, ({ kind }) => {
-    return {
-      path: `${OWN}:process-${kind === 'require-call' ? 'required' : 'imported'}`,
-      namespace: OWN,
-    }
-  })
-  build.onResolve({ filter: /^(?:node:)?http$/ }, ({ kind }) => {
-    if (kind === 'require-call') return { path: `${OWN}:http-required`, namespace: OWN }
-    return { path: HTTP.href, external: true }
-  })
-  build.onLoad({ filter: /:http-required$/, namespace: OWN }, () => ({
-    contents: `import http from 'node:http'\nmodule.exports = http`,
-  }))
+  replaceModule(build, 'process', "import { process as own } from 'cloudflare:workers'")
+  replaceModule(build, 'http', `import own from ${JSON.stringify(HTTP.href)}`)
+  build.onResolve({ filter: anyOf([escaped(HTTP.href)]) }, ({ path }) => ({ path, external: true }))
   build.onResolve({ filter: NODE }, ({ path }) => {
     return { path: path.startsWith('node:') ? path : `node:${path}`, external: true }
   })
-  build.onLoad({ filter: /:process-required$/, namespace: OWN }, () => ({
-    contents: `import { process } from 'cloudflare:workers'\nmodule.exports = process`,
+}
+
+/** Gives the project another object for a module of Node. `imports`: a statement that imports it as `own`. */
+function replaceModule(build: PluginBuild, name: string, imports: string): void {
+  build.onResolve({ filter: new RegExp(`^(?:node:)?${name}$`) }, ({ kind }) => {
+    const how = kind === 'require-call' ? 'required' : 'imported'
+    return { path: `${OWN}:${name}-${how}`, namespace: OWN }
+  })
+  build.onLoad({ filter: new RegExp(`:${name}-required$`), namespace: OWN }, () => ({
+    contents: `${imports}\nmodule.exports = own`,
   }))
-  const names = Object.keys(process).filter((name) => /^[a-z]\w*$/i.test(name))
-  build.onLoad({ filter: /:process-imported$/, namespace: OWN }, () => ({
-    contents: `import { process } from 'cloudflare:workers'
-export default process
-export const { ${names.join(', ')} } = process`,
-  }))
+  build.onLoad({ filter: new RegExp(`:${name}-imported$`), namespace: OWN }, () => {
+    const names = Object.keys(process.getBuiltinModule(name)!).filter((key) =>
+      /^[a-z]\w*$/i.test(key),
+    )
+    return {
+      contents: `${imports}\nexport default own\nexport const { ${names.join(', ')} } = own`,
+    }
+  })
 }
 
 /** Like wrangler, `*` and `**` both match any text, including slashes. */

@@ -2,6 +2,9 @@
 import { once } from 'node:events'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
+import { setImmediate as nextTurn } from 'node:timers/promises'
+import { setFlagsFromString } from 'node:v8'
+import { runInNewContext } from 'node:vm'
 import t from 'tap'
 import * as runtime from '../../src/cloudflare/index.ts'
 import { projectHere } from './here.ts'
@@ -119,4 +122,18 @@ t.test('fetch sends methods in capitals, and ignores what is for browsers', asyn
   t.equal(new Request('http://a/', { redirect: 'MANUAL' }).redirect, 'manual')
   t.equal(new Response('', { status: 204 }).status, 204)
   t.equal(await Response.json(undefined).text(), 'undefined')
+})
+
+t.test('a signal aborts the body of a response, also after a collection of garbage', async (t) => {
+  const server = createServer((_, response) => response.write('a')).listen(0, '127.0.0.1')
+  t.teardown(() => server.close().closeAllConnections())
+  await once(server, 'listening')
+  const controller = new AbortController()
+  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
+  const text = (await fetch(url, { signal: controller.signal })).text()
+  await nextTurn()
+  setFlagsFromString('--expose-gc')
+  runInNewContext('gc')()
+  controller.abort()
+  await t.rejects(text, { name: 'AbortError' })
 })

@@ -17,12 +17,14 @@ globalThis.fetch = (...args) => original(...args)`
 const APP = `
 import express from 'express'
 import { env } from 'cloudflare:workers'
+import { createServer, METHODS } from 'node:http'
 const app = express()
 app.patch('/app', express.json(), async (request, response) => {
   await env.KV.put('town', request.body.town)
-  response.json([await env.KV.get('town'), request.cloudflare.env.NAME])
+  response.json([await env.KV.get('town'), request.cloudflare.env.NAME, METHODS[0]])
 })
-export const server = app.listen(8080)`
+export const server = createServer(app)
+app.listen(8080)`
 
 const MAIN = `
 import { server } from './app.ts'
@@ -165,5 +167,5 @@ t.test('data points and spans are taken', async (t) => {
 t.test('an app of Express answers by httpServerHandler', async (t) => {
   const headers = { 'content-type': 'application/json' }
   const body = JSON.stringify({ town: 'Köln' })
-  t.same(await ask('app', { method: 'PATCH', headers, body }), ['Köln', 'own'])
+  t.same(await ask('app', { method: 'PATCH', headers, body }), ['Köln', 'own', 'ACL'])
 })

@@ -11,6 +11,9 @@ const BODY_METHODS = ['arrayBuffer', 'blob', 'bytes', 'formData', 'json', 'text'
 /** Node refuses to send them. */
 const OF_CONNECTION = ['expect', 'keep-alive', 'transfer-encoding']
 
+/** Keeps requests while their response arrives: the signal of one that was collected aborts nothing. */
+const requests = new WeakMap<object, readonly unknown[]>()
+
 export async function fetch(input: Request | URL | string, init?: RequestInit): Promise<Response> {
   const order = eventContext.getStore()?.order
   const isPlain = !order && !init && input instanceof Request
@@ -23,7 +26,9 @@ export async function fetch(input: Request | URL | string, init?: RequestInit): 
   for (const name of OF_CONNECTION) if (headers.has(name)) headers.delete(name)
   const stored = whenStored()
   if (stored) await stored
-  return outsideResponse(await whenResumed(globalThis.fetch(request)))
+  const response = await whenResumed(globalThis.fetch(request))
+  if (response.body) requests.set(response.body, [input, request])
+  return outsideResponse(response)
 }
 
 /** Runs an external operation after all earlier changes are stored. */

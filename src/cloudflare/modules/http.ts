@@ -2,8 +2,6 @@
 import http, { type RequestListener, type ServerOptions } from 'node:http'
 import type { AddressInfo } from 'node:net'
 
-export * from 'node:http'
-
 /** The front has limited the head already. */
 const HEAD_BYTES_MAX = 2 * 1024 * 1024
 const FIRST_FREE_PORT = 49_152
@@ -55,7 +53,7 @@ function failure(code: string, why: string): Error {
   return Object.assign(new Error(`the server cannot listen: ${why}`), { code })
 }
 
-export function createServer(...args: ConstructorParameters<typeof Server>): Server {
+function createServer(...args: ConstructorParameters<typeof Server>): Server {
   return new Server(...args)
 }
 
