@@ -1,4 +1,4 @@
-import type { IncomingMessage, Server, ServerResponse } from 'node:http'
+import type { ClientRequest, IncomingMessage, Server, ServerResponse } from 'node:http'
 import { createRequire } from 'node:module'
 import type { LookupFunction } from 'node:net'
 import { type Duplex, duplexPair } from 'node:stream'
@@ -52,6 +52,7 @@ export class HttpProxyForwarder {
     this.#proxy.before('web', 'timeout', restoreFraming)
     // http-proxy does not end a response that the upstream aborts, so the client would wait forever.
     this.#proxy.on('proxyRes', (response: IncomingMessage, request: IncomingMessage) => {
+      announceClose(response)
       this.#endWith(response.socket, request.socket)
       response.once('close', () => {
         if (!response.complete)
@@ -129,6 +130,16 @@ export class HttpProxyForwarder {
     this.#passages.get(socket)?.near.destroy(error)
     socket.destroy()
   }
+}
+
+/**
+ * A response of HTTP/1.0, or one without a length, ends its connection without saying so. http-proxy would offer to
+ * keep that of the engine, which ends too, and the next request on it would be lost.
+ */
+function announceClose(response: IncomingMessage): void {
+  const { req, headers } = response as IncomingMessage & { req: ClientRequest }
+  if (req.shouldKeepAlive) return
+  headers.connection = headers.connection === undefined ? 'close' : `${headers.connection}, close`
 }
 
 /**

@@ -137,6 +137,19 @@ for (const forwarder of FORWARDERS) {
   )
 }
 
+t.test('http-proxy loses no POST at a server whose response implies the close', async (t) => {
+  for (const head of ['HTTP/1.0 200 OK\r\nContent-Length: 2', 'HTTP/1.1 200 OK']) {
+    const origin = await rawOrigin(t, ({ text, socket }) => {
+      if (text.endsWith('ab')) socket.end(`${head}\r\n\r\nok`)
+    })
+    const front = await startFrontTo(t, forwardTo(t, 'http-proxy', origin.port))
+    const client = await dial(t, front.port)
+    client.write('POST / HTTP/1.1\r\nHost: a\r\nContent-Length: 2\r\n\r\nab'.repeat(20))
+    await until('all responses', () => front.records.length === 20)
+    t.same(new Set(front.records.map(({ status }) => status)), new Set([200]), head)
+  }
+})
+
 t.test('a target that is told of the client has connections for that client alone', async (t) => {
   const origin = await rawOrigin(t, (connection, index) => {
     connection.write(
