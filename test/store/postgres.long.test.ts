@@ -177,7 +177,7 @@ t.test('a database of the first version is brought up to date', async (t) => {
   await store.close()
 })
 
-t.test('commits are durable although synchronous_commit is off', async (t) => {
+t.test('commits and claims are durable although synchronous_commit is off', async (t) => {
   const store = await open()
   t.teardown(() => store.close())
   const { id, node, incarnation } = await ownedWorker(store)
@@ -194,6 +194,15 @@ t.test('commits are durable although synchronous_commit is off', async (t) => {
   }
   await postgres.restart('immediate')
   t.equal((await store.owner(id))?.seq, 20)
+  // A lost claim would count as a store that went back, which ends the sessions of all nodes.
+  for (const [claimed, from] of [
+    [id, 1],
+    [worker(), 0],
+  ] as const) {
+    const result = await store.claim(claimOf(claimed, from, node, incarnation))
+    await postgres.restart('immediate')
+    t.equal((await store.owner(claimed))?.epoch, result.ok && result.epoch)
+  }
 })
 
 t.test('PostgreSQL can keep the time of changes', async (t) => {

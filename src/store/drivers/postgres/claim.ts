@@ -4,7 +4,7 @@ import { formatWorkerId } from '../../../base/identity.ts'
 import { claimRefusal, LAST_EPOCH, refusedClaim, toOwner } from '../../common.ts'
 import type { ClaimRequest, ClaimResult } from '../../store.ts'
 import { LOCKED_WORKER, OWNER } from './records.ts'
-import type { Row, Session } from './session.ts'
+import { DURABLE, type Row, type Session } from './session.ts'
 
 /**
  * Lock order as in `commit.ts`: first the highest epoch of deleted workers (only to create
@@ -65,9 +65,11 @@ const CLAIM = {
     ON CONFLICT (class, key) DO NOTHING
     RETURNING class, key, epoch, seq
   )
-  SELECT item, epoch, seq FROM raised
-  UNION ALL
-  SELECT i.item, m.epoch, m.seq FROM made m JOIN item i ON i.class = m.class AND i.key = m.key`,
+  SELECT * FROM (
+    SELECT item, epoch, seq FROM raised
+    UNION ALL
+    SELECT i.item, m.epoch, m.seq FROM made m JOIN item i ON i.class = m.class AND i.key = m.key
+  ) claimed WHERE ${DURABLE}`,
 }
 
 /** Reads why claims were refused. */
