@@ -26,7 +26,7 @@ const defaults = configSchema.parse({
 /** The processes of a node that is not there; `crashes`: how often one ended that was not to end. */
 async function start(
   t: { teardown: (end: () => Promise<void>) => void },
-  { startsOnDemand = false } = {},
+  { startsOnDemand = false, down = (): void => undefined } = {},
 ) {
   const folder = mkdtempSync(join(tmpdir(), 'aries-hosts-'))
   const url = `sqlite:${join(folder, 'aries.db')}`
@@ -61,7 +61,7 @@ async function start(
     },
     {
       changed: () => undefined,
-      down: () => undefined,
+      down,
       resolve: () => Promise.reject(new Error('nobody calls')),
       reserve: () => 'nobody moves',
       arrived: () => undefined,
@@ -155,6 +155,27 @@ t.test('a node always gets a current and a spare host again', async (t) => {
   t.equal(hosts.current, next)
   t.equal(restarts(), crashed)
 })
+
+for (const [why, path] of [
+  ['is missing', join(tmpdir(), 'aries-no-node')],
+  ['is refused at once', join(process.execPath, 'node')],
+] as const) {
+  t.test(`a host is tried again with pauses while the program of Node ${why}`, async (t) => {
+    let ends = 0
+    const hosts = await start(t, { down: () => void ends++ })
+    const { execPath } = process
+    t.teardown(() => {
+      process.execPath = execPath
+    })
+    process.execPath = path
+    await ended(hosts.current!)
+    await until('two starts have failed', () => ends >= 3)
+    process.execPath = execPath
+    await until('a new process is current', () => hosts.current !== undefined)
+    t.ok(hosts.current!.id < 10)
+    t.same(hosts.all, [hosts.current])
+  })
+}
 
 t.test('a first process that starts late gets the connections that waited for it', async (t) => {
   const hosts = await start(t, { startsOnDemand: true })

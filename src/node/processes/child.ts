@@ -157,21 +157,43 @@ export class Child<To extends object, From extends { readonly type: string }> {
     kill.cancel()
   }
 
-  #spawn(): void {
-    const startedMs = this.#world.clock.nowMs()
+  #fork(): ChildProcess {
     const { files = [] } = this.#init
     const args = files[0] === undefined ? [] : [String(IMAGE_FILE)]
     // With it, libraries of authors would tell systemd that the node is ready or stops.
     const { NOTIFY_SOCKET: _, ...env } = process.env
     const own = ownFilesForChild(IMAGE_FILE + files.length)
     const inherited = [...files, own.file].map((file) => file ?? 'ignore')
-    const child = fork(fileURLToPath(this.#init.entry), args, {
+    return fork(fileURLToPath(this.#init.entry), args, {
       serialization: 'advanced',
       env: { ...env, ...this.#environment?.(), ...own.env },
       detached: this.#init.detached ?? false,
       execArgv: [...(this.#init.execArgv ?? []), ...own.execArgv],
       stdio: ['ignore', 'inherit', 'inherit', 'ipc', ...inherited],
     })
+  }
+
+  #spawn(): void {
+    const startedMs = this.#world.clock.nowMs()
+    const end = (how: string, signal: NodeJS.Signals | null): void => {
+      this.port = 0
+      this.#process = undefined
+      this.#ended.resolve(how)
+      this.#handlers.down(how, this.#world.clock.nowMs() - startedMs, signal)
+    }
+    // Node throws some reasons and emits others, without an `exit`: no memory, too many processes, no program.
+    const refused = (error: Error): void => end(`could not be started: ${error.message}`, null)
+    let child: ChildProcess
+    try {
+      child = this.#fork()
+    } catch (error) {
+      process.nextTick(refused, error)
+      return
+    }
+    if (child.pid === undefined) {
+      child.once('error', refused)
+      return
+    }
     this.#process = child
     child.on('message', (message) => {
       const said = message as From & { port?: number }
@@ -184,11 +206,7 @@ export class Child<To extends object, From extends { readonly type: string }> {
     })
     child.on('error', (error) => this.#log.error({ err: error, role: this.#init.role }, 'child'))
     child.once('exit', (code, signal) => {
-      this.port = 0
-      this.#process = undefined
-      const how = signal === null ? `ended with code ${code}` : `was ended by ${signal}`
-      this.#ended.resolve(how)
-      this.#handlers.down(how, this.#world.clock.nowMs() - startedMs, signal)
+      end(signal === null ? `ended with code ${code}` : `was ended by ${signal}`, signal)
     })
     this.send(this.#init.setup)
   }
