@@ -11,9 +11,19 @@ export default class Shop extends Worker {
   static schema = ['CREATE TABLE orders(id)']
   fetch() { return Response.json(this.sql\`SELECT * FROM orders\`) }
 }`
+const FORKS = `import { fork } from 'node:child_process'
+import { once } from 'node:events'
+export default {
+  fetch: async () => Response.json(await once(fork(import.meta.dirname + '/old/tool.cgi'), 'exit')),
+}`
 
 t.test('members go on with their own files after another version was installed', async (t) => {
-  const folder = t.testdir({ 'shop.mjs': SHOP, node_modules: { aries: {} } })
+  const folder = t.testdir({
+    'shop.mjs': SHOP,
+    'forks.mjs': FORKS,
+    old: { 'package.json': '{}', 'tool.cgi': '' },
+    node_modules: { aries: {} },
+  })
   const checkout = join(folder, 'node_modules/aries')
   for (const name of ['dist/src', 'src/cli/bin.js', 'package.json']) {
     cpSync(join(ROOT, name), join(checkout, name), { recursive: true })
@@ -24,7 +34,10 @@ t.test('members go on with their own files after another version was installed',
   const cluster = await TestCluster.start({
     nodes: 1,
     checkout,
-    routes: [{ path: '/shop/:key', worker: join(folder, 'shop.mjs') }],
+    routes: [
+      { path: '/shop/:key', worker: join(folder, 'shop.mjs') },
+      { path: '/forks', task: join(folder, 'forks.mjs') },
+    ],
   })
   t.teardown(() => cluster.stop())
   const statusOf = async (url: string, method = 'GET'): Promise<number> =>
@@ -35,6 +48,8 @@ t.test('members go on with their own files after another version was installed',
     return statuses.every((status) => status === 200)
   }
   t.equal(await statusOf(`${cluster.url}/counter/a`, 'POST'), 200)
+  const exit = await (await fetch(`${cluster.url}/forks`)).json()
+  t.same(exit, [0, null], 'programs that a task starts load as usual')
 
   rmSync(join(checkout, 'dist'), { recursive: true })
   const manifest = join(checkout, 'package.json')
