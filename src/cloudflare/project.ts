@@ -137,10 +137,14 @@ function contextOf(props: object): object {
 }
 
 /** Each event gets its own data, so that none sees the changes of another. Stubs stay as they are. */
-function copyOf(value: unknown): unknown {
-  if (Array.isArray(value)) return value.map(copyOf)
+function copyOf(value: unknown, copies = new Map<object, object>()): unknown {
   if (typeof value !== 'object' || value === null) return value
   const prototype: unknown = Object.getPrototypeOf(value)
-  if (prototype !== Object.prototype && prototype !== null) return value
-  return Object.fromEntries(Object.entries(value).map(([name, each]) => [name, copyOf(each)]))
+  if (!Array.isArray(value) && prototype !== Object.prototype && prototype !== null) return value
+  const known = copies.get(value)
+  if (known) return known
+  const copy = (Array.isArray(value) ? [...value] : { ...value }) as Record<string, unknown>
+  copies.set(value, copy)
+  for (const name of Object.keys(copy)) copy[name] = copyOf(copy[name], copies)
+  return copy
 }

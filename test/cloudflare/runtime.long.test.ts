@@ -29,6 +29,7 @@ app.listen(8080)`
 const MAIN = `
 import { server } from './app.ts'
 import './polyfills.ts'
+import { promisify } from 'node:util'
 import { httpServerHandler } from 'cloudflare:node'
 import { DurableObject, WorkerEntrypoint, env as imported, tracing, withEnv } from 'cloudflare:workers'
 
@@ -67,6 +68,15 @@ const cases = {
     return [{ ...imported }, ...others]
   }),
   process: async () => [process.env.MODE, globalThis.process.env.MODE, await (await fetch('data:,a')).text()],
+  wait: () => promisify(globalThis.setTimeout)(1, 'over'),
+  defined() {
+    Object.defineProperty(imported, 'FIXED', { value: 'fixed' })
+    return [imported.FIXED, { ...imported }.NAME]
+  },
+  circle(_, ctx) {
+    const props = { users: ['bob'] }
+    return ctx.exports.Files({ props: Object.assign(props, { props }) }).whose()
+  },
   secrets: (env) => Promise.try(() => env.OLD).catch((error) => [env.TOKEN, error.message]),
   count: ({ VISITS }) => tracing.enterSpan('count', (span) => {
     VISITS.writeDataPoint({ doubles: [1] })
@@ -79,7 +89,7 @@ export default {
     const name = new URL(request.url).pathname.slice(1)
     if (name === 'app') return app.fetch(request, env, ctx)
     if (name === 'object') return env.ROOM.getByName('a').fetch(request)
-    return Response.json(await cases[name](env))
+    return Response.json(await cases[name](env, ctx))
   },
 }`
 
@@ -152,12 +162,24 @@ t.test('each call of a service binding gets its props', async (t) => {
   ])
 })
 
+t.test('props may refer to themselves', async (t) => {
+  t.same(await ask('circle'), ['bob', 'own'])
+})
+
 t.test('withEnv applies to its function, and not to what that calls', async (t) => {
   t.same(await ask('env'), [{ NAME: 'other' }, 'own', 'own'])
 })
 
 t.test('a project has the globals that its polyfills set', async (t) => {
   t.same(await ask('process'), ['own', 'own', 'a'])
+})
+
+t.test('setTimeout can be promisified', async (t) => {
+  t.equal(await ask('wait'), 'over')
+})
+
+t.test('a project can define a property of env', async (t) => {
+  t.same(await ask('defined'), ['fixed', 'own'])
 })
 
 t.test('data points and spans are taken', async (t) => {

@@ -2,6 +2,7 @@
  * `fetch` and timers. In an object, earlier changes are stored first, and the scheduler decides when code continues.
  */
 import { AsyncLocalStorage } from 'node:async_hooks'
+import { promisify } from 'node:util'
 import { connectBy } from './connect.ts'
 import { eventContext, whenResumed } from './event-context.ts'
 import { ProjectRequest } from './request.ts'
@@ -81,7 +82,9 @@ type StartTimer = (
   ...args: unknown[]
 ) => NodeJS.Timeout
 
-export const setTimeout: StartTimer = startedBy(globalThis.setTimeout)
+export const setTimeout: StartTimer = Object.assign(startedBy(globalThis.setTimeout), {
+  [promisify.custom]: (ms: number, value?: unknown) => scheduler.wait(ms).then(() => value),
+})
 export const setInterval: StartTimer = startedBy(globalThis.setInterval)
 
 export function clearTimeout(timer?: NodeJS.Timeout | number | null): void {

@@ -51,9 +51,10 @@ export function overridable<T extends object>(name: Name, own: T): T {
     defineProperty: (_, key, property) => Reflect.defineProperty(shown(), key, property),
     ownKeys: () => Reflect.ownKeys(shown()),
     getOwnPropertyDescriptor: (_, key) => {
-      const property = Reflect.getOwnPropertyDescriptor(shown(), key)
-      // A proxy may not show the properties of a frozen object as they are.
-      return property && { ...property, configurable: true }
+      const object = shown()
+      const property = Reflect.getOwnPropertyDescriptor(object, key)
+      // A proxy must show the fixed properties of its target as they are, and may show no others as fixed.
+      return object === own ? property : property && { ...property, configurable: true }
     },
   })
 }
