@@ -34,7 +34,9 @@ export class TestAlarms {
     this.#onError = onError
     this.#worker = worker
     const offer = (mail: Mail): void => this.#offer(mail)
-    this.alarmClock = new AlarmClock({ ...deps, clock: this.#clock, offer }, worker)
+    // Otherwise `advance` would take a step for each hour and each worker.
+    const timerMsMax = Number.POSITIVE_INFINITY
+    this.alarmClock = new AlarmClock({ ...deps, clock: this.#clock, offer, timerMsMax }, worker)
   }
 
   readonly #clock: Clock = {

@@ -73,6 +73,15 @@ for (const interleaving of [false, true]) {
       t.same([rang.length, await timer.call.next('broken')], [11, null])
     })
 
+    await t.test('years pass in one step', async (t) => {
+      const { workers, timer, rang } = setUp()
+      await timer.call.set('far', 20_000 * HOUR_MS)
+      const ticks = t.capture(mock.timers, 'tick', mock.timers.tick)
+      await workers.advance(20_000 * HOUR_MS)
+      t.same(rang, ['far 72000000 0'])
+      t.ok(ticks().length < 5)
+    })
+
     await t.test('alarms and schedules are rung by their names', async (t) => {
       const { timer, rang } = setUp()
       await timer.call.set('first', HOUR_MS)

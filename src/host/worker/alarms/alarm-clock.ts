@@ -45,6 +45,8 @@ export interface AlarmClockDeps {
   readonly schedules: () => readonly Schedule[]
   readonly offer: (mail: Mail) => void
   readonly interleaves?: boolean | undefined
+  /** The longest time that a timer of `clock` is set for. */
+  readonly timerMsMax?: number
 }
 
 export class AlarmClock {
@@ -109,9 +111,10 @@ export class AlarmClock {
   }
 
   #wait(dueMs: number): void {
-    const delayMs = Math.min(TIMER_MS_MAX, Math.max(0, dueMs - this.#deps.clock.wallMs()))
-    this.#timer = this.#deps.clock.after(delayMs, () => {
-      if (this.#deps.clock.wallMs() < dueMs) this.#wait(dueMs)
+    const { clock, timerMsMax = TIMER_MS_MAX } = this.#deps
+    const delayMs = Math.min(timerMsMax, Math.max(0, dueMs - clock.wallMs()))
+    this.#timer = clock.after(delayMs, () => {
+      if (clock.wallMs() < dueMs) this.#wait(dueMs)
       else if (isVacant(this.#deps.state())) this.#change(removeExpiry)
       else this.#offer(ringMail(this.#deps, this.#onEnd))
     })
