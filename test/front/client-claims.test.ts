@@ -142,6 +142,6 @@ t.test('a client that resets its connection at once is not taken for the front',
       server.connections.some(({ text }) => text.includes(`/${host}`)),
     )
   }
-  const unnamed = server.connections.filter(({ text }) => /^PROXY UNKNOWN\r\nGET/.test(text))
+  const unnamed = server.connections.filter(({ text }) => text.startsWith('PROXY UNKNOWN\r\nGET'))
   t.equal(unnamed.length, 0)
 })

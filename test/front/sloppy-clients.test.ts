@@ -55,7 +55,7 @@ t.test('serves mixed line ends and chunks with bare LF only with `mixedLineEnds`
 t.test('percent-encodes bytes above ASCII in a target before it is routed', async (t) => {
   const port = await start(t)
   const client = await dial(t, port)
-  const http2 = await session(t, port)
+  const http2 = session(t, port)
   for (const [target, status, body] of [
     ['/caf\xc3\xa9?q=m\xc3\xbcller', 200, '/caf%C3%A9?q=m%C3%BCller '],
     ['/?q=m\xfcller', 200, '/?q=m%FCller '],
@@ -71,7 +71,7 @@ t.test('percent-encodes bytes above ASCII in a target before it is routed', asyn
 })
 
 t.test('`Host` and `:authority` may differ by the default port', async (t) => {
-  const http2 = await session(t, await start(t))
+  const http2 = session(t, await start(t))
   for (const [scheme, authority, host, status] of [
     ['https', 'shop.example', 'SHOP.example:443', 200],
     ['https', '[::1]:443', '[::1]', 200],
