@@ -135,7 +135,11 @@ export class LiveInstance {
     const forReplies = this.replies.eraseMs
     const inMs = this.#database?.eraseInMs
     if (inMs === undefined) return forReplies
-    return Math.min(this.#deps.clock.wallMs() + inMs, forReplies ?? Number.POSITIVE_INFINITY)
+    // A tiny rest would vanish in the sum, and the turn would come too early, again and again.
+    return Math.min(
+      this.#deps.clock.wallMs() + Math.ceil(inMs),
+      forReplies ?? Number.POSITIVE_INFINITY,
+    )
   }
 
   /** Erases expired replies and deleted rows from the state, within a turn. */
