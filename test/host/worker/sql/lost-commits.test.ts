@@ -1,6 +1,7 @@
 /** Workers with a database on a store that loses commits or their answers, at random. */
 import t from 'tap'
 import { randomInt, seededRandom } from '../../../../src/base/world.ts'
+import { decodeSection } from '../../../../src/worker/section.ts'
 import { SpoiledHost } from '../../../helpers/host-in-process.ts'
 import { until } from '../../../helpers/until.ts'
 
@@ -51,5 +52,10 @@ for (const name of ['bank', 'relaxed-bank']) {
       acknowledged = booked
       unknown = 0
     }
+    // The folder of the store is removed before the host stops, which would wait for a relaxed commit forever.
+    await until('the last transfer is stored', async () => {
+      const stored = (await host.store.load(id))!.sections.find((one) => one.name === 'transfers')
+      return decodeSection(stored!.value) === acknowledged
+    })
   })
 }
