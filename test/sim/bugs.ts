@@ -316,7 +316,7 @@ export const BUGS: readonly MoveBug[] = [
       this.#round = round
     }`,
     seeds: 30,
-    from: 480,
+    from: 520,
   },
   {
     name: 'the file of a database is shared without the pages in its log',
@@ -325,6 +325,6 @@ export const BUGS: readonly MoveBug[] = [
     in: 'FileDatabase.completeFile',
     instead: '() => this.#file',
     seeds: 30,
-    from: 75,
+    from: 70,
   },
 ]
