@@ -100,7 +100,8 @@ export class S3Server {
       const isOther = same !== undefined && same !== found?.etag
       if (isOther || (none === '*' && found)) throw new Refusal(412, 'PreconditionFailed')
       this.objects.set(key, stored)
-      response.setHeader('etag', stored.etag)
+      // Node's own date is cached, and may be of the second before.
+      response.setHeader('etag', stored.etag).setHeader('date', stored.uploaded.toUTCString())
       response.end()
     } else if (method === 'DELETE') {
       this.objects.delete(key)
