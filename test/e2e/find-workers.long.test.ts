@@ -37,7 +37,11 @@ t.test('admin API for stored workers, their state and output', async (t) => {
   const cluster = await TestCluster.start({
     nodes: 2,
     key: KEY,
-    config: { admin: { password: 'password', loopback: false } },
+    config: {
+      admin: { password: 'password', loopback: false },
+      // On a busy machine, the balancer would move the worker while the test does.
+      placement: { rebalanceIntervalMs: 3_600_000 },
+    },
     routes: [
       { path: '/talker/:key', worker: file('talker.ts', TALKER) },
       { path: '/errand', task: file('errand.ts', TASK) },
