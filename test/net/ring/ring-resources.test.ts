@@ -53,7 +53,7 @@ t.test('a terminated thread leaves no port, connection, file or memory', NEEDS_R
   t.equal(maps(), before.maps)
 })
 
-t.test('what a thread wrote before it crashed arrives', NEEDS_RING, async (t) => {
+t.test('delivers what a thread wrote before it crashed', NEEDS_RING, async (t) => {
   const { thread, resources, ports } = await start()
   const client = new Client(t, ports[2]!)
   client.socket.write('go')
@@ -63,7 +63,7 @@ t.test('what a thread wrote before it crashed arrives', NEEDS_RING, async (t) =>
   t.equal(client.text, 'last words')
 })
 
-t.test('what a thread closed in its last turn is closed', NEEDS_RING, async (t) => {
+t.test('closes what a thread closed in its last turn', NEEDS_RING, async (t) => {
   const { thread, resources, ports } = await start()
   const client = new Client(t, ports[3]!)
   client.socket.write('go')
