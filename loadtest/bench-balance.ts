@@ -1,131 +1,108 @@
 /**
- * `npm run bench:balance`: compares policies that choose a target for each request, those of Aries
- * and the usual ones. The backends have unequal speeds, and antagonists slow them down in turn. The
- * load goes from half of their capacity to a third above it.
- *
- * `--sim` runs in virtual time with 100 backends and 1, 4 and 16 fronts. Otherwise there is a real
- * front with 16 real backends, and each policy gets its own processes, in turn. The output shows
- * each required figure beside the measured one and the one that an oracle reaches.
- *
- * Exits with 1 when a request to Aries failed below the capacity, or when a required figure was
- * missed that is reachable and does not depend on the machine's clock (`--sim`).
+ * `npm run bench:balance`: Aries beside HAProxy and nginx (`apt-get install haproxy nginx`; a missing
+ * one is skipped) in the situations that operators meet, with real sockets and the same requests.
+ * docs/reference/balancing.md has the method.
  */
-import { Command } from 'commander'
+import { Command, InvalidArgumentError } from 'commander'
 import { writableFile } from '../src/cli/terminal/report-file.ts'
-import { type Asked, askedOfSteps, isMissed, isReachable } from './balance/asked.ts'
-import { pickTimeUs } from './balance/pick-time.ts'
-import { runReal } from './balance/real.ts'
-import type { Row } from './balance/rows.ts'
-import { runFairness, runSteps } from './balance/simulated.ts'
+import { findContenders } from './balance/real/contenders.ts'
+import { LATE_MS_MAX, type Result, resultOf, tableOf, verdictOf } from './balance/real/results.ts'
+import { type Run, run } from './balance/real/run.ts'
+import { SITUATIONS } from './balance/situations.ts'
+import { checkoutFolder } from './beside.ts'
 import { wholeNumber } from './options.ts'
-import { type Column, formatTable, machineLine, writeJson } from './report.ts'
-
-const LOADS = [0.5, 0.7, 0.85, 0.95, 1.1, 1.3]
-/** Fewer loads, so that a run takes ten minutes. */
-const REAL_LOADS = [0.5, 0.7, 0.9, 1.1, 1.3]
-const QUICK_LOADS = [0.5, 0.85, 1.3]
+import { formatTable, machineLine, progress, writeJson } from './report.ts'
 
 interface Options {
-  readonly sim?: boolean
+  readonly only?: readonly string[]
+  readonly rounds: number
+  readonly seed: number
+  readonly shards: number
+  readonly beside?: string
   readonly quick?: boolean
   readonly json?: string
-  readonly loads?: string
-  readonly seconds: number
-  readonly rounds: number
 }
 
-/** If the load generator is later than this, it measures itself, and the run is not valid. */
-const LATE_MS_MAX = 20
+const NAMES = SITUATIONS.map(({ name }) => name)
+const QUICK = ['long-tail', 'slow', 'blip', 'refuses']
 
-const COLUMNS: readonly Column<Row>[] = [
-  { key: 'where', title: 'where' },
-  { key: 'fronts', title: 'fronts' },
-  { key: 'load', title: 'load', digits: 2 },
-  { key: 'policy', title: 'policy' },
-  { key: 'requests', title: 'requests' },
-  { key: 'p50Ms', title: 'p50 ms', digits: 1 },
-  { key: 'p99Ms', title: 'p99 ms', digits: 1 },
-  { key: 'p999Ms', title: 'p99.9 ms', digits: 1 },
-  { key: 'errorsPerMille', title: 'errors ‰', digits: 1 },
-  { key: 'timesBest', title: '× best', digits: 2 },
-  { key: 'timesRoundRobin', title: '× rr', digits: 2 },
-  { key: 'timesLeastConnections', title: '× lc', digits: 2 },
-]
-
-const ASKED: readonly Column<Asked & { readonly verdict: string }>[] = [
-  { key: 'what', title: 'figure' },
-  { key: 'policy', title: 'policy' },
-  { key: 'asked', title: 'asked' },
-  { key: 'measured', title: 'measured', digits: 3 },
-  { key: 'oracle', title: 'oracle', digits: 3 },
-  { key: 'verdict', title: '' },
-]
-
-function loadsOf({ loads, quick, sim }: Options): number[] {
-  if (loads !== undefined) return loads.split(',').map(Number)
-  if (quick) return QUICK_LOADS
-  return sim ? LOADS : REAL_LOADS
+function situationNames(text: string): string[] {
+  const names = text.split(',')
+  const unknown = names.find((name) => !NAMES.includes(name))
+  if (unknown === undefined) return names
+  throw new InvalidArgumentError(`"${unknown}" is not one of ${NAMES.join(', ')}`)
 }
 
-function verdict(asked: Asked): string {
-  if (asked.asked === '') return ''
-  if (!isMissed(asked)) return 'reached'
-  return isReachable(asked) ? 'missed' : 'missed: the oracle misses it too'
+function print(results: readonly Result[]): void {
+  const [titles, ...rows] = tableOf(results)
+  const columns = titles!.map((title, i) => ({ key: `${i}`, title }))
+  console.log(`\n${machineLine()}`)
+  console.log('rivals: leastconn, random and roundrobin of HAProxy; nginx with least_conn')
+  console.log('a failed request counts with the deadline as its latency\n')
+  console.log(
+    formatTable(
+      rows.map((row) => Object.fromEntries(row.entries())),
+      columns,
+    ),
+  )
+  if (results.some(({ lateMs }) => lateMs > LATE_MS_MAX)) {
+    console.log(
+      `\nnot valid: clients and servers were over ${LATE_MS_MAX} ms late (p99); the machine is too busy`,
+    )
+  }
 }
 
 async function main(options: Options): Promise<number> {
-  const loads = loadsOf(options)
-  const measuredMs = (options.quick ? Math.min(2, options.seconds) : options.seconds) * 1_000
-  const rows: Row[] = []
-  const asked: Asked[] = []
-  if (options.sim) {
-    rows.push(...runSteps({ loads, measuredMs }))
-    asked.push(...askedOfSteps(rows), ...runFairness(measuredMs))
-  } else {
-    const rounds = options.quick ? 1 : options.rounds
-    const real = await runReal({ loads, measuredMs, rounds })
-    rows.push(...real.rows)
-    asked.push(...askedOfSteps(rows), {
-      what: 'ms by which the load generator was late, p99 of the worst run',
-      policy: '',
-      asked: `≤ ${LATE_MS_MAX}`,
-      measured: real.lateP99Ms,
-    })
+  const { only = options.quick ? QUICK : NAMES, rounds, seed, shards, json } = options
+  const contenders = findContenders(options.beside)
+  const names = contenders.map(({ name }) => name)
+  const situations = SITUATIONS.filter(({ name }) => only.includes(name))
+  const results: Result[] = []
+  let exitCode = 0
+  for (const [i, situation] of situations.entries()) {
+    progress(`${i + 1} of ${situations.length}, ${situation.name}: ${situation.title}`)
+    const runs: Run[] = []
+    for (let round = 0; round < rounds; round++) {
+      if (rounds > 1) progress(`  round ${round + 1} of ${rounds}`)
+      runs.push(await run(situation, contenders, { seed: seed + round, shards }))
+    }
+    const result = resultOf(situation, names, runs)
+    results.push(result)
+    for (const { name, p50Ms, p99Ms, failed } of result.scores) {
+      progress(
+        `  ${name.padEnd(10)} p50 ${p50Ms.toFixed(0)} ms, p99 ${p99Ms.toFixed(0)} ms, ${failed} failed`,
+      )
+    }
+    progress(`  ${verdictOf(result)}`)
+    const { dropped } = result.scores[0]!
+    if (dropped > 0 && situation.load < 1) {
+      progress(`  Aries failed ${dropped} requests that no server failed`)
+      exitCode = 1
+    }
+    // After each situation, so that an interrupted run leaves its figures.
+    if (json) writeJson(json, results)
   }
-  asked.push({
-    what: 'µs of CPU for a request at 1,000 nodes',
-    policy: 'Aries',
-    asked: '≤ 1',
-    measured: pickTimeUs(),
-  })
-  console.log(`\n${machineLine()}`)
-  console.log('oracle: knows speeds and queues at each moment; no policy can do better')
-  console.log('errors count with the deadline as latency; × best: p99.9 relative to the best rival')
-  console.log(`Aries, untold: the backends do not report their load with answers (aries-load)\n`)
-  console.log(`${formatTable(rows, COLUMNS)}\n`)
-  console.log(
-    formatTable(
-      asked.map((one) => ({ ...one, verdict: verdict(one) })),
-      ASKED,
-    ),
-  )
-  if (options.json) writeJson(options.json, [...rows, ...asked])
-  const failed = rows.some(({ isOurs, load, errorsPerMille }) => {
-    return isOurs && load < 0.9 && errorsPerMille > 0
-  })
-  const decided = asked.filter(({ what }) => !what.startsWith('µs') && !what.startsWith('ms'))
-  const missed = options.sim && decided.some((one) => isMissed(one) && isReachable(one))
-  return failed || missed ? 1 : 0
+  print(results)
+  return exitCode
 }
 
 await new Command('bench-balance')
-  .description('Compare policies that choose a target for each request.')
-  .option('--sim', 'run in virtual time, with 100 backends and 1, 4 and 16 fronts')
-  .option('--loads <list>', 'offered loads, as fractions of the capacity')
-  .option('--seconds <n>', 'length of each measurement', wholeNumber, 5)
-  .option('--rounds <n>', 'rounds per policy, real front only', wholeNumber, 2)
-  .option('--quick', 'three loads, two seconds, one round')
-  .option('--json <file>', 'also write the figures to this file', writableFile)
+  .description(
+    'Compare how Aries, HAProxy and nginx choose among unequal, slow and failing servers.',
+  )
+  .option('--only <a,b>', `only these situations: ${NAMES.join(', ')}`, situationNames)
+  .option('--rounds <n>', 'rounds of each situation, each with the next seed', wholeNumber, 1)
+  .option('--seed <n>', 'seed of the requests of the first round', wholeNumber, 1)
+  .option('--shards <n>', 'shards of Aries, threads of HAProxy, workers of nginx', wholeNumber, 1)
+  .option('--beside <folder>', 'also run the Aries of another checkout', checkoutFolder)
+  .option('--quick', `only ${QUICK.join(', ')}`)
+  .option('--json <file>', 'also write the figures of all contenders to this file', writableFile)
+  .addHelpText(
+    'after',
+    `
+A round of a situation takes about 30 s. Exits with 1 when Aries itself answered with an error or
+closed a connection although the servers were not overloaded. Latencies never decide the exit code.`,
+  )
   .action(async (options: Options) => {
     process.exitCode = await main(options)
   })

@@ -28,6 +28,16 @@ export interface Setup {
 const TLS = fileURLToPath(new URL('../../test/front/fixtures/tls/', import.meta.url))
 export const CERTIFICATE = { cert: join(TLS, 'any.pem'), key: join(TLS, 'any.key') }
 
+/** What every configuration of nginx begins with. It leaves the block `http` open. */
+export function nginxOpening(folder: string, workers: string): string {
+  return `worker_processes ${workers}; master_process ${workers === '1' ? 'off' : 'on'}; daemon off;
+pid ${join(folder, 'nginx.pid')}; error_log ${join(folder, 'error.log')} error;
+events { worker_connections 4096; }
+http {
+  access_log off; keepalive_requests 1000000000; client_max_body_size 0;
+  ${['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map((name) => `${name}_temp_path ${join(folder, name)};`).join(' ')}`
+}
+
 /**
  * Writes nginx's configuration and returns the path of the file. `stream`: nginx's module for TCP,
  * if installed. `workers`: the number of worker processes.
@@ -46,12 +56,7 @@ export function writeNginx(
   return write(
     join(folder, 'nginx.conf'),
     `${stream === undefined || stream === '' ? '' : `load_module ${stream};`}
-worker_processes ${workers}; master_process ${workers === '1' ? 'off' : 'on'}; daemon off;
-pid ${join(folder, 'nginx.pid')}; error_log ${join(folder, 'error.log')} error;
-events { worker_connections 4096; }
-http {
-  access_log off; keepalive_requests 1000000000; client_max_body_size 0;
-  ${['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi'].map((name) => `${name}_temp_path ${join(folder, name)};`).join(' ')}
+${nginxOpening(folder, workers)}
   upstream origin { random two least_conn; ${servers(origin.http)} keepalive 256; keepalive_requests 1000000000; }
   sendfile on; tcp_nopush on; open_file_cache max=1000 inactive=20s; open_file_cache_valid 60s;
   map $http_upgrade $connection_upgrade { default upgrade; '' ''; }
@@ -149,7 +154,7 @@ export function writeAries(
   )
 }
 
-function write(file: string, text: string): string {
+export function write(file: string, text: string): string {
   writeFileSync(file, text)
   return file
 }

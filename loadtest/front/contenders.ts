@@ -4,15 +4,14 @@ import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { whyNoRing } from '../../src/net/ring/probe.ts'
-import { freePorts, isListening } from '../../test/helpers/ports.ts'
-import { until } from '../../test/helpers/until.ts'
+import { freePorts } from '../../test/helpers/ports.ts'
 import { BESIDE } from '../beside.ts'
 import { installModules } from '../peer-modules.ts'
 import { progress } from '../report.ts'
 import type { Case } from './cases.ts'
 import { type Ports, type Setup, writeAries, writeHaproxy, writeNginx } from './configs.ts'
 import type { NodeProxy } from './node-proxy-child.ts'
-import { forkPinned, isCommand, PROXY_CORE, spawnPinned } from './pinned.ts'
+import { forkPinned, isCommand, PROXY_CORE, spawnPinned, untilListening } from './pinned.ts'
 
 export interface Contender {
   /** Stable, because it identifies the rows of `--json`. */
@@ -124,10 +123,6 @@ export function findContenders(names?: readonly string[]): Contender[] {
   ].filter(isWanted)
 }
 
-async function listening(command: readonly string[], ports: Ports): Promise<ChildProcess> {
-  const child = spawnPinned(PROXY_CORE, command)
-  const what = `${command[0]} to listen`
-  await until(what, async () => child.exitCode !== null || (await isListening(ports.http)), 30_000)
-  if (child.exitCode !== null) throw new Error(`${command.join(' ')}: exit ${child.exitCode}`)
-  return child
+function listening(command: readonly string[], ports: Ports): Promise<ChildProcess> {
+  return untilListening(spawnPinned(PROXY_CORE, command), ports.http)
 }

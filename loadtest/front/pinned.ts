@@ -2,6 +2,8 @@
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { availableParallelism } from 'node:os'
+import { isListening } from '../../test/helpers/ports.ts'
+import { until } from '../../test/helpers/until.ts'
 
 export const PROXY_CORE = 1
 export const LOAD_CORE = 0
@@ -50,6 +52,15 @@ export function nextMessage<T>(child: ChildProcess): Promise<T> {
       resolve(message as T)
     })
   })
+}
+
+/** Rejects when the child ends instead. */
+export async function untilListening(child: ChildProcess, port: number): Promise<ChildProcess> {
+  const command = child.spawnargs.join(' ')
+  const isSettled = async (): Promise<boolean> => child.exitCode !== null || isListening(port)
+  await until(`${command} to listen`, isSettled, 30_000)
+  if (child.exitCode !== null) throw new Error(`${command}: exit ${child.exitCode}`)
+  return child
 }
 
 export async function stopProcess(child: ChildProcess): Promise<void> {

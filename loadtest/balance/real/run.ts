@@ -1,0 +1,119 @@
+/**
+ * One run of a situation with real sockets. All contenders run at the same time, each before its
+ * own servers, so that the noise of the machine hits all alike.
+ */
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { freePort } from '../../../test/helpers/ports.ts'
+import { counts, type PlannedRequest, planRequests, type Situation } from '../situation.ts'
+import { Clients, type Outcome } from './client.ts'
+import { PacedClock } from './clock.ts'
+import { type Contender, type Stage, startBalancer } from './contenders.ts'
+import { Listener } from './listener.ts'
+
+/** A request that counts, as its client saw it. */
+export interface Sample {
+  readonly atMs: number
+  /** From the time when the request was due. */
+  readonly latencyMs: number
+  /** `left`: the client left at the deadline. */
+  readonly outcome: Outcome | 'left'
+}
+
+export interface Run {
+  /** For each contender. */
+  readonly samples: readonly (readonly Sample[])[]
+  /** How much later than due each request was sent. The servers are as late: they share the clock. */
+  readonly lateMs: readonly number[]
+}
+
+export async function run(
+  situation: Situation,
+  contenders: readonly Contender[],
+  { seed, shards }: { readonly seed: number; readonly shards: number },
+): Promise<Run> {
+  const requests = planRequests(situation, seed)
+  const clock = new PacedClock()
+  const stops: (() => unknown)[] = []
+  const stage: Stage = {
+    folder: mkdtempSync(join(tmpdir(), 'aries-balance-')),
+    shards,
+    ports: portsOfRun(),
+    defer: (stop) => stops.push(stop),
+  }
+  try {
+    const fronts: number[][] = []
+    for (const contender of contenders) {
+      const servers = await stage.ports(situation.servers.length)
+      for (const [index, port] of servers.entries()) {
+        const listener = new Listener({ clock, situation, requests, index, port })
+        stage.defer(() => listener.close())
+        await listener.listen()
+      }
+      const ports: number[] = []
+      while (ports.length < (situation.fronts ?? 1)) {
+        ports.push(await startBalancer(contender, servers, stage))
+      }
+      fronts.push(ports)
+    }
+    const clients = fronts.map((ports) => ports.map((port) => new Clients(port)))
+    for (const one of clients.flat()) stage.defer(() => one.close())
+    return await send(situation, requests, clients, clock)
+  } finally {
+    clock.stop()
+    await Promise.all(stops.toReversed().map((stop) => stop()))
+    rmSync(stage.folder, { recursive: true, force: true })
+  }
+}
+
+/** A port looks free until its program has started, and while its server is down. */
+function portsOfRun(): Stage['ports'] {
+  const taken = new Set<number>()
+  return async (count) => {
+    const ports: number[] = []
+    while (ports.length < count) {
+      const port = await freePort()
+      if (!taken.has(port)) ports.push(port)
+      taken.add(port)
+    }
+    return ports
+  }
+}
+
+/** Sends each request to all contenders when it is due, whatever has become of earlier ones. */
+function send(
+  situation: Situation,
+  requests: readonly PlannedRequest[],
+  clients: readonly (readonly Clients[])[],
+  clock: PacedClock,
+): Promise<Run> {
+  const { promise, resolve } = Promise.withResolvers<Run>()
+  const samples = clients.map((): Sample[] => [])
+  const lateMs: number[] = []
+  let open = requests.length * clients.length
+  const ask = (contender: number, request: PlannedRequest, path: string): void => {
+    const { atMs, front } = request
+    const end = (outcome: Sample['outcome']): void => {
+      deadline.cancel()
+      const latencyMs = clock.realMs - atMs
+      if (counts(situation, request)) samples[contender]!.push({ atMs, latencyMs, outcome })
+      if (--open === 0) resolve({ samples, lateMs })
+    }
+    const leave = clients[contender]![front]!.get(path, end)
+    const deadline = clock.after(situation.deadlineMs, () => {
+      leave()
+      end('left')
+    })
+  }
+  for (const [index, request] of requests.entries()) {
+    clock.after(request.atMs, () => {
+      const path = situation.kinds[request.kind]!.path + index
+      // Each contender is the first in turn.
+      for (let i = 0; i < clients.length; i++) ask((index + i) % clients.length, request, path)
+      if (counts(situation, request)) lateMs.push(clock.realMs - request.atMs)
+    })
+  }
+  clock.start()
+  return promise
+}
