@@ -3,15 +3,16 @@
  * one is skipped) in the situations that operators meet, with real sockets and the same requests.
  * docs/reference/balancing.md has the method.
  */
-import { Command, InvalidArgumentError } from 'commander'
+import { readFileSync } from 'node:fs'
+import { Command, InvalidArgumentError, Option } from 'commander'
 import { writableFile } from '../src/cli/terminal/report-file.ts'
 import { findContenders } from './balance/real/contenders.ts'
+import { type Report, writePage } from './balance/real/page.ts'
 import { LATE_MS_MAX, type Result, resultOf, tableOf, verdictOf } from './balance/real/results.ts'
-import { type Run, run } from './balance/real/run.ts'
-import { SITUATIONS } from './balance/situations.ts'
+import { ALL, type Run, run } from './balance/real/run.ts'
 import { checkoutFolder } from './beside.ts'
 import { wholeNumber } from './options.ts'
-import { formatTable, machineLine, progress, writeJson } from './report.ts'
+import { formatTable, machine, machineLine, progress, writeJson } from './report.ts'
 
 interface Options {
   readonly only?: readonly string[]
@@ -21,9 +22,10 @@ interface Options {
   readonly beside?: string
   readonly quick?: boolean
   readonly json?: string
+  readonly docs?: true | readonly Report[]
 }
 
-const NAMES = SITUATIONS.map(({ name }) => name)
+const NAMES = ALL.map(({ name }) => name)
 const QUICK = ['long-tail', 'slow', 'blip', 'refuses']
 
 function situationNames(text: string): string[] {
@@ -31,6 +33,16 @@ function situationNames(text: string): string[] {
   const unknown = names.find((name) => !NAMES.includes(name))
   if (unknown === undefined) return names
   throw new InvalidArgumentError(`"${unknown}" is not one of ${NAMES.join(', ')}`)
+}
+
+function addReport(file: string, earlier: readonly Report[] = []): Report[] {
+  try {
+    const report = JSON.parse(readFileSync(file, 'utf8')) as Report
+    if (report.rows.every(({ name }) => NAMES.includes(name))) return [...earlier, report]
+    throw new Error('it has other rows')
+  } catch (error) {
+    throw new InvalidArgumentError(`It is no file of --json: ${(error as Error).message}.`)
+  }
 }
 
 function print(results: readonly Result[]): void {
@@ -56,7 +68,7 @@ async function main(options: Options): Promise<number> {
   const { only = options.quick ? QUICK : NAMES, rounds, seed, shards, json } = options
   const contenders = findContenders(options.beside)
   const names = contenders.map(({ name }) => name)
-  const situations = SITUATIONS.filter(({ name }) => only.includes(name))
+  const situations = ALL.filter(({ name }) => only.includes(name))
   const results: Result[] = []
   let exitCode = 0
   for (const [i, situation] of situations.entries()) {
@@ -66,7 +78,7 @@ async function main(options: Options): Promise<number> {
       if (rounds > 1) progress(`  round ${round + 1} of ${rounds}`)
       runs.push(await run(situation, contenders, { seed: seed + round, shards }))
     }
-    const result = resultOf(situation, names, runs)
+    const result = resultOf(situation, names, runs, { seed, shards })
     results.push(result)
     for (const { name, p50Ms, p99Ms, failed } of result.scores) {
       progress(
@@ -83,6 +95,7 @@ async function main(options: Options): Promise<number> {
     if (json) writeJson(json, results)
   }
   print(results)
+  if (options.docs) writePage([{ machine: machine(), rows: results }])
   return exitCode
 }
 
@@ -97,6 +110,14 @@ await new Command('bench-balance')
   .option('--beside <folder>', 'also run the Aries of another checkout', checkoutFolder)
   .option('--quick', `only ${QUICK.join(', ')}`)
   .option('--json <file>', 'also write the figures of all contenders to this file', writableFile)
+  .addOption(
+    new Option(
+      '--docs [files...]',
+      'write docs/reference/balancing.md from this run, or from files of --json without a run',
+    )
+      .argParser(addReport)
+      .conflicts(['only', 'quick']),
+  )
   .addHelpText(
     'after',
     `
@@ -104,6 +125,7 @@ A round of a situation takes about 30 s. Exits with 1 when Aries itself answered
 closed a connection although the servers were not overloaded. Latencies never decide the exit code.`,
   )
   .action(async (options: Options) => {
-    process.exitCode = await main(options)
+    if (Array.isArray(options.docs)) writePage(options.docs)
+    else process.exitCode = await main(options)
   })
   .parseAsync()

@@ -55,6 +55,7 @@ export function aries(
         listeners: [{ http: `127.0.0.1:${http}` }],
         routes: [{ path: '/*', upstreams: servers.map((port) => `http://127.0.0.1:${port}`) }],
         front: { shards },
+        log: { level: 'error' },
       })
       const file = write(join(folder, 'aries.yaml'), config)
       return [process.execPath, join(checkout, 'src/cli/bin.js'), 'front', '--config', file]
@@ -127,13 +128,23 @@ export async function startBalancer(
 ): Promise<number> {
   const ports = await stage.ports(3)
   const folder = mkdtempSync(join(stage.folder, `${contender.name}-`))
-  const [file, ...args] = contender.command({ folder, ports, servers, shards: stage.shards })
+  const command = contender.command({ folder, ports, servers, shards: stage.shards })
+  await startProgram(command, ports[0]!, stage)
+  return ports[0]!
+}
+
+/** Resolves when the program listens on `port`. It ends with the run. */
+export async function startProgram(
+  [file, ...args]: readonly string[],
+  port: number,
+  stage: Stage,
+  env: NodeJS.ProcessEnv = {},
+): Promise<void> {
   const child = spawn(file!, args, {
     stdio: ['ignore', 'ignore', 'inherit'],
-    env: { ...commandEnv(), ARIES_LOG: 'error' },
+    env: { ...commandEnv(), ...env },
   })
   leash(child)
   stage.defer(() => stopProcess(child))
-  await untilListening(child, ports[0]!)
-  return ports[0]!
+  await untilListening(child, port)
 }

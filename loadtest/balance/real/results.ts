@@ -4,7 +4,7 @@ import { BESIDE } from '../../beside.ts'
 import { type Comparison, compare, type Figures, figuresOf, TOLERANCE } from '../figures.ts'
 import type { Situation } from '../situation.ts'
 import { ARIES } from './contenders.ts'
-import type { Run, Sample } from './run.ts'
+import type { Run, Sample, Settings } from './run.ts'
 
 /** If clients and servers are later than this, the run measures the machine. */
 export const LATE_MS_MAX = 20
@@ -31,6 +31,8 @@ export interface Score extends Figures {
 export interface Result {
   readonly name: string
   readonly title: string
+  /** The options of the run. */
+  readonly settings: Settings & { readonly rounds: number }
   /** The p99 of the lateness of clients and servers, in the worst round. */
   readonly lateMs: number
   /** With the requests of all rounds. */
@@ -43,6 +45,7 @@ export function resultOf(
   situation: Situation,
   names: readonly string[],
   runs: readonly Run[],
+  settings: Settings,
 ): Result {
   const scoresOf = (some: readonly Run[]): Score[] =>
     names.map((name, i) =>
@@ -55,6 +58,7 @@ export function resultOf(
   return {
     name: situation.name,
     title: situation.title,
+    settings: { rounds: runs.length, ...settings },
     lateMs: Math.max(...runs.map(({ lateMs }) => quantile(lateMs, 0.99))),
     scores: scoresOf(runs),
     rounds: runs.flatMap((one) => comparisonOf(scoresOf([one])) ?? []),

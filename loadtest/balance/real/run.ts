@@ -7,10 +7,14 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { freePort } from '../../../test/helpers/ports.ts'
 import { counts, type PlannedRequest, planRequests, type Situation } from '../situation.ts'
+import { SITUATIONS } from '../situations.ts'
 import { Clients, type Outcome } from './client.ts'
 import { PacedClock } from './clock.ts'
+import { CLUSTER, startCluster } from './cluster.ts'
 import { type Contender, type Stage, startBalancer } from './contenders.ts'
 import { Listener } from './listener.ts'
+
+export const ALL: readonly Situation[] = [...SITUATIONS, CLUSTER]
 
 /** A request that counts, as its client saw it. */
 export interface Sample {
@@ -19,6 +23,11 @@ export interface Sample {
   readonly latencyMs: number
   /** `left`: the client left at the deadline. */
   readonly outcome: Outcome | 'left'
+}
+
+export interface Settings {
+  readonly seed: number
+  readonly shards: number
 }
 
 export interface Run {
@@ -31,9 +40,10 @@ export interface Run {
 export async function run(
   situation: Situation,
   contenders: readonly Contender[],
-  { seed, shards }: { readonly seed: number; readonly shards: number },
+  { seed, shards }: Settings,
 ): Promise<Run> {
   const requests = planRequests(situation, seed)
+  const start = situation === CLUSTER ? startCluster : startBalancer
   const clock = new PacedClock()
   const stops: (() => unknown)[] = []
   const stage: Stage = {
@@ -53,7 +63,7 @@ export async function run(
       }
       const ports: number[] = []
       while (ports.length < (situation.fronts ?? 1)) {
-        ports.push(await startBalancer(contender, servers, stage))
+        ports.push(await start(contender, servers, stage))
       }
       fronts.push(ports)
     }
@@ -62,7 +72,8 @@ export async function run(
     return await send(situation, requests, clients, clock)
   } finally {
     clock.stop()
-    await Promise.all(stops.toReversed().map((stop) => stop()))
+    // Clients first and servers last, so that nothing sees a failure.
+    for (const stop of stops.toReversed()) await stop()
     rmSync(stage.folder, { recursive: true, force: true })
   }
 }
