@@ -136,7 +136,13 @@ export class ClusterView {
       .slice(0, DECISIONS_MAX)
     const moves = memories.flatMap(([, memory]) => memory.lastMove ?? [])
     const lastMove = moves.sort((a, b) => b.toEpoch - a.toEpoch)[0]
-    return { ...info, ...(decision && { decision, earlier }), ...(lastMove && { lastMove }) }
+    const caution = memories.find(([, memory]) => memory.info === info)?.[1].caution
+    return {
+      ...info,
+      ...(decision && { decision, earlier }),
+      ...(lastMove && { lastMove }),
+      ...(caution && { caution }),
+    }
   }
 
   /** Sends the call to any node, because all of them share the store and know the workers. */

@@ -4,7 +4,7 @@ import { formatWorkerId } from '../base/identity.ts'
 import { moduleName } from '../config/module-name.ts'
 import { urlsOf } from '../config/routes.ts'
 import type { Route } from '../config/schema.ts'
-import type { CandidateCost, Decision } from '../placement/types.ts'
+import type { CandidateCost, Caution, Decision } from '../placement/types.ts'
 import type {
   MoveReport,
   NodeStatusInfo,
@@ -150,11 +150,19 @@ export function explainText(detail: WorkerDetail): string {
   const lines = [`${formatWorkerId(detail)} lives on ${node} under epoch ${epoch}`]
   if (standby) lines.push(`its standby is on ${standby}`)
   if (cannotMove) lines.push(`it cannot move now: ${harmless(cannotMove)}`)
+  if (detail.caution) lines.push(cautionLine(node, detail.caution))
   for (const one of traffic ?? []) lines.push(trafficLine(one))
   lines.push('', ...(decision ? decisionLines(decision) : ['no decision about it is recorded']))
   for (const one of earlier) lines.push('', ...decisionLines(one, 'before'))
   if (lastMove) lines.push('', 'last move', moveText(lastMove))
   return lines.join('\n')
+}
+
+function cautionLine(node: string, { times, peers, ageMs, promised, brought }: Caution): string {
+  const part = (fraction: number): string => `${Math.round(100 * Math.max(0, fraction))}%`
+  const moves = `its moves to ${peers.join(', ')} should have narrowed it by ${part(promised)} of a node`
+  const found = `and narrowed it by ${part(brought)} (${age(ageMs)} ago)`
+  return `${node} is careful and needs ${times} times the usual difference in load: ${moves}, ${found}`
 }
 
 function trafficLine(traffic: WorkerTraffic): string {

@@ -109,7 +109,10 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
       resolve: (id, suspect) => ownership.resolve(id, suspect),
       list: (page) => listKeys({ store, classes: classes() }, page),
       printed: (lines) => printed.add(lines),
-      reserve: (host, id, _from, stateBytes) => admission.reserve(host, id, stateBytes),
+      reserve: (host, id, from, stateBytes) => {
+        balancer.coming(id, from)
+        return admission.reserve(host, id, stateBytes)
+      },
       arrived: (host, id, epoch) => open.opened(host, id, epoch),
       claimed: (host, workers) => {
         const decision = placer.decidedByFront(workers[0]!.id)

@@ -192,7 +192,10 @@ function info(deps: RpcDeps, { id, epoch, host }: OpenEntry): WorkerInfo {
 
 function recall(deps: RpcDeps, id: WorkerId): Rpc['recall']['result'] {
   const entry = deps.open.get(id)
-  return { ...deps.placer.recall(id), ...(entry && { info: info(deps, entry) }) }
+  const recalled = deps.placer.recall(id)
+  if (!entry) return recalled
+  const { caution } = deps.balancer
+  return { ...recalled, info: info(deps, entry), ...(caution && { caution }) }
 }
 
 /** Returns the node that owns the worker, after that node has opened it. */

@@ -31,6 +31,16 @@ const UTILISATION_KNEE = 8
 /** An old load report keeps `exp(-age / NEWS_TAU_MS)` of its difference from the mean. */
 export const NEWS_TAU_MS = 5_000
 
+export const NO_DEMAND: Required<Demand> = {
+  cpu: 0,
+  loop: 0,
+  memoryBytes: 0,
+  requests: 0,
+  connections: 0,
+  ioBytesPerSecond: 0,
+  workers: 0,
+}
+
 /** Assumed demand of one request in flight, whose size is unknown when it is placed. */
 export const REQUEST_DEMAND: Demand = {
   cpu: 0.05,
@@ -97,6 +107,48 @@ export function machineCost(load: LoadVector, nMachines: number, scale = SCALE_M
     price(base, load.ioBytesPerSecond, IO_BYTES_PER_SECOND_MAX) +
     price(base, load.workers, scale.workers / WORKERS_FULLEST)
   )
+}
+
+/** The resources that a move takes from one machine to another. `work` is the CPU and the event loop together. */
+export type Resource = 'work' | 'memory' | 'connections' | 'io' | 'workers'
+
+/** What a machine uses of a resource, what `demand` needs of it, and its capacity: one row for each price. */
+export function usageOf(
+  resource: Resource,
+  load: LoadVector,
+  demand: Demand,
+  scale: Scale,
+): (readonly [used: number, needed: number, capacity: number])[] {
+  switch (resource) {
+    case 'work':
+      return [
+        [load.cpu, demand.cpu, load.cpuCapacity],
+        [load.loop, demand.loop ?? 0, 1],
+      ]
+    case 'memory':
+      return [[load.memoryBytes, demand.memoryBytes, load.memoryBytesMax]]
+    case 'connections':
+      return [[load.connections, demand.connections, load.connectionsMax]]
+    case 'io':
+      return [[load.ioBytesPerSecond, demand.ioBytesPerSecond ?? 0, IO_BYTES_PER_SECOND_MAX]]
+    case 'workers':
+      return [[load.workers, demand.workers, scale.workers / WORKERS_FULLEST]]
+  }
+}
+
+/** The demands together. */
+export function totalDemand(demands: Iterable<Demand>): Required<Demand> {
+  const total = { ...NO_DEMAND }
+  for (const demand of demands) {
+    total.cpu += demand.cpu
+    total.loop += demand.loop ?? 0
+    total.memoryBytes += demand.memoryBytes
+    total.requests += demand.requests
+    total.connections += demand.connections
+    total.ioBytesPerSecond += demand.ioBytesPerSecond ?? 0
+    total.workers += demand.workers
+  }
+  return total
 }
 
 /** Returns `load` plus `times` × `demand`. A negative `times` subtracts. */

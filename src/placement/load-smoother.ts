@@ -1,17 +1,10 @@
 /**
- * Smooths the load of a node into two values. The value for other nodes rises fast and falls slowly, and
- * includes recently arrived workers. The value for the node's own decisions rises slowly and falls fast. A
- * move must gain more than the gap between them, so a short peak neither attracts nor drives away workers.
- *
- * MOSIX keeps the same two values, but there the newest sample counts fully in one direction. With random
- * requests that makes the gap so large that loads stay unequal by a third (`aries simulate --scenario
- * scaling`). Here the newest sample counts half.
+ * Smooths the load of a node. It rises fast and falls slowly, so that a short lull attracts no work. The value for other
+ * nodes includes recently arrived workers, as in MOSIX.
  */
 
-/** Weight of the newest sample in the load that other nodes receive. */
-const REPORTED_WEIGHTS = { rise: 0.5, fall: 0.25 }
-/** Weight of the newest sample in the load for the node's own decisions. */
-const LOCAL_WEIGHTS = { rise: 0.25, fall: 0.5 }
+/** Weight of the newest sample. */
+const WEIGHTS = { rise: 0.5, fall: 0.25 }
 /** Expected load of new workers is added for about this long, until measurements include it. */
 const ARRIVAL_FADE_MS = 2_000
 
@@ -24,7 +17,6 @@ export interface MeasuredLoad {
 }
 
 export class LoadSmoother {
-  #reported: MeasuredLoad | undefined
   #local: MeasuredLoad | undefined
   #arrivedCpu = 0
 
@@ -35,24 +27,18 @@ export class LoadSmoother {
 
   /** Adds a measurement over the last `elapsedMs`. */
   sample(now: MeasuredLoad, elapsedMs: number): { reported: MeasuredLoad; local: MeasuredLoad } {
-    const reported = smooth(this.#reported, now, REPORTED_WEIGHTS)
-    const local = smooth(this.#local, now, LOCAL_WEIGHTS)
-    this.#reported = reported
+    const local = smooth(this.#local, now)
     this.#local = local
     this.#arrivedCpu *= Math.exp(-elapsedMs / ARRIVAL_FADE_MS)
-    return { reported: { ...reported, cpu: reported.cpu + this.#arrivedCpu }, local }
+    return { reported: { ...local, cpu: local.cpu + this.#arrivedCpu }, local }
   }
 }
 
-function smooth(
-  before: MeasuredLoad | undefined,
-  now: MeasuredLoad,
-  weight: { rise: number; fall: number },
-): MeasuredLoad {
+function smooth(before: MeasuredLoad | undefined, now: MeasuredLoad): MeasuredLoad {
   if (!before) return now
   const mixed = (name: keyof MeasuredLoad): number => {
     const change = now[name] - before[name]
-    return before[name] + change * (change > 0 ? weight.rise : weight.fall)
+    return before[name] + change * (change > 0 ? WEIGHTS.rise : WEIGHTS.fall)
   }
   return {
     cpu: mixed('cpu'),

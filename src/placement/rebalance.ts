@@ -1,262 +1,360 @@
 /**
  * Decides which workers to move, and where. Each node decides for itself once a round.
  *
- * A worker moves when the cost that it removes here exceeds the cost that it adds there, by at least the
- * hysteresis and the cost of the move. A node only has old load reports, and all nodes decide at the same
- * time. To avoid overshooting, a node does not make every move that looks right:
+ * Every move must remove more cost here than it adds there (`cost.ts`, `affinity.ts`). But all nodes decide at the same
+ * time and on old reports, so a node does not make every move that pays. It makes, in this order:
  *
- * - It compares itself with k random peers only. For each of them it computes the `m` moves after which
- *   another one would not pay, and proposes `m / (k + 1)` of them. About k nodes look at the same peer in
- *   a round, so a new node fills up in a few rounds and is not flooded in one. Workers that must not be
- *   here any more move at once.
- * - It rounds fractions of a move at random. When many nodes each want to send a third of a worker, about
- *   a third of them send one.
- * - A worker stays at least as long as its move takes. Moves in progress count on both sides.
+ * 1. Moves to a node that the worker prefers, and of workers that must not be here any more.
+ * 2. Moves that hand over its shares (`shares.ts`) of work, memory, connections and I/O, each with the workers that use
+ *    mostly that resource, the largest first. So few moves have a large effect.
+ * 3. Moves that hand over its share of the number of workers, with those that use least. A number never sends work to a
+ *    busier node.
  *
- * Both costs include the placement preferences of the worker (`affinity.ts`). Besides the random peers, one
- * node that a worker prefers is compared too.
+ * The hysteresis decides whether a peer gets its share. Then it gets all of it, which leaves the two far from the next move.
  */
 
 import { type Random, sample } from '../base/world.ts'
-import type { LoadVector } from '../gossip/types.ts'
-import { placeCost, preferredNodes } from './affinity.ts'
+import { preferredNodes } from './affinity.ts'
 import {
   costBase,
   discounted,
-  type MeanLoad,
-  machineCost,
   meanLoad,
-  scaleOf,
-  withDemand,
+  NO_DEMAND,
+  type Resource,
+  totalDemand,
+  usageOf,
 } from './cost.ts'
-import { USHER } from './limits.ts'
-import type { Affinity, Candidate, CandidateCost, Demand, Movable, MoveProposal } from './types.ts'
+import { expectedMoveMs, isMisplaced, PAYBACK_MS, Plan } from './plan.ts'
+import { sharesOf } from './shares.ts'
+import type { Demand, Movable, MoveProposal, Peer } from './types.ts'
 
-/** Least duration of a move, and its copy rate. They determine its cost and the least stay of a worker. */
-const MOVE_MS_MIN = 20
-const MOVE_BYTES_PER_MS = 100_000
-/** A move must have paid for itself within this time. */
-const PAYBACK_MS = 30_000
 /** Most workers to consider in one round, to limit the computation. */
 const CONSIDERED_MAX = 4_096
+/** Most random peers to compare in one round. */
+export const COMPARED_MAX = 32
+/** About this many rounds pass before the reports show a move. What would be repeated in each is divided by it. */
+const ROUNDS_UNSEEN = 2
+/** Times the usual difference (`leastGap`) that is needed between saturated nodes, */
+const SATURATED_TIMES = 5
+/** in the number of workers, which matters only when idle ones wake up, */
+const NUMBER_TIMES = 2
+/** and to send a worker back to where it has just come from. */
+const RETURN_TIMES = 8
+const USED: readonly Resource[] = ['work', 'memory', 'connections', 'io']
 
 export interface RebalanceOptions {
   readonly random: Random
-  /** Number of random peers to compare in a round. */
-  readonly sample: number
   readonly nMachines: number
-  /** Least fraction of the removed cost that a move must save between two machines, see `leastSaving`. */
+  /** Least fraction of the removed cost that a move must save between two machines, see `leastGap`. */
   readonly hysteresis: number
+  /** How many times the usual difference in work a move needs, see `Promises`. Default 1. */
+  readonly caution?: number
   /** Most moves proposed in a round, over all peers. */
   readonly movesMax: number
   /** Least time that a worker stays after it was opened here. */
   readonly residencyMsMin: number
 }
 
-/** Expected duration of moving a worker of that size, in milliseconds. */
-export function expectedMoveMs(stateBytes: number): number {
-  return MOVE_MS_MIN + stateBytes / MOVE_BYTES_PER_MS
-}
-
 /**
- * Returns the proposals of one round. `self`: the exact load of this node, without the workers that are
- * moving out. `peers`: the nodes that may receive work, without those that a move is in progress to; their
- * `sentSince` counts the workers sent since their last load report. `workers`: the workers on this node.
+ * Returns the proposals of one round, the most useful first. `self`, `peers`: this node and those that may receive
+ * work, with their loads after all moves that this node has begun. `workers`: the workers that are staying here.
  */
 export function proposeMoves(
-  self: Candidate,
-  peers: readonly Candidate[],
+  self: Peer,
+  peers: readonly Peer[],
   workers: readonly Movable[],
   options: RebalanceOptions,
 ): MoveProposal[] {
-  const loads = [self.load, ...peers.map((peer) => peer.load)]
-  const scale = scaleOf(loads)
-  const context: RoundContext = {
-    self,
-    mean: meanLoad(loads)!,
-    cost: (load) => machineCost(load, options.nMachines, scale),
-    options,
+  const movable = workers.filter((worker) => isMovable(worker, self.id, options))
+  const considered = sample(options.random, movable, CONSIDERED_MAX)
+  const mean = meanLoad([self, ...peers].map(({ load }) => load))!
+  const compared = choosePeers(self, peers, considered, options).map((peer) => ({
+    ...peer,
+    load: discounted(peer.load, peer.loadAgeMs, mean),
+  }))
+  const plan = new Plan(self, compared, options)
+  // In a large cluster, other nodes look at a peer in each round, and they do not know what the last ones sent.
+  const round = { plan, options, part: compared.length < peers.length ? 1 / ROUNDS_UNSEEN : 1 }
+  followPreferences(round, considered)
+  const users = Map.groupBy(considered, ({ demand }) => dearestOf(plan, demand))
+  const lightest = lightestFirst(plan, considered)
+  evenOutWork(round, users.get('work') ?? [], lightest)
+  for (const resource of USED) {
+    if (resource !== 'work') evenOutUse(round, resource, users.get(resource) ?? [])
   }
-  let selfLoad = self.load
-  let remaining = busiestFirst(
-    workers.filter((worker) => isMovable(worker, self.id, options)).slice(0, CONSIDERED_MAX),
-    options,
-  )
-  const comparedPeers = choosePeers(self, peers, remaining, options)
-  const proposals: MoveProposal[] = []
-  for (const peer of comparedPeers) {
-    const moves = profitableMovesTo(peer, selfLoad, remaining, context)
-    const required = moves.filter(({ worker }) => isMisplaced(worker.affinity, self.id))
-    const optional = moves.filter((move) => !required.includes(move))
-    const count = share(optional.length, comparedPeers.length, options.random)
-    const chosen = [...required, ...optional.slice(0, count)].slice(
-      0,
-      options.movesMax - proposals.length,
-    )
-    for (const { worker, costRemoved, costAdded } of chosen) {
-      const costs = costsOf(worker, comparedPeers, context)
-      proposals.push({ worker: worker.id, to: peer.id, costRemoved, costAdded, costs })
-      selfLoad = withDemand(selfLoad, worker.demand, -1)
-    }
-    const movedIds = new Set(proposals.map((proposal) => proposal.worker))
-    remaining = remaining.filter((worker) => !movedIds.has(worker.id))
-  }
-  return proposals
+  evenOutNumber(round, lightest)
+  return plan.proposals
+}
+
+interface RoundContext {
+  readonly plan: Plan
+  readonly options: RebalanceOptions
+  /** The part of its shares that the node hands over in this round. */
+  readonly part: number
 }
 
 /** Returns some random peers, and one that a worker prefers. */
 function choosePeers(
-  self: Candidate,
-  peers: readonly Candidate[],
+  self: Peer,
+  peers: readonly Peer[],
   workers: readonly Movable[],
-  options: RebalanceOptions,
-): Candidate[] {
-  const sampled = sample(options.random, peers, options.sample)
+  { random }: RebalanceOptions,
+): Peer[] {
+  const sampled = sample(random, peers, COMPARED_MAX)
   const preferred = new Set<string>()
   for (const { affinity } of workers) {
     const nodes = preferredNodes(affinity)
     if (!nodes.includes(self.id)) for (const node of nodes) preferred.add(node)
   }
   const others = peers.filter((peer) => preferred.has(peer.id) && !sampled.includes(peer))
-  return [...sampled, ...sample(options.random, others, 1)]
+  return [...sampled, ...sample(random, others, 1)]
 }
 
 function isMovable(worker: Movable, self: string, options: RebalanceOptions): boolean {
   if (worker.cannotMove !== undefined) return false
-  if (worker.stays && !isMisplaced(worker.affinity, self)) return false
+  if (worker.stays && !isMisplaced(worker, self)) return false
   return worker.ageMs >= Math.max(options.residencyMsMin, expectedMoveMs(worker.stateBytes))
 }
 
-/** Whether the worker must not be here any more, because the configuration has changed. */
-function isMisplaced(affinity: Affinity | undefined, self: string): boolean {
-  return affinity?.whyNot?.(self) !== undefined
-}
-
-/**
- * Sorts workers by CPU usage, highest first, so that few moves have a large effect. That of a worker counts fully
- * after `PAYBACK_MS`: otherwise the same few busy workers would keep moving around.
- */
-function busiestFirst(workers: readonly Movable[], options: RebalanceOptions): Movable[] {
-  const rank = ({ demand, ageMs }: Movable): number =>
-    Math.round(demand.cpu * 1_000 * Math.min(1, ageMs / PAYBACK_MS))
-  return sample(options.random, workers, workers.length).sort((a, b) => rank(b) - rank(a))
-}
-
-interface RoundContext {
-  readonly self: Candidate
-  readonly mean: MeanLoad
-  readonly cost: (load: LoadVector) => number
-  readonly options: RebalanceOptions
-}
-
-interface ProfitableMove {
-  readonly worker: Movable
-  readonly costRemoved: number
-  readonly costAdded: number
-}
-
-/** Returns the moves to `peer` up to the point where another one would not pay. */
-function profitableMovesTo(
-  peer: Candidate,
-  from: LoadVector,
-  workers: readonly Movable[],
-  { self, mean, cost, options }: RoundContext,
-): ProfitableMove[] {
-  const { nMachines } = options
-  const saving = leastSaving(options)
-  const moves: ProfitableMove[] = []
-  /** Classes with a move in this list whose workers should be apart. A second move would need new counts. */
-  const spread = new Set<string>()
-  let selfLoad = from
-  let peerLoad = withSent(discounted(peer.load, peer.loadAgeMs, mean), peer.sentSince, workers)
+function followPreferences({ plan, options }: RoundContext, workers: readonly Movable[]): void {
+  const saving = leastSaving(leastGap(options), options)
   for (const worker of workers) {
-    const { affinity, demand } = worker
-    const selfWithout = withDemand(selfLoad, demand, -1)
-    const peerWith = withDemand(peerLoad, demand)
-    if (!hasRoom(peerWith) || affinity?.whyNot?.(peer.id) !== undefined) continue
-    if (affinity?.others && spread.has(classOf(worker))) continue
-    const costRemoved = cost(selfLoad) - cost(selfWithout) + costToStay(affinity, self, nMachines)
-    const costAdded = cost(peerWith) - cost(peerLoad) + placeCost(affinity, peer, nMachines)
-    const moveShare = expectedMoveMs(worker.stateBytes) / PAYBACK_MS
-    if (costRemoved - costAdded <= costRemoved * (saving + moveShare)) continue
-    moves.push({ worker, costRemoved, costAdded })
-    if (affinity?.others) spread.add(classOf(worker))
-    selfLoad = selfWithout
-    peerLoad = peerWith
+    if (!worker.affinity || !plan.isOpenTo(worker)) continue
+    const mustLeave = isMisplaced(worker, plan.self.id)
+    // Two workers that talk to each other would otherwise change places in every round.
+    if (!mustLeave && options.random.next() * ROUNDS_UNSEEN >= 1) continue
+    const here = mustLeave ? Number.POSITIVE_INFINITY : plan.placeCost(worker, plan.self)
+    const better = plan.peers.filter((peer) => plan.placeCost(worker, peer) < here)
+    const peer = sample(options.random, better, better.length).find((one) =>
+      savesEitherWay(plan, worker, one, saving),
+    )
+    if (peer) plan.add(worker, peer)
   }
-  return moves
+}
+
+/** `users`: the workers whose dearest resource is work. `lightest`: all, as `evenOutNumber` will take them. */
+function evenOutWork(
+  round: RoundContext,
+  users: readonly Movable[],
+  lightest: readonly Movable[],
+): void {
+  const { plan, options } = round
+  const offer = offerOf(round, 'work', users)
+  const { owed, size } = offer
+  if (owed.size === 0) return
+  // The workers that will leave for their number take some work along.
+  const leaving = sum(numberOffer(round, lightest).owed.values()) * plan.self.load.workers
+  const along = sum(lightest.slice(0, leaving).map(size))
+  const kept = Math.max(0, 1 - along / sum(owed.values()))
+  for (const [peer, share] of owed) owed.set(peer, share * kept)
+  handOver(round, offer, (worker, peer, fits) => {
+    if (isHastyReturn(round, worker, peer) || plan.fillsLoop(worker, peer)) return false
+    const saving = leastSaving(neededLead('work', peer, options), options)
+    if (!plan.pays(worker, peer, fits ? undefined : saving, uncounted(worker))) return false
+    return !isSlight(round, worker) || plan.pays(worker, peer, saving)
+  })
+}
+
+/** A difference in memory, connections or I/O slows nothing down yet, so each move must save the hysteresis. */
+function evenOutUse(round: RoundContext, resource: Resource, users: readonly Movable[]): void {
+  const { plan, options } = round
+  const saving = leastSaving(leastGap(options), options)
+  handOver(
+    round,
+    offerOf(round, resource, users),
+    (worker, peer) => isWelcome(worker, peer) && savesEitherWay(plan, worker, peer, saving),
+  )
+}
+
+function evenOutNumber(round: RoundContext, lightest: readonly Movable[]): void {
+  const { plan, options } = round
+  const saving = leastSaving(leastGap(options), options)
+  const staysLessBusy = ({ demand }: Movable, peer: Peer): boolean => {
+    const { height, rise } = plan.level('work', plan.self, demand)
+    const added = totalDemand([demand, peer.doubt ?? NO_DEMAND])
+    return plan.level('work', peer, demand, added).height <= height - rise
+  }
+  handOver(
+    round,
+    numberOffer(round, lightest),
+    (worker, peer, fits) =>
+      isWelcome(worker, peer) &&
+      plan.pays(worker, peer, fits ? undefined : saving) &&
+      (isSlight(round, worker) || staysLessBusy(worker, peer)),
+  )
+}
+
+/** Whether the move pays with and without the price of the number of workers. */
+function savesEitherWay(plan: Plan, worker: Movable, peer: Peer, saving: number): boolean {
+  return plan.pays(worker, peer, saving) && plan.pays(worker, peer, 0, uncounted(worker))
+}
+
+/** Whether even a node full of such workers would not be busier than an empty one by the hysteresis. */
+function isSlight({ plan, options }: RoundContext, { demand }: Movable): boolean {
+  return sizeOf(plan, 'work', demand) * plan.pricing.scale.workers <= leastGap(options)
+}
+
+/** A peer that has just given work away would do so again, so it gets work only for the sake of work. */
+function isWelcome({ cameFrom, demand }: Movable, peer: Peer): boolean {
+  return cameFrom !== peer.id && !(peer.hasSent && demand.cpu > 0)
+}
+
+/** Whether the worker would go back to where it has just come from, although that node is not far less busy. */
+function isHastyReturn({ plan, options }: RoundContext, worker: Movable, peer: Peer): boolean {
+  if (worker.cameFrom !== peer.id) return false
+  const height = (node: Peer): number => plan.level('work', node, worker.demand).height
+  return height(plan.self) - height(peer) <= RETURN_TIMES * leastGap(options)
+}
+
+/** By how much less the resource must cost on the peer, as a fraction of a node. */
+function neededLead(resource: Resource, peer: Peer, options: RebalanceOptions): number {
+  const gap = leastGap(options)
+  if (resource === 'workers') return gap * NUMBER_TIMES
+  return gap * Math.max(options.caution ?? 1, peer.isSaturated ? SATURATED_TIMES : 1)
+}
+
+/** What this node owes of a resource, and the workers to pay with. */
+interface Offer {
+  /** By peer, in the unit of `size`. */
+  readonly owed: Map<Peer, number>
+  readonly size: (worker: Movable) => number
+  /** The first choice first. */
+  readonly workers: readonly Movable[]
+}
+
+function offerOf(round: RoundContext, resource: Resource, users: readonly Movable[]): Offer {
+  const total = totalDemand(users.map(({ demand }) => demand))
+  const whole = sizeOf(round.plan, resource, total)
+  const size = ({ demand }: Movable): number => sizeOf(round.plan, resource, demand) / whole
+  const owed = whole > 0 ? owedShares(round, resource, total) : new Map()
+  // A worker counts fully after `PAYBACK_MS`: otherwise the same few large workers would keep moving around.
+  return { owed, size, workers: sortedBy(users, (worker) => -size(worker) * maturity(worker)) }
+}
+
+function numberOffer(round: RoundContext, lightest: readonly Movable[]): Offer {
+  const all = { ...NO_DEMAND, workers: Math.max(1, round.plan.self.load.workers) }
+  return { owed: owedShares(round, 'workers', all), size: () => 1 / all.workers, workers: lightest }
+}
+
+/** The parts of `total` that this node owes to the peers that have enough of a lead, at least half of it beyond doubt. */
+function owedShares(
+  { plan, options, part }: RoundContext,
+  resource: Resource,
+  total: Demand,
+): Map<Peer, number> {
+  const own = plan.level(resource, plan.self, total)
+  const levels = plan.peers.map((peer) => plan.level(resource, peer, total))
+  const owed = new Map<Peer, number>()
+  for (const [i, share] of sharesOf(own, levels).entries()) {
+    const peer = plan.peers[i]!
+    if (share === 0 || peer.isBusy) continue
+    const lead = own.height - levels[i]!.height
+    const sureLead = own.height - plan.level(resource, peer, total, peer.doubt).height
+    const needed = neededLead(resource, peer, options)
+    if (lead > needed && sureLead > needed / 2) owed.set(peer, share * part)
+  }
+  return owed
+}
+
+/** Fills the shares with workers. `fits`: the worker is no larger than what the peer is still owed. */
+function handOver(
+  { plan, options: { random } }: RoundContext,
+  { owed, size, workers }: Offer,
+  allows: (worker: Movable, peer: Peer, fits: boolean) => boolean,
+): void {
+  if (owed.size === 0) return
+  const takers = (worker: Movable, fits: boolean): Peer[] => {
+    if (!plan.isOpenTo(worker)) return []
+    const least = fits ? size(worker) : 0
+    return [...owed.keys()].filter((peer) => owed.get(peer)! > least && allows(worker, peer, fits))
+  }
+  const send = (worker: Movable, peers: readonly Peer[]): void => {
+    // By chance, or all nodes would send their first worker to the same peer.
+    const peer = drawn(peers, (one) => owed.get(one)!, random)
+    plan.add(worker, peer)
+    owed.set(peer, owed.get(peer)! - size(worker))
+  }
+  for (const worker of workers) {
+    const peers = takers(worker, true)
+    if (peers.length > 0) send(worker, peers)
+  }
+  // No share has room for another worker. When many nodes each owe a third of one, about a third of them send one.
+  for (const worker of sortedBy(workers, size)) {
+    const peers = takers(worker, false)
+    if (peers.length === 0) continue
+    if (!roundsUp(sum(owed.values()) / size(worker), random)) return
+    send(worker, peers)
+  }
+}
+
+/** Draws one of the items, each with a chance in proportion to its weight. */
+function drawn<T>(items: readonly T[], weight: (item: T) => number, random: Random): T {
+  let rank = random.next() * sum(items.map(weight))
+  for (const item of items) {
+    rank -= weight(item)
+    if (rank <= 0) return item
+  }
+  return items[0]!
+}
+
+function roundsUp(workers: number, random: Random): boolean {
+  return workers >= 1 || random.next() * ROUNDS_UNSEEN < workers
+}
+
+/** The fraction of this node's resource that the demand needs. */
+function sizeOf(plan: Plan, resource: Resource, demand: Demand): number {
+  const usage = usageOf(resource, plan.self.load, demand, plan.pricing.scale)
+  return Math.max(...usage.map(([, needed, capacity]) => needed / capacity))
+}
+
+/** The resource for which the demand pays most here. Undefined: it uses none. */
+function dearestOf(plan: Plan, demand: Demand): Resource | undefined {
+  const heights = USED.map((resource) => plan.level(resource, plan.self, demand).height)
+  const most = Math.max(...heights)
+  return Number.isFinite(most) ? USED[heights.indexOf(most)] : undefined
+}
+
+/** Among workers that do no work, those that have been here for a while come first. */
+function lightestFirst(plan: Plan, workers: readonly Movable[]): Movable[] {
+  const settled = sortedBy(workers, (worker) => -maturity(worker))
+  return sortedBy(settled, ({ demand }) => sizeOf(plan, 'work', demand))
+}
+
+function maturity({ ageMs }: Movable): number {
+  return Math.min(1, ageMs / PAYBACK_MS)
+}
+
+/** The demand of the worker if the number of workers had no price. */
+function uncounted({ demand }: Movable): Demand {
+  return { ...demand, workers: 0 }
 }
 
 /**
- * Least fraction of the removed cost that a move must save.
- *
- * The hysteresis is this fraction in a cluster of 2 machines. With more machines, the cost rises more steeply
- * with the load (`costBase`), so the same difference in load saves a larger fraction of it. The fraction grows
- * accordingly: a move is worth the same difference in load in clusters of every size. With a hysteresis of
- * 0.04, that is 6 % of the capacity.
+ * The difference in load, as a fraction of a node, at which a move between two machines saves the fraction
+ * `hysteresis` of its cost: 6 % for 0.04.
  */
-function leastSaving({ hysteresis, nMachines }: RebalanceOptions): number {
-  if (hysteresis >= 1) return hysteresis
-  return 1 - (1 - hysteresis) ** Math.log2(costBase(nMachines))
+export function leastGap({ hysteresis }: Pick<RebalanceOptions, 'hysteresis'>): number {
+  return hysteresis >= 1 ? Number.POSITIVE_INFINITY : -Math.log2(1 - hysteresis)
 }
 
-/** The cost of staying here. It exceeds that of any machine when the worker must leave. */
-function costToStay(affinity: Affinity | undefined, self: Candidate, nMachines: number): number {
-  const misplaced = isMisplaced(affinity, self.id) ? 2 * costBase(nMachines) : 0
-  return misplaced + placeCost(affinity, self, nMachines)
+/**
+ * The fraction of the removed cost that a move saves at that difference in load. With more machines the cost rises more
+ * steeply (`costBase`), so the fraction is larger.
+ */
+function leastSaving(gap: number, { nMachines }: RebalanceOptions): number {
+  return 1 - costBase(nMachines) ** -gap
 }
 
-/** The costs of all compared nodes for the worker, this node first, to explain the decision. */
-function costsOf(
-  { affinity, demand }: Movable,
-  comparedPeers: readonly Candidate[],
-  { self, mean, cost, options }: RoundContext,
-): CandidateCost[] {
-  const { nMachines } = options
-  const entry = (candidate: Candidate, marginal: number): CandidateCost => {
-    const place = placeCost(affinity, candidate, nMachines)
-    const { id, load, loadAgeMs } = candidate
-    return { id, cost: cost(load), marginal, ...(place > 0 && { place }), loadAgeMs }
-  }
-  const without = withDemand(self.load, demand, -1)
-  const costs = [entry(self, cost(self.load) - cost(without))]
-  for (const peer of comparedPeers) {
-    const peerLoad = discounted(peer.load, peer.loadAgeMs, mean)
-    const peerWith = withDemand(peerLoad, demand)
-    const why = affinity?.whyNot?.(peer.id) ?? (hasRoom(peerWith) ? undefined : 'no memory')
-    const marginal = cost(peerWith) - cost(peerLoad)
-    costs.push({ ...entry(peer, marginal), ...(why !== undefined && { excluded: why }) })
-  }
-  return costs
+/** A stable sort that computes each rank once. */
+function sortedBy<T>(items: readonly T[], rank: (item: T) => number): T[] {
+  return items
+    .map((item) => ({ item, rank: rank(item) }))
+    .sort((a, b) => a.rank - b.rank)
+    .map(({ item }) => item)
 }
 
-function classOf({ id }: Movable): string {
-  return id.slice(0, id.indexOf('/'))
-}
-
-/** Whether its memory is below the mark that ushering aims at. With a higher one, workers would go back and forth. */
-function hasRoom(load: LoadVector): boolean {
-  return load.memoryBytes <= USHER.below * load.memoryBytesMax
-}
-
-/** Adds the workers that the load report does not include yet, as average workers of this node. */
-function withSent(load: LoadVector, sent: number, workers: readonly Movable[]): LoadVector {
-  if (sent === 0 || workers.length === 0) return load
-  const total = { cpu: 0, loop: 0, memoryBytes: 0, requests: 0, connections: 0, workers: 0 }
-  for (const { demand } of workers) {
-    total.cpu += demand.cpu
-    total.loop += demand.loop ?? 0
-    total.memoryBytes += demand.memoryBytes
-    total.requests += demand.requests
-    total.connections += demand.connections
-    total.workers += demand.workers
-  }
-  return withDemand(load, total satisfies Demand, sent / workers.length)
-}
-
-/** `moves / (peers + 1)`, rounded up or down at random. */
-function share(moves: number, peers: number, random: Random): number {
-  const exact = moves / (peers + 1)
-  const whole = Math.floor(exact)
-  return whole + (random.next() < exact - whole ? 1 : 0)
+function sum(values: Iterable<number>): number {
+  let total = 0
+  for (const value of values) total += value
+  return total
 }

@@ -10,6 +10,18 @@ export interface Candidate {
   readonly sentSince: number
 }
 
+/** A node that this one compares itself with in a round of rebalancing. */
+export interface Peer extends Omit<Candidate, 'sentSince'> {
+  /** How much of its lead over this node may be noise. Absent: the loads are exact. */
+  readonly doubt?: Demand
+  /** It has more work than its CPU can do, and so has this node. Its CPU figures are then made up, see `Outlook`. */
+  readonly isSaturated?: boolean
+  /** It has recently sent workers here. */
+  readonly hasSent?: boolean
+  /** Moves to it are under way. It counts for the mean, but gets no further workers. */
+  readonly isBusy?: boolean
+}
+
 /** The expected resource usage of work to place. */
 export interface Demand {
   readonly cpu: number
@@ -32,6 +44,8 @@ export interface Movable {
   readonly stateBytes: number
   /** Time since it was opened on this node. */
   readonly ageMs: number
+  /** The node that it has recently come from. */
+  readonly cameFrom?: string | undefined
   /** Why it cannot move now; undefined if it can. */
   readonly cannotMove?: string
   /** It is not moved for balance, see `stay` of a class. */
@@ -44,6 +58,7 @@ export interface Movable {
 export interface MoveProposal {
   readonly worker: string
   readonly to: string
+  readonly demand: Demand
   /** Cost that the move removes here and adds there. */
   readonly costRemoved: number
   readonly costAdded: number
@@ -82,6 +97,18 @@ export interface Decision {
   readonly chosen: string | undefined
   /** Why the decision was not carried out: the move was refused or aborted. */
   readonly failure?: string
+}
+
+/** Why a node moves workers only for a larger gain than usual. */
+export interface Caution {
+  /** How many times the usual difference in load a move needs. */
+  readonly times: number
+  /** The targets of the last moves that disappointed, and how long ago that was found. */
+  readonly peers: readonly string[]
+  readonly ageMs: number
+  /** By how much these moves should have narrowed the difference in load, and did, as fractions of a node. */
+  readonly promised: number
+  readonly brought: number
 }
 
 /** The traffic between a worker and its peers on some nodes. */

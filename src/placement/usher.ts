@@ -5,8 +5,8 @@
  * cluster", 1998.
  */
 import type { LoadVector } from '../gossip/types.ts'
-import { machineCost, marginalCost, scaleOf, withDemand } from './cost.ts'
-import type { Candidate, CandidateCost, Movable, MoveProposal } from './types.ts'
+import { machineCost, scaleOf, withDemand } from './cost.ts'
+import type { CandidateCost, Movable, MoveProposal, Peer } from './types.ts'
 
 /** Most nodes that the record of a decision lists besides this one. */
 const LISTED_PEERS_MAX = 8
@@ -21,8 +21,8 @@ interface UsherOptions {
 
 /** The moves that bring the memory of this node below the mark. `self`: without the workers that are moving out. */
 export function proposeUsher(
-  self: Candidate,
-  peers: readonly Candidate[],
+  self: Peer,
+  peers: readonly Peer[],
   workers: readonly Movable[],
   options: UsherOptions,
 ): MoveProposal[] {
@@ -47,16 +47,17 @@ export function proposeUsher(
   return proposals
 }
 
-type Room = ReadonlyMap<Candidate, number>
+type Room = ReadonlyMap<Peer, number>
 
-function proposal(worker: Movable, self: Candidate, to: Candidate, room: Room): MoveProposal {
+function proposal(worker: Movable, self: Peer, to: Peer, room: Room): MoveProposal {
   const peers = [...room.keys()]
   const nMachines = peers.length + 1
   const scale = scaleOf([self, ...peers].map(({ load }) => load))
   const cost = (load: LoadVector): number => machineCost(load, nMachines, scale)
+  const marginal = ({ load }: Peer): number => cost(withDemand(load, worker.demand)) - cost(load)
   const without = withDemand(self.load, worker.demand, -1)
   const costRemoved = cost(self.load) - cost(without)
-  const costAdded = marginalCost(to, worker.demand, nMachines, scale)
+  const costAdded = marginal(to)
   const { id, load, loadAgeMs } = self
   const costs: CandidateCost[] = [{ id, cost: cost(load), marginal: costRemoved, loadAgeMs }]
   // The target comes first, because only a few of many peers are listed.
@@ -65,26 +66,26 @@ function proposal(worker: Movable, self: Candidate, to: Candidate, room: Room): 
     costs.push({
       id: peer.id,
       cost: cost(peer.load),
-      marginal: marginalCost(peer, worker.demand, nMachines, scale),
+      marginal: marginal(peer),
       loadAgeMs: peer.loadAgeMs,
       ...(why !== undefined && { excluded: why }),
     })
   }
-  return { worker: worker.id, to: to.id, costRemoved, costAdded, costs }
+  return { worker: worker.id, to: to.id, demand: worker.demand, costRemoved, costAdded, costs }
 }
 
-function whyNot(worker: Movable, peer: Candidate, free: number): string | undefined {
+function whyNot(worker: Movable, peer: Peer, free: number): string | undefined {
   const fits = free >= worker.demand.memoryBytes
   return worker.affinity?.whyNot?.(peer.id) ?? (fits ? undefined : 'no memory')
 }
 
-function roomOf(peer: Candidate, options: UsherOptions): number {
+function roomOf(peer: Peer, options: UsherOptions): number {
   return options.below * peer.load.memoryBytesMax - peer.load.memoryBytes
 }
 
 /** Returns the peer with the least free memory that is sufficient. */
-function bestFit(room: Room, worker: Movable): Candidate | undefined {
-  let best: Candidate | undefined
+function bestFit(room: Room, worker: Movable): Peer | undefined {
+  let best: Peer | undefined
   for (const [peer, free] of room) {
     if (whyNot(worker, peer, free) !== undefined) continue
     if (best === undefined || free < room.get(best)!) best = peer

@@ -5,7 +5,7 @@
 
 import type { WorkerId } from '../base/identity.ts'
 import type { JoinedNode } from '../gossip/types.ts'
-import type { Decision } from '../placement/types.ts'
+import type { Caution, Decision } from '../placement/types.ts'
 import type { ChangedNotes, KnownNotes, NoteChange } from './front-notes.ts'
 import type { JobInfo, JobSpec, JobUsage } from './job.ts'
 import type { PrintedLine, PrintedQuery } from './printed.ts'
@@ -178,6 +178,8 @@ export interface WorkerDetail extends WorkerInfo {
   /** Earlier decisions, newest first. */
   readonly earlier?: readonly Decision[]
   readonly lastMove?: MoveReport
+  /** Its node moves workers only for a larger gain than usual, because moves have not helped. */
+  readonly caution?: Caution
 }
 
 export interface StayedWorker {
@@ -228,6 +230,7 @@ export interface Rpc
     result: {
       /** Set only by the node that has it open. */
       readonly info?: WorkerInfo
+      readonly caution?: Caution
       readonly decision?: Decision
       readonly earlier?: readonly Decision[]
       readonly lastMove?: MoveReport

@@ -3,13 +3,13 @@ import { LoadSmoother } from '../../src/placement/load-smoother.ts'
 
 const cpu = (value: number) => ({ cpu: value, loop: 0, requests: 0, ioBytesPerSecond: 0 })
 
-t.test('the reported load rises fast and falls slowly, the own estimate reversed', async (t) => {
+t.test('the load rises fast and falls slowly', async (t) => {
   const load = new LoadSmoother()
   load.sample(cpu(1), 250)
   const risen = load.sample(cpu(3), 250)
-  t.match([risen.reported.cpu, risen.local.cpu], [2, 1.5])
+  t.match([risen.reported.cpu, risen.local.cpu], [2, 2])
   const fallen = load.sample(cpu(1), 250)
-  t.match([fallen.reported.cpu, fallen.local.cpu], [1.75, 1.25])
+  t.match([fallen.reported.cpu, fallen.local.cpu], [1.75, 1.75])
 })
 
 t.test('adds newly arrived load for a while', async (t) => {

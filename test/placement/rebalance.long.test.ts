@@ -7,7 +7,6 @@ import { candidate, movable, movables } from './loads.ts'
 
 const options = {
   random: seededRandom(1),
-  sample: 3,
   nMachines: 4,
   hysteresis: 0.1,
   movesMax: 64,
@@ -23,13 +22,13 @@ function propose(
   return proposeMoves(self, peers, workers, { ...options, ...given })
 }
 
-t.test('a newcomer gets a share of the difference, not all of it', async (t) => {
+t.test('a node gives a newcomer what it has above the mean, and no more', async (t) => {
   const peers = [candidate('b', { workers: 300, cpu: 1 }), candidate('c', { workers: 300, cpu: 1 })]
   const moves = propose(movables(300), [...peers, candidate('new', { cpu: 1 })], {
     movesMax: 1_000,
   })
   t.ok(moves.every((move) => move.to === 'new'))
-  t.ok(moves.length > 20 && moves.length < 75, `${moves.length}; fair would be 75 in the end`)
+  t.ok(moves.length === 74 || moves.length === 75, `${moves.length}, of 300 where the mean is 225`)
   t.ok(moves.every((move) => move.costRemoved > move.costAdded))
   t.equal(new Set(moves.map((move) => move.worker)).size, moves.length)
 })
@@ -126,11 +125,6 @@ t.test('spreads workers of a class one by one', async (t) => {
 t.test('proposes no more moves than the limit', async (t) => {
   const peers = ['b', 'c', 'd'].map((id) => candidate(id))
   t.ok(propose(movables(900), peers, { movesMax: 10 }).length <= 10)
-})
-
-t.test('counts workers that were sent since the last news', async (t) => {
-  const full = { ...candidate('b'), sentSince: 100 }
-  t.same(propose(movables(100), [full]), [])
 })
 
 t.test('busy workers leave a busy node though their number is even', async (t) => {

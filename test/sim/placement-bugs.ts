@@ -4,23 +4,16 @@ import type { Bug } from './find-bug.ts'
 export const PLACEMENT_BUGS: readonly Bug[] = [
   {
     name: 'a peer that looks cheap gets all that it could take, from everyone',
-    file: 'placement/rebalance.ts',
-    in: 'share',
-    instead: '(original, moves, _looked, random) => original(moves, 0, random)',
+    file: 'placement/shares.ts',
+    in: 'sharesOf',
+    instead: '(original, self, peers) => peers.map((peer) => original(self, [peer])[0])',
     seeds: 40,
     from: 5,
   },
   {
-    name: 'a move need not gain anything',
-    file: 'placement/rebalance.ts',
-    in: 'leastSaving',
-    instead: '() => Number.NEGATIVE_INFINITY',
-    seeds: 40,
-  },
-  {
     name: 'no hysteresis',
     file: 'placement/rebalance.ts',
-    in: 'leastSaving',
+    in: 'leastGap',
     instead: '() => 0',
     seeds: 80,
     from: 10,
@@ -30,14 +23,18 @@ export const PLACEMENT_BUGS: readonly Bug[] = [
     file: 'placement/rebalance.ts',
     in: 'choosePeers',
     instead: `(original, self, peers, workers, options) =>
-      original(self, peers.slice(0, options.sample), workers, options)`,
+      original(self, peers.slice(0, 3), workers, options)`,
     seeds: 40,
   },
   {
     name: 'a node is filled with workers to the last byte',
-    file: 'placement/rebalance.ts',
-    in: 'hasRoom',
-    instead: '(_original, load) => load.memoryBytes <= load.memoryBytesMax',
+    file: 'placement/plan.ts',
+    in: 'Plan.pays',
+    instead: `(original, worker, peer, ...args) => {
+      const { memoryBytes, memoryBytesMax } = peer.load
+      if (memoryBytes > USHER.below * memoryBytesMax) return memoryBytes < memoryBytesMax
+      return original(worker, peer, ...args)
+    }`,
     seeds: 40,
     from: 8,
   },
@@ -98,10 +95,8 @@ export const PLACEMENT_BUGS: readonly Bug[] = [
   {
     name: 'many nodes that each want to send a part of a worker send one each',
     file: 'placement/rebalance.ts',
-    in: 'share',
-    // Any fraction is rounded up.
-    instead: `(original, moves, looked, random) =>
-      original(moves, looked, { next: () => 0 * random.next() })`,
+    in: 'roundsUp',
+    instead: '() => true',
     seeds: 5,
     from: 150,
   },

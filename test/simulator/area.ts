@@ -11,6 +11,8 @@ export interface SeedResult {
   readonly traceHash: string
   /** The last trace lines before the first violation, if the area records them. */
   readonly trace?: readonly string[]
+  /** In an area with rivals: our figure to that of the best one, and a sentence. The command prints the worst. */
+  readonly standing?: { readonly loss: number; readonly text: string }
 }
 
 /** A part of Aries that runs in the seeded simulation. */

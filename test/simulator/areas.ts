@@ -2,6 +2,7 @@ import type { SimArea } from './area.ts'
 import { gossipArea } from './gossip-area.ts'
 import { moveArea } from './move-area.ts'
 import { placementArea } from './placement-area.ts'
+import { rebalanceArea } from './rebalance-area.ts'
 
 /** All areas of `npm run sim`. */
-export const areas: readonly SimArea[] = [gossipArea, placementArea, moveArea]
+export const areas: readonly SimArea[] = [gossipArea, placementArea, rebalanceArea, moveArea]

@@ -29,6 +29,8 @@ interface Row {
   readonly failedSeeds: number[]
   readonly seconds: number
   readonly stats: Record<string, number>
+  /** The seed in which the rivals did best. */
+  readonly worst: (SeedResult['standing'] & { readonly seed: number }) | undefined
 }
 
 const QUICK_SEEDS = 20
@@ -98,10 +100,13 @@ async function run(area: SimArea): Promise<number> {
   const results = new Map<number, SeedResult['stats']>()
   const failedSeeds: number[] = []
   let violations = 0
+  let worst: Row['worst']
   const beganMs = performance.now()
   let shownMs = beganMs
   await runSeeds({ area: area.name, quick, from, seeds, threads }, (seed, result) => {
     results.set(seed, result.stats)
+    const { standing } = result
+    if (standing && standing.loss > (worst?.loss ?? 0)) worst = { seed, ...standing }
     if (result.violations.length > 0) {
       failedSeeds.push(seed)
       violations += result.violations.length
@@ -126,6 +131,7 @@ async function run(area: SimArea): Promise<number> {
     failedSeeds,
     seconds,
     stats: sums(results),
+    worst,
   })
   return violations === 0 ? 0 : 1
 }
@@ -152,6 +158,7 @@ function finish(row: Row): void {
   console.log(`${row.area}: ${row.seeds} seeds from ${row.from}, ${row.violations} violations`)
   console.log(`  ${row.seconds.toFixed(1)} s, ${(row.seeds / row.seconds).toFixed(1)} seeds/s`)
   console.log(`  sums: ${figures.join(', ')}`)
+  if (row.worst) console.log(`  worst: seed ${row.worst.seed}: ${row.worst.text}`)
   if (options.json !== undefined) writeReport(options.json, [row])
 }
 

@@ -1,12 +1,14 @@
 import type { VirtualClock } from '../../src/base/virtual-clock.ts'
 import { type Random, randomInt, sample } from '../../src/base/world.ts'
 import { placementSchema } from '../../src/config/schema/members.ts'
+import { figuresOf, loadOf } from '../../src/gossip/load-row.ts'
 import type { LoadVector } from '../../src/gossip/types.ts'
 import { choose } from '../../src/placement/choose.ts'
-import { WORKER_DEMAND, withDemand } from '../../src/placement/cost.ts'
-import { expectedMoveMs } from '../../src/placement/rebalance.ts'
-import { proposeRound, type Round } from '../../src/placement/round.ts'
-import type { Candidate, Movable, MoveProposal } from '../../src/placement/types.ts'
+import { WORKER_DEMAND } from '../../src/placement/cost.ts'
+import { expectedMoveMs } from '../../src/placement/plan.ts'
+import type { Batch } from '../../src/placement/rebalancer.ts'
+import type { Candidate, Demand, Movable } from '../../src/placement/types.ts'
+import type { CpuShare } from './placement-machine.ts'
 import { MEMORY_BYTES_MAX, SimNode, type SimWorker } from './placement-node.ts'
 import type { Trace } from './trace.ts'
 
@@ -16,6 +18,13 @@ const placement = placementSchema.parse({})
 export const ROUND_MS = placement.rebalanceIntervalMs
 /** A move without a response is given up after this time. */
 const LOST_MS = 5_000
+/** The fraction of the reports that arrive second-hand, as a row with coarse figures. */
+const FORWARDED = 0.5
+/** The moves that a drain runs at a time. */
+const DRAINED_AT_ONCE = 8
+
+/** Who moves workers for balance: the production code, nobody, or a rival that evens out their numbers. */
+export type Policy = 'aries' | 'never' | 'counts'
 
 export interface Weather {
   /** Largest delay of load reports, and the fraction that is lost. */
@@ -31,13 +40,13 @@ export interface Arrival {
   readonly worker: SimWorker
   readonly from: SimNode
   readonly to: SimNode
-  readonly why: Round['why']
+  readonly why: Batch['why'] | 'drain'
   readonly atMs: number
   /** Fraction of the memory of `to` that is in use after the arrival. */
   readonly filled: number
 }
 
-type Way = Pick<Arrival, 'from' | 'to' | 'why'>
+type Move = Pick<Arrival, 'worker' | 'from' | 'to' | 'why'>
 
 /**
  * Nodes that place, rebalance and usher workers with the production code, based on load reports
@@ -53,30 +62,54 @@ export class PlacementCluster {
   readonly #random: Random
   readonly #trace: Trace
   readonly #weather: Weather
+  readonly #policy: Policy
+  readonly #named = new Map<string, SimWorker>()
+  readonly #moving = new Set<SimWorker>()
 
   constructor(
     deps: { clock: VirtualClock; random: Random; trace: Trace },
-    init: { weather: Weather },
+    init: { weather: Weather; policy?: Policy },
   ) {
     this.#clock = deps.clock
     this.#random = deps.random
     this.#trace = deps.trace
     this.#weather = init.weather
+    this.#policy = init.policy ?? 'aries'
   }
 
-  addNode(id: string, cores: number): SimNode {
-    const node = new SimNode(id, cores)
+  addNode(id: string, share: CpuShare): SimNode {
+    const node = new SimNode({ clock: this.#clock, random: this.#random }, id, share)
     this.nodes.set(id, node)
     this.#clock.after(this.#random.next() * NEWS_MS, () => this.#tell(node))
     this.#clock.after(this.#random.next() * ROUND_MS, () => this.#round(node))
     return node
   }
 
-  addWorker(node: SimNode, cpu: number, stateBytes: number): void {
+  /** Does the same as `Drain`, and then the node leaves. */
+  removeNode(node: SimNode): void {
+    node.state = 'draining'
+    const next = (): void => {
+      const worker = [...node.workers.keys()].find((one) => !this.#moving.has(one))
+      const demand = { ...WORKER_DEMAND, cpu: node.meanCpu, loop: node.meanCpu }
+      const to = worker && this.#choose(node, this.#peers(node), demand)
+      if (to) this.#move({ worker, from: node, to, why: 'drain' }, () => this.#clock.after(1, next))
+      else if (node.workers.size > 0) this.#clock.after(100, next)
+      else {
+        node.state = 'gone'
+        node.machine.shares.delete(node.share)
+        this.nodes.delete(node.id)
+      }
+    }
+    for (let i = 0; i < DRAINED_AT_ONCE; i++) next()
+  }
+
+  /** By default, a dearer worker has both more and longer requests. */
+  addWorker(node: SimNode, cpu: number, stateBytes: number, perSecond = 16 * Math.sqrt(cpu)): void {
     const id = `sim/${this.workers.length}`
     const stays = [{ node: node.id, sinceMs: this.#clock.nowMs() }]
-    const worker: SimWorker = { id, cpu, stateBytes, stays }
+    const worker: SimWorker = { id, cpu, perSecond, stateBytes, stays }
     this.workers.push(worker)
+    this.#named.set(id, worker)
     node.arrived(worker)
   }
 
@@ -84,160 +117,157 @@ export class PlacementCluster {
   placeWorker(cpu: number, stateBytes: number, by?: SimNode): void {
     const all = [...this.nodes.values()]
     const at = by ?? all[randomInt(this.#random, all.length)]!
-    const candidates = [this.#candidate(at, at), ...this.#peers(at)]
-    const { chosen } = choose(candidates, WORKER_DEMAND, {
+    const target = this.#choose(at, [this.#candidate(at, at), ...this.#peers(at)], WORKER_DEMAND)
+    // Without a node that has enough memory, the request is rejected, and no worker is created.
+    if (target) this.addWorker(target, cpu, stateBytes)
+  }
+
+  #choose(at: SimNode, candidates: readonly Candidate[], demand: Demand): SimNode | undefined {
+    const { chosen } = choose(candidates, demand, {
       random: this.#random,
       sample: placement.candidates,
       nMachines: this.nodes.size,
       local: at.id,
     })
-    // No node has enough memory: the request is rejected, and no worker is created.
-    if (chosen === undefined) return
-    const target = this.nodes.get(chosen)!
-    this.addWorker(target, cpu, stateBytes)
-    this.#countSent(at, target)
+    if (chosen === undefined) return undefined
+    at.sent.set(chosen, (at.sent.get(chosen) ?? 0) + 1)
+    return this.nodes.get(chosen)
   }
 
   #tell(node: SimNode): void {
-    const told = { load: node.tell(NEWS_MS), toldAtMs: this.#clock.nowMs() }
-    node.onMessage.set(node.id, told)
+    if (node.state === 'gone') return
+    const load = node.tell(NEWS_MS)
+    const toldAtMs = this.#clock.nowMs()
+    const row = forwarded(load)
+    const receive = (at: SimNode, received: LoadVector): void => {
+      if ((at.onMessage.get(node.id)?.toldAtMs ?? -1) >= toldAtMs) return
+      at.onMessage.set(node.id, { load: received, toldAtMs })
+      at.sent.delete(node.id)
+    }
+    receive(node, load)
     for (const peer of this.nodes.values()) {
       if (peer === node || this.#random.next() < this.#weather.newsLoss) continue
-      this.#clock.after(this.#random.next() * this.#weather.newsDelayMsMax, () => {
-        const known = peer.onMessage.get(node.id)
-        if (!known || known.toldAtMs < told.toldAtMs) peer.onMessage.set(node.id, told)
-      })
+      const received = this.#random.next() < FORWARDED ? row : load
+      const delayMs = this.#random.next() * this.#weather.newsDelayMsMax
+      this.#clock.after(delayMs, () => receive(peer, received))
     }
     this.#clock.after(NEWS_MS, () => this.#tell(node))
   }
 
-  /** Does the same as `Balancer`. */
   #round(node: SimNode): void {
-    const peers = this.#peers(node).filter(({ id }) => !node.busy.has(id))
-    const self: Candidate = {
-      ...this.#candidate(node, node),
-      load: withoutLeaving(node),
-      loadAgeMs: 0,
-    }
-    const workers = [...node.workers].filter((worker) => !node.leaving.has(worker))
-    const movables = (some: readonly SimWorker[]): Movable[] =>
-      some.map((worker) => this.#movable(worker))
-    const own = {
-      all: () => movables(workers),
-      some: (idleMax: number) => movables(sample(this.#random, workers, idleMax)),
-    }
-    const { why, proposals } = proposeRound(self, peers, own, {
-      random: this.#random,
-      sample: placement.candidates,
-      nMachines: this.nodes.size,
-      hysteresis: placement.hysteresis,
-    })
-    for (const [to, batch] of Map.groupBy(proposals, (proposal) => proposal.to)) {
-      this.#begin({ from: node, to: this.nodes.get(to)!, why }, workers, batch)
-    }
+    if (node.state !== 'serving') return
+    if (this.#policy === 'aries') this.#rebalance(node)
+    if (this.#policy === 'counts') this.#evenOutCounts(node)
     this.#clock.after(ROUND_MS * (0.8 + 0.4 * this.#random.next()), () => this.#round(node))
   }
 
-  /**
-   * Carries out the moves between two nodes, one after another. If the target rejects one, it
-   * rejects the rest.
-   */
-  #begin(way: Way, workers: readonly SimWorker[], batch: readonly MoveProposal[]): void {
-    const { from, to } = way
-    const names = new Set(batch.map((proposal) => proposal.worker))
-    const going = workers.filter((worker) => names.has(worker.id))
-    from.busy.add(to.id)
-    for (const worker of going) from.leaving.add(worker)
-    const end = (): void => {
-      from.busy.delete(to.id)
-      for (const worker of going) from.leaving.delete(worker)
+  /** Does the same as `Balancer`. */
+  #rebalance(node: SimNode): void {
+    const all = (): Movable[] => Array.from(node.workers.keys(), (worker) => node.movable(worker))
+    const some = (idleMax: number): Movable[] => {
+      const { busy = [], idle = [] } = Object.groupBy(all(), ({ demand }) =>
+        demand.cpu > 0 ? 'busy' : 'idle',
+      )
+      return [...busy, ...sample(this.#random, idle, idleMax)]
     }
-    const next = (): void => {
-      const worker = going[0]
-      if (!worker) {
-        end()
-        return
-      }
-      if (this.#random.next() < this.#weather.refused || !to.reserve(worker)) {
-        this.refused++
-        end()
-        return
-      }
-      if (this.#random.next() < this.#weather.lost) {
-        this.lost++
-        this.#clock.after(LOST_MS, end)
-        return
-      }
-      const tookMs = expectedMoveMs(worker.stateBytes) * (0.5 + this.#random.next())
-      this.#clock.after(tookMs, () => {
-        going.shift()
-        this.#move(worker, way)
-        next()
-      })
-    }
-    next()
+    const self = { ...this.#candidate(node, node), load: node.own }
+    const batches = node.rebalancer.round(
+      { nowMs: this.#clock.nowMs(), self, peers: this.#peers(node), workers: { all, some } },
+      { random: this.#random, nMachines: this.nodes.size, hysteresis: placement.hysteresis },
+    )
+    for (const batch of batches) this.#moveInTurn(node, batch, 0)
   }
 
-  #move(worker: SimWorker, way: Way): void {
-    const { from, to } = way
+  #moveInTurn(from: SimNode, batch: Batch, index: number): void {
+    const proposal = batch.moves[index]
+    if (!proposal) return
+    const to = this.nodes.get(batch.to)
+    if (!to || from.state !== 'serving' || this.#clock.nowMs() > batch.untilMs) {
+      from.rebalancer.giveUp(batch)
+      return
+    }
+    this.#move(
+      { worker: this.#named.get(proposal.worker)!, from, to, why: batch.why },
+      (isDone) => {
+        if (!isDone) {
+          from.rebalancer.giveUp(batch)
+          return
+        }
+        from.rebalancer.arrived(proposal, this.#clock.nowMs())
+        this.#moveInTurn(from, batch, index + 1)
+      },
+    )
+  }
+
+  /** The rival knows the true numbers, and sends random workers to the node with the fewest. */
+  #evenOutCounts(from: SimNode): void {
+    const serving = [...this.nodes.values()].filter(({ state }) => state === 'serving')
+    const to = serving.reduce((a, b) => (b.workers.size < a.workers.size ? b : a))
+    const mean = this.workers.length / serving.length
+    if (from.state !== 'serving' || from.workers.size < mean + 1 || to.workers.size >= mean) return
+    if ([...from.workers.keys()].some((worker) => this.#moving.has(worker))) return
+    const [worker] = sample(this.#random, [...from.workers.keys()], 1)
+    this.#move({ worker: worker!, from, to, why: 'rebalance' }, (isDone) => {
+      if (isDone) this.#evenOutCounts(from)
+    })
+  }
+
+  /** The target may refuse the move, and it may be interrupted. It takes longer on a busy machine. */
+  #move(move: Move, ended: (isDone: boolean) => void): void {
+    const { worker, from, to } = move
+    if (
+      this.#random.next() < this.#weather.refused ||
+      to.state !== 'serving' ||
+      !to.reserve(worker)
+    ) {
+      this.refused++
+      ended(false)
+      return
+    }
+    const isLost = this.#random.next() < this.#weather.lost
+    const stretch = Math.max(from.share.stretch, to.share.stretch)
+    const waitedMs = expectedMoveMs(0) * (stretch - 1)
+    const tookMs = (expectedMoveMs(worker.stateBytes) + waitedMs) * (0.5 + this.#random.next())
+    if (isLost) this.lost++
+    this.#moving.add(worker)
+    this.#clock.after(isLost ? LOST_MS : tookMs, () => {
+      const isDone = !isLost && to.state !== 'gone'
+      this.#moving.delete(worker)
+      if (isDone) this.#arrive(move)
+      ended(isDone)
+    })
+  }
+
+  #arrive(move: Move): void {
+    const { worker, from, to, why } = move
     const atMs = this.#clock.nowMs()
-    from.workers.delete(worker)
-    from.leaving.delete(worker)
+    from.left(worker)
     to.arrived(worker)
+    to.rebalancer.coming(worker.id, from.id, atMs)
     worker.stays.push({ node: to.id, sinceMs: atMs })
-    this.#countSent(from, to)
-    const filled = to.memoryBytes / MEMORY_BYTES_MAX
-    this.arrivals.push({ worker, ...way, atMs, filled })
-    this.#trace.add(`${atMs} ${worker.id} ${from.id} ${to.id} ${way.why}`)
-  }
-
-  #countSent(from: SimNode, to: SimNode): void {
-    const times = from.sent.get(to.id) ?? []
-    times.push(this.#clock.nowMs())
-    from.sent.set(to.id, times)
+    this.arrivals.push({ ...move, atMs, filled: to.memoryBytes / MEMORY_BYTES_MAX })
+    this.#trace.add(`${atMs} ${worker.id} ${from.id} ${to.id} ${why}`)
   }
 
   #peers(node: SimNode): Candidate[] {
     return [...this.nodes.values()]
-      .filter((peer) => peer !== node && node.onMessage.has(peer.id))
+      .filter((peer) => peer !== node && peer.state === 'serving' && node.onMessage.has(peer.id))
       .map((peer) => this.#candidate(node, peer))
   }
 
   #candidate(at: SimNode, of: SimNode): Candidate {
     const told = at.onMessage.get(of.id) ?? { load: of.own, toldAtMs: this.#clock.nowMs() }
-    const sent = (at.sent.get(of.id) ?? []).filter((sentMs) => sentMs >= told.toldAtMs)
-    at.sent.set(of.id, sent)
-    return {
-      id: of.id,
-      load: told.load,
-      loadAgeMs: this.#clock.nowMs() - told.toldAtMs,
-      sentSince: sent.length,
-    }
-  }
-
-  #movable({ id, cpu, stateBytes, stays }: SimWorker): Movable {
-    return {
-      id,
-      demand: {
-        cpu,
-        loop: cpu,
-        memoryBytes: stateBytes,
-        requests: 0,
-        connections: 0,
-        workers: 1,
-      },
-      stateBytes,
-      ageMs: this.#clock.nowMs() - stays.at(-1)!.sinceMs,
-    }
+    const loadAgeMs = this.#clock.nowMs() - told.toldAtMs
+    return { id: of.id, load: told.load, loadAgeMs, sentSince: at.sent.get(of.id) ?? 0 }
   }
 }
 
-/** The load that the node uses for its decisions, without the workers that are already leaving. */
-function withoutLeaving(node: SimNode): LoadVector {
-  let load = node.own
-  for (const { cpu, stateBytes } of node.leaving) {
-    const demand = { ...WORKER_DEMAND, cpu, loop: cpu, memoryBytes: stateBytes }
-    load = withDemand(load, demand, -1)
+function forwarded(load: LoadVector): LoadVector {
+  const capacity = {
+    cpu: load.cpuCapacity,
+    memoryBytes: load.memoryBytesMax,
+    requests: load.requestsMax,
+    connections: load.connectionsMax,
   }
-  return load
+  return loadOf(figuresOf(load, capacity), capacity, load)
 }

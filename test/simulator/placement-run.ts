@@ -3,6 +3,7 @@ import { type Random, randomInt, seededRandom } from '../../src/base/world.ts'
 import { RESIDENCY_MS_MIN } from '../../src/placement/limits.ts'
 import type { SeedResult } from './area.ts'
 import { type Arrival, PlacementCluster, type Weather } from './placement-cluster.ts'
+import { CpuShare, SimMachine } from './placement-machine.ts'
 import type { SimNode } from './placement-node.ts'
 import { Trace } from './trace.ts'
 
@@ -54,8 +55,13 @@ export class PlacementRun {
   }
 
   /** Adds nodes with the names `n1`, `n2` and so on. */
-  addNodes(count: number, cores = 4): SimNode[] {
-    return Array.from({ length: count }, (_, i) => this.cluster.addNode(`n${i + 1}`, cores))
+  addNodes(count: number): SimNode[] {
+    return Array.from({ length: count }, (_, i) => this.addNode(`n${i + 1}`))
+  }
+
+  /** Adds a node on a machine of its own. */
+  addNode(id: string): SimNode {
+    return this.cluster.addNode(id, new CpuShare(new SimMachine(4)))
   }
 
   /** Advances the time and calls `check` at intervals. */
@@ -77,7 +83,7 @@ export class PlacementRun {
 
   drawWorker(): { cpu: number; stateBytes: number } {
     return {
-      cpu: this.random.next() < 0.1 ? 0.02 * this.random.next() : 0.0005,
+      cpu: this.random.next() < 0.1 ? 0.02 * this.random.next() : 0.00005,
       stateBytes: Math.floor(2 ** (10 + 10 * this.random.next())),
     }
   }
@@ -104,7 +110,7 @@ export class PlacementRun {
   checkWhole(): void {
     let count = 0
     for (const node of this.nodes) {
-      for (const worker of node.workers) {
+      for (const worker of node.workers.keys()) {
         count++
         if (worker.stays.at(-1)!.node !== node.id) this.violate(`${worker.id} is not where it went`)
       }

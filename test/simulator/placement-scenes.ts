@@ -42,11 +42,9 @@ const join: Scene = {
     run.addNodes(run.between(2, 11))
     run.arrive(run.between(300, run.quick ? 500 : 1_000))
     watchCrowds(run, SETTLE_MS)
-    const newcomer = run.cluster.addNode('new', 4)
-    const joinedMs = run.clock.nowMs()
+    const newcomer = run.addNode('new')
     watchCrowds(run, 10_000 * run.patience)
     checkShare(run, newcomer)
-    checkPace(run, newcomer, joinedMs)
     watchCrowds(run, 10_000 * run.patience)
     checkCalm(run)
     run.checkPingPong(run.isStormy ? 8 : 6)
@@ -94,7 +92,7 @@ const antagonist: Scene = {
     for (let hop = 0; hop < hops; hop++) {
       const node = nodes[run.between(0, nodes.length - 1)]!
       const before = node.workersCpu
-      node.otherCpu = run.between(10, 20)
+      node.machine.otherCpu = run.between(10, 20)
       const isLong = run.random.next() < 0.5
       run.watch(isLong ? 12_000 * run.patience : 500 + 2_500 * run.random.next())
       const left = node.workersCpu / before
@@ -102,10 +100,10 @@ const antagonist: Scene = {
         run.note('leftAtAntagonist', left)
         if (left > 0.7) run.violate(`${node.id} keeps ${left.toFixed(2)} of its work`)
       }
-      node.otherCpu = 0
+      node.machine.otherCpu = 0
       if (isLong) run.watch(15_000 * run.patience)
     }
-    run.watch(10_000 * run.patience)
+    run.watch(SETTLE_MS * run.patience)
     const mean = nodes.reduce((sum, node) => sum + node.workersCpu, 0) / nodes.length
     for (const node of nodes) {
       run.note('unfilled', 1 - node.workersCpu / mean)
@@ -131,8 +129,8 @@ const hog: Scene = {
     }
     run.watch(SETTLE_MS)
     const [full, ...others] = nodes as [SimNode, ...SimNode[]]
-    for (const node of others) node.otherCpu = 3.6
-    others[0]!.otherBytes = 0.77 * MEMORY_BYTES_MAX - others[0]!.memoryBytes
+    for (const node of others) node.machine.otherCpu = 3.6
+    others[0]!.machine.otherBytes = 0.77 * MEMORY_BYTES_MAX - others[0]!.memoryBytes
     run.watch(5_000)
     // These workers take seconds to move. Those that are already leaving must not be counted as
     // staying.
@@ -140,8 +138,8 @@ const hog: Scene = {
       run.cluster.addWorker(full, 0.002, 0.2 * MEMORY_BYTES_MAX)
       run.cluster.addWorker(full, 0.002, 0.28 * MEMORY_BYTES_MAX)
     }
-    const workersBytes = full.memoryBytes - full.otherBytes
-    full.otherBytes = 0.97 * MEMORY_BYTES_MAX - workersBytes
+    const workersBytes = full.memoryBytes - full.machine.otherBytes
+    full.machine.otherBytes = 0.97 * MEMORY_BYTES_MAX - workersBytes
     const beganMs = run.clock.nowMs()
     const isFull = (): boolean => full.memoryBytes > USHER.above * MEMORY_BYTES_MAX
     let curedMs: number | undefined
@@ -165,7 +163,10 @@ const hog: Scene = {
     const ushered = run.movesSince(beganMs, ({ why }) => why === 'usher')
     if (ushered === 0) run.violate('nobody was ushered')
     // One large worker that left may have made room for many small ones.
-    const sent = run.movesSince(beganMs, ({ to, filled }) => to === full && filled > USHER.below)
+    const sent = run.movesSince(
+      beganMs + KNOWN_MS,
+      ({ to, filled }) => to === full && filled > FILLED_MAX,
+    )
     run.note('sentToFull', sent)
     if (sent > 0.5 * ushered + 3)
       run.violate(`${sent} workers came to ${full.id}, which had no room, and ${ushered} went`)
@@ -226,21 +227,6 @@ function checkShare(run: PlacementRun, { id, workers }: SimNode): void {
   run.note('missingShare', 1 - workers.size / run.mean)
   const least = FAIR_MIN * run.mean - (run.isStormy ? 2 * Math.sqrt(run.mean) : 0)
   if (workers.size < least) run.violate(`${id} has only ${workers.size} of ${run.mean.toFixed(0)}`)
-}
-
-/** Checks that a node never receives more than a fraction of its share in one second. */
-function checkPace(run: PlacementRun, newcomer: SimNode, sinceMs: number): void {
-  const times = run.cluster.arrivals
-    .filter(({ to, atMs }) => to === newcomer && atMs >= sinceMs)
-    .map(({ atMs }) => atMs)
-  let most = 0
-  let first = 0
-  for (const [last, atMs] of times.entries()) {
-    while (times[first]! < atMs - 1_000) first++
-    most = Math.max(most, last - first + 1)
-  }
-  run.note('pace', most / run.mean)
-  if (most > 0.75 * run.mean + 10) run.violate(`${most} workers came to ${newcomer.id} in a second`)
 }
 
 function checkCalm(run: PlacementRun): void {

@@ -1,10 +1,10 @@
-import { formatWorkerId, parseWorkerId } from '../../base/identity.ts'
+import { formatWorkerId, parseWorkerId, type WorkerId } from '../../base/identity.ts'
 import type { TimerHandle, World } from '../../base/world.ts'
 import type { ConfigFile } from '../../config/schema.ts'
 import type { LoadVector } from '../../gossip/types.ts'
 import { withDemand } from '../../placement/cost.ts'
-import { proposeRound, type Round } from '../../placement/round.ts'
-import type { Decision, Movable, MoveProposal } from '../../placement/types.ts'
+import { type Batch, demandOf, Rebalancer } from '../../placement/rebalancer.ts'
+import type { Caution, Decision, Movable, MoveProposal } from '../../placement/types.ts'
 import type { Hosts } from '../processes/hosts.ts'
 import type { KnownWorker } from '../processes/worker-view.ts'
 import type { Affinities } from './affinities.ts'
@@ -36,13 +36,12 @@ interface BalancerInit {
 
 /**
  * Checks once a round whether another node could do some of this node's work at a lower cost. Every
- * node does this for itself. `src/placement/rebalance.ts` has the rules that prevent herd effects.
+ * node does this for itself. `Rebalancer` decides, and this class carries the moves out.
  */
 export class Balancer {
   readonly #deps: BalancerDeps
   readonly #init: BalancerInit
-  /** Nodes to which the moves of a round still run. */
-  readonly #busyTargets = new Set<string>()
+  readonly #rebalancer = new Rebalancer()
   #timer: TimerHandle | undefined
 
   constructor(deps: BalancerDeps, init: BalancerInit) {
@@ -64,17 +63,26 @@ export class Balancer {
     this.#timer?.cancel()
   }
 
+  /** Why this node moves workers only for a larger gain than usual. Undefined: it does not. */
+  get caution(): Caution | undefined {
+    return this.#rebalancer.caution(this.#deps.world.clock.nowMs())
+  }
+
+  /** Another node is about to move the worker here. */
+  coming(id: WorkerId, from: string): void {
+    this.#rebalancer.coming(formatWorkerId(id), from, this.#deps.world.clock.nowMs())
+  }
+
   #round(): void {
-    const { placer, mover, hosts, affinities, world } = this.#deps
+    const { placer, hosts, affinities, world } = this.#deps
     const candidates = placer.candidates()
     const reported = candidates.find((candidate) => candidate.id === this.#init.node)
     const load = this.#load()
-    const self = reported && load && { ...reported, load, loadAgeMs: 0 }
-    const busy = new Set([...mover.targets(), ...this.#busyTargets])
+    const self = reported && load && { ...reported, load }
     const peers = candidates.filter(
-      ({ id }) => id !== self?.id && !busy.has(id) && placer.exclusion(id) === undefined,
+      ({ id }) => id !== self?.id && placer.exclusion(id) === undefined,
     )
-    if (!self || peers.length === 0) return
+    if (!self) return
     const workers = {
       all: () => this.#movables(hosts.workers.all()),
       some: (idleMax: number) => {
@@ -83,91 +91,67 @@ export class Balancer {
         return this.#movables(sampled)
       },
     }
-    const { candidates: sample, hysteresis } = this.#init.limits()
-    const options = { random: world.random, sample, nMachines: candidates.length, hysteresis }
-    this.#startMoves(proposeRound(self, peers, workers, options))
+    const { hysteresis } = this.#init.limits()
+    const batches = this.#rebalancer.round(
+      { nowMs: world.clock.nowMs(), self, peers, workers },
+      { random: world.random, nMachines: candidates.length, hysteresis },
+    )
+    for (const batch of batches) void this.#moveInTurn(batch)
   }
 
-  /** The load that this node calculates with, less the workers that are moving away. */
+  /** The load of this node, less the workers that an operator is moving away. */
   #load(): LoadVector | undefined {
     let load = this.#init.load()
     if (!load) return undefined
     const how = { speed: this.#init.speed(), stretch: this.#init.stretch() }
+    const { leaving } = this.#rebalancer
     for (const name of this.#deps.mover.movingWorkers()) {
       const worker = this.#deps.hosts.workers.get(name)
-      if (worker) load = withDemand(load, movable(worker, how).demand, -1)
+      if (worker && !leaving.has(name)) load = withDemand(load, demandOf(worker, how), -1)
     }
     return load
   }
 
   #movables(workers: Iterable<KnownWorker>): Movable[] {
     const { mover, affinities } = this.#deps
-    const { stays } = this.#init
-    const speed = this.#init.speed()
-    const stretch = this.#init.stretch()
+    const how = { speed: this.#init.speed(), stretch: this.#init.stretch() }
     return Array.from(workers)
       .filter((worker) => !mover.isMoving(worker))
       .map((worker) => ({
-        ...movable(worker, { speed, stretch }),
-        stays: stays(worker.class),
+        id: formatWorkerId(worker),
+        demand: demandOf(worker, how),
+        stateBytes: worker.stateBytes,
+        ageMs: worker.ageMs,
+        ...(worker.cannotMove !== undefined && { cannotMove: worker.cannotMove }),
+        stays: this.#init.stays(worker.class),
         affinity: affinities.of(worker, worker.traffic),
       }))
   }
 
-  /** Moves to one target run one after another, and those to different targets at the same time. */
-  #startMoves({ why, proposals }: Round): void {
-    const targets = Map.groupBy(proposals, (proposal) => proposal.to)
-    for (const [to, group] of targets) {
-      this.#busyTargets.add(to)
-      void this.#moveInTurn(group, why).finally(() => this.#busyTargets.delete(to))
-    }
-  }
-
-  async #moveInTurn(group: readonly MoveProposal[], why: Decision['why']): Promise<void> {
-    for (const proposal of group) {
-      if (this.#init.paused()) return
-      try {
-        const id = parseWorkerId(proposal.worker)
-        await this.#deps.mover.move(id, proposal.to, this.#decision(proposal, why))
-        this.#deps.placer.sentTo(proposal.to, id)
-      } catch {
-        // The mover has logged it. This target is skipped for the rest of the round.
+  async #moveInTurn(batch: Batch): Promise<void> {
+    const { clock } = this.#deps.world
+    for (const move of batch.moves) {
+      const isOver = this.#init.paused() || clock.nowMs() > batch.untilMs
+      if (isOver || !(await this.#move(move, batch.why))) {
+        this.#rebalancer.giveUp(batch)
         return
       }
+      this.#rebalancer.arrived(move, clock.nowMs())
     }
   }
 
-  #decision({ worker, to, costs }: MoveProposal, why: Decision['why']): Decision {
-    return {
-      atMs: this.#deps.world.clock.wallMs(),
-      subject: worker,
-      why,
-      by: this.#init.node,
-      candidates: costs,
-      chosen: to,
+  /** Whether the worker has moved. The mover logs why it has not. */
+  async #move({ worker, to, costs }: MoveProposal, why: Decision['why']): Promise<boolean> {
+    const { mover, placer, world } = this.#deps
+    const atMs = world.clock.wallMs()
+    const by = this.#init.node
+    try {
+      const id = parseWorkerId(worker)
+      await mover.move(id, to, { atMs, subject: worker, why, by, candidates: costs, chosen: to })
+      placer.sentTo(to, id)
+      return true
+    } catch {
+      return false
     }
-  }
-}
-
-function movable(
-  worker: KnownWorker,
-  { speed, stretch }: { speed: number; stretch: number },
-): Movable {
-  // Where cores are contended, a worker gets less CPU than it would use elsewhere.
-  const cores = Math.min(1, worker.cpuShare * stretch)
-  return {
-    id: formatWorkerId(worker),
-    demand: {
-      cpu: cores * speed,
-      loop: worker.cpuShare,
-      memoryBytes: worker.memoryBytes,
-      requests: worker.queued,
-      connections: worker.sessions,
-      ioBytesPerSecond: worker.ioBytesPerSecond,
-      workers: 1,
-    },
-    stateBytes: worker.stateBytes,
-    ageMs: worker.ageMs,
-    ...(worker.cannotMove !== undefined && { cannotMove: worker.cannotMove }),
   }
 }

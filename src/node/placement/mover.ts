@@ -72,11 +72,6 @@ export class Mover {
     return this.#moving.keys()
   }
 
-  /** Nodes that workers are moving to now. */
-  targets(): readonly string[] {
-    return [...this.#moving.values()]
-  }
-
   /**
    * Throws `ARIES_E_MOVE_REFUSED` when the move could not begin, and `ARIES_E_MOVE_ABORTED` when the worker
    * continues here after all. Does nothing when it is already on `to`.

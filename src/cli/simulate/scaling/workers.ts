@@ -2,9 +2,9 @@ import { VirtualClock } from '../../../base/virtual-clock.ts'
 import { type Random, randomInt, seededRandom } from '../../../base/world.ts'
 import { placementSchema } from '../../../config/schema/members.ts'
 import type { LoadVector } from '../../../gossip/types.ts'
-import { MOVES_MAX, RESIDENCY_MS_MIN } from '../../../placement/limits.ts'
-import { expectedMoveMs, proposeMoves } from '../../../placement/rebalance.ts'
-import type { Candidate, Movable } from '../../../placement/types.ts'
+import { expectedMoveMs } from '../../../placement/plan.ts'
+import { Rebalancer } from '../../../placement/rebalancer.ts'
+import type { Movable, MoveProposal, Peer } from '../../../placement/types.ts'
 import { Histogram } from './histogram.ts'
 import { LoadBoards } from './load-boards.ts'
 import { exponential, type ScalingInit, type ScalingResult } from './requests.ts'
@@ -25,7 +25,6 @@ const MEASURED_MS_MIN = 5_000
 interface PlacedWorker {
   node: number
   sinceMs: number
-  isMoving: boolean
   readonly cpu: number
 }
 
@@ -41,7 +40,7 @@ export function runWorkers(init: ScalingInit): ScalingResult & { readonly moves:
     const node = randomInt(random, nodes)
     const cpu = (rate / sum) * nodes * load
     servers[node]!.arrived(cpu)
-    return { node, sinceMs: 0, isMoving: false, cpu }
+    return { node, sinceMs: 0, cpu }
   })
   const byNode = Array.from({ length: nodes }, () => new Set<number>())
   for (const [id, { node }] of workers.entries()) byNode[node]!.add(id)
@@ -50,40 +49,28 @@ export function runWorkers(init: ScalingInit): ScalingResult & { readonly moves:
   const arrivalsPerMs = (nodes * load) / SERVICE_MS
   const warmMs = SETTLE_MS + WARM_UP_MS
   const measuredMs = Math.max(MEASURED_MS_MIN, requests / arrivalsPerMs)
-  /** By pair of nodes: number of the newest load received from the target, and the workers sent to it since. */
-  const sent = new Map<number, { number: number; count: number }>()
-  const movingPairs = new Set<number>()
+  const rebalancers = servers.map(() => new Rebalancer())
   const latencies = new Histogram()
   const ages = new Histogram()
   let moves = 0
   let refused = 0
 
-  const pair = (from: number, to: number): number => from * nodes + to
-  const sentSince = (from: number, to: number): number => {
-    const last = sent.get(pair(from, to))
-    return last?.number === boards.number(from, to) ? last.count : 0
-  }
   const move = (id: number, from: number, to: number): void => {
     const worker = workers[id]!
     byNode[from]!.delete(id)
     byNode[to]!.add(id)
     servers[from]!.workers--
     servers[to]!.arrived(worker.cpu)
-    Object.assign(worker, { node: to, sinceMs: clock.nowMs(), isMoving: false })
+    Object.assign(worker, { node: to, sinceMs: clock.nowMs() })
     moves++
-    const count = sentSince(from, to) + 1
-    sent.set(pair(from, to), { number: boards.number(from, to), count })
   }
   /** Moves workers between two nodes one after another. */
-  const moveNext = (ids: number[], from: number, to: number): void => {
-    const id = ids.shift()
-    if (id === undefined) {
-      movingPairs.delete(pair(from, to))
-      return
-    }
+  const moveInTurn = (from: number, [next, ...later]: readonly MoveProposal[]): void => {
+    if (!next) return
     clock.after(expectedMoveMs(STATE_BYTES), () => {
-      move(id, from, to)
-      moveNext(ids, from, to)
+      move(Number(next.worker), from, Number(next.to))
+      rebalancers[from]!.arrived(next, clock.nowMs())
+      moveInTurn(from, later)
     })
   }
   const movable = (id: number): Movable => {
@@ -93,30 +80,21 @@ export function runWorkers(init: ScalingInit): ScalingResult & { readonly moves:
     return { id: String(id), demand: { ...demand, workers: 1 }, stateBytes: STATE_BYTES, ageMs }
   }
   const rebalance = (node: number): void => {
-    const peers: Candidate[] = []
+    const peers: Peer[] = []
     for (let peer = 0; peer < nodes; peer++) {
       const peerLoad = boards.load(node, peer)
-      if (peer === node || peerLoad === undefined || movingPairs.has(pair(node, peer))) continue
-      const loadAgeMs = boards.ageMs(node, peer)
-      const since = sentSince(node, peer)
-      peers.push({ id: String(peer), load: peerLoad, loadAgeMs, sentSince: since })
+      if (peer === node || peerLoad === undefined) continue
+      peers.push({ id: String(peer), load: peerLoad, loadAgeMs: boards.ageMs(node, peer) })
     }
-    const own = { id: String(node), load: servers[node]!.localLoad, loadAgeMs: 0, sentSince: 0 }
-    const movables = [...byNode[node]!].filter((id) => !workers[id]!.isMoving).map(movable)
-    const proposals = proposeMoves(own, peers, movables, {
-      random,
-      sample: placement.candidates,
-      nMachines: nodes,
-      hysteresis: placement.hysteresis,
-      movesMax: MOVES_MAX,
-      residencyMsMin: RESIDENCY_MS_MIN,
-    })
-    for (const [to, batch] of Map.groupBy(proposals, (proposal) => Number(proposal.to))) {
-      ages.add(boards.ageMs(node, to))
-      const ids = batch.map(({ worker }) => Number(worker))
-      for (const id of ids) workers[id]!.isMoving = true
-      movingPairs.add(pair(node, to))
-      moveNext(ids, node, to)
+    const self = { id: String(node), load: servers[node]!.localLoad, loadAgeMs: 0 }
+    const all = (): Movable[] => Array.from(byNode[node]!, movable)
+    const batches = rebalancers[node]!.round(
+      { nowMs: clock.nowMs(), self, peers, workers: { all, some: all } },
+      { random, nMachines: nodes, hysteresis: placement.hysteresis },
+    )
+    for (const batch of batches) {
+      ages.add(boards.ageMs(node, Number(batch.to)))
+      moveInTurn(node, batch.moves)
     }
     clock.after(ROUND_MS * (0.8 + 0.4 * random.next()), () => rebalance(node))
   }

@@ -2,6 +2,7 @@ import { type Random, randomInt } from '../../../base/world.ts'
 import { placementSchema } from '../../../config/schema/members.ts'
 import type { LoadVector } from '../../../gossip/types.ts'
 import { choose } from '../../../placement/choose.ts'
+import { totalDemand, withDemand } from '../../../placement/cost.ts'
 import { CPU_STRETCH_MAX, REQUESTS_PER_CORE } from '../../../placement/limits.ts'
 import { proposeRound } from '../../../placement/round.ts'
 import type { Candidate, Demand, Movable, MoveProposal } from '../../../placement/types.ts'
@@ -54,12 +55,15 @@ export class Aries implements Policy {
     nowS: number,
   ): JobMove[] {
     const own = this.#candidate(self.index, self, nowS)
-    const peers = others.map((other) => this.#candidate(self.index, other, nowS))
     const workers = jobs.map((job) => movable(job, self.speed))
+    const usual = totalDemand(workers.map(({ demand }) => demand))
+    const peers = others.map((other) => {
+      const peer = this.#candidate(self.index, other, nowS)
+      return { ...peer, load: withDemand(peer.load, usual, peer.sentSince / (jobs.length || 1)) }
+    })
     const all = () => workers
     const options = {
       random: this.#random,
-      sample: placement.candidates,
       nMachines: this.#machines,
       hysteresis: placement.hysteresis,
     }
