@@ -2,17 +2,23 @@
 import { existsSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 
-const V1 = {
-  cpu: '/sys/fs/cgroup/cpu',
-  cpuacct: '/sys/fs/cgroup/cpuacct',
-  memory: '/sys/fs/cgroup/memory',
-}
+/** In version 1, new groups are below those of this process, whose limits thus stay in force. */
+const V1 = { cpu: ownGroup('cpu'), cpuacct: ownGroup('cpuacct'), memory: ownGroup('memory') }
 const V2 = '/sys/fs/cgroup'
 const PERIOD_US = 100_000
 
 const isV2 = existsSync(join(V2, 'cgroup.controllers'))
 const USAGE = isV2 ? 'memory.current' : 'memory.usage_in_bytes'
 const roots = isV2 ? [V2] : Object.values(V1)
+
+function ownGroup(controller: string): string {
+  const mount = join('/sys/fs/cgroup', controller)
+  const groups = existsSync('/proc/self/cgroup') ? readFileSync('/proc/self/cgroup', 'utf8') : ''
+  const line = new RegExp(`^\\d+:(?:[^:]*,)?${controller}(?:,[^:]*)?:(.*)$`, 'm')
+  const own = join(mount, line.exec(groups)?.[1] ?? '')
+  // A container sees its own group at the mount point.
+  return existsSync(own) ? own : mount
+}
 
 export class Cgroup {
   readonly #name: string
