@@ -150,7 +150,7 @@ export function explainText(detail: WorkerDetail): string {
   const lines = [`${formatWorkerId(detail)} lives on ${node} under epoch ${epoch}`]
   if (standby) lines.push(`its standby is on ${standby}`)
   if (cannotMove) lines.push(`it cannot move now: ${harmless(cannotMove)}`)
-  if (detail.caution) lines.push(cautionLine(node, detail.caution))
+  if (detail.caution) lines.push(...cautionLines(node, detail.caution))
   for (const one of traffic ?? []) lines.push(trafficLine(one))
   lines.push('', ...(decision ? decisionLines(decision) : ['no decision about it is recorded']))
   for (const one of earlier) lines.push('', ...decisionLines(one, 'before'))
@@ -158,11 +158,13 @@ export function explainText(detail: WorkerDetail): string {
   return lines.join('\n')
 }
 
-function cautionLine(node: string, { times, peers, ageMs, promised, brought }: Caution): string {
+function cautionLines(node: string, { times, peers, ageMs, promised, brought }: Caution): string[] {
   const part = (fraction: number): string => `${Math.round(100 * Math.max(0, fraction))}%`
-  const moves = `its moves to ${peers.join(', ')} should have narrowed it by ${part(promised)} of a node`
-  const found = `and narrowed it by ${part(brought)} (${age(ageMs)} ago)`
-  return `${node} is careful and needs ${times} times the usual difference in load: ${moves}, ${found}`
+  const result = `narrowed a difference by ${part(brought)} of a node, not by ${part(promised)}`
+  return [
+    `${node} is careful: it moves work only for ${times} times the usual difference in load`,
+    `  ${age(ageMs)} ago, moves to ${peers.join(', ')} had ${result}`,
+  ]
 }
 
 function trafficLine(traffic: WorkerTraffic): string {

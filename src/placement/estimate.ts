@@ -2,7 +2,7 @@
  * The lasting value of a figure that fluctuates, and how uncertain it is: a Kalman filter that learns the noise from the
  * samples. Requests arrive at random, so two nodes with the same work differ from second to second by more than the
  * hysteresis. A steady figure is averaged over about ten seconds. One that jumps is followed at once, but is uncertain
- * until the next sample confirms it.
+ * until further samples confirm it.
  *
  * Values are fractions of a capacity.
  */
@@ -23,8 +23,7 @@ const INDEPENDENT_MS = 1_500
 
 export class Estimate {
   value: number
-  /** The variance of `value`. */
-  variance = NOISE_AT_FIRST ** 2
+  #variance = NOISE_AT_FIRST ** 2
   /** The variance of a sample. */
   #noise = NOISE_AT_FIRST ** 2
   /** What may still follow of the last jump. */
@@ -34,21 +33,26 @@ export class Estimate {
     this.value = first
   }
 
+  /** The variance of `value` as a lasting one. A rise is often a burst, so it is doubted for some seconds. */
+  get variance(): number {
+    return this.#variance + Math.max(0, this.#tail) ** 2
+  }
+
   /** Adds a sample that was taken `elapsedMs` after the last one. */
   add(sample: number, elapsedMs: number): void {
     const novelty = Math.min(1, elapsedMs / INDEPENDENT_MS)
     const surprise = sample - this.value
     this.#tail *= Math.exp(-elapsedMs / TAIL_MS)
-    const before = this.variance + this.#tail ** 2 + this.#noise * DRIFT ** 2 * (elapsedMs / 1_000)
+    const before = this.#variance + this.#tail ** 2 + this.#noise * DRIFT ** 2 * (elapsedMs / 1_000)
     const usualMax = JUMP ** 2 * (before + this.#noise)
     if (surprise ** 2 > usualMax) {
       this.value = sample
-      this.#tail = Math.abs(surprise)
-      this.variance = (surprise / 2) ** 2
+      this.#tail = surprise
+      this.#variance = (surprise / 2) ** 2
     } else {
       const gain = before / (before + this.#noise / novelty)
       this.value += gain * surprise
-      this.variance = (1 - gain) * before
+      this.#variance = (1 - gain) * before
     }
     // Only the part of the surprise that the uncertainty of the value does not explain.
     const noise = (Math.min(surprise ** 2, usualMax) * this.#noise) / (before + this.#noise)
@@ -63,6 +67,6 @@ export class Estimate {
 
   /** The value may have changed by about this much, in either direction. */
   blur(change: number): void {
-    this.variance += change ** 2
+    this.#variance += change ** 2
   }
 }

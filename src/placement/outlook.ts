@@ -16,6 +16,8 @@ const KEPT_MS = 20_000
 const DOUBTED = 2
 /** A peer that has just come probably does lack work, and its start and the moves make its figures uncertain. */
 const NEW_PEER = { forMs: 15_000, doubted: 0.5 }
+/** See `#withoutStart`. */
+const STARTS_MS = 1_500
 /**
  * Above this utilisation, CPU figures do not say which node is worse off: they count waiting in different ways, and
  * gossip forwards no more than 1.27.
@@ -28,6 +30,7 @@ type Figure = (typeof FIGURES)[number]
 interface Known {
   readonly estimates: Record<Figure, Estimate>
   readonly sinceMs: number
+  readonly cameEmpty: boolean
   load: LoadVector
   measuredMs: number
 }
@@ -50,24 +53,18 @@ export class Outlook {
     const all = [...this.#moves]
     const byTarget = Map.groupBy(all, ([move]) => move.to)
     const own = this.#expected(self, all, -1, nowMs)
-    const expected = peers.map((peer) => ({
-      ...peer,
-      load: this.#expected(peer, byTarget.get(peer.id) ?? [], 1, nowMs),
-      doubt: this.#doubt(peer.id, nowMs),
-    }))
-    if (!isSaturated(own)) return { self: { ...self, load: own }, peers: expected }
-    // Saturated nodes count as equal in CPU. If all are, its price would only hide the other resources.
-    const cpu = expected.every(({ load }) => isSaturated(load)) ? 0 : own.cpu
-    const asOwn = (peer: (typeof expected)[number]): Peer => ({
-      ...peer,
-      load: { ...peer.load, cpu, cpuCapacity: own.cpuCapacity },
-      doubt: { ...peer.doubt, cpu: 0 },
-      isSaturated: true,
+    const ownIsSaturated = isSaturated(own)
+    const expected = peers.map((reported): Peer => {
+      const load = this.#expected(reported, byTarget.get(reported.id) ?? [], 1, nowMs)
+      const isNew = this.#isNew(reported.id, nowMs)
+      const doubt = this.#doubt(reported.id, isNew ? NEW_PEER.doubted : DOUBTED)
+      const peer = { ...reported, load, doubt, isNew }
+      if (!ownIsSaturated || !isSaturated(load)) return peer
+      const { cpu, cpuCapacity } = own
+      const alike = { load: { ...load, cpu, cpuCapacity }, doubt: { ...doubt, cpu: 0 } }
+      return { ...peer, ...alike, isSaturated: true }
     })
-    return {
-      self: { ...self, load: { ...own, cpu }, isSaturated: true },
-      peers: expected.map((peer) => (isSaturated(peer.load) ? asOwn(peer) : peer)),
-    }
+    return { self: { ...self, load: own, isSaturated: ownIsSaturated }, peers: expected }
   }
 
   begun(moves: readonly MoveProposal[]): void {
@@ -106,8 +103,8 @@ export class Outlook {
   ): LoadVector {
     const measuredMs = nowMs - node.loadAgeMs
     const unseen = moves.map(([{ demand }, endedMs]) => unseenOf(demand, measuredMs - endedMs))
-    const load = withDemand(node.load, totalDemand(unseen), sign)
-    const { estimates } = this.#sample(node.id, load, measuredMs)
+    const load = withDemand(this.#withoutStart(node, nowMs), totalDemand(unseen), sign)
+    const { estimates } = this.#sample(node.id, load, measuredMs, nowMs)
     const value = (figure: Figure): number => estimates[figure].value * capacityOf(figure, load)
     return {
       ...load,
@@ -117,7 +114,16 @@ export class Outlook {
     }
   }
 
-  #sample(node: string, load: LoadVector, measuredMs: number): Known {
+  /** The event loop of a node that has come without workers is busy with its start, before it can show any work. */
+  #withoutStart({ id, load }: Peer, nowMs: number): LoadVector {
+    const known = this.#known.get(id)
+    const isStarting = known
+      ? known.cameEmpty && nowMs - known.sinceMs < STARTS_MS
+      : load.workers === 0
+    return isStarting ? { ...load, loop: 0 } : load
+  }
+
+  #sample(node: string, load: LoadVector, measuredMs: number, nowMs: number): Known {
     const part = (figure: Figure): number => load[figure] / capacityOf(figure, load)
     let known = this.#known.get(node)
     if (!known) {
@@ -126,7 +132,7 @@ export class Outlook {
         loop: new Estimate(part('loop')),
         ioBytesPerSecond: new Estimate(part('ioBytesPerSecond')),
       }
-      known = { estimates, sinceMs: measuredMs, load, measuredMs }
+      known = { estimates, sinceMs: nowMs, cameEmpty: load.workers === 0, load, measuredMs }
       this.#known.set(node, known)
     }
     if (measuredMs <= known.measuredMs) return known
@@ -141,15 +147,19 @@ export class Outlook {
     return Object.assign(known, { load, measuredMs })
   }
 
-  #doubt(peer: string, nowMs: number): Demand {
+  #isNew(peer: string, nowMs: number): boolean {
+    const { sinceMs } = this.#known.get(peer)!
+    return sinceMs > this.#known.get(this.#self)!.sinceMs && nowMs - sinceMs < NEW_PEER.forMs
+  }
+
+  /** `deviations`: how many standard deviations of the difference count as noise. */
+  #doubt(peer: string, deviations: number): Demand {
     const own = this.#known.get(this.#self)!
-    const { estimates, load, sinceMs } = this.#known.get(peer)!
-    const isNew = sinceMs > own.sinceMs && nowMs - sinceMs < NEW_PEER.forMs
-    const doubted = isNew ? NEW_PEER.doubted : DOUBTED
+    const { estimates, load } = this.#known.get(peer)!
     const doubt = { ...NO_DEMAND }
     for (const figure of FIGURES) {
       const deviation = Math.sqrt(own.estimates[figure].variance + estimates[figure].variance)
-      doubt[figure] = doubted * deviation * capacityOf(figure, load)
+      doubt[figure] = deviations * deviation * capacityOf(figure, load)
     }
     return doubt
   }

@@ -33,8 +33,8 @@ interface Promised {
   /** The mix of CPU and event loop that the leads are priced for. */
   readonly mix: Demand
   readonly nMachines: number
-  /** The CPU of the moved workers, and by how much they should narrow the leads, in the mean. */
-  cpu: number
+  /** The work of the moved workers, and by how much they should narrow the leads, in the mean. */
+  loop: number
   narrowing: number
   dueMs: number
 }
@@ -61,13 +61,13 @@ export class Promises {
   /** Notes what the moves of a round promise. `loads`: those before the moves. */
   made(moves: readonly MoveProposal[], loads: Loads, nowMs: number): void {
     const total = totalDemand(moves.map(({ demand }) => demand))
-    if (total.cpu === 0) return
+    if (total.loop === 0) return
     const { self, peers, nMachines } = loads
     const open = this.#open ?? {
       leads: new Map(),
       mix: total,
       nMachines,
-      cpu: 0,
+      loop: 0,
       narrowing: 0,
       dueMs: 0,
     }
@@ -85,7 +85,7 @@ export class Promises {
     }
     if (narrowing === 0) return
     if (open.narrowing < PROMISED_MIN) open.dueMs = nowMs + CHECKED_AFTER_MS
-    open.cpu += total.cpu
+    open.loop += total.loop
     open.narrowing += narrowing
     this.#open = open
   }
@@ -94,9 +94,9 @@ export class Promises {
   withdraw(moves: readonly MoveProposal[]): void {
     const open = this.#open
     if (!open) return
-    const cpu = Math.max(0, open.cpu - totalDemand(moves.map(({ demand }) => demand)).cpu)
+    const loop = Math.max(0, open.loop - totalDemand(moves.map(({ demand }) => demand)).loop)
     this.#open =
-      cpu > 0 ? { ...open, cpu, narrowing: (open.narrowing * cpu) / open.cpu } : undefined
+      loop > 0 ? { ...open, loop, narrowing: (open.narrowing * loop) / open.loop } : undefined
   }
 
   /** Call it once a round, with loads that have no moves under way. */
@@ -139,10 +139,10 @@ function leadOf(self: LoadVector, peer: LoadVector, { mix, nMachines }: Promised
 
 /** Whether a node has come or gone, or this one has a very different load. */
 function hasChanged(then: Disappointment, { self, nMachines }: Loads): boolean {
-  const cpu = ({ load, isSaturated }: Peer): number =>
-    isSaturated ? 1 : Math.min(1, load.cpu / load.cpuCapacity)
+  const cpu = ({ load }: Peer): number => Math.min(1, load.cpu / load.cpuCapacity)
   const change = Math.max(
-    Math.abs(cpu(self) - cpu(then.self)),
+    // It fluctuates more, because it counts waiting.
+    Math.abs(cpu(self) - cpu(then.self)) / 2,
     Math.abs(self.load.loop - then.self.load.loop),
   )
   return nMachines !== then.nMachines || change > CHANGED

@@ -38,6 +38,8 @@ const ROUNDS_UNSEEN = 2
 const SATURATED_TIMES = 5
 /** in the number of workers, which matters only when idle ones wake up, */
 const NUMBER_TIMES = 2
+/** to send work to a node that has just sent some, */
+const REVERSED_TIMES = 2
 /** and to send a worker back to where it has just come from. */
 const RETURN_TIMES = 8
 const USED: readonly Resource[] = ['work', 'memory', 'connections', 'io']
@@ -196,7 +198,7 @@ function isSlight({ plan, options }: RoundContext, { demand }: Movable): boolean
 
 /** A peer that has just given work away would do so again, so it gets work only for the sake of work. */
 function isWelcome({ cameFrom, demand }: Movable, peer: Peer): boolean {
-  return cameFrom !== peer.id && !(peer.hasSent && demand.cpu > 0)
+  return cameFrom !== peer.id && !(peer.hasSent && (demand.loop ?? 0) > 0)
 }
 
 /** Whether the worker would go back to where it has just come from, although that node is not far less busy. */
@@ -210,7 +212,10 @@ function isHastyReturn({ plan, options }: RoundContext, worker: Movable, peer: P
 function neededLead(resource: Resource, peer: Peer, options: RebalanceOptions): number {
   const gap = leastGap(options)
   if (resource === 'workers') return gap * NUMBER_TIMES
-  return gap * Math.max(options.caution ?? 1, peer.isSaturated ? SATURATED_TIMES : 1)
+  // A new node gets its share in any case: it is still busy with its start, and has disappointed nobody.
+  if (peer.isNew) return gap
+  const reversed = peer.hasSent ? REVERSED_TIMES : 1
+  return gap * Math.max(options.caution ?? 1, peer.isSaturated ? SATURATED_TIMES : reversed)
 }
 
 /** What this node owes of a resource, and the workers to pay with. */

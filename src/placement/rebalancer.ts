@@ -69,8 +69,11 @@ export class Rebalancer {
         .map((worker) => ({ ...worker, cameFrom: this.#origins.get(worker.id)?.node }))
     const own = {
       all: () => staying(workers.all()),
-      some: (idleMax: number) =>
-        this.#means.update(staying(workers.some(idleMax)), self.load.loop, nowMs),
+      some: (idleMax: number) => {
+        const usual = this.#means.update(staying(workers.some(idleMax)), self.load.loop, nowMs)
+        // A worker would find no more CPU anywhere, and its price would only hide the other resources.
+        return peers.every(({ isSaturated }) => isSaturated) ? usual.map(withoutCpu) : usual
+      },
     }
     const caution = this.caution(nowMs)?.times ?? 1
     const { why, proposals } = proposeRound(self, peers, own, { ...options, caution })
@@ -107,6 +110,10 @@ export class Rebalancer {
       if (!accepting.has(node) || nowMs - atMs > ORIGIN_KEPT_MS) this.#origins.delete(worker)
     }
   }
+}
+
+function withoutCpu(worker: Movable): Movable {
+  return { ...worker, demand: { ...worker.demand, cpu: 0 } }
 }
 
 /** What a host reports of a worker. */

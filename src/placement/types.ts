@@ -14,8 +14,10 @@ export interface Candidate {
 export interface Peer extends Omit<Candidate, 'sentSince'> {
   /** How much of its lead over this node may be noise. Absent: the loads are exact. */
   readonly doubt?: Demand
-  /** It has more work than its CPU can do, and so has this node. Its CPU figures are then made up, see `Outlook`. */
+  /** It has more work than its CPU can do, and so has this node. It then has the CPU figures of this node. */
   readonly isSaturated?: boolean
+  /** It has begun to accept workers in the last seconds. */
+  readonly isNew?: boolean
   /** It has recently sent workers here. */
   readonly hasSent?: boolean
   /** Moves to it are under way. It counts for the mean, but gets no further workers. */

@@ -93,6 +93,14 @@ t.test('explain shows the candidates with their costs', async (t) => {
   t.match(stdout, /last move\ncounter\/a moved from n1 to n3/)
 })
 
+t.test('explain says why the node of the worker is careful', async (t) => {
+  const caution = { times: 4, peers: ['n2', 'n3'], ageMs: 12_000, promised: 0.14, brought: 0.01 }
+  const answers = { 'GET /api/workers/{class}/{key}': { ...DETAIL, caution } }
+  const { stdout } = await asked(t, answers, ['explain', 'counter/a'])
+  t.match(stdout, /\nn1 is careful: it moves work only for 4 times the usual difference in load\n/)
+  t.match(stdout, /\n {2}12s ago, moves to n2, n3 had narrowed a difference by 1% .*, not by 14%\n/)
+})
+
 t.test('explain describes a move between processes of one node', async (t) => {
   const detail = { ...DETAIL, lastMove: { ...MOVE, to: MOVE.from } }
   const answers = { 'GET /api/workers/{class}/{key}': detail }

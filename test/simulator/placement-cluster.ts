@@ -244,7 +244,7 @@ export class PlacementCluster {
     from.left(worker)
     to.arrived(worker)
     to.rebalancer.coming(worker.id, from.id, atMs)
-    worker.stays.push({ node: to.id, sinceMs: atMs })
+    worker.stays.push({ node: to.id, sinceMs: atMs, isUshered: why === 'usher' })
     this.arrivals.push({ ...move, atMs, filled: to.memoryBytes / MEMORY_BYTES_MAX })
     this.#trace.add(`${atMs} ${worker.id} ${from.id} ${to.id} ${why}`)
   }

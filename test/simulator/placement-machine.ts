@@ -1,7 +1,9 @@
 import { CPU_STRETCH_MAX } from '../../src/placement/limits.ts'
 
 /** As in `CpuWait`. */
-const WAITED_MS = 4_000
+const WAITED_MS = 1_500
+/** The processes of a node that wait when its event loop does. */
+const HELD_UP = 2
 
 /** Cores that nodes share with each other and with other programs. */
 export class SimMachine {
@@ -56,7 +58,7 @@ export class CpuShare {
     const { threads, cores } = this.machine
     if (this.quota === undefined) return 1 + Math.min(1, threads / cores) ** 3
     const { used, busy } = this.#mean
-    return used === 0 ? 1 : Math.min(CPU_STRETCH_MAX, busy / used)
+    return used === 0 ? 1 : Math.min(CPU_STRETCH_MAX, 1 + HELD_UP * (busy / used - 1))
   }
 
   /** The cores in use that the node reads: those of its container, or of the whole machine. */

@@ -24,7 +24,11 @@ export interface SimWorker {
   readonly perSecond: number
   readonly stateBytes: number
   /** The nodes that it has been on, in order, with the times of arrival. */
-  readonly stays: { readonly node: string; readonly sinceMs: number }[]
+  readonly stays: {
+    readonly node: string
+    readonly sinceMs: number
+    readonly isUshered?: boolean
+  }[]
 }
 
 /** What the host knows of a worker. */
@@ -51,8 +55,8 @@ export class SimNode {
   readonly sent = new Map<string, number>()
   /** `draining` nodes accept no workers. */
   state: 'serving' | 'draining' | 'gone' = 'serving'
-  /** The CPU time that its processes still need to start. */
-  startingMs = 0
+  /** CPU time that its event loop needs besides requests: to start, and for moves. */
+  choresMs = 0
   /** The load that the node uses for its own decisions. */
   own: LoadVector
   readonly #clock: Clock
@@ -62,7 +66,6 @@ export class SimNode {
   /** Since the host's last report. */
   #since = { ms: 0, cpuMs: 0, busyMs: 0 }
   #host = { loop: 0, requests: 0 }
-  #movesMs = 0
   #reservedBytes = 0
 
   constructor(deps: { clock: Clock; random: Random }, id: string, share: CpuShare) {
@@ -92,8 +95,8 @@ export class SimNode {
 
   /** Serves the requests of the last `elapsedMs`, measures the load and returns the report for the other nodes. */
   tell(elapsedMs: number): LoadVector {
-    this.share.run(this.#serve() + this.#movesMs, elapsedMs)
-    this.#movesMs = 0
+    this.share.run(this.#serve() + this.choresMs, elapsedMs)
+    this.choresMs = 0
     this.#since.ms += elapsedMs
     this.#since.cpuMs += this.share.used * elapsedMs
     this.#since.busyMs += this.share.busy * elapsedMs
@@ -127,12 +130,12 @@ export class SimNode {
     const meter = new WorkerMeter({ clock: this.#clock, work: this.#work })
     const nextRequestMs = this.#clock.nowMs() + this.#gapMs(worker)
     this.workers.set(worker, { meter, nextRequestMs, reportedMs: undefined })
-    this.#movesMs += MOVE_CPU_MS
+    this.choresMs += MOVE_CPU_MS
   }
 
   left(worker: SimWorker): void {
     this.workers.delete(worker)
-    this.#movesMs += MOVE_CPU_MS
+    this.choresMs += MOVE_CPU_MS
   }
 
   /** The measured use of a worker, in the mean. */
@@ -183,9 +186,7 @@ export class SimNode {
 
   #report(elapsedMs: number): LoadVector {
     const { share, machine } = this
-    const startedMs = Math.min(this.startingMs, elapsedMs * share.available)
-    this.startingMs -= startedMs
-    const beside = OWN_CPU * 2 * this.#random.next() + startedMs / Math.max(1, elapsedMs)
+    const beside = OWN_CPU * 2 * this.#random.next()
     const cpu = Math.min(share.cores, share.reading + beside) * share.stretch * machine.speed
     const measured = { cpu, ...this.#host, ioBytesPerSecond: 0 }
     const { reported, local } = this.#load.sample(measured, elapsedMs)

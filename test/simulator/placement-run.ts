@@ -131,7 +131,7 @@ export class PlacementRun {
     }
   }
 
-  /** Checks for workers that returned at once, and for workers that moved again and again. */
+  /** Checks for workers that returned at once although memory was not short, and for workers that moved again and again. */
   checkPingPong(movesPerWorkerMax: number, returnedMax = RETURNED_MAX): void {
     let returned = 0
     for (const { id, stays } of this.cluster.workers) {
@@ -140,7 +140,8 @@ export class PlacementRun {
         this.violate(`${id} moved ${stays.length - 1} times`)
       for (let i = 2; i < stays.length; i++) {
         const back = stays[i]!.node === stays[i - 2]!.node
-        if (back && stays[i]!.sinceMs - stays[i - 1]!.sinceMs < RETURN_MS) returned++
+        if (back && !stays[i]!.isUshered && stays[i]!.sinceMs - stays[i - 1]!.sinceMs < RETURN_MS)
+          returned++
       }
     }
     this.note('returnedPerThousand', (1_000 * returned) / this.cluster.workers.length)

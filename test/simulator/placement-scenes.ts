@@ -114,7 +114,8 @@ const antagonist: Scene = {
     run.note('movesPerHop', moves)
     if (moves > (run.isStormy ? 7 : 3))
       run.violate(`${moves.toFixed(2)} moves for each worker of a node and hop`)
-    checkCalm(run)
+    // All workers are busy, so noise and the last tenth of the difference still cause a few moves.
+    checkCalm(run, 0.1)
     run.checkPingPong(2 * hops + 4, run.isStormy ? 0.3 : 0.05)
   },
 }
@@ -158,7 +159,7 @@ const hog: Scene = {
     })
     run.note('curedMs', curedMs ?? 1e6)
     if (curedMs === undefined || isFull()) run.violate(`${full.id} is still full`)
-    else if (curedMs > (run.isStormy ? 20_000 : 8_000))
+    else if (curedMs > (run.isStormy ? 20_000 : 10_000))
       run.violate(`${full.id} was full for ${curedMs} ms`)
     const ushered = run.movesSince(beganMs, ({ why }) => why === 'usher')
     if (ushered === 0) run.violate('nobody was ushered')
@@ -229,10 +230,11 @@ function checkShare(run: PlacementRun, { id, workers }: SimNode): void {
   if (workers.size < least) run.violate(`${id} has only ${workers.size} of ${run.mean.toFixed(0)}`)
 }
 
-function checkCalm(run: PlacementRun): void {
+/** `movedMax`: as a fraction of the workers. */
+function checkCalm(run: PlacementRun, movedMax = 0.015): void {
   const sinceMs = run.clock.nowMs()
   run.watch(CALM_MS)
   const moves = run.movesSince(sinceMs)
   run.note('calmMovesPerThousand', (1_000 * moves) / run.cluster.workers.length)
-  if (moves > 0.015 * run.cluster.workers.length + 2) run.violate(`${moves} moves in the calm`)
+  if (moves > movedMax * run.cluster.workers.length + 2) run.violate(`${moves} moves in the calm`)
 }

@@ -11,7 +11,7 @@ export const PHASE_MS = 40_000
 const STEP_MS = 250
 const STATE_BYTES = 10_000
 /** The CPU time that the processes of a node still need when it is ready. */
-const STARTING_MS = 400
+const STARTING_MS = 300
 /** Load is even when no two nodes differ by more than this part of a core, or than the dearest worker. */
 const EVEN = 0.12
 /** Above this utilisation of an event loop, the wait is taken to grow linearly: requests are refused. */
@@ -67,7 +67,7 @@ export class SituationRun {
     const { clock, cluster } = this
     const beganMs = clock.nowMs()
     if (change < 0) cluster.removeNode(this.#serving[0]!)
-    for (let i = 0; i < change; i++) this.#addNode().startingMs = STARTING_MS
+    for (let i = 0; i < change; i++) this.#addNode().choresMs = STARTING_MS
     const mean = this.#situation.work / this.#serving.length
     const dearest = Math.max(...cluster.workers.map(({ cpu }) => cpu))
     const works = (): number[] => this.#serving.map(({ workersCpu }) => workersCpu)

@@ -32,6 +32,7 @@ const SHAPES = [
   'LogLine',
   'PrintedLine',
   'Decision',
+  'Caution',
   'CandidateCost',
   'RecoverReport',
   'MoveReport',

@@ -3,8 +3,8 @@ import { join } from 'node:path'
 import type { Clock } from '../../base/world.ts'
 import { CPU_STRETCH_MAX } from '../../placement/limits.ts'
 
-/** The time constant of the mean, which evens out short waits. */
-const MEAN_MS = 4_000
+/** The time constant of the mean. It evens out short waits, but soon forgets the long ones of a start under a quota. */
+const MEAN_MS = 1_500
 /** With less CPU time than this in the mean, the waiting time has no meaning. */
 const RUN_MS_MIN = 1
 

@@ -1,0 +1,131 @@
+import t from 'tap'
+import { seededRandom } from '../../src/base/world.ts'
+import type { LoadVector } from '../../src/gossip/types.ts'
+import { type Batch, Rebalancer } from '../../src/placement/rebalancer.ts'
+import type { Movable, MoveProposal } from '../../src/placement/types.ts'
+import { candidate, movables } from './loads.ts'
+
+type Loads = Record<string, Partial<LoadVector>>
+
+/** A node whose rounds are a second apart. Its workers stay in its list, and the reports say what the test says. */
+class Rounds {
+  readonly rebalancer = new Rebalancer()
+  nowMs = 0
+  workers: readonly Movable[] = movables(100, { cpu: 0.006, loop: 0.006 })
+  readonly #random = seededRandom(1)
+
+  begin({ self, ...others }: Loads): Batch[] {
+    this.nowMs += 1_000
+    const peers = Object.entries(others).map(([id, load]) => candidate(id, load))
+    const all = (): readonly Movable[] => this.workers
+    return this.rebalancer.round(
+      { nowMs: this.nowMs, self: candidate('self', self), peers, workers: { all, some: all } },
+      { random: this.#random, nMachines: peers.length + 1, hysteresis: 0.04 },
+    )
+  }
+
+  /** Returns the moves of these rounds, which all arrive at once. */
+  run(loads: Loads, rounds = 1): MoveProposal[] {
+    return Array.from({ length: rounds }, () => {
+      const moves = this.begin(loads).flatMap((batch) => batch.moves)
+      for (const move of moves) this.rebalancer.arrived(move, this.nowMs)
+      return moves
+    }).flat()
+  }
+
+  get times(): number {
+    return this.rebalancer.caution(this.nowMs)?.times ?? 1
+  }
+}
+
+const busy = (loop: number): Partial<LoadVector> => ({ cpu: loop, loop, workers: 100 })
+const workOf = (moves: readonly MoveProposal[]): number =>
+  moves.reduce((sum, { demand }) => sum + demand.loop!, 0)
+
+t.test(
+  'gives a new node a share of the work, also where a few workers do most of it',
+  async (t) => {
+    const node = new Rounds()
+    node.workers = movables(100).map((worker, i) => {
+      const cpu = i < 10 ? 0.06 : 0
+      return { ...worker, demand: { ...worker.demand, cpu, loop: cpu } }
+    })
+    const moves = node.run({ self: busy(0.6), other: busy(0.6), fresh: {} })
+    t.ok(workOf(moves) > 0.17 && workOf(moves) < 0.25, `${workOf(moves)} of 0.6`)
+    t.ok(moves.length > 30 && moves.length < 36, `${moves.length} of 100 workers`)
+  },
+)
+
+t.test('counts its moves until the reports can show them, unless they are given up', async (t) => {
+  const loads = { self: busy(0.6), other: busy(0.2) }
+  const node = new Rounds()
+  const [batch] = node.begin(loads)
+  t.strictSame(node.begin(loads), [])
+  node.rebalancer.giveUp(batch!)
+  t.ok(node.run(loads, 3).length > 0)
+  const other = new Rounds()
+  other.run(loads)
+  other.nowMs -= 500
+  t.ok(workOf(other.run(loads)) < 0.05)
+})
+
+t.test('takes no burst for a lasting load', async (t) => {
+  const node = new Rounds()
+  node.run({ self: busy(0.3), other: busy(0.3) }, 10)
+  t.strictSame(node.run({ self: busy(0.8), other: busy(0.3) }, 2), [])
+  t.ok(node.run({ self: busy(0.8), other: busy(0.3) }, 2).length > 0)
+})
+
+t.test(
+  'does not compare the CPU of saturated nodes, whose figures gossip may have cut',
+  async (t) => {
+    const self = { ...busy(0.6), cpu: 8 }
+    t.strictSame(new Rounds().run({ self, other: { ...self, cpu: 5.1 } }, 10), [])
+    const stuck = { self: { ...self, loop: 1 }, other: { ...self, loop: 0.1 } }
+    t.ok(new Rounds().run(stuck).length > 0, 'a full event loop is relieved nevertheless')
+  },
+)
+
+t.test('grows careful when moves change nothing, and bold when things change', async (t) => {
+  const stubborn = { self: busy(0.6), other: busy(0.4) }
+  const careful = (): Rounds => {
+    const node = new Rounds()
+    node.run(stubborn, 30)
+    return node
+  }
+  const node = careful()
+  t.match(node.rebalancer.caution(node.nowMs), { times: 4, peers: ['other'] })
+  t.strictSame(node.run(stubborn, 60), [])
+  node.run({ self: busy(0.5), other: busy(0.5) }, 240)
+  t.equal(node.times, 1, 'after some minutes')
+
+  const joined = careful()
+  joined.run({ ...stubborn, fresh: busy(0.5) })
+  t.equal(joined.times, 1, 'when a node joins')
+  const relieved = careful()
+  relieved.run({ self: busy(0.1), other: busy(0.1) }, 2)
+  t.equal(relieved.times, 1, 'under a very different load')
+})
+
+t.test('stays bold when moves bring what they promised', async (t) => {
+  const node = new Rounds()
+  node.run({ self: busy(0.6), other: busy(0.2) })
+  node.run({ self: busy(0.4), other: busy(0.4) }, 10)
+  t.equal(node.times, 1)
+})
+
+t.test('sends no worker back, unless its node is far ahead or was away', async (t) => {
+  const received = (): Rounds => {
+    const node = new Rounds()
+    for (const { id } of node.workers) node.rebalancer.coming(id, 'other', 0)
+    return node
+  }
+  const loads = { self: busy(0.6), other: busy(0.3) }
+  const node = received()
+  t.strictSame(node.run(loads, 50), [])
+  t.ok(node.run(loads, 15).length > 0, 'after a minute')
+  t.ok(received().run({ self: busy(0.9), other: busy(0) }).length > 0)
+  const drained = received()
+  drained.run({ self: loads.self })
+  t.ok(drained.run(loads).length > 0)
+})
