@@ -3,13 +3,14 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { BESIDE } from '../../beside.ts'
 import { type Machine, progress } from '../../report.ts'
+import { isJoins, isResult, joinsPanel, joinsTable, type Row } from './joins-row.ts'
 import { type Curve, type Panel, plot } from './plot.ts'
 import { type Result, tableOf } from './results.ts'
 import { ALL } from './run.ts'
 
 export interface Report {
   readonly machine: Machine
-  readonly rows: readonly Result[]
+  readonly rows: readonly Row[]
 }
 
 const PAGE = fileURLToPath(new URL('../../../docs/reference/balancing.md', import.meta.url))
@@ -18,46 +19,42 @@ const PLOTTED = ['blip', 'refuses', 'slow', 'restart', 'cluster']
 /** Of several reports with the same situation, the last one counts. */
 export function writePage(reports: readonly Report[]): void {
   const rows = reports.flatMap((report) => report.rows)
-  const results = ALL.flatMap(({ name }) => rows.findLast((row) => row.name === name) ?? []).map(
-    (result) => ({ ...result, scores: result.scores.filter(({ name }) => name !== BESIDE) }),
-  )
-  const { cpu, cores, node } = reports[0]!.machine
-  const commands = new Set(results.map((result) => `\`${commandOf(result)}\``))
-  const [titles, ...lines] = tableOf(results)
+  const results = ALL.flatMap(
+    ({ name }) => rows.filter(isResult).findLast((row) => row.name === name) ?? [],
+  ).map((result) => ({ ...result, scores: result.scores.filter(({ name }) => name !== BESIDE) }))
+  const joins = rows.findLast(isJoins)
+  const { machine } = reports[0]!
+  const titles = results.map(({ name, title }) => [name, title])
   const parts = {
-    figures: `${markdown(titles!, lines, true)}\n\n${[...commands].join(' and ')} on ${cores} cores (${cpu}, Node ${node}).`,
-    situations: markdown(
-      ['situation', 'servers, load and trouble'],
-      results.map(({ name, title }) => [name, title]),
-    ),
+    figures: [markdown(tableOf(results)), originOf(results, machine)],
+    situations: [markdown([['situation', 'servers, load and trouble'], ...titles])],
+    joins: joins
+      ? [`${joins.rounds[0]!.about}.`, markdown(joinsTable(joins)), originOf([joins], machine)]
+      : [],
   }
   let page = readFileSync(PAGE, 'utf8')
-  for (const [name, text] of Object.entries(parts)) {
-    page = page.replace(
-      new RegExp(`(?<=<!-- ${name} -->\n)[^]*?(?=<!-- end -->)`),
-      () => `\n${text}\n\n`,
-    )
+  for (const [name, paragraphs] of Object.entries(parts)) {
+    const part = new RegExp(`(?<=<!-- ${name} -->).*?(?=<!-- end -->)`, 's')
+    page = page.replace(part, () => ['', ...paragraphs, ''].join('\n\n'))
   }
   writeFileSync(PAGE, page)
   const panels = PLOTTED.flatMap((name) => results.filter((one) => one.name === name).map(panelOf))
-  writeFileSync(PAGE.replace(/md$/, 'svg'), plot(panels))
+  writeFileSync(PAGE.replace(/md$/, 'svg'), plot(joins ? [...panels, joinsPanel(joins)] : panels))
   progress(`wrote ${PAGE} and its plot`)
 }
 
-function commandOf({ settings }: Result): string {
-  const options = Object.entries(settings).filter(([, value]) => value !== 1)
-  const words = options.flatMap(([name, value]) => [`--${name}`, value])
-  return ['npm run bench:balance', ...(words.length > 0 ? ['--', ...words] : [])].join(' ')
+function originOf(rows: readonly Row[], { cpu, cores, node }: Machine): string {
+  const commands = rows.map(({ settings }) => {
+    const options = Object.entries(settings).filter(([, value]) => value !== 1)
+    const words = options.map(([name, value]) => ` --${name} ${value}`).join('')
+    return `\`npm run bench:balance${words && ` --${words}`}\``
+  })
+  return `${[...new Set(commands)].join(' and ')} on ${cores} cores (${cpu}, Node ${node}).`
 }
 
-function markdown(
-  titles: readonly string[],
-  rows: readonly string[][],
-  hasFigures = false,
-): string {
-  const isRight = (title: string, i: number): boolean =>
-    hasFigures && i > 0 && i < titles.length - 1 && title !== 'best rival'
-  const rule = titles.map((title, i) => (isRight(title, i) ? '--:' : '---'))
+/** The first row has the titles. */
+function markdown([titles = [], ...rows]: readonly string[][]): string {
+  const rule = titles.map((_, i) => (rows.some((row) => /[a-z]{2}/.test(row[i]!)) ? '---' : '--:'))
   return [titles, rule, ...rows].map((cells) => `| ${cells.join(' | ')} |`).join('\n')
 }
 

@@ -31,6 +31,7 @@ export interface Score extends Figures {
 export interface Result {
   readonly name: string
   readonly title: string
+  readonly deadlineMs: number
   /** The options of the run. */
   readonly settings: Settings & { readonly rounds: number }
   /** The p99 of the lateness of clients and servers, in the worst round. */
@@ -58,6 +59,7 @@ export function resultOf(
   return {
     name: situation.name,
     title: situation.title,
+    deadlineMs: situation.deadlineMs,
     settings: { rounds: runs.length, ...settings },
     lateMs: Math.max(...runs.map(({ lateMs }) => quantile(lateMs, 0.99))),
     scores: scoresOf(runs),
@@ -91,7 +93,7 @@ function scoreOf(name: string, situation: Situation, samples: readonly Sample[])
   }
 }
 
-export function rivalsOf(scores: readonly Score[]): Score[] {
+function rivalsOf(scores: readonly Score[]): Score[] {
   return scores.filter(({ name }) => name !== ARIES && name !== BESIDE)
 }
 
@@ -122,7 +124,7 @@ interface Cells {
 
 /** One figure of a situation for a table. */
 function cellsOf(
-  { scores, rounds }: Result,
+  { scores, rounds, deadlineMs }: Result,
   key: 'p50Ms' | 'p99Ms' | 'failed' | 'answeredP99Ms',
 ): Cells {
   const text = (score: Score | undefined): string =>
@@ -135,6 +137,9 @@ function cellsOf(
   const isTie = rivals.length > 1 && rivals.at(-1)![key] === best[key]
   const named = isTie ? text(best) : `${text(best)} ${best.name}`
   if (key !== 'p50Ms' && key !== 'p99Ms') return { ours, beside, best: named, ratio: '' }
+  // A latency that is only the deadline has no ratio.
+  if (Math.max(scores[0]![key], best[key]) >= deadlineMs)
+    return { ours, beside, best: named, ratio: '–' }
   const ratios = rounds.map(({ p50, p99 }) => (key === 'p50Ms' ? p50 : p99))
   const range = ` (${Math.min(...ratios).toFixed(2)}–${Math.max(...ratios).toFixed(2)})`
   const ratio = (scores[0]![key] / best[key]).toFixed(2) + (ratios.length > 1 ? range : '')
