@@ -4,12 +4,24 @@ import t from 'tap'
 import { until } from '../../helpers/until.ts'
 import { type Answer, PoolProcess } from './pool-process.ts'
 
-/** A pool whose task is known not to hold up others, in the one thread that it has. */
-async function known(t: { teardown: (end: () => Promise<void>) => void }): Promise<PoolProcess> {
+/** The first thread of a pool is the one that takes its first connection. */
+const SHARED_THREAD = 1
+
+/**
+ * A pool whose task is known not to hold up others, in the one thread that it has. On a busy machine a run may not
+ * count as light, and the task then stays for longer in another thread, which has variables of its own.
+ */
+async function known(t: {
+  teardown: (end: () => Promise<void>) => void
+}): Promise<PoolProcess & { callsBefore: number }> {
   const pool = await new PoolProcess({ limits: { threads: 1 } }).ready()
   t.teardown(() => pool.end())
-  for (let i = 0; i < 4; i++) await pool.call('manners', '/?do=plain')
-  return pool
+  let callsBefore = 0
+  await until('the task shares a thread', async () => {
+    callsBefore++
+    return (await pool.call('manners', '/?do=thread')).json() === SHARED_THREAD
+  })
+  return Object.assign(pool, { callsBefore })
 }
 
 /** A request of which the pieces are seen as they come. */
@@ -81,8 +93,7 @@ t.test('streams a response, and notices a client that leaves', async (t) => {
 
 t.test('work that begins after all other work counts no second end', async (t) => {
   const pool = await known(t)
-  // Those of `known`.
-  let calls = 4
+  let calls = pool.callsBefore
   const call = async (path: string): Promise<Answer> => {
     calls++
     return pool.call('manners', path)

@@ -1,4 +1,5 @@
 /** A task that waits, streams and goes on behind its answer: `?do=…`. */
+import { threadId } from 'node:worker_threads'
 import type { TaskContext } from '../../../../src/worker/task.ts'
 
 const here = new Set<() => void>()
@@ -10,6 +11,7 @@ const manners: Record<
   (request: Request, query: URLSearchParams, ctx: TaskContext) => Response | Promise<Response>
 > = {
   plain: () => new Response('plain'),
+  thread: () => Response.json(threadId),
   /** Answers when `count` of them are here at the same time. */
   meet: async (_request, query) => {
     await new Promise<void>((resolve) => {
