@@ -1,6 +1,7 @@
 import t from 'tap'
 import { createLogger } from '../../src/base/log.ts'
-import { realWorld } from '../../src/base/world.ts'
+import { VirtualClock } from '../../src/base/virtual-clock.ts'
+import { type Clock, realWorld } from '../../src/base/world.ts'
 import { type CommitOwner, Committer } from '../../src/host/worker/turns/committer.ts'
 import type { CommitRecord, CommitResult } from '../../src/store/store.ts'
 
@@ -11,7 +12,10 @@ interface Transaction {
 }
 
 /** A committer whose transactions the test ends itself. */
-function manual(): { committer: Committer; transactions: Transaction[] } {
+function manual(clock: Clock = realWorld.clock): {
+  committer: Committer
+  transactions: Transaction[]
+} {
   const transactions: Transaction[] = []
   const store = {
     commit: (_node: string, _incarnation: number, records: readonly CommitRecord[]) =>
@@ -21,7 +25,6 @@ function manual(): { committer: Committer; transactions: Transaction[] } {
     owner: async () => undefined,
   }
   const log = createLogger({ role: 'node', id: 'test' }, 'silent')
-  const { clock } = realWorld
   return {
     committer: new Committer({ store, log, clock }, { node: 'n1', incarnation: 1 }),
     transactions,
@@ -130,4 +133,27 @@ t.test('after a failed transaction, only sent records have an unknown outcome', 
   t.same(waiting.told, ['failed 0: disk full'])
   t.equal(committer.outage, 'disk full')
   t.equal(transactions.length, 1)
+})
+
+t.test('the store counts as lost after 2 s in which its answer could have been read', async (t) => {
+  const clock = new VirtualClock()
+  let blockedMs = 0
+  const { committer, transactions } = manual({
+    nowMs: () => clock.nowMs() + blockedMs,
+    wallMs: () => clock.wallMs(),
+    after: (delayMs, fire) => clock.after(delayMs, fire),
+  })
+  clock.runUntil(1)
+  for (const seq of [1, 2]) {
+    committer.submit(record(seq), new Owner())
+    await rounds()
+    blockedMs += 10_000
+    clock.runUntil(clock.nowMs() + 1_900)
+    t.equal(committer.outage, undefined, 'not while the event loop is blocked')
+    clock.runUntil(clock.nowMs() + 400)
+    t.equal(committer.outage, 'the store has not answered for 12300 ms')
+    accept(transactions.at(-1)!)
+    await rounds()
+    t.equal(committer.outage, undefined)
+  }
 })

@@ -29,7 +29,7 @@ import {
 } from './turns/turn.ts'
 import type { FinishedTurn, TurnCommits } from './turns/turn-commits.ts'
 
-/** How long turns run before the event loop handles other events. */
+/** How long the turns of one worker run before the event loop handles other events. */
 const SLICE_MS = 2
 
 export interface TurnRunnerDeps {
@@ -183,7 +183,10 @@ export abstract class TurnRunner {
       if (this.#isScheduled) this.events.scheduler.gate.enter(this.#beginNext)
       return
     }
-    const untilMs = this.#deps.clock.nowMs() + SLICE_MS
+    if (this.mailbox.size === 0) return
+    const { clock, work } = this.#deps
+    let nowMs = clock.nowMs()
+    const untilMs = Math.min(nowMs + SLICE_MS, work.round.endMs(clock, nowMs))
     const { readsMax } = this.config
     while (!this.isPaused && !this.commits.dropped && this.sessions.slow.clients.size === 0) {
       const mail = this.mailbox.peek(this.frozen)
@@ -192,17 +195,18 @@ export abstract class TurnRunner {
       const isRead = readsMax > 1 && mail.isRead === true && this.instance.mayShareReads
       // Up to `readsMax` reads run at the same time. All other turns run alone.
       if (exclusive || (concurrent.length > 0 && !(isRead && concurrent.length < readsMax))) return
-      this.mailbox.take(mail)
-      if (mail.abandoned || mail.defer?.()) continue
-      this.run(mail, isRead ? 'read' : 'exclusive')
-      if (this.#deps.clock.nowMs() > untilMs && this.mailbox.size > 0) {
+      if (nowMs > untilMs) {
         this.#isScheduled = true
-        setImmediate(() => {
+        work.round.later(() => {
           this.#isScheduled = false
           this.pump()
         })
         return
       }
+      this.mailbox.take(mail)
+      if (mail.abandoned || mail.defer?.()) continue
+      this.run(mail, isRead ? 'read' : 'exclusive')
+      nowMs = clock.nowMs()
     }
   }
 

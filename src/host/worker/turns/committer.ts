@@ -10,7 +10,7 @@ const BATCH_RECORDS_MAX = 1_000
 const BATCH_BYTES_MAX = 8 * 1024 * 1024
 /** Without an answer for this long, the store counts as lost: writes are refused instead of queued. */
 const ANSWER_TIMEOUT_MS = 2_000
-/** Interval between checks whether a lost store is back. */
+/** Interval between checks whether the store has answered, or a lost one is back. */
 const PROBE_MS = 250
 
 /** The owner of committed records: an open worker. */
@@ -48,6 +48,9 @@ export class Committer {
   #waiting: Entry[] = []
   #busy = false
   #sentMs = 0
+  /** How long the running transaction has had no answer, without the delays of this event loop. */
+  #silentMs = 0
+  #isCounting = false
   #lostWhy: string | undefined
 
   constructor(
@@ -64,11 +67,8 @@ export class Committer {
   /** Why nothing can be committed or submitted now. Undefined when the store works. */
   get outage(): string | undefined {
     if (this.#lostWhy !== undefined) return this.#lostWhy
-    if (this.#sentMs === 0) return undefined
-    const waitedMs = Math.round(this.#clock.nowMs() - this.#sentMs)
-    return waitedMs > ANSWER_TIMEOUT_MS
-      ? `the store has not answered for ${waitedMs} ms`
-      : undefined
+    if (this.#silentMs <= ANSWER_TIMEOUT_MS) return undefined
+    return `the store has not answered for ${Math.round(this.#clock.nowMs() - this.#sentMs)} ms`
   }
 
   /** Whether the last commit failed and the store has not answered since. */
@@ -128,6 +128,7 @@ export class Committer {
         owner.sentSeq = record.seq
       }
       this.#sentMs = this.#clock.nowMs()
+      if (!this.#isCounting) this.#countSilence()
       const results = await this.#store.commit(this.#node, this.incarnation, records)
       for (let i = 0; i < batch.length; i++) {
         const { record, owner } = batch[i]!
@@ -139,7 +140,21 @@ export class Committer {
       this.#failed(batch, error instanceof Error ? error : new Error(String(error)))
     }
     this.#sentMs = 0
+    this.#silentMs = 0
     setImmediate(this.#commitNext)
+  }
+
+  /**
+   * Counts timers and not the clock: while turns compute or the process gets no CPU, the answer may have arrived and
+   * wait unread. One timer serves many transactions.
+   */
+  #countSilence(): void {
+    this.#isCounting = this.#sentMs !== 0 && this.#silentMs <= ANSWER_TIMEOUT_MS
+    if (!this.#isCounting) return
+    this.#clock.after(PROBE_MS, () => {
+      if (this.#sentMs !== 0) this.#silentMs += PROBE_MS
+      this.#countSilence()
+    })
   }
 
   #failed(batch: readonly Entry[], cause: Error): void {

@@ -1,5 +1,6 @@
 import type { Clock } from '../../../base/world.ts'
 import type { WorkerTraffic } from '../../../wire/rpc.ts'
+import { LoopRound } from './loop-round.ts'
 
 /** How many peers of a worker are tracked, and how many of them are reported. */
 const PEERS_MAX = 16
@@ -94,6 +95,7 @@ export class HostWork {
   heapBytes: (() => number) | undefined
   /** Turns since the heap was measured for one. */
   notMeasured = 0
+  readonly round = new LoopRound()
   #lastTurns = 0
   #lastBusyMs = 0
 
