@@ -260,7 +260,7 @@ export class GossipCore {
     else if (event.type === 'load') this.#setLoad(event.load, nowMs)
     else if (event.type === 'meta') this.#setMeta(event.meta)
     else if (event.type === 'map') this.#setMap(event, nowMs)
-    else if (event.type === 'refused') this.#members.refuse(event.id, nowMs)
+    else if (event.type === 'refused') this.#members.refuse(event, nowMs)
     else if (event.type === 'join')
       this.#members.handleClaim(firstClaim(event.node), event.node.id, nowMs)
     else if (event.type === 'start') this.#start(nowMs)
@@ -321,7 +321,7 @@ export class GossipCore {
   /**
    * Detects lag of this event loop: the delay of this event after the timer that was due before it.
    * Some lag lowers our health score. After more, a silent member looks the same as our own unread
-   * socket, so running probes are discarded.
+   * socket, so running probes and suspicions get that time again.
    */
   #noticePause(nowMs: number): void {
     const dueMs = Math.max(this.#nextMs, this.#lateUntilMs)
@@ -329,9 +329,13 @@ export class GossipCore {
     if (lateMs < this.#times.probeTimeoutMs * LAG_PART) return
     this.#lateUntilMs = nowMs
     this.#awareness.add(1)
+    this.#self.lateness.paused(lateMs, nowMs)
     if (lateMs < this.#times.probeTimeoutMs) return
-    this.#detector.reset()
-    this.#members.postpone(lateMs)
+    // Timers run before sockets are read, so nothing may end in this turn of the event loop.
+    const earliestMs = nowMs + this.#times.probeTimeoutMs * LAG_PART
+    const later = (atMs: number): number => Math.max(atMs + lateMs, earliestMs)
+    this.#detector.postpone(later)
+    this.#members.postpone(later)
   }
 
   /**

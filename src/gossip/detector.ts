@@ -13,7 +13,7 @@ interface RunningProbe {
   readonly target: string
   /** Boot number of the target. Responses from another boot do not count. */
   readonly boot: number
-  readonly failAtMs: number
+  failAtMs: number
   /** When to ask for indirect probes; Infinity once that is done. */
   indirectAtMs: number
   helpers: readonly string[]
@@ -41,6 +41,8 @@ const NACK_AT = 0.8
  * clusters that saves half of the datagrams, and the probes go to members whose state is uncertain.
  */
 const RECENT_PART = 0.9
+/** A probe lasts at least this part of the patience that our own pauses call for. */
+const PATIENCE_PART = 1 / 2
 
 interface Parts {
   readonly random: Random
@@ -82,9 +84,15 @@ export class Detector {
     this.#order.splice(randomInt(this.#parts.random, this.#order.length + 1), 0, id)
   }
 
-  /** After a pause of this process, missing responses prove nothing. */
-  reset(): void {
-    this.#running.clear()
+  /**
+   * Extends the probes by a pause of this process, in which it could read no response. If they were
+   * discarded, a member that pauses all the time would never find a dead one.
+   */
+  postpone(later: (atMs: number) => number): void {
+    for (const probe of this.#running.values()) {
+      probe.indirectAtMs = later(probe.indirectAtMs)
+      probe.failAtMs = later(probe.failAtMs)
+    }
     this.#parts.reach.reset()
   }
 
@@ -171,6 +179,8 @@ export class Detector {
     // An isolated member accuses no others, and should detect quickly when the isolation ends.
     const score = reach.isolated ? 1 : awareness.score + 1
     this.nextRoundMs = nowMs + score * probeIntervalMs
+    const patienceMs = PATIENCE_PART * members.self.lateness.patienceMs(nowMs)
+    const failMs = Math.max(awareness.scale(probeIntervalMs), patienceMs)
     const recentMs = nowMs - RECENT_PART * probeIntervalMs
     // While isolated, probe everyone: receiving packets does not prove that ours arrive.
     const silent = members
@@ -183,8 +193,8 @@ export class Detector {
         seq,
         target: id,
         boot: entry.boot,
-        indirectAtMs: nowMs + awareness.scale(probeTimeoutMs),
-        failAtMs: nowMs + awareness.scale(probeIntervalMs),
+        indirectAtMs: nowMs + (failMs * probeTimeoutMs) / probeIntervalMs,
+        failAtMs: nowMs + failMs,
         helpers: [],
         nacks: new Set(),
       })

@@ -29,6 +29,7 @@ interface EndpointInit extends Omit<CoreInit, 'mapHash'> {
 
 export interface Datagram {
   readonly to: Place
+  readonly toBoot: number
   readonly bytes: Buffer
   readonly stream: boolean
 }
@@ -105,7 +106,7 @@ export class Endpoint {
   #seal(effects: GossipEffects): Datagram[] {
     const datagrams: Datagram[] = []
     for (const { to, toBoot, payload, stream } of effects.sends) {
-      datagrams.push({ to, stream, bytes: this.#envelope.seal(to.id, toBoot, payload) })
+      datagrams.push({ to, toBoot, stream, bytes: this.#envelope.seal(to.id, toBoot, payload) })
     }
     return datagrams
   }

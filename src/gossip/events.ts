@@ -49,7 +49,7 @@ export type GossipEvent =
   | { readonly type: 'load'; readonly load: LoadVector }
   | { readonly type: 'meta'; readonly meta: Partial<MemberMeta> }
   | ({ readonly type: 'map'; readonly mapHash: string } & HeldMap)
-  | { readonly type: 'refused'; readonly id: string }
+  | ({ readonly type: 'refused' } & Refusal)
   /** A node that is not in the map wants to join; see `GossipDriver.join`. */
   | { readonly type: 'join'; readonly node: JoinedNode }
   | { readonly type: 'leave' }
@@ -71,4 +71,10 @@ export interface GossipEffects {
   placesChanged?: boolean
   readonly sends: Send[]
   readonly changes: MemberChange[]
+}
+
+export interface Refusal {
+  readonly id: string
+  /** The boot of the member that was known when the connection began. Absent: the one that is known now. */
+  readonly boot?: number
 }

@@ -115,7 +115,7 @@ export class Gossip implements GossipDriver {
       },
       onFrame: (bytes, address, reply) => this.#receiveStream(bytes, address, reply),
       onAnswer: (bytes, member) => this.#open(bytes, member, { stream: true }),
-      onRefused: (member) => this.reportRefused(member),
+      onRefused: (refusal) => this.#handle({ type: 'refused', ...refusal }),
     })
     this.#world = deps.world
     this.#place = place
@@ -338,10 +338,10 @@ export class Gossip implements GossipDriver {
     for (const change of outcome.changes) this.#notify(change)
   }
 
-  #send({ to, bytes, stream }: Datagram): void {
+  #send({ to, toBoot, bytes, stream }: Datagram): void {
     const address = this.#addresses.addressOf(to.id)
     if (address === undefined || !this.#socket || this.#isSilent) return
-    if (stream) this.#streams.request(to.id, address, to.gossipPort, bytes)
+    if (stream) this.#streams.request({ id: to.id, boot: toBoot }, address, to.gossipPort, bytes)
     else this.#sendTo(address, to.gossipPort, bytes)
   }
 

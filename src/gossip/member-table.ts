@@ -2,6 +2,7 @@ import { plainHost } from '../base/address.ts'
 import { AriesError } from '../base/errors.ts'
 import type { ClusterMap, FrontEntry, NodeEntry } from '../config/schema.ts'
 import { adminHostOf, type OwnAddress, withOwnAddress } from '../config/text/places.ts'
+import { Lateness } from './lateness.ts'
 import { isSeen } from './quorum.ts'
 import type { Suspicion } from './suspicion.ts'
 import type { MemberMeta, MemberState, Place } from './types.ts'
@@ -84,6 +85,8 @@ export interface Entry {
   /** Time of the last change of state. */
   sinceMs: number
   suspicion: Suspicion | undefined
+  /** How long it took to refute suspicions in this boot. For this member itself, its pauses. */
+  lateness: Lateness
   /** The result of our own probes while we are isolated. It is not sent to others. */
   doubt: TimedState | undefined
   /** Since when nothing has arrived from it, although other members can reach it. */
@@ -212,6 +215,7 @@ export class MemberTable {
       meta: NO_META,
       sinceMs: nowMs,
       suspicion: undefined,
+      lateness: new Lateness(),
       doubt: undefined,
       muteSinceMs: undefined,
       refused: false,

@@ -3,8 +3,9 @@ import { type OwnAddress, withOwnAddress } from '../config/text/places.ts'
 import type { Awareness } from './awareness.ts'
 import { DelayedRefutation } from './delayed-refutation.ts'
 import type { Dissemination } from './dissemination.ts'
-import type { CoreInit } from './events.ts'
+import type { CoreInit, Refusal } from './events.ts'
 import { JoinedMembers } from './joined.ts'
+import { Lateness } from './lateness.ts'
 import { sameMeta } from './member-meta.ts'
 import {
   applyClaim,
@@ -231,9 +232,11 @@ export class Members {
   /**
    * One of the member's ports refused a connection. Its process is gone, so there is no suspicion.
    */
-  refuse(id: string, nowMs: number): void {
+  refuse({ id, boot }: Refusal, nowMs: number): void {
     const entry = this.#table.get(id)
     if (!entry || entry === this.self || entry.state === 'left' || entry.refused) return
+    // It has started since. A busy process reads the refusal later than the first packets.
+    if (boot !== undefined && boot !== entry.boot) return
     // It has just refuted the previous report: its data port opens later than its gossip port.
     if (entry.state === 'alive' && nowMs - entry.sinceMs < this.#times.probeIntervalMs) return
     entry.refused = true
@@ -266,9 +269,11 @@ export class Members {
   }
 
   /** Extends all suspicions by a pause of this process, in which no refutation could arrive. */
-  postpone(pausedMs: number): void {
-    for (const { suspicion } of this.#suspects.values()) suspicion?.postpone(pausedMs)
-    for (const { doubt } of this.#doubted) if (doubt) doubt.untilMs += pausedMs
+  postpone(later: (atMs: number) => number): void {
+    for (const { suspicion } of this.#suspects.values()) {
+      suspicion?.postpone(later(suspicion.deadlineMs) - suspicion.deadlineMs)
+    }
+    for (const { doubt } of this.#doubted) if (doubt) doubt.untilMs = later(doubt.untilMs)
   }
 
   /** Refutes accusations that were made while we were isolated, once the waiting time is over. */
@@ -325,7 +330,12 @@ export class Members {
   #admit(entry: Entry, claim: Claim, accusers: readonly string[], nowMs: number): void {
     const before = effectiveState(entry)
     const wasPresent = isSeen(entry)
+    const { boot, state, sinceMs } = entry
     if (!applyClaim(entry, claim, nowMs)) return
+    if (entry.boot !== boot) entry.lateness = new Lateness()
+    else if (state === 'suspect' && entry.state === 'alive') {
+      entry.lateness.refuted(nowMs - sinceMs, nowMs)
+    }
     if (isSeen(entry) !== wasPresent) this.#present = undefined
     if (entry.state === 'suspect') this.#suspect(entry, accusers, nowMs)
     else if (entry.state !== 'alive') this.#clear(entry)
@@ -344,20 +354,28 @@ export class Members {
   }
 
   #suspect(entry: Entry, accusers: readonly string[], nowMs: number): void {
-    entry.suspicion = new Suspicion(this.#suspicionTimes(), nowMs, accusers[0]!)
+    entry.suspicion = new Suspicion(this.#suspicionTimes(entry, nowMs), nowMs, accusers[0]!)
     for (const accuser of accusers.slice(1)) {
       if (this.#mayAccuse(entry, accuser)) entry.suspicion.confirm(accuser)
     }
   }
 
-  #suspicionTimes(): SuspicionTimes {
-    return suspicionTimes(this.#times, this.present().length + 1)
+  /** Our own delays count too: the suspect may share our machine, and its refutation may wait in our socket. */
+  #suspicionTimes(entry: Entry, nowMs: number): SuspicionTimes {
+    const times = suspicionTimes(this.#times, this.present().length + 1)
+    if (!this.#times.lifeguard) return times
+    const leastMs = Math.max(entry.lateness.patienceMs(nowMs), this.self.lateness.patienceMs(nowMs))
+    return {
+      ...times,
+      minMs: Math.max(leastMs, times.minMs),
+      maxMs: Math.max(leastMs, times.maxMs),
+    }
   }
 
   #suspectPrivately(entry: Entry, nowMs: number): void {
     if (entry.doubt || !isSeen(entry)) return
     const before = effectiveState(entry)
-    const untilMs = nowMs + remainingMs(this.#suspicionTimes(), 0, 0)
+    const untilMs = nowMs + remainingMs(this.#suspicionTimes(entry, nowMs), 0, 0)
     entry.doubt = { state: 'suspect', untilMs }
     this.#doubted.add(entry)
     if (before === 'alive') this.#transitions.push({ entry, before })

@@ -2,6 +2,7 @@ import { once } from 'node:events'
 import { type AddressInfo, connect, createServer, type Server, type Socket } from 'node:net'
 import { isWildcard } from '../base/address.ts'
 import type { Clock } from '../base/world.ts'
+import type { Refusal } from './events.ts'
 import { DATAGRAM_BYTES_MAX } from './presets.ts'
 
 /** Most connections at a time in each direction. Further ones are not opened, or closed at once. */
@@ -15,7 +16,7 @@ interface StreamsInit {
   readonly mayConnect: (address: string) => boolean
   readonly onFrame: (bytes: Buffer, address: string, reply: (bytes: Buffer) => void) => void
   readonly onAnswer: (bytes: Buffer, id: string) => void
-  readonly onRefused: (id: string) => void
+  readonly onRefused: (refusal: Refusal) => void
 }
 
 /**
@@ -54,7 +55,7 @@ export class Streams {
     await closed
   }
 
-  request(id: string, address: string, port: number, bytes: Buffer): void {
+  request(to: Required<Refusal>, address: string, port: number, bytes: Buffer): void {
     if (!this.#server || this.#outgoing.size >= CONNECTIONS_MAX) return
     // Connect from the address that the map lists for this member, whichever one the system would
     // choose.
@@ -63,11 +64,11 @@ export class Streams {
     const socket = connect({ port, host: address, ...from })
     this.#track(socket, this.#outgoing)
     socket.on('error', (error: NodeJS.ErrnoException) => {
-      if (error.code === 'ECONNREFUSED' && this.#server) this.#init.onRefused(id)
+      if (error.code === 'ECONNREFUSED' && this.#server) this.#init.onRefused(to)
     })
     readFrame(socket, (answer) => {
       socket.destroy()
-      this.#init.onAnswer(answer, id)
+      this.#init.onAnswer(answer, to.id)
     })
     socket.write(frame(bytes))
   }

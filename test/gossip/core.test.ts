@@ -258,6 +258,26 @@ t.test('a refused data port makes a member unreachable at once', async (t) => {
   t.equal(made.state('n1'), 'alive 0.1')
 })
 
+t.test('a connection that was refused before a member started proves nothing', async (t) => {
+  const made = startedBench(4)
+  made.passAnswered(500)
+  made.handle({ type: 'refused', id: 'n3', boot: 0 })
+  t.equal(made.state('n3'), 'alive 0.1')
+  made.handle({ type: 'refused', id: 'n3', boot: BOOT })
+  t.equal(made.state('n3'), 'unreachable 0.1')
+})
+
+t.test('a refutation that arrived during an own pause is read before the verdict', async (t) => {
+  const made = startedBench(4)
+  made.hear('n2', { claims: [claim('n3', { state: 'suspect', accusers: ['n2', 'n4'] })] })
+  // The end of the suspicion is the next timer.
+  made.passAnswered(made.times.suspicionMult * made.times.probeIntervalMs - 1, ['n3'])
+  made.nowMs += 1_000
+  made.handle({ type: 'tick' })
+  made.hear('n3', { claims: [claim('n3', { version: 2 })] })
+  t.same(made.changes, ['n3 alive suspect', 'n3 suspect alive'])
+})
+
 t.test('an unreachable member is tried for ever', async (t) => {
   const made = startedBench(3)
   made.passAnswered(1_000, ['n2'])

@@ -21,7 +21,7 @@ async function streams(t: Test, port: number): Promise<{ made: Streams; onMessag
       if (bytes.length < 100) reply(Buffer.from(`re ${bytes}`))
     },
     onAnswer: (bytes, id) => onMessage.answers.push(`${bytes} of ${id}`),
-    onRefused: (id) => onMessage.refused.push(id),
+    onRefused: ({ id }) => onMessage.refused.push(id),
   })
   await made.listen('127.0.0.1', port)
   t.teardown(() => made.close())
@@ -32,8 +32,8 @@ t.test('sends a probe and its answer over one connection, and notices a refusal'
   const [here, there, nowhere] = (await freePorts(3)) as [number, number, number]
   const one = await streams(t, here)
   const other = await streams(t, there)
-  one.made.request('n2', '127.0.0.1', there, Buffer.from('ping'))
-  one.made.request('n3', '127.0.0.1', nowhere, Buffer.from('ping'))
+  one.made.request({ id: 'n2', boot: 1 }, '127.0.0.1', there, Buffer.from('ping'))
+  one.made.request({ id: 'n3', boot: 0 }, '127.0.0.1', nowhere, Buffer.from('ping'))
   await until(
     'both came back',
     () => one.onMessage.answers.length + one.onMessage.refused.length === 2,
@@ -64,9 +64,9 @@ t.test('a stranger can send one short frame, and hold no connection open', async
 t.test('sends and accepts nothing after its close', async (t) => {
   const [here, nowhere] = (await freePorts(2)) as [number, number]
   const { made, onMessage } = await streams(t, here)
-  made.request('n3', '127.0.0.1', nowhere, Buffer.from('ping'))
+  made.request({ id: 'n3', boot: 0 }, '127.0.0.1', nowhere, Buffer.from('ping'))
   await made.close()
-  made.request('n3', '127.0.0.1', nowhere, Buffer.from('ping'))
+  made.request({ id: 'n3', boot: 0 }, '127.0.0.1', nowhere, Buffer.from('ping'))
   const socket = connect(here, '127.0.0.1')
   const [error] = (await once(socket, 'error')) as [NodeJS.ErrnoException]
   t.equal(error.code, 'ECONNREFUSED')

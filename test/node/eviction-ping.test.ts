@@ -62,6 +62,9 @@ t.test('a node that is silent or refuses connections is dead', async (t) => {
   t.strictSame(both, [false, false], 'silent')
   t.equal(await word.hasAnswered('n2'), false, 'what is known need not be awaited again')
   t.equal(asked, 1, 'asked once')
+  word.forget('n2')
+  await word.hasAnswered('n2')
+  t.equal(asked, 2, 'and again if it has been heard meanwhile')
 })
 
 t.test('a ping does not wait for a lost one', async (t) => {

@@ -242,7 +242,7 @@ export class GossipCluster {
     else if (!this.network.exchange(member.id, to, wire) && this.members.get(to)?.refuses) {
       this.#parts.clock.after(1, () => {
         if (member.endpoint === endpoint && !member.paused)
-          this.handle(member, { type: 'refused', id: to })
+          this.handle(member, { type: 'refused', id: to, boot: wire.toBoot })
       })
     }
   }

@@ -7,12 +7,14 @@ import { crashRows } from './gossip-table-crash.ts'
 import { faultRows } from './gossip-table-faults.ts'
 import type { TableInit, TableRow } from './gossip-table-row.ts'
 import { startRows } from './gossip-table-start.ts'
+import { starvedRows } from './gossip-table-starved.ts'
 
 const ROWS = {
   start: startRows,
   faults: faultRows,
   ages: ageRows,
   accusations: accusationRows,
+  starved: starvedRows,
   crash: crashRows,
 } satisfies Record<string, (init: TableInit) => Generator<TableRow>>
 

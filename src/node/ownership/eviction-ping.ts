@@ -51,9 +51,16 @@ export class EvictionPing {
     this.#pings.set(node, result)
     void result.then((isAnswered) => {
       const keptMs = isAnswered ? 0 : this.#init.usableMs
-      this.#deps.world.clock.after(keptMs, () => this.#pings.delete(node))
+      this.#deps.world.clock.after(keptMs, () => {
+        if (this.#pings.get(node) === result) this.#pings.delete(node)
+      })
     })
     return result
+  }
+
+  /** The node has been heard since its last ping was sent, so that one says nothing about a later silence. */
+  forget(node: string): void {
+    this.#pings.delete(node)
   }
 
   async #pingUntilTimeout(node: string): Promise<boolean> {

@@ -54,7 +54,10 @@ export class Evictions {
 
   /** Handles a state change from gossip. A suspected node is pinged now; the answer counts later. */
   stateChanged(node: string, state: MemberState): void {
-    if (state === 'alive') this.#suspectedMs.delete(node)
+    if (state === 'alive') {
+      this.#suspectedMs.delete(node)
+      this.#ping.forget(node)
+    }
     if (state !== 'suspect') return
     this.#suspectedMs.set(node, this.#deps.world.clock.nowMs())
     void this.#ping.hasAnswered(node)
