@@ -143,6 +143,14 @@ export class SpoiledHost {
     return timers.length
   }
 
+  /** Lets 2.5 s pass in which the commit that is held gets no answer. */
+  passSilence(): void {
+    for (let passedMs = 0; passedMs < 2_500; passedMs += 250) {
+      this.aheadMs += 250
+      this.ring(250)
+    }
+  }
+
   /** Resolves with the epoch under which the worker lives there. */
   async move(id: WorkerId, to: HostAddress): Promise<number> {
     const call = this.sent.length + 1

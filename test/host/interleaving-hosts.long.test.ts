@@ -123,7 +123,7 @@ t.test('while the store is late, events that may write do not begin', async (t) 
   const before = host.records
   const write = host.request(a!, { ...POST, ...path('add:x') })
   await until('the record is with the store', () => host.records > before)
-  host.aheadMs = 2_500
+  host.passSilence()
   const refused = await host.request(a!, { ...POST, ...path('add:x') })
   t.same([refused.status, refused.code], [503, 'ARIES_E_STORE'])
   open()

@@ -46,9 +46,9 @@ async function roundsOf(keys: string, turnMs: number): Promise<string[]> {
   const open = (key: string): OpenWorker =>
     new OpenWorker(deps, { ...state, id: { class: 'c', key }, sections: new Map() })
   const workers = new Map(Array.from(new Set(keys), (key) => [key, open(key)]))
-  for (const key of keys) {
+  for (const [arrivedMs, key] of [...keys].entries()) {
     workers.get(key)!.offer({
-      arrivedMs: nowMs,
+      arrivedMs,
       abandoned: false,
       run: () => {
         nowMs += turnMs
@@ -73,6 +73,7 @@ t.test('the event loop handles other events between the turns of many workers', 
   t.same(await roundsOf('abcdefg', 1), ['abcdefg'], 'short turns do not wait')
 })
 
-t.test('a worker with long turns does not keep the others waiting', async (t) => {
-  t.same(await roundsOf('aaaabcb', 100), ['a', 'a', 'b', 'c', 'a', 'b', 'a'])
+t.test('the oldest request goes first, and a worker gets one slice of each round', async (t) => {
+  t.same(await roundsOf('aabacab', 100), [...'aabacab'])
+  t.same(await roundsOf('aaaaaab', 20), ['aaa', 'ab', 'a', 'a'])
 })

@@ -129,7 +129,7 @@ t.test('a slow store counts as lost, but sent commits are awaited', async (t) =>
   host.hold = closed
   const write = host.request(a, POST)
   await until('the record is with the store', () => host.records === 1)
-  host.aheadMs = 2_500
+  host.passSilence()
   t.equal((await host.request(b, POST)).code, 'ARIES_E_STORE')
   t.equal((await host.request(b)).status, 200)
   open()

@@ -32,7 +32,7 @@ t.test('messages that nobody confirms, because the store and the node are late',
   host.hold = store.promise
   const write = host.request(other, POST)
   await until('the record is with the store', () => host.records > 0)
-  host.aheadMs = 2_500
+  host.passSilence()
   host.host.handle({ type: 'read-lease', atMs: machineMs() - 10_000 })
   for (const bytes of [1, 2]) guest.say(`say 1 times ${bytes} bytes`)
   await attempts(host, 3)

@@ -197,7 +197,7 @@ export abstract class TurnRunner {
       if (exclusive || (concurrent.length > 0 && !(isRead && concurrent.length < readsMax))) return
       if (nowMs > untilMs) {
         this.#isScheduled = true
-        work.round.later(() => {
+        work.round.later(mail.arrivedMs, () => {
           this.#isScheduled = false
           this.pump()
         })

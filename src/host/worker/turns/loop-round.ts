@@ -11,7 +11,7 @@ const ROUND_MS = 50
  */
 export class LoopRound {
   #endMs: number | undefined
-  readonly #waiting: (() => void)[] = []
+  readonly #waiting: { readonly arrivedMs: number; readonly run: () => void }[] = []
 
   /** The time after which no turn begins in this round. */
   endMs(clock: Clock, nowMs: number): number {
@@ -22,9 +22,12 @@ export class LoopRound {
     return this.#endMs
   }
 
-  /** Calls `run` in a later round, after those that wait already. Call `endMs` before. */
-  later(run: () => void): void {
-    this.#waiting.push(AsyncResource.bind(run))
+  /**
+   * Calls `run` in a later round; call `endMs` before. The oldest mail goes first: if workers took turns, the busiest
+   * one would bear all of the delay, and its requests would time out.
+   */
+  later(arrivedMs: number, run: () => void): void {
+    this.#waiting.push({ arrivedMs, run: AsyncResource.bind(run) })
   }
 
   #beginNext(clock: Clock): void {
@@ -32,6 +35,8 @@ export class LoopRound {
     const waiting = this.#waiting
     if (waiting.length === 0) return
     const endMs = this.endMs(clock, clock.nowMs())
-    for (let left = waiting.length; left > 0 && clock.nowMs() <= endMs; left--) waiting.shift()!()
+    waiting.sort((a, b) => a.arrivedMs - b.arrivedMs)
+    for (let left = waiting.length; left > 0 && clock.nowMs() <= endMs; left--)
+      waiting.shift()!.run()
   }
 }
