@@ -111,7 +111,7 @@ async function measure(
 async function measureJoins(options: Options): Promise<JoinsRow> {
   const { rounds, seed, quick = false } = options
   const results = await inRounds(options, (seed) => runJoins({ quick, seed }))
-  return { name: JOINS, settings: { rounds, seed }, rounds: results }
+  return { name: JOINS, settings: { rounds, seed, ...(quick && { quick }) }, rounds: results }
 }
 
 async function main(options: Options): Promise<number> {
@@ -150,7 +150,7 @@ await new Command('bench-balance')
   .option('--seed <n>', 'seed of the requests of the first round', wholeNumber, 1)
   .option('--shards <n>', 'shards of Aries, threads of HAProxy, workers of nginx', wholeNumber, 1)
   .option('--beside <folder>', 'also run the Aries of another checkout', checkoutFolder)
-  .option('--quick', `only ${QUICK.join(', ')}, which is shorter then`)
+  .option('--quick', `only ${QUICK.join(', ')}; the last with short phases`)
   .option('--json <file>', 'also write the figures of all contenders to this file', writableFile)
   .addOption(
     new Option(

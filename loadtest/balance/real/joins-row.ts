@@ -7,7 +7,7 @@ export const JOINS = 'joins'
 
 export interface JoinsRow {
   readonly name: typeof JOINS
-  readonly settings: { readonly rounds: number; readonly seed: number }
+  readonly settings: { readonly rounds: number; readonly seed: number; readonly quick?: true }
   readonly rounds: readonly JoinsResult[]
 }
 

@@ -46,7 +46,9 @@ export function writePage(reports: readonly Report[]): void {
 function originOf(rows: readonly Row[], { cpu, cores, node }: Machine): string {
   const commands = rows.map(({ settings }) => {
     const options = Object.entries(settings).filter(([, value]) => value !== 1)
-    const words = options.map(([name, value]) => ` --${name} ${value}`).join('')
+    const words = options
+      .map(([name, value]) => ` --${name}${value === true ? '' : ` ${value}`}`)
+      .join('')
     return `\`npm run bench:balance${words && ` --${words}`}\``
   })
   return `${[...new Set(commands)].join(' and ')} on ${cores} cores (${cpu}, Node ${node}).`
@@ -54,7 +56,9 @@ function originOf(rows: readonly Row[], { cpu, cores, node }: Machine): string {
 
 /** The first row has the titles. */
 function markdown([titles = [], ...rows]: readonly string[][]): string {
-  const rule = titles.map((_, i) => (rows.some((row) => /[a-z]{2}/.test(row[i]!)) ? '---' : '--:'))
+  const rule = titles.map((_, i) =>
+    rows.some((row) => /[a-z]{2}/.test(row[i]!.replace('never', ''))) ? '---' : '--:',
+  )
   return [titles, rule, ...rows].map((cells) => `| ${cells.join(' | ')} |`).join('\n')
 }
 
