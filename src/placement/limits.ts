@@ -7,6 +7,8 @@ export const CPU_STRETCH_MAX = 8
 
 /** Most moves that one round may begin, over all peers. */
 export const MOVES_MAX = 64
+/** Most random peers that a node compares itself with in one round. */
+export const COMPARED_MAX = 32
 /** Idle workers to consider in a round. Each round takes different ones. */
 export const IDLE_MAX = 4 * MOVES_MAX
 /** Most moves that one round may begin when memory runs out. */

@@ -5,6 +5,7 @@
 import type { LoadVector } from '../gossip/types.ts'
 import { IO_BYTES_PER_SECOND_MAX, NO_DEMAND, totalDemand, withDemand } from './cost.ts'
 import { Estimate } from './estimate.ts'
+import { COMPARED_MAX } from './limits.ts'
 import type { Demand, MoveProposal, Peer } from './types.ts'
 
 /** A host reports twice a second, and `LoadSmoother` follows it with about this time constant. */
@@ -12,12 +13,10 @@ const UNMEASURED_MS = 500
 const FOLLOWS_MS = 700
 /** Moves are forgotten this long after their end. */
 const KEPT_MS = 20_000
-/** Standard deviations of a difference that count as noise. */
-const DOUBTED = 2
 /** A peer that has just come probably does lack work, and its start and the moves make its figures uncertain. */
 const NEW_PEER = { forMs: 15_000, doubted: 0.5 }
-/** See `#withoutStart`. */
-const STARTS_MS = 1_500
+/** For so long, the figures of a new node show its start and not its work. */
+const START_MS = { loop: 1_500, cpu: 5_000 }
 /**
  * Above this utilisation, CPU figures do not say which node is worse off: they count waiting in different ways, and
  * gossip forwards no more than 1.27.
@@ -29,8 +28,10 @@ type Figure = (typeof FIGURES)[number]
 
 interface Known {
   readonly estimates: Record<Figure, Estimate>
+  /** When it was first among the peers. */
   readonly sinceMs: number
-  readonly cameEmpty: boolean
+  /** Its number of workers then. */
+  readonly cameWith: number
   load: LoadVector
   measuredMs: number
 }
@@ -53,13 +54,16 @@ export class Outlook {
     const all = [...this.#moves]
     const byTarget = Map.groupBy(all, ([move]) => move.to)
     const own = this.#expected(self, all, -1, nowMs)
+    const doubted = doubtedAmong(Math.min(COMPARED_MAX, peers.length))
     const ownIsSaturated = isSaturated(own)
     const expected = peers.map((reported): Peer => {
       const load = this.#expected(reported, byTarget.get(reported.id) ?? [], 1, nowMs)
-      const isNew = this.#isNew(reported.id, nowMs)
-      const doubt = this.#doubt(reported.id, isNew ? NEW_PEER.doubted : DOUBTED)
-      const peer = { ...reported, load, doubt, isNew }
-      if (!ownIsSaturated || !isSaturated(load)) return peer
+      const newForMs = this.#newForMs(reported.id, load, nowMs)
+      const isNew = newForMs < NEW_PEER.forMs
+      const isStarting = newForMs < START_MS.cpu
+      const doubt = this.#doubt(reported.id, isNew ? NEW_PEER.doubted : doubted)
+      const peer = { ...reported, load, doubt, isNew, isStarting }
+      if (!ownIsSaturated || !(isStarting || isSaturated(load))) return peer
       const { cpu, cpuCapacity } = own
       const alike = { load: { ...load, cpu, cpuCapacity }, doubt: { ...doubt, cpu: 0 } }
       return { ...peer, ...alike, isSaturated: true }
@@ -114,13 +118,14 @@ export class Outlook {
     }
   }
 
-  /** The event loop of a node that has come without workers is busy with its start, before it can show any work. */
+  /** The event loop of a new node is busy with its start. Only what its workers use counts. */
   #withoutStart({ id, load }: Peer, nowMs: number): LoadVector {
-    const known = this.#known.get(id)
-    const isStarting = known
-      ? known.cameEmpty && nowMs - known.sinceMs < STARTS_MS
-      : load.workers === 0
-    return isStarting ? { ...load, loop: 0 } : load
+    // A forwarded report may lack the classes.
+    const isTold = load.workers === 0 || load.classes.length > 0
+    if (id === this.#self || !isTold || this.#newForMs(id, load, nowMs) >= START_MS.loop)
+      return load
+    const used = load.classes.reduce((sum, { workers, cpu }) => sum + workers * cpu, 0)
+    return { ...load, loop: Math.min(load.loop, used) }
   }
 
   #sample(node: string, load: LoadVector, measuredMs: number, nowMs: number): Known {
@@ -132,7 +137,7 @@ export class Outlook {
         loop: new Estimate(part('loop')),
         ioBytesPerSecond: new Estimate(part('ioBytesPerSecond')),
       }
-      known = { estimates, sinceMs: nowMs, cameEmpty: load.workers === 0, load, measuredMs }
+      known = { estimates, sinceMs: nowMs, cameWith: load.workers, load, measuredMs }
       this.#known.set(node, known)
     }
     if (measuredMs <= known.measuredMs) return known
@@ -147,9 +152,11 @@ export class Outlook {
     return Object.assign(known, { load, measuredMs })
   }
 
-  #isNew(peer: string, nowMs: number): boolean {
-    const { sinceMs } = this.#known.get(peer)!
-    return sinceMs > this.#known.get(this.#self)!.sinceMs && nowMs - sinceMs < NEW_PEER.forMs
+  /** How long ago the peer came with few workers. Infinity: it came with its share. */
+  #newForMs(peer: string, load: LoadVector, nowMs: number): number {
+    const { sinceMs = nowMs, cameWith = load.workers } = this.#known.get(peer) ?? {}
+    const { workers } = this.#known.get(this.#self)!.load
+    return cameWith < workers / 2 ? nowMs - sinceMs : Number.POSITIVE_INFINITY
   }
 
   /** `deviations`: how many standard deviations of the difference count as noise. */
@@ -168,6 +175,11 @@ export class Outlook {
     for (const [move, endedMs] of this.#moves) if (endedMs < beforeMs) this.#moves.delete(move)
     for (const node of this.#known.keys()) if (!present.has(node)) this.#known.delete(node)
   }
+}
+
+/** The standard deviations of a difference that count as noise. More among many peers, of which one is always lucky. */
+function doubtedAmong(peers: number): number {
+  return Math.max(2, 1.5 + Math.log2(peers) / 2)
 }
 
 /** What a report from `afterMs` after the end of a move does not show of it. Counts show at once, and rates slowly. */

@@ -24,14 +24,15 @@ import {
   totalDemand,
   usageOf,
 } from './cost.ts'
+import { COMPARED_MAX } from './limits.ts'
 import { expectedMoveMs, isMisplaced, PAYBACK_MS, Plan } from './plan.ts'
 import { sharesOf } from './shares.ts'
 import type { Demand, Movable, MoveProposal, Peer } from './types.ts'
 
 /** Most workers to consider in one round, to limit the computation. */
 const CONSIDERED_MAX = 4_096
-/** Most random peers to compare in one round. */
-export const COMPARED_MAX = 32
+/** Most pairs of a worker and a peer to price for one resource, for the same reason. */
+const PRICED_MAX = 8_192
 /** About this many rounds pass before the reports show a move. What would be repeated in each is divided by it. */
 const ROUNDS_UNSEEN = 2
 /** Times the usual difference (`leastGap`) that is needed between saturated nodes, */
@@ -180,6 +181,7 @@ function evenOutNumber(round: RoundContext, lightest: readonly Movable[]): void 
     round,
     numberOffer(round, lightest),
     (worker, peer, fits) =>
+      !plan.fillsLoop(worker, peer) &&
       isWelcome(worker, peer) &&
       plan.pays(worker, peer, fits ? undefined : saving) &&
       (isSlight(round, worker) || staysLessBusy(worker, peer)),
@@ -238,7 +240,11 @@ function offerOf(round: RoundContext, resource: Resource, users: readonly Movabl
 
 function numberOffer(round: RoundContext, lightest: readonly Movable[]): Offer {
   const all = { ...NO_DEMAND, workers: Math.max(1, round.plan.self.load.workers) }
-  return { owed: owedShares(round, 'workers', all), size: () => 1 / all.workers, workers: lightest }
+  const owed = owedShares(round, 'workers', all)
+  // Idle workers would go first. Saturated nodes have no CPU to spare for moves that bring nothing now.
+  if (!lightest[0]?.demand.loop)
+    for (const peer of owed.keys()) if (peer.isSaturated) owed.delete(peer)
+  return { owed, size: () => 1 / all.workers, workers: lightest }
 }
 
 /** The parts of `total` that this node owes to the peers that have enough of a lead, at least half of it beyond doubt. */
@@ -268,10 +274,13 @@ function handOver(
   allows: (worker: Movable, peer: Peer, fits: boolean) => boolean,
 ): void {
   if (owed.size === 0) return
+  let priced = 0
   const takers = (worker: Movable, fits: boolean): Peer[] => {
-    if (!plan.isOpenTo(worker)) return []
+    if (!plan.isOpenTo(worker) || priced >= PRICED_MAX) return []
     const least = fits ? size(worker) : 0
-    return [...owed.keys()].filter((peer) => owed.get(peer)! > least && allows(worker, peer, fits))
+    const peers = [...owed.keys()].filter((peer) => owed.get(peer)! > least)
+    priced += peers.length
+    return peers.filter((peer) => allows(worker, peer, fits))
   }
   const send = (worker: Movable, peers: readonly Peer[]): void => {
     // By chance, or all nodes would send their first worker to the same peer.

@@ -35,6 +35,8 @@ export class Rebalancer {
   readonly #outlook = new Outlook()
   readonly #promises = new Promises()
   readonly #means = new WorkerMeans()
+  /** Those that have not ended, by target. */
+  readonly #batches = new Map<string, Batch>()
   /** By worker, oldest first. */
   readonly #origins = new Map<string, { readonly node: string; readonly atMs: number }>()
 
@@ -51,38 +53,30 @@ export class Rebalancer {
   round(input: RoundInput, options: Omit<RoundOptions, 'caution'>): Batch[] {
     const { nowMs, workers } = input
     this.#forgetOrigins(input)
-    const busy = new Set(this.#outlook.underWay.map(({ to }) => to))
-    const senders = new Set(Array.from(this.#origins.values(), ({ node }) => node))
-    const reported = input.peers.map((peer) => ({
-      ...peer,
-      isBusy: busy.has(peer.id),
-      hasSent: senders.has(peer.id),
-    }))
-    const { self, peers } = this.#outlook.update(input.self, reported, nowMs)
+    this.#giveUpOverdue(nowMs)
+    const { self, peers } = this.#outlook.update(input.self, this.#withDealings(input.peers), nowMs)
     if (peers.length === 0) return []
     const loads = { self, peers, nMachines: options.nMachines }
-    if (busy.size === 0) this.#promises.check(loads, nowMs)
-    const { leaving } = this
-    const staying = (all: readonly Movable[]): Movable[] =>
-      all
-        .filter(({ id }) => !leaving.has(id))
-        .map((worker) => ({ ...worker, cameFrom: this.#origins.get(worker.id)?.node }))
+    if (this.#batches.size === 0) this.#promises.check(loads, nowMs)
+    let usual: readonly Movable[] = []
     const own = {
-      all: () => staying(workers.all()),
+      all: () => this.#staying(workers.all()),
       some: (idleMax: number) => {
-        const usual = this.#means.update(staying(workers.some(idleMax)), self.load.loop, nowMs)
-        // A worker would find no more CPU anywhere, and its price would only hide the other resources.
-        return peers.every(({ isSaturated }) => isSaturated) ? usual.map(withoutCpu) : usual
+        usual = this.#means.update(this.#staying(workers.some(idleMax)), self.load.loop, nowMs)
+        return isCpuTelling(peers) ? usual : usual.map(withoutCpu)
       },
     }
     const caution = this.caution(nowMs)?.times ?? 1
     const { why, proposals } = proposeRound(self, peers, own, { ...options, caution })
-    this.#outlook.begun(proposals)
-    for (const { worker } of proposals) this.#means.forget(worker)
+    if (proposals.length === 0) return []
     if (why === 'rebalance') this.#promises.made(proposals, loads, nowMs)
-    const byTarget = Map.groupBy(proposals, ({ to }) => to)
-    const untilMs = why === 'rebalance' ? nowMs + BATCH_MS_MAX : Number.POSITIVE_INFINITY
-    return Array.from(byTarget, ([to, moves]) => ({ why, to, moves, untilMs }))
+    // The workers take their CPU along, even if it was left out of the decision.
+    const demands = new Map(usual.map(({ id, demand }) => [id, demand]))
+    const moves = proposals.map((one) => ({
+      ...one,
+      demand: demands.get(one.worker) ?? one.demand,
+    }))
+    return this.#begin(moves, why, nowMs)
   }
 
   /** A worker is coming from another node. */
@@ -94,13 +88,55 @@ export class Rebalancer {
 
   arrived(move: MoveProposal, nowMs: number): void {
     this.#outlook.arrived(move, nowMs)
+    if (move === this.#batches.get(move.to)?.moves.at(-1)) this.#batches.delete(move.to)
   }
 
   /** The moves of the batch that have not arrived will not happen. */
   giveUp({ to }: Batch): void {
-    const moves = this.#outlook.underWay.filter((move) => move.to === to)
+    this.#withdraw(this.#underWayTo(to))
+    this.#batches.delete(to)
+  }
+
+  #begin(all: readonly MoveProposal[], why: Batch['why'], nowMs: number): Batch[] {
+    this.#outlook.begun(all)
+    for (const { worker } of all) this.#means.forget(worker)
+    const untilMs = why === 'rebalance' ? nowMs + BATCH_MS_MAX : Number.POSITIVE_INFINITY
+    const byTarget = Map.groupBy(all, ({ to }) => to)
+    const batches = Array.from(byTarget, ([to, moves]) => ({ why, to, moves, untilMs }))
+    for (const batch of batches) this.#batches.set(batch.to, batch)
+    return batches
+  }
+
+  /** One move can take very long. The workers that wait behind it are free for other nodes. */
+  #giveUpOverdue(nowMs: number): void {
+    for (const { to, untilMs } of this.#batches.values()) {
+      if (nowMs > untilMs) this.#withdraw(this.#underWayTo(to).slice(1))
+    }
+  }
+
+  #underWayTo(node: string): MoveProposal[] {
+    return this.#outlook.underWay.filter(({ to }) => to === node)
+  }
+
+  #withdraw(moves: readonly MoveProposal[]): void {
     this.#outlook.givenUp(moves)
     this.#promises.withdraw(moves)
+  }
+
+  #withDealings(peers: readonly Peer[]): Peer[] {
+    const senders = new Set(Array.from(this.#origins.values(), ({ node }) => node))
+    return peers.map((peer) => ({
+      ...peer,
+      isBusy: this.#batches.has(peer.id),
+      hasSent: senders.has(peer.id),
+    }))
+  }
+
+  #staying(workers: readonly Movable[]): Movable[] {
+    const { leaving } = this
+    return workers
+      .filter(({ id }) => !leaving.has(id))
+      .map((worker) => ({ ...worker, cameFrom: this.#origins.get(worker.id)?.node }))
   }
 
   /** A node that was drained or restarted may have its workers back at once. */
@@ -110,6 +146,13 @@ export class Rebalancer {
       if (!accepting.has(node) || nowMs - atMs > ORIGIN_KEPT_MS) this.#origins.delete(worker)
     }
   }
+}
+
+/** Whether the CPU figures say where work belongs. Otherwise their price would only distort that of the event loop. */
+function isCpuTelling(peers: readonly Peer[]): boolean {
+  return (
+    !peers.every(({ isSaturated }) => isSaturated) && !peers.some(({ isStarting }) => isStarting)
+  )
 }
 
 function withoutCpu(worker: Movable): Movable {

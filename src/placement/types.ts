@@ -16,8 +16,10 @@ export interface Peer extends Omit<Candidate, 'sentSince'> {
   readonly doubt?: Demand
   /** It has more work than its CPU can do, and so has this node. It then has the CPU figures of this node. */
   readonly isSaturated?: boolean
-  /** It has begun to accept workers in the last seconds. */
+  /** It has come in the last seconds, with few workers. */
   readonly isNew?: boolean
+  /** It is so new that its CPU figures say nothing. */
+  readonly isStarting?: boolean
   /** It has recently sent workers here. */
   readonly hasSent?: boolean
   /** Moves to it are under way. It counts for the mean, but gets no further workers. */

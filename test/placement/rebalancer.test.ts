@@ -69,6 +69,34 @@ t.test('counts its moves until the reports can show them, unless they are given 
   t.ok(workOf(other.run(loads)) < 0.05)
 })
 
+t.test('gives a new node the same share, whatever CPU load its start shows', async (t) => {
+  for (const cpu of [0, 12]) {
+    const shared = { ...busy(0.6), cpu: 3 }
+    const node = new Rounds()
+    node.run({ self: shared, other: shared }, 5)
+    const work = workOf(node.run({ self: shared, other: shared, fresh: { cpu, loop: 0.7 } }))
+    t.ok(work > 0.18 && work < 0.22, `${work} of 0.6, at a load of ${cpu}`)
+  }
+})
+
+t.test('sends workers elsewhere that wait behind a move that hangs', async (t) => {
+  const node = new Rounds()
+  const [batch] = node.begin({ self: busy(0.6), other: busy(0.2) })
+  t.equal(node.rebalancer.leaving.size, batch!.moves.length)
+  node.run({ self: busy(0.6), other: busy(0.2) }, 3)
+  t.strictSame([...node.rebalancer.leaving], [batch!.moves[0]!.worker])
+})
+
+t.test('leaves idle workers where they are while the nodes are saturated', async (t) => {
+  const moves = (cpu: number): number => {
+    const node = new Rounds()
+    node.workers = movables(100)
+    return node.run({ self: { cpu, workers: 100 }, other: { cpu, workers: 60 } }).length
+  }
+  t.equal(moves(8), 0)
+  t.ok(moves(3) > 0)
+})
+
 t.test('takes no burst for a lasting load', async (t) => {
   const node = new Rounds()
   node.run({ self: busy(0.3), other: busy(0.3) }, 10)

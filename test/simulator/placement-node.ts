@@ -67,6 +67,7 @@ export class SimNode {
   #since = { ms: 0, cpuMs: 0, busyMs: 0 }
   #host = { loop: 0, requests: 0 }
   #reservedBytes = 0
+  #hasReported = false
 
   constructor(deps: { clock: Clock; random: Random }, id: string, share: CpuShare) {
     this.#clock = deps.clock
@@ -188,8 +189,10 @@ export class SimNode {
     const { share, machine } = this
     const beside = OWN_CPU * 2 * this.#random.next()
     const cpu = Math.min(share.cores, share.reading + beside) * share.stretch * machine.speed
-    const measured = { cpu, ...this.#host, ioBytesPerSecond: 0 }
+    // Like `Machine`, it has no rate to report at first.
+    const measured = { cpu: this.#hasReported ? cpu : 0, ...this.#host, ioBytesPerSecond: 0 }
     const { reported, local } = this.#load.sample(measured, elapsedMs)
+    this.#hasReported = elapsedMs > 0
     this.#reservedBytes = 0
     const rest = {
       cpuCapacity: share.cores * machine.speed,
@@ -199,7 +202,14 @@ export class SimNode {
       connections: 0,
       connectionsMax: 20_000,
       workers: this.workers.size,
-      classes: [],
+      classes: [
+        {
+          name: 'sim',
+          workers: this.workers.size,
+          cpu: this.meanCpu * machine.speed,
+          stateBytes: 0,
+        },
+      ],
       lagMs: 0,
     }
     this.own = { ...local, ...rest }

@@ -262,7 +262,7 @@ export const placementSchema = z
     rebalanceIntervalMs: ms
       .default(1_000)
       .describe(
-        'Interval in milliseconds at which a node looks for a worker that would cost less elsewhere.',
+        'Interval in milliseconds at which a node looks for workers that would cost less elsewhere.',
       ),
     hysteresis: z
       .number()

@@ -3,8 +3,8 @@ import { type Random, randomInt, seededRandom } from '../../../base/world.ts'
 import { placementSchema } from '../../../config/schema/members.ts'
 import type { LoadVector } from '../../../gossip/types.ts'
 import { expectedMoveMs } from '../../../placement/plan.ts'
-import { Rebalancer } from '../../../placement/rebalancer.ts'
-import type { Movable, MoveProposal, Peer } from '../../../placement/types.ts'
+import { type Batch, Rebalancer } from '../../../placement/rebalancer.ts'
+import type { Movable, Peer } from '../../../placement/types.ts'
 import { Histogram } from './histogram.ts'
 import { LoadBoards } from './load-boards.ts'
 import { exponential, type ScalingInit, type ScalingResult } from './requests.ts'
@@ -65,12 +65,17 @@ export function runWorkers(init: ScalingInit): ScalingResult & { readonly moves:
     moves++
   }
   /** Moves workers between two nodes one after another. */
-  const moveInTurn = (from: number, [next, ...later]: readonly MoveProposal[]): void => {
+  const moveInTurn = (from: number, batch: Batch, index: number): void => {
+    const next = batch.moves[index]
     if (!next) return
+    if (clock.nowMs() > batch.untilMs) {
+      rebalancers[from]!.giveUp(batch)
+      return
+    }
     clock.after(expectedMoveMs(STATE_BYTES), () => {
       move(Number(next.worker), from, Number(next.to))
       rebalancers[from]!.arrived(next, clock.nowMs())
-      moveInTurn(from, later)
+      moveInTurn(from, batch, index + 1)
     })
   }
   const movable = (id: number): Movable => {
@@ -94,7 +99,7 @@ export function runWorkers(init: ScalingInit): ScalingResult & { readonly moves:
     )
     for (const batch of batches) {
       ages.add(boards.ageMs(node, Number(batch.to)))
-      moveInTurn(node, batch.moves)
+      moveInTurn(node, batch, 0)
     }
     clock.after(ROUND_MS * (0.8 + 0.4 * random.next()), () => rebalance(node))
   }
