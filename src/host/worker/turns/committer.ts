@@ -152,7 +152,8 @@ export class Committer {
     this.#isCounting = this.#sentMs !== 0 && this.#silentMs <= ANSWER_TIMEOUT_MS
     if (!this.#isCounting) return
     this.#clock.after(PROBE_MS, () => {
-      if (this.#sentMs !== 0) this.#silentMs += PROBE_MS
+      const waitedMs = this.#sentMs === 0 ? 0 : this.#clock.nowMs() - this.#sentMs
+      this.#silentMs = Math.min(waitedMs, this.#silentMs + PROBE_MS)
       this.#countSilence()
     })
   }
