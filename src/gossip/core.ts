@@ -333,9 +333,8 @@ export class GossipCore {
     if (lateMs < this.#times.probeTimeoutMs) return
     // Timers run before sockets are read, so nothing may end in this turn of the event loop.
     const earliestMs = nowMs + this.#times.probeTimeoutMs * LAG_PART
-    const later = (atMs: number): number => Math.max(atMs + lateMs, earliestMs)
-    this.#detector.postpone(later)
-    this.#members.postpone(later)
+    this.#detector.postpone(lateMs, earliestMs)
+    this.#members.postpone(lateMs, earliestMs)
   }
 
   /**

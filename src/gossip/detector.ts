@@ -88,10 +88,10 @@ export class Detector {
    * Extends the probes by a pause of this process, in which it could read no response. If they were
    * discarded, a member that pauses all the time would never find a dead one.
    */
-  postpone(later: (atMs: number) => number): void {
+  postpone(pausedMs: number, earliestMs: number): void {
     for (const probe of this.#running.values()) {
-      probe.indirectAtMs = later(probe.indirectAtMs)
-      probe.failAtMs = later(probe.failAtMs)
+      probe.indirectAtMs += pausedMs
+      probe.failAtMs = Math.max(probe.failAtMs + pausedMs, earliestMs)
     }
     this.#parts.reach.reset()
   }

@@ -269,11 +269,12 @@ export class Members {
   }
 
   /** Extends all suspicions by a pause of this process, in which no refutation could arrive. */
-  postpone(later: (atMs: number) => number): void {
+  postpone(pausedMs: number, earliestMs: number): void {
     for (const { suspicion } of this.#suspects.values()) {
-      suspicion?.postpone(later(suspicion.deadlineMs) - suspicion.deadlineMs)
+      suspicion?.postpone(Math.max(pausedMs, earliestMs - suspicion.deadlineMs))
     }
-    for (const { doubt } of this.#doubted) if (doubt) doubt.untilMs = later(doubt.untilMs)
+    for (const { doubt } of this.#doubted)
+      if (doubt) doubt.untilMs = Math.max(doubt.untilMs + pausedMs, earliestMs)
   }
 
   /** Refutes accusations that were made while we were isolated, once the waiting time is over. */

@@ -278,6 +278,16 @@ t.test('a refutation that arrived during an own pause is read before the verdict
   t.same(made.changes, ['n3 alive suspect', 'n3 suspect alive'])
 })
 
+t.test('a member whose every timer is late still tries the port of a silent one', async (t) => {
+  const made = startedBench(2)
+  let isTried = false
+  for (let i = 0; i < 500 && !isTried; i++) {
+    made.nowMs = made.core.nextDeadlineMs() + 100
+    isTried = made.handle({ type: 'tick' }).some(({ stream }) => stream)
+  }
+  t.ok(isTried)
+})
+
 t.test('an unreachable member is tried for ever', async (t) => {
   const made = startedBench(3)
   made.passAnswered(1_000, ['n2'])
