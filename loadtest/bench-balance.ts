@@ -3,10 +3,12 @@
  * one is skipped) in the situations that operators meet, with real sockets and the same requests.
  * docs/reference/balancing.md has the method.
  */
+
 import { readFileSync } from 'node:fs'
 import { Command, InvalidArgumentError, Option } from 'commander'
 import { writableFile } from '../src/cli/terminal/report-file.ts'
 import { runJoins } from './balance/joins.ts'
+import { pickTimeUs } from './balance/pick-time.ts'
 import { type Contender, findContenders } from './balance/real/contenders.ts'
 import {
   isJoins,
@@ -137,6 +139,7 @@ async function main(options: Options): Promise<number> {
     if (json) writeJson(json, rows)
   }
   print(rows.filter(isResult), rows.find(isJoins))
+  console.log(`\na choice among 1,000 nodes takes ${pickTimeUs().toFixed(2)} µs of CPU`)
   if (options.docs) writePage([{ machine: machine(), rows }])
   return exitCode
 }

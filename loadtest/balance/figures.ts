@@ -35,6 +35,8 @@ export function compare(ours: Figures, rivals: readonly Figures[]): Comparison {
   const best = (key: keyof Figures): number => Math.min(...rivals.map((rival) => rival[key]))
   const p50 = ours.p50Ms / best('p50Ms')
   const p99 = ours.p99Ms / best('p99Ms')
-  const loss = Math.max(p99, p50 * Math.min(1, p99))
+  // When a hundredth of the requests fail everywhere, each p99 is the deadline, and the failures decide.
+  const tail = 100 * ours.failed > ours.requests ? ours.failed / Math.max(1, best('failed')) : p99
+  const loss = Math.max(p99, p50 * Math.min(1, tail))
   return { p50, p99, moreFailed: ours.failed - best('failed'), loss }
 }

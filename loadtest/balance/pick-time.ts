@@ -1,9 +1,14 @@
 import { seededRandom } from '../../src/base/world.ts'
 import { balanceSchema } from '../../src/config/schema/balance.ts'
-import { RequestChooser } from '../../src/placement/request-chooser.ts'
+import {
+  balancedRequest,
+  RequestChooser,
+  RouteHistory,
+} from '../../src/placement/request-chooser.ts'
 
 const NODES = 1_000
 const IN_FLIGHT = 2_000
+const LOAD = { requests: 3, threads: 4 }
 const ROUNDS = 5
 const REQUESTS = 200_000
 
@@ -17,8 +22,8 @@ export function pickTimeUs(): number {
   const chooser = new RequestChooser({ random }, { capacity: NODES }, balanceSchema.parse({}))
   const open = Int32Array.from({ length: NODES }, (_, i) => i)
   const slots = new Int32Array(IN_FLIGHT).fill(-1)
-  const sentMs = new Float64Array(IN_FLIGHT)
-  const found = new Float64Array(IN_FLIGHT)
+  const history = new RouteHistory()
+  const requests = Array.from(slots, () => balancedRequest(history))
   let nowMs = 0
   let best = Number.POSITIVE_INFINITY
   for (let round = 0; round < ROUNDS; round++) {
@@ -26,15 +31,14 @@ export function pickTimeUs(): number {
     for (let i = 0; i < REQUESTS; i++) {
       nowMs += 0.01
       const at = i % IN_FLIGHT
+      const request = requests[at]!
       if (slots[at] !== -1) {
-        chooser.loadReported(slots[at]!, 3, 4, nowMs)
-        chooser.answered(slots[at]!, sentMs[at]!, nowMs, found[at]!)
+        chooser.loadReported(slots[at]!, request, LOAD, nowMs)
+        chooser.answered(slots[at]!, request, nowMs)
         chooser.done(slots[at]!)
       }
-      const slot = chooser.choose(open, NODES, nowMs)
-      slots[at] = slot
-      sentMs[at] = nowMs
-      found[at] = chooser.sent(slot, nowMs)
+      slots[at] = chooser.choose(open, NODES, request, nowMs)
+      chooser.sent(slots[at]!, request, nowMs)
     }
     const { user, system } = process.cpuUsage(before)
     best = Math.min(best, (user + system) / REQUESTS)

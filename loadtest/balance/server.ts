@@ -7,6 +7,14 @@ export interface Responder {
   end(): void
 }
 
+type ServedRequest = Pick<PlannedRequest, 'kind' | 'workMs' | 'luck'>
+
+interface Refusal {
+  readonly status: number
+  readonly afterMs?: number
+  readonly retryAfterSeconds?: number
+}
+
 interface Job {
   readonly workMs: number
   readonly isStream: boolean
@@ -62,22 +70,16 @@ export class Server {
     return false
   }
 
-  serve(request: Pick<PlannedRequest, 'kind' | 'workMs' | 'luck'>, responder: Responder): void {
-    const { refusedWith, stream, path } = this.#situation.kinds[request.kind]!
-    const refuse = (status: number, afterMs = REFUSAL_MS, retryAfterSeconds?: number): void => {
-      this.#clock.after(afterMs, () => {
-        responder.head(status, retryAfterSeconds)
+  serve(request: ServedRequest, responder: Responder): void {
+    const refusal = this.#refusal(request)
+    if (refusal !== undefined) {
+      this.#clock.after(refusal.afterMs ?? REFUSAL_MS, () => {
+        responder.head(refusal.status, refusal.retryAfterSeconds)
         responder.end()
       })
+      return
     }
-    if (refusedWith !== undefined) return refuse(refusedWith)
-    for (const trouble of this.#troubles) {
-      if (trouble.kind !== 'fails' || (trouble.path ?? path) !== path) continue
-      if (request.luck >= (trouble.share ?? 1)) continue
-      return refuse(trouble.status, trouble.afterMs, trouble.retryAfterSeconds)
-    }
-    const { slots, queueMax = Number.POSITIVE_INFINITY } = this.#kind
-    if (this.requests >= slots + queueMax) return refuse(503)
+    const { stream } = this.#situation.kinds[request.kind]!
     if (stream === 'idle') {
       responder.head(200)
       this.#clock.after(request.workMs, () => responder.end())
@@ -91,6 +93,17 @@ export class Server {
       endsAt: 0,
     })
     this.#advance()
+  }
+
+  #refusal({ kind, luck }: ServedRequest): Refusal | undefined {
+    const { refusedWith, path } = this.#situation.kinds[kind]!
+    if (refusedWith !== undefined) return { status: refusedWith }
+    for (const trouble of this.#troubles) {
+      if (trouble.kind !== 'fails' || (trouble.path ?? path) !== path) continue
+      if (luck < (trouble.share ?? 1)) return trouble
+    }
+    const { slots, queueMax = Number.POSITIVE_INFINITY } = this.#kind
+    return this.requests >= slots + queueMax ? { status: 503 } : undefined
   }
 
   #setTrouble(trouble: Trouble, begins: boolean): void {

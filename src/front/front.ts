@@ -22,6 +22,7 @@ import type { Peers } from '../wire/peers.ts'
 import type { Acme, AcmeFailures } from './acme/acme.ts'
 import type { Challenge } from './acme/challenge.ts'
 import { Board, BoardWriter } from './balance/board.ts'
+import { SharedCounts } from './balance/shared-counts.ts'
 import { missingFiles } from './files/missing-files.ts'
 import type { Inheritance } from './handover/handover.ts'
 import { UpstreamStates } from './health/upstream-states.ts'
@@ -114,6 +115,8 @@ export class Front {
       init.inheritance,
     )
     this.#boardMs = init.isDev ? DEV_BOARD_INTERVAL_MS : BOARD_INTERVAL_MS
+    const shards = shardsOf(init.config, init.isDev)
+    const counts = shards > 1 ? SharedCounts.buffer(shards) : undefined
     this.#shards = new Shards(
       {
         log,
@@ -125,12 +128,13 @@ export class Front {
         },
       },
       {
-        count: shardsOf(init.config, init.isDev),
-        withoutThreads: init.isDev === true && shardsOf(init.config, true) === 1,
+        count: shards,
+        withoutThreads: init.isDev === true && shards === 1,
         inherited: init.inheritance?.sockets ?? [],
         setup: () => ({
           front: this.#id,
           board: this.#board.buffer,
+          counts,
           rates: this.#rates.buffer,
           nodes: this.#writer.views(deps.membership.members()),
           names: this.states.names,
@@ -396,6 +400,7 @@ export class Front {
         break
       case 'upstream-failed':
       case 'upstream-in-row':
+      case 'upstream-recovered':
       case 'outcomes':
         this.states.onReport(message)
         break

@@ -1,14 +1,42 @@
 /**
- * Chooses the target of a request: the cheapest of a random few. Costs come from the measurements of the
- * shard (`target-loads.ts`) and, for nodes, from the prices on the board (`request-prices.ts`). A shard
- * does this many thousand times a second, so it allocates nothing.
+ * Chooses the target of a request: the cheapest of a random few. The cost of a target is its speed
+ * (`target-speeds.ts`) times its queue (`target-loads.ts`), for nodes also times their price on the board
+ * (`request-prices.ts`), plus the failures that it is to blame for (`route-failures.ts`). Among equal targets that
+ * leaves the one with the fewest requests, and among those the one that has waited longest for a request.
  *
- * Costs are cached. A cost is recomputed when its target is compared after a change. Because costs also
- * change with time, each choice recomputes a few more in turn.
+ * A shard does this many thousand times a second, so it allocates nothing, and caches costs. A cost is recomputed
+ * when its target is compared after a change. Because costs also change with time, each choice recomputes a few more
+ * in turn.
  */
 import type { Random } from '../base/world.ts'
 import type { RequestPrices } from './request-prices.ts'
-import { TargetLoads } from './target-loads.ts'
+import { kindOf, RouteFailures } from './route-failures.ts'
+import { type FrontCounts, TargetLoads } from './target-loads.ts'
+import { TargetSpeeds } from './target-speeds.ts'
+import { UsualLatency } from './usual-latency.ts'
+
+/** A failure costs as much as a request that takes this long, or this many latencies without overload. */
+const FAILURE_MS = 1_000
+const FAILURE_LATENCIES = 5
+/** Cost factor for a tunnel at a target that fails every request. */
+const FAILURE_TUNNELS = 200
+/**
+ * A stream may occupy its target like a request, or not at all. So it counts as this part of one, and only for a few
+ * more than the target with the fewest has: one that has just started must not get every request.
+ */
+const STREAM_WEIGHT = 0.6
+const STREAMS_MAX = 3
+/**
+ * A target that seems slow gets no requests that could show otherwise. So one that has had none for `IDLE_MS` gets one
+ * of every `REQUESTS_PER_PROBE`, and after `IDLE_MS_MAX` the next one.
+ */
+const IDLE_MS = 1_000
+const REQUESTS_PER_PROBE = 200
+const IDLE_MS_MAX = 10_000
+/** Least fraction of its share that a new target gets. */
+const SLOW_START_MIN = 0.1
+/** Choices in `RouteHistory.cost`. */
+const COSTS_KEPT = 10
 
 /** A target is full at this many requests for each one that it serves at a time. */
 const QUEUED_PER_THREAD = 64
@@ -27,6 +55,13 @@ export const FULL = -2
 /** All targets are at their tunnel limit. Tunnels last long, so waiting is useless. */
 export const TUNNELS_FULL = -3
 
+/** `ailing`: ejected for its failures. It takes no bound clients and no share by weight, but is tried again. */
+export type TargetHealth = 'healthy' | 'ailing' | 'unhealthy'
+const HEALTHY = 0
+const AILING = 1
+const UNHEALTHY = 2
+const HEALTHS = { healthy: HEALTHY, ailing: AILING, unhealthy: UNHEALTHY }
+
 /** How to treat unhealthy targets. */
 type UnhealthyPolicy = typeof UNHEALTHY_LAST | typeof UNHEALTHY_NEVER | typeof UNHEALTHY_EQUAL
 /** Choose them only when there is no healthy one. */
@@ -35,13 +70,21 @@ export const UNHEALTHY_NEVER = 1
 /** Treat them like healthy ones: when most are unhealthy, the few others could not carry the load. */
 export const UNHEALTHY_EQUAL = 2
 
+/** By policy: the worst health of a target that competes by its cost. */
+const WORST_HEALTHS = [AILING, HEALTHY, UNHEALTHY] as const
+
+interface ReportedLoad {
+  readonly requests: number
+  readonly threads: number
+}
+
 interface RequestChooserLimits {
   /** Number of random targets to compare. */
   readonly candidates: number
   /** A target is full at this many requests in flight from this shard. */
   readonly inFlightMax: number
-  /** Milliseconds until a new target gets its full share. */
-  readonly slowStartMs: number
+  /** Milliseconds until a new target gets its full share. Undefined: it gets it at once. */
+  readonly slowStartMs?: number | undefined
 }
 
 interface TargetMax {
@@ -53,16 +96,53 @@ interface RequestChooserDeps {
   readonly random: Random
   /** Prices of the nodes by slot; without them, all machines cost the same. */
   readonly prices?: RequestPrices
+  /** Undefined: the front has only this shard. */
+  readonly counts?: FrontCounts | undefined
 }
 
-export class RequestChooser extends TargetLoads {
+/** What a shard has learned about the requests of one route. Routes may share targets, and differ in all of this. */
+export class RouteHistory {
+  readonly latency = new UsualLatency()
+  readonly failures = new RouteFailures(this.latency)
+  /** Mean cost of the latest choices. A request of this cost takes `latency.meanMs`. */
+  cost = 1
+  /** `latency.samples` at the last probe. */
+  probedAtSamples = 0
+  /** The targets of the last choice: the first `openCount` of `open`. */
+  open: Int32Array = new Int32Array(0)
+  openCount = 0
+}
+
+/** A request, as the chooser sees it. */
+export interface BalancedRequest {
+  readonly history: RouteHistory
+  readonly path: string
+  /** The slots of earlier attempts. */
+  readonly tried: ReadonlySet<number> | undefined
+  /** It asks for an upgrade. */
+  readonly tunnel: boolean
+  /** Of the current attempt; `sent` sets them. */
+  sentMs: number
+  queueFactor: number
+}
+
+/** A first attempt, for callers that have no picker. */
+export function balancedRequest(history: RouteHistory, path = '/'): BalancedRequest {
+  return { history, path, tried: undefined, tunnel: false, sentMs: 0, queueFactor: 1 }
+}
+
+export class RequestChooser {
+  readonly loads: TargetLoads
+  readonly #speeds: TargetSpeeds
   readonly #random: Random
   readonly #prices: RequestPrices | undefined
   #limits: RequestChooserLimits
+  /** Costs without streams and failures, which depend on the route. */
   readonly #costs: Float64Array
+  /** `loads.ofFront` when the cost was computed; -1: it is outdated. */
+  readonly #costRequests: Int32Array
   #recomputeIndex = 0
-  /** 1: the target is unhealthy. */
-  readonly #unhealthy: Uint8Array
+  readonly #healths: Uint8Array
   /** Incremented when the set of targets or the health of one changes. */
   healthEpoch = 0
   /** Limit of requests in flight for each target, in addition to the general one. */
@@ -70,8 +150,17 @@ export class RequestChooser extends TargetLoads {
   /** Tunnels of this shard, which do not count as requests in flight. */
   readonly tunnels: Int32Array
   readonly #tunnelsMax: Int32Array
-  /** Streaming responses of this shard, which do not count as requests in flight. */
+  /** Streaming responses of this shard, which do not count as requests in flight, and their sum. */
   readonly #streams: Int32Array
+  #allStreams = 0
+  /** The number and the time of the last request to each target. */
+  readonly #turns: Float64Array
+  #turn = 0
+  readonly #sentMs: Float64Array
+  /** Time of the last request of any route, if it failed. */
+  readonly #failedMs: Float64Array
+  /** Begin of the slow start. -Infinity: it is over. Infinity: it begins with the first response. */
+  readonly #slowStartBeganMs: Float64Array
   /** Number of the last load report seen, and own requests in flight at that time. */
   readonly #seenReport: Int32Array
   readonly #inFlightAtReport: Int32Array
@@ -81,29 +170,35 @@ export class RequestChooser extends TargetLoads {
   /** `capacity`: number of slots. */
   constructor(
     deps: RequestChooserDeps,
-    init: { readonly capacity: number },
+    { capacity }: { readonly capacity: number },
     limits: RequestChooserLimits,
   ) {
-    super(init.capacity)
+    this.loads = new TargetLoads(capacity, deps.counts)
+    this.#speeds = new TargetSpeeds(capacity)
     this.#random = deps.random
     this.#prices = deps.prices
     this.#limits = limits
-    this.#costs = new Float64Array(init.capacity)
-    this.#unhealthy = new Uint8Array(init.capacity)
-    this.#inFlightMax = new Int32Array(init.capacity).fill(UNLIMITED)
-    this.tunnels = new Int32Array(init.capacity)
-    this.#streams = new Int32Array(init.capacity)
-    this.#tunnelsMax = new Int32Array(init.capacity).fill(UNLIMITED)
-    this.#seenReport = new Int32Array(init.capacity)
-    this.#inFlightAtReport = new Int32Array(init.capacity)
+    this.#costs = new Float64Array(capacity)
+    this.#costRequests = new Int32Array(capacity).fill(-1)
+    this.#healths = new Uint8Array(capacity)
+    this.#inFlightMax = new Int32Array(capacity).fill(UNLIMITED)
+    this.tunnels = new Int32Array(capacity)
+    this.#streams = new Int32Array(capacity)
+    this.#tunnelsMax = new Int32Array(capacity).fill(UNLIMITED)
+    this.#turns = new Float64Array(capacity)
+    this.#sentMs = new Float64Array(capacity)
+    this.#failedMs = new Float64Array(capacity).fill(Number.NEGATIVE_INFINITY)
+    this.#slowStartBeganMs = new Float64Array(capacity).fill(Number.NEGATIVE_INFINITY)
+    this.#seenReport = new Int32Array(capacity)
+    this.#inFlightAtReport = new Int32Array(capacity)
   }
 
   setLimits(limits: RequestChooserLimits): void {
     this.#limits = limits
   }
 
-  setHealthy(slot: number, healthy: boolean): void {
-    this.#unhealthy[slot] = healthy ? 0 : 1
+  setHealth(slot: number, health: TargetHealth): void {
+    this.#healths[slot] = HEALTHS[health]
     this.healthEpoch += 1
   }
 
@@ -113,13 +208,31 @@ export class RequestChooser extends TargetLoads {
     this.#tunnelsMax[slot] = tunnelsMax ?? UNLIMITED
   }
 
+  /** Resets the slot for a new target, or for one that is back. */
+  renew(slot: number): void {
+    this.loads.forget(slot)
+    this.#speeds.forget(slot)
+    this.#slowStartBeganMs[slot] = Number.POSITIVE_INFINITY
+    this.#costRequests[slot] = -1
+  }
+
   isHealthy(slot: number): boolean {
-    return this.#unhealthy[slot] === 0
+    return this.#healths[slot] === HEALTHY
+  }
+
+  isAiling(slot: number): boolean {
+    return this.#healths[slot] === AILING
+  }
+
+  /** Whether the target is ailing, and may have a request now that shows whether it is well again. */
+  awaitsTrial(slot: number, history: RouteHistory, nowMs: number): boolean {
+    if (!this.isAiling(slot) || this.loads.ofFront(slot) > 0) return false
+    return !this.#rests(slot, history, nowMs)
   }
 
   /**
-   * Returns the slot for the next request, from the first `count` of `open`, or `NO_TARGET`, `FULL` or
-   * `TUNNELS_FULL`. `avoid`: slots already tried. `tunnel`: the request asks for an upgrade.
+   * Returns the slot for the next attempt, from the first `count` of `open`, or `NO_TARGET`, `FULL` or
+   * `TUNNELS_FULL`.
    *
    * Healthy targets come first. When there is none, `unhealthyPolicy` may allow unhealthy ones (panic): the
    * checks may be wrong, and without a target the request would fail anyway.
@@ -127,39 +240,115 @@ export class RequestChooser extends TargetLoads {
   choose(
     open: Int32Array,
     count: number,
+    request: BalancedRequest,
     nowMs: number,
-    avoid?: ReadonlySet<number>,
     unhealthyPolicy: UnhealthyPolicy = UNHEALTHY_LAST,
-    tunnel = false,
   ): number {
-    const onlySlot = count === 1 && avoid === undefined ? open[0]! : NO_TARGET
-    if (onlySlot >= 0 && this.#unhealthy[onlySlot] === 0 && this.comparedSlots === undefined) {
+    const { history, tried, tunnel } = request
+    history.open = open
+    history.openCount = count
+    const healths = this.#healths
+    const onlySlot = count === 1 && tried === undefined ? open[0]! : NO_TARGET
+    if (onlySlot >= 0 && healths[onlySlot] === HEALTHY && this.comparedSlots === undefined) {
       return this.admit(onlySlot, nowMs, tunnel)
     }
     this.#recomputeSome(open, count, nowMs)
-    const costs = this.#costs
     const random = this.#random
+    const turns = this.#turns
+    const costs = this.#costs
+    const costRequests = this.#costRequests
+    const { totals, cells } = this.loads
+    const reportNumber = this.#prices?.reportNumber
+    const worstHealth = WORST_HEALTHS[unhealthyPolicy]
+    const kind = history.failures.isTroubled ? kindOf(request.path) : -1
     const sampleSize = Math.min(this.#limits.candidates, count)
+    const streamsMin = this.#streamsMin(open, sampleSize)
     let best = NO_TARGET
     let lowestCost = FULL_COST
+    let isBestBlamed = false
     let index = Math.floor(random.next() * count)
+    const anySlot = open[index]!
     const step = sampleSize === count ? 1 : stepFor(count, random)
     for (let i = 0; i < sampleSize; i++, index += step) {
       if (index >= count) index -= count
       const slot = open[index]!
       const hasNewReport =
-        this.#prices !== undefined && this.#prices.reportNumber[slot] !== this.#seenReport[slot]
-      if (hasNewReport || this.changed[slot] === 1) this.#recompute(slot, nowMs)
+        reportNumber !== undefined && reportNumber[slot] !== this.#seenReport[slot]
+      if (hasNewReport || costRequests[slot] !== totals[cells[slot]!]) this.#recompute(slot, nowMs)
       this.comparedSlots?.push(slot)
-      const cost = tunnel ? this.#tunnelCost(slot, nowMs) : costs[slot]!
-      if (cost >= lowestCost) continue
-      if (this.#unhealthy[slot] === 1 && unhealthyPolicy !== UNHEALTHY_EQUAL) continue
-      if (avoid?.has(slot) === true) continue
-      if (count > 1 && !this.#passesSlowStart(slot, nowMs)) continue
+      let cost = tunnel ? this.#tunnelCost(slot, nowMs) : costs[slot]!
+      if (cost > lowestCost || cost === FULL_COST) continue
+      if (healths[slot]! > worstHealth || tried?.has(slot) === true) continue
+      const blame = this.#blame(slot, history, kind, nowMs)
+      if (blame > 0 || this.#streams[slot]! > streamsMin) {
+        cost = this.#cost(slot, request, blame, streamsMin, nowMs)
+      }
+      if (cost > lowestCost || (cost === lowestCost && turns[slot]! >= turns[best]!)) continue
+      if (count > 1 && !this.#passesSlowStart(slot, count, nowMs)) continue
       best = slot
       lowestCost = cost
+      isBestBlamed = blame > 0
     }
-    return best < 0 ? this.#chooseAny(open, count, nowMs, avoid, unhealthyPolicy, tunnel) : best
+    if (best < 0) return this.#chooseAny(open, count, request, nowMs, unhealthyPolicy)
+    if (tunnel) return best
+    if (anySlot !== best && this.#probes(anySlot, request, kind, nowMs)) return anySlot
+    // The others are to blame as well, or in their slow start.
+    if (isBestBlamed) return this.#chooseAny(open, count, request, nowMs, unhealthyPolicy)
+    history.cost += (lowestCost - history.cost) / COSTS_KEPT
+    return best
+  }
+
+  /** An attempt begins. One of `answered`, `failed` and `clientDisconnected` follows, and then `done`. */
+  sent(slot: number, request: BalancedRequest, nowMs: number): void {
+    const { loads } = this
+    request.sentMs = nowMs
+    request.queueFactor = loads.queueFactor(slot, loads.requests(slot, nowMs) + 1)
+    loads.add(slot, 1)
+    this.#speeds.sent(slot, nowMs, request.history.latency)
+    this.#turns[slot] = ++this.#turn
+    this.#sentMs[slot] = nowMs
+  }
+
+  /** The target has sent a response that is no failure. `isWork`: false if it has rejected the request (4xx). */
+  answered(slot: number, request: BalancedRequest, nowMs: number, isWork = true): void {
+    const { latency, failures } = request.history
+    this.#speeds.heard(slot, nowMs)
+    if (isWork) this.#speeds.add(slot, nowMs - request.sentMs, request.queueFactor, nowMs, latency)
+    if (failures.isTroubled) failures.succeeded(slot, request.path, nowMs)
+    if (this.#slowStartBeganMs[slot] === Number.POSITIVE_INFINITY) {
+      this.#slowStartBeganMs[slot] = nowMs
+    }
+    this.#failedMs[slot] = Number.NEGATIVE_INFINITY
+    this.#costRequests[slot] = -1
+  }
+
+  /** The request failed or was refused. It gives no latency. */
+  failed(slot: number, request: BalancedRequest, nowMs: number, retryAfterMs = 0): void {
+    const { history, path, sentMs } = request
+    this.#speeds.abandoned(slot, sentMs)
+    history.failures.failed({ slot, path, retryAfterMs, others: this.#usable(history) }, nowMs)
+    this.#failedMs[slot] = nowMs
+    this.#costRequests[slot] = -1
+  }
+
+  /** The client left before the response. The latency is at least the time so far. */
+  clientDisconnected(slot: number, request: BalancedRequest, nowMs: number): void {
+    const { history, sentMs, queueFactor } = request
+    this.#speeds.abandoned(slot, sentMs)
+    const ms = nowMs - sentMs
+    if (ms > history.latency.meanMs) this.#speeds.add(slot, ms, queueFactor, nowMs, history.latency)
+  }
+
+  /** The target reported its number of requests, and how many it serves at a time. */
+  loadReported(slot: number, request: BalancedRequest, load: ReportedLoad, nowMs: number): void {
+    this.loads.reported(slot, load.requests, load.threads, request.history.latency.meanMs, nowMs)
+    this.#costRequests[slot] = -1
+  }
+
+  /** The request is no longer in flight. */
+  done(slot: number): void {
+    this.loads.add(slot, -1)
+    this.#costRequests[slot] = -1
   }
 
   /** The request has become a tunnel. Call `tunnelEnded` instead of `done`. */
@@ -172,32 +361,36 @@ export class RequestChooser extends TargetLoads {
     this.tunnels[slot]! -= 1
   }
 
-  /** The response is a stream, which costs almost nothing. Call `streamEnded` instead of `done`. */
+  /** The response is a stream. Call `streamEnded` instead of `done`. */
   streamBegan(slot: number): void {
     this.#streams[slot]! += 1
+    this.#allStreams += 1
     this.done(slot)
   }
 
   streamEnded(slot: number): void {
     this.#streams[slot]! -= 1
+    this.#allStreams -= 1
   }
 
   /** Whether this shard has requests, tunnels or streams there. */
   isUsed(slot: number): boolean {
-    return this.inFlight[slot] !== 0 || this.tunnels[slot] !== 0 || this.#streams[slot] !== 0
+    return this.loads.inFlight[slot] !== 0 || this.tunnels[slot] !== 0 || this.#streams[slot] !== 0
   }
 
-  /** The cost of one more request at `slot`. For tunnels, their number: latency says little about what lasts long. */
-  cost(slot: number, nowMs: number, tunnel = false): number {
-    if (tunnel) return (this.tunnels[slot]! + 1) * this.repulsion(slot, nowMs)
-    const latency = this.expectedMs(slot, nowMs)
-    return this.#prices === undefined ? latency : latency * this.marginal(slot, this.#prices)
+  /** The cost of the request at `slot`: roughly milliseconds, or the number of tunnels. */
+  cost(slot: number, request: BalancedRequest, nowMs: number): number {
+    const { history, path, tunnel } = request
+    const blame = this.#blame(slot, history, kindOf(path), nowMs)
+    const streamsMin = this.#streamsMin(history.open, history.openCount)
+    const cost = this.#cost(slot, request, blame, streamsMin, nowMs)
+    return tunnel ? cost : cost * Math.exp(history.latency.logMean)
   }
 
   /** What one more request would add to the cost of the machine, by the prices on the board. */
   marginal(slot: number, prices: RequestPrices): number {
     const reportNumber = prices.reportNumber[slot]!
-    const inFlight = this.inFlight[slot]!
+    const inFlight = this.loads.ofFront(slot)
     if (this.#seenReport[slot] !== reportNumber) {
       this.#seenReport[slot] = reportNumber
       this.#inFlightAtReport[slot] = inFlight
@@ -205,29 +398,100 @@ export class RequestChooser extends TargetLoads {
     return prices.marginalCost(slot, inFlight - this.#inFlightAtReport[slot]!)
   }
 
-  /** Whether the target is full, so that its next request should wait. */
-  isFull(slot: number, nowMs: number): boolean {
-    const inFlight = this.inFlight[slot]!
-    if (inFlight === 0) return false
-    if (inFlight >= this.#limits.inFlightMax || inFlight >= this.#inFlightMax[slot]!) return true
-    const threads = this.threads[slot]!
-    return threads > 0 && this.requests(slot, nowMs) >= QUEUED_PER_THREAD * threads
-  }
-
   /** Returns `slot`, or the reason why it takes no further request: `FULL` or `TUNNELS_FULL`. */
   admit(slot: number, nowMs: number, tunnel: boolean): number {
     if (tunnel && this.tunnels[slot]! >= this.#tunnelsMax[slot]!) return TUNNELS_FULL
-    return this.isFull(slot, nowMs) ? FULL : slot
+    return this.#isFull(slot, nowMs) ? FULL : slot
+  }
+
+  /** Whether the target is full, so that its next request should wait. */
+  #isFull(slot: number, nowMs: number): boolean {
+    const inFlight = this.loads.inFlight[slot]!
+    if (inFlight === 0) return false
+    if (inFlight >= this.#limits.inFlightMax || inFlight >= this.#inFlightMax[slot]!) return true
+    const threads = this.loads.threads[slot]!
+    return threads > 0 && this.loads.requests(slot, nowMs) >= QUEUED_PER_THREAD * threads
+  }
+
+  /** For tunnels, the cost is their number: latency says little about what lasts long. */
+  #cost(
+    slot: number,
+    request: BalancedRequest,
+    blame: number,
+    streamsMin: number,
+    nowMs: number,
+  ): number {
+    if (request.tunnel) return (this.tunnels[slot]! + 1) * (1 + FAILURE_TUNNELS * blame * blame)
+    const streams =
+      STREAM_WEIGHT * Math.max(0, Math.min(STREAMS_MAX, this.#streams[slot]! - streamsMin))
+    if (blame === 0) return this.#workCost(slot, streams, nowMs)
+    const { latency, failures, cost } = request.history
+    const failureMs = Math.max(FAILURE_MS, FAILURE_LATENCIES * latency.calmMs)
+    // With the square, rare failures only keep a target from requests that others have room for.
+    const failureCost = (blame * blame * failureMs * cost) / latency.meanMs
+    return this.#workCost(slot, streams + failures.unserved(slot, nowMs), nowMs) + failureCost
+  }
+
+  /** The cost of one more request if the target has `more` than those in flight. */
+  #workCost(slot: number, more: number, nowMs: number): number {
+    const { loads } = this
+    const queueCost = loads.queueCost(slot, loads.requests(slot, nowMs) + more + 1)
+    const cost = this.#speeds.factor(slot, nowMs) * queueCost
+    return this.#prices === undefined ? cost : cost * this.marginal(slot, this.#prices)
   }
 
   #tunnelCost(slot: number, nowMs: number): number {
-    return this.admit(slot, nowMs, true) < 0 ? FULL_COST : this.cost(slot, nowMs, true)
+    return this.admit(slot, nowMs, true) < 0 ? FULL_COST : this.tunnels[slot]! + 1
   }
 
-  /** Slow start: a new target is a candidate only sometimes, and more often as it gets older. */
-  #passesSlowStart(slot: number, nowMs: number): boolean {
-    const share = this.share(slot, nowMs, this.#limits.slowStartMs)
-    return share === 1 || this.#random.next() < share
+  /** `kind`: -1 if the route has had no failures. */
+  #blame(slot: number, history: RouteHistory, kind: number, nowMs: number): number {
+    if (this.isAiling(slot) && this.#rests(slot, history, nowMs)) return 1
+    return kind < 0 ? 0 : history.failures.blame(slot, kind, nowMs)
+  }
+
+  /** Whether an ailing target has failed too recently to be tried again. */
+  #rests(slot: number, { failures }: RouteHistory, nowMs: number): boolean {
+    return nowMs - this.#failedMs[slot]! < failures.pauseMs || failures.pauses(slot, nowMs)
+  }
+
+  /** The fewest streams at one of the first `count` targets. */
+  #streamsMin(open: Int32Array, count: number): number {
+    if (this.#allStreams === 0) return 0
+    let fewest = UNLIMITED
+    for (let i = 0; i < count; i++) {
+      if (this.isHealthy(open[i]!)) fewest = Math.min(fewest, this.#streams[open[i]!]!)
+    }
+    return fewest
+  }
+
+  /** Whether the request goes to that target to measure it. */
+  #probes(slot: number, { history, tried }: BalancedRequest, kind: number, nowMs: number): boolean {
+    const idleMs = nowMs - this.#sentMs[slot]!
+    if (idleMs < IDLE_MS || this.loads.ofFront(slot) > 0 || tried !== undefined) return false
+    if (this.#healths[slot] === UNHEALTHY || this.#blame(slot, history, kind, nowMs) > 0)
+      return false
+    const { samples } = history.latency
+    if (idleMs < IDLE_MS_MAX && samples - history.probedAtSamples < REQUESTS_PER_PROBE) return false
+    history.probedAtSamples = samples
+    return true
+  }
+
+  *#usable({ open, openCount }: RouteHistory): Iterable<number> {
+    for (let i = 0; i < openCount; i++) if (this.#healths[open[i]!] !== UNHEALTHY) yield open[i]!
+  }
+
+  /** Slow start: a new target is a candidate for a growing part of its share of the requests. */
+  #passesSlowStart(slot: number, count: number, nowMs: number): boolean {
+    const { slowStartMs } = this.#limits
+    const beganMs = this.#slowStartBeganMs[slot]!
+    if (slowStartMs === undefined || beganMs === Number.NEGATIVE_INFINITY) return true
+    const part = (nowMs - beganMs) / slowStartMs
+    if (part < 1) return this.#random.next() * count < Math.max(SLOW_START_MIN, part)
+    this.#slowStartBeganMs[slot] = Number.NEGATIVE_INFINITY
+    // Those were the latencies of a cold server with little load.
+    this.#speeds.forget(slot)
+    return true
   }
 
   #recomputeSome(open: Int32Array, count: number, nowMs: number): void {
@@ -238,35 +502,38 @@ export class RequestChooser extends TargetLoads {
   }
 
   #recompute(slot: number, nowMs: number): void {
-    this.changed[slot] = 0
-    this.#costs[slot] = this.isFull(slot, nowMs) ? FULL_COST : this.cost(slot, nowMs)
+    this.#costRequests[slot] = this.loads.ofFront(slot)
+    this.#costs[slot] = this.#isFull(slot, nowMs) ? FULL_COST : this.#workCost(slot, 0, nowMs)
   }
 
-  /** Chooses among all targets when none of the random ones is usable. This is rare, so it may be slow. */
+  /** Chooses among all targets when none of the random ones is good. This is rare, so it may be slow. */
   #chooseAny(
     open: Int32Array,
     count: number,
+    request: BalancedRequest,
     nowMs: number,
-    avoid: ReadonlySet<number> | undefined,
     unhealthyPolicy: UnhealthyPolicy,
-    tunnel: boolean,
   ): number {
+    const { history, tried, tunnel } = request
+    const kind = kindOf(request.path)
+    const streamsMin = this.#streamsMin(open, count)
     let refusal = NO_TARGET
-    const last = unhealthyPolicy === UNHEALTHY_NEVER ? 0 : 1
-    for (let unhealthy = 0; unhealthy <= last; unhealthy++) {
+    const last = unhealthyPolicy === UNHEALTHY_NEVER ? HEALTHY : UNHEALTHY
+    for (let worst = WORST_HEALTHS[unhealthyPolicy]; worst <= last; worst++) {
       let best = NO_TARGET
       let lowestCost = Number.POSITIVE_INFINITY
       const first = Math.floor(this.#random.next() * count)
       for (let i = 0; i < count; i++) {
         const slot = open[(first + i) % count]!
-        if (this.#unhealthy[slot] !== unhealthy || avoid?.has(slot) === true) continue
+        if (this.#healths[slot]! > worst || tried?.has(slot) === true) continue
         this.comparedSlots?.push(slot)
         const admitted = this.admit(slot, nowMs, tunnel)
         if (admitted < 0) {
           if (refusal !== FULL) refusal = admitted
           continue
         }
-        const cost = this.cost(slot, nowMs, tunnel)
+        const blame = this.#blame(slot, history, kind, nowMs)
+        const cost = this.#cost(slot, request, blame, streamsMin, nowMs)
         if (best >= 0 && cost >= lowestCost) continue
         best = slot
         lowestCost = cost

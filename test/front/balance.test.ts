@@ -11,6 +11,7 @@ import { Meters, RouteMeter } from '../../src/front/metrics/meters.ts'
 import { emptyStats } from '../../src/front/metrics/metrics.ts'
 import type { AttemptFailure } from '../../src/front/plan/plan.ts'
 import type { Target } from '../../src/front/plan/request.ts'
+import { RouteHistory } from '../../src/placement/request-chooser.ts'
 import { until } from '../helpers/until.ts'
 import { itemOf, log, node, requestHead } from './stubs.ts'
 
@@ -64,12 +65,14 @@ function tasks(ids: string[]) {
   nodes.set(writer.views(members))
   const { made, failed, stats } = balancing(board, nodes)
   const { chooser } = made.taskBalance
-  const { inFlight } = chooser
+  const { inFlight } = chooser.loads
+  const history = new RouteHistory()
   const picker = (): TaskPicker =>
     new TaskPicker(
       made.taskBalance,
-      { queue: made.taskQueues.normal, meter: new RouteMeter() },
+      { queue: made.taskQueues.normal, meter: new RouteMeter(), history },
       new TaskTargets(made.taskBalance, { isProject: false, task: 't', token: 'tok' }),
+      '/',
     )
   /** The ports that the shard knows, which may be older than the board. */
   const setPorts = (areKnown: boolean): void => {
@@ -162,7 +165,7 @@ t.test('a load that a pool repeats counts each time', (t) => {
     chooser.renew(0)
     one.answered({ target, status: 200, waitedMs: 1, load })
     one.done(undefined, 1, 200)
-    t.equal(chooser.threads[0], load === 'strange' ? 0 : 4)
+    t.equal(chooser.loads.threads[0], load === 'strange' ? 0 : 4)
   }
   t.end()
 })

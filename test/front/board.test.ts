@@ -1,11 +1,17 @@
 import t from 'tap'
 import { seededRandom } from '../../src/base/world.ts'
 import { Board, BoardWriter, SLOTS_MAX } from '../../src/front/balance/board.ts'
-import { RequestChooser } from '../../src/placement/request-chooser.ts'
+import {
+  balancedRequest,
+  RequestChooser,
+  RouteHistory,
+} from '../../src/placement/request-chooser.ts'
 import { IDLE, log, node } from './stubs.ts'
 
 const POOL = { poolPort: 1 }
 const busy = { ...IDLE, cpu: 0.9, requests: 500 }
+
+const request = balancedRequest(new RouteHistory())
 
 /** A writer, and a reader as another thread has it: over the same buffer. */
 function make() {
@@ -18,7 +24,7 @@ function make() {
     { capacity: SLOTS_MAX },
     { candidates: 3, inFlightMax: 1_000, slowStartMs: 1 },
   )
-  const choose = (): number => chooser.choose(prices.open, prices.openCount[0]!, 0)
+  const choose = (): number => chooser.choose(prices.open, prices.openCount[0]!, request, 0)
   const marginal = (slot: number): number => chooser.marginal(slot, prices)
   return { writer, read, chooser, choose, marginal }
 }
@@ -82,7 +88,7 @@ t.test('own requests count until the news of the load includes them', async (t) 
     ['n1', 'n2'].map((id) => node(id, { loadAgeMs, load: { ...IDLE, requests } }, POOL))
   writer.refresh(told(0, 0), 0)
   const idle = marginal(0)
-  for (let i = 0; i < 50; i++) chooser.sent(0, 0)
+  for (let i = 0; i < 50; i++) chooser.sent(0, request, 0)
   t.ok(marginal(0) > idle)
   t.equal(choose(), 1)
   writer.refresh(told(50, 0), 50)

@@ -93,12 +93,12 @@ t.test('a good check ends it where that is set', async (t) => {
   const ends = watching(['a'], { endedByCheck: true })
   ends.failedInRow('a', '', 0)
   t.ok(ends.checked('a'))
-  t.notOk(ends.isOut('a'))
+  t.equal(ends.health('a'), 'healthy')
 })
 
 t.test('failures in a row', async (t) => {
   const found: unknown[] = []
-  const outcomes = new Outcomes(2, (...args) => found.push(args))
+  const outcomes = new Outcomes(2, { tooMany: (...args) => found.push(args), recovered() {} })
   outcomes.setLimits(1, { consecutive5xx: 3, consecutiveGateway: 0 })
   for (const status of [500, 503, 404, 500, 500]) outcomes.answered(1, status)
   t.same(found, [])

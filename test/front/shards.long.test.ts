@@ -58,6 +58,7 @@ function make(
       setup: () => ({
         front: 'f1',
         board: new Board().buffer,
+        counts: undefined,
         rates: new RateTable().buffer,
         nodes: [],
         names: new Map(),

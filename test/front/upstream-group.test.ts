@@ -11,7 +11,7 @@ import { Meters } from '../../src/front/metrics/meters.ts'
 import { emptyStats } from '../../src/front/metrics/metrics.ts'
 import type { ClientRequest } from '../../src/front/plan/client-request.ts'
 import { clientNetwork, compileRequestKey } from '../../src/front/plan/request-key.ts'
-import { NO_TARGET, TUNNELS_FULL } from '../../src/placement/request-chooser.ts'
+import { balancedRequest, NO_TARGET, TUNNELS_FULL } from '../../src/placement/request-chooser.ts'
 import { Fields } from '../../src/wire/http1/fields.ts'
 import { itemOf, log, requestHead } from './stubs.ts'
 
@@ -75,7 +75,8 @@ function groupOf(
     upstreams,
     chooser: balancing.upstreamBalance.chooser,
     nameOf,
-    health: (name: string, healthy: boolean) => upstreams.setHealth(addressOf(name).url, healthy),
+    health: (name: string, healthy: boolean) =>
+      upstreams.setHealth(addressOf(name).url, healthy ? 'healthy' : 'unhealthy'),
     /** Of `count` requests, how many went where. */
     shares: (count: number, tried?: ReadonlySet<number>) => countOf(group, nameOf, count, tried),
   }
@@ -89,7 +90,7 @@ function countOf(
 ): Record<string, number> {
   const shares: Record<string, number> = {}
   for (let i = 0; i < count; i++) {
-    const name = nameOf(group.choose(i, tried))
+    const name = nameOf(group.choose({ ...balancedRequest(group.history), tried }, i))
     shares[name] = (shares[name] ?? 0) + 1
   }
   return shares
@@ -157,10 +158,15 @@ t.test('an upstream with all its tunnels in use is skipped, without a backup', a
   const slotOf = (name: string) => upstreams.of(`http://${name}:1`)[0]!.slot
   const tunnel = (name: string): void => {
     chooser.setMax(slotOf(name), { tunnelsMax: 1 })
-    chooser.sent(slotOf(name), 0)
+    chooser.sent(slotOf(name), balancedRequest(group.history), 0)
     chooser.tunnelBegan(slotOf(name))
   }
-  const ask = () => new Set(Array.from({ length: 20 }, () => group.choose(0, undefined, true)))
+  const ask = () =>
+    new Set(
+      Array.from({ length: 20 }, () =>
+        group.choose({ ...balancedRequest(group.history), tunnel: true }, 0),
+      ),
+    )
   tunnel('a')
   t.same(Array.from(ask(), nameOf), ['b'])
   const sticky = compileStickiness({ by: 'path', loadFactor: 100 }, group)
@@ -285,8 +291,9 @@ t.test('by hash: respects weights', async (t) => {
 t.test('by hash: skips an overloaded upstream', async (t) => {
   const { group, chooser } = groupOf({ a: {}, b: {} })
   const sticky = compileStickiness({ by: 'path', loadFactor: 1.2 }, group)
-  for (let i = 0; i < 100; i++) chooser.sent(boundTo(sticky, requestHead('/hot')), 0)
-  const [few, many] = chooser.inFlight.slice(0, 2).sort((x, y) => x - y)
+  for (let i = 0; i < 100; i++)
+    chooser.sent(boundTo(sticky, requestHead('/hot')), balancedRequest(group.history), 0)
+  const [few, many] = chooser.loads.inFlight.slice(0, 2).sort((x, y) => x - y)
   t.equal(few! + many!, 100)
   t.ok(few! >= 39 && many! > few!, `${few} and ${many}`)
 })
@@ -298,7 +305,7 @@ t.test('by hash: without a load factor, equal keys stay together', async (t) => 
   const enter = (count: number) => {
     const slots = Array.from({ length: count }, () => {
       const slot = boundTo(sticky, room)
-      chooser.sent(slot, 0)
+      chooser.sent(slot, balancedRequest(group.history), 0)
       chooser.tunnelBegan(slot)
       return slot
     })

@@ -6,7 +6,11 @@ import { upstreamForConnection } from '../../src/front/balance/upstreams.ts'
 import { Meters, TargetMeter } from '../../src/front/metrics/meters.ts'
 import type { UpstreamAddress } from '../../src/front/upstreams/addresses.ts'
 import { UPSTREAM_SLOTS, Upstream, Upstreams } from '../../src/front/upstreams/upstreams.ts'
-import { RequestChooser } from '../../src/placement/request-chooser.ts'
+import {
+  balancedRequest,
+  RequestChooser,
+  RouteHistory,
+} from '../../src/placement/request-chooser.ts'
 import { until } from '../helpers/until.ts'
 import { startFront } from './start.ts'
 import { log, StubMembership, type StubServer, serve, type Teardown, testConfig } from './stubs.ts'
@@ -53,7 +57,7 @@ t.test('prefers healthy upstreams with the fewest requests', async (t) => {
   t.notOk(picks.includes(a))
   t.ok(picks.filter((one) => one === b).length > 20)
   t.ok(picks.filter((one) => one === c).length > 20)
-  b.healthy = false
+  b.health = 'unhealthy'
   for (let i = 0; i < 5; i++) c.begin()
   t.equal(upstreamForConnection(all, random), a)
   t.equal(upstreamForConnection(all, random, new Set([a])), c)
@@ -63,7 +67,7 @@ t.test('prefers healthy upstreams with the fewest requests', async (t) => {
     'the unhealthy one is better than none',
   )
   t.equal(upstreamForConnection(all, random, new Set([a, b, c])), undefined)
-  b.healthy = true
+  b.health = 'healthy'
   const weighed = [
     { upstreams: [a], weight: 3 },
     { upstreams: [b, c], weight: 1 },
@@ -200,7 +204,11 @@ function withoutFront() {
   const rows: number[] = []
   const meters = new Meters()
   const onInRow = (_url: string, _rule: string, count: number) => rows.push(count)
-  return { chooser, rows, upstreams: new Upstreams({ log, chooser, meters, onInRow }) }
+  return {
+    chooser,
+    rows,
+    upstreams: new Upstreams({ log, chooser, meters, onInRow, onRecovered() {} }),
+  }
 }
 
 const addressAt = (port: number): UpstreamAddress => ({
@@ -214,7 +222,7 @@ t.test('reuses slots of removed upstreams that still have requests', (t) => {
   const { chooser, upstreams } = withoutFront()
   for (let n = 1; n <= UPSTREAM_SLOTS; n++) {
     upstreams.set([addressAt(n)])
-    chooser.sent(upstreams.of(addressAt(n).url)[0]!.slot, 0)
+    chooser.sent(upstreams.of(addressAt(n).url)[0]!.slot, balancedRequest(new RouteHistory()), 0)
   }
   upstreams.set([addressAt(1), addressAt(2)])
   const slots = [1, 2].map((n) => upstreams.of(addressAt(n).url)[0]!.slot)
@@ -231,8 +239,8 @@ t.test('an upstream that returns keeps its counters, and begins a new row of fai
   const fail = () => upstreams.counted.answered(upstreams.of(url)[0]!.slot, 500)
   fail()
   fail()
-  upstreams.setHealth(url, false)
-  upstreams.setHealth(url, true)
+  upstreams.setHealth(url, 'unhealthy')
+  upstreams.setHealth(url, 'healthy')
   fail()
   t.same(rows, [])
   t.match(upstreams.outcomes(), [{ url, requests: 3, failed: 3 }])

@@ -1,7 +1,11 @@
 import t from 'tap'
 import { type Random, randomInt, seededRandom } from '../../src/base/world.ts'
 import { marginalCost, meanLoad, REQUEST_DEMAND, scaleOf } from '../../src/placement/cost.ts'
-import { RequestChooser } from '../../src/placement/request-chooser.ts'
+import {
+  balancedRequest,
+  RequestChooser,
+  RouteHistory,
+} from '../../src/placement/request-chooser.ts'
 import { RequestPrices } from '../../src/placement/request-prices.ts'
 import { load } from './loads.ts'
 
@@ -16,15 +20,16 @@ function chooserOf(prices: RequestPrices, random: Random, candidates = 3) {
     { capacity: prices.capacity },
     { ...LIMITS, candidates },
   )
+  const request = balancedRequest(new RouteHistory())
   return {
     chooser,
     choose: (avoid?: ReadonlySet<number>) =>
-      chooser.choose(prices.open, prices.openCount[0]!, 0, avoid),
+      chooser.choose(prices.open, prices.openCount[0]!, { ...request, tried: avoid }, 0),
     marginal: (slot: number) => chooser.marginal(slot, prices),
-    sent: (slot: number) => chooser.sent(slot, 0),
+    sent: (slot: number) => chooser.sent(slot, request, 0),
     /** Answered as fast as all are. */
     ended: (slot: number) => {
-      chooser.answered(slot, 0, 10, 1)
+      chooser.answered(slot, { ...request, queueFactor: 1 }, 10)
       chooser.done(slot)
     },
   }
@@ -97,7 +102,7 @@ t.test('counts own requests until the news includes them', async (t) => {
   t.ok(chooser.marginal(0) < chooser.marginal(1), 'the news has counted what was in flight')
   for (let i = 0; i < 40; i++) chooser.ended(0)
   t.ok(chooser.marginal(0) < idle)
-  t.equal(chooser.chooser.inFlight[0], 0)
+  t.equal(chooser.chooser.loads.inFlight[0], 0)
 })
 
 t.test('an idle cluster is used evenly', async (t) => {

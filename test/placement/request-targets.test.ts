@@ -1,6 +1,13 @@
 import t from 'tap'
 import { type Random, seededRandom } from '../../src/base/world.ts'
-import { FULL, NO_TARGET, RequestChooser } from '../../src/placement/request-chooser.ts'
+import {
+  type BalancedRequest,
+  balancedRequest,
+  FULL,
+  NO_TARGET,
+  RequestChooser,
+  RouteHistory,
+} from '../../src/placement/request-chooser.ts'
 
 const LIMITS = { candidates: 64, inFlightMax: 512, slowStartMs: 10_000 }
 
@@ -8,11 +15,12 @@ const LIMITS = { candidates: 64, inFlightMax: 512, slowStartMs: 10_000 }
 class Targets {
   readonly chooser: RequestChooser
   readonly sentTo: number[]
+  readonly history = new RouteHistory()
   nowMs = 0
   readonly #open: Int32Array
   readonly #everyMs: number
   readonly #random: Random
-  #flying: { slot: number; sentMs: number; found: number; endMs: number; failed: boolean }[] = []
+  #flying: { slot: number; request: BalancedRequest; endMs: number; failed: boolean }[] = []
 
   constructor(count: number, everyMs: number, limits = LIMITS) {
     this.#random = seededRandom(5)
@@ -23,30 +31,45 @@ class Targets {
   }
 
   pick(avoid?: ReadonlySet<number>): number {
-    return this.chooser.choose(this.#open, this.#open.length, this.nowMs, avoid)
+    return this.chooser.choose(
+      this.#open,
+      this.#open.length,
+      { ...balancedRequest(this.history), tried: avoid },
+      this.nowMs,
+    )
+  }
+
+  send(slot: number): BalancedRequest {
+    const request = balancedRequest(this.history)
+    this.chooser.sent(slot, request, this.nowMs)
+    return request
+  }
+
+  cost(slot: number, afterMs = 0): number {
+    return this.chooser.cost(slot, balancedRequest(this.history), this.nowMs + afterMs)
   }
 
   /** `msOf` a slot: how long it takes; negative: it fails after so long. Counts anew. */
   run(forMs: number, msOf: (slot: number) => number): void {
     this.sentTo.fill(0)
-    for (const untilMs = this.nowMs + forMs; this.nowMs < untilMs; this.nowMs += this.#everyMs) {
-      this.#land()
+    for (const untilMs = this.nowMs + forMs; this.nowMs < untilMs; ) {
       const slot = this.pick()
       this.sentTo[slot]! += 1
       const ms = msOf(slot)
-      const found = this.chooser.sent(slot, this.nowMs)
+      const request = this.send(slot)
       const took = Math.abs(ms) * (0.5 + this.#random.next())
-      const { nowMs: sentMs } = this
-      this.#flying.push({ slot, sentMs, found, endMs: sentMs + took, failed: ms < 0 })
+      this.#flying.push({ slot, request, endMs: this.nowMs + took, failed: ms < 0 })
+      this.nowMs += this.#everyMs
+      this.#land()
     }
   }
 
   #land(): void {
     const landed = this.#flying.filter(({ endMs }) => endMs <= this.nowMs)
     this.#flying = this.#flying.filter(({ endMs }) => endMs > this.nowMs)
-    for (const { slot, sentMs, found, failed } of landed) {
-      if (failed) this.chooser.failed(slot, sentMs, this.nowMs)
-      else this.chooser.answered(slot, sentMs, this.nowMs, found)
+    for (const { slot, request, failed } of landed) {
+      if (failed) this.chooser.failed(slot, request, this.nowMs)
+      else this.chooser.answered(slot, request, this.nowMs)
       this.chooser.done(slot)
     }
   }
@@ -107,41 +130,63 @@ t.test('a newcomer gets more and more', async (t) => {
 t.test('uses the load that a target reports, which fades', async (t) => {
   const targets = new Targets(2, 50)
   targets.run(2_000, () => 20)
-  const { chooser } = targets
-  for (const slot of [0, 1]) chooser.loadReported(slot, slot === 0 ? 30 : 0, 4, targets.nowMs)
-  t.ok(chooser.cost(0, targets.nowMs) > 10 * chooser.cost(1, targets.nowMs))
-  t.ok(chooser.cost(0, targets.nowMs) > 2 * chooser.cost(0, targets.nowMs + 5_000))
+  const request = balancedRequest(targets.history)
+  for (const [slot, requests] of [30, 0].entries()) {
+    targets.chooser.loadReported(slot, request, { requests, threads: 4 }, targets.nowMs)
+  }
+  t.ok(targets.cost(0) > 10 * targets.cost(1))
+  t.ok(targets.cost(0) > 2 * targets.cost(0, 5_000))
 })
 
-t.test('forgives a target that was slow for a moment, not one that always is', async (t) => {
-  const targets = new Targets(8, 4)
-  targets.run(20_000, (slot) => (slot === 1 ? 100 : 20))
-  targets.run(1_000, (slot) => (slot < 2 ? 100 : 20))
-  const { chooser, nowMs } = targets
-  const cost = (slot: number, afterMs: number) => chooser.cost(slot, nowMs + afterMs)
-  t.ok(cost(0, 0) > 40, `${cost(0, 0)}: slow now`)
-  t.ok(cost(0, 4_000) < 0.6 * cost(0, 0), `${cost(0, 4_000)}: it may be over`)
-  t.ok(cost(1, 4_000) > 60, `${cost(1, 4_000)}: it is always slow`)
+t.test('on a quiet route, a target that was slow has its share again within seconds', async (t) => {
+  const targets = new Targets(4, 10)
+  targets.run(5_000, () => 5)
+  targets.run(2_000, (slot) => (slot < 2 ? 100 : 5))
+  targets.run(10_000, (slot) => (slot < 2 ? 100 : 5))
+  t.ok(targets.sentTo[0]! <= 10, `${targets.sentTo[0]} of 1000 while it is slow`)
+  targets.run(8_000, (slot) => (slot === 1 ? 100 : 5))
+  targets.run(3_000, (slot) => (slot === 1 ? 100 : 5))
+  t.ok(targets.sentTo[0]! >= 80, `${targets.sentTo[0]} of 300`)
+  t.ok(targets.sentTo[1]! <= 3, `${targets.sentTo[1]} for the one that is still slow`)
 })
 
-t.test('requests that are not answered make their target dearer as they age', async (t) => {
+t.test('equal targets that are mostly idle get equal shares', async (t) => {
+  const targets = new Targets(5, 100)
+  targets.run(100_000, () => 20)
+  for (const sent of targets.sentTo) t.ok(sent > 170 && sent < 230, `${sent} of 1000`)
+})
+
+t.test('on a quiet route, a broken target fails few requests', async (t) => {
+  const targets = new Targets(2, 1_000)
+  targets.run(600_000, (slot) => (slot === 0 ? -1 : 20))
+  t.ok(targets.sentTo[0]! < 30, `${targets.sentTo[0]} of 600`)
+})
+
+t.test('after a failure of all targets, all have their share at once', async (t) => {
+  const targets = new Targets(4, 2)
+  targets.run(3_000, () => 20)
+  targets.run(3_000, () => -1)
+  targets.run(500, () => 20)
+  for (const sent of targets.sentTo) t.ok(sent > 45, `${sent} of 250`)
+})
+
+t.test('silence makes a target dearer, but one long request does not', async (t) => {
   const targets = new Targets(1, 50)
   targets.run(3_000, () => 20)
-  const { chooser, nowMs } = targets
-  chooser.loadReported(0, 0, 4, nowMs)
-  for (let i = 0; i < 4; i++) chooser.sent(0, nowMs)
-  const cost = (afterMs: number) => chooser.cost(0, nowMs + afterMs)
-  t.ok(cost(70) > 1.15 * cost(10), `${cost(10)} to ${cost(70)}, though nothing is stuck yet`)
+  const [, short] = [targets.send(0), targets.send(0)]
+  t.ok(targets.cost(0, 200) > 5 * targets.cost(0, 10))
+  targets.chooser.answered(0, short, targets.nowMs + 20)
+  t.equal(targets.cost(0, 200), targets.cost(0, 20))
 })
 
 t.test('tells full targets from missing ones', async (t) => {
   const targets = new Targets(2, 1, { ...LIMITS, inFlightMax: 1 })
   const { chooser } = targets
   const first = targets.pick()
-  chooser.sent(first, 0)
+  targets.send(first)
   const second = targets.pick()
   t.equal(second, 1 - first)
-  chooser.sent(second, 0)
+  targets.send(second)
   t.equal(targets.pick(), FULL)
   t.equal(targets.pick(new Set([0, 1])), NO_TARGET)
   chooser.done(first)
@@ -151,10 +196,10 @@ t.test('tells full targets from missing ones', async (t) => {
 t.test('prefers healthy targets, and waits for a full one', async (t) => {
   const targets = new Targets(3, 1, { ...LIMITS, inFlightMax: 1 })
   const { chooser } = targets
-  for (const slot of [0, 1]) chooser.setHealthy(slot, false)
+  for (const slot of [0, 1]) chooser.setHealth(slot, 'unhealthy')
   for (let i = 0; i < 20; i++) t.equal(targets.pick(), 2)
   t.ok(targets.pick(new Set([2])) < 2)
-  chooser.sent(2, 0)
+  targets.send(2)
   t.equal(targets.pick(), FULL)
 })
 

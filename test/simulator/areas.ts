@@ -3,6 +3,13 @@ import { gossipArea } from './gossip-area.ts'
 import { moveArea } from './move-area.ts'
 import { placementArea } from './placement-area.ts'
 import { rebalanceArea } from './rebalance-area.ts'
+import { requestsArea } from './requests-area.ts'
 
 /** All areas of `npm run sim`. */
-export const areas: readonly SimArea[] = [gossipArea, placementArea, rebalanceArea, moveArea]
+export const areas: readonly SimArea[] = [
+  gossipArea,
+  placementArea,
+  rebalanceArea,
+  requestsArea,
+  moveArea,
+]

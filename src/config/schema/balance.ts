@@ -10,9 +10,9 @@ export const balanceSchema = z
         'Random targets compared for each request. The default compares all targets of a typical route, and on a route with thousands keeps the choice below a microsecond.',
       ),
     slowStartMs: ms
-      .default(10_000)
+      .optional()
       .describe(
-        'Milliseconds over which a new or recovered target ramps up to its full share of requests, starting at a tenth of it.',
+        'Milliseconds over which a new or recovered target ramps up to its full share of requests, starting at a tenth of it. Absent: it gets as many as it keeps up with.',
       ),
     panicBelow: fraction
       .default(0.5)

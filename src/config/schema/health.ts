@@ -23,7 +23,9 @@ const check = {
     )
     .min(1)
     .describe('Statuses that count as healthy, such as `204` or `200-399`. Default: `100-499`.'),
-  intervalMs: ms.describe('Interval in milliseconds between two checks of an upstream.'),
+  intervalMs: ms.describe(
+    'Interval in milliseconds between two checks of an upstream. One that is out because it refuses connections is checked five times as often, for 30 intervals.',
+  ),
   idleIntervalMs: ms.describe(
     'Interval for a healthy upstream that received no request since its last check. Absent: `intervalMs`; for a server of a TCP listener that is only connected to, it grows fourfold with each check, because MySQL blocks an address that keeps connecting without a login.',
   ),
@@ -95,7 +97,7 @@ const rules = {
   ),
   intervalMs: ms.describe('Interval in milliseconds over which success rates are measured.'),
   ejectionMs: ms.describe(
-    'Ejection time in milliseconds, multiplied by the number of times that the upstream was ejected.',
+    'Ejection time in milliseconds, multiplied by the number of times that the upstream was ejected. Absent: the ejected upstream gets a request about every two seconds, and is back after three successes in a row, or else after 30 seconds times that number.',
   ),
   ejectionMsMax: ms.describe('Maximum ejection time in milliseconds.'),
   ejectedMax: fraction.describe(
@@ -129,7 +131,7 @@ export const outliersSchema = z
     consecutive5xx: rules.consecutive5xx.default(5),
     consecutiveGateway: rules.consecutiveGateway.default(0),
     intervalMs: rules.intervalMs.default(10_000),
-    ejectionMs: rules.ejectionMs.default(30_000),
+    ejectionMs: rules.ejectionMs.optional(),
     ejectionMsMax: rules.ejectionMsMax.default(300_000),
     ejectedMax: rules.ejectedMax.optional(),
     upstreamsMin: rules.upstreamsMin.default(5),
@@ -140,7 +142,7 @@ export const outliersSchema = z
   })
   .prefault({})
   .describe(
-    'Outlier detection: an upstream whose responses to clients are worse than those of the others is ejected for a while. The rules are those of Envoy, except for the defaults of `ejectedMax` and `endedByCheck`. A route can override them.',
+    'Outlier detection: an upstream whose responses to clients are worse than those of the others is ejected for a while. The rules are those of Envoy, except for the defaults of `ejectionMs`, `ejectedMax` and `endedByCheck`. A route can override them.',
   )
 
 export const routeOutliersSchema = z

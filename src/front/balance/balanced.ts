@@ -1,7 +1,13 @@
 import type { RouteKind, TargetCost } from '../../admin/request-detail.ts'
 import { AriesError } from '../../base/errors.ts'
 import { cachedNowMs } from '../../net/time.ts'
-import { FULL, NO_TARGET, type RequestChooser } from '../../placement/request-chooser.ts'
+import {
+  type BalancedRequest,
+  FULL,
+  NO_TARGET,
+  type RequestChooser,
+  type RouteHistory,
+} from '../../placement/request-chooser.ts'
 import { type PoolLoad, parseLoad } from '../../wire/headers.ts'
 import type { Meters, RouteMeter } from '../metrics/meters.ts'
 import { countRequest, type ShardStats } from '../metrics/metrics.ts'
@@ -30,6 +36,7 @@ export interface Balance {
 export interface Place {
   readonly queue: WaitQueue
   readonly meter: RouteMeter
+  readonly history: RouteHistory
 }
 
 export interface Candidate {
@@ -50,15 +57,17 @@ const DEPOSITED_TOGETHER = 10
  * all are full, and tries another one after a failure. It reports the result of each attempt to the
  * chooser.
  */
-export abstract class BalancedPicker implements Picker {
+export abstract class BalancedPicker implements Picker, BalancedRequest {
+  readonly history: RouteHistory
+  abstract readonly path: string
+  sentMs = 0
+  queueFactor = 1
   readonly #balance: Balance
   readonly #kind: RouteKind
   readonly #queue: WaitQueue
   readonly #meter: RouteMeter
-  /** Where the current attempt was sent, when, and the requests there at that time. */
+  /** Where the current attempt was sent. */
   #slot = NO_SLOT
-  #sentMs = 0
-  #queueLength = 0
   /** Whether the chooser knows the result of the attempt at `#slot`. */
   #isReported = false
   /** The request has become a tunnel to the target in `#slot`. */
@@ -73,7 +82,13 @@ export abstract class BalancedPicker implements Picker {
   protected recording: Recording | undefined
 
   /** `isSecond`: another picker already serves the same request (`hedge`). */
-  constructor(balance: Balance, { queue, meter }: Place, kind: RouteKind, isSecond = false) {
+  constructor(
+    balance: Balance,
+    { queue, meter, history }: Place,
+    kind: RouteKind,
+    isSecond = false,
+  ) {
+    this.history = history
     this.#balance = balance
     this.#kind = kind
     this.#meter = meter
@@ -84,7 +99,7 @@ export abstract class BalancedPicker implements Picker {
   }
 
   /** Returns the slot for the next attempt, `NO_TARGET`, `FULL` or `TUNNELS_FULL`. Skips the slots in `tried`. */
-  protected abstract choose(nowMs: number, tried: ReadonlySet<number> | undefined): number
+  protected abstract choose(nowMs: number): number
   protected abstract target(slot: number): Target | undefined
   /** The targets that `choose` selects from. */
   protected abstract candidates(): readonly Candidate[]
@@ -97,11 +112,11 @@ export abstract class BalancedPicker implements Picker {
   protected abstract refusal(answer: AttemptOutcome, mayRepeat: boolean): Refusal | undefined
 
   /** Whether the request asks for an upgrade. */
-  protected get tunnel(): boolean {
+  get tunnel(): boolean {
     return false
   }
 
-  protected get tried(): ReadonlySet<number> | undefined {
+  get tried(): ReadonlySet<number> | undefined {
     return this.#tried
   }
 
@@ -177,15 +192,14 @@ export abstract class BalancedPicker implements Picker {
     if (this.#waiting !== undefined) this.#leaveQueue(this.#waiting)
     this.#reserved = NO_SLOT
     this.#slot = slot
-    this.#sentMs = cachedNowMs()
-    this.#queueLength = this.#balance.chooser.sent(slot, this.#sentMs)
+    this.#balance.chooser.sent(slot, this, cachedNowMs())
     this.#isReported = false
     return target
   }
 
   #choose(): number {
     if (this.recording?.explains === true) return this.#chooseRecorded(this.recording)
-    return this.choose(cachedNowMs(), this.#tried)
+    return this.choose(cachedNowMs())
   }
 
   /** Also records the candidates, for `aries explain`. */
@@ -194,15 +208,15 @@ export abstract class BalancedPicker implements Picker {
     const nowMs = cachedNowMs()
     const compared: number[] = []
     chooser.comparedSlots = compared
-    const chosen = this.choose(nowMs, this.#tried)
+    const chosen = this.choose(nowMs)
     chooser.comparedSlots = undefined
     const costs = this.candidates().map((candidate): TargetCost => {
       const { id, slot } = candidate
       const excluded = this.#exclusion(candidate, nowMs)
       return {
         id,
-        cost: chooser.cost(slot, nowMs, this.tunnel),
-        inFlight: chooser.inFlight[slot]!,
+        cost: chooser.cost(slot, this, nowMs),
+        inFlight: chooser.loads.ofFront(slot),
         compared: compared.includes(slot),
         ...(excluded !== undefined && { excluded }),
       }
@@ -234,7 +248,7 @@ export abstract class BalancedPicker implements Picker {
     return new AriesError('ARIES_E_OVERLOADED', message)
   }
 
-  #report({ status, load }: AttemptOutcome): void {
+  #report({ status, load, retryAfter }: AttemptOutcome): void {
     const { chooser, reportedLoads } = this.#balance
     const nowMs = cachedNowMs()
     if (load !== undefined) {
@@ -243,14 +257,13 @@ export abstract class BalancedPicker implements Picker {
         last = { text: load, load: parseLoad(load) }
         reportedLoads[this.#slot] = last
       }
-      if (last.load !== undefined) {
-        chooser.loadReported(this.#slot, last.load.requests, last.load.threads, nowMs)
-      }
+      if (last.load !== undefined) chooser.loadReported(this.#slot, this, last.load, nowMs)
     }
     this.#isReported = true
     this.onStatus?.(this.#slot, status)
-    if (status >= 500) chooser.failed(this.#slot, this.#sentMs, nowMs)
-    else chooser.answered(this.#slot, this.#sentMs, nowMs, this.#queueLength)
+    if (status >= 500 || status === 429) {
+      chooser.failed(this.#slot, this, nowMs, retryAfterMs(retryAfter))
+    } else chooser.answered(this.#slot, this, nowMs, status < 400)
   }
 
   /** Failed targets may be chosen again: they have been replaced meanwhile. */
@@ -269,7 +282,7 @@ export abstract class BalancedPicker implements Picker {
     if (!this.#isReported) {
       this.#isReported = true
       this.onStatus?.(this.#slot, 0)
-      this.#balance.chooser.failed(this.#slot, this.#sentMs, cachedNowMs())
+      this.#balance.chooser.failed(this.#slot, this, cachedNowMs())
     }
     this.#endAttempt()
   }
@@ -288,13 +301,18 @@ export abstract class BalancedPicker implements Picker {
   #endAttempt(): void {
     if (this.#slot === NO_SLOT) return
     const { chooser, queues } = this.#balance
-    const nowMs = cachedNowMs()
-    if (!this.#isReported)
-      chooser.clientDisconnected(this.#slot, this.#sentMs, nowMs, this.#queueLength)
+    if (!this.#isReported) chooser.clientDisconnected(this.#slot, this, cachedNowMs())
     if (this.#isTunnel) chooser.tunnelEnded(this.#slot)
     else if (this.#isStream) chooser.streamEnded(this.#slot)
     else chooser.done(this.#slot)
     this.#slot = NO_SLOT
     if (queues.isBusy) queues.advance()
   }
+}
+
+/** The wait that `Retry-After` asks for, in seconds or as a date (RFC 9110 §10.2.3); 0 if it is absent or invalid. */
+function retryAfterMs(value: string | undefined): number {
+  if (value === undefined) return 0
+  const ms = /^\d+$/.test(value) ? 1_000 * Number(value) : Date.parse(value) - Date.now()
+  return Number.isNaN(ms) ? 0 : Math.max(0, ms)
 }

@@ -10,6 +10,7 @@ import { UPSTREAM_SLOTS, Upstreams } from '../upstreams/upstreams.ts'
 import { type Board, SLOTS_MAX } from './board.ts'
 import type { Nodes } from './nodes.ts'
 import { RetryBudget } from './retry-budget.ts'
+import type { SharedCounts } from './shared-counts.ts'
 import { PoolWait, type TaskBalance } from './task.ts'
 import { UpstreamGroup, type UpstreamGroupInit } from './upstream-group.ts'
 import type { UpstreamBalance } from './upstreams.ts'
@@ -22,10 +23,14 @@ interface BalancingDeps {
   readonly nodes: Nodes
   readonly stats: ShardStats
   readonly meters: Meters
+  /** Undefined: the front has only this shard. */
+  readonly counts?: SharedCounts | undefined
   readonly onPoolFailed: (node: string) => void
   readonly onUpstreamFailed: (url: string, why?: string) => void
   /** Called when `count` requests in a row to that upstream failed, as many as `rule` allows. */
   readonly onUpstreamInRow?: (url: string, rule: FailureRule, count: number) => void
+  /** Called when an ailing upstream serves requests again. */
+  readonly onUpstreamRecovered?: (url: string) => void
 }
 
 /** The load balancing of one shard: choosers, wait queues, retry budget and upstreams. */
@@ -42,15 +47,15 @@ export class Balancing {
   readonly taskQueues: Readonly<Record<Priority, WaitQueue>>
 
   constructor(deps: BalancingDeps, limits: ConfigFile['balance']) {
-    const { log, random, board, nodes, stats, meters } = deps
+    const { log, random, board, nodes, stats, meters, counts } = deps
     this.#random = random
     this.#limits = limits
     const perNode = new RequestChooser(
-      { random, prices: board.prices },
+      { random, prices: board.prices, counts },
       { capacity: SLOTS_MAX },
       limits,
     )
-    const perUpstream = new RequestChooser({ random }, { capacity: UPSTREAM_SLOTS }, limits)
+    const perUpstream = new RequestChooser({ random, counts }, { capacity: UPSTREAM_SLOTS }, limits)
     this.#choosers = [perNode, perUpstream]
     this.queues = new WaitQueues(limits)
     this.taskQueues = {
@@ -63,7 +68,9 @@ export class Balancing {
       log,
       chooser: perUpstream,
       meters,
+      counts,
       onInRow: deps.onUpstreamInRow ?? (() => {}),
+      onRecovered: deps.onUpstreamRecovered ?? (() => {}),
     })
     const shared = { queues: this.queues, retries: this.#retries, undeposited: 0, stats, meters }
     this.taskBalance = {
@@ -81,7 +88,7 @@ export class Balancing {
       chooser: perUpstream,
       upstreams: this.upstreams,
       onFailed: ({ id }, why) => {
-        this.upstreams.setHealth(id, false)
+        this.upstreams.setHealth(id, 'unhealthy')
         deps.onUpstreamFailed(id, why)
       },
     }

@@ -210,9 +210,9 @@ class HashStickiness implements Stickiness {
   ): number {
     this.#learn()
     const { chooser } = this.#group
-    const counts = tunnel ? chooser.tunnels : chooser.inFlight
+    const counts = tunnel ? chooser.tunnels : chooser.loads.inFlight
     const hash = hashText(key)
-    const eligible = this.#group.eligible(tried)
+    const eligible = this.#group.eligible(tried, nowMs)
     let inFlight = 1
     let weights = 0
     for (const { slot, weight } of eligible) {

@@ -101,24 +101,26 @@ export class TaskTargets {
 /**
  * Sends a task to the pool with the lowest cost for one more request, among a random few.
  *
- * Why not the fewest requests in flight: several shards and fronts send to the same nodes, and each
+ * Why not the fewest requests in flight: several fronts send to the same nodes, and each
  * sees only its own requests. The load that pools report in their responses and the price on the shared
  * board cover the whole machine. Why a random few: if every sender took the cheapest node, all would
  * flood the same one until its next load report.
  */
 export class TaskPicker extends BalancedPicker {
+  readonly path: string
   readonly #balance: TaskBalance
   readonly #targets: TaskTargets
 
-  constructor(balance: TaskBalance, place: Place, targets: TaskTargets) {
+  constructor(balance: TaskBalance, place: Place, targets: TaskTargets, path: string) {
     super(balance, place, 'task')
+    this.path = path
     this.#balance = balance
     this.#targets = targets
   }
 
-  protected choose(nowMs: number, tried: ReadonlySet<number> | undefined): number {
+  protected choose(nowMs: number): number {
     const { open, openCount } = this.#balance.board.prices
-    const slot = this.#balance.chooser.choose(open, openCount[0]!, nowMs, tried)
+    const slot = this.#balance.chooser.choose(open, openCount[0]!, this, nowMs)
     return slot < 0 || this.#balance.poolWait.isKnown(slot) ? slot : NO_TARGET
   }
 

@@ -1,8 +1,10 @@
 import type { Random } from '../../base/world.ts'
 import {
+  type BalancedRequest,
   FULL,
   NO_TARGET,
   type RequestChooser,
+  RouteHistory,
   TUNNELS_FULL,
   UNHEALTHY_EQUAL,
   UNHEALTHY_LAST,
@@ -71,6 +73,7 @@ export class UpstreamGroup {
   readonly queue: WaitQueue
   readonly forwarder: 'aries' | 'http-proxy'
   readonly chooser: RequestChooser
+  readonly history = new RouteHistory()
   readonly #random: Random
   readonly #upstreams: UpstreamGroupDeps['upstreams']
   readonly #items: readonly UpstreamItem[]
@@ -86,6 +89,8 @@ export class UpstreamGroup {
   /** Set when there is one level with one entry, so that nothing has to be drawn. */
   #onlyLevel: Level | undefined
   #all = new Int32Array(0)
+  /** The ailing upstreams of the first priority. A draw does not reach them. */
+  #ailing: readonly number[] = []
   #healthEpoch = -1
 
   constructor(deps: UpstreamGroupDeps, init: UpstreamGroupInit) {
@@ -104,43 +109,44 @@ export class UpstreamGroup {
     return this.#members
   }
 
-  /**
-   * Returns the slot for the next attempt, `NO_TARGET`, `FULL` or `TUNNELS_FULL`. Skips the slots in `tried`.
-   * `tunnel`: the request asks for an upgrade.
-   */
-  choose(nowMs: number, tried: ReadonlySet<number> | undefined, tunnel = false): number {
+  /** Returns the slot for the next attempt, `NO_TARGET`, `FULL` or `TUNNELS_FULL`. */
+  choose(request: BalancedRequest, nowMs: number): number {
     this.#refreshLevels()
     const only = this.#onlyLevel
     if (only !== undefined) {
       const { slots } = only.entries[0]!
       const unhealthyPolicy = only.panics ? UNHEALTHY_EQUAL : UNHEALTHY_LAST
-      return this.chooser.choose(slots, slots.length, nowMs, tried, unhealthyPolicy, tunnel)
+      return this.chooser.choose(slots, slots.length, request, nowMs, unhealthyPolicy)
     }
     const levels = this.#levels
     if (levels.length === 0) return this.#isLookedUp ? FULL : NO_TARGET
+    for (const slot of this.#ailing) {
+      if (request.tried === undefined && this.#awaitsTrial(slot, nowMs)) {
+        if (this.chooser.admit(slot, nowMs, request.tunnel) >= 0) return slot
+      }
+    }
     const first = this.#drawLevel()
     for (let i = -1; i < levels.length; i++) {
       if (i === first) continue
-      const slot = this.#chooseIn(levels[i < 0 ? first : i]!, nowMs, tried, tunnel)
+      const slot = this.#chooseIn(levels[i < 0 ? first : i]!, request, nowMs)
       if (slot !== NO_TARGET) return slot
     }
-    return this.chooser.choose(this.#all, this.#all.length, nowMs, tried, UNHEALTHY_LAST, tunnel)
+    return this.chooser.choose(this.#all, this.#all.length, request, nowMs)
   }
 
-  /** The untried members that take new clients: the healthy ones of the first priority that has one, else all. */
-  eligible(tried: ReadonlySet<number> | undefined): readonly GroupMember[] {
+  /**
+   * The untried members that take new clients: the healthy ones of the first priority that has one, else all. One
+   * that awaits a trial counts as healthy.
+   */
+  eligible(tried: ReadonlySet<number> | undefined, nowMs: number): readonly GroupMember[] {
     const open = this.#withoutBackups(
       this.members.filter((member) => isOpen(member) && tried?.has(member.slot) !== true),
     )
-    let priority = Number.POSITIVE_INFINITY
-    for (const member of open) {
-      if (member.priority < priority && this.chooser.isHealthy(member.slot)) {
-        priority = member.priority
-      }
-    }
-    return priority === Number.POSITIVE_INFINITY
-      ? open
-      : open.filter((one) => one.priority === priority && this.chooser.isHealthy(one.slot))
+    const healthy = open.filter(
+      ({ slot }) => this.chooser.isHealthy(slot) || this.#awaitsTrial(slot, nowMs),
+    )
+    const priority = Math.min(...healthy.map((member) => member.priority))
+    return healthy.length === 0 ? open : healthy.filter((member) => member.priority === priority)
   }
 
   /** Whether an untried member is as likely to accept a connection as the one in `slot`. */
@@ -205,19 +211,18 @@ export class UpstreamGroup {
     return level
   }
 
-  #chooseIn(
-    level: Level,
-    nowMs: number,
-    tried: ReadonlySet<number> | undefined,
-    tunnel: boolean,
-  ): number {
+  #awaitsTrial(slot: number, nowMs: number): boolean {
+    return this.chooser.awaitsTrial(slot, this.history, nowMs)
+  }
+
+  #chooseIn(level: Level, request: BalancedRequest, nowMs: number): number {
     const { entries, panics } = level
     const unhealthyPolicy = panics ? UNHEALTHY_EQUAL : UNHEALTHY_NEVER
     const first = entries.length === 1 ? 0 : this.#drawEntry(level)
     let found = NO_TARGET
     for (let i = 0; i < entries.length; i++) {
       const { slots } = entries[(first + i) % entries.length]!
-      const slot = this.chooser.choose(slots, slots.length, nowMs, tried, unhealthyPolicy, tunnel)
+      const slot = this.chooser.choose(slots, slots.length, request, nowMs, unhealthyPolicy)
       if (slot >= 0 || slot === FULL) return slot
       if (slot === TUNNELS_FULL) found = TUNNELS_FULL
     }
@@ -243,6 +248,10 @@ export class UpstreamGroup {
     const priorities = [...Map.groupBy(open, ({ priority }) => priority)]
       .sort(([a], [b]) => a - b)
       .map(([, members]) => members)
+    const first = Math.min(...all.map(({ priority }) => priority))
+    this.#ailing = all
+      .filter(({ slot, priority }) => priority === first && this.chooser.isAiling(slot))
+      .map(({ slot }) => slot)
     const healthy = priorities.map((members) => this.#healthyFraction(members))
     const capacities = healthy.map((fraction) => Math.min(1, OVERPROVISIONING * fraction))
     const sum = capacities.reduce((a, b) => a + b, 0)

@@ -114,23 +114,33 @@ export class UpstreamPicker extends BalancedPicker {
   #upstream: Upstream | undefined
 
   constructor(balance: UpstreamBalance, bound: BoundGroup, head: RequestHead, isSecond = false) {
-    super(balance, { queue: bound.group.queue, meter: bound.meter }, 'upstreams', isSecond)
+    super(
+      balance,
+      { queue: bound.group.queue, meter: bound.meter, history: bound.group.history },
+      'upstreams',
+      isSecond,
+    )
     this.#balance = balance
     this.#bound = bound
     this.#head = head
     this.#key = bound.stickiness?.keyOf(head)
   }
 
-  protected choose(nowMs: number, tried: ReadonlySet<number> | undefined): number {
+  get path(): string {
+    return this.#head.path
+  }
+
+  protected choose(nowMs: number): number {
     const { group, stickiness } = this.#bound
+    const { tried, tunnel } = this
     if (this.#key !== undefined) {
-      const bound = stickiness!.choose(this.#key, nowMs, tried, this.tunnel)
+      const bound = stickiness!.choose(this.#key, nowMs, tried, tunnel)
       if (bound !== NO_TARGET) return bound
     }
     const login = this.#head.connectionLogin
     const known = login && this.#serverOf(login, nowMs, tried)
-    if (known !== undefined) return group.chooser.admit(known, nowMs, this.tunnel)
-    return group.choose(nowMs, tried, this.tunnel)
+    if (known !== undefined) return group.chooser.admit(known, nowMs, tunnel)
+    return group.choose(this, nowMs)
   }
 
   /** The slot of the server at which the client has logged in, or is doing so. */
@@ -148,7 +158,7 @@ export class UpstreamPicker extends BalancedPicker {
     return undefined
   }
 
-  protected override get tunnel(): boolean {
+  override get tunnel(): boolean {
     return this.#head.upgrade !== undefined
   }
 

@@ -437,7 +437,9 @@ export class Attempt implements UpstreamUser, PoolWaiter {
     const { target } = this
     const { owner, fault, load, called } = response
     const waitedMs = this.#sentMs === 0 ? 0 : cachedNowMs() - this.#sentMs
-    const outcome = { target, status, waitedMs, owner, fault, load, called }
+    const retryAfter =
+      status === 429 || status === 503 ? response.fields.get('retry-after') : undefined
+    const outcome = { target, status, waitedMs, owner, fault, load, called, retryAfter }
     const refusal = this.#exchange.responded(this, outcome)
     if (refusal === 'unknown') return refusal
     target.meter?.answered(status, waitedMs)

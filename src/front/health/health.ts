@@ -33,6 +33,13 @@ type Connector = buildConnector.connector
 /** Closes connections that outlive the timeout of their check. */
 const CONNECT_TIMEOUT_MS = 10_000
 
+/**
+ * A server that refuses connections is most likely restarting, and checks cannot disturb it. So the first of them come
+ * this many times as often.
+ */
+export const REFUSED_SPEEDUP = 5
+const REFUSED_CHECKS_MAX = 150
+
 /** `id`: that of a server, see `serverId`. */
 interface HealthDeps {
   readonly world: World
@@ -56,6 +63,8 @@ interface CheckedServer {
   contradictions: number
   /** Failures that shards have reported. Checks that began before the last one do not count. */
   failures: number
+  /** Refused connections in a row. */
+  refusals: number
   /** Intervals in a row in which the server was healthy and had no client. */
   idleIntervals: number
   timer: TimerHandle | undefined
@@ -108,6 +117,7 @@ export class HealthChecks {
         // A server that may be a replica has to pass its first check.
         contradictions: isAsked(address) && healthy ? own.fall - 1 : 0,
         failures: 0,
+        refusals: 0,
         idleIntervals: 0,
         timer: undefined,
       }
@@ -122,9 +132,12 @@ export class HealthChecks {
     if (checked === undefined) return
     checked.failures += 1
     checked.contradictions = 0
+    const isChecked = checked.settings.kind !== 'none'
+    const isRestarting = checked.healthy && isChecked && isRefusal(why)
+    if (isRestarting) checked.refusals = 1
     if (checked.healthy) this.#decide(checked, false, why)
     // Without checks, the server is out for one whole interval.
-    if (checked.settings.kind === 'none') this.#pause(checked)
+    if (!isChecked || isRestarting) this.#pause(checked)
   }
 
   async stop(): Promise<void> {
@@ -142,17 +155,20 @@ export class HealthChecks {
     const { id, failures } = checked
     const fault = await this.#faultOf(checked)
     if (this.#checked.get(id) !== checked) return
+    checked.refusals = isRefusal(fault) ? checked.refusals + 1 : 0
     if (checked.failures === failures) this.#count(checked, fault)
     this.#pause(checked)
   }
 
   #pause(checked: CheckedServer): void {
-    const { id, settings, healthy, contradictions } = checked
+    const { id, settings, healthy, contradictions, refusals } = checked
     const { intervalMs, idleIntervalMs = intervalMs, jitter } = settings
     const { clock, random } = this.#deps.world
     const isBusy = this.#deps.hadTraffic(id) || !healthy || contradictions > 0
     checked.idleIntervals = isBusy ? 0 : checked.idleIntervals + 1
-    const ms = (isBusy ? intervalMs : idleIntervalMs) * (1 + jitter * (2 * random.next() - 1))
+    const speedup = !healthy && refusals > 0 && refusals <= REFUSED_CHECKS_MAX ? REFUSED_SPEEDUP : 1
+    const ms =
+      (isBusy ? intervalMs / speedup : idleIntervalMs) * (1 + jitter * (2 * random.next() - 1))
     checked.timer?.cancel()
     checked.timer = clock.after(ms, () => {
       if (isSpared(checked)) this.#pause(checked)
@@ -220,6 +236,10 @@ export class HealthChecks {
     checked.contradictions = 0
     this.#deps.onChange(checked.id, healthy, why)
   }
+}
+
+function isRefusal(fault: string | undefined): boolean {
+  return fault?.includes('ECONNREFUSED') === true
 }
 
 /**

@@ -3,6 +3,7 @@ import { AriesError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import type { TimerHandle, World } from '../../base/world.ts'
 import type { Config } from '../../config/schema.ts'
+import type { TargetHealth } from '../../placement/request-chooser.ts'
 import type { Inheritance } from '../handover/handover.ts'
 import type { ListenerAddress } from '../listeners/listen.ts'
 import { namesOf, upstreamsOf } from '../routes/configured-upstreams.ts'
@@ -26,7 +27,7 @@ interface ServerState {
   checkedWell: boolean
   why: string
   /** The health that was last sent to the shards. */
-  healthy: boolean
+  health: TargetHealth
   requests: number
   /** Value of `requests` at the last call of `#hadTraffic`. */
   lastRequests: number
@@ -62,7 +63,7 @@ class UpstreamState {
   /** Call when its servers or their health have changed. */
   settle(nowMs: number): void {
     const servers = [...this.servers.values()]
-    const healthy = servers.some((server) => server.healthy)
+    const healthy = servers.some(({ health }) => health === 'healthy')
     if (!healthy) this.#why = servers.find(({ why }) => why !== '')?.why ?? ''
     if (healthy === this.#healthy) return
     this.#healthy = healthy
@@ -97,7 +98,8 @@ class UpstreamState {
 }
 
 function serverInfo(server: ServerState): ServerInfo {
-  const { address, healthy, why } = server
+  const { address, why } = server
+  const healthy = server.health === 'healthy'
   return {
     address: placeOf(address) ?? address.host,
     state: healthy ? 'in' : 'out',
@@ -131,7 +133,10 @@ interface UpstreamStatesDeps {
 
 type InheritedStates = Pick<Inheritance, 'names' | 'unhealthy' | 'draining'>
 
-type ShardReport = Extract<FromShard, { type: 'upstream-failed' | 'upstream-in-row' | 'outcomes' }>
+type ShardReport = Extract<
+  FromShard,
+  { type: 'upstream-failed' | 'upstream-in-row' | 'upstream-recovered' | 'outcomes' }
+>
 
 interface Terms {
   readonly addresses: readonly UpstreamAddress[]
@@ -229,6 +234,9 @@ export class UpstreamStates {
       const what = message.rule === '5xx' ? 'requests' : 'requests (502 to 504, or no response)'
       const why = `${message.count} ${what} failed in a row`
       this.#ejected(this.#outliers.failedInRow(message.url, why, this.#nowMs))
+    } else if (message.type === 'upstream-recovered') {
+      this.#outliers.recovered(message.url)
+      this.#settle(message.url)
     } else {
       for (const { url: id, requests, failed, inFlight } of message.outcomes) {
         const server = this.#servers.get(id)
@@ -284,7 +292,7 @@ export class UpstreamStates {
   /** Ids of the unhealthy servers, see `serverId`. */
   unhealthy(): readonly string[] {
     if (this.#inherited) return this.#inherited.unhealthy
-    return [...this.#servers].filter(([, { healthy }]) => !healthy).map(([id]) => id)
+    return [...this.#servers].filter(([, { health }]) => health !== 'healthy').map(([id]) => id)
   }
 
   draining(): InheritedStates['draining'] {
@@ -353,7 +361,13 @@ export class UpstreamStates {
     const healthy = this.#inherited?.unhealthy.includes(id) !== true
     const why = healthy ? '' : 'unhealthy before the front restarted'
     const counts = { requests: 0, lastRequests: 0, inFlight: new Map() }
-    return { address, checkedWell: healthy, healthy, why, ...counts }
+    return {
+      address,
+      checkedWell: healthy,
+      health: healthy ? 'healthy' : 'unhealthy',
+      why,
+      ...counts,
+    }
   }
 
   #info(url: string, state: UpstreamState): UpstreamInfo {
@@ -385,16 +399,22 @@ export class UpstreamStates {
   #ejected(ejection: Ejection | undefined): void {
     const server = ejection && this.#servers.get(ejection.url)
     if (ejection === undefined || server === undefined) return
-    server.why = `${ejection.why}; out for ${Math.round(ejection.ms / 1_000)} s`
+    const until =
+      this.#outliers.health(ejection.url) === 'ailing' ? ', or until it serves again' : ''
+    server.why = `${ejection.why}; out for ${Math.round(ejection.ms / 1_000)} s${until}`
     this.#settle(ejection.url)
   }
 
   #settle(id: string): void {
     const server = this.#servers.get(id)
     if (server === undefined) return
-    const healthy = server.checkedWell && !this.#outliers.isOut(id)
-    if (healthy === server.healthy) return
-    server.healthy = healthy
+    const health = server.checkedWell ? this.#outliers.health(id) : 'unhealthy'
+    const before = server.health
+    if (health === before) return
+    server.health = health
+    this.#deps.publish({ type: 'health', url: id, health })
+    const healthy = health === 'healthy'
+    if (!healthy && before !== 'healthy') return
     const { url } = server.address
     const address = placeOf(server.address)
     this.#states.get(url)?.settle(this.#nowMs)
@@ -403,7 +423,6 @@ export class UpstreamStates {
       { upstream: url, ...(address && { address }), healthy, why },
       'upstream health changed',
     )
-    this.#deps.publish({ type: 'health', url: id, healthy })
   }
 
   #schedule(): TimerHandle {

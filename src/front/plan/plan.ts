@@ -38,6 +38,8 @@ export interface AttemptOutcome {
   readonly fault?: string | undefined
   readonly load?: string | undefined
   readonly called?: string | undefined
+  /** `Retry-After` of a 429 or 503. */
+  readonly retryAfter?: string | undefined
 }
 
 /** The headers of a response. `name`: in lower case, except for `add`. */

@@ -7,6 +7,7 @@ import type { ConfigFile } from '../../config/schema.ts'
 import { fillTemplate, type PathParts, REST } from '../../config/text/path-pattern.ts'
 import { pathFault } from '../../config/text/path-spelling.ts'
 import type { Priority } from '../../config/text/words.ts'
+import { RouteHistory } from '../../placement/request-chooser.ts'
 import { bareHost } from '../../wire/http1/request-head.ts'
 import { CHALLENGE_PATH, type Challenge } from '../acme/challenge.ts'
 import type { Place } from '../balance/balanced.ts'
@@ -206,7 +207,7 @@ export class RoutePlanner implements Planner {
         route.kind === 'task'
           ? {
               targets: new TaskTargets(balancing.taskBalance, { ...route, token }),
-              place: { queue: balancing.taskQueues[priority], meter },
+              place: { queue: balancing.taskQueues[priority], meter, history: new RouteHistory() },
               called: route.isProject ? new CalledWorkers() : undefined,
             }
           : undefined,
@@ -386,7 +387,7 @@ export class RoutePlanner implements Planner {
     const fault = isForWebSocket ? webSockets.fault(head) : undefined
     if (fault !== undefined) return this.#reply(fault, meter)
     const { place, targets, called } = tasks!
-    const pools = (): TaskPicker => new TaskPicker(balancing.taskBalance, place, targets)
+    const pools = (): TaskPicker => new TaskPicker(balancing.taskBalance, place, targets, head.path)
     const isParallel = called !== undefined && !isForWebSocket
     return {
       kind: 'forward',

@@ -3,6 +3,7 @@
 import type { ErrorBody } from '../../base/errors.ts'
 import type { MemberCredentials } from '../../base/keys.ts'
 import type { ConfigFile } from '../../config/schema.ts'
+import type { TargetHealth } from '../../placement/request-chooser.ts'
 import type { Challenge } from '../acme/challenge.ts'
 import type { NodeView } from '../balance/board.ts'
 import type { Inheritance } from '../handover/handover.ts'
@@ -44,6 +45,8 @@ export interface ShardSetup extends Pick<Inheritance, 'unhealthy' | 'draining'> 
   readonly boot: number
   /** Buffer of the `Board`. */
   readonly board: SharedArrayBuffer
+  /** Buffer of the `SharedCounts`. Undefined: the front has one shard. */
+  readonly counts: SharedArrayBuffer | undefined
   /** Buffer of the `RateTable`. */
   readonly rates: SharedArrayBuffer
   /** Buffer of the `Estate` of a thread. */
@@ -82,7 +85,7 @@ export type ToShard =
   /** All running ACME challenges. */
   | { readonly type: 'challenges'; readonly challenges: readonly Challenge[] }
   /** `url`: of one server, see `serverId`. The same holds for the messages from shards. */
-  | { readonly type: 'health'; readonly url: string; readonly healthy: boolean }
+  | { readonly type: 'health'; readonly url: string; readonly health: TargetHealth }
   /** `boundMs`: how long sticky clients may stay. Undefined: the drain has ended. */
   | { readonly type: 'drain'; readonly url: string; readonly boundMs: number | undefined }
   | ({ readonly type: 'stop' } & StopTerms)
@@ -104,6 +107,7 @@ export type FromShard =
       readonly why: string | undefined
     }
   /** Several requests in a row failed there. */
+  | { readonly type: 'upstream-recovered'; readonly url: string }
   | {
       readonly type: 'upstream-in-row'
       readonly url: string

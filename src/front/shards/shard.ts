@@ -17,6 +17,7 @@ import { Balancing } from '../balance/balancing.ts'
 import { Board, type NodeView } from '../balance/board.ts'
 import { NewWorkers } from '../balance/new-workers.ts'
 import { Nodes } from '../balance/nodes.ts'
+import { SharedCounts } from '../balance/shared-counts.ts'
 import type { WorkerBalance } from '../balance/worker.ts'
 import { Engine, LASTING_GRACE_MS } from '../forward/engine.ts'
 import type { ListenerAddress } from '../listeners/listen.ts'
@@ -106,9 +107,11 @@ export class Shard {
         nodes: this.#nodes,
         stats,
         meters,
+        counts: setup.counts && new SharedCounts(setup.counts, setup.shard),
         onPoolFailed: (node) => post({ type: 'pool-failed', node }),
         onUpstreamFailed: (url, why) => post({ type: 'upstream-failed', url, why }),
         onUpstreamInRow: (url, rule, count) => post({ type: 'upstream-in-row', url, rule, count }),
+        onUpstreamRecovered: (url) => post({ type: 'upstream-recovered', url }),
       },
       config.balance,
     )
@@ -130,7 +133,7 @@ export class Shard {
     const table = new RouteTable(config.routes)
     this.#balancing.upstreams.setNames(setup.names)
     this.#balancing.upstreams.set(upstreamsOf(table, config.listeners), config.upstreamTls)
-    for (const url of setup.unhealthy) this.#balancing.upstreams.setHealth(url, false)
+    for (const url of setup.unhealthy) this.#balancing.upstreams.setHealth(url, 'unhealthy')
     for (const { url, boundMs } of setup.draining) this.#balancing.upstreams.setDrain(url, boundMs)
     this.#workerBalance = {
       owners: this.#owners,
@@ -227,7 +230,7 @@ export class Shard {
         this.#setChallenges(message.challenges)
         break
       case 'health':
-        this.#balancing.upstreams.setHealth(message.url, message.healthy)
+        this.#balancing.upstreams.setHealth(message.url, message.health)
         break
       case 'drain':
         this.#balancing.upstreams.setDrain(message.url, message.boundMs)

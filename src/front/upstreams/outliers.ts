@@ -3,6 +3,7 @@
  * rate, failure rate, growing ejection times). It runs once for all shards of a front. Pure: callers pass the time.
  */
 import type { ConfigFile } from '../../config/schema.ts'
+import type { TargetHealth } from '../../placement/request-chooser.ts'
 
 // The results of the requests of one shard, by slot. Outliers are detected from them.
 
@@ -25,21 +26,32 @@ export interface InRowLimits {
   readonly consecutiveGateway: number
 }
 
+/** Successes in a row with which an ailing server has recovered. */
+const RECOVERY_SUCCESSES = 3
+
+interface OutcomesListener {
+  /** A server has reached one of its limits. */
+  tooMany(slot: number, rule: FailureRule, count: number): void
+  recovered(slot: number): void
+}
+
 export class Outcomes {
   readonly #requests: Int32Array
   readonly #failed: Int32Array
   readonly #inRow: Int32Array
   readonly #gatewayInRow: Int32Array
   readonly #limits: (InRowLimits | undefined)[] = []
-  readonly #tooMany: (slot: number, rule: FailureRule, count: number) => void
+  /** Successes that a server still needs for its recovery; 0: none is awaited. */
+  readonly #successesLeft: Uint8Array
+  readonly #listener: OutcomesListener
 
-  /** `tooMany`: called whenever a server reaches one of its limits. */
-  constructor(capacity: number, tooMany: (slot: number, rule: FailureRule, count: number) => void) {
+  constructor(capacity: number, listener: OutcomesListener) {
     this.#requests = new Int32Array(capacity)
     this.#failed = new Int32Array(capacity)
     this.#inRow = new Int32Array(capacity)
     this.#gatewayInRow = new Int32Array(capacity)
-    this.#tooMany = tooMany
+    this.#successesLeft = new Uint8Array(capacity)
+    this.#listener = listener
   }
 
   setLimits(slot: number, limits: InRowLimits): void {
@@ -50,6 +62,11 @@ export class Outcomes {
   renew(slot: number): void {
     this.take(slot)
     this.forgive(slot)
+    this.awaitRecovery(slot, false)
+  }
+
+  awaitRecovery(slot: number, awaits: boolean): void {
+    this.#successesLeft[slot] = awaits ? RECOVERY_SUCCESSES : 0
   }
 
   /** Resets the consecutive failures when the upstream is back in use. */
@@ -62,6 +79,11 @@ export class Outcomes {
     this.#requests[slot]! += 1
     if (status >= 500) this.#bad(slot, status >= 502 && status <= 504)
     else this.forgive(slot)
+    if (this.#successesLeft[slot] === 0 || status >= 500 || status === 429) return
+    if (--this.#successesLeft[slot]! > 0) return
+    // Again if it stays ailing: the report may have crossed a new ejection.
+    this.awaitRecovery(slot, true)
+    this.#listener.recovered(slot)
   }
 
   /** The server of a TCP listener has got a client. */
@@ -85,6 +107,7 @@ export class Outcomes {
 
   #bad(slot: number, gateway: boolean): void {
     this.#failed[slot]! += 1
+    if (this.#successesLeft[slot] !== 0) this.awaitRecovery(slot, true)
     this.#inRow[slot]! += 1
     this.#gatewayInRow[slot] = gateway ? this.#gatewayInRow[slot]! + 1 : 0
     const limits = this.#limits[slot]
@@ -92,14 +115,14 @@ export class Outcomes {
     if (limits.consecutive5xx > 0 && this.#inRow[slot]! >= limits.consecutive5xx) {
       const count = this.#inRow[slot]!
       this.#inRow[slot] = 0
-      this.#tooMany(slot, '5xx', count)
+      this.#listener.tooMany(slot, '5xx', count)
     } else if (
       limits.consecutiveGateway > 0 &&
       this.#gatewayInRow[slot]! >= limits.consecutiveGateway
     ) {
       const count = this.#gatewayInRow[slot]!
       this.#gatewayInRow[slot] = 0
-      this.#tooMany(slot, 'gateway', count)
+      this.#listener.tooMany(slot, 'gateway', count)
     }
   }
 }
@@ -108,6 +131,8 @@ export type OutlierRules = ConfigFile['outliers']
 
 /** Default for `ejectedMax`. Without a configured value, one server may always be ejected. */
 const EJECTED_MAX = 0.1
+/** Without `ejectionMs`, the longest time of a first ejection. */
+const EJECTION_MS = 30_000
 
 interface WatchedUpstream {
   rules: OutlierRules
@@ -146,8 +171,11 @@ export class Outliers {
     }
   }
 
-  isOut(url: string): boolean {
-    return this.#watched.get(url)?.untilMs !== undefined
+  /** An ejected server is `ailing`, unless the configuration says how long it stays out. */
+  health(url: string): TargetHealth {
+    const one = this.#watched.get(url)
+    if (one?.untilMs === undefined) return 'healthy'
+    return one.rules.ejectionMs === undefined ? 'ailing' : 'unhealthy'
   }
 
   /** Milliseconds until the ejection ends; 0 when it is not ejected. */
@@ -175,6 +203,11 @@ export class Outliers {
     if (one?.untilMs === undefined || !one.rules.endedByCheck) return false
     one.untilMs = undefined
     return true
+  }
+
+  /** The server serves requests again. That ends the ejection of an ailing one. */
+  recovered(url: string): void {
+    if (this.health(url) === 'ailing') this.#watched.get(url)!.untilMs = undefined
   }
 
   /** Ends the ejections whose time is up and returns their servers. Call regularly. */
@@ -240,7 +273,7 @@ export class Outliers {
       return undefined
     }
     one.times += 1
-    const ms = Math.min(one.rules.ejectionMs * one.times, one.rules.ejectionMsMax)
+    const ms = Math.min((one.rules.ejectionMs ?? EJECTION_MS) * one.times, one.rules.ejectionMsMax)
     one.untilMs = nowMs + ms
     return { url, why, ms }
   }

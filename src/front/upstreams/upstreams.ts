@@ -3,7 +3,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { formatAddress } from '../../base/address.ts'
 import { AriesError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
-import type { RequestChooser } from '../../placement/request-chooser.ts'
+import type { RequestChooser, TargetHealth } from '../../placement/request-chooser.ts'
 import type { Meters, TargetMeter } from '../metrics/meters.ts'
 import type { Target } from '../plan/request.ts'
 import {
@@ -27,7 +27,7 @@ export class Upstream {
   address: UpstreamAddress
   readonly slot: number
   readonly meter: TargetMeter
-  healthy = true
+  health: TargetHealth = 'healthy'
   /** `inFlight` at the last report. */
   reportedInFlight = 0
   /** Requests and connections of this shard to the server. */
@@ -50,6 +50,10 @@ export class Upstream {
 
   get id(): string {
     return serverId(this.address)
+  }
+
+  get healthy(): boolean {
+    return this.health === 'healthy'
   }
 
   /** True while it takes no new clients. */
@@ -143,8 +147,12 @@ interface UpstreamsDeps {
   readonly log: Logger
   readonly chooser: RequestChooser
   readonly meters: Meters
+  /** Where all shards count their requests. Undefined: the front has only this shard. */
+  readonly counts?: { cellOf(id: string): number } | undefined
   /** Called when too many consecutive requests to the upstream failed. */
   readonly onInRow: (url: string, rule: FailureRule, count: number) => void
+  /** Called when an ailing upstream serves requests again. */
+  readonly onRecovered: (url: string) => void
 }
 
 /** Each server of the routes and listeners once. A reload keeps the state of known servers. */
@@ -152,6 +160,7 @@ export class Upstreams {
   readonly #log: Logger
   readonly #chooser: RequestChooser
   readonly #meters: Meters
+  readonly #counts: UpstreamsDeps['counts']
   readonly counted: Outcomes
   #rules: InRowLimits = { consecutive5xx: 0, consecutiveGateway: 0 }
   #addresses: readonly UpstreamAddress[] = []
@@ -170,9 +179,16 @@ export class Upstreams {
     this.#log = deps.log
     this.#chooser = deps.chooser
     this.#meters = deps.meters
-    this.counted = new Outcomes(UPSTREAM_SLOTS, (slot, rule, count) => {
-      const upstream = this.#bySlot[slot]
-      if (upstream !== undefined) deps.onInRow(upstream.id, rule, count)
+    this.#counts = deps.counts
+    this.counted = new Outcomes(UPSTREAM_SLOTS, {
+      tooMany: (slot, rule, count) => {
+        const upstream = this.#bySlot[slot]
+        if (upstream !== undefined) deps.onInRow(upstream.id, rule, count)
+      },
+      recovered: (slot) => {
+        const upstream = this.#bySlot[slot]
+        if (upstream !== undefined) deps.onRecovered(upstream.id)
+      },
     })
   }
 
@@ -226,8 +242,10 @@ export class Upstreams {
     this.#servers = new Map(
       Array.from(wanted, ([id, address]) => [id, before.get(id) ?? this.#open(address)]),
     )
+    for (const id of before.keys()) if (wanted.has(id)) this.#counts?.cellOf(id)
     for (const [id, address] of wanted) {
       const upstream = this.#servers.get(id)!
+      if (this.#counts) this.#chooser.loads.setCell(upstream.slot, this.#counts.cellOf(id))
       upstream.setAddress(address, this.#tls.get(address.url))
       this.#chooser.setMax(upstream.slot, { ...address, inFlightMax: inFlightMaxOf(address) })
       const { consecutive5xx, consecutiveGateway } = this.#rules
@@ -278,12 +296,13 @@ export class Upstreams {
   }
 
   /** `id`: see `serverId`. */
-  setHealth(id: string, healthy: boolean): void {
+  setHealth(id: string, health: TargetHealth): void {
     const upstream = this.#servers.get(id)
-    if (upstream === undefined || upstream.healthy === healthy) return
-    upstream.healthy = healthy
-    this.#chooser.setHealthy(upstream.slot, healthy)
-    if (!healthy) return
+    if (upstream === undefined || upstream.health === health) return
+    upstream.health = health
+    this.#chooser.setHealth(upstream.slot, health)
+    this.counted.awaitRecovery(upstream.slot, health === 'ailing')
+    if (health !== 'healthy') return
     this.#chooser.renew(upstream.slot)
     this.counted.forgive(upstream.slot)
   }
@@ -294,7 +313,7 @@ export class Upstreams {
 
   #open(address: UpstreamAddress): Upstream {
     const slot = this.#freeSlot()
-    this.#chooser.setHealthy(slot, true)
+    this.#chooser.setHealth(slot, 'healthy')
     this.counted.renew(slot)
     const meter = this.#meters.target(address.url)
     const upstream = new Upstream({ log: this.#log, meter }, address, slot)

@@ -1,7 +1,12 @@
 import type { Random } from '../../../base/world.ts'
 import { balanceSchema } from '../../../config/schema/balance.ts'
 import { meanLoad } from '../../../placement/cost.ts'
-import { RequestChooser } from '../../../placement/request-chooser.ts'
+import {
+  type BalancedRequest,
+  balancedRequest,
+  RequestChooser,
+  RouteHistory,
+} from '../../../placement/request-chooser.ts'
 import { RequestPrices } from '../../../placement/request-prices.ts'
 import type { PoolLoad } from '../../../wire/headers.ts'
 import type { LoadBoards } from './load-boards.ts'
@@ -9,10 +14,8 @@ import type { LoadBoards } from './load-boards.ts'
 /** The defaults of `balance` in the configuration. */
 const LIMITS = balanceSchema.parse({})
 
-export interface SentRequest {
-  readonly node: number
-  readonly sentMs: number
-  readonly queueLength: number
+export interface SentRequest extends BalancedRequest {
+  node: number
 }
 
 /** One shard of a front: prices from its own board, its own requests in flight, and the production chooser. */
@@ -21,6 +24,7 @@ export class SimulatedFront {
   readonly queue: number[] = []
   readonly #prices: RequestPrices
   readonly #chooser: RequestChooser
+  readonly #history = new RouteHistory()
   readonly #boards: LoadBoards
   readonly #member: number
   readonly #nodes: number
@@ -68,20 +72,22 @@ export class SimulatedFront {
   /** Sends the next request. Undefined: every node is full. */
   send(nowMs: number): SentRequest | undefined {
     const { open, openCount } = this.#prices
-    const node = this.#chooser.choose(open, openCount[0]!, nowMs)
-    if (node < 0) return undefined
-    return { node, sentMs: nowMs, queueLength: this.#chooser.sent(node, nowMs) }
+    const request = { ...balancedRequest(this.#history), node: 0 }
+    request.node = this.#chooser.choose(open, openCount[0]!, request, nowMs)
+    if (request.node < 0) return undefined
+    this.#chooser.sent(request.node, request, nowMs)
+    return request
   }
 
   /** The request was answered. `load` is the load that the node reported with the response. */
-  answered({ node, sentMs, queueLength }: SentRequest, nowMs: number, load: PoolLoad): void {
-    this.#chooser.loadReported(node, load.requests, load.threads, nowMs)
-    this.#chooser.answered(node, sentMs, nowMs, queueLength)
-    this.#chooser.done(node)
+  answered(request: SentRequest, nowMs: number, load: PoolLoad): void {
+    this.#chooser.loadReported(request.node, request, load, nowMs)
+    this.#chooser.answered(request.node, request, nowMs)
+    this.#chooser.done(request.node)
   }
 
-  refused({ node, sentMs }: SentRequest, nowMs: number): void {
-    this.#chooser.failed(node, sentMs, nowMs)
-    this.#chooser.done(node)
+  refused(request: SentRequest, nowMs: number): void {
+    this.#chooser.failed(request.node, request, nowMs)
+    this.#chooser.done(request.node)
   }
 }

@@ -1,0 +1,129 @@
+/**
+ * How much slower or faster than usual each target of a shard answers. A difference counts only as far as chance
+ * does not explain it, so equal targets have the factor 1 exactly, however much their requests differ.
+ *
+ * A sample is the logarithm of a latency less the usual one of its route, weighted by 1 / variance. Each target has
+ * a long mean of them, which finds small differences, and a short one, which replaces it after a sudden change.
+ */
+import type { UsualLatency } from './usual-latency.ts'
+
+/** Added to each latency. Differences below it are noise from the event loop of the front. */
+const LATENCY_MIN_MS = 1
+/** Samples in the short and in the long mean. */
+const SHORT_KEPT = 8
+const LONG_KEPT = 100
+/** Without new samples, the short mean has a quarter of its weight after this time, and the long one half. */
+const SHORT_FADE_MS = 1_500
+const LONG_FADE_MS = 6_000
+/** Squared z-scores from which a target differs from the others, and from its own past. */
+const DIFFERENCE_SCORE = 5
+const CHANGE_SCORE = 8
+
+export class TargetSpeeds {
+  /** Weighted sums of samples, and the sums of their weights. */
+  readonly #shortSum: Float64Array
+  readonly #shortWeight: Float64Array
+  readonly #longSum: Float64Array
+  readonly #longWeight: Float64Array
+  readonly #sampledMs: Float64Array
+  /** Time of the last response. */
+  readonly #heardMs: Float64Array
+  /** Requests that were sent since then and still wait, and the sum of the times when they were sent. */
+  readonly #unheard: Int32Array
+  readonly #unheardSumMs: Float64Array
+  /** `UsualLatency.lateMs` of the last of them. */
+  readonly #lateMs: Float64Array
+
+  constructor(capacity: number) {
+    const floats = (): Float64Array => new Float64Array(capacity)
+    this.#shortSum = floats()
+    this.#shortWeight = floats()
+    this.#longSum = floats()
+    this.#longWeight = floats()
+    this.#sampledMs = floats()
+    this.#heardMs = floats()
+    this.#unheard = new Int32Array(capacity)
+    this.#unheardSumMs = floats()
+    this.#lateMs = floats()
+  }
+
+  forget(slot: number): void {
+    this.#shortSum[slot] = 0
+    this.#shortWeight[slot] = 0
+    this.#longSum[slot] = 0
+    this.#longWeight[slot] = 0
+  }
+
+  /**
+   * The latency of the target as a multiple of the usual one. It rises while the target is silent. Requests from
+   * before its last response do not count for that: they are long ones, and the target is alive.
+   */
+  factor(slot: number, nowMs: number): number {
+    const slowness = this.#slowness(slot, nowMs)
+    const factor = slowness === 0 ? 1 : Math.exp(slowness)
+    const unheard = this.#unheard[slot]!
+    if (unheard === 0) return factor
+    const ageMs = nowMs - this.#unheardSumMs[slot]! / unheard
+    const late = ageMs / (this.#lateMs[slot]! * Math.max(1, factor))
+    return late <= 1 ? factor : factor * (1 + unheard * (late - 1))
+  }
+
+  sent(slot: number, nowMs: number, usual: UsualLatency): void {
+    this.#unheard[slot]! += 1
+    this.#unheardSumMs[slot]! += nowMs
+    this.#lateMs[slot] = usual.lateMs
+  }
+
+  /** The target has sent a response. */
+  heard(slot: number, nowMs: number): void {
+    this.#heardMs[slot] = nowMs
+    this.#unheard[slot] = 0
+    this.#unheardSumMs[slot] = 0
+  }
+
+  /** A request has ended without a response. */
+  abandoned(slot: number, sentMs: number): void {
+    if (sentMs < this.#heardMs[slot]! || this.#unheard[slot] === 0) return
+    this.#unheard[slot]! -= 1
+    this.#unheardSumMs[slot]! -= sentMs
+  }
+
+  /** Adds a latency. `queueFactor`: how much longer the requests before it have made it. */
+  add(
+    slot: number,
+    latencyMs: number,
+    queueFactor: number,
+    nowMs: number,
+    usual: UsualLatency,
+  ): void {
+    const ms = latencyMs + LATENCY_MIN_MS
+    const logarithm = Math.log(ms / queueFactor)
+    const sample = logarithm - usual.logMean
+    const weight = 1 / usual.logVariance
+    usual.add(logarithm - this.#slowness(slot, nowMs), ms, nowMs)
+    if (usual.samples === 1) return
+    const silentMs = nowMs - this.#sampledMs[slot]!
+    const shortKept = (1 - 1 / SHORT_KEPT) / (1 + silentMs / SHORT_FADE_MS) ** 2
+    const longKept = (1 - 1 / LONG_KEPT) / (1 + silentMs / LONG_FADE_MS)
+    const shortSum = this.#shortSum[slot]! * shortKept + weight * sample
+    const shortWeight = this.#shortWeight[slot]! * shortKept + weight
+    const longSum = this.#longSum[slot]! * longKept + weight * sample
+    const longWeight = this.#longWeight[slot]! * longKept + weight
+    const change = shortSum / shortWeight - longSum / longWeight
+    const hasChanged = change * change * shortWeight > CHANGE_SCORE
+    this.#shortSum[slot] = shortSum
+    this.#shortWeight[slot] = shortWeight
+    this.#longSum[slot] = hasChanged ? shortSum : longSum
+    this.#longWeight[slot] = hasChanged ? shortWeight : longWeight
+    this.#sampledMs[slot] = nowMs
+  }
+
+  /** The part of the long mean that is beyond chance. */
+  #slowness(slot: number, nowMs: number): number {
+    const weight = this.#longWeight[slot]!
+    if (weight === 0) return 0
+    const mean = this.#longSum[slot]! / weight
+    const score = (mean * mean * weight) / (1 + (nowMs - this.#sampledMs[slot]!) / LONG_FADE_MS)
+    return score <= DIFFERENCE_SCORE ? 0 : mean * (1 - DIFFERENCE_SCORE / score)
+  }
+}

@@ -1,0 +1,48 @@
+import { compare, TOLERANCE } from '../../loadtest/balance/figures.ts'
+import { ours } from '../../loadtest/balance/simulated/ours.ts'
+import { randomSituation } from '../../loadtest/balance/simulated/random-situation.ts'
+import { RIVALS } from '../../loadtest/balance/simulated/rivals.ts'
+import { simulate } from '../../loadtest/balance/simulated/simulation.ts'
+import type { Situation } from '../../loadtest/balance/situation.ts'
+import type { SeedResult, SimArea } from './area.ts'
+
+/** A loss in one run is often chance. It counts if it holds for so many runs together. */
+const CONFIRMING_RUNS = 8
+/** A front with this part of the best rival's failures has served the rest, and that takes time. Its p50 may double. */
+const FEWER_FAILED = 0.75
+const P50_FOR_FEWER_FAILED = 2
+
+/** Runs the situation with the balancing of a front and with each rival. */
+export function race(situation: Situation, runs: number): SeedResult {
+  const seeds = Array.from({ length: runs }, (_, i) => i + 1)
+  const own = simulate(situation, ours, seeds)
+  const rivals = Object.values(RIVALS).map((policy) => simulate(situation, policy, seeds))
+  const { p50, p99, loss, moreFailed } = compare(own, rivals)
+  const fewest = own.failed - moreFailed
+  const text = `${situation.title}: p50 × ${p50.toFixed(2)}, p99 × ${p99.toFixed(2)}, failed ${own.failed} to ${fewest} of ${own.requests}`
+  const isSlower =
+    loss > TOLERANCE && (own.failed >= FEWER_FAILED * fewest || p50 > P50_FOR_FEWER_FAILED)
+  // Three standard deviations of a difference of counts.
+  const failsMore =
+    moreFailed > 3 * Math.sqrt(own.failed + fewest) && own.failed > TOLERANCE * fewest
+  return {
+    violations: isSlower || failsMore ? [`a rival is better: ${text}`] : [],
+    stats: {
+      won: Number(loss < 1 / TOLERANCE),
+      'slower but fails less': Number(loss > TOLERANCE && !isSlower),
+    },
+    traceHash: JSON.stringify(own),
+    standing: { loss, text },
+  }
+}
+
+export const requestsArea = {
+  name: 'requests',
+  about: 'the choice of a server in random situations, beside round robin and least connections',
+  runSeed(seed: number): SeedResult {
+    const situation = randomSituation(seed)
+    const first = race(situation, 1)
+    const isDoubtful = first.violations.length > 0 || first.standing!.loss > TOLERANCE
+    return isDoubtful ? race(situation, CONFIRMING_RUNS) : first
+  },
+} satisfies SimArea
