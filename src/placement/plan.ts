@@ -57,6 +57,10 @@ export class Plan {
     return levelOf(resource, this.#load(node, added), demand, this.pricing)
   }
 
+  movesTo(peer: Peer): number {
+    return this.proposals.filter(({ to }) => to === peer.id).length
+  }
+
   /** Whether the worker may be added to the plan at all. */
   isOpenTo(worker: Movable): boolean {
     if (this.proposals.length >= this.#movesMax || this.#moved.has(worker)) return false

@@ -36,13 +36,17 @@ const PRICED_MAX = 8_192
 /** About this many rounds pass before the reports show a move. What would be repeated in each is divided by it. */
 const ROUNDS_UNSEEN = 2
 /** Times the usual difference (`leastGap`) that is needed between saturated nodes, */
-const SATURATED_TIMES = 5
+const SATURATED_TIMES = 6
 /** in the number of workers, which matters only when idle ones wake up, */
 const NUMBER_TIMES = 2
 /** to send work to a node that has just sent some, */
 const REVERSED_TIMES = 2
 /** and to send a worker back to where it has just come from. */
 const RETURN_TIMES = 8
+/** Most moves of a round from one saturated node to another, except to a new one. Each costs CPU that is short. */
+const SATURATED_MOVES_MAX = 3
+/** A worker counts as idle if it does less than this part of the mean work of the node's workers. */
+const IDLE_PART = 0.2
 const USED: readonly Resource[] = ['work', 'memory', 'connections', 'io']
 
 export interface RebalanceOptions {
@@ -151,6 +155,7 @@ function evenOutWork(
   const kept = Math.max(0, 1 - along / sum(owed.values()))
   for (const [peer, share] of owed) owed.set(peer, share * kept)
   handOver(round, offer, (worker, peer, fits) => {
+    if (peer.isSaturated && !peer.isNew && plan.movesTo(peer) >= SATURATED_MOVES_MAX) return false
     if (isHastyReturn(round, worker, peer) || plan.fillsLoop(worker, peer)) return false
     const saving = leastSaving(neededLead('work', peer, options), options)
     if (!plan.pays(worker, peer, fits ? undefined : saving, uncounted(worker))) return false
@@ -242,8 +247,10 @@ function numberOffer(round: RoundContext, lightest: readonly Movable[]): Offer {
   const all = { ...NO_DEMAND, workers: Math.max(1, round.plan.self.load.workers) }
   const owed = owedShares(round, 'workers', all)
   // Idle workers would go first. Saturated nodes have no CPU to spare for moves that bring nothing now.
-  if (!lightest[0]?.demand.loop)
+  const meanLoop = round.plan.self.load.loop / all.workers
+  if ((lightest[0]?.demand.loop ?? 0) <= IDLE_PART * meanLoop) {
     for (const peer of owed.keys()) if (peer.isSaturated) owed.delete(peer)
+  }
   return { owed, size: () => 1 / all.workers, workers: lightest }
 }
 

@@ -110,7 +110,7 @@ t.test(
     const self = { ...busy(0.6), cpu: 8 }
     t.strictSame(new Rounds().run({ self, other: { ...self, cpu: 5.1 } }, 10), [])
     const stuck = { self: { ...self, loop: 1 }, other: { ...self, loop: 0.1 } }
-    t.ok(new Rounds().run(stuck).length > 0, 'a full event loop is relieved nevertheless')
+    t.equal(new Rounds().run(stuck).length, 3, 'a full event loop is relieved, a little at a time')
   },
 )
 
