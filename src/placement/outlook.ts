@@ -59,11 +59,13 @@ export class Outlook {
     const expected = peers.map((reported): Peer => {
       const load = this.#expected(reported, byTarget.get(reported.id) ?? [], 1, nowMs)
       const newForMs = this.#newForMs(reported.id, load, nowMs)
-      const isNew = newForMs < NEW_PEER.forMs
       const isStarting = newForMs < START_MS.cpu
+      const areSaturated = ownIsSaturated && (isStarting || isSaturated(load))
+      // A saturated event loop is too coarse a measure to improve on the first shares.
+      const isNew = areSaturated ? isStarting : newForMs < NEW_PEER.forMs
       const doubt = this.#doubt(reported.id, isNew ? NEW_PEER.doubted : doubted)
       const peer = { ...reported, load, doubt, isNew, isStarting }
-      if (!ownIsSaturated || !(isStarting || isSaturated(load))) return peer
+      if (!areSaturated) return peer
       const { cpu, cpuCapacity } = own
       const alike = { load: { ...load, cpu, cpuCapacity }, doubt: { ...doubt, cpu: 0 } }
       return { ...peer, ...alike, isSaturated: true }

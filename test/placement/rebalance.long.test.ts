@@ -122,6 +122,16 @@ t.test('spreads workers of a class one by one', async (t) => {
   t.same(rounds(workers, [candidate('b', { workers: 5, cpu: 1 })]), [], 'even')
 })
 
+t.test('a node that owes a part of a worker sends one only now and then', async (t) => {
+  const full = { workers: 3, cpu: 0.6, loop: 0.6 }
+  const peers = [...'abcdefgh'].map((id) => candidate(id, full))
+  const workers = movables(3, { cpu: 0.2, loop: 0.2 })
+  const sent = Array.from({ length: 200 }, () =>
+    proposeMoves(candidate('self', full), [...peers, candidate('new')], workers, options),
+  ).flat()
+  t.ok(sent.length > 15 && sent.length < 90, `${sent.length} in 200 rounds, for 0.3 of a worker`)
+})
+
 t.test('proposes no more moves than the limit', async (t) => {
   const peers = ['b', 'c', 'd'].map((id) => candidate(id))
   t.ok(propose(movables(900), peers, { movesMax: 10 }).length <= 10)

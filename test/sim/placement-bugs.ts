@@ -93,14 +93,6 @@ export const PLACEMENT_BUGS: readonly Bug[] = [
     from: 3,
   },
   {
-    name: 'many nodes that each want to send a part of a worker send one each',
-    file: 'placement/rebalance.ts',
-    in: 'roundsUp',
-    instead: '() => true',
-    seeds: 5,
-    from: 150,
-  },
-  {
     name: 'workers that are idle have no price',
     file: 'placement/cost.ts',
     in: 'machineCost',
