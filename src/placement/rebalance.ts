@@ -47,6 +47,8 @@ const RETURN_TIMES = 8
 const SATURATED_MOVES_MAX = 3
 /** A worker counts as idle if it does less than this part of the mean work of the node's workers. */
 const IDLE_PART = 0.2
+/** See `isDeserted`. */
+const DESERTED = 0.7
 const USED: readonly Resource[] = ['work', 'memory', 'connections', 'io']
 
 export interface RebalanceOptions {
@@ -182,15 +184,22 @@ function evenOutNumber(round: RoundContext, lightest: readonly Movable[]): void 
     const added = totalDemand([demand, peer.doubt ?? NO_DEMAND])
     return plan.level('work', peer, demand, added).height <= height - rise
   }
-  handOver(
-    round,
-    numberOffer(round, lightest),
-    (worker, peer, fits) =>
-      !plan.fillsLoop(worker, peer) &&
-      isWelcome(worker, peer) &&
-      plan.pays(worker, peer, fits ? undefined : saving) &&
-      (isSlight(round, worker) || staysLessBusy(worker, peer)),
-  )
+  const isRefill = (worker: Movable, peer: Peer): boolean => {
+    const height = (node: Peer): number => plan.level('work', node, worker.demand).height
+    const isFree = worker.cameFrom !== peer.id && isDeserted(peer, plan.self)
+    return isFree && height(peer) <= height(plan.self) + leastGap(options)
+  }
+  handOver(round, numberOffer(round, lightest), (worker, peer, fits) => {
+    if (plan.fillsLoop(worker, peer)) return false
+    if (!plan.pays(worker, peer, fits ? undefined : saving)) return false
+    if (isRefill(worker, peer)) return true
+    return isWelcome(worker, peer) && (isSlight(round, worker) || staysLessBusy(worker, peer))
+  })
+}
+
+/** Whether the peer has far fewer workers, which also do less. That shows even where noise hides the difference in work. */
+function isDeserted({ load, isNew }: Peer, { load: own }: Peer): boolean {
+  return !isNew && load.workers < DESERTED * own.workers && load.loop < DESERTED * own.loop
 }
 
 /** Whether the move pays with and without the price of the number of workers. */

@@ -97,6 +97,15 @@ t.test('leaves idle workers where they are while the nodes are saturated', async
   t.ok(moves(3) > 0)
 })
 
+t.test('fills a node again that gave its workers away, although they do little', async (t) => {
+  const node = new Rounds()
+  const own = { cpu: 0.07, loop: 0.07, workers: 20 }
+  node.workers = movables(20, { cpu: 0.0035, loop: 0.0035 })
+  node.run({ self: own, other: own }, 20)
+  node.rebalancer.coming('counter/0', 'other', node.nowMs)
+  t.ok(node.run({ self: own, other: { cpu: 0.01, loop: 0.01, workers: 2 } }, 10).length >= 7)
+})
+
 t.test('takes no burst for a lasting load', async (t) => {
   const node = new Rounds()
   node.run({ self: busy(0.3), other: busy(0.3) }, 10)

@@ -6,7 +6,7 @@ import { describe, drawSituation, type Situation } from './rebalance-situation.t
 
 const RIVALS: readonly Policy[] = ['never', 'counts']
 /**
- * The limits leave a margin above the results of a thousand seeds. Requests may be this many times slower than under the
+ * Requests may be this many times slower than under the
  * best rival: saturated nodes rest, although more event loops would win a larger part of the CPU from other programs.
  */
 const LOSS_MAX = 1.5
