@@ -17,6 +17,8 @@ const FAILURE_WEIGHT = 0.2
 const SUCCESS_WEIGHT = 0.1
 /** Weight of each result in the lasting rate. */
 const LASTING_WEIGHT = 0.02
+/** The lasting rate times this gives a pause, too. */
+const LASTING_PAUSE = 5
 /** Below this, a failure rate or a blame counts as none. */
 const RATE_MIN = 0.02
 /** Standard deviations by which chance moves the failure rate. */
@@ -129,7 +131,9 @@ export class RouteFailures {
     const blame = rate - best - chance - EXCUSED_RATE * (1 - rate)
     if (blame < RATE_MIN) return 0
     const isAsked = blame >= RETRY_AFTER_BLAME && nowMs - target.failedMs < target.retryAfterMs
-    return isAsked || this.#pauses(target, blame, nowMs) ? blame : 0
+    // A target that has failed a small part for long will go on with it.
+    const lastingBlame = Math.min(1, LASTING_PAUSE * (target.lastingRates[kind]! - 2 * best))
+    return isAsked || this.#pauses(target, Math.max(blame, lastingBlame), nowMs) ? blame : 0
   }
 
   /** Whether the target has failed within the longest pause, and not succeeded since. */
