@@ -56,6 +56,7 @@ const status =
 
 t.test('a server that answers 429 at once loses its share', async (t) => {
   const { answers, send } = await start(t, 3, plain)
+  answers.fill((res) => void setTimeout(() => res.end(), 5))
   answers[0] = status(429, { 'retry-after': '5' })
   const failed = await send(300)
   t.ok(failed > 0 && failed < 15, `${failed} of 300 failed`)
