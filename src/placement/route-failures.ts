@@ -35,6 +35,8 @@ const STRAINED_FROM = 2
 const PAUSE_REQUESTS = 100
 /** …but no longer than this. */
 const PAUSE_MS_MAX = 30_000
+/** A route without a failure for this long forgets its rates. They must outlast the longest pause. */
+const FORGET_MS = 2 * PAUSE_MS_MAX
 /** `Retry-After` lengthens the pause from this blame on, and up to this time. */
 const RETRY_AFTER_BLAME = 0.25
 const RETRY_AFTER_MS_MAX = 10_000
@@ -89,7 +91,7 @@ export class RouteFailures {
 
   succeeded(slot: number, path: string, nowMs: number): void {
     this.#results++
-    if (nowMs - this.#failedMs > PAUSE_MS_MAX) this.#targets.clear()
+    if (nowMs - this.#failedMs > FORGET_MS) this.#targets.clear()
     const target = this.#targets.get(slot)
     if (target === undefined) return
     const kind = kindOf(path)
