@@ -69,7 +69,7 @@ export async function findAll(
 
 /** A copy of the sources to spoil. */
 function copySources(folder: string): string {
-  for (const part of ['src', 'test/simulator']) {
+  for (const part of ['src', 'test/simulator', 'loadtest/balance']) {
     cpSync(join(REPO, part), join(folder, part), { recursive: true })
   }
   cpSync(join(REPO, 'package.json'), join(folder, 'package.json'))
