@@ -18,8 +18,10 @@ import { UsualLatency } from './usual-latency.ts'
 /** A failure costs as much as a request that takes this long, or this many latencies without overload. */
 const FAILURE_MS = 1_000
 const FAILURE_LATENCIES = 5
-/** Cost factor for a tunnel at a target that fails every request. */
-const FAILURE_TUNNELS = 200
+/** For an upgrade, a target that fails every request costs as much as one with this many tunnels. */
+const FAILURE_TUNNELS = 1_000_000
+/** Waiting for a full target is better than going to one with this blame. */
+const WAIT_BLAME = 0.25
 /**
  * A stream may occupy its target like a request, or not at all. So it counts as this part of one, and only for a few
  * more than the target with the fewest has: one that has just started must not get every request.
@@ -157,6 +159,8 @@ export class RequestChooser {
   readonly #turns: Float64Array
   #turn = 0
   readonly #sentMs: Float64Array
+  /** 1: a request has failed since `renew`. Routes may remember earlier failures, of another server. */
+  readonly #hasFailed: Uint8Array
   /** Time of the last request of any route, if it failed. */
   readonly #failedMs: Float64Array
   /** Begin of the slow start. -Infinity: it is over. Infinity: it begins with the first response. */
@@ -187,6 +191,7 @@ export class RequestChooser {
     this.#tunnelsMax = new Int32Array(capacity).fill(UNLIMITED)
     this.#turns = new Float64Array(capacity)
     this.#sentMs = new Float64Array(capacity)
+    this.#hasFailed = new Uint8Array(capacity)
     this.#failedMs = new Float64Array(capacity).fill(Number.NEGATIVE_INFINITY)
     this.#slowStartBeganMs = new Float64Array(capacity).fill(Number.NEGATIVE_INFINITY)
     this.#seenReport = new Int32Array(capacity)
@@ -212,6 +217,7 @@ export class RequestChooser {
   renew(slot: number): void {
     this.loads.forget(slot)
     this.#speeds.forget(slot)
+    this.#hasFailed[slot] = 0
     this.#slowStartBeganMs[slot] = Number.POSITIVE_INFINITY
     this.#costRequests[slot] = -1
   }
@@ -304,16 +310,17 @@ export class RequestChooser {
     request.sentMs = nowMs
     request.queueFactor = loads.queueFactor(slot, loads.requests(slot, nowMs) + 1)
     loads.add(slot, 1)
+    this.#costRequests[slot] = -1
     this.#speeds.sent(slot, nowMs, request.history.latency)
     this.#turns[slot] = ++this.#turn
     this.#sentMs[slot] = nowMs
   }
 
-  /** The target has sent a response that is no failure. `isWork`: false if it has rejected the request (4xx). */
-  answered(slot: number, request: BalancedRequest, nowMs: number, isWork = true): void {
+  /** The target has sent a response that is no failure. */
+  answered(slot: number, request: BalancedRequest, nowMs: number): void {
     const { latency, failures } = request.history
     this.#speeds.heard(slot, nowMs)
-    if (isWork) this.#speeds.add(slot, nowMs - request.sentMs, request.queueFactor, nowMs, latency)
+    this.#speeds.add(slot, nowMs - request.sentMs, request.queueFactor, nowMs, latency)
     if (failures.isTroubled) failures.succeeded(slot, request.path, nowMs)
     if (this.#slowStartBeganMs[slot] === Number.POSITIVE_INFINITY) {
       this.#slowStartBeganMs[slot] = nowMs
@@ -327,6 +334,7 @@ export class RequestChooser {
     const { history, path, sentMs } = request
     this.#speeds.abandoned(slot, sentMs)
     history.failures.failed({ slot, path, retryAfterMs, others: this.#usable(history) }, nowMs)
+    this.#hasFailed[slot] = 1
     this.#failedMs[slot] = nowMs
     this.#costRequests[slot] = -1
   }
@@ -421,7 +429,7 @@ export class RequestChooser {
     streamsMin: number,
     nowMs: number,
   ): number {
-    if (request.tunnel) return (this.tunnels[slot]! + 1) * (1 + FAILURE_TUNNELS * blame * blame)
+    if (request.tunnel) return this.tunnels[slot]! + 1 + FAILURE_TUNNELS * blame * blame
     const streams =
       STREAM_WEIGHT * Math.max(0, Math.min(STREAMS_MAX, this.#streams[slot]! - streamsMin))
     if (blame === 0) return this.#workCost(slot, streams, nowMs)
@@ -446,13 +454,23 @@ export class RequestChooser {
 
   /** `kind`: -1 if the route has had no failures. */
   #blame(slot: number, history: RouteHistory, kind: number, nowMs: number): number {
-    if (this.isAiling(slot) && this.#rests(slot, history, nowMs)) return 1
-    return kind < 0 ? 0 : history.failures.blame(slot, kind, nowMs)
+    if (this.#hasFailed[slot] === 0) return 0
+    const { failures } = history
+    // Where all targets fail often, one is ejected by chance.
+    if (this.isAiling(slot) && !failures.isCommon(kind) && this.#rests(slot, history, nowMs))
+      return 1
+    return kind < 0 ? 0 : failures.blame(slot, kind, nowMs)
   }
 
-  /** Whether an ailing target has failed too recently to be tried again. */
+  /** Whether an ailing target has failed too recently to be tried again, or is being tried. */
   #rests(slot: number, { failures }: RouteHistory, nowMs: number): boolean {
-    return nowMs - this.#failedMs[slot]! < failures.pauseMs || failures.pauses(slot, nowMs)
+    const failedMs = this.#failedMs[slot]!
+    if (failedMs === Number.NEGATIVE_INFINITY) return false
+    return (
+      this.loads.ofFront(slot) > 0 ||
+      nowMs - failedMs < failures.pauseMs ||
+      failures.pauses(slot, nowMs)
+    )
   }
 
   /** The fewest streams at one of the first `count` targets. */
@@ -487,7 +505,8 @@ export class RequestChooser {
     const beganMs = this.#slowStartBeganMs[slot]!
     if (slowStartMs === undefined || beganMs === Number.NEGATIVE_INFINITY) return true
     const part = (nowMs - beganMs) / slowStartMs
-    if (part < 1) return this.#random.next() * count < Math.max(SLOW_START_MIN, part)
+    // Later on, it is the cheapest only about every second time.
+    if (part < 1) return this.#random.next() * count < Math.max(SLOW_START_MIN, part * (1 + part))
     this.#slowStartBeganMs[slot] = Number.NEGATIVE_INFINITY
     // Those were the latencies of a cold server with little load.
     this.#speeds.forget(slot)
@@ -522,6 +541,7 @@ export class RequestChooser {
     for (let worst = WORST_HEALTHS[unhealthyPolicy]; worst <= last; worst++) {
       let best = NO_TARGET
       let lowestCost = Number.POSITIVE_INFINITY
+      let bestBlame = 0
       const first = Math.floor(this.#random.next() * count)
       for (let i = 0; i < count; i++) {
         const slot = open[(first + i) % count]!
@@ -536,9 +556,10 @@ export class RequestChooser {
         const cost = this.#cost(slot, request, blame, streamsMin, nowMs)
         if (best >= 0 && cost >= lowestCost) continue
         best = slot
+        bestBlame = blame
         lowestCost = cost
       }
-      if (best >= 0) return best
+      if (best >= 0) return refusal === FULL && bestBlame >= WAIT_BLAME ? FULL : best
       // Waiting for a full healthy target is better than using an unhealthy one.
       if (refusal !== NO_TARGET) return refusal
     }

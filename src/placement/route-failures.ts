@@ -1,7 +1,7 @@
 /**
  * The failures and refusals of one route at each of its targets, and how far each target is to blame for them. A
  * target is to blame for what it fails more often than the best of the others: an error that every target would
- * give, such as a 429 for one client, moves no request. Rates are kept by the kind of path, so that a target which
+ * give, such as a 404, or a 429 for one client, moves no request. Rates are kept by the kind of path, so that a target which
  * fails one path goes on serving the rest.
  *
  * Blame lasts for a pause after the last failure. Then the target gets requests as if it were well. If it is not,
@@ -85,6 +85,11 @@ export class RouteFailures {
     return this.#targets.size > 0
   }
 
+  /** Whether all targets fail requests of this kind now and then. */
+  isCommon(kind: number): boolean {
+    return kind >= 0 && this.#bestRates[kind]! > RATE_MIN
+  }
+
   get pauseMs(): number {
     return PAUSE_MS * Math.min(1, (STRAINED_FROM * this.#usual.calmMs) / this.#usual.meanMs)
   }
@@ -106,9 +111,8 @@ export class RouteFailures {
     const target = this.#targets.get(slot) ?? new TargetFailures()
     this.#targets.set(slot, target)
     // Where all targets fail now and then, a burst may be one client's. It counts as one failure.
-    const isCommon = this.#bestRates[kind]! > RATE_MIN
     const latencies = (nowMs - target.failedMs) / this.#usual.meanMs
-    const weight = FAILURE_WEIGHT * (isCommon ? Math.min(1, latencies) : 1)
+    const weight = FAILURE_WEIGHT * (this.isCommon(kind) ? Math.min(1, latencies) : 1)
     target.rates[kind]! += (1 - target.rates[kind]!) * weight
     target.lastingRates[kind]! += (1 - target.lastingRates[kind]!) * LASTING_WEIGHT
     if (target.failedKind >= 0 && target.failedKind !== kind) {

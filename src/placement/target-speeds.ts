@@ -18,6 +18,10 @@ const LONG_FADE_MS = 6_000
 /** Squared z-scores from which a target differs from the others, and from its own past. */
 const DIFFERENCE_SCORE = 5
 const CHANGE_SCORE = 8
+/** A sample counts with at most this many standard deviations, so that one rare request proves nothing. */
+const SAMPLE_DEVIATIONS = 3
+/** The most by which each silent request multiplies the cost. It may be a long one, and only another can show that. */
+const SILENCE_FACTOR = 3
 
 export class TargetSpeeds {
   /** Weighted sums of samples, and the sums of their weights. */
@@ -65,7 +69,9 @@ export class TargetSpeeds {
     if (unheard === 0) return factor
     const ageMs = nowMs - this.#unheardSumMs[slot]! / unheard
     const late = ageMs / (this.#lateMs[slot]! * Math.max(1, factor))
-    return late <= 1 ? factor : factor * (1 + unheard * (late - 1))
+    return late <= 1
+      ? factor
+      : factor * Math.min(1 + unheard * (late - 1), SILENCE_FACTOR ** unheard)
   }
 
   sent(slot: number, nowMs: number, usual: UsualLatency): void {
@@ -98,7 +104,8 @@ export class TargetSpeeds {
   ): void {
     const ms = latencyMs + LATENCY_MIN_MS
     const logarithm = Math.log(ms / queueFactor)
-    const sample = logarithm - usual.logMean
+    const limit = SAMPLE_DEVIATIONS * Math.sqrt(usual.logVariance)
+    const sample = Math.max(-limit, Math.min(limit, logarithm - usual.logMean))
     const weight = 1 / usual.logVariance
     usual.add(logarithm - this.#slowness(slot, nowMs), ms, nowMs)
     if (usual.samples === 1) return

@@ -175,8 +175,49 @@ t.test('silence makes a target dearer, but one long request does not', async (t)
   targets.run(3_000, () => 20)
   const [, short] = [targets.send(0), targets.send(0)]
   t.ok(targets.cost(0, 200) > 5 * targets.cost(0, 10))
+  t.ok(targets.cost(0, 60_000) < 10 * targets.cost(0, 10), 'under load, it is tried again')
   targets.chooser.answered(0, short, targets.nowMs + 20)
   t.equal(targets.cost(0, 200), targets.cost(0, 20))
+})
+
+/** Two targets, of which the first has failed until it was ejected. */
+function withEjected(limits = LIMITS): Targets {
+  const targets = new Targets(2, 10, limits)
+  targets.run(1_000, () => 5)
+  targets.chooser.setHealth(0, 'ailing')
+  for (let i = 0; i < 5; i++) {
+    targets.chooser.failed(0, targets.send(0), targets.nowMs)
+    targets.chooser.done(0)
+  }
+  return targets
+}
+
+t.test('a request waits for a full target instead of going to a failing one', async (t) => {
+  const targets = withEjected({ ...LIMITS, inFlightMax: 1 })
+  targets.send(1)
+  t.equal(targets.pick(), FULL)
+})
+
+t.test('a failing target gets no upgrade, however many tunnels the other has', async (t) => {
+  const { chooser, history, nowMs } = withEjected()
+  chooser.tunnels[1] = 50_000
+  const upgrade = { ...balancedRequest(history), tunnel: true }
+  t.equal(chooser.choose(Int32Array.of(0, 1), 2, upgrade, nowMs), 1)
+})
+
+t.test('an ejected target has one trial at a time', async (t) => {
+  const targets = withEjected()
+  targets.run(10_000, (slot) => (slot === 0 ? -1e6 : 500))
+  t.equal(targets.sentTo[0], 1)
+})
+
+t.test('a target that is back does not pay for earlier failures', async (t) => {
+  const targets = withEjected()
+  targets.chooser.setHealth(0, 'healthy')
+  targets.chooser.renew(0)
+  targets.send(1)
+  targets.chooser.setLimits({ candidates: 64, inFlightMax: 512 })
+  t.equal(targets.pick(), 0)
 })
 
 t.test('tells full targets from missing ones', async (t) => {

@@ -28,6 +28,26 @@ t.test('no rival is better in the situations of the benchmark', async (t) => {
   }
 })
 
+const ITEMS = { path: '/items/', weight: 70, workMs: 25, sigma: 0.5 }
+const HARD: Readonly<Record<string, Partial<Situation>>> = {
+  'every server answers a third of the requests with 500': {
+    kinds: [ITEMS, { ...ITEMS, weight: 30, refusedWith: 500 }],
+  },
+  'one request in a hundred takes hundreds of times as long': {
+    kinds: [
+      { ...ITEMS, weight: 99, workMs: 4, sigma: 0.2 },
+      { ...ITEMS, weight: 1, workMs: 1_500, sigma: 0.2 },
+    ],
+    load: 0.6,
+  },
+}
+
+for (const [title, parts] of Object.entries(HARD)) {
+  t.test(`no rival is better when ${title}`, async (t) => {
+    t.same(race({ ...named('blip'), title, troubles: [], ...parts }, 2).violations, [])
+  })
+}
+
 t.test('no rival is better in random situations', async (t) => {
   for (let seed = 1; seed <= 25; seed++)
     t.same(requestsArea.runSeed(seed).violations, [], `seed ${seed}`)
@@ -45,7 +65,7 @@ function shareOfFirst(situation: Situation, fromMs: number, toMs: number): numbe
 t.test(
   'a failing server gets hardly a request, and its share within seconds of its recovery',
   async (t) => {
-    for (const status of [429, 500, 503]) {
+    for (const status of [404, 429, 500, 503]) {
       for (const load of [0.2, 0.75]) {
         const trouble = { kind: 'fails', server: 0, fromMs: 4_000, forMs: 12_000, status } as const
         const situation = { ...named('equal'), load, troubles: [trouble] }

@@ -133,7 +133,7 @@ class Health {
   }
 
   recovered(url: string): void {
-    this.#outliers.recovered(url)
+    this.#outliers.recovered(url, this.#init.clock.nowMs())
     this.#init.clock.after(0, () => this.#publish())
   }
 

@@ -212,7 +212,8 @@ export abstract class BalancedPicker implements Picker, BalancedRequest {
     chooser.comparedSlots = undefined
     const costs = this.candidates().map((candidate): TargetCost => {
       const { id, slot } = candidate
-      const excluded = this.#exclusion(candidate, nowMs)
+      const excluded =
+        slot === chosen && chooser.isAiling(slot) ? undefined : this.#exclusion(candidate, nowMs)
       return {
         id,
         cost: chooser.cost(slot, this, nowMs),
@@ -261,9 +262,9 @@ export abstract class BalancedPicker implements Picker, BalancedRequest {
     }
     this.#isReported = true
     this.onStatus?.(this.#slot, status)
-    if (status >= 500 || status === 429) {
-      chooser.failed(this.#slot, this, nowMs, retryAfterMs(retryAfter))
-    } else chooser.answered(this.#slot, this, nowMs, status < 400)
+    // A 4xx, too: it counts against the target only if the others would not give it, as after a bad deploy.
+    if (status >= 400) chooser.failed(this.#slot, this, nowMs, retryAfterMs(retryAfter))
+    else chooser.answered(this.#slot, this, nowMs)
   }
 
   /** Failed targets may be chosen again: they have been replaced meanwhile. */

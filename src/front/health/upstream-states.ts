@@ -235,7 +235,7 @@ export class UpstreamStates {
       const why = `${message.count} ${what} failed in a row`
       this.#ejected(this.#outliers.failedInRow(message.url, why, this.#nowMs))
     } else if (message.type === 'upstream-recovered') {
-      this.#outliers.recovered(message.url)
+      this.#outliers.recovered(message.url, this.#nowMs)
       this.#settle(message.url)
     } else {
       for (const { url: id, requests, failed, inFlight } of message.outcomes) {

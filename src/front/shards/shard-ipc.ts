@@ -106,8 +106,9 @@ export type FromShard =
       readonly url: string
       readonly why: string | undefined
     }
-  /** Several requests in a row failed there. */
+  /** An ejected server serves requests again. */
   | { readonly type: 'upstream-recovered'; readonly url: string }
+  /** Several requests in a row failed there. */
   | {
       readonly type: 'upstream-in-row'
       readonly url: string

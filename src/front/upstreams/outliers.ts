@@ -81,7 +81,7 @@ export class Outcomes {
     else this.forgive(slot)
     if (this.#successesLeft[slot] === 0 || status >= 500 || status === 429) return
     if (--this.#successesLeft[slot]! > 0) return
-    // Again if it stays ailing: the report may have crossed a new ejection.
+    // Again if it stays ailing: the report may have come too early.
     this.awaitRecovery(slot, true)
     this.#listener.recovered(slot)
   }
@@ -133,6 +133,8 @@ export type OutlierRules = ConfigFile['outliers']
 const EJECTED_MAX = 0.1
 /** Without `ejectionMs`, the longest time of a first ejection. */
 const EJECTION_MS = 30_000
+/** Without it, each earlier ejection also makes the next last this much longer at least. */
+const AILING_MS_MIN = 1_000
 
 interface WatchedUpstream {
   rules: OutlierRules
@@ -144,6 +146,8 @@ interface WatchedUpstream {
   failed: number
   /** Number of ejections. Each interval without one subtracts 1. */
   times: number
+  /** Begin of the last ejection. */
+  ejectedMs: number
   /** End of the ejection; undefined when it is not ejected. */
   untilMs: number | undefined
 }
@@ -165,7 +169,14 @@ export class Outliers {
       const known = this.#watched.get(url)
       if (known !== undefined) Object.assign(known, { rules, groups })
       else {
-        const state = { interval: undefined, requests: 0, failed: 0, times: 0, untilMs: undefined }
+        const state = {
+          interval: undefined,
+          requests: 0,
+          failed: 0,
+          times: 0,
+          ejectedMs: 0,
+          untilMs: undefined,
+        }
         this.#watched.set(url, { rules, groups, ...state })
       }
     }
@@ -205,9 +216,11 @@ export class Outliers {
     return true
   }
 
-  /** The server serves requests again. That ends the ejection of an ailing one. */
-  recovered(url: string): void {
-    if (this.health(url) === 'ailing') this.#watched.get(url)!.untilMs = undefined
+  /** The server serves requests again. That ends the ejection of an ailing one, later if it is ejected often. */
+  recovered(url: string, nowMs: number): void {
+    if (this.health(url) !== 'ailing') return
+    const one = this.#watched.get(url)!
+    if (nowMs - one.ejectedMs >= (one.times - 1) * AILING_MS_MIN) one.untilMs = undefined
   }
 
   /** Ends the ejections whose time is up and returns their servers. Call regularly. */
@@ -274,6 +287,7 @@ export class Outliers {
     }
     one.times += 1
     const ms = Math.min((one.rules.ejectionMs ?? EJECTION_MS) * one.times, one.rules.ejectionMsMax)
+    one.ejectedMs = nowMs
     one.untilMs = nowMs + ms
     return { url, why, ms }
   }

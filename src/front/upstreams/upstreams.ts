@@ -21,6 +21,8 @@ import { connectClear, TlsConnector, type UpstreamTls } from './upstream-tls.ts'
 const UPSTREAMS_MAX = 1_024
 /** Slots for the servers of all upstreams, including removed ones that still have requests. */
 export const UPSTREAM_SLOTS = 4 * UPSTREAMS_MAX
+/** Least time between two reports that a server has recovered. */
+const RECOVERY_REPORT_MS = 250
 
 /** One server of an upstream. Most upstreams have one. */
 export class Upstream {
@@ -28,6 +30,8 @@ export class Upstream {
   readonly slot: number
   readonly meter: TargetMeter
   health: TargetHealth = 'healthy'
+  /** When its recovery was last reported. */
+  recoveredMs = Number.NEGATIVE_INFINITY
   /** `inFlight` at the last report. */
   reportedInFlight = 0
   /** Requests and connections of this shard to the server. */
@@ -187,7 +191,10 @@ export class Upstreams {
       },
       recovered: (slot) => {
         const upstream = this.#bySlot[slot]
-        if (upstream !== undefined) deps.onRecovered(upstream.id)
+        const nowMs = performance.now()
+        if (upstream === undefined || nowMs - upstream.recoveredMs < RECOVERY_REPORT_MS) return
+        upstream.recoveredMs = nowMs
+        deps.onRecovered(upstream.id)
       },
     })
   }
