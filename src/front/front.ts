@@ -365,7 +365,7 @@ export class Front {
       outliers: config.outliers,
       placementCandidates: config.placement.candidates,
       tokens: credentialsFor(config, this.#deps.membership.members()),
-      logLevel: config.log.level,
+      logLevel: this.#deps.log.level,
     }
   }
 

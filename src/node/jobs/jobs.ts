@@ -75,7 +75,7 @@ export class Jobs {
     this.#table = new JobTable({ store }, { node, incarnation, queueMax: limits.queueMax })
     this.#own = new OwnJobs(
       { table: this.#table, log, world },
-      { node, limits, logLevel: init.config.log.level },
+      { node, limits },
       { jobEnded: () => void this.#starter.checkQueue(), jobStarted: init.jobStarted },
     )
     this.#starter = new JobStarter(

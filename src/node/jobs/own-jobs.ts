@@ -48,7 +48,6 @@ interface OwnJobsDeps {
 interface OwnJobsInit {
   readonly node: string
   readonly limits: Config['jobs']
-  readonly logLevel: string
 }
 
 interface OwnJobsEvents {
@@ -79,8 +78,8 @@ export class OwnJobs {
     this.#deps = deps
     this.#init = init
     this.#events = events
-    const { node, limits, logLevel } = init
-    const setup = { node, logLevel, outputBytesMax: limits.outputBytesMax }
+    const { node, limits } = init
+    const setup = { node, logLevel: deps.log.level, outputBytesMax: limits.outputBytesMax }
     this.runner = new JobRunner(deps, setup, (id, end, known) => this.#end(id, end, known))
   }
 

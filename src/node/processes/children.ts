@@ -75,7 +75,7 @@ export class Children {
       bind: bindOf(entry),
       ports: portsOf(entry.ports),
       calls: { ...started.calls, answerBytesMax: started.host.bodyBytesMax },
-      logLevel: started.log.level,
+      logLevel: log.level,
       version: VERSION,
     }
     const environment = (): NodeJS.ProcessEnv => (config().project ? PROJECT_LOCALE : {})
