@@ -12,6 +12,7 @@ import { AriesError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import type { ConfigFile } from '../../config/schema.ts'
 import type { AloneCall, DeclaredTask, FromSharedThread, ThreadSetup } from './messages.ts'
+import { isLight, mostlyWaits, type RunUsage } from './task-profiles.ts'
 import { AlonePulse } from './thread-board.ts'
 import { ThreadMemory, threadOptions } from './thread-memory.ts'
 
@@ -25,12 +26,11 @@ const IDLE_TIMEOUT_MS = 30_000
 /** Maximum time for starting a new thread. */
 const THREAD_START_MS_MAX = 10_000
 /**
- * A task that is still waiting after this time and has used little CPU lets the next task start. It
+ * A task that has waited for this time and has used little CPU lets the next task start. It
  * keeps its thread; this many additional threads are allowed.
  */
 const LINGERS_MS = 250
 const LINGERING_MAX = 32
-const LINGERING_CPU_MS = 25
 /**
  * How many requests a new task gets at a time. The others wait for the moment until it is known how
  * the task behaves: more threads would have to load its module first.
@@ -47,8 +47,8 @@ interface AloneInit {
 interface AloneEvents {
   /** `error` is set when the task sent no response. */
   readonly ended: (run: AloneRun, error: AriesError | undefined) => void
-  /** Reports the CPU time of a run once: when it ends, or when it starts to linger. */
-  readonly measured: (run: AloneRun, cpuMs: number) => void
+  /** Reports the usage of a run once: when it ends, or when it starts to linger. */
+  readonly measured: (run: AloneRun, usage: RunUsage) => void
   readonly message: (said: unknown) => void
 }
 
@@ -72,6 +72,8 @@ export class AloneRun {
   beats = 0
   beatMs = Number.POSITIVE_INFINITY
   lingers = false
+  /** It was light when it began to linger. */
+  isLight = false
   aborted = false
   reason: AriesError | undefined
   #listener: (() => void) | undefined
@@ -183,8 +185,8 @@ export class AloneRunner {
     const sinceMs = performance.now() - LINGERS_MS
     let trials = 0
     for (const other of this.#running) {
-      // After that time, a run that does not linger computes.
-      const isTrial = other.lingers || other.startedMs > sinceMs
+      // The next runs cannot wait for the end of one that computes, or that lingers and has shown nothing.
+      const isTrial = other.lingers ? other.isLight : other.startedMs > sinceMs
       if (isTrial && other.task.name === task.name) trials++
     }
     return trials < TRIALS_MAX
@@ -250,8 +252,8 @@ export class AloneRunner {
     }
     const task = Object.assign(call, { [queueOptionsSymbol]: run })
     this.#piscina.run(task, { signal: run, transferList: [port] }).then(
-      (cpuMs) => {
-        if (!run.lingers) this.#events.measured(run, cpuMs as number)
+      (usage) => {
+        if (!run.lingers) this.#events.measured(run, usage as RunUsage)
         this.#next(run, undefined)
       },
       (error: unknown) => this.#next(run, run.reason ?? endOfThread(error)),
@@ -294,7 +296,7 @@ export class AloneRunner {
       if (run.pulse.beats !== run.beats) {
         run.beats = run.pulse.beats
         run.beatMs = nowMs
-        if (!run.lingers && nowMs - run.startedMs >= LINGERS_MS) this.#mayLinger(run)
+        if (!run.lingers) this.#mayLinger(run)
       } else if (nowMs - run.beatMs >= this.#limits.taskTimeoutMs) {
         // If the heap is full, that is the real reason for the delay.
         run.stop(this.#memoryError(run) ?? this.#late(run))
@@ -330,11 +332,12 @@ export class AloneRunner {
   }
 
   #mayLinger(run: AloneRun): void {
-    const { cpuMs } = run.pulse
-    if (cpuMs > LINGERING_CPU_MS) return
+    const { usage } = run.pulse
+    if (usage.waitedMs < LINGERS_MS || !mostlyWaits(usage)) return
     run.lingers = true
+    run.isLight = isLight(usage)
     this.#lingering++
-    this.#events.measured(run, cpuMs)
+    this.#events.measured(run, usage)
     this.#startWaiting()
   }
 

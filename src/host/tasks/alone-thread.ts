@@ -3,34 +3,41 @@ import type { AloneCall, ThreadSetup } from './messages.ts'
 import { takeRelayed } from './relay.ts'
 import { bodyOf } from './task-body.ts'
 import type { UnloadedError } from './task-modules.ts'
+import type { RunUsage } from './task-profiles.ts'
 import { prepareThread, TaskThread } from './task-thread.ts'
 import { AlonePulse } from './thread-board.ts'
 
-const BEAT_MS = 100
+const BEAT_MS = 50
 
 prepareThread()
 
 let thread: TaskThread | undefined
 let ended: (() => void) | undefined
+/** The modules that have run in this thread. */
+const ran = new Set<string>()
 
 function threadOf(setup: ThreadSetup): TaskThread {
   thread ??= new TaskThread(setup, { over: () => ended?.() })
   return thread
 }
 
-/** Resolves with the CPU time of the run in milliseconds, when all of its work is done. */
-export default async function run({ setup, task, port, pulse }: AloneCall): Promise<number> {
+/** Resolves with what the run has used, when all of its work is done. */
+export default async function run({ setup, task, port, pulse }: AloneCall): Promise<RunUsage> {
   const own = threadOf(setup)
   // Loads the module first, because loading must not count as CPU time of the task.
   await Promise.resolve(own.modules.get(task.file)).catch(() => undefined)
   const before = process.threadCpuUsage()
-  const cpuMs = (): number => {
+  const { nodeTiming } = performance
+  const idleBeforeMs = nodeTiming.idleTime
+  const isFirst = !ran.has(task.file)
+  ran.add(task.file)
+  const usage = (): RunUsage => {
     const { user, system } = process.threadCpuUsage(before)
-    return (user + system) / 1_000
+    return { cpuMs: (user + system) / 1_000, waitedMs: nodeTiming.idleTime - idleBeforeMs, isFirst }
   }
   const progress = new AlonePulse(pulse)
-  progress.beat(0)
-  const beating = setInterval(() => progress.beat(cpuMs()), BEAT_MS)
+  progress.beat({ cpuMs: 0, waitedMs: 0, isFirst })
+  const beating = setInterval(() => progress.beat(usage()), BEAT_MS)
   await new Promise<void>((resolve) => {
     ended = resolve
     takeRelayed(port, (http) => {
@@ -38,7 +45,7 @@ export default async function run({ setup, task, port, pulse }: AloneCall): Prom
     })
   })
   clearInterval(beating)
-  return cpuMs()
+  return usage()
 }
 
 /** Loads modules. Resolves with the error of the first that fails to load, if any. */

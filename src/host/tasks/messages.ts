@@ -53,6 +53,8 @@ export interface ThreadSetup {
 export interface SharedThreadSetup extends ThreadSetup {
   /** The thread's row on the board. */
   readonly row: number
+  /** See `ThreadRequests`. */
+  readonly requests: SharedArrayBuffer
   readonly threads: number
   readonly tasks: readonly DeclaredTask[]
   /** Names of the tasks that may share the thread. */
@@ -122,6 +124,6 @@ export interface AloneCall {
   readonly setup: ThreadSetup
   readonly task: DeclaredTask
   readonly port: MessagePort
-  /** Two numbers that the thread updates while it runs; see `AlonePulse`. */
+  /** Numbers that the thread updates while it runs; see `AlonePulse`. */
   readonly pulse: SharedArrayBuffer
 }

@@ -21,73 +21,9 @@ import type {
   ToSharedThread,
 } from './messages.ts'
 import { SharedThreads } from './shared-threads.ts'
+import { TaskProfiles } from './task-profiles.ts'
 import { newBoard, PoolBoard } from './thread-board.ts'
 import { ThreadQuestions } from './thread-questions.ts'
-
-/** A run is light if it uses at most this much CPU time. */
-const LIGHT_MS = 5
-/** A task may share a thread after so many light runs in a row. */
-const LIGHT_RUNS = 3
-/** Each time it blocks a shared thread, it needs this many times as many. */
-const BLOCKED_FACTOR = 4
-const LIGHT_RUNS_MAX = 10_000
-
-interface TaskProfile {
-  /** Light runs in a row, and how many the task needs to share a thread. */
-  lightRuns: number
-  lightRunsNeeded: number
-  isAlwaysLight: boolean
-}
-
-/**
- * Decides which tasks may share a thread. A task that mostly waits may, because it leaves the event loop free. A task
- * that computes would block the others, so it runs alone. So does a new task, until its first runs were light.
- */
-class TaskProfiles {
-  readonly #profiles = new Map<string, TaskProfile>()
-
-  mayShare(task: string): boolean {
-    const profile = this.#profiles.get(task)
-    return profile !== undefined && profile.lightRuns >= profile.lightRunsNeeded
-  }
-
-  /** Whether it is not known yet how the task behaves. */
-  isNew(task: string): boolean {
-    return this.#profiles.get(task)?.isAlwaysLight !== false && !this.mayShare(task)
-  }
-
-  /** A run in a separate thread has ended. Returns whether the task may share a thread from now on. */
-  ranAlone(task: string, cpuMs: number): boolean {
-    const profile = this.#of(task)
-    const before = this.mayShare(task)
-    profile.lightRuns = cpuMs <= LIGHT_MS ? profile.lightRuns + 1 : 0
-    profile.isAlwaysLight &&= cpuMs <= LIGHT_MS
-    return !before && this.mayShare(task)
-  }
-
-  /** The task has blocked a shared thread, or may have. */
-  blocked(task: string): void {
-    const profile = this.#of(task)
-    if (profile.lightRuns < profile.lightRunsNeeded) return
-    profile.lightRuns = 0
-    profile.isAlwaysLight = false
-    profile.lightRunsNeeded = Math.min(LIGHT_RUNS_MAX, profile.lightRunsNeeded * BLOCKED_FACTOR)
-  }
-
-  /** The code of the task has changed. */
-  forget(task: string): void {
-    this.#profiles.delete(task)
-  }
-
-  #of(task: string): TaskProfile {
-    let profile = this.#profiles.get(task)
-    if (profile === undefined) {
-      profile = { lightRuns: 0, lightRunsNeeded: LIGHT_RUNS, isAlwaysLight: true }
-      this.#profiles.set(task, profile)
-    }
-    return profile
-  }
-}
 
 /** How often threads are checked and the capacity of the pool is estimated. */
 const CHECK_INTERVAL_MS = 250
@@ -117,6 +53,8 @@ export class Pool {
   readonly #server = createServer({ pauseOnConnect: true }, (socket) => this.#shared.accept(socket))
   #tasks: readonly DeclaredTask[] = []
   #nextNumber = 0
+  /** The sum of the event loop utilizations of the shared threads at the last check. */
+  #sharedBusy = 0
   #tokens: PoolSetup['tokens']
   readonly #aloneDone = { completed: 0, failed: 0 }
   readonly #timers: NodeJS.Timeout[] = []
@@ -155,8 +93,8 @@ export class Pool {
       { setup: own, threads, isNew: (task) => this.#profiles.isNew(task) },
       {
         ended: (run, error) => this.#ended(run, error),
-        measured: ({ task }, cpuMs) => {
-          if (this.#profiles.ranAlone(task.name, cpuMs)) this.#startSharing(task)
+        measured: ({ task }, usage) => {
+          if (this.#profiles.ranAlone(task.name, usage)) this.#startSharing(task)
         },
         message: (said) => this.#onThreadMessage(said as FromTaskThread),
       },
@@ -270,8 +208,11 @@ export class Pool {
 
   #onMessage(thread: Worker, said: FromSharedThread): void {
     if ('calls' in said) this.#onThreadMessage(said)
-    else if (said.type === 'alone') this.#alone.submit(said, thread)
-    else if (said.type === 'client-gone') {
+    else if (said.type === 'alone') {
+      this.#alone.submit(said, thread)
+      // The last check may have found the pool idle, and the response must not say that it has room for thousands.
+      this.#estimateCapacity()
+    } else if (said.type === 'client-gone') {
       const isGone = (run: AloneRun): boolean => run.from === thread && run.request.run === said.run
       for (const run of this.#alone.withdraw(isGone)) reply(run, { type: 'ended' })
     } else if (said.type === 'blocked') {
@@ -304,6 +245,7 @@ export class Pool {
     for (const run of this.#alone.withdraw(({ task }) => task.name === name)) {
       reply(run, { type: 'returned' })
     }
+    this.#estimateCapacity()
   }
 
   #blocked(tasks: readonly string[], why: string): void {
@@ -323,7 +265,12 @@ export class Pool {
 
   #check(): void {
     this.#shared.check(this.#setup.limits.taskTimeoutMs)
-    const load = (this.#shared.busy() + this.#alone.size) / this.#threads
+    this.#sharedBusy = this.#shared.busy()
+    this.#estimateCapacity()
+  }
+
+  #estimateCapacity(): void {
+    const load = (this.#sharedBusy + this.#alone.size) / this.#threads
     const requests = this.#board.requests
     const capacity = requests === 0 || load < LOAD_MIN ? CAPACITY_MAX : requests / load
     this.#board.capacity = Math.min(CAPACITY_MAX, Math.max(this.#threads, Math.round(capacity)))

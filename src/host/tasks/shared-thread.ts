@@ -22,13 +22,12 @@ import type {
 } from './messages.ts'
 import { RelayedRequest } from './relay.ts'
 import { bodyOf, type TaskBody } from './task-body.ts'
+import { BLOCKED_MS } from './task-profiles.ts'
 import { prepareThread, TaskThread } from './task-thread.ts'
-import { PoolBoard, ThreadRow } from './thread-board.ts'
+import { ThreadRequests, ThreadRow } from './thread-board.ts'
 
 const BEAT_MS = 100
 const CLOSE_CHECK_MS = 20
-/** Blocking the event loop for this long affects other tasks. */
-const BLOCKED_MS = 20
 /**
  * After a call that took this long, the CPU time of the next calls is measured. The call may only
  * have been slow because the machine was busy.
@@ -51,7 +50,7 @@ class SharedThread implements ServerHandlers {
   readonly #tokens: Tokens
   readonly #server: Http1Server
   readonly #thread: TaskThread
-  readonly #pool: PoolBoard
+  readonly #requests: ThreadRequests
   readonly #row: ThreadRow
   #tasks = new Map<string, DeclaredTask>()
   #sharing: ReadonlySet<string>
@@ -68,7 +67,7 @@ class SharedThread implements ServerHandlers {
     this.#setup = setup
     this.#tokens = new Tokens(setup.tokens)
     this.#server = new Http1Server(this, MEMBER_LIMITS, this.#tokens)
-    this.#pool = new PoolBoard(setup.board)
+    this.#requests = new ThreadRequests(setup.board, setup.requests)
     this.#row = new ThreadRow(setup.board, setup.row)
     this.#sharing = new Set(setup.sharing)
     this.#declare(setup.tasks)
@@ -86,7 +85,7 @@ class SharedThread implements ServerHandlers {
       },
       over: (run, isFailed) => {
         row.ended(run.declared.number, isFailed)
-        this.#pool.ended()
+        this.#requests.ended()
       },
     })
   }
@@ -126,7 +125,7 @@ class SharedThread implements ServerHandlers {
     try {
       const task = this.#taskOf(http)
       const body = http.head.hasBody ? bodyOf(http, this.#setup.limits) : undefined
-      this.#pool.began()
+      this.#requests.began()
       if (this.#sharing.has(task.name)) this.#run(http, task, body)
       else this.#handOver(http, task, body)
     } catch (thrown) {
@@ -243,7 +242,7 @@ class SharedThread implements ServerHandlers {
   #ended(run: number, error: AriesError | undefined): void {
     const ended = this.#take(run)
     if (ended === undefined) return
-    this.#pool.ended()
+    this.#requests.ended()
     // The response itself is sent over the relay port and may not have arrived yet.
     if (error === undefined) return
     ended.relayed.close()
@@ -256,7 +255,7 @@ class SharedThread implements ServerHandlers {
     if (returned === undefined) return
     const { http, task, body, relayed } = returned
     relayed.close()
-    if (http.over) this.#pool.ended()
+    if (http.over) this.#requests.ended()
     else this.#run(http, task, body)
   }
 

@@ -7,7 +7,7 @@ import { entryUrl } from '../../base/child-process.ts'
 import type { Logger } from '../../base/log.ts'
 import type { PoolStats } from './ipc.ts'
 import type { FromSharedThread, LostLink, SharedThreadSetup, ToSharedThread } from './messages.ts'
-import { ThreadRow } from './thread-board.ts'
+import { ThreadRequests, ThreadRow } from './thread-board.ts'
 import { ThreadMemory, threadOptions } from './thread-memory.ts'
 
 /** A thread that a task blocks for longer is ended. */
@@ -16,7 +16,7 @@ const BLOCKED_MS_MAX = 2_000
 const WAITING_FACTOR = 15
 
 /** The setup that all threads share. */
-export type CommonSetup = Omit<SharedThreadSetup, 'row' | 'name' | 'lostLinks'>
+export type CommonSetup = Omit<SharedThreadSetup, 'row' | 'requests' | 'name' | 'lostLinks'>
 
 interface SharedThread {
   readonly worker: Worker
@@ -178,7 +178,10 @@ export class SharedThreads {
 
   #start(index: number): SharedThread {
     const name = `${this.#name}-${++this.#started}`
-    const setup = { ...this.#setup(), row: index, name, lostLinks: this.#lostLinks }
+    const common = this.#setup()
+    const requests = new ThreadRequests(common.board)
+    const own = { row: index, requests: requests.buffer, name, lostLinks: this.#lostLinks }
+    const setup: SharedThreadSetup = { ...common, ...own }
     const row = new ThreadRow(setup.board, index)
     row.clear()
     const worker = new Worker(entryUrl('host/tasks/shared-thread.ts'), {
@@ -204,7 +207,10 @@ export class SharedThreads {
     })
     worker.on('message', (said: FromSharedThread) => this.#events.message(worker, said))
     worker.on('error', (error) => this.#log.error({ err: error }, 'task thread failed'))
-    worker.on('exit', (code) => this.#end(thread, `ended with exit code ${code}`))
+    worker.on('exit', (code) => {
+      requests.endAll()
+      this.#end(thread, `ended with exit code ${code}`)
+    })
     return thread
   }
 

@@ -4,6 +4,7 @@
  * have several writers.
  */
 import { HEADER } from '../../wire/headers.ts'
+import type { RunUsage } from './task-profiles.ts'
 
 /** Number of tasks with their own counter. Later ones share the last counter. */
 const TASKS_MAX = 1_024
@@ -25,11 +26,14 @@ export function newBoard(threads: number): SharedArrayBuffer {
   return new SharedArrayBuffer(fields * Int32Array.BYTES_PER_ELEMENT)
 }
 
+const PULSE = { beats: 0, cpuMs: 1, waitedMs: 2, isFirst: 3 } as const
+const PULSE_FIELDS = 4
+
 /** The progress of a thread that runs one task. It can be read while the thread is blocked. */
 export class AlonePulse {
   readonly #fields: Int32Array
 
-  constructor(buffer = new SharedArrayBuffer(2 * Int32Array.BYTES_PER_ELEMENT)) {
+  constructor(buffer = new SharedArrayBuffer(PULSE_FIELDS * Int32Array.BYTES_PER_ELEMENT)) {
     this.#fields = new Int32Array(buffer)
   }
 
@@ -37,18 +41,23 @@ export class AlonePulse {
     return this.#fields.buffer as SharedArrayBuffer
   }
 
-  /** Shows that the event loop is running. `cpuMs`: CPU time of the run so far. */
-  beat(cpuMs: number): void {
-    this.#fields[1] = Math.ceil(cpuMs)
-    this.#fields[0]! += 1
+  /** Shows that the event loop is running. */
+  beat({ cpuMs, waitedMs, isFirst }: RunUsage): void {
+    this.#fields[PULSE.cpuMs] = Math.ceil(cpuMs)
+    this.#fields[PULSE.waitedMs] = waitedMs
+    this.#fields[PULSE.isFirst] = Number(isFirst)
+    this.#fields[PULSE.beats]! += 1
   }
 
   get beats(): number {
-    return this.#fields[0]!
+    return this.#fields[PULSE.beats]!
   }
 
-  get cpuMs(): number {
-    return this.#fields[1]!
+  /** At the last beat. */
+  get usage(): RunUsage {
+    const fields = this.#fields
+    const isFirst = fields[PULSE.isFirst] === 1
+    return { waitedMs: fields[PULSE.waitedMs]!, cpuMs: fields[PULSE.cpuMs]!, isFirst }
   }
 }
 
@@ -65,12 +74,8 @@ export class PoolBoard {
     return Atomics.load(this.#fields, POOL.requests)
   }
 
-  began(): void {
-    Atomics.add(this.#fields, POOL.requests, 1)
-  }
-
-  ended(): void {
-    Atomics.sub(this.#fields, POOL.requests, 1)
+  add(requests: number): void {
+    Atomics.add(this.#fields, POOL.requests, requests)
   }
 
   /** Number of concurrent requests that the pool can serve, estimated from the current ones. */
@@ -86,6 +91,45 @@ export class PoolBoard {
   loadLine(): string {
     const requests = Atomics.load(this.#fields, POOL.requests)
     return `${HEADER.load}: ${requests}/${Atomics.load(this.#fields, POOL.capacity)}\r\n`
+  }
+}
+
+/**
+ * The part of the pool's requests that one shared thread has accepted. It is not in the row, which the next thread may
+ * get while this one is still ending.
+ */
+export class ThreadRequests {
+  readonly #pool: PoolBoard
+  readonly #count: Int32Array
+
+  constructor(
+    board: SharedArrayBuffer,
+    buffer = new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT),
+  ) {
+    this.#pool = new PoolBoard(board)
+    this.#count = new Int32Array(buffer)
+  }
+
+  get buffer(): SharedArrayBuffer {
+    return this.#count.buffer as SharedArrayBuffer
+  }
+
+  began(): void {
+    this.#add(1)
+  }
+
+  ended(): void {
+    this.#add(-1)
+  }
+
+  /** The thread has exited. */
+  endAll(): void {
+    this.#add(-this.#count[0]!)
+  }
+
+  #add(requests: number): void {
+    this.#pool.add(requests)
+    this.#count[0]! += requests
   }
 }
 

@@ -1,6 +1,7 @@
 import { once } from 'node:events'
 import http from 'node:http'
 import t from 'tap'
+import type { PoolSetup } from '../../../src/host/tasks/ipc.ts'
 import { until } from '../../helpers/until.ts'
 import { type Answer, PoolProcess } from './pool-process.ts'
 
@@ -11,10 +12,11 @@ const SHARED_THREAD = 1
  * A pool whose task is known not to hold up others, in the one thread that it has. On a busy machine a run may not
  * count as light, and the task then stays for longer in another thread, which has variables of its own.
  */
-async function known(t: {
-  teardown: (end: () => Promise<void>) => void
-}): Promise<PoolProcess & { callsBefore: number }> {
-  const pool = await new PoolProcess({ limits: { threads: 1 } }).ready()
+async function known(
+  t: { teardown: (end: () => Promise<void>) => void },
+  limits: Partial<PoolSetup['limits']> = {},
+): Promise<PoolProcess & { callsBefore: number }> {
+  const pool = await new PoolProcess({ limits: { threads: 1, ...limits } }).ready()
   t.teardown(() => pool.end())
   let callsBefore = 0
   await until('the task shares a thread', async () => {
@@ -43,6 +45,33 @@ t.test('tasks that wait share a thread', async (t) => {
   const count = 90
   const all = Array.from({ length: count }, () => pool.call('manners', `/?do=meet&count=${count}`))
   for (const { status, body } of await Promise.all(all)) t.same([status, body], [200, 'met'])
+})
+
+t.test('a new task shares a thread although none of its first runs ends', async (t) => {
+  const pool = await new PoolProcess({ limits: { threads: 1, taskTimeoutMs: 120_000 } }).ready()
+  t.teardown(() => pool.end())
+  // Those that run alone never meet anybody.
+  const all = Array.from({ length: 60 }, () => pool.call('manners', '/?do=cold&ms=6&count=20'))
+  t.equal((await Promise.any(all)).body, 'met')
+})
+
+t.test('a task that computes stays alone, and fronts hear how many threads it has', async (t) => {
+  const pool = await new PoolProcess({ limits: { threads: 1 } }).ready()
+  t.teardown(() => pool.end())
+  for (let i = 0; i < 5; i++) {
+    // The pool finds itself idle in between.
+    await pool.statsWhere(({ requests }) => requests === 0)
+    const answer = await pool.call('manners', '/?do=computes&ms=25')
+    t.not(answer.json(), SHARED_THREAD)
+    t.equal(answer.headers['aries-load'], '1/1')
+  }
+})
+
+t.test('the requests of a thread that was ended leave the load of the pool', async (t) => {
+  const pool = await known(t, { taskTimeoutMs: 1_500 })
+  await t.rejects(pool.call('manners', '/?do=loops'))
+  await pool.statsWhere(({ failed }) => failed > 0)
+  await until('no request is left', () => pool.stats?.requests === 0)
 })
 
 for (const [what, start] of [

@@ -5,6 +5,15 @@ import type { TaskContext } from '../../../../src/worker/task.ts'
 const here = new Set<() => void>()
 const seen: string[] = []
 let isOpen = Promise.withResolvers<void>()
+let isWarm = false
+
+function compute(cpuMs: number): void {
+  const before = process.threadCpuUsage()
+  for (;;) {
+    const { user, system } = process.threadCpuUsage(before)
+    if (user + system >= cpuMs * 1_000) return
+  }
+}
 
 const manners: Record<
   string,
@@ -12,6 +21,19 @@ const manners: Record<
 > = {
   plain: () => new Response('plain'),
   thread: () => Response.json(threadId),
+  /** As `meet`, but its first call in a thread computes for `ms`, as one does that compiles code. */
+  cold: (request, query, ctx) => {
+    if (!isWarm) compute(Number(query.get('ms')))
+    isWarm = true
+    return manners['meet']!(request, query, ctx)
+  },
+  computes: (_request, query) => {
+    compute(Number(query.get('ms')))
+    return Response.json(threadId)
+  },
+  loops: () => {
+    for (;;);
+  },
   /** Answers when `count` of them are here at the same time. */
   meet: async (_request, query) => {
     await new Promise<void>((resolve) => {

@@ -1,0 +1,89 @@
+/** What a run that was alone in its thread has used so far. */
+export interface RunUsage {
+  readonly cpuMs: number
+  /** Time in which the thread had nothing to do. Code that waits for a core does not add to it. */
+  readonly waitedMs: number
+  /** It is the first run of its module in the thread, so it also compiles code and opens connections. */
+  readonly isFirst: boolean
+}
+
+/** Blocking the event loop for this long affects other tasks. */
+export const BLOCKED_MS = 20
+/** A run is light if it uses at most this much CPU time, or mostly waits and cannot have blocked its thread. */
+const LIGHT_MS = 5
+/** A run mostly waits if it waits this many times as long as it computes. */
+const WAITING_RATIO = 10
+/** A task may share a thread after so many light runs in a row. */
+const LIGHT_RUNS = 3
+/** Each time it blocks a shared thread, it needs this many times as many. */
+const BLOCKED_FACTOR = 4
+const LIGHT_RUNS_MAX = 10_000
+
+export function mostlyWaits({ cpuMs, waitedMs }: RunUsage): boolean {
+  return waitedMs >= WAITING_RATIO * cpuMs
+}
+
+export function isLight(usage: RunUsage): boolean {
+  return usage.cpuMs <= LIGHT_MS || (usage.cpuMs < BLOCKED_MS && mostlyWaits(usage))
+}
+
+interface TaskProfile {
+  /** Light runs in a row, and how many the task needs to share a thread. */
+  lightRuns: number
+  lightRunsNeeded: number
+  isAlwaysLight: boolean
+}
+
+/**
+ * Decides which tasks may share a thread. A task that mostly waits may, because it leaves the event loop free. A task
+ * that computes would block the others, so it runs alone. So does a new task, until its first runs were light.
+ */
+export class TaskProfiles {
+  readonly #profiles = new Map<string, TaskProfile>()
+
+  mayShare(task: string): boolean {
+    const profile = this.#profiles.get(task)
+    return profile !== undefined && profile.lightRuns >= profile.lightRunsNeeded
+  }
+
+  /** Whether it is not known yet how the task behaves. */
+  isNew(task: string): boolean {
+    return this.#profiles.get(task)?.isAlwaysLight !== false && !this.mayShare(task)
+  }
+
+  /** A run in a separate thread has ended. Returns whether the task may share a thread from now on. */
+  ranAlone(task: string, usage: RunUsage): boolean {
+    const light = isLight(usage)
+    // Runs that wait make the pool start more threads. If the first run in each counted against the task, it would
+    // stay alone for as long as it has a backlog.
+    if (!light && usage.isFirst && usage.waitedMs > usage.cpuMs) return false
+    const profile = this.#of(task)
+    const before = this.mayShare(task)
+    profile.lightRuns = light ? profile.lightRuns + 1 : 0
+    profile.isAlwaysLight &&= light
+    return !before && this.mayShare(task)
+  }
+
+  /** The task has blocked a shared thread, or may have. */
+  blocked(task: string): void {
+    const profile = this.#of(task)
+    if (profile.lightRuns < profile.lightRunsNeeded) return
+    profile.lightRuns = 0
+    profile.isAlwaysLight = false
+    profile.lightRunsNeeded = Math.min(LIGHT_RUNS_MAX, profile.lightRunsNeeded * BLOCKED_FACTOR)
+  }
+
+  /** The code of the task has changed. */
+  forget(task: string): void {
+    this.#profiles.delete(task)
+  }
+
+  #of(task: string): TaskProfile {
+    let profile = this.#profiles.get(task)
+    if (profile === undefined) {
+      profile = { lightRuns: 0, lightRunsNeeded: LIGHT_RUNS, isAlwaysLight: true }
+      this.#profiles.set(task, profile)
+    }
+    return profile
+  }
+}
