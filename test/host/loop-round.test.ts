@@ -46,7 +46,7 @@ async function roundsOf(keys: string, turnMs: number): Promise<string[]> {
   const open = (key: string): OpenWorker =>
     new OpenWorker(deps, { ...state, id: { class: 'c', key }, sections: new Map() })
   const workers = new Map(Array.from(new Set(keys), (key) => [key, open(key)]))
-  for (const [arrivedMs, key] of [...keys].entries()) {
+  for (const [arrivedMs, key] of Array.from(keys).entries()) {
     workers.get(key)!.offer({
       arrivedMs,
       abandoned: false,
@@ -74,6 +74,6 @@ t.test('the event loop handles other events between the turns of many workers', 
 })
 
 t.test('the oldest request goes first, and a worker gets one slice of each round', async (t) => {
-  t.same(await roundsOf('aabacab', 100), [...'aabacab'])
+  t.same(await roundsOf('aabacab', 100), Array.from('aabacab'))
   t.same(await roundsOf('aaaaaab', 20), ['aaa', 'ab', 'a', 'a'])
 })

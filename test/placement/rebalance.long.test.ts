@@ -124,7 +124,7 @@ t.test('spreads workers of a class one by one', async (t) => {
 
 t.test('a node that owes a part of a worker sends one only now and then', async (t) => {
   const full = { workers: 3, cpu: 0.6, loop: 0.6 }
-  const peers = [...'abcdefgh'].map((id) => candidate(id, full))
+  const peers = Array.from('abcdefgh', (id) => candidate(id, full))
   const workers = movables(3, { cpu: 0.2, loop: 0.2 })
   const sent = Array.from({ length: 200 }, () =>
     proposeMoves(candidate('self', full), [...peers, candidate('new')], workers, options),

@@ -109,7 +109,8 @@ export class SimNode {
   movable(worker: SimWorker): Movable {
     const { id, stateBytes, stays } = worker
     const { meter } = this.workers.get(worker)!
-    const use = { ...meter, memoryBytes: stateBytes, sessions: 0 }
+    const { cpuShare, ioBytesPerSecond } = meter
+    const use = { cpuShare, ioBytesPerSecond, memoryBytes: stateBytes, sessions: 0 }
     const demand = demandOf(use, { speed: this.machine.speed, stretch: this.share.stretch })
     return { id, demand, stateBytes, ageMs: this.#clock.nowMs() - stays.at(-1)!.sinceMs }
   }
