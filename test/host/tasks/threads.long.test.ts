@@ -4,6 +4,7 @@ import { connect } from 'node:net'
 import { join } from 'node:path'
 import t from 'tap'
 import type { FromPool, PoolSetup } from '../../../src/host/tasks/ipc.ts'
+import { until } from '../../helpers/until.ts'
 import { PoolProcess } from './pool-process.ts'
 
 async function load(pool: PoolProcess, classes: PoolSetup['tasks']): Promise<void> {
@@ -65,6 +66,8 @@ t.test('two early connections start only one thread', async (t) => {
   const sockets = [1, 2].map(() => connect(pool.port, '127.0.0.1'))
   t.teardown(() => sockets.map((socket) => socket.destroy()))
   await pool.statsWhere(({ connections }) => connections === 2)
+  // A thread gives itself its name.
+  await until('the thread runs', () => threads() > before)
   t.equal(threads(), before + 1)
 })
 
