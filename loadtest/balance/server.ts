@@ -61,8 +61,9 @@ export class Server {
     }
   }
 
+  /** As it reports them. */
   get slots(): number {
-    return this.#kind.slots
+    return this.#kind.reportedSlots ?? this.#kind.slots
   }
 
   get isDown(): boolean {

@@ -7,6 +7,8 @@ import { type Random, seededRandom } from '../../src/base/world.ts'
 export interface ServerKind {
   /** Requests served at a time. More wait in a queue. */
   readonly slots: number
+  /** The number that it reports instead, as a pool does whose tasks wait for a database. */
+  readonly reportedSlots?: number
   /** Work done per millisecond in each slot. */
   readonly speed: number
   /** All requests run at once and share the slots, as threads share cores. */

@@ -5,8 +5,6 @@
 
 /** Reported requests of other fronts fade to half in this many latencies. */
 const FADE_LATENCIES = 20
-/** Cost of the last free thread above that of the first: threads share caches, memory and often cores. */
-const LAST_THREAD_COST = 0.3
 
 /** Requests in flight from all shards of a front. */
 export interface FrontCounts {
@@ -89,13 +87,11 @@ export class TargetLoads {
   }
 
   /**
-   * How much longer a request takes if the target then has `requests`. A target that reports no threads may have one
-   * or thousands, so the factor is between theirs.
+   * How much longer a request takes if the target then has `requests`. It may serve one at a time or thousands, so the
+   * factor is between theirs. Free threads do not settle that: its requests may all wait for one database.
    */
   queueFactor(slot: number, requests: number): number {
-    const threads = this.threads[slot]!
-    if (threads !== 0) return Math.max(1, requests / threads)
-    return Math.sqrt(requests * Math.sqrt(requests))
+    return fourthRoot(requests * requests * requests * this.#rounds(slot, requests))
   }
 
   /**
@@ -104,9 +100,17 @@ export class TargetLoads {
    * least certain.
    */
   queueCost(slot: number, requests: number): number {
-    const threads = this.threads[slot]!
-    if (threads === 0) return requests * Math.sqrt(Math.sqrt(requests))
-    const used = requests / threads
-    return used <= 1 ? 1 + LAST_THREAD_COST * used : (1 + LAST_THREAD_COST) * used * used
+    const rounds = this.#rounds(slot, requests)
+    return requests * fourthRoot(requests * rounds * rounds * rounds)
   }
+
+  /** Requests for each reported thread, at least 1. */
+  #rounds(slot: number, requests: number): number {
+    const threads = this.threads[slot]!
+    return threads === 0 ? 1 : Math.max(1, requests / threads)
+  }
+}
+
+function fourthRoot(value: number): number {
+  return Math.sqrt(Math.sqrt(value))
 }

@@ -33,6 +33,10 @@ const HARD: Readonly<Record<string, Partial<Situation>>> = {
   'every server answers a third of the requests with 500': {
     kinds: [ITEMS, { ...ITEMS, weight: 30, refusedWith: 500 }],
   },
+  'servers report far more threads than their database serves': {
+    servers: named('blip').servers.map((server) => ({ ...server, reportedSlots: 1_000 })),
+    reportsLoad: true,
+  },
   'one request in a hundred takes hundreds of times as long': {
     kinds: [
       { ...ITEMS, weight: 99, workMs: 4, sigma: 0.2 },
