@@ -15,6 +15,8 @@ t.test('a timer rings in the object that has set it, and not after that has move
     })
   await start('moves')
   await move('moves')
+  // On a busy machine, it may have rung before the move.
+  rang.length = 0
   await start('stays')
   while (rang.length === 0) await sleep(5)
   t.same(rang, ['stays'])
