@@ -222,7 +222,9 @@ export abstract class BalancedPicker implements Picker, BalancedRequest {
         ...(excluded !== undefined && { excluded }),
       }
     })
-    costs.sort((a, b) => Number(b.compared) - Number(a.compared) || a.cost - b.cost)
+    const rank = ({ compared, excluded }: TargetCost): number =>
+      compared ? Number(excluded !== undefined) : 2
+    costs.sort((a, b) => rank(a) - rank(b) || a.cost - b.cost)
     recording.considered(costs.slice(0, CANDIDATES_MAX), compared.length === 0 ? 'sticky' : 'cost')
     return chosen
   }
