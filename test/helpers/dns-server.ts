@@ -1,6 +1,6 @@
 /** A DNS server that knows what a test tells it. */
 import { createSocket } from 'node:dgram'
-import type { Teardown } from '../front/stubs.ts'
+import type { Teardown } from './teardown.ts'
 
 /** An IPv4 address, or an SRV record. */
 export type DnsRecord =
