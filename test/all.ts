@@ -17,9 +17,9 @@ const LONG = '.long.test.ts'
 /** What takes longest comes first, so that the other cores have work until the end. */
 const FIRST = [
   'test/sim/move-bugs',
-  'test/e2e/deploy',
+  'test/contract/cluster/deploy',
   'test/store/postgres.',
-  'test/e2e/',
+  'test/contract/',
   'test/host/',
   'test/sim/',
 ]

@@ -1,6 +1,6 @@
 /** The processes of a node, and what is done to them. */
 
-import type { ProcessInfo } from '../../src/wire/rpc.ts'
+import type { ProcessInfo } from '../helpers/admin.ts'
 import type { TestCluster } from '../helpers/cluster.ts'
 
 export type Part = 'node' | 'host' | 'spare' | 'pool'

@@ -11,7 +11,7 @@ import {
 import { basename, dirname, join } from 'node:path'
 import t from 'tap'
 import { PROJECT_FILES, SHARED_FILES } from '../../src/cli/init-files.ts'
-import { ROOT } from './dev-process.ts'
+import { ROOT } from '../helpers/dev-process.ts'
 
 /** What the programs import. */
 const PACKAGES =

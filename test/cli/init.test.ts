@@ -4,9 +4,9 @@ import { join } from 'node:path'
 import t, { type Test } from 'tap'
 import { ariesSource } from '../../src/cli/init.ts'
 import { loadConfig } from '../../src/config/load.ts'
+import { ROOT, startDev, untilReady } from '../helpers/dev-process.ts'
 import { freePorts } from '../helpers/ports.ts'
 import { aries, cleanEnv } from './aries.ts'
-import { ROOT, startDev, untilReady } from './dev-process.ts'
 
 function filesIn(folder: string): string[] {
   return readdirSync(folder, { recursive: true, withFileTypes: true })

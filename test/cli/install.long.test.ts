@@ -8,8 +8,8 @@ import { cpSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
 import t from 'tap'
+import { ROOT } from '../helpers/dev-process.ts'
 import { cleanEnv } from './aries.ts'
-import { ROOT } from './dev-process.ts'
 
 const execute = promisify(execFile)
 const REAL = [

@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs'
 import t from 'tap'
-import { ROOT } from './dev-process.ts'
+import { ROOT } from '../helpers/dev-process.ts'
 
 const read = (file: string): string => readFileSync(ROOT + file, 'utf8')
 

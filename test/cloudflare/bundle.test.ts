@@ -7,7 +7,7 @@ import { withSettings } from '../../src/cloudflare/project-module.ts'
 import { loadConfig } from '../../src/config/load.ts'
 import { Problems } from '../../src/config/text/problems.ts'
 import type { CloudflareProject } from '../../src/config/wrangler/project.ts'
-import { type ProjectFiles, writeProject } from './project-cluster.ts'
+import { type ProjectFiles, writeProject } from '../helpers/project-cluster.ts'
 
 interface Bundled {
   readonly project: CloudflareProject

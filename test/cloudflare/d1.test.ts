@@ -6,8 +6,8 @@ import { env } from '../../src/cloudflare/settings.ts'
 import type { D1Database } from '../../src/cloudflare/stores/d1.ts'
 import { Problems } from '../../src/config/text/problems.ts'
 import { readProject } from '../../src/config/wrangler-project.ts'
+import { writeProject } from '../helpers/project-cluster.ts'
 import { projectHere } from './here.ts'
-import { writeProject } from './project-cluster.ts'
 
 type Use = (db: D1Database) => unknown
 

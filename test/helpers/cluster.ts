@@ -5,14 +5,14 @@ import { closeSync, mkdtempSync, openSync, readFileSync, rmSync, writeFileSync }
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import type { Dispatcher } from 'undici'
 import { parse, stringify } from 'yaml'
-import type { AdminApi } from '../../src/admin/api.ts'
-import { adminTokens } from '../../src/base/keys.ts'
-import { Agent } from '../../src/base/undici.ts'
-import type { MemberMessage } from '../../src/cli/members/member.ts'
-import { adminConnector } from '../../src/wire/admin-connector.ts'
-import { HEADER } from '../../src/wire/headers.ts'
+import {
+  type Answer,
+  askAdmin,
+  type ClusterInfo,
+  type NodeStatusInfo,
+  type WorkerInfo,
+} from './admin.ts'
 import { exitOf } from './exit.ts'
 import { leash } from './leash.ts'
 import { type Machines, SWITCH_ADDRESS } from './machines.ts'
@@ -65,7 +65,11 @@ export interface ClusterOptions {
   readonly routes?: readonly Record<string, unknown>[]
 }
 
-type ReadPath = '/api/cluster' | '/api/status' | '/api/workers'
+interface Readable {
+  '/api/cluster': ClusterInfo
+  '/api/status': NodeStatusInfo[]
+  '/api/workers': WorkerInfo[]
+}
 
 interface NodePorts {
   readonly id: string
@@ -99,12 +103,6 @@ export class TestCluster {
   #legacy: number[] = []
   #declared = 0
   #mayJoin = true
-  /** For the admin API. */
-  readonly #agent = new Agent({
-    connect: adminConnector(async () => ({ keys: await this.#keys() }), 10_000),
-    bodyTimeout: 0,
-    headersTimeout: 0,
-  })
 
   constructor(options: ClusterOptions = {}) {
     this.#options = options
@@ -398,27 +396,18 @@ export class TestCluster {
   }
 
   /** `GET` on the front's admin API. */
-  async get<P extends ReadPath>(path: P): Promise<AdminApi[`GET ${P}`]>
+  async get<P extends keyof Readable>(path: P): Promise<Readable[P]>
   async get(path: string): Promise<unknown>
   async get(path: string): Promise<unknown> {
-    const { status, body } = await this.#ask({ method: 'GET', path })
+    const { status, body } = await this.#ask(path)
     if (status !== 200) throw new Error(`GET ${path}: ${status} ${JSON.stringify(body)}`)
     return body
   }
 
-  async #ask(
-    request: Pick<Dispatcher.RequestOptions, 'method' | 'path' | 'body'>,
-  ): Promise<{ status: number; body: unknown }> {
-    const headers = { 'content-type': 'application/json', ...(await this.#auth()) }
-    const origin = `http://${this.adminAddress}`
-    const { statusCode, body } = await this.#agent.request({ ...request, origin, headers })
-    return { status: statusCode, body: await body.json() }
-  }
-
-  /** For those who do not ask from loopback. */
-  async #auth(): Promise<Record<string, string>> {
-    const [token] = adminTokens(await this.#keys())
-    return token === undefined ? {} : { [HEADER.auth]: token }
+  async #ask(path: string, body?: unknown): Promise<Answer> {
+    const [key] = await this.#keys()
+    const isEncrypted = key !== undefined && this.#options.config?.['encryption'] === 'required'
+    return askAdmin(`http://${this.adminAddress}${path}`, { key, isEncrypted, body })
   }
 
   async #keys(): Promise<readonly string[]> {
@@ -427,8 +416,8 @@ export class TestCluster {
   }
 
   /** `POST` on the front's admin API: status and body. */
-  async post(path: string, body: unknown = {}): Promise<{ status: number; body: unknown }> {
-    return this.#ask({ method: 'POST', path, body: JSON.stringify(body) })
+  async post(path: string, body: unknown = {}): Promise<Answer> {
+    return this.#ask(path, body)
   }
 
   /** The end of every process's log: for the message of a failed test. */
@@ -446,14 +435,13 @@ export class TestCluster {
     const ends = [...this.#children].map(async ([id, child]) => {
       const gone = this.exited(id)
       // By a signal each node would first look for another that takes its workers, for seconds.
-      if (child.connected) child.send({ type: 'stop' } satisfies MemberMessage, () => {})
+      if (child.connected) child.disconnect()
       else child.kill('SIGTERM')
       const timer = setTimeout(() => child.kill('SIGKILL'), 8_000)
       await gone
       clearTimeout(timer)
     })
     await Promise.all(ends)
-    await this.#agent.destroy()
     if (!keep) rmSync(this.dir, { recursive: true, force: true, maxRetries: 5 })
   }
 }

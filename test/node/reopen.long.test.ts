@@ -1,7 +1,7 @@
 import t from 'tap'
 import { SUSPICIOUS_RUN_MS } from '../../src/node/parts.ts'
-import type { WorkerInfo } from '../../src/wire/rpc.ts'
 import { hasSpares, pidsOf, signal } from '../chaos/processes.ts'
+import type { WorkerInfo } from '../helpers/admin.ts'
 import { TestCluster } from '../helpers/cluster.ts'
 import { until } from '../helpers/until.ts'
 

@@ -16,7 +16,7 @@ import { openStore } from '../../../src/store/drivers/open.ts'
 import type { Store } from '../../../src/store/store.ts'
 import { type JobInfo, jobSpec } from '../../../src/wire/job.ts'
 import { LOAD } from '../../cli/stub-admin.ts'
-import { isAlive } from '../../e2e/job-cluster.ts'
+import { isAlive } from '../../contract/cluster/job-cluster.ts'
 import { until } from '../../helpers/until.ts'
 
 const log = createLogger({ role: 'cli', id: 'test' }, 'silent')

@@ -1,4 +1,4 @@
-import type { CallError, Task } from '../../../../src/worker/index.ts'
+import type { CallError, Task } from 'aries'
 import type Ledger from '../../fixtures/ledger.ts'
 
 /** Calls a ledger as the query says. */

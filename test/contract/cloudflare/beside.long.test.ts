@@ -1,0 +1,81 @@
+/** The project's `fetch` runs in the process of the object that it calls. */
+import t from 'tap'
+import { objects, startProject } from '../../helpers/project-cluster.ts'
+import { until } from '../../helpers/until.ts'
+
+const INDEX = `import { DurableObject } from 'cloudflare:workers'
+
+export class Room extends DurableObject {
+  async fetch(request) {
+    return Response.json({ object: process.pid, said: await request.text() })
+  }
+}
+
+export default {
+  async fetch(request, env) {
+    const { pathname, searchParams } = new URL(request.url)
+    if (pathname === '/heavy') {
+      await null
+      for (const begin = process.threadCpuUsage(); process.threadCpuUsage(begin).user < 60_000; ) {}
+    }
+    if (searchParams.has('strays')) setTimeout(() => { throw new Error('nobody catches this') })
+    const answer = await env.ROOM.getByName(pathname).fetch(request)
+    return Response.json({ task: process.pid, ...(await answer.json()) })
+  },
+}
+`
+
+interface Where {
+  readonly task: number
+  readonly object: number
+  readonly said: string
+}
+
+t.test('fetch of a project', async (t) => {
+  const cluster = await startProject(t, { wrangler: objects('Room'), files: { 'index.ts': INDEX } })
+  const ask = async (path: string, body?: string): Promise<Where> => {
+    const response = await fetch(
+      cluster.url + path,
+      body === undefined ? {} : { method: 'POST', body },
+    )
+    if (!response.ok) throw new Error(await response.text())
+    return (await response.json()) as Where
+  }
+  const areTogether = async (path: string, body?: string): Promise<boolean> => {
+    const { task, object } = await ask(path, body)
+    return task === object
+  }
+
+  await t.test('runs beside the object that requests for the path call', async (t) => {
+    await until('both to be together', () => areTogether('/lobby'))
+    t.match(await ask('/lobby', 'hello'), { said: 'hello' })
+    t.equal(await areTogether('/lobby', 'hello'), true)
+  })
+
+  await t.test('follows the object, and no request fails', async (t) => {
+    const before = await ask('/lobby')
+    const all = await cluster.get('/api/workers')
+    const { class: name, key, node } = all.find((each) => each.key === '/lobby')!
+    const to = cluster.nodeIds.find((id) => id !== node)!
+    const path = `/api/workers/${name}/${encodeURIComponent(key)}/move`
+    t.equal((await cluster.post(path, { to })).status, 200)
+    t.match(await ask('/lobby', 'after the move'), { said: 'after the move' })
+    await until('both to be together', () => areTogether('/lobby', 'more'))
+    t.not((await ask('/lobby')).object, before.object)
+  })
+
+  await t.test('stays in the pool when it holds the thread', async () => {
+    let apart = 0
+    await until('them to stay apart', async () => {
+      apart = (await areTogether('/heavy')) ? 0 : apart + 1
+      return apart === 8
+    })
+  })
+
+  await t.test('an unhandled error ends no object', async (t) => {
+    const { object } = await ask('/lobby')
+    await ask('/lobby?strays')
+    await ask('/lobby?strays', 'with a body')
+    t.equal((await ask('/lobby')).object, object)
+  })
+})

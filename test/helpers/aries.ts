@@ -1,0 +1,70 @@
+/** The `aries` command as a process. */
+import { spawn } from 'node:child_process'
+import { fileURLToPath } from 'node:url'
+
+export const MAIN = fileURLToPath(new URL('../../src/cli/bin.js', import.meta.url))
+
+export interface Outcome {
+  readonly code: number | null
+  readonly stdout: string
+  readonly stderr: string
+}
+
+export interface RunOptions {
+  readonly env?: Record<string, string>
+  readonly cwd?: string
+}
+
+/** The environment without what tap passes on to children. */
+export function cleanEnv(env: Record<string, string> = {}): NodeJS.ProcessEnv {
+  const { PATH, HOME } = process.env
+  return { PATH, HOME, ...env }
+}
+
+export interface RunningCommand {
+  readonly ended: Promise<Outcome>
+  /** What it has printed so far. */
+  readonly stdout: () => string
+  readonly stderr: () => string
+  readonly kill: (signal: NodeJS.Signals) => void
+  /** Closes its standard output, as `head` does. */
+  readonly stopReading: () => void
+}
+
+/** Starts `aries` as a process of its own, with `input` as its standard input, or without one. */
+export function startAries(
+  args: readonly string[],
+  { cwd, env, input }: RunOptions & { readonly input?: string | undefined } = {},
+): RunningCommand {
+  const child = spawn(process.execPath, [MAIN, ...args], {
+    cwd,
+    env: cleanEnv(env),
+    stdio: [input === undefined ? 'ignore' : 'pipe', 'pipe', 'pipe'],
+  })
+  child.stdin?.on('error', () => {})
+  child.stdin?.end(input)
+  let stdout = ''
+  let stderr = ''
+  child.stdout?.on('data', (part) => {
+    stdout += part
+  })
+  child.stderr?.on('data', (part) => {
+    stderr += part
+  })
+  const ended = new Promise<Outcome>((resolve, reject) => {
+    child.on('error', reject)
+    child.on('close', (code) => resolve({ code, stdout, stderr }))
+  })
+  return {
+    ended,
+    stdout: () => stdout,
+    stderr: () => stderr,
+    kill: (signal) => child.kill(signal),
+    stopReading: () => child.stdout?.destroy(),
+  }
+}
+
+/** Runs `aries` as a process of its own and waits for its end. */
+export function aries(args: readonly string[], options: RunOptions = {}): Promise<Outcome> {
+  return startAries(args, options).ended
+}
