@@ -1,7 +1,7 @@
 /** One task with every good and bad manner that the tests need: `?do=…`. */
 import { existsSync } from 'node:fs'
 import { threadId } from 'node:worker_threads'
-import type { TaskContext } from '../../../../src/worker/task.ts'
+import type { TaskContext } from 'aries'
 
 const kept: unknown[] = []
 

@@ -1,6 +1,6 @@
 /** A task that waits, streams and goes on behind its answer: `?do=…`. */
 import { threadId } from 'node:worker_threads'
-import type { TaskContext } from '../../../../src/worker/task.ts'
+import type { TaskContext } from 'aries'
 
 const here = new Set<() => void>()
 const seen: string[] = []

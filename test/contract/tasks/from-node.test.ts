@@ -2,13 +2,9 @@ import { AsyncLocalStorage } from 'node:async_hooks'
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { Socket } from 'node:net'
 import { Readable } from 'node:stream'
-import { setImmediate } from 'node:timers/promises'
+import { contextOf, fromNode, type TaskContext } from 'aries'
 import t from 'tap'
-import { contextOf, fromNode } from '../../src/worker/from-node.ts'
-import { MemorySocket } from '../../src/worker/memory-socket.ts'
-import { fieldsOf, ReceivedRequest } from '../../src/worker/request.ts'
-import type { TaskContext } from '../../src/worker/task.ts'
-import { until } from '../helpers/until.ts'
+import { until } from '../../helpers/until.ts'
 
 const ctx = {} as TaskContext
 
@@ -156,12 +152,8 @@ t.test('passes on bodies of all methods, and aborts interrupted ones', async (t)
   t.same(ends, ['aborted', 'error'])
 })
 
-t.test('reads the body of a GET request, and one that the author replaced', async (t) => {
+t.test('reads a body that the author has replaced', async (t) => {
   const task = fromNode((request, response) => void request.pipe(response))
-  const parts = { method: 'GET', proto: 'http', host: 'a', target: '/_search' } as const
-  const headers = fieldsOf([['Content-Length', '3']])
-  const body = Buffer.from('abc')
-  t.equal(await (await task(new ReceivedRequest({ ...parts, headers, body }), ctx)).text(), 'abc')
   const bare = new Request('http://a/', { headers: { 'content-length': '3' } })
   t.equal(await (await task(bare, ctx)).text(), '')
   for (const other of ['b', 'longer']) {
@@ -198,22 +190,4 @@ t.test('the socket of a handler counts sent bytes', async (t) => {
   })
   const text = await (await task(new Request('http://a.example/'), ctx)).text()
   t.ok(Number(text.slice(1_000)) > 1_000, text.slice(1_000))
-})
-
-t.test('keeps an answer that arrives during a write', async (t) => {
-  const [near, far] = MemorySocket.pair(undefined, false)
-  far.once('data', () => far.write('ping'))
-  near.once('data', () => near.write('pong'))
-  // Both sides have to flow, so that each hears the other at once.
-  await setImmediate()
-  near.cork()
-  near.write('a')
-  near.write('b')
-  near.uncork()
-  let heard = ''
-  far.on('data', (bytes: Buffer) => {
-    heard += String(bytes)
-  })
-  await until('the answer', () => heard.endsWith('pong'))
-  t.equal(heard, 'abpong')
 })

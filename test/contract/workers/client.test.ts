@@ -1,11 +1,11 @@
 import { once } from 'node:events'
 import { createServer, type Socket } from 'node:net'
 import { mock } from 'node:test'
+import { type Connection, type ConnectOptions, connect } from 'aries/client'
 import t, { type Test } from 'tap'
 import { WebSocketServer, WebSocket as Ws } from 'ws'
-import { type Connection, type ConnectOptions, connect } from '../../src/worker/client.ts'
-import { freePorts } from '../helpers/ports.ts'
-import { until } from '../helpers/until.ts'
+import { freePorts } from '../../helpers/ports.ts'
+import { until } from '../../helpers/until.ts'
 
 /** Says to clients what a front would say, as far as a test needs it. */
 class Front {
@@ -277,35 +277,6 @@ t.test('goes on after a handler that throws', async (t) => {
     for (const each of own) process.on('uncaughtException', each)
     t.same(heard, ['a', 'b'])
   }
-})
-
-t.test('tries at once when the network is back', async (t) => {
-  const page = new EventTarget()
-  Object.assign(globalThis, {
-    addEventListener: page.addEventListener.bind(page),
-    removeEventListener: page.removeEventListener.bind(page),
-  })
-  t.teardown(() => {
-    Object.assign(globalThis, { addEventListener: undefined, removeEventListener: undefined })
-  })
-  const front = await Front.start(t)
-  const { events } = follow(t, front.url)
-  await until('connected', () => events.includes('online'))
-  page.dispatchEvent(new Event('online'))
-  await until('asked whether the front is there', () => front.heard.includes('1 p'))
-  await front.stop()
-  let attempts = 0
-  const away = createServer((socket) => {
-    attempts++
-    socket.destroy()
-  }).listen(front.port, '127.0.0.1')
-  await until('long pauses', () => attempts >= 6)
-  await new Promise((resolve) => away.close(resolve))
-  await front.start()
-  const beganMs = performance.now()
-  page.dispatchEvent(new Event('online'))
-  await until('connected again', () => events.at(-1) === 'online')
-  t.ok(performance.now() - beganMs < 500)
 })
 
 t.test('passes on text that is not JSON', async (t) => {

@@ -1,8 +1,5 @@
 import { mock } from 'node:test'
 import { setImmediate as nextTurn } from 'node:timers/promises'
-import { Hono } from 'hono'
-import t from 'tap'
-import { TestWorkers } from '../../../src/host/testing/index.ts'
 import {
   type State,
   type Task,
@@ -10,7 +7,10 @@ import {
   Worker,
   type WorkerSocket,
   type WorkerTcpSocket,
-} from '../../../src/worker/index.ts'
+} from 'aries'
+import { TestWorkers } from 'aries/testing'
+import { Hono } from 'hono'
+import t from 'tap'
 
 interface Entries {
   sum: number
@@ -97,7 +97,7 @@ t.test('requests and calls are turns, which are undone by an error', async (t) =
   const error = await ann.call.add(-1).catch((thrown: unknown) => thrown)
   t.match(error, { code: 'ARIES_E_WORKER_FAILED', message: 'account/ann: no debts' })
   t.match(error, { cause: { name: 'Error', message: 'no debts' } }, 'as in a cluster')
-  t.match(error, { cause: { cause: { stack: /add.*test-workers\.test\.ts/ } } }, 'says where')
+  t.match(error, { cause: { cause: { stack: /add.*testing\.test\.ts/ } } }, 'says where')
   t.same(await (await ann.fetch('/a?b')).json(), { path: '/a', sum: 3 })
   t.same(client.messages, ['/hello', 'sum 3'])
 })

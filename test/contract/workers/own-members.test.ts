@@ -1,7 +1,7 @@
+import type { WorkerClass } from 'aries'
+import { Worker } from 'aries'
+import { TestWorkers } from 'aries/testing'
 import t from 'tap'
-import { TestWorkers } from '../../../../src/host/testing/index.ts'
-import { Worker } from '../../../../src/worker/index.ts'
-import type { WorkerClass } from '../../../../src/worker/worker.ts'
 
 t.test('members called `sql` and `schema` stay those of the author', async (t) => {
   class Field extends Worker {

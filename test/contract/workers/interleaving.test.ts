@@ -1,8 +1,9 @@
 /** Workers with `static interleaving = true`: guarantees for their events. */
+
+import { type State, Worker, type WorkerSocket } from 'aries'
+import { TestWorkers } from 'aries/testing'
 import t from 'tap'
-import { TestWorkers } from '../../src/host/testing/index.ts'
-import { type State, Worker, type WorkerSocket } from '../../src/worker/index.ts'
-import { until } from '../helpers/until.ts'
+import { until } from '../../helpers/until.ts'
 
 /** Something outside that a worker waits for. */
 class Gate {

@@ -1,6 +1,6 @@
+import { type Sql, Worker } from 'aries'
+import { TestWorkers } from 'aries/testing'
 import t from 'tap'
-import { TestWorkers } from '../../../../src/host/testing/index.ts'
-import { type Sql, Worker } from '../../../../src/worker/index.ts'
 
 class Shop extends Worker<{ orders: number }> {
   static override readonly schema = [

@@ -2,10 +2,13 @@ import { spawnSync } from 'node:child_process'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import t, { type Test } from 'tap'
+import manifest from '../../../package.json' with { type: 'json' }
 
-const INDEX = fileURLToPath(new URL('../../src/worker/index.ts', import.meta.url))
-const TSC = fileURLToPath(new URL('../../node_modules/.bin/tsc', import.meta.url))
-const ROOTS = fileURLToPath(new URL('../../node_modules/@types', import.meta.url))
+/** The build need not have the declarations, so they are taken from their source. */
+const TYPES = manifest.exports['.'].types.replace('./dist/', '').replace('.d.ts', '.ts')
+const INDEX = fileURLToPath(new URL(`../../../${TYPES}`, import.meta.url))
+const TSC = fileURLToPath(new URL('../../../node_modules/.bin/tsc', import.meta.url))
+const ROOTS = fileURLToPath(new URL('../../../node_modules/@types', import.meta.url))
 
 const FLAGS = `--noEmit --strict --noImplicitOverride --skipLibCheck --ignoreConfig --allowImportingTsExtensions --target es2024 --module nodenext --types node --typeRoots ${ROOTS}`
 

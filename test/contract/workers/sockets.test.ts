@@ -1,8 +1,9 @@
 /** Guarantees for handlers of sessions, without a front. */
+
+import { Worker, type WorkerSocket, type WorkerTcpSocket } from 'aries'
+import { TestWorkers } from 'aries/testing'
 import t from 'tap'
-import { TestWorkers } from '../../src/host/testing/index.ts'
-import { Worker, type WorkerSocket, type WorkerTcpSocket } from '../../src/worker/index.ts'
-import { until } from '../helpers/until.ts'
+import { until } from '../../helpers/until.ts'
 
 const scratch = new Uint8Array(1)
 

@@ -1,9 +1,9 @@
 /** Alarms and schedules in `aries/testing`. */
 import { mock } from 'node:test'
 import { setImmediate } from 'node:timers/promises'
+import { Worker } from 'aries'
+import { type TestOptions, TestWorkers } from 'aries/testing'
 import t from 'tap'
-import { type TestOptions, TestWorkers } from '../../../src/host/testing/index.ts'
-import { Worker } from '../../../src/worker/index.ts'
 import { until } from '../../helpers/until.ts'
 
 const HOUR_MS = 3_600_000

@@ -1,17 +1,16 @@
 /** Work that continues after its turn. */
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
+import { Worker } from 'aries'
+import { TestWorkers } from 'aries/testing'
 import t from 'tap'
-import { TestWorkers } from '../../src/host/testing/index.ts'
-import { currentTurn } from '../../src/host/worker/turns/turn.ts'
-import { Worker } from '../../src/worker/index.ts'
 
 setFlagsFromString('--expose-gc')
 const collect = runInNewContext('gc') as () => void
 
 let release: () => void
 let later: Promise<unknown>
-let mail: WeakRef<object>
+let kept: WeakRef<object>
 
 class Jobs extends Worker<{ done: string; more: string }> {
   override fetch(request: Request): Response {
@@ -22,11 +21,6 @@ class Jobs extends Worker<{ done: string; more: string }> {
     const name = new URL(request.url).pathname
     later = released.then(() => self.call.done(name))
     return new Response(null, { status: 202 })
-  }
-
-  keeps(): void {
-    mail = new WeakRef(currentTurn.getStore()!.mail)
-    setTimeout(() => undefined, 600_000).unref()
   }
 
   late(): void {
@@ -133,11 +127,19 @@ t.test('a class can have a method `delete` of its own', async (t) => {
 })
 
 t.test('a timer does not keep the request that began it', async (t) => {
-  await new TestWorkers({ jobs: Jobs }).get('jobs', 'a').call.keeps()
+  const nothing = (): void => undefined
+  class Timer extends Worker {
+    override fetch(request: Request): Response {
+      kept = new WeakRef(request)
+      setTimeout(nothing, 600_000).unref()
+      return new Response()
+    }
+  }
+  await new TestWorkers({ timer: Timer }).get('timer', 'a').fetch('/')
   // A reference that was looked at holds until the end of the macrotask.
-  for (let i = 0; i < 10 && mail.deref() !== undefined; i++) {
+  for (let i = 0; i < 10 && kept.deref() !== undefined; i++) {
     await new Promise((resolve) => setImmediate(resolve))
     collect()
   }
-  t.equal(mail.deref(), undefined)
+  t.equal(kept.deref(), undefined)
 })
