@@ -4,9 +4,9 @@
  * (`request-prices.ts`), plus the failures that it is to blame for (`route-failures.ts`). Among equal targets that
  * leaves the one with the fewest requests, and among those the one that has waited longest for a request.
  *
- * A shard does this many thousand times a second, so it allocates nothing, and caches costs. A cost is recomputed
- * when its target is compared after a change. Because costs also change with time, each choice recomputes a few more
- * in turn.
+ * A shard does this many thousand times a second, so a choice allocates nothing, and costs are cached. A cost is
+ * recomputed when its target is compared after a change. Because costs also change with time, each choice recomputes
+ * a few more in turn.
  */
 import type { Random } from '../base/world.ts'
 import type { RequestPrices } from './request-prices.ts'

@@ -2,12 +2,12 @@
 import { AriesError } from '../../../src/base/errors.ts'
 import { createLogger } from '../../../src/base/log.ts'
 import { balanceSchema } from '../../../src/config/schema/balance.ts'
-import { healthSchema, outliersSchema } from '../../../src/config/schema/health.ts'
+import { outliersSchema } from '../../../src/config/schema/health.ts'
 import { Balancing } from '../../../src/front/balance/balancing.ts'
 import { Board } from '../../../src/front/balance/board.ts'
 import { Nodes } from '../../../src/front/balance/nodes.ts'
 import { UpstreamPicker } from '../../../src/front/balance/upstreams.ts'
-import { REFUSED_SPEEDUP } from '../../../src/front/health/health.ts'
+import { REFUSED_INTERVAL_MS } from '../../../src/front/health/health.ts'
 import { Meters } from '../../../src/front/metrics/meters.ts'
 import { emptyStats } from '../../../src/front/metrics/metrics.ts'
 import type { RequestHead, Target } from '../../../src/front/plan/request.ts'
@@ -16,7 +16,6 @@ import type { Upstreams } from '../../../src/front/upstreams/upstreams.ts'
 import type { Call, Policy, PolicyInit } from './policy.ts'
 
 const log = createLogger({ role: 'front', id: 'simulated' }, 'error')
-const CHECK_MS = healthSchema.parse({}).intervalMs / REFUSED_SPEEDUP
 const OUTLIERS = outliersSchema.parse({})
 /** The queue of a front waits in real time, so here no server is full. */
 const LIMITS = balanceSchema.parse({ queueMax: 0, inFlightMax: 1_000_000 })
@@ -120,11 +119,12 @@ class Health {
     if (this.#down.has(url)) return
     this.#down.add(url)
     const check = (): void => {
-      if (this.#init.isDown(this.#urls.indexOf(url))) this.#init.clock.after(CHECK_MS, check)
+      if (this.#init.isDown(this.#urls.indexOf(url)))
+        this.#init.clock.after(REFUSED_INTERVAL_MS, check)
       else this.#down.delete(url)
       this.#publish()
     }
-    this.#init.clock.after(CHECK_MS, check)
+    this.#init.clock.after(REFUSED_INTERVAL_MS, check)
   }
 
   failedInRow(url: string): void {

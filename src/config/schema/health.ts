@@ -24,7 +24,7 @@ const check = {
     .min(1)
     .describe('Statuses that count as healthy, such as `204` or `200-399`. Default: `100-499`.'),
   intervalMs: ms.describe(
-    'Interval in milliseconds between two checks of an upstream. One that is out because it refuses connections is checked five times as often, for 30 intervals.',
+    'Interval in milliseconds between two checks of an upstream. Absent: 1,000, and 200 for the first 30 seconds in which an upstream is out because it refuses connections.',
   ),
   idleIntervalMs: ms.describe(
     'Interval for a healthy upstream that received no request since its last check. Absent: `intervalMs`; for a server of a TCP listener that is only connected to, it grows fourfold with each check, because MySQL blocks an address that keeps connecting without a login.',
@@ -48,7 +48,7 @@ export const healthSchema = z
     path: check.path.optional(),
     host: check.host.optional(),
     expect: check.expect.optional(),
-    intervalMs: check.intervalMs.default(1_000),
+    intervalMs: check.intervalMs.optional(),
     idleIntervalMs: check.idleIntervalMs.optional(),
     jitter: check.jitter.default(0.1),
     timeoutMs: check.timeoutMs.default(500),

@@ -33,11 +33,12 @@ type Connector = buildConnector.connector
 /** Closes connections that outlive the timeout of their check. */
 const CONNECT_TIMEOUT_MS = 10_000
 
+const INTERVAL_MS = 1_000
 /**
  * A server that refuses connections is most likely restarting, and checks cannot disturb it. So the first of them come
- * this many times as often.
+ * more often, unless the operator has chosen an interval.
  */
-export const REFUSED_SPEEDUP = 5
+export const REFUSED_INTERVAL_MS = 200
 const REFUSED_CHECKS_MAX = 150
 
 /** `id`: that of a server, see `serverId`. */
@@ -162,13 +163,13 @@ export class HealthChecks {
 
   #pause(checked: CheckedServer): void {
     const { id, settings, healthy, contradictions, refusals } = checked
-    const { intervalMs, idleIntervalMs = intervalMs, jitter } = settings
+    const isRefusing = !healthy && refusals > 0 && refusals <= REFUSED_CHECKS_MAX
+    const { intervalMs = isRefusing ? REFUSED_INTERVAL_MS : INTERVAL_MS, jitter } = settings
+    const { idleIntervalMs = intervalMs } = settings
     const { clock, random } = this.#deps.world
     const isBusy = this.#deps.hadTraffic(id) || !healthy || contradictions > 0
     checked.idleIntervals = isBusy ? 0 : checked.idleIntervals + 1
-    const speedup = !healthy && refusals > 0 && refusals <= REFUSED_CHECKS_MAX ? REFUSED_SPEEDUP : 1
-    const ms =
-      (isBusy ? intervalMs / speedup : idleIntervalMs) * (1 + jitter * (2 * random.next() - 1))
+    const ms = (isBusy ? intervalMs : idleIntervalMs) * (1 + jitter * (2 * random.next() - 1))
     checked.timer?.cancel()
     checked.timer = clock.after(ms, () => {
       if (isSpared(checked)) this.#pause(checked)
