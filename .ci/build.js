@@ -1,7 +1,15 @@
 // Builds `dist/`: one file for each kind of process and thread, and chunks that they share. `--types` adds the
-// declarations for authors. Any Node can run it.
+// declarations for authors, and `--if-older` builds only if a source has changed. Any Node can run it.
 import { execFileSync } from 'node:child_process'
-import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import {
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs'
 import { createRequire } from 'node:module'
 import { dirname, join, relative } from 'node:path'
 import { fileURLToPath } from 'node:url'
@@ -182,6 +190,13 @@ function declarations() {
   })
 }
 
+function isCurrent() {
+  const changedMs = (file) => statSync(join(ROOT, file), { throwIfNoEntry: false })?.mtimeMs ?? 0
+  const builtMs = changedMs('dist/LICENSES')
+  return [...sources('src'), ...sources('workers')].every((file) => changedMs(file) < builtMs)
+}
+
+if (process.argv.includes('--if-older') && isCurrent()) process.exit()
 await bundle()
 await bundleClient()
 if (process.argv.includes('--types')) declarations()

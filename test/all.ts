@@ -1,22 +1,25 @@
 /**
- * Runs the test files, each as a plain Node process: `npm test` runs the quick ones, `npm run test:long` those
- * named `*.long.test.ts`. With other arguments it runs all files whose path contains one of them.
+ * Runs the test files, each once and as a plain Node process: `npm test` runs the quick ones, `--long` those named
+ * `*.long.test.ts`, and `--planted` those that try whether a check finds planted bugs. With other arguments it runs all
+ * files whose path contains one of them.
  *
  * Tap's own runner adds hooks for coverage and mocks to every module of every process and thread. They cost half a
  * second of CPU in the smallest file, and half of the time of a large one.
  */
 import { globSync, readFileSync, statfsSync } from 'node:fs'
 import t from 'tap'
+import { whyNoRing } from '../src/net/ring/probe.ts'
 
 /** Twice the cores of the CI machine, because a file waits for a third of its time. */
 const JOBS = 4
 /** Clusters keep the cores busy. With more at a time, members seem dead to each other. */
 const LONG_JOBS = 3
 const FILE_TIMEOUT_S = 600
-const LONG = '.long.test.ts'
+const TIERS = ['long', 'planted']
+/** These files run on Node's sockets, too, where io_uring is the default. */
+const ON_BOTH_TRANSPORTS = '.sockets.'
 /** What takes longest comes first, so that the other cores have work until the end. */
 const FIRST = [
-  'test/sim/move-bugs',
   'test/contract/cluster/deploy',
   'test/store/postgres.',
   'test/contract/',
@@ -24,24 +27,16 @@ const FIRST = [
   'test/sim/',
 ]
 
-/**
- * Runs a file, and once more if it fails: what waits for real processes may fail on a busy machine. The first output
- * stays in the log as comments, because such a failure may also be a race that users will meet.
- */
-const TWICE = `
-if output=$("$@"); then printf '%s\\n' "$output"; exit; fi
-printf '%s\\n' "$output" | sed 's/^/# first run: /'
-exec "$@"`
-
 /** A file system in memory, and what the tests that run at the same time may need of it. */
 const MEMORY = { folder: '/dev/shm', bytes: 2 ** 31 }
 
 const args = process.argv.slice(2)
-const parts = args.filter((arg) => arg !== '--long')
+const tier = TIERS.find((name) => args.includes(`--${name}`))
+const parts = args.filter((arg) => arg !== `--${tier}`)
 const isWanted = (file: string): boolean =>
   parts.length > 0
     ? parts.some((part) => file.includes(part))
-    : file.endsWith(LONG) === args.includes('--long')
+    : TIERS.find((name) => file.endsWith(`.${name}.test.ts`)) === tier
 const rank = (file: string): number => {
   const at = FIRST.findIndex((part) => file.startsWith(part))
   return at === -1 ? FIRST.length : at
@@ -68,13 +63,19 @@ function temporary(): { readonly TMPDIR?: string } {
   }
 }
 
-t.jobs = args.includes('--long') ? LONG_JOBS : JOBS
+if (files.length === 0) t.fail(`no test file has ${parts.join(' or ')} in its path`)
+t.jobs = tier === undefined ? JOBS : LONG_JOBS
 // Each file has its own time limit.
 t.setTimeout(0)
+// NODE_OPTIONS would bring the hooks, and tap sets it for each child.
+const node = ['-u', 'NODE_OPTIONS', process.execPath]
 const env = { ...process.env, ...temporary(), TAP_TIMEOUT: `${FILE_TIMEOUT_S}` }
+const options = { buffered: true, timeout: (FILE_TIMEOUT_S + 10) * 1_000, at: null, stack: '' }
+const hasRing = process.env['ARIES_SOCKETS'] === undefined && whyNoRing() === undefined
 for (const file of files) {
-  // NODE_OPTIONS would bring the hooks.
-  const command = ['-u', 'NODE_OPTIONS', 'sh', '-c', TWICE, 'sh', process.execPath, file]
-  const options = { env, buffered: true, timeout: 2 * FILE_TIMEOUT_S * 1_000, at: null, stack: '' }
-  void t.spawn('env', command, options, file)
+  void t.spawn('env', [...node, file], { ...options, env }, file)
+  if (hasRing && file.includes(ON_BOTH_TRANSPORTS)) {
+    const onSockets = { ...options, env: { ...env, ARIES_SOCKETS: 'node' } }
+    void t.spawn('env', [...node, file], onSockets, `${file} on Node's sockets`)
+  }
 }
