@@ -7,11 +7,12 @@
 import { execFileSync } from 'node:child_process'
 import { connect, type Socket } from 'node:net'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Command } from 'commander'
-import { writableFile } from '../src/cli/terminal/report-file.ts'
+import { type Outcome, type RunOptions, runBenchmark } from './benchmark.ts'
 import { AriesFront } from './front/aries.ts'
-import { wholeNumber } from './options.ts'
-import { type Column, formatTable, machineLine, progress, writeJson } from './report.ts'
+import { countOption } from './options.ts'
+import { type Cpu, meterCpu } from './processes.ts'
+import { type Column, cpuColumns, formatTable, progress } from './report.ts'
+import { inRounds } from './rounds.ts'
 
 const ASKED_MB = 120
 /** Connections opened at the same time. */
@@ -20,7 +21,12 @@ const BATCH = 200
 const FILES_BESIDES = 500
 const SETTLE_MS = 10_000
 
-interface Row {
+interface Options extends RunOptions {
+  readonly connections: number
+}
+
+/** The CPU time is that of the front, to accept a client and answer its first request. */
+interface Row extends Cpu {
   readonly clients: 'keep-alive' | 'WebSocket'
   readonly count: number
   readonly emptyMb: number
@@ -37,7 +43,8 @@ const COLUMNS: readonly Column<Row>[] = [
   { key: 'emptyMb', title: 'MB without' },
   { key: 'fullMb', title: 'MB with' },
   { key: 'addedMb', title: 'MB added' },
-  { key: 'bytes', title: 'B each' },
+  { key: 'bytes', title: 'B each', spread: true },
+  ...cpuColumns('client'),
   { key: 'bad', title: 'bad' },
 ]
 
@@ -89,7 +96,9 @@ async function measure(clients: Row['clients'], count: number): Promise<Row> {
     await sleep(SETTLE_MS)
     const empty = front.memory
     progress(`${clients}: opening ${count}`)
+    const cpuFor = meterCpu([front.pid])
     const { sockets, bad } = await open(front.ports.http, count, first, wanted)
+    const cpu = cpuFor(count)
     await sleep(SETTLE_MS)
     const full = front.memory
     progress(`${clients}: sending each another request`)
@@ -111,6 +120,7 @@ async function measure(clients: Row['clients'], count: number): Promise<Row> {
       fullMb: full / 1e6,
       addedMb: added / 1e6,
       bytes: added / count,
+      ...cpu,
       bad: wrong,
     }
   } finally {
@@ -124,7 +134,7 @@ function filesMax(): number {
   return text === 'unlimited' ? Number.MAX_SAFE_INTEGER : Number(text)
 }
 
-async function main(options: { connections: number; json?: string }): Promise<number> {
+async function run(options: Options): Promise<Outcome> {
   const files = filesMax() - FILES_BESIDES
   const plain = Math.min(options.connections, files)
   // Each WebSocket also has a connection to its target.
@@ -132,27 +142,24 @@ async function main(options: { connections: number; json?: string }): Promise<nu
   if (webSockets < options.connections) {
     progress(`open files are limited to ${files + FILES_BESIDES} (ulimit -Hn): using fewer clients`)
   }
-  const rows = [await measure('keep-alive', plain), await measure('WebSocket', webSockets)]
-  console.log(`\n${machineLine()}\n\n${formatTable(rows, COLUMNS)}\n`)
-  for (const { clients, bytes } of rows) {
+  const rows = await inRounds(options.rounds, async () => [
+    await measure('keep-alive', plain),
+    await measure('WebSocket', webSockets),
+  ])
+  const verdicts = rows.map(({ clients, bytes }) => {
     const mb = (bytes * 10_000) / 1e6
     const verdict = mb <= ASKED_MB ? 'reached' : 'missed'
-    console.log(
-      `${clients}: asked ≤ ${ASKED_MB} MB for 10,000, measured ${mb.toFixed(0)} MB: ${verdict}`,
-    )
-  }
-  if (options.json) writeJson(options.json, rows)
-  return rows.some(({ bad }) => bad > 0) ? 1 : 0
+    return `${clients}: asked ≤ ${ASKED_MB} MB for 10,000, measured ${mb.toFixed(0)} MB: ${verdict}`
+  })
+  const faults = rows.flatMap(({ clients, bad }) =>
+    bad > 0 ? `${clients}: ${bad} clients got no answer` : [],
+  )
+  return { rows, paragraphs: [formatTable(rows, COLUMNS), verdicts.join('\n')], faults }
 }
 
-await new Command('bench-connections')
-  .description('Measure what idle connections and idle WebSockets cost a front of one shard.')
-  .option('--connections <n>', 'how many', wholeNumber, 10_000)
-  .option('--quick', '1,000 of each')
-  .option('--json <file>', 'also write the figures to this file', writableFile)
-  .action(
-    async ({ quick, ...options }: { connections: number; json?: string; quick?: boolean }) => {
-      process.exitCode = await main(quick ? { ...options, connections: 1_000 } : options)
-    },
-  )
-  .parseAsync()
+await runBenchmark<Options>({
+  options: [countOption('--connections <n>', 'how many of each kind', 10_000)],
+  rounds: 3,
+  quick: { rounds: 1, connections: 1_000 },
+  run,
+})

@@ -3,7 +3,6 @@
  * run in workerd, which is killed in the middle, so that both do the same: every message comes once and in order.
  * For the workers, `test/contract` shows it. Runs in a network namespace that has only loopback. Linux only.
  */
-import { execFileSync } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { createServer } from 'node:http'
@@ -13,13 +12,15 @@ import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { isDeepStrictEqual } from 'node:util'
-import { canMakeMachines, inOwnNetwork } from '../test/helpers/machines.ts'
 import { until } from '../test/helpers/until.ts'
+import { type Outcome, type RunOptions, runBenchmark } from './benchmark.ts'
 import { Client } from './objects/examples/client.ts'
 import { killTree, run } from './objects/system.ts'
-import { installModules, requirePeer } from './peer-modules.ts'
+import { enterOwnNetwork } from './own-network.ts'
+import { requirePeer } from './peer-modules.ts'
 import { WORKERD_VERSION } from './peers.ts'
 import { formatTable, progress } from './report.ts'
+import { repeat } from './rounds.ts'
 
 const fileOf = (path: string): string => fileURLToPath(new URL(path, import.meta.url))
 const ADDRESS = '127.0.0.1:8080'
@@ -32,6 +33,14 @@ const EXAMPLES = [
     objects: ['assistant.js', 'client.ts'],
   },
 ] as const
+
+/** Lines of code. Those for clients are a part of `objects`. */
+export interface Row {
+  readonly example: string
+  readonly aries: number
+  readonly objects: number
+  readonly client: number
+}
 
 /** Lines without blank ones, comments and a closing bracket alone. */
 function linesOf(file: string): number {
@@ -120,14 +129,7 @@ async function tryAssistant(workerd: Workerd, asked: () => number): Promise<void
   client.close()
 }
 
-async function main(): Promise<number> {
-  if (!canMakeMachines()) {
-    installModules({ workerd: WORKERD_VERSION })
-    const code = await inOwnNetwork()
-    if (code === undefined) progress('needs Linux, and the right to create a network namespace')
-    return code ?? 1
-  }
-  execFileSync('ip', ['link', 'set', 'lo', 'up'])
+async function tryBoth(): Promise<void> {
   let asked = 0
   // Its first answer never comes.
   const model = createServer((request, response) => {
@@ -151,20 +153,27 @@ async function main(): Promise<number> {
     model.closeAllConnections()
     model.close()
   }
-  const sum = (files: readonly string[]): number =>
-    files.reduce((lines, file) => lines + linesOf(file), 0)
-  const rows = EXAMPLES.map(({ example, aries, objects }) => ({
+}
+
+const sum = (files: readonly string[]): number =>
+  files.reduce((lines, file) => lines + linesOf(file), 0)
+
+async function count({ rounds }: RunOptions): Promise<Outcome> {
+  await enterOwnNetwork({ workerd: WORKERD_VERSION })
+  await repeat(rounds, tryBoth)
+  const rows: Row[] = EXAMPLES.map(({ example, aries, objects }) => ({
     example,
     aries: sum(aries),
     objects: sum(objects.map((name) => `./objects/examples/${name}`)),
+    client: linesOf('./objects/examples/client.ts'),
   }))
-  const columns = [
+  const table = formatTable(rows, [
     { key: 'example', title: 'lines of code' },
     { key: 'aries', title: 'Aries' },
     { key: 'objects', title: 'Durable Objects' },
-  ] as const
-  console.log(formatTable(rows, columns))
-  return 0
+    { key: 'client', title: 'of which for clients' },
+  ])
+  return { rows, paragraphs: [table], faults: [] }
 }
 
-process.exitCode = await main()
+await runBenchmark({ rounds: 1, quick: { rounds: 1 }, run: count })

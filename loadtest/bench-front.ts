@@ -14,53 +14,41 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { Command } from 'commander'
-import { writableFile } from '../src/cli/terminal/report-file.ts'
+import { Option } from 'commander'
 import { freePorts } from '../test/helpers/ports.ts'
-import { checkoutFolder, pairedRatio } from './beside.ts'
+import { type Outcome, type RunOptions, runBenchmark } from './benchmark.ts'
+import { BESIDE, besideOption } from './beside.ts'
 import { CASES, type Case, FILES } from './front/cases.ts'
 import { CERTIFICATE, type Setup } from './front/configs.ts'
-import { besides, type Contender, findContenders } from './front/contenders.ts'
+import { besides, type Contender, findContenders, NAMES } from './front/contenders.ts'
 import { type Load, startLoad } from './front/load.ts'
-import type { Hits } from './front/load-child.ts'
 import { canPin, forkPinned, LOAD_CORE, stopProcess } from './front/pinned.ts'
 import { verdicts } from './front/verdicts.ts'
-import { wholeNumber } from './options.ts'
-import { countCalls, usageOf } from './processes.ts'
-import { type Column, formatTable, machineLine, progress, writeJson } from './report.ts'
+import { namesOption, secondsOption } from './options.ts'
+import { type Cpu, countCalls, memoryOf, meterCpu } from './processes.ts'
+import { type Column, cpuColumns, formatTable, progress } from './report.ts'
+import { inRounds } from './rounds.ts'
 
-interface Options {
-  readonly json?: string
-  readonly quick?: boolean
-  readonly rounds: number
+interface Options extends RunOptions {
   readonly seconds: number
-  readonly case?: string[]
-  readonly proxy?: string[]
+  readonly case: readonly string[]
+  readonly proxy?: readonly string[]
   readonly beside?: string
   readonly ownLoad?: boolean
 }
 
-export interface Row {
+/** The CPU time is that of the proxy's process. */
+export interface Row extends Cpu {
   readonly case: string
   readonly proxy: string
-  /**
-   * CPU time of the proxy's process per request: the best of the rounds, because noise only adds
-   * time.
-   */
-  readonly cpuUs: number
-  /** As a multiple of HAProxy's CPU time. */
-  timesHaproxy: number
-  /** As a multiple of the other checkout's CPU time, compared round by round. */
-  timesBeside?: number
-  /** The best of the rounds, as are p50 and p99. */
+  /** As multiples of the CPU time of HAProxy and of the other checkout in the same round. */
+  readonly timesHaproxy?: number
+  readonly timesBeside?: number
   readonly perSecond: number
-  /**
-   * Use of the proxy's core in that round, in percent. Well below 100, the run measured the load
-   * generator.
-   */
+  /** Use of the proxy's core, in percent. Well below 100, the run measured the load generator. */
   readonly busy: number
   /** System calls of the proxy's process per request. Absent without perf. */
-  readonly calls: number | undefined
+  readonly calls?: number | undefined
   readonly p50Ms: number
   readonly p99Ms: number
   readonly rssMb: number
@@ -71,10 +59,10 @@ export interface Row {
 const COLUMNS: readonly Column<Row>[] = [
   { key: 'case', title: 'case' },
   { key: 'proxy', title: 'proxy' },
-  { key: 'cpuUs', title: 'CPU µs/request', digits: 1 },
-  { key: 'timesHaproxy', title: '× HAProxy', digits: 2 },
-  { key: 'timesBeside', title: '× beside', digits: 3 },
-  { key: 'perSecond', title: 'requests/s' },
+  ...cpuColumns('request'),
+  { key: 'timesHaproxy', title: '× HAProxy', digits: 2, spread: true },
+  { key: 'timesBeside', title: '× beside', digits: 3, spread: true },
+  { key: 'perSecond', title: 'requests/s', spread: true },
   { key: 'busy', title: 'busy %' },
   { key: 'calls', title: 'calls/request', digits: 2 },
   { key: 'p50Ms', title: 'p50 ms', digits: 2 },
@@ -91,60 +79,44 @@ interface Proxy {
   readonly setup: Setup
 }
 
-interface Round {
-  readonly hits: Hits
-  readonly cpuUs: number
-  readonly busy: number
-}
-
-async function measure(proxy: Proxy, load: Load, of: Case, ms: number): Promise<Round> {
-  const pid = [proxy.child.pid!]
-  const before = usageOf(pid)
-  const hits = await load.fire({ case: of, port: proxy.setup.ports[of.listener], ms })
-  const cpu = usageOf(pid).cpu - before.cpu
-  return { hits, cpuUs: (cpu / hits.count) * 1e6, busy: (cpu / hits.seconds) * 100 }
-}
-
-function rowOf(
-  of: Case,
-  proxy: Proxy,
-  { rounds, calls }: { readonly rounds: readonly Round[]; readonly calls: number | undefined },
-  load: Load,
-): Row {
-  const fastest = rounds.reduce((best, round) =>
-    round.hits.count / round.hits.seconds > best.hits.count / best.hits.seconds ? round : best,
-  )
-  const { hits } = fastest
+async function measure(proxy: Proxy, load: Load, of: Case, ms: number): Promise<Row> {
+  const pids = [proxy.child.pid!]
+  const cpuFor = meterCpu(pids)
+  const { count, seconds, p50Ms, p99Ms, errors } = await fire(proxy, load, of, ms)
+  const cpu = cpuFor(count)
+  const perSecond = count / seconds
   return {
     case: of.name,
     proxy: proxy.contender.name,
-    cpuUs: Math.min(...rounds.map(({ cpuUs }) => cpuUs)),
-    timesHaproxy: Number.NaN,
-    perSecond: hits.count / hits.seconds,
-    busy: fastest.busy,
-    calls,
-    p50Ms: Math.min(...rounds.map(({ hits }) => hits.p50Ms)),
-    p99Ms: Math.min(...rounds.map(({ hits }) => hits.p99Ms)),
-    rssMb: usageOf([proxy.child.pid!]).memory / 1e6,
-    errors: rounds.reduce((sum, { hits }) => sum + hits.errors, 0),
+    ...cpu,
+    perSecond,
+    busy: (cpu.cpuUs * perSecond) / 1e4,
+    p50Ms,
+    p99Ms,
+    rssMb: memoryOf(pids) / 1e6,
+    errors,
     load: load.generator(of),
   }
+}
+
+function fire(proxy: Proxy, load: Load, of: Case, ms: number): ReturnType<Load['fire']> {
+  return load.fire({ case: of, port: proxy.setup.ports[of.listener], ms })
 }
 
 /** Runs on its own, because counting costs CPU time. */
 async function callsOf(proxy: Proxy, load: Load, of: Case): Promise<number | undefined> {
   const counter = await countCalls(proxy.child.pid!)
-  const { hits } = await measure(proxy, load, of, 1_000)
+  const { count } = await fire(proxy, load, of, 1_000)
   const calls = await counter?.()
-  return calls === undefined ? undefined : calls / hits.count
+  return calls === undefined ? undefined : calls / count
 }
 
 /**
  * Sends a short load, which warms up the proxy's code. Returns whether the proxy supports the case.
  */
 async function warmUp(proxy: Proxy, load: Load, of: Case): Promise<boolean> {
-  const { hits } = await measure(proxy, load, of, 1_000)
-  if (hits.count > hits.errors) return true
+  const { count, errors } = await fire(proxy, load, of, 1_000)
+  if (count > errors) return true
   progress(`  ${proxy.contender.name} does not support ${of.name}`)
   return false
 }
@@ -155,31 +127,30 @@ async function runCase(of: Case, proxies: readonly Proxy[], load: Load, options:
     progress(`${of.name}, warming up: ${proxy.contender.name}`)
     if (proxy.contender.serves(of) && (await warmUp(proxy, load, of))) able.push(proxy)
   }
-  const rounds = new Map<Proxy, Round[]>(able.map((proxy) => [proxy, []]))
-  for (let round = 1; round <= options.rounds; round++) {
+  const summaries = await inRounds(options.rounds, async () => {
+    const rows: Row[] = []
     for (const proxy of able) {
-      progress(`${of.name}, round ${round} of ${options.rounds}: ${proxy.contender.name}`)
-      rounds.get(proxy)!.push(await measure(proxy, load, of, options.seconds * 1_000))
+      progress(`${of.name}: ${proxy.contender.name}`)
+      rows.push(await measure(proxy, load, of, options.seconds * 1_000))
     }
-  }
+    const times = ({ cpuUs }: Row, other: string): number =>
+      cpuUs / (rows.find(({ proxy }) => proxy === other)?.cpuUs ?? Number.NaN)
+    return rows.map((row) =>
+      options.beside === undefined
+        ? { ...row, timesHaproxy: times(row, 'haproxy') }
+        : { ...row, timesBeside: times(row, BESIDE) },
+    )
+  })
   const rows: Row[] = []
-  for (const proxy of able) {
+  for (const [i, proxy] of able.entries()) {
     progress(`${of.name}, counting system calls: ${proxy.contender.name}`)
-    const calls = await callsOf(proxy, load, of)
-    rows.push(rowOf(of, proxy, { rounds: rounds.get(proxy)!, calls }, load))
+    rows.push({ ...summaries[i]!, calls: await callsOf(proxy, load, of) })
   }
-  const [ours, beside] = able.map((proxy) => rounds.get(proxy)!.map(({ cpuUs }) => cpuUs))
-  if (options.beside !== undefined && ours && beside) {
-    rows[0]!.timesBeside = pairedRatio(ours, beside)
-  }
-  const haproxy = rows.find(({ proxy }) => proxy === 'haproxy')
-  if (haproxy) for (const row of rows) row.timesHaproxy = row.cpuUs / haproxy.cpuUs
   return rows
 }
 
-async function main(asked: Options): Promise<number> {
-  const options = asked.quick ? { ...asked, rounds: 2, seconds: 1 } : asked
-  const cases = CASES.filter(({ name }) => options.case?.includes(name) ?? true)
+async function run(options: Options): Promise<Outcome> {
+  const cases = CASES.filter(({ name }) => options.case.includes(name))
   const { beside, proxy } = options
   const contenders = beside === undefined ? findContenders(proxy) : besides(beside)
   if (!canPin) progress('processes are not bound to cores: that needs two cores and taskset')
@@ -205,30 +176,36 @@ async function main(asked: Options): Promise<number> {
     }
     const rows: Row[] = []
     for (const of of cases) rows.push(...(await runCase(of, proxies, load, options)))
-    console.log(`\n${machineLine()}; proxies on one, load and origin on the other\n`)
     const left = beside === undefined ? 'timesBeside' : 'timesHaproxy'
     const columns = COLUMNS.filter(({ key }) => key !== left)
-    console.log(formatTable(rows, columns))
-    console.log(`\n${verdicts(rows)}`)
-    if (options.json) writeJson(options.json, rows)
-    return rows.some(({ proxy, errors }) => proxy === 'aries' && errors > 0) ? 1 : 0
+    const hasRing = NAMES.ring !== undefined
+    return {
+      rows,
+      setup: { sockets: hasRing ? 'io_uring' : 'node' },
+      paragraphs: [
+        'proxies on one core, load and origin on the other',
+        formatTable(rows, columns),
+        verdicts(rows),
+      ],
+      faults: rows
+        .filter(({ proxy, errors }) => proxy === 'aries' && errors > 0)
+        .map((row) => `${row.case}: ${row.errors} requests failed`),
+    }
   } finally {
     await Promise.all([load.stop(), ...children.map(stopProcess)])
     rmSync(folder, { recursive: true, force: true })
   }
 }
 
-await new Command('bench-front')
-  .description('Compare the cost of forwarding with HAProxy, nginx and Node proxies.')
-  .option('--case <names...>', `only these: ${CASES.map(({ name }) => name).join(', ')}`)
-  .option('--proxy <names...>', 'only these')
-  .option('--beside <folder>', 'compare only with the Aries of another checkout', checkoutFolder)
-  .option('--rounds <n>', 'rounds per proxy', wholeNumber, 4)
-  .option('--seconds <n>', 'length of each measurement', wholeNumber, 3)
-  .option('--own-load', 'do not use wrk, even if it is installed')
-  .option('--quick', '2 rounds of 1 s')
-  .option('--json <file>', 'also write the figures to this file', writableFile)
-  .action(async (options: Options) => {
-    process.exitCode = await main(options)
-  })
-  .parseAsync()
+await runBenchmark<Options>({
+  options: [
+    namesOption('--case', CASES),
+    new Option('--proxy <names...>', 'only these'),
+    besideOption('compare only with the Aries of another checkout'),
+    secondsOption(3),
+    new Option('--own-load', 'do not use wrk, even if it is installed'),
+  ],
+  rounds: 4,
+  quick: { rounds: 2, seconds: 1 },
+  run,
+})

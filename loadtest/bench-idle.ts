@@ -7,16 +7,24 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
-import { Command, Option } from 'commander'
-import { writableFile } from '../src/cli/terminal/report-file.ts'
 import { TestCluster } from '../test/helpers/cluster.ts'
 import { Client, OpenLoop, quantile } from '../test/helpers/load.ts'
 import { startPostgres } from '../test/helpers/postgres.ts'
 import { until } from '../test/helpers/until.ts'
+import { type Outcome, type RunOptions, runBenchmark } from './benchmark.ts'
 import { measureRooms, ROOM_COLUMNS } from './idle-rooms.ts'
-import { wholeNumber } from './options.ts'
-import { pidsByRole, type Role, type Usage, usageOf } from './processes.ts'
-import { type Column, formatTable, machineLine, progress, writeJson } from './report.ts'
+import { countOption, secondsOption, storeOption } from './options.ts'
+import {
+  type Cpu,
+  type CpuSeconds,
+  cpuBetween,
+  cpuOf,
+  memoryOf,
+  pidsByRole,
+  type Role,
+} from './processes.ts'
+import { type Column, formatTable, progress } from './report.ts'
+import { repeat, summariesOf } from './rounds.ts'
 
 /**
  * Together with its name and the map's own bytes, a section of this length makes 200 bytes of
@@ -29,12 +37,8 @@ const SLEEP_AFTER_MS = 5_000
 /** Workers that are kept awake for comparison. */
 const AWAKE = 100
 const PER_SECOND = 100
-const QUICK_WORKERS = 5_000
-const QUICK_SOCKETS = 2_000
 
-interface Options {
-  readonly json?: string
-  readonly quick?: boolean
+interface Options extends RunOptions {
   readonly workers: number
   readonly sockets: number
   readonly store: 'sqlite' | 'postgres'
@@ -52,6 +56,8 @@ interface ProcessRow {
   /** Use of a core while idle, in percent. */
   readonly emptyCpu: number
   readonly asleepCpu: number
+  readonly asleepUser: number
+  readonly asleepKernel: number
 }
 
 interface LatencyRow {
@@ -69,23 +75,25 @@ const PROCESS_COLUMNS: readonly Column<ProcessRow>[] = [
   { key: 'emptyMb', title: 'empty MB' },
   { key: 'awakeMb', title: 'awake MB' },
   { key: 'asleepMb', title: 'asleep MB' },
-  { key: 'awakeBytes', title: 'B/worker awake' },
-  { key: 'asleepBytes', title: 'B/worker asleep' },
+  { key: 'awakeBytes', title: 'B/worker awake', spread: true },
+  { key: 'asleepBytes', title: 'B/worker asleep', spread: true },
   { key: 'emptyCpu', title: 'CPU % empty', digits: 2 },
-  { key: 'asleepCpu', title: 'CPU % asleep', digits: 2 },
+  { key: 'asleepCpu', title: 'CPU % asleep', digits: 2, spread: true },
+  { key: 'asleepUser', title: 'user', digits: 2 },
+  { key: 'asleepKernel', title: 'kernel', digits: 2 },
 ]
 
 const LATENCY_COLUMNS: readonly Column<LatencyRow>[] = [
   { key: 'requests', title: 'requests' },
   { key: 'count', title: 'count' },
-  { key: 'perSecond', title: 'per second' },
-  { key: 'p50Ms', title: 'p50 ms', digits: 2 },
-  { key: 'p99Ms', title: 'p99 ms', digits: 2 },
+  { key: 'perSecond', title: 'per second', spread: true },
+  { key: 'p50Ms', title: 'p50 ms', digits: 2, spread: true },
+  { key: 'p99Ms', title: 'p99 ms', digits: 2, spread: true },
   { key: 'maxMs', title: 'max ms', digits: 2 },
   { key: 'bad', title: 'bad' },
 ]
 
-type Snapshot = ReadonlyMap<Role, Usage>
+type Snapshot = ReadonlyMap<ProcessRow['processes'], CpuSeconds & { readonly memory: number }>
 
 /** Latencies and failures of the requests of one kind. */
 class Answers {
@@ -174,16 +182,18 @@ function shuffled(count: number): number[] {
 
 async function snapshot(cluster: TestCluster): Promise<Snapshot> {
   const pids = pidsByRole(await cluster.get('/api/status'))
-  return new Map(Array.from(pids, ([role, list]) => [role, usageOf(list)]))
+  const groups = [...pids, ['all', [...pids.values()].flat()] as const]
+  return new Map(groups.map(([name, list]) => [name, { memory: memoryOf(list), ...cpuOf(list) }]))
 }
 
 /** CPU of each role over `seconds` without requests, in percent of a core. */
-async function quiet(cluster: TestCluster, seconds: number): Promise<Map<Role, number>> {
+async function quiet(cluster: TestCluster, seconds: number): Promise<Map<string, Cpu>> {
   const before = await snapshot(cluster)
   await sleep(seconds * 1_000)
   const after = await snapshot(cluster)
+  const percentUs = (seconds * 1e6) / 100
   return new Map(
-    Array.from(after, ([role, { cpu }]) => [role, ((cpu - before.get(role)!.cpu) / seconds) * 100]),
+    Array.from(after, ([role, cpu]) => [role, cpuBetween(before.get(role)!, cpu, percentUs)]),
   )
 }
 
@@ -224,16 +234,16 @@ async function measure(cluster: TestCluster, options: Options) {
         asleepCpu: asleepCpu.get(role)!,
       }),
     )
-    return { processes: [...rows, total(rows)], latencies: [first, ...waked] }
+    return { processes: rows, latencies: [first, ...waked] }
   } finally {
     await client.close()
   }
 }
 
 function processRow(
-  processes: Role,
+  processes: ProcessRow['processes'],
   workers: number,
-  usage: { empty: number; awake: number; asleep: number; emptyCpu: number; asleepCpu: number },
+  usage: { empty: number; awake: number; asleep: number; emptyCpu: Cpu; asleepCpu: Cpu },
 ): ProcessRow {
   const { empty, awake, asleep, emptyCpu, asleepCpu } = usage
   return {
@@ -243,35 +253,14 @@ function processRow(
     asleepMb: asleep / 1e6,
     awakeBytes: (awake - empty) / workers,
     asleepBytes: (asleep - empty) / workers,
-    emptyCpu,
-    asleepCpu,
+    emptyCpu: emptyCpu.cpuUs,
+    asleepCpu: asleepCpu.cpuUs,
+    asleepUser: asleepCpu.userUs,
+    asleepKernel: asleepCpu.kernelUs,
   }
 }
 
-function total(rows: readonly ProcessRow[]): ProcessRow {
-  const sum = (key: Exclude<keyof ProcessRow, 'processes'>): number =>
-    rows.reduce((all, row) => all + row[key], 0)
-  return {
-    processes: 'all',
-    emptyMb: sum('emptyMb'),
-    awakeMb: sum('awakeMb'),
-    asleepMb: sum('asleepMb'),
-    awakeBytes: sum('awakeBytes'),
-    asleepBytes: sum('asleepBytes'),
-    emptyCpu: sum('emptyCpu'),
-    asleepCpu: sum('asleepCpu'),
-  }
-}
-
-async function main(asked: Options): Promise<number> {
-  const options = asked.quick
-    ? {
-        ...asked,
-        workers: Math.min(QUICK_WORKERS, asked.workers),
-        sockets: QUICK_SOCKETS,
-        seconds: 5,
-      }
-    : asked
+async function measureRound(options: Options) {
   const postgres = options.store === 'postgres' ? await startPostgres() : undefined
   const cluster = await TestCluster.start({
     spareHosts: true,
@@ -286,36 +275,41 @@ async function main(asked: Options): Promise<number> {
     },
   })
   try {
-    const { processes, latencies } = await measure(cluster, options)
+    const workers = await measure(cluster, options)
     const rooms = await measureRooms(cluster, options.sockets, () => sleepers(cluster))
-    console.log(`\n${machineLine()}; shared by load and cluster`)
-    console.log(
-      `${options.workers} workers of 200 bytes of state on three nodes, ${options.store}; asleep after ${SLEEP_AFTER_MS} ms\n`,
-    )
-    console.log(`${formatTable(processes, PROCESS_COLUMNS)}\n`)
-    console.log(`${formatTable(latencies, LATENCY_COLUMNS)}\n`)
-    console.log(formatTable([rooms], ROOM_COLUMNS))
-    if (options.json) writeJson(options.json, [...processes, ...latencies, rooms])
-    return [...latencies, rooms].some(({ bad }) => bad > 0) ? 1 : 0
+    return { ...workers, rooms }
   } finally {
     await cluster.stop()
     await postgres?.stop()
   }
 }
 
-await new Command('bench-idle')
-  .description('Measure many idle workers: memory, CPU, and the latency of waking one.')
-  .option('--workers <n>', 'how many', wholeNumber, 50_000)
-  .option('--sockets <n>', 'silent WebSockets, ten in a room', wholeNumber, 8_000)
-  .option('--seconds <n>', 'length of each measurement', wholeNumber, 30)
-  .addOption(
-    new Option('--store <store>', 'store for the state')
-      .choices(['sqlite', 'postgres'])
-      .default('sqlite'),
-  )
-  .option('--quick', `${QUICK_WORKERS} workers, 5 s`)
-  .option('--json <file>', 'also write the figures to this file', writableFile)
-  .action(async (options: Options) => {
-    process.exitCode = await main(options)
-  })
-  .parseAsync()
+async function run(options: Options): Promise<Outcome> {
+  const rounds = await repeat(options.rounds, () => measureRound(options))
+  const processes = summariesOf(rounds.flatMap((round) => round.processes))
+  const latencies = summariesOf(rounds.flatMap((round) => round.latencies))
+  const rooms = summariesOf(rounds.map((round) => round.rooms))
+  const bad = [...latencies, ...rooms].reduce((sum, row) => sum + row.bad, 0)
+  return {
+    rows: [...processes, ...latencies, ...rooms],
+    paragraphs: [
+      `${options.workers} workers of 200 bytes of state on three nodes, ${options.store}; asleep after ${SLEEP_AFTER_MS} ms`,
+      formatTable(processes, PROCESS_COLUMNS),
+      formatTable(latencies, LATENCY_COLUMNS),
+      formatTable(rooms, ROOM_COLUMNS),
+    ],
+    faults: bad > 0 ? [`${bad} requests or WebSockets failed, or found a wrong state`] : [],
+  }
+}
+
+await runBenchmark<Options>({
+  options: [
+    countOption('--workers <n>', 'how many', 50_000),
+    countOption('--sockets <n>', 'silent WebSockets, ten in a room', 8_000),
+    secondsOption(30),
+    storeOption(),
+  ],
+  rounds: 2,
+  quick: { rounds: 1, workers: 5_000, sockets: 2_000, seconds: 5 },
+  run,
+})

@@ -13,20 +13,22 @@
 import { monitorEventLoopDelay } from 'node:perf_hooks'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
-import { Command, Option } from 'commander'
+import { Option } from 'commander'
 import { request } from 'undici'
-import { writableFile } from '../src/cli/terminal/report-file.ts'
 import type { MoveReport } from '../src/wire/rpc.ts'
 import { TestCluster } from '../test/helpers/cluster.ts'
 import { Client, quantile } from '../test/helpers/load.ts'
 import { until } from '../test/helpers/until.ts'
-import { checkoutFolder } from './beside.ts'
+import { type Outcome, type RunOptions, runBenchmark } from './benchmark.ts'
+import { besideOption } from './beside.ts'
 import { failoverMs } from './moves/failover.ts'
 import { type Killed, measureKilled } from './moves/killed.ts'
 import { Load } from './moves/load.ts'
 import { nowMs, type Span } from './moves/plan.ts'
-import { wholeNumber } from './options.ts'
-import { type Column, formatTable, machineLine, progress, writeJson } from './report.ts'
+import { countOption, listOption, wholeNumber } from './options.ts'
+import { type Cpu, membersOf, meterCpu } from './processes.ts'
+import { type Column, cpuColumns, formatTable, progress } from './report.ts'
+import { repeat, summariesOf } from './rounds.ts'
 
 interface Size {
   readonly state: string
@@ -73,16 +75,15 @@ const WAKE_MS = 1
 /** Requests of each load before the first move. */
 const WARM_REQUESTS = 3_000
 
-interface Options {
-  readonly json?: string
-  readonly quick?: boolean
+interface Options extends RunOptions {
   readonly moves: number
-  readonly sizes?: string
+  readonly sizes?: readonly string[]
   readonly kills?: number
   readonly beside?: string
 }
 
-interface Row {
+/** The CPU time is that of the cluster for a request, with the moves. */
+export interface Row extends Cpu {
   readonly state: string
   readonly moves: number
   readonly stallP50Ms: number
@@ -132,16 +133,16 @@ interface Failover {
 
 const FAILOVER_COLUMNS: readonly Column<Failover>[] = [
   { key: 'state', title: 'state' },
-  { key: 'standbyMs', title: 'with a standby, ms' },
-  { key: 'storeMs', title: 'from the store, ms' },
+  { key: 'standbyMs', title: 'with a standby, ms', spread: true },
+  { key: 'storeMs', title: 'from the store, ms', spread: true },
 ]
 
 const KILLED_COLUMNS: readonly Column<Killed>[] = [
   { key: 'killed', title: 'killed' },
   { key: 'kills', title: 'times' },
   { key: 'workers', title: 'workers' },
-  { key: 'p50Ms', title: 'served again p50' },
-  { key: 'p99Ms', title: 'p99' },
+  { key: 'p50Ms', title: 'served again p50', spread: true },
+  { key: 'p99Ms', title: 'p99', spread: true },
   { key: 'askedP99Ms', title: 'asked' },
   { key: 'maxMs', title: 'max' },
   { key: 'bad', title: 'bad' },
@@ -153,25 +154,26 @@ const KILLS = { normal: 10, quick: 2 } as const
 const COLUMNS: readonly Column<Row>[] = [
   { key: 'state', title: 'state' },
   { key: 'moves', title: 'moves' },
-  { key: 'stallP50Ms', title: 'stall p50', digits: 2 },
+  { key: 'stallP50Ms', title: 'stall p50', digits: 2, spread: true },
   { key: 'stallP99Ms', title: 'p99', digits: 2 },
   { key: 'stallMaxMs', title: 'max', digits: 2 },
   { key: 'storeP50Ms', title: 'store p50', digits: 2 },
   { key: 'storeP99Ms', title: 'p99', digits: 2 },
   { key: 'restP50Ms', title: 'rest p50', digits: 2 },
-  { key: 'restP99Ms', title: 'p99', digits: 2 },
+  { key: 'restP99Ms', title: 'p99', digits: 2, spread: true },
   { key: 'askedP99Ms', title: 'asked' },
   { key: 'restMaxMs', title: 'max', digits: 2 },
-  { key: 'totalP50Ms', title: 'total p50', digits: 0 },
+  { key: 'totalP50Ms', title: 'total p50', digits: 0, spread: true },
   { key: 'bytes', title: 'bytes' },
   { key: 'beforeP50Ms', title: 'neighbours p50', digits: 2 },
   { key: 'beforeP99Ms', title: 'p99', digits: 2 },
   { key: 'duringP50Ms', title: 'in a move p50', digits: 2 },
   { key: 'duringP99Ms', title: 'p99', digits: 2 },
-  { key: 'addedPercent', title: '+%' },
+  { key: 'addedPercent', title: '+%', spread: true },
   { key: 'wakeP50Ms', title: 'woken late p50', digits: 2 },
   { key: 'wakeP99Ms', title: 'p99', digits: 2 },
   { key: 'requests', title: 'requests' },
+  ...cpuColumns('request'),
   { key: 'bad', title: 'bad' },
 ]
 
@@ -292,8 +294,7 @@ async function failOver(size: Size, standby: 0 | 1): Promise<number> {
   }
 }
 
-async function measure(size: Size, options: Options): Promise<Row> {
-  const moves = options.quick ? Math.min(10, options.moves) : options.moves
+async function measure(size: Size, moves: number): Promise<Row> {
   const cluster = await start(size)
   const client = new Client(cluster.url)
   const loads: Load[] = []
@@ -306,9 +307,12 @@ async function measure(size: Size, options: Options): Promise<Row> {
     await until('the load runs', () => Math.min(hot.sent, others.sent) > WARM_REQUESTS)
     progress(`${size.state}: at least ${moves} moves`)
     const wakes = monitorEventLoopDelay({ resolution: WAKE_MS })
+    const beganMs = nowMs()
+    const cpuFor = meterCpu(membersOf(cluster))
     wakes.enable()
     const { done, moving, quiet } = await moveAround(cluster, moves)
     wakes.disable()
+    const cpu = cpuFor(((PER_SECOND + NEIGHBOURS_PER_SECOND) * (nowMs() - beganMs)) / 1_000)
     const [ofHot, ofOthers] = await Promise.all([hot.stop(), others.stop()])
     const bad = [...ofHot.bad, ...ofOthers.bad]
     for (const line of bad.slice(0, 10)) progress(`  ${line}`)
@@ -320,6 +324,7 @@ async function measure(size: Size, options: Options): Promise<Row> {
       wakeP50Ms: lateness(wakes, 50),
       wakeP99Ms: lateness(wakes, 99),
       requests: ofHot.sent + ofOthers.sent,
+      ...cpu,
       bad: bad.length + wrongWrites(ofHot.written, filled),
     }
   } finally {
@@ -404,15 +409,15 @@ function neighbourFigures(before: readonly number[], during: readonly number[]) 
   }
 }
 
-async function main(options: Options): Promise<number> {
+async function measureRound(options: Options) {
   const { kills, quick, beside } = options
-  const wanted = kills === undefined ? options.sizes?.split(',') : []
+  const wanted = kills === undefined ? options.sizes : []
   const rows: Row[] = []
   const failovers: Failover[] = []
   for (const size of SIZES) {
     const { state } = size
     if (wanted && !wanted.includes(state)) continue
-    rows.push(await measure(size, options))
+    rows.push(await measure(size, options.moves))
     if (!size.isDatabase) continue
     progress(`${state}: failovers`)
     const standbyMs = await failOver(size, 1)
@@ -420,40 +425,51 @@ async function main(options: Options): Promise<number> {
   }
   const times = kills ?? (quick ? KILLS.quick : KILLS.normal)
   const killed = options.sizes === undefined ? await measureKilled(times, beside) : []
-  console.log(`\n${machineLine()}; shared by load and cluster`)
-  if (rows.length > 0) {
-    console.log(
-      `${PER_SECOND} requests/s on the worker, one in ${WRITE_EVERY.section} writes a section, or one in ${WRITE_EVERY.row} a row (SQL); ${NEIGHBOURS} neighbours get ${NEIGHBOURS_PER_SECOND}/s; times in ms\n`,
-    )
-    console.log(formatTable(rows, COLUMNS))
-  }
-  if (failovers.length > 0) {
-    console.log('\na node is killed; time until another one serves its worker\n')
-    console.log(formatTable(failovers, FAILOVER_COLUMNS))
-  }
-  if (killed.length > 0) {
-    console.log('\na process is killed; time until its workers are served again, in ms\n')
-    console.log(formatTable(killed, KILLED_COLUMNS))
-  }
-  if (options.json) writeJson(options.json, [...rows, ...failovers, ...killed])
-  return [...rows, ...killed].some(({ bad }) => bad > 0) ? 1 : 0
+  return { rows, failovers, killed }
 }
 
-await new Command('bench-moves')
-  .description(
-    'Measure live moves, with the latency of neighbours, and workers whose process is killed.',
-  )
-  .option('--moves <n>', 'moves for each size of state', wholeNumber, 100)
-  .option('--sizes <list>', `only moves of some of: ${SIZES.map(({ state }) => state).join(',')}`)
-  .addOption(
+async function run(options: Options): Promise<Outcome> {
+  const rounds = await repeat(options.rounds, () => measureRound(options))
+  const rows = summariesOf(rounds.flatMap((round) => round.rows))
+  const failovers = summariesOf(rounds.flatMap((round) => round.failovers))
+  const killed = summariesOf(rounds.flatMap((round) => round.killed))
+  const titled = (title: string, table: string): string => table && `${title}\n\n${table}`
+  const bad = [...rows, ...killed].reduce((sum, row) => sum + row.bad, 0)
+  return {
+    rows: [...rows, ...failovers, ...killed],
+    paragraphs: [
+      titled(
+        `${PER_SECOND} requests/s on the worker, one in ${WRITE_EVERY.section} writes a section, or one in ${WRITE_EVERY.row} a row (SQL); ${NEIGHBOURS} neighbours get ${NEIGHBOURS_PER_SECOND}/s; times in ms`,
+        formatTable(rows, COLUMNS),
+      ),
+      titled(
+        'a node is killed; time until another one serves its worker',
+        formatTable(failovers, FAILOVER_COLUMNS),
+      ),
+      titled(
+        'a process is killed; time until its workers are served again, in ms',
+        formatTable(killed, KILLED_COLUMNS),
+      ),
+    ],
+    faults: bad > 0 ? [`${bad} requests failed, or writes were lost or doubled`] : [],
+  }
+}
+
+await runBenchmark<Options>({
+  options: [
+    countOption('--moves <n>', 'moves for each size of state', 100),
+    listOption(
+      '--sizes',
+      'only moves of these',
+      SIZES.map(({ state }) => state),
+    ),
     new Option('--kills <n>', 'only kill host processes and nodes, each so often')
       .argParser(wholeNumber)
       .conflicts('sizes'),
-  )
-  .option('--beside <folder>', 'also kill those of another checkout', checkoutFolder)
-  .option('--quick', 'ten moves for each size, and fewer kills')
-  .option('--json <file>', 'also write the figures to this file', writableFile)
-  .action(async (options: Options) => {
-    process.exitCode = await main(options)
-  })
-  .parseAsync()
+    besideOption('also kill those of another checkout'),
+  ],
+  rounds: 2,
+  quick: { rounds: 1, moves: 10 },
+  help: `Without --kills, each kind of process is killed ${KILLS.normal} times, or ${KILLS.quick} with --quick.`,
+  run,
+})

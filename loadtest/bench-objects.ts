@@ -6,15 +6,15 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
-import { Command } from 'commander'
-import { writableFile } from '../src/cli/terminal/report-file.ts'
 import { ChatClient } from '../test/helpers/chat.ts'
 import { TestCluster } from '../test/helpers/cluster.ts'
 import { until } from '../test/helpers/until.ts'
-import { wholeNumber } from './options.ts'
+import { type Outcome, type RunOptions, runBenchmark } from './benchmark.ts'
+import { measureRound, outcomeOf, type Row } from './keyed-writes.ts'
+import { countOption, namesOption, secondsOption } from './options.ts'
 import { type Contender, installPeers } from './peers.ts'
-import { type Column, formatTable, machineLine, progress, writeJson } from './report.ts'
-import { CONNECTIONS, measure, median, type Round } from './rounds.ts'
+import { progress } from './report.ts'
+import { inRounds } from './rounds.ts'
 
 const PROJECT = fileURLToPath(new URL('./project', import.meta.url))
 const ROOM = '/chat/lobby'
@@ -27,31 +27,12 @@ const CASES = [
   { name: '1,000 objects, sql.exec', path: 'orders', keys: 1_000, asked: 5 },
 ] as const
 
-interface Options {
-  readonly rounds: number
+interface Options extends RunOptions {
+  readonly case: readonly string[]
   readonly seconds: number
   readonly clients: number
   readonly chatSeconds: number
-  readonly json?: string
 }
-
-interface Row {
-  readonly case: string
-  readonly aries: number
-  readonly workerd: number
-  readonly times: number
-  readonly asked: number
-  readonly errors: number
-}
-
-const COLUMNS: readonly Column<Row>[] = [
-  { key: 'case', title: 'durable writes' },
-  { key: 'aries', title: 'Aries, writes/s' },
-  { key: 'workerd', title: 'workerd' },
-  { key: 'times', title: '× workerd', digits: 1 },
-  { key: 'asked', title: 'asked' },
-  { key: 'errors', title: 'errors' },
-]
 
 const aries: Contender = {
   name: 'Aries',
@@ -66,29 +47,20 @@ const aries: Contender = {
 }
 
 async function write(options: Options): Promise<Row[]> {
-  const [workerd] = installPeers(['workerd'])
+  const contenders = [aries, ...installPeers(['workerd'])]
   const rows: Row[] = []
-  for (const { name, path, keys, asked } of CASES) {
-    const measured = async (contender: Contender): Promise<Round> => {
-      const round = await measure(contender, { keys, areNew: false }, path, options.seconds)
-      progress(`${name}: ${contender.name}, ${round.perSecond.toFixed(0)}/s`)
-      return round
-    }
-    const [own, other]: [Round[], Round[]] = [[], []]
-    for (let round = 0; round < options.rounds; round++) {
-      own.push(await measured(aries))
-      if (workerd) other.push(await measured(workerd))
-    }
-    const { perSecond, errors } = median(own)
-    const peer = other.length > 0 ? median(other).perSecond : Number.NaN
-    const times = perSecond / peer
-    rows.push({ case: name, aries: perSecond, workerd: peer, times, asked, errors })
+  for (const { path, asked, ...one } of CASES.filter(({ name }) => options.case.includes(name))) {
+    const [own, ...peers] = await inRounds(options.rounds, () =>
+      measureRound(contenders, { ...one, areNew: false }, path, options.seconds),
+    )
+    rows.push({ ...own!, asked }, ...peers)
   }
   return rows
 }
 
-/** Returns what the clients noticed besides the messages. */
-async function chat({ clients: count, chatSeconds }: Options): Promise<string[]> {
+/** `faults`: what the clients noticed besides the messages. */
+async function chat({ clients: count, chatSeconds }: Options) {
+  progress(`${count} clients chat for ${chatSeconds} s`)
   const cluster = await TestCluster.start({ nodes: 2, config: { cloudflare: PROJECT } })
   try {
     const clients = Array.from({ length: count }, (_, i) => {
@@ -119,35 +91,32 @@ async function chat({ clients: count, chatSeconds }: Options): Promise<string[]>
     const faults = clients.flatMap(({ faults }) => faults)
     const missing = clients.reduce((sum, { onMessage }) => sum + said - onMessage.length, 0)
     if (missing > 0) faults.push(`${missing} deliveries are missing`)
-    console.log(
-      `\n${count} clients in one object, ${moves} moves in ${chatSeconds} s: ${said} messages, ${said * count} deliveries, ${faults.length} faults`,
-    )
     for (const client of clients) client.close()
-    return faults
+    const text = `${count} clients in one object, ${moves} moves in ${chatSeconds} s: ${said} messages, ${said * count} deliveries, ${faults.length} faults`
+    return { text, faults }
   } finally {
     await cluster.stop()
   }
 }
 
-async function main(options: Options): Promise<number> {
-  const rows = await write(options)
-  console.log(`\n${machineLine()}; shared by load and servers`)
-  console.log(`${CONNECTIONS} connections; each write is on disk before its answer\n`)
-  console.log(formatTable(rows, COLUMNS))
-  if (options.json) writeJson(options.json, rows)
-  const faults = await chat(options)
-  for (const fault of new Set(faults)) console.log(`  ${fault}`)
-  return faults.length > 0 || rows.some(({ errors }) => errors > 0) ? 1 : 0
+async function run(options: Options): Promise<Outcome> {
+  const writes = outcomeOf(await write(options))
+  const { text, faults } = await chat(options)
+  return {
+    rows: writes.rows,
+    paragraphs: [...writes.paragraphs, text],
+    faults: [...writes.faults, ...new Set(faults)],
+  }
 }
 
-await new Command('bench-objects')
-  .description('Run a project with Durable Objects in Aries and in workerd.')
-  .option('--rounds <n>', 'rounds per server', wholeNumber, 3)
-  .option('--seconds <n>', 'length of each measurement', wholeNumber, 5)
-  .option('--clients <n>', 'in the chat', wholeNumber, 100)
-  .option('--chat-seconds <n>', 'length of the chat', wholeNumber, 60)
-  .option('--json <file>', 'also write the figures to this file', writableFile)
-  .action(async (options: Options) => {
-    process.exitCode = await main(options)
-  })
-  .parseAsync()
+await runBenchmark<Options>({
+  options: [
+    namesOption('--case', CASES),
+    secondsOption(5),
+    countOption('--clients <n>', 'in the chat', 100),
+    countOption('--chat-seconds <n>', 'length of the chat', 60),
+  ],
+  rounds: 3,
+  quick: { rounds: 1, seconds: 2, chatSeconds: 5 },
+  run,
+})

@@ -3,11 +3,7 @@
  * writes, a killed process, and objects that move while they are used. All store on the local disk. They run in
  * turn, in a network namespace that has only loopback, so none of them can reach other machines. Linux only.
  */
-import { execFileSync } from 'node:child_process'
-import { Command } from 'commander'
-import { writableFile } from '../src/cli/terminal/report-file.ts'
-import { quantile } from '../test/helpers/load.ts'
-import { canMakeMachines, inOwnNetwork } from '../test/helpers/machines.ts'
+import { type Outcome, type RunOptions, runBenchmark } from './benchmark.ts'
 import { aries } from './objects/aries.ts'
 import {
   CONNECTIONS,
@@ -20,10 +16,12 @@ import {
 import { rivet } from './objects/rivet.ts'
 import type { System } from './objects/system.ts'
 import { workerd } from './objects/workerd.ts'
-import { wholeNumber } from './options.ts'
-import { installModules, isInstalled } from './peer-modules.ts'
+import { namesOption, secondsOption } from './options.ts'
+import { enterOwnNetwork } from './own-network.ts'
+import { isInstalled } from './peer-modules.ts'
 import { WORKERD_VERSION } from './peers.ts'
-import { type Column, formatTable, machineLine, progress, writeJson } from './report.ts'
+import { formatTable, progress } from './report.ts'
+import { inRounds } from './rounds.ts'
 
 const SYSTEMS = { aries, rivet, workerd } as const
 type Name = keyof typeof SYSTEMS
@@ -39,20 +37,26 @@ const FIGURES: Readonly<Record<keyof Figures, readonly [figure: string, unit: st
   manyMb: ['memory with 1,000 objects', 'PSS MB'],
   onePerSecond: ['durable writes, 1 object', '1/s'],
   manyPerSecond: ['durable writes, 1,000 objects', '1/s'],
+  userUs: ['… CPU for one in user space', 'µs'],
+  kernelUs: ['… and in the kernel', 'µs'],
   againMs: ['killed: all objects answer again after', 'ms'],
   killedSockets: [`killed: closed WebSockets of ${SOCKETS}`, ''],
   gapMs: ['moved in use: longest gap', 'ms'],
   movedSockets: [`moved in use: closed WebSockets of ${SOCKETS}`, ''],
 }
 
-interface Options {
-  readonly json?: string
-  readonly quick?: boolean
-  readonly rounds: number
+interface Options extends RunOptions {
+  readonly system: readonly Name[]
   readonly seconds: number
 }
 
-type Row = { readonly figure: string; readonly unit: string } & { [name in Name]?: number }
+export type Row = {
+  readonly key: keyof Figures
+  readonly figure: string
+  readonly unit: string
+} & {
+  [name in Name]?: number | undefined
+}
 
 async function measure(system: System, seconds: number): Promise<Figures> {
   const figures: Figures = {}
@@ -71,56 +75,42 @@ async function measure(system: System, seconds: number): Promise<Figures> {
   return figures
 }
 
-async function main({ json, quick, rounds: asked, seconds }: Options): Promise<number> {
-  if (!canMakeMachines()) {
-    for (const { module, version } of PEERS) installModules({ [module]: version })
-    const code = await inOwnNetwork()
-    if (code === undefined) progress('needs Linux, and the right to create a network namespace')
-    return code ?? 1
+async function measureRound(names: readonly Name[], seconds: number): Promise<Row[]> {
+  const rows = Object.entries(FIGURES).map(
+    ([key, [figure, unit]]) => ({ key, figure, unit }) as Row,
+  )
+  for (const name of names) {
+    progress(SYSTEMS[name].name)
+    const figures = await measure(SYSTEMS[name], seconds)
+    for (const row of rows) row[name] = figures[row.key]
   }
-  execFileSync('ip', ['link', 'set', 'lo', 'up'])
-  const peers = PEERS.filter(({ module, version }) => isInstalled(module, version))
-  const names: Name[] = ['aries', ...peers.map(({ name }) => name)]
-  const rounds = quick ? 1 : asked
-  const seen = new Map(names.map((name): [Name, Figures[]] => [name, []]))
-  for (let round = 1; round <= rounds; round++) {
-    for (const name of names) {
-      progress(`round ${round} of ${rounds}: ${SYSTEMS[name].name}`)
-      seen.get(name)!.push(await measure(SYSTEMS[name], quick ? Math.min(2, seconds) : seconds))
-    }
-  }
-  const rows = (Object.keys(FIGURES) as (keyof Figures)[]).map((key): Row => {
-    const [figure, unit] = FIGURES[key]
-    const row: Row = { figure, unit }
-    for (const [name, figures] of seen) {
-      const all = figures.flatMap(({ [key]: value }) => value ?? [])
-      if (all.length > 0) row[name] = quantile(all, 0.5)
-    }
-    return row
-  })
-  const columns: Column<Row>[] = [
-    { key: 'figure', title: 'figure' },
-    { key: 'unit', title: 'unit' },
-    { key: 'aries', title: 'Aries' },
-    ...peers.map(({ name, version }) => ({
-      key: name,
-      title: `${SYSTEMS[name].name} ${version}`,
-    })),
-  ]
-  console.log(`\n${machineLine()}; shared by load and servers`)
-  console.log(`medians of ${rounds} round(s); writes over ${CONNECTIONS} connections\n`)
-  console.log(formatTable(rows, columns))
-  if (json) writeJson(json, rows)
-  return 0
+  return rows
 }
 
-await new Command('bench-peers')
-  .description('Compare Aries with Rivet and workerd: start, memory, writes, a crash and moves.')
-  .option('--rounds <n>', 'rounds per system', wholeNumber, 3)
-  .option('--seconds <n>', 'length of each measurement of writes', wholeNumber, 4)
-  .option('--quick', 'one round, with two seconds of writes')
-  .option('--json <file>', 'also write the figures to this file', writableFile)
-  .action(async (options: Options) => {
-    process.exitCode = await main(options)
-  })
-  .parseAsync()
+async function run({ system, rounds, seconds }: Options): Promise<Outcome> {
+  const wanted = PEERS.filter(({ name }) => system.includes(name))
+  await enterOwnNetwork(Object.fromEntries(wanted.map(({ module, version }) => [module, version])))
+  const peers = wanted.filter(({ module, version }) => isInstalled(module, version))
+  const setup = Object.fromEntries(peers.map(({ name, version }) => [name, version]))
+  const names = system.filter((name) => name === 'aries' || name in setup)
+  const rows = await inRounds(rounds, () => measureRound(names, seconds))
+  const table = formatTable(rows, [
+    { key: 'figure', title: 'figure' },
+    { key: 'unit', title: 'unit' },
+    ...names.map((key) => {
+      return {
+        key,
+        title: `${SYSTEMS[key].name} ${setup[key] ?? ''}`.trim(),
+        spread: true as const,
+      }
+    }),
+  ])
+  return { rows, setup, paragraphs: [`writes over ${CONNECTIONS} connections`, table], faults: [] }
+}
+
+await runBenchmark<Options>({
+  options: [namesOption('--system', [{ name: 'aries' }, ...PEERS]), secondsOption(4)],
+  rounds: 3,
+  quick: { rounds: 1, seconds: 2 },
+  run,
+})

@@ -5,19 +5,18 @@
  * a request failed or was reset, or a WebSocket did not survive the reloads.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Command, Option } from 'commander'
-import { writableFile } from '../src/cli/terminal/report-file.ts'
 import { TestCluster } from '../test/helpers/cluster.ts'
-import { wholeNumber } from './options.ts'
+import { type Outcome, type RunOptions, runBenchmark } from './benchmark.ts'
+import { countOption } from './options.ts'
+import { type Cpu, meterCpu } from './processes.ts'
 import { reload, replace } from './reload/change.ts'
 import { Load } from './reload/load.ts'
 import type { Tally } from './reload/raw-client.ts'
 import { StandingSockets, startEcho } from './reload/sockets.ts'
-import { type Column, formatTable, machineLine, progress, writeJson } from './report.ts'
+import { type Column, cpuColumns, formatTable, progress } from './report.ts'
+import { inRounds } from './rounds.ts'
 
-interface Options {
-  readonly json?: string
-  readonly quick?: boolean
+interface Options extends RunOptions {
   readonly reloads: number
   readonly replacements: number
   readonly requests: number
@@ -25,11 +24,11 @@ interface Options {
   readonly sockets: number
 }
 
-const QUICK = { reloads: 10, replacements: 3, requests: 1_000, connections: 100, sockets: 20 }
 /** Pause between two changes, so that requests also run without one. */
 const PAUSE_MS = 100
 
-interface Row extends Omit<Tally, 'examples'> {
+/** The CPU time is that of the front's processes under load, and stands in the first row of a phase. */
+interface Row extends Omit<Tally, 'examples'>, Partial<Cpu> {
   readonly phase: string
   readonly over: string
 }
@@ -37,45 +36,27 @@ interface Row extends Omit<Tally, 'examples'> {
 const COLUMNS: readonly Column<Row>[] = [
   { key: 'phase', title: 'change' },
   { key: 'over', title: 'connections' },
-  { key: 'ok', title: 'answered' },
+  { key: 'ok', title: 'answered', spread: true },
   { key: 'refused', title: 'refused' },
   { key: 'reset', title: 'reset' },
   { key: 'failed', title: 'failed' },
+  ...cpuColumns('change'),
 ]
 
-const options = new Command('bench:reload')
-  .description('Change a front under load and check that nothing is lost.')
-  .addOption(
-    new Option('--reloads <n>', 'reloads of the configuration').argParser(wholeNumber).default(100),
-  )
-  .addOption(
-    new Option('--replacements <n>', 'replacements of the process')
-      .argParser(wholeNumber)
-      .default(20),
-  )
-  .addOption(
-    new Option('--requests <n>', 'requests per second over kept connections')
-      .argParser(wholeNumber)
-      .default(5_000),
-  )
-  .addOption(
-    new Option('--connections <n>', 'new connections per second')
-      .argParser(wholeNumber)
-      .default(200),
-  )
-  .addOption(
-    new Option('--sockets <n>', 'WebSockets, half to a worker and half to a server')
-      .argParser(wholeNumber)
-      .default(200),
-  )
-  .option('--quick', 'a small run: fewer changes, less load')
-  .option('--json <file>', 'also write the figures to this file', writableFile)
-  .parse()
-  .opts<Options>()
+interface Findings {
+  readonly lines: string[]
+  readonly faults: string[]
+}
 
-process.exitCode = await main(options.quick ? { ...options, ...QUICK } : options)
+async function run(options: Options): Promise<Outcome> {
+  const found: Findings = { lines: [], faults: [] }
+  const rows = await inRounds(options.rounds, () => measureRound(options, found))
+  const about = `${options.requests} requests/s over kept connections, ${options.connections} new connections/s`
+  const paragraphs = [about, formatTable(rows, COLUMNS), found.lines.join('\n')]
+  return { rows, paragraphs, faults: found.faults }
+}
 
-async function main(init: Options): Promise<number> {
+async function measureRound(init: Options, found: Findings): Promise<Row[]> {
   const echo = await startEcho()
   const cluster = await TestCluster.start({
     spareHosts: true,
@@ -85,14 +66,14 @@ async function main(init: Options): Promise<number> {
     routes: [{ path: '/echo', upstreams: [echo.url] }],
   })
   try {
-    return await measure(init, cluster)
+    return await measure(init, cluster, found)
   } finally {
     await cluster.stop()
     await echo.close()
   }
 }
 
-async function measure(init: Options, cluster: TestCluster): Promise<number> {
+async function measure(init: Options, cluster: TestCluster, found: Findings): Promise<Row[]> {
   const port = Number(new URL(cluster.url).port)
   const load = { port, requestsPerSecond: init.requests, connectionsPerSecond: init.connections }
   const paths = ['/legacy/a', '/legacy/b', '/legacy/c', '/hello']
@@ -101,8 +82,8 @@ async function measure(init: Options, cluster: TestCluster): Promise<number> {
     (_, i) => cluster.url.replace('http', 'ws') + (i % 2 === 0 ? '/echo' : '/room/bench'),
   )
   const rows: Row[] = []
-  const examples: string[] = []
-  const run = async (phase: string, count: number, change: (n: number) => Promise<unknown>) => {
+  const repeat = async (phase: string, count: number, change: (n: number) => Promise<unknown>) => {
+    const cpuFor = meterCpu([cluster.pid('f1')])
     const began = new Load({ ...load, paths })
     for (let n = 1; n <= count; n++) {
       progress(`${phase} ${n} of ${count}`)
@@ -110,34 +91,46 @@ async function measure(init: Options, cluster: TestCluster): Promise<number> {
       await sleep(PAUSE_MS)
     }
     await began.stop()
-    for (const [over, tally] of [
-      ['kept', began.kept],
-      ['new', began.fresh],
+    for (const [over, { examples, ...tally }, cpu] of [
+      ['kept', began.kept, cpuFor(count)],
+      ['new', began.fresh, {}],
     ] as const) {
-      rows.push({ phase: `${count} ${phase}`, over, ...tally })
-      examples.push(...tally.examples)
+      rows.push({ phase: `${count} ${phase}`, over, ...tally, ...cpu })
+      const lost = tally.refused + tally.reset + tally.failed
+      if (lost > 0) found.faults.push(`${phase}: ${lost} requests were lost`, ...examples)
     }
   }
 
   const sockets = await StandingSockets.open(urls)
-  await run('reloads', init.reloads, (n) => reload(cluster, n))
+  await repeat('reloads', init.reloads, (n) => reload(cluster, n))
   const stood = await sockets.answering()
-  await run('replacements', init.replacements, () => replace(cluster))
+  await repeat('replacements', init.replacements, () => replace(cluster))
   await sleep(2_500)
   const told = sockets.codes.filter((code) => code === 1012).length
   sockets.close()
-
-  console.log(machineLine())
-  console.log(
-    `${init.requests} requests/s over kept connections, ${init.connections} new connections/s\n`,
+  found.lines.push(
+    `WebSockets: ${stood} of ${urls.length} answered after the reloads; ${told} of those to workers were closed with 1012 after the replacements`,
   )
-  console.log(formatTable(rows, COLUMNS))
-  console.log(`\nWebSockets open and answering after the reloads: ${stood} of ${urls.length}`)
-  console.log(
-    `closed with 1012 (service restart) after the replacements: ${told} of those to workers`,
-  )
-  for (const example of examples) console.log(example)
-  if (init.json) writeJson(init.json, rows)
-  const isLost = rows.some(({ refused, reset, failed }) => refused + reset + failed > 0)
-  return isLost || stood < urls.length ? 1 : 0
+  if (stood < urls.length) found.faults.push(`reloads ended ${urls.length - stood} WebSockets`)
+  return rows
 }
+
+await runBenchmark<Options>({
+  options: [
+    countOption('--reloads <n>', 'reloads of the configuration', 100),
+    countOption('--replacements <n>', 'replacements of the process', 20),
+    countOption('--requests <n>', 'requests per second over kept connections', 5_000),
+    countOption('--connections <n>', 'new connections per second', 200),
+    countOption('--sockets <n>', 'WebSockets, half to a worker and half to a server', 200),
+  ],
+  rounds: 3,
+  quick: {
+    rounds: 2,
+    reloads: 10,
+    replacements: 3,
+    requests: 1_000,
+    connections: 100,
+    sockets: 20,
+  },
+  run,
+})

@@ -11,12 +11,11 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
-import { Command } from 'commander'
-import { writableFile } from '../src/cli/terminal/report-file.ts'
 import { leash } from '../test/helpers/leash.ts'
-import { wholeNumber } from './options.ts'
-import { pssMb, treeOf, usageOf } from './processes.ts'
-import { type Column, formatTable, machineLine, progress, writeJson } from './report.ts'
+import { type Outcome, type RunOptions, runBenchmark } from './benchmark.ts'
+import { cpuOf, meterCpu, pssMb, treeOf } from './processes.ts'
+import { type Column, formatTable, progress } from './report.ts'
+import { inRounds } from './rounds.ts'
 
 const ROOT = fileURLToPath(new URL('../', import.meta.url))
 const MAIN = join(ROOT, 'src/cli/bin.js')
@@ -29,23 +28,22 @@ const FRONT_PORTS = { host: '127.0.0.1', gossip: 7100, admin: 7300 }
 
 const upstream = createServer((_request, response) => response.end('ok'))
 
-interface Options {
-  readonly json?: string
-  readonly quick?: boolean
-  readonly rounds: number
-}
-
 interface Row {
   readonly case: string
   readonly unit: string
   readonly median: number
   readonly asked: string
+  /** The figure is CPU time, or took some: its parts, in the same unit. */
+  readonly user?: number
+  readonly kernel?: number
 }
 
 const COLUMNS: readonly Column<Row>[] = [
   { key: 'case', title: 'case' },
   { key: 'unit', title: 'figure' },
-  { key: 'median', title: 'median', digits: 2 },
+  { key: 'median', title: 'median', digits: 2, spread: true },
+  { key: 'user', title: 'CPU user', digits: 2 },
+  { key: 'kernel', title: 'kernel', digits: 2 },
   { key: 'asked', title: 'asked' },
 ]
 
@@ -121,104 +119,72 @@ function projectConfig(folder: string): string {
   return join(folder, 'project.yaml')
 }
 
-const median = (figures: readonly number[]): number =>
-  figures.toSorted((a, b) => a - b)[Math.floor(figures.length / 2)]!
-
 const DEMO = [
   ['GET', '/hello'],
   ['POST', '/counter/a'],
   ['GET', '/legacy/'],
 ] as const
 
-async function main({ rounds: asked, quick, json }: Options): Promise<void> {
-  const rounds = quick ? 1 : asked
+/** The time and CPU of a start, and the memory when it has settled. */
+async function startRows(name: string, started: Started, seconds: number, mb: number) {
+  const pids = (): number[] => treeOf([started.child.pid!])
+  const { userSeconds: user, kernelSeconds: kernel } = cpuOf(pids())
+  await sleep(SETTLE_MS)
+  return [
+    { case: name, unit: 's', median: started.seconds, user, kernel, asked: `≤ ${seconds}` },
+    { case: name, unit: 'PSS MB', median: pssMb(pids()), asked: `≤ ${mb}` },
+  ]
+}
+
+async function restRow({ child }: Started): Promise<Row> {
+  const cpuFor = meterCpu([child.pid!])
+  await sleep(REST_MS)
+  // A hundredth of the time, in microseconds, gives percent.
+  const { cpuUs: median, userUs: user, kernelUs: kernel } = cpuFor((REST_MS * 1_000) / 100)
+  return { case: 'demo at rest', unit: '% of a core', median, user, kernel, asked: '≤ 2' }
+}
+
+async function statusRow(): Promise<Row> {
+  const beganMs = performance.now()
+  await once(spawn(process.execPath, [MAIN, 'status'], { cwd: ROOT, stdio: 'ignore' }), 'exit')
+  const median = (performance.now() - beganMs) / 1_000
+  return { case: 'aries status', unit: 's', median, asked: '≤ 0.25' }
+}
+
+async function measureRound(folder: string, cache: string): Promise<Row[]> {
+  progress('the demo')
+  const first = await start(folder, ['dev'], DEMO, cache)
+  const rows: Row[] = await startRows('demo, first start', first, 1.5, 300)
+  await stop(first)
+  const again = await start(folder, ['dev'], DEMO, cache)
+  rows.push(...(await startRows('demo, later starts', again, 1.2, 300)))
+  rows.push(await restRow(again), await statusRow())
+  await stop(again)
+  progress('a small project')
+  const project = ['dev', '--config', projectConfig(folder)]
+  const one = await start(folder, project, [['POST', '/counter/a']], cache)
+  rows.push(...(await startRows('small project', one, 0.6, 130)))
+  await stop(one)
+  progress('a front alone')
+  const front = ['front', '--config', frontConfig(folder)]
+  const alone = await start(folder, front, [['GET', '/']], cache)
+  rows.push(...(await startRows('a front alone', alone, 0.5, 100)))
+  await stop(alone)
+  return rows
+}
+
+async function run({ rounds }: RunOptions): Promise<Outcome> {
   await once(upstream.listen(0, '127.0.0.1'), 'listening')
   const folder = mkdtempSync(join(tmpdir(), 'aries-start-'))
-  const seen: Record<string, number[]> = {}
-  const note = (name: string, figure: number): void => {
-    seen[name] ??= []
-    seen[name].push(figure)
-  }
   try {
-    for (let round = 1; round <= rounds; round++) {
-      progress(`round ${round} of ${rounds}: the demo`)
-      const cache = join(folder, `cache-${round}`)
-      for (const name of ['first', 'again']) {
-        const demo = await start(folder, ['dev'], DEMO, cache)
-        note(name, demo.seconds)
-        await sleep(SETTLE_MS)
-        const pids = treeOf(demo.child.pid!)
-        note(`${name} PSS`, pssMb(pids))
-        if (name === 'again') {
-          const before = usageOf(pids).cpu
-          await sleep(REST_MS)
-          note('rest', (100_000 * (usageOf(pids).cpu - before)) / REST_MS)
-          const beganMs = performance.now()
-          const status = spawn(process.execPath, [MAIN, 'status'], { cwd: ROOT, stdio: 'ignore' })
-          await once(status, 'exit')
-          note('status', (performance.now() - beganMs) / 1_000)
-        }
-        await stop(demo)
-      }
-      progress(`round ${round} of ${rounds}: a small project`)
-      const project = ['dev', '--config', projectConfig(folder)]
-      const one = await start(folder, project, [['POST', '/counter/a']], cache)
-      note('one', one.seconds)
-      await sleep(SETTLE_MS)
-      note('one PSS', pssMb(treeOf(one.child.pid!)))
-      await stop(one)
-      progress(`round ${round} of ${rounds}: a front alone`)
-      const alone = await start(
-        folder,
-        ['front', '--config', frontConfig(folder)],
-        [['GET', '/']],
-        cache,
-      )
-      note('front', alone.seconds)
-      await sleep(SETTLE_MS)
-      note('front PSS', pssMb(treeOf(alone.child.pid!)))
-      await stop(alone)
-    }
-    const rows: Row[] = [
-      { case: 'demo, first start', unit: 's', median: median(seen['first']!), asked: '≤ 1.5' },
-      { case: 'demo, later starts', unit: 's', median: median(seen['again']!), asked: '≤ 1.2' },
-      {
-        case: 'demo, after the first start',
-        unit: 'PSS MB',
-        median: median(seen['first PSS']!),
-        asked: '≤ 300',
-      },
-      {
-        case: 'demo, after later starts',
-        unit: 'PSS MB',
-        median: median(seen['again PSS']!),
-        asked: '≤ 300',
-      },
-      { case: 'demo at rest', unit: '% of a core', median: median(seen['rest']!), asked: '≤ 2' },
-      { case: 'small project', unit: 's', median: median(seen['one']!), asked: '≤ 0.6' },
-      {
-        case: 'small project',
-        unit: 'PSS MB',
-        median: median(seen['one PSS']!),
-        asked: '≤ 130',
-      },
-      { case: 'a front alone', unit: 's', median: median(seen['front']!), asked: '≤ 0.5' },
-      { case: 'a front alone', unit: 'PSS MB', median: median(seen['front PSS']!), asked: '≤ 100' },
-      { case: 'aries status', unit: 's', median: median(seen['status']!), asked: '≤ 0.25' },
-    ]
-    console.log(`\n${machineLine()}; ${rounds} rounds\n`)
-    console.log(formatTable(rows, COLUMNS))
-    if (json) writeJson(json, rows)
+    const rows = await inRounds(rounds, (round) =>
+      measureRound(folder, join(folder, `cache-${round}`)),
+    )
+    return { rows, paragraphs: [formatTable(rows, COLUMNS)], faults: [] }
   } finally {
     rmSync(folder, { recursive: true, force: true })
     upstream.close()
   }
 }
 
-await new Command('bench-start')
-  .description('Measure how long a cluster takes to start, and what it uses at rest.')
-  .option('--rounds <n>', 'how often each is measured', wholeNumber, 5)
-  .option('--quick', 'one round')
-  .option('--json <file>', 'write the figures there, too', writableFile)
-  .action(main)
-  .parseAsync()
+await runBenchmark({ rounds: 5, quick: { rounds: 1 }, run })

@@ -1,5 +1,5 @@
 /**
- * `node loadtest/bench-store.ts`: the cost of a commit in each store, alone and with several
+ * `npm run bench:store`: the cost of a commit in each store, alone and with several
  * processes on the same store. Every figure comes from separate processes, like the hosts of a
  * node.
  */
@@ -8,10 +8,13 @@ import { once } from 'node:events'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { Command } from 'commander'
-import { writableFile } from '../src/cli/terminal/report-file.ts'
+import { quantile } from '../test/helpers/load.ts'
 import { startPostgres } from '../test/helpers/postgres.ts'
-import { type Column, formatTable, machineLine, progress, writeJson } from './report.ts'
+import { type Outcome, type RunOptions, runBenchmark } from './benchmark.ts'
+import { namesOption } from './options.ts'
+import { type Cpu, meterCpu } from './processes.ts'
+import { type Column, cpuColumns, formatTable, progress } from './report.ts'
+import { inRounds } from './rounds.ts'
 import type { Drive, Driven } from './store-driver.ts'
 
 interface Scenario extends Drive {
@@ -19,7 +22,12 @@ interface Scenario extends Drive {
   readonly processes: number
 }
 
-interface Row {
+interface Options extends RunOptions {
+  readonly case: readonly string[]
+}
+
+/** The CPU time is that of the processes that commit, and of PostgreSQL. */
+interface Row extends Cpu {
   readonly store: string
   readonly name: string
   readonly processes: number
@@ -45,9 +53,10 @@ const COLUMNS: readonly Column<Row>[] = [
   { key: 'store', title: 'store' },
   { key: 'name', title: 'commits' },
   { key: 'processes', title: 'processes' },
-  { key: 'perSecond', title: 'records/s' },
+  { key: 'perSecond', title: 'records/s', spread: true },
+  ...cpuColumns('record'),
   { key: 'p50Ms', title: 'p50 ms', digits: 2 },
-  { key: 'p99Ms', title: 'p99 ms', digits: 2 },
+  { key: 'p99Ms', title: 'p99 ms', digits: 2, spread: true },
   { key: 'p999Ms', title: 'p99.9 ms', digits: 2 },
   { key: 'maxMs', title: 'max ms', digits: 2 },
 ]
@@ -64,20 +73,22 @@ async function measure(
     Array.from({ length: processes }, (_, i) => startDriver(url, i)),
   )
   try {
+    const cpuFor = meterCpu()
     const driven = await Promise.all(
       drivers.map(async (driver): Promise<Driven> => {
         driver.send({ ...drive, seconds })
         return (await once(driver, 'message'))[0] as Driven
       }),
     )
-    const latencies = driven.flatMap(({ latenciesMs }) => latenciesMs).sort((a, b) => a - b)
-    const at = (part: number): number =>
-      latencies[Math.min(latencies.length - 1, Math.floor(latencies.length * part))] ?? Number.NaN
+    const latencies = driven.flatMap(({ latenciesMs }) => latenciesMs)
+    const cpu = cpuFor(latencies.length)
+    const at = (part: number): number => quantile(latencies, part)
     return {
       store,
       name,
       processes,
       perSecond: driven.reduce((sum, { perSecond }) => sum + perSecond, 0),
+      ...cpu,
       p50Ms: at(0.5),
       p99Ms: at(0.99),
       p999Ms: at(0.999),
@@ -108,33 +119,39 @@ async function endDriver(driver: ChildProcess): Promise<void> {
   await ended
 }
 
-async function main(options: { json?: string; quick?: boolean }): Promise<void> {
+async function measureRound(options: Options): Promise<Row[]> {
   const seconds = options.quick ? 0.5 : 3
   const rows: Row[] = []
-  const run = async (store: string, url: string): Promise<void> => {
-    for (const scenario of SCENARIOS) rows.push(await measure(store, url, scenario, seconds))
+  const measureAll = async (store: string, url: string): Promise<void> => {
+    for (const scenario of SCENARIOS.filter(({ name }) => options.case.includes(name))) {
+      rows.push(await measure(store, url, scenario, seconds))
+    }
   }
   const dir = mkdtempSync(join(tmpdir(), 'aries-bench-'))
   try {
-    await run('sqlite', `sqlite:${join(dir, 'aries.db')}`)
+    await measureAll('sqlite', `sqlite:${join(dir, 'aries.db')}`)
   } finally {
     rmSync(dir, { recursive: true, force: true })
   }
   const postgres = await startPostgres()
   try {
-    await run('postgres', postgres.url)
+    await measureAll('postgres', postgres.url)
   } finally {
     await postgres.stop()
   }
-  console.log(`\n${machineLine()}; shared by clients and server`)
-  console.log('one section of 100 bytes per record unless noted; every commit is durable\n')
-  console.log(formatTable(rows, COLUMNS))
-  if (options.json) writeJson(options.json, rows)
+  return rows
 }
 
-await new Command('bench-store')
-  .description('Measure commits to SQLite and PostgreSQL, alone and contended.')
-  .option('--quick', 'half a second for each measurement')
-  .option('--json <file>', 'also write the figures to this file', writableFile)
-  .action(main)
-  .parseAsync()
+async function run(options: Options): Promise<Outcome> {
+  const rows = await inRounds(options.rounds, () => measureRound(options))
+  const about = 'one section of 100 bytes per record unless noted; every commit is durable'
+  return { rows, paragraphs: [about, formatTable(rows, COLUMNS)], faults: [] }
+}
+
+await runBenchmark<Options>({
+  options: [namesOption('--case', SCENARIOS)],
+  rounds: 3,
+  quick: { rounds: 2 },
+  help: 'A measurement takes 3 s, and half a second with --quick.',
+  run,
+})

@@ -11,28 +11,25 @@ import { get } from 'node:http'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { Command } from 'commander'
-import { writableFile } from '../src/cli/terminal/report-file.ts'
 import { type ClusterOptions, TestCluster } from '../test/helpers/cluster.ts'
 import { leash } from '../test/helpers/leash.ts'
 import { quantile } from '../test/helpers/load.ts'
 import { freePorts, isListening } from '../test/helpers/ports.ts'
 import { until } from '../test/helpers/until.ts'
-import { checkoutFolder, pairedRatio } from './beside.ts'
-import { ENCRYPTED, withNetwork } from './encrypted.ts'
+import { type Outcome, type RunOptions, runBenchmark } from './benchmark.ts'
+import { besideOption } from './beside.ts'
 import { CERTIFICATE, writeNginx } from './front/configs.ts'
 import { wrk } from './front/load.ts'
 import { commandEnv, isCommand, stopProcess } from './front/pinned.ts'
-import { wholeNumber } from './options.ts'
-import { pidsByRole } from './processes.ts'
-import { type Column, formatTable, machineLine, progress, writeJson } from './report.ts'
+import { secondsOption } from './options.ts'
+import { encryptedOption, enterEncrypted } from './own-network.ts'
+import { membersOf, meterCpu, pidsByRole } from './processes.ts'
+import { type Column, formatTable, progress } from './report.ts'
+import { inRounds } from './rounds.ts'
 import { steadyP99 } from './tasks/steady.ts'
 import { UPLOAD_BYTES, uploadMemory } from './tasks/upload-memory.ts'
 
-interface Options {
-  readonly json?: string
-  readonly quick?: boolean
-  readonly rounds: number
+interface Options extends RunOptions {
   readonly seconds: number
   readonly beside?: string
   readonly encrypted?: boolean
@@ -42,6 +39,8 @@ interface Server {
   readonly url: string
   /** The processes that run handlers. */
   readonly pids: readonly number[]
+  /** All of its processes are these or their descendants. */
+  readonly roots: readonly number[]
   stop(): Promise<void>
 }
 
@@ -50,7 +49,7 @@ interface Row {
   readonly unit: string
   readonly aries: number
   readonly peer: number
-  /** The ratio of Aries to its peer, compared round by round. For a duration: the difference. */
+  /** The ratio of Aries to its peer in the same round. For a latency: the difference. */
   readonly compared: number
   readonly asked: string
 }
@@ -58,9 +57,9 @@ interface Row {
 const COLUMNS: readonly Column<Row>[] = [
   { key: 'case', title: 'case' },
   { key: 'unit', title: 'figure' },
-  { key: 'aries', title: 'Aries', digits: 2 },
-  { key: 'peer', title: 'peer', digits: 2 },
-  { key: 'compared', title: 'compared', digits: 3 },
+  { key: 'aries', title: 'Aries', digits: 2, spread: true },
+  { key: 'peer', title: 'peer', digits: 2, spread: true },
+  { key: 'compared', title: 'compared', digits: 3, spread: true },
   { key: 'asked', title: 'asked' },
 ]
 
@@ -114,7 +113,7 @@ async function startAries(options: ClusterOptions = {}): Promise<Server> {
   })
   const roles = pidsByRole(await cluster.get('/api/status'))
   const pids = [...roles.get('pools')!, ...roles.get('hosts')!]
-  return { url: cluster.url, pids, stop: () => cluster.stop() }
+  return { url: cluster.url, pids, roots: membersOf(cluster), stop: () => cluster.stop() }
 }
 
 /** Starts two plain Node processes behind nginx, which has a worker for each core. */
@@ -149,6 +148,7 @@ async function startPair(): Promise<Server> {
   return {
     url: `http://127.0.0.1:${http}`,
     pids: children.slice(0, 2).map(({ pid }) => pid!),
+    roots: children.map(({ pid }) => pid!),
     stop,
   }
 }
@@ -165,10 +165,7 @@ async function firstByteMs(url: string): Promise<number> {
       break
     }
   }
-  return quantile(
-    times.toSorted((a, b) => a - b),
-    0.5,
-  )
+  return quantile(times, 0.5)
 }
 
 /** The p99 of `hello` at `perSecond` while other tasks compute. */
@@ -184,117 +181,101 @@ async function besideComputations(url: string, perSecond: number, seconds: numbe
   }
 }
 
-const best = (figures: readonly number[]): number => Math.max(...figures)
+type Pair<T> = readonly [aries: T, peer: T]
 
-async function main(asked: Options): Promise<void> {
-  const options = asked.quick ? { ...asked, rounds: 2, seconds: 2 } : asked
-  const { rounds, seconds, beside, encrypted } = options
+async function ofBoth<T>(
+  [aries, peer]: Pair<Server>,
+  measure: (server: Server) => Promise<T>,
+): Promise<Pair<T>> {
+  return [await measure(aries), await measure(peer)]
+}
+
+function ratioRow(name: string, unit: string, [aries, peer]: Pair<number>, asked = ''): Row {
+  return { case: name, unit, aries, peer, compared: aries / peer, asked }
+}
+
+function latencyRow(name: string, unit: string, both: Pair<number>, asked: string): Row {
+  return { ...ratioRow(name, unit, both, asked), compared: both[0] - both[1] }
+}
+
+/** Once, and before the loads, because the processes keep the memory that they have had. */
+async function measureUploads([aries, peer]: Pair<Server>, isPlain: boolean): Promise<Row[]> {
+  progress('uploads')
+  const paths = UPLOADS.map(({ path }) => path)
+  const ours = await uploadMemory(aries, paths)
+  const theirs = await uploadMemory(peer, isPlain ? UPLOADS.map((one) => one.peerPath) : paths)
+  return UPLOADS.map((one, i) => {
+    const name = `upload of ${UPLOAD_BYTES / 1e6} MB, ${one.case}`
+    return ratioRow(name, 'memory, × size, 1 round', [ours[i]!, theirs[i]!], '≤ 1.1 ×')
+  })
+}
+
+async function measureLoad(servers: Pair<Server>, load: Load, options: Options, faults: string[]) {
+  const fire = (seconds: number) =>
+    ofBoth(servers, async ({ url, roots }) => {
+      const cpuFor = meterCpu(roots)
+      const hits = await wrk(`${url}${load.path}`, { ...load, seconds })
+      return { errors: hits.errors, perSecond: hits.count / hits.seconds, ...cpuFor(hits.count) }
+    })
+  progress(`${load.case}, warming up`)
+  await fire(WARM_UP_SECONDS)
+  return inRounds(options.rounds, async () => {
+    const [aries, peer] = await fire(options.seconds)
+    if (aries.errors > 0) faults.push(`${load.case}: ${aries.errors} requests failed`)
+    const row = (unit: string, key: keyof typeof aries, asked?: string): Row =>
+      ratioRow(load.case, unit, [aries[key], peer[key]], asked)
+    return [
+      row('requests/s', 'perSecond', load.asked),
+      row('CPU µs/request, user', 'userUs'),
+      row('CPU µs/request, kernel', 'kernelUs'),
+    ]
+  })
+}
+
+function measureLatencies(servers: Pair<Server>, perSecond: number, { rounds, seconds }: Options) {
+  progress('the first byte of a stream, and hello beside computations')
+  return inRounds(rounds, async () => {
+    const firsts = await ofBoth(servers, ({ url }) => firstByteMs(url))
+    const tails = await ofBoth(servers, ({ url }) => besideComputations(url, perSecond, seconds))
+    return [
+      latencyRow('first byte of a stream', 'p50, ms', firsts, '≤ +0.3'),
+      latencyRow(`hello at ${perSecond}/s, 10 computations/s of 20 ms`, 'p99, ms', tails, '≤ 10'),
+    ]
+  })
+}
+
+async function run(options: Options): Promise<Outcome> {
+  const { beside, encrypted } = options
   const hasPair = beside === undefined && !encrypted
   for (const command of ['wrk', ...(hasPair ? ['nginx'] : [])]) {
     if (!isCommand(command))
       throw new Error(`${command} is missing: apt-get install nginx-light wrk`)
   }
-  const aries = await startAries(encrypted ? ENCRYPTED : {})
+  const aries = await startAries(encrypted ? await enterEncrypted() : {})
   const peer = hasPair ? await startPair() : await startAries(beside ? { checkout: beside } : {})
+  const servers = [aries, peer] as const
   try {
+    const uploads = await measureUploads(servers, hasPair)
     const rows: Row[] = []
-    let errors = 0
-    progress('uploads')
-    // Before the loads, which leave free memory in the processes.
-    const ownMemory = await uploadMemory(
-      aries,
-      UPLOADS.map(({ path }) => path),
-    )
-    const peerPaths = UPLOADS.map(({ path, peerPath }) => (hasPair ? peerPath : path))
-    const peerMemory = await uploadMemory(peer, peerPaths)
-    for (const load of LOADS) {
-      const seen: [number[], number[]] = [[], []]
-      for (let round = 0; round <= rounds; round++) {
-        for (const [i, { url }] of [aries, peer].entries()) {
-          progress(`${load.case}, ${round === 0 ? 'warming up' : `round ${round} of ${rounds}`}`)
-          const isWarmUp = round === 0
-          const hits = await wrk(`${url}${load.path}`, {
-            ...load,
-            seconds: isWarmUp ? WARM_UP_SECONDS : seconds,
-          })
-          if (isWarmUp) continue
-          errors += i === 0 ? hits.errors : 0
-          seen[i]!.push(hits.count / hits.seconds)
-        }
-      }
-      rows.push({
-        case: load.case,
-        unit: 'requests/s',
-        aries: best(seen[0]),
-        peer: best(seen[1]),
-        compared: pairedRatio(...seen),
-        asked: load.asked,
-      })
-    }
-    const times: [number[], number[]] = [[], []]
-    for (let round = 0; round < rounds; round++) {
-      for (const [i, { url }] of [aries, peer].entries()) times[i]!.push(await firstByteMs(url))
-    }
-    const [ours, theirs] = times.map((each) => Math.min(...each)) as [number, number]
-    rows.push({
-      case: 'first byte of a stream',
-      unit: 'p50, ms',
-      aries: ours,
-      peer: theirs,
-      compared: ours - theirs,
-      asked: '≤ +0.3',
-    })
+    const faults: string[] = []
+    for (const load of LOADS) rows.push(...(await measureLoad(servers, load, options, faults)))
     const quarter = Math.round(rows[0]!.aries / 4)
-    const tails: [number[], number[]] = [[], []]
-    for (let round = 0; round < rounds; round++) {
-      progress(`hello beside computations, round ${round + 1} of ${rounds}`)
-      for (const [i, { url }] of [aries, peer].entries()) {
-        tails[i]!.push(await besideComputations(url, quarter, seconds))
-      }
-    }
-    const [ownTail, peerTail] = tails.map((each) => Math.min(...each)) as [number, number]
-    rows.push({
-      case: `hello at ${quarter}/s, 10 computations/s of 20 ms`,
-      unit: 'p99, ms',
-      aries: ownTail,
-      peer: peerTail,
-      compared: ownTail - peerTail,
-      asked: '≤ 10',
-    })
-    for (const [i, one] of UPLOADS.entries()) {
-      rows.push({
-        case: `upload of ${UPLOAD_BYTES / 1e6} MB, ${one.case}`,
-        unit: 'memory, × size',
-        aries: ownMemory[i]!,
-        peer: peerMemory[i]!,
-        compared: ownMemory[i]! / peerMemory[i]!,
-        asked: '≤ 1.1 ×',
-      })
-    }
-    console.log(`\n${machineLine()}; shared by load and servers`)
+    rows.push(...(await measureLatencies(servers, quarter, options)), ...uploads)
     const other = beside === undefined ? 'Aries without encryption' : `Aries of ${beside}`
     const name = hasPair ? 'two Node processes behind nginx' : other
-    console.log(`peer: ${name}\n`)
-    console.log(formatTable(rows, COLUMNS))
-    if (errors > 0) {
-      console.log(`\n${errors} requests to Aries failed`)
-      process.exitCode = 1
-    }
-    if (options.json) writeJson(options.json, rows)
+    return { rows, faults, paragraphs: [`peer: ${name}`, formatTable(rows, COLUMNS)] }
   } finally {
     await Promise.all([aries.stop(), peer.stop()])
   }
 }
 
-await new Command('bench-tasks')
-  .description('Compare tasks with two plain Node processes behind nginx.')
-  .option('--rounds <n>', 'rounds per server', wholeNumber, 5)
-  .option('--seconds <n>', 'length of each measurement', wholeNumber, 3)
-  .option('--beside <folder>', 'compare with the Aries of another checkout instead', checkoutFolder)
-  .option('--encrypted', 'encrypt connections, and compare with the same without (root)')
-  .option('--quick', '2 rounds of 2 s')
-  .option('--json <file>', 'also write the figures to this file', writableFile)
-  .action((options: Options) =>
-    options.encrypted ? withNetwork(() => main(options)) : main(options),
-  )
-  .parseAsync()
+await runBenchmark<Options>({
+  options: [
+    secondsOption(3),
+    besideOption('compare with the Aries of another checkout instead'),
+    encryptedOption(),
+  ],
+  rounds: 5,
+  quick: { rounds: 2, seconds: 2 },
+  run,
+})

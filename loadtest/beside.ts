@@ -4,12 +4,12 @@
  */
 import { existsSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import { InvalidArgumentError } from 'commander'
+import { InvalidArgumentError, Option } from 'commander'
 
 export const BESIDE = 'beside'
 
 /** Parses the option: the folder of a checkout in which `npm ci` has run. */
-export function checkoutFolder(text: string): string {
+function checkoutFolder(text: string): string {
   const folder = resolve(text)
   for (const part of ['src/cli/bin.js', 'node_modules']) {
     if (!existsSync(join(folder, part))) {
@@ -19,12 +19,6 @@ export function checkoutFolder(text: string): string {
   return folder
 }
 
-/**
- * The median over the rounds of the ratio between two figures. A slow phase of the machine affects
- * both figures of a round.
- */
-export function pairedRatio(ours: readonly number[], beside: readonly number[]): number {
-  const ratios = ours.map((figure, round) => figure / beside[round]!).sort((a, b) => a - b)
-  const middle = (ratios.length - 1) / 2
-  return (ratios[Math.floor(middle)]! + ratios[Math.ceil(middle)]!) / 2
+export function besideOption(description: string): Option {
+  return new Option('--beside <folder>', description).argParser(checkoutFolder)
 }

@@ -2,7 +2,6 @@
  * `npm run compare:objects`: runs random programs of Durable Objects in workerd and in Aries, and prints the first
  * difference of each. Runs in a network namespace that has only loopback. Linux only.
  */
-import { execFileSync } from 'node:child_process'
 import { once } from 'node:events'
 import { cpSync, mkdirSync, mkdtempSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:http'
@@ -11,14 +10,13 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { isDeepStrictEqual } from 'node:util'
 import { Command } from 'commander'
-import { canMakeMachines, inOwnNetwork } from '../test/helpers/machines.ts'
 import { until } from '../test/helpers/until.ts'
 import { type Program, programOf } from './compare/programs.ts'
 import { killTree, run } from './objects/system.ts'
 import { wholeNumber } from './options.ts'
-import { installModules, requirePeer } from './peer-modules.ts'
+import { enterOwnNetwork } from './own-network.ts'
+import { requirePeer } from './peer-modules.ts'
 import { WORKERD_VERSION } from './peers.ts'
-import { progress } from './report.ts'
 
 const fileOf = (path: string): string => fileURLToPath(new URL(path, import.meta.url))
 
@@ -140,13 +138,7 @@ async function compare({ seed, programs }: Options): Promise<number> {
 }
 
 async function main(options: Options): Promise<number> {
-  if (!canMakeMachines()) {
-    installModules({ workerd: WORKERD_VERSION })
-    const code = await inOwnNetwork()
-    if (code === undefined) progress('needs Linux, and the right to create a network namespace')
-    return code ?? 1
-  }
-  execFileSync('ip', ['link', 'set', 'lo', 'up'])
+  await enterOwnNetwork({ workerd: WORKERD_VERSION })
   const echo = createServer((request, response) => {
     setTimeout(() => response.end('an answer'), Number(request.url!.slice(1)))
   })

@@ -3,7 +3,7 @@ import { connect, type Socket } from 'node:net'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { TestCluster } from '../test/helpers/cluster.ts'
 import { until } from '../test/helpers/until.ts'
-import { pidsByRole, usageOf } from './processes.ts'
+import { memoryOf, pidsByRole } from './processes.ts'
 import { type Column, progress } from './report.ts'
 
 /** Handshakes at the same time. */
@@ -27,15 +27,15 @@ export interface RoomsRow {
 export const ROOM_COLUMNS: readonly Column<RoomsRow>[] = [
   { key: 'sockets', title: 'silent WebSockets' },
   { key: 'rooms', title: 'rooms' },
-  { key: 'hostsMb', title: 'MB in hosts' },
+  { key: 'hostsMb', title: 'MB in hosts', spread: true },
   { key: 'frontMb', title: 'MB in the front' },
-  { key: 'frontBytes', title: 'B each' },
+  { key: 'frontBytes', title: 'B each', spread: true },
   { key: 'bad', title: 'bad' },
 ]
 
 async function memory(cluster: TestCluster): Promise<{ hosts: number; front: number }> {
   const pids = pidsByRole(await cluster.get('/api/status'))
-  const of = (role: 'hosts' | 'fronts'): number => usageOf(pids.get(role)!).memory / 1e6
+  const of = (role: 'hosts' | 'fronts'): number => memoryOf(pids.get(role)!) / 1e6
   return { hosts: of('hosts'), front: of('fronts') }
 }
 

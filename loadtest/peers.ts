@@ -28,8 +28,6 @@ export interface Contender {
 
 export interface Running {
   readonly url: string
-  /** CPU seconds of all its processes. */
-  cpu?(): Promise<number>
   stop(): Promise<void>
 }
 

@@ -1,19 +1,26 @@
 /** Memory and CPU of the processes of a cluster, from /proc (Linux). */
 import { spawn } from 'node:child_process'
-import { readdirSync, readFileSync } from 'node:fs'
+import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { setTimeout } from 'node:timers/promises'
 import type { NodeStatusInfo } from '../test/helpers/admin.ts'
+import type { TestCluster } from '../test/helpers/cluster.ts'
 
 /** Clock ticks of /proc/<pid>/stat in a second: USER_HZ, 100 on every Linux that Node runs on. */
 const TICKS_PER_SECOND = 100
+const HAS_PROC = existsSync('/proc/self/stat')
 
 export type Role = 'hosts' | 'spares' | 'nodes' | 'pools' | 'fronts'
 
-export interface Usage {
-  /** Resident memory, in bytes. */
-  readonly memory: number
-  /** CPU time since the processes started, in seconds. */
-  readonly cpu: number
+export interface CpuSeconds {
+  readonly userSeconds: number
+  readonly kernelSeconds: number
+}
+
+/** CPU time for a unit of work: in all, in user space and in the kernel. */
+export interface Cpu {
+  readonly cpuUs: number
+  readonly userUs: number
+  readonly kernelUs: number
 }
 
 /** The processes of each role, as the members report them. */
@@ -36,18 +43,59 @@ export function pidsByRole(members: readonly NodeStatusInfo[]): Map<Role, number
   return pids
 }
 
-/** The total of all these processes. */
-export function usageOf(pids: readonly number[]): Usage {
-  let memory = 0
-  let cpu = 0
-  for (const pid of pids) {
-    const status = readFileSync(`/proc/${pid}/status`, 'utf8')
-    memory += Number(/^VmRSS:\s+(\d+) kB$/m.exec(status)?.[1]) * 1_024
+/** The resident memory of these processes, in bytes: now, or at its peak. */
+export function memoryOf(pids: readonly number[], field: 'VmRSS' | 'VmHWM' = 'VmRSS'): number {
+  const line = new RegExp(`^${field}:\\s+(\\d+) kB$`, 'm')
+  return pids
+    .map((pid) => Number(line.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1]) * 1_024)
+    .reduce((sum, bytes) => sum + bytes, 0)
+}
+
+/** The fields of /proc/<pid>/stat from the third on. Undefined if the process has ended. */
+function statOf(pid: number): number[] | undefined {
+  try {
+    const stat = readFileSync(`/proc/${pid}/stat`, 'utf8')
     // The name, in parentheses, may contain spaces, so the fields are counted from its end.
-    const fields = readFileSync(`/proc/${pid}/stat`, 'utf8').split(') ')[1]!.split(' ')
-    cpu += (Number(fields[11]) + Number(fields[12])) / TICKS_PER_SECOND
+    return stat
+      .slice(stat.lastIndexOf(')') + 2)
+      .split(' ')
+      .map(Number)
+  } catch {
+    return undefined
   }
-  return { memory, cpu }
+}
+
+/** CPU time since these processes started, with that of their children that have ended. NaN without /proc. */
+export function cpuOf(pids: readonly number[]): CpuSeconds {
+  const stats = pids.map(statOf)
+  const seconds = (own: number, children: number): number =>
+    stats.reduce(
+      (sum, stat) => sum + (stat ? stat[own]! + stat[children]! : 0),
+      HAS_PROC ? 0 : NaN,
+    ) / TICKS_PER_SECOND
+  return { userSeconds: seconds(11, 13), kernelSeconds: seconds(12, 14) }
+}
+
+/**
+ * Begins to count the CPU time of processes and their descendants: by default, of all that this one has started. The
+ * returned function divides the time since then by the units of work.
+ */
+export function meterCpu(
+  roots: readonly number[] = childrenOf(process.pid),
+): (units: number) => Cpu {
+  const before = cpuOf(treeOf(roots))
+  return (units) => cpuBetween(before, cpuOf(treeOf(roots)), units)
+}
+
+export function cpuBetween(before: CpuSeconds, after: CpuSeconds, units: number): Cpu {
+  const userUs = ((after.userSeconds - before.userSeconds) * 1e6) / units
+  const kernelUs = ((after.kernelSeconds - before.kernelSeconds) * 1e6) / units
+  return { cpuUs: userUs + kernelUs, userUs, kernelUs }
+}
+
+/** The fronts and nodes, for `meterCpu`. */
+export function membersOf(cluster: TestCluster): number[] {
+  return [...cluster.frontIds, ...cluster.nodeIds].map((id) => cluster.pid(id))
 }
 
 /**
@@ -74,22 +122,20 @@ export async function countCalls(pid: number): Promise<(() => Promise<number>) |
   }
 }
 
-/** The process and all of its descendants. */
-export function treeOf(pid: number): number[] {
-  const parents = new Map<number, number>()
-  for (const name of readdirSync('/proc')) {
-    if (!/^\d+$/.test(name)) continue
-    try {
-      const stat = readFileSync(`/proc/${name}/stat`, 'utf8')
-      parents.set(Number(name), Number(stat.slice(stat.lastIndexOf(')') + 4).split(' ')[0]))
-    } catch {
-      // It has ended.
-    }
-  }
-  const tree = [pid]
-  for (const parent of tree) {
-    for (const [child, its] of parents) if (its === parent) tree.push(child)
-  }
+function childrenByParent(): Map<number | undefined, number[]> {
+  const pids = (HAS_PROC ? readdirSync('/proc') : []).map(Number).filter(Number.isInteger)
+  return Map.groupBy(pids, (pid) => statOf(pid)?.[1])
+}
+
+export function childrenOf(pid: number): number[] {
+  return childrenByParent().get(pid) ?? []
+}
+
+/** The processes and all of their descendants. */
+export function treeOf(roots: readonly number[]): number[] {
+  const children = childrenByParent()
+  const tree = [...roots]
+  for (const parent of tree) tree.push(...(children.get(parent) ?? []))
   return tree
 }
 

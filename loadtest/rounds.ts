@@ -1,63 +1,81 @@
-/** Measures servers with a state for each key, in rounds. */
-import { quantile } from '../test/helpers/load.ts'
-import { fire, type Hits } from './cannon.ts'
-import type { Contender } from './peers.ts'
+/** Repeats a measurement, and reduces its rounds to one row with their spread. */
 
-export const CONNECTIONS = 50
+/** The lowest and the highest. */
+export type Spread = readonly [number, number]
+
+/** `spread` has the figures whose rounds differ. */
+export type Summary<Row> = Row & { readonly spread?: { readonly [Key in keyof Row]?: Spread } }
+
+/** They are added up, because a median would hide the failures of one round. */
+const FAILURES = new Set(['errors', 'bad', 'failed', 'refused', 'reset'])
+
 /**
- * Runs requests before the measurement, so that the code is compiled and the spare processes are
- * ready. On two cores both take seconds: after 2 s Aries reached half of its speed after 6 s.
+ * Runs the rounds, which count from 0. Rows with the same texts are the same measurement. A round should measure all
+ * contenders and compute their ratios, because a slow phase of the machine then affects both sides.
  */
-const WARM_UP_MS = 6_000
-
-export interface Round extends Hits {
-  /** CPU time of all processes of Aries per request. */
-  readonly cpuUs?: number
+export async function inRounds<Row extends object>(
+  count: number,
+  measure: (round: number) => Promise<readonly Row[]>,
+): Promise<Summary<Row>[]> {
+  const rows = (await repeat(count, measure)).flat()
+  return summariesOf(rows)
 }
 
-export async function measure(
-  contender: Contender,
-  one: { readonly keys: number; readonly areNew: boolean },
-  path: string,
-  seconds: number,
-): Promise<Round> {
-  const pathOf = (key: number): string => `/${path}/k${key}`
-  // One additional key for the warm-up, for cases in which the other keys must be new.
-  const running = await contender.start(one.keys + 1)
-  try {
-    const shot = { url: running.url, method: 'POST' as const, connections: CONNECTIONS }
-    let next = 0
-    const inTurn = (): string => pathOf(next++ % one.keys)
-    const warmPath = one.areNew ? () => pathOf(one.keys) : inTurn
-    // Uses each key once and then continues for a while. The measured speed decides how many
-    // requests fill the time.
-    const beganMs = performance.now()
-    let warm = await fire({ ...shot, path: warmPath, amount: Math.max(one.keys, CONNECTIONS) })
-    while (performance.now() - beganMs < WARM_UP_MS) {
-      const amount = Math.max(CONNECTIONS, Math.round(warm.perSecond / 2))
-      warm = await fire({ ...shot, path: warmPath, amount })
-    }
-    const before = await running.cpu?.()
-    const measured = async (path: () => string, amount: number): Promise<Round> => {
-      const hits = await fire({ ...shot, path, amount })
-      if (before === undefined) return hits
-      return { ...hits, cpuUs: (((await running.cpu!()) - before) / amount) * 1e6 }
-    }
-    if (one.areNew) return await measured(inTurn, one.keys)
-    const random = (): string => pathOf(Math.floor(Math.random() * one.keys))
-    const amount = Math.max(2 * CONNECTIONS, Math.round(warm.perSecond * seconds))
-    return await measured(random, amount)
-  } finally {
-    await running.stop()
+/** The result of each round. */
+export async function repeat<T>(count: number, one: (round: number) => Promise<T>): Promise<T[]> {
+  const all: T[] = []
+  for (let round = 0; round < count; round++) {
+    if (count > 1) process.stderr.write(`round ${round + 1} of ${count}\n`)
+    all.push(await one(round))
   }
+  return all
 }
 
-/** The median round, with the errors of all rounds. */
-export function median(rounds: readonly Round[]): Round {
-  const sorted = rounds.toSorted((a, b) => a.perSecond - b.perSecond)
-  const middle = quantile(
-    sorted.map((_, i) => i),
-    0.5,
-  )
-  return { ...sorted[middle]!, errors: rounds.reduce((sum, { errors }) => sum + errors, 0) }
+export function summariesOf<Row extends object>(rows: readonly Row[]): Summary<Row>[] {
+  const textsOf = (row: Row): string =>
+    JSON.stringify(Object.values(row).filter((value) => typeof value === 'string'))
+  return Array.from(Map.groupBy(rows, textsOf).values(), summaryOf)
+}
+
+/** The median of each figure, over the rounds that have it. */
+export function summaryOf<Row extends object>(rounds: readonly Row[]): Summary<Row> {
+  const summary: Record<string, unknown> = Object.assign({}, ...rounds)
+  const spread: Record<string, Spread> = {}
+  for (const key of Object.keys(summary)) {
+    const values = rounds
+      .map((round): unknown => round[key as keyof Row])
+      .filter((value) => typeof value === 'number')
+      .filter((value) => !Number.isNaN(value))
+    if (values.length === 0) continue
+    if (FAILURES.has(key)) {
+      summary[key] = values.reduce((sum, value) => sum + value)
+      continue
+    }
+    summary[key] = median(values)
+    const [lowest, highest] = spreadOf(values)
+    if (lowest < highest) spread[key] = [lowest, highest]
+  }
+  return (Object.keys(spread).length > 0 ? { ...summary, spread } : summary) as Summary<Row>
+}
+
+export function spreadOf(values: readonly number[]): Spread {
+  return [Math.min(...values), Math.max(...values)]
+}
+
+/** `12 (11–14)`. `text` formats a number. */
+export function withSpread(
+  value: number,
+  spread: Spread | undefined,
+  text: (value: number) => string,
+): string {
+  const ends = spread?.map(text) ?? []
+  return ends.every((end) => end === text(value))
+    ? text(value)
+    : `${text(value)} (${ends.join('–')})`
+}
+
+function median(values: readonly number[]): number {
+  const sorted = values.toSorted((a, b) => a - b)
+  const middle = (sorted.length - 1) / 2
+  return (sorted[Math.floor(middle)]! + sorted[Math.ceil(middle)]!) / 2
 }

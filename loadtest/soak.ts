@@ -7,10 +7,9 @@
 import { readdirSync, readFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Command, InvalidArgumentError } from 'commander'
-import { writableFile } from '../src/cli/terminal/report-file.ts'
 import { TestCluster } from '../test/helpers/cluster.ts'
 import { quantile } from '../test/helpers/load.ts'
-import { wholeNumber } from './options.ts'
+import { jsonOption, wholeNumber } from './options.ts'
 import { type Column, formatTable, machineLine, progress, writeJson } from './report.ts'
 import { SoakLoad } from './soak-load.ts'
 
@@ -218,7 +217,7 @@ await new Command('soak')
   .option('--minutes <n>', 'how long', positive, DECIDES_MINUTES)
   .option('--rate <n>', 'requests per second', wholeNumber, 300)
   .option('--quick', `${QUICK_MINUTES} minute`)
-  .option('--json <file>', 'also write the figures to this file', writableFile)
+  .addOption(jsonOption())
   .action(async (options: Options) => {
     process.exitCode = await main(options)
   })

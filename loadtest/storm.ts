@@ -6,11 +6,10 @@
  */
 import { connect } from 'node:net'
 import { Command } from 'commander'
-import { writableFile } from '../src/cli/terminal/report-file.ts'
 import { OpenLoop, quantile } from '../test/helpers/load.ts'
 import { until } from '../test/helpers/until.ts'
 import { AriesFront } from './front/aries.ts'
-import { wholeNumber } from './options.ts'
+import { jsonOption, wholeNumber } from './options.ts'
 import { type Column, formatTable, machineLine, progress, writeJson } from './report.ts'
 
 interface Row {
@@ -106,7 +105,7 @@ await new Command('storm')
   .option('--minutes <n>', 'how long', wholeNumber, 1)
   .option('--per-minute <n>', 'how many', wholeNumber, 100_000)
   .option('--quick', '10,000 in all')
-  .option('--json <file>', 'also write the figures to this file', writableFile)
+  .addOption(jsonOption())
   .action(
     async ({ quick, ...options }: { minutes: number; perMinute: number; quick?: boolean }) => {
       process.exitCode = await main(quick ? { ...options, minutes: 1, perMinute: 10_000 } : options)

@@ -1,11 +1,13 @@
 /**
- * `node docs/reference/generate.ts [--check]` writes `docs/reference/` from tables in the source.
+ * `node docs/reference/generate.ts [--check]` writes `docs/reference/` from tables in the source, and the
+ * figures of the README and of other pages from `docs/figures/`.
  */
 import { fileURLToPath } from 'node:url'
 import { type GeneratedFile, runGenerator } from '../generated.ts'
 import { cliPage } from './pages/cli-page.ts'
 import { configPage } from './pages/config-page.ts'
 import { errorsPage } from './pages/errors-page.ts'
+import { figureFiles } from './pages/figures/pages.ts'
 import { httpApiPage } from './pages/http-api-page.ts'
 import { metricsPage } from './pages/metrics-page.ts'
 
@@ -16,6 +18,7 @@ export function referenceFiles(): GeneratedFile[] {
     { file: target('errors.md'), text: errorsPage() },
     { file: target('http-api.md'), text: httpApiPage() },
     { file: target('metrics.md'), text: metricsPage() },
+    ...figureFiles(),
   ]
 }
 

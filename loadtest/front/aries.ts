@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { freePorts } from '../../test/helpers/ports.ts'
-import { usageOf } from '../processes.ts'
+import { memoryOf } from '../processes.ts'
 import { CERTIFICATE, type Ports, type Setup, writeAries } from './configs.ts'
 import { startAries } from './contenders.ts'
 import { forkPinned, LOAD_CORE, stopProcess } from './pinned.ts'
@@ -39,13 +39,17 @@ export class AriesFront {
     return new AriesFront([child, origin.child], setup)
   }
 
+  get pid(): number {
+    return this.#child.pid!
+  }
+
   /** Memory of the whole process, in bytes. */
   get memory(): number {
-    return usageOf([this.#child.pid!]).memory
+    return memoryOf([this.pid])
   }
 
   get openFiles(): number {
-    return readdirSync(`/proc/${this.#child.pid}/fd`).length
+    return readdirSync(`/proc/${this.pid}/fd`).length
   }
 
   async stop(): Promise<void> {

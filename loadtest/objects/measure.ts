@@ -7,7 +7,7 @@ import { WebSocket } from 'ws'
 import { quantile } from '../../test/helpers/load.ts'
 import { until } from '../../test/helpers/until.ts'
 import { fire } from '../cannon.ts'
-import { pssMb, treeOf } from '../processes.ts'
+import { type Cpu, meterCpu, pssMb, treeOf } from '../processes.ts'
 import { killTree, type Running, type System } from './system.ts'
 
 export const SOCKETS = 20
@@ -32,6 +32,9 @@ export interface Figures {
   manyMb?: number
   onePerSecond?: number
   manyPerSecond?: number
+  /** CPU time of all processes for one of those writes. */
+  userUs?: number
+  kernelUs?: number
   againMs?: number
   killedSockets?: number
   gapMs?: number
@@ -86,15 +89,16 @@ async function answerMs(url: string): Promise<number> {
 /** Start, memory and durable writes. */
 export async function measureWrites(system: System, seconds: number, into: Figures): Promise<void> {
   await withSystem(system, false, async ({ url, children }) => {
-    const memory = (): number => pssMb(children.flatMap(({ pid }) => (pid ? treeOf(pid) : [])))
+    const memory = (): number => pssMb(treeOf(children.flatMap(({ pid }) => pid ?? [])))
     into.startMs = await answerMs(url('k0'))
     await sleep(REST_MS)
     into.oneMb = memory()
-    into.onePerSecond = await writesPerSecond(url, 1, seconds)
+    into.onePerSecond = (await measureSpeed(url, 1, seconds)).perSecond
     await fireAll(url, OBJECTS, OBJECTS)
     await sleep(SETTLE_MS)
     into.manyMb = memory()
-    into.manyPerSecond = await writesPerSecond(url, OBJECTS, seconds)
+    const { perSecond, userUs, kernelUs } = await measureSpeed(url, OBJECTS, seconds)
+    Object.assign(into, { manyPerSecond: perSecond, userUs, kernelUs } satisfies Figures)
   })
 }
 
@@ -111,17 +115,19 @@ async function fireAll(url: Running['url'], objects: number, amount: number): Pr
   return perSecond
 }
 
-async function writesPerSecond(
+async function measureSpeed(
   url: Running['url'],
   objects: number,
   seconds: number,
-): Promise<number> {
+): Promise<Cpu & { perSecond: number }> {
   const endMs = performance.now() + WARM_UP_MS
   let perSecond = await fireAll(url, objects, 4 * CONNECTIONS)
   const amount = (seconds: number): number =>
     Math.max(2 * CONNECTIONS, Math.round(perSecond * seconds))
   while (performance.now() < endMs) perSecond = await fireAll(url, objects, amount(0.5))
-  return fireAll(url, objects, amount(seconds))
+  const writes = amount(seconds)
+  const cpuFor = meterCpu()
+  return { perSecond: await fireAll(url, objects, writes), ...cpuFor(writes) }
 }
 
 /** Talks with an object until it is closed. */

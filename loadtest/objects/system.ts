@@ -56,7 +56,7 @@ export function run(
 export async function killTree(child: ChildProcess): Promise<void> {
   if (child.pid === undefined || child.exitCode !== null || child.signalCode !== null) return
   const gone = exitOf(child)
-  for (const pid of treeOf(child.pid)) {
+  for (const pid of treeOf([child.pid])) {
     try {
       process.kill(pid, 'SIGKILL')
     } catch {

@@ -49,8 +49,5 @@ export async function steadyP99(load: Load): Promise<number> {
   }
   while (latencies.length < count) await setTimeout(1)
   for (const socket of idle) socket.destroy()
-  return quantile(
-    latencies.toSorted((a, b) => a - b),
-    0.99,
-  )
+  return quantile(latencies, 0.99)
 }

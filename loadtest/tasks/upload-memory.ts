@@ -1,8 +1,9 @@
 /** How much memory a server takes for an upload, from /proc (Linux). */
 import { once } from 'node:events'
-import { readFileSync, writeFileSync } from 'node:fs'
+import { writeFileSync } from 'node:fs'
 import { type IncomingMessage, request } from 'node:http'
 import { text } from 'node:stream/consumers'
+import { memoryOf } from '../processes.ts'
 
 export const UPLOAD_BYTES = 50_000_000
 const PIECE = Buffer.alloc(65_536, 'a')
@@ -19,20 +20,15 @@ export async function uploadMemory(
   paths: readonly string[],
 ): Promise<number[]> {
   for (const path of paths) for (let i = 0; i < WARM_UPS; i++) await upload(url + path, 1_000)
-  const restBytes = pids.map((pid) => memoryOf(pid, 'VmRSS'))
+  const restBytes = pids.map((pid) => memoryOf([pid]))
   const peaks: number[] = []
   for (const path of paths) {
     for (const pid of pids) writeFileSync(`/proc/${pid}/clear_refs`, '5')
     for (let i = 0; i < UPLOADS; i++) await upload(url + path, UPLOAD_BYTES)
-    const grownBytes = pids.map((pid, i) => memoryOf(pid, 'VmHWM') - restBytes[i]!)
+    const grownBytes = pids.map((pid, i) => memoryOf([pid], 'VmHWM') - restBytes[i]!)
     peaks.push(Math.max(...grownBytes) / UPLOAD_BYTES)
   }
   return peaks
-}
-
-function memoryOf(pid: number, field: 'VmRSS' | 'VmHWM'): number {
-  const status = readFileSync(`/proc/${pid}/status`, 'utf8')
-  return Number(new RegExp(`^${field}:\\s+(\\d+) kB$`, 'm').exec(status)![1]) * 1_024
 }
 
 async function upload(url: string, bytes: number): Promise<void> {

@@ -11,9 +11,21 @@ export function page(title: string, parts: readonly string[]): string {
 export function markdownTable(
   titles: readonly string[],
   rows: readonly (readonly string[])[],
+  rule: readonly string[] = titles.map(() => '---'),
 ): string {
   const line = (cells: readonly string[]): string => `| ${cells.map(cell).join(' | ')} |`
-  return [line(titles), line(titles.map(() => '---')), ...rows.map(line)].join('\n')
+  return [line(titles), line(rule), ...rows.map(line)].join('\n')
+}
+
+/** The first row has the titles. A column is aligned right if most of its cells are figures without words. */
+export function figuresTable([titles = [], ...rows]: readonly (readonly string[])[]): string {
+  const isText = (i: number): boolean =>
+    2 * rows.filter((row) => /[a-z]{3}/.test(row[i]!)).length >= rows.length
+  return markdownTable(
+    titles,
+    rows,
+    titles.map((_, i) => (isText(i) ? '---' : '--:')),
+  )
 }
 
 export function code(text: string, language = ''): string {

@@ -1,6 +1,8 @@
 /** The figures of a situation over all rounds, as `--json` has them, and their table. */
 import { quantile } from '../../../test/helpers/load.ts'
 import { BESIDE } from '../../beside.ts'
+import type { Cpu } from '../../processes.ts'
+import { type Summary, spreadOf, summaryOf, withSpread } from '../../rounds.ts'
 import { type Comparison, compare, type Figures, figuresOf, TOLERANCE } from '../figures.ts'
 import type { Situation } from '../situation.ts'
 import { ARIES } from './contenders.ts'
@@ -19,7 +21,7 @@ export interface Series {
   readonly failedPercent: readonly number[]
 }
 
-export interface Score extends Figures {
+export interface Score extends Figures, Partial<Cpu> {
   readonly name: string
   /** Failed requests whose error came from the balancer, not from a server. */
   readonly dropped: number
@@ -36,8 +38,8 @@ export interface Result {
   readonly settings: Settings & { readonly rounds: number }
   /** The p99 of the lateness of clients and servers, in the worst round. */
   readonly lateMs: number
-  /** With the requests of all rounds. */
-  readonly scores: readonly Score[]
+  /** The latencies are those of the requests of all rounds together. */
+  readonly scores: readonly Summary<Score>[]
   /** Aries beside the best rival in each round. Empty without a rival. */
   readonly rounds: readonly Comparison[]
 }
@@ -56,14 +58,21 @@ export function resultOf(
         some.flatMap(({ samples }) => samples[i]!),
       ),
     )
+  const rounds = runs.map((one) => scoresOf([one]))
   return {
     name: situation.name,
     title: situation.title,
     deadlineMs: situation.deadlineMs,
     settings: { rounds: runs.length, ...settings },
     lateMs: Math.max(...runs.map(({ lateMs }) => quantile(lateMs, 0.99))),
-    scores: scoresOf(runs),
-    rounds: runs.flatMap((one) => comparisonOf(scoresOf([one])) ?? []),
+    scores: scoresOf(runs).map((score, i) => {
+      const each = rounds.map((scores, round) => {
+        const { p50Ms, p99Ms } = scores[i]!
+        return { p50Ms, p99Ms, ...runs[round]!.cpu[i]! }
+      })
+      return { ...summaryOf(each), ...score }
+    }),
+    rounds: rounds.flatMap((scores) => comparisonOf(scores) ?? []),
   }
 }
 
@@ -93,7 +102,7 @@ function scoreOf(name: string, situation: Situation, samples: readonly Sample[])
   }
 }
 
-function rivalsOf(scores: readonly Score[]): Score[] {
+export function rivalsOf(scores: readonly Score[]): Score[] {
   return scores.filter(({ name }) => name !== ARIES && name !== BESIDE)
 }
 
@@ -141,8 +150,7 @@ function cellsOf(
   if (Math.max(scores[0]![key], best[key]) >= deadlineMs)
     return { ours, beside, best: named, ratio: '–' }
   const ratios = rounds.map(({ p50, p99 }) => (key === 'p50Ms' ? p50 : p99))
-  const range = ` (${Math.min(...ratios).toFixed(2)}–${Math.max(...ratios).toFixed(2)})`
-  const ratio = (scores[0]![key] / best[key]).toFixed(2) + (ratios.length > 1 ? range : '')
+  const ratio = withSpread(scores[0]![key] / best[key], spreadOf(ratios), (one) => one.toFixed(2))
   return { ours, beside, best: named, ratio }
 }
 

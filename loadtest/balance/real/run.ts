@@ -6,6 +6,7 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { freePort } from '../../../test/helpers/ports.ts'
+import { type Cpu, childrenOf, meterCpu } from '../../processes.ts'
 import { counts, type PlannedRequest, planRequests, type Situation } from '../situation.ts'
 import { SITUATIONS } from '../situations.ts'
 import { Clients, type Outcome } from './client.ts'
@@ -35,6 +36,8 @@ export interface Run {
   readonly samples: readonly (readonly Sample[])[]
   /** How much later than due each request was sent. The servers are as late: they share the clock. */
   readonly lateMs: readonly number[]
+  /** For each contender: the CPU time of its processes for a request, with those of the warm-up. */
+  readonly cpu: readonly Cpu[]
 }
 
 export async function run(
@@ -54,7 +57,9 @@ export async function run(
   }
   try {
     const fronts: number[][] = []
+    const processes: number[][] = []
     for (const contender of contenders) {
+      const earlier = childrenOf(process.pid)
       const servers = await stage.ports(situation.servers.length)
       for (const [index, port] of servers.entries()) {
         const listener = new Listener({ clock, situation, requests, index, port })
@@ -66,10 +71,13 @@ export async function run(
         ports.push(await start(contender, servers, stage))
       }
       fronts.push(ports)
+      processes.push(childrenOf(process.pid).filter((pid) => !earlier.includes(pid)))
     }
     const clients = fronts.map((ports) => ports.map((port) => new Clients(port)))
     for (const one of clients.flat()) stage.defer(() => one.close())
-    return await send(situation, requests, clients, clock)
+    const meters = processes.map((roots) => meterCpu(roots))
+    const sent = await send(situation, requests, clients, clock)
+    return { ...sent, cpu: meters.map((cpuFor) => cpuFor(requests.length)) }
   } finally {
     clock.stop()
     // Clients first and servers last, so that nothing sees a failure.
@@ -98,8 +106,8 @@ function send(
   requests: readonly PlannedRequest[],
   clients: readonly (readonly Clients[])[],
   clock: PacedClock,
-): Promise<Run> {
-  const { promise, resolve } = Promise.withResolvers<Run>()
+): Promise<Omit<Run, 'cpu'>> {
+  const { promise, resolve } = Promise.withResolvers<Omit<Run, 'cpu'>>()
   const samples = clients.map((): Sample[] => [])
   const lateMs: number[] = []
   let open = requests.length * clients.length

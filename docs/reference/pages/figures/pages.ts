@@ -1,0 +1,54 @@
+/** Pages that people write, with parts between `<!-- generated: NAME -->` and `<!-- end -->` that come from docs/figures. */
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { BENCHMARKS, CHECKS } from '../../../../loadtest/list.ts'
+import type { GeneratedFile } from '../../../generated.ts'
+import { figuresTable } from '../markdown.ts'
+import { balancingParts } from './balancing.ts'
+import { frontParts, killedParts, otherParts, peersParts } from './comparison.ts'
+
+/** The paragraphs of each part, by its name. */
+type Parts = Readonly<Record<string, readonly string[]>>
+
+const ROOT = join(import.meta.dirname, '../../../..')
+
+export function figureFiles(folder = join(ROOT, 'docs/figures')): GeneratedFile[] {
+  const peers = peersParts(folder)
+  const front = frontParts(folder)
+  const { headline, svg, ...balancing } = balancingParts(folder)
+  const benchmarks = BENCHMARKS.map(({ name, about, minutes }) => [
+    `\`${name}\``,
+    about,
+    `${minutes}`,
+  ])
+  const checks = CHECKS.map(({ name, about }) => [`\`${name}\``, about])
+  return [
+    filled('README.md', { headlines: [...front.headline, ...headline], peers: peers.headline }),
+    filled('docs/reference/comparison.md', {
+      peers: peers.table,
+      front: front.table,
+      others: otherParts(folder),
+    }),
+    filled('docs/reference/chaos.md', { killed: killedParts(folder) }),
+    filled('docs/reference/balancing.md', balancing),
+    { file: join(ROOT, 'docs/reference/balancing.svg'), text: svg },
+    filled('docs/reference/benchmarks.md', {
+      list: [
+        figuresTable([['benchmark', 'measures', 'minutes'], ...benchmarks]),
+        figuresTable([['check', 'what it does'], ...checks]),
+      ],
+    }),
+  ]
+}
+
+function filled(page: string, parts: Parts): GeneratedFile {
+  const file = join(ROOT, page)
+  let text = readFileSync(file, 'utf8')
+  for (const [name, paragraphs] of Object.entries(parts)) {
+    const mark = `<!-- generated: ${name} -->`
+    const part = new RegExp(`(?<=${mark})(?:(?!<!-- generated).)*?(?=<!-- end -->)`, 's')
+    if (!part.test(text)) throw new Error(`${page} needs ${mark}, and <!-- end --> after it`)
+    text = text.replace(part, () => ['', ...paragraphs, ''].join('\n\n'))
+  }
+  return { file, text }
+}

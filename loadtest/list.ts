@@ -1,0 +1,62 @@
+/** Everything that `npm run bench -- NAME` runs. */
+import { basename } from 'node:path'
+
+export interface Program {
+  readonly name: string
+  /** In this folder. */
+  readonly file: string
+  readonly args?: readonly string[]
+  readonly about: string
+}
+
+/** With the minutes of a run without options on two cores. */
+export const BENCHMARKS: readonly (Program & { readonly minutes: number })[] = [
+  bench('front', 25, 'CPU for forwarding, beside HAProxy, nginx and Node proxies'),
+  bench('balance', 15, 'unequal, slow and failing servers, beside HAProxy and nginx'),
+  bench('connections', 3, 'memory of a front for idle connections and WebSockets'),
+  bench('reload', 3, 'lost requests while a front is reloaded and replaced'),
+  bench('tasks', 4, 'tasks and uploads, beside two Node processes behind nginx'),
+  bench('workers', 8, 'durable counters, beside workerd and Express on PostgreSQL'),
+  {
+    ...bench('workers', 8, 'inserts into databases, beside workerd and Express on PostgreSQL'),
+    name: 'sql',
+    args: ['--sql'],
+  },
+  bench('objects', 6, 'a project with Durable Objects, beside workerd'),
+  bench('rooms', 1, 'messages between WebSocket clients, beside a plain server of ws'),
+  bench('store', 3, 'commits to SQLite and PostgreSQL, alone and contended'),
+  bench('moves', 25, 'live moves, their neighbours, and workers whose process is killed'),
+  bench('idle', 8, 'memory and CPU of idle workers, and the latency of waking one'),
+  bench('start', 5, 'start times, and memory and CPU at rest'),
+  bench('peers', 10, 'start, memory, writes, a crash and moves, beside Rivet and workerd'),
+  bench('examples', 1, 'lines of the examples, beside the same as Durable Objects'),
+  bench('demo', 5, 'capacity and latency of the demo'),
+]
+
+/** They search for faults. */
+export const CHECKS: readonly Program[] = [
+  { name: 'chaos', file: 'chaos.ts', about: 'breaks real processes at random' },
+  { name: 'soak', file: 'soak.ts', about: 'checks that memory and open files do not grow' },
+  { name: 'storm', file: 'storm.ts', about: 'opens many connections, most of them broken' },
+  { name: 'fuzz', file: 'fuzz.ts', about: 'runs the fuzz tests with new seeds' },
+  { name: 'upgrade', file: 'upgrade.ts', about: 'upgrades a cluster under load, and back' },
+  {
+    name: 'compare-objects',
+    file: 'compare-objects.ts',
+    about: 'runs random programs in workerd and in Aries',
+  },
+]
+
+export const PROGRAMS: readonly Program[] = [...BENCHMARKS, ...CHECKS]
+
+function bench(name: string, minutes: number, about: string): (typeof BENCHMARKS)[number] {
+  return { name, file: `bench-${name}.ts`, minutes, about }
+}
+
+/** The program that this process runs. */
+export function runningProgram(): Program | undefined {
+  const [, main = '', ...given] = process.argv
+  return PROGRAMS.findLast(
+    ({ file, args = [] }) => file === basename(main) && args.every((arg) => given.includes(arg)),
+  )
+}
