@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { freePorts } from '../../test/helpers/ports.ts'
 import { memoryOf } from '../processes.ts'
-import { CERTIFICATE, type Ports, type Setup, writeAries } from './configs.ts'
+import { CERTIFICATE, type Ports, type Setup } from './configs.ts'
 import { startAries } from './contenders.ts'
 import { forkPinned, LOAD_CORE, stopProcess } from './pinned.ts'
 
@@ -27,7 +27,7 @@ export class AriesFront {
   /** `front`: limits that differ from the defaults. */
   static async start(front: object = {}): Promise<AriesFront> {
     const folder = mkdtempSync(join(tmpdir(), 'aries-front-'))
-    const [http, https, tcp, ...own] = (await freePorts(8)) as [number, number, number, ...number[]]
+    const [http, https, tcp] = (await freePorts(3)) as [number, number, number]
     const origin = await forkPinned<Setup['origin']>(LOAD_CORE, ORIGIN)
     const setup = {
       folder,
@@ -35,7 +35,7 @@ export class AriesFront {
       origin: origin.told,
       certificate: CERTIFICATE,
     }
-    const child = await startAries(writeAries(setup, own, front), setup.ports)
+    const child = await startAries(setup, front)
     return new AriesFront([child, origin.child], setup)
   }
 

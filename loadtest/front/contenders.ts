@@ -50,10 +50,7 @@ const nginx: Contender = {
 function ariesOf(name: string, checkout: string, front: object = {}): Contender {
   return {
     name,
-    async start(setup) {
-      const file = writeAries(setup, await freePorts(5), front)
-      return startAries(file, setup.ports, checkout)
-    },
+    start: (setup) => startAries(setup, front, checkout),
     serves: () => true,
   }
 }
@@ -69,10 +66,15 @@ export function besides(checkout: string): Contender[] {
   return [ariesOf('aries', ROOT), ariesOf(BESIDE, checkout)]
 }
 
-/** `file`: its configuration. */
-export function startAries(file: string, ports: Ports, checkout = ROOT): Promise<ChildProcess> {
+export async function startAries(
+  setup: Setup,
+  front: object,
+  checkout = ROOT,
+): Promise<ChildProcess> {
+  const own = await freePorts(5)
   const main = join(checkout, 'src/cli/bin.js')
-  return listening([process.execPath, main, 'front', '--config', file], ports)
+  const command = [process.execPath, main, 'front', '--config', writeAries(setup, own, front)]
+  return untilListening(spawnPinned(PROXY_CORE, command), setup.ports.http, own[4])
 }
 
 function ofNode(name: string, proxy: NodeProxy, serves: Contender['serves']): Contender {

@@ -54,11 +54,21 @@ export function nextMessage<T>(child: ChildProcess): Promise<T> {
   })
 }
 
-/** Rejects when the child ends instead. */
-export async function untilListening(child: ChildProcess, port: number): Promise<ChildProcess> {
+/**
+ * Rejects when the child ends instead. `adminPort`: that of a front, which is asked instead, because a front opens and
+ * closes its ports once before it serves.
+ */
+export async function untilListening(
+  child: ChildProcess,
+  port: number,
+  adminPort?: number,
+): Promise<ChildProcess> {
   const command = child.spawnargs.join(' ')
-  const isSettled = async (): Promise<boolean> => child.exitCode !== null || isListening(port)
-  await until(`${command} to listen`, isSettled, 30_000)
+  const isUp = async (): Promise<boolean> =>
+    adminPort === undefined
+      ? isListening(port)
+      : (await fetch(`http://127.0.0.1:${adminPort}/readyz`)).ok
+  await until(`${command} to listen`, async () => child.exitCode !== null || isUp(), 90_000)
   if (child.exitCode !== null) throw new Error(`${command}: exit ${child.exitCode}`)
   return child
 }

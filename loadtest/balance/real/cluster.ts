@@ -5,6 +5,7 @@
  */
 import { fileURLToPath } from 'node:url'
 import { TestCluster } from '../../../test/helpers/cluster.ts'
+import { untilListening } from '../../front/pinned.ts'
 import type { Situation } from '../situation.ts'
 import { type Contender, type Stage, startBalancer, startProgram } from './contenders.ts'
 
@@ -50,7 +51,7 @@ async function start(
   if (checkout === undefined) {
     const ports = await stage.ports(servers.length)
     for (const [i, port] of ports.entries()) {
-      await startProgram([process.execPath, TASK, `${port}`], port, stage, envs[i])
+      await untilListening(startProgram([process.execPath, TASK, `${port}`], stage, envs[i]), port)
     }
     return startBalancer(contender, ports, stage)
   }

@@ -1,5 +1,5 @@
 /** The balancers of `bench:balance`. Each has its defaults and a plain list of servers. */
-import { spawn } from 'node:child_process'
+import { type ChildProcess, spawn } from 'node:child_process'
 import { mkdtempSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
@@ -129,22 +129,25 @@ export async function startBalancer(
   const ports = await stage.ports(3)
   const folder = mkdtempSync(join(stage.folder, `${contender.name}-`))
   const command = contender.command({ folder, ports, servers, shards: stage.shards })
-  await startProgram(command, ports[0]!, stage)
+  await untilListening(
+    startProgram(command, stage),
+    ports[0]!,
+    contender.checkout ? ports[2] : undefined,
+  )
   return ports[0]!
 }
 
-/** Resolves when the program listens on `port`. It ends with the run. */
-export async function startProgram(
+/** The program ends with the run. */
+export function startProgram(
   [file, ...args]: readonly string[],
-  port: number,
   stage: Stage,
   env: NodeJS.ProcessEnv = {},
-): Promise<void> {
+): ChildProcess {
   const child = spawn(file!, args, {
     stdio: ['ignore', 'ignore', 'inherit'],
     env: { ...commandEnv(), ...env },
   })
   leash(child)
   stage.defer(() => stopProcess(child))
-  await untilListening(child, port)
+  return child
 }
