@@ -6,6 +6,7 @@ interface Figures {
   readonly proxy: string
   readonly cpuUs: number
   readonly perSecond: number
+  readonly timesHaproxy?: number
 }
 
 interface Demand {
@@ -64,7 +65,8 @@ export function verdicts(rows: readonly Figures[]): string {
       const ours = find(demand.case, name)
       const theirs = find(demand.case, demand.than)
       if (ours === undefined || theirs === undefined || bound === undefined) return []
-      const ratio = ours[demand.figure] / theirs[demand.figure]
+      const inTable = demand.than === OF_HAPROXY.than ? ours.timesHaproxy : undefined
+      const ratio = inTable ?? ours[demand.figure] / theirs[demand.figure]
       const isLeast = demand.figure === 'perSecond'
       const reached = isLeast ? ratio >= bound : ratio <= bound
       const asked = `${isLeast ? '≥' : '≤'} ${bound} × ${demand.text}`
