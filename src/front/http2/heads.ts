@@ -32,7 +32,8 @@ import type { Target } from '../plan/request.ts'
 import { ParsedResponse, RESPONSE_KEPT } from '../plan/response-head.ts'
 
 export function responseHeaders(response: ParsedResponse, nodePairs: HeaderPairs): string[] {
-  const out = [':status', String(response.status)]
+  // Node refuses a status above 599. Clients are to treat one as a 5xx anyway (RFC 9110 §15).
+  const out = [':status', String(response.status > 599 ? 500 : response.status)]
   response.fields.pairsInto(out, RESPONSE_KEPT, response.connection.nominated)
   if (!response.namesNode) addPairs(out, nodePairs)
   if (!response.fields.has('date')) out.push('date', date())
