@@ -1,0 +1,66 @@
+/** Where Aries differs from its peers on purpose. A test checks that each sentence is in its page. */
+import type { Case, Exchange } from './cases.ts'
+
+/** What was seen of one exchange, by name. */
+export type Facts = Readonly<Record<string, string | undefined>>
+
+type When = (context: Case & Exchange & { readonly ours: Facts }) => unknown
+/** `difference` matches `fact: what the peers do → what Aries does`. */
+type Choice = readonly [page: string, says: string, difference: RegExp, when?: When]
+
+const HEADERS = 'guides/request-headers.md'
+const UPSTREAMS = 'guides/upstreams.md'
+const FAILURES = 'reference/failures.md'
+const FILES = 'guides/files.md'
+const ACCESS = 'guides/access.md'
+
+const sends =
+  (text: string): When =>
+  ({ request }) =>
+    request.fields?.join().includes(text)
+const isFile: When = ({ route }) => route === 'files'
+const isForged: When = (context) => context.balancer && sends('Forwarded')(context)
+const isNoOffer: When = ({ request }) => request.isOld || /^(TLS|h2c)/.test(request.upgrade ?? '')
+const isRepeated: When = ({ request, response, ours }) =>
+  response.quits && !/^P(OST|ATCH)/.test(request.method ?? '') && Number(ours['attempts']) > 1
+const needsNo100: When = ({ request }) => request.expects !== 'and waits'
+
+export const CHOICES: readonly Choice[] = [
+  [HEADERS, '`-Proto`, `-Host` | always', /^server x-forwarded-(proto|host): none/],
+  [HEADERS, 'else a new one of 32 hex digits', /^server x-request-id: none/],
+  [HEADERS, 'is continued in any case', /^server (forwarded|x-forwarded-for)/, sends('Forwarded:')],
+  [HEADERS, 'any other chain is dropped', /^server (x-)?forwarded/, isForged],
+  [HEADERS, 'A `::ffff:` before an IPv4 address is left out', /-for: (.*)::ffff:(.*) → \1\2$/],
+  [HEADERS, 'the length, if the body ends within 150 ms', /^server knows the length: false/],
+  [
+    HEADERS,
+    'concern one connection are not passed on',
+    /^(server (te|proxy-connection)|client upgrade): .* → none$/,
+  ],
+  [HEADERS, '`Max-Forwards` is counted down', /^server max-f|^status.*204$/, sends('Max-Forwards')],
+  [HEADERS, 'without `Host` gets the address of the upstream', /^server host: none → 127/],
+  [HEADERS, 'is served as an ordinary request', /^server upgrade.*none$|^status: 101/, isNoOffer],
+  [ACCESS, 'the front sends `Aries-Login`', /^server authorization: (none|Basic.*) → Aries-Login/],
+  [ACCESS, 'The target learns the name of the user', /^server x-user: none → ann$/],
+  [UPSTREAMS, 'only passed on to a client that waits for it', /^interim: 100/, needsNo100],
+  [UPSTREAMS, 'a client connection has its own connections to upstreams', /^login: .* → none$/],
+  [UPSTREAMS, '`http://` becomes `https://`', /location: http(:.*) → https\1$/, ({ tls }) => tls],
+  [FAILURES, 'is sent again on a new connection', /^(status: 502|attempts: \d) → \d/, isRepeated],
+  [FAILURES, 'both connections are closed', /^connection: kept/, (is) => is.response.isEarly],
+  [FAILURES, 'or the response was 502 to 504', /^status: 503/, ({ route }) => route === 'spare'],
+  [UPSTREAMS, 'Trailers are passed on', /^\w+ trailers: none → x-sum: 1$/],
+  [FILES, 'get `Vary: Accept-Encoding`', /^client vary: .*Accept-Encoding$/],
+  [
+    FAILURES,
+    'so does the connection of an HTTP/1 client',
+    /^connection: kept/,
+    (is) => is.response.endsByClose,
+  ],
+  [FILES, 'A `Range` that is malformed is ignored', /^status: 416 → 200$/, sends('bytes=9-1')],
+  [FILES, 'parts of it with `Range`', /^client accept-ranges: none → bytes$/, isFile],
+  [FILES, 'The `ETag` is made from the content', /^client etag: ".* → "/, isFile],
+  [FILES, 'have `Cache-Control: no-cache`', /^client cache-control: none → no-cache$/, isFile],
+  ['guides/listeners.md', 'percent-encodes them', /^request: (.*)\xc3\xbc(.*) → \1%C3%BC\2$/],
+  ['guides/tls.md', 'A status above 599 becomes 500', /^status: 999 → 500$/, ({ h2 }) => h2],
+  ['ARCHITECTURE.md', 'Every answer names its sender in `aries-node`', /^client aries-node: none/],
+]
