@@ -254,6 +254,8 @@ export class ClientSessions {
     const session = this.#sessions.get(frame.sid)
     // Ignore late frames: from a host that the session has left, or for a client that has left.
     if (session === undefined || session.link !== link) return
+    // Until the host answers a resume, its frames are for the earlier connection. It sends the messages again.
+    if (session.resume && frame.type !== 'accept' && frame.type !== 'refuse') return
     if (frame.type !== 'refuse') session.search = undefined
     if (frame.type === 'accept') this.#accept(session, frame)
     else if (frame.type === 'refuse') this.#refused(session, frame)
