@@ -1,0 +1,70 @@
+/** All that `npm run test:promises` excuses. An entry that is not needed fails, too. */
+
+interface Difference {
+  readonly why: string
+  /** By check, as a failure names them: the lines of an old test, or the names that are gone. */
+  readonly where: Readonly<Record<string, readonly (string | number)[]>>
+}
+
+const defaults = (...settings: string[]): Difference['where'] => ({
+  names: settings.map((setting) => `setting aries.${setting.replace('=', ' defaults to ')}`),
+})
+
+export const DIFFERENCES: readonly Difference[] = [
+  {
+    why: 'A lost first packet or a far server failed, though no other upstream could take the request.',
+    where: defaults('front.connectTimeoutMs=1000'),
+  },
+  {
+    why: 'An upstream that served again stayed out, and the others were overloaded.',
+    where: defaults('balance.slowStartMs=10000', 'outliers.ejectionMs=30000'),
+  },
+  {
+    why: '0.3.0 was released with other defaults, which its table for upgrades names.',
+    where: defaults(
+      'routes[].retry.statuses=[502,503,504]',
+      'routes[].sticky.loadFactor=1.5',
+      'health.kind="http"',
+      'health.path="/"',
+      'health.expect=["100-499"]',
+      'host.memoryMb=2048',
+    ),
+  },
+  {
+    why: '0.2.0 was released with other defaults, which its table for upgrades names.',
+    where: defaults(
+      'front.requestId=false',
+      'front.drainTimeoutMs=3000',
+      'outliers.ejectedMax=0.1',
+      'pool.bodyBytesMax=10485760',
+    ),
+  },
+  {
+    why: '`ps --all` called a node gone that had only been restarted.',
+    where: { '0.2.0 test/cli/stored-workers.test.ts': [39] },
+  },
+  {
+    why: '0.3.0 accepts what 0.2.0 refused: 24 KB of data at a WebSocket, `PRAGMA foreign_keys = ON`, large integers.',
+    where: {
+      '0.2.0 test/host/clients.test.ts': [168],
+      '0.2.0 test/host/sql/statements.test.ts': [152, 175],
+    },
+  },
+  {
+    why: '0.2.0 was released with other words for people. Codes and JSON are the same.',
+    where: {
+      '0.1.0 test/cli/run.test.ts': [22],
+      '0.1.0 test/cli/workers.test.ts': [51, 69, 89, 107],
+      '0.1.0 test/testing/test-workers.test.ts': [103],
+    },
+  },
+  {
+    why: 'A command could change another cluster than was meant. It first asks for the name.',
+    where: { '0.1.0 test/cli/workers.test.ts': [61] },
+  },
+]
+
+/** Short tests that `--quick` leaves out. They cannot be mended in git. */
+export const NOT_QUICK: Readonly<Record<string, string>> = {
+  '0.1.0 test/e2e/demo.test.ts': 'race: a task has to fill its heap within its timeout of 10 s',
+}

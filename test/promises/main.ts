@@ -1,0 +1,97 @@
+/** `npm run test:promises`: tries what each release promised on today's code. See docs/reference/promises.md. */
+import { mkdtempSync, realpathSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { Command } from 'commander'
+import type { Test } from 'tap'
+import { chooseTests } from './choice.ts'
+import { checkClients } from './client.ts'
+import { NOT_QUICK } from './exceptions.ts'
+import { checkNames } from './names.ts'
+import { checkGraft, graft, runOldTest } from './old-tests.ts'
+import { buildRelease, buildToday, linkPackages, missingReleases, RELEASES } from './releases.ts'
+import { checkStoredData, STORES } from './stored-data.ts'
+import { checkTypes } from './types.ts'
+import { listedChecks } from './verdict.ts'
+
+/** Clusters keep the cores busy. With more at a time, members seem dead to each other. */
+const JOBS = 3
+/** An old test has 600 s, and reports by itself where it hangs. */
+const CHECK_TIMEOUT_MS = 900_000
+
+interface Check {
+  readonly name: string
+  readonly isQuick?: boolean
+  readonly run: (t: Test) => Promise<void> | void
+}
+
+const program = new Command('test:promises')
+  .description(
+    "Try the names, types, stored data, clients and tests of each release on today's code.",
+  )
+  .argument('[text...]', 'run only the checks whose names contain one of these')
+  .option(
+    '--quick',
+    'run the part that fits into CI: of the old tests only short ones without races',
+  )
+  .option('--list', 'print the names of the checks, and run none')
+  .parse()
+const options = program.opts<{ quick?: true; list?: true }>()
+
+const missing = missingReleases().map(({ version, commit }) => `${version} (${commit})`)
+if (missing.length > 0) {
+  program.error(
+    `git does not have the releases ${missing.join(', ')}. Use a whole clone: \`git fetch --unshallow\``,
+  )
+}
+
+const work = realpathSync(mkdtempSync(join(tmpdir(), 'aries-promises-')))
+process.on('exit', () => rmSync(work, { recursive: true, force: true, maxRetries: 5 }))
+for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => process.exit(1))
+linkPackages(work)
+process.env['NODE_COMPILE_CACHE'] = join(work, 'node_modules/.cache/aries')
+process.env['PATH'] = `${join(work, 'node_modules/.bin')}:${process.env['PATH']}`
+
+console.error(`building today's code and ${RELEASES.length} releases`)
+const [today, ...releases] = await Promise.all([
+  buildToday(work),
+  ...RELEASES.map((listed) => buildRelease(work, listed)),
+])
+const tests = chooseTests(releases)
+await Promise.all(releases.map((release) => graft(release, today, tests)))
+
+const checks: Check[] = [
+  { name: 'names', run: (t) => checkNames(t, releases, today) },
+  { name: 'clients', run: (t) => checkClients(t, releases, today) },
+  ...releases.flatMap((release): Check[] => [
+    { name: `${release.version} types`, run: (t) => checkTypes(t, release, today) },
+    { name: `${release.version} runs today's code`, run: (t) => checkGraft(t, release, today) },
+    ...STORES.map((store) => ({
+      name: `${release.version} data in ${store}`,
+      isQuick: store === 'SQLite' || release === releases[0] || release === releases.at(-1),
+      run: (t: Test) => checkStoredData(t, release, today, store),
+    })),
+  ]),
+  ...tests.map((test) => ({
+    name: test.name,
+    isQuick: test.isQuick && !(test.name in NOT_QUICK),
+    run: (t: Test) => runOldTest(t, test),
+  })),
+]
+const chosen = checks
+  .filter(({ isQuick = true }) => isQuick || !options.quick)
+  .filter(({ name }) => program.args.length === 0 || program.args.some((s) => name.includes(s)))
+if (chosen.length === 0) program.error('no check has such a name: see --list')
+
+if (options.list) for (const { name } of chosen) console.log(name)
+else {
+  const { default: t } = await import('tap')
+  t.jobs = JOBS
+  t.setTimeout(0)
+  const names = new Set(checks.map(({ name }) => name))
+  const unknown = [...listedChecks, ...Object.keys(NOT_QUICK)].filter((name) => !names.has(name))
+  t.same(unknown, [], 'each check that exceptions.ts names exists')
+  for (const { name, run } of chosen) {
+    void t.test(name, { timeout: CHECK_TIMEOUT_MS, buffered: true }, async (t) => run(t))
+  }
+}
