@@ -66,7 +66,7 @@ export class Aries {
     }
   }
 
-  /** Resolves when every shard has the rules. */
+  /** Resolves when every shard has the rules, or after a crash. */
   async reload(rules: Rules): Promise<void> {
     const { configFile } = this.#cluster!
     // A request reaches only one shard. But when that has the next version, all have finished the one before.
@@ -90,7 +90,7 @@ export class Aries {
 
   async #signal(name: NodeJS.Signals, isDone: () => boolean | Promise<boolean>): Promise<void> {
     if (this.#exit === undefined) process.kill(this.#cluster!.pid('f1'), name)
-    await until(`the front has heeded ${name}`, () => this.#exit !== undefined || isDone()).catch(
+    await until(`the front has heeded ${name}`, () => this.crash() !== undefined || isDone()).catch(
       (error) => Promise.reject(new Error(`${error}\n${this.#cluster!.logs()}`)),
     )
   }

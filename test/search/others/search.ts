@@ -105,6 +105,7 @@ async function play(one: Case, judge: Judge, aries: Aries, signal: AbortSignal):
         await aries.letKeysGrowOld()
       }
     }
+    if (!('client' in step) && aries.crash() !== undefined) break
     judge.settled = judge.history.length - 1
   }
   await Promise.all(running)

@@ -93,11 +93,12 @@ export class Servers {
     }
   }
 
-  /** A shared cache (RFC 9111 §3.5) before an application that makes a page for each user whom the front names. */
+  /** A shared cache (RFC 9111 §3.5) before an application that lets it keep the pages of users whom the front names. */
   #cached({ mark }: Sent, { url, headers }: Seen): string {
-    const page = headers['x-user'] || headers['x-subject'] ? mark : 'for everybody'
-    if (headers['authorization'] !== undefined) return page
-    return this.#pages.get(url) ?? this.#pages.set(url, page).get(url)!
+    if (headers['authorization'] !== undefined) return mark
+    const page = this.#pages.get(url) ?? mark
+    if (headers['x-user'] || headers['x-subject']) this.#pages.set(url, page)
+    return page
   }
 
   /** Takes every offer. */
