@@ -59,6 +59,10 @@ export const DIFFERENCES: readonly Difference[] = [
     },
   },
   {
+    why: 'Clients read the texts of errors, with paths and code. They get a request ID, and the log gets the text.',
+    where: { '0.1.0 test/e2e/authors.test.ts': [50, 55] },
+  },
+  {
     why: 'A command could change another cluster than was meant. It first asks for the name.',
     where: { '0.1.0 test/cli/workers.test.ts': [61] },
   },
