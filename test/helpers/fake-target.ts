@@ -16,12 +16,22 @@ export class FakeTarget {
   /** A target that takes each worker, and then does what the test wants. */
   static ready(t: Test, react: React = () => undefined): FakeTarget {
     const target = new FakeTarget((message, it, socket) => {
-      if (message.type === 'prepare') it.say(socket, { type: 'prepared', classVersion: 0 })
+      if (message.type === 'prepare')
+        it.say(socket, { type: 'prepared', classVersion: 0, takesPacked: true })
       if (message.type === 'probe') it.say(socket, { type: 'applied', n: message.n })
       react(message, it, socket)
     })
     t.teardown(() => target.stop())
     return target
+  }
+
+  /** A target that says that it has claimed each worker, unless `fails`. */
+  static taking(t: Test, fails = (): boolean => false): FakeTarget {
+    return FakeTarget.ready(t, (message, it, socket) => {
+      if (message.type !== 'fence') return
+      if (fails()) it.say(socket, { type: 'failed', why: 'as asked' })
+      else it.say(socket, { type: 'committed', epoch: 2, commitMs: 0 })
+    })
   }
 
   readonly onMessage: ToTarget['type'][] = []

@@ -1,12 +1,14 @@
 /** A host in the test's own process, on a real store whose answers the test can spoil. */
 
-import { join } from 'node:path'
+import { globSync } from 'node:fs'
+import { basename, join } from 'node:path'
 import type { Test } from 'tap'
 import { formatWorkerId, type WorkerId } from '../../src/base/identity.ts'
 import { NO_TOKENS } from '../../src/base/keys.ts'
 import { createLogger } from '../../src/base/log.ts'
 import { VERSION } from '../../src/base/version.ts'
 import { realWorld } from '../../src/base/world.ts'
+import { resolveClasses } from '../../src/config/schema/classes.ts'
 import { configSchema } from '../../src/config/schema.ts'
 import type { FromHost, HostSetup } from '../../src/host/control/ipc.ts'
 import { Host } from '../../src/host/host.ts'
@@ -14,7 +16,6 @@ import { openStore } from '../../src/store/drivers/open.ts'
 import type { CommitRecord, CommitResult, Store } from '../../src/store/store.ts'
 import { HEADER, type HostAddress } from '../../src/wire/headers.ts'
 import type { MoveReport } from '../../src/wire/rpc.ts'
-import { classesOf } from './host-process.ts'
 import { until } from './until.ts'
 
 const log = createLogger({ role: 'host', id: 'test' }, 'silent')
@@ -22,6 +23,14 @@ const defaults = configSchema.parse({
   listeners: [{ http: '127.0.0.1:1' }],
   routes: [{ path: '/', task: 'x' }],
 })
+
+const FILES = ['../../workers/counter.ts', '../host/fixtures/*.ts']
+const CLASSES = new Map(
+  globSync(FILES.map((files) => join(import.meta.dirname, files))).map((path) => [
+    basename(path, '.ts'),
+    path,
+  ]),
+)
 
 export interface Answer {
   readonly status: number
@@ -46,7 +55,7 @@ export function setupOf(node: string, incarnation: number): HostSetup {
     host: 1,
     store: '',
     tokens: NO_TOKENS,
-    classes: classesOf({}),
+    classes: [...resolveClasses(CLASSES, defaults.host, {})],
     limits: defaults.host,
     pool: defaults.pool,
     calls: { ...defaults.calls, answerBytesMax: defaults.host.bodyBytesMax },
@@ -71,6 +80,8 @@ export class SpoiledHost {
   /** Where its clock stands still, if it does; timers run all the same. */
   standsMs: number | undefined
   port = 0
+  #moves = 0
+  #wallAheadMs = 0
   readonly #timers = new Set<{ readonly ms: number; readonly ring: () => void }>()
 
   private constructor(node: string, incarnation: number, store: Store) {
@@ -79,7 +90,7 @@ export class SpoiledHost {
     const clock = {
       ...realWorld.clock,
       nowMs: () => (this.standsMs ?? realWorld.clock.nowMs()) + this.aheadMs,
-      wallMs: () => realWorld.clock.wallMs() + this.aheadMs,
+      wallMs: () => realWorld.clock.wallMs() + this.aheadMs + this.#wallAheadMs,
       after: (ms: number, run: () => void) => {
         const cancel = (): void => {
           this.#timers.delete(timer)
@@ -97,7 +108,8 @@ export class SpoiledHost {
     }
     this.host = new Host(
       { store: this.#spoiled(), clock, log, send: (message) => this.#onMessage(message) },
-      setupOf(node, incarnation),
+      // No move is given up because the machine is slow.
+      { ...setupOf(node, incarnation), move: { ...defaults.move, fenceTimeoutMs: 60_000 } },
     )
   }
 
@@ -131,6 +143,16 @@ export class SpoiledHost {
     await until('opened', () => this.sent.some((m) => m.type === 'answer' && m.call === call))
   }
 
+  /** Holds all commits, until the result is called. */
+  holdCommits(): () => void {
+    const { promise, resolve } = Promise.withResolvers<void>()
+    this.hold = promise
+    return () => {
+      this.hold = undefined
+      resolve()
+    }
+  }
+
   /** Whether a timer was set for so long. */
   waits(ms: number): boolean {
     return [...this.#timers].some((timer) => timer.ms === ms)
@@ -143,6 +165,12 @@ export class SpoiledHost {
     return timers.length
   }
 
+  /** Moves the wall clock on, and runs the timers of more than half an hour: those of alarms. */
+  passTime(ms: number): void {
+    this.#wallAheadMs += ms
+    for (const { ring } of [...this.#timers].filter((timer) => timer.ms > 1_800_000)) ring()
+  }
+
   /** Lets 2.5 s pass in which the commit that is held gets no answer. */
   passSilence(): void {
     for (let passedMs = 0; passedMs < 2_500; passedMs += 250) {
@@ -151,15 +179,17 @@ export class SpoiledHost {
     }
   }
 
-  /** Resolves with the epoch under which the worker lives there. */
-  async move(id: WorkerId, to: HostAddress): Promise<number> {
-    const call = this.sent.length + 1
-    this.host.handle({ type: 'move', call, id, to, awaitsTurn: false })
+  async move(id: WorkerId, to: HostAddress, awaitsTurn = false): Promise<MoveReport> {
+    const call = -++this.#moves
+    this.host.handle({ type: 'move', call, id, to, awaitsTurn })
     const isAnswer = (message: FromHost): boolean => 'call' in message && message.call === call
     await until('the move is over', () => this.sent.some(isAnswer))
     const answer = this.sent.find(isAnswer)!
-    if (answer.type === 'failed') throw new Error(answer.error.error.message)
-    return (answer as { result: MoveReport }).result.toEpoch
+    if (answer.type === 'failed') {
+      const { code, message } = answer.error.error
+      throw Object.assign(new Error(message), { code })
+    }
+    return (answer as { result: MoveReport }).result
   }
 
   async request(id: WorkerId, init: RequestInit & { path?: string } = {}): Promise<Answer> {

@@ -1,17 +1,12 @@
 import type { Duplex } from 'node:stream'
-import { NO_TOKENS, Tokens } from '../../src/base/keys.ts'
-import type { OwnerAddress } from '../../src/wire/headers.ts'
+import type { Test } from 'tap'
+import { Tokens } from '../../src/base/keys.ts'
 import { Links } from '../../src/wire/links.ts'
 import { encodeFrame, type Frame, FrameDecoder } from '../../src/wire/session-frames.ts'
-import { type HostProcess, TOKEN } from './host-process.ts'
 import { transport } from './transport.ts'
 import { until } from './until.ts'
 
 type FrameOf<T extends Frame['type']> = Extract<Frame, { type: T }>
-
-export function openFrame(sid: string, worker: string, url = '/'): Frame {
-  return { type: 'open', sid, worker, url, headers: [['host', 'test']] }
-}
 
 /** A front's end of one session link, with every frame it heard. */
 export class LinkClient {
@@ -44,7 +39,7 @@ export class LinkClient {
     hello = { front: 'f1', shard: 0, boot: 1 },
     isOld = false,
   ): Promise<LinkClient> {
-    const links = new Links(transport, new Tokens({ ...NO_TOKENS, tokens: [TOKEN] }))
+    const links = new Links(transport, new Tokens())
     const wanted = {
       ownConnection: isOld,
       protocol: 'aries-session',
@@ -70,7 +65,7 @@ export class LinkClient {
   }
 
   open(sid: string, worker: string, url = '/'): void {
-    this.send(openFrame(sid, worker, url))
+    this.send({ type: 'open', sid, worker, url, headers: [['host', 'test']] })
   }
 
   all<T extends Frame['type']>(type: T, sid?: string): FrameOf<T>[] {
@@ -96,104 +91,55 @@ export class LinkClient {
   }
 }
 
-/** One client's session, as a front keeps it: follows moves, sends again, counts. */
+/** The session of one client with a host, as a front keeps it: it counts, and sends again. */
 export class SessionClient {
-  readonly sid: string
   readonly received: string[] = []
   readonly faults: string[] = []
-  accepted = false
-  seen = 0
-  sent = 0
   acked = 0
   readonly #worker: string
-  readonly #unacked = new Map<number, string>()
-  readonly #links: LinkPool
-  #link: LinkClient | undefined
+  readonly #link: LinkClient
+  readonly #said: Frame[] = []
 
-  constructor(links: LinkPool, sid: string, worker: string) {
-    this.#links = links
-    this.sid = sid
+  private constructor(link: LinkClient, worker: string) {
+    this.#link = link
     this.#worker = worker
-    links.sessions.set(sid, this)
+    link.onFrame = (frame) => {
+      if (frame.type === 'ack') this.acked = Math.max(this.acked, frame.n)
+      if (frame.type === 'refuse' || frame.type === 'close')
+        this.faults.push(`${frame.type} ${frame.reason}`)
+      if (frame.type !== 'message') return
+      if (frame.n > this.received.length + 1) this.faults.push(`a gap before ${frame.n}`)
+      else if (frame.n > this.received.length) this.received.push(String(frame.data))
+      link.send({ type: 'ack', sid: 's', n: this.received.length })
+    }
   }
 
-  async open(host: Pick<HostProcess, 'port'>, url = '/'): Promise<void> {
-    this.#link = await this.#links.get(host.port)
-    this.#link.open(this.sid, this.#worker, url)
-    await until(`${this.sid} is accepted`, () => this.accepted)
+  static async open(t: Test, port: number, worker: string): Promise<SessionClient> {
+    const link = await LinkClient.connect(port)
+    t.teardown(() => link.close())
+    const client = new SessionClient(link, worker)
+    link.open('s', worker)
+    await link.next('accept')
+    return client
   }
 
-  say(text: string): void {
-    const n = ++this.sent
-    this.#unacked.set(n, text)
-    this.#link?.send({ type: 'message', sid: this.sid, n, data: text })
+  say(data: string): void {
+    this.#said.push({ type: 'message', sid: 's', n: this.#said.length + 1, data })
+    this.#link.send(this.#said.at(-1)!)
   }
 
   leave(): void {
-    this.#link?.send({ type: 'close', sid: this.sid, code: 1000, reason: '' })
+    this.#link.send({ type: 'close', sid: 's', code: 1000, reason: '' })
   }
 
-  onMessage(frame: Frame, link: LinkClient): void {
-    if (link !== this.#link && frame.type !== 'moved') return
-    switch (frame.type) {
-      case 'accept':
-        this.accepted = true
-        break
-      case 'message':
-        if (frame.n === this.seen + 1) {
-          this.seen = frame.n
-          this.received.push(String(frame.data))
-        } else if (frame.n > this.seen + 1) this.faults.push(`gap: ${frame.n} after ${this.seen}`)
-        link.send({ type: 'ack', sid: this.sid, n: this.seen })
-        break
-      case 'ack':
-        for (let n = this.acked + 1; n <= frame.n; n++) this.#unacked.delete(n)
-        this.acked = Math.max(this.acked, frame.n)
-        break
-      case 'refuse':
-      case 'close':
-        this.faults.push(`${frame.type} ${frame.reason}`)
-        break
-      default:
-        break
-    }
-  }
-
-  async moved(owner: OwnerAddress): Promise<void> {
-    this.#link = undefined
-    const link = await this.#links.get(owner.port)
-    this.#link = link
-    link.send({ type: 'attach', sid: this.sid, worker: this.#worker, seen: this.seen })
-    for (const [n, data] of this.#unacked) link.send({ type: 'message', sid: this.sid, n, data })
-  }
-}
-
-/** The links of one shard of a front. */
-export class LinkPool {
-  readonly sessions = new Map<string, SessionClient>()
-  readonly #links = new Map<number, Promise<LinkClient>>()
-
-  get(port: number): Promise<LinkClient> {
-    let link = this.#links.get(port)
-    if (!link) {
-      link = LinkClient.connect(port).then((client) => {
-        client.onFrame = (frame) => this.#onMessage(frame, client)
-        return client
-      })
-      this.#links.set(port, link)
-    }
-    return link
-  }
-
-  async close(): Promise<void> {
-    for (const link of this.#links.values()) (await link).close()
-  }
-
-  #onMessage(frame: Frame, link: LinkClient): void {
-    if (frame.type === 'moved') {
-      for (const sid of frame.sids) void this.sessions.get(sid)?.moved(frame.owner)
-    } else if ('sid' in frame) {
-      this.sessions.get(frame.sid)?.onMessage(frame, link)
-    }
+  /** After the worker has opened again. */
+  attach(): void {
+    const attach = {
+      type: 'attach',
+      sid: 's',
+      worker: this.#worker,
+      seen: this.received.length,
+    } as const
+    this.#link.send(attach, ...this.#said.slice(this.acked))
   }
 }

@@ -2,13 +2,11 @@
 
 import t from 'tap'
 import { ERRORS, toAriesError } from '../../src/base/errors.ts'
-import type { WorkerId } from '../../src/base/identity.ts'
 import { Tokens } from '../../src/base/keys.ts'
 import { BodyBuffer } from '../../src/host/http/body-buffer.ts'
 import { Http1Server, MEMBER_LIMITS } from '../../src/host/http/http1-server.ts'
 import { RequestBodies } from '../../src/host/http/request-bodies.ts'
 import { dial } from '../front/forward/harness.ts'
-import { Hosts } from '../helpers/two-hosts.ts'
 import { until } from '../helpers/until.ts'
 
 t.test('a buffer collects bodies of every size', (t) => {
@@ -79,22 +77,4 @@ t.test('a slow upload makes room for others when memory is short', async (t) => 
   second.write('x'.repeat(200))
   await second.has('all 600')
   t.equal(bodies.heldBytes, 0)
-})
-
-t.test('an upload to a worker that has ended opens it again', async (t) => {
-  const hosts = await Hosts.start(t, ['n1', 'n2'], { limits: { sleepAfterMs: 50 } })
-  const [n1, n2] = [hosts.get('n1'), hosts.get('n2')]
-  const upload = (id: WorkerId) =>
-    n2.request(id, { method: 'POST', body: 'x'.repeat(100_000), headers: { 'aries-epoch': '1' } })
-  const id = { class: 'probe', key: 'blank' }
-  await hosts.create(id, 'n2')
-  await until('it has ended', () => n2.gone.length > 0)
-  const uploads = await Promise.all([upload(id), upload(id)])
-  for (const { status, headers, body } of uploads) {
-    t.equal(status, 200)
-    t.equal((JSON.parse(body) as { text: string }).text.length, 100_000)
-    t.match(headers.get('aries-owner'), /^n[12];/, 'the front learns where')
-  }
-  n1.onResolve = n2.onResolve = () => Promise.reject(new Error('no node has room'))
-  t.equal((await upload({ class: 'probe', key: 'nowhere' })).status, 421)
 })

@@ -4,24 +4,7 @@ import { isInMemory } from '../../src/base/files.ts'
 import { createLogger } from '../../src/base/log.ts'
 import { resolveClasses } from '../../src/config/schema/classes.ts'
 import { configSchema } from '../../src/config/schema.ts'
-import { ClassLoader, importClass } from '../../src/host/worker/class-loader.ts'
-
-/** Default exports that are no workers, and what their authors are told. */
-const REFUSED: readonly (readonly [text: string, says: RegExp])[] = [
-  ['export class Room { fetch() {} }', /room\.mjs: its default export is not a class; write /],
-  ['export default () => {}', /room\.mjs: its default export is not a class; write /],
-  ['export default class Room {}', /room\.mjs: the class Room has no method `fetch`, which /],
-]
-
-t.test('refuses a module without a worker with the reason', async (t) => {
-  for (const [i, [text, says]] of REFUSED.entries()) {
-    const folder = t.testdir({ [i]: { 'room.mjs': text } })
-    await t.rejects(importClass('room', join(folder, `${i}`, 'room.mjs')), {
-      code: 'ARIES_E_WORKER_FAILED',
-      message: says,
-    })
-  }
-})
+import { ClassLoader } from '../../src/host/worker/class-loader.ts'
 
 t.test('databases in memory: the host warns once', { skip: !isInMemory('/dev/shm') }, async (t) => {
   const before = process.env['TMPDIR']

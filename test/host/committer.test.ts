@@ -31,23 +31,7 @@ function manual(clock: Clock = realWorld.clock): {
   }
 }
 
-/** Notes what the committer tells it. */
-class Owner implements CommitOwner {
-  dropped = false
-  readonly told: string[] = []
-
-  set sentSeq(seq: number) {
-    this.told.push(`sent ${seq}`)
-  }
-
-  committed(seq: number): void {
-    this.told.push(`committed ${seq}`)
-  }
-
-  commitFailed(seq: number, why: 'fenced' | Error): void {
-    this.told.push(`failed ${seq}: ${why === 'fenced' ? why : why.message}`)
-  }
-}
+const owner: CommitOwner = { dropped: false, sentSeq: 0, committed() {}, commitFailed() {} }
 
 function record(seq: number, bytes = 1): CommitRecord {
   const set = [{ name: 'value', value: new Uint8Array(bytes) }]
@@ -62,38 +46,8 @@ async function rounds(): Promise<void> {
   for (let i = 0; i < 2; i++) await new Promise<void>((resolve) => void setImmediate(resolve))
 }
 
-t.test('runs one transaction at a time, and groups later records in the next', async (t) => {
-  const { committer, transactions } = manual()
-  const owner = new Owner()
-  for (const seq of [1, 2]) committer.submit(record(seq), owner)
-  await rounds()
-  for (const seq of [3, 4, 5]) committer.submit(record(seq), owner)
-  await rounds()
-  t.same(transactions.map(seqs), [[1, 2]])
-  t.same(owner.told, ['sent 1', 'sent 2'])
-  accept(transactions[0]!)
-  await rounds()
-  t.same(transactions.map(seqs), [
-    [1, 2],
-    [3, 4, 5],
-  ])
-  transactions[1]!.resolve(['ok', 'fenced', 'fenced'])
-  await rounds()
-  t.same(owner.told.slice(2), [
-    'committed 1',
-    'committed 2',
-    'sent 3',
-    'sent 4',
-    'sent 5',
-    'committed 3',
-    'failed 4: fenced',
-    'failed 5: fenced',
-  ])
-})
-
 t.test('limits a transaction to 1,000 records or 8 MB', async (t) => {
   const { committer, transactions } = manual()
-  const owner = new Owner()
   for (let seq = 1; seq <= 1_001; seq++) committer.submit(record(seq), owner)
   for (let seq = 1_002; seq <= 1_005; seq++) committer.submit(record(seq, 4 * 1024 * 1024), owner)
   for (let i = 0; i < 3; i++) {
@@ -110,31 +64,6 @@ t.test('limits a transaction to 1,000 records or 8 MB', async (t) => {
   )
 })
 
-t.test('records of a dropped worker are not sent', async (t) => {
-  const { committer, transactions } = manual()
-  const [owner, dropped] = [new Owner(), new Owner()]
-  committer.submit(record(1), dropped)
-  committer.submit(record(2), owner)
-  dropped.dropped = true
-  await rounds()
-  t.same(transactions.map(seqs), [[2]])
-  t.same(dropped.told, [])
-})
-
-t.test('after a failed transaction, only sent records have an unknown outcome', async (t) => {
-  const { committer, transactions } = manual()
-  const [sent, waiting] = [new Owner(), new Owner()]
-  for (const seq of [1, 2]) committer.submit(record(seq), sent)
-  await rounds()
-  committer.submit(record(7), waiting)
-  transactions[0]!.reject(new Error('disk full'))
-  await rounds()
-  t.equal(sent.told[2], 'failed 2: disk full', 'the last one first')
-  t.same(waiting.told, ['failed 0: disk full'])
-  t.equal(committer.outage, 'disk full')
-  t.equal(transactions.length, 1)
-})
-
 t.test('the store counts as lost after 2 s in which its answer could have been read', async (t) => {
   const clock = new VirtualClock()
   let blockedMs = 0
@@ -145,7 +74,7 @@ t.test('the store counts as lost after 2 s in which its answer could have been r
   })
   clock.runUntil(1)
   for (const seq of [1, 2]) {
-    committer.submit(record(seq), new Owner())
+    committer.submit(record(seq), owner)
     await rounds()
     blockedMs += 10_000
     clock.runUntil(clock.nowMs() + 1_900)

@@ -1,29 +1,30 @@
 import t from 'tap'
 import { machineMs } from '../../src/base/machine-clock.ts'
-import { SpoiledHost } from '../helpers/host-in-process.ts'
+import { type Answer, SpoiledHost } from '../helpers/host-in-process.ts'
 import { until } from '../helpers/until.ts'
 
 const POST = { method: 'POST' }
 const a = { class: 'counter', key: 'a' }
 const b = { class: 'counter', key: 'b' }
 
-function gate(): { closed: Promise<void>; open: () => void } {
-  let open = (): void => {}
-  const closed = new Promise<void>((resolve) => {
-    open = resolve
-  })
-  return { closed, open }
-}
-
 const countOf = (body: string): number => (JSON.parse(body) as { value: number }).value
+
+/** Repeats a write until the store is seen to be back. */
+async function countWhenBack(host: SpoiledHost, id: typeof a): Promise<number> {
+  let answer: Answer | undefined
+  await until('the store is back', async () => {
+    answer = await host.request(id, POST)
+    return answer.code !== 'ARIES_E_STORE'
+  })
+  return countOf(answer!.body)
+}
 
 t.test('a commit that was applied though its answer was lost: outcome unknown', async (t) => {
   const host = await SpoiledHost.start(t)
   await host.open(a)
   t.equal((await host.request(a, POST)).status, 200)
   host.spoil = 'answers'
-  const { closed, open } = gate()
-  host.hold = closed
+  const open = host.holdCommits()
   const write = host.request(a, POST)
   await until('the record is with the store', () => host.records === 2)
   const read = host.request(a)
@@ -42,17 +43,11 @@ t.test('a commit that was applied though its answer was lost: outcome unknown', 
   )
 
   host.spoil = 'nothing'
-  host.hold = undefined
   t.equal((await host.request(a)).status, 421, 'it is not open any more')
   await host.open(a, 1)
   t.equal(countOf((await host.request(a)).body), 2, 'reopened from the store')
   t.equal(host.records, 2, 'what stood upon it was not sent')
-  let answered = await host.request(a, POST)
-  for (; answered.status === 503; answered = await host.request(a, POST)) {
-    t.equal(answered.code, 'ARIES_E_STORE', 'until the store is seen to be back')
-    await new Promise((resolve) => setTimeout(resolve, 20))
-  }
-  t.equal(countOf(answered.body), 3)
+  t.equal(await countWhenBack(host, a), 3)
   t.match(await host.store.owner(a), { epoch: 2, seq: 3 })
 })
 
@@ -77,13 +72,7 @@ t.test('a lost store: reads go on, writes are refused before anything is sent', 
   t.equal(countOf((await host.request(b)).body), 1, 'and answered when the read lease is renewed')
   t.equal(host.records, sent, 'nothing was sent')
   host.spoil = 'nothing'
-  let answer = await host.request(b, POST)
-  const deadlineMs = performance.now() + 5_000
-  while (answer.status === 503 && performance.now() < deadlineMs) {
-    await new Promise((resolve) => setTimeout(resolve, 20))
-    answer = await host.request(b, POST)
-  }
-  t.equal(countOf(answer.body), 2)
+  t.equal(await countWhenBack(host, b), 2)
   t.match(await host.store.owner(b), { epoch: 1, seq: 2 }, 'b was never dropped')
 })
 
@@ -92,8 +81,7 @@ t.test('a request behind a failed commit was not applied', async (t) => {
   await host.open(a)
   await host.open(b)
   host.spoil = 'everything'
-  const { closed, open } = gate()
-  host.hold = closed
+  const open = host.holdCommits()
   const first = host.request(a, POST)
   await until('a is with the store', () => host.records === 1)
   const second = host.request(b, POST)
@@ -110,8 +98,7 @@ t.test(
   async (t) => {
     const host = await SpoiledHost.start(t)
     await host.open(a)
-    const { closed, open } = gate()
-    host.hold = closed
+    const open = host.holdCommits()
     const write = host.request(a, POST)
     await until('the record is with the store', () => host.records === 1)
     host.host.handle({ type: 'fenced' })
@@ -125,8 +112,7 @@ t.test('a slow store counts as lost, but sent commits are awaited', async (t) =>
   const host = await SpoiledHost.start(t)
   await host.open(a)
   await host.open(b)
-  const { closed, open } = gate()
-  host.hold = closed
+  const open = host.holdCommits()
   const write = host.request(a, POST)
   await until('the record is with the store', () => host.records === 1)
   host.passSilence()
@@ -134,22 +120,73 @@ t.test('a slow store counts as lost, but sent commits are awaited', async (t) =>
   t.equal((await host.request(b)).status, 200)
   open()
   t.equal((await write).status, 200)
-  host.hold = undefined
   t.equal((await host.request(b, POST)).status, 200)
 })
 
-t.test('a name that no store can keep fails its own turn alone', async (t) => {
+t.test(
+  'a request with a key whose outcome was unknown gets its reply when it is repeated',
+  async (t) => {
+    const host = await SpoiledHost.start(t)
+    await host.open(a)
+    const keyed = { ...POST, headers: { 'idempotency-key': 'k' } }
+    host.spoil = 'answers'
+    t.equal((await host.request(a, keyed)).code, 'ARIES_E_OUTCOME_UNKNOWN')
+    await host.open(a, 1)
+    const { body, headers } = await host.request(a, keyed)
+    t.same([countOf(body), headers.get('idempotent-replayed')], [1, 'true'])
+  },
+)
+
+t.test('an alarm rings once, whether the store is lost before its turn or in it', async (t) => {
   const host = await SpoiledHost.start(t)
-  const probe = { class: 'probe', key: 'p' }
-  await host.open(a)
-  await host.open(probe)
-  const names = ['nul\0', 'é'.repeat(300)].map((name) => encodeURIComponent(name))
-  for (const name of names) {
-    const [bad, good] = await Promise.all([
-      host.request(probe, { method: 'POST', body: 'x', path: `/?do=set&name=${name}` }),
-      host.request(a, POST),
-    ])
-    t.equal(bad.code, 'ARIES_E_WORKER_FAILED')
-    t.equal(good.status, 200)
+  const [first, second] = ['a', 'b'].map((key) => ({ class: 'reminder', key })) as [
+    typeof a,
+    typeof a,
+  ]
+  const ask = async (id: typeof a, path = '/') =>
+    JSON.parse((await host.request(id, { path })).body)
+  for (const id of [first, second]) await host.open(id)
+  const times = [
+    (await ask(first, '/?in=3600000')).alarm,
+    (await ask(second, '/?in=7200000')).alarm,
+  ]
+  host.spoil = 'everything'
+  host.passTime(3_600_000)
+  await until('the first is dropped', async () => (await host.request(first)).status === 421)
+  const { records } = host
+  host.passTime(3_600_000)
+  await until('the second is tried', async () => (await ask(second)).calls > 0)
+  t.match(
+    await host.store.dueAlarms(0, times[1], 9),
+    times.map((dueMs) => ({ dueMs })),
+    'neither is put off',
+  )
+  t.equal(host.records, records)
+  host.spoil = 'nothing'
+  await host.open(first, 1)
+  for (const [i, id] of [first, second].entries()) {
+    await until('it rings', async () => (await ask(id)).alarm === null)
+    t.same((await ask(id)).rang, [times[i]])
   }
+  t.match(await host.store.owner(second), { epoch: 1 })
 })
+
+for (const name of ['caller', 'relaxed-caller']) {
+  t.test(`${name}: a call leaves when the turns before it are durable`, async (t) => {
+    const host = await SpoiledHost.start(t)
+    const [caller, ledger] = [name, 'ledger'].map((name) => ({ class: name, key: 'a' })) as [
+      typeof a,
+      typeof a,
+    ]
+    // How old a backlog is must not depend on how fast the test is.
+    host.standsMs = performance.now()
+    for (const id of [caller, ledger]) await host.open(id)
+    const open = host.holdCommits()
+    const noted = host.request(caller, { path: '/note' })
+    await until('the commit is under way', () => host.records > 0)
+    const added = host.request(caller, { path: '/add' })
+    for (let i = 0; i < 5; i++) t.equal((await host.request(ledger)).body, '{"sum":0}')
+    open()
+    t.same([(await noted).status, (await added).body], [200, '1'])
+  })
+}

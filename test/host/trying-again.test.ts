@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import t, { type Test } from 'tap'
 import { machineMs } from '../../src/base/machine-clock.ts'
 import { SpoiledHost } from '../helpers/host-in-process.ts'
-import { LinkPool, SessionClient } from '../helpers/session-client.ts'
+import { SessionClient } from '../helpers/session-client.ts'
 import { until } from '../helpers/until.ts'
 
 const POST = { method: 'POST' }
@@ -12,10 +12,7 @@ const POST = { method: 'POST' }
 async function open(t: Test, name: string): Promise<{ host: SpoiledHost; guest: SessionClient }> {
   const host = await SpoiledHost.start(t)
   await host.open({ class: name, key: 'k' })
-  const links = new LinkPool()
-  t.teardown(() => links.close())
-  const guest = new SessionClient(links, 's0', `${name}/k`)
-  await guest.open(host)
+  const guest = await SessionClient.open(t, host.port, `${name}/k`)
   return { host, guest }
 }
 
@@ -34,13 +31,13 @@ t.test('messages that nobody confirms, because the store and the node are late',
   await until('the record is with the store', () => host.records > 0)
   host.passSilence()
   host.host.handle({ type: 'read-lease', atMs: machineMs() - 10_000 })
-  for (const bytes of [1, 2]) guest.say(`say 1 times ${bytes} bytes`)
+  for (const bytes of [1, 2]) guest.say(`say ${bytes} bytes`)
   await attempts(host, 3)
   t.same(guest.received, [])
   host.host.handle({ type: 'read-lease', atMs: machineMs() + 60_000 })
   store.resolve()
   await write
-  guest.say('say 1 times 3 bytes')
+  guest.say('say 3 bytes')
   await attempts(host, 1)
   await until('answered', () => guest.received.length === 3)
   t.same(guest.received, ['x', 'xx', 'xxx'])
@@ -83,3 +80,43 @@ for (const name of ['diary', 'durable-diary']) {
     })
   })
 }
+
+t.test('messages count once although the store fails or its answer is lost', async (t) => {
+  const { host, guest } = await open(t, 'lounge')
+  const heard = (count: number): Promise<void> =>
+    until('told', () => guest.received.length === count + 1)
+  guest.say('a')
+  await heard(1)
+  for (const [i, spoil] of (['answers', 'everything'] as const).entries()) {
+    host.spoil = spoil
+    guest.say(`b${i}`)
+    guest.say(`c${i}`)
+    await until('its front has to find the owner', () => guest.faults.length === i + 1)
+    host.spoil = 'nothing'
+    await host.open({ class: 'lounge', key: 'k' }, i + 1)
+    guest.attach()
+    // While the store is not known to be back, messages wait in the host.
+    guest.say(`d${i}`)
+    await heard(4 + 3 * i)
+  }
+  const told = ['1:a', '2:b0', '3:c0', '4:d0', '5:b1', '6:c1', '7:d1']
+  t.same(guest.received, ['welcome', ...told])
+  t.same(guest.faults, Array(2).fill('refuse the worker is restarted elsewhere'))
+})
+
+t.test('messages that wait for the store are tried again in order', async (t) => {
+  const { host, guest } = await open(t, 'lounge')
+  host.spoil = 'everything'
+  guest.say('a')
+  await until('its front has to find the owner', () => guest.faults.length === 1)
+  await host.open({ class: 'lounge', key: 'k' }, 1)
+  guest.attach()
+  for (const text of ['b', 'c']) guest.say(text)
+  for (let i = 0; i < 5; i++) await until('tried again', () => host.ring(1_000) > 0)
+  host.spoil = 'nothing'
+  host.ring(250)
+  await until('told', () => host.ring(1_000) === 0 && guest.received.length > 3)
+  guest.say('d')
+  await until('told', () => guest.received.at(-1)!.endsWith('d'))
+  t.same(guest.received, ['welcome', '1:a', '2:b', '3:c', '4:d'])
+})

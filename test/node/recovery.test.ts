@@ -9,15 +9,14 @@ import { FROZEN_SECTION } from '../../src/store/sections.ts'
 import type { Store } from '../../src/store/store.ts'
 import type { Peers } from '../../src/wire/peers.ts'
 import { FakeTarget } from '../helpers/fake-target.ts'
-import { Hosts } from '../helpers/two-hosts.ts'
+import { SpoiledHost } from '../helpers/host-in-process.ts'
 
 t.test('a move that is aborted during a recovery does not restore the old state', async (t) => {
-  const hosts = await Hosts.start(t, ['n1'])
-  const n1 = hosts.get('n1')
+  const n1 = await SpoiledHost.start(t)
   const id = { class: 'counter', key: 'a' }
-  await hosts.create(id, 'n1')
+  await n1.open(id)
   await n1.request(id, { method: 'POST' })
-  const { sections } = (await hosts.store.load(id))!
+  const { sections } = (await n1.store.load(id))!
   for (let i = 0; i < 4; i++) await n1.request(id, { method: 'POST' })
 
   // Between its claim and its record it reads what there was: that takes until the move is over.
@@ -26,16 +25,16 @@ t.test('a move that is aborted during a recovery does not restore the old state'
   const load: Store['load'] = async (of) => {
     claimed.resolve()
     await over.promise
-    return hosts.store.load(of)
+    return n1.store.load(of)
   }
-  const store = new Proxy(hosts.store, {
+  const store = new Proxy(n1.store, {
     get: (target, name) => {
       if (name === 'load') return load
       const member: unknown = Reflect.get(target, name)
       return typeof member === 'function' ? member.bind(target) : member
     },
   })
-  const incarnation = await hosts.incarnation('n1')
+  const incarnation = 1
   const host = { id: 1, classVersion: async () => 1 }
   const recovery = new Recovery(
     {
@@ -62,7 +61,7 @@ t.test('a move that is aborted during a recovery does not restore the old state'
   await t.rejects(n1.move(id, await fake.start('n2')))
   over.resolve()
   await recovering
-  t.match(await hosts.store.owner(id), { epoch: 2, seq: 6 }, 'written')
+  t.match(await n1.store.owner(id), { epoch: 2, seq: 6 }, 'written')
   t.equal((await n1.request(id)).status, 421, 'nothing is answered from the old state')
 })
 

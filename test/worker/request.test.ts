@@ -4,6 +4,7 @@ import t from 'tap'
 import {
   abortRequest,
   fieldsOf,
+  giveBody,
   type HeaderFields,
   ReceivedRequest,
   type RequestParts,
@@ -189,4 +190,22 @@ t.test('its signal aborts when the client has gone', async (t) => {
   const after = new ReceivedRequest(partsOf({}))
   abortRequest(after)
   t.match(after.signal.reason, { name: 'AbortError' })
+})
+
+t.test('the body of an answered request stays until its author has read it', async (t) => {
+  const BODY = Buffer.alloc(3_000_000, 'some text')
+  const body = Buffer.from(BODY)
+  const parts = { method: 'POST', proto: 'http', host: 'a.test', target: '/' }
+  const headers = { list: () => undefined, flat: () => [] }
+  const late = new ReceivedRequest({ ...parts, headers, body })
+  giveBody(late)
+  t.equal(body.length, BODY.length)
+  t.ok(BODY.equals(Buffer.from(await new Response(late.body).arrayBuffer())))
+  t.equal(body.length, 0, 'then its memory is free')
+  const kept = Buffer.from(BODY)
+  const early = new ReceivedRequest({ ...parts, headers, body: kept })
+  t.equal((await early.text()).length, BODY.length)
+  t.equal(kept.length, BODY.length, 'the host may have to send it elsewhere')
+  giveBody(early)
+  t.equal(kept.length, 0)
 })

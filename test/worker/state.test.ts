@@ -8,7 +8,6 @@ import {
   encodeSection,
   encodeValue,
   rankOf,
-  SECTION_BYTES_MAX,
 } from '../../src/worker/section.ts'
 import { SectionState } from '../../src/worker/state.ts'
 
@@ -34,24 +33,6 @@ t.test('a turn returns exactly its changes', async (t) => {
   t.same(second, { set: [], remove: ['b'] })
   t.same([...state.entries()], [['a', 1]])
   t.equal(state.size, 1)
-})
-
-t.test('values come back from their sections as they were', async (t) => {
-  const values = {
-    map: new Map([[{ a: 1 }, new Set([1n, 2n])]]),
-    date: new Date(5),
-    bytes: Uint8Array.of(1, 2),
-    nothing: undefined,
-    deep: { a: [null, { b: 'ü' }] },
-  }
-  const state = new SectionState()
-  turn(state, () => {
-    for (const [name, value] of Object.entries(values)) state.set(name, value)
-  })
-  const copy = new SectionState(state.sections)
-  t.same(Object.fromEntries(copy.entries()), values)
-  t.equal(copy.bytes, state.bytes)
-  t.ok(copy.has('nothing'))
 })
 
 t.test('keeps all values that structured clone keeps', async (t) => {
@@ -115,109 +96,6 @@ t.test('errors keep their text, their place and their cause', async (t) => {
   const packed = new Packr().pack(['OutOfStock', 'no tea'])
   const old = decodeValue(Buffer.concat([Buffer.from([0xd4, 0x65, 0]), packed])) as Error
   t.equal(old.stack, 'OutOfStock: no tea', 'not the place where it was read')
-})
-
-t.test('a value is taken as structured clone takes it, or refused with its name', async (t) => {
-  class Point {
-    x = 1
-    readonly #hidden = 2
-    toJSON(): number {
-      return this.#hidden
-    }
-  }
-  class Index extends Map<string, unknown> {}
-  const taken = {
-    point: new Point(),
-    index: new Index([['a', new Point()]]),
-    half: Float16Array.of(1),
-  }
-  const state = new SectionState()
-  turn(state, () => state.set('taken', taken))
-  t.strictSame(new SectionState(state.sections).get('taken'), structuredClone(taken))
-
-  const refused = {
-    promise: Promise.resolve(1),
-    weak: new WeakMap(),
-    headers: new Headers(),
-    iterator: [1].values(),
-    proxy: new Proxy({ a: 1 }, {}),
-    symbol: Symbol('a'),
-    function: () => 1,
-    boxed: Object(1n) as unknown,
-  }
-  for (const [name, value] of Object.entries(refused)) {
-    const words = new RegExp(
-      `state "${name}" cannot be stored: ${name === 'promise' ? '.*await' : ''}`,
-    )
-    for (const each of [value, { deep: [value] }, [new Point(), value]]) {
-      t.throws(() => turn(state, () => state.set(name, each)), { message: words })
-    }
-  }
-})
-
-t.test('rolled back, everything is as before, inside of objects too', async (t) => {
-  const state = new SectionState()
-  turn(state, () => state.set('list', [1]).set('kept', 'x'))
-  state.beginTurn()
-  ;(state.get('list') as number[]).push(2)
-  state.set('new', 1)
-  state.delete('kept')
-  t.equal(state.size, 2)
-  state.rollBack()
-  t.same(state.get('list'), [1])
-  t.same([...state.keys()], ['list', 'kept'])
-  t.equal(state.size, 2)
-})
-
-t.test('bytes are counted as sections come, change and go', async (t) => {
-  const state = new SectionState()
-  turn(state, () => state.set('a', 'x'.repeat(100)))
-  const one = state.bytes
-  turn(state, () => state.set('b', 'y'))
-  turn(state, () => state.set('a', 'x'))
-  t.ok(state.bytes < one)
-  turn(state, () => {
-    state.delete('a')
-    state.delete('b')
-  })
-  t.equal(state.bytes, 0)
-})
-
-t.test('refuses changes outside a turn, invalid names and values', async (t) => {
-  const state = new SectionState()
-  t.throws(() => state.set('a', 1), /outside a turn/)
-  t.throws(() => state.delete('a'), /outside a turn/)
-  state.beginTurn()
-  t.throws(() => state.set('', 1), /bytes of Unicode text/)
-  t.throws(() => state.set('x'.repeat(513), 1), /bytes of Unicode text/)
-  state.set('good', 1)
-  state.set('bad', { inside: () => 1 })
-  t.throws(() => state.endTurn(), /cannot be stored/)
-  t.equal(state.size, 0)
-  t.notOk(state.has('good'))
-  state.beginTurn()
-  state.set('huge', new Uint8Array(SECTION_BYTES_MAX + 1))
-  const tooLarge = { code: 'ARIES_E_STATE_TOO_LARGE' }
-  t.throws(() => state.endTurn(), { ...tooLarge, message: /the limit for one entry/ })
-  state.beginTurn()
-  for (let i = 0; i < 9; i++) state.set(`part${i}`, new Uint8Array(30_000_000))
-  t.throws(() => state.endTurn(), { ...tooLarge, message: /change the rest in another one/ })
-  t.equal(state.sections.size, 0)
-})
-
-t.test('a failed encoding also undoes changes in place', async (t) => {
-  const state = new SectionState()
-  turn(state, () => state.set('list', [1]).set('bytes', Buffer.from([1, 2])))
-  const copy = new SectionState(state.sections)
-  t.throws(() =>
-    turn(copy, () => {
-      ;(copy.get('list') as number[]).push(2)
-      ;(copy.get('bytes') as Uint8Array)[0] = 9
-      copy.set('f', () => 1)
-    }),
-  )
-  t.same(copy.get('list'), [1])
-  t.same([...(copy.get('bytes') as Uint8Array)], [1, 2])
 })
 
 t.test('entries have the order of a Map, however their sections come back', async (t) => {

@@ -298,3 +298,17 @@ t.test('a worker is told once that a client has received everything', async (t) 
   await pourer.fetch('/')
   await until('the clients are cut', () => clients.every(({ closed }) => closed?.code === 1011))
 })
+
+t.test('bytes that a timer writes count as buffered', async (t) => {
+  let written = 0
+  class Fountain extends Pourer {
+    override tcpData(socket?: WorkerTcpSocket): void {
+      setTimeout(() => {
+        while (written < 9_000_000 && socket!.write(new Uint8Array(10_000))) written += 10_000
+      })
+    }
+  }
+  await (await new TestWorkers({ fountain: Fountain }).get('fountain', 'a').connectTcp()).send('go')
+  await until('it has written', () => written > 0)
+  t.equal(written, 260_000)
+})

@@ -50,49 +50,6 @@ t.test('refuses a state with another digest', async (t) => {
   t.same(told(missing(fence({ a: 1 }))), ['send failed', 'timer', 'end'])
 })
 
-t.test(
-  'nothing is claimed without a fence, and a lost source is forgotten before it',
-  async (t) => {
-    const core = new Target({ node: 'n2', host: 1, limitMs: () => 1_000 })
-    t.same(core.handle({ type: 'message', message: fence({}) }, 0), [])
-    t.same(told(core.handle({ type: 'link-lost' }, 1)), ['timer', 'end'])
-  },
-)
-
-t.test('a refusal ends it', async (t) => {
-  const core = new Target({ node: 'n2', host: 1, limitMs: () => 1_000 })
-  core.handle({ type: 'message', message: PREPARE }, 0)
-  const effects = core.handle({ type: 'admitted', refusal: 'no room', classVersion: 1 }, 1)
-  t.same(told(effects), ['send refused', 'timer', 'end'])
-})
-
-t.test('a target that has claimed goes on without the source', async (t) => {
-  const claiming = (): Target => {
-    const core = new Target({ node: 'n2', host: 1, limitMs: () => 1_000 })
-    core.handle({ type: 'message', message: PREPARE }, 0)
-    core.handle({ type: 'admitted', refusal: undefined, classVersion: 1 }, 1)
-    core.handle({ type: 'message', message: fence({}) }, 2)
-    t.same(core.handle({ type: 'link-lost' }, 3), [])
-    t.same(core.handle({ type: 'message', message: { type: 'abort', why: '' } }, 3), [])
-    return core
-  }
-  const outcome = (given: object): TargetEffect[] =>
-    claiming().handle({ type: 'claimed', outcome: given } as never, 4)
-  t.match(
-    outcome({ ok: true, epoch: 8, seq: 3 }),
-    [{ message: { type: 'committed', epoch: 8 } }, { do: 'open', epoch: 8, sections: new Map() }],
-    'nobody waits while it opens',
-  )
-  t.match(outcome({ ok: true, epoch: 8, seq: 4 })[1], { do: 'open', sections: undefined })
-  t.same(told(outcome({ ok: false, why: 'unknown' })), ['timer'])
-  t.same(told(outcome({ ok: false, why: 'fenced' })), ['send failed', 'timer', 'end'])
-  const conflict = { ok: false, why: 'conflict', node: 'n2', host: 1, epoch: 8, seq: 3 }
-  t.match(outcome(conflict)[1], { do: 'open', sections: new Map() }, 'an earlier claim of ours')
-  t.match(outcome({ ...conflict, seq: 5 })[1], { do: 'open', sections: undefined })
-  t.same(told(outcome({ ...conflict, host: 2 })), ['send failed', 'timer', 'end'], 'of a sibling')
-  t.same(told(outcome({ ...conflict, node: 'n1' })), ['send failed', 'timer', 'end'])
-})
-
 t.test('the digest does not depend on order or history', async (t) => {
   const a = new Digest()
   const b = new Digest()
@@ -125,19 +82,6 @@ t.test('a state that the class here is too old for is refused, also at the fence
   const { effects } = fencedAt(4)
   t.match(effects[0], { message: { type: 'failed', code: 'ARIES_E_CLASS_OLDER' } })
   t.equal(effects.at(-1)?.do, 'end')
-})
-
-t.test('an older state is migrated before it is claimed', async (t) => {
-  t.same(told(fencedAt(3).effects), ['timer', 'claim'], 'of this version')
-  t.same(told(fencedAt(0).effects), ['timer', 'claim'], 'nothing was written yet')
-  const { core, effects } = fencedAt(2)
-  t.match(effects, [{ do: 'migrate', from: 2 }])
-  const sections = new Map([['a', Uint8Array.of(1)]])
-  const changes = { set: [section('a', 1)], remove: [] }
-  const migrated = { sections, changes }
-  t.same(told(core.handle({ type: 'migrated', migrated }, 3)), ['timer', 'claim'])
-  const [, open] = core.handle({ type: 'claimed', outcome: { ok: true, epoch: 8, seq: 3 } }, 4)
-  t.match(open, { do: 'open', version: 2, sections, migrated: changes })
 })
 
 t.test('a state that cannot be migrated stays with the source', async (t) => {

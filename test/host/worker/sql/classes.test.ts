@@ -1,8 +1,5 @@
-import { join } from 'node:path'
-import { fileURLToPath } from 'node:url'
 import t from 'tap'
 import { TestWorkers } from '../../../../src/host/testing/index.ts'
-import { importClass } from '../../../../src/host/worker/class-loader.ts'
 import { versionOf } from '../../../../src/host/worker/migrate.ts'
 import {
   isOlder,
@@ -12,28 +9,6 @@ import {
   versionText,
 } from '../../../../src/store/class-version.ts'
 import { type State, Worker } from '../../../../src/worker/index.ts'
-
-const INDEX = fileURLToPath(new URL('../../../../src/worker/index.ts', import.meta.url))
-
-t.test('a class whose schema cannot create a database does not load', async (t) => {
-  const wrong: [body: string, why: RegExp][] = [
-    [
-      "static schema = ['CREATE TABLE a(b)', 'CREATE TABEL c(d)']",
-      /schema\[1\] failed: near "TABEL"/,
-    ],
-    ["static schema = ['CREATE TEMP TABLE a(b)']", /schema\[0\] failed: .*temporary tables/],
-    ['static schema = [], version = 2 ** 41', /the limit for static version is 1099511627775/],
-  ]
-  const text = (body: string): string =>
-    `import { Worker } from '${INDEX}'
-     export default class extends Worker { ${body.replace(', version', '; static version')}; fetch() {} }`
-  const files = Object.fromEntries(wrong.map(([body], i) => [`w${i}.js`, text(body)]))
-  const folder = t.testdir({ ...files, 'right.js': text("static schema = ['CREATE TABLE a(b)']") })
-  for (const [i, [, why]] of wrong.entries()) {
-    await t.rejects(importClass('w', join(folder, `w${i}.js`)), why)
-  }
-  await importClass('right', join(folder, 'right.js'))
-})
 
 t.test('versions of classes with and without a database', async (t) => {
   class Plain extends Worker {

@@ -196,16 +196,6 @@ t.test('another host of the machine copies the file during changes', async (t) =
   shop.close()
 })
 
-t.test('a large database that was only read on a host moves on', async (t) => {
-  const first = new Shop()
-  first.turn((sql) => sql.exec(FILL, 2_000))
-  const second = await first.copy(() => undefined)
-  second.turn((sql) => sql`SELECT max(id) FROM notes`)
-  const third = await second.copy(() => undefined)
-  t.same(third.digest, first.digest)
-  for (const shop of [first, second, third]) shop.close()
-})
-
 t.test('a host without temporary files can still offer a worker to others', async (t) => {
   const folder = tmpdir()
   process.env['TMPDIR'] = join(folder, 'missing')

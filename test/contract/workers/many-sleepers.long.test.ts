@@ -1,0 +1,35 @@
+import t from 'tap'
+import { Scripted } from '../../helpers/scripted.ts'
+import { ScriptedCluster } from '../../helpers/scripted-cluster.ts'
+
+const COUNT = 5_000
+
+t.test('thousands of workers that sleep take little memory, and wake', async (t) => {
+  class Counter extends Scripted {
+    override fetch(): Response {
+      return Response.json(this.add())
+    }
+  }
+  const app = await ScriptedCluster.start(t, {
+    workers: { counter: Counter, meter: Scripted },
+    tasks: ['maker'],
+    config: {
+      pool: { threads: 1 },
+      classes: { counter: { sleepAfterMs: 100 }, meter: { sleepAfterMs: 0 } },
+    },
+  })
+  const meter = app.worker('meter')
+  const memory = async () => Number(await meter.run(() => process.memoryUsage.rss()))
+  const before = await memory()
+  for (let from = 0; from < COUNT; from += 250) {
+    await app.task('maker').run(async (self, from) => {
+      const add = (_: unknown, i: number) => self.workers.get('counter', `${from + i}`).fetch('/')
+      await Promise.all(Array.from({ length: 250 }, add))
+    }, from)
+  }
+  await app.measures('aries_node_workers', 'state="asleep"', COUNT)
+  const bytes = ((await memory()) - before) / COUNT
+  t.ok(bytes < 25_000, `${Math.round(bytes)} bytes each, what opening them left behind included`)
+  t.equal(await app.worker('counter', '7').add(), 2)
+  await app.measures('aries_node_wakes_total', '', 1)
+})

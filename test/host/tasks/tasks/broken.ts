@@ -1,3 +1,0 @@
-const settings = JSON.parse('{') as { text: string }
-
-export default (): Response => new Response(settings.text)
