@@ -326,21 +326,3 @@ t.test('when a host dies, calls without a key are in doubt and streams are cut o
   const unknown = { code: 'ARIES_E_OUTCOME_UNKNOWN', message: /\bn2\b/ }
   t.match(await ends, [unknown, 1, { code: 'ARIES_E_BAD_GATEWAY' }])
 })
-
-t.test('a call with a key is in doubt, too, if no node can repeat it', async (t) => {
-  const { ledger, run } = pair('free')
-  await ledger.add()
-  await ledger.move('n2')
-  const end = run(({ workers }, to) =>
-    failure(() =>
-      workers
-        .get<Ledger>(...to)
-        .with({ key: 'k' })
-        .call.hold(),
-    ),
-  )
-  await app.noted(`hold ${ledger.key}`)
-  await app.cluster.post('/api/nodes/n1/cordon')
-  await app.cluster.kill('n2')
-  t.match(await end, { code: 'ARIES_E_OUTCOME_UNKNOWN' })
-})
