@@ -79,7 +79,7 @@ const CLIENT = {
   /** Between the connection and its first byte. */
   silentMs: [0.1, [...PAUSES_MS, 11_000]],
   /** The same for a server's handshake. */
-  acceptsAfterMs: [0.3, PAUSES_MS],
+  acceptsAfterMs: [0.8, PAUSES_MS],
   pipelines: [0.15, [true]],
   halfCloses: [0.08, [true]],
   /** So many clients do the same. Only the first sends `Authorization`. */
@@ -98,6 +98,7 @@ const CONDITIONS = words(`
   | Range: bytes=9999999- | Range: bytes=9-1 | Range: lines=1-2 | Range: bytes=10-\nIf-Range: ${DATE} | Range: bytes=10-\nIf-Range: "old"
   | If-Modified-Since: ${DATE} | If-Modified-Since: yesterday | If-Unmodified-Since: Sat, 01 Jan 2000 00:00:00 GMT
   | If-None-Match: * | If-None-Match: "old" | If-Match: * | If-Match: "old"`)
+const TYPES = ['Content-Type: text/plain', 'Content-Type: application/zip']
 const RESPONSE_FIELDS = words(`
   Connection: close | Connection: keep-alive\nKeep-Alive: timeout=5 | Set-Cookie: a=1\nSet-Cookie: b=2; Expires=${DATE}
   | Content-Type: text/plain | Content-Type: application/zip | Content-Type: text/event-stream | ETag: "v1" | Last-Modified: ${DATE}
@@ -125,6 +126,8 @@ export function draw(dice: Dice): Case {
   const route = dice.chance(0.25) ? 'plain' : dice.pick(Object.keys(ROUTES) as RouteName[])
   const one = { route, ...traits(dice, CLIENT) }
   const isRaw = 'tcp' in ROUTES[route]
+  if (route !== 'secure') one.acceptsAfterMs = undefined
+  if (!one.tls) one.subject = undefined
   if (isRaw) one.tls = one.h2 = undefined
   if (route === 'queue') Object.assign(one, { clients: 3, together: true })
   const exchanges = some(dice, isRaw ? [0] : [1, 1, 2, 3], () => drawExchange(dice, route))
@@ -154,10 +157,16 @@ function drawExchange(dice: Dice, route: RouteName): Exchange {
   if (route === 'files')
     request.path = dice.pick([...Object.keys(FILES), 'none', 'folder', 'folder/'])
   if (route === 'compress') request.fields.unshift('Accept-Encoding: gzip')
+  if (route === 'compress' && dice.chance(0.6)) response.fields.unshift(dice.pick(TYPES))
   if (route === 'compress') response.quits = request.leaves = undefined
   if (route === 'redirect') request.path = request.host = request.form = undefined
-  if (route === 'buffered') Object.assign(request, { method: 'PUT', upgrade: undefined })
+  if (route === 'buffered')
+    Object.assign(request, { method: 'PUT', upgrade: undefined, bytes: dice.pick(BYTES) })
   if (/^(web|tcp)/i.test(request.upgrade ?? '')) request.method = request.bytes = undefined
+  // The hop behind this route drops default ports, and breaks a response after an interim one.
+  if (route === 'http2')
+    request.host = request.upgrade = request.expects = response.interim = undefined
+  if (route === 'library') response.bareLf = undefined
   if (route === 'pair' && dice.chance(0.5)) response.quits = dice.pick(['close', 'reset'])
   if (route === 'queue') response.pauseMs = dice.pick(PAUSES_MS)
   if (!request.method?.startsWith('P') && (isForContent || dice.chance(0.9))) {
@@ -168,6 +177,8 @@ function drawExchange(dice: Dice, route: RouteName): Exchange {
   if (!request.bytes) request.quits = request.expects = undefined
   if (request.quits || request.leaves || request.upgrade)
     response.isEarly = response.quits = undefined
+  // HAProxy passes the version on, and no server sends an interim response to HTTP/1.0.
+  if (request.isOld) request.expects = response.interim = undefined
   for (const message of [request, response]) if (message.isOld) message.chunks = undefined
   return { request, response }
 }

@@ -20,7 +20,8 @@ const sends =
     request.fields?.join().includes(text)
 const isFile: When = ({ route }) => route === 'files'
 const isForged: When = (context) => context.balancer && sends('Forwarded')(context)
-const isNoOffer: When = ({ request }) => request.isOld || /^(TLS|h2c)/.test(request.upgrade ?? '')
+const isNoOffer: When = ({ request: { isOld, upgrade = '' }, route }) =>
+  isOld || /^(TLS|h2c)/.test(upgrade) || (route === 'library' && upgrade === 'tcp')
 const isRepeated: When = ({ request, response, ours }) =>
   response.quits && !/^P(OST|ATCH)/.test(request.method ?? '') && Number(ours['attempts']) > 1
 const needsNo100: When = ({ request }) => request.expects !== 'and waits'
@@ -55,6 +56,12 @@ export const CHOICES: readonly Choice[] = [
     'so does the connection of an HTTP/1 client',
     /^connection: kept/,
     (is) => is.response.endsByClose,
+  ],
+  [
+    'reference/config.md',
+    'depend on its exact behaviour',
+    /^(interim|server cookie|\w+ trailers)/,
+    ({ route }) => route === 'library',
   ],
   [FILES, 'A `Range` that is malformed is ignored', /^status: 416 → 200$/, sends('bytes=9-1')],
   [FILES, 'parts of it with `Range`', /^client accept-ranges: none → bytes$/, isFile],

@@ -31,6 +31,7 @@ interface Route {
   /** Keys of the route or listener. */
   readonly aries?: object
   readonly upstream?: object
+  readonly scheme?: string
   readonly tcp?: true
 }
 
@@ -46,6 +47,7 @@ export const ROUTES = {
     nginx: 'proxy_pass https://$server; proxy_ignore_client_abort on;',
     haproxy: 'ssl verify none',
     upstream: { tls: { verify: false } },
+    scheme: 'https',
   },
   pair: {
     nginx: `${PASS} proxy_next_upstream error http_503;`,
@@ -65,6 +67,9 @@ export const ROUTES = {
     haproxy: '\n http-request auth realm Login unless { http_auth(users) }',
     aries: { auth: { basic: { users: { ann: HASH }, userHeader: 'X-User' } } },
   },
+  /** A further hop through HAProxy makes its server one of HTTP/2. */
+  http2: { haproxy: 'proto h2', scheme: 'h2c' },
+  library: { nginx: PASS, haproxy: '', aries: { forwarder: 'http-proxy' } },
   queue: { haproxy: 'maxconn 1', upstream: { connectionsMax: 1 } },
   checked: {
     haproxy: 'send-proxy check inter 2s fall 1000\n option httpchk GET /health',
@@ -111,7 +116,7 @@ const DOORS = [...HTTP_DOORS, 'raw', 'announced', 'byName'].flatMap((door) => [
   door,
   `${door} balanced`,
 ])
-const [GOSSIP, ADMIN, DEAD, ...PORTS] = await freePorts(DOORS.length + 3)
+const [GOSSIP, ADMIN, DEAD, HOP, ...PORTS] = await freePorts(DOORS.length + 4)
 /** Hundreds of listeners need no free port each if they have loopback addresses of their own. */
 const NETWORK = `127.${randomInt(1, 255)}`
 const ENV = { ...process.env, PATH: `${process.env['PATH']}:/usr/sbin`, ARIES_LOG: 'error' }
@@ -128,14 +133,13 @@ export function addressOf(
   door: string,
   lane = 0,
 ): { host: string; port: number } {
-  const port = door === 'admin' ? ADMIN! : PORTS[DOORS.indexOf(door)]!
+  const port = PORTS[DOORS.indexOf(door)]!
   return { host: `${NETWORK}.${PROXIES.indexOf(proxy)}.${lane + 1}`, port }
 }
 
 export async function isReady(proxy: ProxyName): Promise<boolean> {
-  const isPeer = !proxy.startsWith('aries')
-  const { host, port } = addressOf(proxy, isPeer ? 'plain' : 'admin')
-  return (await fetch(`http://${host}:${port}/readyz`)).ok || isPeer
+  const { host, port } = addressOf(proxy, 'plain')
+  return (await fetch(`http://${host}:${port}/`)).status > 0
 }
 
 /** Writes what all proxies read. */
@@ -173,9 +177,8 @@ export function start(
   const places = sites
     .filter((site) => site.proxy === proxy)
     .map(({ name, lane, ports }): Place => {
-      const servers = (name === 'spare' ? [DEAD, ...ports] : ports).map(
-        (port) => `127.0.0.1:${port}`,
-      )
+      const own = (name === 'spare' ? [DEAD, ...ports] : ports).map((port) => `127.0.0.1:${port}`)
+      const servers = name === 'http2' ? [hopOf(proxy, lane)] : own
       return {
         ...(ROUTES[name] as Route),
         name,
@@ -187,7 +190,8 @@ export function start(
   const [http, tcp] = [places.filter((place) => !place.tcp), places.filter((place) => place.tcp)]
   const file = `${folder}/${PROXIES.indexOf(proxy)}.conf`
   const write = proxy === 'nginx' ? nginx : proxy === 'haproxy' ? haproxy : aries
-  writeFileSync(file, write(doors(HTTP_DOORS), http, tcp, file, proxy))
+  const hops = sites.filter(({ name }) => name === 'http2' && proxy === 'haproxy')
+  writeFileSync(file, write(doors(HTTP_DOORS), http, tcp, file, proxy) + lines(hops, hop))
   const [command, ...args] = {
     nginx: ['nginx', '-p', folder, '-c', file],
     haproxy: ['haproxy', '-db', '-f', file],
@@ -204,6 +208,10 @@ export function start(
 type Door = { name: string; isBalanced: boolean; address: string }
 type Place = Route & { name: string; id: string; servers: string[]; doors: Door[] }
 const lines = <T>(items: T[], line: (item: T) => string): string => items.map(line).join('\n')
+
+const hopOf = (proxy: ProxyName, lane: number) => `${addressOf(proxy, 'plain', lane).host}:${HOP}`
+const hop = ({ proxy, lane, ports }: Site): string =>
+  `listen hop-${ports[0]}\n bind ${hopOf(proxy, lane)} proto h2\n server s 127.0.0.1:${ports[0]}\n`
 
 function nginx(doors: Door[], http: Place[], tcp: Place[]): string {
   const listen = ({ name, isBalanced, address }: Door): string =>
@@ -240,7 +248,7 @@ function haproxy(doors: Door[], http: Place[], tcp: Place[]): string {
     `bind ${address} ${options[name as 'tls'] ?? ''} ${isBalanced ? 'accept-proxy' : ''}`
   const servers = ({ servers, haproxy }: Place): string =>
     lines(servers, (at) => `server s${at} ${at} ${haproxy}`)
-  return `global\n nbthread 1\n maxconn 1000\n tune.bufsize 32768
+  return `global\n nbthread 1\n maxconn 1000\n tune.bufsize 32768\n h1-accept-payload-with-any-method
 userlist users\n user ann insecure-password secret
 defaults\n mode http\n retries 0\n option accept-invalid-http-request
  ${lines(['connect', 'client', 'server'], (what) => `timeout ${what} 60s`)}
@@ -252,7 +260,7 @@ ${lines(tcp, (place) => `listen ${place.id}\n mode tcp\n ${lines(place.doors, bi
 }
 
 function aries(doors: Door[], http: Place[], tcp: Place[], file: string, proxy: ProxyName): string {
-  const front = { id: 'f1', host: addressOf(proxy, 'admin').host, gossip: GOSSIP, admin: ADMIN }
+  const front = { id: 'f1', host: addressOf(proxy, 'plain').host, gossip: GOSSIP, admin: ADMIN }
   writeFileSync(`${file}.map`, JSON.stringify({ cluster: 'beside', epoch: 1, fronts: [front] }))
   const balanced = (door: Door) =>
     door.isBalanced && { proxyProtocol: { from: ['127.0.0.1'], timeoutMs: 60_000 } }
@@ -270,9 +278,9 @@ function aries(doors: Door[], http: Place[], tcp: Place[], file: string, proxy: 
       ...balanced(door),
     }))
   })
-  const routes = http.map(({ id, name, servers, aries, upstream }) => {
+  const routes = http.map(({ id, name, servers, aries, upstream, scheme = 'http' }) => {
     const isOwn = name === 'files' || name === 'redirect'
-    const url = servers.map((at) => `${name === 'secure' ? 'https' : 'http'}://${at}`)
+    const url = servers.map((at) => `${scheme}://${at}`)
     return { path: `/${id}/*`, ...(!isOwn && { upstreams: [{ url, ...upstream }] }), ...aries }
   })
   // The time limits are those of the peers, and a slow machine sheds nothing.

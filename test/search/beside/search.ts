@@ -52,13 +52,18 @@ async function open({ checkout, signal }: Setting): Promise<Rig<Case>> {
 
   const free = Array.from({ length: LANES }, (_, lane) => lane)
   const known = new Set<string>()
-  const run = async (one: Case): Promise<Outcome> => {
-    while (free.length === 0) await sleep(10)
-    const lane = free.shift()!
-    const own = stages.filter((stage) => stage.lane === lane && stage.name === one.route)
+  let lastTaken: Promise<number[]> = Promise.resolve([])
+  const run = async (one: Case, isAlone = false): Promise<Outcome> => {
+    lastTaken = lastTaken.then(async () => {
+      while (free.length < (isAlone ? LANES : 1)) await sleep(20)
+      return free.splice(0, isAlone ? LANES : 1)
+    })
+    const lanes = await lastTaken
+    const own = stages.filter((stage) => stage.lane === lanes[0] && stage.name === one.route)
     const counts: Record<string, number> = { [`cases on the route ${one.route}`]: 1 }
     const count = (what: string): number => (counts[what] = (counts[what] ?? 0) + 1)
     const logged = log.length
+    const hasCrashed = (): boolean => log.includes('shard ended', logged)
     let findings: Finding[] = []
     for (const [round, patienceMs] of PATIENCES_MS.entries()) {
       const peers = await Promise.all(own.map((at) => perform(one, at, folder, patienceMs, signal)))
@@ -73,15 +78,22 @@ async function open({ checkout, signal }: Setting): Promise<Rig<Case>> {
       findings = now.filter(({ kind }) => round === 0 || before.includes(kind))
       if (round > 0 && findings.length === 0) count(`did not repeat: ${before[0]}`)
       // No scheduling excuses wrong content.
-      if (findings.some(({ kind }) => kind.endsWith('other bytes'))) break
+      if (hasCrashed() || findings.some(({ kind }) => kind.endsWith('other bytes'))) break
       if (findings.every(({ kind }) => round > 0 && known.has(kind))) break
     }
-    free.push(lane)
-    for (const { kind } of findings) known.add(kind)
-    // The front starts another shard, so that the next round may find nothing.
-    const [crash] = /^.*shard ended.*/m.exec(log.slice(logged)) ?? []
-    if (crash) findings.unshift({ kind: 'a shard crashed', text: crash })
+    const text = log.slice(logged, logged + 2_000)
+    const isCrash = hasCrashed()
+    for (const proxy of isCrash ? PROXIES : []) await until('a new shard', () => isReady(proxy))
+    free.push(...lanes)
     if (hasEnded()) throw new Error(`a proxy ended during ${JSON.stringify(one)}: ${log}`)
+    if (isCrash && isAlone) return { findings: [{ kind: 'a shard crashed', text }] }
+    if (isCrash) {
+      // Any case of that moment may be the cause.
+      const alone = await run(one, true)
+      const lead = { kind: 'a shard crashed while this case and others ran', text }
+      return { ...alone, findings: [...alone.findings, lead] }
+    }
+    for (const { kind } of findings) known.add(kind)
     return { findings, counts }
   }
   return { run, close }
