@@ -42,6 +42,7 @@ const REQUEST = {
     0.15,
     words('a.example:80 | a.example:443 | a.example:8080 | A.Example | a.example. | [::1]'),
   ],
+  login: [0.25, ['Bearer t', 'NTLM TlRM', 'Negotiate YII']],
   form: [0.08, ['absolute', 'without host', 'host twice']],
   expects: [0.15, ['and waits', 'and waits', 'and sends']],
   /** What follows the message. */
@@ -90,9 +91,11 @@ const CLIENT = {
 const REQUEST_FIELDS = words(`
   Connection: close | Connection: keep-alive | connection: Keep-Alive, TE\nTE: trailers | Accept-Encoding: gzip
   | Cookie: a=1\nCookie: b=2 | Cookie: big=… | X-Empty: | X-Twice: 1\nX-Twice: 2 | x-space:\t a  b \t
-  | X-Name: m\xfcller | X_Under: 1 | X.Dot: 1 | Authorization: Bearer t | Authorization: NTLM TlRM | Authorization: Negotiate YII
-  | X-Forwarded-For: 198.51.100.1 | X-Forwarded-Host: other.test | Forwarded: host=other.test | Via: 1.1 cache
+  | X-Name: m\xfcller | X_Under: 1 | X.Dot: 1
+  | Via: 1.1 cache
   | Max-Forwards: 0 | Proxy-Connection: keep-alive | Keep-Alive: 300 | Content-Type: application/json | Cache-Control: no-cache`)
+const CLAIMS = words(`
+  X-Forwarded-For: 198.51.100.1 | X-Forwarded-Host: other.test | Forwarded: host=other.test`)
 const CONDITIONS = words(`
   Range: bytes=0-0 | Range: bytes=10- | Range: bytes=-20 | Range: bytes=0-1048575 | Range: bytes=0-9,50-59 | Range: bytes=50-59, 0-54
   | Range: bytes=9999999- | Range: bytes=9-1 | Range: lines=1-2 | Range: bytes=10-\nIf-Range: ${DATE} | Range: bytes=10-\nIf-Range: "old"
@@ -153,6 +156,7 @@ function drawExchange(dice: Dice, route: RouteName): Exchange {
   // What a route is there for comes more often on it.
   const isForContent = route === 'files' || route === 'compress'
   if (dice.chance(isForContent ? 0.8 : 0.1)) request.fields.push(dice.pick(CONDITIONS))
+  if (dice.chance(route === 'redirect' ? 0.6 : 0.15)) request.fields.push(dice.pick(CLAIMS))
   if (isForContent) request.method = dice.pick([undefined, undefined, 'HEAD'])
   if (route === 'files')
     request.path = dice.pick([...Object.keys(FILES), 'none', 'folder', 'folder/'])

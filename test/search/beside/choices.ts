@@ -24,6 +24,9 @@ const isNoOffer: When = ({ request: { isOld, upgrade = '' }, route }) =>
   isOld || /^(TLS|h2c)/.test(upgrade) || (route === 'library' && upgrade === 'tcp')
 const isRepeated: When = ({ request, response, ours }) =>
   response.quits && !/^P(OST|ATCH)/.test(request.method ?? '') && Number(ours['attempts']) > 1
+const isZipped: When = ({ ours }) => ours['client content-encoding']
+const isResumed: When = ({ route, request, ours }) =>
+  route === 'compress' && request.fields?.join().includes('If-Range') && ours['attempts'] === '2'
 const needsNo100: When = ({ request }) => request.expects !== 'and waits'
 
 export const CHOICES: readonly Choice[] = [
@@ -44,7 +47,6 @@ export const CHOICES: readonly Choice[] = [
   [ACCESS, 'the front sends `Aries-Login`', /^server authorization: (none|Basic.*) → Aries-Login/],
   [ACCESS, 'The target learns the name of the user', /^server x-user: none → ann$/],
   [UPSTREAMS, 'only passed on to a client that waits for it', /^interim: 100/, needsNo100],
-  [UPSTREAMS, 'a client connection has its own connections to upstreams', /^login: .* → none$/],
   [UPSTREAMS, '`http://` becomes `https://`', /location: http(:.*) → https\1$/, ({ tls }) => tls],
   [FAILURES, 'is sent again on a new connection', /^(status: 502|attempts: \d) → \d/, isRepeated],
   [FAILURES, 'both connections are closed', /^connection: kept/, (is) => is.response.isEarly],
@@ -63,6 +65,8 @@ export const CHOICES: readonly Choice[] = [
     /^(interim|server cookie|\w+ trailers)/,
     ({ route }) => route === 'library',
   ],
+  [FILES, 'is compressed with zstd', /^(client (content-enc|etag|accept-r)|length of)/, isZipped],
+  [FILES, 'the target is asked a second time', /^(attempts|status)/, isResumed],
   [FILES, 'A `Range` that is malformed is ignored', /^status: 416 → 200$/, sends('bytes=9-1')],
   [FILES, 'parts of it with `Range`', /^client accept-ranges: none → bytes$/, isFile],
   [FILES, 'The `ETag` is made from the content', /^client etag: ".* → "/, isFile],

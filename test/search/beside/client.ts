@@ -89,14 +89,10 @@ export class Client {
     const { method = 'GET', path = '', host = 'a.example', bytes } = request
     const { name, lane } = this.#site
     const lines = linesOf(request, bytes ?? (method.startsWith('P') ? 0 : undefined))
-    const own = lines.filter((line) => !line.startsWith('Authorization'))
-    const [login] =
-      name === 'login'
-        ? [`Authorization: Basic ${btoa('ann:secret')}`]
-        : lines.filter((line) => !own.includes(line))
-    if (login && client === 0) own.push(login)
-    if (request.expects) own.push('Expect: 100-continue')
-    return { method, path: `/${name}-${lane}/${path}`, host, lines: [`X-Scene: ${id}`, ...own] }
+    const login = name === 'login' ? `Basic ${btoa('ann:secret')}` : request.login
+    if (login && client === 0) lines.push(`Authorization: ${login}`)
+    if (request.expects) lines.push('Expect: 100-continue')
+    return { method, path: `/${name}-${lane}/${path}`, host, lines: [`X-Scene: ${id}`, ...lines] }
   }
 
   /** Sends the body, and leaves if it is to. Resolves with whether all was sent. */

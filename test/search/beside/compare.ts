@@ -108,6 +108,6 @@ function kindOf(difference: string): string {
   return difference
     .replace(/(\d+) bytes #\w+ → \1 bytes.*/, 'other bytes')
     .replace(/\d+ bytes #\w+/g, 'whole')
-    .replace(/(?<=^turn) \d+|\d{4,}/g, '')
+    .replace(/(?<=^turn) \d+|(?<=:)\d{5}/g, '')
     .slice(0, 100)
 }

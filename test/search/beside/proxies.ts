@@ -250,7 +250,7 @@ function haproxy(doors: Door[], http: Place[], tcp: Place[]): string {
     lines(servers, (at) => `server s${at} ${at} ${haproxy}`)
   return `global\n nbthread 1\n maxconn 1000\n tune.bufsize 32768\n h1-accept-payload-with-any-method
 userlist users\n user ann insecure-password secret
-defaults\n mode http\n retries 0\n option accept-invalid-http-request
+defaults\n mode http\n retries 0\n http-reuse never\n option accept-invalid-http-request
  ${lines(['connect', 'client', 'server'], (what) => `timeout ${what} 60s`)}
 frontend clients\n ${lines(doors, bind)}\n option forwardfor
  http-request set-header X-Subject %[ssl_c_s_dn(,0,rfc2253)] if { ssl_c_used }
