@@ -1,6 +1,6 @@
 import t from 'tap'
 import { type PageData, pageText } from '../../src/admin/page.ts'
-import { WORKERS } from '../cli/stub-admin.ts'
+import { WORKERS } from '../contract/cli/stub-admin.ts'
 
 const EMPTY: PageData = {
   self: 'f1',

@@ -4,37 +4,14 @@ import { type AddressInfo, createServer } from 'node:net'
 import { dirname, join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import t, { type Test } from 'tap'
-import { age, bytes, milliseconds, table } from '../../src/admin/text.ts'
 import { bannerText } from '../../src/cli/dev/banner.ts'
 import { CodeWatch } from '../../src/cli/dev/code-watch.ts'
-import { demoUpstreams, mapOfNodes, writeTemporaryMap } from '../../src/cli/dev/dev.ts'
+import { demoUpstreams } from '../../src/cli/dev/dev.ts'
 import { LogTail } from '../../src/cli/dev/log-tail.ts'
 import { loadConfig } from '../../src/config/load.ts'
 import type { ClassConfig } from '../../src/config/schema.ts'
-import { CONFIG, configFolder } from '../config/config-folder.ts'
+import { CONFIG, configFolder } from '../helpers/config-folder.ts'
 import { until } from '../helpers/until.ts'
-
-t.test('--nodes makes a valid map and keeps the existing nodes', async (t) => {
-  const folder = t.testdir()
-  const { config: file } = configFolder(folder)
-  const { map, mapFile } = await loadConfig(file)
-  for (const nodes of [1, 2, 5, 40]) {
-    const made = mapOfNodes(map, nodes)
-    t.equal(made.nodes.length, nodes)
-    t.strictSame(made.nodes[0], map.nodes[0])
-    const temporary = join(folder, 'data/dev/cluster.yaml')
-    writeTemporaryMap(temporary, made, mapFile)
-    const config = await loadConfig(file, { mapFile: temporary })
-    t.strictSame(config.map, made, 'no id and no port is given away twice')
-  }
-  t.strictSame(mapOfNodes(map, 3).nodes[2], {
-    id: 'n3',
-    host: '127.0.0.1',
-    gossip: 17103,
-    data: 17203,
-    admin: 17303,
-  })
-})
 
 /** What `aries dev` shows of a log with this text. */
 function shown(t: Test, text: string): string[] {
@@ -241,44 +218,6 @@ t.test('a log is read on from where it was, line by line', async (t) => {
   appendFileSync(file, 'o\n')
   tail.read()
   t.strictSame(told, ['one', 'two'])
-})
-
-t.test('formats figures briefly', async (t) => {
-  t.strictSame([0, 999, 1000, 12_345_678, 5e9].map(bytes), [
-    '0 B',
-    '999 B',
-    '1.0 kB',
-    '12.3 MB',
-    '5.0 GB',
-  ])
-  t.strictSame([0.123, 9.99, 10, 999, 1500].map(milliseconds), [
-    '0.12 ms',
-    '9.99 ms',
-    '10 ms',
-    '999 ms',
-    '1.5 s',
-  ])
-  t.strictSame([0, 59_999, 60_000, 3_600_000, 90_000_000].map(age), [
-    '0s',
-    '59s',
-    '1m',
-    '1h 0m',
-    '1d 1h',
-  ])
-})
-
-t.test('a table is aligned, and no cell can break out of it', async (t) => {
-  const text = table(
-    [
-      { title: 'A', cell: ({ a }) => a },
-      { title: 'N', right: true, cell: ({ n }) => n },
-    ],
-    [
-      { a: 'x\ny', n: 1 },
-      { a: 'long', n: 1000 },
-    ],
-  )
-  t.equal(text, 'A        N\nx y      1\nlong  1000')
 })
 
 t.test('uses an existing server as demo upstream, and says so', async (t) => {

@@ -8,8 +8,8 @@ import { cpSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import { promisify } from 'node:util'
 import t from 'tap'
+import { cleanEnv } from '../helpers/aries.ts'
 import { ROOT } from '../helpers/dev-process.ts'
-import { cleanEnv } from './aries.ts'
 
 const execute = promisify(execFile)
 const REAL = [

@@ -1,6 +1,7 @@
 import { existsSync, readlinkSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import t from 'tap'
+import { ariesSource } from '../../src/cli/init.ts'
 import { takeFromNpx } from '../../src/cli/npx-modules.ts'
 
 const lock = (resolved: string): string =>
@@ -36,4 +37,20 @@ t.test('a new project reuses the files that npx has built', async (t) => {
 
   t.notOk(takeFromNpx(modules, join(folder, '_npx/git/node_modules/aries')), 'not into itself')
   t.notOk(existsSync(join(modules, 'aries/node_modules')))
+})
+
+t.test('the project gets Aries from where npm got it', (t) => {
+  const sourceWith = (aries: object): string => {
+    const lock = JSON.stringify({ packages: { 'node_modules/aries': aries } })
+    const folder = t.testdir({ node_modules: { '.package-lock.json': lock, aries: {} } })
+    return ariesSource(join(folder, 'node_modules/aries'))
+  }
+  const git = 'git+ssh://git@example.test/aries.git#0a04f76'
+  t.equal(sourceWith({ version: '0.2.0', resolved: git }), git)
+  t.equal(
+    sourceWith({ resolved: 'file:../aries.tgz' }),
+    `file:${join(t.testdirName, '../aries.tgz')}`,
+  )
+  t.equal(sourceWith({ version: '0.2.0' }), '0.2.0')
+  t.end()
 })

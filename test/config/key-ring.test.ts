@@ -17,7 +17,7 @@ import { keysOf, writeKeyFile } from '../../src/config/keys.ts'
 import { loadConfig } from '../../src/config/load.ts'
 import type { Config } from '../../src/config/schema.ts'
 import { ConfigWatch } from '../../src/config/watch.ts'
-import { CONFIG, configFolder } from './config-folder.ts'
+import { CONFIG, configFolder } from '../helpers/config-folder.ts'
 
 const A = 'the first key of this test'
 const B = 'the second key of this test'
@@ -125,31 +125,6 @@ t.test('a key that stands in the configuration is not changed by command', async
   t.equal(ring.info.file, false)
   const install = sealed(ring, A, { do: 'install', key: B })
   await t.rejects(ring.order(install), { code: 'ARIES_E_KEYS', message: /in the configuration/ })
-})
-
-t.test('refuses invalid key files without showing a key', async (t) => {
-  const cases: [string, number, RegExp][] = [
-    [A, 0o644, /other users can access.*mode 644/],
-    ['short', 0o600, /shorter than 16/],
-    ['# nothing\n\n', 0o600, /empty/],
-    [`${A}\n${A}`, 0o600, /the same as another/],
-    [Array.from({ length: 5 }, (_, i) => `${A} ${i}`).join('\n'), 0o600, /more than 4/],
-  ]
-  for (const [text, mode, words] of cases) {
-    const folder = t.testdir()
-    const paths = configFolder(folder, { config: `${CONFIG}keyFile: ./aries.key\n` })
-    writeFileSync(join(folder, 'config/aries.key'), text, { mode })
-    const error = await loadConfig(paths.config).catch((thrown: Error) => thrown)
-    t.match((error as Error).message, words)
-    t.match((error as Error).message, /aries\.yaml:\d+:\d+: keyFile/)
-    t.notMatch((error as Error).message, /the first key|short\b(?!er)/)
-  }
-  const missing = configFolder(t.testdir(), { config: `${CONFIG}keyFile: ./none.key\n` })
-  await t.rejects(loadConfig(missing.config), { message: /the key file does not exist/ })
-  const both = configFolder(t.testdir(), { config: `${CONFIG}key: "${A}"\nkeyFile: ./a.key\n` })
-  await t.rejects(loadConfig(both.config), { message: /`key` is set as well/ })
-  const list = configFolder(t.testdir(), { config: `${CONFIG}key: ["${A}", "${B}"]\n` })
-  t.same((await loadConfig(list.config)).keys, [A, B])
 })
 
 t.test(

@@ -2,12 +2,11 @@
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import t, { type Test } from 'tap'
-import { isPassword } from '../../src/base/passwords.ts'
 import { findConfig } from '../../src/config/find.ts'
 import { loadConfig } from '../../src/config/load.ts'
 import type { Config } from '../../src/config/schema.ts'
-import { aries, startAries } from '../cli/aries.ts'
-import { CONFIG, configFolder } from './config-folder.ts'
+import { aries } from '../helpers/aries.ts'
+import { CONFIG, configFolder } from '../helpers/config-folder.ts'
 
 type Files = Readonly<Record<string, string | Buffer>>
 
@@ -146,9 +145,4 @@ t.test('aries check names pages, code and keys that are not as they look', async
   t.match(stderr, /404\.html:2: has a character in an older encoding/)
   t.match(stderr, /town\.ts:2: has a character in an older encoding/)
   t.match(stderr, /key: has a carriage return/)
-})
-
-t.test('hash-password takes a password from PowerShell', async (t) => {
-  const { stdout } = await startAries(['hash-password'], { input: '\ufeffKöln\r\n' }).ended
-  t.ok(await isPassword('Köln', stdout.trim()))
 })

@@ -18,7 +18,7 @@ t.test('only what a test does counts as a use', async (t) => {
     class Counter extends Worker {}
     for (const calls of [{ timeoutMs: 5 }]) start({ config: { calls, pool: { threads: 0 } } })
     start({ config: { log: { level: 'warn', colour: true } }, task: './fixtures/named.ts' })
-    write('epoch: 1\\n')
+    write('cluster: a\\n', CONFIG + 'encryption: required\\n')
     aries('ps', '--all')
     aries('top', '--help')
     const words = [['kill', '--signal'], ['ARIES_E_FILE', 'ARIES_E_KEYS'], { front: { shards: 1 } }]
@@ -37,7 +37,7 @@ t.test('only what a test does counts as a use', async (t) => {
     'error ARIES_E_FROZEN',
     'export aries Task',
     'export aries Worker',
-    'map epoch',
+    'map cluster',
     'setting calls',
     'setting calls.timeoutMs',
     'setting log',

@@ -3,7 +3,7 @@ import { globSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Command } from 'commander'
 import * as ts from 'typescript/unstable/ast'
-import { parseDocument } from 'yaml'
+import { parse } from 'yaml'
 import { ERRORS } from '../../src/base/errors.ts'
 import { buildProgram } from '../../src/cli/program.ts'
 import { EXCUSED } from './excused.ts'
@@ -157,13 +157,17 @@ function stringOf(node: ts.Node): string | undefined {
     .join(UNKNOWN)
 }
 
+/** Only whole files count: tests append parts to a file to have it refused. */
 function yamlOf(node: ts.Node): unknown[] {
   const text = stringOf(node)
-  if (text === undefined || !/^\w+:\s.*\n/m.test(text)) return []
+  if (text === undefined || !/^(listeners|cluster):\s/m.test(text)) return []
   // An unknown line may be anything. So may a variable of the environment.
   const known = text.replaceAll(/^(UNKNOWN)+/gm, '').replaceAll(/\$\{.*?\}/g, UNKNOWN)
-  const document = parseDocument(known, { logLevel: 'silent' })
-  return document.errors.length === 0 ? [document.toJS()] : []
+  try {
+    return [parse(known, { logLevel: 'error' })]
+  } catch {
+    return []
+  }
 }
 
 // Commands and options: the strings that reach a process of `bin.js`.
@@ -189,11 +193,16 @@ function usedCommands(sources: Sources): string[] {
     const given = [...(call.arguments ?? [])].flatMap((each) => flow.valuesOf(each))
     const words = given.flatMap((node) => stringOf(node) ?? [])
     const main = words.findIndex((word) => word.endsWith('cli/bin.js'))
-    const added = flow
-      .calleesOf(call)
-      .flatMap((callee) => nodesOf(callee).filter(ts.isCallExpression).map(lineOf))
-      .find((line) => line !== undefined && commandOf(line) === undefined)
-    lines.set(call, main === -1 ? added && [...words, ...added] : words.slice(main + 1))
+    const throughHelpers = flow.calleesOf(call).flatMap((callee) => {
+      const passesOn = callee.parameters.some((each) => each.getText().startsWith('...'))
+      const inner = nodesOf(callee).filter(ts.isCallExpression).map(lineOf)
+      return inner.flatMap((line) => {
+        if (line === undefined) return []
+        if (commandOf(line) === undefined) return [[...words, ...line]]
+        return passesOn ? [[...line, ...words]] : []
+      })
+    })
+    lines.set(call, main === -1 ? throughHelpers[0] : words.slice(main + 1))
     return lines.get(call)
   }
   return flow.calls.flatMap((call) => {

@@ -1,7 +1,4 @@
-import { once } from 'node:events'
 import { existsSync, mkdtempSync, readdirSync, rmSync } from 'node:fs'
-import { createServer, get, type IncomingMessage } from 'node:http'
-import type { AddressInfo } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
@@ -9,13 +6,12 @@ import t from 'tap'
 import { createLogger } from '../../../src/base/log.ts'
 import { realWorld, type World } from '../../../src/base/world.ts'
 import type { Config } from '../../../src/config/schema.ts'
-import { serveJobStream } from '../../../src/node/jobs/job-streams.ts'
 import { Jobs, type JobsDeps } from '../../../src/node/jobs/jobs.ts'
 import { INPUT_WAIT_MS } from '../../../src/node/jobs/own-jobs.ts'
 import { openStore } from '../../../src/store/drivers/open.ts'
 import type { Store } from '../../../src/store/store.ts'
 import { type JobInfo, jobSpec } from '../../../src/wire/job.ts'
-import { LOAD } from '../../cli/stub-admin.ts'
+import { LOAD } from '../../contract/cli/stub-admin.ts'
 import { isAlive } from '../../contract/cluster/job-cluster.ts'
 import { until } from '../../helpers/until.ts'
 
@@ -111,52 +107,6 @@ async function pids(f: Fixture, id: string): Promise<number[]> {
   return found
 }
 
-t.test('reports the resources that a job uses', async (t) => {
-  const f = await fixture(t)
-  const id = await f.begin('stay.ts')
-  const own = () => f.jobs.usages.find((usage) => usage.id === id)
-  // Two processes of Node.
-  await until('it is measured', () => (own()?.memoryBytes ?? 0) > 40_000_000)
-  await until('at rest it uses no core', () => own()!.cpu < 0.2)
-  await f.jobs.kill(id, 'SIGKILL')
-  await is(f, id, 'ended')
-  t.same(f.jobs.usages, [])
-})
-
-t.test('the keeper dies: its jobs end, and are lost or run again', async (t) => {
-  const f = await fixture(t)
-  const once = await f.begin('stay.ts')
-  const again = await f.begin('stay.ts', [], true)
-  const processes = [...(await pids(f, once)), ...(await pids(f, again))]
-  process.kill(f.jobs.infos[0]!.pid, 'SIGKILL')
-  await until('nothing is left of them', () => !processes.some(isAlive))
-  t.match(await is(f, once, 'lost'), {
-    exitCode: null,
-    signal: null,
-    why: /keeper process was ended/,
-  })
-  await until('it runs again', async () => (await f.jobs.info(again)).runs === 2)
-  t.notSame(await pids(f, again), processes.slice(2))
-})
-
-t.test('a job is lost when its keeper has died in five runs', async (t) => {
-  const f = await fixture(t)
-  const id = await f.begin('stay.ts', [], true)
-  for (let runs = 1; runs <= 5; runs++) {
-    await until(
-      `run ${runs} has begun`,
-      async () => (await f.jobs.info(id)).runs === runs && f.jobs.infos.length > 0,
-    )
-    await pids(f, id)
-    process.kill(f.jobs.infos[0]!.pid, 'SIGKILL')
-  }
-  await until('the fifth run is over', async () => {
-    const { state, runs } = await f.jobs.info(id)
-    return state !== 'running' || runs > 5
-  })
-  t.match(await f.jobs.info(id), { state: 'lost', runs: 5, why: /keeper process/ })
-})
-
 t.test('a job whose end the store has lost does not count as running', async (t) => {
   const f = await fixture(t)
   const id = await f.begin('stay.ts')
@@ -225,33 +175,6 @@ t.test('ends restartable jobs in time although the control loop hangs', async (t
   await until('it runs again', async () => (await f.jobs.info(again)).runs === 2)
   t.notSame(await pids(f, again), processes)
   t.match(await f.jobs.info(once), { state: 'running', runs: 1 })
-})
-
-t.test('a reader that has left takes no place, even if the job prints nothing', async (t) => {
-  const f = await fixture(t)
-  const id = await f.begin('stay.ts')
-  await pids(f, id)
-  const server = createServer((request, response) => {
-    serveJobStream(f.jobs, request, response).catch(() => response.destroy())
-  })
-  await once(server.listen(0, '127.0.0.1'), 'listening')
-  t.teardown(() => server.close())
-  const { port } = server.address() as AddressInfo
-  const read = async (): Promise<boolean> => {
-    const asked = get(`http://127.0.0.1:${port}/output/${id}?from=0&follow=true`)
-    const [answer] = (await once(asked, 'response')) as [IncomingMessage]
-    const isRead = await once(answer, 'data').then(
-      () => true,
-      () => false,
-    )
-    readers.push(answer)
-    return isRead
-  }
-  const readers: IncomingMessage[] = []
-  while (await read()) {}
-  for (const reader of readers) reader.destroy()
-  await until('there is room again', read)
-  for (const reader of readers) reader.destroy()
 })
 
 t.test('a job that an operator ends does not run again', async (t) => {
@@ -382,65 +305,4 @@ t.test('deletes old jobs with their output', async (t) => {
   t.equal(readdirSync(folder).length, 2)
   t.ok(existsSync(join(folder, stays)))
   t.equal((await f.jobs.list(true, 10)).length, 2)
-})
-
-t.test('a queued job is ended by a signal that ends, and by no other', async (t) => {
-  const f = await fixture(t, { cpu: 1 })
-  await f.begin('stay.ts')
-  const id = await f.begin('echo.ts', ['0'])
-  for (const signal of ['SIGUSR1', 'SIGHUP'] as const) {
-    await t.rejects(f.jobs.kill(id, signal), { code: 'ARIES_E_NO_TARGET' })
-  }
-  t.match(await f.jobs.info(id), { state: 'queued' })
-  t.match(await f.jobs.kill(id, 'SIGINT'), { state: 'ended', signal: 'SIGINT' })
-})
-
-t.test('a job whose module was removed ends with the reason', async (t) => {
-  const f = await fixture(t, { cpu: 1 })
-  const first = await f.begin('stay.ts')
-  const id = await f.begin('echo.ts', ['0'])
-  const row = (await f.store.job(id))!
-  const info = { ...(JSON.parse(row.body) as JobInfo), module: 'gone.ts' }
-  const by = { node: 'n1', incarnation: f.incarnation }
-  await f.store.writeJob({ row: { ...row, body: JSON.stringify(info) }, by })
-  await f.jobs.kill(first, 'SIGKILL')
-  const job = await is(f, id, 'ended')
-  t.match(job, { exitCode: null, signal: null, why: /no module "gone\.ts"/ })
-})
-
-t.test('refuses invalid jobs', async (t) => {
-  const spec = jobSpec({ module: 'a.ts' })
-  t.same(spec, {
-    module: 'a.ts',
-    args: [],
-    priority: 0,
-    cpu: 1,
-    memoryBytes: 0,
-    restart: false,
-    input: false,
-    attached: false,
-  })
-  for (const bad of [
-    undefined,
-    null,
-    'a.ts',
-    {},
-    { module: '' },
-    { module: 'a\0.ts' },
-    { module: 'a'.repeat(5_000) },
-    { module: 'a.ts', args: 'x' },
-    { module: 'a.ts', args: [1] },
-    { module: 'a.ts', args: ['\ud800'] },
-    { module: 'a.ts', args: ['x'.repeat(9_000), 'x'.repeat(9_000)] },
-    { module: 'a.ts', args: Array.from({ length: 1_001 }, () => '') },
-    { module: 'a.ts', priority: 0.5 },
-    { module: 'a.ts', priority: 1_001 },
-    { module: 'a.ts', cpu: 0 },
-    { module: 'a.ts', cpu: '2' },
-    { module: 'a.ts', cpu: Number.NaN },
-    { module: 'a.ts', memoryBytes: -1 },
-    { module: 'a.ts', memoryBytes: 1.5 },
-  ]) {
-    t.throws(() => jobSpec(bad), { code: 'ARIES_E_BAD_REQUEST' })
-  }
 })

@@ -1,0 +1,133 @@
+/** Requests to the admin port of another machine, from addresses that a test on loopback cannot have. */
+
+import { once } from 'node:events'
+import { createServer, type IncomingHttpHeaders, type Server, type ServerResponse } from 'node:http'
+import { createServer as createTcpServer } from 'node:net'
+import t, { type Test } from 'tap'
+import type { AdminEndpoint } from '../../src/admin/api.ts'
+import { Guard } from '../../src/admin/guard.ts'
+import { adminTokens, tlsKeysOf } from '../../src/base/keys.ts'
+import { createLogger } from '../../src/base/log.ts'
+import { AdminClient } from '../../src/cli/admin/client.ts'
+import { adminSchema } from '../../src/config/schema/members.ts'
+import type { Config } from '../../src/config/schema.ts'
+import { acceptTls } from '../../src/net/member-tls.ts'
+import type { AdminTerms } from '../../src/wire/admin-connector.ts'
+
+const KEY = 'a key that is long enough'
+const SHOWN = { 'aries-auth': adminTokens([KEY])[0]! }
+const STATE = 'GET /api/workers/{class}/{key}/checkpoint'
+const DRAIN = 'POST /api/nodes/{id}/drain'
+
+interface Asks {
+  readonly from?: string
+  readonly headers?: IncomingHttpHeaders
+  readonly terms?: Partial<Config['admin']>
+  readonly encryption?: Config['encryption']
+  readonly encrypted?: boolean
+}
+
+/** The challenges to somebody who is refused; undefined: the request is let in. */
+function refusal(endpoint: AdminEndpoint, asks: Asks): string[] | undefined {
+  const { from = '10.0.0.9', encryption = 'preferred' } = asks
+  const logger = createLogger({ role: 'cli', id: 'test' }, 'silent')
+  const terms = { admin: { ...adminSchema.parse(undefined), ...asks.terms }, encryption }
+  const guard = new Guard(
+    { log: logger },
+    { terms: () => terms, keys: () => [KEY], isMember: () => false },
+  )
+  const challenges: string[] = []
+  const response = {
+    setHeader: (name: string, value: string | string[]) =>
+      challenges.push(`${name}: ${[value].flat().map((each) => each.split(' ')[0])}`),
+  } as unknown as ServerResponse
+  const headers = { host: '127.0.0.1:7300', ...asks.headers }
+  const socket = { remoteAddress: from, ...(asks.encrypted && { encrypted: true }) } as never
+  try {
+    guard.admit(endpoint, { headers, httpVersion: '1.1', socket }, response)
+    return undefined
+  } catch (error) {
+    t.match(error, { code: 'ARIES_E_UNAUTHORIZED' })
+    return challenges
+  }
+}
+
+const BY_KEY = ['www-authenticate: Bearer']
+
+t.test('with a key, other machines show its token', async (t) => {
+  for (const endpoint of ['GET /', 'GET /api/cluster', 'GET /api/keys', STATE, DRAIN] as const) {
+    t.strictSame(refusal(endpoint, {}), BY_KEY, endpoint)
+    t.notOk(refusal(endpoint, { headers: SHOWN }))
+    for (const from of ['127.0.0.1', '127.8.0.1', '::1', '::ffff:127.0.0.1']) {
+      t.notOk(refusal(endpoint, { from }), from)
+    }
+  }
+  t.strictSame(refusal('GET /api/jobs', { from: '127.0.0.1' }), BY_KEY, 'jobs ask it of all')
+})
+
+t.test('if encryption is required, others may only use the public API without TLS', async (t) => {
+  const encryption = 'required'
+  const headers = { authorization: `Bearer ${adminTokens([KEY])[0]}` }
+  t.ok(refusal('GET /api/cluster', { headers, encryption }))
+  t.equal(refusal('GET /api/cluster', { headers, encryption, encrypted: true }), undefined)
+  t.equal(refusal('GET /api/cluster', { encryption, from: '127.0.0.1' }), undefined)
+  t.equal(refusal('GET /metrics', { encryption }), undefined)
+  t.ok(refusal('GET /metrics', { encryption, terms: { open: [] } }))
+})
+
+/** Reaches this machine, but is no loopback address. */
+const HOST = '0.0.0.0'
+
+/** An admin port that says whether it was asked plainly. `keys`: undefined for release 0.2.0. */
+async function start(t: Test, keys?: readonly string[]) {
+  const asked: string[] = []
+  const server: Server = createServer(({ socket }, response) => {
+    asked.push('encrypted' in socket ? 'encrypted' : 'plain')
+    response.end('{}')
+  })
+  if (keys) acceptTls(server, { tlsKeys: tlsKeysOf(keys) })
+  server.listen(0, '127.0.0.1')
+  await once(server, 'listening')
+  t.teardown(() => {
+    server.close()
+    server.closeAllConnections()
+  })
+  const { port } = server.address() as { port: number }
+  const ask = async (terms: AdminTerms, host = HOST): Promise<unknown> => {
+    const client = new AdminClient(`${host}:${port}`, async () => terms)
+    t.teardown(() => client.close())
+    return client.get('GET /api/cluster')
+  }
+  return { ask, asked }
+}
+
+t.test('commands encrypt calls to other machines, with any accepted key', async (t) => {
+  const { ask, asked } = await start(t, ['new', 'old'])
+  await ask({ keys: ['old'] })
+  await ask({ keys: ['older', 'new'] })
+  await ask({ keys: ['old'] }, '127.0.0.1')
+  t.same(asked, ['encrypted', 'encrypted', 'plain'])
+  await t.rejects(ask({ keys: ['another'] }), { message: /it has another cluster key/ })
+})
+
+t.test('members of release 0.2.0 are asked plainly, unless encryption is required', async (t) => {
+  const { ask, asked } = await start(t)
+  await ask({ keys: ['old'] })
+  await t.rejects(ask({ keys: ['old'], encryption: 'required' }), {
+    code: 'ARIES_E_ADMIN_UNREACHABLE',
+  })
+  t.same(asked, ['plain'])
+})
+
+t.test('a silent server does not block a command', async (t) => {
+  const silent = createTcpServer((socket) => socket.on('error', () => undefined)).listen(
+    0,
+    '127.0.0.1',
+  )
+  await once(silent, 'listening')
+  t.teardown(() => silent.close())
+  const { port } = silent.address() as { port: number }
+  const client = new AdminClient(`${HOST}:${port}`, async () => ({ keys: ['a key'] }))
+  t.teardown(() => client.close())
+  await t.rejects(client.get('GET /api/cluster'), { message: /the connection timed out/ })
+})
