@@ -1,9 +1,9 @@
-/** Calls between the code of a project and its objects: what can be passed, and what others can reach. */
 import { mock } from 'node:test'
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import t, { type Test } from 'tap'
 import { DurableObject, RpcStub, RpcTarget, WorkerEntrypoint } from '../../src/cloudflare/index.ts'
+import { Arrivals, CallOrder } from '../../src/cloudflare/rpc/call-order.ts'
 import { projectHere } from './here.ts'
 
 // biome-ignore lint/suspicious/noExplicitAny: stubs have any member
@@ -401,3 +401,26 @@ t.test('an object that was reset can dispose of stubs from before', async (t) =>
 async function until(isSo: () => boolean): Promise<void> {
   while (!isSo()) await new Promise((resolve) => setTimeout(resolve, 1))
 }
+
+t.test('a later call does not overtake one that may not yet go on', async (t) => {
+  const begun: string[] = []
+  const goOn: (() => void)[] = []
+  const arrivals = new Arrivals(() => new Promise((resolve) => goOn.push(resolve)))
+  const order = new CallOrder()
+  const [first, second, third] = [order.next(), order.next(), order.next()]
+  const arrive = async (name: string, turn: ReturnType<CallOrder['next']>): Promise<void> => {
+    await arrivals.admit(turn)
+    begun.push(name)
+  }
+  const calls = [arrive('second', second), arrive('first', first)]
+  await calls[1]
+  calls.push(arrive('third', third))
+  await new Promise(setImmediate)
+  t.same(begun, ['first'], 'the scheduler has not let the second go on')
+  goOn.shift()!()
+  await calls[0]
+  await new Promise(setImmediate)
+  goOn.shift()!()
+  await Promise.all(calls)
+  t.same(begun, ['first', 'second', 'third'])
+})

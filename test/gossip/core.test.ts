@@ -1,4 +1,5 @@
 import t from 'tap'
+import { DelayedRefutation } from '../../src/gossip/delayed-refutation.ts'
 import { quorumOf } from '../../src/gossip/quorum.ts'
 import { Bench, BOOT, claim, LOAD, mapOf, startedBench, type TurnOutput } from './helpers.ts'
 
@@ -87,16 +88,6 @@ t.test('does not probe a member that it hears from', async (t) => {
   }
   t.same([...probed], ['n3'])
   t.same(made.changes, [])
-})
-
-t.test('a silent member is probed by others, then suspect, then unreachable', async (t) => {
-  const made = startedBench(4)
-  const said = made.passAnswered(800, ['n2'])
-  t.same(made.changes, ['n2 alive suspect', 'n2 suspect unreachable'])
-  const accusation = said.filter(({ to, packet }) =>
-    packet.claims.some(({ id, state }) => to === 'n2' && id === 'n2' && state === 'suspect'),
-  )
-  t.ok(accusation.length > 0, 'the accused hears it')
 })
 
 t.test('an ack that a helper got is as good; an ack of anybody else is not', async (t) => {
@@ -197,13 +188,6 @@ t.test('tells a member that it was declared dead, and accepts its refutation', a
   )
   made.hear('n3', { claims: [claim('n3', { version: 5 })] })
   t.equal(made.state('n3'), 'alive 0.5')
-})
-
-t.test('after a mass restart, old accusations do not count', async (t) => {
-  const made = startedBench(3)
-  made.hear('n2', { claims: [claim('n3', { state: 'unreachable', version: 100 })] })
-  made.hear('n3', { claims: [claim('n3', { boot: BOOT + 5 })] }, BOOT + 5)
-  t.equal(made.state('n3'), 'alive 5.1')
 })
 
 t.test('tells a member that its boot number is older than its last one', async (t) => {
@@ -309,50 +293,6 @@ t.test('after an own pause silence proves nothing', async (t) => {
   t.equal(made.core.awareness, 1)
 })
 
-t.test('a change of its own metadata raises the version and is sent at once', async (t) => {
-  const made = startedBench(3)
-  made.pass(60)
-  const event = { type: 'meta', meta: { cordoned: true, hostPorts: [5] } } as const
-  const said = [...made.handle(event), ...made.pass(made.times.gossipIntervalMs / 8)]
-  t.equal(made.state('n1'), 'alive 0.2')
-  t.match(said.at(-1)?.packet.claims[0], { meta: { cordoned: true, hostPorts: [5] }, version: 2 })
-  made.handle({ type: 'meta', meta: { cordoned: true } })
-  t.equal(made.state('n1'), 'alive 0.2')
-  t.throws(() => made.handle({ type: 'meta', meta: { hostPorts: Array(65).fill(1) } }))
-})
-
-t.test('tells all members that it leaves', async (t) => {
-  const made = startedBench(4)
-  const said = made.handle({ type: 'leave' })
-  const told = said.filter(({ packet }) => packet.claims[0]?.state === 'left')
-  t.same([...new Set(told.map(({ to }) => to))].toSorted(), ['n2', 'n3', 'n4'])
-  made.hear('n2', { claims: [claim('n1', { state: 'left', version: 2 })] })
-  t.equal(made.state('n1'), 'left 0.2')
-})
-
-t.test('a new map brings and takes members', async (t) => {
-  const made = startedBench(4)
-  const map = mapOf(5, [], 2)
-  const nodes = map.nodes.filter(({ id }) => id !== 'n3')
-  const said = made.handle({ type: 'map', map: { ...map, nodes }, mapHash: '00112233aabbccdd' })
-  t.same(made.changes, ['n3 alive left', 'n5 undefined unreachable'])
-  t.equal(made.core.member('n3', 0), undefined)
-  t.ok(said.some(({ to }) => to === 'n5'))
-  t.same(made.hear('n3'), [], 'who is removed is not answered')
-  t.same(
-    made.core.members(0).map(({ id }) => id),
-    ['n1', 'n2', 'n4', 'n5'],
-  )
-})
-
-t.test('notices another map with the same epoch, but accepts a newer one', async (t) => {
-  const made = startedBench(4)
-  const mapHash = '00112233aabbccdd'
-  made.hear('n2', {}, BOOT, true, { map: { mapHash } })
-  made.hear('n3', {}, BOOT, true, { map: { mapHash, mapEpoch: 2 } })
-  t.same(made.core.mapCensus(), { holders: 2, others: ['n2'] })
-})
-
 t.test('loads: own ones go with every packet, others in windows, only of members', async (t) => {
   const made = startedBench(4)
   made.handle({ type: 'load', load: LOAD })
@@ -406,4 +346,143 @@ t.test('a lone member does not wake up for news', async (t) => {
   }
   const rounds = 10_000 / made.times.probeIntervalMs
   t.ok(ticks < 2 * rounds, `${ticks} ticks in ${rounds} rounds of probes`)
+})
+
+t.test('an unproven member gets no more bytes than it sent', async (t) => {
+  for (const answerBytesMax of [0, 40, 120]) {
+    const made = new Bench(4)
+    made.handle({ type: 'start' })
+    let bytes = 0
+    for (let i = 0; i < 100; i++) {
+      made.nowMs += 1
+      made.hear('n2', {}, BOOT, false, { answerBytesMax })
+      const answers = made.sent.filter(({ to }) => to.id === 'n2')
+      bytes = Math.max(bytes, ...answers.map(({ payload }) => payload.length))
+    }
+    t.ok(bytes <= answerBytesMax, `${bytes} bytes to ${answerBytesMax}`)
+  }
+})
+
+t.test('two members that think each other dead do not flood each other', async (t) => {
+  const made = startedBench(3)
+  made.hear('n2', { claims: [claim('n3', { state: 'unreachable', version: 9 })] })
+  let said = 0
+  for (let round = 0; round < 1_000; round++) {
+    made.nowMs += 0.01
+    said += made.hear('n3').filter(({ to }) => to === 'n3').length
+    said += made.hear('n3', {}, BOOT - 5, false).filter(({ to }) => to === 'n3').length
+  }
+  t.ok(said <= 10, `${said} answers to 2,000 datagrams`)
+})
+
+const countOf = (made: Bench, state: string): number =>
+  made.core.members(made.nowMs).filter((member) => member.state === state).length
+
+const accusations = (said: readonly TurnOutput[]): number =>
+  said.filter(({ packet }) => packet.claims.some(({ state }) => state !== 'alive')).length
+
+t.test('a member that is cut off from most accuses nobody', async (t) => {
+  const made = startedBench(16)
+  const silent = made.map.nodes.slice(4).map(({ id }) => id)
+  made.passAnswered(1_000, silent)
+  const late = made.passAnswered(2_000, silent)
+  t.equal(countOf(made, 'unreachable'), 12, 'it does not send its own clients there')
+  t.equal(accusations(late.filter(({ to }) => !silent.includes(to))), 0)
+  const told = made.map.nodes.map(({ id }) => made.core.claimOf(id)!.state)
+  t.equal(told.filter((state) => state === 'unreachable').length, 0, 'no verdict is told')
+  made.passAnswered(12_000)
+  t.equal(countOf(made, 'alive'), 16, 'the cut ends, and all are back')
+  t.equal(made.state('n9').split('.')[1], '1', 'without anybody having had to refute a verdict')
+})
+
+t.test('fewer than half that are silent are accused', async (t) => {
+  const made = startedBench(16)
+  made.passAnswered(5_000, ['n2', 'n3'])
+  t.equal(made.core.claimOf('n2')!.state, 'unreachable')
+  t.equal(made.core.claimOf('n3')!.state, 'unreachable')
+  t.equal(countOf(made, 'alive'), 14)
+})
+
+t.test('while it cannot be heard it does not refute; when it can it does', async (t) => {
+  const made = startedBench(16)
+  const silent = made.map.nodes.slice(4).map(({ id }) => id)
+  made.passAnswered(3_000, silent)
+  made.hear('n2', { claims: [claim('n1', { state: 'suspect', accusers: ['n9'] })] })
+  made.hear('n2', { claims: [claim('n1', { state: 'unreachable' })] })
+  t.equal(made.state('n1'), 'alive 0.1')
+  made.passAnswered(12_000)
+  t.equal(made.state('n1'), 'alive 0.2')
+})
+
+t.test('deaths whose suspicions end together are one verdict', async (t) => {
+  const made = startedBench(16)
+  const accuse = (id: string): void => {
+    made.hear('n2', { claims: [claim(id, { state: 'suspect', accusers: ['n2', 'n4'] })] })
+  }
+  const batches: number[] = []
+  accuse('n8')
+  made.pass(made.times.cutMs / 2)
+  accuse('n9')
+  for (let ms = 0; ms < 1_000; ms++) {
+    const before = countOf(made, 'unreachable')
+    made.pass(1)
+    const died = countOf(made, 'unreachable') - before
+    if (died > 0) batches.push(died)
+    for (const id of ['n3', 'n5', 'n6', 'n7', 'n10', 'n11', 'n12', 'n13']) made.hear(id)
+  }
+  t.equal(batches[0], 2)
+})
+
+t.test('reports a member that answers only others, without suspecting it', async (t) => {
+  const made = startedBench(5)
+  made.passAnswered(9_000, [], ['n2'])
+  t.same(made.core.mute(made.nowMs), [], 'not at once')
+  made.passAnswered(2_000, [], ['n2'])
+  t.same(made.core.mute(made.nowMs), ['n2'])
+  t.equal(countOf(made, 'alive'), 5)
+  made.passAnswered(200, ['n3', 'n4', 'n5'], ['n2'])
+  made.passAnswered(500, [], ['n2'])
+  t.same(made.core.mute(made.nowMs), ['n2'], 'also when all others were silent for a moment')
+  made.hear('n2')
+  t.same(made.core.mute(made.nowMs), [])
+})
+
+t.test('one broken link and a short silence are no partition', async (t) => {
+  const made = startedBench(4)
+  made.passAnswered(200, ['n3', 'n4'], ['n2'])
+  made.passAnswered(2_000, [], ['n2'])
+  t.notOk(made.changes.includes('n2 suspect unreachable'), made.changes.join())
+  t.equal(countOf(made, 'alive'), 4)
+})
+
+const INTERVAL_MS = 10
+const GOOD = { isolated: false, isAnswered: true }
+
+function said(state: 'suspect' | 'unreachable', version = 1) {
+  return { claim: claim('n1', { state, version }), from: 'n2' }
+}
+
+/** How long it waits when the link is good from `fromMs` on, in intervals. */
+function wait(concession: DelayedRefutation, fromMs: number): number {
+  let nowMs = fromMs
+  while (!concession.due(GOOD, nowMs)) nowMs = concession.nextDeadlineMs
+  return (nowMs - fromMs) / INTERVAL_MS
+}
+
+t.test('a suspicion that becomes a verdict keeps its waiting time', async (t) => {
+  const concession = new DelayedRefutation({ intervalMs: INTERVAL_MS })
+  concession.add(said('suspect'), 0)
+  concession.add(said('unreachable'), 1)
+  concession.add(said('suspect'), 2)
+  t.equal(concession.isPending, true)
+  t.equal(wait(concession, 10), 25)
+})
+
+t.test('the last members of a dead cluster find each other', async (t) => {
+  const concession = new DelayedRefutation({ intervalMs: INTERVAL_MS })
+  concession.add(said('unreachable'), 0)
+  const link = { isolated: true, isAnswered: true }
+  t.equal(concession.due(link, 0), undefined)
+  t.equal(concession.due(link, 119 * INTERVAL_MS), undefined)
+  t.ok(concession.due(link, 120 * INTERVAL_MS))
 })

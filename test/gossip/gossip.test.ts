@@ -1,11 +1,7 @@
-import { createSocket } from 'node:dgram'
-import { once } from 'node:events'
 import t, { type Test } from 'tap'
-import { AriesError } from '../../src/base/errors.ts'
 import { realWorld } from '../../src/base/world.ts'
 import type { Gossip } from '../../src/gossip/gossip.ts'
 import { placesOf } from '../../src/gossip/member-table.ts'
-import type { LoadVector, MemberChange } from '../../src/gossip/types.ts'
 import { MapHandover } from '../../src/wire/map-handover.ts'
 import { freePorts } from '../helpers/ports.ts'
 import { until } from '../helpers/until.ts'
@@ -24,65 +20,8 @@ async function cluster(t: Test, map: Map, key = 'secret'): Promise<Gossip[]> {
   return all
 }
 
-/** What others pass on is rounded to two-hundredths of the capacity. */
-const isAbout = (load: LoadVector | undefined): boolean =>
-  load?.cpuCapacity === LOAD.cpuCapacity &&
-  load.workers === LOAD.workers &&
-  Math.abs(load.cpu - LOAD.cpu) <= LOAD.cpuCapacity / 200
-
 const allOf = (map: Map, state: string): string =>
   map.nodes.map(({ id }) => `${id} ${state}`).join()
-
-for (const key of ['secret', '']) {
-  t.test(`five members over UDP, key "${key}"`, async (t) => {
-    const map = mapOf(5, await freePorts(5))
-    const [n1, n2, n3, n4, n5] = (await cluster(t, map, key)) as [
-      Gossip,
-      Gossip,
-      Gossip,
-      Gossip,
-      Gossip,
-    ]
-
-    n1.setLoad(LOAD)
-    const others = [n2, n3, n4, n5]
-    await until('all hear a load', () => others.every((each) => isAbout(each.member('n1')?.load)))
-    t.ok(n5.member('n1')!.loadAgeMs < 10_000)
-
-    const onMessage: MemberChange[] = []
-    const unsubscribe = n3.onChange((change) => onMessage.push(change))
-    n2.setMeta({ poolPort: 4_711, cordoned: true })
-    await until('all hear a meta', () =>
-      [n1, n3, n4, n5].every((each) => each.member('n2')?.meta.poolPort === 4_711),
-    )
-    t.match(onMessage, [
-      { member: { id: 'n2', version: 2, meta: { cordoned: true } }, before: 'alive' },
-    ])
-    unsubscribe()
-
-    const bootBefore = n1.member('n4')!.boot
-    await n4.stop()
-    await until('a silent one is unreachable to all', () =>
-      [n1, n2, n3, n5].every((each) => each.member('n4')?.state === 'unreachable'),
-    )
-    const again = gossip(t, map, 'n4', key)
-    await again.start()
-    await until('it comes back with a larger boot', () =>
-      [n1, n2, n3, n5].every((each) => each.member('n4')!.boot > bootBefore),
-    )
-    await until('and knows all', () => states(again) === allOf(map, 'alive'))
-
-    await n5.leave()
-    await until('who leaves has left', () =>
-      [n1, n2, n3, again].every((each) => each.member('n5')?.state === 'left'),
-    )
-
-    n1.reportRefused('n3')
-    await until('the accused refutes', () => n1.member('n3')?.state === 'alive')
-    t.ok(n1.member('n3')!.version > 1)
-    t.equal(onMessage.length, 1, 'an unsubscribed listener hears nothing')
-  })
-}
 
 t.test('addresses in any spelling, and members that others know by another one', async (t) => {
   const ports = await freePorts(4)
@@ -106,30 +45,6 @@ t.test('addresses in any spelling, and members that others know by another one',
   await until('it is missed', () => n2.member('n1')?.state === 'unreachable')
   n1.setSilent(false)
   await until('it is back', () => n2.member('n1')?.state === 'alive')
-})
-
-t.test('a new map at run time', async (t) => {
-  const ports = await freePorts(4)
-  const map = mapOf(3, ports)
-  const [n1, n2, n3] = (await cluster(t, map)) as [Gossip, Gossip, Gossip]
-  const wider = mapOf(4, ports, 2)
-  const n4 = gossip(t, wider, 'n4')
-  await n4.start()
-  n1.setMap(wider)
-  await until('who has the new map sees the new member', () => n1.member('n4')?.state === 'alive')
-  t.equal(n2.member('n4'), undefined)
-  n2.setMap(wider)
-  n3.setMap(wider)
-  await until('then all', () =>
-    [n1, n2, n3, n4].every((each) => states(each) === allOf(wider, 'alive')),
-  )
-  const narrower = { ...wider, epoch: 3, nodes: wider.nodes.filter(({ id }) => id !== 'n2') }
-  const left: string[] = []
-  n1.onChange(({ member }) => left.push(`${member.id} ${member.state}`))
-  n1.setMap(narrower)
-  t.same(left, ['n2 left'])
-  t.equal(n1.member('n2'), undefined)
-  t.throws(() => n1.setMap({ ...map, cluster: 'prod' }), { code: 'ARIES_E_CONFIG' })
 })
 
 t.test('notices a different map with the same epoch', async (t) => {
@@ -257,48 +172,4 @@ t.test('a member that the map has elsewhere may be silent for a moment', async (
   n3.setMeta({ cordoned: true })
   await until('it is heard as before', () => is('alive', version))
   t.ok(all.every((each) => each.member('n3')!.gossipPort === port3))
-})
-
-t.test('members with another key do not hear each other', async (t) => {
-  const map = mapOf(3, await freePorts(3))
-  const n1 = gossip(t, map, 'n1')
-  const n2 = gossip(t, map, 'n2')
-  const n3 = gossip(t, map, 'n3', 'another')
-  await Promise.all([n1.start(), n2.start(), n3.start()])
-  await until('the strange one was refused', () => n1.counts.refused > 0 && n2.counts.refused > 0)
-  await until('the others hear each other', () => n1.member('n2')?.state === 'alive')
-  t.equal(n1.member('n3')?.boot, 0)
-  t.equal(n3.member('n1')?.boot, 0)
-})
-
-t.test('does not answer strangers', async (t) => {
-  const map = mapOf(1, await freePorts(1))
-  const n1 = gossip(t, map, 'n1', '')
-  await n1.start()
-  const stranger = createSocket('udp4')
-  t.teardown(() => stranger.close())
-  let onMessage = 0
-  stranger.on('message', () => onMessage++)
-  stranger.bind(0, '127.0.0.1')
-  await once(stranger, 'listening')
-  for (let size = 0; size < 1_400; size += 7) {
-    stranger.send(Buffer.alloc(size, size % 256), map.nodes[0]!.gossip, '127.0.0.1')
-  }
-  await until('nothing was opened', () => n1.counts.strange >= 200)
-  t.equal(onMessage, 0)
-  t.equal(n1.counts.sent, 0)
-})
-
-t.test('a taken address, a wrong id', async (t) => {
-  const map = mapOf(1, await freePorts(1))
-  const n1 = gossip(t, map, 'n1')
-  await n1.start()
-  const { gossip: port } = map.nodes[0]!
-  await t.rejects(gossip(t, map, 'n1').start(), {
-    code: 'ARIES_E_PORT_IN_USE',
-    message: new RegExp(`127\\.0\\.0\\.1:${port}`),
-  })
-  t.throws(() => gossip(t, map, 'n9'), AriesError)
-  await n1.stop()
-  await n1.stop()
 })

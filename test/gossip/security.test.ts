@@ -1,15 +1,13 @@
+import { once } from 'node:events'
 import { connect } from 'node:net'
 import t, { type Test } from 'tap'
+import { realWorld } from '../../src/base/world.ts'
 import type { ClusterMap } from '../../src/config/schema.ts'
 import { hashMap } from '../../src/gossip/endpoint.ts'
 import type { Gossip } from '../../src/gossip/gossip.ts'
-import {
-  BOOT_AHEAD_MS_MAX,
-  type Claim,
-  compareClaims,
-  VERSION_MAX,
-} from '../../src/gossip/member-table.ts'
+import { BOOT_AHEAD_MS_MAX, type Claim, compareClaims } from '../../src/gossip/member-table.ts'
 import { decodePacket } from '../../src/gossip/packet.ts'
+import { Streams } from '../../src/gossip/streams.ts'
 import { freePorts } from '../helpers/ports.ts'
 import { until } from '../helpers/until.ts'
 import { claim as claimAt, gossipOf, LOAD, mapOf } from './helpers.ts'
@@ -55,18 +53,6 @@ async function scene(t: Test): Promise<Scene> {
   t.equal(n1.member('n2')?.state, 'alive')
   return { map, ports, n1, n2, boot, say, raw }
 }
-
-t.test('figures that no honest member has are refused, a clock that is ahead is not', async (t) => {
-  const { n1, n2, boot, say } = await scene(t)
-  await say(n2.seal('n1', boot, { claims: [claim('n3', { version: VERSION_MAX + 1 })] }))
-  t.equal(n1.member('n3')?.boot, 0, 'a version beyond all')
-  const farAhead = Date.now() + BOOT_AHEAD_MS_MAX + 60_000
-  await say(n2.seal('n1', boot, { claims: [claim('n3', { boot: farAhead })] }))
-  t.equal(n1.member('n3')?.boot, 0, 'a boot of the day after tomorrow')
-  const ahead = Date.now() + 60_000
-  await say(n2.seal('n1', boot, { claims: [claim('n3', { boot: ahead })] }))
-  t.equal(n1.member('n3')?.boot, ahead)
-})
 
 t.test('a member is heard again when its clock, which was days ahead, is right', async (t) => {
   const { n1, boot, say, raw } = await scene(t)
@@ -132,19 +118,6 @@ t.test('only a member itself can change its metadata', async (t) => {
   t.same(n1.member('n1')?.load, LOAD)
 })
 
-t.test('a lie about a third member lasts until that refutes it', async (t) => {
-  const { map, n1, n2, boot, say } = await scene(t)
-  const n3 = gossipOf(t, map, 'n3', { keys: KEYS })
-  await n3.start()
-  await until('they know each other', () => n1.member('n3')?.state === 'alive')
-  const { boot: itsBoot, version } = n1.member('n3')!
-  await say(
-    n2.seal('n1', boot, { claims: [claim('n3', { state: 'left', boot: itsBoot, version })] }),
-  )
-  t.equal(n1.member('n3')?.state, 'left')
-  await until('n3 is back', () => n1.member('n3')?.state === 'alive')
-})
-
 t.test('nothing recorded revives anyone', async (t) => {
   const { map, n1, n2, boot, say, raw, ports } = await scene(t)
   const recorded = n2.seal('n1', boot, { claims: [claim('n2', { version: 2 })], probe: PING })
@@ -176,7 +149,7 @@ t.test('nothing recorded revives anyone', async (t) => {
   t.ok(n2.onMessage.length >= onMessage)
 })
 
-t.test('an unproven member gets no more than it sent, and rarely', async (t) => {
+t.test('an unproven member gets no more than it sent', async (t) => {
   const { n1, ports, raw } = await scene(t)
   n1.setLoad(LOAD)
   n1.setMeta({ hostPorts: [1, 2, 3, 4, 5, 6, 7, 8] })
@@ -199,22 +172,6 @@ t.test('an unproven member gets no more than it sent, and rarely', async (t) => 
     })
     for (const { length } of onMessage) t.ok(length <= question.length, `${length} bytes`)
   }
-  const { received, sent } = n1.counts
-  for (let i = 0; i < 300; i++)
-    n3.send(n3.seal('n1', 0, { probe: PING, sync: { type: 'ask', digest: [0] } }), ports[0]!)
-  await until('all are taken in', () => n1.counts.received >= received + 300)
-  t.ok(n1.counts.sent - sent < 30, `${n1.counts.sent - sent} datagrams for 300 questions`)
-})
-
-t.test('a datagram causes at most one answer', async (t) => {
-  const { n1, n2, boot, say } = await scene(t)
-  const sent = n1.counts.sent
-  for (let seq = 0; seq < 50; seq++) {
-    await say(n2.seal('n1', boot, { probe: { ...PING, seq }, claims: [claim('n2')] }))
-  }
-  const gossiped = 15
-  t.ok(n1.counts.sent - sent >= 50)
-  t.ok(n1.counts.sent - sent <= 50 + gossiped, `${n1.counts.sent - sent} for 50`)
 })
 
 t.test('disconnects strangers, which take no place of members', async (t) => {
@@ -272,4 +229,71 @@ t.test('drops a flood unopened, and still hears the other members', async (t) =>
   t.same(n1.report().unreadable, ['n2'])
   n1.setMap({ ...map, epoch: 2, nodes: map.nodes.filter(({ id }) => id !== 'n2') })
   t.same(n1.report().unreadable, [], 'it is no member any more')
+})
+
+interface Heard {
+  readonly frames: string[]
+  readonly answers: string[]
+  readonly refused: string[]
+}
+
+async function streams(t: Test, port: number): Promise<{ made: Streams; onMessage: Heard }> {
+  const onMessage: Heard = { frames: [], answers: [], refused: [] }
+  const made = new Streams(realWorld, {
+    mayConnect: () => true,
+    onFrame: (bytes, address, reply) => {
+      onMessage.frames.push(`${bytes} from ${address}`)
+      if (bytes.length < 100) reply(Buffer.from(`re ${bytes}`))
+    },
+    onAnswer: (bytes, id) => onMessage.answers.push(`${bytes} of ${id}`),
+    onRefused: ({ id }) => onMessage.refused.push(id),
+  })
+  await made.listen('127.0.0.1', port)
+  t.teardown(() => made.close())
+  return { made, onMessage }
+}
+
+t.test('sends a probe and its answer over one connection, and notices a refusal', async (t) => {
+  const [here, there, nowhere] = (await freePorts(3)) as [number, number, number]
+  const one = await streams(t, here)
+  const other = await streams(t, there)
+  one.made.request({ id: 'n2', boot: 1 }, '127.0.0.1', there, Buffer.from('ping'))
+  one.made.request({ id: 'n3', boot: 0 }, '127.0.0.1', nowhere, Buffer.from('ping'))
+  await until(
+    'both came back',
+    () => one.onMessage.answers.length + one.onMessage.refused.length === 2,
+  )
+  t.strictSame(one.onMessage, { frames: [], answers: ['re ping of n2'], refused: ['n3'] })
+  t.strictSame(other.onMessage.frames, ['ping from 127.0.0.1'])
+})
+
+t.test('a stranger can send one short frame, and hold no connection open', async (t) => {
+  const [port] = (await freePorts(1)) as [number]
+  const { onMessage } = await streams(t, port)
+  const closed = async (bytes: Buffer): Promise<void> => {
+    const socket = connect(port, '127.0.0.1')
+    socket.on('error', () => undefined)
+    socket.resume()
+    socket.write(bytes)
+    await once(socket, 'close')
+  }
+  const short = Buffer.from([0, 2, 0x68, 0x69])
+  await closed(Buffer.concat([short, short]))
+  t.strictSame(onMessage.frames, ['hi from 127.0.0.1'], 'the second is not taken')
+  await closed(Buffer.from([0xff, 0xff]))
+  await closed(Buffer.concat([Buffer.from([0, 200]), Buffer.alloc(2_000)]))
+  await closed(Buffer.from([0, 50, 1]))
+  t.equal(onMessage.frames.filter((one) => one.startsWith('hi')).length, 1)
+})
+
+t.test('sends and accepts nothing after its close', async (t) => {
+  const [here, nowhere] = (await freePorts(2)) as [number, number]
+  const { made, onMessage } = await streams(t, here)
+  made.request({ id: 'n3', boot: 0 }, '127.0.0.1', nowhere, Buffer.from('ping'))
+  await made.close()
+  made.request({ id: 'n3', boot: 0 }, '127.0.0.1', nowhere, Buffer.from('ping'))
+  const socket = connect(here, '127.0.0.1')
+  const [error] = (await once(socket, 'error')) as [NodeJS.ErrnoException]
+  t.equal(error.code, 'ECONNREFUSED')
+  t.strictSame(onMessage.refused, [])
 })

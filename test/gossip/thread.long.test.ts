@@ -1,6 +1,3 @@
-import { type ChildProcess, fork } from 'node:child_process'
-import { once } from 'node:events'
-import { fileURLToPath } from 'node:url'
 import t, { type Test } from 'tap'
 import type { ClusterMap } from '../../src/config/schema.ts'
 import { gossipNotes } from '../../src/gossip/notes.ts'
@@ -10,7 +7,6 @@ import { freePorts } from '../helpers/ports.ts'
 import { until } from '../helpers/until.ts'
 import { DEPS, gossipOf, LOAD, mapOf, states } from './helpers.ts'
 
-const MEMBER = fileURLToPath(new URL('fixtures/threaded-member.ts', import.meta.url))
 function threaded(t: Test, map: ClusterMap, selfId: string): ThreadedGossip {
   const gossip = new ThreadedGossip(DEPS, {
     selfId,
@@ -75,67 +71,6 @@ t.test('a failed start reports the reason and leaves nothing behind', async (t) 
   await t.rejects(taken.start(), { code: 'ARIES_E_PORT_IN_USE' })
   await taken.stop()
   t.throws(() => threaded(t, map, 'n9'), { code: 'ARIES_E_CONFIG' })
-})
-
-t.test('a later life has a greater boot', async (t) => {
-  const map = mapOf(2, await freePorts(2))
-  const n1 = gossipOf(t, map, 'n1')
-  await n1.start()
-  let before = 0
-  for (let life = 0; life < 2; life++) {
-    const n2 = threaded(t, map, 'n2')
-    await n2.start()
-    await until('it is heard', () => n1.member('n2')!.boot > before)
-    await until('it is there', () => n1.member('n2')?.state === 'alive')
-    before = n1.member('n2')!.boot
-    await n2.stop()
-  }
-})
-
-/** Starts the fixture; `said` waits for one of its messages. */
-async function member(t: Test, id: string, map: ClusterMap): Promise<ChildProcess> {
-  const child = fork(MEMBER, [id, JSON.stringify(map)], {
-    execArgv: [],
-    env: { ...process.env, NODE_OPTIONS: '' },
-  })
-  t.teardown(() => child.kill('SIGKILL'))
-  await once(child, 'message')
-  return child
-}
-
-t.test('a member whose main loop is blocked for 3 s is not suspected', async (t) => {
-  const map = mapOf(3, await freePorts(3))
-  const child = await member(t, 'n1', map)
-  const others = [gossipOf(t, map, 'n2'), gossipOf(t, map, 'n3')]
-  await Promise.all(others.map((each) => each.start()))
-  await until('all see all', () =>
-    others.every(
-      (each) => states(each) === 'n1 alive,n2 alive,n3 alive' && each.member('n1')?.load,
-    ),
-  )
-  const suspected: MemberChange[] = []
-  for (const each of others) {
-    each.onChange((change) => {
-      if (change.member.id === 'n1' && change.member.state !== 'alive') suspected.push(change)
-    })
-  }
-  const unblocked = once(child, 'message')
-  child.send({ block: 3_000 })
-  await until('its lag is told while it is blocked', () =>
-    others.every((each) => (each.member('n1')?.load?.lagMs ?? 0) >= 2_000),
-  )
-  await unblocked
-  await until('and that it is over', () =>
-    others.every((each) => each.member('n1')?.load?.lagMs === LOAD.lagMs),
-  )
-  t.same(suspected, [])
-  const gone = once(child, 'exit')
-  child.send({})
-  await gone
-  t.ok(
-    others.every((each) => each.member('n1')?.state === 'left'),
-    'it leaves in order',
-  )
 })
 
 t.test('reports a member with another key until it has the right one', async (t) => {

@@ -5,16 +5,20 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { pino } from 'pino'
 import t, { type Test } from 'tap'
 import { AriesError } from '../../src/base/errors.ts'
+import { formatWorkerId, type WorkerId } from '../../src/base/identity.ts'
 import { createLogger } from '../../src/base/log.ts'
 import { realWorld } from '../../src/base/world.ts'
 import type { Config } from '../../src/config/schema.ts'
 import { NO_META } from '../../src/gossip/member-table.ts'
 import type { MemberState, Membership } from '../../src/gossip/types.ts'
+import { AlarmScan, type AlarmScanDeps } from '../../src/node/ownership/alarm-scan.ts'
 import { Ownership, type OwnershipDeps } from '../../src/node/ownership/ownership.ts'
+import { Takeover, type TakeoverDeps } from '../../src/node/ownership/takeover.ts'
 import { OpenWorkers } from '../../src/node/processes/open-workers.ts'
 import { openStore } from '../../src/store/drivers/open.ts'
 import type { Store } from '../../src/store/store.ts'
 import type { Peers } from '../../src/wire/peers.ts'
+import { until } from '../helpers/until.ts'
 
 const log = createLogger({ role: 'cli', id: 'test' }, 'silent')
 
@@ -252,4 +256,104 @@ t.test('a node that loses the store sends waiting requests to other nodes', asyn
   link.isCut = false
   Object.assign(lease, { incarnation, trouble: undefined })
   t.match(await ownership.resolve(id), { node: 'n1', epoch: 1 }, 'it finds owners again')
+})
+
+t.test('a node that stops before the takeover begins asks its store no more', async (t) => {
+  const begins = Promise.withResolvers<void>()
+  const asked: string[] = []
+  const takeover = new Takeover({
+    world: { clock: { after: (_delayMs: number, run: () => void) => begins.promise.then(run) } },
+    store: {
+      ownedBy: async (node: string) => {
+        asked.push(node)
+        return []
+      },
+    },
+    log: { info: () => {} },
+  } as unknown as TakeoverDeps)
+  const running = takeover.run('n2')
+  takeover.stop()
+  begins.resolve()
+  await running
+  t.strictSame(asked, [])
+})
+
+const MIDNIGHT_MS = 1_000
+
+t.test('workers that cannot be opened hide no others that are due with them', async (t) => {
+  const due = Array.from({ length: 900 }, (_, i) => ({
+    id: { class: i < 500 ? 'gone' : 'report', key: String(i) },
+    dueMs: MIDNIGHT_MS,
+  }))
+  due.push({ id: { class: 'report', key: 'later' }, dueMs: MIDNIGHT_MS + 1 })
+  const opened = new Set<string>()
+  const deps = {
+    log: createLogger({ role: 'cli', id: 'test' }, 'silent'),
+    open: { has: (id: WorkerId) => opened.has(formatWorkerId(id)) },
+    store: {
+      dueAlarms: async (afterMs: number, beforeMs: number, limit: number) =>
+        due.filter(({ dueMs }) => dueMs > afterMs && dueMs <= beforeMs).slice(0, limit),
+    },
+    ownership: {
+      resolve: async (id: WorkerId) => {
+        if (id.class === 'gone') throw new Error('no route has it')
+        opened.add(formatWorkerId(id))
+      },
+    },
+    world: {
+      random: { next: () => 0.5 },
+      clock: {
+        wallMs: () => 60_000,
+        after: (_delayMs: number, run: () => void) => {
+          const next = setImmediate(run)
+          return { cancel: () => clearImmediate(next) }
+        },
+      },
+    },
+  } as unknown as AlarmScanDeps
+  const scan = new AlarmScan(deps, { mayScan: () => true })
+  t.teardown(() => scan.stop())
+  scan.start()
+  await until('all others are open', () => opened.size === 401)
+})
+
+t.test('opens all workers with overdue alarms without a pause', async (t) => {
+  const due = Array.from({ length: 2_000 }, (_, i) => ({
+    id: { class: 'report', key: String(i) },
+    dueMs: MIDNIGHT_MS + i,
+  }))
+  const opened = new Set<string>()
+  let waitedMs = 0
+  /** Until the last worker was opened. */
+  let untilAllMs = Number.POSITIVE_INFINITY
+  const deps = {
+    log: createLogger({ role: 'cli', id: 'test' }, 'silent'),
+    open: { has: ({ key }: WorkerId) => opened.has(key) },
+    store: {
+      dueAlarms: async (afterMs: number, _: number, limit: number) =>
+        due.filter(({ id, dueMs }) => dueMs > afterMs && !opened.has(id.key)).slice(0, limit),
+    },
+    ownership: {
+      resolve: async ({ key }: WorkerId) => {
+        opened.add(key)
+        if (opened.size === due.length) untilAllMs = waitedMs
+      },
+    },
+    world: {
+      random: { next: () => 0.5 },
+      clock: {
+        wallMs: () => 60_000,
+        after: (delayMs: number, run: () => void) => {
+          waitedMs += delayMs
+          const next = setImmediate(run)
+          return { cancel: () => clearImmediate(next) }
+        },
+      },
+    },
+  } as unknown as AlarmScanDeps
+  const scan = new AlarmScan(deps, { mayScan: () => true })
+  t.teardown(() => scan.stop())
+  scan.start()
+  await until('all are open', () => opened.size === due.length)
+  t.ok(untilAllMs < 3_000, `it waited for ${untilAllMs} ms`)
 })

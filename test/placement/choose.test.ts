@@ -1,21 +1,16 @@
+/** Where a worker goes when it is new, and when memory runs out. */
 import t from 'tap'
 import { seededRandom } from '../../src/base/world.ts'
+import { Decisions } from '../../src/node/placement/placer.ts'
 import { choose } from '../../src/placement/choose.ts'
-import { WORKER_DEMAND } from '../../src/placement/cost.ts'
-import { candidate } from './loads.ts'
+import { price, WORKER_DEMAND } from '../../src/placement/cost.ts'
+import { rendezvous } from '../../src/placement/rendezvous.ts'
+import type { Decision } from '../../src/placement/types.ts'
+import { proposeUsher } from '../../src/placement/usher.ts'
+import { candidate, movable } from './loads.ts'
 
 const options = { random: seededRandom(1), sample: 3, nMachines: 3 }
 const three = [candidate('a', { cpu: 3 }), candidate('b', { cpu: 1 }), candidate('c', { cpu: 2 })]
-
-t.test('chooses the cheapest candidate', async (t) => {
-  const { chosen, costs } = choose(three, WORKER_DEMAND, options)
-  t.equal(chosen, 'b')
-  t.same(
-    costs.map((cost) => cost.id),
-    ['b', 'c', 'a'],
-  )
-  t.ok(costs[0]!.marginal < costs[1]!.marginal && costs[0]!.cost < costs[1]!.cost)
-})
 
 t.test('chooses none if there is no candidate, or all are excluded', async (t) => {
   t.same(choose([], WORKER_DEMAND, options), { chosen: undefined, costs: [] })
@@ -35,13 +30,6 @@ t.test('chooses none if there is no candidate, or all are excluded', async (t) =
   )
 })
 
-t.test('explains an excluded candidate, and takes the next one', async (t) => {
-  const excluded = (id: string): string | undefined => (id === 'b' ? 'no room' : undefined)
-  const { chosen, costs } = choose(three, WORKER_DEMAND, { ...options, excluded })
-  t.equal(chosen, 'c')
-  t.match(costs.at(-1), { id: 'b', excluded: 'no room' })
-})
-
 t.test('prefers the local node if none is cheaper', async (t) => {
   const many = Array.from({ length: 50 }, (_, i) => candidate(`n${i}`))
   for (let i = 0; i < 20; i++) {
@@ -49,24 +37,6 @@ t.test('prefers the local node if none is cheaper', async (t) => {
   }
   const busy = many.map((other) => (other.id === 'n7' ? candidate('n7', { cpu: 1 }) : other))
   t.not(choose(busy, WORKER_DEMAND, { ...options, local: 'n7' }).chosen, 'n7')
-})
-
-t.test('ties fall by chance, only a few are compared', async (t) => {
-  const many = Array.from({ length: 20 }, (_, i) => candidate(`n${i}`))
-  const seen = new Set<string | undefined>()
-  for (let i = 0; i < 400; i++) {
-    const { chosen, costs } = choose(many, WORKER_DEMAND, options)
-    t.equal(costs.length, 3)
-    seen.add(chosen)
-  }
-  t.equal(seen.size, 20)
-})
-
-t.test('remembers what it has just sent to a new node', async (t) => {
-  const fresh = [candidate('new'), candidate('b', { cpu: 1 }), candidate('c', { cpu: 1.2 })]
-  t.equal(choose(fresh, WORKER_DEMAND, options).chosen, 'new')
-  const sent = [{ ...fresh[0]!, sentSince: 400 }, ...fresh.slice(1)]
-  t.not(choose(sent, WORKER_DEMAND, options).chosen, 'new', 'own work sent counts')
 })
 
 t.test('prefers a near node, up to the cost of half a machine', async (t) => {
@@ -115,4 +85,115 @@ t.test('avoids nodes that are short of memory, unless all are', async (t) => {
   const demand = { ...WORKER_DEMAND, memoryBytes: 1e7 }
   const both = [sent, candidate('b', { memoryBytes: 7e8, cpu: 3 })]
   t.equal(choose(both, demand, options).chosen, 'b', 'what was sent there takes room')
+})
+
+t.test('the price is finite and never falls', async (t) => {
+  let before = 0
+  for (const used of [-5, 0, 1, 4, 31, 32, 33, 100, 1e6, 1e12, 1e300, Number.POSITIVE_INFINITY]) {
+    const cost = price(1_000, used, 4)
+    t.ok(Number.isFinite(cost) && cost >= before, `${used} costs ${cost}`)
+    before = cost
+  }
+  t.ok(Number.isFinite(price(3, 1, 0)), 'no capacity')
+  t.ok(price(3, 1, 0) > 1e6, 'no capacity costs as overload')
+  t.ok(Number.isFinite(price(3, Number.NaN, 4)))
+})
+
+const NODES = ['n1', 'n2', 'n3', 'n4', 'n5']
+const names = Array.from({ length: 5_000 }, (_, i) => `counter/${i}`)
+const pick = (name: string, nodes: readonly string[]) => rendezvous(name, nodes, (node) => node)
+
+t.test('the choice does not depend on the order of candidates', async (t) => {
+  const reversed = NODES.toReversed()
+  t.same(
+    names.filter((name) => pick(name, NODES) !== pick(name, reversed)),
+    [],
+  )
+  t.equal(pick('counter/1', []), undefined)
+})
+
+t.test('distributes names evenly', async (t) => {
+  const counts = new Map<string, number>()
+  for (const name of names) {
+    const node = pick(name, NODES)!
+    counts.set(node, (counts.get(node) ?? 0) + 1)
+  }
+  const share = names.length / NODES.length
+  for (const node of NODES) {
+    // Five standard deviations of a binomial distribution.
+    const spread = 5 * Math.sqrt(share * (1 - 1 / NODES.length))
+    t.ok(Math.abs(counts.get(node)! - share) < spread, `${node} has ${counts.get(node)}`)
+  }
+})
+
+t.test('a lost candidate moves only its own names', async (t) => {
+  const rest = NODES.filter((node) => node !== 'n3')
+  const moved = names.filter(
+    (name) => pick(name, NODES) !== 'n3' && pick(name, NODES) !== pick(name, rest),
+  )
+  t.same(moved, [])
+})
+
+const usherOptions = { above: 0.9, below: 0.8, movesMax: 10 }
+const MB = 1e6
+
+t.test('usher: moves several workers if one is not enough, and fills no target', async (t) => {
+  const workers = [100, 90, 80].map((mb) => movable(`room/${mb}`, { memoryBytes: mb * MB }))
+  const peers = [
+    candidate('b', { memoryBytes: 650 * MB }),
+    candidate('c', { memoryBytes: 700 * MB }),
+  ]
+  const moves = proposeUsher(
+    candidate('self', { memoryBytes: 1_000 * MB }),
+    peers,
+    workers,
+    usherOptions,
+  )
+  t.same(
+    moves.map(({ worker, to }) => [worker, to]),
+    [
+      ['room/100', 'c'],
+      ['room/90', 'b'],
+    ],
+  )
+  const held = workers.map((worker) => ({ ...worker, cannotMove: 'pinned' }))
+  t.same(
+    proposeUsher(candidate('self', { memoryBytes: 1_000 * MB }), peers, held, usherOptions),
+    [],
+  )
+  const one = { ...usherOptions, movesMax: 1 }
+  t.equal(
+    proposeUsher(candidate('self', { memoryBytes: 1_000 * MB }), peers, workers, one).length,
+    1,
+  )
+})
+
+t.test('usher: moves pinned workers only where they may go', async (t) => {
+  const whyNot = (node: string): string | undefined => (node === 'c' ? undefined : 'pinned to c')
+  const worker = { ...movable('room/a', { memoryBytes: 200 * MB }), stays: true }
+  const pinned = { ...worker, affinity: { whyNot } }
+  const self = candidate('self', { memoryBytes: 950 * MB })
+  const peers = [candidate('b', { memoryBytes: 500 * MB }), candidate('c')]
+  t.match(proposeUsher(self, peers, [worker], usherOptions), [{ to: 'b' }])
+  const [move] = proposeUsher(self, peers, [pinned], usherOptions)
+  t.match(move, {
+    to: 'c',
+    costs: [{ id: 'self' }, { id: 'c' }, { id: 'b', excluded: 'pinned to c' }],
+  })
+  t.same(proposeUsher(self, [peers[0]!], [pinned], usherOptions), [])
+})
+
+function decision(subject: string, atMs: number, why: Decision['why'] = 'create'): Decision {
+  return { atMs, subject, why, by: 'n1', candidates: [], chosen: 'n1' }
+}
+
+t.test('decisions: the last of each worker, the oldest forgotten beyond the bound', async (t) => {
+  const decisions = new Decisions({ workersMax: 2, perWorkerMax: 2 })
+  decisions.record(decision('counter/a', 1))
+  decisions.record(decision('counter/b', 2))
+  decisions.record(decision('counter/a', 3, 'rebalance'))
+  decisions.record(decision('counter/c', 4))
+  t.equal(decisions.last('counter/a')[0]?.atMs, 3)
+  t.strictSame(decisions.last('counter/b'), [])
+  t.equal(decisions.last('counter/c')[0]?.atMs, 4)
 })

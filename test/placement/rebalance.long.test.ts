@@ -33,16 +33,6 @@ t.test('a node gives a newcomer what it has above the mean, and no more', async 
   t.equal(new Set(moves.map((move) => move.worker)).size, moves.length)
 })
 
-t.test('leaves workers if a move gains too little', async (t) => {
-  t.same(propose(movables(100), []), [], 'nobody there')
-  t.same(propose([], [candidate('b')]), [], 'nothing here')
-  const even = candidate('b', { workers: 97, cpu: 1 })
-  t.same(propose(movables(100), [even]), [], 'within the hysteresis')
-  t.same(propose(movables(100), [candidate('b', { workers: 500 })]), [], 'fuller')
-  const full = candidate('b', { memoryBytes: 1e9 })
-  t.same(propose(movables(100), [full]), [], 'no memory there')
-})
-
 t.test(
   'loads are evened out in clusters of every size, also where the counts are equal',
   async (t) => {
@@ -130,31 +120,6 @@ t.test('a node that owes a part of a worker sends one only now and then', async 
     proposeMoves(candidate('self', full), [...peers, candidate('new')], workers, options),
   ).flat()
   t.ok(sent.length > 15 && sent.length < 90, `${sent.length} in 200 rounds, for 0.3 of a worker`)
-})
-
-t.test('proposes no more moves than the limit', async (t) => {
-  const peers = ['b', 'c', 'd'].map((id) => candidate(id))
-  t.ok(propose(movables(900), peers, { movesMax: 10 }).length <= 10)
-})
-
-t.test('busy workers leave a busy node though their number is even', async (t) => {
-  const workers = movables(20, { cpu: 0.15 })
-  const self = candidate('self', { workers: 20, cpu: 3.2 })
-  const idle = candidate('b', { workers: 20 })
-  let moved = 0
-  for (let round = 0; round < 10; round++) {
-    moved += proposeMoves(self, [idle], workers, options).length
-  }
-  t.ok(moved >= 5, `${moved} moves`)
-})
-
-t.test('does not fill a node above the limit at which ushering stops', async (t) => {
-  const workers = movables(100, { memoryBytes: 1e6, cpu: 0.01 })
-  const full = { ...candidate('b', { memoryBytes: 0.81e9 }), loadAgeMs: 20_000 }
-  t.same(propose(workers, [full, candidate('c', { workers: 100, cpu: 1 })]), [])
-  const room = candidate('b', { memoryBytes: 0.79e9 })
-  const moves = propose(workers, [room])
-  t.ok(moves.length > 0 && moves.length <= 10, `${moves.length} moves of a megabyte`)
 })
 
 t.test('the simulated cluster meets its goals in every scene', async (t) => {

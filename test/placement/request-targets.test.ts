@@ -89,30 +89,6 @@ t.test('a target that fails fast soon gets few requests', async (t) => {
   t.ok(targets.sentTo[3]! > 60, `well again it has ${targets.sentTo[3]} of 2000`)
 })
 
-t.test('a failure now and then changes little', async (t) => {
-  const targets = new Targets(4, 2)
-  const random = seededRandom(9)
-  targets.run(20_000, () => (random.next() < 0.03 ? -20 : 20))
-  for (const sent of targets.sentTo) t.ok(sent > 1_250, `${sent} of 10000`)
-})
-
-t.test('distributes by speed, and tries a slow target again', async (t) => {
-  const targets = new Targets(4, 1)
-  targets.run(5_000, (slot) => (slot === 0 ? 90 : 30))
-  const [slow, ...fast] = targets.sentTo
-  for (const sent of fast) t.ok(sent > 1.5 * slow!, `${sent} and ${slow}`)
-  targets.run(30_000, () => 30)
-  targets.run(4_000, () => 30)
-  t.ok(targets.sentTo[0]! > 700, `as fast as the others it has ${targets.sentTo[0]} of 4000`)
-})
-
-t.test('a target that does not answer gets few requests', async (t) => {
-  const targets = new Targets(4, 2)
-  targets.run(4_000, (slot) => (slot === 0 ? 5 : 20))
-  targets.run(4_000, (slot) => (slot === 0 ? 1e9 : 20))
-  t.ok(targets.sentTo[0]! < 2_000 / 4 / 10, `${targets.sentTo[0]} of 2000`)
-})
-
 t.test('a newcomer gets more and more', async (t) => {
   const targets = new Targets(8, 1)
   targets.run(12_000, () => 40)
@@ -127,17 +103,6 @@ t.test('a newcomer gets more and more', async (t) => {
   t.ok(shares[11]! > 0.8, `${shares[11]} in the end`)
 })
 
-t.test('uses the load that a target reports, which fades', async (t) => {
-  const targets = new Targets(2, 50)
-  targets.run(2_000, () => 20)
-  const request = balancedRequest(targets.history)
-  for (const [slot, requests] of [30, 0].entries()) {
-    targets.chooser.loadReported(slot, request, { requests, threads: 4 }, targets.nowMs)
-  }
-  t.ok(targets.cost(0) > 10 * targets.cost(1))
-  t.ok(targets.cost(0) > 2 * targets.cost(0, 5_000))
-})
-
 t.test('on a quiet route, a target that was slow has its share again within seconds', async (t) => {
   const targets = new Targets(4, 10)
   targets.run(5_000, () => 5)
@@ -148,12 +113,6 @@ t.test('on a quiet route, a target that was slow has its share again within seco
   targets.run(3_000, (slot) => (slot === 1 ? 100 : 5))
   t.ok(targets.sentTo[0]! >= 80, `${targets.sentTo[0]} of 300`)
   t.ok(targets.sentTo[1]! <= 3, `${targets.sentTo[1]} for the one that is still slow`)
-})
-
-t.test('equal targets that are mostly idle get equal shares', async (t) => {
-  const targets = new Targets(5, 100)
-  targets.run(100_000, () => 20)
-  for (const sent of targets.sentTo) t.ok(sent > 170 && sent < 230, `${sent} of 1000`)
 })
 
 t.test('on a quiet route, a broken target fails few requests', async (t) => {

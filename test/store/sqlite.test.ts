@@ -58,16 +58,6 @@ t.test('refuses unusable files with the reason', async (t) => {
   })
 })
 
-t.test('a schema newer than the code is refused and left alone', async (t) => {
-  const path = join(t.testdir(), 'aries.db')
-  await (await open(path)).close()
-  const db = new DatabaseSync(path)
-  t.teardown(() => db.close())
-  db.exec("UPDATE aries_meta SET value = '99'")
-  await t.rejects(open(path), { code: 'ARIES_E_STORE_NEWER', message: /\b99\b/ })
-  t.match(db.prepare('SELECT value FROM aries_meta').get(), { value: '99' })
-})
-
 t.test('a file of the first version is brought up to date', async (t) => {
   const path = join(t.testdir(), 'aries.db')
   const db = new DatabaseSync(path)

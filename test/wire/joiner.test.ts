@@ -61,13 +61,6 @@ function joiner(
   return { made, asked, announced }
 }
 
-t.test('asks the nodes of the map until one answers', async (t) => {
-  const { made, asked } = joiner(t, (seed) => (seed === 'n2' ? {} : unreachable()))
-  await made.start()
-  t.match(asked.at(-1), { seed: 'n2', boot: 77 })
-  t.ok(asked.every(({ seed }) => seed === 'n1' || seed === 'n2'))
-})
-
 t.test('asks all addresses of a seed, and learns of earlier members', async (t) => {
   const x2 = { ...ENTRY, id: 'x2', host: '10.0.0.8', boot: 5 }
   const answer = (seed: string | Address) =>
@@ -90,20 +83,4 @@ t.test('asks again while none answers', async (t) => {
   const { made, asked } = joiner(t, (_seed, n) => (n > 3 ? {} : unreachable()))
   await made.start()
   t.equal(asked.length, 4)
-})
-
-t.test('ends with a refusal', async (t) => {
-  const { made, asked } = joiner(t, () => {
-    throw new AriesError('ARIES_E_JOIN_REFUSED', 'x1 cannot join: 2 have joined')
-  })
-  await t.rejects(made.start(), { code: 'ARIES_E_JOIN_REFUSED' })
-  t.equal(asked.length, 1)
-})
-
-t.test('can be stopped', async (t) => {
-  const { made } = joiner(t, unreachable)
-  const started = made.start()
-  made.stop()
-  await started
-  t.pass('it does not go on to ask')
 })

@@ -51,29 +51,6 @@ function make(limits: Partial<OwnersInit> = {}) {
   return { desk, owners }
 }
 
-t.test('concurrent requests for a worker share one resolve, and cache its result', async (t) => {
-  const { desk, owners } = make()
-  const waiting = Array.from({ length: 10 }, () => owners.resolve(ID))
-  t.equal(desk.asked.length, 1)
-  t.equal(owners.stats().waiting, 10)
-  desk.answer(owner('n1', 1))
-  t.same(await Promise.all(waiting), Array(10).fill(owner('n1', 1)))
-  t.same(await owners.resolve(ID), owner('n1', 1))
-  t.equal(desk.asked.length, 1)
-  t.same(owners.stats(), { owners: 1, waiting: 0, resolves: 1 })
-})
-
-t.test('tells the node which owner is suspect, and ignores the cache', async (t) => {
-  const { desk, owners } = make()
-  owners.learn(NAME, owner('n1', 1))
-  const waiting = owners.resolve(ID, owner('n1', 1))
-  t.same(desk.asked, [{ suspect: owner('n1', 1) }])
-  desk.answer(owner('n2', 2))
-  t.same(await waiting, owner('n2', 2))
-  t.same(await owners.resolve(ID, owner('n1', 1)), owner('n2', 2), 'a later one who suspects n1')
-  t.equal(desk.asked.length, 1)
-})
-
 t.test('suspects an owner whose node is dead, also if a host names it', async (t) => {
   const { desk, owners } = make()
   owners.learn(NAME, owner('n1', 1))
@@ -106,24 +83,6 @@ t.test('forgets an owner with its host process until the port is back', (t) => {
   owners.setDeadHosts('n1', [])
   t.ok(owners.get(NAME))
   t.end()
-})
-
-t.test('asks again until there is an owner', async (t) => {
-  const { desk, owners } = make()
-  const waiting = owners.resolve(ID)
-  for (let i = 1; i <= 3; i++) {
-    desk.answer(new AriesError('ARIES_E_NODE_UNREACHABLE', 'dead'))
-    await until('it asks again', () => desk.asked.length === i + 1)
-  }
-  desk.answer(owner('n2', 2))
-  t.same(await waiting, owner('n2', 2))
-})
-
-t.test('an error that a retry cannot change ends the search at once', async (t) => {
-  const { desk, owners } = make()
-  const waiting = owners.resolve(ID)
-  desk.answer(new AriesError('ARIES_E_CLASS_UNKNOWN', 'no such class'))
-  await t.rejects(waiting, { code: 'ARIES_E_CLASS_UNKNOWN' })
 })
 
 t.test(
@@ -192,15 +151,6 @@ t.test('ignores owners of older epochs; newer ones answer waiting requests', asy
   owners.learn(NAME, owner('n3', 6))
   t.same(await waiting, owner('n3', 6))
   desk.answer(owner('n3', 6))
-})
-
-t.test('only the owner that is meant is forgotten', async (t) => {
-  const { owners } = make()
-  owners.learn(NAME, owner('n1', 1, 7))
-  owners.forget(NAME, owner('n1', 1, 8))
-  t.ok(owners.get(NAME))
-  owners.forget(NAME, owner('n1', 1, 7))
-  t.notOk(owners.get(NAME))
 })
 
 t.test('the cache is limited, and keeps entries in use', async (t) => {

@@ -6,6 +6,7 @@ import { fdOf } from '../../../src/net/node-transport.ts'
 import { loadNative } from '../../../src/net/ring/native.ts'
 import { type Data, MORE, NOT_EMPTY, Ring, type RingInit } from '../../../src/net/ring/ring.ts'
 import { RingResources } from '../../../src/net/ring/ring-resources.ts'
+import { parseSockaddr } from '../../../src/net/ring/sockaddr.ts'
 import { until } from '../../helpers/until.ts'
 import { NEEDS_RING } from './harness.ts'
 import { C, checkAgainstHeaders, type Fields, hasHeaders, read, STRUCTS } from './kernel.ts'
@@ -224,4 +225,28 @@ t.test('fetches the completions that did not fit', NEEDS_RING, async (t) => {
   t.equal(word('sq_off.flags') & C.IORING_SQ_CQ_OVERFLOW, C.IORING_SQ_CQ_OVERFLOW)
   await until('all of them', () => completions.length === 12)
   t.ok(ring.stats.overflows > 0)
+})
+
+/** A `sockaddr_in6`. */
+function inet6(address: string, zone: number): Buffer {
+  const bytes = Buffer.alloc(28)
+  bytes.writeUInt16LE(10)
+  bytes.writeUInt16BE(443, 2)
+  bytes.write(address, 8, 'hex')
+  bytes.writeUInt32LE(zone, 24)
+  return bytes
+}
+
+t.test('only a link-local address has its interface', NEEDS_RING, (t) => {
+  const native = loadNative()!
+  const addressOf = (hex: string, zone: number) => parseSockaddr(inet6(hex, zone), native).address
+  const rest = `${'0'.repeat(27)}1`
+  // The system always has the loopback interface, with number 1.
+  t.equal(addressOf(`fe80${rest}`, 1), 'fe80::1%lo')
+  t.equal(addressOf(`febf${rest}`, 1), 'febf::1%lo')
+  t.equal(addressOf(`fe80${rest}`, 0), 'fe80::1')
+  t.equal(addressOf(`fec0${rest}`, 1), 'fec0::1')
+  t.equal(addressOf(`2001${rest}`, 1), '2001::1')
+  t.equal(parseSockaddr(inet6(`fe80${rest}`, 1), native).port, 443)
+  t.end()
 })

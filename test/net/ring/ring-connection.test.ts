@@ -96,7 +96,7 @@ t.test('a writer past the queue of the stream hears when to go on', NEEDS_RING, 
   connection.write('a piece in the queue')
   let drains = 0
   connection.on('drain', () => drains++)
-  await until('the drain', () => drains > 0, 5_000)
+  await until('the drain', () => drains > 0)
 })
 
 t.test('a paused reader holds its peer back, and loses nothing', NEEDS_RING, async (t) => {

@@ -1,0 +1,59 @@
+import { setFlagsFromString } from 'node:v8'
+import { runInNewContext } from 'node:vm'
+import t from 'tap'
+import { ArraySet } from '../../src/base/array-set.ts'
+import { collectAtRest } from '../../src/base/garbage.ts'
+import { until } from '../helpers/until.ts'
+
+interface Guest {
+  readonly name: string
+}
+
+function guests(...names: string[]): Guest[] {
+  return names.map((name) => ({ name }))
+}
+
+t.test('members may leave while the crowd is read', async (t) => {
+  const crowd = new ArraySet<Guest>()
+  const all = guests('a', 'b', 'c', 'd', 'e', 'f')
+  for (const guest of all) crowd.add(guest)
+  const seen = new Set<Guest>()
+  for (const guest of crowd) {
+    seen.add(guest)
+    crowd.delete(guest)
+    crowd.delete(all[0]!)
+  }
+  t.equal(crowd.size, 0)
+  t.same(seen, new Set(all.slice(1)))
+})
+
+t.test('a small garbage collection frees members that have left', async (t) => {
+  setFlagsFromString('--expose-gc')
+  const collect = runInNewContext('gc') as (how: { type: 'minor' }) => void
+  const crowd = new ArraySet<number[]>()
+  const arrive = (): number[][] => {
+    const present = Array.from({ length: 64 }, () => Array.from({ length: 1_000 }, () => 1))
+    for (const member of present) crowd.add(member)
+    return present
+  }
+  let present = arrive()
+  for (let i = 0; i < 3; i++) collect({ type: 'minor' })
+  const before = process.memoryUsage().heapUsed
+  for (let round = 0; round < 100; round++) {
+    for (const member of present) crowd.delete(member)
+    present = arrive()
+  }
+  for (let i = 0; i < 3; i++) collect({ type: 'minor' })
+  const grownBytes = process.memoryUsage().heapUsed - before
+  t.ok(grownBytes < 10_000_000, `${grownBytes} of 50 million bytes are left`)
+})
+
+t.test('garbage is collected when the process rests', async (t) => {
+  const ref = new WeakRef({ text: 'garbage' })
+  collectAtRest()
+  const untilMs = performance.now() + 500
+  // The process works, so it is not at rest yet.
+  while (performance.now() < untilMs) JSON.stringify(process.versions)
+  t.ok(ref.deref())
+  await until('it is gone', () => ref.deref() === undefined)
+})

@@ -1,0 +1,213 @@
+/** Which store a node may use. */
+import { join } from 'node:path'
+import t, { type Test } from 'tap'
+import { createLogger, type Logger } from '../../src/base/log.ts'
+import type { World } from '../../src/base/world.ts'
+import type { ClusterMap } from '../../src/config/schema.ts'
+import type { GossipDriver, Member } from '../../src/gossip/types.ts'
+import { enterStore } from '../../src/node/ownership/enter-store.ts'
+import { findOtherStore, withOtherStore } from '../../src/node/ownership/one-store.ts'
+import { openStore } from '../../src/store/drivers/open.ts'
+import type { Store } from '../../src/store/store.ts'
+
+const LEASE_MS = 60_000
+const log = createLogger({ role: 'node', id: 'test' }, 'silent')
+
+async function storeOf(t: Test): Promise<Store> {
+  const store = await openStore({ log }, `sqlite:${join(t.testdir(), 'aries.db')}`)
+  t.teardown(() => store.close())
+  return store
+}
+
+/** Nodes `n1`, `n2`, whose data ports begin with `ports`. */
+function mapOf(cluster: string, ports = 7_200): ClusterMap {
+  const nodes = [1, 2].map((i) => ({ id: `n${i}`, host: '127.0.0.1', data: ports + i }))
+  return { cluster, nodes } as unknown as ClusterMap
+}
+
+/** Time passes as fast as it is waited for. */
+function hastyWorld(): World {
+  let nowMs = 0
+  const after = (delayMs: number, fire: () => void) => {
+    const timer = setImmediate(() => {
+      nowMs += delayMs
+      fire()
+    })
+    return { cancel: () => clearImmediate(timer) }
+  }
+  return { clock: { nowMs: () => nowMs, after } } as unknown as World
+}
+
+/** `n1` or `n2` comes; `heard`: incarnations of those that gossip knows. */
+function enter(
+  store: Store,
+  map: ClusterMap,
+  id: 'n1' | 'n2',
+  heard: Record<string, number> = {},
+  warn: (fields: object, text: string) => void = () => {},
+): Promise<void> {
+  const member = (node: string): Member | undefined => {
+    const incarnation = node === id ? 0 : heard[node]
+    if (incarnation === undefined) return undefined
+    return { id: node, state: 'alive', meta: { incarnation, store: 7 } } as unknown as Member
+  }
+  const deps = {
+    store,
+    gossip: { selfId: id, member },
+    log: { warn } as Logger,
+    world: hastyWorld(),
+  }
+  const self = map.nodes.find((node) => node.id === id)!
+  return enterStore(deps, { map, self, leaseMs: 1 })
+}
+
+t.test('nodes that start at the same time do not warn of each other', async (t) => {
+  const store = await storeOf(t)
+  const warnings: string[] = []
+  const warn = (_: object, text: string): void => void warnings.push(text)
+  // The other node registers right after the notes were read.
+  const read = store.notes.bind(store)
+  store.notes = async () => {
+    store.notes = read
+    const notes = await read()
+    await enter(store, mapOf('shop'), 'n2')
+    await store.register('n2', LEASE_MS)
+    return notes
+  }
+  await enter(store, mapOf('shop'), 'n1', {}, warn)
+  t.strictSame(warnings, [])
+  await t.rejects(enter(store, mapOf('shop', 8_200), 'n1', {}, warn))
+  t.match(warnings, [/^unknown nodes use the store/])
+})
+
+t.test('does not warn of a node that gossip is about to find', async (t) => {
+  const store = await storeOf(t)
+  await enter(store, mapOf('shop', 8_200), 'n2')
+  await store.register('n2', LEASE_MS)
+  const warnings: string[] = []
+  let looks = 0
+  const heard = {
+    get n2(): number {
+      return ++looks > 10 ? 1 : 0
+    },
+  }
+  await enter(store, mapOf('shop'), 'n1', heard, (_, text) => void warnings.push(text))
+  t.strictSame(warnings, [])
+})
+
+t.test('refuses another cluster of the same name', async (t) => {
+  const store = await storeOf(t)
+  await enter(store, mapOf('demo'), 'n1')
+  await store.register('n1', LEASE_MS)
+  for (const id of ['n1', 'n2'] as const) {
+    await t.rejects(enter(store, mapOf('demo', 8_200), id), {
+      code: 'ARIES_E_STORE_OTHER',
+      message: /n1.*"demo"/,
+    })
+  }
+  await enter(store, mapOf('demo', 8_200), 'n2', { n1: 1 })
+  t.pass('nodes that have moved are heard')
+  await store.leave('n1', 1)
+  await enter(store, mapOf('demo', 8_200), 'n1')
+})
+
+t.test('takes a store without a name only if all its nodes are known', async (t) => {
+  const store = await storeOf(t)
+  for (const id of ['n1', 'n2', 'n3']) await store.register(id, LEASE_MS)
+  const map = mapOf('shop')
+  const refused = { code: 'ARIES_E_STORE_OTHER', message: /n1, n3\b/ }
+  await t.rejects(enter(store, map, 'n1', { n2: 1 }), refused)
+  await t.rejects(enter(store, map, 'n1', { n2: 1, n3: 8 }), refused, 'it is another n3')
+  t.equal((await store.notes()).get('cluster'), undefined)
+  await store.register('n1', 1)
+  await enter(store, map, 'n1', { n2: 1, n3: 1 })
+  t.equal((await store.notes()).get('cluster'), 'shop', 'who is gone is waited for')
+})
+
+/** Nodes `n1`, `n2` … in the order of their start: the store of each, undefined: it is not there. */
+function members(...stores: readonly (number | undefined)[]): Member[] {
+  return stores.map((store, i) => {
+    const state = store === undefined ? 'unreachable' : 'alive'
+    return { id: `n${i + 1}`, role: 'node', state, boot: i, meta: { incarnation: 1, store } }
+  }) as unknown as Member[]
+}
+
+/** Those that have to go. */
+function strays(nodes: readonly Member[]): string[] {
+  return nodes
+    .filter(({ id, state }) => state === 'alive' && withOtherStore(nodes, id).length > 0)
+    .map(({ id }) => id)
+}
+
+t.test('chooses one of two stores', async (t) => {
+  t.same(strays(members(7, 7, 7)), [])
+  t.same(strays(members(7, 8)), ['n2'], 'that of who was there first')
+  t.same(strays(members(8, 7, 7)), ['n1'], 'that of most')
+  t.same(strays(members(8, 7, undefined, undefined)), ['n2'], 'most of the map, not of those seen')
+  t.same(strays(members(7, 8, 9)), ['n2', 'n3'])
+  const [first, ...others] = members(7, 8)
+  const idle = { ...first!, meta: { ...first!.meta, incarnation: 0 } }
+  t.same(withOtherStore([idle, ...others], 'n2'), [], 'who owns nothing turns nobody away')
+})
+
+/** Node `n3` beside `n1` and `n2`, which use the store 7. Its own moves to the store 8. */
+function movedStore(lookAgain: () => Promise<void>): {
+  found: Promise<Error>
+  setOthers: (store: number) => void
+  waitedMs: () => number
+} {
+  let nowMs = 60_000
+  let own = 7
+  let nodes = members(7, 7, 7)
+  const listeners: (() => void)[] = []
+  let moved = (): void => undefined
+  const setOthers = (store: number): void => {
+    nodes = members(store, store, own)
+    for (const changed of listeners) changed()
+  }
+  const gossip = {
+    selfId: 'n3',
+    members: () => nodes,
+    onChange: (listener: () => void) => listeners.push(listener),
+    setMeta: ({ store }: { store: number }) => {
+      own = store
+      setOthers(nodes[0]?.meta.store ?? 0)
+    },
+  } as unknown as GossipDriver
+  const store = {
+    description: 'postgres://db/aries',
+    get id() {
+      return own
+    },
+    onMoved: (listener: () => void) => {
+      moved = listener
+    },
+    checkMoved: lookAgain,
+  } as unknown as Store
+  const after = (delayMs: number, fire: () => void): unknown => {
+    nowMs += delayMs
+    return setImmediate(fire)
+  }
+  const world = { clock: { nowMs: () => nowMs, after } } as unknown as World
+  const found = findOtherStore({ gossip, store, world }, { leaseMs: 5_000 })
+  nowMs += 60_000
+  const fromMs = nowMs
+  own = 8
+  moved()
+  return { found, setOthers, waitedMs: () => nowMs - fromMs }
+}
+
+t.test('a node stays if the others follow its store', async (t) => {
+  let looks = 0
+  const { found, setOthers } = movedStore(async () => void looks++)
+  setOthers(8)
+  const first = await Promise.race([found, new Promise((resolve) => setTimeout(resolve, 50))])
+  t.equal(first, undefined)
+  t.ok(looks > 0, 'it has looked where its own store is')
+})
+
+t.test('ends when the others use another store for longer than a lease', async (t) => {
+  const { found, waitedMs } = movedStore(async () => undefined)
+  t.match(await found, { code: 'ARIES_E_STORE_OTHER', message: /n1, n2/ })
+  t.ok(waitedMs() > 5_000)
+})

@@ -1,0 +1,199 @@
+/** Questions for the owner of a worker, and which owner is tried next. */
+
+import { once } from 'node:events'
+import { type AddressInfo, createServer } from 'node:net'
+import t, { type Test } from 'tap'
+import { type AriesError, errorBody } from '../../src/base/errors.ts'
+import { Tokens } from '../../src/base/keys.ts'
+import type { OwnerAddress } from '../../src/wire/headers.ts'
+import { Links } from '../../src/wire/links.ts'
+import {
+  type FailedAttempt,
+  type NextAttempt,
+  nextAttempt,
+  type OwnerSearch,
+} from '../../src/wire/next-attempt.ts'
+import {
+  AnswerDecoder,
+  answerLine,
+  OwnerCalls,
+  QUESTIONS_MAX,
+  questionsIn,
+} from '../../src/wire/owner-questions.ts'
+import { transport } from '../helpers/transport.ts'
+import { until } from '../helpers/until.ts'
+
+const owner = { node: 'n1', host: '127.0.0.1', port: 4_711, epoch: 3 }
+
+t.test('answers can arrive in any order and in pieces', async (t) => {
+  const error = errorBody('ARIES_E_NO_TARGET', 'no node can take zähler/ä now')
+  const bytes = Buffer.from(answerLine(1, error) + answerLine(0, owner))
+  for (let cut = 0; cut <= bytes.length; cut++) {
+    const decoder = new AnswerDecoder(2)
+    const answers = [bytes.subarray(0, cut), bytes.subarray(cut)].flatMap((b) => decoder.push(b))
+    t.match(
+      answers.map(([n]) => n),
+      [1, 0],
+    )
+    const [[, refused], [, found]] = answers as [[number, AriesError], [number, unknown]]
+    if (refused.message !== error.error.message) t.fail(`cut at ${cut}: ${refused.message}`)
+    t.match(refused, { code: 'ARIES_E_NO_TARGET' })
+    t.same(found, owner)
+  }
+})
+
+t.test('refuses unexpected and malformed answers', async (t) => {
+  for (const line of [
+    answerLine(2, owner),
+    answerLine(-1, owner),
+    answerLine(0, owner) + answerLine(0, owner),
+    answerLine(0, { ...owner, port: -1 }),
+    '[0]\n',
+    '{}\n',
+    'x\n',
+  ]) {
+    t.throws(() => new AnswerDecoder(2).push(Buffer.from(line)), Error, line)
+  }
+  const decoder = new AnswerDecoder(1)
+  t.throws(() => {
+    for (let i = 0; i < 10; i++) decoder.push(Buffer.alloc(64 * 1024, 'x'))
+  }, /too long/)
+})
+
+t.test('refuses invalid questions', async (t) => {
+  const question = { class: 'counter', key: 'a' }
+  t.same(questionsIn({ questions: [question] }), [question])
+  const many = Array.from({ length: QUESTIONS_MAX + 1 }, () => question)
+  for (const questions of [undefined, {}, [], [1], [{ class: 'counter' }], many]) {
+    t.throws(() => questionsIn({ questions }), { code: 'ARIES_E_BAD_REQUEST' })
+  }
+})
+
+/** A node that takes connections and says nothing: as one whose machine was cut off. */
+async function silentNode(t: Test) {
+  const onMessage: string[] = []
+  const server = createServer((socket) => {
+    t.teardown(() => socket.destroy())
+    socket.on('data', (chunk) => onMessage.push(chunk.toString()))
+    socket.on('error', () => {})
+  })
+  server.listen(0, '127.0.0.1')
+  await once(server, 'listening')
+  t.teardown(() => server.close())
+  const { port } = server.address() as AddressInfo
+  return { onMessage, node: { id: 'n1', host: '127.0.0.1', dataPort: port } }
+}
+
+function callsOf(t: Test): OwnerCalls {
+  const calls = new OwnerCalls({ links: new Links(transport, new Tokens()), connectTimeoutMs: 500 })
+  t.teardown(() => calls.close())
+  return calls
+}
+
+const question = { class: 'counter', key: 'a' }
+
+t.test('a question to a node that is found dead is given up at once', async (t) => {
+  const { onMessage, node } = await silentNode(t)
+  const calls = callsOf(t)
+  const early = calls.ask(node, question)
+  await until('it is asked', () => onMessage.length > 0)
+  calls.nodeDown('n1')
+  await t.rejects(early, { name: 'AbortError' })
+})
+
+t.test('also gives up a question that was not sent yet', async (t) => {
+  const { onMessage, node } = await silentNode(t)
+  const calls = callsOf(t)
+  const late = calls.ask(node, question)
+  calls.nodeDown('n1')
+  await t.rejects(late, { name: 'AbortError' })
+  t.same(onMessage, [])
+})
+
+const ownerAt = (node: string, epoch: number): OwnerAddress => ({
+  node,
+  host: '127.0.0.1',
+  port: 1,
+  epoch,
+})
+const [A1, B1, B2, C3] = [ownerAt('a', 1), ownerAt('b', 1), ownerAt('b', 2), ownerAt('c', 3)]
+const TIMEOUT_MS = 1_000
+
+function short(next: NextAttempt | undefined): string {
+  if (next === undefined) return 'give up'
+  if (next.kind === 'use') return `use ${next.owner.node}`
+  return `ask about ${next.suspect?.node ?? 'nobody'} after ${next.pauseMs}`
+}
+
+/** Each step is a failure, its time, and what follows. */
+type Step = readonly [atMs: number, failed: FailedAttempt, next: string]
+
+const CASES: readonly (readonly [name: string, ...steps: Step[]])[] = [
+  [
+    'an owner that is not reached is a suspect',
+    [0, { owner: A1, how: 'unsent' }, 'ask about a after 0'],
+  ],
+  ['so is one that fails with the request', [0, { owner: A1, how: 'lost' }, 'ask about a after 0']],
+  [
+    'and one that does not own the worker and names no other',
+    [0, { owner: A1, how: 'not-owner' }, 'ask about a after 0'],
+  ],
+  [
+    'a worker that left this process has no suspect',
+    [0, { owner: undefined, how: 'not-owner' }, 'ask about nobody after 0'],
+  ],
+  ['a newer owner is used at once', [0, { owner: A1, how: 'not-owner', namedOwner: B2 }, 'use b']],
+  [
+    'after a worker in this process, any owner is newer',
+    [0, { owner: undefined, how: 'not-owner', namedOwner: A1 }, 'use a'],
+  ],
+  [
+    'an older owner is not used',
+    [0, { owner: B2, how: 'not-owner', namedOwner: A1 }, 'ask about b after 0'],
+  ],
+  [
+    'owners that name each other are not followed in circles',
+    [0, { owner: A1, how: 'not-owner', namedOwner: B2 }, 'use b'],
+    [1, { owner: B2, how: 'not-owner', namedOwner: A1 }, 'ask about b after 0'],
+    [2, { owner: A1, how: 'not-owner', namedOwner: B2 }, 'ask about a after 25'],
+    [27, { owner: B1, how: 'not-owner', namedOwner: B2 }, 'ask about b after 50'],
+  ],
+  [
+    'pauses grow up to a limit, and a newer owner ends them',
+    [0, { owner: A1, how: 'unsent' }, 'ask about a after 0'],
+    [1, { owner: A1, how: 'unsent' }, 'ask about a after 25'],
+    [2, { owner: A1, how: 'lost' }, 'ask about a after 50'],
+    [3, { owner: A1, how: 'unsent' }, 'ask about a after 100'],
+    [4, { owner: A1, how: 'unsent' }, 'ask about a after 200'],
+    [5, { owner: A1, how: 'unsent' }, 'ask about a after 400'],
+    [6, { owner: A1, how: 'unsent' }, 'ask about a after 500'],
+    [7, { owner: A1, how: 'not-owner', namedOwner: B2 }, 'use b'],
+    [8, { owner: B2, how: 'unsent' }, 'ask about b after 0'],
+  ],
+  [
+    'the time without an owner is limited',
+    [0, { owner: A1, how: 'unsent' }, 'ask about a after 0'],
+    [1_000, { owner: A1, how: 'not-owner' }, 'ask about a after 25'],
+    [1_001, { owner: A1, how: 'unsent' }, 'give up'],
+  ],
+  [
+    'the time at an owner that moves or fails does not count',
+    [0, { owner: A1, how: 'unsent' }, 'ask about a after 0'],
+    [5_000, { owner: A1, how: 'not-owner', namedOwner: B2 }, 'use b'],
+    [10_000, { owner: B2, how: 'not-owner', namedOwner: C3 }, 'use c'],
+    [15_000, { owner: C3, how: 'not-owner' }, 'ask about c after 0'],
+    [20_000, { owner: C3, how: 'lost' }, 'ask about c after 25'],
+    [21_001, { owner: C3, how: 'unsent' }, 'give up'],
+  ],
+]
+
+for (const [name, ...steps] of CASES) {
+  t.test(name, async (t) => {
+    let search: OwnerSearch | undefined
+    for (const [atMs, failed, expected] of steps) {
+      const next = nextAttempt(search, failed, atMs, TIMEOUT_MS)
+      t.equal(short(next), expected)
+      search = next?.search
+    }
+  })
+}

@@ -1,0 +1,124 @@
+import t from 'tap'
+import { ClientSession, type HostSessionLink } from '../../src/wire/client-session.ts'
+import { encodeFrame, type Frame, FrameBatch, FrameDecoder } from '../../src/wire/session-frames.ts'
+
+const LONG = 'ä'.repeat(1_000)
+const bytes = Buffer.alloc(600_000, 7)
+
+const message = (sid: string, n: number, data: string | Uint8Array): Frame => {
+  return { type: 'message', sid, n, data }
+}
+
+/** Sends the frames as one batch. Returns its size and what the other end reads. */
+function exchange(batch: FrameBatch, decoder: FrameDecoder, frames: readonly Frame[]) {
+  for (const frame of frames) batch.add(frame)
+  const sent = batch.take() ?? Buffer.alloc(0)
+  return { size: sent.length, read: decoder.push(sent) }
+}
+
+t.test('data with several receivers is sent once, and all messages stay in order', async (t) => {
+  const [batch, decoder] = [new FrameBatch(() => undefined), new FrameDecoder()]
+  batch.acceptsDataFrames = true
+  const frames = Array.from({ length: 100 }, (_, i) => `s${i}`).flatMap((sid) => [
+    message(sid, 1, LONG),
+    message(sid, 2, 'short'),
+    message(sid, 3, bytes),
+    message(sid, 4, LONG),
+  ])
+  const first = exchange(batch, decoder, frames)
+  t.same(first.read, frames)
+  t.ok(first.size < 2 * bytes.length)
+  t.equal(decoder.push(Buffer.alloc(0)).length, 0)
+
+  const later = exchange(batch, decoder, [message('late', 1, bytes)])
+  t.same(later.read, [message('late', 1, bytes)])
+  t.ok(later.size < 200, 'the other end still has it')
+  batch.dropUnusedData()
+  batch.dropUnusedData()
+  t.same(exchange(batch, decoder, []).read, [])
+  t.ok(exchange(batch, decoder, [message('late', 2, bytes)]).size > bytes.length)
+})
+
+t.test('a short message to many clients is sent once, with its receivers', async (t) => {
+  const [batch, decoder] = [new FrameBatch(() => undefined), new FrameDecoder()]
+  batch.acceptsDataFrames = true
+  const short = Buffer.alloc(500, 7)
+  const said: Frame = { type: 'accept', sid: 's5', protocol: '' }
+  const frames = Array.from({ length: 20_000 }, (_, i) => `s${i % 10_000}`).flatMap((sid, i) => {
+    const messages = [message(sid, i, short), message(sid, i + 1, `${i % 2} and so on`)]
+    return i === 5 ? [said, ...messages] : messages
+  })
+  const { size, read } = exchange(batch, decoder, frames)
+  t.same(read, frames)
+  t.ok(size < frames.length * 15, `${size}`)
+})
+
+t.test('a frame whose lists do not fit each other is refused', async (t) => {
+  const whole = { type: 'messages', sids: ['a'], numbers: [1], places: [0], data: ['x'] } as const
+  const read = (part: object) => new FrameDecoder().push(encodeFrame({ ...whole, ...part }))
+  t.same(read({}), [message('a', 1, 'x')])
+  for (const part of [{ numbers: [] }, { places: [] }, { places: [1] }, { data: [1] }]) {
+    t.throws(() => read(part), /message/, JSON.stringify(part))
+  }
+})
+
+t.test('a long message arrives in parts', async (t) => {
+  const [batch, decoder] = [new FrameBatch(() => undefined), new FrameDecoder(300_000)]
+  batch.acceptsDataFrames = true
+  const text = `${'x'.repeat(262_143)}ö${'y'.repeat(9_000_000)}`
+  const frames = [message('a', 1, text), message('a', 2, bytes), message('a', 3, '')]
+  t.same(exchange(batch, decoder, frames).read, frames)
+})
+
+t.test('sends whole messages to members of version 0.2.0, up to their limit', async (t) => {
+  const tooLarge: string[] = []
+  const batch = new FrameBatch(
+    () => undefined,
+    (sid) => tooLarge.push(sid),
+  )
+  const frames = [message('a', 1, LONG), message('b', 1, LONG), message('c', 1, bytes)]
+  const { size, read } = exchange(batch, new FrameDecoder(), frames)
+  t.same(read, frames)
+  t.ok(size > 2 * Buffer.byteLength(LONG) + bytes.length)
+  const large = message('c', 2, Buffer.alloc(5_000_000))
+  const refused = exchange(batch, new FrameDecoder(), [message('a', 2, 'a'), large])
+  t.match(refused.read, [message('a', 2, 'a'), { type: 'close', sid: 'c', code: 1009 }])
+  t.same(tooLarge, ['c'])
+})
+
+const owner = { node: 'n1', host: '127.0.0.1', port: 1, epoch: 1 }
+
+function linkTo(frames: Frame[]): HostSessionLink {
+  const link: Partial<HostSessionLink> = {
+    sessions: new Set(),
+    isCongested: false,
+    send: (frame) => void frames.push(frame),
+    acknowledge: () => undefined,
+  }
+  return link as HostSessionLink
+}
+
+t.test('a host gets the messages of a fast client little by little, each once', async (t) => {
+  const id = { class: 'room', key: 'a' }
+  const opening = { request: { url: '/', headers: [] }, accept: () => undefined, refuse: () => {} }
+  const session = new ClientSession('s', id, opening)
+  session.opening = undefined
+  const numbers = (frames: readonly Frame[]): number[] =>
+    frames.flatMap((frame) => (frame.type === 'message' ? [frame.n] : []))
+  const upTo = (from: number, to: number): number[] =>
+    Array.from({ length: to - from + 1 }, (_, i) => from + i)
+
+  const first: Frame[] = []
+  session.attach(linkTo(first), owner)
+  for (let i = 1; i <= 5_000; i++) session.take('x')
+  t.same(numbers(first), upTo(1, 1_024))
+  session.acknowledged(1_000)
+  t.same(numbers(first), upTo(1, 2_024))
+
+  const second: Frame[] = []
+  session.attach(linkTo(second), owner)
+  session.acknowledged(1_500)
+  t.same(numbers(second), upTo(1_001, 2_524), 'the next host gets what is not handled')
+  while (session.hasUnacked) session.acknowledged(numbers(second).at(-1)!)
+  t.same(numbers(second), upTo(1_001, 5_000))
+})
