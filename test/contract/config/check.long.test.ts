@@ -213,12 +213,12 @@ routes:
     'warning: routes[10] (/d) is never reached: routes[9] (/*) takes its requests',
     '',
   ])
-  t.match(stdout, /^0 {2}all below \/privé\/ +answer 403$/m)
+  t.match(stdout, /^ 0 {2}all below \/privé\/ +answer 403$/m)
   t.match(
     stdout,
     'all below /api/ at shop.test, by GET, HEAD or POST, with a header X-A  http://10',
   )
-  t.match(stdout, /^6 {2}\/s, over https, with \?v=2 +308 to \/t$/m)
+  t.match(stdout, /^ 6 {2}\/s, over https, with \?v=2 +308 to \/t$/m)
   const json = await aries(['check', '--config', config, '--json'])
   t.match(JSON.parse(json.stdout).routes[7], { takes: 'every path at any host under shop.test' })
 })

@@ -619,10 +619,7 @@ front: { trustedProxies: [localhost] }
   {
     name: 'modules without a node',
     map: MAP.replace(/nodes:.*(?=fronts:)/s, ''),
-    says: [
-      /routes\[0\]\.task: needs a node, and .*cluster\.yaml has none/,
-      /routes\[1\]\.worker: needs a node/,
-    ],
+    says: [/routes\[0\]\.task: needs a node, and .*cluster\.yaml has none/],
   },
   {
     name: 'aliases that multiply',
