@@ -71,13 +71,26 @@ class Ledger extends Scripted {
   }
 }
 
+/** After a crash, its code is older than its state. */
+const OLDER = `export default class extends Scripted {
+  static version = isOpen('crash') ? 1 : 2
+  hold() { return wait('hold ' + this.key) }
+}`
+
 /** Scripts call the ledger that `to` names. */
 type Caller = { readonly workers: Workers }
 type To = [className: string, key: string]
 
 const app = await ScriptedCluster.start(t, {
   nodes: 2,
-  workers: { caller: Scripted, near: Ledger, far: Ledger, free: Ledger, listed: Ledger },
+  workers: {
+    caller: Scripted,
+    near: Ledger,
+    far: Ledger,
+    free: Ledger,
+    listed: Ledger,
+    older: OLDER,
+  },
   tasks: ['task'],
   config: {
     classes: {
@@ -85,6 +98,7 @@ const app = await ScriptedCluster.start(t, {
       near: { pin: 'n1' },
       listed: { pin: 'n1' },
       far: { pin: 'n2' },
+      older: { pin: 'n2' },
     },
     host: { bodyBytesMax: 100_000 },
     pool: { threads: 1 },
@@ -302,27 +316,39 @@ t.test('a list has the workers that were written to, in the order of their bytes
   t.same(seen, [written, written.slice(0, 2), ['a/2'], written.slice(3), 'ARIES_E_OVERLOADED'])
 })
 
-t.test('when a host dies, calls without a key are in doubt and streams are cut off', async (t) => {
-  const [plain, keyed, stream] = [pair('far'), pair('far'), pair('far')]
-  const ends = Promise.all([
-    plain.run(({ workers }, to) => failure(() => workers.get<Ledger>(...to).call.hold())),
-    keyed.run(({ workers }, to) =>
-      workers
-        .get<Ledger>(...to)
-        .with({ key: 'k' })
-        .call.hold(),
-    ),
-    stream.run(async ({ workers }, to) => {
-      const values = await workers.get<Ledger>(...to).call.faulty('waits')
-      return failure(async () => {
-        for await (const value of values) note(`${to[1]} has sent ${value}`)
-      })
-    }),
-  ])
-  for (const { ledger } of [plain, keyed]) await app.noted(`hold ${ledger.key}`)
-  await app.noted(`${stream.ledger.key} has sent`)
-  await app.crash('n2')
-  app.open(`hold ${keyed.ledger.key}`)
-  const unknown = { code: 'ARIES_E_OUTCOME_UNKNOWN', message: /\bn2\b/ }
-  t.match(await ends, [unknown, 1, { code: 'ARIES_E_BAD_GATEWAY' }])
-})
+t.test(
+  'when a host dies, calls that cannot be repeated are in doubt, and streams end',
+  async (t) => {
+    const [plain, keyed, refused, stream] = [pair('far'), pair('far'), pair('older'), pair('far')]
+    await refused.ledger.add()
+    const withKey = ({ workers }: Caller, to: To) =>
+      failure(() =>
+        workers
+          .get<Ledger>(...to)
+          .with({ key: 'k' })
+          .call.hold(),
+      )
+    const ends = Promise.all([
+      plain.run(({ workers }, to) => failure(() => workers.get<Ledger>(...to).call.hold())),
+      keyed.run(withKey),
+      refused.run(withKey),
+      stream.run(async ({ workers }, to) => {
+        const values = await workers.get<Ledger>(...to).call.faulty('waits')
+        return failure(async () => {
+          for await (const value of values) note(`${to[1]} has sent ${value}`)
+        })
+      }),
+    ])
+    for (const { ledger } of [plain, keyed, refused]) await app.noted(`hold ${ledger.key}`)
+    await app.noted(`${stream.ledger.key} has sent`)
+    app.open('crash')
+    await app.crash('n2')
+    app.open(`hold ${keyed.ledger.key}`)
+    t.match(await ends, [
+      { code: 'ARIES_E_OUTCOME_UNKNOWN', message: /\bn2\b/ },
+      { result: 1 },
+      { code: 'ARIES_E_OUTCOME_UNKNOWN', message: /could not be sent again/ },
+      { code: 'ARIES_E_BAD_GATEWAY' },
+    ])
+  },
+)
