@@ -17,7 +17,11 @@ export const DIFFERENCES: readonly Difference[] = [
   },
   {
     why: 'An upstream that served again stayed out, and the others were overloaded.',
-    where: defaults('balance.slowStartMs=10000', 'outliers.ejectionMs=30000'),
+    where: defaults(
+      'balance.slowStartMs=10000',
+      'outliers.ejectionMs=30000',
+      'health.intervalMs=1000',
+    ),
   },
   {
     why: '0.3.0 was released with other defaults, which its table for upgrades names.',
