@@ -55,8 +55,10 @@ async function talk(stream: Duplex, reader: Reader, sent: Sent, reply: Reply, ro
   for (let round = 0; round < rounds && !reader.hasEnded; round++) {
     stream.write(message)
     if (sent.leaves) return
-    reply.body += `${await reader.read(text.length)}\n`
+    // A client that waited for each echo would never send while the front is busy.
+    await new Promise(setImmediate)
   }
+  reply.body = await reader.read(text.length * rounds)
 }
 
 export function tcp(socket: Duplex, rounds?: number): Connection {
