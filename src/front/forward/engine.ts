@@ -181,6 +181,16 @@ export class Engine implements ClientTracker {
     context.deadlines.stop()
   }
 
+  /**
+   * Call it when the thread ends. After a crash, Node reads its sockets once more although no JavaScript can run, and
+   * the data of a new HTTP/2 stream then aborts the whole process.
+   */
+  threadEnds(): void {
+    for (const client of this.#clients) {
+      if (client instanceof Http2Connection) client.peer.socket.destroy()
+    }
+  }
+
   /** Makes the clients of `admission` reconnect. Their running requests finish. */
   dismiss(admission: Admission): void {
     for (const client of this.#clients) {

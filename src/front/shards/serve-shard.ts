@@ -1,4 +1,4 @@
-import type { MessagePort } from 'node:worker_threads'
+import { isMainThread, type MessagePort } from 'node:worker_threads'
 import { toAriesError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import { openTransport } from '../../net/ring/transport.ts'
@@ -16,6 +16,7 @@ export async function serveShard(
   try {
     const transport = await openTransport(setup.config.front.sockets, setup.resources)
     const shard = new Shard({ log, post, transport }, setup)
+    if (!isMainThread) process.once('exit', () => shard.threadEnds())
     port.on('message', (message: ToShard) => {
       if (message.type === 'stop') void shard.stop(message).finally(() => port.close())
       else shard.handle(message)
