@@ -5,10 +5,11 @@ import t from 'tap'
 import { keyId } from '../../src/base/keys.ts'
 import { realWorld, type World } from '../../src/base/world.ts'
 import { Front } from '../../src/front/front.ts'
+import { certificateOf, lacksPebble, PEBBLE_CA, startPebble } from '../helpers/pebble.ts'
 import { freePorts } from '../helpers/ports.ts'
+import type { Teardown } from '../helpers/teardown.ts'
 import { until } from '../helpers/until.ts'
-import { certificateOf, lacksPebble, PEBBLE_CA, startPebble } from './pebble.ts'
-import { log, StubMembership, type Teardown, testConfig } from './stubs.ts'
+import { log, StubMembership, testConfig } from './stubs.ts'
 
 const MINUTE_MS = 60_000
 

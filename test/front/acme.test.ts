@@ -1,6 +1,5 @@
 import { readFileSync, statSync } from 'node:fs'
 import { join } from 'node:path'
-import { fileURLToPath } from 'node:url'
 import t from 'tap'
 import { realWorld } from '../../src/base/world.ts'
 import { orderCertificate } from '../../src/front/acme/authority.ts'
@@ -13,15 +12,17 @@ import {
   parseNote,
   retryMsOf,
 } from '../../src/front/acme/domain-note.ts'
+import { NoteSeal } from '../../src/front/acme/note-seal.ts'
 import { FrontNotes } from '../../src/front/acme/notes.ts'
 import { fetchRenewal, formatRenewalId, renewalIdOf } from '../../src/front/acme/renewal-info.ts'
 import { digestOf } from '../../src/wire/front-notes.ts'
-import { log, node, StubMembership, serve } from './stubs.ts'
+import { serve } from '../helpers/servers.ts'
+import { tlsFile } from '../helpers/tls.ts'
+import { log, node, StubMembership } from './stubs.ts'
 
 const MINUTE_MS = 60_000
 const directory = 'https://ca.example/dir'
-const fixture = (name: string): string =>
-  readFileSync(fileURLToPath(new URL(`./fixtures/tls/${name}`, import.meta.url)), 'utf8')
+const fixture = (name: string): string => readFileSync(tlsFile(name), 'utf8')
 
 t.test('a certificate is due when it is missing, late or of another authority', (t) => {
   const note = { issued: { cert: fixture('shop.pem'), key: fixture('shop.key'), directory } }
@@ -153,3 +154,40 @@ t.test('notes in a store of its own, which only its user reads', async (t) => {
   })
   t.equal(statSync(file).mode & 0o777, 0o600)
 })
+
+const NAME = 'acme shop.example'
+const TEXT = '{"issued":{"key":"PRIVATE KEY ü"}}'
+const required = (...keys: string[]) => ({ keys, encryption: 'required' }) as const
+
+t.test('a sealed note can be read with the key and its name only', async (t) => {
+  const seal = new NoteSeal(required('a key'))
+  const sealed = seal.encrypt(NAME, TEXT)
+  t.notMatch(sealed, /PRIVATE|issued/)
+  t.equal(seal.decrypt(NAME, sealed), TEXT)
+  t.equal(seal.decrypt('acme other.example', sealed), undefined)
+  t.equal(new NoteSeal(required('another key')).decrypt(NAME, sealed), undefined)
+  t.equal(seal.decrypt(NAME, `${sealed.slice(0, -8)}AAAAAAA=`), undefined)
+})
+
+t.test('notes of earlier releases are read, and sealed when all members can', async (t) => {
+  const seal = new NoteSeal({ keys: ['a key'], encryption: 'preferred' })
+  t.equal(seal.decrypt(NAME, TEXT), TEXT)
+  t.equal(seal.encrypt(NAME, TEXT), TEXT)
+  t.equal(seal.isCurrent(TEXT), true)
+  seal.terms = required('a key')
+  t.equal(seal.isCurrent(TEXT), false)
+  t.equal(seal.isCurrent(seal.encrypt(NAME, TEXT)), true)
+})
+
+t.test(
+  'while keys are replaced, a note is read with either and sealed with the first',
+  async (t) => {
+    const seal = new NoteSeal(required('old'))
+    const sealed = seal.encrypt(NAME, TEXT)
+    seal.terms = required('old', 'new')
+    t.equal(seal.isCurrent(sealed), true)
+    seal.terms = required('new', 'old')
+    t.equal(seal.isCurrent(sealed), false)
+    t.equal(seal.decrypt(NAME, sealed), TEXT)
+  },
+)

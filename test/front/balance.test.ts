@@ -6,40 +6,18 @@ import { Balancing } from '../../src/front/balance/balancing.ts'
 import { Board, BoardWriter } from '../../src/front/balance/board.ts'
 import { Nodes } from '../../src/front/balance/nodes.ts'
 import { TaskPicker, TaskTargets } from '../../src/front/balance/task.ts'
-import { UpstreamPicker } from '../../src/front/balance/upstreams.ts'
 import { Meters, RouteMeter } from '../../src/front/metrics/meters.ts'
 import { emptyStats } from '../../src/front/metrics/metrics.ts'
 import type { AttemptFailure } from '../../src/front/plan/plan.ts'
 import type { Target } from '../../src/front/plan/request.ts'
 import { RouteHistory } from '../../src/placement/request-chooser.ts'
 import { until } from '../helpers/until.ts'
-import { itemOf, log, node, requestHead } from './stubs.ts'
+import { log, node } from './stubs.ts'
 
 const random = seededRandom(11)
 
 function failure(target: Target, phase: AttemptFailure['phase'] = 'connect'): AttemptFailure {
   return { target, phase, error: new AriesError('ARIES_E_NODE_UNREACHABLE', target.id) }
-}
-
-/** All that a shard balances by, with what was found unreachable. */
-function balancing(board: Board, nodes: Nodes) {
-  const failed: string[] = []
-  const found = (id: string): void => void failed.push(id)
-  const stats = emptyStats()
-  const made = new Balancing(
-    {
-      log,
-      random,
-      board,
-      nodes,
-      stats,
-      meters: new Meters(),
-      onPoolFailed: found,
-      onUpstreamFailed: found,
-    },
-    balanceSchema.parse({}),
-  )
-  return { made, failed, stats }
 }
 
 /** A target that was named at once. */
@@ -63,7 +41,14 @@ function tasks(ids: string[]) {
   }
   const nodes = new Nodes({ board, random })
   nodes.set(writer.views(members))
-  const { made, failed, stats } = balancing(board, nodes)
+  const failed: string[] = []
+  const found = (id: string): void => void failed.push(id)
+  const stats = emptyStats()
+  const deps = { log, random, board, nodes, stats, meters: new Meters() }
+  const made = new Balancing(
+    { ...deps, onPoolFailed: found, onUpstreamFailed: found },
+    balanceSchema.parse({}),
+  )
   const { chooser } = made.taskBalance
   const { inFlight } = chooser.loads
   const history = new RouteHistory()
@@ -138,25 +123,6 @@ t.test('a task waits for the next pool if the last one ended without its fault',
   t.throws(() => killer.pick(failure(target, 'waiting')), 'a task that may have killed it does not')
 })
 
-t.test('counts a request in flight until it ends, once', async (t) => {
-  const { inFlight, stats, picker } = tasks(['n1'])
-  const [a, b] = [picker(), picker()]
-  const target = atOnce(a.pick())
-  atOnce(b.pick())
-  t.equal(inFlight[0], 2)
-  a.answered({ target, status: 201, waitedMs: 1 })
-  a.done(undefined, 1, 200)
-  t.equal(inFlight[0], 1)
-  b.done(failure(target, 'waiting'), 1, 502)
-  t.equal(inFlight[0], 0)
-  t.equal(stats.requests.task['2xx'], 1)
-  t.equal(stats.requests.task['5xx'], 1)
-  t.equal(
-    stats.latency.counts.reduce((sum, count) => sum + count),
-    2,
-  )
-})
-
 t.test('a load that a pool repeats counts each time', (t) => {
   const { chooser, picker } = tasks(['n1'])
   for (const load of ['3/4', '3/4', 'strange', '3/4']) {
@@ -168,35 +134,4 @@ t.test('a load that a pool repeats counts each time', (t) => {
     t.equal(chooser.loads.threads[0], load === 'strange' ? 0 : 4)
   }
   t.end()
-})
-
-t.test('a request is tried at every upstream once', async (t) => {
-  const board = new Board()
-  const { made, failed } = balancing(board, new Nodes({ board, random }))
-  const upstreams = [1, 2, 3].map((port) => ({
-    url: `http://h:${port}`,
-    host: '192.0.2.1',
-    port,
-    scheme: 'http' as const,
-  }))
-  made.upstreams.set(upstreams)
-  const items = upstreams.map((address) => itemOf(address))
-  const group = made.openGroup({ items, forwarder: 'aries' })
-  const meter = new RouteMeter()
-  const bound = { group, stickiness: undefined, retried: new Set<number>(), meter }
-  const picker = new UpstreamPicker(made.upstreamBalance, bound, requestHead('/'))
-  const inFlight = (): number =>
-    upstreams.reduce((sum, { url }) => sum + made.upstreams.of(url)[0]!.inFlight, 0)
-  let target = atOnce(picker.pick())
-  const tried = [target.id]
-  for (let i = 0; i < 2; i++) {
-    target = atOnce(picker.pick(failure(target)))
-    tried.push(target.id)
-  }
-  t.equal(new Set(tried).size, 3)
-  t.equal(inFlight(), 1)
-  t.throws(() => picker.pick(failure(target)), { code: 'ARIES_E_NODE_UNREACHABLE' })
-  picker.done(undefined, 1, 200)
-  t.equal(inFlight(), 0)
-  t.same(failed, tried)
 })

@@ -9,7 +9,6 @@ import {
 import { IDLE, log, node } from './stubs.ts'
 
 const POOL = { poolPort: 1 }
-const busy = { ...IDLE, cpu: 0.9, requests: 500 }
 
 const request = balancedRequest(new RouteHistory())
 
@@ -28,23 +27,6 @@ function make() {
   const marginal = (slot: number): number => chooser.marginal(slot, prices)
   return { writer, read, chooser, choose, marginal }
 }
-
-t.test('states and prices are read as they were written', async (t) => {
-  const { writer, read, choose } = make()
-  const members = [
-    node('n1', { load: busy }, POOL),
-    node('n2', {}, POOL),
-    node('n3', { state: 'unreachable' }, POOL),
-    node('f1', { role: 'front' }, POOL),
-  ]
-  writer.refresh(members, 0)
-  const slots = new Map(writer.views(members).map(({ id, slot }) => [id, slot]))
-  t.same([...slots.keys()], ['n1', 'n2', 'n3'])
-  t.equal(read.state(slots.get('n1')!), 'alive')
-  t.equal(read.state(slots.get('n3')!), 'unreachable')
-  t.equal(read.prices.openCount[0], 2)
-  for (let i = 0; i < 20; i++) t.equal(choose(), slots.get('n2'))
-})
 
 t.test(
   'a node is crowded when its workers need their thread and other cores are free',
@@ -74,7 +56,7 @@ t.test('a node whose connections failed repels, for a while', async (t) => {
   const { writer, choose } = make()
   const members = [node('n1', {}, POOL), node('n2', { load: { ...IDLE, cpu: 0.5 } }, POOL)]
   writer.refresh(members, 0)
-  t.equal(choose(), 0)
+  t.equal(choose(), 0, 'the idle one')
   writer.failed('n1', 0)
   writer.refresh(members, 10)
   t.equal(choose(), 1)

@@ -3,15 +3,15 @@ import { copyFileSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { mock } from 'node:test'
 import { createSecureContext } from 'node:tls'
-import { fileURLToPath } from 'node:url'
 import t from 'tap'
 import { readCaCertificates, readCertificate, validityProblem } from '../../src/base/certificate.ts'
 import { createLogger } from '../../src/base/log.ts'
 import { Certificates, checkCertificates } from '../../src/front/listeners/certificates.ts'
+import { pairFiles, tlsFile } from '../helpers/tls.ts'
 import { log, testConfig } from './stubs.ts'
 
-const text = (name: string): string =>
-  readFileSync(fileURLToPath(new URL(`./fixtures/tls/${name}`, import.meta.url)), 'utf8')
+const text = (name: string): string => readFileSync(tlsFile(name), 'utf8')
+
 const SHOP = text('shop.pem')
 const KEY = text('shop.key')
 
@@ -65,9 +65,7 @@ t.test('refuses unreadable certificates and keys with the reason', async (t) => 
 t.test('each process makes session ticket keys, and replaces them daily', async (t) => {
   mock.timers.enable({ apis: ['setInterval'] })
   t.teardown(() => mock.timers.reset())
-  const certificate = (end: string): string =>
-    fileURLToPath(new URL(`./fixtures/tls/shop.${end}`, import.meta.url))
-  const certificates = [{ cert: certificate('pem'), key: certificate('key') }]
+  const certificates = [pairFiles('shop')]
   const users = testConfig({
     listeners: [{ http: '127.0.0.1:0', tls: { certificates } }],
     routes: [{ path: '/*', respond: { status: 204 } }],
@@ -94,12 +92,8 @@ t.test('keeps a valid certificate until there is another valid one', async (t) =
   const folder = t.testdir()
   const files = { cert: join(folder, 'cert'), key: join(folder, 'key') }
   const put = (name: string): void => {
-    for (const [to, end] of [
-      [files.cert, 'pem'],
-      [files.key, 'key'],
-    ] as const) {
-      copyFileSync(fileURLToPath(new URL(`./fixtures/tls/${name}.${end}`, import.meta.url)), to)
-    }
+    copyFileSync(pairFiles(name).cert, files.cert)
+    copyFileSync(pairFiles(name).key, files.key)
   }
   const users = testConfig({
     listeners: [{ http: '127.0.0.1:0', tls: { certificates: [files] } }],

@@ -1,27 +1,22 @@
 import { once } from 'node:events'
-import { type AddressInfo, createServer } from 'node:net'
-import { connect } from 'node:tls'
+import { createServer } from 'node:net'
+import { type ConnectionOptions, connect } from 'node:tls'
+import type { Test } from 'tap'
 import t from 'tap'
+import { randomInt, seededRandom } from '../../src/base/world.ts'
 import { CLIENT_HELLO_BYTES_MAX, parseClientHello } from '../../src/front/listeners/client-hello.ts'
+import { listen } from '../helpers/servers.ts'
 
 const FAULT = { code: 'ARIES_E_BAD_REQUEST' }
 
 /** What a client of Node's sends first. */
-async function helloOf(options: {
-  servername?: string
-  ALPNProtocols?: string[]
-}): Promise<Buffer> {
-  const server = createServer()
-  server.listen(0, '127.0.0.1')
-  await once(server, 'listening')
-  const { port } = server.address() as AddressInfo
+async function helloOf(t: Test, options: ConnectionOptions): Promise<Buffer> {
+  const { server, port, kill } = await listen(t, createServer())
   const client = connect({ port, host: '127.0.0.1', rejectUnauthorized: false, ...options })
   client.on('error', () => {})
   const [socket] = await once(server, 'connection')
   const [bytes] = (await once(socket, 'data')) as [Buffer]
-  client.destroy()
-  socket.destroy()
-  server.close()
+  await kill()
   return bytes
 }
 
@@ -37,21 +32,19 @@ function cut(hello: Buffer, size: number): Buffer {
 }
 
 t.test('finds the server name and protocols, in one record or several', async (t) => {
-  const hello = await helloOf({ servername: 'Shop.Example', ALPNProtocols: ['h2', 'http/1.1'] })
+  const hello = await helloOf(t, { servername: 'Shop.Example', ALPNProtocols: ['h2', 'http/1.1'] })
   const want = { serverName: 'shop.example', alpn: ['h2', 'http/1.1'] }
   t.same(parseClientHello(hello), want)
   t.same(parseClientHello(cut(hello, 50)), want)
-  t.same(parseClientHello(await helloOf({})), { serverName: undefined, alpn: [] })
+  t.same(parseClientHello(await helloOf(t, {})), { serverName: undefined, alpn: [] })
   t.throws(() => parseClientHello(cut(hello, 3)), FAULT, 'too many records')
   for (const whole of [hello, cut(hello, 50)]) {
-    for (let length = 0; length < whole.length; length++) {
-      t.equal(parseClientHello(whole.subarray(0, length)), undefined)
-    }
+    t.notOk(whole.some((_, length) => parseClientHello(whole.subarray(0, length)) !== undefined))
   }
 })
 
 t.test('refuses data that is no ClientHello', async (t) => {
-  const hello = await helloOf({ servername: 'shop.example', ALPNProtocols: ['h2'] })
+  const hello = await helloOf(t, { servername: 'shop.example', ALPNProtocols: ['h2'] })
   const changed = (at: number, byte: number): Buffer => {
     const copy = Buffer.from(hello)
     copy[at] = byte
@@ -75,12 +68,9 @@ t.test('refuses data that is no ClientHello', async (t) => {
 })
 
 t.test('random input gives a name, a fault or a request for more data', async (t) => {
-  let seed = Number(process.env['ARIES_FUZZ_SEED'] ?? 1)
-  const next = (below: number): number => {
-    seed = (seed * 1_103_515_245 + 12_345) % 2_147_483_648
-    return Math.floor((seed / 2_147_483_648) * below)
-  }
-  const hello = await helloOf({ servername: 'shop.example', ALPNProtocols: ['h2'] })
+  const random = seededRandom(Number(process.env['ARIES_FUZZ_SEED'] ?? 1))
+  const next = (below: number): number => randomInt(random, below)
+  const hello = await helloOf(t, { servername: 'shop.example', ALPNProtocols: ['h2'] })
   const seeds = [hello, cut(hello, 50)]
   let faults = 0
   for (let round = 0; round < 5_000; round++) {

@@ -4,8 +4,9 @@ import t, { type Test } from 'tap'
 import type { AriesError } from '../../src/base/errors.ts'
 import { authSchema } from '../../src/config/schema/auth.ts'
 import { AuthShared, compileAuth } from '../../src/front/routes/access/auth.ts'
+import { serve } from '../helpers/servers.ts'
 import { until } from '../helpers/until.ts'
-import { requestHead, serve } from './stubs.ts'
+import { requestHead } from './stubs.ts'
 
 const MINUTE_MS = 60_000
 
@@ -120,3 +121,12 @@ t.test(
     t.same([await ask(short), await ask(damaged), await ask(long)], [401, 401, 200])
   },
 )
+
+t.test('loads a new key for tokens that do not name theirs', async (t) => {
+  const keys = [1, 2, 3].map(() => keyOf(undefined))
+  const { provider, ask } = await started(t, keys.slice(0, 2))
+  t.same(await Promise.all(keys.map(ask)), [200, 200, 401])
+  provider.keys = keys
+  mock.timers.tick(MINUTE_MS)
+  t.same(await Promise.all(keys.map(ask)), [200, 200, 200])
+})

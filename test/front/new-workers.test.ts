@@ -1,43 +1,25 @@
 import t from 'tap'
+import { CalledWorkers } from '../../src/front/balance/beside.ts'
 import { Board } from '../../src/front/balance/board.ts'
 import { mayGuess, NewWorkers } from '../../src/front/balance/new-workers.ts'
 import { Nodes } from '../../src/front/balance/nodes.ts'
-import type { LoadVector } from '../../src/gossip/types.ts'
 import { meanLoad } from '../../src/placement/cost.ts'
 import { ENCRYPTION_MARK } from '../../src/wire/encryption.ts'
+import { HOLDS } from '../../src/wire/headers.ts'
+import { IDLE } from './stubs.ts'
 
-const IDLE: LoadVector = {
-  cpu: 0,
-  cpuCapacity: 2,
-  loop: 0,
-  memoryBytes: 1e9,
-  memoryBytesMax: 4e9,
-  requests: 0,
-  requestsMax: 64,
-  connections: 0,
-  connectionsMax: 1_000,
-  ioBytesPerSecond: 0,
-  workers: 0,
-  classes: [],
-  lagMs: 0,
-}
+const MACHINE = { cpuCapacity: 2, memoryBytes: 1e9, memoryBytesMax: 4e9, requestsMax: 64 }
 
 /** A front that knows nodes with these loads: n0, n1, … */
 function start(...cpu: number[]) {
   const board = new Board()
   const nodes = new Nodes({ board, random: { next: () => 0.5 } })
-  const loads = cpu.map((used) => ({ ...IDLE, cpu: used }))
+  const loads = cpu.map((used) => ({ ...IDLE, ...MACHINE, cpu: used }))
   const mean = meanLoad(loads)!
   nodes.set(
     loads.map((_, slot) => {
-      return {
-        id: `n${slot}`,
-        slot,
-        host: 'h',
-        dataPort: 1,
-        poolPort: 2,
-        hostPorts: [10 + slot, ENCRYPTION_MARK],
-      }
+      const hostPorts = [10 + slot, ENCRYPTION_MARK]
+      return { id: `n${slot}`, slot, host: 'h', dataPort: 1, poolPort: 2, hostPorts }
     }),
   )
   const report = (reportNumber: number): void => {
@@ -98,4 +80,41 @@ t.test('no guess without a host, or for a large body', async (t) => {
   t.ok(mayGuess(head({ 'content-length': '100' })))
   t.notOk(mayGuess(head({ 'content-length': '100000' })))
   t.notOk(mayGuess(head({ 'transfer-encoding': 'chunked' })))
+})
+
+t.test('a worker is known for a path when two responses in a row have named it', async (t) => {
+  const called = new CalledWorkers()
+  const names = ['Room/x', 'Room/y', 'Room/x', 'Room/x']
+  const known = names.map((name) => {
+    called.learn('/a', name, 0)
+    return called.get('/a')?.id
+  })
+  t.same(known, [undefined, undefined, undefined, { class: 'Room', key: 'x' }])
+  called.learn('/a', '', 0)
+  t.equal(called.get('/a'), undefined, 'none was called')
+})
+
+t.test('a path whose requests hold the thread twice belongs in a pool', async (t) => {
+  const called = new CalledWorkers()
+  const holds = (nowMs: number): boolean => {
+    called.learn('/a', HOLDS, nowMs)
+    called.learn('/a', 'Room/x', nowMs)
+    called.learn('/a', 'Room/x', nowMs)
+    return called.get('/a') === undefined
+  }
+  t.same([0, 20_000, 25_000, 90_000].map(holds), [false, false, true, true])
+})
+
+t.test('clients cannot fill the memory with paths', async (t) => {
+  const called = new CalledWorkers()
+  const learn = (path: string): void => {
+    for (let i = 0; i < 2; i++) called.learn(path, 'Room/x', 0)
+  }
+  const long = `/${'x'.repeat(300)}`
+  learn(long)
+  t.equal(called.get(long), undefined)
+  learn('/first')
+  for (let i = 0; i < 30_000; i++) learn(`/${i}`)
+  t.equal(called.get('/first'), undefined)
+  t.ok(called.get('/29999'))
 })

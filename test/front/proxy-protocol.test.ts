@@ -1,4 +1,5 @@
 import t from 'tap'
+import { randomInt, seededRandom } from '../../src/base/world.ts'
 import {
   PROXY_HEADER_BYTES_MAX,
   parseProxyHeader,
@@ -109,21 +110,21 @@ t.test('writes and reads version 2, skips TLVs and verifies the checksum', async
 })
 
 t.test('random input gives a header, a fault or a request for more data', async (t) => {
-  let seed = Number(process.env['ARIES_FUZZ_SEED'] ?? 1)
-  const next = (below: number): number => {
-    seed = (seed * 1_103_515_245 + 12_345) % 2_147_483_648
-    return Math.floor((seed / 2_147_483_648) * below)
-  }
+  const random = seededRandom(Number(process.env['ARIES_FUZZ_SEED'] ?? 1))
+  const next = (below: number): number => randomInt(random, below)
+  let faults = 0
   const seeds = [proxyHeader('v1', PEER4), proxyHeader('v1', PEER6), proxyHeader('v2', PEER6)]
   for (let round = 0; round < 5_000; round++) {
     const bytes = Buffer.concat([seeds[next(3)]!, Buffer.alloc(next(40), next(256))])
     for (let i = next(4); i > 0; i--) bytes[next(bytes.length)] = next(256)
     try {
       const header = parseProxyHeader(bytes)
-      t.ok(header === undefined || header.bytes <= bytes.length, { diagnostic: false })
-      if (header === undefined) t.ok(bytes.length < PROXY_HEADER_BYTES_MAX)
+      if (header && header.bytes > bytes.length) t.fail('it takes more than it has')
+      if (!header && bytes.length >= PROXY_HEADER_BYTES_MAX) t.fail('it waits for ever')
     } catch (thrown) {
       if ((thrown as { code?: string }).code !== FAULT.code) throw thrown
+      faults++
     }
   }
+  t.ok(faults > 100)
 })

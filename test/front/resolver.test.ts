@@ -18,7 +18,7 @@ import {
 } from '../../src/wire/owner-questions.ts'
 import { freePorts } from '../helpers/ports.ts'
 import { transport } from '../helpers/transport.ts'
-import { log, serve } from './stubs.ts'
+import { log, serveMember } from './stubs.ts'
 
 const owner = (epoch: number): OwnerAddress => ({ node: 'n1', host: '127.0.0.1', port: 1, epoch })
 const id = (key: string) => ({ class: 'counter', key })
@@ -30,7 +30,7 @@ async function node(
   t: Test,
   react: (questions: readonly OwnerQuestion[], say: Say, end: () => void) => void,
 ): Promise<NodeView> {
-  const { port } = await serve(t, async (request, response) => {
+  const { port } = await serveMember(t, async (request, response) => {
     let text = ''
     for await (const chunk of request) text += String(chunk)
     response.writeHead(200)

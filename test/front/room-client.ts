@@ -1,18 +1,14 @@
 /** A front with rooms behind it, the hosts of these, and clients with a WebSocket. */
+
 import { WebSocket } from 'ws'
 import type { ErrorCode } from '../../src/base/errors.ts'
 import type { OwnerAddress } from '../../src/wire/headers.ts'
+import { ask } from '../helpers/ask.ts'
+import type { Teardown } from '../helpers/teardown.ts'
 import { type StartedFront, startFront } from './start.ts'
-import {
-  node,
-  type StubHost,
-  StubMembership,
-  serveData,
-  type Teardown,
-  testConfig,
-} from './stubs.ts'
+import { node, type StubHost, StubMembership, serveData, testConfig } from './stubs.ts'
 
-const ROUTES = [{ path: '/room/:key', worker: '/w/room.ts' }]
+export const ROUTES = [{ path: '/room/:key', worker: '/w/room.ts' }]
 
 interface Answering {
   owner: OwnerAddress | ErrorCode
@@ -42,8 +38,8 @@ export class Client {
   readonly closed: Promise<{ code: number; reason: string }>
   readonly opened: Promise<void>
 
-  constructor(t: Teardown, port: number, path = '/room/lobby', options = {}) {
-    this.ws = new WebSocket(`ws://127.0.0.1:${port}${path}`, options)
+  constructor(t: Teardown, port: number, path = '/room/lobby') {
+    this.ws = new WebSocket(`ws://127.0.0.1:${port}${path}`)
     this.ws.on('message', (data: Buffer, binary: boolean) => {
       this.got.push(binary ? `binary ${data.toString('hex')}` : data.toString())
     })
@@ -56,30 +52,19 @@ export class Client {
   }
 }
 
-/** Accepts every session, acknowledges every message, at once. */
-export function accepting(host: StubHost): StubHost {
+/** Accepts every session, and with `acks` acknowledges every message, at once. */
+export function accepting(host: StubHost, acks = true): StubHost {
   host.onFrame = (frame) => {
     if (frame.type === 'open') host.send({ type: 'accept', sid: frame.sid, protocol: '' })
-    if (frame.type === 'message') host.send({ type: 'ack', sid: frame.sid, n: frame.n })
+    if (acks && frame.type === 'message') host.send({ type: 'ack', sid: frame.sid, n: frame.n })
   }
   return host
 }
 
 /** Status and body of a refused WebSocket. */
-export function refusal(
-  port: number,
-  path = '/room/lobby',
-): Promise<{ status: number; body: string }> {
-  return new Promise((done, fail) => {
-    const ws = new WebSocket(`ws://127.0.0.1:${port}${path}`)
-    ws.on('open', () => fail(new Error('opened')))
-    ws.on('error', () => {})
-    ws.on('unexpected-response', (_request, response) => {
-      let body = ''
-      response.on('data', (chunk) => {
-        body += String(chunk)
-      })
-      response.on('end', () => done({ status: response.statusCode ?? 0, body }))
-    })
-  })
+export async function refusal(port: number, path = '/room/lobby') {
+  const key = { 'sec-websocket-version': '13', 'sec-websocket-key': 'AAAAAAAAAAAAAAAAAAAAAA==' }
+  const headers = { connection: 'upgrade', upgrade: 'websocket', ...key }
+  const { status, text } = await ask(`http://127.0.0.1:${port}`, path, { headers })
+  return { status, body: text }
 }

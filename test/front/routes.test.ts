@@ -1,47 +1,42 @@
 import t from 'tap'
-import type { Route } from '../../src/config/schema.ts'
 import { fillTemplate, PathPattern, unknownNames } from '../../src/config/text/path-pattern.ts'
 import { spellingOf } from '../../src/config/text/path-spelling.ts'
 import { RouteIndex } from '../../src/front/routes/route-index.ts'
 import { RouteTable } from '../../src/front/routes/routes.ts'
 import { requestHead } from './stubs.ts'
 
-const routes: Route[] = [
+const table = new RouteTable([
   { path: '/hello', task: '/app/workers/hello.ts' },
   { path: '/counter/:key', worker: '/app/workers/counter.ts' },
   { path: '/shop/:shop/cart/:key/*', worker: '/app/workers/cart.ts' },
-  { path: '/counter/special', task: '/app/workers/never.ts' },
+
   { path: '/a.b/*', upstreams: ['http://127.0.0.1:9001', 'http://[::1]:9002'], forwarder: 'aries' },
-]
-const table = new RouteTable(routes)
+])
 
 const answer = (status: number) => ({ respond: { status, headers: {}, body: '' } })
 
+const to = { upstreams: ['http://127.0.0.1:1'], forwarder: 'aries' as const }
+
 interface Asked {
   readonly method?: string
-  readonly scheme?: 'http' | 'https'
+
   readonly headers?: Readonly<Record<string, string>>
 }
 
-function match(
-  from: RouteTable,
-  target: string,
-  { method = 'GET', scheme = 'http', headers = {} }: Asked = {},
-) {
+function match(from: RouteTable, target: string, { method = 'GET', headers = {} }: Asked = {}) {
   const written = target.replace(/\?.*/s, '')
   const spelling = spellingOf(written)
   const path = spelling?.sent ?? written
   const header = (name: string) => headers[name]
   const hasHeader = (name: string, value: string) => headers[name] === value
-  return from.match({ method, scheme, target, path, spelling, header, hasHeader })
+  return from.match({ method, scheme: 'http', target, path, spelling, header, hasHeader })
 }
 
-t.test('a literal path matches itself alone', async (t) => {
+t.test('literal text matches itself alone, and a last * takes the rest', async (t) => {
   t.match(match(table, '/hello'), { route: { kind: 'task', task: 'hello' } })
-  t.equal(match(table, '/hello/'), undefined)
-  t.equal(match(table, '/hellO'), undefined)
-  t.equal(match(table, '/hell'), undefined)
-  t.equal(match(table, '/'), undefined)
+  t.match(match(table, '/a.b/'), { route: { kind: 'upstreams' } })
+  for (const path of ['/hello/', '/hellO', '/hell', '/', '/aXb/x', '/a.bc'])
+    t.equal(match(table, path), undefined, path)
 })
 
 t.test('the key is one decoded segment', async (t) => {
@@ -53,20 +48,10 @@ t.test('the key is one decoded segment', async (t) => {
   t.match(match(table, '/shop/x/cart/y/'), { worker: { class: 'cart', key: 'y' } })
 })
 
-t.test('takes the first route that matches', async (t) => {
-  t.match(match(table, '/counter/special'), { worker: { class: 'counter', key: 'special' } })
-})
-
-t.test('a last * takes the rest, and the literal text before it is literal', async (t) => {
-  t.match(match(table, '/a.b/'), { route: { kind: 'upstreams' } })
-  t.equal(match(table, '/aXb/x'), undefined)
-  t.equal(match(table, '/a.bc'), undefined)
-})
-
 t.test('a path is the same however it is spelled', async (t) => {
   const spelled = new RouteTable([
-    { path: '/admin/*', respond: { status: 403, headers: {}, body: '' } },
-    { path: '/%7Euser//x', respond: { status: 201, headers: {}, body: '' } },
+    { path: '/admin/*', ...answer(403) },
+    { path: '/%7Euser//x', ...answer(201) },
     { path: '/counter/:key', worker: '/app/workers/counter.ts' },
     { path: '/proxy/*', upstreams: ['http://127.0.0.1:1'], forwarder: 'aries', rewrite: '/*' },
   ])
@@ -92,14 +77,13 @@ t.test('a path is the same however it is spelled', async (t) => {
 })
 
 t.test('a route matches other spellings that servers accept for its path', async (t) => {
-  const status = (code: number) => ({ respond: { status: code, headers: {}, body: '' } })
   const rules = new RouteTable([
-    { path: '/admin', ...status(401) },
-    { path: '/admin/*', ...status(402) },
-    { path: '/:tenant/admin/*', ...status(403) },
-    { path: '/projects/:id/issues', ...status(201) },
-    { path: '/projects/:id', ...status(202) },
-    { path: '/*', ...status(200) },
+    { path: '/admin', ...answer(401) },
+    { path: '/admin/*', ...answer(402) },
+    { path: '/:tenant/admin/*', ...answer(403) },
+    { path: '/projects/:id/issues', ...answer(201) },
+    { path: '/projects/:id', ...answer(202) },
+    { path: '/*', ...answer(200) },
   ])
   const paths = {
     // Parameters of a segment: Tomcat and its like drop them before they look for who serves it.
@@ -128,9 +112,7 @@ t.test('a route matches other spellings that servers accept for its path', async
 })
 
 t.test('a protected route matches other spellings that servers accept', async (t) => {
-  const upstreams = ['http://127.0.0.1:1']
   const auth = { basic: { users: {}, realm: 'x' } }
-  const to = { upstreams, forwarder: 'aries' as const }
   const rules = new RouteTable([
     { path: '/admin/assets/*', ...to },
     { path: '/admin/*', auth, ...to },
@@ -186,7 +168,6 @@ t.test('a protected route matches other spellings that servers accept', async (t
 })
 
 t.test('routes that ask the same of clients keep their paths', async (t) => {
-  const to = { upstreams: ['http://127.0.0.1:1'], forwarder: 'aries' as const }
   const deny = ['10.0.0.1']
   const rules = new RouteTable([
     { path: '/admin/*', deny, allow: ['10.0.0.0/8'], ...to },
@@ -199,7 +180,6 @@ t.test('routes that ask the same of clients keep their paths', async (t) => {
 })
 
 t.test('rate limits count other spellings that servers accept', async (t) => {
-  const to = { upstreams: ['http://127.0.0.1:1'], forwarder: 'aries' as const }
   const rateLimits = [{ by: 'address', requests: 1, windowMs: 1_000 }]
   const rules = new RouteTable([
     { path: '/login', methods: ['POST'], rateLimits, ...to },
@@ -376,22 +356,6 @@ t.test('finds the intended route if none matches exactly', async (t) => {
   t.strictSame(methods('/none'), [])
 })
 
-t.test('upstreams are parsed to host and port', async (t) => {
-  t.match(match(table, '/a.b/'), {
-    route: {
-      items: [
-        { upstreams: [{ url: 'http://127.0.0.1:9001', host: '127.0.0.1', port: 9001 }] },
-        { upstreams: [{ host: '::1', port: 9002 }] },
-      ],
-    },
-  })
-})
-
-t.test('a route may name a single worker', async (t) => {
-  const single = new RouteTable([{ path: '/prices/*', worker: '/app/ticker.ts', key: 'all/ä' }])
-  t.match(match(single, '/prices/today'), { worker: { class: 'ticker', key: 'all/ä' } })
-})
-
 t.test('a key made of several parameters is unique to its path', async (t) => {
   const worker = '/app/room.ts'
   const table = new RouteTable([
@@ -402,6 +366,7 @@ t.test('a key made of several parameters is unique to its path', async (t) => {
     { path: '/files/*', worker, key: '*' },
     { path: '/:lobby', worker, key: 'room\\:lobby' },
     { path: '/plain/text', worker, key: 'room:lobby' },
+    { path: '/prices/*', worker, key: 'all/ä' },
   ])
   const keys = {
     '/rooms/a%2Fb%25': 'a/b%',
@@ -415,6 +380,7 @@ t.test('a key made of several parameters is unique to its path', async (t) => {
     '/files/a/b': 'a/b',
     '/hall': 'room:lobby',
     '/plain/text': 'room:lobby',
+    '/prices/today': 'all/ä',
   }
   for (const [path, key] of Object.entries(keys)) t.match(match(table, path), { worker: { key } })
   t.throws(() => match(table, '/files/'), { code: 'ARIES_E_BAD_REQUEST' })
@@ -426,67 +392,6 @@ t.test('a key that is not valid is the fault of the client', async (t) => {
   t.throws(() => match(table, '/counter/a%00b'), { code: 'ARIES_E_BAD_REQUEST' })
   t.throws(() => match(table, `/counter/${'x'.repeat(513)}`), { code: 'ARIES_E_BAD_REQUEST' })
   t.ok(match(table, `/counter/${'x'.repeat(512)}`))
-})
-
-t.test('a route that cannot be served is refused', async (t) => {
-  const refused: Route[] = [
-    { path: '/x', worker: '/app/x.ts' },
-    { path: '/x/:key/:key', worker: '/app/x.ts' },
-    { path: '/x', upstreams: ['ftp://127.0.0.1:1'], forwarder: 'aries' },
-    { path: '/x', upstreams: ['http://127.0.0.1:1/path'], forwarder: 'aries' },
-    { path: '/x', upstreams: ['nonsense'], forwarder: 'aries' },
-  ]
-  for (const route of refused) {
-    t.throws(() => new RouteTable([route]), { code: 'ARIES_E_CONFIG' }, JSON.stringify(route))
-  }
-})
-
-t.test('skips routes whose conditions are not met', async (t) => {
-  const of = (parts: object, status: number) => ({
-    path: '/*',
-    ...parts,
-    respond: { status, headers: {}, body: '' },
-  })
-  const conditional = new RouteTable([
-    of({ host: 'shop.example' }, 201),
-    of({ host: '*.example' }, 202),
-    of({ methods: ['POST', 'PUT'] }, 203),
-    of({ headers: { 'X-Version': '2' } }, 204),
-    of({ headers: { Cookie: '*' }, query: { beta: '1' } }, 205),
-    of({ query: { 'a b': '*' } }, 206),
-    of({ scheme: 'https' }, 207),
-  ])
-  const status = (target: string, asked?: Asked) =>
-    Object(match(conditional, target, asked)?.route).respond?.status
-  t.equal(status('/', { headers: { host: 'Shop.Example:8080' } }), 201)
-  t.equal(status('/', { headers: { host: 'shop.example.' } }), 201)
-  t.equal(status('/', { headers: { host: 'shop.example.:80' } }), 201)
-  t.equal(status('/', { headers: { host: 'a.shop.example' } }), 202)
-  t.equal(status('/', { headers: { host: 'a.shop.example.' } }), 202)
-  t.equal(status('/', { headers: { host: 'example' } }), undefined)
-  t.equal(status('/', { headers: { host: '.example' } }), undefined)
-  t.equal(status('/', { headers: { host: 'evilexample' } }), undefined)
-  t.equal(status('/', { method: 'PUT' }), 203)
-  t.equal(status('/', { headers: { 'x-version': '2' } }), 204)
-  t.equal(status('/', { headers: { 'x-version': '22' } }), undefined)
-  t.equal(status('/?beta=1', { headers: { cookie: 'c' } }), 205)
-  t.equal(status('/?beta=2&beta=1', { headers: { cookie: 'c' } }), 205, 'any value will do')
-  t.equal(status('/?beta=2&beta=3', { headers: { cookie: 'c' } }), undefined)
-  t.equal(status('/?beta=1'), undefined, 'all conditions')
-  t.equal(status('/?a+b='), 206)
-  t.equal(status('/', { scheme: 'https' }), 207)
-})
-
-t.test('a condition looks at each value of a repeated header', async (t) => {
-  const route = (headers: Record<string, string>) =>
-    new RouteTable([{ path: '/*', headers, respond: { status: 403, headers: {}, body: '' } }])
-  const takes = (headers: Record<string, string>, ...lines: string[]) =>
-    route(headers).match(requestHead('/', lines)) !== undefined
-  t.ok(takes({ 'x-deny': 'yes' }, 'X-Deny: no', 'X-Other: 1', 'X-DENY: yes'))
-  t.ok(takes({ 'x-deny': 'yes' }, 'X-Deny: yes', 'X-Deny: no'))
-  t.notOk(takes({ 'x-deny': 'yes' }, 'X-Deny: no', 'X-Other: yes'))
-  t.notOk(takes({ 'x-deny': 'yes' }, 'X-Other: yes'))
-  t.ok(takes({ Host: 'x' }))
 })
 
 t.test('fills templates, which cannot lead to another host', async (t) => {

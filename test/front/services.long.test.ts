@@ -1,4 +1,5 @@
 /** Upstreams by SRV records: a real DNS server names their ports, priorities and weights. */
+
 import { spawn } from 'node:child_process'
 import { getServers, setServers } from 'node:dns/promises'
 import { once } from 'node:events'
@@ -8,9 +9,12 @@ import t from 'tap'
 import { request } from 'undici'
 import { lookUpService } from '../../src/front/upstreams/services.ts'
 import { serveDns, type Zone } from '../helpers/dns-server.ts'
+import { dial } from '../helpers/raw-socket.ts'
+import { serve } from '../helpers/servers.ts'
+import type { Teardown } from '../helpers/teardown.ts'
 import { until } from '../helpers/until.ts'
-import { KeptConnection, startFront } from './start.ts'
-import { StubMembership, serve, type Teardown, testConfig } from './stubs.ts'
+import { startFront } from './start.ts'
+import { StubMembership, testConfig } from './stubs.ts'
 
 const NAME = '_http._tcp.shop.test'
 
@@ -84,7 +88,7 @@ t.test('raw connections go to the servers of the lowest priority', async (t) => 
   await useDns(t, new Map([[NAME, [recordOf(first!.port, 1), recordOf(second!.port, 2)]]]))
   const listeners = [{ tcp: '127.0.0.1:0', upstreams: [`tcp://${NAME}`] }]
   const { port } = await startFront(t, new StubMembership(), testConfig({ listeners }))
-  const ask = async (): Promise<string> => (await new KeptConnection(t, port).get('/')).body
+  const ask = async (): Promise<string> => (await (await dial(t, port)).get('/')).body
   t.same(await Promise.all(Array.from({ length: 8 }, ask)), Array(8).fill('first'))
   await first!.kill()
   t.equal(await ask(), 'second')

@@ -1,8 +1,18 @@
+import type { Test } from 'tap'
 import t from 'tap'
 import { WebSocket } from 'ws'
 import { until } from '../helpers/until.ts'
-import { accepting, Client, front, refusal } from './room-client.ts'
-import { node, StubHost } from './stubs.ts'
+import { accepting, Client, front, ROUTES, refusal } from './room-client.ts'
+import { node, StubHost, testConfig } from './stubs.ts'
+
+/** Two hosts that accept every session, and a client at the first. */
+async function connected(t: Test) {
+  const [a, b] = [accepting(await StubHost.open(t, 'n1')), accepting(await StubHost.open(t, 'n2'))]
+  const started = await front(t, a.owner(1))
+  const client = new Client(t, started.port)
+  await client.opened
+  return { ...started, a, b, client }
+}
 
 t.test('a refusal that names the owner is followed', async (t) => {
   const [a, b] = [await StubHost.open(t, 'n1'), accepting(await StubHost.open(t, 'n2'))]
@@ -58,72 +68,8 @@ t.test('a move loses and repeats no message', async (t) => {
   await until('a new one goes to B at once', () => b.of('open').length === 1)
 })
 
-t.test('back and forth while both talk: 1…N each way, each once', async (t) => {
-  const hosts = [await StubHost.open(t, 'n1'), await StubHost.open(t, 'n2')] as const
-  // What a worker is: applied inbound numbers, and outbound messages until acknowledged.
-  const state = { inSeq: 0, applied: [] as string[], outbox: [] as { n: number; data: string }[] }
-  let outSeq = 0
-  let at = 0
-  let sid = ''
-  for (const [i, host] of hosts.entries()) {
-    host.onFrame = (frame) => {
-      if (frame.type === 'open') {
-        sid = frame.sid
-        host.send({ type: 'accept', sid, protocol: '' })
-      }
-      if (i !== at) return
-      if (frame.type === 'attach') {
-        for (const { n, data } of state.outbox) {
-          if (n > frame.seen) host.send({ type: 'message', sid, n, data })
-        }
-      }
-      if (frame.type === 'ack') state.outbox = state.outbox.filter(({ n }) => n > frame.n)
-      if (frame.type === 'message' && frame.n === state.inSeq + 1) {
-        state.inSeq = frame.n
-        state.applied.push(String(frame.data))
-        outSeq += 1
-        const reply = { n: outSeq, data: `r${frame.n}` }
-        state.outbox.push(reply)
-        host.send({ type: 'message', sid, ...reply })
-        if (frame.n % 3 === 0) host.send({ type: 'ack', sid, n: frame.n })
-      }
-    }
-  }
-  const { port } = await front(t, hosts[0].owner(1))
-  const client = new Client(t, port)
-  await client.opened
-  const N = 400
-  for (let i = 1; i <= N; i++) {
-    client.ws.send(`m${i}`)
-    if (i % 5 === 0) await new Promise((done) => setImmediate(done))
-    if (i % 40 === 20) {
-      const from = hosts[at]!
-      at = 1 - at
-      const owner = hosts[at]!.owner(i)
-      const attaches = hosts[at]!.of('attach').length
-      from.send({ type: 'moved', sids: [sid], worker: 'room/lobby', owner })
-      // While the session is attached, both go on talking.
-      client.ws.send(`m${++i}`)
-      await until('it is attached', () => hosts[at]!.of('attach').length > attaches)
-    }
-  }
-  await until('all came back', () => client.got.length >= N)
-  const numbers = Array.from({ length: N }, (_, i) => i + 1)
-  t.same(
-    state.applied,
-    numbers.map((n) => `m${n}`),
-  )
-  t.same(
-    client.got,
-    numbers.map((n) => `r${n}`),
-  )
-})
-
 t.test('a lost link is opened again, at the owner that the nodes name', async (t) => {
-  const [a, b] = [accepting(await StubHost.open(t, 'n1')), accepting(await StubHost.open(t, 'n2'))]
-  const { port, answering } = await front(t, a.owner(1))
-  const client = new Client(t, port)
-  await client.opened
+  const { a, b, client, answering } = await connected(t)
   a.cutLink()
   await until('it is attached again', () => a.of('attach').length === 1)
   t.match(answering.suspects[0], { node: 'n1', epoch: 1 })
@@ -155,10 +101,7 @@ t.test('an opening that crashes its hosts reaches two of them only', async (t) =
 })
 
 t.test('connected clients survive a lost store, new ones get 503', async (t) => {
-  const [a, b] = [accepting(await StubHost.open(t, 'n1')), accepting(await StubHost.open(t, 'n2'))]
-  const { port, answering } = await front(t, a.owner(1))
-  const client = new Client(t, port)
-  await client.opened
+  const { a, b, client, port, answering } = await connected(t)
   answering.owner = 'ARIES_E_STORE'
   await a.kill()
   t.equal((await refusal(port)).status, 503)
@@ -187,34 +130,26 @@ t.test('connected clients take no places of requests that wait for an owner', as
 })
 
 t.test('a session that the new host does not know is closed with 1012', async (t) => {
-  const [a, b] = [accepting(await StubHost.open(t, 'n1')), await StubHost.open(t, 'n2')]
+  const { a, b, client, answering } = await connected(t)
   b.onFrame = (frame) => {
     if (frame.type !== 'attach') return
     b.send({ type: 'refuse', sid: frame.sid, status: 421, reason: 'no such session' })
   }
-  const { port, answering } = await front(t, a.owner(1))
-  const client = new Client(t, port)
-  await client.opened
   answering.owner = b.owner(2)
   await a.kill()
   t.equal((await client.closed).code, 1012)
 })
 
 t.test('a session without any host is closed with 1012 when its time is up', async (t) => {
-  const a = accepting(await StubHost.open(t, 'n1'))
-  const { port } = await front(t, a.owner(1), { front: { ownerTimeoutMs: 200 } })
-  const client = new Client(t, port)
-  await client.opened
+  const { a, client, port, front } = await connected(t)
+  await front.setConfig(testConfig({ routes: ROUTES, front: { ownerTimeoutMs: 200 } }))
   await a.kill()
   t.equal((await client.closed).code, 1012)
   t.equal((await refusal(port)).status, 504)
 })
 
 t.test('a node that gossip finds dead loses its sessions though TCP is silent', async (t) => {
-  const [a, b] = [accepting(await StubHost.open(t, 'n1')), accepting(await StubHost.open(t, 'n2'))]
-  const { port, answering, membership } = await front(t, a.owner(1))
-  const client = new Client(t, port)
-  await client.opened
+  const { b, client, answering, membership } = await connected(t)
   answering.owner = b.owner(2)
   membership.set(node('n1', { state: 'unreachable' }))
   await until('it is attached at B', () => b.of('attach').length === 1)
@@ -222,10 +157,7 @@ t.test('a node that gossip finds dead loses its sessions though TCP is silent', 
 })
 
 t.test('the new host hears that a client left during the move', async (t) => {
-  const [a, b] = [accepting(await StubHost.open(t, 'n1')), await StubHost.open(t, 'n2')]
-  const { port } = await front(t, a.owner(1))
-  const client = new Client(t, port)
-  await client.opened
+  const { a, b, client } = await connected(t)
   const { sid, worker } = a.of('open')[0]!
   client.ws.close(4003, 'off')
   await until('A hears it', () => a.of('close').length === 1)

@@ -1,13 +1,13 @@
-/** The far side of a front, the wire alone: members, data ports, pools, hosts, upstreams. */
-import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
-import type { AddressInfo } from 'node:net'
+/** The far side of a front, the wire alone: members, data ports, pools, hosts. */
+
+import type { RequestListener, Server } from 'node:http'
 import type { Duplex } from 'node:stream'
+import { buffer } from 'node:stream/consumers'
 import { pino } from 'pino'
 import { type ErrorCode, errorBody } from '../../src/base/errors.ts'
 import { mapSchema } from '../../src/config/schema/map.ts'
 import { type Config, configSchema } from '../../src/config/schema.ts'
 import { ClientRequest, type Sender } from '../../src/front/plan/client-request.ts'
-import type { UpstreamAddress, UpstreamItem } from '../../src/front/upstreams/addresses.ts'
 import type {
   LoadVector,
   Member,
@@ -18,12 +18,11 @@ import type {
 import { LINK_PROTOCOL, type OwnerAddress } from '../../src/wire/headers.ts'
 import { answerLine, type OwnerQuestion, questionsIn } from '../../src/wire/owner-questions.ts'
 import { encodeFrame, type Frame, FrameDecoder } from '../../src/wire/session-frames.ts'
+import type { Listening } from '../helpers/servers.ts'
+import { serve } from '../helpers/servers.ts'
+import type { Teardown } from '../helpers/teardown.ts'
 
 export const log = pino({ level: 'silent' })
-
-export interface Teardown {
-  teardown(fn: () => unknown): void
-}
 
 /** A configuration with what a test says, valid, at ports of the system's choice. */
 export function testConfig(parts: Record<string, unknown>): Config {
@@ -51,14 +50,6 @@ export function testConfig(parts: Record<string, unknown>): Config {
     tasks: new Map(),
     classes: new Map(),
   }
-}
-
-/** An entry of a route's upstreams that says nothing but one URL. */
-export function itemOf(
-  address: UpstreamAddress,
-  parts: Partial<Omit<UpstreamItem, 'upstreams'>> = {},
-): UpstreamItem {
-  return { upstreams: [address], weight: undefined, priority: 0, drain: false, ...parts }
 }
 
 /** A GET of `target` as the engine has parsed it. */
@@ -123,7 +114,6 @@ export function node(id: string, parts: Partial<Member> = {}, meta: Partial<Memb
 export class StubMembership implements Membership {
   readonly selfId = 'f1'
   readonly refused: string[] = []
-  started = false
   #members: Member[]
   readonly #listeners = new Set<(change: MemberChange) => void>()
 
@@ -137,17 +127,9 @@ export class StubMembership implements Membership {
     for (const listener of this.#listeners) listener({ member, before })
   }
 
-  async start(): Promise<void> {
-    this.started = true
-  }
-
-  async leave(): Promise<void> {
-    this.started = false
-  }
-
-  async stop(): Promise<void> {
-    this.started = false
-  }
+  async start(): Promise<void> {}
+  async leave(): Promise<void> {}
+  async stop(): Promise<void> {}
 
   members(): readonly Member[] {
     return this.#members
@@ -170,46 +152,21 @@ export class StubMembership implements Membership {
   }
 }
 
-export interface StubServer {
-  readonly server: Server
-  readonly port: number
-  /** Cuts everything, as a killed process does. */
-  kill(): Promise<void>
-}
-
-export async function serve(
-  t: Teardown,
-  handle: (request: IncomingMessage, response: ServerResponse) => void,
-  port = 0,
-): Promise<StubServer> {
-  const server = createServer((request, response) => {
-    // As processes of release 0.1 do, which know no links.
+/** A port of a member. It knows no links, like those of release 0.1. */
+export function serveMember(t: Teardown, handle: RequestListener): Promise<Listening<Server>> {
+  return serve(t, (request, response) => {
     if (request.headers.upgrade === LINK_PROTOCOL) response.writeHead(400).end()
     else handle(request, response)
   })
-  const sockets = new Set<Duplex>()
-  server.on('connection', (socket) => {
-    sockets.add(socket)
-    socket.on('close', () => sockets.delete(socket))
-  })
-  await new Promise<void>((done) => server.listen(port, '127.0.0.1', done))
-  const kill = async (): Promise<void> => {
-    const closed = new Promise((done) => server.close(done))
-    for (const socket of sockets) socket.destroy()
-    await closed
-  }
-  t.teardown(kill)
-  return { server, port: (server.address() as AddressInfo).port, kill }
 }
 
 /** The data port of a node: answers each question with what `answer` returns or throws. */
 export function serveData(
   t: Teardown,
   answer: (question: OwnerQuestion) => OwnerAddress | ErrorCode | Promise<OwnerAddress | ErrorCode>,
-): Promise<StubServer> {
-  return serve(t, async (request, response) => {
-    let text = ''
-    for await (const chunk of request) text += String(chunk)
+): Promise<Listening<Server>> {
+  return serveMember(t, async (request, response) => {
+    const text = String(await buffer(request))
     response.writeHead(200)
     response.flushHeaders()
     const answers = questionsIn(JSON.parse(text) as object).map(async (question, n) => {
@@ -231,15 +188,11 @@ export class StubHost {
   onFrame: (frame: Frame) => void = () => {}
   #socket: Duplex | undefined
 
-  static async open(
-    t: Teardown,
-    name: string,
-    handle: (request: IncomingMessage, response: ServerResponse) => void = () => {},
-  ): Promise<StubHost> {
-    return new StubHost(name, await serve(t, handle))
+  static async open(t: Teardown, name: string): Promise<StubHost> {
+    return new StubHost(name, await serveMember(t, () => {}))
   }
 
-  constructor(name: string, stub: StubServer) {
+  constructor(name: string, stub: Listening<Server>) {
     this.node = name
     this.port = stub.port
     this.kill = stub.kill

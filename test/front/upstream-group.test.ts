@@ -6,14 +6,14 @@ import { Balancing } from '../../src/front/balance/balancing.ts'
 import { Board } from '../../src/front/balance/board.ts'
 import { Nodes } from '../../src/front/balance/nodes.ts'
 import { compileStickiness, type Stickiness } from '../../src/front/balance/stickiness.ts'
-import type { UpstreamGroup } from '../../src/front/balance/upstream-group.ts'
 import { Meters } from '../../src/front/metrics/meters.ts'
 import { emptyStats } from '../../src/front/metrics/metrics.ts'
 import type { ClientRequest } from '../../src/front/plan/client-request.ts'
 import { clientNetwork, compileRequestKey } from '../../src/front/plan/request-key.ts'
+import type { UpstreamItem } from '../../src/front/upstreams/addresses.ts'
 import { balancedRequest, NO_TARGET, TUNNELS_FULL } from '../../src/placement/request-chooser.ts'
 import { Fields } from '../../src/wire/http1/fields.ts'
-import { itemOf, log, requestHead } from './stubs.ts'
+import { log, requestHead } from './stubs.ts'
 
 const addressOf = (name: string) => ({
   url: `http://${name}:1`,
@@ -43,30 +43,35 @@ function boundBy(sticky: Stickiness, head: ClientRequest, slot: number, lines = 
 
 /** A group of one-letter upstreams, and how to ask it. */
 function groupOf(
-  items: Record<string, Parameters<typeof itemOf>[1]>,
+  items: Record<string, Partial<UpstreamItem>>,
   options: { panicBelow?: number } = {},
 ) {
   const random = seededRandom(5)
   const board = new Board()
   const none = (): void => {}
+  const deps = {
+    log,
+    random,
+    board,
+    nodes: new Nodes({ board, random }),
+    stats: emptyStats(),
+    meters: new Meters(),
+  }
   const balancing = new Balancing(
-    {
-      log,
-      random,
-      board,
-      nodes: new Nodes({ board, random }),
-      stats: emptyStats(),
-      meters: new Meters(),
-      onPoolFailed: none,
-      onUpstreamFailed: none,
-    },
+    { ...deps, onPoolFailed: none, onUpstreamFailed: none },
     balanceSchema.parse(options),
   )
   const names = Object.keys(items)
   const { upstreams } = balancing
   upstreams.set(names.map(addressOf))
   const group = balancing.openGroup({
-    items: names.map((name) => itemOf(addressOf(name), items[name])),
+    items: names.map((name) => ({
+      upstreams: [addressOf(name)],
+      weight: undefined,
+      priority: 0,
+      drain: false,
+      ...items[name],
+    })),
     forwarder: 'aries',
   })
   const nameOf = (slot: number): string => upstreams.bySlot(slot)?.id.at(7) ?? String(slot)
@@ -78,22 +83,15 @@ function groupOf(
     health: (name: string, healthy: boolean) =>
       upstreams.setHealth(addressOf(name).url, healthy ? 'healthy' : 'unhealthy'),
     /** Of `count` requests, how many went where. */
-    shares: (count: number, tried?: ReadonlySet<number>) => countOf(group, nameOf, count, tried),
+    shares: (count: number) => {
+      const shares: Record<string, number> = {}
+      for (let i = 0; i < count; i++) {
+        const name = nameOf(group.choose(balancedRequest(group.history), i))
+        shares[name] = (shares[name] ?? 0) + 1
+      }
+      return shares
+    },
   }
-}
-
-function countOf(
-  group: UpstreamGroup,
-  nameOf: (slot: number) => string,
-  count: number,
-  tried: ReadonlySet<number> | undefined,
-): Record<string, number> {
-  const shares: Record<string, number> = {}
-  for (let i = 0; i < count; i++) {
-    const name = nameOf(group.choose({ ...balancedRequest(group.history), tried }, i))
-    shares[name] = (shares[name] ?? 0) + 1
-  }
-  return shares
 }
 
 t.test('distributes by weight, and the share of an unhealthy upstream to the others', async (t) => {
@@ -140,13 +138,6 @@ t.test('a backup of entries with weights', async (t) => {
   health('b', false)
   const { y = 0, z = 0 } = shares(1_000)
   t.ok(y + z === 1_000 && y > 400 && z > 400, `${y} ${z}`)
-})
-
-t.test('prefers the backup to an upstream that was already tried', async (t) => {
-  const { shares, chooser, upstreams } = groupOf({ a: {}, z: { priority: 1 } })
-  const slot = upstreams.of('http://a:1')[0]!.slot
-  t.same(shares(5, new Set([slot])), { z: 5 })
-  t.equal(chooser.isHealthy(slot), true)
 })
 
 t.test('an upstream with all its tunnels in use is skipped, without a backup', async (t) => {

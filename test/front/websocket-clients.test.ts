@@ -1,5 +1,5 @@
 import { once } from 'node:events'
-import { type AddressInfo, connect, createServer } from 'node:net'
+import { createServer } from 'node:net'
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import t from 'tap'
@@ -8,6 +8,8 @@ import type { RequestHead } from '../../src/front/plan/request.ts'
 import { WebSocketClients } from '../../src/front/sessions/websocket-clients.ts'
 import type { Opening } from '../../src/wire/client-session.ts'
 import type { ClientSessions } from '../../src/wire/client-sessions.ts'
+import { dial } from '../helpers/raw-socket.ts'
+import { listen } from '../helpers/servers.ts'
 import { until } from '../helpers/until.ts'
 import { log, requestHead } from './stubs.ts'
 
@@ -42,21 +44,13 @@ for (const protocol of ['chat', 'aries.1, chat']) {
       request = new WeakRef(head)
       clients.open(head, { class: 'room', key: 'a' }, { socket, early: Buffer.alloc(0) })
     })
-    server.listen(0, '127.0.0.1')
-    t.teardown(() => server.close())
-    await once(server, 'listening')
-    const client = connect((server.address() as AddressInfo).port, '127.0.0.1')
-    t.teardown(() => client.destroy())
+    const client = (await dial(t, (await listen(t, server)).port)).socket
     const [answer] = (await once(client, 'data')) as [Buffer]
     t.match(String(answer), /^HTTP\/1\.1 101 /)
-    await until(
-      'the request to be collected',
-      () => {
-        collect()
-        return request!.deref() === undefined
-      },
-      5_000,
-    )
+    await until('the request to be collected', () => {
+      collect()
+      return request!.deref() === undefined
+    })
     t.notOk(client.destroyed)
   })
 }

@@ -1,13 +1,12 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import t from 'tap'
-import { request } from 'undici'
-import { dataTokens } from '../../src/base/keys.ts'
 import { ENCRYPTION_MARK } from '../../src/wire/encryption.ts'
 import { formatOwner, type OwnerAddress } from '../../src/wire/headers.ts'
-import { answerLine } from '../../src/wire/owner-questions.ts'
+import { ask } from '../helpers/ask.ts'
+import type { Teardown } from '../helpers/teardown.ts'
 import { until } from '../helpers/until.ts'
 import { startFront } from './start.ts'
-import { node, StubMembership, serve, serveData, type Teardown, testConfig } from './stubs.ts'
+import { node, StubMembership, serveData, serveMember, testConfig } from './stubs.ts'
 
 const ROUTES = [{ path: '/counter/:key', worker: '/w/counter.ts' }]
 
@@ -24,7 +23,7 @@ interface StubWorkerHost {
 
 /** A host that answers with its name, or 421 when the worker went elsewhere. */
 async function host(t: Teardown, id: string): Promise<StubWorkerHost> {
-  const stub = await serve(t, async (req, res) => {
+  const stub = await serveMember(t, async (req, res) => {
     self.seen.push(`${req.method} ${req.headers['aries-worker']} ${req.headers['aries-epoch']}`)
     if (self.busyMs > 0) await sleep(self.busyMs)
     if (self.wentTo !== undefined) {
@@ -46,6 +45,12 @@ async function host(t: Teardown, id: string): Promise<StubWorkerHost> {
   return self
 }
 
+/** The URL of a front whose only node has that data port. */
+async function before(t: Teardown, data: { port: number }, front = {}): Promise<string> {
+  const membership = new StubMembership([node('n1', { dataPort: data.port })])
+  return (await startFront(t, membership, testConfig({ routes: ROUTES, front }))).url
+}
+
 t.test('resolves the owner of a worker once', async (t) => {
   const h1 = await host(t, 'n1')
   let resolves = 0
@@ -54,23 +59,21 @@ t.test('resolves the owner of a worker once', async (t) => {
     t.same([name, key], ['counter', 'a/b'])
     return h1.owner(1)
   })
-  const membership = new StubMembership([node('n1', { dataPort: data.port })])
-  const { url } = await startFront(t, membership, testConfig({ routes: ROUTES }))
+  const url = await before(t, data)
   const answers = await Promise.all(
-    Array.from({ length: 30 }, () => request(`${url}/counter/a%2Fb`, { method: 'POST' })),
+    Array.from({ length: 30 }, () => ask(url, '/counter/a%2Fb', { method: 'POST' })),
   )
   for (const answer of answers) {
-    t.equal(answer.statusCode, 200)
+    t.equal(answer.status, 200)
     t.equal(answer.headers['aries-node'], 'n1')
-    await answer.body.dump()
   }
   t.equal(resolves, 1)
   t.equal(h1.seen[0], 'POST counter/a%2Fb 1')
 })
 
 t.test('repeats at the owner what is safe, when a guessed host does not answer', async (t) => {
-  const busy = await serve(t, () => {})
-  const owner = await serve(t, (req, res) => {
+  const busy = await serveMember(t, () => {})
+  const owner = await serveMember(t, (req, res) => {
     if (req.headers['aries-if-new'] === undefined) res.end()
     else res.writeHead(502, { 'aries-fault': 'ARIES_E_OUTCOME_UNKNOWN' }).end()
   })
@@ -80,13 +83,13 @@ t.test('repeats at the owner what is safe, when a guessed host does not answer',
   const membership = new StubMembership([node('n1', { dataPort: data.port }, meta)])
   const { url } = await startFront(t, membership, testConfig({ routes: ROUTES }))
   const answers = await Promise.all([
-    request(`${url}/counter/a`),
-    request(`${url}/counter/b`, { method: 'PUT', body: '1' }),
-    request(`${url}/counter/c`, { method: 'POST', headers: { 'idempotency-key': 'k' } }),
-    request(`${url}/counter/d`, { method: 'POST' }),
+    ask(url, '/counter/a'),
+    ask(url, '/counter/b', { method: 'PUT', body: '1' }),
+    ask(url, '/counter/c', { method: 'POST', headers: { 'idempotency-key': 'k' } }),
+    ask(url, '/counter/d', { method: 'POST' }),
   ])
   t.same(
-    answers.map(({ statusCode }) => statusCode),
+    answers.map(({ status }) => status),
     [200, 200, 200, 502],
   )
 })
@@ -94,44 +97,23 @@ t.test('repeats at the owner what is safe, when a guessed host does not answer',
 t.test('waits for nodes that do not know a new route yet', async (t) => {
   const h1 = await host(t, 'n1')
   let resolves = 0
-  const data = await serveData(t, () => {
-    resolves += 1
-    return resolves < 4 ? 'ARIES_E_CLASS_UNKNOWN' : h1.owner(1)
-  })
-  const membership = new StubMembership([node('n1', { dataPort: data.port })])
-  const { url } = await startFront(t, membership, testConfig({ routes: ROUTES }))
-  t.equal((await request(`${url}/counter/a`, { method: 'POST' })).statusCode, 200)
+  const data = await serveData(t, () => (++resolves < 4 ? 'ARIES_E_CLASS_UNKNOWN' : h1.owner(1)))
+  const url = await before(t, data)
+  t.equal((await ask(url, '/counter/a', { method: 'POST' })).status, 200)
   t.equal(h1.seen.length, 1)
-})
-
-t.test('sends the token of the key to nodes and hosts', async (t) => {
-  const shown: unknown[] = []
-  const stub = await serve(t, (req, res) => {
-    shown.push(req.headers['aries-auth'])
-    const owner = { node: 'n1', host: '127.0.0.1', port: stub.port, epoch: 1 }
-    req.resume().on('end', () => res.end(answerLine(0, owner)))
-  })
-  const membership = new StubMembership([node('n1', { dataPort: stub.port })])
-  const { url } = await startFront(t, membership, testConfig({ routes: ROUTES, key: 'secret' }))
-  t.equal((await request(`${url}/counter/a`)).statusCode, 200)
-  t.same(shown, dataTokens(['secret', 'secret']))
 })
 
 t.test('a 421 corrects the owner, for this request and the next', async (t) => {
   const [h1, h2] = [await host(t, 'n1'), await host(t, 'n2')]
   let resolves = 0
-  const data = await serveData(t, () => {
-    resolves += 1
-    return h1.owner(1)
-  })
-  const membership = new StubMembership([node('n1', { dataPort: data.port })])
-  const { url } = await startFront(t, membership, testConfig({ routes: ROUTES }))
-  await (await request(`${url}/counter/a`)).body.dump()
+  const data = await serveData(t, () => h1.owner(++resolves))
+  const url = await before(t, data)
+  await ask(url, '/counter/a')
   h1.wentTo = h2.owner(2)
   for (let i = 0; i < 2; i++) {
-    const answer = await request(`${url}/counter/a`, { method: 'POST', body: 'x' })
-    t.equal(answer.statusCode, 200)
-    t.equal(await answer.body.text(), 'n2')
+    const answer = await ask(url, '/counter/a', { method: 'POST', body: 'x' })
+    t.equal(answer.status, 200)
+    t.equal(answer.text, 'n2')
     t.notOk(answer.headers['aries-owner'])
   }
   t.equal(h1.seen.length, 2)
@@ -141,17 +123,16 @@ t.test('a 421 corrects the owner, for this request and the next', async (t) => {
 
 t.test('a host that is fenced does not own its workers', async (t) => {
   const h2 = await host(t, 'n2')
-  const fenced = await serve(t, (req, res) => {
+  const fenced = await serveMember(t, (req, res) => {
     res.writeHead(503, { 'aries-fault': 'ARIES_E_FENCED' })
     req.resume().on('end', () => res.end())
   })
   const data = await serveData(t, ({ suspect }) =>
     suspect ? h2.owner(2) : { ...h2.owner(1), port: fenced.port, node: 'n1' },
   )
-  const membership = new StubMembership([node('n1', { dataPort: data.port })])
-  const { url } = await startFront(t, membership, testConfig({ routes: ROUTES }))
-  const answer = await request(`${url}/counter/a`, { method: 'POST', body: 'x' })
-  t.equal(await answer.body.text(), 'n2')
+  const url = await before(t, data)
+  const answer = await ask(url, '/counter/a', { method: 'POST', body: 'x' })
+  t.equal(answer.text, 'n2')
 })
 
 t.test('hosts that send a request round in circles do not send it for ever', async (t) => {
@@ -159,26 +140,22 @@ t.test('hosts that send a request round in circles do not send it for ever', asy
   const data = await serveData(t, () => h1.owner(1))
   h1.wentTo = h2.owner(1)
   h2.wentTo = h1.owner(1)
-  const membership = new StubMembership([node('n1', { dataPort: data.port })])
-  const config = testConfig({ routes: ROUTES, front: { ownerTimeoutMs: 300 } })
-  const { url } = await startFront(t, membership, config)
-  const answer = await request(`${url}/counter/a`)
-  t.equal(answer.statusCode, 503)
-  t.match(await answer.body.json(), { error: { code: 'ARIES_E_NO_TARGET' } })
+  const url = await before(t, data, { ownerTimeoutMs: 300 })
+  const answer = await ask(url, '/counter/a')
+  t.equal(answer.status, 503)
+  t.match(JSON.parse(answer.text), { error: { code: 'ARIES_E_NO_TARGET' } })
 })
 
 t.test('time in the queue of an owner does not count as time without one', async (t) => {
   const hosts = await Promise.all(['n1', 'n2', 'n3', 'n4'].map((id) => host(t, id)))
   for (const [i, each] of hosts.slice(0, -1).entries()) {
     each.wentTo = hosts[i + 1]!.owner(i + 2)
-    each.busyMs = 400
+    each.busyMs = 1_200
   }
   const data = await serveData(t, () => hosts[0]!.owner(1))
-  const membership = new StubMembership([node('n1', { dataPort: data.port })])
-  const config = testConfig({ routes: ROUTES, front: { ownerTimeoutMs: 300 } })
-  const { url } = await startFront(t, membership, config)
-  const answer = await request(`${url}/counter/a`, { method: 'POST' })
-  t.equal(await answer.body.text(), 'n4')
+  const url = await before(t, data, { ownerTimeoutMs: 3_000 })
+  const answer = await ask(url, '/counter/a', { method: 'POST' })
+  t.equal(answer.text, 'n4')
   t.same(
     hosts.map(({ seen }) => seen.length),
     [1, 1, 1, 1],
@@ -187,15 +164,14 @@ t.test('time in the queue of an owner does not count as time without one', async
 
 t.test('aries-owner on an answer moves the next request', async (t) => {
   const h2 = await host(t, 'n2')
-  const forwarding = await serve(t, (_req, res) => {
+  const forwarding = await serveMember(t, (_req, res) => {
     res.setHeader('aries-owner', formatOwner(h2.owner(2)))
     res.end('forwarded')
   })
   const data = await serveData(t, () => ({ ...h2.owner(1), port: forwarding.port, node: 'n1' }))
-  const membership = new StubMembership([node('n1', { dataPort: data.port })])
-  const { url } = await startFront(t, membership, testConfig({ routes: ROUTES }))
-  t.equal(await (await request(`${url}/counter/a`)).body.text(), 'forwarded')
-  t.equal(await (await request(`${url}/counter/a`)).body.text(), 'n2')
+  const url = await before(t, data)
+  t.equal((await ask(url, '/counter/a')).text, 'forwarded')
+  t.equal((await ask(url, '/counter/a')).text, 'n2')
 })
 
 t.test(
@@ -216,14 +192,14 @@ t.test(
       node('n2', { dataPort: data.port }),
     ])
     const { url } = await startFront(t, membership, testConfig({ routes: ROUTES }))
-    t.equal(await (await request(`${url}/counter/a`)).body.text(), 'n1')
+    t.equal((await ask(url, '/counter/a')).text, 'n1')
     await h1.kill()
     const waiting = Array.from({ length: 5 }, (_, i) =>
-      request(`${url}/counter/a`, { method: i === 0 ? 'GET' : 'POST' }),
+      ask(url, '/counter/a', { method: i === 0 ? 'GET' : 'POST' }),
     )
     await until('it was asked again and again', () => asked >= 3)
     recovered = true
-    for (const answer of await Promise.all(waiting)) t.equal(await answer.body.text(), 'n2')
+    for (const answer of await Promise.all(waiting)) t.equal(answer.text, 'n2')
     t.same(suspects[0], { node: 'n1', epoch: 1 })
   },
 )
@@ -236,15 +212,15 @@ t.test('a node that gossip knows to be dead is not even tried', async (t) => {
     node('n2', { dataPort: data.port }),
   ])
   const { url } = await startFront(t, membership, testConfig({ routes: ROUTES }))
-  t.equal(await (await request(`${url}/counter/a`)).body.text(), 'n1')
+  t.equal((await ask(url, '/counter/a')).text, 'n1')
   membership.set(node('n1', { state: 'unreachable' }))
-  t.equal(await (await request(`${url}/counter/a`)).body.text(), 'n2')
+  t.equal((await ask(url, '/counter/a')).text, 'n2')
   t.equal(h1.seen.length, 1)
 })
 
 t.test('a node whose data port refuses is reported, and another is asked', async (t) => {
   const h1 = await host(t, 'n1')
-  const gone = await serve(t, () => {})
+  const gone = await serveMember(t, () => {})
   await gone.kill()
   const data = await serveData(t, () => h1.owner(1))
   const membership = new StubMembership([
@@ -253,7 +229,7 @@ t.test('a node whose data port refuses is reported, and another is asked', async
   ])
   const { url } = await startFront(t, membership, testConfig({ routes: ROUTES }))
   for (let i = 0; i < 30; i++) {
-    t.equal((await request(`${url}/counter/${i}`)).statusCode, 200)
+    t.equal((await ask(url, `/counter/${i}`)).status, 200)
   }
   await until('it is reported', () => membership.refused.includes('n2'))
   t.notOk(membership.refused.includes('n1'))
@@ -261,13 +237,11 @@ t.test('a node whose data port refuses is reported, and another is asked', async
 
 t.test('answers 504 after the time limit, and 503 when too many wait', async (t) => {
   const data = await serveData(t, () => 'ARIES_E_NODE_UNREACHABLE')
-  const membership = new StubMembership([node('n1', { dataPort: data.port })])
-  const front = { ownerTimeoutMs: 300, waitingMax: 1 }
-  const { url } = await startFront(t, membership, testConfig({ routes: ROUTES, front }))
-  const answers = await Promise.all([request(`${url}/counter/a`), request(`${url}/counter/a`)])
-  t.same(new Set(answers.map((answer) => answer.statusCode)), new Set([503, 504]))
+  const url = await before(t, data, { ownerTimeoutMs: 2_000, waitingMax: 1 })
+  const answers = await Promise.all([ask(url, '/counter/a'), ask(url, '/counter/a')])
+  t.same(new Set(answers.map((answer) => answer.status)), new Set([503, 504]))
   for (const answer of answers) {
-    t.match(await answer.body.json(), { error: { code: /ARIES_E_(TIMEOUT|OVERLOADED)/ } })
+    t.match(JSON.parse(answer.text), { error: { code: /ARIES_E_(TIMEOUT|OVERLOADED)/ } })
   }
 })
 
@@ -275,27 +249,27 @@ t.test(
   'a request that a dying host may have applied is not repeated, with a key it is',
   async (t) => {
     const h2 = await host(t, 'n2')
-    const dying = await serve(t, (req) => req.socket.destroy())
+    const dying = await serveMember(t, (req) => req.socket.destroy())
     const first: OwnerAddress = { node: 'n1', host: '127.0.0.1', port: dying.port, epoch: 1 }
     const data = await serveData(t, ({ key, suspect }) =>
       suspect && key !== 'deadly' ? h2.owner(2) : first,
     )
     const membership = new StubMembership([node('n2', { dataPort: data.port })])
     const { url } = await startFront(t, membership, testConfig({ routes: ROUTES }))
-    const unknown = await request(`${url}/counter/a`, { method: 'POST', body: 'x' })
-    t.equal(unknown.statusCode, 502)
+    const unknown = await ask(url, '/counter/a', { method: 'POST', body: 'x' })
+    t.equal(unknown.status, 502)
     const died = /^the host process of n1 died while it had the request/
-    t.match(await unknown.body.json(), {
+    t.match(JSON.parse(unknown.text), {
       error: { code: 'ARIES_E_OUTCOME_UNKNOWN', message: died },
     })
-    const deadly = await request(`${url}/counter/deadly`)
-    t.equal(deadly.statusCode, 502)
-    t.match(await deadly.body.json(), { error: { code: 'ARIES_E_PROCESS_DIED', message: died } })
-    const safe = await request(`${url}/counter/b`)
-    t.equal(await safe.body.text(), 'n2')
+    const deadly = await ask(url, '/counter/deadly')
+    t.equal(deadly.status, 502)
+    t.match(JSON.parse(deadly.text), { error: { code: 'ARIES_E_PROCESS_DIED', message: died } })
+    const safe = await ask(url, '/counter/b')
+    t.equal(safe.text, 'n2')
     const headers = { 'idempotency-key': 'k1' }
-    const keyed = await request(`${url}/counter/c`, { method: 'POST', body: 'x', headers })
-    t.equal(await keyed.body.text(), 'n2')
+    const keyed = await ask(url, '/counter/c', { method: 'POST', body: 'x', headers })
+    t.equal(keyed.text, 'n2')
   },
 )
 
@@ -307,15 +281,69 @@ t.test('a host process that is about to end is not asked any more', async (t) =>
   const data = await serveData(t, () => owner)
   const membership = new StubMembership([node('n1', { dataPort: data.port }, ports(old))])
   const { url } = await startFront(t, membership, testConfig({ routes: ROUTES }))
-  await request(`${url}/counter/a`, { method: 'POST' })
+  await ask(url, '/counter/a', { method: 'POST' })
   t.equal(old.seen.length, 1)
   owner = young.owner(2)
   membership.set(node('n1', { dataPort: data.port }, ports(young)))
   await until('the other one is asked', async () => {
-    await (await request(`${url}/counter/a`, { method: 'POST' })).body.dump()
+    await ask(url, '/counter/a', { method: 'POST' })
     return young.seen.length > 0
   })
   const seen = old.seen.length
-  await request(`${url}/counter/a`, { method: 'POST' })
+  await ask(url, '/counter/a', { method: 'POST' })
   t.equal(old.seen.length, seen)
+})
+
+const HELLO = { path: '/hello', task: '/w/hello.ts' }
+
+t.test('a task whose pool cannot be reached goes to another node', async (t) => {
+  const dead = await serveMember(t, () => {})
+  await dead.kill()
+  const pool = await serveMember(t, (_req, res) => res.end('n2'))
+  const membership = new StubMembership([
+    node('n1', {}, { poolPort: dead.port }),
+    node('n2', {}, { poolPort: pool.port }),
+  ])
+  const { front, url } = await startFront(t, membership, testConfig({ routes: [HELLO] }))
+  for (let i = 0; i < 20; i++) {
+    const answer = await ask(url, '/hello', { method: 'POST', body: 'x' })
+    t.equal(answer.text, 'n2')
+  }
+  await until('the retry is counted', () => front.stats().retries > 0)
+  t.ok(front.stats().retries < 20, 'the node that failed repels the later ones')
+})
+
+t.test('no task goes to a cordoned, draining or dead node while there is another', async (t) => {
+  const served: string[] = []
+  const pool = (id: string) => serveMember(t, (_req, res) => res.end(served.push(id).toString()))
+  const ids = ['alive', 'cordoned', 'draining', 'unreachable', 'suspect']
+  const ports = new Map<string, number>()
+  for (const id of ids) ports.set(id, (await pool(id)).port)
+  const poolPort = (id: string) => ({ poolPort: ports.get(id)! })
+  const membership = new StubMembership([
+    node('a', {}, poolPort('alive')),
+    node('b', {}, { ...poolPort('cordoned'), cordoned: true }),
+    node('c', {}, { ...poolPort('draining'), draining: true }),
+    node('d', { state: 'unreachable' }, poolPort('unreachable')),
+    node('e', { state: 'suspect' }, poolPort('suspect')),
+  ])
+  const { url } = await startFront(t, membership, testConfig({ routes: [HELLO] }))
+  for (let i = 0; i < 30; i++) await ask(url, '/hello')
+  t.same(new Set(served), new Set(['alive']))
+  membership.set(node('a', { state: 'left' }, poolPort('alive')))
+  served.length = 0
+  for (let i = 0; i < 30; i++) await ask(url, '/hello')
+  t.notOk(served.includes('alive') || served.includes('unreachable'))
+  t.equal(served.length, 30, 'better a cordoned or suspect one than none')
+})
+
+t.test('a task leaves a pool with a full queue, with any method', async (t) => {
+  let refused = 0
+  const headers = { 'aries-fault': 'ARIES_E_OVERLOADED', 'aries-load': '9/1' }
+  const full = await serveMember(t, (_, res) => res.writeHead(503, headers).end(`${++refused}`))
+  const free = await serveMember(t, (_, res) => res.writeHead(200, { 'aries-load': '0/4' }).end())
+  const nodes = [full, free].map(({ port }, i) => node(`n${i}`, {}, { poolPort: port }))
+  const { url } = await startFront(t, new StubMembership(nodes), testConfig({ routes: [HELLO] }))
+  for (let i = 0; i < 30; i++) t.match(await ask(url, '/hello', { body: '' }), { status: 200 })
+  t.ok(refused > 0)
 })

@@ -1,6 +1,6 @@
 /** What clients of HTTP/2 may send, frame by frame: right, odd, and out of order. */
 import { type Random, randomInt } from '../../src/base/world.ts'
-import { END_HEADERS, END_STREAM, frame, hpack, pseudo, TYPE } from '../front/http2/frames.ts'
+import { END_HEADERS, END_STREAM, frame, hpack, pseudo, TYPE } from '../helpers/http2-frames.ts'
 import { damaged } from './fuzz.ts'
 import { pick } from './pick.ts'
 

@@ -113,6 +113,9 @@ export class TestFront {
     this.#child = child
     this.#closed = once(child, 'close')
     child.stderr.setEncoding('utf8').on('data', (text: string) => (this.log += text))
+    // To ask a front that is still loading takes CPU from it.
+    if (settings['log'] === undefined)
+      await Promise.race([once(child.stderr, 'data'), this.#closed])
     const serves = async () => !(await this.status()).notes.includes('not serving')
     await until('the front serves', () => child.stderr.closed || serves(), START_TIMEOUT_MS)
     if (child.stderr.closed) throw new Error(`the front ended: ${this.log}`)

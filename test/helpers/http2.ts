@@ -12,8 +12,11 @@ import {
 import { listen } from './servers.ts'
 import type { Teardown } from './teardown.ts'
 
-export function session(t: Teardown, port: number): ClientHttp2Session {
-  const client = connect(`http://127.0.0.1:${port}`, { strictSingleValueFields: false } as object)
+export function session(t: Teardown, port: number, options = {}): ClientHttp2Session {
+  const client = connect(`http://127.0.0.1:${port}`, {
+    strictSingleValueFields: false,
+    ...options,
+  } as object)
   client.on('error', () => {})
   t.teardown(() => client.destroy())
   return client
@@ -70,7 +73,7 @@ export async function serveHttp2(
   options: ServerOptions = {},
 ) {
   const sessions: ServerHttp2Session[] = []
-  const server = createServer(options)
+  const server = createServer({ maxSendHeaderBlockLength: 1_000_000, ...options })
   server.on('session', (one) => sessions.push(one.on('error', () => {})))
   server.on(
     'stream',

@@ -6,7 +6,7 @@ import { Tokens } from '../../src/base/keys.ts'
 import { BodyBuffer } from '../../src/host/http/body-buffer.ts'
 import { Http1Server, MEMBER_LIMITS } from '../../src/host/http/http1-server.ts'
 import { RequestBodies } from '../../src/host/http/request-bodies.ts'
-import { dial } from '../front/forward/harness.ts'
+import { dial } from '../helpers/raw-socket.ts'
 import { until } from '../helpers/until.ts'
 
 t.test('a buffer collects bodies of every size', (t) => {

@@ -3,14 +3,15 @@
  * engine refused. Streams of the corpus, odd ones and damaged ones. Node's own parser, strict and
  * lenient, and in `npm run fuzz` those of nginx and HAProxy.
  */
+
 import t, { type Test } from 'tap'
 import { type Random, randomInt, seededRandom } from '../../../src/base/world.ts'
 import { SMUGGLED, STREAMS } from '../../fuzz/http1-corpus.ts'
 import { oddRequests } from '../../fuzz/http1-requests.ts'
 import { WANTED } from '../../fuzz/native-origins.ts'
 import { inLanes, Pair } from '../../fuzz/pair.ts'
+import { dial } from '../../helpers/raw-socket.ts'
 import { until } from '../../helpers/until.ts'
-import { dial } from './harness.ts'
 
 const SEED = Number(process.env['ARIES_FUZZ_SEED'] ?? 1)
 const ROUNDS = Number(process.env['ARIES_FUZZ_ROUNDS'] ?? 400)

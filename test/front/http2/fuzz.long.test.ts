@@ -2,6 +2,7 @@
  * Clients of HTTP/2 that send frames in odd order, of odd sizes and kinds, and floods of them. The engine
  * serves others meanwhile, keeps nothing of who has gone, and passes on only what it means.
  */
+
 import { once } from 'node:events'
 import { connect } from 'node:net'
 import t, { type Test } from 'tap'
@@ -10,9 +11,9 @@ import { corpusOf, heldBytes } from '../../fuzz/fuzz.ts'
 import { randomSession } from '../../fuzz/http2-sessions.ts'
 import { WANTED } from '../../fuzz/native-origins.ts'
 import { inLanes, Pair } from '../../fuzz/pair.ts'
+import { askHttp2, session } from '../../helpers/http2.ts'
+import { frame, PREFACE, RawPeer, TYPE } from '../../helpers/http2-frames.ts'
 import { until } from '../../helpers/until.ts'
-import { frame, PREFACE, RawPeer, TYPE } from './frames.ts'
-import { ask, session } from './harness.ts'
 
 const SEED = Number(process.env['ARIES_FUZZ_SEED'] ?? 1)
 const ROUNDS = Number(process.env['ARIES_FUZZ_ROUNDS'] ?? 400)
@@ -51,7 +52,7 @@ async function check(
 
 async function serves(t: Test, pair: Pair): Promise<void> {
   const client = session(t, pair.front.h2)
-  t.match(await ask(client, { ':path': '/' }), { status: 200, body: 'ok' })
+  t.match(await askHttp2(client, { ':path': '/' }), { status: 200, body: 'ok' })
   client.destroy()
 }
 

@@ -1,0 +1,71 @@
+/** Chromium as a client, where it is installed. It talks to this machine only. */
+import { execFile, spawn } from 'node:child_process'
+import { existsSync } from 'node:fs'
+import { mkdtemp, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { text } from 'node:stream/consumers'
+import { promisify } from 'node:util'
+import { exitOf } from './exit.ts'
+import { serve } from './servers.ts'
+import type { Teardown } from './teardown.ts'
+
+const CHROMIUM = ['/usr/bin/chromium', '/usr/bin/google-chrome'].find((file) => existsSync(file))
+
+/** Why tests with a browser are skipped; false when they run. */
+export const noBrowser = CHROMIUM === undefined && 'there is no Chromium'
+
+const FLAGS = [
+  '--headless',
+  '--no-sandbox',
+  '--no-first-run',
+  '--disable-gpu',
+  '--disable-background-networking',
+  '--disable-component-update',
+  '--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1',
+]
+const TIMEOUT_MS = 60_000
+
+/** Opens `url` and returns the text of the page after its scripts have run. It cannot wait for WebSockets. */
+export function browse(url: string): Promise<string> {
+  return withProfile(async (profile) => {
+    const args = [...FLAGS, profile, '--virtual-time-budget=10000', '--dump-dom', url]
+    const { stdout } = await promisify(execFile)(CHROMIUM!, args, { timeout: TIMEOUT_MS })
+    return /<body[^>]*>(.*)<\/body>/s.exec(stdout)?.[1]?.trim() ?? stdout
+  })
+}
+
+/** Runs `script` in a page of another origin, and returns the text that it resolves to. */
+export async function runInPage(t: Teardown, script: string): Promise<string> {
+  const told = Promise.withResolvers<string>()
+  const { port } = await serve(t, async (request, response) => {
+    if (request.method === 'POST') told.resolve(await text(request))
+    response.setHeader('Content-Type', 'text/html')
+    response.end(`<script type=module>
+      const result = await (async () => { ${script} })().catch(String)
+      await fetch('/', { method: 'POST', body: result })
+    </script>`)
+  })
+  return withProfile(async (profile) => {
+    const args = [...FLAGS, profile, `http://127.0.0.1:${port}/`]
+    const browser = spawn(CHROMIUM!, args, { stdio: 'ignore' })
+    const timer = setTimeout(() => told.reject(new Error('the page does not answer')), TIMEOUT_MS)
+    try {
+      return await told.promise
+    } finally {
+      clearTimeout(timer)
+      browser.kill()
+      await exitOf(browser)
+    }
+  })
+}
+
+/** `run` gets the option for a profile of its own. */
+async function withProfile<T>(run: (option: string) => Promise<T>): Promise<T> {
+  const profile = await mkdtemp(join(tmpdir(), 'aries-browser-'))
+  try {
+    return await run(`--user-data-dir=${profile}`)
+  } finally {
+    await rm(profile, { recursive: true, force: true, maxRetries: 5 })
+  }
+}
