@@ -132,7 +132,8 @@ export function draw(dice: Dice): Case {
   if (route !== 'secure') one.acceptsAfterMs = undefined
   if (!one.tls) one.subject = undefined
   if (isRaw) one.tls = one.h2 = undefined
-  if (route === 'queue') Object.assign(one, { clients: 3, together: true })
+  if (route === 'queue' || route === 'closing') one.clients = 3
+  if (route === 'queue') one.together = true
   const exchanges = some(dice, isRaw ? [0] : [1, 1, 2, 3], () => drawExchange(dice, route))
   const sides = ['client', 'server'] as const
   const turns: Turn[] = some(dice, [0, 1, 2, 4], () => ({
@@ -167,10 +168,14 @@ function drawExchange(dice: Dice, route: RouteName): Exchange {
   if (route === 'buffered')
     Object.assign(request, { method: 'PUT', upgrade: undefined, bytes: dice.pick(BYTES) })
   if (/^(web|tcp)/i.test(request.upgrade ?? '')) request.method = request.bytes = undefined
+  if (route === 'library') response.bareLf = undefined
+  if (request.expects && dice.chance(0.4)) {
+    response.isEarly = true
+    response.interim = dice.pick([undefined, '100 Continue'])
+  }
   // The hop behind this route drops default ports, and breaks a response after an interim one.
   if (route === 'http2')
     request.host = request.upgrade = request.expects = response.interim = undefined
-  if (route === 'library') response.bareLf = undefined
   if (route === 'pair' && dice.chance(0.5)) response.quits = dice.pick(['close', 'reset'])
   if (route === 'queue') response.pauseMs = dice.pick(PAUSES_MS)
   if (!request.method?.startsWith('P') && (isForContent || dice.chance(0.9))) {

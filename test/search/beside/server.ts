@@ -7,7 +7,7 @@ import { ROUTES, type RouteName } from './proxies.ts'
 import { Heard, Wire } from './wire.ts'
 
 /** A server that closes after each response takes a moment for it. */
-const LINGER_MS = 20
+const LINGER_MS = 100
 
 /** For the key that all clients send, that of the example in RFC 6455. */
 const ACCEPT = 'Sec-WebSocket-Accept: s3pPLMBiTxaQ9kYGzzhZRbK+xOo='
