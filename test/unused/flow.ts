@@ -19,7 +19,11 @@ export class Flow {
   readonly #methods: Map<string | undefined, ts.Node[]>
   /** What is assigned or pushed to a variable, by its declaration, or to a field, by its file and name. */
   readonly #stored = new Map<ts.Node | string | undefined, ts.Node[]>()
-  readonly #values = new Map<ts.Node, readonly ts.Node[]>()
+  #values = new Map<ts.Node, readonly ts.Node[]>()
+  readonly #origins = new Map<ts.Node, readonly (ts.Node | undefined)[]>()
+  readonly #callees = new Map<Call, Code[]>()
+  /** What the round before has found. It answers a question that comes up again while it is being answered. */
+  #earlier = new Map<ts.Node, readonly ts.Node[]>()
   #callers: Map<ts.Node, { call: Call }[]> | undefined
 
   /** `followsParameters`: a parameter has the values of all calls, and the variable of a loop those of all rounds. */
@@ -53,29 +57,52 @@ export class Flow {
     return isField ? fieldOf(node) : undefined
   }
 
+  /** Asks until the answers grow no more: values flow in circles through helpers that many tests share. */
+  settle(ask: () => void): void {
+    for (;;) {
+      ask()
+      const isKnown = ([node, { length }]: [ts.Node, readonly ts.Node[]]): boolean =>
+        length <= (this.#earlier.get(node)?.length ?? 0)
+      if ([...this.#values].every(isKnown)) return
+      this.#earlier = new Map([
+        ...this.#earlier,
+        ...[...this.#values].filter((each) => !isKnown(each)),
+      ])
+      this.#values = new Map()
+      this.#origins.clear()
+    }
+  }
+
   /** Literals and functions, and the expressions that cannot be followed further. */
   valuesOf(start: ts.Node): readonly ts.Node[] {
     const known = this.#values.get(start)
     if (known !== undefined) return known
     const values: ts.Node[] = []
-    this.#values.set(start, values)
+    this.#values.set(start, this.#earlier.get(start) ?? [])
     const seen = new Set<ts.Node>()
     const visit = (node: ts.Node | undefined): void => {
       if (node === undefined || seen.has(node)) return
       seen.add(node)
-      const origins = this.#originsOf(node)
+      const origins = this.#origins.get(node) ?? this.#originsOf(node)
+      this.#origins.set(node, origins)
       if (origins.length === 0 || ts.isObjectLiteralExpression(node)) values.push(node)
       for (const origin of origins) visit(origin)
     }
     visit(start)
+    this.#values.set(start, values)
     return values
   }
 
   /** The functions that a call can run. Methods are told apart by their names only. */
-  calleesOf({ expression }: Call): Code[] {
-    const isMethod = ts.isPropertyAccessExpression(expression)
-    const named = isMethod ? (this.#methods.get(nameOf(expression)) ?? []) : [expression]
-    return named.flatMap((node) => this.#codeOf(node))
+  calleesOf(call: Call): Code[] {
+    let callees = this.#callees.get(call)
+    if (callees !== undefined) return callees
+    const method = nameOf(call.expression)
+    const methods = method !== undefined && method in [] ? [] : this.#methods.get(method)
+    const named = method === undefined ? [call.expression] : (methods ?? [])
+    callees = named.flatMap((node) => this.#codeOf(node))
+    this.#callees.set(call, callees)
+    return callees
   }
 
   #codeOf(node: ts.Node | undefined): Code[] {

@@ -111,6 +111,7 @@ function allows(schema: Schema, value: unknown): boolean {
 function usedSettings(sources: Sources): string[] {
   const flow = new Flow(sources, true)
   const paths: string[] = []
+  const marked = new Map<string, Set<unknown>>()
   const entriesOf = (value: unknown): [key: string, values: readonly unknown[]][] => {
     if (typeof value !== 'object' || value === null) return []
     if (!('forEachChild' in value)) return Object.entries(value).map(([k, v]) => [k, [v].flat()])
@@ -120,6 +121,9 @@ function usedSettings(sources: Sources): string[] {
       .map((property) => [nameOf(property) ?? UNKNOWN, flow.valuesOf(property).map(plainValue)])
   }
   const mark = (value: unknown, schemas: readonly Schema[], before: string): void => {
+    const done = marked.get(before) ?? new Set()
+    if (done.has(value)) return
+    marked.set(before, done.add(value))
     const keys = keysOf(schemas)
     const entries = entriesOf(value).filter(([key]) => keys.has('*') || key !== UNKNOWN)
     // With an unknown key, it is refused or it is something else.
@@ -136,10 +140,15 @@ function usedSettings(sources: Sources): string[] {
     nameOf(expression) === 'stringify'
       ? ts.isCallExpression(parent) && parent.expression.getText().startsWith('writeFile')
       : importedName(sources, expression)[0] === 'export yaml stringify'
-  const written = flow.calls.filter(isWritten).flatMap((call) => flow.valuesOf(call.arguments![0]!))
-  for (const value of [...new Set(written), ...sources.nodes.flatMap(yamlOf)]) {
-    for (const [kind, schema] of FILES) mark(value, [schema], kind)
-  }
+  const writes = flow.calls.filter(isWritten)
+  const texts = sources.nodes.flatMap(yamlOf)
+  flow.settle(() => {
+    marked.clear()
+    const written = writes.flatMap((call) => flow.valuesOf(call.arguments![0]!))
+    for (const value of [...written, ...texts]) {
+      for (const [kind, schema] of FILES) mark(value, [schema], kind)
+    }
+  })
   return paths
 }
 
