@@ -60,6 +60,7 @@ export class Sources {
   readonly nodes: ts.Node[] = []
   readonly #files: Files
   readonly #reached = new Set<ts.Node>()
+  readonly #found = new Map<ts.Node, ts.Node | undefined>()
   readonly #scopes = new Map<ts.Node, Map<string | undefined, ts.Node>>()
 
   /** `files`: the tests of the contract, and all helpers and fixtures. */
@@ -96,9 +97,15 @@ export class Sources {
 
   /** Follows imports of files. For a name of a package, it is the specifier of the import. */
   declarationOf(identifier: ts.Identifier): ts.Node | undefined {
-    const { parent, text } = identifier
+    if (!this.#found.has(identifier)) this.#found.set(identifier, this.#find(identifier))
+    return this.#found.get(identifier)
+  }
+
+  #find(identifier: ts.Identifier): ts.Node | undefined {
+    const { parent } = identifier
     const isLabel = (parent as { name?: ts.Node }).name === identifier
     if (isLabel && !ts.isShorthandPropertyAssignment(parent)) return undefined
+    const { text } = identifier
     for (let scope = parent; scope; scope = scope.parent) {
       const found = this.#declaredIn(scope).get(text)
       if (found === undefined) continue

@@ -194,6 +194,7 @@ function usedCommands(sources: Sources): string[] {
   const commands = commandsOf(buildProgram()).map(([name]) => name)
   const commandOf = (words: readonly string[]): string | undefined =>
     commands.find((name) => `${words.join(' ')} `.startsWith(`${name} `))
+  const callsIn = new Map<ts.Node, Call[]>()
   const lines = new Map<Call, string[] | undefined>()
   /** The words that the call gives to `aries`, with those that helpers add on the way. */
   const lineOf = (call: Call): string[] | undefined => {
@@ -203,13 +204,17 @@ function usedCommands(sources: Sources): string[] {
     const words = given.flatMap((node) => stringOf(node) ?? [])
     const main = words.findIndex((word) => word.endsWith('cli/bin.js'))
     const throughHelpers = flow.calleesOf(call).flatMap((callee) => {
-      const passesOn = callee.parameters.some((each) => each.getText().startsWith('...'))
-      const inner = nodesOf(callee).filter(ts.isCallExpression).map(lineOf)
-      return inner.flatMap((line) => {
-        if (line === undefined) return []
-        if (commandOf(line) === undefined) return [[...words, ...line]]
-        return passesOn ? [[...line, ...words]] : []
-      })
+      const passesOn = (callee.parameters.at(-1) as ts.ParameterDeclaration | undefined)
+        ?.dotDotDotToken
+      if (!callsIn.has(callee)) callsIn.set(callee, nodesOf(callee).filter(ts.isCallExpression))
+      return callsIn
+        .get(callee)!
+        .map(lineOf)
+        .flatMap((line) => {
+          if (line === undefined) return []
+          if (commandOf(line) === undefined) return [[...words, ...line]]
+          return passesOn ? [[...line, ...words]] : []
+        })
     })
     lines.set(call, main === -1 ? throughHelpers[0] : words.slice(main + 1))
     return lines.get(call)
