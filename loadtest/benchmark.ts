@@ -61,7 +61,7 @@ export async function runBenchmark<Options extends RunOptions>(
   const parts = [
     `\n${machineLine()}\n${spread}`,
     ...paragraphs,
-    `the run took ${took.seconds.toFixed(0)} s; servers and load used ${cpu}`,
+    `the run took ${took.seconds.toFixed(0)} s; servers and load used at least ${cpu}`,
     faults.map((fault) => `FAULT: ${fault}`).join('\n'),
   ]
   console.log(parts.filter((part) => part !== '').join('\n\n'))

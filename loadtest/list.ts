@@ -11,7 +11,7 @@ export interface Program {
 
 /** With the minutes of a run without options on two cores. */
 export const BENCHMARKS: readonly (Program & { readonly minutes: number })[] = [
-  bench('front', 25, 'CPU for forwarding, beside HAProxy, nginx and Node proxies'),
+  bench('front', 20, 'CPU for forwarding, beside HAProxy, nginx and Node proxies'),
   bench('balance', 15, 'unequal, slow and failing servers, beside HAProxy and nginx'),
   bench('connections', 3, 'memory of a front for idle connections and WebSockets'),
   bench('reload', 3, 'lost requests while a front is reloaded and replaced'),
@@ -26,7 +26,7 @@ export const BENCHMARKS: readonly (Program & { readonly minutes: number })[] = [
   bench('rooms', 1, 'messages between WebSocket clients, beside a plain server of ws'),
   bench('store', 3, 'commits to SQLite and PostgreSQL, alone and contended'),
   bench('moves', 25, 'live moves, their neighbours, and workers whose process is killed'),
-  bench('idle', 8, 'memory and CPU of idle workers, and the latency of waking one'),
+  bench('idle', 5, 'memory and CPU of idle workers, and the latency of waking one'),
   bench('start', 5, 'start times, and memory and CPU at rest'),
   bench('peers', 10, 'start, memory, writes, a crash and moves, beside Rivet and workerd'),
   bench('examples', 1, 'lines of the examples, beside the same as Durable Objects'),

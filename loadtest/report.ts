@@ -28,7 +28,7 @@ export interface Report<Row = object> {
   readonly rounds?: number
   /** What the command does not say, such as the versions of peers. */
   readonly setup?: Readonly<Record<string, string>>
-  /** The whole run, with its load. */
+  /** The whole run, with its load. The CPU time lacks processes whose parent was killed. */
   readonly took?: CpuSeconds & { readonly seconds: number }
   readonly faults?: readonly string[]
   readonly rows: readonly Row[]
