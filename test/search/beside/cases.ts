@@ -186,6 +186,7 @@ function drawExchange(dice: Dice, route: RouteName): Exchange {
   if (!request.bytes) request.quits = request.expects = undefined
   if (request.quits || request.leaves || request.upgrade)
     response.isEarly = response.quits = undefined
+  if (request.form === 'without host') request.isOld = true
   // HAProxy passes the version on, and no server sends an interim response to HTTP/1.0.
   if (request.isOld) request.expects = response.interim = undefined
   for (const message of [request, response]) if (message.isOld) message.chunks = undefined

@@ -27,6 +27,7 @@ const isRepeated: When = ({ request, response, ours }) =>
 const isZipped: When = ({ ours }) => ours['client content-encoding']
 const isResumed: When = ({ route, request, ours }) =>
   route === 'compress' && request.fields?.join().includes('If-Range') && ours['attempts'] === '2'
+const onlyEnds: When = ({ request }) => request.leaves === 'close'
 const needsNo100: When = ({ request }) => request.expects !== 'and waits'
 
 export const CHOICES: readonly Choice[] = [
@@ -67,6 +68,7 @@ export const CHOICES: readonly Choice[] = [
   ],
   [FILES, 'is compressed with zstd', /^(client (content-enc|etag|accept-r)|length of)/, isZipped],
   [FILES, 'the target is asked a second time', /^(attempts|status)/, isResumed],
+  [UPSTREAMS, 'only ended its side, it still gets', /^server: is relieved → waits/, onlyEnds],
   [FILES, 'A `Range` that is malformed is ignored', /^status: 416 → 200$/, sends('bytes=9-1')],
   [FILES, 'parts of it with `Range`', /^client accept-ranges: none → bytes$/, isFile],
   [FILES, 'The `ETag` is made from the content', /^client etag: ".* → "/, isFile],
