@@ -138,8 +138,8 @@ export class Client {
     else if (request.method === 'HEAD' || /^(101|204|304)/.test(heard.start)) heard.end = 'whole'
     else await wire.body(heard, Infinity)
     if (heard.end === 'cut' || heard.start === '101') return false
-    const staysOpen =
-      !wire.end && isKept(request.isOld, `connection: ${heard.fields['connection']}`)
+    const isOld = request.isOld || first?.[0] === 'HTTP/1.0'
+    const staysOpen = !wire.end && isKept(isOld, `connection: ${heard.fields['connection']}`)
     notes['connection'] = staysOpen ? 'kept' : 'is to close'
     const asksClose = !isKept(request.isOld, request.fields?.join('\n') ?? '') && !request.bytes
     if (asksClose && !staysOpen && !(await wire.hasMore())) notes['close'] = 'came'
