@@ -29,11 +29,12 @@ t.test('a late answer: another upstream is asked too, and the first answer wins'
   t.equal((await answer).text, 'fast')
   await until('the other attempt is given up', () => first[0]!.closed)
   const post = front.ask(path, { body: 'x' })
-  const read = await front.counts({
+  await front.counts({
+    [series('requests_total')]: 1,
     [series('requests_in_flight')]: 1,
     [series('hedges_total', ',what="won"')]: 1,
   })
-  t.equal(read(series('requests_total')), 1, 'as one request')
+
   await until('it is there', () => first.length === 2)
   first[1]!.end('slow')
   t.same([(await post).text, second.length], ['slow', 1], 'what has a body is asked once')
