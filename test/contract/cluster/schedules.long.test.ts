@@ -25,10 +25,10 @@ t.test('the configuration wakes a worker that nobody has requested', async (t) =
   // This does not open the worker.
   const stored = async (): Promise<Stored> =>
     (await askAdmin(`http://${cluster.adminAddress}/api/workers/agenda/all/state`)).body as Stored
-  const rang = async (): Promise<readonly Rang[]> =>
-    JSON.parse(
-      (await stored()).entries?.find(({ name }) => name === 'rang')?.text ?? '[]',
-    ) as Rang[]
+  const rang = async (): Promise<readonly Rang[]> => {
+    const text = (await stored()).entries?.find(({ name }) => name === 'rang')?.text ?? '[]'
+    return JSON.parse(text.replaceAll('undefined', 'null')) as Rang[]
+  }
   const next = async (): Promise<number | null | undefined> => (await stored()).alarmMs
   const configure = (schedules: object): void => {
     const config = parse(readFileSync(cluster.configFile, 'utf8')) as object
