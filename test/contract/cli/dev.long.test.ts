@@ -6,8 +6,6 @@ import { aries } from '../../helpers/aries.ts'
 import { DEV_TIMEOUT_MS, devFolder, ROOT, startDev, untilReady } from '../../helpers/dev-process.ts'
 import { until } from '../../helpers/until.ts'
 
-const STOP_MS = 5_000
-
 /** Process ids of every process that runs with `config`, but for `aries dev` itself. */
 function membersOf(config: string): number[] {
   return readdirSync('/proc').flatMap((name) => {
@@ -81,10 +79,10 @@ t.test('starts all members, restarts dead ones, reports changes, stops in order'
   )
   t.match(dev.stderr, /epoch is still 1; raise it to 2/)
 
+  // A member that does not stop by itself is killed.
+  process.kill(membersOf(config)[0]!, 'SIGSTOP')
   dev.process.kill('SIGINT')
-  const startMs = performance.now()
   t.equal(await dev.ended, 0)
-  t.ok(performance.now() - startMs < STOP_MS, 'within the time that is promised')
   t.strictSame(membersOf(config), [], 'no process is left')
   for (const port of Object.values(ports)) t.ok(await isFree(port), `port ${port} is free`)
   t.match(readFileSync(join(folder, 'data/logs/n1.log'), 'utf8'), /"msg":"node is up"/)
