@@ -423,7 +423,10 @@ async function probeNew(
   wanted: readonly ListenerAddress[],
   open: ReadonlyMap<string, number>,
 ): Promise<ListenerAddress[]> {
-  const probed = await probe(wanted.filter((listener) => !open.has(listenerKey(listener))))
+  // A port that changes between HTTP and TCP is in use by this front until the new listener is there.
+  const isOurs = ({ name, port }: ListenerAddress): boolean =>
+    port !== 0 && (open.has(`http ${name}`) || open.has(`tcp ${name}`))
+  const probed = await probe(wanted.filter((each) => !open.has(listenerKey(each)) && !isOurs(each)))
   const fresh = new Map(probed.map((listener) => [listenerKey(listener), listener.port]))
   return wanted.map((listener) => {
     const key = listenerKey(listener)

@@ -30,6 +30,18 @@ async function holding(t: Test) {
   }
 }
 
+t.test('a reload gives a port to another protocol', async (t) => {
+  const at = `127.0.0.1:${await freePort()}`
+  const server = await serve(t, (_, res) => res.end('by TCP'))
+  const routes = [{ path: '/', respond: { body: 'by HTTP' } }]
+  const front = await sharedFront({ routes, listeners: [{ http: at }] })
+  const upstreams = [server.url.replace('http', 'tcp')]
+  await front.reload({ routes, listeners: [{ tcp: at, upstreams }] })
+  t.equal((await front.ask('/')).text, 'by TCP')
+  await front.reload({ routes, listeners: [{ http: at }] })
+  t.equal((await front.ask('/')).text, 'by HTTP')
+})
+
 t.test('a reload changes routes, limits and listeners, and closes no connection', async (t) => {
   const { held, routes } = await holding(t)
   const listeners = [{ http: '127.0.0.1:0' }]
