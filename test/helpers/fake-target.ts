@@ -74,11 +74,6 @@ export class FakeTarget {
     for (const socket of this.#sockets) socket.destroy()
   }
 
-  /** Says it on every connection. */
-  sayAll(message: ToSource): void {
-    for (const socket of this.#sockets) this.say(socket, message)
-  }
-
   stop(): void {
     this.cut()
     this.#server.close()

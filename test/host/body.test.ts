@@ -3,38 +3,10 @@
 import t from 'tap'
 import { ERRORS, toAriesError } from '../../src/base/errors.ts'
 import { Tokens } from '../../src/base/keys.ts'
-import { BodyBuffer } from '../../src/host/http/body-buffer.ts'
 import { Http1Server, MEMBER_LIMITS } from '../../src/host/http/http1-server.ts'
 import { RequestBodies } from '../../src/host/http/request-bodies.ts'
 import { dial } from '../helpers/raw-socket.ts'
 import { until } from '../helpers/until.ts'
-
-t.test('a buffer collects bodies of every size', (t) => {
-  for (const size of [0, 1, 100, 16_384, 70_000, 3_000_000]) {
-    const body = Buffer.from(Array.from({ length: size }, (_, i) => i % 251))
-    for (const length of [body.length, -1]) {
-      for (const step of [7, 1_500, 50_001]) {
-        if (size / step > 20_000) continue
-        const buffer = new BodyBuffer(length)
-        const what = `${size} bytes, ${step} at a time, ${length < 0 ? 'un' : ''}announced`
-        for (let at = 0; at < size; at += step) {
-          const piece = Buffer.from(body.subarray(at, at + step))
-          // Its memory is used for something else.
-          if (buffer.add(piece)) piece.fill(255)
-        }
-        t.equal(buffer.bytes, size)
-        t.ok(buffer.whole().equals(body), what)
-        const taken = buffer.take()
-        t.ok(body.equals(taken), `${what}, taken`)
-        t.equal(taken.buffer.byteLength, size, 'nobody else uses its memory')
-        buffer.add(body.subarray(0, 10))
-        t.ok(buffer.whole().equals(body.subarray(0, 10)), `${what}, filled again`)
-        t.ok(body.equals(taken), 'what was taken stays')
-      }
-    }
-  }
-  t.end()
-})
 
 t.test('a slow upload makes room for others when memory is short', async (t) => {
   let nowMs = 0

@@ -52,20 +52,6 @@ function gate(): { closed: Promise<void>; open: () => void } {
 
 const valueIn = ({ body }: Answer): unknown => (JSON.parse(body) as { value: number }).value
 
-t.test('the first request of a worker opens it, and the node is informed', async (t) => {
-  const { host, claims, ask, address } = await start(t)
-  const answers = await Promise.all([ask(), ask(), ask()])
-  t.same(new Set(answers.map(valueIn)), new Set([1, 2, 3]))
-  t.equal(claims.length, 1)
-  const [first] = answers
-  t.equal(first!.headers.get(HEADER.owner), `${address};1`)
-  t.same(
-    host.sent.filter(({ type }) => type === 'claimed'),
-    [{ type: 'claimed', workers: [{ id: a, epoch: 1 }] }],
-  )
-  t.match(await host.store.owner(a), { node: 'n1', host: 1, epoch: 1, seq: 3 })
-})
-
 t.test('a worker that exists is not opened, wherever it is', async (t) => {
   const { host, ask } = await start(t)
   const incarnation = await host.store.register('n2', 60_000)

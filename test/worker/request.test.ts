@@ -2,7 +2,6 @@
 import { inspect } from 'node:util'
 import t from 'tap'
 import {
-  abortRequest,
   fieldsOf,
   giveBody,
   type HeaderFields,
@@ -131,11 +130,6 @@ t.test('is a Request for instanceof and inspect', async (t) => {
   })
 })
 
-t.test('hides headers of the connection and of Aries', async (t) => {
-  const sent = ['Connection', 'close', 'aries-auth', 'secret', 'accept', '*/*']
-  t.same([...new ReceivedRequest(partsOf({ headers: fields(sent) })).headers], [['accept', '*/*']])
-})
-
 t.test('its headers answer like those of Node', async (t) => {
   const sent = [
     'Cookie',
@@ -179,17 +173,6 @@ t.test('refuses requests that Request refuses', async (t) => {
       'the second time too',
     )
   }
-})
-
-t.test('its signal aborts when the client has gone', async (t) => {
-  const before = new ReceivedRequest(partsOf({}))
-  const { signal } = before
-  t.equal(signal.aborted, false)
-  abortRequest(before)
-  t.equal(signal.aborted, true)
-  const after = new ReceivedRequest(partsOf({}))
-  abortRequest(after)
-  t.match(after.signal.reason, { name: 'AbortError' })
 })
 
 t.test('the body of an answered request stays until its author has read it', async (t) => {

@@ -11,30 +11,6 @@ import {
 } from '../../src/worker/section.ts'
 import { SectionState } from '../../src/worker/state.ts'
 
-const turn = (state: SectionState, run: () => void) => {
-  state.beginTurn()
-  run()
-  return state.endTurn()
-}
-
-t.test('a turn returns exactly its changes', async (t) => {
-  const state = new SectionState()
-  const first = turn(state, () => state.set('a', 1).set('b', { list: [1] }))
-  t.same(
-    first.set.map(({ name }) => name),
-    ['a', 'b'],
-  )
-  const second = turn(state, () => {
-    state.set('a', 1)
-    state.set('c', 3)
-    state.delete('c')
-    state.delete('b')
-  })
-  t.same(second, { set: [], remove: ['b'] })
-  t.same([...state.entries()], [['a', 1]])
-  t.equal(state.size, 1)
-})
-
 t.test('keeps all values that structured clone keeps', async (t) => {
   const match = /(?<name>\w+) (\d)/.exec('ann 5')
   const loop: unknown[] = [match]

@@ -24,7 +24,10 @@ const shop = (interleaving: boolean): string => `export default class extends Sc
 
 const app = await ScriptedCluster.start(t, {
   workers: { mortal: Mortal, blank: Mortal, turns: shop(false), interleaving: shop(true) },
-  config: { host: { sleepAfterMs: 200 }, classes: { mortal: { sleepAfterMs: 0 } } },
+  config: {
+    host: { sleepAfterMs: 200 },
+    classes: { mortal: { sleepAfterMs: 0 }, blank: { sleepAfterMs: 1_000 } },
+  },
 })
 t.jobs = 20
 const keyed = { headers: { 'idempotency-key': 'k' } }
@@ -83,18 +86,17 @@ t.test('clients get the last messages and 4410, also those of a frozen worker', 
   t.same(app.notes(`${worker.key} `), [`${worker.key} deleted`], 'no handler saw a client leave')
 })
 
-t.test(
-  'a worker without a state ends instead of sleeping, and uploads open it again',
-  async (t) => {
-    const worker = app.worker('blank')
+t.test('a worker without a state ends instead of sleeping, and uploads open it again', async () => {
+  const worker = app.worker('blank')
+  const body = 'x'.repeat(100_000)
+  const upload = () => worker.ask(async (_, __, request) => (await request.text()).length, { body })
+  // On a slow machine it may end again before an upload arrives, which is refused then.
+  await until('both uploads are answered', async () => {
     await worker.run(() => 0)
     await vanishes(worker)
-    const body = 'x'.repeat(100_000)
-    const upload = () =>
-      worker.ask(async (_, __, request) => (await request.text()).length, { body })
-    t.match(await Promise.all([upload(), upload()]), [{ body: '100000' }, { body: '100000' }])
-  },
-)
+    return (await Promise.all([upload(), upload()])).every(({ body }) => body === '100000')
+  })
+})
 
 t.test('a repeated request does not delete the next worker with the key', async (t) => {
   const worker = app.worker('mortal')

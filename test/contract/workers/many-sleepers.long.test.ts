@@ -5,26 +5,22 @@ import { ScriptedCluster } from '../../helpers/scripted-cluster.ts'
 const COUNT = 5_000
 
 t.test('thousands of workers that sleep take little memory, and wake', async (t) => {
-  class Counter extends Scripted {
-    override fetch(): Response {
-      return Response.json(this.add())
-    }
-  }
   const app = await ScriptedCluster.start(t, {
-    workers: { counter: Counter, meter: Scripted },
+    workers: { counter: Scripted, meter: Scripted },
     tasks: ['maker'],
     config: {
       pool: { threads: 1 },
-      classes: { counter: { sleepAfterMs: 100 }, meter: { sleepAfterMs: 0 } },
+      classes: { counter: { sleepAfterMs: 1_000 }, meter: { sleepAfterMs: 0 } },
     },
   })
   const meter = app.worker('meter')
   const memory = async () => Number(await meter.run(() => process.memoryUsage.rss()))
   const before = await memory()
-  for (let from = 0; from < COUNT; from += 250) {
+  for (let from = 0; from < COUNT; from += 100) {
     await app.task('maker').run(async (self, from) => {
-      const add = (_: unknown, i: number) => self.workers.get('counter', `${from + i}`).fetch('/')
-      await Promise.all(Array.from({ length: 250 }, add))
+      const add = (_: unknown, i: number) =>
+        self.workers.get<Scripted>('counter', `${from + i}`).call.add()
+      await Promise.all(Array.from({ length: 100 }, add))
     }, from)
   }
   await app.measures('aries_node_workers', 'state="asleep"', COUNT)

@@ -195,7 +195,9 @@ t.test('interleaving events have the same limits, but their code goes on', async
 
   const worker = app.worker('junction')
   const hold = () => worker.run(() => wait('junction'))
-  const events = [hold(), hold()]
+  const events = [hold()]
+  await app.noted('junction')
+  events.push(hold())
   await app.noted('junction', 2)
   const statuses: number[] = []
   const more = [1, 2, 3, 4].map(async () => statuses.push((await worker.ask(() => 0)).status))

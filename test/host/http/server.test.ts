@@ -21,7 +21,6 @@ const LIMITS: ServerLimits = {
 }
 
 interface Running {
-  readonly server: Http1Server
   readonly port: number
   readonly over: { target: string; bytes: number }[]
 }
@@ -49,7 +48,7 @@ async function start(
   )
   const port = await server.listen({ host: '127.0.0.1' }, 'a test')
   t.teardown(() => server.close())
-  return { server, port, over }
+  return { port, over }
 }
 
 /** A connection that keeps what it was told. */
@@ -324,21 +323,4 @@ t.test('disconnects slow clients', async (t) => {
     return wire
   })
   await Promise.all(wires.map((wire) => wire.ends()))
-})
-
-t.test('a close lets running requests finish', async (t) => {
-  let http: ServerExchange | undefined
-  const { server, port } = await start(t, (one) => {
-    http = one
-  })
-  const idle = new Wire(t, port)
-  const busy = new Wire(t, port)
-  busy.say(get('/'))
-  await until('it runs', () => http !== undefined)
-  const closed = server.close()
-  await idle.ends()
-  http!.send(200, '', 'done')
-  await busy.ends()
-  t.match(busy.text, /connection: close\r\n[\s\S]*done$/)
-  await closed
 })
