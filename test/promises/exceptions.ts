@@ -57,18 +57,38 @@ export const DIFFERENCES: readonly Difference[] = [
   {
     why: '0.2.0 was released with other words for people. Codes and JSON are the same.',
     where: {
+      '0.1.0 test/cli/dev.test.ts': [74, 107, 'timeout!'],
+      '0.1.0 test/cli/maintenance.test.ts': [9, 84, 117],
       '0.1.0 test/cli/run.test.ts': [22],
+      '0.1.0 test/e2e/isolation.test.ts': [90],
+      '0.1.0 test/e2e/jobs.test.ts': [21, 29, 46, 49, 56, 75, 76, 164],
+      '0.1.0 test/e2e/join-seed.test.ts': [35],
       '0.1.0 test/cli/workers.test.ts': [51, 69, 89, 107],
       '0.1.0 test/testing/test-workers.test.ts': [103],
     },
   },
   {
     why: 'Clients read the texts of errors, with paths and code. They get a request ID, and the log gets the text.',
-    where: { '0.1.0 test/e2e/authors.test.ts': [50, 55] },
+    where: { '0.1.0 test/e2e/authors.test.ts': [50, 55], '0.1.0 test/e2e/demo.test.ts': [51] },
   },
   {
     why: 'A command could change another cluster than was meant. It first asks for the name.',
-    where: { '0.1.0 test/cli/workers.test.ts': [61] },
+    where: {
+      '0.1.0 test/cli/workers.test.ts': [61],
+      '0.1.0 test/cli/maintenance.test.ts': [46, 63],
+    },
+  },
+  {
+    why: '0.2.0 restarts the only node of a cluster, which then loads the files on its disk. 0.1.0 refused.',
+    where: { '0.1.0 test/cli/dev-deploy.test.ts': [45, 46, 47] },
+  },
+  {
+    why: '0.3.0 runs the front of `aries dev` in the process of the command. These lines count processes.',
+    where: { '0.2.0 test/cli/dev.long.test.ts': [57, 139], '0.1.0 test/cli/dev.test.ts': [57] },
+  },
+  {
+    why: '0.2.0 starts the upstreams of the demo only if `dev.upstreams` lists them.',
+    where: { '0.1.0 test/cli/dev.test.ts': [49, 60, 120] },
   },
 ]
 
