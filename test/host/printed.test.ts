@@ -6,7 +6,7 @@ import t from 'tap'
 import type { PrintedLine } from '../../src/wire/printed.ts'
 
 t.test('copies output up to a limit, and passes all of it on', async (t) => {
-  const file = fileURLToPath(new URL('./fixtures/printer.ts', import.meta.url))
+  const file = fileURLToPath(new URL('./printer.ts', import.meta.url))
   const child = fork(file, { silent: true, execArgv: [] })
   const [[copied], stdout, stderr] = await Promise.all([
     once(child, 'message') as Promise<[PrintedLine[][]]>,

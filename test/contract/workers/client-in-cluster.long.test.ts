@@ -1,22 +1,22 @@
 import { readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { gzipSync } from 'node:zlib'
+import { connect } from 'aries/client'
 import t from 'tap'
-import { hashPassword } from '../../src/base/passwords.ts'
-import { connect } from '../../src/worker/client.ts'
-import { noBrowser, runInPage } from '../helpers/browser.ts'
-import { TestCluster } from '../helpers/cluster.ts'
-import { serve } from '../helpers/servers.ts'
-import { until } from '../helpers/until.ts'
-import type Club from '../host/fixtures/club.ts'
-import type Lounge from '../host/fixtures/lounge.ts'
+import { noBrowser, runInPage } from '../../helpers/browser.ts'
+import { TestCluster } from '../../helpers/cluster.ts'
+import { serve } from '../../helpers/servers.ts'
+import { until } from '../../helpers/until.ts'
+import type Club from '../../host/fixtures/club.ts'
+import type Lounge from '../../host/fixtures/lounge.ts'
 
-const CLIENT = fileURLToPath(new URL('../../dist/src/worker/client.js', import.meta.url))
+const CLIENT = fileURLToPath(import.meta.resolve('aries/client'))
 const fixture = (name: string): string =>
-  fileURLToPath(new URL(`../host/fixtures/${name}.ts`, import.meta.url))
+  fileURLToPath(new URL(`../../host/fixtures/${name}.ts`, import.meta.url))
 
 t.test('a client of aries/client', async (t) => {
-  const ann = await hashPassword('secret', { ln: 4, r: 1, p: 1 })
+  const ann =
+    '$scrypt$ln=4,r=1,p=1$uqqMGlJFR7qGRewgzD+wiA$eB9Q6wt1zHxvDjcvxRrsiWID7YNnR4vQODLItGSDHiE'
   const cluster = await TestCluster.start({
     nodes: 2,
     fronts: 2,
