@@ -25,6 +25,15 @@ const READY_TIMEOUT_MS = 90_000
 /** For `move:` of the configuration: none is given up because other tests slow the machine down. */
 export const PATIENT_MOVES = { fenceTimeoutMs: 10_000, turnBudgetMs: 10_000 } as const
 
+/** Settings with which no limit of Aries ends a wait, and no member seems dead, because the machine is slow. */
+export const PATIENT = {
+  gossip: { preset: 'lan' },
+  front: { ownerTimeoutMs: 60_000, connectTimeoutMs: 60_000, shedLagMs: 60_000 },
+  host: { leaseMs: 60_000 },
+  calls: { timeoutMs: 60_000 },
+  move: PATIENT_MOVES,
+}
+
 export interface ClusterOptions {
   readonly nodes?: number
   /** Each with a listener of its own; `url` is that of the first. */

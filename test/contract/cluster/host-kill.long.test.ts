@@ -1,7 +1,8 @@
 import { fileURLToPath } from 'node:url'
 import t, { type Test } from 'tap'
+import { hasSpares } from '../../chaos/processes.ts'
 import type { ProcessInfo } from '../../helpers/admin.ts'
-import { PATIENT_MOVES, TestCluster } from '../../helpers/cluster.ts'
+import { PATIENT, TestCluster } from '../../helpers/cluster.ts'
 import { until } from '../../helpers/until.ts'
 import { killUnderLoad } from './kill.ts'
 import { aloneAfterCrashes } from './quarantine.ts'
@@ -13,12 +14,8 @@ t.test('host processes that die', async (t) => {
     nodes: 2,
     spareHosts: true,
     routes: [{ path: '/deadly/:key', worker: deadly }],
-    // A process of its own takes its time to start on a busy machine.
-    config: {
-      front: { ownerTimeoutMs: 30_000 },
-      move: PATIENT_MOVES,
-      classes: { deadly: { stay: true } },
-    },
+    // Another node takes the workers of a host that starts slowly, and knows nothing of the crashes before.
+    config: { ...PATIENT, classes: { deadly: { stay: true, pin: 'n1' } } },
   })
   t.teardown(() => cluster.stop())
   await t.test('a worker that kills its host again and again gets a process of its own', (t) =>
@@ -34,7 +31,10 @@ async function spareTakesPlace(t: Test, cluster: TestCluster): Promise<void> {
     const { processes } = (await cluster.get('/api/status')).find(({ id }) => id === 'n2')!
     return processes.find((each) => each.role === role && each.worker === undefined)?.pid ?? 0
   }
-  await until('there is a spare', async () => (await pidOf('spare')) !== 0)
+  // A busy node may get no new workers by itself.
+  await fetch(`${cluster.url}/counter/k0`)
+  t.match(await cluster.post('/api/workers/counter/k0/move', { to: 'n2' }), { status: 200 })
+  await until('the spares are ready', () => hasSpares(cluster))
   const [host, spare] = [await pidOf('host'), await pidOf('spare')]
 
   await killUnderLoad(t, cluster, () => host)

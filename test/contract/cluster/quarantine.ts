@@ -2,6 +2,7 @@ import type { Test } from 'tap'
 import { aries } from '../../helpers/aries.ts'
 import type { TestCluster } from '../../helpers/cluster.ts'
 import { Client, OpenLoop } from '../../helpers/load.ts'
+import { until } from '../../helpers/until.ts'
 
 /** A worker that crashes its process again and again is alone there. */
 export async function aloneAfterCrashes(t: Test, cluster: TestCluster): Promise<void> {
@@ -22,12 +23,6 @@ export async function aloneAfterCrashes(t: Test, cluster: TestCluster): Promise<
   load.start()
   t.teardown(() => load.stop())
 
-  const { node } = await client.send('GET', '/deadly/poison')
-  const move = async (key: string, to: string): Promise<void> => {
-    t.match(await cluster.post(`/api/workers/deadly/${key}/move`, { to }), { status: 200 })
-  }
-  await processOf('a')
-  await move('a', node!)
   const first = await processOf('a')
   t.equal(await processOf('poison'), first)
   await die()
@@ -37,12 +32,17 @@ export async function aloneAfterCrashes(t: Test, cluster: TestCluster): Promise<
   t.not(await processOf('poison'), next, 'it has a process to itself')
   t.equal(await processOf('a'), next, 'the others go on where they are')
 
-  const quarantined = cluster.logs().match(/ARIES_E_QUARANTINED/g)
+  const quarantined = cluster.logs(Number.POSITIVE_INFINITY).match(/ARIES_E_QUARANTINED/g)
   t.equal(quarantined?.length, 1, 'no other was taken for it')
-  const other = node === 'n1' ? 'n2' : 'n1'
-  await move('poison', other)
-  await move('a', other)
+  cluster.setClasses({ deadly: { stay: true } })
+  for (const key of ['poison', 'a']) {
+    await until(`${key} has moved`, async () => {
+      return (await cluster.post(`/api/workers/deadly/${key}/move`, { to: 'n2' })).status === 200
+    })
+  }
   t.not(await processOf('poison'), await processOf('a'), 'so it is where it moves')
-  const { stdout } = await aries(['ps', '--admin', cluster.adminAddress])
-  t.match(stdout, /deadly\/poison .*quarantined/)
+  await until('`aries ps` shows it', async () => {
+    const { stdout } = await aries(['ps', '--admin', cluster.adminAddress])
+    return /deadly\/poison .*quarantined/.test(stdout)
+  })
 }
