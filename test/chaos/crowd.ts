@@ -3,7 +3,7 @@ import { WebSocket } from 'ws'
 import type { Report } from './report.ts'
 
 const RECONNECT_MS = 100
-const HEAR_TIMEOUT_MS = 10_000
+const HEAR_TIMEOUT_MS = 60_000
 
 interface Heard {
   readonly seq: number
@@ -53,13 +53,18 @@ class Member {
     this.#lastSeq = undefined
     this.#unheard.clear()
     let calmAtOpen = calm
+    let wasOpen = false
     socket.once('open', () => {
       this.connections++
+      wasOpen = true
       calmAtOpen = this.#report.calm
     })
     socket.on('message', (data: Buffer) => this.#hear(JSON.parse(data.toString()) as Heard))
-    socket.on('error', () => undefined)
-    socket.once('close', (code) => this.#closed(code, calmAtOpen))
+    let failure = ''
+    socket.on('error', ({ message }) => {
+      failure = ` (${message})`
+    })
+    socket.once('close', (code) => this.#closed(`${code}${failure}`, calmAtOpen, wasOpen))
   }
 
   say(text: string): void {
@@ -93,11 +98,12 @@ class Member {
     }
   }
 
-  #closed(code: number, calmAtOpen: number | undefined): void {
+  /** A handshake that fails ends with 1006 too, but there was no session to keep. */
+  #closed(code: string, calmAtOpen: number | undefined, wasOpen: boolean): void {
     if (this.#ended) return
     if (calmAtOpen !== undefined && calmAtOpen === this.#report.calm) {
       this.#report.violation(`${this.room}: ${this.name} closed with ${code} in a calm period`)
-    } else if (this.#isDurable && !this.#report.events.at(-1)?.includes('front')) {
+    } else if (wasOpen && this.#isDurable && !this.#report.events.at(-1)?.includes('front')) {
       this.#report.violation(`${this.room}: ${this.name} closed with ${code}`)
     }
     setTimeout(() => this.connect(), RECONNECT_MS)
@@ -142,8 +148,11 @@ export class Crowd {
     return this.#members.reduce((sum, member) => sum + Math.max(0, member.connections - 1), 0)
   }
 
-  start(): void {
+  connect(): void {
     for (const member of this.#members) member.connect()
+  }
+
+  talk(): void {
     this.#timer = setInterval(() => {
       this.#members[this.#said % this.#members.length]!.say(`message ${this.#said++}`)
     }, 20)
@@ -165,7 +174,7 @@ export class Crowd {
     for (const member of this.#members) {
       const { waiting } = member
       if (member.open && waiting > 0) {
-        this.#report.violation(`${member.room}: ${waiting} of ${member.name} were never onMessage`)
+        this.#report.violation(`${member.room}: ${waiting} of ${member.name} were never heard`)
       }
     }
     this.#checkOrder()

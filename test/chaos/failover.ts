@@ -4,7 +4,6 @@ import { LeanClient } from '../helpers/lean-client.ts'
 import type { Report } from './report.ts'
 
 const PROBE_INTERVAL_MS = 25
-const PROBES_MS_MAX = 15_000
 /** The host of a killed node answers until it has noticed; later it has ended. */
 const LAST_ANSWERS_MS = 500
 /** Under way for one worker: they wait where they are, and must not be a load of their own. */
@@ -40,7 +39,13 @@ export class Failovers {
     'machine cut off': [],
   }
 
-  constructor(deps: { cluster: TestCluster; report: Pick<Report, 'tell' | 'violation'> }) {
+  readonly #servedMsMax: number
+
+  constructor(
+    deps: { cluster: TestCluster; report: Pick<Report, 'tell' | 'violation'> },
+    servedMsMax = 15_000,
+  ) {
+    this.#servedMsMax = servedMsMax
     this.#cluster = deps.cluster
     this.#report = deps.report
     this.#clients = this.#cluster.urls.map((url) => new LeanClient(url))
@@ -61,7 +66,7 @@ export class Failovers {
       const path = `/${name}/${encodeURIComponent(key)}`
       const ms = await this.#served(path, startMs, victim)
       if (ms !== undefined) return { ms, worker: `${name}/${key}` }
-      this.#report.violation(`${kind}: ${name}/${key} is not served ${PROBES_MS_MAX} ms later`)
+      this.#report.violation(`${kind}: ${name}/${key} is not served ${this.#servedMsMax} ms later`)
       return []
     })
     const [found] = await Promise.all([Promise.all(served), fallen])
@@ -98,7 +103,7 @@ export class Failovers {
         open--
       }
       const timer = setInterval(() => {
-        if (performance.now() - startMs > PROBES_MS_MAX) end(undefined)
+        if (performance.now() - startMs > this.#servedMsMax) end(undefined)
         else void probe()
       }, PROBE_INTERVAL_MS)
       const end = (ms: number | undefined): void => {

@@ -5,7 +5,7 @@
  * A write that made the value v takes effect between the reads of v - 1 and the reads of v. So each
  * answer names its place in the order: 2v - 1 for the write, 2v for a read. The history is
  * linearizable when no operation that began after another had ended has a place before it, and no
- * two writes have the same place.
+ * two writes have the same place. Writes without an answer take the places that are left.
  */
 
 export type Outcome =
@@ -29,11 +29,13 @@ export interface Operation {
   readonly value: number
   /** Who answered, and what; for the report. */
   readonly answer: string
+  /** Of a relaxed worker: the process that answered, whose end may undo the operation. */
+  readonly pid?: number | undefined
 }
 
 /** Whether the worker at this path keeps a list, and not a counter. */
 export function keepsList(path: string): boolean {
-  return ['/log/', '/ledger/', '/journal/'].some((kind) => path.startsWith(kind))
+  return !/^\/(counter|hello)/.test(path)
 }
 
 /** The state at the end, read when nothing was under way any more. */
@@ -51,10 +53,10 @@ export interface Violation {
 /** Everything that is wrong with the history of one key; empty when it is right. */
 export function checkHistory(operations: readonly Operation[], final: FinalState): Violation[] {
   const { list } = final
-  const known = list ? operations.map((op) => placed(op, list)) : operations
+  const known = list ? operations.map((op) => placed(op, list)) : counted(operations, final)
   return [
-    ...checkWrites(operations, final),
     ...(list ? checkList(operations, list) : []),
+    ...checkWrites(operations, final),
     ...checkOrder(known, final),
   ]
 }
@@ -63,8 +65,21 @@ export function checkHistory(operations: readonly Operation[], final: FinalState
 function placed(op: Operation, list: readonly number[]): Operation {
   if (op.kind !== 'write' || op.outcome !== 'unknown') return op
   const at = list.indexOf(op.n)
-  if (at < 0) return op
-  return { ...op, outcome: 'ok', value: at + 1, endMs: Number.POSITIVE_INFINITY }
+  return at < 0 ? op : applied(op, at + 1)
+}
+
+/** A counter does not say which unknown writes happened. If any fit, the earliest do, in the order of their starts. */
+function counted(operations: readonly Operation[], final: FinalState): Operation[] {
+  const writes = operations.filter((op) => op.kind === 'write')
+  const made = new Set(writes.filter((op) => op.outcome === 'ok').map((op) => op.value))
+  const left = Array.from({ length: final.value }, (_, i) => i + 1).filter((v) => !made.has(v))
+  const unknown = writes.filter((op) => op.outcome === 'unknown')
+  const happened = unknown.toSorted((a, b) => a.startMs - b.startMs).slice(0, left.length)
+  return [...operations, ...happened.map((op, i) => applied(op, left[i]!))]
+}
+
+function applied(op: Operation, value: number): Operation {
+  return { ...op, outcome: 'ok', value, endMs: Number.POSITIVE_INFINITY }
 }
 
 function checkWrites(operations: readonly Operation[], final: FinalState): Violation[] {
@@ -90,7 +105,9 @@ function checkWrites(operations: readonly Operation[], final: FinalState): Viola
 function checkList(operations: readonly Operation[], list: readonly number[]): Violation[] {
   const violations: Violation[] = []
   const places = new Map<number, number>()
+  const written = new Set(operations.filter((op) => op.kind === 'write').map((op) => op.n))
   list.forEach((n, i) => {
+    if (!written.has(n)) violations.push({ what: `nobody wrote ${n}`, operations: [] })
     if (places.has(n)) violations.push({ what: `${n} is in the list twice`, operations: [] })
     places.set(n, i + 1)
   })
@@ -124,7 +141,7 @@ function checkOrder(operations: readonly Operation[], final: FinalState): Violat
     }
   }
   for (const op of known) {
-    if (op.value <= final.value) continue
+    if (place(op) >= 0 && op.value <= final.value) continue
     violations.push({ what: `at the end only ${final.value} is left`, operations: [op] })
   }
   return violations

@@ -12,6 +12,7 @@ const EXPECTED: ReadonlySet<string> = new Set([
   // The store was restarted, or a paused process held the lock of its file.
   'the store does not answer',
   'commit failed',
+  'lost turns of a relaxed worker, their responses may have been sent',
   // Its own log has the reason.
   'host process ended with code 1',
   'could not evict',
@@ -21,13 +22,14 @@ const EXPECTED: ReadonlySet<string> = new Set([
 /** A process that starts meanwhile gives up, and the next one starts a second later. */
 const LOCKED = 'the database was locked by another process'
 
-/** Lines of level `error` and `fatal`, and what is no log line at all. */
-export function unexpected(dir: string): string[] {
+/** Lines of level `error` and `fatal`, and what is no log line at all, unless they match `caused`. */
+export function unexpected(dir: string, caused?: RegExp): string[] {
   const found: string[] = []
   for (const file of readdirSync(dir)) {
     if (!file.endsWith('.log')) continue
     for (const line of readFileSync(join(dir, file), 'utf8').split('\n')) {
-      if (line !== '' && !isFine(line)) found.push(`${file}: ${line.slice(0, 1_000)}`)
+      if (line !== '' && !isFine(line) && !caused?.test(line))
+        found.push(`${file}: ${line.slice(0, 1_000)}`)
     }
   }
   return found

@@ -1,11 +1,10 @@
 /** The faults of a chaos run, chosen by the seed. */
 
-import { type Random, randomInt, sample } from '../../src/base/world.ts'
-import type { DeployReport } from '../../src/wire/rpc.ts'
 import type { TestCluster } from '../helpers/cluster.ts'
 import type { Machines } from '../helpers/machines.ts'
 import type { Ending } from '../helpers/postgres.ts'
 import { until } from '../helpers/until.ts'
+import type { Dice } from '../search/search.ts'
 import type { Failover, Failovers } from './failover.ts'
 import { hasSpares, type Part, pause, pidsOf, signal, WHOLE } from './processes.ts'
 import type { Report } from './report.ts'
@@ -17,7 +16,7 @@ const MOVES_AT_ONCE = 6
 
 export interface NemesisDeps {
   readonly cluster: TestCluster
-  readonly random: Random
+  readonly dice: Dice
   readonly report: Report
   readonly failovers: Failovers
   /** Absent: the run has no PostgreSQL. */
@@ -114,12 +113,12 @@ export class Nemesis {
 
   /** Each deed once, in random order, then each once again. */
   next(): Deed {
-    if (this.#bag.length === 0) this.#bag = sample(this.#deps.random, this.#deeds, this.count)
+    if (this.#bag.length === 0) this.#bag = this.#sample(this.#deeds, this.count)
     return this.#bag.pop()!
   }
 
   #nodes(count: number): string[] {
-    return sample(this.#deps.random, this.#deps.cluster.nodeIds, count)
+    return this.#sample(this.#deps.cluster.nodeIds, count)
   }
 
   /**
@@ -129,12 +128,17 @@ export class Nemesis {
   async #owner(): Promise<string> {
     const { cluster } = this.#deps
     await until('spare hosts', () => hasSpares(cluster), WHOLE_MS_MAX).catch(() => undefined)
-    const [worker] = sample(this.#deps.random, await cluster.get('/api/workers'), 1)
+    const [worker] = this.#sample(await cluster.get('/api/workers'), 1)
     return worker?.node ?? this.#nodes(1)[0]!
   }
 
   #int(below: number): number {
-    return randomInt(this.#deps.random, below)
+    return this.#deps.dice.below(below)
+  }
+
+  #sample<T>(items: readonly T[], count: number): T[] {
+    const rest = [...items]
+    return items.slice(0, count).flatMap(() => rest.splice(this.#int(rest.length), 1))
   }
 
   #away(): number {
@@ -142,11 +146,7 @@ export class Nemesis {
   }
 
   async #moves(): Promise<void> {
-    const workers = sample(
-      this.#deps.random,
-      await this.#deps.cluster.get('/api/workers'),
-      MOVES_AT_ONCE,
-    )
+    const workers = this.#sample(await this.#deps.cluster.get('/api/workers'), MOVES_AT_ONCE)
     await Promise.all(
       workers.map(async ({ class: name, key, node }) => {
         const [to] = this.#nodes(2).filter((id) => id !== node)
@@ -156,7 +156,7 @@ export class Nemesis {
   }
 
   async #twoMoves(): Promise<void> {
-    const [worker] = sample(this.#deps.random, await this.#deps.cluster.get('/api/workers'), 1)
+    const [worker] = this.#sample(await this.#deps.cluster.get('/api/workers'), 1)
     if (!worker) return
     const targets = this.#nodes(3).filter((id) => id !== worker.node)
     await Promise.all(
@@ -215,7 +215,7 @@ export class Nemesis {
   async #deploy(nodes: readonly string[]): Promise<void> {
     for (const node of nodes) {
       const { status, body } = await this.#deps.cluster.post(`/api/nodes/${node}/deploy`)
-      if (status === 200 && (body as DeployReport).failure === null) continue
+      if (status === 200 && (body as { failure: unknown }).failure === null) continue
       this.#deps.report.violation(`deploy on ${node}: ${status} ${JSON.stringify(body)}`)
     }
   }
@@ -309,7 +309,7 @@ export class Nemesis {
 
   async #someOf(node: string): Promise<{ class: string; key: string }[]> {
     const workers = (await this.#deps.cluster.get('/api/workers')).filter((w) => w.node === node)
-    return sample(this.#deps.random, workers, MOVES_AT_ONCE)
+    return this.#sample(workers, MOVES_AT_ONCE)
   }
 
   async #killAndPause(): Promise<void> {
@@ -328,7 +328,7 @@ export class Nemesis {
 
   /** As often short as long. */
   #faultMs(): number {
-    return PAUSE_MS_MIN * (this.#pauseMsMax / PAUSE_MS_MIN) ** this.#deps.random.next()
+    return PAUSE_MS_MIN * (this.#pauseMsMax / PAUSE_MS_MIN) ** (this.#int(1_000) / 1_000)
   }
 
   async #pause(
@@ -357,10 +357,10 @@ export class Nemesis {
   }
 
   async #movesAndKill(): Promise<void> {
-    const { cluster, random } = this.#deps
+    const { cluster } = this.#deps
     const [target] = this.#nodes(1)
     const workers = (await cluster.get('/api/workers')).filter((w) => w.node !== target)
-    const moves = sample(random, workers, MOVES_AT_ONCE).map((w) =>
+    const moves = this.#sample(workers, MOVES_AT_ONCE).map((w) =>
       this.#move(w.class, w.key, target!, undefined),
     )
     await sleep(this.#int(15))
@@ -371,8 +371,8 @@ export class Nemesis {
   }
 
   async #restartFront(): Promise<void> {
-    const { cluster, random } = this.#deps
-    const [front] = sample(random, cluster.frontIds, 1)
+    const { cluster } = this.#deps
+    const [front] = this.#sample(cluster.frontIds, 1)
     if (this.#int(2) === 0) await cluster.kill(front!)
     else await cluster.terminate(front!)
     cluster.startFront(front)

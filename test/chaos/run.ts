@@ -1,30 +1,26 @@
 /** A chaos run: a cluster, a load, a nemesis, and the checks. */
+import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
-import { fileURLToPath } from 'node:url'
 import { inspect } from 'node:util'
-import { untilAborted } from '../../src/base/abort.ts'
-import { seededRandom } from '../../src/base/world.ts'
-import type { PresetName } from '../../src/gossip/presets.ts'
-import { TestCluster } from '../helpers/cluster.ts'
+import { PATIENT, TestCluster } from '../helpers/cluster.ts'
 import { canMakeMachines, Machines, SWITCH_ADDRESS, SWITCH_SUBNET } from '../helpers/machines.ts'
 import { type Postgres, startPostgres } from '../helpers/postgres.ts'
 import { until } from '../helpers/until.ts'
+import { Dice } from '../search/search.ts'
 import { Crowd } from './crowd.ts'
 import { historyLines } from './export.ts'
 import { Failovers, type FailoverTimes } from './failover.ts'
+import { fixture, lists } from './lists.ts'
 import { unexpected } from './logs.ts'
 import { Nemesis, type NemesisDeps } from './nemesis.ts'
 import { Report } from './report.ts'
 import { Workload } from './workload.ts'
 
-const LOG = fileURLToPath(new URL('./fixtures/log.ts', import.meta.url))
-const LEDGER = fileURLToPath(new URL('./fixtures/ledger.ts', import.meta.url))
-const PROJECT = fileURLToPath(new URL('./fixtures/project', import.meta.url))
-const LOBBY = fileURLToPath(new URL('./fixtures/lobby.ts', import.meta.url))
 const ROOMS = 4
 /** Clients in each room with durable sessions. */
 const GUESTS = 5
-const START_MS = 30_000
+/** Requests that may be under way. */
+const OPEN_MAX = { usual: 2_000, patient: 50 }
 /** Of a cluster on several machines, which must have one. */
 const CLUSTER_KEY = 'the key of a cluster that is not for long'
 /** Pool, host and spare. */
@@ -55,7 +51,9 @@ export interface ChaosOptions {
   /** In rooms with durable sessions. */
   readonly guests: number
   /** Of the gossip; undefined: the default one. */
-  readonly preset?: PresetName
+  readonly preset?: string
+  /** For a machine that runs other tests: limits are long, and the load falls when answers are late. */
+  readonly isPatient?: boolean
   /** Logs and store stay also when nothing was found. */
   readonly keep?: boolean
   readonly progress: (line: string) => void
@@ -115,24 +113,26 @@ async function onStore(
     spareHosts: true,
     ...(postgres && { store: postgres.url }),
     ...(machines && { machines }),
-    routes: [
-      { path: '/log/:key', worker: LOG },
-      { path: '/ledger/:key', worker: LEDGER },
-      { path: '/lobby/:key', worker: LOBBY },
-    ],
+    routes: [...lists().routes, { path: '/lobby/:key', worker: fixture('lobby.ts') }],
     config: {
-      cloudflare: PROJECT,
+      ...lists().config,
+      ...(options.isPatient && PATIENT),
       encryption: 'required',
       log: { level: 'info' },
       ...(options.preset && { gossip: { preset: options.preset } }),
     },
   })
   const report = new Report(progress)
-  const failovers = new Failovers({ cluster, report })
+  const failovers = new Failovers(
+    { cluster, report },
+    options.isPatient ? options.recoveryMs : undefined,
+  )
   try {
     const restartStore = postgres?.restart.bind(postgres)
     const run = new Run({ cluster, report, failovers, restartStore, machines }, options)
-    await (signal ? untilAborted(run.all(), signal) : run.all())
+    signal?.throwIfAborted()
+    await Promise.race([run.all(), ...(signal ? [once(signal, 'abort')] : [])])
+    signal?.throwIfAborted()
     return run.result()
   } finally {
     const keep = options.keep || report.violations.length > 0
@@ -142,7 +142,7 @@ async function onStore(
   }
 }
 
-type RunDeps = Omit<NemesisDeps, 'random'>
+type RunDeps = Omit<NemesisDeps, 'dice'>
 
 class Run {
   readonly #cluster: TestCluster
@@ -157,14 +157,17 @@ class Run {
   constructor(deps: RunDeps, options: ChaosOptions) {
     const { cluster, report, failovers } = deps
     const { urls } = cluster
-    const random = seededRandom(options.seed)
     this.#cluster = cluster
     this.#report = report
     this.#failovers = failovers
     this.#options = options
     this.#workload = new Workload(
-      { random: seededRandom(options.seed + 1), report },
-      { urls, perSecond: options.perSecond },
+      { dice: new Dice(options.seed + 1), report },
+      {
+        urls,
+        perSecond: options.perSecond,
+        openMax: OPEN_MAX[options.isPatient ? 'patient' : 'usual'],
+      },
     )
     const { clients, guests } = options
     const crowds = [
@@ -172,12 +175,11 @@ class Run {
       { path: '/room', rooms: Math.ceil(guests / GUESTS), count: guests, isDurable: true },
     ]
     this.#crowds = crowds.map((crowd) => new Crowd({ report }, { urls, ...crowd }))
-    this.#nemesis = new Nemesis({ ...deps, random }, options)
+    this.#nemesis = new Nemesis({ ...deps, dice: new Dice(options.seed) }, options)
   }
 
   async all(): Promise<void> {
-    for (const crowd of this.#crowds) crowd.start()
-    this.#workload.start()
+    for (const crowd of this.#crowds) crowd.connect()
     try {
       let well = await this.#begins()
       const endMs = performance.now() + this.#options.ms
@@ -229,17 +231,29 @@ class Run {
     }
   }
 
-  /** A cluster that has just started makes its workers first. */
+  /** A cluster that has just started makes its workers first, and gets its load then. */
   async #begins(): Promise<boolean> {
-    await until('everyone is served', async () => (await this.#missing()) === undefined, START_MS)
+    if (!(await this.#works())) return false
+    this.#workload.start()
+    for (const crowd of this.#crowds) crowd.talk()
     this.#report.setCalm()
     return this.#heals()
   }
 
   /** Waits until everything works, then that nothing fails for a while. */
   async #heals(): Promise<boolean> {
-    const { recoveryMs } = this.#options
     const startMs = performance.now()
+    if (!(await this.#works())) return false
+    if (this.#report.calm === undefined) {
+      this.#report.recovered(performance.now() - startMs)
+      this.#report.setCalm()
+    }
+    await new Promise((resolve) => setTimeout(resolve, CALM_MS))
+    return true
+  }
+
+  async #works(): Promise<boolean> {
+    const { recoveryMs } = this.#options
     let missing: string | undefined
     const works = async (): Promise<boolean> => {
       missing = 'an answer'
@@ -253,11 +267,6 @@ class Run {
       this.#report.violation(`not well ${recoveryMs} ms later: ${missing}, ${cause}`)
       return false
     }
-    if (this.#report.calm === undefined) {
-      this.#report.recovered(performance.now() - startMs)
-      this.#report.setCalm()
-    }
-    await new Promise((resolve) => setTimeout(resolve, CALM_MS))
     return true
   }
 

@@ -1,87 +1,48 @@
 /** The load of a chaos run: an open loop of requests whose answers are all kept. */
-import { AriesError, fromBody } from '../../src/base/errors.ts'
-import { type Random, randomInt } from '../../src/base/world.ts'
 import { Client, OpenLoop } from '../helpers/load.ts'
+import type { Dice } from '../search/search.ts'
+import { ALLOWED, answered, ask, codeOf, type Sent, violationsOf } from './checks.ts'
 import type { FinalRead } from './export.ts'
-import {
-  checkHistory,
-  type FinalState,
-  keepsList,
-  type Operation,
-  type Outcome,
-} from './history.ts'
-import { judge } from './models.ts'
+import { type FinalState, keepsList, type Operation } from './history.ts'
+import { CLASSES, PROJECT } from './lists.ts'
 import type { Report } from './report.ts'
 
 const COUNTERS = 24
-const LOGS = 8
-const LEDGERS = 8
 /** Durable Objects, behind the `fetch` of their project. */
 const JOURNALS = 8
+/** One list in so many has a large database, if it has one. */
+const LARGE = 7
 /** One request in so many goes to the hot counter. */
 const HOT = 5
 /** One write in so many has an `Idempotency-Key`. */
 const KEYED = 2
-const OPEN_MAX = 2_000
-/** Bounds the search for an order of the operations of one worker. */
-const STEPS_MAX = 50_000_000
-/** Answers that promise that nothing was applied. */
-const NOT_APPLIED: ReadonlySet<string> = new Set([
-  'ARIES_E_NO_TARGET',
-  'ARIES_E_OVERLOADED',
-  'ARIES_E_FENCED',
-  'ARIES_E_STORE',
-  'ARIES_E_NODE_UNREACHABLE',
-])
 /** A store that is away takes no write, and confirms no read where that is needed. */
 const STORE_AWAY = 'ARIES_E_STORE'
-/** Answers that a client may get while something is broken. */
-const ALLOWED: ReadonlySet<string> = new Set([
-  ...NOT_APPLIED,
-  'ARIES_E_OUTCOME_UNKNOWN',
-  'ARIES_E_BAD_GATEWAY',
-  'ARIES_E_PROCESS_DIED',
-  'ARIES_E_TIMEOUT',
-])
-
-interface Sent {
-  readonly status: number
-  readonly body: string
-  readonly node: string
-}
 
 export class Workload {
   readonly #clients: readonly Client[]
-  readonly #random: Random
+  readonly #dice: Dice
   readonly #report: Report
   readonly #loop: OpenLoop
   readonly #histories = new Map<string, Operation[]>()
   readonly #finals: FinalRead[] = []
+  readonly #openMax: number
   #under = 0
-  #skipped = 0
 
   constructor(
-    deps: { random: Random; report: Report },
-    init: { urls: readonly string[]; perSecond: number },
+    deps: { dice: Dice; report: Report },
+    init: { urls: readonly string[]; perSecond: number; openMax: number },
   ) {
-    this.#random = deps.random
+    this.#dice = deps.dice
     this.#report = deps.report
+    this.#openMax = init.openMax
     this.#clients = init.urls.map((url) => new Client(url, 200))
     this.#loop = new OpenLoop(init.perSecond, (n) => this.#send(n))
-  }
-
-  get sent(): number {
-    return this.#loop.sent
   }
 
   /** What was read at the end. */
   get finals(): readonly FinalRead[] {
     return this.#finals
-  }
-
-  /** Requests that were due while too many were open. */
-  get skipped(): number {
-    return this.#skipped
   }
 
   get keys(): readonly string[] {
@@ -90,9 +51,8 @@ export class Workload {
     return [
       '/counter/hot',
       ...names('/counter/k', COUNTERS),
-      ...names('/log/l', LOGS),
-      ...names('/ledger/l', LEDGERS),
-      ...names('/journal/j', JOURNALS),
+      ...CLASSES.map((name, i) => `/${name}/${i % LARGE === 2 ? 'large' : 'small'}`),
+      ...names(`/${PROJECT}/j`, JOURNALS),
     ]
   }
 
@@ -132,31 +92,14 @@ export class Workload {
       const final = JSON.parse(body) as FinalState
       this.#finals.push({ key, startMs, endMs: performance.now(), final })
       const history = this.#histories.get(key) ?? []
-      for (const { what, operations } of checkHistory(history, final)) {
+      for (const { what, operations } of violationsOf(history, final)) {
         this.#report.violation(`${key}: ${what}`, operations)
       }
-      this.#judge(key, history, final)
     }
-  }
-
-  #judge(key: string, history: readonly Operation[], final: FinalState): void {
-    const verdict = judge(history, final, STEPS_MAX)
-    if (verdict.is === 'linearizable') return
-    if (verdict.is === 'undecided') {
-      this.#report.violation(`${key}: undecided after ${verdict.steps} steps`)
-      return
-    }
-    const stuck = verdict.stuck.map(({ name, startMs }) => `${name} at ${startMs.toFixed(0)}`)
-    this.#report.violation(
-      `${key}: not linearizable; none of these can be next: ${stuck.join(', ')}`,
-    )
   }
 
   async #send(n: number): Promise<void> {
-    if (this.#under >= OPEN_MAX) {
-      this.#skipped++
-      return
-    }
+    if (this.#under >= this.#openMax) return
     this.#under++
     try {
       if (n % 20 === 0) await this.#task(n)
@@ -169,35 +112,31 @@ export class Workload {
   async #task(n: number): Promise<void> {
     const calm = this.#report.calm
     const startMs = performance.now()
-    const { status, body, node } = await this.#ask(n, 'GET', '/hello')
-    const answer = `${status} ${node} ${status === 200 ? '' : body}`
-    const times = { startMs, endMs: performance.now() }
-    const op = { n, kind: 'read', safe: true, key: '/hello', ...times } as const
-    this.#note({ ...op, outcome: status === 200 ? 'ok' : 'failed', value: 0, answer }, body, calm)
+    const sent = await this.#ask(n, 'GET', '/hello')
+    const end = answered('/hello', sent.status === 200 ? { ...sent, body: '{}' } : sent)
+    this.#note({ n, kind: 'read', safe: true, key: '/hello', startMs, ...end }, sent.body, calm)
   }
 
   async #operate(n: number): Promise<void> {
     const { calm } = this.#report
     const keys = this.keys
-    const key = keys[n % HOT === 0 ? 0 : randomInt(this.#random, keys.length)]!
-    const kind = randomInt(this.#random, 4) === 0 ? 'read' : 'write'
+    const key = keys[n % HOT === 0 ? 0 : this.#dice.below(keys.length)]!
+    const kind = this.#dice.below(4) === 0 ? 'read' : 'write'
     // A task is not run again for a key.
-    const mayHaveKey = kind === 'write' && !key.startsWith('/journal/')
-    const keyed = mayHaveKey && randomInt(this.#random, KEYED) === 0
+    const mayHaveKey = kind === 'write' && !key.startsWith(`/${PROJECT}/`)
+    const keyed = mayHaveKey && this.#dice.below(KEYED) === 0
     const safe = keyed || kind === 'read'
     const startMs = performance.now()
-    const body = keepsList(key) && kind === 'write' ? String(n) : undefined
+    const order = { n, ...(n % 3 === 0 && { ending: 'bytes' }) }
+    const body = keepsList(key) && kind === 'write' ? JSON.stringify(order) : undefined
     const sent = await this.#ask(
-      randomInt(this.#random, this.#clients.length),
+      this.#dice.below(this.#clients.length),
       kind === 'read' ? 'GET' : 'POST',
       key,
       body,
       keyed ? { 'idempotency-key': `chaos-${n}` } : {},
     )
-    const answer = `${sent.status} ${sent.node} ${sent.body}`
-    const common = { n, kind, safe, key, startMs, endMs: performance.now(), answer } as const
-    const value = sent.status === 200 ? (JSON.parse(sent.body) as { value: number }).value : 0
-    const op: Operation = { ...common, outcome: outcomeOf(sent), value }
+    const op: Operation = { n, kind, safe, key, startMs, ...answered(key, sent) }
     const history = this.#histories.get(key) ?? []
     this.#histories.set(key, history)
     history.push(op)
@@ -214,48 +153,19 @@ export class Workload {
     else if (answer.startsWith('0 ')) return
     else if (op.safe && !this.#mayFail(op, codeOf(body))) {
       this.#report.violation(`a request that is safe to repeat failed: ${answer}`, [op])
-    } else if (!ALLOWED.has(codeOf(body) ?? '')) {
+    } else if (!ALLOWED.has(codeOf(body))) {
       this.#report.violation(`an answer that is not documented: ${answer}`, [op])
     }
   }
 
   /** Only for want of a store: then a write may have been applied before that was gone. */
-  #mayFail({ kind }: Operation, code: string | undefined): boolean {
+  #mayFail({ kind }: Operation, code: string): boolean {
     if (code === STORE_AWAY) return true
     const isStoreBroken = this.#report.events.at(-1)?.includes('PostgreSQL') === true
     return kind === 'write' && code === 'ARIES_E_OUTCOME_UNKNOWN' && isStoreBroken
   }
 
-  /** Status 0: no answer came; `body` is why. */
-  async #ask(
-    front: number,
-    method: 'GET' | 'POST',
-    path: string,
-    body?: string,
-    headers?: Record<string, string>,
-  ): Promise<Sent> {
-    try {
-      const client = this.#clients[front % this.#clients.length]!
-      const answer = await client.send(method, path, body, headers)
-      return { status: answer.status, body: answer.body, node: answer.node ?? '-' }
-    } catch (error) {
-      const { code, message } = error as NodeJS.ErrnoException
-      return { status: 0, body: code ?? message, node: '-' }
-    }
-  }
-}
-
-function outcomeOf({ status, body }: Sent): Outcome {
-  if (status === 200) return 'ok'
-  if (status === 0) return body === 'ECONNREFUSED' ? 'failed' : 'unknown'
-  return NOT_APPLIED.has(codeOf(body) ?? '') ? 'failed' : 'unknown'
-}
-
-function codeOf(body: string): string | undefined {
-  try {
-    const error = fromBody(JSON.parse(body))
-    return error instanceof AriesError ? error.code : undefined
-  } catch {
-    return undefined
+  #ask(front: number, ...request: Parameters<Client['send']>): Promise<Sent> {
+    return ask(this.#clients[front % this.#clients.length]!, ...request)
   }
 }

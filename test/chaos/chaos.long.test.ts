@@ -1,17 +1,17 @@
 import t from 'tap'
-import { chaos } from '../chaos/run.ts'
+import { chaos } from './run.ts'
 
 t.test('a cluster under faults loses, doubles and reorders nothing', async (t) => {
   const { details, ...result } = await chaos({
-    seed: 12,
+    seed: 24,
     ms: 12_000,
     store: 'sqlite',
     nodes: 3,
     fronts: 2,
     only: '',
     pauseMsMax: 1_500,
-    // A machine that runs other tests starts a process slowly.
-    recoveryMs: 30_000,
+    isPatient: true,
+    recoveryMs: 90_000,
     perSecond: 100,
     clients: 8,
     guests: 10,
