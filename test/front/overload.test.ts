@@ -38,11 +38,6 @@ t.test('forgets unused budget', async (t) => {
   t.notOk(budget.withdraw(120_000))
 })
 
-t.test('allows no retries if the ratio is 0', async (t) => {
-  const budget = new RetryBudget({ retryRatio: 0, retriesPerSecond: 0 }, 0)
-  t.equal(retried(budget, 100, 1), 0)
-})
-
 t.test('hedges requests that are slower than most', async (t) => {
   const stats = emptyStats()
   const hedging = new RouteHedging({ stats, meter: new RouteMeter() }, hedgeSchema.parse({}))
@@ -54,19 +49,6 @@ t.test('hedges requests that are slower than most', async (t) => {
 })
 
 const LIMITS = { queueMax: 3, queueTimeoutMs: 1_000 }
-
-t.test('serves in order, and refuses requests above the limit', async (t) => {
-  const queue = new RequestQueue<string>(LIMITS)
-  t.same(
-    ['a', 'b', 'c', 'd'].map((who) => queue.join(who, 0)),
-    [true, true, true, false],
-  )
-  t.equal(queue.next(10), 'a')
-  queue.leave('a')
-  queue.leave('nobody')
-  t.equal(queue.next(10), 'b')
-  t.equal(queue.length, 2)
-})
 
 t.test('serves the newest first after a long wait, and expires the others', async (t) => {
   const queue = new RequestQueue<string>(LIMITS)

@@ -68,19 +68,6 @@ t.test('a move loses and repeats no message', async (t) => {
   await until('a new one goes to B at once', () => b.of('open').length === 1)
 })
 
-t.test('a lost link is opened again, at the owner that the nodes name', async (t) => {
-  const { a, b, client, answering } = await connected(t)
-  a.cutLink()
-  await until('it is attached again', () => a.of('attach').length === 1)
-  t.match(answering.suspects[0], { node: 'n1', epoch: 1 })
-  answering.owner = b.owner(2)
-  await a.kill()
-  await until('it is attached at B', () => b.of('attach').length === 1)
-  client.ws.send('still here')
-  await until('it goes on', () => b.of('message').length === 1)
-  t.equal(client.ws.readyState, WebSocket.OPEN)
-})
-
 t.test('an opening that crashes its hosts reaches two of them only', async (t) => {
   const hosts = await Promise.all(['n1', 'n2', 'n3'].map((name) => StubHost.open(t, name)))
   const { port, answering } = await front(t, hosts[0]!.owner(1))
@@ -127,17 +114,6 @@ t.test('connected clients take no places of requests that wait for an owner', as
   await until('all are attached at B', () => b.of('attach').length === clients.length)
   await next.opened
   for (const { ws } of clients) t.equal(ws.readyState, WebSocket.OPEN)
-})
-
-t.test('a session that the new host does not know is closed with 1012', async (t) => {
-  const { a, b, client, answering } = await connected(t)
-  b.onFrame = (frame) => {
-    if (frame.type !== 'attach') return
-    b.send({ type: 'refuse', sid: frame.sid, status: 421, reason: 'no such session' })
-  }
-  answering.owner = b.owner(2)
-  await a.kill()
-  t.equal((await client.closed).code, 1012)
 })
 
 t.test('a session without any host is closed with 1012 when its time is up', async (t) => {

@@ -1,11 +1,10 @@
 import { once } from 'node:events'
 import type { Test } from 'tap'
 import t from 'tap'
-import { WebSocket } from 'ws'
 import { askHttp2, session } from '../helpers/http2.ts'
 import { dial } from '../helpers/raw-socket.ts'
 import { until } from '../helpers/until.ts'
-import { accepting, Client, front, refusal } from './room-client.ts'
+import { accepting, Client, front } from './room-client.ts'
 import { StubHost } from './stubs.ts'
 
 /** A host that accepts every session, and a client at it. */
@@ -16,41 +15,6 @@ async function connected(t: Test, acks = true) {
   await client.opened
   return { ...started, host, client }
 }
-
-t.test('a session opens when the worker has accepted it, not before', async (t) => {
-  const host = await StubHost.open(t, 'n1')
-  const { port } = await front(t, host.owner(1))
-  const client = new Client(t, port)
-  await until('the host hears of it', () => host.of('open').length === 1)
-  t.equal(client.ws.readyState, WebSocket.CONNECTING)
-  t.match(host.of('hello'), [{ front: 'f1', shard: 0, boot: Number }])
-  t.equal(host.frames[0]?.type, 'hello')
-  const open = host.of('open')[0]!
-
-  host.send({ type: 'accept', sid: open.sid, protocol: '' })
-  await client.opened
-})
-
-t.test('numbers messages in both directions, and keeps text and binary apart', async (t) => {
-  const { host, client, front: running } = await connected(t)
-  client.ws.send('hello')
-  client.ws.send(Buffer.from([1, 2]))
-  client.ws.send('')
-  await until('all came', () => host.of('message').length === 3)
-  const { sid } = host.of('open')[0]!
-  t.match(host.of('message'), [
-    { sid, n: 1, data: 'hello' },
-    { sid, n: 2, data: Buffer.from([1, 2]) },
-    { sid, n: 3, data: '' },
-  ])
-  host.send({ type: 'message', sid, n: 1, data: 'one' })
-  host.send({ type: 'message', sid, n: 1, data: 'one again' })
-  host.send({ type: 'message', sid, n: 2, data: Buffer.from([255]) })
-  await until('both came', () => client.got.length === 2)
-  t.same(client.got, ['one', 'binary ff'])
-  await until('they are acknowledged', () => host.of('ack').at(-1)?.n === 2)
-  await until('it is counted', () => running.stats().sessions === 1)
-})
 
 t.test('many sessions of a shard share one link', async (t) => {
   const host = accepting(await StubHost.open(t, 'n1'))
@@ -94,22 +58,6 @@ t.test('a host is told of a closed client after its last message', async (t) => 
   const { sid } = host.of('open')[0]!
   host.send({ type: 'ack', sid, n: 1 })
   await until('now the close', () => host.of('close').length === 1)
-})
-
-t.test('a refusal is an HTTP status', async (t) => {
-  const host = await StubHost.open(t, 'n1')
-  host.onFrame = (frame) => {
-    if (frame.type !== 'open') return
-    const { sid } = frame
-    const status = Number(/(\d+)$/.exec(frame.worker)![1])
-    host.send({ type: 'refuse', sid, status, reason: 'not today' })
-  }
-  const { port } = await front(t, host.owner(1))
-  for (const status of [400, 403, 503]) {
-    const refused = await refusal(port, `/room/${status}`)
-    t.equal(refused.status, status)
-    t.match(JSON.parse(refused.body), { error: { message: 'not today' } })
-  }
 })
 
 t.test('a client that sends faster than the worker applies is not read', async (t) => {

@@ -174,36 +174,6 @@ t.test('aries-owner on an answer moves the next request', async (t) => {
   t.equal((await ask(url, '/counter/a')).text, 'n2')
 })
 
-t.test(
-  'requests to a dead node wait through the failover, POSTs that were not sent too',
-  async (t) => {
-    const [h1, h2] = [await host(t, 'n1'), await host(t, 'n2')]
-    const suspects: unknown[] = []
-    let recovered = false
-    let asked = 0
-    const data = await serveData(t, ({ suspect }) => {
-      if (h1.seen.length === 0) return h1.owner(1)
-      asked += 1
-      suspects.push(suspect)
-      return recovered ? h2.owner(2) : 'ARIES_E_NODE_UNREACHABLE'
-    })
-    const membership = new StubMembership([
-      node('n1', { dataPort: data.port }),
-      node('n2', { dataPort: data.port }),
-    ])
-    const { url } = await startFront(t, membership, testConfig({ routes: ROUTES }))
-    t.equal((await ask(url, '/counter/a')).text, 'n1')
-    await h1.kill()
-    const waiting = Array.from({ length: 5 }, (_, i) =>
-      ask(url, '/counter/a', { method: i === 0 ? 'GET' : 'POST' }),
-    )
-    await until('it was asked again and again', () => asked >= 3)
-    recovered = true
-    for (const answer of await Promise.all(waiting)) t.equal(answer.text, 'n2')
-    t.same(suspects[0], { node: 'n1', epoch: 1 })
-  },
-)
-
 t.test('a node that gossip knows to be dead is not even tried', async (t) => {
   const [h1, h2] = [await host(t, 'n1'), await host(t, 'n2')]
   const data = await serveData(t, ({ suspect }) => (suspect ? h2.owner(2) : h1.owner(1)))

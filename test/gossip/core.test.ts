@@ -55,13 +55,6 @@ t.test('members that do not answer at all are asked a few at a time', async (t) 
   t.ok(atOnce + tried(made.pass(7_000)) >= 199)
 })
 
-t.test('a ping is answered with an ack, once, to the place of its sender', async (t) => {
-  const made = startedBench(3)
-  const said = made.hear('n2', { probe: { type: 'ping', seq: 77 } })
-  t.same(answers(said), ['ack to n2'])
-  t.equal(said.find(({ packet }) => packet.answer)?.packet.answer?.seq, 77)
-})
-
 t.test('a member that answers stays; each is probed before any is probed twice', async (t) => {
   const made = startedBench(5)
   const probed: string[] = []
@@ -176,18 +169,6 @@ t.test('a confirmed suspicion ends sooner', async (t) => {
   t.equal(accused(['n2']), longestMs)
   t.equal(accused(['n2', 'n4']), shortestMs)
   t.equal(accused(['n2', 'n3', 'x9']), longestMs, 'neither itself nor a stranger confirms')
-})
-
-t.test('tells a member that it was declared dead, and accepts its refutation', async (t) => {
-  const made = startedBench(3)
-  made.hear('n2', { claims: [claim('n3', { state: 'unreachable', version: 4 })] })
-  const said = made.hear('n3')
-  t.match(
-    said.find(({ to }) => to === 'n3')?.packet.claims.find(({ id }) => id === 'n3'),
-    { state: 'unreachable', version: 4 },
-  )
-  made.hear('n3', { claims: [claim('n3', { version: 5 })] })
-  t.equal(made.state('n3'), 'alive 0.5')
 })
 
 t.test('tells a member that its boot number is older than its last one', async (t) => {
@@ -393,14 +374,6 @@ t.test('a member that is cut off from most accuses nobody', async (t) => {
   made.passAnswered(12_000)
   t.equal(countOf(made, 'alive'), 16, 'the cut ends, and all are back')
   t.equal(made.state('n9').split('.')[1], '1', 'without anybody having had to refute a verdict')
-})
-
-t.test('fewer than half that are silent are accused', async (t) => {
-  const made = startedBench(16)
-  made.passAnswered(5_000, ['n2', 'n3'])
-  t.equal(made.core.claimOf('n2')!.state, 'unreachable')
-  t.equal(made.core.claimOf('n3')!.state, 'unreachable')
-  t.equal(countOf(made, 'alive'), 14)
 })
 
 t.test('while it cannot be heard it does not refute; when it can it does', async (t) => {

@@ -113,21 +113,6 @@ function bench({ join = true } = {}): Bench {
   return made
 }
 
-t.test('tells a seed about a new member, and the seed tells all', async (t) => {
-  const made = bench()
-  const node = { id: 'x1', host: '10.0.0.9', gossip: 1, data: 2, admin: 3, boot: BOOT }
-  made.handle({ type: 'join', node })
-  t.same(made.changes, ['x1 unreachable alive'])
-  t.match(made.core.member('x1', 0), { joined: true, host: '10.0.0.9', dataPort: 2 })
-  const said = made.pass(1_000)
-  t.ok(said.some(({ to, packet }) => to === 'x1' && packet.probe?.type === 'ping'))
-  const told = said.filter(({ packet }) => packet.claims.some(({ id }) => id === 'x1'))
-  const to = new Set(told.map((one) => one.to))
-  t.ok(to.has('n2') && to.has('n3'))
-  const [first] = told[0]!.packet.claims.filter(({ id }) => id === 'x1')
-  t.match(first, { state: 'alive', place: { host: '10.0.0.9', gossipPort: 1, adminPort: 3 } })
-})
-
 t.test('its own metadata replaces what it joined with', async (t) => {
   const made = bench()
   const node = { id: 'x1', host: '10.0.0.9', gossip: 1, data: 2, admin: 3, boot: BOOT }

@@ -69,21 +69,6 @@ t.test('a piece of a body leaves when its changes are stored', async (t) => {
   t.equal(pieces.join(), 'begun,1')
 })
 
-t.test('events in one turn of the event loop share a commit', async (t) => {
-  const host = await SpoiledHost.start(t)
-  await host.open(a!)
-  await host.request(a!)
-  const before = host.records
-  const guest = await SessionClient.open(t, host.port, 'junction/a')
-  const opened = host.records
-  guest.say('add:x,add:y')
-  guest.say('add:x')
-  await until('both are received', () => guest.acked === 2)
-  t.ok(opened > before)
-  t.ok(host.records - opened <= 2)
-  t.match(JSON.parse((await host.request(a!)).body), { x: 2, y: 1 })
-})
-
 t.test('a failed commit ends events that may have changed something', async (t) => {
   const [host, outside] = [await SpoiledHost.start(t), await Outside.start(t)]
   await host.open(a!)

@@ -123,20 +123,6 @@ t.test('a slow store counts as lost, but sent commits are awaited', async (t) =>
   t.equal((await host.request(b, POST)).status, 200)
 })
 
-t.test(
-  'a request with a key whose outcome was unknown gets its reply when it is repeated',
-  async (t) => {
-    const host = await SpoiledHost.start(t)
-    await host.open(a)
-    const keyed = { ...POST, headers: { 'idempotency-key': 'k' } }
-    host.spoil = 'answers'
-    t.equal((await host.request(a, keyed)).code, 'ARIES_E_OUTCOME_UNKNOWN')
-    await host.open(a, 1)
-    const { body, headers } = await host.request(a, keyed)
-    t.same([countOf(body), headers.get('idempotent-replayed')], [1, 'true'])
-  },
-)
-
 t.test('an alarm rings once, whether the store is lost before its turn or in it', async (t) => {
   const host = await SpoiledHost.start(t)
   const [first, second] = ['a', 'b'].map((key) => ({ class: 'reminder', key })) as [

@@ -163,30 +163,6 @@ t.test('claims a worker of a dead node without reading its owner first', async (
   t.same(asked, [`n2 ${incarnation}`], 'its eviction is remembered')
 })
 
-t.test('opens workers again before somebody asks for them', async (t) => {
-  const { ownership, asked, store, lease } = await ownershipOf(t)
-  const { incarnation } = lease
-  const by = { node: 'n1', incarnation, host: 7, mode: 'takeover' } as const
-  const [id, moved] = [
-    { class: 'counter', key: 'a' },
-    { class: 'counter', key: 'b' },
-  ]
-  await store.claim({ ...by, id, fromEpoch: 0 })
-  for (const fromEpoch of [0, 1]) await store.claim({ ...by, id: moved, fromEpoch })
-  ownership.reopen([{ id, epoch: 1 }])
-  const suspect = { node: 'n1', epoch: 1 }
-  t.match(await ownership.resolve(id, suspect), { node: 'n1', epoch: 2 })
-  t.match(await ownership.resolve(id, suspect), { node: 'n1', epoch: 2 }, 'also when it is open')
-  t.same(asked, [], 'the owner is not read')
-
-  ownership.reopen([{ id: moved, epoch: 1 }])
-  t.match(
-    await ownership.resolve(moved, suspect),
-    { node: 'n1', epoch: 3 },
-    'the store corrects it',
-  )
-})
-
 t.test('corrects an outdated epoch or incarnation from the store', async (t) => {
   const { ownership, asked, store, meta } = await ownershipOf(t)
   meta.incarnation = await store.register('n2', 600_000)

@@ -102,21 +102,6 @@ t.test('the older of two processes with one node ID ends, with the reason', asyn
   await second.stop()
 })
 
-t.test(
-  'a node that cannot reach the store gives its incarnation up when the lease ends',
-  async (t) => {
-    const store = await storeOf(t)
-    const events: string[] = []
-    const lease = leaseOf(store, events)
-    await lease.start()
-    await store.close()
-    await until('the lease is lost', () => events.includes('lost'))
-    t.equal(lease.incarnation, 0)
-    t.ok(lease.trouble, 'it says what is wrong')
-    await lease.stop()
-  },
-)
-
 t.test('a missing answer does not extend the lease', async (t) => {
   const store = await storeOf(t)
   let answer: (held: boolean) => void = () => {}

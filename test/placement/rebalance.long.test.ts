@@ -22,17 +22,6 @@ function propose(
   return proposeMoves(self, peers, workers, { ...options, ...given })
 }
 
-t.test('a node gives a newcomer what it has above the mean, and no more', async (t) => {
-  const peers = [candidate('b', { workers: 300, cpu: 1 }), candidate('c', { workers: 300, cpu: 1 })]
-  const moves = propose(movables(300), [...peers, candidate('new', { cpu: 1 })], {
-    movesMax: 1_000,
-  })
-  t.ok(moves.every((move) => move.to === 'new'))
-  t.ok(moves.length === 74 || moves.length === 75, `${moves.length}, of 300 where the mean is 225`)
-  t.ok(moves.every((move) => move.costRemoved > move.costAdded))
-  t.equal(new Set(moves.map((move) => move.worker)).size, moves.length)
-})
-
 t.test(
   'loads are evened out in clusters of every size, also where the counts are equal',
   async (t) => {

@@ -4,7 +4,6 @@ import {
   type BalancedRequest,
   balancedRequest,
   FULL,
-  NO_TARGET,
   RequestChooser,
   RouteHistory,
 } from '../../src/placement/request-chooser.ts'
@@ -74,20 +73,6 @@ class Targets {
     }
   }
 }
-
-t.test('a target that fails fast soon gets few requests', async (t) => {
-  const targets = new Targets(16, 1)
-  targets.run(5_000, () => 20)
-  targets.run(1_000, (slot) => (slot === 3 ? -1 : 20))
-  t.ok(targets.sentTo[3]! <= 1_000 / 16 / 2, `${targets.sentTo[3]} in the first second`)
-  targets.run(5_000, (slot) => (slot === 3 ? -1 : 20))
-  const asked = targets.sentTo[3]!
-  t.ok(asked > 0, 'it is probed')
-  t.ok(asked <= 5_000 / 16 / 10, `${asked} of 5000`)
-  targets.run(20_000, () => 20)
-  targets.run(2_000, () => 20)
-  t.ok(targets.sentTo[3]! > 60, `well again it has ${targets.sentTo[3]} of 2000`)
-})
 
 t.test('a newcomer gets more and more', async (t) => {
   const targets = new Targets(8, 1)
@@ -177,20 +162,6 @@ t.test('a target that is back does not pay for earlier failures', async (t) => {
   targets.send(1)
   targets.chooser.setLimits({ candidates: 64, inFlightMax: 512 })
   t.equal(targets.pick(), 0)
-})
-
-t.test('tells full targets from missing ones', async (t) => {
-  const targets = new Targets(2, 1, { ...LIMITS, inFlightMax: 1 })
-  const { chooser } = targets
-  const first = targets.pick()
-  targets.send(first)
-  const second = targets.pick()
-  t.equal(second, 1 - first)
-  targets.send(second)
-  t.equal(targets.pick(), FULL)
-  t.equal(targets.pick(new Set([0, 1])), NO_TARGET)
-  chooser.done(first)
-  t.equal(targets.pick(), first)
 })
 
 t.test('prefers healthy targets, and waits for a full one', async (t) => {

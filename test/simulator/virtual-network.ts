@@ -100,10 +100,6 @@ export class VirtualNetwork<P> {
     else this.#blocked.set(to, new Set([from]))
   }
 
-  unblock(from: string, to: string): void {
-    this.#blocked.get(to)?.delete(from)
-  }
-
   /** Blocks both directions between names of different groups. */
   partition(groups: readonly (readonly string[])[]): void {
     for (const a of groups) {

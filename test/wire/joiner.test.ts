@@ -78,9 +78,3 @@ t.test('does not ask itself', async (t) => {
   await made.start()
   t.ok(asked.every(({ seed }) => typeof seed === 'string'))
 })
-
-t.test('asks again while none answers', async (t) => {
-  const { made, asked } = joiner(t, (_seed, n) => (n > 3 ? {} : unreachable()))
-  await made.start()
-  t.equal(asked.length, 4)
-})

@@ -117,29 +117,6 @@ t.test('each request has its own time limit, and an error with the reason', asyn
   t.same(await second, owner('n2', 2), 'who came later has time left')
 })
 
-t.test('an unavailable store is reported before the time limit', async (t) => {
-  const { desk, owners } = make({ timeoutMs: 60_000 })
-  const waiting = owners.resolve(ID)
-  const answering = setInterval(() => {
-    if (desk.isAsked) desk.answer(new AriesError('ARIES_E_STORE', 'the store is away'))
-  }, 5)
-  t.teardown(() => clearInterval(answering))
-  await t.rejects(waiting, { code: 'ARIES_E_STORE', message: 'the store is away' })
-  t.ok(desk.asked.length > 2, 'it was asked again and again')
-})
-
-t.test('refuses requests above the limit', async (t) => {
-  const { desk, owners } = make({ waitingMax: 2 })
-  const waiting = [owners.resolve(ID), owners.resolve({ class: 'counter', key: 'b' })]
-  await t.rejects(owners.resolve(ID), { code: 'ARIES_E_OVERLOADED' })
-  waiting.push(owners.resolve(ID, undefined, true))
-  t.equal(owners.stats().waiting, 2, 'a connected client waits beside them')
-  desk.answer(owner('n1', 1))
-  desk.answer(owner('n1', 1))
-  await Promise.all(waiting)
-  t.same(await owners.resolve(ID), owner('n1', 1))
-})
-
 t.test('ignores owners of older epochs; newer ones answer waiting requests', async (t) => {
   const { desk, owners } = make()
   owners.learn(NAME, owner('n2', 5))

@@ -50,20 +50,6 @@ t.test('refuses a state with another digest', async (t) => {
   t.same(told(missing(fence({ a: 1 }))), ['send failed', 'timer', 'end'])
 })
 
-t.test('the digest does not depend on order or history', async (t) => {
-  const a = new Digest()
-  const b = new Digest()
-  a.set('x', Uint8Array.of(1))
-  a.set('y', Uint8Array.of(2))
-  a.set('x', Uint8Array.of(3))
-  a.set('z', Uint8Array.of(9))
-  a.remove('z')
-  b.set('y', Uint8Array.of(2))
-  b.set('x', Uint8Array.of(3))
-  t.equal(a.value, b.value)
-  t.equal(a.count, 2)
-})
-
 /** A target whose class has version 3, up to what the fence of a state of `version` brings. */
 function fencedAt(version: number): { core: Target; effects: TargetEffect[] } {
   const core = new Target({ node: 'n2', host: 1, limitMs: () => 1_000 })

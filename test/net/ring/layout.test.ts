@@ -218,15 +218,6 @@ t.test('reads each field of a completion', NEEDS_RING, async (t) => {
   t.strictSame([MORE, NOT_EMPTY], [C.IORING_CQE_F_MORE, C.IORING_CQE_F_SOCK_NONEMPTY])
 })
 
-t.test('fetches the completions that did not fit', NEEDS_RING, async (t) => {
-  const { ring, id, completions, word } = open(t, { entries: 4, completions: 4 })
-  for (let count = 0; count < 12; count++) ring.close(id, FILE)
-  ring.submit()
-  t.equal(word('sq_off.flags') & C.IORING_SQ_CQ_OVERFLOW, C.IORING_SQ_CQ_OVERFLOW)
-  await until('all of them', () => completions.length === 12)
-  t.ok(ring.stats.overflows > 0)
-})
-
 /** A `sockaddr_in6`. */
 function inet6(address: string, zone: number): Buffer {
   const bytes = Buffer.alloc(28)

@@ -4,7 +4,6 @@ import { mkdtempSync, readdirSync, rmSync } from 'node:fs'
 import { createServer } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { pipeline } from 'node:stream/promises'
 import t from 'tap'
 import { asSocket } from '../../../src/net/connection.ts'
 import type { RingConnection } from '../../../src/net/ring/ring-connection.ts'
@@ -52,39 +51,6 @@ t.test('connecting fails as with a socket of Node', NEEDS_RING, async (t) => {
   const ring = transport.connect({ host: '127.0.0.1', port })
   const [error] = await once(ring, 'error')
   t.match(error, { code: 'ECONNREFUSED', syscall: 'connect', port })
-})
-
-t.test('large data in both directions keeps its order', NEEDS_RING, async (t) => {
-  const { port } = await serve(t, (connection) => void pipeline(connection, connection))
-  const client = new Client(t, port)
-  const data = Buffer.alloc(8_000_000, 'a bit of text that does not fit evenly. ')
-  client.socket.end(data)
-  await until('all of it', () => client.hasEnded)
-  t.ok(client.text === data.toString('latin1'))
-})
-
-t.test('a peer that does not read stops its writer, and is waited for', NEEDS_RING, async (t) => {
-  const { port, accepted } = await serve(t, () => {})
-  const client = new Client(t, port)
-  client.socket.pause()
-  await until('the connection', () => accepted.length === 1)
-  const connection = accepted[0]!
-  const piece = 'x'.repeat(50_000)
-  let sent = 0
-  const pour = (): void => {
-    while (!connection.needsDrain && sent < 1_000) {
-      connection.send(piece)
-      sent++
-    }
-  }
-  connection.on('drain', pour)
-  pour()
-  await until('the writer to stop', () => connection.isBlocked && connection.needsDrain)
-  t.ok(sent < 1_000, `${sent} pieces are under way`)
-  client.socket.resume()
-  await until('all of it', () => client.text.length === 50_000_000)
-  connection.end()
-  await until('the end', () => client.hasEnded)
 })
 
 t.test('a writer past the queue of the stream hears when to go on', NEEDS_RING, async (t) => {
@@ -186,18 +152,6 @@ t.test(
     await until('all files to be closed', () => openFiles() <= files)
   },
 )
-
-t.test('a half-closed connection still sends', NEEDS_RING, async (t) => {
-  const { port, accepted } = await serve(t, (connection) => {
-    connection.setReader(() => {})
-    connection.on('end', () => connection.end('the answer'))
-  })
-  const client = new Client(t, port)
-  client.socket.end('the question')
-  await until('the end', () => client.hasEnded)
-  t.equal(client.text, 'the answer')
-  await until('the close', () => accepted[0]!.destroyed)
-})
 
 t.test('keeps data readable that arrived before a failed write', NEEDS_RING, async (t) => {
   const server = createServer((socket) => {

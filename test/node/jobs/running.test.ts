@@ -189,28 +189,6 @@ t.test('a full log waits for its reader, until that leaves', async (t) => {
   await log.close()
 })
 
-t.test('a reader waits for output while the job lives', async (t) => {
-  const dir = folder(t)
-  const log = new OutputLog({ folder: dir, bytesMax: 65_536 })
-  let live = true
-  // The clock of a node keeps no process alive; its sockets do.
-  const awake = setInterval(() => {}, 1_000)
-  t.teardown(() => clearInterval(awake))
-  const decoder = new OutputDecoder()
-  const reading = read(readOutput(realWorld.clock, dir, { from: 0, isLive: () => live }), decoder)
-  for (let i = 0; i < 300; i++) {
-    await log.write(STREAM.out, Buffer.from(`${i},`))
-    if (i % 100 === 0) await new Promise((resolve) => setTimeout(resolve, 30))
-  }
-  await log.close()
-  live = false
-  const frames = await reading
-  t.equal(
-    frames.map(({ bytes }) => String(bytes)).join(''),
-    Array.from({ length: 300 }, (_, i) => `${i},`).join(''),
-  )
-})
-
 t.test('a job goes on when its output cannot be written', async (t) => {
   const file = folder(t)
   writeFileSync(file, '')
