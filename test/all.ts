@@ -6,9 +6,10 @@
  * Tap's own runner adds hooks for coverage and mocks to every module of every process and thread. They cost half a
  * second of CPU in the smallest file, and half of the time of a large one.
  */
-import { globSync, readFileSync, statfsSync } from 'node:fs'
+import { globSync } from 'node:fs'
 import t from 'tap'
 import { whyNoRing } from '../src/net/ring/probe.ts'
+import { temporary } from './helpers/temporary.ts'
 
 /** Twice the cores of the CI machine, because a file waits for a third of its time. */
 const JOBS = 4
@@ -27,9 +28,6 @@ const FIRST = [
   'test/sim/',
 ]
 
-/** A file system in memory, and what the tests that run at the same time may need of it. */
-const MEMORY = { folder: '/dev/shm', bytes: 2 ** 31 }
-
 const args = process.argv.slice(2)
 const tier = TIERS.find((name) => args.includes(`--${name}`))
 const parts = args.filter((arg) => arg !== `--${tier}`)
@@ -45,23 +43,6 @@ const files = globSync('test/**/*.test.ts')
   .filter(isWanted)
   .toSorted()
   .toSorted((a, b) => rank(a) - rank(b))
-
-/**
- * The folder for temporary files. On a disk, stores wait at each commit, for seconds when something else writes. No
- * test cuts the power, so memory keeps as much as a disk.
- */
-function temporary(): { readonly TMPDIR?: string } {
-  try {
-    const mount = readFileSync('/proc/mounts', 'utf8').match(/^\S+ \/dev\/shm tmpfs (\S+)/m)?.[1]
-    const options = mount?.split(',') ?? []
-    const { bavail, bsize } = statfsSync(MEMORY.folder)
-    // PostgreSQL runs from there.
-    const isFit = options.includes('rw') && !options.includes('noexec')
-    return isFit && bavail * bsize > MEMORY.bytes ? { TMPDIR: MEMORY.folder } : {}
-  } catch {
-    return {}
-  }
-}
 
 if (files.length === 0) t.fail(`no test file has ${parts.join(' or ')} in its path`)
 t.jobs = tier === undefined ? JOBS : LONG_JOBS

@@ -4,6 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Command } from 'commander'
 import type { Test } from 'tap'
+import { temporary } from '../helpers/temporary.ts'
 import { chooseTests } from './choice.ts'
 import { checkClients } from './client.ts'
 import { NOT_QUICK } from './exceptions.ts'
@@ -45,6 +46,7 @@ if (missing.length > 0) {
   )
 }
 
+Object.assign(process.env, temporary())
 const work = realpathSync(mkdtempSync(join(tmpdir(), 'aries-promises-')))
 process.on('exit', () => rmSync(work, { recursive: true, force: true, maxRetries: 5 }))
 for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => process.exit(1))
