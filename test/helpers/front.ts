@@ -5,15 +5,14 @@ import { mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { fileURLToPath } from 'node:url'
 import tap from 'tap'
+import { MAIN } from './aries.ts'
 import { type Answer, ask, type Question } from './ask.ts'
 import { leash } from './leash.ts'
 import { freePort, freePorts } from './ports.ts'
 import type { Teardown } from './teardown.ts'
 import { until } from './until.ts'
 
-const MAIN = fileURLToPath(new URL('../../src/cli/bin.js', import.meta.url))
 const HOST = '127.0.0.1'
 const START_TIMEOUT_MS = 90_000
 const STOP_TIMEOUT_MS = 30_000
