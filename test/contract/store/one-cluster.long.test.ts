@@ -57,7 +57,12 @@ t.test('of two processes that run as one node, the older ends', async (t) => {
 
 t.test('adopt-store gives it to a renamed cluster, with its workers', async (t) => {
   t.match(await aries(['adopt-store', '--config', config]), { stdout: /already belongs to test/ })
-  const { stdout } = await aries(['adopt-store', '--config', config, '--map', other, '--json'])
+  let stdout = ''
+  await until('the lease of the second process has expired', async () => {
+    const adopted = await aries(['adopt-store', '--config', config, '--map', other, '--json'])
+    stdout = adopted.stdout
+    return !adopted.stderr.includes('stop them first')
+  })
   t.match(JSON.parse(stdout), { cluster: 'staging', before: 'test', jobs: 0 })
   startOther(t)
   await until('it is ready', async () => (await fetch(`http://127.0.0.1:${admin}/readyz`)).ok)

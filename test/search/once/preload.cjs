@@ -26,8 +26,13 @@ function die(fate) {
 function hookSqlite() {
   const { exec } = DatabaseSync.prototype
   const failure = (message, errcode) => Object.assign(new Error(message), { errcode })
+  const changes = (db) => db.prepare('SELECT total_changes() AS n').get().n
+  let changesAtBegin = 0
   DatabaseSync.prototype.exec = function (sql) {
-    const fate = sql === 'COMMIT' && this.location()?.endsWith('/aries.db') ? nextFate() : 'pass'
+    if (!this.location()?.endsWith('/aries.db')) return exec.call(this, sql)
+    if (sql === 'BEGIN IMMEDIATE') changesAtBegin = changes(this)
+    // A transaction without changes writes nothing, so no disk can fail it.
+    const fate = sql === 'COMMIT' && changes(this) > changesAtBegin ? nextFate() : 'pass'
     if (fate.endsWith('before')) die(fate)
     if (fate === 'refuse') throw failure('database or disk is full', 13)
     exec.call(this, sql)
