@@ -1,6 +1,6 @@
 /** WebSockets of workers, through a front. */
 import t from 'tap'
-import { Scripted, wait } from '../../helpers/scripted.ts'
+import { isOpen, Scripted, wait } from '../../helpers/scripted.ts'
 import { ScriptedCluster } from '../../helpers/scripted-cluster.ts'
 import { until } from '../../helpers/until.ts'
 
@@ -10,12 +10,21 @@ const app = await ScriptedCluster.start(t, {
     durable: class extends Scripted {
       static readonly sessions = 'durable'
     },
+    fickle: class extends Scripted {
+      static readonly sessions = 'durable'
+      override start(): void {
+        if (isOpen(this.key)) throw new Error('it does not start')
+      }
+    },
     hasty: Scripted,
     deaf: 'export default class { fetch() {} }',
   },
   config: {
     host: { messageBytesMax: 1_000 },
-    classes: { hasty: { sessions: 'durable', requestTimeoutMs: 2_000 } },
+    classes: {
+      hasty: { sessions: 'durable', requestTimeoutMs: 2_000 },
+      fickle: { sleepAfterMs: 200 },
+    },
   },
 })
 
@@ -39,6 +48,15 @@ for (const name of ['plain', 'durable']) {
     await room.shows('sections', 1)
   })
 }
+
+t.test('a message ends its session if the worker does not start for it', async (t) => {
+  const room = app.worker('fickle')
+  const guest = await room.connect()
+  app.open(room.key)
+  await room.shows('asleep', true)
+  guest.say('wake up')
+  t.match(await guest.closed, [1011, /^the worker failed/])
+})
 
 t.test('a class without handlers for WebSockets refuses them', async (t) => {
   await t.rejects(app.worker('deaf').connect(), /400/)

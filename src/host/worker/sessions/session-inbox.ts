@@ -75,6 +75,8 @@ class MessageMail extends SessionMail implements ChangesSessions, Output {
   readonly #message: Message
   #call: ClientCall | undefined
   #ran = false
+  /** Its turn was undone, perhaps before it ran: `start` comes first. */
+  #isUndone = false
   /** The message is acknowledged even if its event fails; see `#markReceived`. */
   #isReceived = false
 
@@ -123,6 +125,7 @@ class MessageMail extends SessionMail implements ChangesSessions, Output {
   undo(): void {}
 
   undone(): void {
+    this.#isUndone = true
     this.#inbox.stall()
   }
 
@@ -139,7 +142,7 @@ class MessageMail extends SessionMail implements ChangesSessions, Output {
       return
     }
     // An earlier message has failed, and this one will be handled again after it.
-    if (!this.#ran && this.#inbox.round !== this.#round) return
+    if (!this.#ran && !this.#isUndone && this.#inbox.round !== this.#round) return
     if (mayRunAgain(error, this.#ran)) {
       if (!this.#ran) this.#inbox.stall()
       this.#inbox.retry()
