@@ -47,10 +47,10 @@ export function temporaryFolder(): string {
   return isFit ? DISK_FOLDER : folder
 }
 
-/** Opens a new file without a name. The system deletes it when the descriptor is closed. */
-export function openTemporary(): number {
+/** Opens a new file without a name. The system deletes it when the descriptor is closed. `ax+`: for appending. */
+export function openTemporary(flags: 'ax+' | 'wx+' = 'wx+'): number {
   const path = join(temporaryFolder(), `aries-${randomUUID()}`)
-  const file = openSync(path, 'wx+', 0o600)
+  const file = openSync(path, flags, 0o600)
   unlinkSync(path)
   return file
 }

@@ -6,6 +6,8 @@ import type { OwnAddress } from './text/places.ts'
 
 /** The environment variable that `aries dev` sets for its members. */
 export const DEV = 'ARIES_DEV'
+/** The variable with the descriptor of the code image that the nodes of `aries dev` share at first (ADR 33). */
+export const DEV_CODE = 'ARIES_DEV_CODE'
 
 export interface SuccessorCommand {
   /** Arguments for Node.js. */

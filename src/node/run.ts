@@ -7,7 +7,7 @@ import { VERSION } from '../base/version.ts'
 import { realWorld, sleep } from '../base/world.ts'
 import { KeyRing } from '../config/key-ring.ts'
 import { ownEntry } from '../config/own-entry.ts'
-import { RESTART, type Running, type RunOptions } from '../config/running.ts'
+import { DEV_CODE, RESTART, type Running, type RunOptions } from '../config/running.ts'
 import type { Config, NodeEntry } from '../config/schema.ts'
 import { storeAtStart, storeWarnings } from '../config/store.ts'
 import { adminBindOf, type OwnAddress } from '../config/text/places.ts'
@@ -187,7 +187,9 @@ class RunningNode implements Running {
 
   #makeNode(): Node {
     const { store, clusterKeys, log, config, entry, isDev, joining, reload, refresh } = this.#init
-    const images = new CodeImages((flags) => openFile(log, flags))
+    const shared = Number(process.env[DEV_CODE]) || undefined
+    delete process.env[DEV_CODE]
+    const images = new CodeImages((flags) => openFile(log, flags), shared)
     return new Node(
       { store, gossip: this.#gossip, clusterKeys, images, log, world: realWorld },
       {

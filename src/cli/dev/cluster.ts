@@ -1,12 +1,12 @@
 /** The processes of `aries dev`: starts them, waits until they are ready, reports on them, and stops them in order. */
-import { renameSync } from 'node:fs'
+import { closeSync, renameSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { type Address, formatAddress } from '../../base/address.ts'
 import { entryUrl } from '../../base/child-process.ts'
 import { AriesError } from '../../base/errors.ts'
-import { ensureFolder } from '../../base/files.ts'
+import { ensureFolder, openTemporary } from '../../base/files.ts'
 import { connectProblem } from '../../base/listen.ts'
 import type { ClusterMap, Config } from '../../config/schema.ts'
 import { formatFile } from '../../config/text/problems.ts'
@@ -51,6 +51,8 @@ export class DevCluster {
   })
   /** Why members are not ready, as of the last check. */
   readonly #notReady = new Map<string, string>()
+  /** The code image for the nodes, while they are started for the first time. A node that starts again reads the disk. */
+  #code: number | undefined
   #started = false
   #stopping = false
   #current: GivenConfig
@@ -81,7 +83,8 @@ export class DevCluster {
     const { children } = this
     this.#print(`starting ${children.map(({ id }) => id).join(', ')}`)
     // Other processes start first, so that they load their code while this process loads that of its front.
-    for (const child of [...this.#others, ...this.#fronts]) child.start()
+    this.#startOthers()
+    for (const front of this.#fronts) front.start()
     const timer = setInterval(() => this.#printWaiting(), PRINT_WAITING_MS)
     try {
       await Promise.all(this.children.map((child) => this.#waitReady(child, true)))
@@ -92,6 +95,17 @@ export class DevCluster {
     } finally {
       clearInterval(timer)
     }
+  }
+
+  #startOthers(): void {
+    try {
+      this.#code = openTemporary('ax+')
+    } catch {
+      // Each node tries it too, and says why it fails.
+    }
+    for (const child of this.#others) child.start()
+    if (this.#code !== undefined) closeSync(this.#code)
+    this.#code = undefined
   }
 
   #printWaiting(): void {
@@ -142,7 +156,7 @@ export class DevCluster {
     const isHere = id === init.config.map.fronts[0]?.id
     return this.#child(id, init, (logFile) => {
       const given = { id, args, logFile, config: this.#current, ...(mapFile && { mapFile }) }
-      return isHere ? new FrontRun(given) : new ProcessRun(given)
+      return isHere ? new FrontRun(given) : new ProcessRun({ ...given, code: this.#code })
     })
   }
 

@@ -1,7 +1,7 @@
 /** One run of a member or of the demo upstreams, from its start to its end. */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { closeSync, openSync } from 'node:fs'
-import { DEV } from '../../config/running.ts'
+import { DEV, DEV_CODE } from '../../config/running.ts'
 import { GIVEN_ENV, type GivenConfig, giveConfig } from '../members/given-config.ts'
 import { killGroup } from '../members/kill-group.ts'
 import type { MemberMessage } from '../members/member.ts'
@@ -34,23 +34,26 @@ interface ProcessInit {
   readonly args: readonly string[]
   readonly logFile: string
   readonly config?: GivenConfig | undefined
+  /** Descriptor of a code image. */
+  readonly code?: number | undefined
 }
 
 export class ProcessRun implements Run {
   readonly ended: Promise<End>
   readonly #process: ChildProcess
 
-  constructor({ args, logFile, config }: ProcessInit) {
+  constructor({ args, logFile, config, code }: ProcessInit) {
     const log = openSync(logFile, 'a')
     // A process group of its own, so that Ctrl-C reaches it only in the order of the shutdown.
     const child = spawn(process.execPath, [...V8_FLAGS, ...args], {
       detached: true,
-      stdio: [config ? 'pipe' : 'ignore', log, log, 'ipc'],
+      stdio: [config ? 'pipe' : 'ignore', log, log, 'ipc', code ?? 'ignore'],
       env: {
         ...process.env,
         [DEV]: '1',
         [RESTART_CODE_ENV]: String(RESTART_CODE),
         ...(config && GIVEN_ENV),
+        ...(code !== undefined && { [DEV_CODE]: '4' }),
       },
     })
     if (config && child.stdin) giveConfig(child.stdin, config)

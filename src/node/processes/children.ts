@@ -8,7 +8,7 @@ import type { CloudflareProject } from '../../config/wrangler/project.ts'
 import type { MemberMeta } from '../../gossip/types.ts'
 import { ENCRYPTION_MARK } from '../../wire/encryption.ts'
 import type { ProcessInfo } from '../../wire/rpc.ts'
-import type { StartDeps } from './code-images.ts'
+import { FIRST_GENERATION, type StartDeps } from './code-images.ts'
 import type { HostEvents } from './host-client.ts'
 import { Hosts } from './hosts.ts'
 import { Pools, type PoolsEvents } from './pools.ts'
@@ -27,8 +27,6 @@ function heapMb({ host }: Config, log: Logger): number {
   }
   return memoryMb
 }
-
-const FIRST_GENERATION = 1
 
 interface ChildrenInit {
   readonly entry: NodeEntry

@@ -1,7 +1,5 @@
-import { randomUUID } from 'node:crypto'
-import { closeSync, openSync, unlinkSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { closeSync } from 'node:fs'
+import { openTemporary } from '../../base/files.ts'
 import type { Logger } from '../../base/log.ts'
 import type { World } from '../../base/world.ts'
 import type { CloudflareProject } from '../../config/wrangler/project.ts'
@@ -16,6 +14,8 @@ export interface StartDeps {
   readonly environment?: () => NodeJS.ProcessEnv
 }
 
+export const FIRST_GENERATION = 1
+
 /** Opens an empty file. `ax+`: several processes append to it. */
 type OpenFile = (flags: 'ax+' | 'wx+') => number | undefined
 
@@ -24,9 +24,13 @@ export class CodeImages {
   readonly #open: OpenFile
   readonly #files = new Map<number, number | undefined>()
 
-  /** `open` creates an empty file and returns its descriptor. Undefined: no code is kept. */
-  constructor(open: OpenFile) {
+  /**
+   * `open` creates an empty file and returns its descriptor. Undefined: no code is kept. `first`: the image of the first
+   * generation, if other nodes share it.
+   */
+  constructor(open: OpenFile, first?: number) {
     this.#open = open
+    if (first !== undefined) this.#files.set(FIRST_GENERATION, first)
   }
 
   of(generation: number): number | undefined {
@@ -69,11 +73,8 @@ export class CodeImages {
 
 /** Opens a file without a name: no other process can touch it, and it is gone with the last that has it open. */
 export function openFile(log: Logger, flags: Parameters<OpenFile>[0]): ReturnType<OpenFile> {
-  const path = join(tmpdir(), `aries-code-${randomUUID()}`)
   try {
-    const file = openSync(path, flags, 0o600)
-    unlinkSync(path)
-    return file
+    return openTemporary(flags)
   } catch (error) {
     const why = 'cannot keep a copy of the running code: restarted processes read it from disk'
     log.warn({ err: error }, why)

@@ -1,8 +1,10 @@
-import { mkdirSync, writeFileSync } from 'node:fs'
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import t from 'tap'
+import { askAdmin } from '../../helpers/admin.ts'
 import { aries } from '../../helpers/aries.ts'
 import { DEV_TIMEOUT_MS, devFolder, ROOT, startDev, untilReady } from '../../helpers/dev-process.ts'
+import { freePorts } from '../../helpers/ports.ts'
 import { until } from '../../helpers/until.ts'
 
 const counter = (code: string): string => `import { Worker } from 'aries'
@@ -58,4 +60,29 @@ t.test('a changed module is deployed when it is saved', async (t) => {
   await until('the change is told', () => dev.stderr.includes('.env changed: start'))
   t.match(restarted, { code: 0, stdout: /^n1 is back after/ }, restarted.stderr)
   t.equal(await answer(), 'four!')
+})
+
+t.test('all nodes keep the code of the start when the first deploy is refused', async (t) => {
+  const file = join(t.testdirName, 'code/counter.ts')
+  const modules = { hello: `${ROOT}workers/hello.ts`, counter: file }
+  const { folder, config, ports } = await devFolder(t, modules, {
+    code: { 'counter.ts': counter('one') },
+  })
+  const [gossip, data, admin] = await freePorts(3)
+  const map = join(folder, 'config/cluster.yaml')
+  const n2 = `{ id: n2, host: 127.0.0.1, gossip: ${gossip}, data: ${data}, admin: ${admin} }`
+  writeFileSync(map, readFileSync(map, 'utf8').replace('fronts:', `  - ${n2}\nfronts:`))
+  const dev = startDev(t, config, folder, { MARK: '!' })
+  await untilReady(dev)
+  const answer = async (): Promise<string> =>
+    (await fetch(`http://127.0.0.1:${ports.http}/counter/a`)).text()
+  t.equal(await answer(), 'one!')
+  writeFileSync(file, 'let x = ;\n')
+  await until('it is refused', () => dev.stderr.includes('stays on the old code'), DEV_TIMEOUT_MS)
+  const front = `127.0.0.1:${ports.frontAdmin}`
+  for (const node of ['n1', 'n2']) {
+    await aries(['move', 'counter/a', node, '--admin', front])
+    t.match(await askAdmin(`http://${front}/api/workers/counter/a`), { body: { node } })
+    t.equal(await answer(), 'one!')
+  }
 })
