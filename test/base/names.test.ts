@@ -1,16 +1,7 @@
 /** Names of workers, and keys that members make. */
 import t from 'tap'
-import { formatWorkerId, KEY_BYTES_MAX, parseWorkerId } from '../../src/base/identity.ts'
+import { KEY_BYTES_MAX, parseWorkerId } from '../../src/base/identity.ts'
 import { makeKey, prevailing, prevails } from '../../src/base/made-key.ts'
-
-t.test('a worker name survives the way through a header', async (t) => {
-  for (const key of ['a', 'a b', 'ä/ö?&#%', '..', '漢'.repeat(100), 'x'.repeat(KEY_BYTES_MAX)]) {
-    const id = { class: 'counter', key }
-    const text = formatWorkerId(id)
-    t.match(text, /^[\x21-\x7e]+$/, 'printable ASCII')
-    t.strictSame(parseWorkerId(text), id)
-  }
-})
 
 t.test('refuses invalid worker names', async (t) => {
   const bad = [

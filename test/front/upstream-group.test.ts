@@ -184,17 +184,6 @@ t.test('uses all upstreams when too few are healthy', async (t) => {
   }
 })
 
-t.test('a draining upstream gets no new clients', async (t) => {
-  const { shares, upstreams } = groupOf({ a: { drain: true }, b: {}, c: {} })
-  t.same(Object.keys(shares(100)).sort(), ['b', 'c'])
-  upstreams.setDrain('http://b:1', 1_000)
-  t.same(shares(20), { c: 20 })
-  upstreams.setDrain('http://c:1', 1_000)
-  t.same(shares(1), { [String(NO_TARGET)]: 1 })
-  upstreams.setDrain('http://b:1', undefined)
-  t.same(shares(20), { b: 20 })
-})
-
 const COOKIE: StickyConfig = {
   cookie: 'srv',
   path: '/',

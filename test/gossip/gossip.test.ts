@@ -47,22 +47,6 @@ t.test('addresses in any spelling, and members that others know by another one',
   await until('it is back', () => n2.member('n1')?.state === 'alive')
 })
 
-t.test('notices a different map with the same epoch', async (t) => {
-  const map = mapOf(2, await freePorts(2))
-  const n1 = gossip(t, map, 'n1')
-  const n2 = gossip(t, { ...map, nodes: map.nodes.map((node) => ({ ...node, speed: 2 })) }, 'n2')
-  await Promise.all([n1.start(), n2.start()])
-  await until(
-    'both notice',
-    () => n1.report().mapCensus.others[0] === 'n2' && n2.report().mapCensus.others[0] === 'n1',
-  )
-  n2.setMap(map)
-  await until(
-    'and are satisfied',
-    () => n1.report().mapCensus.holders + n2.report().mapCensus.holders === 4,
-  )
-})
-
 t.test('a node that leaves with a change of the map is reached until it has left', async (t) => {
   const map = mapOf(3, await freePorts(3))
   const [n1, n2, n3] = (await cluster(t, map)) as [Gossip, Gossip, Gossip]

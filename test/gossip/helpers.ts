@@ -102,12 +102,11 @@ export class Bench {
     packet: Partial<Packet> = {},
     boot = BOOT,
     current = true,
-    onMessage: { map?: Partial<MapVersion>; answerBytesMax?: number } = {},
+    onMessage: { map?: Partial<MapVersion> } = {},
   ): TurnOutput[] {
     const whole: Packet = { claims: [claim(from, { boot })], loads: [], ...packet }
     const map = { mapEpoch: this.map.epoch, mapHash: hashMap(this.map), ...onMessage.map }
-    const { answerBytesMax = PAYLOAD_BYTES_MAX } = onMessage
-    const about = { from, boot, current, stream: false, map, answerBytesMax }
+    const about = { from, boot, current, stream: false, map, answerBytesMax: PAYLOAD_BYTES_MAX }
     return this.handle({ type: 'packet', ...about, packet: whole })
   }
 

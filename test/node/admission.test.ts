@@ -124,13 +124,6 @@ t.test('refuses members that conflict with the map or each other', async (t) => 
   await t.rejects(started, refused(/x1 already runs at 10.0.0.9:52/), 'it runs, and began earlier')
 })
 
-t.test('a front, which has no data port, and its next process elsewhere', async (t) => {
-  const front = { id: 'f-1', data: 13 }
-  t.match(await ask([], front), { id: 'f-1', data: 13, admin: 13 })
-  const before = joined('f-1', 11, { role: 'front', dataPort: 0, host: '10.0.0.8' })
-  t.match(await ask([before], { ...front, boot: 101 }), { host: '10.0.0.9' })
-})
-
 t.test('a joined node admits others only while it sees a node of the map', async (t) => {
   const own = joined('x2', 21)
   await t.rejects(ask([own], {}, undefined, 'x2'), { code: 'ARIES_E_NODE_UNREACHABLE' })

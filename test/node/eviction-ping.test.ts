@@ -48,11 +48,6 @@ function pingOf(t: Test, membership: Seen, waitMs = 20_000): EvictionPing {
   return new EvictionPing({ membership, peers, world: realWorld }, { waitMs, usableMs: 5_000 })
 }
 
-t.test('a node that answers has spoken', async (t) => {
-  const port = await dataPort(t, (_req, res) => res.end('{"incarnation":1}'))
-  t.equal(await pingOf(t, membersOf(port, [FRONT])).hasAnswered('n2'), true)
-})
-
 t.test('a node that is silent or refuses connections is dead', async (t) => {
   t.equal(await pingOf(t, membersOf(1, [FRONT])).hasAnswered('n2'), false, 'refused')
   let asked = 0

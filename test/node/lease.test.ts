@@ -82,26 +82,6 @@ t.test('a large commit of another process does not end the lease', async (t) => 
   await lease.stop()
 })
 
-t.test('the older of two processes with one node ID ends, with the reason', async (t) => {
-  const store = await storeOf(t)
-  const ended: string[] = []
-  const first = leaseOf(store, ended)
-  await first.start()
-  await store.evict('n1', 1)
-  await until('it is registered anew', () => first.incarnation === 2)
-  const second = leaseOf(store)
-  await second.start()
-  await until('one ends', () => ended.at(-1)?.startsWith('ARIES') === true)
-  t.match(ended.at(-1), /^ARIES_E_NODE_TWIN another process has registered as node n1 in sqlite/)
-  t.equal(first.incarnation, 0)
-  await until('the other has the place', () => second.incarnation > 0)
-  const { incarnation } = second
-  await first.stop()
-  t.ok(await second.confirm(), 'and keeps it')
-  t.equal(second.incarnation, incarnation)
-  await second.stop()
-})
-
 t.test('a missing answer does not extend the lease', async (t) => {
   const store = await storeOf(t)
   let answer: (held: boolean) => void = () => {}

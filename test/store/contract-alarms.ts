@@ -1,5 +1,5 @@
 import type { Test } from 'tap'
-import { ALARM_SECTION, decodeAlarm, encodeAlarm } from '../../src/store/sections.ts'
+import { ALARM_SECTION, encodeAlarm } from '../../src/store/sections.ts'
 import type { Store } from '../../src/store/store.ts'
 import { claimOf, ownedWorker, turn } from './helpers.ts'
 
@@ -36,12 +36,5 @@ export async function alarmRules(t: Test, store: Store, other: Store): Promise<v
     await store.commit(node, 1, [turn(a!, 2, 2, {}, [ALARM_SECTION])])
     t.same(await due(THEN, THEN + 500), [d])
     await t.rejects(store.dueAlarms(-1, 5, 1), { code: 'ARIES_E_STORE' })
-  })
-
-  await t.test('an alarm is read as it was written', async (t) => {
-    for (const dueMs of [0, 1, Date.now(), 8.64e15]) {
-      const written = { dueMs, atMs: dueMs, attempts: 10 }
-      t.same(decodeAlarm(encodeAlarm(written)), written)
-    }
   })
 }

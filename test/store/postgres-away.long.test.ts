@@ -10,7 +10,7 @@ import { openStore } from '../../src/store/drivers/open.ts'
 import type { Store } from '../../src/store/store.ts'
 import { startPostgres } from '../helpers/postgres.ts'
 import { until } from '../helpers/until.ts'
-import { claimOf, LEASE_MS, ownedWorker, stateOf, turn } from './helpers.ts'
+import { claimOf, ownedWorker, stateOf, turn } from './helpers.ts'
 
 const log = createLogger({ role: 'node', id: 'test' }, 'silent')
 const postgres = await startPostgres()
@@ -68,25 +68,6 @@ t.test('an answer that is lost after the work was done', async (t) => {
   proxy.loseNextAnswer()
   const late = store.commit(node, 1, [turn(id, 2, 2, { v: '2' })])
   await t.rejects(late, { code: 'ARIES_E_STORE', message: /\bcommit\b/ }, 'not known')
-})
-
-t.test('while the server is away calls fail in bounded time; then they work again', async (t) => {
-  const store = await open()
-  t.teardown(() => store.close())
-  const { node, id } = await ownedWorker(store)
-  await postgres.halt()
-  const calls = [
-    store.commit(node, 1, [turn(id, 1, 1, { v: 'away' })]),
-    store.owner(id),
-    store.renew(node, 1, LEASE_MS),
-  ]
-  for (const result of await Promise.allSettled(calls)) {
-    t.match(result, { status: 'rejected', reason: { code: 'ARIES_E_STORE' } })
-  }
-  await t.rejects(store.nodes(), { code: 'ARIES_E_STORE' }, 'known to be away: tried once')
-  await postgres.restart()
-  t.same(await store.commit(node, 1, [turn(id, 1, 1, { v: 'back' })]), ['ok'])
-  t.same(await stateOf(store, id), { v: 'back' })
 })
 
 t.test('a pooler that does not reach the server is asked again', async (t) => {

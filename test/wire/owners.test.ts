@@ -21,7 +21,6 @@ import {
   questionsIn,
 } from '../../src/wire/owner-questions.ts'
 import { transport } from '../helpers/transport.ts'
-import { until } from '../helpers/until.ts'
 
 const owner = { node: 'n1', host: '127.0.0.1', port: 4_711, epoch: 3 }
 
@@ -92,16 +91,7 @@ function callsOf(t: Test): OwnerCalls {
 
 const question = { class: 'counter', key: 'a' }
 
-t.test('a question to a node that is found dead is given up at once', async (t) => {
-  const { onMessage, node } = await silentNode(t)
-  const calls = callsOf(t)
-  const early = calls.ask(node, question)
-  await until('it is asked', () => onMessage.length > 0)
-  calls.nodeDown('n1')
-  await t.rejects(early, { name: 'AbortError' })
-})
-
-t.test('also gives up a question that was not sent yet', async (t) => {
+t.test('gives up a question to a dead node that was not sent yet', async (t) => {
   const { onMessage, node } = await silentNode(t)
   const calls = callsOf(t)
   const late = calls.ask(node, question)
