@@ -1,8 +1,9 @@
 /** The processes of a node, and what is done to them. */
 
-import { readFileSync } from 'node:fs'
 import type { ProcessInfo } from '../helpers/admin.ts'
 import type { TestCluster } from '../helpers/cluster.ts'
+
+export { isAlive } from '../helpers/exit.ts'
 
 export type Part = 'node' | 'host' | 'spare' | 'pool'
 export const WHOLE: readonly Part[] = ['node', 'host', 'spare', 'pool']
@@ -38,15 +39,6 @@ export function signal(pids: readonly number[], name: NodeJS.Signals): void {
     } catch {
       // It has ended meanwhile: that is what happens here.
     }
-  }
-}
-
-/** Linux. A process that has ended and whose parent has not noticed is still listed. */
-export function isAlive(pid: number): boolean {
-  try {
-    return !/\) [ZX] /.test(readFileSync(`/proc/${pid}/stat`, 'utf8'))
-  } catch {
-    return false
   }
 }
 

@@ -1,7 +1,18 @@
 import type { ChildProcess } from 'node:child_process'
+import { existsSync, readFileSync } from 'node:fs'
 
 /** The exit code of a process that ends, or has ended; null: a signal ended it. */
 export function exitOf(child: ChildProcess): Promise<number | null> {
   if (child.exitCode !== null || child.signalCode !== null) return Promise.resolve(child.exitCode)
   return new Promise((resolve) => child.once('exit', (code) => resolve(code)))
+}
+
+/** A process that has ended and whose parent has not noticed is still listed. Only Linux tells it apart. */
+export function isAlive(pid: number): boolean {
+  try {
+    if (!existsSync('/proc/self')) return process.kill(pid, 0)
+    return !/\) [ZX] /.test(readFileSync(`/proc/${pid}/stat`, 'utf8'))
+  } catch {
+    return false
+  }
 }

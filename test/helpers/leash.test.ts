@@ -2,6 +2,7 @@ import { fork } from 'node:child_process'
 import { once } from 'node:events'
 import { fileURLToPath } from 'node:url'
 import t from 'tap'
+import { isAlive } from './exit.ts'
 import { until } from './until.ts'
 
 t.test('child processes end when their test is killed', async (t) => {
@@ -13,12 +14,3 @@ t.test('child processes end when their test is killed', async (t) => {
   test.kill('SIGKILL')
   await until('the other is ended', () => !isAlive(running))
 })
-
-function isAlive(pid: number): boolean {
-  try {
-    process.kill(pid, 0)
-    return true
-  } catch {
-    return false
-  }
-}

@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import t from 'tap'
 import { aries } from '../../helpers/aries.ts'
 import { DEV_TIMEOUT_MS, devFolder, ROOT, startDev, untilReady } from '../../helpers/dev-process.ts'
+import { isAlive } from '../../helpers/exit.ts'
 import { until } from '../../helpers/until.ts'
 
 /** Process ids of every process that runs with `config`, but for `aries dev` itself. */
@@ -25,15 +26,6 @@ async function isFree(port: number): Promise<boolean> {
     server.once('error', () => resolve(false))
     server.listen(port, '127.0.0.1', () => server.close(() => resolve(true)))
   })
-}
-
-const isAlive = (pid: number): boolean => {
-  try {
-    process.kill(pid, 0)
-    return true
-  } catch {
-    return false
-  }
 }
 
 t.setTimeout(240_000)

@@ -7,9 +7,10 @@ import { join } from 'node:path'
 import t from 'tap'
 import { aries, startAries } from '../../helpers/aries.ts'
 import { TestCluster } from '../../helpers/cluster.ts'
+import { isAlive } from '../../helpers/exit.ts'
 import { Operator } from '../../helpers/operator.ts'
 import { until } from '../../helpers/until.ts'
-import { FOLDER, isAlive } from '../cluster/job-cluster.ts'
+import { FOLDER } from '../cluster/job-cluster.ts'
 import { stubAdmin } from './stub-admin.ts'
 
 const folder = mkdtempSync(join(tmpdir(), 'aries-jobs-'))

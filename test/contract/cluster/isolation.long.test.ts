@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import t from 'tap'
 import { aries } from '../../helpers/aries.ts'
 import { PATIENT_MOVES, TestCluster } from '../../helpers/cluster.ts'
+import { isAlive } from '../../helpers/exit.ts'
 import { until } from '../../helpers/until.ts'
 
 const MODULE = `import { Worker } from 'aries'
@@ -112,11 +113,3 @@ t.test('workers of a class with a process each', async (t) => {
   })
   if (!t.passing()) t.comment(cluster.logs())
 })
-
-function isAlive(pid: number): boolean {
-  try {
-    return process.kill(pid, 0)
-  } catch {
-    return false
-  }
-}

@@ -1,4 +1,3 @@
-import { readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import type { Test } from 'tap'
 import type { JobInfo } from '../../helpers/admin.ts'
@@ -80,14 +79,5 @@ export class JobCluster {
       return pids.length === 2
     })
     return pids
-  }
-}
-
-/** Whether the process is there, and not only waits to be buried. */
-export function isAlive(pid: number): boolean {
-  try {
-    return !/^State:\s+Z/m.test(readFileSync(`/proc/${pid}/status`, 'utf8'))
-  } catch {
-    return false
   }
 }

@@ -1,6 +1,7 @@
 import t from 'tap'
+import { isAlive } from '../../helpers/exit.ts'
 import { until } from '../../helpers/until.ts'
-import { isAlive, JobCluster } from './job-cluster.ts'
+import { JobCluster } from './job-cluster.ts'
 
 t.test('a job on a node that stops', async (t) => {
   const c = await JobCluster.start(t, { cpu: 4, drainMs: 500 }, { key: 'a key of the cluster' })

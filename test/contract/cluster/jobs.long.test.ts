@@ -2,8 +2,9 @@ import { symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import t from 'tap'
 import type { WorkerInfo } from '../../helpers/admin.ts'
+import { isAlive } from '../../helpers/exit.ts'
 import { until } from '../../helpers/until.ts'
-import { FOLDER, isAlive, JobCluster } from './job-cluster.ts'
+import { FOLDER, JobCluster } from './job-cluster.ts'
 
 t.test('jobs', async (t) => {
   const c = await JobCluster.start(t, { cpu: 1, queueMax: 3, outputBytesMax: 100_000 })

@@ -12,7 +12,7 @@ import { openStore } from '../../../src/store/drivers/open.ts'
 import type { Store } from '../../../src/store/store.ts'
 import { type JobInfo, jobSpec } from '../../../src/wire/job.ts'
 import { LOAD } from '../../contract/cli/stub-admin.ts'
-import { isAlive } from '../../contract/cluster/job-cluster.ts'
+import { isAlive } from '../../helpers/exit.ts'
 import { until } from '../../helpers/until.ts'
 
 const log = createLogger({ role: 'cli', id: 'test' }, 'silent')
