@@ -1,6 +1,5 @@
 /** Requests to the admin port of another machine, from addresses that a test on loopback cannot have. */
 
-import { once } from 'node:events'
 import { createServer, type IncomingHttpHeaders, type Server, type ServerResponse } from 'node:http'
 import { createServer as createTcpServer } from 'node:net'
 import t, { type Test } from 'tap'
@@ -13,6 +12,7 @@ import { adminSchema } from '../../src/config/schema/members.ts'
 import type { Config } from '../../src/config/schema.ts'
 import { acceptTls } from '../../src/net/member-tls.ts'
 import type { AdminTerms } from '../../src/wire/admin-connector.ts'
+import { listen } from '../helpers/servers.ts'
 
 const KEY = 'a key that is long enough'
 const SHOWN = { 'aries-auth': adminTokens([KEY])[0]! }
@@ -86,13 +86,7 @@ async function start(t: Test, keys?: readonly string[]) {
     response.end('{}')
   })
   if (keys) acceptTls(server, { tlsKeys: tlsKeysOf(keys) })
-  server.listen(0, '127.0.0.1')
-  await once(server, 'listening')
-  t.teardown(() => {
-    server.close()
-    server.closeAllConnections()
-  })
-  const { port } = server.address() as { port: number }
+  const { port } = await listen(t, server)
   const ask = async (terms: AdminTerms, host = HOST): Promise<unknown> => {
     const client = new AdminClient(`${host}:${port}`, async () => terms)
     t.teardown(() => client.close())
@@ -120,13 +114,7 @@ t.test('members of release 0.2.0 are asked plainly, unless encryption is require
 })
 
 t.test('a silent server does not block a command', async (t) => {
-  const silent = createTcpServer((socket) => socket.on('error', () => undefined)).listen(
-    0,
-    '127.0.0.1',
-  )
-  await once(silent, 'listening')
-  t.teardown(() => silent.close())
-  const { port } = silent.address() as { port: number }
+  const { port } = await listen(t, createTcpServer())
   const client = new AdminClient(`${HOST}:${port}`, async () => ({ keys: ['a key'] }))
   t.teardown(() => client.close())
   await t.rejects(client.get('GET /api/cluster'), { message: /the connection timed out/ })

@@ -2,12 +2,12 @@ import { syncBuiltinESMExports } from 'node:module'
 import os from 'node:os'
 import { join } from 'node:path'
 import t from 'tap'
-import { createLogger } from '../../src/base/log.ts'
 import { machineMs } from '../../src/base/machine-clock.ts'
 import { realWorld } from '../../src/base/world.ts'
 import { ReadLease } from '../../src/host/worker/turns/read-lease.ts'
 import { Lease } from '../../src/node/ownership/lease.ts'
 import { openStore } from '../../src/store/drivers/open.ts'
+import { log } from '../helpers/log.ts'
 
 const LEASE_MS = 60_000
 
@@ -20,7 +20,6 @@ function suspended(ms: number): void {
 }
 
 t.test('a lease ends while the process is suspended, though no timer has run', async (t) => {
-  const log = createLogger({ role: 'node', id: 'n1' }, 'silent')
   const store = await openStore({ log }, `sqlite:${join(t.testdir(), 'aries.db')}`)
   t.teardown(() => store.close())
   const nothing = (): void => undefined

@@ -1,6 +1,5 @@
-import { once } from 'node:events'
 import { appendFileSync, mkdirSync, rmSync, writeFileSync } from 'node:fs'
-import { type AddressInfo, createServer } from 'node:net'
+import { createServer } from 'node:net'
 import { dirname, join } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import t, { type Test } from 'tap'
@@ -11,6 +10,8 @@ import { LogTail } from '../../src/cli/dev/log-tail.ts'
 import { loadConfig } from '../../src/config/load.ts'
 import type { ClassConfig } from '../../src/config/schema.ts'
 import { CONFIG, configFolder } from '../helpers/config-folder.ts'
+import { freePort } from '../helpers/ports.ts'
+import { listen } from '../helpers/servers.ts'
 import { until } from '../helpers/until.ts'
 
 /** What `aries dev` shows of a log with this text. */
@@ -221,16 +222,8 @@ t.test('a log is read on from where it was, line by line', async (t) => {
 })
 
 t.test('uses an existing server as demo upstream, and says so', async (t) => {
-  const listen = async () => {
-    const server = createServer().listen(0, '127.0.0.1')
-    await once(server, 'listening')
-    return { server, port: (server.address() as AddressInfo).port }
-  }
-  const there = await listen()
-  t.teardown(() => there.server.close())
-  const gone = await listen()
-  gone.server.close()
-  await once(gone.server, 'close')
+  const there = await listen(t, createServer())
+  const gone = { port: await freePort() }
   const { config: file } = configFolder(t.testdir(), {
     config: `${CONFIG}dev:\n  upstreams: ["http://127.0.0.1:${there.port}", "http://127.0.0.1:${gone.port}"]\n`,
   })

@@ -1,12 +1,11 @@
 /** Bindings convert their arguments. The expected results are those of workerd. */
 import { once } from 'node:events'
-import { createServer } from 'node:http'
-import type { AddressInfo } from 'node:net'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import t from 'tap'
 import * as runtime from '../../src/cloudflare/index.ts'
+import { serve } from '../helpers/servers.ts'
 import { projectHere } from './here.ts'
 
 // biome-ignore lint/suspicious/noExplicitAny: it stands for code without types
@@ -109,12 +108,10 @@ t.test('a WebSocket sends a blob as bytes, and in its order', (t) =>
 )
 
 t.test('fetch sends methods in capitals, and ignores what is for browsers', async (t) => {
-  const server = createServer(({ method, headers }, response) => {
+  const { port } = await serve(t, ({ method, headers }, response) => {
     response.end(`${method} ${headers['x-price']} ${headers.authorization}`, 'latin1')
-  }).listen(0, '127.0.0.1')
-  t.teardown(() => server.close().closeAllConnections())
-  await once(server, 'listening')
-  const url = `http://ann:secret@127.0.0.1:${(server.address() as AddressInfo).port}`
+  })
+  const url = `http://ann:secret@127.0.0.1:${port}`
   const headers = { 'x-price': '5€', expect: '100-continue' }
   const response = await fetch(url, { method: 'patch', mode: 'no-cors', headers })
   t.equal(await response.text(), 'PATCH 5€ undefined')
@@ -125,11 +122,8 @@ t.test('fetch sends methods in capitals, and ignores what is for browsers', asyn
 })
 
 t.test('a signal aborts the body of a response, also after a collection of garbage', async (t) => {
-  const server = createServer((_, response) => response.write('a')).listen(0, '127.0.0.1')
-  t.teardown(() => server.close().closeAllConnections())
-  await once(server, 'listening')
+  const { url } = await serve(t, (_, response) => response.write('a'))
   const controller = new AbortController()
-  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
   const text = (await fetch(url, { signal: controller.signal })).text()
   await nextTurn()
   setFlagsFromString('--expose-gc')

@@ -1,8 +1,6 @@
-/** Bindings of a project that need no worker, or one of their own. */
-import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
-import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
-import { type AddressInfo, createServer as createTcpServer, type Socket } from 'node:net'
+import type { IncomingMessage, ServerResponse } from 'node:http'
+import { createServer as createTcpServer, type Socket } from 'node:net'
 import { text } from 'node:stream/consumers'
 import { setDefaultCACertificates, TLSSocket } from 'node:tls'
 import t, { type Test } from 'tap'
@@ -11,6 +9,8 @@ import { Hyperdrive } from '../../src/cloudflare/hyperdrive.ts'
 import { connect } from '../../src/cloudflare/modules/sockets.ts'
 import type { RateLimit } from '../../src/cloudflare/stores/limit.ts'
 import { freePorts } from '../helpers/ports.ts'
+import { listen, serve } from '../helpers/servers.ts'
+import { pair, tlsFile } from '../helpers/tls.ts'
 import { projectHere } from './here.ts'
 
 type Answer = (response: ServerResponse, body: string) => void
@@ -23,15 +23,13 @@ interface Asked {
 
 const asked: Asked[] = []
 let answer: Answer
-const server = createServer(async (request, response) => {
+const server = await serve(t, async (request, response) => {
   const { url, headers } = request
   const body = await text(request)
   asked.push({ url, headers, body })
   answer(response, body)
 })
-await once(server.listen(0, '127.0.0.1'), 'listening')
-t.teardown(() => void server.close())
-const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/accounts/me/ai`
+const url = `${server.url}/accounts/me/ai`
 const ai = new Ai({ url, token: 'secret' })
 
 function json(value: unknown, status = 200): Answer {
@@ -157,14 +155,8 @@ t.test('a limit allows so many of each key in a period', async (t) => {
   t.equal(await ask('ann'), true)
 })
 
-const tls = (name: string): string =>
-  readFileSync(new URL(`../front/fixtures/tls/${name}`, import.meta.url), 'utf8')
-
-async function serve(t: Test, accept: (socket: Socket) => void): Promise<number> {
-  const server = createTcpServer({ allowHalfOpen: true }, accept).listen(0, '127.0.0.1')
-  await once(server, 'listening')
-  t.teardown(() => server.close())
-  return (server.address() as AddressInfo).port
+async function serveTcp(t: Test, accept: (socket: Socket) => void): Promise<number> {
+  return (await listen(t, createTcpServer({ allowHalfOpen: true }, accept))).port
 }
 
 const bytes = (text: string): Uint8Array => new TextEncoder().encode(text)
@@ -174,7 +166,7 @@ async function textOf(stream: ReadableStream<Uint8Array>): Promise<string> {
 }
 
 t.test('both directions are streams that end', async (t) => {
-  const port = await serve(t, (socket) => void socket.pipe(socket))
+  const port = await serveTcp(t, (socket) => void socket.pipe(socket))
   const socket = connect(`127.0.0.1:${port}`, { allowHalfOpen: true })
   t.match(await socket.opened, { remoteAddress: '127.0.0.1' })
   const writer = socket.writable.getWriter()
@@ -186,7 +178,7 @@ t.test('both directions are streams that end', async (t) => {
 })
 
 t.test('a closed port fails the socket, and a closed socket ends its reader', async (t) => {
-  const port = await serve(t, () => undefined)
+  const port = await serveTcp(t, () => undefined)
   const socket = connect({ hostname: '127.0.0.1', port })
   const read = socket.readable.getReader().read()
   await socket.opened
@@ -198,15 +190,11 @@ t.test('a closed port fails the socket, and a closed socket ends its reader', as
 })
 
 t.test('a connection can switch to TLS, as for PostgreSQL', async (t) => {
-  setDefaultCACertificates([tls('ca.pem')])
-  const port = await serve(t, (plain) => {
+  setDefaultCACertificates([readFileSync(tlsFile('ca.pem'), 'utf8')])
+  const port = await serveTcp(t, (plain) => {
     plain.once('data', () => {
       plain.write('S')
-      const secure = new TLSSocket(plain, {
-        isServer: true,
-        key: tls('next.key'),
-        cert: tls('next.pem'),
-      })
+      const secure = new TLSSocket(plain, { isServer: true, ...pair('next') })
       secure.on('data', (data) => void secure.end(`secure ${data}`))
     })
   })

@@ -5,9 +5,6 @@ import { Tokens } from '../../src/base/keys.ts'
 import type { NodeView } from '../../src/front/balance/board.ts'
 import type { Nodes } from '../../src/front/balance/nodes.ts'
 import { Resolver } from '../../src/front/shards/resolver.ts'
-import type { Jobs } from '../../src/node/jobs/jobs.ts'
-import type { RpcFiles } from '../../src/node/ownership/recovery.ts'
-import { type RpcHandlers, RpcServer } from '../../src/node/rpc-server.ts'
 import type { OwnerAddress } from '../../src/wire/headers.ts'
 import { Links } from '../../src/wire/links.ts'
 import {
@@ -16,9 +13,9 @@ import {
   questionsIn,
   SILENCE_MAX_MS,
 } from '../../src/wire/owner-questions.ts'
-import { freePorts } from '../helpers/ports.ts'
+import { serveRpc } from '../helpers/member-ports.ts'
 import { transport } from '../helpers/transport.ts'
-import { log, serveMember } from './stubs.ts'
+import { serveMember } from './stubs.ts'
 
 const owner = (epoch: number): OwnerAddress => ({ node: 'n1', host: '127.0.0.1', port: 1, epoch })
 const id = (key: string) => ({ class: 'counter', key })
@@ -41,6 +38,10 @@ async function node(
       () => response.end(),
     )
   })
+  return viewOf(port)
+}
+
+function viewOf(port: number): NodeView {
   return { id: `n${port}`, slot: 0, host: '127.0.0.1', dataPort: port, poolPort: 0, hostPorts: [] }
 }
 
@@ -79,27 +80,7 @@ t.test('waits for a busy node, not for a silent one', async (t) => {
     await setTimeout(SILENCE_MAX_MS * 1.25)
     return owner(1)
   }
-  const server = new RpcServer(
-    {
-      handlers: {} as unknown as RpcHandlers,
-      owners: answered,
-      files: undefined as unknown as RpcFiles,
-      jobs: undefined as unknown as Jobs,
-      log,
-    },
-    { tokens: new Tokens() },
-  )
-  const [port = 0] = await freePorts(1)
-  await server.start('127.0.0.1', port)
-  t.teardown(() => server.stop())
-  const slow: NodeView = {
-    id: 'slow',
-    slot: 0,
-    host: '127.0.0.1',
-    dataPort: port,
-    poolPort: 0,
-    hostPorts: [],
-  }
+  const slow = viewOf((await serveRpc(t, { owners: answered })).port)
   const silent = await node(t, () => undefined)
   const other = await node(t, (_questions, say, end) => {
     say(0, owner(2))

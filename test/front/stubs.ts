@@ -8,19 +8,14 @@ import { type ErrorCode, errorBody } from '../../src/base/errors.ts'
 import { mapSchema } from '../../src/config/schema/map.ts'
 import { type Config, configSchema } from '../../src/config/schema.ts'
 import { ClientRequest, type Sender } from '../../src/front/plan/client-request.ts'
-import type {
-  LoadVector,
-  Member,
-  MemberChange,
-  MemberMeta,
-  Membership,
-} from '../../src/gossip/types.ts'
+import type { Member, MemberChange, MemberMeta, Membership } from '../../src/gossip/types.ts'
 import { LINK_PROTOCOL, type OwnerAddress } from '../../src/wire/headers.ts'
 import { answerLine, type OwnerQuestion, questionsIn } from '../../src/wire/owner-questions.ts'
 import { encodeFrame, type Frame, FrameDecoder } from '../../src/wire/session-frames.ts'
 import type { Listening } from '../helpers/servers.ts'
 import { serve } from '../helpers/servers.ts'
 import type { Teardown } from '../helpers/teardown.ts'
+import { load } from '../placement/loads.ts'
 
 export const log = pino({ level: 'silent' })
 
@@ -68,21 +63,7 @@ export function senderOf(address: string): Sender {
   return { address, scheme: 'http', trust: undefined, lines: '', init }
 }
 
-export const IDLE: LoadVector = {
-  cpu: 0,
-  cpuCapacity: 1,
-  loop: 0,
-  memoryBytes: 0,
-  memoryBytesMax: 1e9,
-  requests: 0,
-  requestsMax: 1_000,
-  connections: 0,
-  connectionsMax: 1_000,
-  ioBytesPerSecond: 0,
-  workers: 0,
-  classes: [],
-  lagMs: 0,
-}
+export const IDLE = load({ cpuCapacity: 1, connectionsMax: 1_000 })
 
 const META: MemberMeta = {
   incarnation: 1,

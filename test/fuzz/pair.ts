@@ -1,10 +1,8 @@
-/** An engine and an origin behind it that remembers what it understood: both must agree. */
-import { once } from 'node:events'
 import { createServer, type IncomingMessage } from 'node:http'
-import type { AddressInfo } from 'node:net'
 import type { Test } from 'tap'
 import { type EngineInit, type Front, ListPicker, targetAt } from '../front/forward/harness.ts'
 import { startH2 } from '../front/http2/harness.ts'
+import { listen } from '../helpers/servers.ts'
 import { type NativeOrigin, startNative } from './native-origins.ts'
 
 export type Origin = 'strict' | 'lenient' | NativeOrigin
@@ -44,13 +42,7 @@ export class Pair {
         res.end('ok')
       })
     })
-    server.listen(0, '127.0.0.1')
-    await once(server, 'listening')
-    t.teardown(() => {
-      server.closeAllConnections()
-      server.close()
-    })
-    const { port } = server.address() as AddressInfo
+    const { port } = await listen(t, server)
     const isNode = origin === 'strict' || origin === 'lenient'
     const target = targetAt(isNode ? port : await startNative(t, origin, port))
     const plan = () => {

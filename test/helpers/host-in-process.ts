@@ -5,7 +5,6 @@ import { basename, join } from 'node:path'
 import type { Test } from 'tap'
 import { formatWorkerId, type WorkerId } from '../../src/base/identity.ts'
 import { NO_TOKENS } from '../../src/base/keys.ts'
-import { createLogger } from '../../src/base/log.ts'
 import { VERSION } from '../../src/base/version.ts'
 import { realWorld } from '../../src/base/world.ts'
 import { resolveClasses } from '../../src/config/schema/classes.ts'
@@ -16,9 +15,9 @@ import { openStore } from '../../src/store/drivers/open.ts'
 import type { CommitRecord, CommitResult, Store } from '../../src/store/store.ts'
 import { HEADER, type HostAddress } from '../../src/wire/headers.ts'
 import type { MoveReport } from '../../src/wire/rpc.ts'
+import { log } from './log.ts'
 import { until } from './until.ts'
 
-const log = createLogger({ role: 'host', id: 'test' }, 'silent')
 const defaults = configSchema.parse({
   listeners: [{ http: '127.0.0.1:1' }],
   routes: [{ path: '/', task: 'x' }],

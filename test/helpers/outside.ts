@@ -1,30 +1,22 @@
-import { once } from 'node:events'
-import { createServer, type Server, type ServerResponse } from 'node:http'
-import type { AddressInfo } from 'node:net'
+import type { ServerResponse } from 'node:http'
+import { serve } from './servers.ts'
+import type { Teardown } from './teardown.ts'
 
 /** A slow service that workers wait for. It answers when the test wants. */
 export class Outside {
-  readonly #server: Server
   readonly #waiting = new Map<string, ServerResponse>()
+  #port = 0
 
-  private constructor(server: Server) {
-    this.#server = server
-    server.on('request', ({ url = '/' }, response) => this.#waiting.set(url.slice(1), response))
-  }
-
-  static async start(t: { teardown: (end: () => void) => void }): Promise<Outside> {
-    const server = createServer().listen(0, '127.0.0.1')
-    await once(server, 'listening')
-    t.teardown(() => {
-      server.close()
-      server.closeAllConnections()
-    })
-    return new Outside(server)
+  static async start(t: Teardown): Promise<Outside> {
+    const outside = new Outside()
+    const server = await serve(t, ({ url = '/' }, res) => outside.#waiting.set(url.slice(1), res))
+    outside.#port = server.port
+    return outside
   }
 
   /** Where to ask for something. */
   at(name: string): string {
-    return `${(this.#server.address() as AddressInfo).port}/${name}`
+    return `${this.#port}/${name}`
   }
 
   awaits(name: string): boolean {

@@ -52,8 +52,10 @@ export class RawSocket {
     }
   }
 
-  async has(part: string): Promise<void> {
-    await this.#until(`"${part}"`, () => this.text.includes(part))
+  async has(part: string | RegExp): Promise<void> {
+    await this.#until(`"${part}"`, () =>
+      typeof part === 'string' ? this.text.includes(part) : part.test(this.text),
+    )
   }
 
   async gone(): Promise<void> {

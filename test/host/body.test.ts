@@ -2,9 +2,8 @@
 
 import t from 'tap'
 import { ERRORS, toAriesError } from '../../src/base/errors.ts'
-import { Tokens } from '../../src/base/keys.ts'
-import { Http1Server, MEMBER_LIMITS } from '../../src/host/http/http1-server.ts'
 import { RequestBodies } from '../../src/host/http/request-bodies.ts'
+import { serveProcess } from '../helpers/member-ports.ts'
 import { dial } from '../helpers/raw-socket.ts'
 import { until } from '../helpers/until.ts'
 
@@ -13,22 +12,14 @@ t.test('a slow upload makes room for others when memory is short', async (t) => 
   const clock = { nowMs: () => nowMs, wallMs: () => 0, after: () => ({ cancel: () => {} }) }
   const bodies = new RequestBodies({ clock }, { bytesMax: 1_000, heldBytesMax: 1_000 })
   let bytes = 0
-  const server = new Http1Server(
-    {
-      request: (http) =>
-        void bodies.read(http).then(
-          (body) => http.send(200, '', `all ${body.length}`),
-          (thrown: unknown) => http.send(ERRORS[toAriesError(thrown).code].status, ''),
-        ),
-      over: (http) => bodies.release(http),
-      upgrade: () => 400,
-      refuse: (http) => http.send(400, ''),
-    },
-    MEMBER_LIMITS,
-    new Tokens(),
-  )
-  const port = await server.listen({ host: '127.0.0.1' }, 'a test')
-  t.teardown(() => server.close())
+  const { port } = await serveProcess(t, {
+    request: (http) =>
+      void bodies.read(http).then(
+        (body) => http.send(200, '', `all ${body.length}`),
+        (thrown: unknown) => http.send(ERRORS[toAriesError(thrown).code].status, ''),
+      ),
+    over: (http) => bodies.release(http),
+  })
   const post = async (length: number, sent: number) => {
     const client = await dial(t, port)
     client.write(`POST / HTTP/1.1\r\nHost: a\r\nContent-Length: ${length}\r\n\r\n`)

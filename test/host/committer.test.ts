@@ -1,9 +1,9 @@
 import t from 'tap'
-import { createLogger } from '../../src/base/log.ts'
 import { VirtualClock } from '../../src/base/virtual-clock.ts'
 import { type Clock, realWorld } from '../../src/base/world.ts'
 import { type CommitOwner, Committer } from '../../src/host/worker/turns/committer.ts'
 import type { CommitRecord, CommitResult } from '../../src/store/store.ts'
+import { log } from '../helpers/log.ts'
 
 interface Transaction {
   readonly records: readonly CommitRecord[]
@@ -24,7 +24,6 @@ function manual(clock: Clock = realWorld.clock): {
       ),
     owner: async () => undefined,
   }
-  const log = createLogger({ role: 'node', id: 'test' }, 'silent')
   return {
     committer: new Committer({ store, log, clock }, { node: 'n1', incarnation: 1 }),
     transactions,

@@ -1,7 +1,6 @@
 /** A host that has more requests than CPU time. */
 import { setImmediate as nextRound } from 'node:timers/promises'
 import t from 'tap'
-import { createLogger } from '../../src/base/log.ts'
 import { realWorld } from '../../src/base/world.ts'
 import { resolveClasses } from '../../src/config/schema/classes.ts'
 import { hostSchema } from '../../src/config/schema/members.ts'
@@ -10,8 +9,8 @@ import { openDatabase } from '../../src/host/worker/sql/worker-database.ts'
 import { Committer } from '../../src/host/worker/turns/committer.ts'
 import { ActiveWorkers, HostWork } from '../../src/host/worker/turns/meter.ts'
 import { Worker } from '../../src/worker/index.ts'
+import { log } from '../helpers/log.ts'
 
-const log = createLogger({ role: 'host', id: 'test' }, 'silent')
 const config = resolveClasses(new Map([['c', 'c']]), hostSchema.parse({}), {}).get('c')!
 
 class Idle extends Worker {

@@ -8,12 +8,12 @@ import { nodeTransport } from '../../src/net/node-transport.ts'
 import type { HostAddress } from '../../src/wire/headers.ts'
 import { Links } from '../../src/wire/links.ts'
 import { FakeTarget } from '../helpers/fake-target.ts'
+import { log } from '../helpers/log.ts'
 import { until } from '../helpers/until.ts'
 
 /** Links, and somebody to connect to. */
 async function start(t: Test) {
   const { clock } = realWorld
-  const log = createLogger({ role: 'cli', id: 'test' }, 'silent')
   const tokens = { sent: 'first', tlsKey: undefined }
   const links = new MoveLinks({ clock, links: new Links(nodeTransport, tokens), log })
   const target = new FakeTarget(() => undefined)

@@ -5,7 +5,6 @@
  */
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import t from 'tap'
-import { createLogger } from '../../src/base/log.ts'
 import { type Random, randomInt, realWorld, seededRandom } from '../../src/base/world.ts'
 import { resolveClasses } from '../../src/config/schema/classes.ts'
 import { hostSchema } from '../../src/config/schema/members.ts'
@@ -20,10 +19,10 @@ import { ActiveWorkers, HostWork } from '../../src/host/worker/turns/meter.ts'
 import type { CommitRecord } from '../../src/store/store.ts'
 import { Worker } from '../../src/worker/index.ts'
 import { SectionState } from '../../src/worker/state.ts'
+import { log } from '../helpers/log.ts'
 
 const EVENTS = 600
 const { clock } = realWorld
-const log = createLogger({ role: 'host', id: 'test' }, 'silent')
 const config = resolveClasses(new Map([['c', 'c']]), hostSchema.parse({}), {}).get('c')!
 
 type Entries = Record<string, number>

@@ -1,15 +1,14 @@
 import { join } from 'node:path'
 import t from 'tap'
 import { NO_TOKENS } from '../../src/base/keys.ts'
-import { createLogger } from '../../src/base/log.ts'
 import { realWorld } from '../../src/base/world.ts'
 import { rehearse } from '../../src/host/rehearsal.ts'
 import { openStore } from '../../src/store/drivers/open.ts'
 import type { CommitResult, Store } from '../../src/store/store.ts'
 import { setupOf } from '../helpers/host-in-process.ts'
+import { log } from '../helpers/log.ts'
 
 t.test('a host rehearses with the real store, and nothing is left of it', async (t) => {
-  const log = createLogger({ role: 'host', id: 'test' }, 'silent')
   const store = await openStore({ log }, `sqlite:${join(t.testdir(), 'aries.db')}`)
   t.teardown(() => store.close())
   const incarnation = await store.register('n1', 60_000)

@@ -1,15 +1,15 @@
-import { once } from 'node:events'
-import { type AddressInfo, connect, createServer, type Socket } from 'node:net'
+import { connect, createServer } from 'node:net'
 import t from 'tap'
 import { SessionLink } from '../../src/host/sessions/session-link.ts'
 import { until } from '../helpers/until.ts'
+import { pair } from './http/pair.ts'
 
 t.test('keeps a front that reads steadily, and disconnects one that stops', async (t) => {
-  const server = createServer().listen(0, '127.0.0.1')
-  t.teardown(() => server.close())
-  await once(server, 'listening')
-  const front = connect((server.address() as AddressInfo).port, '127.0.0.1').pause()
-  const [socket] = (await once(server, 'connection')) as [Socket]
+  const { client: front, served: socket } = await pair(
+    t,
+    (port) => connect(port, '127.0.0.1').pause(),
+    createServer(),
+  )
   const nothing = (): undefined => undefined
   const handlers = { frame: nothing, closed: nothing, bytes: nothing, tooLarge: nothing }
   const link = new SessionLink(socket, handlers, false)
@@ -34,5 +34,4 @@ t.test('keeps a front that reads steadily, and disconnects one that stops', asyn
   look()
   look()
   t.ok(socket.destroyed)
-  front.destroy()
 })

@@ -3,7 +3,6 @@ import { duplexPair } from 'node:stream'
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import t from 'tap'
-import { createLogger } from '../../src/base/log.ts'
 import { realWorld } from '../../src/base/world.ts'
 import { HostConnection } from '../../src/host/moves/host-link.ts'
 import {
@@ -12,6 +11,7 @@ import {
   type ToStandby,
 } from '../../src/host/moves/protocol/messages.ts'
 import { Standbys } from '../../src/host/moves/standbys.ts'
+import { log } from '../helpers/log.ts'
 import { until } from '../helpers/until.ts'
 
 const SECTION_BYTES = 4 * 1024 * 1024
@@ -19,7 +19,6 @@ const LINKS = 10
 
 setFlagsFromString('--expose-gc')
 const gc = runInNewContext('gc') as () => void
-const log = createLogger({ role: 'cli', id: 'test' }, 'silent')
 
 t.test('repeated connections of an owner keep one copy of the state', async (t) => {
   const standbys = new Standbys({

@@ -1,13 +1,12 @@
 import { join } from 'node:path'
 import t, { type Test } from 'tap'
-import { createLogger } from '../../src/base/log.ts'
 import { realWorld } from '../../src/base/world.ts'
 import type { LoadedState } from '../../src/host/worker/open-worker.ts'
 import { StateReader } from '../../src/host/worker/state-reader.ts'
 import { openStore } from '../../src/store/drivers/open.ts'
 import type { CommitRecord, Store } from '../../src/store/store.ts'
+import { log } from '../helpers/log.ts'
 
-const log = createLogger({ role: 'cli', id: 'test' }, 'silent')
 const id = { class: 'counter', key: 'c' }
 
 function textOf({ sections }: LoadedState): string {

@@ -2,7 +2,6 @@
 import t from 'tap'
 import { AriesError } from '../../src/base/errors.ts'
 import type { WorkerId } from '../../src/base/identity.ts'
-import { createLogger } from '../../src/base/log.ts'
 import { realWorld } from '../../src/base/world.ts'
 import { mapSchema } from '../../src/config/schema/map.ts'
 import { NO_META } from '../../src/gossip/member-table.ts'
@@ -11,6 +10,7 @@ import { Admission, type AdmissionDeps } from '../../src/node/admission.ts'
 import { Drain, type DrainDeps } from '../../src/node/drain.ts'
 import { welcome } from '../../src/node/welcome.ts'
 import type { Rpc } from '../../src/wire/rpc.ts'
+import { log } from '../helpers/log.ts'
 import { until } from '../helpers/until.ts'
 
 function admissionAmong(...states: string[]): Admission {
@@ -147,7 +147,6 @@ t.test('refuses invalid members', async (t) => {
   }
 })
 
-const log = createLogger({ role: 'cli', id: 'test' }, 'silent')
 const id: WorkerId = { class: 'counter', key: 'a' }
 
 /** The only worker of a node is moved by somebody else when the drain begins. */

@@ -4,43 +4,27 @@ import { connect, createServer } from 'node:net'
 import { pino } from 'pino'
 import t, { type Test } from 'tap'
 import { type MemberCredentials, Tokens, tokenSet } from '../../src/base/keys.ts'
-import { createLogger } from '../../src/base/log.ts'
 import type { Member } from '../../src/gossip/types.ts'
-import type { Jobs } from '../../src/node/jobs/jobs.ts'
-import type { RpcFiles } from '../../src/node/ownership/recovery.ts'
-import { type RpcHandlers, RpcServer } from '../../src/node/rpc-server.ts'
 import { Peers } from '../../src/wire/peers.ts'
-import { freePorts } from '../helpers/ports.ts'
+import { serveRpc } from '../helpers/member-ports.ts'
+import { listen } from '../helpers/servers.ts'
 import { until } from '../helpers/until.ts'
 
-const log = createLogger({ role: 'cli', id: 'test' }, 'silent')
 const TERMS = { encrypts: true, requiresTls: false }
 
 /** A node and another that calls it through a wire, whose connections are counted. */
 async function start(t: Test, set: MemberCredentials) {
   const handlers = { status: async () => ({ id: 'n2' }), ping: async () => ({ incarnation: 1 }) }
   const owners = async () => ({ node: 'n2', host: '127.0.0.1', port: 1, epoch: 1 })
-  const server = new RpcServer(
-    {
-      handlers: handlers as unknown as RpcHandlers,
-      owners,
-      files: undefined as unknown as RpcFiles,
-      jobs: undefined as unknown as Jobs,
-      log,
-    },
-    { tokens: new Tokens(set) },
-  )
-  const [port = 0] = await freePorts(1)
-  await server.start('127.0.0.1', port)
+  const { port } = await serveRpc(t, { handlers, owners }, new Tokens(set))
   let connections = 0
   const wire = createServer((from) => {
     connections++
     const to = connect(port, '127.0.0.1')
-    from.on('error', () => to.destroy()).pipe(to)
+    from.on('close', () => to.destroy()).pipe(to)
     to.on('error', () => from.destroy()).pipe(from)
-  }).listen(0, '127.0.0.1')
-  await once(wire, 'listening')
-  const { port: dataPort } = wire.address() as { port: number }
+  })
+  const { port: dataPort } = await listen(t, wire)
   // No loopback address, but it reaches this machine.
   const member = { id: 'n2', role: 'node', state: 'alive', host: '0.0.0.0', dataPort } as Member
   const membership = {
@@ -53,11 +37,7 @@ async function start(t: Test, set: MemberCredentials) {
     reportRefused: () => undefined,
   }
   const peers = new Peers({ membership }, { tokens: new Tokens(set) })
-  t.teardown(async () => {
-    await peers.close()
-    await server.stop()
-    wire.close()
-  })
+  t.teardown(() => peers.close())
   return { peers, count: () => connections }
 }
 
@@ -84,18 +64,8 @@ t.test('plain ones have connections of their own', async (t) => {
 t.test('logs calls that fail, and not those whose caller has gone', async (t) => {
   const lines: string[] = []
   const workers = async (): Promise<never> => Promise.reject(new Error('a broken handler'))
-  const server = new RpcServer(
-    {
-      handlers: { workers } as unknown as RpcHandlers,
-      owners: async () => Promise.reject(new Error('not asked')),
-      files: undefined as unknown as RpcFiles,
-      jobs: undefined as unknown as Jobs,
-      log: pino({ level: 'error' }, { write: (line: string) => void lines.push(line) }),
-    },
-    { tokens: new Tokens() },
-  )
-  const [port = 0] = await freePorts(1)
-  await server.start('127.0.0.1', port)
+  const log = pino({ level: 'error' }, { write: (line: string) => void lines.push(line) })
+  const { server, port } = await serveRpc(t, { handlers: { workers }, log })
   const url = `http://127.0.0.1:${port}/rpc/workers`
   const caller = connect(port, '127.0.0.1')
   caller.write(

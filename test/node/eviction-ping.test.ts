@@ -1,6 +1,4 @@
-import { once } from 'node:events'
-import { createServer, type RequestListener } from 'node:http'
-import type { AddressInfo } from 'node:net'
+import type { RequestListener } from 'node:http'
 import t, { type Test } from 'tap'
 import { Tokens } from '../../src/base/keys.ts'
 import { realWorld } from '../../src/base/world.ts'
@@ -8,6 +6,7 @@ import { isAlone } from '../../src/gossip/quorum.ts'
 import type { Member, MemberState, Membership } from '../../src/gossip/types.ts'
 import { EvictionPing } from '../../src/node/ownership/eviction-ping.ts'
 import { Peers } from '../../src/wire/peers.ts'
+import { serve } from '../helpers/servers.ts'
 import { until } from '../helpers/until.ts'
 
 type Seen = Pick<Membership, 'member' | 'members' | 'selfId' | 'onChange' | 'reportRefused'>
@@ -32,13 +31,7 @@ function membersOf(dataPort: number, others: readonly Partial<Member>[]): Seen {
 const FRONT = { id: 'f1', role: 'front', state: 'alive' } as const
 
 async function dataPort(t: Test, answer: RequestListener): Promise<number> {
-  const server = createServer(answer).listen(0, '127.0.0.1')
-  await once(server, 'listening')
-  t.teardown(() => {
-    server.closeAllConnections()
-    server.close()
-  })
-  return (server.address() as AddressInfo).port
+  return (await serve(t, answer)).port
 }
 
 /** Patient: a machine that runs other tests answers late. `waitMs`: for who never will. */

@@ -6,7 +6,6 @@ import { pino } from 'pino'
 import t, { type Test } from 'tap'
 import { AriesError } from '../../src/base/errors.ts'
 import { formatWorkerId, type WorkerId } from '../../src/base/identity.ts'
-import { createLogger } from '../../src/base/log.ts'
 import { realWorld } from '../../src/base/world.ts'
 import type { Config } from '../../src/config/schema.ts'
 import { NO_META } from '../../src/gossip/member-table.ts'
@@ -18,9 +17,8 @@ import { OpenWorkers } from '../../src/node/processes/open-workers.ts'
 import { openStore } from '../../src/store/drivers/open.ts'
 import type { Store } from '../../src/store/store.ts'
 import type { Peers } from '../../src/wire/peers.ts'
+import { log } from '../helpers/log.ts'
 import { until } from '../helpers/until.ts'
-
-const log = createLogger({ role: 'cli', id: 'test' }, 'silent')
 
 interface Scene {
   readonly ownership: Ownership
@@ -256,6 +254,24 @@ t.test('a node that stops before the takeover begins asks its store no more', as
 
 const MIDNIGHT_MS = 1_000
 
+/** A scan for alarms whose timers fire at once. Returns its clock. */
+function startScan(t: Test, deps: object): { waitedMs: number } {
+  const clock = {
+    waitedMs: 0,
+    wallMs: () => 60_000,
+    after: (delayMs: number, run: () => void) => {
+      clock.waitedMs += delayMs
+      const next = setImmediate(run)
+      return { cancel: () => clearImmediate(next) }
+    },
+  }
+  const all = { ...deps, log, world: { random: { next: () => 0.5 }, clock } }
+  const scan = new AlarmScan(all as unknown as AlarmScanDeps, { mayScan: () => true })
+  t.teardown(() => scan.stop())
+  scan.start()
+  return clock
+}
+
 t.test('workers that cannot be opened hide no others that are due with them', async (t) => {
   const due = Array.from({ length: 900 }, (_, i) => ({
     id: { class: i < 500 ? 'gone' : 'report', key: String(i) },
@@ -263,8 +279,7 @@ t.test('workers that cannot be opened hide no others that are due with them', as
   }))
   due.push({ id: { class: 'report', key: 'later' }, dueMs: MIDNIGHT_MS + 1 })
   const opened = new Set<string>()
-  const deps = {
-    log: createLogger({ role: 'cli', id: 'test' }, 'silent'),
+  startScan(t, {
     open: { has: (id: WorkerId) => opened.has(formatWorkerId(id)) },
     store: {
       dueAlarms: async (afterMs: number, beforeMs: number, limit: number) =>
@@ -276,20 +291,7 @@ t.test('workers that cannot be opened hide no others that are due with them', as
         opened.add(formatWorkerId(id))
       },
     },
-    world: {
-      random: { next: () => 0.5 },
-      clock: {
-        wallMs: () => 60_000,
-        after: (_delayMs: number, run: () => void) => {
-          const next = setImmediate(run)
-          return { cancel: () => clearImmediate(next) }
-        },
-      },
-    },
-  } as unknown as AlarmScanDeps
-  const scan = new AlarmScan(deps, { mayScan: () => true })
-  t.teardown(() => scan.stop())
-  scan.start()
+  })
   await until('all others are open', () => opened.size === 401)
 })
 
@@ -299,11 +301,9 @@ t.test('opens all workers with overdue alarms without a pause', async (t) => {
     dueMs: MIDNIGHT_MS + i,
   }))
   const opened = new Set<string>()
-  let waitedMs = 0
   /** Until the last worker was opened. */
   let untilAllMs = Number.POSITIVE_INFINITY
-  const deps = {
-    log: createLogger({ role: 'cli', id: 'test' }, 'silent'),
+  const clock = startScan(t, {
     open: { has: ({ key }: WorkerId) => opened.has(key) },
     store: {
       dueAlarms: async (afterMs: number, _: number, limit: number) =>
@@ -312,24 +312,10 @@ t.test('opens all workers with overdue alarms without a pause', async (t) => {
     ownership: {
       resolve: async ({ key }: WorkerId) => {
         opened.add(key)
-        if (opened.size === due.length) untilAllMs = waitedMs
+        if (opened.size === due.length) untilAllMs = clock.waitedMs
       },
     },
-    world: {
-      random: { next: () => 0.5 },
-      clock: {
-        wallMs: () => 60_000,
-        after: (delayMs: number, run: () => void) => {
-          waitedMs += delayMs
-          const next = setImmediate(run)
-          return { cancel: () => clearImmediate(next) }
-        },
-      },
-    },
-  } as unknown as AlarmScanDeps
-  const scan = new AlarmScan(deps, { mayScan: () => true })
-  t.teardown(() => scan.stop())
-  scan.start()
+  })
   await until('all are open', () => opened.size === due.length)
   t.ok(untilAllMs < 3_000, `it waited for ${untilAllMs} ms`)
 })

@@ -2,26 +2,19 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import t from 'tap'
-import { NO_TOKENS } from '../../src/base/keys.ts'
-import { createLogger } from '../../src/base/log.ts'
-import { VERSION } from '../../src/base/version.ts'
 import { realWorld } from '../../src/base/world.ts'
-import { configSchema } from '../../src/config/schema.ts'
 import { CodeImages } from '../../src/node/processes/code-images.ts'
 import type { HostClient } from '../../src/node/processes/host-client.ts'
 import { Hosts } from '../../src/node/processes/hosts.ts'
 import { openStore } from '../../src/store/drivers/open.ts'
+import { setupOf } from '../helpers/host-in-process.ts'
+import { log } from '../helpers/log.ts'
 import { until } from '../helpers/until.ts'
 
 const LEASE_MS = 600_000
 const LOAD_TIMEOUT_MS = 10_000
 /** What a test runner put there for itself is not for the processes of a node. */
 delete process.env.NODE_OPTIONS
-
-const defaults = configSchema.parse({
-  listeners: [{ http: '127.0.0.1:1' }],
-  routes: [{ path: '/', task: 'x' }],
-})
 
 /** The processes of a node that is not there; `crashes`: how often one ended that was not to end. */
 async function start(
@@ -30,10 +23,8 @@ async function start(
 ) {
   const folder = mkdtempSync(join(tmpdir(), 'aries-hosts-'))
   const url = `sqlite:${join(folder, 'aries.db')}`
-  const log = createLogger({ role: 'cli', id: 'test' }, 'silent')
   const store = await openStore({ log }, url)
   const incarnation = await store.register('n1', LEASE_MS)
-  const answerBytesMax = defaults.host.bodyBytesMax
   const hosts: Hosts = new Hosts(
     { images: new CodeImages(() => undefined), log, world: realWorld },
     {
@@ -43,21 +34,7 @@ async function start(
       mayClaim: () => true,
       keepsSpare: true,
       startsOnDemand,
-      setup: (host) => ({
-        node: 'n1',
-        bind: '127.0.0.1',
-        incarnation,
-        host,
-        store: url,
-        tokens: NO_TOKENS,
-        classes: [],
-        limits: defaults.host,
-        pool: defaults.pool,
-        calls: { ...defaults.calls, answerBytesMax },
-        move: defaults.move,
-        logLevel: 'silent',
-        version: VERSION,
-      }),
+      setup: (host) => ({ ...setupOf('n1', incarnation), host, store: url, classes: [] }),
     },
     {
       changed: () => undefined,

@@ -1,15 +1,14 @@
 import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import t, { type Test } from 'tap'
-import { createLogger } from '../../src/base/log.ts'
 import { realWorld } from '../../src/base/world.ts'
 import { Lease } from '../../src/node/ownership/lease.ts'
 import { openStore } from '../../src/store/drivers/open.ts'
 import type { Store } from '../../src/store/store.ts'
+import { log } from '../helpers/log.ts'
 import { until } from '../helpers/until.ts'
 
 const LEASE_MS = 300
-const log = createLogger({ role: 'node', id: 'n1' }, 'silent')
 
 /** Adds what happens to `events`. */
 function leaseOf(store: Store, events: string[] = [], leaseMs = LEASE_MS): Lease {

@@ -1,7 +1,7 @@
 /** Which store a node may use. */
 import { join } from 'node:path'
 import t, { type Test } from 'tap'
-import { createLogger, type Logger } from '../../src/base/log.ts'
+import type { Logger } from '../../src/base/log.ts'
 import type { World } from '../../src/base/world.ts'
 import type { ClusterMap } from '../../src/config/schema.ts'
 import type { GossipDriver, Member } from '../../src/gossip/types.ts'
@@ -9,9 +9,9 @@ import { enterStore } from '../../src/node/ownership/enter-store.ts'
 import { findOtherStore, withOtherStore } from '../../src/node/ownership/one-store.ts'
 import { openStore } from '../../src/store/drivers/open.ts'
 import type { Store } from '../../src/store/store.ts'
+import { log } from '../helpers/log.ts'
 
 const LEASE_MS = 60_000
-const log = createLogger({ role: 'node', id: 'test' }, 'silent')
 
 async function storeOf(t: Test): Promise<Store> {
   const store = await openStore({ log }, `sqlite:${join(t.testdir(), 'aries.db')}`)

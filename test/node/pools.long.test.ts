@@ -3,12 +3,12 @@
 import { fileURLToPath } from 'node:url'
 import t, { type Test } from 'tap'
 import { NO_TOKENS } from '../../src/base/keys.ts'
-import { createLogger } from '../../src/base/log.ts'
 import { VERSION } from '../../src/base/version.ts'
 import { realWorld } from '../../src/base/world.ts'
 import { configSchema } from '../../src/config/schema.ts'
 import { CodeImages } from '../../src/node/processes/code-images.ts'
 import { Pools } from '../../src/node/processes/pools.ts'
+import { log } from '../helpers/log.ts'
 import { until } from '../helpers/until.ts'
 
 /** What a test runner put there for itself is not for the processes of a node. */
@@ -17,7 +17,6 @@ delete process.env.NODE_OPTIONS
 const HELLO = fileURLToPath(new URL('../../workers/hello.ts', import.meta.url))
 
 function poolsOf(t: Test, mayRest: boolean, changed = (): void => undefined): Pools {
-  const log = createLogger({ role: 'cli', id: 'test' }, 'silent')
   const pools = new Pools(
     { images: new CodeImages(() => undefined), log, world: realWorld },
     {

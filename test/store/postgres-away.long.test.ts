@@ -8,11 +8,11 @@ import t from 'tap'
 import { createLogger } from '../../src/base/log.ts'
 import { openStore } from '../../src/store/drivers/open.ts'
 import type { Store } from '../../src/store/store.ts'
+import { log } from '../helpers/log.ts'
 import { startPostgres } from '../helpers/postgres.ts'
 import { until } from '../helpers/until.ts'
 import { claimOf, ownedWorker, stateOf, turn } from './helpers.ts'
 
-const log = createLogger({ role: 'node', id: 'test' }, 'silent')
 const postgres = await startPostgres()
 t.teardown(() => postgres.stop())
 /** Parameters that PgBouncer and the proxy of RDS take as they are. */

@@ -2,12 +2,10 @@ import { execFileSync } from 'node:child_process'
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import t from 'tap'
-import { createLogger } from '../../src/base/log.ts'
 import { openStore } from '../../src/store/drivers/open.ts'
+import { log } from '../helpers/log.ts'
 import { startPostgres } from '../helpers/postgres.ts'
 import { ownedWorker, stateOf, turn } from './helpers.ts'
-
-const log = createLogger({ role: 'node', id: 'test' }, 'silent')
 
 t.test('finds the primary server among several hosts', async (t) => {
   const [a, b] = await Promise.all([startPostgres(), startPostgres()])

@@ -6,8 +6,8 @@ import { TLSSocket } from 'node:tls'
 import { fileURLToPath } from 'node:url'
 import pg from 'pg'
 import t, { type Test } from 'tap'
-import { createLogger } from '../../src/base/log.ts'
 import { openStore } from '../../src/store/drivers/open.ts'
+import { log } from '../helpers/log.ts'
 import { startPostgres } from '../helpers/postgres.ts'
 import { ownedWorker, stateOf, turn } from './helpers.ts'
 
@@ -17,7 +17,6 @@ const tls = {
   certificate: readFileSync(fixture('server.pem'), 'utf8'),
   key: readFileSync(fixture('server.key'), 'utf8'),
 }
-const log = createLogger({ role: 'node', id: 'test' }, 'silent')
 const postgres = await startPostgres({ tls })
 t.teardown(() => postgres.stop())
 

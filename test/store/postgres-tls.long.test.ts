@@ -2,15 +2,14 @@ import { readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import pg from 'pg'
 import t from 'tap'
-import { createLogger } from '../../src/base/log.ts'
 import { openStore } from '../../src/store/drivers/open.ts'
+import { log } from '../helpers/log.ts'
 import { startPostgres } from '../helpers/postgres.ts'
 import { LEASE_MS } from './helpers.ts'
 
 const fixture = (name: string): string =>
   fileURLToPath(new URL(`fixtures/${name}`, import.meta.url))
 const text = (name: string): string => readFileSync(fixture(name), 'utf8')
-const log = createLogger({ role: 'node', id: 'test' }, 'silent')
 
 const own = { sslcert: fixture('server.pem'), sslkey: fixture('server.key') }
 // The certificate is for `localhost`, by an authority that nobody knows, until the year 2126.

@@ -3,16 +3,14 @@ import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import t, { type Test } from 'tap'
-import { createLogger } from '../../src/base/log.ts'
 import { Batcher } from '../../src/store/batcher.ts'
 import { openStore } from '../../src/store/drivers/open.ts'
 import { inTransaction, openDatabase } from '../../src/store/drivers/sqlite/database.ts'
 import { WriteWatch } from '../../src/store/drivers/sqlite/eviction-watch.ts'
 import type { CommitRecord } from '../../src/store/store.ts'
+import { log } from '../helpers/log.ts'
 import { until } from '../helpers/until.ts'
 import { LEASE_MS, turn } from './helpers.ts'
-
-const log = createLogger({ role: 'node', id: 'test' }, 'silent')
 
 /** A store with workers, of which every second is deleted after some turns. `secrets`: theirs, in the files. */
 async function afterDeletions(t: Test, workers: number, repeatsMax: number) {

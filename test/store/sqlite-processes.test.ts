@@ -4,12 +4,11 @@ import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import { fileURLToPath } from 'node:url'
 import t from 'tap'
-import { createLogger } from '../../src/base/log.ts'
 import { openStore } from '../../src/store/drivers/open.ts'
 import type { Store } from '../../src/store/store.ts'
+import { log } from '../helpers/log.ts'
 import { ownedWorker, stateOf, turn, worker } from './helpers.ts'
 
-const log = createLogger({ role: 'node', id: 'test' }, 'silent')
 const open = (path: string): Promise<Store> => openStore({ log }, `sqlite:${path}`)
 
 t.test('a lock that another holds for ever fails the calls, not the store', async (t) => {

@@ -10,16 +10,15 @@ import {
 import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import t from 'tap'
-import { createLogger } from '../../src/base/log.ts'
 import { openStore } from '../../src/store/drivers/open.ts'
 import { MIGRATIONS } from '../../src/store/drivers/sqlite/migrate.ts'
 import { ALARM_SECTION } from '../../src/store/sections.ts'
 import type { Store } from '../../src/store/store.ts'
+import { log } from '../helpers/log.ts'
 import { storeContract } from './contract.ts'
 import { deletionRules } from './contract-deletions.ts'
 import { LEASE_MS } from './helpers.ts'
 
-const log = createLogger({ role: 'node', id: 'test' }, 'silent')
 const open = (path: string): Promise<Store> => openStore({ log }, `sqlite:${path}`)
 
 t.test('SQLite keeps the contract', async (t) => {

@@ -1,25 +1,15 @@
-import { once } from 'node:events'
-import { createServer } from 'node:http'
-import type { AddressInfo } from 'node:net'
 import t, { type Test } from 'tap'
 import { Tokens } from '../../src/base/keys.ts'
 import { nodeTransport } from '../../src/net/node-transport.ts'
 import { HostPools, isUnsent } from '../../src/wire/host-pools.ts'
 import { Links } from '../../src/wire/links.ts'
+import { serveMember } from '../front/stubs.ts'
+import { serve } from '../helpers/servers.ts'
 
 /** A host of n2 without links that takes requests and never answers. */
 async function silentHost(t: Test) {
   let requests = 0
-  const server = createServer((request, response) => {
-    if (request.headers.upgrade) response.writeHead(400).end()
-    else requests++
-  }).listen(0, '127.0.0.1')
-  await once(server, 'listening')
-  t.teardown(() => {
-    server.closeAllConnections()
-    server.close()
-  })
-  const { port } = server.address() as AddressInfo
+  const { port } = await serveMember(t, () => requests++)
   return { owner: { node: 'n2', host: '127.0.0.1', port }, requests: () => requests }
 }
 
@@ -82,13 +72,7 @@ t.test('nothing is sent to a node that is known to be dead, until it is back', a
 })
 
 t.test('streams that stay open never keep a request waiting', async (t) => {
-  const server = createServer((_, response) => response.write('begun')).listen(0, '127.0.0.1')
-  await once(server, 'listening')
-  t.teardown(() => {
-    server.closeAllConnections()
-    server.close()
-  })
-  const { port } = server.address() as AddressInfo
+  const { port } = await serve(t, (_, response) => response.write('begun'))
   const owner = { node: 'n2', host: '127.0.0.1', port }
   const host = pools(t)
   const statuses = Array.from({ length: 300 }, () =>

@@ -1,7 +1,7 @@
 /** How members get the cluster key, and when they encrypt. */
 import { once } from 'node:events'
 import { createServer, type Server } from 'node:http'
-import { type AddressInfo, connect } from 'node:net'
+import { connect } from 'node:net'
 import { setTimeout as wait } from 'node:timers/promises'
 import { connect as connectTls } from 'node:tls'
 import t, { type Test } from 'tap'
@@ -20,6 +20,7 @@ import {
 import { exchangeKeys, KeyExchangeServer, type KeyMessage } from '../../src/wire/key-exchange.ts'
 import { type Answer, type KeyHolder, mayCreateKey, searchKeys } from '../../src/wire/key-search.ts'
 import { Authority, type MemberFiles, mountFiles } from '../helpers/authority.ts'
+import { listen } from '../helpers/servers.ts'
 
 const KEY = 'the key of the cluster, with ümlauts'
 
@@ -40,10 +41,7 @@ async function open(t: Test, files: MemberFiles & { names?: string[] }): Promise
   )
   const server: Server = createServer()
   door.attach(server)
-  server.listen(0, '127.0.0.1')
-  await once(server, 'listening')
-  t.teardown(() => server.close())
-  return { port: (server.address() as AddressInfo).port, told }
+  return { port: (await listen(t, server)).port, told }
 }
 
 t.test('members with certificates of one authority give each other the keys', async (t) => {

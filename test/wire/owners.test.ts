@@ -1,8 +1,6 @@
 /** Questions for the owner of a worker, and which owner is tried next. */
 
-import { once } from 'node:events'
-import { type AddressInfo, createServer } from 'node:net'
-import t, { type Test } from 'tap'
+import t from 'tap'
 import { type AriesError, errorBody } from '../../src/base/errors.ts'
 import { Tokens } from '../../src/base/keys.ts'
 import type { OwnerAddress } from '../../src/wire/headers.ts'
@@ -20,6 +18,7 @@ import {
   QUESTIONS_MAX,
   questionsIn,
 } from '../../src/wire/owner-questions.ts'
+import { rawOrigin } from '../helpers/raw-socket.ts'
 import { transport } from '../helpers/transport.ts'
 
 const owner = { node: 'n1', host: '127.0.0.1', port: 4_711, epoch: 3 }
@@ -68,36 +67,15 @@ t.test('refuses invalid questions', async (t) => {
   }
 })
 
-/** A node that takes connections and says nothing: as one whose machine was cut off. */
-async function silentNode(t: Test) {
-  const onMessage: string[] = []
-  const server = createServer((socket) => {
-    t.teardown(() => socket.destroy())
-    socket.on('data', (chunk) => onMessage.push(chunk.toString()))
-    socket.on('error', () => {})
-  })
-  server.listen(0, '127.0.0.1')
-  await once(server, 'listening')
-  t.teardown(() => server.close())
-  const { port } = server.address() as AddressInfo
-  return { onMessage, node: { id: 'n1', host: '127.0.0.1', dataPort: port } }
-}
-
-function callsOf(t: Test): OwnerCalls {
+t.test('gives up a question to a dead node that was not sent yet', async (t) => {
+  const { port, connections } = await rawOrigin(t)
   const calls = new OwnerCalls({ links: new Links(transport, new Tokens()), connectTimeoutMs: 500 })
   t.teardown(() => calls.close())
-  return calls
-}
-
-const question = { class: 'counter', key: 'a' }
-
-t.test('gives up a question to a dead node that was not sent yet', async (t) => {
-  const { onMessage, node } = await silentNode(t)
-  const calls = callsOf(t)
-  const late = calls.ask(node, question)
+  const node = { id: 'n1', host: '127.0.0.1', dataPort: port }
+  const late = calls.ask(node, { class: 'counter', key: 'a' })
   calls.nodeDown('n1')
   await t.rejects(late, { name: 'AbortError' })
-  t.same(onMessage, [])
+  t.notOk(connections.some(({ bytes }) => bytes > 0))
 })
 
 const ownerAt = (node: string, epoch: number): OwnerAddress => ({

@@ -1,12 +1,9 @@
-/** Streams whose length is known before they are read. */
-import { once } from 'node:events'
-import { createServer } from 'node:http'
-import type { AddressInfo } from 'node:net'
 import { text } from 'node:stream/consumers'
 import t from 'tap'
 import { lengthOf } from '../../../src/cloudflare/http/body-length.ts'
 import { FixedLengthStream, fetch, Request, Response } from '../../../src/cloudflare/index.ts'
 import { fieldsOf, ReceivedRequest } from '../../../src/worker/request.ts'
+import { serve } from '../../helpers/servers.ts'
 
 function fixed(content: string): ReadableStream {
   const { readable, writable } = new FixedLengthStream(content.length)
@@ -35,13 +32,10 @@ t.test('bodies have the length that their headers say', async (t) => {
 })
 
 t.test('streams are sent with their length, and others in chunks', async (t) => {
-  const server = createServer(async (request, response) => {
+  const { url } = await serve(t, async (request, response) => {
     const { 'content-length': length = 'chunks' } = request.headers
     response.end(`${length}: ${await text(request)}`)
   })
-  await once(server.listen(0, '127.0.0.1'), 'listening')
-  t.teardown(() => void server.close())
-  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}/`
   const said = async (body: ReadableStream): Promise<string> => {
     return (await fetch(url, { method: 'POST', body })).text()
   }

@@ -14,11 +14,11 @@ import type {
 } from '../../../src/front/forward/upstream-connection.ts'
 import { UpstreamPools } from '../../../src/front/forward/upstream-pools.ts'
 import { ClientRequest } from '../../../src/front/plan/client-request.ts'
-import { Http1Server, MEMBER_LIMITS } from '../../../src/host/http/http1-server.ts'
 import { Deadlines } from '../../../src/net/time.ts'
 import { LINK_PROTOCOL } from '../../../src/wire/headers.ts'
 import { MuxStream } from '../../../src/wire/link.ts'
 import { Links } from '../../../src/wire/links.ts'
+import { serveProcess } from '../../helpers/member-ports.ts'
 import { dial, RawSocket } from '../../helpers/raw-socket.ts'
 import { listen } from '../../helpers/servers.ts'
 import { pair } from '../../helpers/tls.ts'
@@ -146,23 +146,18 @@ t.test('a request that is cancelled when another fails is not failed, too', asyn
 
 t.test('first requests to another machine wait for its link', async (t) => {
   const tokens = new Tokens(tokenSet(['a key'], { encrypts: true, requiresTls: false }))
-  const server = new Http1Server(
+  const { server, port } = await serveProcess(
+    t,
     {
-      request: (http) => http.send(200, ''),
-      over: () => undefined,
       upgrade: () => ({ protocol: LINK_PROTOCOL, take: (link) => server.acceptLink(link, '') }),
-      refuse: (http) => http.send(400, ''),
     },
-    MEMBER_LIMITS,
     tokens,
   )
-  const port = await server.listen({ host: '127.0.0.1' }, 'a test')
   const deadlines = new Deadlines()
   const links = new Links(transport, tokens)
-  t.teardown(async () => {
+  t.teardown(() => {
     deadlines.stop()
     links.destroy()
-    await server.close()
   })
   const pools = new UpstreamPools({ transport, links, deadlines })
   // No loopback address, but it reaches this machine.

@@ -1,12 +1,12 @@
 /** The server of ports that members ask, byte by byte. */
 
-import { connect, type Socket } from 'node:net'
 import t, { type Test } from 'tap'
 import { ERRORS } from '../../../src/base/errors.ts'
 import { Tokens } from '../../../src/base/keys.ts'
 import type { ServerLimits } from '../../../src/host/http/connection.ts'
 import type { ServerExchange } from '../../../src/host/http/exchange.ts'
-import { Http1Server } from '../../../src/host/http/http1-server.ts'
+import { serveProcess } from '../../helpers/member-ports.ts'
+import { askRaw, dial } from '../../helpers/raw-socket.ts'
 import { until } from '../../helpers/until.ts'
 
 const LIMITS: ServerLimits = {
@@ -33,7 +33,8 @@ async function start(
   limits: Partial<ServerLimits> = {},
 ): Promise<Running> {
   const over: Running['over'] = []
-  const server = new Http1Server(
+  const { port } = await serveProcess(
+    t,
     {
       request: handle,
       over: (http, bytes) => over.push({ target: http.head.target, bytes }),
@@ -43,46 +44,10 @@ async function start(
       },
       refuse: (http, { code }) => http.send(ERRORS[code].status, '', code),
     },
-    { ...LIMITS, ...limits },
     new Tokens(),
+    { ...LIMITS, ...limits },
   )
-  const port = await server.listen({ host: '127.0.0.1' }, 'a test')
-  t.teardown(() => server.close())
   return { port, over }
-}
-
-/** A connection that keeps what it was told. */
-class Wire {
-  readonly socket: Socket
-  text = ''
-  closed = false
-
-  constructor(t: Test, port: number) {
-    this.socket = connect({ port, host: '127.0.0.1', allowHalfOpen: true })
-    this.socket.on('data', (chunk) => {
-      this.text += chunk.toString('latin1')
-    })
-    this.socket.on('error', () => undefined)
-    this.socket.on('end', () => this.socket.end())
-    this.socket.once('close', () => {
-      this.closed = true
-    })
-    t.teardown(() => this.socket.destroy())
-  }
-
-  say(text: string): void {
-    this.socket.write(text, 'latin1')
-  }
-
-  async hears(what: string | RegExp): Promise<void> {
-    await until(`hears ${what}`, () =>
-      typeof what === 'string' ? this.text.includes(what) : what.test(this.text),
-    )
-  }
-
-  async ends(): Promise<void> {
-    await until('it is closed', () => this.closed)
-  }
 }
 
 const get = (target: string, lines = ''): string =>
@@ -103,13 +68,13 @@ const echo: Handle = (http) => {
 t.test('pipelined requests, in pieces, are answered in their order', async (t) => {
   const waiting: ServerExchange[] = []
   const { port, over } = await start(t, (http) => waiting.push(http))
-  const wire = new Wire(t, port)
+  const wire = await dial(t, port)
   const text = `${get('/1')}\r\n${get('/2')}${get('/3')}`
-  for (const piece of text.match(/[\s\S]{1,7}/g)!) wire.say(piece)
+  for (const piece of text.match(/[\s\S]{1,7}/g)!) wire.write(piece)
   for (const n of [1, 2, 3]) {
     await until('the next one is there', () => waiting.length === n)
     waiting[n - 1]!.send(200, 'x: y\r\n', `answer ${n}`)
-    await wire.hears(`answer ${n}`)
+    await wire.has(`answer ${n}`)
   }
   t.match(
     wire.text,
@@ -128,24 +93,26 @@ t.test('reads sized and chunked bodies, and skips unwanted ones', async (t) => {
     if (http.head.path === '/no') http.send(403, '', 'no.')
     else echo(http)
   })
-  const wire = new Wire(t, port)
+  const wire = await dial(t, port)
   const post = (target: string, rest: string): string =>
     `POST ${target} HTTP/1.1\r\nHost: a\r\n${rest}`
-  wire.say(post('/sized', 'Content-Length: 3\r\n\r\nabc'))
-  await wire.hears('/sized abc.')
-  wire.say(post('/chunked', 'Transfer-Encoding: chunked\r\n\r\n2\r\nab\r\n1;x=y\r\nc\r\n0\r\n\r\n'))
-  await wire.hears('/chunked abc.')
-  wire.say(post('/asked', 'Content-Length: 1\r\nExpect: 100-continue\r\n\r\n'))
-  await wire.hears('HTTP/1.1 100 Continue\r\n\r\n')
-  wire.say('z')
-  await wire.hears('/asked z.')
-  wire.say(post('/no', 'Content-Length: 9\r\n\r\nGET /'))
-  await wire.hears('no.')
-  wire.say(` abc${get('/next')}`)
-  await wire.hears('/next .')
+  wire.write(post('/sized', 'Content-Length: 3\r\n\r\nabc'))
+  await wire.has('/sized abc.')
+  wire.write(
+    post('/chunked', 'Transfer-Encoding: chunked\r\n\r\n2\r\nab\r\n1;x=y\r\nc\r\n0\r\n\r\n'),
+  )
+  await wire.has('/chunked abc.')
+  wire.write(post('/asked', 'Content-Length: 1\r\nExpect: 100-continue\r\n\r\n'))
+  await wire.has('HTTP/1.1 100 Continue\r\n\r\n')
+  wire.write('z')
+  await wire.has('/asked z.')
+  wire.write(post('/no', 'Content-Length: 9\r\n\r\nGET /'))
+  await wire.has('no.')
+  wire.write(` abc${get('/next')}`)
+  await wire.has('/next .')
   t.notMatch(wire.text, 'connection: close')
-  wire.say(post('/no', 'Content-Length: 1\r\nExpect: 100-continue\r\n\r\n'))
-  await wire.ends()
+  wire.write(post('/no', 'Content-Length: 1\r\nExpect: 100-continue\r\n\r\n'))
+  await wire.gone()
   t.match(wire.text, 'connection: close')
 })
 
@@ -160,19 +127,19 @@ t.test('answers to a part of the body and to its last byte, and the next request
     }
     http.receive({ data, end: () => http.send(200, '', `${path}.`), cut: () => undefined })
   })
-  const wire = new Wire(t, port)
+  const wire = await dial(t, port)
   const post = async (target: string): Promise<void> => {
-    wire.say(`POST ${target} HTTP/1.1\r\nHost: a\r\nContent-Length: 3\r\n\r\n`)
+    wire.write(`POST ${target} HTTP/1.1\r\nHost: a\r\nContent-Length: 3\r\n\r\n`)
     await until('it has begun', () => begun.at(-1) === target)
   }
   await post('/part')
-  wire.say('a')
-  await wire.hears('/part.')
-  wire.say(`bc${get('/2')}`)
-  await wire.hears('/2.')
+  wire.write('a')
+  await wire.has('/part.')
+  wire.write(`bc${get('/2')}`)
+  await wire.has('/2.')
   await post('/whole')
-  wire.say(`abc${get('/3')}`)
-  await wire.hears('/3.')
+  wire.write(`abc${get('/3')}`)
+  await wire.has('/3.')
 })
 
 t.test('refuses ambiguous requests and closes the connection', async (t) => {
@@ -194,9 +161,9 @@ t.test('refuses ambiguous requests and closes the connection', async (t) => {
     get('/', 'Connection: upgrade\r\nUpgrade: echo\r\nContent-Length: 1\r\n'),
   ]
   for (const head of heads) {
-    const wire = new Wire(t, port)
-    wire.say(`${head}${get('/smuggled')}`)
-    await wire.ends()
+    const wire = await dial(t, port)
+    wire.write(`${head}${get('/smuggled')}`)
+    await wire.gone()
     t.match(wire.text, /^HTTP\/1\.1 400 Bad Request\r\n[\s\S]*connection: close\r\n/, head)
   }
   for (const [head, status] of [
@@ -205,9 +172,9 @@ t.test('refuses ambiguous requests and closes the connection', async (t) => {
     [get('/', 'a: b\r\n'.repeat(121)), 431],
     [`GET / HTTP/1.1\r\nHost: a\r\nx: ${'y'.repeat(30_000)}`, 431],
   ] as const) {
-    const wire = new Wire(t, port)
-    wire.say(head)
-    await wire.ends()
+    const wire = await dial(t, port)
+    wire.write(head)
+    await wire.gone()
     t.match(wire.text, `HTTP/1.1 ${status} `)
   }
   t.notOk(over.some(({ target }) => target === '/smuggled'))
@@ -220,20 +187,20 @@ t.test('answers HEAD, HTTP/1.0 and requests without a body', async (t) => {
     else if (http.head.path === '/long') http.send(200, '', '', 77)
     else http.send(200, 'date: mine\r\n', 'whole')
   })
-  const wire = new Wire(t, port)
-  wire.say('HEAD / HTTP/1.1\r\nHost: a\r\n\r\n')
-  await wire.hears('content-length: 5\r\n\r\n')
+  const wire = await dial(t, port)
+  wire.write('HEAD / HTTP/1.1\r\nHost: a\r\n\r\n')
+  await wire.has('content-length: 5\r\n\r\n')
   t.match(wire.text, /^HTTP\/1\.1 200 OK\r\ndate: mine\r\nkeep-alive/)
-  wire.say('HEAD /long HTTP/1.1\r\nHost: a\r\n\r\n')
-  await wire.hears(/content-length: 77\r\n\r\n$/)
-  wire.say('HEAD /none HTTP/1.1\r\nHost: a\r\n\r\n')
-  await wire.hears(/x: y\r\n(date|keep-alive)[^\r]+\r\n(date|keep-alive)[^\r]+\r\n\r\n$/)
-  wire.say(get('/204'))
-  await wire.hears(/204 No Content\r\ndate[^\r]+\r\nkeep-alive: timeout=300\r\n\r\n$/)
-  wire.say('GET / HTTP/1.0\r\nConnection: keep-alive\r\n\r\n')
-  await wire.hears(/connection: keep-alive\r\ncontent-length: 5\r\n\r\nwhole$/)
-  wire.say('GET / HTTP/1.0\r\n\r\n')
-  await wire.ends()
+  wire.write('HEAD /long HTTP/1.1\r\nHost: a\r\n\r\n')
+  await wire.has(/content-length: 77\r\n\r\n$/)
+  wire.write('HEAD /none HTTP/1.1\r\nHost: a\r\n\r\n')
+  await wire.has(/x: y\r\n(date|keep-alive)[^\r]+\r\n(date|keep-alive)[^\r]+\r\n\r\n$/)
+  wire.write(get('/204'))
+  await wire.has(/204 No Content\r\ndate[^\r]+\r\nkeep-alive: timeout=300\r\n\r\n$/)
+  wire.write('GET / HTTP/1.0\r\nConnection: keep-alive\r\n\r\n')
+  await wire.has(/connection: keep-alive\r\ncontent-length: 5\r\n\r\nwhole$/)
+  wire.write('GET / HTTP/1.0\r\n\r\n')
+  await wire.gone()
   t.match(wire.text, /connection: close\r\ncontent-length: 5\r\n\r\nwhole$/)
 })
 
@@ -246,19 +213,19 @@ t.test('answers in pieces: framing, pauses, and a promise that is not kept', asy
     if (path === '/right') http.write(Buffer.from('cd'))
     http.end()
   })
-  const wire = new Wire(t, port)
-  wire.say(get('/chunks'))
-  await wire.hears(/transfer-encoding: chunked\r\n\r\n2\r\nab\r\n0\r\n\r\n$/)
-  wire.say('GET /chunks HTTP/1.0\r\nConnection: keep-alive\r\n\r\n')
-  await wire.ends()
+  const wire = await dial(t, port)
+  wire.write(get('/chunks'))
+  await wire.has(/transfer-encoding: chunked\r\n\r\n2\r\nab\r\n0\r\n\r\n$/)
+  wire.write('GET /chunks HTTP/1.0\r\nConnection: keep-alive\r\n\r\n')
+  await wire.gone()
   t.match(wire.text, /connection: close\r\n\r\nab$/)
-  const right = new Wire(t, port)
-  right.say(`${get('/right')}${get('/right')}`)
-  await right.hears(/abcdHTTP[\s\S]*abcd$/)
+  const right = await dial(t, port)
+  right.write(`${get('/right')}${get('/right')}`)
+  await right.has(/abcdHTTP[\s\S]*abcd$/)
   for (const target of ['/more', '/less']) {
-    const broken = new Wire(t, port)
-    broken.say(get(target))
-    await broken.ends()
+    const broken = await dial(t, port)
+    broken.write(get(target))
+    await broken.gone()
     t.notMatch(broken.text, 'cde')
   }
 })
@@ -274,9 +241,9 @@ t.test('stops for a peer that does not read, and notices when it leaves', async 
     one.begin(200, '')
     while (one.write(Buffer.alloc(100_000))) {}
   })
-  const wire = new Wire(t, port)
+  const wire = await dial(t, port)
   wire.socket.pause()
-  wire.say(get('/'))
+  wire.write(get('/'))
   await until('it is asked', () => http !== undefined)
   wire.socket.resume()
   await until('it drained', () => drained > 0)
@@ -295,9 +262,9 @@ t.test('a client that ends its side while it waits has gone', async (t) => {
     http.receive({ data: () => undefined, end: () => undefined, cut: () => cut++ })
   })
   for (const text of [get('/'), get('/', 'Content-Length: 9\r\n')]) {
-    const wire = new Wire(t, port)
+    const wire = await dial(t, port)
     wire.socket.end(text)
-    await wire.ends()
+    await wire.gone()
     t.equal(wire.text, '')
   }
   await until('both are over', () => over.length === 2)
@@ -307,20 +274,16 @@ t.test('a client that ends its side while it waits has gone', async (t) => {
 
 t.test('an upgrade gets the data after its head', async (t) => {
   const { port, over } = await start(t, echo)
-  const wire = new Wire(t, port)
-  wire.say(`${get('/first')}${get('/', 'Connection: Upgrade\r\nUpgrade: echo\r\n')}abc`)
-  await wire.hears(/\/first \.HTTP\/1\.1 101 [\s\S]*Upgrade: echo\r\n\r\nabc$/)
-  wire.say('def')
-  await wire.hears(/abcdef$/)
+  const wire = await dial(t, port)
+  wire.write(`${get('/first')}${get('/', 'Connection: Upgrade\r\nUpgrade: echo\r\n')}abc`)
+  await wire.has(/\/first \.HTTP\/1\.1 101 [\s\S]*Upgrade: echo\r\n\r\nabc$/)
+  wire.write('def')
+  await wire.has(/abcdef$/)
   t.equal(over.length, 1)
 })
 
 t.test('disconnects slow clients', async (t) => {
   const { port } = await start(t, echo, { headTimeoutMs: 1, bodyTimeoutMs: 1 })
-  const wires = ['GET / HT', get('/', 'Content-Length: 9\r\n')].map((text) => {
-    const wire = new Wire(t, port)
-    wire.say(text)
-    return wire
-  })
-  await Promise.all(wires.map((wire) => wire.ends()))
+  const texts = ['GET / HT', get('/', 'Content-Length: 9\r\n')]
+  await Promise.all(texts.map((text) => askRaw(t, port, text)))
 })

@@ -1,6 +1,4 @@
-/** Reads the memory that a ring shares with the kernel as the kernel does: by the layouts of its headers. */
-import { once } from 'node:events'
-import { type AddressInfo, connect, createServer, type Socket } from 'node:net'
+import { connect, createServer, type Socket } from 'node:net'
 import t, { type Test } from 'tap'
 import { fdOf } from '../../../src/net/node-transport.ts'
 import { loadNative } from '../../../src/net/ring/native.ts'
@@ -8,6 +6,7 @@ import { type Data, MORE, NOT_EMPTY, Ring, type RingInit } from '../../../src/ne
 import { RingResources } from '../../../src/net/ring/ring-resources.ts'
 import { parseSockaddr } from '../../../src/net/ring/sockaddr.ts'
 import { until } from '../../helpers/until.ts'
+import { pair } from '../../host/http/pair.ts'
 import { NEEDS_RING } from './harness.ts'
 import { C, checkAgainstHeaders, type Fields, hasHeaders, read, STRUCTS } from './kernel.ts'
 
@@ -56,15 +55,9 @@ function open(t: Test, init: Partial<RingInit> = {}) {
 
 /** A connected socket that nothing reads, and its peer. */
 async function socketPair(t: Test): Promise<{ file: number; peer: Socket }> {
-  const server = createServer({ pauseOnConnect: true }).listen(0, '127.0.0.1')
-  await once(server, 'listening')
-  const peer = connect((server.address() as AddressInfo).port, '127.0.0.1')
-  const [socket] = (await once(server, 'connection')) as [Socket]
-  t.teardown(() => {
-    for (const each of [peer, socket]) each.destroy()
-    server.close()
-  })
-  return { file: fdOf(socket), peer }
+  const server = createServer({ pauseOnConnect: true })
+  const { client, served } = await pair(t, (port) => connect(port, '127.0.0.1'), server)
+  return { file: fdOf(served), peer: client }
 }
 
 /** The pieces of memory that a `SENDMSG` names. */

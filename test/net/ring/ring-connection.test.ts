@@ -8,6 +8,7 @@ import t from 'tap'
 import { asSocket } from '../../../src/net/connection.ts'
 import type { RingConnection } from '../../../src/net/ring/ring-connection.ts'
 import { Outbox } from '../../../src/net/sockets.ts'
+import { listen } from '../../helpers/servers.ts'
 import { until } from '../../helpers/until.ts'
 import { Client, catchExceptions, echo, NEEDS_RING, serve } from './harness.ts'
 
@@ -161,11 +162,8 @@ t.test('keeps data readable that arrived before a failed write', NEEDS_RING, asy
       setTimeout(() => socket.resetAndDestroy(), 20)
     })
   })
-  server.listen(0, '127.0.0.1')
-  await once(server, 'listening')
-  t.teardown(() => server.close())
+  const { port } = await listen(t, server)
   const { transport } = await serve(t, echo)
-  const { port } = server.address() as { port: number }
   const connection = transport.connect({ host: '127.0.0.1', port }) as RingConnection
   await once(connection, 'connect')
   let text = ''

@@ -3,7 +3,6 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import t from 'tap'
-import { createLogger } from '../../../src/base/log.ts'
 import { realWorld, type World } from '../../../src/base/world.ts'
 import type { Config } from '../../../src/config/schema.ts'
 import { Jobs, type JobsDeps } from '../../../src/node/jobs/jobs.ts'
@@ -13,9 +12,9 @@ import type { Store } from '../../../src/store/store.ts'
 import { type JobInfo, jobSpec } from '../../../src/wire/job.ts'
 import { LOAD } from '../../contract/cli/stub-admin.ts'
 import { isAlive } from '../../helpers/exit.ts'
+import { log } from '../../helpers/log.ts'
 import { until } from '../../helpers/until.ts'
 
-const log = createLogger({ role: 'cli', id: 'test' }, 'silent')
 const FIXTURES = fileURLToPath(new URL('./fixtures', import.meta.url))
 /** The clock of a node keeps no process alive; its sockets do. */
 const awake = setInterval(() => {}, 1_000)

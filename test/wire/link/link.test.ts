@@ -1,28 +1,23 @@
 import { once } from 'node:events'
-import { readFileSync } from 'node:fs'
-import { type AddressInfo, connect, createServer, type Socket } from 'node:net'
-import { join } from 'node:path'
+import { connect, createServer, type Socket } from 'node:net'
 import { createServer as createTlsServer, type TLSSocket } from 'node:tls'
 import t, { type Test } from 'tap'
 import { type MemberCredentials, NO_TOKENS, Tokens, tokenSet } from '../../../src/base/keys.ts'
-import { Http1Server, MEMBER_LIMITS } from '../../../src/host/http/http1-server.ts'
 import { HEADER, LINK_PROTOCOL } from '../../../src/wire/headers.ts'
 import { HostPools } from '../../../src/wire/host-pools.ts'
 import { MuxLink, type MuxStream, WINDOW_BYTES } from '../../../src/wire/link.ts'
 import { Links } from '../../../src/wire/links.ts'
+import { serveProcess } from '../../helpers/member-ports.ts'
+import { listen } from '../../helpers/servers.ts'
+import { pair as certificate } from '../../helpers/tls.ts'
 import { transport } from '../../helpers/transport.ts'
 import { until } from '../../helpers/until.ts'
+import { pair as socketPair } from '../../host/http/pair.ts'
 
 /** Two ends of a link; streams that `near` opens come out at `far`. */
 async function pair(t: Test) {
-  const server = createServer()
-  server.listen(0, '127.0.0.1')
-  await once(server, 'listening')
-  const accepted = once(server, 'connection') as Promise<[Socket]>
-  const near = connect((server.address() as AddressInfo).port, '127.0.0.1')
-  const [far] = await accepted
-  server.close()
-  t.teardown(() => [near, far].map((socket) => socket.destroy()))
+  const dial = (port: number) => connect(port, '127.0.0.1')
+  const { client: near, served: far } = await socketPair(t, dial, createServer())
   const streams: MuxStream[] = []
   let closed = 0
   const onClose = (): void => void closed++
@@ -108,7 +103,6 @@ t.test('a broken connection ends all streams', async (t) => {
 
 /** Reaches this machine, but is no loopback address. */
 const HOST = '0.0.0.0'
-const CERTIFICATE = join(import.meta.dirname, '../../front/fixtures/tls/any')
 const never = new AbortController().signal
 
 function given(...keys: string[]): MemberCredentials {
@@ -118,7 +112,8 @@ function given(...keys: string[]): MemberCredentials {
 /** The process of a member, behind a wire that keeps all that passes. */
 async function member(t: Test, tokens: Tokens) {
   const sockets: (Socket | TLSSocket)[] = []
-  const server = new Http1Server(
+  const { server, port } = await serveProcess(
+    t,
     {
       request: (http) => {
         const pieces: Buffer[] = []
@@ -128,7 +123,6 @@ async function member(t: Test, tokens: Tokens) {
           cut: () => undefined,
         })
       },
-      over: () => undefined,
       upgrade: ({ fields }) => {
         const token = fields.get(HEADER.auth)
         if (!tokens.accept(token)) return 401
@@ -138,13 +132,9 @@ async function member(t: Test, tokens: Tokens) {
         }
         return { protocol: LINK_PROTOCOL, take }
       },
-      refuse: (http, { code }) => http.send(400, '', code),
     },
-    MEMBER_LIMITS,
     tokens,
   )
-  const port = await server.listen({ host: '127.0.0.1' }, 'a test')
-  t.teardown(() => server.close())
   let wire = ''
   const relay = createServer((from) => {
     const to = connect(port, '127.0.0.1')
@@ -152,12 +142,11 @@ async function member(t: Test, tokens: Tokens) {
       one.on('data', (data) => {
         wire += data.toString('latin1')
       })
-      one.on('error', () => other.destroy()).pipe(other)
+      one.on('error', () => {}).on('close', () => other.destroy())
+      one.pipe(other)
     }
-  }).listen(0, '127.0.0.1')
-  await once(relay, 'listening')
-  t.teardown(() => relay.close())
-  const address = relay.address() as { port: number }
+  })
+  const address = await listen(t, relay)
   return {
     server,
     sockets,
@@ -214,14 +203,11 @@ t.test('refuses members with another key', async (t) => {
 })
 
 t.test('a server with a certificate in place of the key is refused', async (t) => {
-  const [cert, key] = ['pem', 'key'].map((type) => readFileSync(`${CERTIFICATE}.${type}`))
   let heard = 0
-  const server = createTlsServer({ cert, key }, (socket) => {
+  const server = createTlsServer(certificate('any'), (socket) => {
     socket.on('error', () => undefined).on('data', () => heard++)
-  }).listen(0, '127.0.0.1')
-  t.teardown(() => server.close())
-  await once(server, 'listening')
-  const { port } = server.address() as { port: number }
+  })
+  const { port } = await listen(t, server)
   const { ask } = linksOf(t, new Tokens(given('a key')))
   await t.rejects(ask({ node: 'n2', host: HOST, port, epoch: 1 }, 'x'), /verify/)
   t.equal(heard, 0)

@@ -6,11 +6,12 @@ import type { Duplex } from 'node:stream'
 import t, { type Test } from 'tap'
 import { NO_TOKENS, Tokens } from '../../../src/base/keys.ts'
 import type { ServerExchange } from '../../../src/host/http/exchange.ts'
-import { Http1Server, MEMBER_LIMITS } from '../../../src/host/http/http1-server.ts'
 import { HEADER, LINK_PROTOCOL } from '../../../src/wire/headers.ts'
 import { HostPools, isUnsent } from '../../../src/wire/host-pools.ts'
 import { MuxStream } from '../../../src/wire/link.ts'
 import { Links } from '../../../src/wire/links.ts'
+import { serveProcess } from '../../helpers/member-ports.ts'
+import { listen } from '../../helpers/servers.ts'
 import { transport } from '../../helpers/transport.ts'
 import { until } from '../../helpers/until.ts'
 
@@ -26,30 +27,22 @@ async function member(
 ) {
   const links: Duplex[] = []
   const upgrades: { protocol: string; isLinked: boolean }[] = []
-  const server = new Http1Server(
-    {
-      request: handle,
-      over: () => undefined,
-      upgrade: ({ upgrade: protocol = '', fields }) => {
-        if (fields.get(HEADER.auth) !== TOKEN) return 401
-        const take = (socket: Duplex): void => {
-          if (protocol === LINK_PROTOCOL) {
-            links.push(socket)
-            server.acceptLink(socket, TOKEN)
-            return
-          }
-          upgrades.push({ protocol, isLinked: socket instanceof MuxStream })
-          socket.pipe(socket)
+  const { server, port } = await serveProcess(t, {
+    request: handle,
+    upgrade: ({ upgrade: protocol = '', fields }) => {
+      if (fields.get(HEADER.auth) !== TOKEN) return 401
+      const take = (socket: Duplex): void => {
+        if (protocol === LINK_PROTOCOL) {
+          links.push(socket)
+          server.acceptLink(socket, TOKEN)
+          return
         }
-        return protocol === LINK_PROTOCOL && !hasLinks ? 400 : { protocol, take }
-      },
-      refuse: (http) => http.send(400, ''),
+        upgrades.push({ protocol, isLinked: socket instanceof MuxStream })
+        socket.pipe(socket)
+      }
+      return protocol === LINK_PROTOCOL && !hasLinks ? 400 : { protocol, take }
     },
-    MEMBER_LIMITS,
-    new Tokens(),
-  )
-  const port = await server.listen({ host: '127.0.0.1' }, 'a test')
-  t.teardown(() => server.close())
+  })
   return { server, links, upgrades, to: { node: 'n2', host: '127.0.0.1', port, epoch: 1 } }
 }
 
@@ -122,15 +115,11 @@ t.test('a process that knows no links, or is busy, gets connections of its own',
   // It answers only the second connection.
   let connections = 0
   const server = createServer((socket: Socket) => {
-    t.teardown(() => socket.destroy())
     if (++connections > 1) {
       socket.once('data', () => socket.write('HTTP/1.1 200 OK\r\nContent-Length: 4\r\n\r\nlate'))
     }
   })
-  server.listen(0, '127.0.0.1')
-  await once(server, 'listening')
-  t.teardown(() => server.close())
-  const { port } = server.address() as { port: number }
+  const { port } = await listen(t, server)
   t.equal(await ask(poolsOf(t, linksOf(t)), { ...to, port }), 'late')
 })
 
@@ -166,11 +155,7 @@ t.test('an error names the reason of a failed connection', async (t) => {
     })
   await t.rejects(reach(linksOf(t, 'wrong'), to.port), { message: /\b401$/ })
   await t.rejects(reach(linksOf(t), 1), { code: 'ECONNREFUSED' })
-  const silent = createServer((socket) => t.teardown(() => socket.destroy()))
-  silent.listen(0, '127.0.0.1')
-  await once(silent, 'listening')
-  t.teardown(() => silent.close())
-  const { port } = silent.address() as { port: number }
+  const { port } = await listen(t, createServer())
   await t.rejects(reach(linksOf(t), port, 500), { message: /it does not answer$/ })
 })
 

@@ -1,13 +1,12 @@
-/** Links whose path stops carrying bytes, and links that only look so. */
-import { once } from 'node:events'
-import { type AddressInfo, connect, createServer, type Socket } from 'node:net'
+import { connect, createServer, type Socket } from 'node:net'
 import { setTimeout as sleep } from 'node:timers/promises'
 import t, { type Test } from 'tap'
 import { Tokens } from '../../../src/base/keys.ts'
-import { Http1Server, MEMBER_LIMITS } from '../../../src/host/http/http1-server.ts'
 import { HEADER, LINK_PROTOCOL } from '../../../src/wire/headers.ts'
 import { HostPools } from '../../../src/wire/host-pools.ts'
 import { Links } from '../../../src/wire/links.ts'
+import { serveProcess } from '../../helpers/member-ports.ts'
+import { listen } from '../../helpers/servers.ts'
 import { transport } from '../../helpers/transport.ts'
 import { until } from '../../helpers/until.ts'
 
@@ -29,27 +28,20 @@ interface Path {
  */
 async function linked(t: Test, threads = 1) {
   let accepted = 0
-  const server: Http1Server = new Http1Server(
-    {
-      request: (http) =>
-        http.send(200, '', http.head.target === '/large' ? 'x'.repeat(LARGE_BYTES) : 'ok'),
-      over: () => undefined,
-      upgrade: () => {
-        const name = `pool-${accepted % threads}-${++accepted}`
-        const lines =
-          threads > 1 ? `${HEADER.threads}: ${threads}\r\n${HEADER.link}: ${name}\r\n` : ''
-        return {
-          protocol: LINK_PROTOCOL,
-          lines,
-          take: (socket) => server.acceptLink(socket, undefined),
-        }
-      },
-      refuse: (http) => http.send(400, ''),
+  const { server, port } = await serveProcess(t, {
+    request: (http) =>
+      http.send(200, '', http.head.target === '/large' ? 'x'.repeat(LARGE_BYTES) : 'ok'),
+    upgrade: () => {
+      const name = `pool-${accepted % threads}-${++accepted}`
+      const lines =
+        threads > 1 ? `${HEADER.threads}: ${threads}\r\n${HEADER.link}: ${name}\r\n` : ''
+      return {
+        protocol: LINK_PROTOCOL,
+        lines,
+        take: (socket) => server.acceptLink(socket, undefined),
+      }
     },
-    MEMBER_LIMITS,
-    new Tokens(),
-  )
-  const port = await server.listen({ host: '127.0.0.1' }, 'a test')
+  })
   const paths: Path[] = []
   const relay = createServer((requests) => {
     const responses = connect(port, '127.0.0.1')
@@ -62,16 +54,12 @@ async function linked(t: Test, threads = 1) {
     }
     paths.push({ requests, responses })
   })
-  await once(relay.listen(0, '127.0.0.1'), 'listening')
-  const to = { node: 'n2', host: '127.0.0.1', port: (relay.address() as AddressInfo).port }
+  const to = { node: 'n2', host: '127.0.0.1', port: (await listen(t, relay)).port }
   const links = new Links(transport, new Tokens())
   const pools = new HostPools(links)
   t.teardown(async () => {
     await pools.close()
     links.destroy()
-    relay.close()
-    for (const { requests } of paths) requests.destroy()
-    await server.close()
   })
   const ask = (path = '/'): Promise<string> =>
     pools.send(
