@@ -179,6 +179,25 @@ t.test('routes that ask the same of clients keep their paths', async (t) => {
   t.match(match(rules, '/admin'), { route: { path: '/admin/*' } })
 })
 
+t.test('rate limits count other spellings that servers accept', async (t) => {
+  const rateLimits = [{ by: 'address', requests: 1, windowMs: 1_000 }]
+  const rules = new RouteTable([
+    { path: '/login', methods: ['POST'], rateLimits, ...to },
+    { path: '/news/*', rateLimits, ...to },
+    { path: '/News/old', ...to },
+    { path: '/*', ...to },
+  ])
+  const post = { method: 'POST' }
+  for (const path of ['/login/', '/Login', '/LOGIN/', '/login%2f']) {
+    t.match(match(rules, path, post), { route: { path: '/*' }, limiter: { path: '/login' } }, path)
+  }
+  t.notOk('limiter' in match(rules, '/login/')!)
+  t.match(match(rules, '/news'), { route: { path: '/*' }, limiter: { path: '/news/*' } })
+  for (const path of ['/login', '/News/old', '/news/x', '/']) {
+    t.notOk('limiter' in match(rules, path, post)!, path)
+  }
+})
+
 t.test('paths with other letters or reserved characters have one normal form', async (t) => {
   const rules = new RouteTable([
     { path: '/privé/*', ...answer(401) },
@@ -310,6 +329,31 @@ t.test('tries only routes that can match the host and the path', async (t) => {
   t.strictSame(tried('h4999.test', '/api/v1/app4999/x'), ['app4999', 'h4999.test'])
   t.strictSame(tried('other.test', '/x'), ['*.test'])
   t.strictSame(tried('other.example', '/api/v1/none'), [])
+})
+
+t.test('finds the intended route if none matches exactly', async (t) => {
+  const rules = new RouteTable([
+    { path: '/app/*', methods: ['GET', 'PUT'], ...answer(201) },
+    { path: '/room/:key/*', worker: '/app/workers/room.ts' },
+    { path: '/x', methods: ['GET'], ...answer(202) },
+    { path: '/x', methods: ['HEAD'], headers: { a: 'b' }, ...answer(203) },
+    { path: '/x', methods: ['POST'], host: 'other.test', ...answer(204) },
+    { path: '/only/', ...answer(205) },
+  ])
+  t.match(match(rules, '/app'), { route: { respond: { status: 201 } } })
+  t.match(match(rules, '/%61pp', { method: 'HEAD' }), { route: { respond: { status: 201 } } })
+  t.match(match(rules, '/room/a'), { worker: { key: 'a' } })
+  t.match(match(rules, '/x', { method: 'HEAD' }), { route: { respond: { status: 202 } } })
+  t.match(match(rules, '/x', { method: 'HEAD', headers: { a: 'b' } }), {
+    route: { respond: { status: 203 } },
+  })
+  t.equal(match(rules, '/only'), undefined)
+  t.equal(match(rules, '/application'), undefined)
+  t.equal(match(rules, '/app', { method: 'POST' }), undefined)
+  const methods = (path: string) => rules.methodsFor(requestHead(path))
+  t.strictSame(methods('/app'), ['GET', 'PUT', 'HEAD'])
+  t.strictSame(methods('/x'), ['GET', 'HEAD'])
+  t.strictSame(methods('/none'), [])
 })
 
 t.test('a key made of several parameters is unique to its path', async (t) => {

@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from 'node:timers/promises'
 import t from 'tap'
 import { ENCRYPTION_MARK } from '../../src/wire/encryption.ts'
 import { formatOwner, type OwnerAddress } from '../../src/wire/headers.ts'
@@ -16,12 +17,15 @@ interface StubWorkerHost {
   owner(epoch: number): OwnerAddress
   /** Where the worker is when it is not here. */
   wentTo: OwnerAddress | undefined
+  /** How long a request waits for the worker here. */
+  busyMs: number
 }
 
 /** A host that answers with its name, or 421 when the worker went elsewhere. */
 async function host(t: Teardown, id: string): Promise<StubWorkerHost> {
-  const stub = await serveMember(t, (req, res) => {
+  const stub = await serveMember(t, async (req, res) => {
     self.seen.push(`${req.method} ${req.headers['aries-worker']} ${req.headers['aries-epoch']}`)
+    if (self.busyMs > 0) await sleep(self.busyMs)
     if (self.wentTo !== undefined) {
       res.writeHead(421, {
         'aries-fault': 'ARIES_E_NOT_OWNER',
@@ -36,6 +40,7 @@ async function host(t: Teardown, id: string): Promise<StubWorkerHost> {
     kill: stub.kill,
     owner: (epoch) => ({ node: id, host: '127.0.0.1', port: stub.port, epoch }),
     wentTo: undefined,
+    busyMs: 0,
   }
   return self
 }
@@ -130,6 +135,33 @@ t.test('a host that is fenced does not own its workers', async (t) => {
   t.equal(answer.text, 'n2')
 })
 
+t.test('hosts that send a request round in circles do not send it for ever', async (t) => {
+  const [h1, h2] = [await host(t, 'n1'), await host(t, 'n2')]
+  const data = await serveData(t, () => h1.owner(1))
+  h1.wentTo = h2.owner(1)
+  h2.wentTo = h1.owner(1)
+  const url = await before(t, data, { ownerTimeoutMs: 300 })
+  const answer = await ask(url, '/counter/a')
+  t.equal(answer.status, 503)
+  t.match(JSON.parse(answer.text), { error: { code: 'ARIES_E_NO_TARGET' } })
+})
+
+t.test('time in the queue of an owner does not count as time without one', async (t) => {
+  const hosts = await Promise.all(['n1', 'n2', 'n3', 'n4'].map((id) => host(t, id)))
+  for (const [i, each] of hosts.slice(0, -1).entries()) {
+    each.wentTo = hosts[i + 1]!.owner(i + 2)
+    each.busyMs = 1_200
+  }
+  const data = await serveData(t, () => hosts[0]!.owner(1))
+  const url = await before(t, data, { ownerTimeoutMs: 3_000 })
+  const answer = await ask(url, '/counter/a', { method: 'POST' })
+  t.equal(answer.text, 'n4')
+  t.same(
+    hosts.map(({ seen }) => seen.length),
+    [1, 1, 1, 1],
+  )
+})
+
 t.test('aries-owner on an answer moves the next request', async (t) => {
   const h2 = await host(t, 'n2')
   const forwarding = await serveMember(t, (_req, res) => {
@@ -183,6 +215,34 @@ t.test('answers 504 after the time limit, and 503 when too many wait', async (t)
   }
 })
 
+t.test(
+  'a request that a dying host may have applied is not repeated, with a key it is',
+  async (t) => {
+    const h2 = await host(t, 'n2')
+    const dying = await serveMember(t, (req) => req.socket.destroy())
+    const first: OwnerAddress = { node: 'n1', host: '127.0.0.1', port: dying.port, epoch: 1 }
+    const data = await serveData(t, ({ key, suspect }) =>
+      suspect && key !== 'deadly' ? h2.owner(2) : first,
+    )
+    const membership = new StubMembership([node('n2', { dataPort: data.port })])
+    const { url } = await startFront(t, membership, testConfig({ routes: ROUTES }))
+    const unknown = await ask(url, '/counter/a', { method: 'POST', body: 'x' })
+    t.equal(unknown.status, 502)
+    const died = /^the host process of n1 died while it had the request/
+    t.match(JSON.parse(unknown.text), {
+      error: { code: 'ARIES_E_OUTCOME_UNKNOWN', message: died },
+    })
+    const deadly = await ask(url, '/counter/deadly')
+    t.equal(deadly.status, 502)
+    t.match(JSON.parse(deadly.text), { error: { code: 'ARIES_E_PROCESS_DIED', message: died } })
+    const safe = await ask(url, '/counter/b')
+    t.equal(safe.text, 'n2')
+    const headers = { 'idempotency-key': 'k1' }
+    const keyed = await ask(url, '/counter/c', { method: 'POST', body: 'x', headers })
+    t.equal(keyed.text, 'n2')
+  },
+)
+
 t.test('a host process that is about to end is not asked any more', async (t) => {
   const old = await host(t, 'n1')
   const young = await host(t, 'n1')
@@ -205,6 +265,23 @@ t.test('a host process that is about to end is not asked any more', async (t) =>
 })
 
 const HELLO = { path: '/hello', task: '/w/hello.ts' }
+
+t.test('a task whose pool cannot be reached goes to another node', async (t) => {
+  const dead = await serveMember(t, () => {})
+  await dead.kill()
+  const pool = await serveMember(t, (_req, res) => res.end('n2'))
+  const membership = new StubMembership([
+    node('n1', {}, { poolPort: dead.port }),
+    node('n2', {}, { poolPort: pool.port }),
+  ])
+  const { front, url } = await startFront(t, membership, testConfig({ routes: [HELLO] }))
+  for (let i = 0; i < 20; i++) {
+    const answer = await ask(url, '/hello', { method: 'POST', body: 'x' })
+    t.equal(answer.text, 'n2')
+  }
+  await until('the retry is counted', () => front.stats().retries > 0)
+  t.ok(front.stats().retries < 20, 'the node that failed repels the later ones')
+})
 
 t.test('no task goes to a cordoned, draining or dead node while there is another', async (t) => {
   const served: string[] = []

@@ -329,6 +329,21 @@ t.test('a lone member does not wake up for news', async (t) => {
   t.ok(ticks < 2 * rounds, `${ticks} ticks in ${rounds} rounds of probes`)
 })
 
+t.test('an unproven member gets no more bytes than it sent', async (t) => {
+  for (const answerBytesMax of [0, 40, 120]) {
+    const made = new Bench(4)
+    made.handle({ type: 'start' })
+    let bytes = 0
+    for (let i = 0; i < 100; i++) {
+      made.nowMs += 1
+      made.hear('n2', {}, BOOT, false, { answerBytesMax })
+      const answers = made.sent.filter(({ to }) => to.id === 'n2')
+      bytes = Math.max(bytes, ...answers.map(({ payload }) => payload.length))
+    }
+    t.ok(bytes <= answerBytesMax, `${bytes} bytes to ${answerBytesMax}`)
+  }
+})
+
 t.test('two members that think each other dead do not flood each other', async (t) => {
   const made = startedBench(3)
   made.hear('n2', { claims: [claim('n3', { state: 'unreachable', version: 9 })] })

@@ -102,11 +102,12 @@ export class Bench {
     packet: Partial<Packet> = {},
     boot = BOOT,
     current = true,
-    onMessage: { map?: Partial<MapVersion> } = {},
+    onMessage: { map?: Partial<MapVersion>; answerBytesMax?: number } = {},
   ): TurnOutput[] {
     const whole: Packet = { claims: [claim(from, { boot })], loads: [], ...packet }
     const map = { mapEpoch: this.map.epoch, mapHash: hashMap(this.map), ...onMessage.map }
-    const about = { from, boot, current, stream: false, map, answerBytesMax: PAYLOAD_BYTES_MAX }
+    const { answerBytesMax = PAYLOAD_BYTES_MAX } = onMessage
+    const about = { from, boot, current, stream: false, map, answerBytesMax }
     return this.handle({ type: 'packet', ...about, packet: whole })
   }
 

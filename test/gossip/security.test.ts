@@ -5,7 +5,7 @@ import { realWorld } from '../../src/base/world.ts'
 import type { ClusterMap } from '../../src/config/schema.ts'
 import { hashMap } from '../../src/gossip/endpoint.ts'
 import type { Gossip } from '../../src/gossip/gossip.ts'
-import { BOOT_AHEAD_MS_MAX, type Claim } from '../../src/gossip/member-table.ts'
+import { BOOT_AHEAD_MS_MAX, type Claim, compareClaims } from '../../src/gossip/member-table.ts'
 import { decodePacket } from '../../src/gossip/packet.ts'
 import { Streams } from '../../src/gossip/streams.ts'
 import { freePorts } from '../helpers/ports.ts'
@@ -100,6 +100,22 @@ t.test('an identity belongs to its address and its key', async (t) => {
   )
   await say(n2.seal('n1', boot, { claims: [claim('n4')] }))
   t.equal(n1.member('n4')?.state, 'alive', 'n2 itself is heard on')
+})
+
+t.test('only a member itself can change its metadata', async (t) => {
+  const { n1, n2, say } = await scene(t)
+  n1.setMeta({ poolPort: 4_711 })
+  n1.setLoad(LOAD)
+  const meta = { ...n1.member('n1')!.meta, poolPort: 666, draining: true }
+  for (const state of ['suspect', 'unreachable', 'left'] as const) {
+    const { boot, version } = n1.member('n1')!
+    const lie = claim('n1', { state, boot, version, meta, accusers: ['n2'] })
+    const loads = [{ id: 'n1', boot, seq: 99, ageMs: 0, urgency: 0, load: { ...LOAD, cpu: 4 } }]
+    await say(n2.seal('n1', boot, { claims: [lie], loads }))
+    t.match(n1.member('n1'), { state: 'alive', meta: { poolPort: 4_711, draining: false } })
+    t.ok(compareClaims(n1.member('n1')!, lie) > 0, `it goes beyond the lie that it is ${state}`)
+  }
+  t.same(n1.member('n1')?.load, LOAD)
 })
 
 t.test('nothing recorded revives anyone', async (t) => {

@@ -108,6 +108,21 @@ t.test(
   },
 )
 
+t.test('a slow store counts as lost, but sent commits are awaited', async (t) => {
+  const host = await SpoiledHost.start(t)
+  await host.open(a)
+  await host.open(b)
+  const open = host.holdCommits()
+  const write = host.request(a, POST)
+  await until('the record is with the store', () => host.records === 1)
+  host.passSilence()
+  t.equal((await host.request(b, POST)).code, 'ARIES_E_STORE')
+  t.equal((await host.request(b)).status, 200)
+  open()
+  t.equal((await write).status, 200)
+  t.equal((await host.request(b, POST)).status, 200)
+})
+
 t.test('an alarm rings once, whether the store is lost before its turn or in it', async (t) => {
   const host = await SpoiledHost.start(t)
   const [first, second] = ['a', 'b'].map((key) => ({ class: 'reminder', key })) as [

@@ -24,6 +24,26 @@ async function start(t: Test): Promise<SpoiledHost> {
 const seqOf = async (host: SpoiledHost, id = a): Promise<number | undefined> =>
   (await host.store.owner(id))?.seq
 
+t.test('answers before its commit, unlike a strict worker', async (t) => {
+  const host = await start(t)
+  await host.open(a)
+  await host.open(strict)
+  const open = host.holdCommits()
+  for (let i = 1; i <= 20; i++) t.equal(countOf((await host.request(a, POST)).body), i)
+  t.equal(countOf((await host.request(a)).body), 20)
+  t.equal(await seqOf(host), 0, 'nothing is committed')
+  let isAnswered = false
+  const waiting = host.request(strict, POST).then((answer) => {
+    isAnswered = true
+    return answer
+  })
+  t.equal(countOf((await host.request(a, POST)).body), 21)
+  t.notOk(isAnswered)
+  open()
+  t.equal((await waiting).status, 200)
+  await until('all is committed, in order', async () => (await seqOf(host)) === 21)
+})
+
 t.test('waits for commits above the limit of pending turns', async (t) => {
   const host = await start(t)
   await host.open(a)
@@ -127,6 +147,18 @@ t.test('a host that is fenced during its last commits still ends', async (t) => 
   await host.store.evict('n1', 1)
   open()
   await stopped
+})
+
+t.test('goes on when a late attempt has already stored its commit', async (t) => {
+  const host = await start(t)
+  await host.open(a)
+  host.spoil = 'twice'
+  t.equal(countOf((await host.request(a, POST)).body), 1)
+  await until('it was sent', () => host.records > 0)
+  host.spoil = 'nothing'
+  t.equal(countOf((await host.request(a, POST)).body), 2)
+  await until('both are there, each once', async () => (await seqOf(host)) === 2)
+  t.notOk(host.sent.some((message) => message.type === 'gone'))
 })
 
 t.test('does not send waiting commits twice after a refusal', async (t) => {

@@ -49,6 +49,12 @@ class Pair {
     }
   }
 
+  settle(): void {
+    while (!this.feed.isLive) this.#copy()
+    this.committed = this.#seq
+    this.deliver(Number.POSITIVE_INFINITY)
+  }
+
   /** The state at hand for the turn that the store has, beside what the store has. */
   failover(): { found: State | undefined; wanted: State } {
     const state = this.standby.stateAt(3, this.committed)
@@ -103,6 +109,18 @@ t.test('a standby has the exact state of the store, or is not used', async (t) =
     }
   }
   t.ok(used > SEEDS / 10, `${used} failovers found their state at hand`)
+})
+
+t.test('a standby that got all committed changes has the exact state', async (t) => {
+  const missed: number[] = []
+  for (let seed = 1; seed <= 200; seed++) {
+    const pair = new Pair(seed)
+    for (let step = 0; step < STEPS; step++) pair.step()
+    pair.settle()
+    const { found, wanted } = pair.failover()
+    if (!found || !sameState(found, wanted)) missed.push(seed)
+  }
+  t.same(missed, [])
 })
 
 t.test('a standby that is behind or of another epoch is not used', async (t) => {
