@@ -44,6 +44,17 @@ export const DIFFERENCES: readonly Difference[] = [
     ),
   },
   {
+    why: 'A change that the store had certainly refused got 502, outcome unknown. It gets 503.',
+    where: {
+      '0.3.0 test/e2e/store-trouble.long.test.ts': ['lost-store.ts:30', 'lost-store.ts:31'],
+      '0.2.0 test/e2e/store-trouble.long.test.ts': ['lost-store.ts:30', 'lost-store.ts:31'],
+    },
+  },
+  {
+    why: '`Response.json(undefined)` threw in a project. It sends `undefined`, as workerd does.',
+    where: { '0.3.0 test/cloudflare/stores.long.test.ts': ['"undefined" is not valid JSON'] },
+  },
+  {
     why: '`ps --all` called a node gone that had only been restarted.',
     where: { '0.2.0 test/cli/stored-workers.test.ts': [39] },
   },
@@ -57,10 +68,14 @@ export const DIFFERENCES: readonly Difference[] = [
   {
     why: '0.2.0 was released with other words for people. Codes and JSON are the same.',
     where: {
-      '0.1.0 test/cli/dev.test.ts': [74, 107, 'timeout!'],
+      '0.1.0 test/cli/dev.test.ts': [74, 107],
       '0.1.0 test/cli/maintenance.test.ts': [9, 84, 117],
       '0.1.0 test/cli/run.test.ts': [22],
+      '0.1.0 test/e2e/deploy-stops.test.ts': [49, 163, 176],
+      // The second follows: the test has not put its route back.
+      '0.1.0 test/e2e/deploy.test.ts': [66, 'waited 60000 ms in vain: /tally/a answers'],
       '0.1.0 test/e2e/isolation.test.ts': [90],
+      '0.1.0 test/e2e/operator.test.ts': ['checkpoint.ts:56', 'checkpoint.ts:78'],
       '0.1.0 test/e2e/jobs.test.ts': [21, 29, 46, 49, 56, 75, 76, 164],
       '0.1.0 test/e2e/join-seed.test.ts': [35],
       '0.1.0 test/cli/workers.test.ts': [51, 69, 89, 107],
@@ -84,11 +99,14 @@ export const DIFFERENCES: readonly Difference[] = [
   },
   {
     why: '0.3.0 runs the front of `aries dev` in the process of the command. These lines count processes.',
-    where: { '0.2.0 test/cli/dev.long.test.ts': [57, 139], '0.1.0 test/cli/dev.test.ts': [57] },
+    where: {
+      '0.2.0 test/cli/dev.long.test.ts': [57, 139],
+      '0.1.0 test/cli/dev.test.ts': [57, 136],
+    },
   },
   {
     why: '0.2.0 starts the upstreams of the demo only if `dev.upstreams` lists them.',
-    where: { '0.1.0 test/cli/dev.test.ts': [49, 60, 120] },
+    where: { '0.1.0 test/cli/dev.test.ts': [49, 60, 120, 123, 126] },
   },
 ]
 
