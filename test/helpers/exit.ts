@@ -11,7 +11,8 @@ export function exitOf(child: ChildProcess): Promise<number | null> {
 export function isAlive(pid: number): boolean {
   try {
     if (!existsSync('/proc/self')) return process.kill(pid, 0)
-    return !/\) [ZX] /.test(readFileSync(`/proc/${pid}/stat`, 'utf8'))
+    // Its files and ports are free only when its last thread has ended.
+    return !/^State:\s+[ZX].*^Threads:\s+[01]$/ms.test(readFileSync(`/proc/${pid}/status`, 'utf8'))
   } catch {
     return false
   }
