@@ -85,3 +85,24 @@ t.test('the store counts as lost after 2 s in which its answer could have been r
     t.equal(committer.outage, undefined)
   }
 })
+
+t.test('commits go on after an owner has thrown at the news of a failure', async (t) => {
+  const clock = new VirtualClock()
+  const { committer, transactions } = manual(clock)
+  let told = 0
+  const commitFailed = (): never => {
+    throw new Error(`bug ${++told}`)
+  }
+  for (const seq of [1, 2]) committer.submit(record(seq), { ...owner, commitFailed })
+  await rounds()
+  transactions[0]!.reject(new Error('the disk is full'))
+  await rounds()
+  t.equal(told, 2)
+  clock.runUntil(1_000)
+  accept(transactions[1]!)
+  await rounds()
+  t.equal(committer.outage, undefined)
+  committer.submit(record(3), owner)
+  await rounds()
+  t.same(seqs(transactions[2]!), [3])
+})

@@ -212,6 +212,8 @@ export class MoveSource {
     const { worker, clock } = this.#deps
     const pausedMs = clock.nowMs()
     worker.pauseToLeave('moved', this.#init.turnBudgetMs / 2, () => {
+      // Its loss has ended the move, and its database is closed.
+      if (worker.dropped) return
       this.#closedMs = Math.max(pausedMs, worker.turnEndedMs)
       this.#quietMs = clock.nowMs()
       const { sections } = worker.state

@@ -1,4 +1,6 @@
 /** What goes along when a worker moves, and what a move waits for. */
+import { join } from 'node:path'
+import { DatabaseSync } from 'node:sqlite'
 import t from 'tap'
 import { forever, Scripted, wait } from '../../helpers/scripted.ts'
 import { ScriptedCluster } from '../../helpers/scripted-cluster.ts'
@@ -37,6 +39,29 @@ const classes = {
   library: { readsMax: 4 },
 }
 const app = await ScriptedCluster.start(t, { nodes: 2, workers, config: { classes } })
+
+// Alone, because a host refuses all changes for a moment after the store has refused one.
+await t.test('the host goes on when the store refuses the last turn before a move', async (t) => {
+  using store = new DatabaseSync(join(app.cluster.dir, 'aries.db'), { timeout: 60_000 })
+  store.exec(`CREATE TRIGGER refusal BEFORE INSERT ON aries_sections WHEN NEW.name = 'refused'
+    BEGIN SELECT RAISE(ABORT, 'as asked'); END`)
+  const worker = app.worker('bank')
+  await worker.add()
+  const last = worker.ask(async (self) => {
+    await wait('last turn')
+    self.sql`INSERT INTO entries VALUES (0, randomblob(3000000))`
+    self.add('refused')
+  })
+  await app.noted('last turn')
+  const moving = t.rejects(worker.move())
+  await worker.shows('cannotMove', /^it is moving/)
+  app.open('last turn')
+  t.equal((await last).code, 'ARIES_E_STORE')
+  await moving
+  await until('it takes changes again', async () => (await worker.add()) === 2)
+  t.notMatch(app.cluster.logs(1_000), /unhandled|failed to drop/)
+})
+
 t.jobs = 20
 
 for (const name of ['leaver', 'relaxed', 'bank']) {

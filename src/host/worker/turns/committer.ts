@@ -162,14 +162,19 @@ export class Committer {
     this.#log.error({ err: cause, records: batch.length }, 'commit failed')
     this.#lostWhy = cause.message
     // In reverse order, because an owner must get the last of its records whose outcome is unknown.
-    for (const { record, owner } of batch.toReversed()) {
-      if (!owner.dropped) owner.commitFailed(record.seq, cause)
-    }
+    for (const { record, owner } of batch.toReversed()) this.#fail(owner, record.seq, cause)
     // These were never sent, but the memory of their workers already has the changes.
-    for (const { owner } of this.#waiting.splice(0)) {
-      if (!owner.dropped) owner.commitFailed(0, cause)
-    }
+    for (const { owner } of this.#waiting.splice(0)) this.#fail(owner, 0, cause)
     this.#probe()
+  }
+
+  /** A bug that concerns one worker must not stop the commits of all. */
+  #fail(owner: CommitOwner, seq: number, cause: Error): void {
+    try {
+      if (!owner.dropped) owner.commitFailed(seq, cause)
+    } catch (error) {
+      this.#log.error({ err: error }, 'failed to drop a worker')
+    }
   }
 
   #probe(): void {
