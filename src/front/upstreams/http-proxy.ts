@@ -71,6 +71,8 @@ export class HttpProxyForwarder {
     )
     // No agent: after a refused upgrade, the upstream may not read another request on the connection.
     this.#server.on('upgrade', (request, socket, head) => {
+      // http-proxy writes the head of the response as a string with a character for each byte.
+      socket.setDefaultEncoding('latin1')
       this.#proxy.ws(request, socket, head, { agent: false })
     })
     this.#server.on('clientError', (error, socket) => this.#abort(socket, error))

@@ -15,6 +15,16 @@ const MENDED: Case[] = [
     exchanges: [{ request: {}, response: { status: '999 Denied' } }],
     turns: [],
   },
+  {
+    route: 'library',
+    exchanges: [
+      {
+        request: { upgrade: 'websocket' },
+        response: { status: '301 Moved', fields: ['X-Name: müller'] },
+      },
+    ],
+    turns: [],
+  },
 ]
 
 /** Whether the pauses of its case take a few seconds at most. */
