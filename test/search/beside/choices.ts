@@ -1,10 +1,11 @@
 /** Where Aries differs from its peers on purpose. A test checks that each sentence is in its page. */
 import type { Case, Exchange } from './cases.ts'
+import { ROUTES } from './proxies.ts'
 
 /** What was seen of one exchange, by name. */
 export type Facts = Readonly<Record<string, string | undefined>>
 
-type When = (context: Case & Exchange & { readonly ours: Facts }) => unknown
+export type When = (context: Case & Exchange & { readonly ours: Facts }) => unknown
 /** `difference` matches `fact: what the peers do → what Aries does`. */
 type Choice = readonly [page: string, says: string, difference: RegExp, when?: When]
 
@@ -28,6 +29,9 @@ const isZipped: When = ({ ours }) => ours['client content-encoding']
 const isResumed: When = ({ route, request, ours }) =>
   route === 'compress' && request.fields?.join().includes('If-Range') && ours['attempts'] === '2'
 const onlyEnds: When = ({ request }) => request.leaves === 'close'
+const hasTwoHosts: When = ({ h2, request }) => h2 && request.form === 'host twice'
+const isWebDav: When = ({ request, response }) => request.method === 'PROPFIND' && response.quits
+const leavesQueue: When = ({ route, request }) => route === 'queue' && request.leaves
 const needsNo100: When = ({ request }) => request.expects !== 'and waits'
 
 export const CHOICES: readonly Choice[] = [
@@ -63,7 +67,7 @@ export const CHOICES: readonly Choice[] = [
   [
     'reference/config.md',
     'depend on its exact behaviour',
-    /^(interim|server cookie|\w+ trailers)/,
+    /^(interim|server cookie|\w+ trailers)|^request: (.*)\? → \2$/,
     ({ route }) => route === 'library',
   ],
   [FILES, 'is compressed with zstd', /^(client (content-enc|etag|accept-r)|length of)/, isZipped],
@@ -78,5 +82,52 @@ export const CHOICES: readonly Choice[] = [
   [FILES, 'have `Cache-Control: no-cache`', /^client cache-control: none → no-cache$/, isFile],
   ['guides/listeners.md', 'percent-encodes them', /^request: (.*)\xc3\xbc(.*) → \1%C3%BC\2$/],
   ['guides/tls.md', 'A status above 599 becomes 500', /^status: 999 → 500$/, ({ h2 }) => h2],
+  ['guides/tls.md', 'names another host gets 400', /^status: \d+ → 400$/, hasTwoHosts],
+  [FAILURES, 'not safe to repeat is never sent twice', /^status: \d+ → 502$/, isWebDav],
+  [UPSTREAMS, 'the request is cancelled, also at the upstream', /^attempts: 0 → 1$/, leavesQueue],
   ['ARCHITECTURE.md', 'Every answer names its sender in `aries-node`', /^client aries-node: none/],
+]
+
+type Quirk = readonly [what: string, difference: RegExp, when: When]
+
+const isOfNginx: When = ({ route }) => !('haproxy' in ROUTES[route])
+const isOfHaproxy: When = ({ route }) => !('nginx' in ROUTES[route])
+const isWhole: When = ({ ours, response }) =>
+  ours['client body']?.startsWith(`${response.bytes} bytes`)
+
+/** Where the only peer of a route is no measure: it is wrong, or the standard allows both. */
+export const QUIRKS: readonly Quirk[] = [
+  [
+    'nginx refuses Host beside :authority',
+    /^status: 400/,
+    (is) => isOfNginx(is) && hasTwoHosts(is),
+  ],
+  [
+    'nginx takes a 100 that it has not asked for as the response',
+    /^/,
+    (is) => isOfNginx(is) && is.response.interim,
+  ],
+  ['nginx keeps only the last Content-Type', /^client content-type: (.*) → .*, \1$/, isOfNginx],
+  ['nginx sends no 100 when the body has begun', /^interim: none → 100$/, isOfNginx],
+  [
+    'each proxy has its own boundary between ranges',
+    /^length of HEAD/,
+    ({ ours }) => ours['client content-type']?.startsWith('multipart/'),
+  ],
+  ['HAProxy drops a default port of :authority', /^server host: (.*) → \1:(80|443)$/, isOfHaproxy],
+  [
+    'HAProxy cuts a slow body that follows a 100',
+    /^client body/,
+    (is) => isOfHaproxy(is) && is.response.interim && isWhole(is),
+  ],
+  [
+    'HAProxy drops the offer of an upgrade that has chunks',
+    /^status: \d+ → 101$/,
+    (is) => isOfHaproxy(is) && is.request.chunks,
+  ],
+  [
+    'HAProxy passes Expect on without a body',
+    /^server expect: 100-continue → none$/,
+    (is) => isOfHaproxy(is) && !is.request.bytes,
+  ],
 ]

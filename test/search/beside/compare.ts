@@ -3,7 +3,7 @@ import { hash } from 'node:crypto'
 import { constants, gunzipSync } from 'node:zlib'
 import type { Finding } from '../search.ts'
 import type { Case } from './cases.ts'
-import { CHOICES, type Facts } from './choices.ts'
+import { CHOICES, type Facts, QUIRKS, type When } from './choices.ts'
 import type { Scene } from './play.ts'
 import type { Heard } from './wire.ts'
 
@@ -91,12 +91,13 @@ export function compare(
       if (!isMeasure) continue
       const difference = `${fact}: ${theirs} → ${own}`
       const context = { request: {}, response: {}, ...one, ...one.exchanges[nth], ours }
-      const choice = CHOICES.find(
-        ([, , is, when]) => is.test(difference) && (!when || when(context)),
-      )
+      const applies = (is: RegExp, when?: When) => is.test(difference) && (!when || when(context))
+      const choice = CHOICES.find(([, , is, when]) => applies(is, when))
+      const quirk = QUIRKS.find(([, is, when]) => applies(is, when))
       const show = (facts: Facts): string => JSON.stringify(facts, [...SHOWN, fact])
       const text = `client ${client}, exchange ${nth}\n  peers: ${show(all[0]!)}\n  Aries: ${show(ours)}`
       if (choice) count(`choice: ${choice[1]}`)
+      else if (quirk) count(`quirk: ${quirk[0]}`)
       else findings.push({ kind: kindOf(difference), text })
     }
   }

@@ -107,7 +107,9 @@ export class Origin {
 async function answer(play: Play, scene: Scene, wire: Wire): Promise<boolean> {
   const { atServer: heard, request } = scene
   const { recovers, bytes } = scene.response
-  const response = recovers && scene.attempts > 1 ? { bytes } : scene.response
+  // The client of an early response holds half of its body back for it.
+  const recovered = { bytes, isEarly: scene.response.isEarly } as Scene['response']
+  const response = recovers && scene.attempts > 1 ? recovered : scene.response
   const { isOld, isEarly, interim, quits, status = '200 OK' } = response
   const { expect, upgrade, connection = '' } = heard.fields
   if (expect && !isEarly && !isOld) await wire.write('HTTP/1.1 100 Continue\r\n\r\n')
