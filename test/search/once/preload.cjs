@@ -30,7 +30,7 @@ function hookSqlite() {
   let changesAtBegin = 0
   DatabaseSync.prototype.exec = function (sql) {
     if (!this.location()?.endsWith('/aries.db')) return exec.call(this, sql)
-    if (sql === 'BEGIN IMMEDIATE') changesAtBegin = changes(this)
+    if (sql.startsWith('BEGIN')) changesAtBegin = changes(this)
     // A transaction without changes writes nothing, so no disk can fail it.
     const fate = sql === 'COMMIT' && changes(this) > changesAtBegin ? nextFate() : 'pass'
     if (fate.endsWith('before')) die(fate)
