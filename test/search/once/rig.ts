@@ -127,4 +127,4 @@ export class Rig {
 }
 
 /** Errors that only the steps of this search cause. */
-const CAUSED = /thrown on purpose|the store has lost changes|the store takes no new data/
+const CAUSED = /thrown on purpose|the store (has lost changes|takes no new data|cannot be used)/
