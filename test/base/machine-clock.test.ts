@@ -35,8 +35,9 @@ t.test('a lease ends while the process is suspended, though no timer has run', a
   t.ok(readLease.fresh)
 
   const beforeMs = machineMs()
-  suspended(LEASE_MS)
-  t.ok(machineMs() - beforeMs >= LEASE_MS - 20)
+  // The machine tells its uptime in steps of 10 ms.
+  suspended(LEASE_MS + 20)
+  t.ok(machineMs() - beforeMs >= LEASE_MS)
   t.equal(lease.incarnation, 0)
   t.notOk(readLease.fresh)
   t.ok(await lease.confirm(), 'unless the store says that nobody took its place')
