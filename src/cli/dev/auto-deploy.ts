@@ -23,7 +23,8 @@ export class AutoDeploy {
   #config: Config | undefined
   /** Files that changed since the last deploy started. */
   #pending = new Set<string>()
-  #running = false
+  /** Changes wait for the running deploy, and at first for `start`. */
+  #running = true
   #closed = false
 
   constructor(tell: (line: string) => void, member: AdminMember, build: ProjectBuild) {
@@ -45,6 +46,12 @@ export class AutoDeploy {
       void this.#run()
     }
     return this.#follow(config)
+  }
+
+  /** The cluster is ready. Deploys what has changed since the first `set`. */
+  start(): void {
+    this.#running = false
+    void this.#run()
   }
 
   close(): void {
@@ -89,8 +96,8 @@ export class AutoDeploy {
     const { project } = config
     if (!project) return true
     const built = await this.#build.run(project)
-    // The build may have written files that are watched. An unchanged result means that they are up to date.
-    if (built === 'unchanged') await this.#watch.forget()
+    // A build command may have written files that are watched. An unchanged result means that they are up to date.
+    if (built === 'unchanged' && project.build) await this.#watch.forget()
     await this.#follow(config)
     if (built === 'failed') throw new Error('the project cannot be built')
     const folders = project.build?.watched ?? []

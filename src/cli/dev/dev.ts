@@ -109,6 +109,7 @@ export async function dev(options: DevOptions): Promise<number> {
   const stopping = Promise.withResolvers<void>()
   let cluster: DevCluster | undefined
   let build: ProjectBuild | undefined
+  let deploys: AutoDeploy | undefined
   const removeHandlers = handleStops(stopping.resolve, () => cluster?.kill())
   const stopDotEnv = loadDotEnv(remark)
   try {
@@ -142,8 +143,15 @@ export async function dev(options: DevOptions): Promise<number> {
       restart,
       ...map,
     })
+    const { host, admin } = config.map.fronts[0] ?? config.map.nodes[0]!
+    deploys = new AutoDeploy(
+      remark,
+      { admin: formatAddress(host, admin), config: config.file },
+      build,
+    )
     const ready = await Promise.race([
-      cluster.start().then(() => true),
+      // The files are watched from now on, so that no save is missed.
+      Promise.all([cluster.start(), deploys.set(config)]).then(() => true),
       stopping.promise.then(() => false),
     ])
     if (ready) {
@@ -153,7 +161,7 @@ export async function dev(options: DevOptions): Promise<number> {
       await built
       collectAtRest()
       const removeCrashHandler = restartAfterCrash(cluster, { restart })
-      await watchUntil(stopping.promise, config, { ...map, fingerprints }, cluster, build)
+      await watchUntil(stopping.promise, config, { ...map, fingerprints }, cluster, deploys)
       removeCrashHandler()
     }
     await cluster.stop()
@@ -161,6 +169,7 @@ export async function dev(options: DevOptions): Promise<number> {
   } finally {
     // Clients may still be connected to the front.
     if (cluster) setTimeout(() => process.exit(), LINGER_MS).unref()
+    deploys?.close()
     build?.close()
     stopDotEnv()
     removeHandlers()
@@ -189,12 +198,11 @@ async function watchUntil(
   config: Config,
   files: { mapFile?: string; fingerprints: ReadonlyMap<string, string> },
   cluster: DevCluster,
-  build: ProjectBuild,
+  deploys: AutoDeploy,
 ): Promise<void> {
-  const { host, admin } = config.map.fronts[0] ?? config.map.nodes[0]!
-  const member = { admin: formatAddress(host, admin), config: config.file }
-  const deploys = new AutoDeploy(remark, member, build)
+  // The first build has found further sources.
   await deploys.set(config)
+  deploys.start()
   const watch = new ConfigWatch(
     config,
     {
