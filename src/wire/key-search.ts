@@ -140,17 +140,18 @@ export async function searchKeys(init: SearchInit): Promise<KeyHolder[] | undefi
   const beganMs = performance.now()
   const answeredMs = new Map<string, number>()
   // A member that gets a key closes its port, and opens it again to serve. It is not absent meanwhile.
-  const isReopening = ({ failure, from }: Answer): boolean =>
-    failure === 'absent' && performance.now() - answeredMs.get(from.id)! < DOWN_AFTER_MS
+  const isReopening = ({ failure, from }: Answer, askedMs: number): boolean =>
+    failure === 'absent' && askedMs - answeredMs.get(from.id)! < DOWN_AFTER_MS
   for (;;) {
-    const ageMs = performance.now() - beganMs
+    const askedMs = performance.now()
+    const ageMs = askedMs - beganMs
     const first = await findFirst(before)
     const hasEarlier = first.some(isWaiting)
     const all = hasEarlier ? first : [...first, ...(await askAll(after))]
     for (const answer of all)
       if (isWaiting(answer)) answeredMs.set(answer.from.id, performance.now())
     const answers = all.map((each) =>
-      isReopening(each) ? { ...each, failure: 'busy' as const } : each,
+      isReopening(each, askedMs) ? { ...each, failure: 'busy' as const } : each,
     )
     if (hasKeys()) return undefined
     const mayCreate = hasEarlier ? ageMs > HOLDER_TIMEOUT_MS : mayCreateKey(answers, ageMs)
