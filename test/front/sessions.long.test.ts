@@ -105,6 +105,7 @@ t.test('a front that stops keeps the close code of a client that left before', a
   await client.closed
   await until('the front has seen it leave', () => running.stats().sessions === 0)
   await running.stop()
+  await until('the host is told', () => host.of('close').length > 0)
   t.match(host.of('close'), [{ code: 4001, reason: 'bye' }])
 })
 
@@ -122,6 +123,7 @@ t.test('a front that stops keeps the close code of a client that is leaving', as
   const stopped = running.stop()
   client.socket.end()
   await stopped
+  await until('the host is told', () => host.of('close').length > 0)
   t.match(host.of('close'), [{ code: 4001 }])
 })
 

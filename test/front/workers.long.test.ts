@@ -140,7 +140,8 @@ t.test('hosts that send a request round in circles do not send it for ever', asy
   const data = await serveData(t, () => h1.owner(1))
   h1.wentTo = h2.owner(1)
   h2.wentTo = h1.owner(1)
-  const url = await before(t, data, { ownerTimeoutMs: 300 })
+  // The limit holds for each question to the node, too, which would end with 504.
+  const url = await before(t, data, { ownerTimeoutMs: 2_000 })
   const answer = await ask(url, '/counter/a')
   t.equal(answer.status, 503)
   t.match(JSON.parse(answer.text), { error: { code: 'ARIES_E_NO_TARGET' } })

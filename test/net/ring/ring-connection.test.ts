@@ -181,18 +181,23 @@ t.test('keeps data readable that arrived before a failed write', NEEDS_RING, asy
 })
 
 t.test('a silent connection emits timeout, an active one does not', NEEDS_RING, async (t) => {
-  let timeouts = 0
+  let activeMs = 0
+  let silentMs: number | undefined
   const { port, accepted } = await serve(t, (connection) => {
-    echo(connection)
-    connection.setTimeout(1_000, () => timeouts++)
+    connection.setReader((data) => {
+      activeMs = performance.now()
+      connection.send(data)
+    })
+    connection.setTimeout(1_000, () => (silentMs = performance.now() - activeMs))
   })
   const client = new Client(t, port)
   const talk = setInterval(() => client.socket.write('.'), 20)
   t.teardown(() => clearInterval(talk))
   await until('some echoes', () => client.text.length > 30)
-  t.equal(timeouts, 0)
   clearInterval(talk)
-  await until('the timeout', () => timeouts === 1)
+  await until('the timeout', () => silentMs !== undefined)
+  // A pause of the process is silence, too. Timers count whole milliseconds.
+  t.ok(silentMs! > 990, `after ${silentMs} ms of silence`)
   t.equal(accepted[0]!.timeout, 1_000)
 })
 

@@ -3,6 +3,7 @@
 import { once } from 'node:events'
 import { createServer, type Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
+import { mock } from 'node:test'
 import t, { type Test } from 'tap'
 import { NO_TOKENS, Tokens } from '../../../src/base/keys.ts'
 import type { ServerExchange } from '../../../src/host/http/exchange.ts'
@@ -94,10 +95,13 @@ t.test('only the first request does not wait for the link', async (t) => {
       links.open(to)?.destroy()
     })
   }
+  // These timers never fire: requests stop waiting for a link that takes 200 ms.
+  mock.timers.enable({ apis: ['setTimeout'] })
   want()
-  t.equal(waiting, 0)
+  const first = waiting
   for (let i = 0; i < 20; i++) want()
-  t.equal(waiting, 20)
+  mock.timers.reset()
+  t.same([first, waiting], [0, 20])
   await until('the others have it', () => waiting === 0)
   t.ok(links.hasOpen(to))
 })
