@@ -5,12 +5,15 @@ import type { ClaimRequest, ClaimResult } from '../../src/store/store.ts'
 import { HEADER } from '../../src/wire/headers.ts'
 import { type Answer, SpoiledHost, setupOf } from '../helpers/host-in-process.ts'
 import { until } from '../helpers/until.ts'
+import { stopTime } from './stopped-time.ts'
 
 const a = { class: 'counter', key: 'a' }
 
 /** A host that may claim new workers, and its claims. `hold` delays their answers. */
 async function start(t: Test) {
   const host = await SpoiledHost.start(t)
+  // A claim whose answer takes a second is given up.
+  const clock = stopTime(t)
   const { store } = host
   const claims: ClaimRequest[] = []
   const held = { hold: undefined as Promise<void> | undefined, applied: 0, isLost: false }
@@ -42,7 +45,7 @@ async function start(t: Test) {
   }
   const answered = (call: number): Promise<unknown> =>
     until('the host has answered', () => host.sent.some((m) => 'call' in m && m.call === call))
-  return { host, claims, held, allow, ask, open, forget, answered, address }
+  return { host, clock, claims, held, allow, ask, open, forget, answered, address }
 }
 
 function gate(): { closed: Promise<void>; open: () => void } {
@@ -120,7 +123,7 @@ t.test('orders of the control loop wait for a pending claim', async (t) => {
 })
 
 t.test('leaves a claim with a lost or late answer to the control loop', async (t) => {
-  const { host, held, ask, open, answered } = await start(t)
+  const { host, clock, held, ask, open, answered } = await start(t)
   held.isLost = true
   t.equal((await ask()).status, 421)
   held.isLost = false
@@ -135,7 +138,8 @@ t.test('leaves a claim with a lost or late answer to the control loop', async (t
   const { applied } = held
   const asked = ask(b)
   await until('the store has applied the claim', () => held.applied > applied)
-  setTimeout(late.open, 1_050)
+  clock.runUntil(1_050)
+  late.open()
   t.equal((await asked).status, 421)
 })
 

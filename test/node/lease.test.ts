@@ -1,19 +1,25 @@
 import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import t, { type Test } from 'tap'
-import { realWorld } from '../../src/base/world.ts'
+import { type Clock, realWorld } from '../../src/base/world.ts'
 import { Lease } from '../../src/node/ownership/lease.ts'
 import { openStore } from '../../src/store/drivers/open.ts'
 import type { Store } from '../../src/store/store.ts'
 import { log } from '../helpers/log.ts'
 import { until } from '../helpers/until.ts'
+import { stopTime } from '../host/stopped-time.ts'
 
 const LEASE_MS = 300
 
 /** Adds what happens to `events`. */
-function leaseOf(store: Store, events: string[] = [], leaseMs = LEASE_MS): Lease {
+function leaseOf(
+  store: Store,
+  events: string[],
+  leaseMs = LEASE_MS,
+  clock: Clock = realWorld.clock,
+): Lease {
   return new Lease(
-    { store, log, world: realWorld },
+    { store, log, world: { ...realWorld, clock } },
     { node: 'n1', leaseMs },
     {
       extended: () => {},
@@ -33,12 +39,16 @@ async function storeOf(t: Test): Promise<Store> {
 t.test('a lease is granted, renewed and lost', async (t) => {
   const store = await storeOf(t)
   const events: string[] = []
-  const lease = leaseOf(store, events)
+  const clock = stopTime(t)
+  const lease = leaseOf(store, events, LEASE_MS, clock)
   await lease.start()
   t.strictSame(events, ['granted 1'])
   t.equal(lease.incarnation, 1)
 
   const until1 = (await store.nodes())[0]!.leaseUntilMs
+  // The store has the real time, in whole milliseconds.
+  await until('time has passed', async () => (await store.nodes())[0]!.leaseLeftMs < LEASE_MS - 1)
+  clock.runUntil(LEASE_MS / 3)
   await until('it is renewed', async () => (await store.nodes())[0]!.leaseUntilMs > until1)
 
   await store.evict('n1', 1)
@@ -61,15 +71,20 @@ t.test('a large commit of another process does not end the lease', async (t) => 
   const store = await openStore({ log }, `sqlite:${path}`)
   t.teardown(() => store.close())
   const events: string[] = []
-  const lease = leaseOf(store, events, 1_000)
+  const clock = stopTime(t)
+  const lease = leaseOf(store, events, 1_000, clock)
   await lease.start()
   await until('it is looked after', () => store.holds!('n1', 1))
-  // As one does that a slow disk takes long to write. It waits for a renewal that is being written.
+  // As one does that a slow disk takes long to write.
   const db = new DatabaseSync(path, { timeout: 10_000 })
   t.teardown(() => db.close())
   db.exec('BEGIN IMMEDIATE')
-  const heldMs = performance.now()
-  await until('it has taken three leases', () => performance.now() - heldMs > 3_000)
+  // It takes three leases.
+  while (clock.nowMs() <= 3_000) {
+    clock.runUntil(clock.nowMs() + 100)
+    // A read of the lease is answered before this one.
+    await store.holds!('n1', 1)
+  }
   t.strictSame(events, ['granted 1'])
   t.match(lease.trouble, /no answer/, 'it is told all the same')
   db.exec('ROLLBACK')
