@@ -3,7 +3,6 @@
  * standard output what was acknowledged, one line each: `key epoch seq`.
  * Arguments: url, node.
  */
-import { writeSync } from 'node:fs'
 import { createLogger } from '../../src/base/log.ts'
 import { openStore } from '../../src/store/drivers/open.ts'
 import { claimOf, LEASE_MS, turn, worker } from './helpers.ts'
@@ -19,6 +18,11 @@ process.stdin.resume().on('end', () => {
   stopped = true
 })
 
+/** Waits while the pipe is full, where `writeSync` would throw. */
+function tell(line: string): Promise<unknown> {
+  return new Promise((resolve) => process.stdout.write(`${line}\n`, resolve))
+}
+
 async function commitForEver(key: string): Promise<void> {
   const claim = await store.claim(claimOf(worker(key), 0, node, incarnation))
   if (!claim.ok) throw new Error(`${key}: ${claim.reason}`)
@@ -26,7 +30,7 @@ async function commitForEver(key: string): Promise<void> {
     const record = turn(worker(key), claim.epoch, seq, { value: `${key} ${seq}` })
     const [result] = await store.commit(node, incarnation, [record])
     if (result !== 'ok') throw new Error(`${key} ${seq}: ${result}`)
-    writeSync(1, `${key} ${claim.epoch} ${seq}\n`)
+    await tell(`${key} ${claim.epoch} ${seq}`)
   }
 }
 
@@ -39,7 +43,7 @@ async function claimForEver(): Promise<void> {
     if (!claim.ok) continue
     const record = turn(SHARED, claim.epoch, claim.seq + 1, { [String(claim.epoch)]: node })
     const [result] = await store.commit(node, incarnation, [record])
-    if (result === 'ok') writeSync(1, `${SHARED.key} ${claim.epoch} ${claim.seq + 1}\n`)
+    if (result === 'ok') await tell(`${SHARED.key} ${claim.epoch} ${claim.seq + 1}`)
   }
 }
 
