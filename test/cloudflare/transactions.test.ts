@@ -149,9 +149,10 @@ t.test('blockConcurrencyWhile begins when the code around it waits', async (t) =
 
 t.test('a failed block begins anew, without the last changes', async (t) => {
   const seen: string[] = []
+  let hasBlocked = false
   const waits = t.rejects(
     inObject('fails', async () => {
-      await sleep(30)
+      while (!hasBlocked) await sleep(1)
       seen.push('goes on')
     }),
     /as asked/,
@@ -159,6 +160,7 @@ t.test('a failed block begins anew, without the last changes', async (t) => {
   const fails = inObject('fails', async (ctx) => {
     await ctx.storage.put('a', 1)
     await ctx.blockConcurrencyWhile(async () => {
+      hasBlocked = true
       await ctx.storage.put('a', 2)
       await sleep(1)
       await ctx.storage.put('a', 3)

@@ -38,8 +38,10 @@ t.test('messages that nobody confirms, because the store and the node are late',
   store.resolve()
   await write
   guest.say('say 3 bytes')
-  await attempts(host, 1)
-  await until('answered', () => guest.received.length === 3)
+  await until('answered', () => {
+    host.ring(1_000)
+    return guest.received.length === 3
+  })
   t.same(guest.received, ['x', 'xx', 'xxx'])
   t.same(guest.faults, [])
 })

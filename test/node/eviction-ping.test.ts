@@ -116,11 +116,7 @@ t.test('a node that was just cut off does not trust silence', async (t) => {
   const silent = await dataPort(t, () => undefined)
   const unnoticed = { id: 'n3', state: 'alive', dataPort: silent } as const
   t.equal(await pingOf(t, membersOf(silent, [FRONT, unnoticed]), 500).hasAnswered('n2'), true)
-  t.equal(
-    await pingOf(t, membersOf(1, [FRONT, unnoticed]), 500).hasAnswered('n2'),
-    false,
-    'refused',
-  )
+  t.equal(await pingOf(t, membersOf(1, [FRONT, unnoticed])).hasAnswered('n2'), false, 'refused')
   const dataPortOfWitness = await dataPort(t, (_req, res) => res.end('{"incarnation":1}'))
   const witness = { ...unnoticed, dataPort: dataPortOfWitness }
   t.equal(await pingOf(t, membersOf(silent, [FRONT, witness]), 2_000).hasAnswered('n2'), false)

@@ -165,7 +165,10 @@ t.test('ignores missing limits and malformed files', async (t) => {
 })
 
 t.test('this machine tells of itself', { skip: process.platform !== 'linux' }, async (t) => {
-  const machine = new Machine(realWorld)
+  // The measured time begins before the first figures are read, so that it includes a pause after that.
+  const began = [performance.now()]
+  const nowMs = (): number => began.pop() ?? performance.now()
+  const machine = new Machine({ clock: { ...realWorld.clock, nowMs } })
   machine.sample()
   const before = process.cpuUsage()
   while (process.cpuUsage(before).user < 100_000);

@@ -4,7 +4,7 @@ import { fileURLToPath } from 'node:url'
 import t, { type Test } from 'tap'
 import { NO_TOKENS } from '../../src/base/keys.ts'
 import { VERSION } from '../../src/base/version.ts'
-import { realWorld } from '../../src/base/world.ts'
+import { type Clock, realWorld } from '../../src/base/world.ts'
 import { configSchema } from '../../src/config/schema.ts'
 import { CodeImages } from '../../src/node/processes/code-images.ts'
 import { Pools } from '../../src/node/processes/pools.ts'
@@ -16,9 +16,14 @@ delete process.env.NODE_OPTIONS
 
 const HELLO = fileURLToPath(new URL('../../workers/hello.ts', import.meta.url))
 
-function poolsOf(t: Test, mayRest: boolean, changed = (): void => undefined): Pools {
+function poolsOf(
+  t: Test,
+  mayRest: boolean,
+  changed = (): void => undefined,
+  clock: Clock = realWorld.clock,
+): Pools {
   const pools = new Pools(
-    { images: new CodeImages(() => undefined), log, world: realWorld },
+    { images: new CodeImages(() => undefined), log, world: { ...realWorld, clock } },
     {
       generation: 1,
       mayRest,
@@ -54,9 +59,14 @@ async function ask({ port }: Pools): Promise<string> {
 
 t.test('a pool that may rest starts for a request, and ends without connections', async (t) => {
   let announced = 0
-  const pools: Pools = poolsOf(t, true, () => {
+  const announce = (): void => {
     announced = pools.port
-  })
+  }
+  // Its timers wait: a process that reports nothing for a second would rest too early.
+  const looked = Promise.withResolvers<void>()
+  const after: Clock['after'] = (ms, run) =>
+    realWorld.clock.after(ms, () => void looked.promise.then(run))
+  const pools: Pools = poolsOf(t, true, announce, { ...realWorld.clock, after })
   await pools.start()
   const door = pools.port
   t.ok(door > 0)
@@ -67,6 +77,7 @@ t.test('a pool that may rest starts for a request, and ends without connections'
   t.not(pools.port, door, 'fronts go to the process itself')
   t.equal(announced, pools.port)
 
+  looked.resolve()
   await until('it rests', () => pools.port === door)
   await until('it has ended', () => pools.infos.length === 0)
   t.match(await ask(pools), 'hello from n1', 'the next request wakes it')

@@ -5,6 +5,7 @@ import t from 'tap'
 import { openStore } from '../../src/store/drivers/open.ts'
 import { log } from '../helpers/log.ts'
 import { startPostgres } from '../helpers/postgres.ts'
+import { until } from '../helpers/until.ts'
 import { LEASE_MS } from './helpers.ts'
 
 const fixture = (name: string): string =>
@@ -57,6 +58,7 @@ t.test('uses TLS as the URL says', async (t) => {
     t.ok(seen.all > 0)
     t.equal(seen.encrypted, encrypted ? seen.all : 0, what)
     await store.close()
+    await until('the server has ended its side', async () => (await connections()).all === 0)
   }
 })
 
