@@ -12,14 +12,14 @@ import {
 import { join } from 'node:path'
 import t from 'tap'
 import { startAries } from '../../helpers/aries.ts'
-import { TestCluster } from '../../helpers/cluster.ts'
+import { PATIENT, TestCluster } from '../../helpers/cluster.ts'
 import { Operator } from '../../helpers/operator.ts'
 import { until } from '../../helpers/until.ts'
 import { failure, stubAdmin } from './stub-admin.ts'
 
 const WORKERS = 20
 const MANIFEST = 'aries-backup.sha256'
-const cluster = await TestCluster.start({ nodes: 1 })
+const cluster = await TestCluster.start({ nodes: 1, config: PATIENT })
 t.teardown(() => cluster.stop())
 const operator = new Operator(cluster.adminAddress)
 const count = async (key: string, method = 'GET'): Promise<number> =>

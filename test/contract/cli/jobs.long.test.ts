@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import t from 'tap'
 import { aries, startAries } from '../../helpers/aries.ts'
-import { TestCluster } from '../../helpers/cluster.ts'
+import { PATIENT, TestCluster } from '../../helpers/cluster.ts'
 import { isAlive } from '../../helpers/exit.ts'
 import { Operator } from '../../helpers/operator.ts'
 import { until } from '../../helpers/until.ts'
@@ -19,7 +19,10 @@ for (const name of ['echo.ts', 'stay.ts', 'upper.ts'])
 const cluster = await TestCluster.start({
   nodes: 1,
   env: () => ({ SHARED: '1', PRIVATE: '1' }),
-  config: { jobs: { folders: [folder], output: './jobs', cpu: 2, environment: ['SHARED'] } },
+  config: {
+    ...PATIENT,
+    jobs: { folders: [folder], output: './jobs', cpu: 2, environment: ['SHARED'] },
+  },
 })
 t.teardown(() => cluster.stop().then(() => rmSync(folder, { recursive: true })))
 const admin = cluster.adminAddress

@@ -13,11 +13,11 @@ import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import { buffer } from 'node:stream/consumers'
 import t from 'tap'
-import { TestCluster } from '../../helpers/cluster.ts'
+import { PATIENT, TestCluster } from '../../helpers/cluster.ts'
 import { Operator } from '../../helpers/operator.ts'
 
 const routes = [{ path: '/shop/:key', worker: join(import.meta.dirname, 'fixtures/shop.ts') }]
-const cluster = await TestCluster.start({ nodes: 1, routes })
+const cluster = await TestCluster.start({ nodes: 1, routes, config: PATIENT })
 t.teardown(() => cluster.stop())
 const operator = new Operator(cluster.adminAddress)
 const execute = async (key: string, body: string): Promise<unknown> =>

@@ -1,7 +1,7 @@
 /** Commands that read what workers have stored and printed. */
 import { join } from 'node:path'
 import t from 'tap'
-import { TestCluster } from '../../helpers/cluster.ts'
+import { PATIENT, TestCluster } from '../../helpers/cluster.ts'
 import { Operator } from '../../helpers/operator.ts'
 import { until } from '../../helpers/until.ts'
 
@@ -12,7 +12,7 @@ const cluster = await TestCluster.start({
     { path: '/order/:key', worker },
     { path: '/talker', task: join(import.meta.dirname, 'fixtures/talker.ts') },
   ],
-  config: { schedules: { yearly: { worker, key: 'scheduled', cron: '0 0 1 1 *' } } },
+  config: { ...PATIENT, schedules: { yearly: { worker, key: 'scheduled', cron: '0 0 1 1 *' } } },
 })
 t.teardown(() => cluster.stop())
 const operator = new Operator(cluster.adminAddress)

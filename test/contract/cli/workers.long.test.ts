@@ -1,12 +1,12 @@
 /** Commands that show and change workers and nodes, on a real cluster. */
 import t from 'tap'
 import type { ClusterMember, WorkerInfo } from '../../helpers/admin.ts'
-import { PATIENT_MOVES, TestCluster } from '../../helpers/cluster.ts'
+import { PATIENT, TestCluster } from '../../helpers/cluster.ts'
 import { Operator } from '../../helpers/operator.ts'
 import { until } from '../../helpers/until.ts'
 
 const config = {
-  move: PATIENT_MOVES,
+  ...PATIENT,
   host: { leaseMs: '10m' },
   placement: { rebalanceIntervalMs: '1h' },
 }

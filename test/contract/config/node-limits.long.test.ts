@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import t, { type Test } from 'tap'
 import { WebSocket } from 'ws'
 import { ask } from '../../helpers/ask.ts'
-import { TestCluster } from '../../helpers/cluster.ts'
+import { PATIENT, TestCluster } from '../../helpers/cluster.ts'
 import { serve } from '../../helpers/servers.ts'
 import { until } from '../../helpers/until.ts'
 
@@ -16,6 +16,7 @@ const cluster = await TestCluster.start({
   nodes: 2,
   routes,
   config: {
+    ...PATIENT,
     host: {
       queueMax: 2,
       sendBytesMax: 100,
