@@ -49,9 +49,9 @@ t.test('a member of aries dev takes the configuration that it is given', async (
     },
   )
   t.teardown(() => child.stop())
-  child.start()
   const address = { host: '127.0.0.1', port: admin }
   t.equal(await unreadiness(address, [key]), 'its admin API does not answer')
+  child.start()
   await until('it is ready', async () => (await unreadiness(address, [key])) === undefined)
   await until('it has looked at the changed file', () =>
     readFileSync(logFile, 'utf8').includes('the changed configuration is refused'),

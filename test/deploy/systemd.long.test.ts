@@ -1,5 +1,5 @@
 import { execFileSync, spawnSync } from 'node:child_process'
-import { chmodSync, existsSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { chmodSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import t from 'tap'
@@ -107,7 +107,7 @@ fetch(process.env.ASKED).then(({ status }) =>
       member.kill('SIGTERM')
       await member.ended
     })
-    await until('systemd is told', () => existsSync(told))
+    await until('systemd is told', () => readFileSync(told, 'utf8') !== '')
     t.equal(readFileSync(told, 'utf8'), '--ready 200', role)
     rmSync(told)
   }

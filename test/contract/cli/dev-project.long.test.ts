@@ -61,8 +61,12 @@ t.test('a saved file of a project is deployed, and its WebSockets stay open', as
     return String((await once(client, 'message'))[0])
   }
   t.equal(await answer(), 'hello you, hello.')
-  const listed = await aries(['ps'], { cwd: folder })
-  t.match(listed.stdout, /^Room\/lobby /m, listed.stderr)
+  // A node hears of a new worker a moment after its first response.
+  await until('ps lists the object', async () => {
+    const { stdout, stderr } = await aries(['ps'], { cwd: folder })
+    if (!/^Room\/lobby /m.test(stdout)) throw new Error(stdout + stderr)
+    return true
+  })
 
   const changes: [path: string, text: string, answer: string][] = [
     ['index.ts', index('bye'), 'bye you, hello.'],

@@ -180,11 +180,14 @@ t.test('its child processes end when it is killed', async (t) => {
   const dev = startDev(t, config)
   await untilReady(dev)
   const upstream = Number(/^legacy +upstreams +(\d+)/m.exec(dev.stdout)?.[1])
-  t.equal(membersOf(config).length, 1, 'the front runs in its process')
+  const members = membersOf(config)
+  t.equal(members.length, 1, 'the front runs in its process')
   dev.process.kill('SIGKILL')
+  await dev.ended
+  // A process that ends loses its command line before its ports.
   await until(
     'all have ended',
-    () => membersOf(config).length === 0 && !isAlive(upstream),
+    () => membersOf(config).length === 0 && ![...members, upstream].some(isAlive),
     DEV_TIMEOUT_MS,
   )
   for (const port of Object.values(ports)) t.ok(await isFree(port), `port ${port} is free`)

@@ -69,21 +69,24 @@ export default class extends Worker {
   }
 }`
   const modules = { hello: `${ROOT}workers/hello.ts`, counter: '../code/counter.mjs' }
-  const { config, ports } = await devFolder(t, modules, { code: { 'counter.mjs': worker } })
-  const classes = 'classes: { counter: { requestTimeoutMs: 2000 } }\n'
-  writeFileSync(config, readFileSync(config, 'utf8') + classes)
+  const code = { 'counter.mjs': worker, 'slow.mjs': worker }
+  const { config, ports } = await devFolder(t, modules, { code })
+  // The short limit has a class of its own, so that it ends none of the requests that throw.
+  const route = 'routes:\n  - { path: /slow/:key, worker: ../code/slow.mjs }\n'
+  const classes = 'classes: { slow: { requestTimeoutMs: 2000 } }\n'
+  writeFileSync(config, readFileSync(config, 'utf8').replace('routes:\n', route) + classes)
   const dev = startDev(t, config)
   await untilReady(dev)
-  const ask = async (key: string): Promise<string> =>
-    (await fetch(`http://127.0.0.1:${ports.http}/counter/${key}`)).text()
-  for (let i = 0; i < 4; i++) await ask('a')
+  const ask = async (path: string): Promise<string> =>
+    (await fetch(`http://127.0.0.1:${ports.http}${path}`)).text()
+  for (let i = 0; i < 4; i++) await ask('/counter/a')
   const reported = (): number =>
     Array.from(dev.stderr.matchAll(/my mistake.*?(?:\((\d+) more times\))?$/gm)).reduce(
       (sum, [, times = 1]) => sum + Number(times),
       0,
     )
   await until('all four', () => reported() === 4)
-  t.match(await ask('slow'), /ARIES_E_TIMEOUT.*2000 ms \(requestTimeoutMs/)
+  t.match(await ask('/slow/slow'), /ARIES_E_TIMEOUT.*2000 ms \(requestTimeoutMs/)
 })
 
 t.test('tells users of an old Node what works where Aries is', async (t) => {
