@@ -153,6 +153,13 @@ t.test('a server that fails one path serves the others', async (t) => {
     res.writeHead(url!.startsWith('/orders/') ? 500 : 200).end(`${++asked}`),
   )
   const front = await start([partly, await answering(t, 200)])
+  // While the front knows few latencies, a single late response decides which server gets the requests.
+  await until('both count as equally fast', async () => {
+    asked = 0
+    await statuses(front, 40)
+    return asked === 20
+  })
+  asked = 0
   const withinBound = sinceNow(24)
   let failed = 0
   for (let i = 0; i < 300; i++) {
