@@ -187,9 +187,14 @@ t.test('sessions and connections end with each certificate of their chain', asyn
     return { untilMs, front, ask, visit, early, before, kept: await Promise.all(clients.map(keep)) }
   }
   // A slow machine gets more time. Certificates have whole seconds.
-  let made = await prepare(Date.now() + 4_000)
-  for (let ms = 12_000; Date.now() > made.untilMs - 1_000; ms *= 3)
-    made = await prepare(Date.now() + ms)
+  const prepareWithin = async (ms: number): ReturnType<typeof prepare> => {
+    const untilMs = Date.now() + ms
+    const made = prepare(untilMs)
+    // It rejects if a certificate ends between a handshake and its request.
+    await made.catch(() => {})
+    return Date.now() > untilMs - 1_000 ? prepareWithin(3 * ms) : made
+  }
+  const made = await prepareWithin(4_000)
   const { front, ask, visit, early, before, kept } = made
   t.match(before, {
     first: Array(6).fill({ status: 200, isResumed: false }),
