@@ -138,6 +138,8 @@ t.test(
     slow.socket.resume()
     await slow.gone()
     t.ok(slow.bytes > LARGE_BYTES, `${slow.bytes} bytes with the head`)
+    // Each has its own if the first has left the cache before the second came.
+    await until('the file of the first is closed', () => openIn(front, files) < 2)
     t.equal(openIn(front, files), 1, 'one that nobody reads is open')
     leaving.socket.destroy()
     await until('no open file', () => openIn(front, files) === 0)

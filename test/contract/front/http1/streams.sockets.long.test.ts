@@ -179,8 +179,13 @@ t.test(
       http2.socket,
       ...upstreams,
     ]) {
-      await until('a timer', () => probeInMs(remotePort!, localPort!) !== undefined)
-      t.ok(probeInMs(remotePort!, localPort!)! <= 60_000)
+      // The table shows another timer whenever bytes wait for their acknowledgement.
+      let inMs: number | undefined
+      await until('a timer', () => {
+        inMs = probeInMs(remotePort!, localPort!)
+        return inMs !== undefined
+      })
+      t.ok(inMs! <= 60_000)
     }
   },
 )
