@@ -12,7 +12,8 @@ export async function storeLostForAWhile(t: Test, cluster: TestCluster): Promise
   const b = `${cluster.url}/counter/lost-b`
   for (const url of [a, b]) t.equal((await fetch(url, POST)).status, 200)
 
-  const db = new DatabaseSync(join(cluster.dir, 'aries.db'))
+  // The node may be renewing its lease.
+  const db = new DatabaseSync(join(cluster.dir, 'aries.db'), { timeout: 30_000 })
   t.teardown(() => db.close())
   db.exec('BEGIN IMMEDIATE')
   const write = fetch(a, POST)

@@ -1,8 +1,8 @@
 import type { MoveReport } from '../../helpers/admin.ts'
 import type { TestCluster } from '../../helpers/cluster.ts'
 
-/** What the cluster answers when the balance moves the worker now. */
-const MEANWHILE = /is already moving to n/
+/** What the cluster answers while the balance moves the worker, or the target is late for a probe. */
+const MEANWHILE = /is already moving to n|node n\d is suspect/
 
 interface Moved {
   readonly to: string

@@ -8,8 +8,9 @@ import { fileURLToPath } from 'node:url'
 import { io, type Socket } from 'socket.io-client'
 import t from 'tap'
 import { WebSocket } from 'ws'
-import { TestCluster } from '../../helpers/cluster.ts'
+import { PATIENT_MOVES, TestCluster } from '../../helpers/cluster.ts'
 import { until } from '../../helpers/until.ts'
+import { moveToOther } from './moving.ts'
 
 const APP = fileURLToPath(new URL('./fixtures/chat-app.ts', import.meta.url))
 
@@ -17,7 +18,10 @@ t.test('an Express application with Socket.IO', async (t) => {
   const cluster = await TestCluster.start({
     nodes: 2,
     routes: [{ path: '/*', worker: APP, key: 'all' }],
-    config: { schedules: { awake: { worker: APP, key: 'all', everyMs: 1_000 } } },
+    config: {
+      schedules: { awake: { worker: APP, key: 'all', everyMs: 1_000 } },
+      move: { fenceTimeoutMs: PATIENT_MOVES.fenceTimeoutMs },
+    },
   })
   t.teardown(() => cluster.stop())
 
@@ -90,12 +94,9 @@ t.test('an Express application with Socket.IO', async (t) => {
     t.teardown(() => void client!.disconnect())
     await until('the connection', () => client!.connected)
     const { pid } = (await (await fetch(`${cluster.url}/visits`)).json()) as { pid: number }
-    const { class: name, key, node } = (await cluster.get('/api/workers'))[0]!
-    const to = cluster.nodeIds.find((id) => id !== node)!
-    const moved = await cluster.post(`/api/workers/${name}/${key}/move`, { to })
-    t.equal(moved.status, 200)
     let connections = 0
     client!.on('connect', () => connections++)
+    t.match(await moveToOther(cluster, 'chat-app/all'), { status: 200 })
     await until('the new connection', () => connections === 1)
     t.equal(await client!.emitWithAck('say', 'again'), 5)
     t.not(((await (await fetch(`${cluster.url}/visits`)).json()) as { pid: number }).pid, pid)
@@ -127,7 +128,7 @@ t.test('an application that its worker loads runs its jobs only there', async (t
   const cluster = await TestCluster.start({
     nodes: 2,
     routes: [{ path: '/*', worker, key: 'all' }],
-    config: { classes: { 'app-with-job': { isolation: 'process' } } },
+    config: { classes: { 'app-with-job': { isolation: 'process' } }, move: PATIENT_MOVES },
     env: () => ({ ARIES_TEST_JOBS: file }),
   })
   t.teardown(() => cluster.stop())
@@ -142,9 +143,7 @@ t.test('an application that its worker loads runs its jobs only there', async (t
 
   const before = await pidOf()
   t.same(await running(), new Set([before]))
-  const { class: name, key, node } = (await cluster.get('/api/workers'))[0]!
-  const to = cluster.nodeIds.find((id) => id !== node)!
-  t.equal((await cluster.post(`/api/workers/${name}/${key}/move`, { to })).status, 200)
+  t.match(await moveToOther(cluster, 'app-with-job/all'), { status: 200 })
   const after = await pidOf()
   t.not(after, before)
   await until('the end of the old process', async () => !(await running()).has(before))

@@ -4,7 +4,7 @@ import { StreamableHTTPClientTransport } from '@modelcontextprotocol/sdk/client/
 import t from 'tap'
 import { WebsocketProvider } from 'y-websocket'
 import { Doc } from 'yjs'
-import { TestCluster } from '../../helpers/cluster.ts'
+import { PATIENT_MOVES, TestCluster } from '../../helpers/cluster.ts'
 import { manualProject } from '../../helpers/manual.ts'
 import { until } from '../../helpers/until.ts'
 import { moveToOther } from './moving.ts'
@@ -12,7 +12,8 @@ import { moveToOther } from './moving.ts'
 t.test('a recipe of the guide', async (t) => {
   const [settings] = manualProject(t, 'docs/guides/recipes.md')
   const { routes, classes } = settings!
-  const cluster = await TestCluster.start({ nodes: 2, routes, config: { classes } })
+  const config = { classes, move: PATIENT_MOVES }
+  const cluster = await TestCluster.start({ nodes: 2, routes, config })
   t.teardown(() => cluster.stop())
   const sockets = cluster.url.replace('http', 'ws')
 

@@ -51,7 +51,7 @@ t.test('the configuration wakes a worker that nobody has requested', async (t) =
   t.strictSame((await rang()).at(-1)!.slice(1), ['tick', { full: true }])
 
   t.equal((await aries(['delete', 'agenda/all', '--yes', ...admin])).code, 0)
-  t.ok((await rang()).length < times.length, 'its state is gone')
+  t.not((await rang())[0]?.[0], times[0], 'its state is gone')
   await until('its schedule is not', async () => (await rang()).length > 0)
 
   const file = join(cluster.dir, 'unscheduled.checkpoint')

@@ -21,7 +21,8 @@ t.test('when a shared thread is ended, only started writes fail', async (t) => {
   for (let i = 0; i < 10; i++) t.same(await ask('ms=1'), [200, 'waited'])
 
   const reads = Array.from({ length: 10 }, () => ask('ms=1000'))
-  const write = ask('ms=1000', 'POST')
+  // It waits until its thread is ended.
+  const write = ask('ms=60000', 'POST')
   await ask('ms=1')
   const file = join(cluster.dir, 'loops')
   const loop = fetch(`${cluster.url}/turncoat?file=${file}`, { method: 'POST' })

@@ -42,7 +42,7 @@ t.test('a node follows the password of its database, and waits for both', async 
     const answer = await fetch(`${node}/readyz`).catch(() => undefined)
     return answer?.status === 503 && words.test(await answer.text())
   }
-  t.ok(await counts())
+  await until('it counts', counts)
 
   await inServer('second')
   inFile('second')

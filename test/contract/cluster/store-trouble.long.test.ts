@@ -50,7 +50,9 @@ t.test('a PostgreSQL in trouble', async (t) => {
   })
   t.teardown(() => cluster.stop())
   const counting = new Counting(cluster)
-  for (let i = 0; i < 3; i++) t.equal(await counting.post(), undefined)
+  // To open the worker may take longer than the limits above.
+  await until('it counts', async () => (await counting.post()) === undefined)
+  for (let i = 0; i < 2; i++) t.equal(await counting.post(), undefined)
   const isToldOf = async (codes: readonly string[]): Promise<void> => {
     const told = new Set<string>()
     await until('a write is refused for the store', async () => {

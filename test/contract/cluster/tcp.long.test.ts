@@ -99,7 +99,8 @@ t.test(
       const { lines } = await state('from 127.0.0.1')
       quits.socket.end('sink\n')
       await until('it is over', () => quits.closed !== undefined)
-      t.equal((await state('from 127.0.0.1')).lines, lines + 1, 'it was still heard')
+      await until('it is still heard', async () => (await state('from 127.0.0.1')).lines > lines)
+      t.equal((await state('from 127.0.0.1')).lines, lines + 1, 'once')
       for (const word of ['reset', 'fail']) {
         const one = client(own)
         await until('it is open', () => one.received === 'hello\n')

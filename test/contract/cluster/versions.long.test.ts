@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import t from 'tap'
-import { TestCluster } from '../../helpers/cluster.ts'
+import { PATIENT_MOVES, TestCluster } from '../../helpers/cluster.ts'
 import { until } from '../../helpers/until.ts'
 
 const POST = { method: 'POST' }
@@ -16,7 +16,11 @@ t.test('a newer state waits for a node with newer code', async (t) => {
   writeFileSync(versionFile, '2')
   const route = { path: '/versioned/:key', worker }
   // Without spare hosts, which would have loaded the version of before.
-  const cluster = await TestCluster.start({ nodes: 2, routes: [route] })
+  const cluster = await TestCluster.start({
+    nodes: 2,
+    routes: [route],
+    config: { move: PATIENT_MOVES },
+  })
   t.teardown(async () => {
     await cluster.stop()
     rmSync(folder, { recursive: true, force: true })
