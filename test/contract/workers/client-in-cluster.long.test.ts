@@ -1,10 +1,11 @@
 import { readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { gzipSync } from 'node:zlib'
-import { connect } from 'aries/client'
+import { type Connection, connect } from 'aries/client'
 import t from 'tap'
 import { noBrowser, runInPage } from '../../helpers/browser.ts'
 import { TestCluster } from '../../helpers/cluster.ts'
+import { eventually } from '../../helpers/scripted-cluster.ts'
 import { serve } from '../../helpers/servers.ts'
 import { until } from '../../helpers/until.ts'
 import type Club from '../../host/fixtures/club.ts'
@@ -40,6 +41,11 @@ t.test('a client of aries/client', async (t) => {
     }
   }
   const options = { WebSocket: Balanced }
+  /** The list leaves out a node that is slow to answer. */
+  const nodeOf = (name: string): Promise<string> =>
+    eventually(`${name} is listed`, async () => {
+      return (await cluster.get('/api/workers')).find((one) => one.class === name)?.node
+    })
 
   t.test('goes on when its front and its node are killed', async (t) => {
     const heard: string[] = []
@@ -63,11 +69,11 @@ t.test('a client of aries/client', async (t) => {
     await goesOn()
     cluster.startFront(front)
     await cluster.readyFront(front)
-    const worker = (await cluster.get('/api/workers')).find((one) => one.class === 'lounge')!
-    await cluster.kill(worker.node)
+    const node = await nodeOf('lounge')
+    await cluster.kill(node)
     await goesOn()
-    cluster.startNode(worker.node)
-    await cluster.readyNode(worker.node)
+    cluster.startNode(node)
+    await cluster.readyNode(node)
     clearInterval(speak)
     await until('everything is handled', () => client.waiting === 0 && heard.length === sent + 1)
     t.same(
@@ -146,16 +152,18 @@ t.test('a client of aries/client', async (t) => {
   })
 
   t.test('tells the worker the code of `close`, also while it was away', async () => {
-    const onlines: boolean[] = []
-    const client = connect<typeof Lounge>('/lounge/c', {
+    let wasOnline = false
+    const client: Connection<typeof Lounge> = connect<typeof Lounge>('/lounge/c', {
       ...options,
-      onOnline: (is) => onlines.push(is),
+      // It is away for a moment only, because the other front takes it.
+      onOnline: (is) => {
+        if (is) wasOnline = true
+        else if (wasOnline) client.close(4001, 'bye')
+      },
     })
-    await until('online', () => onlines.length === 1)
+    await until('online', () => wasOnline)
     const front = cluster.frontIds[(attempts - 1) % 2]!
     await cluster.kill(front)
-    await until('offline', () => onlines.length === 2)
-    client.close(4001, 'bye')
     cluster.startFront(front)
     await cluster.readyFront(front)
     await until('told', async () => {
@@ -176,7 +184,7 @@ t.test('a client of aries/client', async (t) => {
     })
     client.send('a')
     await until('the answer', () => heard.length === 1)
-    const { node } = (await cluster.get('/api/workers')).find((one) => one.class === 'probe')!
+    const node = await nodeOf('probe')
     await cluster.kill(node)
     await until('the sessions of this class are not durable', () => resets.length === 1)
     t.same(resets, [[]])

@@ -43,14 +43,16 @@ const baskets = {
   throws: app.worker('basket'),
   grows: app.worker('basket'),
 }
-const [bank, slow] = [app.worker('bank'), app.worker('slow')]
-for (const [how, worker] of Object.entries({ ...baskets, bank })) {
+const [bank, slow, scout] = [app.worker('bank'), app.worker('slow'), app.worker('basket')]
+for (const [how, worker] of Object.entries({ ...baskets, bank, scout })) {
   await worker.run((self, how) => self.state.set('how', how) && self.add(), how)
   await worker.move('n1')
 }
 await until('it has a state', async () => Number(await slow.add()) > 0)
 app.open('upgraded')
 await app.crash('n2')
+// The source of a move learns the port of the new host by gossip.
+await until('n1 reaches the new host', async () => (await scout.move('n2')).to === 'n2')
 
 t.test('a move to newer code migrates before `start`, and none leads back', async (t) => {
   const worker = baskets.fine
