@@ -1,6 +1,8 @@
 /** The project's `fetch` runs in the process of the object that it calls. */
 import t from 'tap'
+import { PATIENT } from '../../helpers/cluster.ts'
 import { objects, startProject } from '../../helpers/project-cluster.ts'
+import { eventually } from '../../helpers/scripted-cluster.ts'
 import { until } from '../../helpers/until.ts'
 
 const INDEX = `import { DurableObject } from 'cloudflare:workers'
@@ -32,7 +34,9 @@ interface Where {
 }
 
 t.test('fetch of a project', async (t) => {
-  const cluster = await startProject(t, { wrangler: objects('Room'), files: { 'index.ts': INDEX } })
+  const project = { wrangler: objects('Room'), files: { 'index.ts': INDEX } }
+  const config = { ...PATIENT, placement: { rebalanceIntervalMs: 3_600_000 } }
+  const cluster = await startProject(t, project, { config })
   const ask = async (path: string, body?: string): Promise<Where> => {
     const response = await fetch(
       cluster.url + path,
@@ -48,14 +52,19 @@ t.test('fetch of a project', async (t) => {
 
   await t.test('runs beside the object that requests for the path call', async (t) => {
     await until('both to be together', () => areTogether('/lobby'))
-    t.match(await ask('/lobby', 'hello'), { said: 'hello' })
-    t.equal(await areTogether('/lobby', 'hello'), true)
+    // While the event loop of the host is busy, requests go to a pool again.
+    await until('a body to get there, too', async () => {
+      const { task, object, said } = await ask('/lobby', 'hello')
+      t.equal(said, 'hello')
+      return task === object
+    })
   })
 
   await t.test('follows the object, and no request fails', async (t) => {
     const before = await ask('/lobby')
-    const all = await cluster.get('/api/workers')
-    const { class: name, key, node } = all.find((each) => each.key === '/lobby')!
+    const listed = async () =>
+      (await cluster.get('/api/workers')).find(({ key }) => key === '/lobby')
+    const { class: name, key, node } = await eventually('it is listed', listed)
     const to = cluster.nodeIds.find((id) => id !== node)!
     const path = `/api/workers/${name}/${encodeURIComponent(key)}/move`
     t.equal((await cluster.post(path, { to })).status, 200)

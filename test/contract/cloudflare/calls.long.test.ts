@@ -1,6 +1,7 @@
 /** Calls of a project between the processes and nodes of a cluster, also when one of them dies. */
 import t from 'tap'
 import { aries } from '../../helpers/aries.ts'
+import { PATIENT } from '../../helpers/cluster.ts'
 import { objects, startProject } from '../../helpers/project-cluster.ts'
 import { until } from '../../helpers/until.ts'
 
@@ -115,7 +116,7 @@ export default {
 t.test('calls of a project', async (t) => {
   const project = { wrangler: objects('Room'), files: { 'index.ts': INDEX } }
   // Nothing else moves the objects.
-  const config = { classes: { Room: { stay: true } }, pool: { taskTimeoutMs: 60_000 } }
+  const config = { ...PATIENT, classes: { Room: { stay: true } }, pool: { taskTimeoutMs: 60_000 } }
   const cluster = await startProject(t, project, { config })
   const ask = async (path: string): Promise<unknown> => {
     const response = await fetch(`${cluster.url}/run/${path}`)

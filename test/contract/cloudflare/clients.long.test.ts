@@ -5,7 +5,9 @@ import type { AddressInfo } from 'node:net'
 import t from 'tap'
 import { WebSocket, WebSocketServer } from 'ws'
 import { aries } from '../../helpers/aries.ts'
+import { PATIENT } from '../../helpers/cluster.ts'
 import { objects, startProject } from '../../helpers/project-cluster.ts'
+import { eventually } from '../../helpers/scripted-cluster.ts'
 import { until } from '../../helpers/until.ts'
 
 const INDEX = `import { DurableObject } from 'cloudflare:workers'
@@ -103,7 +105,8 @@ export default {
 
 t.test('WebSockets of a project', async (t) => {
   const wrangler = objects('Room', 'Table')
-  const cluster = await startProject(t, { wrangler, files: { 'index.ts': INDEX } })
+  const config = { ...PATIENT, placement: { rebalanceIntervalMs: 3_600_000 } }
+  const cluster = await startProject(t, { wrangler, files: { 'index.ts': INDEX } }, { config })
   const admin = ['--admin', cluster.adminAddress]
   const base = cluster.url.replace('http', 'ws')
   /** A client with the messages that it has got. */
@@ -137,9 +140,11 @@ t.test('WebSockets of a project', async (t) => {
     return [response.statusCode!, response.headers['x-why'], body]
   }
   const moveAway = async (worker: string): Promise<void> => {
-    const { stdout } = await aries(['ps', '--json', ...admin])
-    const workers = JSON.parse(stdout) as { class: string; key: string; node: string }[]
-    const { node } = workers.find((each) => `${each.class}/${each.key}` === worker)!
+    const { node } = await eventually(`${worker} is listed`, async () => {
+      const { stdout } = await aries(['ps', '--json', ...admin])
+      const workers = JSON.parse(stdout) as { class: string; key: string; node: string }[]
+      return workers.find((each) => `${each.class}/${each.key}` === worker)
+    })
     const moved = await aries(['move', worker, node === 'n1' ? 'n2' : 'n1', ...admin])
     t.equal(moved.code, 0, moved.stderr)
   }

@@ -3,8 +3,9 @@ import { mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import t from 'tap'
 import { aries } from '../../helpers/aries.ts'
-import { PATIENT_MOVES, TestCluster } from '../../helpers/cluster.ts'
+import { PATIENT, TestCluster } from '../../helpers/cluster.ts'
 import { writeProject } from '../../helpers/project-cluster.ts'
+import { eventually } from '../../helpers/scripted-cluster.ts'
 import { until } from '../../helpers/until.ts'
 
 const TIMEOUT_MS = 240_000
@@ -22,7 +23,7 @@ t.test('a deploy whose migration fails is refused and changes nothing', async (t
   t.setTimeout(TIMEOUT_MS)
   const folder = writeProject({ files: { 'index.ts': INDEX } })
   t.teardown(() => rmSync(folder, { recursive: true }))
-  const config = { cloudflare: folder, move: PATIENT_MOVES }
+  const config = { ...PATIENT, cloudflare: folder }
   const cluster = await TestCluster.start({ nodes: 2, config })
   t.teardown(() => cluster.stop())
   const ask = async (body: string): Promise<unknown> =>
@@ -57,8 +58,10 @@ t.test('a deploy whose migration fails is refused and changes nothing', async (t
   const stored = 'SELECT title FROM people UNION ALL SELECT name FROM d1_migrations'
   t.same(await ask(stored), ['Ann', '1.sql', '2.sql', '3.sql'])
   // The store has all transactions of the turn.
-  const workers = await cluster.get('/api/workers')
-  await cluster.kill(workers.find((each) => each.class === 'cloudflare-d1')!.node)
+  const { node } = await eventually('the database is listed', async () => {
+    return (await cluster.get('/api/workers')).find((each) => each.class === 'cloudflare-d1')
+  })
+  await cluster.kill(node)
   await until('another node has the database', async () =>
     Array.isArray(await ask(stored).catch(String)),
   )

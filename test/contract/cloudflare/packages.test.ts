@@ -4,7 +4,9 @@ import t from 'tap'
 import { WebSocket } from 'ws'
 import { aries } from '../../helpers/aries.ts'
 import { ChatClient } from '../../helpers/chat.ts'
+import { PATIENT } from '../../helpers/cluster.ts'
 import { objects, startProject } from '../../helpers/project-cluster.ts'
+import { eventually } from '../../helpers/scripted-cluster.ts'
 import { until } from '../../helpers/until.ts'
 
 const INDEX = `import { Hono } from 'hono'
@@ -44,13 +46,14 @@ t.test('packages for WebSockets', async (t) => {
   const cluster = await startProject(
     t,
     { wrangler: objects('Chat', 'Lounge'), files: { 'index.ts': INDEX } },
-    { config: { classes: { Chat: { sessions: 'durable' } } } },
+    { config: { ...PATIENT, classes: { Chat: { sessions: 'durable' } } } },
   )
   const admin = ['--admin', cluster.adminAddress]
-  const nodeOf = async (name: string): Promise<string> => {
-    const workers = await cluster.get('/api/workers')
-    return workers.find((worker) => worker.class === name)!.node
-  }
+  const nodeOf = (name: string): Promise<string> =>
+    eventually(`${name} is listed`, async () => {
+      const workers = await cluster.get('/api/workers')
+      return workers.find((worker) => worker.class === name)?.node
+    })
   const moveAway = async (name: string): Promise<void> => {
     const to = (await nodeOf(name)) === 'n1' ? 'n2' : 'n1'
     const moved = await aries(['move', `${name}/room`, to, ...admin])

@@ -3,7 +3,9 @@ import { once } from 'node:events'
 import t from 'tap'
 import { WebSocket } from 'ws'
 import { aries } from '../../helpers/aries.ts'
+import { PATIENT } from '../../helpers/cluster.ts'
 import { objects, startProject } from '../../helpers/project-cluster.ts'
+import { eventually } from '../../helpers/scripted-cluster.ts'
 
 const INDEX = `import { DurableObject } from 'cloudflare:workers'
 
@@ -46,7 +48,11 @@ export default {
 
 t.test('a project with Durable Objects', async (t) => {
   const wrangler = { ...objects('Room'), vars: { GREETING: 'hello' } }
-  const cluster = await startProject(t, { wrangler, files: { 'index.ts': INDEX } })
+  const cluster = await startProject(
+    t,
+    { wrangler, files: { 'index.ts': INDEX } },
+    { config: PATIENT },
+  )
 
   await t.test('an object has storage, a name and the bindings', async (t) => {
     const visit = async (): Promise<unknown> => {
@@ -67,9 +73,11 @@ t.test('a project with Durable Objects', async (t) => {
     await once(client, 'open')
     t.same(await say('a'), { text: 'a', heard: 0, count: 1 })
     const admin = ['--admin', cluster.adminAddress]
-    const { stdout } = await aries(['ps', '--json', ...admin])
-    const workers = JSON.parse(stdout) as { key: string; node: string }[]
-    const { node } = workers.find(({ key }) => key === 'chat')!
+    const { node } = await eventually('it is listed', async () => {
+      const { stdout } = await aries(['ps', '--json', ...admin])
+      const workers = JSON.parse(stdout) as { key: string; node: string }[]
+      return workers.find(({ key }) => key === 'chat')
+    })
     const moved = await aries(['move', 'Room/chat', node === 'n1' ? 'n2' : 'n1', ...admin])
     t.equal(moved.code, 0, moved.stderr)
     t.same(await say('b'), { text: 'b', heard: 1, count: 2 })

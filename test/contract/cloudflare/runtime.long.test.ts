@@ -2,6 +2,7 @@
 import { once } from 'node:events'
 import t from 'tap'
 import { WebSocket } from 'ws'
+import { PATIENT } from '../../helpers/cluster.ts'
 import { objects, startProject } from '../../helpers/project-cluster.ts'
 
 const MIB = 1024 * 1024
@@ -112,6 +113,7 @@ const cluster = await startProject(
   },
   {
     nodes: 1,
+    config: PATIENT,
     env: () => ({
       TZ: 'America/Los_Angeles',
       LC_ALL: 'de_DE.UTF-8',

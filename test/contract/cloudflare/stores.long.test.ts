@@ -1,5 +1,6 @@
 /** KV, D1, queues and cron triggers of a project. */
 import t from 'tap'
+import { PATIENT } from '../../helpers/cluster.ts'
 import { startProject } from '../../helpers/project-cluster.ts'
 import { until } from '../../helpers/until.ts'
 
@@ -58,7 +59,7 @@ t.test('products that workers stand for', async (t) => {
     'migrations/0001_init.sql': 'CREATE TABLE users (id INTEGER PRIMARY KEY, name TEXT UNIQUE);',
     'migrations/0002_heard.sql': 'CREATE TABLE heard (queue TEXT, text TEXT, attempts INTEGER);',
   }
-  const { url } = await startProject(t, { wrangler: WRANGLER, files })
+  const { url } = await startProject(t, { wrangler: WRANGLER, files }, { config: PATIENT })
   const ask = async (name: string, ...args: readonly unknown[]): Promise<unknown> => {
     const body = JSON.stringify({ name, args })
     return (await fetch(`${url}/`, { method: 'POST', body })).json()

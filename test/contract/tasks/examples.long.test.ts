@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs'
 import { request } from 'node:http'
 import { text } from 'node:stream/consumers'
 import t from 'tap'
-import { TestCluster } from '../../helpers/cluster.ts'
+import { PATIENT, TestCluster } from '../../helpers/cluster.ts'
 
 const page = readFileSync(new URL('../../../docs/guides/tasks.md', import.meta.url), 'utf8')
 const modules = Array.from(page.matchAll(/^```ts\n(.*?)^```/gms), ([, code]) => code!)
@@ -17,7 +17,7 @@ const folder = t.testdir({
 const routes = [...NAMES.map((name) => `${name}.ts`), 'search.mjs'].map((file) => {
   return { path: `/${file.split('.')[0]}/*`, task: `${folder}/${file}` }
 })
-const config = { pool: { threads: 1, taskTimeoutMs: 60_000 } }
+const config = { ...PATIENT, pool: { threads: 1, taskTimeoutMs: 60_000 } }
 const cluster = await TestCluster.start({ nodes: 1, routes, config })
 t.teardown(() => cluster.stop())
 const get = (path: string, headers = {}) => fetch(cluster.url + path, { headers })
