@@ -19,11 +19,12 @@ t.test('the page of each member has the traffic of all fronts', async (t) => {
   await until('the front has counted them', async () => '/hello' in (await own()).traffic.routes)
   t.match(await own(), { status: { id: 'f1', ready: true }, traffic: { targets: { n1: {} } } })
   for (const origin of [`http://${cluster.adminAddress}`, cluster.adminUrl('n1')]) {
+    let page = ''
     await until(`${origin} has heard from both`, async () => {
-      const ready = (await read(origin)).match(/>ready</g) ?? []
-      return ready.length === 2
+      page = await read(origin)
+      return page.match(/>ready</g)?.length === 2
     })
-    t.notMatch(await read(origin), /does not answer/)
+    t.notMatch(page, /does not answer/)
   }
   t.equal((await fetch(`${cluster.adminUrl('n1')}/api/front`, { headers })).status, 400)
 

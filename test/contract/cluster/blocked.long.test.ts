@@ -15,7 +15,8 @@ t.test(
     const cluster = await TestCluster.start({
       nodes: 2,
       routes: [{ path: '/blocker/:key', worker: blocker }],
-      config: { host: { requestTimeoutMs: 2_000 } },
+      // The node is not ready from 3 s of silence until 2 s after this limit.
+      config: { host: { requestTimeoutMs: 4_000 } },
     })
     t.teardown(() => cluster.stop())
     const client = new Client(cluster.url)
@@ -50,7 +51,8 @@ t.test('the worker that blocks the process is named, not a slow one before it', 
   const cluster = await TestCluster.start({
     nodes: 1,
     routes: [{ path: '/blocker/:key', worker: blocker }],
-    config: { host: { requestTimeoutMs: 2_000 } },
+    // The slow one has to end well before the process is replaced.
+    config: { host: { requestTimeoutMs: 4_000 } },
   })
   t.teardown(() => cluster.stop())
   for (const key of ['a', 'slow']) await (await fetch(`${cluster.url}/blocker/${key}`)).text()

@@ -143,6 +143,7 @@ t.test('calls count once and do not fail while caller and callee move or die', a
     const traffic = new Traffic(t, cluster, { name: 'k', repeats: true })
     const load = traffic.load.start()
     await until('some load has passed', () => load.sent > PER_SECOND)
+    await until('all have answered', () => traffic.relayed.every((count) => count > 0))
     const workers = await cluster.get('/api/workers')
     for (const name of ['ledger/k0', 'relay/k1']) {
       const isThere = workers.some((w) => `${w.class}/${w.key}` === name && w.node === 'n2')

@@ -1,6 +1,7 @@
 import { fileURLToPath } from 'node:url'
 import t from 'tap'
 import { request } from 'undici'
+import type { ClusterInfo } from '../../helpers/admin.ts'
 import { TestCluster } from '../../helpers/cluster.ts'
 import { Client } from '../../helpers/load.ts'
 import { until } from '../../helpers/until.ts'
@@ -99,9 +100,11 @@ t.test('the demo with a key', async (t) => {
     t.match(same, { status: 200, body: { from: here, to: here, phases: [] } })
     const other = here === 'n1' ? 'n2' : 'n1'
     t.equal((await cluster.post(`/api/nodes/${other}/cordon`)).status, 200)
-    await until('everyone knows of the cordon', async () =>
-      (await cluster.get('/api/cluster')).members.some((m) => m.id === other && m.cordoned),
-    )
+    await until('the owner knows of the cordon', async () => {
+      const response = await fetch(`${cluster.adminUrl(here)}/api/cluster`)
+      const { members } = (await response.json()) as ClusterInfo
+      return members.some((m) => m.id === other && m.cordoned)
+    })
     const cordoned = await cluster.post('/api/workers/counter/a%20b/move', { to: other })
     t.equal(cordoned.status, 409)
     t.match(cordoned.body, { error: { message: /cordoned/ } })

@@ -2,7 +2,7 @@
 import { fileURLToPath } from 'node:url'
 import t from 'tap'
 import { WebSocket } from 'ws'
-import { TestCluster } from '../../helpers/cluster.ts'
+import { PATIENT, TestCluster } from '../../helpers/cluster.ts'
 import { until } from '../../helpers/until.ts'
 import { moveToOther } from './moving.ts'
 
@@ -13,6 +13,7 @@ t.test('a task passes clients on to a worker', async (t) => {
   const cluster = await TestCluster.start({
     nodes: 2,
     key: 'a key that is long enough for a test',
+    config: PATIENT,
     routes: [
       { path: '/door', task: fixture('door') },
       { path: '/lobby/:key/*', worker: fixture('lobby') },

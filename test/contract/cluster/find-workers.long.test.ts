@@ -105,6 +105,7 @@ t.test('admin API for stored workers, their state and output', async (t) => {
       (await get<{ lines: LogLine[] }>(`/api/logs?${query}`)).lines
     const text = "heard one Map(1) { 'a' => 1 }"
     await until('the lines arrive', async () => (await lines('class=talker')).length >= 3)
+    await until('that of a is among them', async () => (await lines('worker=talker/a')).length > 0)
     t.match(await lines('worker=talker/a'), [{ worker: 'talker/a', requestId: 'r-one', text }])
     t.match(await lines('class=talker'), [{ worker: 'talker', text: 'loaded' }])
     await until('the line of the task arrives', async () => (await lines('task=errand')).length > 0)

@@ -20,9 +20,11 @@ export async function frozenOnItsWay(t: Test, cluster: TestCluster): Promise<voi
   })
   const seen = async (): Promise<{ queued: number; cannotMove?: string }> =>
     (await cluster.get(worker)) as { queued: number; cannotMove?: string }
+  await until('the turn runs', async () => (await seen()).cannotMove !== undefined)
+  const { cannotMove: before } = await seen()
   // Unlike a single move it waits for as long as the turn takes.
   const drain = cluster.post(`/api/nodes/${node}/drain`)
-  await until('it waits for the turn', async () => (await seen()).cannotMove !== undefined)
+  await until('it waits for the turn', async () => (await seen()).cannotMove !== before)
   // Not by `fetch`, which sends again what is answered 421.
   const freeze = request(`http://${cluster.adminAddress}${worker}/freeze`, {
     method: 'POST',

@@ -23,7 +23,7 @@ export class JobCluster {
     options: ClusterOptions = {},
   ): Promise<JobCluster> {
     const config = {
-      host: { leaseMs: 2_000 },
+      ...options.config,
       jobs: { folders: [FOLDER], output: './jobs', graceMs: 700, ...jobs },
     }
     const cluster = await TestCluster.start({ nodes: 2, ...options, config })

@@ -22,11 +22,11 @@ t.test('a job on a node that stops', async (t) => {
 
   await t.test('a killed node: its jobs end, and are lost or run again elsewhere', async (t) => {
     const once = await c.detach('stay.ts')
-    const victim = (await c.job(once)).node!
+    const victim = (await c.untilState(once, 'running')).node!
     const other = victim === 'n1' ? 'n2' : 'n1'
     await cluster.post(`/api/nodes/${other}/cordon`)
     const again = await c.detach('stay.ts', ['deaf'], { restart: true })
-    t.equal((await c.job(again)).node, victim)
+    t.equal((await c.untilState(again, 'running')).node, victim)
     await cluster.post(`/api/nodes/${other}/undrain`)
     const pids = [...(await c.pids(once)), ...(await c.pids(again))]
     const follower = c.start(['logs', once, '--follow'])
@@ -36,15 +36,15 @@ t.test('a job on a node that stops', async (t) => {
     const lost = await c.untilState(once, 'lost')
     t.match(lost, { exitCode: null, node: victim, why: /ended or was cut off/ })
     t.equal((await follower.ended).code, 0)
-    const second = await c.untilState(again, 'running')
-    t.match(second, { node: other, runs: 2 })
+    await until('the other job runs again', async () => (await c.job(again)).runs > 1)
+    t.match(await c.job(again), { state: 'running', node: other, runs: 2 })
     const [pid] = await c.pids(again)
     cluster.startNode(victim)
     await cluster.readyNode(victim)
 
     await t.test('a drain moves jobs that can restart, and names the others', async (t) => {
       const stays = await c.detach('stay.ts')
-      const at = (await c.job(stays)).node!
+      const at = (await c.untilState(stays, 'running')).node!
       await cluster.post(`/api/nodes/${at === 'n1' ? 'n2' : 'n1'}/undrain`)
       const { code, stdout } = await c.aries('drain', at)
       t.equal(code, 1)
@@ -61,11 +61,11 @@ t.test('a job on a node that stops', async (t) => {
 
   await t.test('a stopped node ends its jobs and tells the reason', async (t) => {
     const id = await c.detach('stay.ts', ['deaf'])
-    const { node } = await c.job(id)
+    const { node } = await c.untilState(id, 'running')
     const pids = await c.pids(id)
     t.equal(await cluster.terminate(node!), 0)
     t.notOk(pids.some(isAlive), 'nothing of it is left')
-    t.match(await c.job(id), { state: 'ended', signal: 'SIGKILL', why: /was stopped/ })
+    t.match(await c.untilState(id, 'ended'), { signal: 'SIGKILL', why: /was stopped/ })
   })
 
   if (!t.passing()) t.comment(cluster.logs(60))

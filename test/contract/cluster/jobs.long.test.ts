@@ -2,16 +2,21 @@ import { symlinkSync } from 'node:fs'
 import { join } from 'node:path'
 import t from 'tap'
 import type { WorkerInfo } from '../../helpers/admin.ts'
+import { PATIENT } from '../../helpers/cluster.ts'
 import { isAlive } from '../../helpers/exit.ts'
 import { until } from '../../helpers/until.ts'
 import { FOLDER, JobCluster } from './job-cluster.ts'
 
 t.test('jobs', async (t) => {
-  const c = await JobCluster.start(t, { cpu: 1, queueMax: 3, outputBytesMax: 100_000 })
+  // A job has to get the CPU within `graceMs`, or it never sees the SIGTERM.
+  const jobs = { cpu: 1, queueMax: 3, outputBytesMax: 100_000, graceMs: 3_000 }
+  const c = await JobCluster.start(t, jobs, { config: PATIENT })
 
   await t.test('jobs wait for room, the largest priority first, and not too many', async (t) => {
     const blockers = [await c.detach('stay.ts'), await c.detach('stay.ts')]
-    const nodes = await Promise.all(blockers.map(async (id) => (await c.job(id)).node))
+    const nodes = await Promise.all(
+      blockers.map(async (id) => (await c.untilState(id, 'running')).node),
+    )
     t.same(new Set(nodes), new Set(['n1', 'n2']), 'one on each node')
     const low = await c.detach('echo.ts', ['0'], { priority: -1 })
     const waiting = c.start(['run', 'echo.ts', '7'])

@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import t from 'tap'
-import { TestCluster } from '../../helpers/cluster.ts'
+import { PATIENT_MOVES, TestCluster } from '../../helpers/cluster.ts'
 import { Client } from '../../helpers/load.ts'
 import { until } from '../../helpers/until.ts'
 
@@ -13,6 +13,7 @@ t.test(
       spare: 2,
       key: 'a key of the whole cluster',
       join: { max: 1, forgetMs: 3_000 },
+      config: { move: PATIENT_MOVES },
     })
     t.teardown(() => cluster.stop())
     const client = new Client(cluster.url)
@@ -88,11 +89,10 @@ t.test('a joined node admits others while no node of the map is alive', async (t
   await cluster.kill('n1')
   await until('the death is known', async () => !(await seen()).includes('n1'))
   cluster.joinNode('n3')
-  await until('the front sees the new node', async () => (await seen()).includes('n3'))
-  t.strictSame(await seen(), ['f1', 'n2', 'n3'])
+  await until('the front sees the new node', async () => (await seen()).join() === 'f1,n2,n3')
 
   cluster.startNode('n1')
   await Promise.all(['n1', 'n3'].map((id) => cluster.readyNode(id)))
-  t.strictSame(await seen(), ['f1', 'n1', 'n2', 'n3'])
+  await until('the front sees all', async () => (await seen()).join() === 'f1,n1,n2,n3')
   if (!t.passing()) t.comment(cluster.logs())
 })

@@ -1,6 +1,6 @@
 import t from 'tap'
 import { ChatClient } from '../../helpers/chat.ts'
-import { TestCluster } from '../../helpers/cluster.ts'
+import { PATIENT_MOVES, TestCluster } from '../../helpers/cluster.ts'
 import { Client, OpenLoop } from '../../helpers/load.ts'
 import { until } from '../../helpers/until.ts'
 
@@ -10,7 +10,7 @@ const PER_SECOND = 150
 const COUNTERS = (KEYS * 2) / 3
 
 t.test('a third node joins under load, gets work, and leaves with the map', async (t) => {
-  const cluster = await TestCluster.start({ nodes: 2, spare: 1 })
+  const cluster = await TestCluster.start({ nodes: 2, spare: 1, config: { move: PATIENT_MOVES } })
   t.teardown(() => cluster.stop())
   const client = new Client(cluster.url)
   t.teardown(() => client.close())
@@ -67,8 +67,11 @@ t.test('a third node joins under load, gets work, and leaves with the map', asyn
   await until('load goes on', () => load.sent > sentAtLeave + PER_SECOND)
   await load.stop()
   t.strictSame(bad, [], 'no request failed')
-  const counters = (await cluster.get('/api/workers')).filter((w) => w.class === 'counter')
-  t.equal(counters.length, COUNTERS, 'every counter is somewhere')
+  // One that the balancer moves just now is listed by both nodes, or by none.
+  await until('every counter is somewhere', async () => {
+    const workers = await cluster.get('/api/workers')
+    return workers.filter((w) => w.class === 'counter').length === COUNTERS
+  })
   for (const one of chat) one.say('still here')
   await until('everyone hears itself', () => chat.every((one) => one.onMessage.length === 1))
   t.strictSame(
