@@ -223,12 +223,17 @@ export class TestCluster {
       ...this.frontIds.map((id) => this.readyFront(id)),
       ...this.#nodes.slice(0, nodes).map((node) => this.readyNode(node.id)),
     ])
-    await until('the front knows every node', async () => {
-      const { members } = await this.get('/api/cluster')
-      return (
-        members.filter((m) => m.role === 'node' && m.state === 'alive' && m.load).length >= nodes
-      )
-    })
+    // A node refuses to move a worker to one that it does not know yet.
+    const addresses = this.nodeIds.map((id) => `${this.#nodeHost(id)}:${this.adminPort(id)}`)
+    for (const address of [this.adminAddress, ...(nodes > 1 ? addresses : [])]) {
+      await until(`the member at ${address} knows every node`, async () => {
+        const { members } = (await this.#ask('/api/cluster', undefined, address))
+          .body as ClusterInfo
+        return (
+          members.filter((m) => m.role === 'node' && m.state === 'alive' && m.load).length >= nodes
+        )
+      })
+    }
   }
 
   /** They differ in the listener only. */
@@ -413,10 +418,10 @@ export class TestCluster {
     return body
   }
 
-  async #ask(path: string, body?: unknown): Promise<Answer> {
+  async #ask(path: string, body?: unknown, address = this.adminAddress): Promise<Answer> {
     const [key] = await this.#keys()
     const isEncrypted = key !== undefined && this.#options.config?.['encryption'] === 'required'
-    return askAdmin(`http://${this.adminAddress}${path}`, { key, isEncrypted, body })
+    return askAdmin(`http://${address}${path}`, { key, isEncrypted, body })
   }
 
   async #keys(): Promise<readonly string[]> {

@@ -17,7 +17,12 @@ const IMPORTS = `import { Scripted, failure, forever, isOpen, note, runScript, t
 /** Nothing fails over or moves by itself, however slow the machine is. */
 const PATIENT = {
   gossip: { preset: 'lan' },
-  front: { connectTimeoutMs: 60_000, ownerTimeoutMs: 60_000, responseTimeoutMs: 240_000 },
+  front: {
+    connectTimeoutMs: 60_000,
+    ownerTimeoutMs: 60_000,
+    responseTimeoutMs: 240_000,
+    shedLagMs: 600_000,
+  },
   host: { leaseMs: 60_000, requestTimeoutMs: 120_000 },
   pool: { taskTimeoutMs: 120_000 },
   calls: { timeoutMs: 120_000 },

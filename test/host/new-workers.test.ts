@@ -4,8 +4,8 @@ import type { ClassConfig } from '../../src/config/schema.ts'
 import type { ClaimRequest, ClaimResult } from '../../src/store/store.ts'
 import { HEADER } from '../../src/wire/headers.ts'
 import { type Answer, SpoiledHost, setupOf } from '../helpers/host-in-process.ts'
+import { stopTime } from '../helpers/stopped-time.ts'
 import { until } from '../helpers/until.ts'
-import { stopTime } from './stopped-time.ts'
 
 const a = { class: 'counter', key: 'a' }
 

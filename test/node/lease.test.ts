@@ -6,8 +6,8 @@ import { Lease } from '../../src/node/ownership/lease.ts'
 import { openStore } from '../../src/store/drivers/open.ts'
 import type { Store } from '../../src/store/store.ts'
 import { log } from '../helpers/log.ts'
+import { stopTime } from '../helpers/stopped-time.ts'
 import { until } from '../helpers/until.ts'
-import { stopTime } from '../host/stopped-time.ts'
 
 const LEASE_MS = 300
 
