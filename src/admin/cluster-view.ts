@@ -4,7 +4,7 @@ import { AriesError } from '../base/errors.ts'
 import { formatWorkerId, type WorkerId } from '../base/identity.ts'
 import type { Config } from '../config/schema.ts'
 import { isSeen } from '../gossip/quorum.ts'
-import type { LoadVector, Member, Membership } from '../gossip/types.ts'
+import type { KnownMember, LoadVector, Membership } from '../gossip/types.ts'
 import { machineCost, scaleOf } from '../placement/cost.ts'
 import { REQUESTS_PER_CORE } from '../placement/limits.ts'
 import type { JobInfo } from '../wire/job.ts'
@@ -268,7 +268,7 @@ export class ClusterView {
     return alive.id
   }
 
-  #present(): Member[] {
+  #present(): KnownMember[] {
     return this.#membership.members().filter((m) => m.role === 'node' && m.boot !== 0 && isSeen(m))
   }
 
@@ -276,7 +276,7 @@ export class ClusterView {
   async #gather<N extends RpcName>(
     name: N,
     params: Rpc[N]['params'],
-    nodes: readonly Pick<Member, 'id'>[] = this.#present(),
+    nodes: readonly Pick<KnownMember, 'id'>[] = this.#present(),
   ): Promise<[node: string, answer: Rpc[N]['result']][]> {
     const answers = await Promise.allSettled(
       nodes.map(

@@ -1,4 +1,4 @@
-import type { GossipDriver, Member, MemberState } from '../gossip/types.ts'
+import type { GossipDriver, KnownMember, MemberState } from '../gossip/types.ts'
 import type { ClusterKeys } from '../wire/cluster-keys.ts'
 import { encrypts } from '../wire/encryption.ts'
 import type { MetricTable } from './metrics.ts'
@@ -93,7 +93,7 @@ export const MEMBER_CERTIFICATE_METRICS: MetricTable<Pick<ClusterKeys, 'untilMs'
 ]
 
 /** A value for each node whose load is known. */
-function ofEachNode(figure: (node: Member) => number) {
+function ofEachNode(figure: (node: KnownMember) => number) {
   return (membership: GossipDriver) =>
     membership
       .members()

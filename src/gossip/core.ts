@@ -24,13 +24,13 @@ import { HEAD_BYTES_MIN, type PacketHead } from './packet.ts'
 import type { GossipTimes } from './presets.ts'
 import { isSeen } from './quorum.ts'
 import { Reachability } from './reachability.ts'
-import type { LoadVector, MapCensus, Member, MemberMeta, Place } from './types.ts'
+import type { KnownMember, LoadVector, MapCensus, MemberMeta, Place } from './types.ts'
 
 /** Longer than the gaps of a link that merely loses some packets. */
 const MUTE_MS = 10_000
 
 /** Describes a member for the rest of Aries. */
-function describe(entry: Entry, board: Board, nowMs: number): Member {
+function describe(entry: Entry, board: Board, nowMs: number): KnownMember {
   const { boot, version, meta, refused, joined, address } = entry
   return {
     ...currentPlace(entry),
@@ -194,11 +194,11 @@ export class GossipCore {
     return this.#board.rows()
   }
 
-  members(nowMs: number): Member[] {
+  members(nowMs: number): KnownMember[] {
     return [...this.#table.values()].map((entry) => describe(entry, this.#board, nowMs))
   }
 
-  member(id: string, nowMs: number): Member | undefined {
+  member(id: string, nowMs: number): KnownMember | undefined {
     const entry = this.#table.get(id)
     return entry && describe(entry, this.#board, nowMs)
   }

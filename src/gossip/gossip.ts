@@ -21,8 +21,8 @@ import type {
   GossipDriver,
   GossipReport,
   JoinedNode,
+  KnownMember,
   LoadVector,
-  Member,
   MemberChange,
   MemberMeta,
   MemberRole,
@@ -167,11 +167,11 @@ export class Gossip implements GossipDriver {
     await closed
   }
 
-  members(): readonly Member[] {
+  members(): readonly KnownMember[] {
     return this.#endpoint.core.members(this.#world.clock.nowMs())
   }
 
-  member(id: string): Member | undefined {
+  member(id: string): KnownMember | undefined {
     return this.#endpoint.core.member(id, this.#world.clock.nowMs())
   }
 

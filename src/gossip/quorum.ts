@@ -1,4 +1,4 @@
-import type { Member, Membership } from './types.ts'
+import type { KnownMember, Membership } from './types.ts'
 
 interface Quorum {
   /** Live nodes of the map, including this one. */
@@ -11,20 +11,20 @@ interface Quorum {
  * The nodes that form the electorate: those of the map, not the visible ones, so that a partition
  * cannot shrink it. Only proof can: a process that is gone owns nothing elsewhere.
  */
-export function votersOf(members: readonly Member[]): Member[] {
+export function votersOf(members: readonly KnownMember[]): KnownMember[] {
   return members.filter(
     ({ role, state, refused, joined }) =>
       role === 'node' && !joined && state !== 'left' && refused !== true,
   )
 }
 
-export function quorumOf(members: readonly Member[]): Quorum {
+export function quorumOf(members: readonly KnownMember[]): Quorum {
   const voters = votersOf(members)
   return { seen: voters.filter(isSeen).length, of: voters.length }
 }
 
 /** Whether the member counts as present. A suspected member still does. */
-export function isSeen({ state }: Pick<Member, 'state'>): boolean {
+export function isSeen({ state }: Pick<KnownMember, 'state'>): boolean {
   return state === 'alive' || state === 'suspect'
 }
 

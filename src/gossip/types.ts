@@ -93,7 +93,7 @@ export interface Place {
   readonly adminPort: number
 }
 
-export interface Member extends Place {
+export interface KnownMember extends Place {
   readonly state: MemberState
   /** It is not in the map but has joined. It has no vote. */
   readonly joined?: boolean
@@ -112,7 +112,7 @@ export interface Member extends Place {
 }
 
 export interface MemberChange {
-  readonly member: Member
+  readonly member: KnownMember
   readonly before: MemberState | undefined
 }
 
@@ -125,8 +125,8 @@ export interface Membership {
   /** Stops at once, without an announcement. */
   stop(): Promise<void>
   /** All members of the map and all other known members, including itself. */
-  members(): readonly Member[]
-  member(id: string): Member | undefined
+  members(): readonly KnownMember[]
+  member(id: string): KnownMember | undefined
   /** Listens to changes of state, meta or boot, not of load. Returns the unsubscribe function. */
   onChange(listener: (change: MemberChange) => void): () => void
   setLoad(load: LoadVector): void

@@ -5,7 +5,7 @@ import { nodeEntrySchema } from '../config/schema/map.ts'
 import type { ClusterMap } from '../config/schema.ts'
 import { joinedRole } from '../gossip/member-table.ts'
 import { isSeen } from '../gossip/quorum.ts'
-import type { GossipDriver, JoinedNode, Member } from '../gossip/types.ts'
+import type { GossipDriver, JoinedNode, KnownMember } from '../gossip/types.ts'
 import type { Peers } from '../wire/peers.ts'
 import type { Rpc } from '../wire/rpc.ts'
 
@@ -45,13 +45,13 @@ export async function welcome(
   return { joined: joined.map(joinedNode) }
 }
 
-function joinedNode({ id, host, gossipPort, dataPort, adminPort, boot }: Member): JoinedNode {
+function joinedNode({ id, host, gossipPort, dataPort, adminPort, boot }: KnownMember): JoinedNode {
   const data = dataPort || adminPort
   return { id, host, gossip: gossipPort, data, admin: adminPort, boot }
 }
 
 function refusal(
-  members: readonly Member[],
+  members: readonly KnownMember[],
   map: ClusterMap,
   cluster: string,
   node: JoinedNode,
@@ -73,7 +73,7 @@ function refusal(
 /** A node may be back at another address before it was found dead. If the old address answers, it is another node. */
 async function twinOf(
   node: JoinedNode,
-  members: readonly Member[],
+  members: readonly KnownMember[],
   peers: Pick<Peers, 'call'>,
 ): Promise<string | undefined> {
   const known = members.find((member) => member.id === node.id && isSeen(member))
@@ -88,11 +88,11 @@ async function twinOf(
   }
 }
 
-function isAlready({ id, host, dataPort }: Member): string {
+function isAlready({ id, host, dataPort }: KnownMember): string {
   return `${id} already runs at ${host}:${dataPort}`
 }
 
-function sharesPort(member: Member, node: JoinedNode): boolean {
+function sharesPort(member: KnownMember, node: JoinedNode): boolean {
   const isSameHost =
     member.host === plainHost(node.host) || (isLoopback(member.host) && isLoopback(node.host))
   const ports = [member.gossipPort, member.dataPort, member.adminPort]

@@ -3,7 +3,7 @@ import { isLoopback } from '../base/address.ts'
 import { type MemberCredentials, type Tokens, tokenSet } from '../base/keys.ts'
 import type { Config } from '../config/schema.ts'
 import { isSeen } from '../gossip/quorum.ts'
-import type { Member } from '../gossip/types.ts'
+import type { KnownMember } from '../gossip/types.ts'
 import type { NodeStatusInfo } from './rpc.ts'
 
 /**
@@ -12,10 +12,10 @@ import type { NodeStatusInfo } from './rpc.ts'
  */
 export const ENCRYPTION_MARK = 0
 
-type MemberPorts = Pick<Member, 'id' | 'role' | 'state' | 'meta'>
+type MemberPorts = Pick<KnownMember, 'id' | 'role' | 'state' | 'meta'>
 
 /** Whether the node accepts encrypted connections. Undefined while it does not serve. */
-export function encrypts({ meta: { hostPorts } }: Pick<Member, 'meta'>): boolean | undefined {
+export function encrypts({ meta: { hostPorts } }: Pick<KnownMember, 'meta'>): boolean | undefined {
   return hostPorts.length === 0 ? undefined : hostPorts.includes(ENCRYPTION_MARK)
 }
 
@@ -36,7 +36,7 @@ export function credentialsFor(
 }
 
 export function linkKind(
-  members: readonly Pick<Member, 'host'>[],
+  members: readonly Pick<KnownMember, 'host'>[],
   { tlsKey }: Pick<Tokens, 'tlsKey'>,
 ): NonNullable<NodeStatusInfo['links']> {
   if (members.every(({ host }) => isLoopback(host))) return 'local'
@@ -45,7 +45,7 @@ export function linkKind(
 
 /** A warning for operators, if members of an earlier release keep connections from being encrypted. */
 export function plainLinkNotes(
-  members: readonly (MemberPorts & Pick<Member, 'host'>)[],
+  members: readonly (MemberPorts & Pick<KnownMember, 'host'>)[],
   tokens: Pick<Tokens, 'tlsKey'>,
 ): string[] {
   const ids = nodesBy(members, false).map(({ id }) => id)

@@ -5,7 +5,7 @@ import type { Logger } from '../base/log.ts'
 import { sample, sleep, type TimerHandle, type World } from '../base/world.ts'
 import type { ClusterMap, NodeEntry } from '../config/schema.ts'
 import { isSeen } from '../gossip/quorum.ts'
-import type { GossipDriver, Member } from '../gossip/types.ts'
+import type { GossipDriver, KnownMember } from '../gossip/types.ts'
 import type { Peers } from './peers.ts'
 import type { Rpc } from './rpc.ts'
 
@@ -116,7 +116,7 @@ export class Joiner {
     return false
   }
 
-  #seeds(): Member[] {
+  #seeds(): KnownMember[] {
     return this.#gossip.members().filter(({ role, joined }) => role === 'node' && !joined)
   }
 }

@@ -3,14 +3,14 @@ import type { ClusterMap } from '../config/schema.ts'
 import { isSame } from '../gossip/joined.ts'
 import { placesOf } from '../gossip/member-table.ts'
 import { isSeen } from '../gossip/quorum.ts'
-import type { GossipDriver, Member, Place } from '../gossip/types.ts'
+import type { GossipDriver, KnownMember, Place } from '../gossip/types.ts'
 
 /** A removed member is dropped after this time even if it has neither left nor died. */
 const HANDOVER_MS = 60_000
 /** How long a silent member is tried at one of its two addresses before the other one. */
 const ADDRESS_TIMEOUT_MS = 10_000
 
-function placeOf(member: Member): Place {
+function placeOf(member: KnownMember): Place {
   const { id, role, host, bind, adminHost, gossipPort, dataPort, adminPort } = member
   const others = { ...(bind && { bind }), ...(adminHost && { adminHost }) }
   return { id, role, host, ...others, gossipPort, dataPort, adminPort }
@@ -33,7 +33,7 @@ export class MapHandover {
   #map: ClusterMap
   #declared: ReadonlyMap<string, Place> = new Map()
   /** The members as they were when the map changed. */
-  #leaving: readonly Member[] = []
+  #leaving: readonly KnownMember[] = []
   #timeout: TimerHandle | undefined
   #switchTimer: TimerHandle | undefined
   #triesOldAddress = false
@@ -77,7 +77,7 @@ export class MapHandover {
   }
 
   #apply(): void {
-    const current = (before: Member): Member | undefined => this.#gossip.member(before.id)
+    const current = (before: KnownMember): KnownMember | undefined => this.#gossip.member(before.id)
     this.#leaving = this.#leaving.filter((before) => !this.#hasLeft(before, current(before)))
     const present = this.#leaving.filter((before) => isPresent(current(before)))
     const isOneMissing = present.length < this.#leaving.length
@@ -92,12 +92,12 @@ export class MapHandover {
     })
   }
 
-  #hasLeft(before: Member, current: Member | undefined): boolean {
+  #hasLeft(before: KnownMember, current: KnownMember | undefined): boolean {
     if (current === undefined || current.state === 'left') return true
     return this.#declared.has(current.id) ? current.boot !== before.boot : !isPresent(current)
   }
 }
 
-function isPresent(member: Member | undefined): boolean {
+function isPresent(member: KnownMember | undefined): boolean {
   return member !== undefined && isSeen(member)
 }

@@ -6,7 +6,7 @@ import { AriesError, fromBody } from '../base/errors.ts'
 import type { WorkerId } from '../base/identity.ts'
 import type { Tokens } from '../base/keys.ts'
 import { Agent } from '../base/undici.ts'
-import type { Member, Membership } from '../gossip/types.ts'
+import type { KnownMember, Membership } from '../gossip/types.ts'
 import { nodeTransport } from '../net/node-transport.ts'
 import type { OwnerAddress } from './headers.ts'
 import { type ConnectionOptions, Links } from './links.ts'
@@ -163,7 +163,7 @@ export class Peers {
     this.#links.renew()
   }
 
-  #memberOf(node: string): Member {
+  #memberOf(node: string): KnownMember {
     const member = this.#membership.member(node)
     if (member?.role === 'node') return node === this.#membership.selfId ? asLocal(member) : member
     throw new AriesError('ARIES_E_NODE_UNKNOWN', `there is no node "${node}" in the map`)
@@ -181,7 +181,7 @@ export class Peers {
 }
 
 /** Behind NAT, this node may not reach itself at the address that other members use. */
-function asLocal(member: Member): Member {
+function asLocal(member: KnownMember): KnownMember {
   const { bind } = member
   if (bind === undefined) return member
   if (!isWildcard(bind)) return { ...member, host: bind }

@@ -8,7 +8,7 @@ import { type ErrorCode, errorBody } from '../../src/base/errors.ts'
 import { mapSchema } from '../../src/config/schema/map.ts'
 import { type Config, configSchema } from '../../src/config/schema.ts'
 import { ClientRequest, type Sender } from '../../src/front/plan/client-request.ts'
-import type { Member, MemberChange, MemberMeta, Membership } from '../../src/gossip/types.ts'
+import type { KnownMember, MemberChange, MemberMeta, Membership } from '../../src/gossip/types.ts'
 import { LINK_PROTOCOL, type OwnerAddress } from '../../src/wire/headers.ts'
 import { answerLine, type OwnerQuestion, questionsIn } from '../../src/wire/owner-questions.ts'
 import { encodeFrame, type Frame, FrameDecoder } from '../../src/wire/session-frames.ts'
@@ -73,8 +73,8 @@ const META: MemberMeta = {
   draining: false,
 }
 
-export function node(id: string, parts: Partial<Member> = {}, meta: Partial<MemberMeta> = {}) {
-  const member: Member = {
+export function node(id: string, parts: Partial<KnownMember> = {}, meta: Partial<MemberMeta> = {}) {
+  const member: KnownMember = {
     id,
     role: 'node',
     host: '127.0.0.1',
@@ -95,14 +95,14 @@ export function node(id: string, parts: Partial<Member> = {}, meta: Partial<Memb
 export class StubMembership implements Membership {
   readonly selfId = 'f1'
   readonly refused: string[] = []
-  #members: Member[]
+  #members: KnownMember[]
   readonly #listeners = new Set<(change: MemberChange) => void>()
 
-  constructor(members: Member[] = []) {
+  constructor(members: KnownMember[] = []) {
     this.#members = members
   }
 
-  set(member: Member): void {
+  set(member: KnownMember): void {
     const before = this.member(member.id)?.state
     this.#members = [...this.#members.filter(({ id }) => id !== member.id), member]
     for (const listener of this.#listeners) listener({ member, before })
@@ -112,11 +112,11 @@ export class StubMembership implements Membership {
   async leave(): Promise<void> {}
   async stop(): Promise<void> {}
 
-  members(): readonly Member[] {
+  members(): readonly KnownMember[] {
     return this.#members
   }
 
-  member(id: string): Member | undefined {
+  member(id: string): KnownMember | undefined {
     return this.#members.find((member) => member.id === id)
   }
 

@@ -8,7 +8,7 @@ import {
 } from '../../src/gossip/member-table.ts'
 import { decodePacket, PacketWriter } from '../../src/gossip/packet.ts'
 import { isMinority, quorumOf } from '../../src/gossip/quorum.ts'
-import type { Member, MemberState } from '../../src/gossip/types.ts'
+import type { KnownMember, MemberState } from '../../src/gossip/types.ts'
 import { Bench, BOOT, claim, type TurnOutput } from './helpers.ts'
 
 type Step = readonly [state: MemberState, version: number, boot?: number]
@@ -283,11 +283,11 @@ t.test('tables that agree exchange no claims, others those that differ', async (
   t.ok(few.length < 40, `${few.length} claims`)
 })
 
-function members(...states: string[]): Member[] {
+function members(...states: string[]): KnownMember[] {
   return states.map((state) => {
     const [role, refused] = [state.startsWith('front') ? 'front' : 'node', state === 'refused']
     const is = refused ? 'unreachable' : state.replace('front ', '')
-    return { role, state: is, ...(refused ? { refused } : {}) } as unknown as Member
+    return { role, state: is, ...(refused ? { refused } : {}) } as unknown as KnownMember
   })
 }
 

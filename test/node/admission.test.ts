@@ -5,7 +5,7 @@ import type { WorkerId } from '../../src/base/identity.ts'
 import { realWorld } from '../../src/base/world.ts'
 import { mapSchema } from '../../src/config/schema/map.ts'
 import { NO_META } from '../../src/gossip/member-table.ts'
-import type { GossipDriver, GossipReport, JoinedNode, Member } from '../../src/gossip/types.ts'
+import type { GossipDriver, GossipReport, JoinedNode, KnownMember } from '../../src/gossip/types.ts'
 import { Admission, type AdmissionDeps } from '../../src/node/admission.ts'
 import { Drain, type DrainDeps } from '../../src/node/drain.ts'
 import { welcome } from '../../src/node/welcome.ts'
@@ -14,10 +14,12 @@ import { log } from '../helpers/log.ts'
 import { until } from '../helpers/until.ts'
 
 function admissionAmong(...states: string[]): Admission {
-  return admission(states.map((state, i) => ({ id: `n${i + 1}`, role: 'node', state })) as Member[])
+  return admission(
+    states.map((state, i) => ({ id: `n${i + 1}`, role: 'node', state })) as KnownMember[],
+  )
 }
 
-function admission(members: readonly Member[]): Admission {
+function admission(members: readonly KnownMember[]): Admission {
   const gossip = {
     members: () => members,
     member: (id: string) => members.find((member) => member.id === id),
@@ -40,7 +42,7 @@ t.test('a minority of the nodes takes no new workers, the majority does', async 
 t.test('no worker begins where memory runs out', async (t) => {
   const of = (memoryBytes: number): Admission => {
     const load = { memoryBytes, memoryBytesMax: 100 }
-    return admission([{ id: 'n1', role: 'node', state: 'alive', load }] as Member[])
+    return admission([{ id: 'n1', role: 'node', state: 'alive', load }] as KnownMember[])
   }
   const id = { class: 'counter', key: 'a' }
   t.equal(of(95).refusalOfNew(id), undefined)
@@ -64,7 +66,7 @@ const PARAMS = {
   cluster: 'test',
 }
 
-function joined(id: string, port: number, change: Partial<Member> = {}): Member {
+function joined(id: string, port: number, change: Partial<KnownMember> = {}): KnownMember {
   return {
     id,
     role: 'node',
@@ -85,7 +87,7 @@ function joined(id: string, port: number, change: Partial<Member> = {}): Member 
 
 /** Who was let in beside `members`, none of which answers but `answering`; rejects when nobody was. */
 async function ask(
-  members: readonly Member[],
+  members: readonly KnownMember[],
   change: object = {},
   answering?: string,
   selfId = 'n1',

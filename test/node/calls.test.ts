@@ -4,7 +4,7 @@ import { connect, createServer } from 'node:net'
 import { pino } from 'pino'
 import t, { type Test } from 'tap'
 import { type MemberCredentials, Tokens, tokenSet } from '../../src/base/keys.ts'
-import type { Member } from '../../src/gossip/types.ts'
+import type { KnownMember } from '../../src/gossip/types.ts'
 import { Peers } from '../../src/wire/peers.ts'
 import { serveRpc } from '../helpers/member-ports.ts'
 import { listen } from '../helpers/servers.ts'
@@ -26,11 +26,17 @@ async function start(t: Test, set: MemberCredentials) {
   })
   const { port: dataPort } = await listen(t, wire)
   // No loopback address, but it reaches this machine.
-  const member = { id: 'n2', role: 'node', state: 'alive', host: '0.0.0.0', dataPort } as Member
+  const member = {
+    id: 'n2',
+    role: 'node',
+    state: 'alive',
+    host: '0.0.0.0',
+    dataPort,
+  } as KnownMember
   const membership = {
     selfId: 'n1',
     member: () => member,
-    onChange: (heard: (change: { member: Member; before: undefined }) => void) => {
+    onChange: (heard: (change: { member: KnownMember; before: undefined }) => void) => {
       heard({ member, before: undefined })
       return () => undefined
     },

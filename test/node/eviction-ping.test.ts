@@ -3,7 +3,7 @@ import t, { type Test } from 'tap'
 import { Tokens } from '../../src/base/keys.ts'
 import { realWorld } from '../../src/base/world.ts'
 import { isAlone } from '../../src/gossip/quorum.ts'
-import type { Member, MemberState, Membership } from '../../src/gossip/types.ts'
+import type { KnownMember, MemberState, Membership } from '../../src/gossip/types.ts'
 import { EvictionPing } from '../../src/node/ownership/eviction-ping.ts'
 import { Peers } from '../../src/wire/peers.ts'
 import { serve } from '../helpers/servers.ts'
@@ -12,13 +12,13 @@ import { until } from '../helpers/until.ts'
 type Seen = Pick<Membership, 'member' | 'members' | 'selfId' | 'onChange' | 'reportRefused'>
 
 /** What n1 has heard: n2 with its data port, and others. */
-function membersOf(dataPort: number, others: readonly Partial<Member>[]): Seen {
+function membersOf(dataPort: number, others: readonly Partial<KnownMember>[]): Seen {
   const place = { host: '127.0.0.1', role: 'node', state: 'suspect' }
   const members = [
     { ...place, id: 'n1', state: 'alive' },
     { ...place, id: 'n2', dataPort },
     ...others.map((other) => ({ ...place, ...other })),
-  ] as Member[]
+  ] as KnownMember[]
   return {
     selfId: 'n1',
     members: () => members,

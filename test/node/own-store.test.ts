@@ -4,7 +4,7 @@ import t, { type Test } from 'tap'
 import type { Logger } from '../../src/base/log.ts'
 import type { World } from '../../src/base/world.ts'
 import type { ClusterMap } from '../../src/config/schema.ts'
-import type { GossipDriver, Member } from '../../src/gossip/types.ts'
+import type { GossipDriver, KnownMember } from '../../src/gossip/types.ts'
 import { enterStore } from '../../src/node/ownership/enter-store.ts'
 import { findOtherStore, withOtherStore } from '../../src/node/ownership/one-store.ts'
 import { openStore } from '../../src/store/drivers/open.ts'
@@ -46,10 +46,10 @@ function enter(
   heard: Record<string, number> = {},
   warn: (fields: object, text: string) => void = () => {},
 ): Promise<void> {
-  const member = (node: string): Member | undefined => {
+  const member = (node: string): KnownMember | undefined => {
     const incarnation = node === id ? 0 : heard[node]
     if (incarnation === undefined) return undefined
-    return { id: node, state: 'alive', meta: { incarnation, store: 7 } } as unknown as Member
+    return { id: node, state: 'alive', meta: { incarnation, store: 7 } } as unknown as KnownMember
   }
   const deps = {
     store,
@@ -125,15 +125,15 @@ t.test('takes a store without a name only if all its nodes are known', async (t)
 })
 
 /** Nodes `n1`, `n2` … in the order of their start: the store of each, undefined: it is not there. */
-function members(...stores: readonly (number | undefined)[]): Member[] {
+function members(...stores: readonly (number | undefined)[]): KnownMember[] {
   return stores.map((store, i) => {
     const state = store === undefined ? 'unreachable' : 'alive'
     return { id: `n${i + 1}`, role: 'node', state, boot: i, meta: { incarnation: 1, store } }
-  }) as unknown as Member[]
+  }) as unknown as KnownMember[]
 }
 
 /** Those that have to go. */
-function strays(nodes: readonly Member[]): string[] {
+function strays(nodes: readonly KnownMember[]): string[] {
   return nodes
     .filter(({ id, state }) => state === 'alive' && withOtherStore(nodes, id).length > 0)
     .map(({ id }) => id)

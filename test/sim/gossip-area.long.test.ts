@@ -2,7 +2,7 @@ import t from 'tap'
 import { VirtualClock } from '../../src/base/virtual-clock.ts'
 import { randomInt, seededRandom } from '../../src/base/world.ts'
 import { PRESETS } from '../../src/gossip/presets.ts'
-import type { Member, MemberState } from '../../src/gossip/types.ts'
+import type { KnownMember, MemberState } from '../../src/gossip/types.ts'
 import { LOAD, mapOf } from '../gossip/helpers.ts'
 import { gossipArea } from '../simulator/gossip-area.ts'
 import { GossipChecks } from '../simulator/gossip-checks.ts'
@@ -105,7 +105,7 @@ t.test('the checks report a violation of each invariant', async (t) => {
   const observer = made.members.get('n1')!
   const { core } = observer.endpoint!
   const seen = core.member('n2', 0)!
-  const see = (change: Partial<Member>, before: MemberState = 'alive'): string => {
+  const see = (change: Partial<KnownMember>, before: MemberState = 'alive'): string => {
     checks.observe(made, observer, [{ member: { ...seen, ...change }, before }])
     return checks.violations.splice(0).join('; ')
   }

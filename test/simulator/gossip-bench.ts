@@ -3,7 +3,7 @@ import { type Random, seededRandom } from '../../src/base/world.ts'
 import type { ClusterMap } from '../../src/config/schema.ts'
 import { effectiveState } from '../../src/gossip/member-table.ts'
 import { type GossipTimes, PRESETS, type PresetName } from '../../src/gossip/presets.ts'
-import type { Member, MemberState } from '../../src/gossip/types.ts'
+import type { KnownMember, MemberState } from '../../src/gossip/types.ts'
 import { GossipCluster, type SimMember } from './gossip-cluster.ts'
 import { SIM_CAPACITY, simLoad } from './gossip-load.ts'
 import { nodesMap } from './gossip-map.ts'
@@ -31,8 +31,8 @@ export class GossipBench {
   readonly cluster: GossipCluster
   readonly times: GossipTimes
   /** Called for every change that a member observes. */
-  onChange: (observer: SimMember, seen: Member, before: MemberState | undefined) => void = () =>
-    undefined
+  onChange: (observer: SimMember, seen: KnownMember, before: MemberState | undefined) => void =
+    () => undefined
 
   constructor(init: BenchInit) {
     const { members, loadsEveryMs: everyMs, lifeguard = true } = init

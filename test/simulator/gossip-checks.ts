@@ -1,6 +1,6 @@
 import type { VirtualClock } from '../../src/base/virtual-clock.ts'
 import { type ClaimOrder, compareClaims, effectiveState } from '../../src/gossip/member-table.ts'
-import type { Member, MemberChange, MemberState } from '../../src/gossip/types.ts'
+import type { KnownMember, MemberChange, MemberState } from '../../src/gossip/types.ts'
 import type { GossipCluster, SimMember } from './gossip-cluster.ts'
 
 /** Further violations are not recorded. */
@@ -134,7 +134,7 @@ export class GossipChecks {
   }
 
   /** A private doubt may come and go. Claims that are sent to others may not. */
-  #checkTold(observer: SimMember, told: Member): void {
+  #checkTold(observer: SimMember, told: KnownMember): void {
     const seen = of(this.#seen, observer)
     const last = seen.get(told.id)
     seen.set(told.id, standing(told))
@@ -151,7 +151,7 @@ export class GossipChecks {
     }
   }
 
-  #checkSource(observer: SimMember, member: Member): void {
+  #checkSource(observer: SimMember, member: KnownMember): void {
     const said = this.#said.get(member.id)
     const known = said && { ...said, state: 'left' as const }
     if (known && compareClaims(member, known) > 0) {

@@ -5,7 +5,7 @@ import { AriesError } from '../../src/base/errors.ts'
 import { realWorld } from '../../src/base/world.ts'
 import { mapSchema } from '../../src/config/schema/map.ts'
 import { NO_META } from '../../src/gossip/member-table.ts'
-import type { GossipDriver, JoinedNode, Member } from '../../src/gossip/types.ts'
+import type { GossipDriver, JoinedNode, KnownMember } from '../../src/gossip/types.ts'
 import { Joiner } from '../../src/wire/joiner.ts'
 import type { Peers } from '../../src/wire/peers.ts'
 
@@ -15,7 +15,7 @@ t.teardown(() => clearInterval(alive))
 
 const ENTRY = { id: 'x1', host: '10.0.0.9', gossip: 1, data: 2, admin: 3 }
 
-function member(id: string, change: Partial<Member> = {}): Member {
+function member(id: string, change: Partial<KnownMember> = {}): KnownMember {
   const ports = { gossipPort: 1, dataPort: 2, adminPort: 3 }
   const about = { role: 'node', host: '10.0.0.1', state: 'unreachable', boot: 0 } as const
   const rest = { version: 0, meta: NO_META, load: undefined, loadAgeMs: 0 }

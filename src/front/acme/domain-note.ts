@@ -1,7 +1,7 @@
 /** The shared state of a domain's certificate: a note in the store, changed by compare-and-set. */
 
 import { type Certificate, certificateOf } from '../../base/certificate.ts'
-import type { Member } from '../../gossip/types.ts'
+import type { KnownMember } from '../../gossip/types.ts'
 import type { Challenge, ChallengeType } from './challenge.ts'
 
 export interface DomainNote {
@@ -14,7 +14,7 @@ export interface DomainNote {
 
 interface Order {
   readonly front: string
-  /** Distinguishes the process of the front from its predecessors: see `Member.boot`. */
+  /** Distinguishes the process of the front from its predecessors: see `KnownMember.boot`. */
   readonly boot: number
   /** The challenge that all fronts must answer. */
   readonly challenge?: Challenge
@@ -117,7 +117,7 @@ export function retryMsOf(
 /** Whether the process that made the order may still work on it. `member`: its front. */
 export function isActive(
   { boot }: Order,
-  member: Pick<Member, 'state' | 'boot'> | undefined,
+  member: Pick<KnownMember, 'state' | 'boot'> | undefined,
 ): boolean {
   if (member === undefined || member.state === 'unreachable' || member.state === 'left') {
     return false

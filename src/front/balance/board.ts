@@ -6,7 +6,7 @@
 
 import type { Logger } from '../../base/log.ts'
 import { isSeen } from '../../gossip/quorum.ts'
-import type { Member, MemberState } from '../../gossip/types.ts'
+import type { KnownMember, MemberState } from '../../gossip/types.ts'
 import { meanLoad } from '../../placement/cost.ts'
 import { RequestPrices } from '../../placement/request-prices.ts'
 
@@ -52,7 +52,7 @@ export class BoardWriter {
    * the load reports. For `poolTimeoutMs` after the last pool has gone, or after the start of the
    * front, a new pool is expected.
    */
-  refresh(members: readonly Member[], nowMs: number, poolTimeoutMs = 0): void {
+  refresh(members: readonly KnownMember[], nowMs: number, poolTimeoutMs = 0): void {
     const nodes = members.filter((member) => member.role === 'node')
     for (const member of nodes) this.#setState(member.id, member.state)
     const known = new Set(nodes.map((member) => member.id))
@@ -87,7 +87,7 @@ export class BoardWriter {
   }
 
   /** The data about the nodes among `members` that shards need. */
-  views(members: readonly Member[]): NodeView[] {
+  views(members: readonly KnownMember[]): NodeView[] {
     return members.flatMap((member) => {
       const entry = member.role === 'node' ? this.#entry(member.id) : undefined
       if (entry === undefined) return []
@@ -130,7 +130,7 @@ export class BoardWriter {
  * Nodes with a pool that may get requests: alive ones that accept new work and whose load is known.
  * When there are none, any that may be alive, because a refusal would not help.
  */
-function openNodes(nodes: readonly Member[]): Member[] {
+function openNodes(nodes: readonly KnownMember[]): KnownMember[] {
   const pools = nodes.filter((member) => member.meta.poolPort > 0)
   const wanted = pools.filter(
     ({ state, meta }) => state === 'alive' && !meta.cordoned && !meta.draining,

@@ -4,7 +4,7 @@
  * It gets the sockets as file descriptors and the rest over the IPC channel.
  */
 import type { ErrorBody } from '../../base/errors.ts'
-import type { Member } from '../../gossip/types.ts'
+import type { KnownMember } from '../../gossip/types.ts'
 import type { AcmeTexts } from '../acme/acme.ts'
 import type { HeldCertificate } from '../listeners/certificates.ts'
 import type { ListeningSocket } from '../listeners/inherited.ts'
@@ -12,7 +12,7 @@ import type { Names } from '../upstreams/addresses.ts'
 
 export interface Inheritance {
   readonly sockets: readonly ListeningSocket[]
-  readonly members: readonly Member[]
+  readonly members: readonly KnownMember[]
   /** Addresses of the names of upstreams. Release 0.1.0 does not send them. */
   readonly names?: Names
   /** Ids of unhealthy upstream servers (see `serverId`). */

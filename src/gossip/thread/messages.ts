@@ -8,8 +8,8 @@ import type { GossipInit } from '../gossip.ts'
 import type {
   GossipReport,
   JoinedNode,
+  KnownMember,
   LoadVector,
-  Member,
   MemberChange,
   MemberMeta,
   Place,
@@ -49,14 +49,14 @@ export interface ReportedChange extends MemberChange {
 }
 
 export type FromThread =
-  | { readonly type: 'started'; readonly members: readonly Member[] }
+  | { readonly type: 'started'; readonly members: readonly KnownMember[] }
   | { readonly type: 'failed'; readonly error: ErrorBody }
   | {
       readonly type: 'news'
       /** In the time of `sharedMs`. The ages in this message refer to it. */
       readonly atMs: number
       readonly changes: readonly ReportedChange[]
-      readonly loads: readonly Pick<Member, 'id' | 'load' | 'loadAgeMs'>[]
+      readonly loads: readonly Pick<KnownMember, 'id' | 'load' | 'loadAgeMs'>[]
       readonly report: GossipReport
     }
   | { readonly type: 'over' }

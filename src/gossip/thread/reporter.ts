@@ -1,6 +1,6 @@
 import type { Logger } from '../../base/log.ts'
 import type { Gossip } from '../gossip.ts'
-import type { LoadVector, Member } from '../types.ts'
+import type { KnownMember, LoadVector } from '../types.ts'
 import { type FromThread, type ReportedChange, sharedMs } from './messages.ts'
 
 /**
@@ -68,7 +68,7 @@ export class Reporter {
     if (loads.length > 0 || sharedMs() - this.#reportedMs >= COUNTS_INTERVAL_MS) this.#report(loads)
   }
 
-  #report(loads: readonly Pick<Member, 'id' | 'load' | 'loadAgeMs'>[]): void {
+  #report(loads: readonly Pick<KnownMember, 'id' | 'load' | 'loadAgeMs'>[]): void {
     const changes = this.#changes
     this.#changes = []
     const report = this.#gossip.report()
@@ -90,8 +90,8 @@ export class Reporter {
   }
 
   /** Only loads of other members: the process knows its own. */
-  #newLoads(): Pick<Member, 'id' | 'load' | 'loadAgeMs'>[] {
-    const loads: Pick<Member, 'id' | 'load' | 'loadAgeMs'>[] = []
+  #newLoads(): Pick<KnownMember, 'id' | 'load' | 'loadAgeMs'>[] {
+    const loads: Pick<KnownMember, 'id' | 'load' | 'loadAgeMs'>[] = []
     for (const { id, load, loadAgeMs } of this.#gossip.members()) {
       if (!load || id === this.#gossip.selfId || this.#reportedLoads.get(id) === load) continue
       this.#reportedLoads.set(id, load)

@@ -11,8 +11,8 @@ import type {
   GossipDriver,
   GossipReport,
   JoinedNode,
+  KnownMember,
   LoadVector,
-  Member,
   MemberChange,
   MemberMeta,
   Place,
@@ -27,7 +27,7 @@ import {
 } from './messages.ts'
 
 interface ReportedMember {
-  member: Member
+  member: KnownMember
   /** When the load was measured, in the time of `sharedMs`. */
   loadMs: number
 }
@@ -51,12 +51,12 @@ class MemberView {
   }
 
   /** `atMs`: the time that the age of its load refers to. */
-  set(member: Member, atMs: number): void {
+  set(member: KnownMember, atMs: number): void {
     this.#members.set(member.id, { member, loadMs: atMs - member.loadAgeMs })
   }
 
   setReportedLoad(
-    { id, load, loadAgeMs }: Pick<Member, 'id' | 'load' | 'loadAgeMs'>,
+    { id, load, loadAgeMs }: Pick<KnownMember, 'id' | 'load' | 'loadAgeMs'>,
     atMs: number,
   ): void {
     const seen = this.#members.get(id)
@@ -74,17 +74,17 @@ class MemberView {
     this.#loadMs = sharedMs()
   }
 
-  all(): Member[] {
+  all(): KnownMember[] {
     const nowMs = sharedMs()
     return Array.from(this.#members.values(), (seen) => this.#describe(seen, nowMs))
   }
 
-  get(id: string): Member | undefined {
+  get(id: string): KnownMember | undefined {
     const seen = this.#members.get(id)
     return seen && this.#describe(seen, sharedMs())
   }
 
-  #describe({ member, loadMs }: ReportedMember, nowMs: number): Member {
+  #describe({ member, loadMs }: ReportedMember, nowMs: number): KnownMember {
     if (member.id !== this.#selfId) return { ...member, loadAgeMs: nowMs - loadMs }
     // The thread may report them with a delay.
     return { ...member, meta: this.meta, load: this.load, loadAgeMs: nowMs - this.#loadMs }
@@ -129,7 +129,7 @@ export class ThreadedGossip implements GossipDriver {
    * What the thread first reported about members that `seed` called alive. It applies after `SEED_MS`, unless gossip
    * has heard of them by then.
    */
-  #seeded = new Map<string, Member>()
+  #seeded = new Map<string, KnownMember>()
   #seedTimer: TimerHandle | undefined
 
   /** Throws `ARIES_E_CONFIG` when the map has no member `selfId` with that role. */
@@ -156,7 +156,7 @@ export class ThreadedGossip implements GossipDriver {
   /**
    * Adds what another process knows. It counts until gossip hears of the member, or for `SEED_MS`.
    */
-  seed(members: readonly Member[]): void {
+  seed(members: readonly KnownMember[]): void {
     const nowMs = sharedMs()
     for (const member of members) {
       if (member.id !== this.selfId && this.#view.get(member.id)) this.#view.set(member, nowMs)
@@ -199,11 +199,11 @@ export class ThreadedGossip implements GossipDriver {
     return this.#end({ type: 'stop' })
   }
 
-  members(): readonly Member[] {
+  members(): readonly KnownMember[] {
     return this.#view.all()
   }
 
-  member(id: string): Member | undefined {
+  member(id: string): KnownMember | undefined {
     return this.#view.get(id)
   }
 
@@ -273,7 +273,7 @@ export class ThreadedGossip implements GossipDriver {
     }
   }
 
-  #begin(members: readonly Member[]): void {
+  #begin(members: readonly KnownMember[]): void {
     this.#seeded.clear()
     for (const member of members) {
       const isSeeded = member.id !== this.selfId && this.#view.get(member.id)?.state === 'alive'

@@ -1,7 +1,7 @@
 import type { Logger } from '../../base/log.ts'
 import type { World } from '../../base/world.ts'
 import { isSeen } from '../../gossip/quorum.ts'
-import type { Member, MemberState, Membership } from '../../gossip/types.ts'
+import type { KnownMember, MemberState, Membership } from '../../gossip/types.ts'
 import type { OwnerRecord, Store } from '../../store/store.ts'
 import type { Peers } from '../../wire/peers.ts'
 import { EVICTION_PING_MS, EvictionPing } from './eviction-ping.ts'
@@ -69,7 +69,7 @@ export class Evictions {
     boot,
     state,
     meta,
-  }: Pick<Member, 'id' | 'boot' | 'state' | 'meta'>): void {
+  }: Pick<KnownMember, 'id' | 'boot' | 'state' | 'meta'>): void {
     const { incarnation } = meta
     const known = this.#announced.get(id)
     if (state === 'left') this.#announced.delete(id)

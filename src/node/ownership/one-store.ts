@@ -4,7 +4,7 @@ import { connectProblem } from '../../base/listen.ts'
 import { type Clock, sleep, type World } from '../../base/world.ts'
 import type { ClusterMap } from '../../config/schema.ts'
 import { isSeen } from '../../gossip/quorum.ts'
-import type { GossipDriver, Member } from '../../gossip/types.ts'
+import type { GossipDriver, KnownMember } from '../../gossip/types.ts'
 import type { Store } from '../../store/store.ts'
 
 const CONNECT_TIMEOUT_MS = 1_000
@@ -91,7 +91,7 @@ function checkMoves(gossip: GossipDriver, store: Store, clock: Clock): void {
 }
 
 /** The ids of the stores that nodes use now, separated by spaces. */
-function storesOf(members: readonly Member[]): string {
+function storesOf(members: readonly KnownMember[]): string {
   const ids = members.filter(isSeen).flatMap(({ meta }) => meta.store ?? [])
   return [...new Set(ids)].toSorted((a, b) => a - b).join(' ')
 }
@@ -100,11 +100,11 @@ function storesOf(members: readonly Member[]): string {
  * Returns the nodes that use another store, if `selfId` is the one that must stop. The store that most
  * nodes of the map use wins, otherwise the store of the node that started first.
  */
-export function withOtherStore(members: readonly Member[], selfId: string): string[] {
+export function withOtherStore(members: readonly KnownMember[], selfId: string): string[] {
   const nodes = members.filter(({ role }) => role === 'node')
   const present = nodes.filter(isSeen)
   const declared = nodes.filter(({ joined }) => !joined)
-  const isOfMost = ({ meta }: Member): boolean => {
+  const isOfMost = ({ meta }: KnownMember): boolean => {
     const users = present.filter((node) => !node.joined && node.meta.store === meta.store)
     return 2 * users.length > declared.length
   }
@@ -116,6 +116,6 @@ export function withOtherStore(members: readonly Member[], selfId: string): stri
     .map(({ id }) => id)
 }
 
-function isBefore(a: Member, b: Member): boolean {
+function isBefore(a: KnownMember, b: KnownMember): boolean {
   return a.boot < b.boot || (a.boot === b.boot && a.id < b.id)
 }

@@ -9,8 +9,8 @@ import type { Random } from '../../../src/base/world.ts'
 import type {
   GossipDriver,
   GossipReport,
+  KnownMember,
   LoadVector,
-  Member,
   MemberChange,
   MemberMeta,
   MemberState,
@@ -94,7 +94,7 @@ export class VirtualGossip {
 }
 
 interface Seen {
-  member: Member
+  member: KnownMember
   lostSinceMs: number | undefined
   noticedMs: number
 }
@@ -116,7 +116,7 @@ class GossipMember {
     this.#boot = gossip.clock.wallMs()
     for (const place of gossip.places) {
       const isSelf = place.id === id
-      const member: Member = {
+      const member: KnownMember = {
         ...place,
         host: '127.0.0.1',
         gossipPort: 1,
@@ -153,11 +153,11 @@ class GossipMember {
     this.#left = true
   }
 
-  members(): readonly Member[] {
+  members(): readonly KnownMember[] {
     return Array.from(this.#seen.values(), ({ member }) => member)
   }
 
-  member(id: string): Member | undefined {
+  member(id: string): KnownMember | undefined {
     return this.#seen.get(id)?.member
   }
 
@@ -239,7 +239,7 @@ class GossipMember {
     else this.#set(member.id, { state: 'unreachable', refused: !other || other.owner.dead })
   }
 
-  #set(id: string, news: Partial<Member> & { state?: MemberState }): void {
+  #set(id: string, news: Partial<KnownMember> & { state?: MemberState }): void {
     const seen = this.#seen.get(id)
     if (!seen || this.owner.dead) return
     const before = seen.member
