@@ -7,7 +7,7 @@ import type { RunOptions } from './running.ts'
 import type { Config, FrontEntry, NodeEntry } from './schema.ts'
 import { bindOf, type OwnAddress, withOwnAddress } from './text/places.ts'
 
-interface OwnEntry<E> {
+export interface OwnEntry<E> {
   /** The entry from the map, with the address of this process. */
   readonly entry: E
   /** Set if the map does not declare the member. */

@@ -1,31 +1,25 @@
 import type { AriesError } from '../base/errors.ts'
 import type { Logger } from '../base/log.ts'
 import type { World } from '../base/world.ts'
-import type { Config, NodeEntry } from '../config/schema.ts'
-import type { GossipDriver } from '../gossip/types.ts'
+import type { NodeEntry } from '../config/schema.ts'
+import type { Member } from '../member/member.ts'
 import type { Store } from '../store/store.ts'
-import type { ClusterKeys } from '../wire/cluster-keys.ts'
 import type { DeployReport, DrainReport, NodeStatusInfo } from '../wire/rpc.ts'
 import type { CodeImages } from './processes/code-images.ts'
 
 /** The dependencies of a node. */
 export interface NodeDeps {
+  readonly member: Member
   readonly store: Store
-  readonly gossip: GossipDriver
   readonly images: CodeImages
-  /** Absent: tests need no cluster key. */
-  readonly clusterKeys?: ClusterKeys
   readonly log: Logger
   readonly world: World
 }
 
 export interface NodeInit {
-  readonly config: Config
   readonly entry: NodeEntry
   /** Started by `aries dev`. */
   readonly isDev: boolean
-  /** The map does not declare the node: it joins. */
-  readonly joins: boolean
   /** Shuts this node down in order and starts it again. */
   readonly restart: () => Promise<void>
   /** Resolves when the configuration on disk is in force, or refused. */

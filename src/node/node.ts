@@ -4,7 +4,6 @@ import { withFormerlyScheduled } from '../config/classes.ts'
 import type { Config } from '../config/schema.ts'
 import { storeAtStart } from '../config/store.ts'
 import { bindOf } from '../config/text/places.ts'
-import { credentialsFor } from '../wire/encryption.ts'
 import type { Peers } from '../wire/peers.ts'
 import type { DeployReport, DrainReport, NodeStatusInfo } from '../wire/rpc.ts'
 import type { NodeDeps, NodeInit } from './init.ts'
@@ -12,7 +11,6 @@ import { recoveryFiles } from './ownership/recovery.ts'
 import { type NodeParts, nodeParts } from './parts.ts'
 import { ownerAnswers, rpcHandlers } from './rpc-handlers.ts'
 import { RpcServer } from './rpc-server.ts'
-import { nodeStatus } from './status.ts'
 
 /** Long enough for gossip to reach every member. */
 const WITHDRAW_MS = 300
@@ -24,31 +22,31 @@ export class Node {
   readonly #parts: NodeParts
   /** The data port. */
   readonly #rpc: RpcServer
-  readonly #startedMs: number
+  /** The store that it has opened. */
+  readonly #storeUrl: string
+  /** That of the member, with the classes that once had schedules. */
   #config: Config
-  #refused: string | undefined
 
   constructor(deps: NodeDeps, init: NodeInit) {
     this.#deps = deps
     this.#init = init
-    this.#config = init.config
-    this.#startedMs = deps.world.clock.nowMs()
+    const { member, store, log, world } = deps
+    this.#config = member.config
+    this.#storeUrl = member.config.store
     const config = (): Config => this.#config
     const parts = nodeParts(deps, init, config)
     this.#parts = parts
-    const { store, clusterKeys, log, world } = deps
     this.#rpc = new RpcServer(
       {
         handlers: rpcHandlers({ ...parts, node: this, store, config, restart: init.restart }),
         owners: ownerAnswers(parts),
         files: recoveryFiles(parts.recovery, world.clock),
         jobs: parts.jobs,
-        clusterKeys,
+        clusterKeys: member.clusterKeys,
         log,
       },
-      parts,
+      member,
     )
-    deps.gossip.onChange(() => void this.#setTokens())
   }
 
   get id(): string {
@@ -62,12 +60,13 @@ export class Node {
   /** Resolves when the node serves. When it rejects, nothing is left running. */
   async start(): Promise<void> {
     const { entry } = this.#init
-    const { joiner, lease, children, peers, load, ...parts } = this.#parts
+    const { clusterKeys, gossip, joiner, peers } = this.#deps.member
+    const { lease, children, load, ...parts } = this.#parts
     try {
       // Listen before registering: a peer that finds the data port closed evicts this node.
-      await this.#deps.clusterKeys?.release()
+      await clusterKeys?.release()
       await this.#rpc.start(bindOf(entry), entry.data)
-      await this.#deps.gossip.start()
+      await gossip.start()
       await joiner?.start()
       await this.#init.entersStore(() => lease.start())
       await Promise.all([children.start(), peers.rehearse(this.id)])
@@ -104,8 +103,7 @@ export class Node {
     parts.leaseHeartbeat.stop()
     parts.writeTest.stop()
     parts.takeover.stop()
-    parts.map.stop()
-    parts.joiner?.stop()
+    this.#deps.member.stopFollowing()
     parts.load.stop()
     // Every member learns of the stop before a port closes, so no request meets a closed port.
     // Fronts treat the workers of a node that has left as lost. So a planned stop leaves gossip
@@ -113,9 +111,9 @@ export class Node {
     if (planned) {
       parts.children.withdraw()
       await sleep(this.#deps.world.clock, WITHDRAW_MS)
-    } else await this.#deps.gossip.leave()
+    } else await parts.gossip.leave()
     await Promise.all([parts.children.stop(planned), parts.jobs.stop()])
-    await Promise.all([parts.lease.stop(), planned && this.#deps.gossip.leave()])
+    await Promise.all([parts.lease.stop(), planned && parts.gossip.leave()])
     await this.#rpc.stop()
     await parts.peers.close()
     await this.#deps.store.close()
@@ -123,7 +121,7 @@ export class Node {
 
   /** Applies a changed configuration. `aries status` lists the changes that need a restart. */
   setConfig(config: Config): void {
-    const { open, map, children, scheduled } = this.#parts
+    const { open, children, scheduled } = this.#parts
     for (const [name, workers] of open.classes) {
       if (config.classes.has(name) || !this.#config.classes.has(name)) continue
       const words = `no route uses the worker class ${name} any more`
@@ -133,34 +131,14 @@ export class Node {
       )
     }
     const { store } = config
-    if (
-      store !== this.#config.store &&
-      storeAtStart(store) === storeAtStart(this.#init.config.store)
-    ) {
+    if (store !== this.#config.store && storeAtStart(store) === storeAtStart(this.#storeUrl)) {
       this.#deps.store.setUrl?.(store)
       children.setStore(store)
     }
     const classes = withFormerlyScheduled(this.#config.classes, config.classes)
-    this.#config = { ...config, classes, keys: this.#config.keys }
-    void this.#setTokens()
-    map.set(config.map)
+    this.#config = { ...config, classes }
     children.declare(this.#config)
     scheduled.set(classes)
-  }
-
-  /** Resolves when the whole node uses the first key and accepts all of them. */
-  async setKeys(keys: readonly string[]): Promise<void> {
-    this.#deps.gossip.setKeys(keys)
-    this.#config = { ...this.#config, keys }
-    await this.#setTokens()
-  }
-
-  async #setTokens(): Promise<void> {
-    const { tokens, children } = this.#parts
-    const isChanged = tokens.set(credentialsFor(this.#config, this.#deps.gossip.members()))
-    if (!isChanged) return
-    this.#parts.peers.renew()
-    await children.setTokens(tokens.current)
   }
 
   /** Runs the code that is on disk now, in processes of at least this generation. */
@@ -168,7 +146,8 @@ export class Node {
     if (this.#config.project) {
       // Its wrangler file belongs to the code: it has the classes and bindings.
       await this.#init.refreshConfig()
-      if (this.#refused) throw new AriesError('ARIES_E_CONFIG', this.#refused)
+      const { refusal } = this.#deps.member
+      if (refusal) throw new AriesError('ARIES_E_CONFIG', refusal)
     }
     return this.#parts.deploy.run(generation)
   }
@@ -180,18 +159,41 @@ export class Node {
     return drain.run(() => admission.draining)
   }
 
+  /** Whether the node is ready, and notes for the operator. */
   status(): NodeStatusInfo {
-    return nodeStatus(this.#parts, this.#deps, {
-      id: this.id,
-      uptimeMs: this.#deps.world.clock.nowMs() - this.#startedMs,
-      config: { started: this.#init.config, current: this.#config, refused: this.#refused },
-      waitsFor: this.#init.waitsFor(),
+    const { lease, writeTest, children, jobs, watch, deploy, admission } = this.#parts
+    const waitsFor = this.#init.waitsFor()
+    const minority = admission.minorityNote()
+    const hasOtherMap = admission.otherMapNote() !== undefined
+    return this.#deps.member.status({
+      ready:
+        !admission.stopping &&
+        !admission.draining &&
+        lease.incarnation !== 0 &&
+        lease.trouble === undefined &&
+        writeTest.refusal === undefined &&
+        children.notes.length === 0 &&
+        watch.note === undefined &&
+        minority === undefined &&
+        !hasOtherMap,
+      notes: [
+        waitsFor && `it waits for the store: ${waitsFor}`,
+        lease.trouble && `the store does not answer: ${lease.trouble}`,
+        writeTest.refusal && `the store takes no new data: ${writeTest.refusal}`,
+        ...children.notes,
+        ...children.unloaded,
+        watch.note,
+        deploy.note,
+        admission.draining && 'draining',
+        admission.cordoned && 'cordoned',
+        minority && `${minority}: it accepts no new workers and keeps serving its own`,
+      ],
+      // The notes about the cluster name the members.
+      lastNotes: [hasOtherMap && 'it accepts no new workers until the maps are the same'],
+      requestsPerSecond: children.requestsPerSecond,
+      runningJobs: jobs.counts.running,
+      processes: [...children.infos, ...jobs.infos],
     })
-  }
-
-  /** Why a changed configuration was refused. Undefined when the newest one is in force. */
-  setRefusal(note: string | undefined): void {
-    this.#refused = note
   }
 
   /** Figures for `/metrics`. */

@@ -1,13 +1,8 @@
 import { formatWorkerId } from '../base/identity.ts'
-import { Tokens } from '../base/keys.ts'
 import { hasStandby, longestTurnMs, mayStandBy } from '../config/classes.ts'
 import type { Config } from '../config/schema.ts'
 import { listKeys } from '../host/calls/key-lists.ts'
 import type { StoreTrouble } from '../store/store.ts'
-import { credentialsFor } from '../wire/encryption.ts'
-import { Joiner } from '../wire/joiner.ts'
-import { MapHandover } from '../wire/map-handover.ts'
-import { Peers } from '../wire/peers.ts'
 import { Admission } from './admission.ts'
 import { Deploy } from './deploy/deploy.ts'
 import { Drain } from './drain.ts'
@@ -41,14 +36,13 @@ export type NodeParts = ReturnType<typeof nodeParts>
 
 /** Creates the parts of a node and connects them. Nothing runs yet. `config`: the configuration in force. */
 export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) {
-  const { gossip, images, store, log, world } = deps
-  const { config: started, entry } = init
+  const { member, images, store, log, world } = deps
+  const { gossip, tokens, peers, config: started } = member
+  const { entry } = init
   const node = entry.id
   const classes = (): Config['classes'] => config().classes
   const incarnation = (): number => lease.incarnation
 
-  const tokens = new Tokens(credentialsFor(started, gossip.members()))
-  const peers = new Peers({ membership: gossip }, { tokens })
   const open = new OpenWorkers((host, isOpen, id) => {
     hosts.workerOpenedOrClosed(host, isOpen)
     if (isOpen) load.workerArrived(id.class)
@@ -125,6 +119,7 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
       storeTrouble,
     },
   )
+  member.onTokens = () => children.setTokens(tokens.current)
   const { hosts, pools } = children
   const refreshStandbyHosts = (): void => {
     hosts.setStandbyHosts([...classes().values()].some(hasStandby) ? placer.standbyHosts() : [])
@@ -253,16 +248,12 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
     { store, ownership, open, hosts, peers, placer, scheduled },
     { node, incarnation, refusal: () => admission.refusal() },
   )
-  const map = new MapHandover({ gossip, world }, { map: started.map })
-  const joiner = init.joins
-    ? new Joiner({ peers, gossip, log, world }, { map: started.map, entry })
-    : undefined
-  gossip.onChange(({ member, before }) => {
+  gossip.onChange(({ member: other, before }) => {
     refreshStandbyHosts()
     const { evictions } = ownership
-    const { id, role, state } = member
+    const { id, role, state } = other
     if (role !== 'node') return
-    evictions.incarnationAnnounced(member)
+    evictions.incarnationAnnounced(other)
     if (state === before) return
     children.setDead(id, state === 'unreachable')
     evictions.stateChanged(id, state)
@@ -273,7 +264,6 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
   })
   return {
     gossip,
-    tokens,
     peers,
     admission,
     placer,
@@ -295,7 +285,5 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
     load,
     printed,
     recovery,
-    map,
-    joiner,
   }
 }

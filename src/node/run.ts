@@ -1,21 +1,15 @@
-import { ClusterView } from '../admin/cluster-view.ts'
-import { MEMBER_CERTIFICATE_METRICS, MEMBER_METRICS } from '../admin/member-metrics.ts'
-import { Metrics } from '../admin/metrics.ts'
-import { AdminServer } from '../admin/server.ts'
+import type { AdminServer } from '../admin/server.ts'
 import { type AriesError, toAriesError } from '../base/errors.ts'
 import { VERSION } from '../base/version.ts'
 import { realWorld, sleep } from '../base/world.ts'
-import { KeyRing } from '../config/key-ring.ts'
 import { ownEntry } from '../config/own-entry.ts'
 import { DEV_CODE, RESTART, type Running, type RunOptions } from '../config/running.ts'
 import type { Config, NodeEntry } from '../config/schema.ts'
 import { storeAtStart, storeWarnings } from '../config/store.ts'
-import { adminBindOf, type OwnAddress } from '../config/text/places.ts'
-import { Gossip } from '../gossip/gossip.ts'
-import { ThreadedGossip } from '../gossip/thread/threaded-gossip.ts'
+import { adminBindOf } from '../config/text/places.ts'
+import { createAdminServer, createMember, type ProcessMember } from '../member/process-parts.ts'
 import { openStore } from '../store/drivers/open.ts'
 import type { Store } from '../store/store.ts'
-import { ClusterKeys } from '../wire/cluster-keys.ts'
 import { NODE_METRICS } from './metrics.ts'
 import { Node } from './node.ts'
 import { enterStore } from './ownership/enter-store.ts'
@@ -44,14 +38,10 @@ export async function runNode(options: RunOptions): Promise<Running> {
     config.store,
     () => newStoreRefusal(config.map, id),
   )
-  // An open data port tells the other nodes that this one has its store.
-  const clusterKeys = new ClusterKeys(
-    { log: log.child({ component: 'keys' }), world: realWorld },
-    { config, role: 'node', entry: own.entry, joins: own.joining !== undefined },
-  )
   try {
-    const complete = await clusterKeys.start()
-    const running = new RunningNode({ ...options, ...own, config: complete, store, clusterKeys })
+    // Only now: to get the key, it opens its data port, which tells the other nodes that this one has its store.
+    const member = await createMember('node', options, own)
+    const running = new RunningNode(member, { ...options, entry: own.entry, store })
     await running.start()
     return running
   } catch (error) {
@@ -60,36 +50,32 @@ export async function runNode(options: RunOptions): Promise<Running> {
   }
 }
 
-interface RunningNodeInit extends Omit<RunOptions, 'own'> {
-  readonly own: OwnAddress | undefined
+interface RunningNodeInit extends RunOptions {
   readonly entry: NodeEntry
   readonly store: Store
-  readonly clusterKeys: ClusterKeys
 }
 
-type RunningGossip = Gossip | ThreadedGossip
-
-/** The process of a node: its store, gossip, control loop and admin API. */
+/** The process of a node: its store, control loop and admin API. */
 class RunningNode implements Running {
+  readonly #member: ProcessMember
   readonly #init: RunningNodeInit
   readonly #wait: StoreWait
-  readonly #gossip: RunningGossip
   readonly #node: Node
-  readonly #keyRing: KeyRing
   readonly #admin: AdminServer
   readonly #stopped = Promise.withResolvers<number | typeof RESTART>()
   serving: Promise<void> = Promise.resolve()
-  #config: Config
   #stopping = false
 
-  constructor(init: RunningNodeInit) {
+  constructor(member: ProcessMember, init: RunningNodeInit) {
+    this.#member = member
     this.#init = init
-    this.#config = init.config
     this.#wait = new StoreWait({ log: init.log.child({ component: 'store' }), world: realWorld })
-    this.#gossip = gossipOf(init)
     this.#node = this.#makeNode()
-    this.#keyRing = this.#makeKeyRing()
-    this.#admin = this.#makeAdmin()
+    this.#admin = createAdminServer(member, init.log, {
+      status: () => this.#node.status(),
+      metrics: NODE_METRICS,
+      figures: () => this.#node.figures(),
+    })
   }
 
   get stopped(): Promise<number | typeof RESTART> {
@@ -98,22 +84,23 @@ class RunningNode implements Running {
 
   /** Resolves when the node serves, or waits for its store. Then it follows the configuration and can be stopped. */
   async start(): Promise<void> {
-    const { entry, config, store, clusterKeys } = this.#init
+    const { entry, config, store } = this.#init
+    const { gossip, clusterKeys, peers } = this.#member
     try {
       await this.#admin.start(adminBindOf(entry), entry.admin)
     } catch (error) {
-      await this.#node.peers.close()
+      await peers.close()
       throw error
     }
     const otherStore = findOtherStore(
-      { gossip: this.#gossip, store, world: realWorld },
+      { gossip, store, world: realWorld },
       { leaseMs: config.host.leaseMs },
     )
     this.serving = this.#serve(otherStore)
     await Promise.race([this.serving, this.#wait.failedOnce])
     const mustEnd = (error: unknown): Promise<void> => this.#mustEnd(error)
     this.serving.then(() => otherStore.then(mustEnd), mustEnd)
-    clusterKeys.watch(this.#gossip, (changed) => this.#apply(changed))
+    clusterKeys.watch(gossip, (changed) => this.#apply(changed))
   }
 
   async #serve(otherStore: Promise<AriesError>): Promise<void> {
@@ -133,7 +120,7 @@ class RunningNode implements Running {
     if (this.#stopping) return
     this.#stopping = true
     this.#init.log.info({ reason }, 'node is stopping')
-    await this.#init.clusterKeys.stop()
+    await this.#member.clusterKeys.stop()
     this.#wait.stop()
     const hasStarted = await this.serving.then(
       () => true,
@@ -158,46 +145,40 @@ class RunningNode implements Running {
   }
 
   setConfig(changed: Config): Promise<void> {
-    return this.#apply(this.#init.clusterKeys.setConfig(changed))
+    return this.#apply(this.#member.clusterKeys.setConfig(changed))
   }
 
   async #apply(changed: Config): Promise<void> {
-    const { id, config, joining } = this.#init
-    this.#config = changed
-    void this.#keyRing.setConfig(changed)
-    const isOtherStore = storeAtStart(changed.store) !== storeAtStart(config.store)
+    void this.#member.setConfig(changed)
+    const isOtherStore = storeAtStart(changed.store) !== storeAtStart(this.#init.config.store)
     if (this.#wait.reason !== undefined && isOtherStore) {
       this.#init.log.info('the configuration names another store')
       await this.stop(RESTART, RESTART)
       return
     }
-    const isDeclared = changed.map.nodes.some((node) => node.id === id)
-    const mayStay = isDeclared || (joining !== undefined && changed.map.join !== undefined)
-    if (mayStay) this.#node.setConfig(changed)
+    if (this.#member.mayStay(changed)) this.#node.setConfig(changed)
     else await this.stop('removed-from-map')
   }
 
   setRefusal(note: string | undefined): void {
-    this.#node.setRefusal(note)
+    this.#member.refusal = note
   }
 
   reportEnded(id: string): void {
-    this.#gossip.reportRefused(id)
+    this.#member.gossip.reportRefused(id)
   }
 
   #makeNode(): Node {
-    const { store, clusterKeys, log, config, entry, isDev, joining, reload, refresh } = this.#init
+    const { store, log, entry, isDev, reload, refresh } = this.#init
     const shared = Number(process.env[DEV_CODE]) || undefined
     delete process.env[DEV_CODE]
     const images = new CodeImages((flags) => openFile(log, flags), shared)
     return new Node(
-      { store, gossip: this.#gossip, clusterKeys, images, log, world: realWorld },
+      { member: this.#member, store, images, log, world: realWorld },
       {
-        config,
         // The nodes of `aries dev` share the cores of one machine, so there is nothing to measure.
         entry: isDev ? { ...entry, speed: entry.speed ?? 1 } : entry,
         isDev,
-        joins: joining !== undefined,
         restart: async () => {
           // Rejects when the configuration on disk is invalid: the node could not start again.
           await reload()
@@ -216,9 +197,10 @@ class RunningNode implements Running {
 
   async #enterStore(register: () => Promise<void>): Promise<void> {
     const { log, store, config, entry, id } = this.#init
+    const { gossip } = this.#member
     await store.connect?.()
     await enterStore(
-      { store, gossip: this.#gossip, log: log.child({ component: 'store' }), world: realWorld },
+      { store, gossip, log: log.child({ component: 'store' }), world: realWorld },
       {
         map: config.map,
         // The store knows a node by its place in the map, which all members have.
@@ -228,46 +210,4 @@ class RunningNode implements Running {
     )
     await register()
   }
-
-  #makeKeyRing(): KeyRing {
-    return new KeyRing(
-      {
-        log: this.#init.log.child({ component: 'keys' }),
-        clock: realWorld.clock,
-        apply: (keys) => this.#node.setKeys(keys),
-        opened: () => this.#gossip.report().openedByKey,
-        keysInMemory: this.#init.clusterKeys,
-      },
-      this.#init,
-    )
-  }
-
-  #makeAdmin(): AdminServer {
-    const { id, log, clusterKeys } = this.#init
-    const config = (): Config => this.#config
-    const metrics = new Metrics({ role: 'node', id })
-    metrics.add(NODE_METRICS, () => this.#node.figures())
-    metrics.add(MEMBER_METRICS, () => this.#gossip)
-    metrics.add(MEMBER_CERTIFICATE_METRICS, () => clusterKeys)
-    return new AdminServer({
-      view: new ClusterView(
-        { membership: this.#gossip, peers: this.#node.peers },
-        { config, status: () => this.#node.status() },
-      ),
-      keys: this.#keyRing,
-      clusterKeys,
-      terms: config,
-      metrics: () => metrics.text(),
-      log: log.child({ component: 'admin' }),
-    })
-  }
-}
-
-/** A thread keeps gossip going while the main loop is late. It costs 10 MB, and a fifth of the CPU of a start. */
-function gossipOf({ id, log, config, isDev, joining, own }: RunningNodeInit): RunningGossip {
-  const { map, keys, gossip } = config
-  return new (isDev ? Gossip : ThreadedGossip)(
-    { log, world: realWorld },
-    { selfId: id, role: 'node', map, keys, preset: gossip.preset, isDev, joining, own },
-  )
 }

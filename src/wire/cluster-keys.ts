@@ -26,7 +26,6 @@ import {
   type KeyHolder,
   searchKeys,
 } from './key-search.ts'
-import type { NodeStatusInfo } from './rpc.ts'
 
 /** How long a front waits for a node to create the key before it creates one. */
 const NODES_WAIT_MS = 5_000
@@ -363,12 +362,6 @@ export class ClusterKeys {
   #others(): KeyHolder[] {
     return this.#holders().filter(({ id }) => id !== this.#init.entry.id)
   }
-}
-
-export function certificateInfo(
-  keys: ClusterKeys | undefined,
-): Pick<NodeStatusInfo, 'certificateUntilMs'> {
-  return keys?.untilMs === undefined ? {} : { certificateUntilMs: keys.untilMs }
 }
 
 function certificateOf({ certificate }: Config): MemberCertificate | undefined {

@@ -7,6 +7,7 @@ import { realWorld } from '../../../src/base/world.ts'
 import { resolveClasses } from '../../../src/config/schema/classes.ts'
 import { type Config, configSchema } from '../../../src/config/schema.ts'
 import { Front } from '../../../src/front/front.ts'
+import { Member } from '../../../src/member/member.ts'
 import { Node } from '../../../src/node/node.ts'
 import { CodeImages } from '../../../src/node/processes/code-images.ts'
 import type { WorkerInfo } from '../../../src/wire/rpc.ts'
@@ -46,7 +47,7 @@ export interface ClusterDeps {
   readonly say: (text: string) => void
 }
 
-interface Member {
+interface Machine {
   process: VirtualProcess
   isUp: boolean
   node: Node | undefined
@@ -63,7 +64,7 @@ export class Cluster {
   readonly client: VirtualProcess
   readonly #deps: ClusterDeps
   readonly #config: Config
-  readonly #members = new Map<string, Member>()
+  readonly #members = new Map<string, Machine>()
   readonly #children = new Map<VirtualProcess, VirtualProcess>()
 
   constructor(deps: ClusterDeps, init: { nodes: number; fronts: number; standby: 0 | 1 }) {
@@ -109,7 +110,7 @@ export class Cluster {
   boot(id: string): void {
     const process = new VirtualProcess(this.#deps.clock, id, id)
     const gossip = this.gossip.member(id, process).asGossip
-    const member: Member = { process, isUp: false, node: undefined, front: undefined }
+    const member: Machine = { process, isUp: false, node: undefined, front: undefined }
     this.#members.set(id, member)
     process.onDeath(() => this.tcp.died(process))
     const log = this.#log(id)
@@ -123,15 +124,15 @@ export class Cluster {
       }
       const entry = config.map.nodes.find((node) => node.id === id)!
       const store = this.store.connect(process)
+      const deps = { log, world: realWorld }
+      const own = new Member({ ...deps, gossip }, { role: 'node', config, entry })
       member.node = new Node(
-        { store, gossip, images: new CodeImages(() => undefined), log, world: realWorld },
+        { ...deps, member: own, store, images: new CodeImages(() => undefined) },
         // A node that considers itself replaced does not start again. The check at rest detects
         // that.
         {
-          config,
           entry,
           isDev: false,
-          joins: false,
           restart: async () => undefined,
           refreshConfig: async () => undefined,
           entersStore: (register) => register(),
@@ -201,7 +202,7 @@ export class Cluster {
   }
 
   /** If a member fails to start, ends its process and starts it again, like a supervisor. */
-  async #started(member: Member, starting: Promise<void>): Promise<void> {
+  async #started(member: Machine, starting: Promise<void>): Promise<void> {
     const { process } = member
     try {
       await starting

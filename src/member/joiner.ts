@@ -6,8 +6,8 @@ import { sample, sleep, type TimerHandle, type World } from '../base/world.ts'
 import type { ClusterMap, NodeEntry } from '../config/schema.ts'
 import { isSeen } from '../gossip/quorum.ts'
 import type { GossipDriver, KnownMember } from '../gossip/types.ts'
-import type { Peers } from './peers.ts'
-import type { Rpc } from './rpc.ts'
+import type { Peers } from '../wire/peers.ts'
+import type { Rpc } from '../wire/rpc.ts'
 
 const JOIN_TIMEOUT_MS = 30_000
 const CALL_TIMEOUT_MS = 2_000

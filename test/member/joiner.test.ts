@@ -6,7 +6,7 @@ import { realWorld } from '../../src/base/world.ts'
 import { mapSchema } from '../../src/config/schema/map.ts'
 import { NO_META } from '../../src/gossip/member-table.ts'
 import type { GossipDriver, JoinedNode, KnownMember } from '../../src/gossip/types.ts'
-import { Joiner } from '../../src/wire/joiner.ts'
+import { Joiner } from '../../src/member/joiner.ts'
 import type { Peers } from '../../src/wire/peers.ts'
 
 // The timers of the world keep no process alive; in a node its sockets do.

@@ -1,0 +1,159 @@
+/** What fronts and nodes have in common. A `Front` or a `Node` is built on it. */
+import { Tokens } from '../base/keys.ts'
+import type { Logger } from '../base/log.ts'
+import { VERSION } from '../base/version.ts'
+import type { World } from '../base/world.ts'
+import { KeyRing } from '../config/key-ring.ts'
+import { restartNote } from '../config/restart.ts'
+import type { Config, FrontEntry, NodeEntry } from '../config/schema.ts'
+import { gossipNotes } from '../gossip/notes.ts'
+import type { GossipDriver } from '../gossip/types.ts'
+import type { ClusterKeys } from '../wire/cluster-keys.ts'
+import { credentialsFor, linkKind, plainLinkNotes } from '../wire/encryption.ts'
+import { Peers } from '../wire/peers.ts'
+import type { NodeStatusInfo } from '../wire/rpc.ts'
+import { Joiner } from './joiner.ts'
+import { MapHandover } from './map-handover.ts'
+
+export type Role = 'front' | 'node'
+
+type Notes = readonly (string | false | undefined)[]
+
+/** What only a front or only a node knows of its status. */
+type OwnStatus = Pick<
+  NodeStatusInfo,
+  'ready' | 'processes' | 'sockets' | 'requestsPerSecond' | 'runningJobs'
+> & {
+  readonly notes: Notes
+  /** They follow the notes about the cluster. */
+  readonly lastNotes: Notes
+}
+
+/** The member that this process runs: its place in the cluster, its keys, and its calls to other members. */
+export class Member<Driver extends GossipDriver = GossipDriver> {
+  readonly role: Role
+  readonly entry: FrontEntry
+  readonly gossip: Driver
+  /** Undefined: the member is simulated. */
+  readonly clusterKeys: ClusterKeys | undefined
+  readonly keyRing: KeyRing
+  readonly tokens: Tokens
+  readonly peers: Peers
+  /** Undefined: the map declares the member. */
+  readonly joiner: Joiner | undefined
+  /** The configuration in force. */
+  config: Config
+  /** Why a changed configuration was refused. Undefined: the newest one is in force. */
+  refusal: string | undefined
+  /** Passes changed `tokens` on to other threads or processes. */
+  onTokens: () => Promise<void> = async () => undefined
+  readonly #world: World
+  readonly #map: MapHandover
+  readonly #started: Config
+  readonly #startedMs: number
+  #keys: readonly string[]
+
+  /** Nothing runs yet. `joining`: the addresses of a member that the map does not declare. */
+  constructor(
+    deps: { gossip: Driver; clusterKeys?: ClusterKeys; log: Logger; world: World },
+    init: { role: Role; config: Config; entry: FrontEntry; joining?: NodeEntry | undefined },
+  ) {
+    const { gossip, clusterKeys, log, world } = deps
+    const { config, entry, joining } = init
+    const { map } = config
+    this.role = init.role
+    this.entry = entry
+    this.gossip = gossip
+    this.clusterKeys = clusterKeys
+    this.config = config
+    this.#world = world
+    this.#started = config
+    this.#startedMs = world.clock.nowMs()
+    this.#keys = config.keys
+    this.tokens = new Tokens(credentialsFor(config, gossip.members()))
+    gossip.onChange(() => void this.#renewTokens())
+    const peers = new Peers({ membership: gossip }, { tokens: this.tokens })
+    this.peers = peers
+    this.#map = new MapHandover({ gossip, world }, { map })
+    this.joiner = joining && new Joiner({ peers, gossip, log, world }, { map, entry: joining })
+    this.keyRing = new KeyRing(
+      {
+        log: log.child({ component: 'keys' }),
+        clock: world.clock,
+        apply: (keys) => this.#setKeys(keys),
+        opened: () => gossip.report().openedByKey,
+        ...(clusterKeys && { keysInMemory: clusterKeys }),
+      },
+      { id: entry.id, config },
+    )
+  }
+
+  get uptimeMs(): number {
+    return this.#world.clock.nowMs() - this.#startedMs
+  }
+
+  /** Whether the member belongs to the cluster of this configuration. Otherwise it has to stop. */
+  mayStay({ map }: Config): boolean {
+    const isDeclared = map[`${this.role}s`].some(({ id }) => id === this.entry.id)
+    return isDeclared || (this.joiner !== undefined && map.join !== undefined)
+  }
+
+  /** Resolves when the keys are in force. A member that may not stay takes only those, for the time of its drain. */
+  setConfig(changed: Config): Promise<void> {
+    if (this.mayStay(changed)) {
+      this.config = changed
+      void this.#renewTokens()
+      this.#map.set(changed.map)
+    }
+    return this.keyRing.setConfig(changed)
+  }
+
+  /** Follows the map no longer, and does not join again. Gossip and `peers` go on: each role knows when they may end. */
+  stopFollowing(): void {
+    this.#map.stop()
+    this.joiner?.stop()
+  }
+
+  status({ ready, notes, lastNotes, ...own }: OwnStatus): NodeStatusInfo {
+    const { role, config, gossip, tokens, clusterKeys } = this
+    const { id } = this.entry
+    const members = gossip.members()
+    const all = [
+      this.refusal,
+      restartNote(role, id, this.#started, config),
+      ...notes,
+      ...gossipNotes(gossip.report(), config.map),
+      ...plainLinkNotes(members, tokens),
+      ...(clusterKeys?.notes() ?? []),
+      ...lastNotes,
+    ]
+    return {
+      id,
+      role,
+      version: VERSION,
+      pid: process.pid,
+      uptimeMs: Math.round(this.uptimeMs),
+      ready,
+      notes: all.filter((note) => typeof note === 'string'),
+      mapEpoch: config.map.epoch,
+      ...own,
+      links: linkKind(members, tokens),
+      ...(clusterKeys?.untilMs !== undefined && { certificateUntilMs: clusterKeys.untilMs }),
+    }
+  }
+
+  /** Resolves when the whole member uses the first key and accepts all of them. */
+  #setKeys(keys: readonly string[]): Promise<void> {
+    this.#keys = keys
+    this.gossip.setKeys(keys)
+    return this.#renewTokens()
+  }
+
+  /** They depend on the keys, and on whether all nodes take TLS. */
+  async #renewTokens(): Promise<void> {
+    const terms = { keys: this.#keys, encryption: this.config.encryption }
+    if (!this.tokens.set(credentialsFor(terms, this.gossip.members()))) return
+    this.peers.renew()
+    await this.onTokens()
+  }
+}

@@ -1,0 +1,74 @@
+/** Builds the parts that every member has in a real process: its keys, its gossip and its admin API. */
+import { ClusterView } from '../admin/cluster-view.ts'
+import type { HandlerDeps } from '../admin/handlers.ts'
+import { MEMBER_CERTIFICATE_METRICS, MEMBER_METRICS } from '../admin/member-metrics.ts'
+import { Metrics, type MetricTable } from '../admin/metrics.ts'
+import { AdminServer } from '../admin/server.ts'
+import type { Logger } from '../base/log.ts'
+import { realWorld } from '../base/world.ts'
+import type { OwnEntry } from '../config/own-entry.ts'
+import type { RunOptions } from '../config/running.ts'
+import type { Config, FrontEntry } from '../config/schema.ts'
+import { Gossip } from '../gossip/gossip.ts'
+import { ThreadedGossip } from '../gossip/thread/threaded-gossip.ts'
+import type { KnownMember } from '../gossip/types.ts'
+import { ClusterKeys } from '../wire/cluster-keys.ts'
+import type { NodeStatusInfo } from '../wire/rpc.ts'
+import { Member, type Role } from './member.ts'
+
+export type ProcessMember = Member<Gossip | ThreadedGossip> & { readonly clusterKeys: ClusterKeys }
+
+/**
+ * Resolves when the member has the cluster key, or needs none. After that, `inherit` may give the members that a
+ * replaced process knew.
+ */
+export async function createMember(
+  role: Role,
+  { config: given, log, isDev }: RunOptions,
+  { entry, joining, own }: OwnEntry<FrontEntry>,
+  inherit?: () => Promise<readonly KnownMember[] | undefined>,
+): Promise<ProcessMember> {
+  const deps = { log, world: realWorld }
+  const clusterKeys = new ClusterKeys(
+    { ...deps, log: log.child({ component: 'keys' }) },
+    { config: given, role, entry, joins: joining !== undefined },
+  )
+  const config = await clusterKeys.start()
+  const known = await inherit?.()
+  const { map, keys } = config
+  const { preset } = config.gossip
+  const init = { selfId: entry.id, role, map, keys, preset, isDev, joining, own }
+  // A thread keeps gossip going while the main loop is late. It costs 10 MB, and a fifth of the CPU of a start.
+  const gossip = isDev && !known ? new Gossip(deps, init) : new ThreadedGossip(deps, init)
+  if (known && gossip instanceof ThreadedGossip) gossip.seed(known)
+  const member = new Member({ ...deps, gossip, clusterKeys }, { role, config, entry, joining })
+  return member as ProcessMember
+}
+
+/** `own`: what only a front or only a node has. `figures` gives the values of its `metrics`. */
+export function createAdminServer<Figures>(
+  member: ProcessMember,
+  log: Logger,
+  own: Pick<HandlerDeps, 'upstreams' | 'requests' | 'traffic' | 'replace'> & {
+    readonly status: () => NodeStatusInfo
+    readonly metrics: MetricTable<Figures>
+    readonly figures: () => Figures
+  },
+): AdminServer {
+  const { role, entry, gossip, peers, keyRing, clusterKeys } = member
+  const { status, metrics: table, figures, ...handlers } = own
+  const config = (): Config => member.config
+  const metrics = new Metrics({ role, id: entry.id })
+  metrics.add(table, figures)
+  metrics.add(MEMBER_METRICS, () => gossip)
+  metrics.add(MEMBER_CERTIFICATE_METRICS, () => clusterKeys)
+  return new AdminServer({
+    ...handlers,
+    view: new ClusterView({ membership: gossip, peers }, { config, status }),
+    keys: keyRing,
+    clusterKeys,
+    terms: config,
+    metrics: () => metrics.text(),
+    log: log.child({ component: 'admin' }),
+  })
+}
