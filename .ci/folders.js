@@ -73,8 +73,9 @@ function wayBack(start) {
 const files = importsOfFiles()
 const faults = []
 
-const map = readFileSync(join(ROOT, 'docs/ARCHITECTURE.md'), 'utf8')
-const order = Array.from(map.matchAll(/^[├└]── (\w+)\/ /gm), ([, name]) => name)
+const page = readFileSync(join(ROOT, 'docs/ARCHITECTURE.md'), 'utf8')
+const [map] = /^\| folder \|.*?\n\n/ms.exec(page)
+const order = Array.from(map.matchAll(/^\| `(\w+)\/` /gm), ([, name]) => name)
 const topOf = (file) => file.split(sep)[0]
 for (const [file, targets] of files) {
   for (const target of targets) {

@@ -65,7 +65,7 @@ interface OwnershipInit extends EvictionsInit {
   readonly classes: () => Config['classes']
 }
 
-/** Finds the owner of a worker, or gives it one: see "Ownership" in docs/ARCHITECTURE.md. */
+/** Finds the owner of a worker, or gives it one: see docs/internals/ownership.md. */
 export class Ownership {
   readonly #deps: OwnershipDeps
   readonly #init: OwnershipInit

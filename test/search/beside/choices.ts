@@ -85,7 +85,11 @@ export const CHOICES: readonly Choice[] = [
   ['guides/tls.md', 'names another host gets 400', /^status: \d+ → 400$/, hasTwoHosts],
   [FAILURES, 'not safe to repeat is never sent twice', /^status: \d+ → 502$/, isWebDav],
   [UPSTREAMS, 'the request is cancelled, also at the upstream', /^attempts: 0 → 1$/, leavesQueue],
-  ['ARCHITECTURE.md', 'Every answer names its sender in `aries-node`', /^client aries-node: none/],
+  [
+    'internals/requests.md',
+    'Every answer names its sender in `aries-node`',
+    /^client aries-node: none/,
+  ],
 ]
 
 type Quirk = readonly [what: string, difference: RegExp, when: When]
