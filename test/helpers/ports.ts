@@ -34,7 +34,8 @@ export function isListening(port: number): Promise<boolean> {
       socket.destroy()
       resolve(true)
     })
-    socket.on('error', () => resolve(false))
+    // The server may take the connection and reset it before this process has seen it open.
+    socket.on('error', ({ code }: NodeJS.ErrnoException) => resolve(code === 'ECONNRESET'))
   })
 }
 
