@@ -5,7 +5,7 @@
  * old generation, it keeps all later tables and their members in memory until the next full collection. An array has no
  * such chain.
  */
-export class ArraySet<KnownMember extends object> implements Iterable<KnownMember> {
+export class ArraySet<Member extends object> implements Iterable<Member> {
   /** The property of a member with its index in `#members`. A symbol, because a member may be in several sets. */
   readonly #index = Symbol('place')
   readonly #members: Indexed[] = []
@@ -14,13 +14,13 @@ export class ArraySet<KnownMember extends object> implements Iterable<KnownMembe
     return this.#members.length
   }
 
-  add(member: KnownMember): void {
+  add(member: Member): void {
     const placed = member as Indexed
     if (placed[this.#index] === undefined) placed[this.#index] = this.#members.push(placed) - 1
   }
 
   /** Returns whether it was a member. */
-  delete(member: KnownMember): boolean {
+  delete(member: Member): boolean {
     const at = (member as Indexed)[this.#index]
     if (at === undefined) return false
     ;(member as Indexed)[this.#index] = undefined
@@ -33,10 +33,10 @@ export class ArraySet<KnownMember extends object> implements Iterable<KnownMembe
   }
 
   /** Members may be deleted during the iteration. The one that moves to their index may be returned twice. */
-  *[Symbol.iterator](): Generator<KnownMember> {
+  *[Symbol.iterator](): Generator<Member> {
     for (let at = this.#members.length - 1; at >= 0; at--) {
       const member = this.#members[at]
-      if (member !== undefined) yield member as unknown as KnownMember
+      if (member !== undefined) yield member as unknown as Member
     }
   }
 }
