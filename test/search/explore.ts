@@ -6,6 +6,10 @@ import { type Found, shrink } from './shrink.ts'
 /** For each finding. After it, the smallest case so far is reported. */
 const SHRINK_MS = 120_000
 
+// After clients have broken many connections off, Node 26 may spin forever while it frees their handles at its end.
+// `exit` skips that.
+process.on('beforeExit', () => process.exit())
+
 export interface Plan<Case> extends Partial<Setting> {
   /** Seeds, or cases as they are. */
   readonly cases: Iterable<number | Case>
