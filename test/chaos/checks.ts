@@ -1,4 +1,6 @@
 /** What an answer promises, and whether the history of a worker keeps these promises. */
+
+import { isAlive } from '../helpers/exit.ts'
 import type { Client } from '../helpers/load.ts'
 import {
   checkHistory,
@@ -7,7 +9,6 @@ import {
   type Outcome,
   type Violation,
 } from './history.ts'
-import { isAlive } from './processes.ts'
 
 /** A relaxed worker acknowledges nothing more when a turn has waited this long for its commit. */
 const BACKLOG_MS_MAX = 1_000

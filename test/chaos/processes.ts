@@ -3,8 +3,6 @@
 import type { ProcessInfo } from '../helpers/admin.ts'
 import type { TestCluster } from '../helpers/cluster.ts'
 
-export { isAlive } from '../helpers/exit.ts'
-
 export type Part = 'node' | 'host' | 'spare' | 'pool'
 export const WHOLE: readonly Part[] = ['node', 'host', 'spare', 'pool']
 
