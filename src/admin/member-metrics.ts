@@ -1,6 +1,6 @@
 import type { GossipDriver, KnownMember, MemberState } from '../gossip/types.ts'
-import type { ClusterKeys } from '../wire/cluster-keys.ts'
-import { encrypts } from '../wire/encryption.ts'
+import type { ClusterKeys } from '../wire/keys/cluster-keys.ts'
+import { encrypts } from '../wire/keys/encryption.ts'
 import type { MetricTable } from './metrics.ts'
 
 const STATES: readonly MemberState[] = ['alive', 'suspect', 'unreachable', 'left']

@@ -12,7 +12,7 @@ import type { Config, FrontEntry } from '../config/schema.ts'
 import { Gossip } from '../gossip/gossip.ts'
 import { ThreadedGossip } from '../gossip/thread/threaded-gossip.ts'
 import type { KnownMember } from '../gossip/types.ts'
-import { ClusterKeys } from '../wire/cluster-keys.ts'
+import { ClusterKeys } from '../wire/keys/cluster-keys.ts'
 import type { NodeStatusInfo } from '../wire/rpc.ts'
 import { Member, type Role } from './member.ts'
 

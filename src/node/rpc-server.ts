@@ -10,8 +10,8 @@ import type { Logger } from '../base/log.ts'
 import { createServer } from '../base/node-http.ts'
 import { acceptTls, canBeRead, plainRefused, type TlsAcceptor } from '../net/member-tls.ts'
 import { resetWhenStuck } from '../net/stuck-path.ts'
-import type { ClusterKeys } from '../wire/cluster-keys.ts'
 import { CHECKPOINT_TYPE, HEADER, LINK_PROTOCOL, type OwnerAddress } from '../wire/headers.ts'
+import type { ClusterKeys } from '../wire/keys/cluster-keys.ts'
 import { MuxLink, MuxStream } from '../wire/link.ts'
 import {
   answerLine,

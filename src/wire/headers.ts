@@ -29,7 +29,7 @@ export const HEADER = {
   call: 'aries-call',
   /** To a host: the caller can read a result that is a stream (`RESULT_STREAM`). */
   streams: 'aries-streams',
-  /** Set: the sender accepts the data of session messages in separate frames; see `message-data.ts`. */
+  /** Set: the sender accepts the data of session messages in separate frames; see `sessions/message-data.ts`. */
   data: 'aries-data',
   /** To a host: the workers that are waiting for this call, outermost first (see `formatChain`). */
   chain: 'aries-chain',

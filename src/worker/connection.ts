@@ -1,5 +1,5 @@
 /** WebSockets that a worker or task opens to other workers. */
-import type { PlainAnswer, SessionPlace } from '../wire/session-frames.ts'
+import type { PlainAnswer, SessionPlace } from '../wire/sessions/session-frames.ts'
 import type { Workers } from './calls.ts'
 import type { ForwardTarget } from './forward-target.ts'
 

@@ -1,5 +1,5 @@
 /** Returned by a runtime from `webSocketOpen` to set the response that opens the WebSocket. */
-import type { SessionPlace } from '../wire/session-frames.ts'
+import type { SessionPlace } from '../wire/sessions/session-frames.ts'
 
 export interface OpenedWith {
   readonly headers: Headers

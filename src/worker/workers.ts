@@ -3,7 +3,7 @@
 import { inspect } from 'node:util'
 import { formatWorkerId, isClassName, isWorkerKey, type WorkerId } from '../base/identity.ts'
 import { isInnerHeader } from '../wire/http1/fields.ts'
-import { holderOfCall, type KeyedRequest, type KeyHolder } from '../wire/key-holder.ts'
+import { holderOfCall, type KeyedRequest, type KeyHolder } from '../wire/idempotency-holder.ts'
 import { CallError, toCallError } from './call-error.ts'
 import type { CallOptions, ListOptions, WorkerCalls, WorkerHandle, Workers } from './calls.ts'
 import type { ForwardTarget } from './forward-target.ts'

@@ -4,8 +4,8 @@ import { Board } from '../../src/front/balance/board.ts'
 import { mayGuess, NewWorkers } from '../../src/front/balance/new-workers.ts'
 import { Nodes } from '../../src/front/balance/nodes.ts'
 import { meanLoad } from '../../src/placement/cost.ts'
-import { ENCRYPTION_MARK } from '../../src/wire/encryption.ts'
 import { HOLDS } from '../../src/wire/headers.ts'
+import { ENCRYPTION_MARK } from '../../src/wire/keys/encryption.ts'
 import { IDLE } from './stubs.ts'
 
 const MACHINE = { cpuCapacity: 2, memoryBytes: 1e9, memoryBytesMax: 4e9, requestsMax: 64 }

@@ -11,7 +11,7 @@ import { ClientRequest, type Sender } from '../../src/front/plan/client-request.
 import type { KnownMember, MemberChange, MemberMeta, Membership } from '../../src/gossip/types.ts'
 import { LINK_PROTOCOL, type OwnerAddress } from '../../src/wire/headers.ts'
 import { answerLine, type OwnerQuestion, questionsIn } from '../../src/wire/owner-questions.ts'
-import { encodeFrame, type Frame, FrameDecoder } from '../../src/wire/session-frames.ts'
+import { encodeFrame, type Frame, FrameDecoder } from '../../src/wire/sessions/session-frames.ts'
 import type { Listening } from '../helpers/servers.ts'
 import { serve } from '../helpers/servers.ts'
 import type { Teardown } from '../helpers/teardown.ts'

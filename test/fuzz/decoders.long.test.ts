@@ -24,7 +24,12 @@ import { ChunkDecoder } from '../../src/wire/http1/body-reader.ts'
 import { HeadFinder, ParsedRequest } from '../../src/wire/http1/request-head.ts'
 import { AnswerDecoder, answerLine, questionsIn } from '../../src/wire/owner-questions.ts'
 import { parseJsonObject } from '../../src/wire/read-body.ts'
-import { encodeFrame, type Frame, FrameBatch, FrameDecoder } from '../../src/wire/session-frames.ts'
+import {
+  encodeFrame,
+  type Frame,
+  FrameBatch,
+  FrameDecoder,
+} from '../../src/wire/sessions/session-frames.ts'
 import { parseChain } from '../../src/worker/call-chain.ts'
 import { claim, LOAD } from '../gossip/helpers.ts'
 import { decodeCheckpoint } from '../helpers/checkpoint.ts'

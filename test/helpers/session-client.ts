@@ -2,7 +2,7 @@ import type { Duplex } from 'node:stream'
 import type { Test } from 'tap'
 import { Tokens } from '../../src/base/keys.ts'
 import { Links } from '../../src/wire/links.ts'
-import { encodeFrame, type Frame, FrameDecoder } from '../../src/wire/session-frames.ts'
+import { encodeFrame, type Frame, FrameDecoder } from '../../src/wire/sessions/session-frames.ts'
 import { transport } from './transport.ts'
 import { until } from './until.ts'
 

@@ -24,8 +24,8 @@ const LOG = [
 const MSGPACK = ['detect-libc', 'msgpackr', 'msgpackr-extract', 'node-gyp-build-optional-packages']
 
 const WANTED: Readonly<Record<string, readonly string[]>> = {
-  'node/run.ts': ['undici'],
-  'front/run.ts': [...LOG, 'undici'],
+  'node/run-node.ts': ['undici'],
+  'front/run-front.ts': [...LOG, 'undici'],
   'front/shards/shard.ts': [...LOG, ...MSGPACK, 'undici', 'ws'],
   'gossip/gossip.ts': [],
   'host/host.ts': [...MSGPACK, 'croner', 'undici'],

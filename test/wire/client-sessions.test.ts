@@ -1,9 +1,9 @@
 import { once } from 'node:events'
 import { duplexPair } from 'node:stream'
 import t from 'tap'
-import type { ClientEnd } from '../../src/wire/client-session.ts'
-import { ClientSessions } from '../../src/wire/client-sessions.ts'
-import { encodeFrame, type Frame } from '../../src/wire/session-frames.ts'
+import type { ClientEnd } from '../../src/wire/sessions/client-session.ts'
+import { ClientSessions } from '../../src/wire/sessions/client-sessions.ts'
+import { encodeFrame, type Frame } from '../../src/wire/sessions/session-frames.ts'
 import { until } from '../helpers/until.ts'
 
 t.test('a resumed session is not disturbed by frames for its earlier connection', async (t) => {

@@ -16,9 +16,18 @@ import {
   encrypts,
   linkKind,
   plainLinkNotes,
-} from '../../src/wire/encryption.ts'
-import { exchangeKeys, KeyExchangeServer, type KeyMessage } from '../../src/wire/key-exchange.ts'
-import { type Answer, type KeyHolder, mayCreateKey, searchKeys } from '../../src/wire/key-search.ts'
+} from '../../src/wire/keys/encryption.ts'
+import {
+  exchangeKeys,
+  KeyExchangeServer,
+  type KeyMessage,
+} from '../../src/wire/keys/key-exchange.ts'
+import {
+  type Answer,
+  type KeyHolder,
+  mayCreateKey,
+  searchKeys,
+} from '../../src/wire/keys/key-search.ts'
 import { Authority, type MemberFiles, mountFiles } from '../helpers/authority.ts'
 import { listen } from '../helpers/servers.ts'
 

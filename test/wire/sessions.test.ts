@@ -1,5 +1,10 @@
 import t from 'tap'
-import { encodeFrame, type Frame, FrameBatch, FrameDecoder } from '../../src/wire/session-frames.ts'
+import {
+  encodeFrame,
+  type Frame,
+  FrameBatch,
+  FrameDecoder,
+} from '../../src/wire/sessions/session-frames.ts'
 
 const LONG = 'ä'.repeat(1_000)
 const bytes = Buffer.alloc(600_000, 7)

@@ -5,8 +5,8 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import t, { type Test } from 'tap'
 import { createLogger } from '../../src/base/log.ts'
+import { CodeImage } from '../../src/host/authors/code-image.ts'
 import { openFile } from '../../src/node/processes/code-images.ts'
-import { CodeImage } from '../../src/worker/code-image.ts'
 
 const THREAD = fileURLToPath(new URL('./fixtures/loads-task.ts', import.meta.url))
 

@@ -47,7 +47,7 @@ export async function keysByCertificate(
   const to = parseAddress(address)
   if (to === undefined) return []
   const { MemberCertificate } = await import('../../net/member-certificate.ts')
-  const { exchangeKeys } = await import('../../wire/key-exchange.ts')
+  const { exchangeKeys } = await import('../../wire/keys/key-exchange.ts')
   try {
     return (await exchangeKeys(to, new MemberCertificate(files), { keys: [] })).keys
   } catch (thrown) {

@@ -1,10 +1,10 @@
 import { parentPort, workerData } from 'node:worker_threads'
 import { toAriesError } from '../../base/errors.ts'
 import { describeLoadError } from '../../host/authors/author-errors.ts'
+import { installCodeHooks } from '../../host/authors/code-image.ts'
 import { loadTask } from '../../host/tasks/task-modules.ts'
 import { importClass } from '../../host/worker/class-loader.ts'
 import { resolveAriesForAuthors } from '../../worker/author-import.ts'
-import { installCodeHooks } from '../../worker/code-image.ts'
 import type { WorkerClass } from '../../worker/worker.ts'
 import type { LoadResult, ModuleToLoad } from './modules.ts'
 

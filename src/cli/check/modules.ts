@@ -8,7 +8,7 @@ import type { Bundle } from '../../cloudflare/bundle.ts'
 import type { Config } from '../../config/schema.ts'
 import type { Problems } from '../../config/text/problems.ts'
 import type { CloudflareProject } from '../../config/wrangler/project.ts'
-import { storeBundle } from '../../worker/code-image.ts'
+import { storeBundle } from '../../host/authors/code-image.ts'
 import { importsOf } from '../dev/code-watch.ts'
 
 const LOAD_MS_MAX = 10_000

@@ -1,7 +1,7 @@
 /** One member of `aries dev`, or its demo upstreams: started, logged, and restarted after a crash. */
 import type { MemberMessage } from '../members/member.ts'
 import { LogTail } from './log-tail.ts'
-import { type End, RESTART_CODE, type Run } from './run.ts'
+import { type End, RESTART_CODE, type Run } from './process-run.ts'
 
 const RESTART_FIRST_MS = 1_000
 const RESTART_MAX_MS = 15_000

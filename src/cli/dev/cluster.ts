@@ -15,9 +15,9 @@ import { EXIT } from '../terminal/output.ts'
 import { UPSTREAMS_ID } from './banner.ts'
 import { type ChildHandlers, DevChild } from './child.ts'
 import { FrontRun } from './front-run.ts'
+import { ProcessRun, type Run } from './process-run.ts'
 import { unreadiness } from './readiness.ts'
 import { Repeats } from './repeats.ts'
-import { ProcessRun, type Run } from './run.ts'
 
 const READY_POLL_MS = 100
 const READY_TIMEOUT_MS = 30_000

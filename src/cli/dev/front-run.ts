@@ -6,7 +6,7 @@ import { ConfigWatch } from '../../config/watch.ts'
 import type { GivenConfig } from '../members/given-config.ts'
 import { CLUSTER_STOPS, handlersOf, type MemberMessage } from '../members/member.ts'
 import { exitCodeOf } from '../terminal/output.ts'
-import { type End, type Run, V8_FLAGS } from './run.ts'
+import { type End, type Run, V8_FLAGS } from './process-run.ts'
 
 interface FrontInit {
   readonly id: string
@@ -67,7 +67,7 @@ export class FrontRun implements Run {
   async #start(): Promise<Running> {
     const { id, args, logFile, config: given, mapFile } = this.#init
     const { config, fingerprints } = given
-    const { runFront } = await import('../../front/run.ts')
+    const { runFront } = await import('../../front/run-front.ts')
     const log = this.#log
     const running = await runFront({
       config: this.#withLogFile(config),

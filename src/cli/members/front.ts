@@ -1,4 +1,4 @@
-import { runFront } from '../../front/run.ts'
+import { runFront } from '../../front/run-front.ts'
 import { type MemberOptions, runMember } from './member.ts'
 import { type AddressOptions, joiningEntry, ownAddressOf } from './own-address.ts'
 

@@ -1,5 +1,5 @@
 import type { NodeEntry } from '../../config/schema.ts'
-import { runNode } from '../../node/run.ts'
+import { runNode } from '../../node/run-node.ts'
 import { type MemberOptions, runMember } from './member.ts'
 import { type AddressOptions, joiningEntry, ownAddressOf } from './own-address.ts'
 

@@ -1,6 +1,6 @@
 /** The project's `WebSocket`. Its peer is the other half of a pair, a client, an object or another server. */
 import { deserialize, serialize } from 'node:v8'
-import type { SessionPlace } from '../../wire/session-frames.ts'
+import type { SessionPlace } from '../../wire/sessions/session-frames.ts'
 import { copyBytes } from '../../worker/bytes.ts'
 import type {
   Closing,

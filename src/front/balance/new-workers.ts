@@ -4,8 +4,8 @@
  * guess is wrong, the host refuses the request or sends it on, and the nodes are asked after all.
  */
 import { hashText } from '../../placement/rendezvous.ts'
-import { ENCRYPTION_MARK } from '../../wire/encryption.ts'
 import type { HostAddress } from '../../wire/headers.ts'
+import { ENCRYPTION_MARK } from '../../wire/keys/encryption.ts'
 import type { RequestHead } from '../plan/request.ts'
 import type { Board } from './board.ts'
 import type { Nodes } from './nodes.ts'

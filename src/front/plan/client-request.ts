@@ -6,7 +6,7 @@ import { HEADER } from '../../wire/headers.ts'
 import { Fields } from '../../wire/http1/fields.ts'
 import { EXPECT, HOST, kindTable, OTHER } from '../../wire/http1/grammar.ts'
 import { ParsedRequest } from '../../wire/http1/request-head.ts'
-import { credentialsIn, formatHolder, keyHolder } from '../../wire/key-holder.ts'
+import { credentialsIn, formatHolder, keyHolder } from '../../wire/idempotency-holder.ts'
 import { type ConnectionLogin, logsConnectionIn } from './connection-login.ts'
 import {
   type Forwarding,

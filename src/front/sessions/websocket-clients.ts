@@ -10,16 +10,21 @@ import { AriesError, forClient, REQUEST_ID, requestIdOf } from '../../base/error
 import type { WorkerId } from '../../base/identity.ts'
 import type { Logger } from '../../base/log.ts'
 import { STATUS_CODES } from '../../base/node-http.ts'
+import { HEADER } from '../../wire/headers.ts'
 import type {
   Acceptance,
   ClientEnd,
   ClientHandlers,
   Opening,
   Refusal,
-} from '../../wire/client-session.ts'
-import type { ClientSessions } from '../../wire/client-sessions.ts'
-import { HEADER } from '../../wire/headers.ts'
-import { parseResumable, RESUMABLE, type Resume, refusalCode } from '../../wire/resumable.ts'
+} from '../../wire/sessions/client-session.ts'
+import type { ClientSessions } from '../../wire/sessions/client-sessions.ts'
+import {
+  parseResumable,
+  RESUMABLE,
+  type Resume,
+  refusalCode,
+} from '../../wire/sessions/resumable.ts'
 import type { ShardStats } from '../metrics/metrics.ts'
 import type { Reply, ReplyEdit, UpgradedSocket } from '../plan/plan.ts'
 import { errorAnswer, writeAnswer } from '../plan/reply.ts'

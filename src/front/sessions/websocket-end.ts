@@ -1,7 +1,7 @@
 import type { Socket } from 'node:net'
 import type { WebSocket } from 'ws'
-import type { Acceptance, ClientEnd, ClientHandlers } from '../../wire/client-session.ts'
-import { tokenOf } from '../../wire/resumable.ts'
+import type { Acceptance, ClientEnd, ClientHandlers } from '../../wire/sessions/client-session.ts'
+import { tokenOf } from '../../wire/sessions/resumable.ts'
 
 /** Time for the client to answer a close frame before its connection is destroyed. */
 const CLOSE_TIMEOUT_MS = 2_000
@@ -128,7 +128,7 @@ function bytesOf(text: string): Buffer {
   return last.bytes
 }
 
-/** The WebSocket of a client with a resumable session. See `src/wire/resumable.ts` for the protocol. */
+/** The WebSocket of a client with a resumable session. See `src/wire/sessions/resumable.ts` for the protocol. */
 export class ResumableEnd implements ClientEnd {
   readonly receivesCloseCodes = true
   readonly #end: WebSocketEnd

@@ -14,7 +14,7 @@ import type { ConfigFile } from '../../config/schema.ts'
 import { HEADER, type OwnerAddress, parseOwner } from '../../wire/headers.ts'
 import { HostPools, isUnsent } from '../../wire/host-pools.ts'
 import { isInnerHeader } from '../../wire/http1/fields.ts'
-import { formatHolder } from '../../wire/key-holder.ts'
+import { formatHolder } from '../../wire/idempotency-holder.ts'
 import type { Links } from '../../wire/links.ts'
 import {
   type FailedAttempt,

@@ -7,17 +7,17 @@ import type { AriesError } from '../../base/errors.ts'
 import { formatWorkerId } from '../../base/identity.ts'
 import type { Logger } from '../../base/log.ts'
 import type { ConfigFile } from '../../config/schema.ts'
+import type { Links } from '../../wire/links.ts'
+import type { Owners } from '../../wire/owners.ts'
 import type {
   Acceptance,
   ClientEnd,
   ClientHandlers,
   Opening,
   Refusal,
-} from '../../wire/client-session.ts'
-import { ClientSessions } from '../../wire/client-sessions.ts'
-import type { Links } from '../../wire/links.ts'
-import type { Owners } from '../../wire/owners.ts'
-import type { PlainAnswer, SessionPlace } from '../../wire/session-frames.ts'
+} from '../../wire/sessions/client-session.ts'
+import { ClientSessions } from '../../wire/sessions/client-sessions.ts'
+import type { PlainAnswer, SessionPlace } from '../../wire/sessions/session-frames.ts'
 import { CallError, callErrorFrom } from '../../worker/call-error.ts'
 import type {
   Closing,

@@ -3,7 +3,7 @@
 import { type AriesError, ERRORS, forClient, REQUEST_ID, requestIdOf } from '../../base/errors.ts'
 import { HEADER } from '../../wire/headers.ts'
 import { isInnerHeader } from '../../wire/http1/fields.ts'
-import type { KeyHolder } from '../../wire/key-holder.ts'
+import type { KeyHolder } from '../../wire/idempotency-holder.ts'
 import { copyChunk } from '../../worker/bytes.ts'
 import { packedCause } from '../../worker/call-error.ts'
 import type { LeanParts } from '../../worker/lean-response.ts'

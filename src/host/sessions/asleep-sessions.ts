@@ -1,4 +1,4 @@
-import type { SessionId } from '../../wire/session-frames.ts'
+import type { SessionId } from '../../wire/sessions/session-frames.ts'
 import type { Link } from '../worker/sessions/outbox.ts'
 import type { WorkerSession } from '../worker/sessions/session.ts'
 

@@ -2,7 +2,12 @@
 
 import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
-import { type Frame, FrameBatch, FrameDecoder, type SessionId } from '../../wire/session-frames.ts'
+import {
+  type Frame,
+  FrameBatch,
+  FrameDecoder,
+  type SessionId,
+} from '../../wire/sessions/session-frames.ts'
 import type { FrontIdentity } from '../worker/sessions/carried.ts'
 import type { Link } from '../worker/sessions/outbox.ts'
 

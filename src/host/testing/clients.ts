@@ -1,6 +1,6 @@
 /** Clients of workers in a test. They replace the front's side of a session. */
 
-import type { Frame, PlainAnswer } from '../../wire/session-frames.ts'
+import type { Frame, PlainAnswer } from '../../wire/sessions/session-frames.ts'
 import type { WorkerSession } from '../worker/sessions/session.ts'
 
 /** RFC 6455, 7.4.1: closed without a close frame. */

@@ -3,7 +3,7 @@ import { openTemporary } from '../../base/files.ts'
 import type { Logger } from '../../base/log.ts'
 import type { World } from '../../base/world.ts'
 import type { CloudflareProject } from '../../config/wrangler/project.ts'
-import { storeBundle } from '../../worker/code-image.ts'
+import { storeBundle } from '../../host/authors/code-image.ts'
 
 /** The dependencies of processes that run user code. */
 export interface StartDeps {
@@ -19,7 +19,7 @@ export const FIRST_GENERATION = 1
 /** Opens an empty file. `ax+`: several processes append to it. */
 type OpenFile = (flags: 'ax+' | 'wx+') => number | undefined
 
-/** The code of each generation (`src/worker/code-image.ts`), for processes that start after the files have changed. */
+/** The code of each generation (`src/host/authors/code-image.ts`), for processes that start after the files have changed. */
 export class CodeImages {
   readonly #open: OpenFile
   readonly #files = new Map<number, number | undefined>()

@@ -1,5 +1,5 @@
 import { AriesError } from '../../../base/errors.ts'
-import { credentialsIn } from '../../../wire/key-holder.ts'
+import { credentialsIn } from '../../../wire/idempotency-holder.ts'
 import type { Reply } from '../../plan/plan.ts'
 import { replyError } from '../../plan/reply.ts'
 import type { Login, RequestHead } from '../../plan/request.ts'

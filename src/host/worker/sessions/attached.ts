@@ -1,7 +1,7 @@
 /** What a worker attaches to its WebSockets: the subprotocol, data and tags. */
 
-import { isWorkerProtocol } from '../../../wire/resumable.ts'
-import type { SessionId } from '../../../wire/session-frames.ts'
+import { isWorkerProtocol } from '../../../wire/sessions/resumable.ts'
+import type { SessionId } from '../../../wire/sessions/session-frames.ts'
 import { encodeValue } from '../../../worker/section.ts'
 
 export interface Attached {

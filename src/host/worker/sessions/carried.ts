@@ -1,6 +1,6 @@
 /** The serialized form of sessions, for moves and for the log of durable sessions. */
 
-import type { SessionId, TcpClient } from '../../../wire/session-frames.ts'
+import type { SessionId, TcpClient } from '../../../wire/sessions/session-frames.ts'
 import type { Attached } from './attached.ts'
 
 /** Identifies the shard of a front that the client is connected to, and its current run. */
@@ -30,7 +30,7 @@ export interface CarriedNumbers {
 /** `Attached` is partial because hosts of the previous version do not send it. */
 export interface CarriedWebSocket extends CarriedNumbers, Partial<Attached> {
   readonly url: string
-  /** See `open` in `src/wire/session-frames.ts`. */
+  /** See `open` in `src/wire/sessions/session-frames.ts`. */
   readonly secret?: string | undefined
 }
 

@@ -1,7 +1,7 @@
 import type { AriesError } from '../../../base/errors.ts'
 import type { OwnerAddress } from '../../../wire/headers.ts'
 import { isInnerHeader } from '../../../wire/http1/fields.ts'
-import type { Frame, PlainAnswer, SessionPlace } from '../../../wire/session-frames.ts'
+import type { Frame, PlainAnswer, SessionPlace } from '../../../wire/sessions/session-frames.ts'
 import { packedCause } from '../../../worker/call-error.ts'
 import { faultOf, responseOf } from '../../../worker/foreign-response.ts'
 import { isResponse } from '../../../worker/lean-response.ts'
@@ -29,7 +29,7 @@ export class OpenMail extends SessionMail implements Output, ChangesSessions {
   #answer: PlainAnswer | undefined
   #goesOn: SessionPlace | undefined
 
-  /** `isCall`: see `open` in `src/wire/session-frames.ts`. */
+  /** `isCall`: see `open` in `src/wire/sessions/session-frames.ts`. */
   constructor(session: WorkerSession, arrivedMs: number, request: () => Request, isCall = false) {
     super(session, arrivedMs)
     this.#request = request

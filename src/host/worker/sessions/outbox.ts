@@ -1,4 +1,4 @@
-import type { Frame, SessionId } from '../../../wire/session-frames.ts'
+import type { Frame, SessionId } from '../../../wire/sessions/session-frames.ts'
 import type { CarriedNumbers, OutMessage } from './carried.ts'
 
 /** A connection to a front. Its sessions share it. */

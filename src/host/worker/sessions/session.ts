@@ -1,5 +1,5 @@
 import { type AriesError, forClient } from '../../../base/errors.ts'
-import type { Frame, SessionId } from '../../../wire/session-frames.ts'
+import type { Frame, SessionId } from '../../../wire/sessions/session-frames.ts'
 import type { Worker } from '../../../worker/worker.ts'
 import type { DeferredMail, Mail } from '../turns/mailbox.ts'
 import type { WorkerMeter } from '../turns/meter.ts'

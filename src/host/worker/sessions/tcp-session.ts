@@ -1,4 +1,4 @@
-import { MESSAGE_BYTES_MAX, type TcpClient } from '../../../wire/session-frames.ts'
+import { MESSAGE_BYTES_MAX, type TcpClient } from '../../../wire/sessions/session-frames.ts'
 import { type Bytes, copyBytes } from '../../../worker/bytes.ts'
 import type { Worker, WorkerTcpSocket } from '../../../worker/worker.ts'
 import type { Output, Turn } from '../turns/turn.ts'

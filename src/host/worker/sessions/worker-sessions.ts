@@ -1,6 +1,6 @@
 /** The sessions of one open worker. */
 
-import type { SessionId } from '../../../wire/session-frames.ts'
+import type { SessionId } from '../../../wire/sessions/session-frames.ts'
 import type { WebSockets } from '../../../worker/web-socket.ts'
 import type { WorkerTcpSocket } from '../../../worker/worker.ts'
 import { InternalMail, OutboundMessagesMail } from '../turns/internal-mail.ts'

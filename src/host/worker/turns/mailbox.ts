@@ -1,6 +1,6 @@
 import type { AriesError } from '../../../base/errors.ts'
 import type { OwnerAddress } from '../../../wire/headers.ts'
-import type { KeyedRequest } from '../../../wire/key-holder.ts'
+import type { KeyedRequest } from '../../../wire/idempotency-holder.ts'
 import type { Worker } from '../../../worker/index.ts'
 
 /** An event for a worker, such as a request or a message of a session. It runs as one turn. */

@@ -3,14 +3,14 @@
  * and its messages travel over one link per host (`session-frames.ts`). When the worker moves or
  * its host fails, the session attaches to the new host. The client only sees a delay.
  */
-import { AriesError, forClient, fromBody, toAriesError } from '../base/errors.ts'
-import { parseWorkerId, type WorkerId } from '../base/identity.ts'
-import type { Logger } from '../base/log.ts'
+import { AriesError, forClient, fromBody, toAriesError } from '../../base/errors.ts'
+import { parseWorkerId, type WorkerId } from '../../base/identity.ts'
+import type { Logger } from '../../base/log.ts'
+import type { OwnerAddress } from '../headers.ts'
+import type { Links } from '../links.ts'
+import { type FailedAttempt, type NextAttempt, nextAttempt } from '../next-attempt.ts'
+import type { Owners } from '../owners.ts'
 import { type ClientEnd, ClientSession, HostSessionLink, type Opening } from './client-session.ts'
-import type { OwnerAddress } from './headers.ts'
-import type { Links } from './links.ts'
-import { type FailedAttempt, type NextAttempt, nextAttempt } from './next-attempt.ts'
-import type { Owners } from './owners.ts'
 import type { Frame, PlainAnswer, SessionId, SessionPlace } from './session-frames.ts'
 
 interface SessionsDeps {

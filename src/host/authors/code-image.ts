@@ -14,7 +14,7 @@ import Module, {
 } from 'node:module'
 import { isAbsolute } from 'node:path'
 import { pathToFileURL } from 'node:url'
-import { isOwnModule } from '../base/child-process.ts'
+import { isOwnModule } from '../../base/child-process.ts'
 
 /** Limits the disk space. Code that imports a module with a new query each time would fill the disk. */
 const BYTES_MAX = 512 * 1024 * 1024

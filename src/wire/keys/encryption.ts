@@ -1,10 +1,10 @@
 /** Which connections between members are encrypted: see `src/net/member-tls.ts`. */
-import { isLoopback } from '../base/address.ts'
-import { type MemberCredentials, type Tokens, tokenSet } from '../base/keys.ts'
-import type { Config } from '../config/schema.ts'
-import { isSeen } from '../gossip/quorum.ts'
-import type { KnownMember } from '../gossip/types.ts'
-import type { NodeStatusInfo } from './rpc.ts'
+import { isLoopback } from '../../base/address.ts'
+import { type MemberCredentials, type Tokens, tokenSet } from '../../base/keys.ts'
+import type { Config } from '../../config/schema.ts'
+import { isSeen } from '../../gossip/quorum.ts'
+import type { KnownMember } from '../../gossip/types.ts'
+import type { NodeStatusInfo } from '../rpc.ts'
 
 /**
  * Announced after the host ports of a node that accepts encrypted connections. Members of 0.2.0 take it for the port

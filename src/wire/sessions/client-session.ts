@@ -1,10 +1,10 @@
 import type { Duplex } from 'node:stream'
-import type { AriesError } from '../base/errors.ts'
-import { formatWorkerId, type WorkerId } from '../base/identity.ts'
-import { HEADER, type HostAddress, type OwnerAddress } from './headers.ts'
-import type { Links } from './links.ts'
-import type { OwnerSearch } from './next-attempt.ts'
-import { LostAttempts } from './repeating.ts'
+import type { AriesError } from '../../base/errors.ts'
+import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
+import { HEADER, type HostAddress, type OwnerAddress } from '../headers.ts'
+import type { Links } from '../links.ts'
+import type { OwnerSearch } from '../next-attempt.ts'
+import { LostAttempts } from '../repeating.ts'
 import type { Resume } from './resumable.ts'
 import {
   type Frame,

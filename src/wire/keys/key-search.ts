@@ -1,10 +1,10 @@
 /** How a member without a cluster key gets one from the others, or decides that it must create the first one. */
 import { setTimeout as wait } from 'node:timers/promises'
-import { type Address, isLoopback, parseAddress } from '../base/address.ts'
-import { type AriesError, toAriesError } from '../base/errors.ts'
-import { type Random, sample } from '../base/world.ts'
-import type { ClusterMap, FrontEntry } from '../config/schema.ts'
-import { adminHostOf } from '../config/text/places.ts'
+import { type Address, isLoopback, parseAddress } from '../../base/address.ts'
+import { type AriesError, toAriesError } from '../../base/errors.ts'
+import { type Random, sample } from '../../base/world.ts'
+import type { ClusterMap, FrontEntry } from '../../config/schema.ts'
+import { adminHostOf } from '../../config/text/places.ts'
 import { NO_ANSWER } from './key-exchange.ts'
 
 export interface KeyHolder extends Address {

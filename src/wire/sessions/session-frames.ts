@@ -26,8 +26,8 @@ import {
   type Shapes,
   text,
   workerName,
-} from '../base/shapes.ts'
-import type { OwnerAddress } from './headers.ts'
+} from '../../base/shapes.ts'
+import type { OwnerAddress } from '../headers.ts'
 import {
   type DataFrame,
   type MessageData,

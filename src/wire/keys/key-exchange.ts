@@ -8,15 +8,15 @@ import type { Server as HttpServer, IncomingMessage } from 'node:http'
 import { connect, type Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import type { Server, TLSSocket } from 'node:tls'
-import { type Address, formatAddress, isLoopback } from '../base/address.ts'
-import { AriesError, type ErrorBody, fromBody, toAriesError } from '../base/errors.ts'
-import { KEY_CHARACTERS_MIN, KEYS_MAX } from '../base/keys.ts'
+import { type Address, formatAddress, isLoopback } from '../../base/address.ts'
+import { AriesError, type ErrorBody, fromBody, toAriesError } from '../../base/errors.ts'
+import { KEY_CHARACTERS_MIN, KEYS_MAX } from '../../base/keys.ts'
 import {
   isNamed,
   type MemberCertificate,
   namesOf,
   type UsableCertificate,
-} from '../net/member-certificate.ts'
+} from '../../net/member-certificate.ts'
 
 const TARGET = 'aries-keys:0'
 const TIMEOUT_MS = 2_000
