@@ -1,5 +1,6 @@
 // Part of `npm run lint`. Each folder of `src/` imports only those that stand before it in docs/ARCHITECTURE.md.
 // Inside them, folders and files import each other in one direction. Lazy imports count, too.
+// A folder that the page calls closed has one import from outside, a lazy one, for which the order does not hold.
 import { readdirSync, readFileSync } from 'node:fs'
 import { dirname, join, relative, sep } from 'node:path'
 
@@ -8,17 +9,17 @@ const SRC = join(ROOT, 'src')
 const IMPORT =
   /^(?:import|export)\s[^'"`;]*?from\s+'(\.[^']+)'|^import\s+'(\.[^']+)'|import\(\s*'(\.[^']+)'\s*\)/gm
 
-/** @returns {Map<string, Set<string>>} The files that each file imports. */
-function importsOfFiles() {
-  const imports = new Map()
+/** @returns {{ file: string, target: string, isLazy: boolean }[]} The imports within `src/`. */
+function allImports() {
+  const imports = []
   for (const entry of readdirSync(SRC, { recursive: true, withFileTypes: true })) {
     if (!entry.isFile() || !/\.[jt]s$/.test(entry.name)) continue
     const file = join(entry.parentPath, entry.name)
-    const found = readFileSync(file, 'utf8').matchAll(IMPORT)
-    const targets = Array.from(found, ([, from, plain, lazy]) => {
-      return relative(SRC, join(entry.parentPath, from ?? plain ?? lazy))
-    })
-    imports.set(relative(SRC, file), new Set(targets.filter((target) => !target.startsWith('..'))))
+    for (const [, from, plain, lazy] of readFileSync(file, 'utf8').matchAll(IMPORT)) {
+      const target = relative(SRC, join(entry.parentPath, from ?? plain ?? lazy))
+      if (target.startsWith('..')) continue
+      imports.push({ file: relative(SRC, file), target, isLazy: lazy !== undefined })
+    }
   }
   return imports
 }
@@ -70,13 +71,29 @@ function wayBack(start) {
   return []
 }
 
-const files = importsOfFiles()
+const imports = allImports()
 const faults = []
 
 const page = readFileSync(join(ROOT, 'docs/ARCHITECTURE.md'), 'utf8')
 const [map] = /^\| folder \|.*?\n\n/ms.exec(page)
 const order = Array.from(map.matchAll(/^\| `(\w+)\/` /gm), ([, name]) => name)
+const closed = Array.from(map.matchAll(/^\| `(\w+)\/` \| closed:/gm), ([, name]) => name)
 const topOf = (file) => file.split(sep)[0]
+const enters = ({ file, target }, folder) => topOf(target) === folder && topOf(file) !== folder
+
+for (const folder of closed) {
+  const entries = imports.filter((each) => enters(each, folder))
+  if (entries.length === 1 && entries[0].isLazy) continue
+  faults.push(`src/${folder}/ is closed, so it needs exactly one import from outside, a lazy one`)
+  faults.push(...entries.map(({ file, target }) => `  src/${file} imports src/${target}`))
+}
+
+/** @type {Map<string, Set<string>>} The files that each file imports. */
+const files = new Map()
+for (const each of imports) {
+  if (closed.some((folder) => enters(each, folder))) continue
+  files.set(each.file, (files.get(each.file) ?? new Set()).add(each.target))
+}
 for (const [file, targets] of files) {
   for (const target of targets) {
     if (order.indexOf(topOf(target)) <= order.indexOf(topOf(file))) continue

@@ -2,9 +2,9 @@
 import { fileURLToPath } from 'node:url'
 import { z } from 'zod'
 import { type GeneratedFile, runGenerator } from '../docs/generated.ts'
-import { scenarioSchema } from '../src/cli/simulate/scenario/schema.ts'
 import { mapSchema } from '../src/config/schema/map.ts'
 import { configSchema } from '../src/config/schema.ts'
+import { scenarioSchema } from '../src/simulations/scenario/schema.ts'
 
 function schemaText(schema: z.ZodType): string {
   const json = z.toJSONSchema(schema, { io: 'input', target: 'draft-07' })

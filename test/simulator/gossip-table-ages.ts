@@ -1,5 +1,5 @@
-import { Histogram } from '../../src/cli/simulate/scaling/histogram.ts'
 import type { PresetName } from '../../src/gossip/presets.ts'
+import { Histogram } from '../../src/simulations/scaling/histogram.ts'
 import { GossipBench } from './gossip-bench.ts'
 import { quantile, type TableInit, type TableRow } from './gossip-table-row.ts'
 

@@ -1,5 +1,5 @@
-import { VirtualClock } from '../../../base/virtual-clock.ts'
-import { seededRandom, type TimerHandle } from '../../../base/world.ts'
+import { VirtualClock } from '../../base/virtual-clock.ts'
+import { seededRandom, type TimerHandle } from '../../base/world.ts'
 import { drawJobs, type Job } from './jobs.ts'
 import { Machine, type RunningJob } from './machine.ts'
 import type { MachineView, Policy, PolicyClass } from './policy.ts'

@@ -1,6 +1,6 @@
 /** Runs many seeds of a scenario under several policies and compares the results. */
 import { POLICIES } from './policies.ts'
-import { runScenario } from './run.ts'
+import { runScenario } from './run-scenario.ts'
 import type { Scenario } from './schema.ts'
 
 /** Results of one policy over all seeds. A slowdown is relative to running alone on the fastest machine. */

@@ -1,4 +1,4 @@
-import type { Random } from '../../../base/world.ts'
+import type { Random } from '../../base/world.ts'
 import type { MachineInit } from './schema.ts'
 
 /** A machine as known to the machine that decides. */

@@ -1,13 +1,13 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import t from 'tap'
-import { seededRandom } from '../../../src/base/world.ts'
-import { PolicyResults } from '../../../src/cli/simulate/scenario/compare.ts'
-import { drawJobs } from '../../../src/cli/simulate/scenario/jobs.ts'
-import { loadScenario, shippedScenarios } from '../../../src/cli/simulate/scenario/load.ts'
-import { POLICIES } from '../../../src/cli/simulate/scenario/policies.ts'
-import { type RunResult, runScenario } from '../../../src/cli/simulate/scenario/run.ts'
-import { type Scenario, scenarioSchema } from '../../../src/cli/simulate/scenario/schema.ts'
+import { seededRandom } from '../../src/base/world.ts'
+import { PolicyResults } from '../../src/simulations/scenario/compare.ts'
+import { drawJobs } from '../../src/simulations/scenario/jobs.ts'
+import { loadScenario, shippedScenarios } from '../../src/simulations/scenario/load.ts'
+import { POLICIES } from '../../src/simulations/scenario/policies.ts'
+import { type RunResult, runScenario } from '../../src/simulations/scenario/run-scenario.ts'
+import { type Scenario, scenarioSchema } from '../../src/simulations/scenario/schema.ts'
 
 const ONE = [{ id: 'a', cores: 1, speed: 1, memoryMb: 100 }]
 

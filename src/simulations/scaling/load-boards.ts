@@ -1,9 +1,9 @@
-import type { VirtualClock } from '../../../base/virtual-clock.ts'
-import { type Random, randomInt } from '../../../base/world.ts'
-import { PAYLOAD_BYTES_MAX } from '../../../gossip/envelope.ts'
-import { PacketWriter } from '../../../gossip/packet.ts'
-import { type GossipTimes, PRESETS } from '../../../gossip/presets.ts'
-import type { LoadVector } from '../../../gossip/types.ts'
+import type { VirtualClock } from '../../base/virtual-clock.ts'
+import { type Random, randomInt } from '../../base/world.ts'
+import { PAYLOAD_BYTES_MAX } from '../../gossip/envelope.ts'
+import { PacketWriter } from '../../gossip/packet.ts'
+import { type GossipTimes, PRESETS } from '../../gossip/presets.ts'
+import type { LoadVector } from '../../gossip/types.ts'
 
 export const PUBLISH_MS = 250
 /** Number of past loads kept for each node, because a board may still refer to them. */

@@ -1,4 +1,4 @@
-import { type Random, randomInt } from '../../../base/world.ts'
+import { type Random, randomInt } from '../../base/world.ts'
 import type { Distribution, Scenario } from './schema.ts'
 
 /** A job as it arrives. All policies get the same jobs. */

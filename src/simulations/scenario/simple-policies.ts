@@ -1,4 +1,4 @@
-import type { Random } from '../../../base/world.ts'
+import type { Random } from '../../base/world.ts'
 import type { MachineView, Policy, PolicyInit } from './policy.ts'
 
 /** One machine after another, as in PVM. */

@@ -1,6 +1,6 @@
-import type { LoadVector } from '../../../gossip/types.ts'
-import { REQUESTS_PER_CORE } from '../../../placement/limits.ts'
-import { LoadSmoother } from '../../../placement/load-smoother.ts'
+import type { LoadVector } from '../../gossip/types.ts'
+import { REQUESTS_PER_CORE } from '../../placement/limits.ts'
+import { LoadSmoother } from '../../placement/load-smoother.ts'
 
 const MEMORY_BYTES = 1e9
 

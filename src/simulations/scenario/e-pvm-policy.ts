@@ -1,4 +1,4 @@
-import { type Random, sample } from '../../../base/world.ts'
+import { type Random, sample } from '../../base/world.ts'
 import type { JobMove, JobView, MachineView, Policy, PolicyInit } from './policy.ts'
 import { cheapest } from './simple-policies.ts'
 

@@ -1,11 +1,11 @@
 import t from 'tap'
-import { VirtualClock } from '../../../src/base/virtual-clock.ts'
-import { seededRandom } from '../../../src/base/world.ts'
-import { LoadBoards, PUBLISH_MS } from '../../../src/cli/simulate/scaling/load-boards.ts'
-import { runRequests } from '../../../src/cli/simulate/scaling/requests.ts'
-import { Server } from '../../../src/cli/simulate/scaling/server.ts'
-import { runWorkers } from '../../../src/cli/simulate/scaling/workers.ts'
-import { PRESETS } from '../../../src/gossip/presets.ts'
+import { VirtualClock } from '../../src/base/virtual-clock.ts'
+import { seededRandom } from '../../src/base/world.ts'
+import { PRESETS } from '../../src/gossip/presets.ts'
+import { LoadBoards, PUBLISH_MS } from '../../src/simulations/scaling/load-boards.ts'
+import { runRequests } from '../../src/simulations/scaling/requests.ts'
+import { Server } from '../../src/simulations/scaling/server.ts'
+import { runWorkers } from '../../src/simulations/scaling/workers.ts'
 
 const init = { seed: 1, requests: 40_000 }
 

@@ -1,14 +1,14 @@
-import type { Random } from '../../../base/world.ts'
-import { balanceSchema } from '../../../config/schema/balance.ts'
-import { meanLoad } from '../../../placement/cost.ts'
+import type { Random } from '../../base/world.ts'
+import { balanceSchema } from '../../config/schema/balance.ts'
+import { meanLoad } from '../../placement/cost.ts'
 import {
   type BalancedRequest,
   balancedRequest,
   RequestChooser,
   RouteHistory,
-} from '../../../placement/request-chooser.ts'
-import { RequestPrices } from '../../../placement/request-prices.ts'
-import type { PoolLoad } from '../../../wire/headers.ts'
+} from '../../placement/request-chooser.ts'
+import { RequestPrices } from '../../placement/request-prices.ts'
+import type { PoolLoad } from '../../wire/headers.ts'
 import type { LoadBoards } from './load-boards.ts'
 
 /** The defaults of `balance` in the configuration. */

@@ -1,7 +1,7 @@
-import { type Column, count, milliseconds, table } from '../../admin/text.ts'
-import { AriesError } from '../../base/errors.ts'
-import { print, remark } from '../terminal/output.ts'
-import { writeReport } from '../terminal/report-file.ts'
+import { type Column, count, milliseconds, table } from '../admin/text.ts'
+import { AriesError } from '../base/errors.ts'
+import { print, remark } from '../cli/terminal/output.ts'
+import { writeReport } from '../cli/terminal/report-file.ts'
 import { SCALING_REQUIRED, type ScalingRow, scalingRows } from './scaling/scaling.ts'
 import {
   type Comparison,

@@ -1,6 +1,6 @@
 /** Schema of a scenario file. docs/reference/scenarios.md describes the keys. */
 import { z } from 'zod'
-import { withUnits } from '../../../config/schema/values.ts'
+import { withUnits } from '../../config/schema/values.ts'
 
 const amount = z.number().positive().max(1e9)
 const whole = (max: number) => z.int().min(1).max(max)
