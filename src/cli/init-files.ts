@@ -1,5 +1,5 @@
 /** The files that `aries init` creates. `{project}` is replaced with the name of the project. */
-import { GENERATED_MAP } from '../config/wrangler/generated-config.ts'
+import { GENERATED_MAP, PROJECT_SETTING } from '../config/project.ts'
 
 export interface Manifest {
   readonly name: string
@@ -84,9 +84,9 @@ test('clients receive each visit', async () => {
 `,
 }
 
-/** For a project with a wrangler file. The store is the one that `aries dev` used without a configuration. */
-export const CLOUDFLARE_FILES: Readonly<Record<string, string>> = {
-  'config/aries.yaml': `cloudflare: ..
+/** For a folder with a project file. The store is the one that `aries dev` used without a configuration. */
+export const CLUSTER_FILES: Readonly<Record<string, string>> = {
+  'config/aries.yaml': `${PROJECT_SETTING}: ..
 store: sqlite:../.aries/aries.db
 listeners:
   - { http: 127.0.0.1:8080 }

@@ -1,14 +1,15 @@
-/** `aries init`: creates a small project, or the configuration for one for Cloudflare Workers. */
+/** `aries init`: creates a small project, or the configuration for one that has a project file. */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { findPackageJSON } from 'node:module'
 import { basename, dirname, join, relative, resolve } from 'node:path'
 import { AriesError } from '../base/errors.ts'
 import { ensureFolder } from '../base/files.ts'
 import { decodeText } from '../base/text.ts'
+import { projectFileIn } from '../config/project.ts'
+import { loadPlatform } from '../config/project-platform.ts'
 import { formatFile } from '../config/text/problems.ts'
-import { wranglerFileIn } from '../config/wrangler/names.ts'
 import {
-  CLOUDFLARE_FILES,
+  CLUSTER_FILES,
   IGNORED_DATA,
   type Manifest,
   manifestOf,
@@ -19,12 +20,12 @@ import { takeFromNpx } from './npx-modules.ts'
 import { print } from './terminal/output.ts'
 
 /** Creates the files in `name`, and the folder if necessary. Never changes an existing file. */
-export function init(name: string): void {
+export async function init(name: string): Promise<void> {
   const folder = resolve(name)
   const project = projectName(folder)
-  const isForCloudflare = wranglerFileIn(folder) !== undefined
+  const hasProjectFile = projectFileIn(folder) !== undefined
   const ownFiles = hasCommonJs(folder) ? asEsModules(PROJECT_FILES) : PROJECT_FILES
-  const needed = isForCloudflare ? CLOUDFLARE_FILES : ownFiles
+  const needed = hasProjectFile ? CLUSTER_FILES : ownFiles
   const own = Object.keys(needed).filter((file) => existsSync(join(folder, file)))
   if (own.length > 0) {
     const files = own.map((file) => formatFile(join(folder, file))).join(', ')
@@ -35,7 +36,7 @@ export function init(name: string): void {
     )
   }
   const manifest = JSON.stringify(manifestOf(project, ariesSource()), undefined, 2)
-  const shared = isForCloudflare
+  const shared = hasProjectFile
     ? IGNORED_DATA
     : { 'package.json': `${manifest}\n`, ...SHARED_FILES }
   const created: string[] = []
@@ -58,7 +59,7 @@ export function init(name: string): void {
   }
   print(`created in ${folder}:\n${created.map((file) => `  ${file}`).join('\n')}`)
   if (kept.length > 0) print(`unchanged, because they existed: ${kept.join(', ')}`)
-  const next = isForCloudflare ? commandsForCloudflare(folder) : nextCommands(folder)
+  const next = hasProjectFile ? await commandsForProject(folder) : nextCommands(folder)
   print(`\nnext:\n${next.join('\n')}`)
 }
 
@@ -107,13 +108,11 @@ function readJson(file: string): unknown {
   }
 }
 
-function commandsForCloudflare(folder: string): string[] {
+async function commandsForProject(folder: string): Promise<string[]> {
   const has = dependenciesIn(folder)
-  // Wrangler and Vite depend on it.
-  const needsEsbuild = !['esbuild', 'wrangler', 'vite'].some((name) => name in has)
   const missing = [
     ...('aries' in has ? [] : [quoted(`aries@${ariesSource()}`)]),
-    ...(needsEsbuild ? ['esbuild'] : []),
+    ...(await loadPlatform()).missingPackages(has),
   ]
   return [
     ...changeFolder(folder),

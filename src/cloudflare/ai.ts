@@ -1,8 +1,9 @@
 /** Workers AI: `env.AI`, by the REST API of Cloudflare or a server with the same paths. */
-import type { AiSettings } from '../config/wrangler/remote.ts'
+
 import { toOptions } from './http/arguments.ts'
 import { fetch } from './http/external.ts'
 import { pathOf } from './http/path.ts'
+import type { AiSettings } from './wrangler/remote.ts'
 
 interface RunOptions {
   readonly gateway?: GatewayOptions

@@ -6,7 +6,7 @@ import { dirname, extname, join } from 'node:path'
 import type { OnLoadResult, OnResolveArgs, OnResolveResult, Plugin, PluginBuild } from 'esbuild'
 import { entryUrl } from '../base/child-process.ts'
 import { type Syntax, textOf } from '../base/text.ts'
-import type { CloudflareProject } from '../config/wrangler/project.ts'
+import type { CloudflareProject } from './wrangler/project.ts'
 
 /** Namespaces for esbuild: modules that are generated here, and files that are not code. */
 export const OWN = 'aries-project'

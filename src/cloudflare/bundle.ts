@@ -1,28 +1,21 @@
 /** Bundles a project as wrangler does, with the project's own esbuild, into one module for hosts and pools. */
+import { createHash } from 'node:crypto'
 import { existsSync, realpathSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { dirname, join, resolve } from 'node:path'
 import type * as Esbuild from 'esbuild'
 import type { BuildFailure, BuildOptions, Message } from 'esbuild'
+import type { Bundle } from '../config/project-platform.ts'
 import { DEV } from '../config/running.ts'
 import type { Position, Problems } from '../config/text/problems.ts'
-import type { CloudflareProject } from '../config/wrangler/project.ts'
 import { FILES, OWN, projectModules } from './bundle-modules.ts'
 import { GLOBAL_NAMES } from './global-names.ts'
+import type { CloudflareProject } from './wrangler/project.ts'
 
 type AddProblem = (file: string, position: Position | undefined, words: string) => void
 
 /** Placeholder in the bundle for the settings, which may change without the code. */
-export const SETTINGS = '"aries:settings"'
-
-export interface Bundle {
-  /** A module with `classes` and a task as its default export. It contains the placeholder `SETTINGS`. */
-  readonly text: string
-  /** Absolute paths of the bundled files, without installed packages. */
-  readonly files: readonly string[]
-  /** Features that the code uses but are not supported, one line each. */
-  readonly warnings: readonly string[]
-}
+const SETTINGS = '"aries:settings"'
 
 /** The ways in which code names the global object. */
 const SCOPES = ['', 'globalThis.', 'global.', 'self.']
@@ -75,6 +68,13 @@ export async function bundleProject(
     // Ends the process that esbuild keeps for further calls. Older versions have no such function.
     await (esbuild as Partial<typeof Esbuild>).stop?.()
   }
+}
+
+export function withSettings(text: string, project: CloudflareProject): string {
+  const id = createHash('sha256').update(text).digest('hex').slice(0, 32)
+  const version = { id, tag: '', timestamp: new Date().toISOString() }
+  // A function, because `replace` would interpret `$` in a string.
+  return text.replace(SETTINGS, () => `${JSON.stringify(project)}, ${JSON.stringify(version)}`)
 }
 
 function mainProblem(

@@ -1,7 +1,6 @@
 /** Creates the workers and the task of a project from the exports of its main module. */
 
-import { has } from '../config/wrangler/compatibility.ts'
-import { ENTRY_CLASS } from '../config/wrangler/project.ts'
+import { ENTRY_CLASS } from '../config/project.ts'
 import { clientOf, setHeader } from '../worker/request.ts'
 import { SURVIVES_ERRORS, type Task } from '../worker/task.ts'
 import type { WorkerClass } from '../worker/worker.ts'
@@ -22,6 +21,7 @@ import {
 import { assets, env, exports, settings } from './settings.ts'
 import { storeWorkers } from './stores/index.ts'
 import { tracing } from './tracing.ts'
+import { has } from './wrangler/compatibility.ts'
 
 /** Binary messages of WebSockets are blobs, as in browsers. */
 const BLOBS = {

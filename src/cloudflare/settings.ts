@@ -1,8 +1,6 @@
 /** The settings of the project whose code runs in this process. */
 
 import { cleanValue, valueProblem } from '../base/text.ts'
-import { has } from '../config/wrangler/compatibility.ts'
-import type { CloudflareProject } from '../config/wrangler/project.ts'
 import { Ai } from './ai.ts'
 import { Assets } from './assets/assets.ts'
 import { ProjectRequest } from './http/request.ts'
@@ -11,6 +9,8 @@ import { DurableObjectNamespace } from './object-stub.ts'
 import { R2Bucket } from './r2/bucket.ts'
 import { entrypointStub } from './rpc/entrypoints.ts'
 import { storeBindings } from './stores/index.ts'
+import { has } from './wrangler/compatibility.ts'
+import type { CloudflareProject } from './wrangler/project.ts'
 
 /** `process.env` has the variables of the project. */
 const POPULATED_ENV = {

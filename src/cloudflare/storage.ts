@@ -1,6 +1,5 @@
 /** `ctx.storage` */
 
-import { has } from '../config/wrangler/compatibility.ts'
 import type { SectionState } from '../worker/state.ts'
 import { settings } from './settings.ts'
 import { AsyncStorage, type StorageParts } from './storage/async-storage.ts'
@@ -8,6 +7,7 @@ import { KeyValues } from './storage/key-values.ts'
 import { SyncKvStorage } from './storage/kv-storage.ts'
 import { SqlStorage } from './storage/sql-storage.ts'
 import { DurableObjectTransaction } from './storage/transaction.ts'
+import { has } from './wrangler/compatibility.ts'
 
 /** `deleteAll` also deletes the alarm. */
 const DELETES_ALARM = {

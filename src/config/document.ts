@@ -1,3 +1,4 @@
+import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import {
   type Document,
@@ -12,6 +13,8 @@ import {
   visit,
 } from 'yaml'
 import { decodeText, UNREADABLE, UNREADABLE_MESSAGE, ZERO_MESSAGE } from '../base/text.ts'
+import { DATA_FOLDER, GENERATED_MAP, isProjectFile } from './project.ts'
+import { loadPlatform } from './project-platform.ts'
 import {
   bareVariable,
   type Environment,
@@ -26,7 +29,6 @@ import { onlySettings } from './text/top-keys.ts'
 import { readQuantity, type Unit } from './text/units.ts'
 import { inlineAliases } from './text/yaml-aliases.ts'
 import { lineMistake, oddities, parseMistakes } from './text/yaml-mistakes.ts'
-import { generatedText } from './wrangler/generated-config.ts'
 
 /** A YAML file: its data with environment variables replaced, and the position of each value. */
 export class ConfigDocument {
@@ -60,7 +62,7 @@ export class ConfigDocument {
   ): Promise<ConfigDocument | undefined> {
     let text: string
     try {
-      text = generatedText(file) ?? decodeText(await readFile(file))
+      text = await textOf(file)
     } catch (error) {
       const { code, message } = error as NodeJS.ErrnoException
       problems.addAt(file, undefined, code === 'ENOENT' ? 'there is no such file' : message)
@@ -284,6 +286,13 @@ export class ConfigDocument {
     const { line, col } = this.#lines.linePos(offset)
     return { line: Math.max(line, 1), column: Math.max(col, 1) }
   }
+}
+
+/** A project file stands for a generated configuration, whose map is generated until `aries dev` writes one. */
+async function textOf(file: string): Promise<string> {
+  if (isProjectFile(file)) return (await loadPlatform()).defaultConfig(file)
+  if (file.endsWith(`/${DATA_FOLDER}/cluster.yaml`) && !existsSync(file)) return GENERATED_MAP
+  return decodeText(await readFile(file))
 }
 
 /** Whether the value is the body of a response, which may contain any characters. */

@@ -1,15 +1,15 @@
 import { lstatSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
-import { wranglerFileIn } from './wrangler/names.ts'
+import { projectFileIn } from './project.ts'
 
 /**
- * Finds the nearest `config/aries.yaml` or wrangler file in `folder` or its parents. Returns undefined if there is
+ * Finds the nearest `config/aries.yaml` or project file in `folder` or its parents. Returns undefined if there is
  * none. An unreadable file also counts, because a file further up belongs to something else.
  */
 export function findConfig(folder: string): string | undefined {
   for (let at = resolve(folder); ; at = dirname(at)) {
     const own = join(at, 'config/aries.yaml')
-    const file = exists(own) ? own : wranglerFileIn(at)
+    const file = exists(own) ? own : projectFileIn(at)
     if (file !== undefined) return file
     if (at === dirname(at)) return undefined
   }

@@ -3,6 +3,7 @@ import { dirname, resolve } from 'node:path'
 import { parseAddress, UNIX_PREFIX, unixPath } from '../base/address.ts'
 import type { CertificateFiles } from '../base/certificate.ts'
 import { fileFingerprint } from '../base/files.ts'
+import { addProject, withProjectDefaults } from './add-project.ts'
 import { checkClasses } from './class-checks.ts'
 import { ConfigDocument } from './document.ts'
 import { currentEnvironment, environmentFile } from './environment.ts'
@@ -12,6 +13,7 @@ import { memberFiles, resolveKeys } from './keys.ts'
 import { checkDoubles, type Listen, listenerListens } from './listens.ts'
 import { checkMap } from './map.ts'
 import { foreignPathHint } from './paths.ts'
+import { PROJECT_SETTING } from './project.ts'
 import { checkRoutes, checkUpstreams } from './route-checks.ts'
 import { nodeKeyOf } from './routes.ts'
 import { DEV } from './running.ts'
@@ -27,9 +29,6 @@ import type { Environment } from './text/interpolate.ts'
 import { formatFile, type KeyPath, Problems } from './text/problems.ts'
 import { STDOUT } from './text/words.ts'
 import { withUpstreamNames } from './upstream-names.ts'
-import { checkCrons } from './wrangler/stores.ts'
-import { checkCloudflare } from './wrangler-checks.ts'
-import { projectClassOptions, withProjectLimits } from './wrangler-limits.ts'
 
 interface LoadOptions {
   /** Overrides the map file that the configuration names. */
@@ -62,7 +61,6 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
   const document = await read(configFile)
   if (document === undefined) throw problems.toError()
   const valid = validate(configSchema, document)
-  const parsed = valid?.cloudflare === undefined ? valid : withProjectLimits(valid, document)
   const named = document.setting('map')
   const mapFile = resolve(
     folder,
@@ -71,12 +69,13 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
   const mapDocument = await read(mapFile)
   const map = mapDocument && validate(mapSchema, mapDocument)
   const routes = await checkRoutes(document)
-  const project = checkCloudflare(document, env, routes)
+  const added = await addProject(document, env, routes)
+  const project = added?.project
   for (const each of project?.files ?? []) {
     options.fingerprints?.set(each, await fileFingerprint(each))
   }
-  if (project) await checkCrons(project, problems)
-  if (document.setting('cloudflare') === undefined) checkRouteless(document)
+  const parsed = valid && added ? withProjectDefaults(valid, document, added) : valid
+  if (document.setting(PROJECT_SETTING) === undefined) checkRouteless(document)
   if (map?.nodes.length === 0) checkNodeless(document, mapFile)
   checkClasses(document, {
     classes: routes.classes,
@@ -144,8 +143,8 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
     classes: resolveClasses(
       routes.classes,
       parsed.host,
-      { ...parsed.classes, ...projectClassOptions(project?.file, routes.classes, document) },
-      schedulesByClass(parsed.schedules, project),
+      parsed.classes,
+      schedulesByClass(parsed.schedules, added?.schedules),
     ),
   }
 }

@@ -7,8 +7,6 @@ import { moduleName } from './module-name.ts'
 import { type Schedule, scheduleSchema } from './schema/schedules.ts'
 import type { ConfigFile, ModuleName } from './schema.ts'
 import type { KeyPath } from './text/problems.ts'
-import type { CloudflareProject } from './wrangler/project.ts'
-import { cronSchedules, STORE_CLASSES } from './wrangler/stores.ts'
 
 const PAYLOAD_BYTES_MAX = 2_048
 
@@ -66,16 +64,16 @@ function ruleOf({ everyMs, cron, timeZone = 'UTC' }: ScheduleEntry): AlarmRule {
   return cron === undefined ? { everyMs: everyMs! } : { cron, timeZone }
 }
 
-/** The schedules of each worker class, with the cron triggers of a project. */
+/** The schedules of each worker class, with those of a project. */
 export function schedulesByClass(
   schedules: ConfigFile['schedules'],
-  project: CloudflareProject | undefined,
+  ofProject: ReadonlyMap<ModuleName, readonly Schedule[]> = new Map(),
 ): ReadonlyMap<ModuleName, readonly Schedule[]> {
   const entries = Object.entries(schedules).map(([name, entry]) => {
     return { class: moduleName(entry.worker), schedule: scheduleOf(name, entry) }
   })
-  for (const schedule of project ? cronSchedules(project.stores) : []) {
-    entries.push({ class: STORE_CLASSES.cron, schedule })
+  for (const [name, list] of ofProject) {
+    for (const schedule of list) entries.push({ class: name, schedule })
   }
   const classes = Map.groupBy(entries, (entry) => entry.class)
   return new Map(

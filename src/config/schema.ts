@@ -5,6 +5,7 @@
  */
 import { z } from 'zod'
 import { KEYS_MAX } from '../base/keys.ts'
+import type { Project } from './project.ts'
 import { balanceSchema } from './schema/balance.ts'
 import { certificateSchema } from './schema/certificate.ts'
 import { type ClassConfig, classesSchema, resourcesSchema } from './schema/classes.ts'
@@ -24,7 +25,6 @@ import {
 } from './schema/members.ts'
 import { routeSchema } from './schema/routes.ts'
 import { schedulesSchema } from './schema/schedules.ts'
-import type { CloudflareProject } from './wrangler/project.ts'
 
 export const configSchema = z
   .strictObject({
@@ -135,7 +135,7 @@ export interface Config extends Omit<ConfigFile, 'map' | 'classes' | 'key' | 'ke
   readonly keys: readonly string[]
   /** Absolute path of `keyFile`. Undefined: the keys are in the configuration. */
   readonly keyFile: string | undefined
-  readonly project?: CloudflareProject | undefined
+  readonly project?: Project | undefined
   /** Task name → absolute path of its module. */
   readonly tasks: ReadonlyMap<ModuleName, string>
   /** Worker class → its module and options. */

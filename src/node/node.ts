@@ -144,7 +144,7 @@ export class Node {
   /** Runs the code that is on disk now, in processes of at least this generation. */
   async deploy(generation: number): Promise<DeployReport> {
     if (this.#config.project) {
-      // Its wrangler file belongs to the code: it has the classes and bindings.
+      // Its project file belongs to the code: it has the classes and bindings.
       await this.#init.refreshConfig()
       const { refusal } = this.#deps.member
       if (refusal) throw new AriesError('ARIES_E_CONFIG', refusal)

@@ -4,7 +4,7 @@ import { dirname, join } from 'node:path'
 import t, { type Test } from 'tap'
 import { Assets } from '../../src/cloudflare/assets/assets.ts'
 import { parseHeaders, parseRedirects } from '../../src/cloudflare/assets/rules.ts'
-import type { AssetSettings, CloudflareProject } from '../../src/config/wrangler/project.ts'
+import type { AssetSettings, CloudflareProject } from '../../src/cloudflare/wrangler/project.ts'
 
 type Files = Readonly<Record<string, string>>
 

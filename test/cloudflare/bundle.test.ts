@@ -2,11 +2,11 @@
 import { realpathSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import t, { type Test } from 'tap'
-import { type Bundle, bundleProject } from '../../src/cloudflare/bundle.ts'
-import { withSettings } from '../../src/cloudflare/project-module.ts'
+import { bundleProject, withSettings } from '../../src/cloudflare/bundle.ts'
+import type { CloudflareProject } from '../../src/cloudflare/wrangler/project.ts'
 import { loadConfig } from '../../src/config/load.ts'
+import type { Bundle } from '../../src/config/project-platform.ts'
 import { Problems } from '../../src/config/text/problems.ts'
-import type { CloudflareProject } from '../../src/config/wrangler/project.ts'
 import { type ProjectFiles, writeProject } from '../helpers/project-cluster.ts'
 
 interface Bundled {
@@ -21,13 +21,14 @@ async function bundled(t: Test, files: ProjectFiles): Promise<Bundled> {
   // As releases are often deployed.
   const folder = join(t.testdir(), 'current')
   symlinkSync(written, folder)
-  const { project } = await loadConfig(join(folder, 'wrangler.json'), { env: {} })
-  const problems = new Problems(project!.file)
-  const bundle = await bundleProject(project!, problems)
+  const config = await loadConfig(join(folder, 'wrangler.json'), { env: {} })
+  const project = config.project as CloudflareProject
+  const problems = new Problems(project.file)
+  const bundle = await bundleProject(project, problems)
   const mistakes = problems.lines.map((line) =>
     line.replace(`${written}/`, '').replace(/^.*\/current\//, ''),
   )
-  return { project: project!, bundle, mistakes }
+  return { project, bundle, mistakes }
 }
 
 /** What the project answers to a request. */
@@ -194,9 +195,10 @@ export default { fetch: async () => Response.json([(await new Response(stream.re
 
 t.test('a project without esbuild is told how to get it', async (t) => {
   const folder = t.testdir({ 'wrangler.json': '{ "main": "a.js" }', 'a.js': 'export default {}' })
-  const { project } = await loadConfig(join(folder, 'wrangler.json'), { env: {} })
-  const problems = new Problems(project!.file)
-  t.equal(await bundleProject({ ...project!, file: '/wrangler.json' }, problems), undefined)
+  const config = await loadConfig(join(folder, 'wrangler.json'), { env: {} })
+  const project = config.project as CloudflareProject
+  const problems = new Problems(project.file)
+  t.equal(await bundleProject({ ...project, file: '/wrangler.json' }, problems), undefined)
   t.match(problems.lines, [/esbuild.*npm install --save-dev esbuild/])
 })
 

@@ -1,8 +1,8 @@
 /** Runs a project in the process of its test, without a cluster. */
 import { configure } from '../../src/cloudflare/index.ts'
 import { runProject } from '../../src/cloudflare/project.ts'
-import type { CloudflareProject } from '../../src/config/wrangler/project.ts'
-import { storesOf } from '../../src/config/wrangler/stores.ts'
+import type { CloudflareProject } from '../../src/cloudflare/wrangler/project.ts'
+import { storesOf } from '../../src/cloudflare/wrangler/stores.ts'
 import { TestWorkers } from '../../src/host/testing/index.ts'
 import type { WorkerClass } from '../../src/worker/worker.ts'
 

@@ -2,6 +2,7 @@
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import t, { type Test } from 'tap'
+import type { CloudflareProject } from '../../src/cloudflare/wrangler/project.ts'
 import { findConfig } from '../../src/config/find.ts'
 import { loadConfig } from '../../src/config/load.ts'
 import type { Config } from '../../src/config/schema.ts'
@@ -24,8 +25,10 @@ function folderWith(t: Test, files: Files): string {
   return folder
 }
 
-function load(t: Test, files: Files, env: Record<string, string> = {}): Promise<Config> {
-  return loadConfig(findConfig(folderWith(t, files))!, { env })
+type ProjectConfig = Config & { readonly project?: CloudflareProject }
+
+function load(t: Test, files: Files, env: Record<string, string> = {}): Promise<ProjectConfig> {
+  return loadConfig(findConfig(folderWith(t, files))!, { env }) as Promise<ProjectConfig>
 }
 
 const WRANGLER = JSON.stringify({

@@ -4,6 +4,7 @@ import { describeRoutes } from '../../admin/describe-routes.ts'
 import { count, requestsText, routesTable } from '../../admin/text.ts'
 import { folderProblem, reasonOf } from '../../base/files.ts'
 import { loadConfig } from '../../config/load.ts'
+import { loadPlatform } from '../../config/project-platform.ts'
 import { usesAcme } from '../../config/routes.ts'
 import type { Config } from '../../config/schema.ts'
 import { sqliteFile, storeWarnings } from '../../config/store.ts'
@@ -89,9 +90,9 @@ async function memberCertificateWarnings({
 }
 
 async function projectWarnings({ project }: Pick<Config, 'project'>): Promise<readonly string[]> {
-  if (!project?.assets) return project?.warnings ?? []
-  const { ruleMistakes } = await import('../../cloudflare/assets/folder.ts')
-  return [...project.warnings, ...(await ruleMistakes(project.assets))]
+  if (!project) return []
+  const platform = await loadPlatform()
+  return [...project.warnings, ...(await platform.checkFiles(project))]
 }
 
 export async function check(options: ConfigOptions & { readonly json?: boolean }): Promise<void> {

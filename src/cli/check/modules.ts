@@ -4,10 +4,10 @@ import { Worker } from 'node:worker_threads'
 import { entryUrl } from '../../base/child-process.ts'
 import { openTemporary } from '../../base/files.ts'
 import { EncodingError, readTextSync } from '../../base/text.ts'
-import type { Bundle } from '../../cloudflare/bundle.ts'
+import type { Project } from '../../config/project.ts'
+import { type Bundle, loadPlatform } from '../../config/project-platform.ts'
 import type { Config } from '../../config/schema.ts'
 import type { Problems } from '../../config/text/problems.ts'
-import type { CloudflareProject } from '../../config/wrangler/project.ts'
 import { storeBundle } from '../../host/authors/code-image.ts'
 import { importsOf } from '../dev/code-watch.ts'
 
@@ -70,14 +70,14 @@ function garbledCode(files: readonly string[]): string[] {
 
 async function bundleInto(
   image: number,
-  project: CloudflareProject,
+  project: Project,
   problems: Problems,
 ): Promise<Bundle | undefined> {
   const { buildProject } = await import('../deploy/build-project.ts')
   const bundle = await buildProject(project, problems)
   if (!bundle) return undefined
-  const { withSettings } = await import('../../cloudflare/project-module.ts')
-  storeBundle(image, project.file, withSettings(bundle.text, project))
+  const platform = await loadPlatform()
+  storeBundle(image, project.file, await platform.withSettings(bundle.text, project))
   return bundle
 }
 

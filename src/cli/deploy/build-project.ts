@@ -1,16 +1,19 @@
-/** Builds a project for Cloudflare Workers: runs its build command, then bundles it into one module. */
+/** Builds a project: runs its build command, then bundles it into one module. */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { delimiter, dirname, join } from 'node:path'
 import { AriesError } from '../../base/errors.ts'
-import { type Bundle, bundleProject } from '../../cloudflare/bundle.ts'
 import { adminsOf } from '../../config/admin.ts'
 import { ConfigDocument } from '../../config/document.ts'
 import { findConfig } from '../../config/find.ts'
+import {
+  type BuildCommand,
+  namedProjectFile,
+  PROJECT_SETTING,
+  type Project,
+} from '../../config/project.ts'
+import { type Bundle, loadPlatform } from '../../config/project-platform.ts'
 import { Problems } from '../../config/text/problems.ts'
-import { namedWranglerFile } from '../../config/wrangler/names.ts'
-import type { BuildCommand, CloudflareProject } from '../../config/wrangler/project.ts'
-import { readProject } from '../../config/wrangler-project.ts'
 import { killGroup } from '../members/kill-group.ts'
 import { remark } from '../terminal/output.ts'
 
@@ -18,12 +21,12 @@ const STDERR = 2
 
 /** Returns undefined when the project cannot be built, and adds the reasons to `problems`. */
 export async function buildProject(
-  project: CloudflareProject,
+  project: Project,
   problems: Problems,
   signal?: AbortSignal,
 ): Promise<Bundle | undefined> {
   const why = project.build && (await runBuildCommand(project.build, signal))
-  if (why === undefined) return bundleProject(project, problems)
+  if (why === undefined) return (await loadPlatform()).bundle(project, problems)
   problems.addAt(project.file, undefined, why, ['build', 'command'])
   return undefined
 }
@@ -37,16 +40,16 @@ export async function buildHere(admin: string): Promise<void> {
   if (why !== undefined) throw new AriesError('ARIES_E_CONFIG', why)
 }
 
-/** Reads only the setting `cloudflare`. The others may need variables that are only set for the members. */
+/** Reads only the setting that names the project. The others may need variables that are only set for the members. */
 async function buildCommandOf(configFile: string): Promise<BuildCommand | undefined> {
   const problems = new Problems(configFile)
-  const document = await ConfigDocument.read(configFile, undefined, problems, ['cloudflare'])
-  const cloudflare = document?.setting('cloudflare')
-  const file = typeof cloudflare === 'string' && namedWranglerFile(cloudflare, configFile)
-  return file ? readProject(file, process.env, problems)?.build : undefined
+  const document = await ConfigDocument.read(configFile, undefined, problems, [PROJECT_SETTING])
+  const named = document?.setting(PROJECT_SETTING)
+  const file = typeof named === 'string' && namedProjectFile(named, configFile)
+  return file ? (await loadPlatform()).buildCommand(file, process.env) : undefined
 }
 
-/** Runs `build.command` as wrangler does. Returns why it failed. */
+/** Runs the command in a shell. Returns why it failed. */
 async function runBuildCommand(
   { command, folder }: BuildCommand,
   signal?: AbortSignal,

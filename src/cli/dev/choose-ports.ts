@@ -1,11 +1,10 @@
-/** Chooses ports for a project with only a wrangler file, because another project may use the default ones. */
+/** Chooses ports for a project without a configuration, because another project may use the default ones. */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
 import type { Address } from '../../base/address.ts'
 import { type Listen, listensOf } from '../../config/listens.ts'
+import { GENERATED_MAP, isProjectFile } from '../../config/project.ts'
 import type { Config } from '../../config/schema.ts'
-import { GENERATED_MAP } from '../../config/wrangler/generated-config.ts'
-import { isWranglerFile } from '../../config/wrangler/names.ts'
 import { freePorts } from '../members/free-ports.ts'
 import { bindProblem, PORT_TAKEN } from './preflight.ts'
 
@@ -15,7 +14,7 @@ const PORT_IN_MAP = /\b(gossip|data|admin): (\d+)/g
 /** Replaces ports that are in use. Returns true if the configuration must be loaded again. */
 export async function choosePorts(config: Config, tell: (line: string) => void): Promise<boolean> {
   const mark = join(dirname(config.mapFile), 'dev.pid')
-  if (!isWranglerFile(config.file) || isAlive(mark)) return false
+  if (!isProjectFile(config.file) || isAlive(mark)) return false
   writeFileSync(mark, String(process.pid))
   const taken: Listen[] = []
   for (const listen of listensOf(config)) {

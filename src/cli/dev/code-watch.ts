@@ -8,8 +8,8 @@ import { readdir, readFile, stat } from 'node:fs/promises'
 import { findPackageJSON } from 'node:module'
 import { basename, dirname, extname, join, resolve } from 'node:path'
 import { isSystemFile } from '../../base/text.ts'
+import { isProjectFile } from '../../config/project.ts'
 import type { Config } from '../../config/schema.ts'
-import { isWranglerFile } from '../../config/wrangler/names.ts'
 
 /** A specifier with a relative path. A false match only costs reading one more file. */
 const RELATIVE = /\b(?:from|import|require)\s*\(?\s*(['"])(\.{1,2}\/[^'"\n]+)\1/g
@@ -111,8 +111,8 @@ export class CodeWatch {
   set(config: Pick<Config, 'tasks' | 'classes'>, project?: ProjectSources): Promise<void> {
     const classes = Array.from(config.classes.values(), ({ file }) => file)
     this.#project = project ?? { files: [], folders: [] }
-    // Wrangler files belong to the configuration, which is watched separately.
-    const own = [...config.tasks.values(), ...classes].filter((file) => !isWranglerFile(file))
+    // Project files belong to the configuration, which is watched separately.
+    const own = [...config.tasks.values(), ...classes].filter((file) => !isProjectFile(file))
     this.#modules = [...own, ...this.#project.files]
     this.#checks = this.#checks.then(() => this.#follow())
     return this.#checks
@@ -186,7 +186,7 @@ export class CodeWatch {
 
   #isSource(file: string): boolean {
     const { files, folders } = this.#project
-    if (isWranglerFile(file) || isSystemFile(file)) return false
+    if (isProjectFile(file) || isSystemFile(file)) return false
     const isBelow = (folder: string): boolean => file.startsWith(`${folder}/`)
     if (CODE.has(extname(file)) || this.#imported.has(file)) return true
     return files.includes(file) || folders.some(isBelow)

@@ -2,9 +2,9 @@
 import { renameSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { ensureFolder } from '../../base/files.ts'
-import { failingModule, failureFile, SHARED_BUNDLE } from '../../cloudflare/project-module.ts'
+import type { Project } from '../../config/project.ts'
 import { Problems } from '../../config/text/problems.ts'
-import type { CloudflareProject } from '../../config/wrangler/project.ts'
+import { failingModule, failureFile, SHARED_BUNDLE } from '../../node/processes/project-module.ts'
 import { buildProject } from '../deploy/build-project.ts'
 
 export class ProjectBuild {
@@ -29,7 +29,7 @@ export class ProjectBuild {
   }
 
   /** Builds the project and reports errors and warnings. `unchanged`: the result is the same as before. */
-  async run(project: CloudflareProject): Promise<'built' | 'unchanged' | 'failed'> {
+  async run(project: Project): Promise<'built' | 'unchanged' | 'failed'> {
     const problems = new Problems(project.file)
     const bundle = await buildProject(project, problems, this.#closing.signal)
     if (this.#closing.signal.aborted) return 'failed'

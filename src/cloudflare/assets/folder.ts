@@ -4,7 +4,7 @@ import { join, sep } from 'node:path'
 import { fileFingerprint } from '../../base/files.ts'
 import { decodeText } from '../../base/text.ts'
 import { formatFile } from '../../config/text/problems.ts'
-import type { AssetSettings } from '../../config/wrangler/project.ts'
+import type { AssetSettings } from '../wrangler/project.ts'
 import { ignoredBy } from './ignored.ts'
 import { type HeaderRule, parseHeaders, parseRedirects, type Redirect } from './rules.ts'
 

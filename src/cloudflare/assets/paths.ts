@@ -1,5 +1,5 @@
 /** Maps paths to files. Each page has one canonical address, to which the others redirect. */
-import type { AssetSettings } from '../../config/wrangler/project.ts'
+import type { AssetSettings } from '../wrangler/project.ts'
 
 export type AssetLocation =
   | { readonly file: string; readonly status: 200 | 404 }

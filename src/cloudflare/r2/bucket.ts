@@ -1,9 +1,9 @@
 /** R2: `env.BUCKET`, on any store with the S3 API. */
 import { createHash } from 'node:crypto'
-import type { BucketSettings } from '../../config/wrangler/remote.ts'
 import { toOptions, toText } from '../http/arguments.ts'
 import { setLength } from '../http/body-length.ts'
 import { callExternal } from '../http/external.ts'
+import type { BucketSettings } from '../wrangler/remote.ts'
 import { ConditionalPuts } from './conditional-puts.ts'
 import { conditionsOf, isMet, type OnlyIf } from './conditions.ts'
 import {

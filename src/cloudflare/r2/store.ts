@@ -4,8 +4,8 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { AwsV4Signer } from 'aws4fetch'
 import type { Dispatcher } from 'undici'
 import { Agent } from '../../base/undici.ts'
-import type { BucketSettings } from '../../config/wrangler/remote.ts'
 import { pathOf } from '../http/path.ts'
+import type { BucketSettings } from '../wrangler/remote.ts'
 import { isWhole, partsIn, textIn } from './xml.ts'
 
 export type Fields = Readonly<Record<string, string>>

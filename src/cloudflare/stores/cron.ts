@@ -1,6 +1,7 @@
 /** Cron triggers: a worker that calls the project's `scheduled` handler. Its schedules come from the wrangler file. */
-import { isDue } from '../../config/wrangler/crons.ts'
+
 import type { Worker, WorkerClass } from '../../worker/worker.ts'
+import { isDue } from '../wrangler/crons.ts'
 import { StoreWorker } from './store-worker.ts'
 
 export function cronWorker(run: (worker: Worker, event: object) => Promise<unknown>): WorkerClass {

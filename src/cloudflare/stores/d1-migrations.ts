@@ -1,11 +1,11 @@
 /** Runs the migrations of a D1 database, and tries them before a deploy. */
 import { constants, DatabaseSync } from 'node:sqlite'
 import { AriesError } from '../../base/errors.ts'
-import type { Migration } from '../../config/wrangler/d1-migrations.ts'
-import { type DatabaseSettings, STORE_CLASSES } from '../../config/wrangler/stores.ts'
 import type { Workers } from '../../worker/calls.ts'
 import { type Sql, transactionsOf } from '../../worker/sql.ts'
 import { dialect } from '../storage/sql-dialect.ts'
+import type { Migration } from '../wrangler/d1-migrations.ts'
+import { type DatabaseSettings, STORE_CLASSES } from '../wrangler/stores.ts'
 
 /** Savepoint around statements that are undone if one fails. Projects cannot create savepoints. */
 export const TOGETHER = 'aries_together'

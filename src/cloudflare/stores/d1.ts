@@ -1,6 +1,5 @@
 /** D1: each database is the SQL database of a worker. */
 import { constants } from 'node:sqlite'
-import { type DatabaseSettings, STORE_CLASSES } from '../../config/wrangler/stores.ts'
 import type { Workers } from '../../worker/calls.ts'
 import {
   SQL_DIALECT,
@@ -14,6 +13,7 @@ import { toText } from '../http/arguments.ts'
 import { currentContext } from '../http/event-context.ts'
 import { dialect } from '../storage/sql-dialect.ts'
 import { explained } from '../storage/sql-errors.ts'
+import { type DatabaseSettings, STORE_CLASSES } from '../wrangler/stores.ts'
 import { bytesOf } from './bytes.ts'
 import {
   checkMigrations,

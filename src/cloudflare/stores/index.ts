@@ -1,8 +1,9 @@
 /** The workers that implement other products of Cloudflare (KV, D1, queues, rate limits, cron), and their bindings. */
-import { STORE_CLASSES, type StoreSettings, storeClasses } from '../../config/wrangler/stores.ts'
+
 import type { Worker, WorkerClass } from '../../worker/worker.ts'
 import { runEvent } from '../http/event-context.ts'
 import { entrypoints } from '../rpc/entrypoints.ts'
+import { STORE_CLASSES, type StoreSettings, storeClasses } from '../wrangler/stores.ts'
 import { cronWorker } from './cron.ts'
 import { D1Database, databaseWorker } from './d1.ts'
 import { KvNamespace, KvWorker } from './kv.ts'

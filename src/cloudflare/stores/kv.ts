@@ -1,7 +1,8 @@
 /** KV: each namespace is a worker with a database. */
-import { STORE_CLASSES } from '../../config/wrangler/stores.ts'
+
 import { toInt32, toOptions, toText } from '../http/arguments.ts'
 import { currentContext } from '../http/event-context.ts'
+import { STORE_CLASSES } from '../wrangler/stores.ts'
 import { type BytesLike, bytesOf } from './bytes.ts'
 import { StoreWorker } from './store-worker.ts'
 

@@ -1,8 +1,8 @@
 /** Rate limits: a worker counts the requests of the whole cluster in its memory. */
 import { hash } from 'node:crypto'
-import { type LimitSettings, STORE_CLASSES } from '../../config/wrangler/stores.ts'
 import { toOptions, toText } from '../http/arguments.ts'
 import { currentContext } from '../http/event-context.ts'
+import { type LimitSettings, STORE_CLASSES } from '../wrangler/stores.ts'
 import { StoreWorker } from './store-worker.ts'
 
 /** Most counted keys, because clients choose them. The oldest ones are dropped first. */

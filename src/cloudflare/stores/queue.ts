@@ -1,10 +1,10 @@
 /** Queues: a worker stores the messages and passes them to the project's `queue` handler in batches. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { type ConsumerSettings, STORE_CLASSES } from '../../config/wrangler/stores.ts'
 import { decodeValue, encodeValue } from '../../worker/section.ts'
 import type { Worker, WorkerClass } from '../../worker/worker.ts'
 import { toInt32, toOptions, toText } from '../http/arguments.ts'
 import { currentContext } from '../http/event-context.ts'
+import { type ConsumerSettings, STORE_CLASSES } from '../wrangler/stores.ts'
 import { type BytesLike, bytesOf } from './bytes.ts'
 import { StoreWorker } from './store-worker.ts'
 

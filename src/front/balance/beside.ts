@@ -1,5 +1,5 @@
 /**
- * Sends the requests of a Durable Objects project to the host of the object that they will call. Its task runs there,
+ * Sends the requests of a project to the host of the object that they will call. Its task runs there,
  * so the call needs no connection. Requests for the same path nearly always call the same object, and the responses say
  * which one. Others go to a pool.
  */

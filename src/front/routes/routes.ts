@@ -7,13 +7,13 @@ import { createHash } from 'node:crypto'
 import { AriesError } from '../../base/errors.ts'
 import { KEY_BYTES_MAX, type WorkerId } from '../../base/identity.ts'
 import { moduleName } from '../../config/module-name.ts'
+import { isProjectFile } from '../../config/project.ts'
 import { nameOfRoute } from '../../config/routes.ts'
 import type { RouteConditions } from '../../config/schema/routes.ts'
 import type { Route } from '../../config/schema.ts'
 import { keyParts } from '../../config/text/key-parts.ts'
 import { NO_PARTS, type PathParts, PathPattern, REST } from '../../config/text/path-pattern.ts'
 import { canonicalPath, spellingOf } from '../../config/text/path-spelling.ts'
-import { isWranglerFile } from '../../config/wrangler/names.ts'
 import type { Reply } from '../plan/plan.ts'
 import type { RequestHead } from '../plan/request.ts'
 import { compileItems, type UpstreamItem } from '../upstreams/addresses.ts'
@@ -125,7 +125,7 @@ function hasParameter(target: string, name: string, wanted: string): boolean {
 interface Compiled {
   task: {
     readonly task: string
-    /** The task belongs to a Durable Objects project. */
+    /** The task belongs to a project. */
     readonly isProject: boolean
   }
   worker: { readonly class: string; readonly keyOf: KeyOf }
@@ -377,7 +377,7 @@ function compileRoute(route: Route): CompiledRoute {
   const name = nameOfRoute(route)
   if ('task' in route) {
     const { task } = route
-    const isProject = isWranglerFile(task)
+    const isProject = isProjectFile(task)
     return { ...route, kind: 'task', name, task: moduleName(task), isProject }
   }
   if ('upstreams' in route) {

@@ -81,9 +81,9 @@ export class CodeImage {
   }
 }
 
-/** Makes the bundle of a project the code of its wrangler file. `file` is the descriptor of the image. */
-export function storeBundle(file: number, wranglerFile: string, text: string): void {
-  new CodeImage(file).put(pathToFileURL(wranglerFile).href, {
+/** Makes the bundle of a project the code of its project file. `file` is the descriptor of the image. */
+export function storeBundle(file: number, projectFile: string, text: string): void {
+  new CodeImage(file).put(pathToFileURL(projectFile).href, {
     format: 'module',
     text,
     hasMap: true,

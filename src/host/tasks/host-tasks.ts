@@ -1,11 +1,11 @@
 /**
- * Runs the task of a Durable Objects project beside the object that it will call, for fronts that know which one that
+ * Runs the task of a project beside the object that it will call, for fronts that know which one that
  * is. The call then needs no connection, and the task no process of its own.
  */
 import { AriesError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import { moduleName } from '../../config/module-name.ts'
-import { ENTRY_CLASS } from '../../config/wrangler/project.ts'
+import { ENTRY_CLASS } from '../../config/project.ts'
 import { formatOwner, HEADER, type OwnerAddress } from '../../wire/headers.ts'
 import type { Task } from '../../worker/task.ts'
 import type { ServerExchange } from '../http/exchange.ts'

@@ -3,8 +3,8 @@ import { pathToFileURL } from 'node:url'
 import { AriesError, toAriesError } from '../../base/errors.ts'
 import { isInMemory, temporaryFolder } from '../../base/files.ts'
 import type { Logger } from '../../base/log.ts'
+import { isProjectFile } from '../../config/project.ts'
 import type { ClassConfig } from '../../config/schema.ts'
-import { isWranglerFile } from '../../config/wrangler/names.ts'
 import { SCHEMA_LENGTH_MAX, VERSION_MAX } from '../../store/class-version.ts'
 import { defaultOf } from '../../worker/author-import.ts'
 import type { SectionState } from '../../worker/state.ts'
@@ -134,11 +134,11 @@ export async function importClass(name: string, file: string): Promise<WorkerCla
   try {
     const importing = importedFile.run(file, () => import(pathToFileURL(file).href))
     const module = (await importing) as { readonly classes?: Readonly<Record<string, unknown>> }
-    exported = isWranglerFile(file) ? module.classes?.[name] : defaultOf(module)
+    exported = isProjectFile(file) ? module.classes?.[name] : defaultOf(module)
   } catch (error) {
     refuse(`class ${name} does not load: ${await describeLoadError(file, error)}`)
   }
-  if (exported === undefined && isWranglerFile(file)) {
+  if (exported === undefined && isProjectFile(file)) {
     refuse(
       `the running code of the project has no class ${name}; \`aries deploy\` loads the present one`,
     )

@@ -1,7 +1,7 @@
 import { toAriesError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import { sleep } from '../../base/world.ts'
-import type { CloudflareProject } from '../../config/wrangler/project.ts'
+import type { Project } from '../../config/project.ts'
 import { DEPLOYING, type DeployReport } from '../../wire/rpc.ts'
 import type { CodeImages } from '../processes/code-images.ts'
 import type { HostClient } from '../processes/host-client.ts'
@@ -23,7 +23,7 @@ interface DeployDeps extends DeployMovesDeps, RollbackDeps {
 
 interface DeployInit {
   readonly node: string
-  readonly project: () => CloudflareProject | undefined
+  readonly project: () => Project | undefined
   /** Names of the declared classes. */
   readonly classes: () => Iterable<string>
   readonly concurrency: () => number

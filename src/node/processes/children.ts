@@ -2,9 +2,9 @@ import type { MemberCredentials, Tokens } from '../../base/keys.ts'
 import type { Logger } from '../../base/log.ts'
 import { heapMbByDefault, memoryBytesMax } from '../../base/resources.ts'
 import { VERSION } from '../../base/version.ts'
+import type { Project } from '../../config/project.ts'
 import type { Config, NodeEntry } from '../../config/schema.ts'
 import { bindOf, portsOf } from '../../config/text/places.ts'
-import type { CloudflareProject } from '../../config/wrangler/project.ts'
 import type { MemberMeta } from '../../gossip/types.ts'
 import { ENCRYPTION_MARK } from '../../wire/keys/encryption.ts'
 import type { ProcessInfo } from '../../wire/rpc.ts'
@@ -41,7 +41,7 @@ interface ChildrenInit {
   readonly isDev: boolean
 }
 
-/** Projects count on UTC and on English formats, which Cloudflare has everywhere. A thread cannot have its own. */
+/** Projects count on UTC and on English formats, which their platform has everywhere. A thread cannot have its own. */
 const PROJECT_LOCALE = { TZ: 'UTC', LC_ALL: 'C.UTF-8' }
 
 export interface ChildrenEvents extends HostEvents, Pick<PoolsEvents, 'list'> {
@@ -59,7 +59,7 @@ export class Children {
   #store: string
   #isWithdrawn = false
   #declared: Config
-  /** The wrangler file whose project the processes can load. */
+  /** The file of the project that the processes can load. */
   #project: string | undefined
   #bundling = false
 
@@ -204,7 +204,7 @@ export class Children {
   }
 
   /** A project that the configuration has only now. */
-  async #bundle(project: CloudflareProject): Promise<void> {
+  async #bundle(project: Project): Promise<void> {
     this.#bundling = true
     await this.#deps.images.add(project)
     this.#bundling = false

@@ -2,7 +2,7 @@ import { closeSync } from 'node:fs'
 import { openTemporary } from '../../base/files.ts'
 import type { Logger } from '../../base/log.ts'
 import type { World } from '../../base/world.ts'
-import type { CloudflareProject } from '../../config/wrangler/project.ts'
+import type { Project } from '../../config/project.ts'
 import { storeBundle } from '../../host/authors/code-image.ts'
 
 /** The dependencies of processes that run user code. */
@@ -41,18 +41,18 @@ export class CodeImages {
   /** Bundles the project for the processes of that generation, as if it were one module of their authors. */
   async bundle(
     generation: number,
-    project: CloudflareProject | undefined,
+    project: Project | undefined,
     { isDeploy = false } = {},
   ): Promise<void> {
     if (!project) return
     const file = this.of(generation)
     if (file === undefined) return
-    const { moduleOfProject } = await import('../../cloudflare/project-module.ts')
+    const { moduleOfProject } = await import('./project-module.ts')
     storeBundle(file, project.file, await moduleOfProject(project, { isDeploy }))
   }
 
   /** Bundles the project for the processes that run already. */
-  async add(project: CloudflareProject): Promise<void> {
+  async add(project: Project): Promise<void> {
     await Promise.all(Array.from(this.#files.keys(), (each) => this.bundle(each, project)))
   }
 

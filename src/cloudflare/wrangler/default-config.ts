@@ -1,30 +1,13 @@
 /** The configuration of a project that has only a wrangler file. */
-import { existsSync } from 'node:fs'
 import { basename } from 'node:path'
-import { DATA } from './data-folder.ts'
+import { DATA_FOLDER } from '../../config/project.ts'
 import { WranglerFile } from './file.ts'
-import { isWranglerFile } from './names.ts'
 
-/** One front and two nodes on this machine. */
-export const GENERATED_MAP = `cluster: dev
-epoch: 1
-nodes:
-  - { id: n1, host: 127.0.0.1, gossip: 7101, data: 7201, admin: 7301 }
-  - { id: n2, host: 127.0.0.1, gossip: 7102, data: 7202, admin: 7302 }
-fronts:
-  - { id: f1, host: 127.0.0.1, gossip: 7100, admin: 7300 }
-`
-
-/**
- * Returns the generated configuration for a wrangler file, or its generated map. Returns undefined for other files.
- * Each environment has its own data.
- */
-export function generatedText(file: string): string | undefined {
-  if (file.endsWith(`/${DATA}/cluster.yaml`) && !existsSync(file)) return GENERATED_MAP
-  if (!isWranglerFile(file)) return undefined
+/** Each environment has its own data. */
+export function defaultConfig(file: string): string {
   return `cloudflare: ${JSON.stringify(`./${basename(file)}`)}
-map: ./${DATA}/cluster.yaml
-store: 'sqlite:./${DATA}/$\{CLOUDFLARE_ENV:-aries}.db'
+map: ./${DATA_FOLDER}/cluster.yaml
+store: 'sqlite:./${DATA_FOLDER}/$\{CLOUDFLARE_ENV:-aries}.db'
 listeners:
   - { http: '${listenerOf(file)}' }
 `

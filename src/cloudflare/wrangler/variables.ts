@@ -1,10 +1,10 @@
 /** Reads the variables and secrets of a project, from the same files and in the same order as `wrangler dev`. */
 import { basename, join } from 'node:path'
-import { cleanValue, valueProblem } from '../base/text.ts'
-import { readDotEnv } from './dot-env.ts'
-import { DEV } from './running.ts'
-import type { Environment } from './text/interpolate.ts'
-import type { Wrangler } from './wrangler/schema.ts'
+import { cleanValue, valueProblem } from '../../base/text.ts'
+import { readDotEnv } from '../../config/dot-env.ts'
+import { DEV } from '../../config/running.ts'
+import type { Environment } from '../../config/text/interpolate.ts'
+import type { Wrangler } from './schema.ts'
 
 export interface Variables {
   readonly values: Readonly<Record<string, unknown>>

@@ -1,25 +1,21 @@
 /** Reads the wrangler file of a project. */
 import { existsSync } from 'node:fs'
 import { basename, dirname, resolve } from 'node:path'
-import { suggest } from '../base/suggest.ts'
-import { EncodingError } from '../base/text.ts'
-import { valueAt, words } from './issues.ts'
-import type { Environment } from './text/interpolate.ts'
-import { formatFile, type KeyPath, Problems } from './text/problems.ts'
-import { patternOf } from './wrangler/d1-migrations.ts'
-import { builtFileFor, redirectOf, WranglerFile, WranglerFileError } from './wrangler/file.ts'
-import { FLAGS, isInherited, isNotInherited, KEYS } from './wrangler/keys.ts'
-import { objectClasses } from './wrangler/object-classes.ts'
-import type {
-  AssetSettings,
-  BuildCommand,
-  BundleSettings,
-  CloudflareProject,
-} from './wrangler/project.ts'
-import { aiOf, bucketsOf, databasesOf, databaseVariable } from './wrangler/remote.ts'
-import { type Wrangler, withUnsafeLimits, wranglerSchema } from './wrangler/schema.ts'
-import { storesOf } from './wrangler/stores.ts'
-import { variablesOf } from './wrangler-variables.ts'
+import { suggest } from '../../base/suggest.ts'
+import { EncodingError } from '../../base/text.ts'
+import { valueAt, words } from '../../config/issues.ts'
+import type { BuildCommand } from '../../config/project.ts'
+import type { Environment } from '../../config/text/interpolate.ts'
+import { formatFile, type KeyPath, Problems } from '../../config/text/problems.ts'
+import { patternOf } from './d1-migrations.ts'
+import { builtFileFor, redirectOf, WranglerFile, WranglerFileError } from './file.ts'
+import { FLAGS, isInherited, isNotInherited, KEYS } from './keys.ts'
+import { objectClasses } from './object-classes.ts'
+import type { AssetSettings, BundleSettings, CloudflareProject } from './project.ts'
+import { aiOf, bucketsOf, databasesOf, databaseVariable } from './remote.ts'
+import { type Wrangler, withUnsafeLimits, wranglerSchema } from './schema.ts'
+import { storesOf } from './stores.ts'
+import { variablesOf } from './variables.ts'
 
 interface ProjectInit {
   readonly env: Environment

@@ -3,25 +3,27 @@ import { dirname, join } from 'node:path'
 import t, { type Test } from 'tap'
 import { nextTimeMs } from '../../src/base/alarm-rule.ts'
 import { AriesError } from '../../src/base/errors.ts'
+import { cronRule, isDue } from '../../src/cloudflare/wrangler/crons.ts'
+import type { CloudflareProject } from '../../src/cloudflare/wrangler/project.ts'
+import { cronSchedules } from '../../src/cloudflare/wrangler/project-parts.ts'
 import { findConfig } from '../../src/config/find.ts'
 import { loadConfig } from '../../src/config/load.ts'
 import type { Config } from '../../src/config/schema.ts'
 import { Problems } from '../../src/config/text/problems.ts'
-import { cronRule, isDue } from '../../src/config/wrangler/crons.ts'
-import type { CloudflareProject } from '../../src/config/wrangler/project.ts'
-import { checkCrons, storesOf } from '../../src/config/wrangler/stores.ts'
 import { MAP } from '../helpers/config-folder.ts'
 
 type Files = Readonly<Record<string, string>>
 type Env = Readonly<Record<string, string>>
 
-async function load(t: Test, files: Files, env: Env = {}): Promise<Config> {
+type ProjectConfig = Config & { readonly project?: CloudflareProject }
+
+async function load(t: Test, files: Files, env: Env = {}): Promise<ProjectConfig> {
   const folder = t.testdir({})
   for (const [path, text] of Object.entries(files)) {
     mkdirSync(dirname(join(folder, path)), { recursive: true })
     writeFileSync(join(folder, path), text)
   }
-  return loadConfig(findConfig(folder)!, { env })
+  return (await loadConfig(findConfig(folder)!, { env })) as ProjectConfig
 }
 
 async function project(t: Test, data: object, env: Env = {}): Promise<CloudflareProject> {
@@ -351,10 +353,7 @@ t.test('triggers fire at the times that they have at Cloudflare', async (t) => {
 t.test('refuses invalid cron triggers', async (t) => {
   const problems = new Problems('wrangler.json')
   const crons = ['0 0 * * *', 'every day', '0 0 31 2 *']
-  await checkCrons(
-    { file: 'wrangler.json', stores: storesOf({ triggers: { crons } }, '/') },
-    problems,
-  )
+  cronSchedules('wrangler.json', crons, problems)
   t.equal(problems.count, 2)
   t.match(
     problems.toError().message,

@@ -1,8 +1,4 @@
 /** Settings of the products that Aries implements with workers: KV, D1, queues, rate limits and cron triggers. */
-import { toAriesError } from '../../base/errors.ts'
-import type { Schedule } from '../schema/schedules.ts'
-import type { Problems } from '../text/problems.ts'
-import { cronRule } from './crons.ts'
 import { type Migration, migrationsOf } from './d1-migrations.ts'
 import type { Wrangler } from './schema.ts'
 
@@ -109,27 +105,4 @@ export function storeClasses(stores: StoreSettings): string[] {
   return (['kv', 'database', 'queue', 'limit', 'cron'] as const)
     .filter((kind) => uses[kind])
     .map((kind) => STORE_CLASSES[kind])
-}
-
-/** Adds a problem for each cron trigger that never fires. */
-export async function checkCrons(
-  { file, stores }: { readonly file: string; readonly stores: StoreSettings },
-  problems: Problems,
-): Promise<void> {
-  if (stores.crons.length === 0) return
-  // Most configurations have no schedule, and every process loads this file.
-  const { checkedRule, nextTimeMs } = await import('../../base/alarm-rule.ts')
-  for (const cron of stores.crons) {
-    try {
-      const nowMs = Date.now()
-      if (nextTimeMs(checkedRule(cronRule(cron)), nowMs, nowMs) !== null) continue
-      problems.addAt(file, undefined, `the cron trigger "${cron}" never fires`)
-    } catch (error) {
-      problems.addAt(file, undefined, `the cron trigger "${cron}": ${toAriesError(error).message}`)
-    }
-  }
-}
-
-export function cronSchedules({ crons }: StoreSettings): Schedule[] {
-  return crons.map((cron) => ({ name: cron, key: CRON_KEY, rule: cronRule(cron) }))
 }

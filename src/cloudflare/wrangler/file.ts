@@ -11,7 +11,7 @@ import {
 import { parse as parseToml, TomlError } from 'smol-toml'
 import { toAriesError } from '../../base/errors.ts'
 import { EncodingError, readTextSync } from '../../base/text.ts'
-import type { KeyPath, Position } from '../text/problems.ts'
+import type { KeyPath, Position } from '../../config/text/problems.ts'
 
 /** The file in which build tools, such as Cloudflare's plugin for Vite, name their wrangler file. */
 export function redirectOf(file: string): string {

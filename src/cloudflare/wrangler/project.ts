@@ -1,4 +1,6 @@
 /** The settings of a project for Cloudflare Workers. All paths are absolute. */
+
+import type { Project } from '../../config/project.ts'
 import type { AiSettings, BucketSettings } from './remote.ts'
 import type { Wrangler } from './schema.ts'
 import type { StoreSettings } from './stores.ts'
@@ -13,7 +15,6 @@ export interface AssetSettings {
 }
 
 export interface BundleSettings {
-  /** The main module. Undefined: the project has only assets. */
   readonly main: string | undefined
   readonly rules: NonNullable<Wrangler['rules']>
   readonly alias: Readonly<Record<string, string>>
@@ -23,21 +24,7 @@ export interface BundleSettings {
   readonly keepNames: boolean
 }
 
-/** The command that builds the main module or the assets. */
-export interface BuildCommand {
-  readonly command: string
-  readonly folder: string
-  /** The command runs again when a file in these folders changes. */
-  readonly watched: readonly string[]
-}
-
-/** The class of WebSockets accepted outside of Durable Objects. No class of a project has this name. */
-export const ENTRY_CLASS = 'web-sockets'
-
-export interface CloudflareProject {
-  readonly file: string
-  /** Whether a build tool has written the file, next to the built code. */
-  readonly isBuilt: boolean
+export interface CloudflareProject extends Project {
   readonly name: string
   /** The export of the main module for each worker class of Durable Objects. */
   readonly classes: Readonly<Record<string, string>>
@@ -61,10 +48,5 @@ export interface CloudflareProject {
   readonly version: string | undefined
   readonly compatibility: { readonly date: string; readonly flags: readonly string[] }
   readonly assets: AssetSettings | undefined
-  readonly build: BuildCommand | undefined
   readonly bundle: BundleSettings
-  /** Unsupported settings, one line each. */
-  readonly warnings: readonly string[]
-  /** Files that were read, and files that would be read if they existed. */
-  readonly files: readonly string[]
 }
