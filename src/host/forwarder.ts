@@ -1,16 +1,15 @@
-import { Writable } from 'node:stream'
 import { AriesError } from '../base/errors.ts'
-import { parseWorkerId, type WorkerId } from '../base/identity.ts'
+import { formatWorkerId, parseWorkerId } from '../base/identity.ts'
 import type { Logger } from '../base/log.ts'
 import { formatOwner, HEADER, type OwnerAddress } from '../wire/headers.ts'
-import { HostPools, isUnsent } from '../wire/host-pools.ts'
 import { HOP_BY_HOP_NAMES } from '../wire/http1/fields.ts'
-import type { Links } from '../wire/links.ts'
-import { IDEMPOTENT_METHODS, SAFE_METHODS } from '../wire/repeating.ts'
+import type { BodyStream, OwnerResponse } from '../wire/owner-attempt.ts'
+import { isUnsent, type OwnerClient } from '../wire/owner-client.ts'
+import type { Owners } from '../wire/owners.ts'
+import { isRepeatable, SAFE_METHODS } from '../wire/repeating.ts'
 import type { ServerExchange } from './http/exchange.ts'
 
-/** A request whose worker is not here any more. */
-export interface LateRequest {
+export interface RequestForMovedWorker {
   readonly http: ServerExchange
   readonly body: Uint8Array | undefined
   /** The host that it was forwarded to. */
@@ -20,102 +19,79 @@ export interface LateRequest {
   fail(error: AriesError): void
 }
 
-interface ForwarderDeps {
-  readonly log: Logger
-  readonly links: Links
-  /** See `Caller`. */
-  readonly findOwner: (id: WorkerId, failed: OwnerAddress | undefined) => Promise<OwnerAddress>
-}
-
 /** Forwards requests to the host that their worker has moved to. */
 export class Forwarder {
-  readonly #deps: ForwarderDeps
+  inFlight = 0
+  readonly #owners: Owners
+  readonly #client: OwnerClient
+  readonly #log: Logger
   readonly #turnMs: () => number
-  readonly #pools: HostPools
-  #inFlight = 0
 
   /** `turnMs` returns the maximum duration of a turn on any host. */
-  constructor(deps: ForwarderDeps, init: { turnMs: () => number }) {
-    this.#deps = deps
-    this.#pools = new HostPools(deps.links)
-    this.#turnMs = init.turnMs
-  }
-
-  get inFlight(): number {
-    return this.#inFlight
+  constructor(owners: Owners, client: OwnerClient, log: Logger, turnMs: () => number) {
+    this.#owners = owners
+    this.#client = client
+    this.#log = log
+    this.#turnMs = turnMs
   }
 
   /**
    * Starts synchronously, so that requests are sent in the order of the calls. The response
    * contains `aries-owner`, so that the sender can contact the owner directly next time.
    */
-  async forward(request: LateRequest, owner: OwnerAddress): Promise<void> {
-    this.#inFlight++
+  async forward(request: RequestForMovedWorker, owner: OwnerAddress): Promise<void> {
+    const { http } = request
     request.owner = owner
+    if (http.over) return
+    this.inFlight++
     try {
-      await this.#stream(request, owner)
+      await passOn(await this.#send(request, owner), owner, http)
     } catch (error) {
       this.#failed(request, owner, error)
     } finally {
-      this.#inFlight--
+      this.inFlight--
     }
   }
 
-  /** Forwards the request to the owner of a worker that is not here. Calls `refuse` when there is none. */
-  async forwardToOwner(request: LateRequest, refuse: () => void): Promise<void> {
-    this.#inFlight++
+  /**
+   * Forwards the request to the owner of a worker that is not here. Calls `refuse` when the nodes know no newer one. It
+   * needs no `OwnerSearch`, because the sender has one.
+   */
+  async forwardToOwner(request: RequestForMovedWorker, refuse: () => void): Promise<void> {
+    this.inFlight++
     const id = parseWorkerId(request.http.head.fields.get(HEADER.worker) ?? '')
-    const owner = await this.#deps.findOwner(id, request.owner).catch(() => undefined)
+    const suspect = request.owner ?? this.#owners.get(formatWorkerId(id))
+    const owner = await this.#owners.resolve(id, suspect).catch(() => undefined)
     if (owner && owner.epoch > request.epoch) void this.forward(request, owner)
     else refuse()
-    this.#inFlight--
+    this.inFlight--
   }
 
-  /** Gossip reports the node as dead or alive again. */
-  setDead(node: string, dead: boolean): void {
-    this.#pools.setDead(node, dead)
-  }
-
-  close(): Promise<void> {
-    return this.#pools.close()
-  }
-
-  async #stream(request: LateRequest, owner: OwnerAddress): Promise<void> {
-    const { http, body } = request
-    const { head } = http
-    if (http.over) return
+  #send({ http, body }: RequestForMovedWorker, owner: OwnerAddress): Promise<OwnerResponse> {
+    const { method, target, fields } = http.head
     const abort = new AbortController()
     http.onGone = () => abort.abort()
-    await this.#pools.send(
-      { owner, repeatable: isRepeatable(request), signal: abort.signal },
-      (pool, signal) =>
-        pool.stream(
-          {
-            path: head.target,
-            method: head.method as 'GET',
-            headers: forwardedHeaders(head.fields.flat(), owner, this.#deps.links.token),
-            body: body ?? null,
-            headersTimeout: this.#turnMs() * 2,
-            signal,
-            responseHeaders: 'raw',
-          },
-          ({ statusCode, headers }) => {
-            const raw = headers as unknown as Buffer[] | string[]
-            const { lines, length } = responseHead(raw, owner)
-            http.begin(statusCode, lines, length)
-            return new ForwardedAnswer(http)
-          },
-        ),
-    )
+    return this.#client.send(owner, {
+      kind: 'forwarded',
+      method,
+      target,
+      headers: forwardedHeaders(fields.flat()),
+      body,
+      isRepeatable: isRepeatable(method, fields.get('idempotency-key') !== undefined),
+      signal: abort.signal,
+      headTimeoutMs: this.#turnMs() * 2,
+      isStream: () => true,
+      bodyBytesMax: 0,
+    })
   }
 
-  #failed(request: LateRequest, owner: OwnerAddress, error: unknown): void {
+  #failed(request: RequestForMovedWorker, owner: OwnerAddress, error: unknown): void {
     const { http } = request
     if (http.answered || http.over) {
       if (!http.over) http.destroy()
       return
     }
-    this.#deps.log.warn({ err: error, to: formatOwner(owner) }, 'failed to forward a request')
+    this.#log.warn({ err: error, to: formatOwner(owner) }, 'failed to forward a request')
     if (isUnsent(error) || SAFE_METHODS.has(http.head.method)) {
       request.fail(new AriesError('ARIES_E_NOT_OWNER', `the worker moved to ${owner.node}`))
     } else {
@@ -125,11 +101,7 @@ export class Forwarder {
   }
 }
 
-function isRepeatable({ http: { head } }: LateRequest): boolean {
-  return IDEMPOTENT_METHODS.has(head.method) || head.fields.get('idempotency-key') !== undefined
-}
-
-function forwardedHeaders(raw: readonly string[], owner: OwnerAddress, token: string): string[] {
+function forwardedHeaders(raw: readonly string[]): string[] {
   const headers: string[] = []
   for (let i = 0; i + 1 < raw.length; i += 2) {
     const name = raw[i]!.toLowerCase()
@@ -137,59 +109,26 @@ function forwardedHeaders(raw: readonly string[], owner: OwnerAddress, token: st
     if (name === 'expect' || name === HEADER.auth) continue
     headers.push(raw[i]!, raw[i + 1]!)
   }
-  // A host forwards a request only to a newer epoch than the one named here. This prevents
-  // forwarding loops.
-  headers.push(HEADER.epoch, String(owner.epoch))
-  if (token !== '') headers.push(HEADER.auth, token)
   return headers
 }
 
-function responseHead(
-  raw: readonly (Buffer | string)[],
+/** Sends the response of `owner` to the sender of the request, as fast as that reads. */
+async function passOn(
+  { status, headers, body }: OwnerResponse,
   owner: OwnerAddress,
-): { lines: string; length: number | undefined } {
+  http: ServerExchange,
+): Promise<void> {
+  const { 'content-length': length, ...others } = headers
+  others[HEADER.owner] ??= formatOwner(owner)
   let lines = ''
-  let length: number | undefined
-  let hasOwner = false
-  for (let i = 0; i + 1 < raw.length; i += 2) {
-    const name = raw[i]!.toString().toLowerCase()
+  for (const [name, values = []] of Object.entries(others)) {
     if (HOP_BY_HOP_NAMES.has(name)) continue
-    const value = raw[i + 1]!.toString('latin1')
-    if (name === HEADER.owner) hasOwner = true
-    if (name === 'content-length') length = Number(value)
-    else lines += `${name}: ${value}\r\n`
+    for (const value of [values].flat()) lines += `${name}: ${value}\r\n`
   }
-  if (!hasOwner) lines += `${HEADER.owner}: ${formatOwner(owner)}\r\n`
-  return { lines, length }
-}
-
-/** The response body of another host, as the stream that undici writes to. */
-class ForwardedAnswer extends Writable {
-  readonly #http: ServerExchange
-  #writeCallback: (() => void) | undefined
-
-  constructor(http: ServerExchange) {
-    super()
-    this.#http = http
-    http.onDrain = () => {
-      const written = this.#writeCallback
-      this.#writeCallback = undefined
-      written?.()
-    }
+  http.begin(status, lines, length === undefined ? undefined : Number(length))
+  const { read } = body as BodyStream
+  for (let piece = await read(); piece; piece = await read()) {
+    if (!http.write(piece)) await http.untilDrained()
   }
-
-  override _write(piece: Buffer, _encoding: BufferEncoding, written: () => void): void {
-    if (this.#http.write(piece)) written()
-    else this.#writeCallback = written
-  }
-
-  override _final(done: () => void): void {
-    this.#http.end()
-    done()
-  }
-
-  override _destroy(error: Error | null, done: (error: Error | null) => void): void {
-    if (error) this.#http.destroy()
-    done(error)
-  }
+  http.end()
 }

@@ -9,12 +9,12 @@ import type { Clock } from '../base/world.ts'
 import { formatOwner, HEADER, LINK_PROTOCOL, type OwnerAddress } from '../wire/headers.ts'
 import type { ParsedRequest } from '../wire/http1/request-head.ts'
 import { holderIn } from '../wire/idempotency-holder.ts'
-import { isNotOwner } from '../wire/next-attempt.ts'
+import { isNotOwner } from '../wire/repeating.ts'
 import { callerIn, parseChain } from '../worker/call-chain.ts'
 import { responseOf } from '../worker/foreign-response.ts'
 import { leanParts } from '../worker/lean-response.ts'
 import { checkKey } from './calls/caller.ts'
-import type { Forwarder, LateRequest } from './forwarder.ts'
+import type { Forwarder, RequestForMovedWorker } from './forwarder.ts'
 import type { ServerHandlers, ServerLimits, Upgrade } from './http/connection.ts'
 import type { ServerExchange } from './http/exchange.ts'
 import { Http1Server, MEMBER_LIMITS } from './http/http1-server.ts'
@@ -44,7 +44,7 @@ interface RequestDeps extends HostServerDeps {
 }
 
 /** A request that arrived over HTTP. Its turn commits, then the response is sent. */
-class WorkerRequest extends RequestMail implements LateRequest {
+class WorkerRequest extends RequestMail implements RequestForMovedWorker {
   readonly http: ServerExchange
   owner: OwnerAddress | undefined
   /** The client has disconnected. */

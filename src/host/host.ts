@@ -133,9 +133,9 @@ export class Host {
       { node, calls: setup.calls },
     )
     this.#sessions = new HostSessions({ table, clock, log }, limits)
-    this.#forwarder = new Forwarder(
-      { log, links, findOwner: (id, failed) => this.#calls.caller.findOwner(id, failed) },
-      { turnMs: () => longestTurnMs(classes.configs.values()) },
+    const { owners, client } = this.#calls.caller
+    this.#forwarder = new Forwarder(owners, client, log, () =>
+      longestTurnMs(classes.configs.values()),
     )
     const { send } = deps
     this.#reservations = new IpcRequests(clock)
@@ -158,7 +158,7 @@ export class Host {
         log,
         classes,
         calls: this.#calls.outside,
-        ownerOf: (name) => (table.has(name) ? undefined : this.#calls.caller.owners.get(name)),
+        ownerOf: (name) => (table.has(name) ? undefined : owners.get(name)),
       },
       { node, limits: setup.pool },
     )
@@ -236,7 +236,7 @@ export class Host {
     this.#moves.destroy()
     this.#feeds.stop()
     this.#standbys.destroy()
-    await Promise.all([this.#forwarder.close(), this.#calls.caller.close()])
+    await this.#calls.caller.close()
     this.#links.close()
     await closed
   }
@@ -292,10 +292,7 @@ export class Host {
     },
     store: ({ url }) => this.#deps.store.setUrl?.(url),
     'standby-hosts': ({ hosts }) => this.#feeds.setHosts(hosts),
-    node: ({ node, dead }) => {
-      this.#calls.caller.setDead(node, dead)
-      this.#forwarder.setDead(node, dead)
-    },
+    node: ({ node, dead }) => this.#calls.caller.setDead(node, dead),
     'read-lease': ({ atMs, mayClaim }) => {
       this.#committer.readLease.renew(atMs)
       this.#newWorkers.allow(mayClaim === true)

@@ -9,9 +9,8 @@
 import { AriesError, type ErrorCode, forClient, toAriesError } from '../base/errors.ts'
 import { formatWorkerId, type WorkerId } from '../base/identity.ts'
 import { RecentMap } from '../base/recent-map.ts'
-import type { TimerHandle, World } from '../base/world.ts'
+import type { Clock, TimerHandle, World } from '../base/world.ts'
 import type { OwnerAddress } from './headers.ts'
-import type { NextAttempt } from './next-attempt.ts'
 
 interface OwnersDeps {
   readonly world: World
@@ -101,6 +100,10 @@ export class Owners {
     this.#init = init
   }
 
+  get clock(): Clock {
+    return this.#deps.world.clock
+  }
+
   setLimits(init: OwnersInit): void {
     this.#init = init
   }
@@ -168,20 +171,10 @@ export class Owners {
       )
     }
     return new Promise((resolve, reject) => {
-      const deadlineMs = this.#deps.world.clock.nowMs() + this.#init.timeoutMs
+      const deadlineMs = this.clock.nowMs() + this.#init.timeoutMs
       if (!isOpen) this.#waiting += 1
       this.#join({ id, worker, suspect }, { deadlineMs, isCounted: !isOpen, resolve, reject })
     })
-  }
-
-  /** Returns the owner for the next attempt, after its pause. Rejects as `resolve` does. */
-  async follow(id: WorkerId, next: NextAttempt, isOpen = false): Promise<OwnerAddress> {
-    if (next.kind === 'use') {
-      this.learn(formatWorkerId(id), next.owner)
-      return this.resolve(id, undefined, isOpen)
-    }
-    if (next.pauseMs > 0) await this.#pause(next.pauseMs)
-    return this.resolve(id, next.suspect, isOpen)
   }
 
   close(): void {
@@ -233,7 +226,7 @@ export class Owners {
       }
       if (resolution.waiters.length === 0) break
       isRetry = true
-      await this.#pause(delayMs)
+      await this.pause(delayMs)
       delayMs = Math.min(delayMs * 2, RETRY_MAX_MS)
     }
     if (this.#resolutions.get(resolution.worker) === resolution)
@@ -248,14 +241,14 @@ export class Owners {
       resolution.transientError = undefined
       return FINAL.has(code)
     }
-    const nowMs = this.#deps.world.clock.nowMs()
+    const nowMs = this.clock.nowMs()
     if (resolution.transientError?.code !== code)
       resolution.transientError = { code, sinceMs: nowMs }
     return nowMs - resolution.transientError.sinceMs >= TRANSIENT_ERROR_MS
   }
 
   /** Between half of `ms` and `ms`, so that fronts that lost the same node do not retry in step. */
-  #pause(ms: number): Promise<void> {
+  pause(ms: number): Promise<void> {
     const { clock, random } = this.#deps.world
     return new Promise((resolve) => {
       clock.after(ms * (0.5 + random.next() / 2), resolve)
@@ -265,7 +258,7 @@ export class Owners {
   #armDeadline(resolution: Resolution): void {
     const first = resolution.waiters[0]
     if (first === undefined) return
-    const { clock } = this.#deps.world
+    const { clock } = this
     resolution.timer = clock.after(Math.max(0, first.deadlineMs - clock.nowMs()), () => {
       const { lastError } = resolution
       const error = new AriesError(
@@ -275,8 +268,11 @@ export class Owners {
         }`,
       )
       const nowMs = clock.nowMs()
-      const late = resolution.waiters.findIndex(({ deadlineMs }) => deadlineMs > nowMs)
-      const expired = resolution.waiters.splice(0, late < 0 ? resolution.waiters.length : late)
+      const firstKept = resolution.waiters.findIndex(({ deadlineMs }) => deadlineMs > nowMs)
+      const expired = resolution.waiters.splice(
+        0,
+        firstKept < 0 ? resolution.waiters.length : firstKept,
+      )
       this.#waiting -= countOf(expired)
       for (const waiter of expired) waiter.reject(error)
       this.#armDeadline(resolution)

@@ -8,7 +8,26 @@ import type { AriesError, ErrorCode } from '../base/errors.ts'
 export const SAFE_METHODS: ReadonlySet<string> = new Set(['GET', 'HEAD', 'OPTIONS', 'TRACE'])
 
 /** Idempotent methods: they may be sent again without harm (RFC 9110, 9.2.2). */
-export const IDEMPOTENT_METHODS: ReadonlySet<string> = new Set([...SAFE_METHODS, 'PUT', 'DELETE'])
+const IDEMPOTENT_METHODS: ReadonlySet<string> = new Set([...SAFE_METHODS, 'PUT', 'DELETE'])
+
+/**
+ * Whether a request may be sent again when it may have been applied. `hasKey`: it has an `Idempotency-Key`, and is
+ * for a worker.
+ */
+export function isRepeatable(method: string, hasKey: boolean): boolean {
+  return hasKey || IDEMPOTENT_METHODS.has(method)
+}
+
+/**
+ * When gossip has found a node dead, a request that is not repeatable still waits this long
+ * for its response. Gossip may be wrong, and a late response is better than an unknown outcome.
+ */
+export const DOWN_GRACE_MS = 2_000
+
+/** Whether the error code means that the host does not own the worker. Nothing was applied. */
+export function isNotOwner(code: string): boolean {
+  return code === 'ARIES_E_NOT_OWNER' || code === 'ARIES_E_FENCED'
+}
 
 /** Errors which promise that processing of the request has not begun. */
 const NOT_BEGUN: ReadonlySet<string> = new Set<ErrorCode>([

@@ -3,14 +3,9 @@
 import t from 'tap'
 import { type AriesError, errorBody } from '../../src/base/errors.ts'
 import { Tokens } from '../../src/base/keys.ts'
+import { realWorld } from '../../src/base/world.ts'
 import type { OwnerAddress } from '../../src/wire/headers.ts'
 import { Links } from '../../src/wire/links.ts'
-import {
-  type FailedAttempt,
-  type NextAttempt,
-  nextAttempt,
-  type OwnerSearch,
-} from '../../src/wire/next-attempt.ts'
 import {
   AnswerDecoder,
   answerLine,
@@ -18,6 +13,7 @@ import {
   QUESTIONS_MAX,
   questionsIn,
 } from '../../src/wire/owner-questions.ts'
+import { type FailedAttempt, OwnerSearch } from '../../src/wire/owner-search.ts'
 import { rawOrigin } from '../helpers/raw-socket.ts'
 import { transport } from '../helpers/transport.ts'
 
@@ -87,12 +83,6 @@ const ownerAt = (node: string, epoch: number): OwnerAddress => ({
 const [A1, B1, B2, C3] = [ownerAt('a', 1), ownerAt('b', 1), ownerAt('b', 2), ownerAt('c', 3)]
 const TIMEOUT_MS = 1_000
 
-function short(next: NextAttempt | undefined): string {
-  if (next === undefined) return 'give up'
-  if (next.kind === 'use') return `use ${next.owner.node}`
-  return `ask about ${next.suspect?.node ?? 'nobody'} after ${next.pauseMs}`
-}
-
 /** Each step is a failure, its time, and what follows. */
 type Step = readonly [atMs: number, failed: FailedAttempt, next: string]
 
@@ -157,11 +147,26 @@ const CASES: readonly (readonly [name: string, ...steps: Step[]])[] = [
 
 for (const [name, ...steps] of CASES) {
   t.test(name, async (t) => {
-    let search: OwnerSearch | undefined
+    let [nowMs, pauseMs, done] = [0, 0, '']
+    const search = new OwnerSearch(
+      {
+        clock: { ...realWorld.clock, nowMs: () => nowMs },
+        learn: (_, { node }) => {
+          done = `use ${node}`
+        },
+        pause: async (ms) => {
+          pauseMs = ms
+        },
+        resolve: async (_, suspect) => {
+          done ||= `ask about ${suspect?.node ?? 'nobody'} after ${pauseMs}`
+          return owner
+        },
+      },
+      { class: 'counter', key: 'a' },
+    )
     for (const [atMs, failed, expected] of steps) {
-      const next = nextAttempt(search, failed, atMs, TIMEOUT_MS)
-      t.equal(short(next), expected)
-      search = next?.search
+      ;[nowMs, pauseMs, done] = [atMs, 0, '']
+      t.equal((await search.next(failed, TIMEOUT_MS)) ? done : 'give up', expected)
     }
   })
 }

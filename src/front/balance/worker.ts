@@ -1,15 +1,15 @@
 import { AriesError } from '../../base/errors.ts'
 import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
 import { HEADER, type HostAddress, type OwnerAddress, parseOwner } from '../../wire/headers.ts'
-import { type FailedAttempt, nextAttempt, type OwnerSearch } from '../../wire/next-attempt.ts'
+import { type FailedAttempt, OwnerSearch } from '../../wire/owner-search.ts'
 import type { Owners } from '../../wire/owners.ts'
-import { IDEMPOTENT_METHODS } from '../../wire/repeating.ts'
+import { isRepeatable } from '../../wire/repeating.ts'
 import type { Meters } from '../metrics/meters.ts'
 import { countRequest, type ShardStats } from '../metrics/metrics.ts'
 import type { AttemptFailure, AttemptOutcome, Picker } from '../plan/plan.ts'
 import type { Recording } from '../plan/recording.ts'
-import type { Target } from '../plan/request.ts'
-import type { NewWorkers } from './new-workers.ts'
+import type { RequestHead, Target } from '../plan/request.ts'
+import { mayGuess, type NewWorkers } from './new-workers.ts'
 
 export interface WorkerBalance {
   readonly owners: Owners
@@ -20,14 +20,6 @@ export interface WorkerBalance {
   token: string
   /** How long one request may search for its owner. */
   timeoutMs: number
-}
-
-interface PickedRequest {
-  readonly method: string
-  /** It has an `Idempotency-Key`. */
-  readonly repeatable: boolean
-  /** Another host may get it, and send it on. */
-  readonly mayGuess: boolean
 }
 
 /** When the host of a guess has not answered for this long, the nodes are asked who has the worker. */
@@ -54,8 +46,7 @@ export class WorkerPicker implements Picker {
   readonly #balance: WorkerBalance
   readonly #id: WorkerId
   readonly #worker: string
-  readonly #method: string
-  readonly #mayGuess: boolean
+  readonly #head: RequestHead
   /** Undefined as well while the worker may be new. */
   #owner: OwnerAddress | undefined
   /** The host that gets the worker if it is new. */
@@ -66,17 +57,12 @@ export class WorkerPicker implements Picker {
   #search: OwnerSearch | undefined
   #recording: Recording | undefined
 
-  constructor(
-    balance: WorkerBalance,
-    id: WorkerId,
-    { method, repeatable, mayGuess }: PickedRequest,
-  ) {
+  constructor(balance: WorkerBalance, id: WorkerId, head: RequestHead) {
     this.#balance = balance
     this.#id = id
     this.#worker = formatWorkerId(id)
-    this.repeatable = repeatable
-    this.#method = method
-    this.#mayGuess = mayGuess
+    this.#head = head
+    this.repeatable = head.header('idempotency-key') !== undefined
   }
 
   record(recording: Recording): void {
@@ -88,7 +74,7 @@ export class WorkerPicker implements Picker {
     const { owners, newWorkers } = this.#balance
     const owner = owners.get(this.#worker)
     if (owner !== undefined) return this.#target(owner)
-    if (this.#mayGuess && owners.isUnknown(this.#worker)) {
+    if (owners.isUnknown(this.#worker) && mayGuess(this.#head)) {
       this.#guess = newWorkers.begin(this.#id.class, this.#worker)
       if (this.#guess !== undefined) return this.#guessed(this.#guess)
     }
@@ -126,10 +112,10 @@ export class WorkerPicker implements Picker {
       how: HOW[failure.phase],
       namedOwner: failure.owner === undefined ? undefined : parseOwner(failure.owner),
     }
-    const next = nextAttempt(this.#search, failed, performance.now(), timeoutMs)
+    this.#search ??= new OwnerSearch(owners, this.#id)
+    const next = this.#search.next(failed, timeoutMs)
     if (next === undefined) throw this.#timeUp(failure)
-    this.#search = next.search
-    return this.#target(await owners.follow(this.#id, next))
+    return this.#target(await next)
   }
 
   #timeUp(failure: AttemptFailure): AriesError {
@@ -159,7 +145,7 @@ export class WorkerPicker implements Picker {
         setTimeout(() => {
           // It has answered.
           if (this.#guess !== guess) return
-          this.#isOnlyForNew = !this.repeatable && !IDEMPOTENT_METHODS.has(this.#method)
+          this.#isOnlyForNew = !isRepeatable(this.#head.method, this.repeatable)
           lost()
         }, RESPONSE_GRACE_MS)
       },

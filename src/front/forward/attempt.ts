@@ -1,7 +1,7 @@
 import { type AriesError, toAriesError } from '../../base/errors.ts'
 import { cachedNowMs, NEVER } from '../../net/time.ts'
 import { HEADER } from '../../wire/headers.ts'
-import { isNotOwner } from '../../wire/next-attempt.ts'
+import { DOWN_GRACE_MS, isNotOwner } from '../../wire/repeating.ts'
 import { SENT_HEAD_BYTES_MAX } from '../http2/limits.ts'
 import type { ClientRequest } from '../plan/client-request.ts'
 import type { AttemptFailure, AttemptOutcome, Picker, Refusal } from '../plan/plan.ts'
@@ -31,7 +31,7 @@ import {
   targetLate,
   type Verdict,
 } from './failures.ts'
-import { DOWN_GRACE_MS, INTERIMS_PER_SECOND_MAX, STREAM_AFTER_MS } from './limits.ts'
+import { INTERIMS_PER_SECOND_MAX, STREAM_AFTER_MS } from './limits.ts'
 import { isRepeatable } from './retries.ts'
 import type { UpstreamLink, UpstreamUser } from './upstream-connection.ts'
 import type { UpstreamPools } from './upstream-pools.ts'

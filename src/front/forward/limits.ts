@@ -8,11 +8,6 @@ export const IDLE_PER_CLIENT_MAX = 5
 export const LOGINS_PER_PROXY_MAX = 128
 /** Attempts for one request. The pauses between attempts leave time for fewer. */
 export const ATTEMPTS_MAX = 32
-/**
- * When gossip has found a target dead, a request that is not safe to repeat still waits this long
- * for its response. Gossip may be wrong, and a late response is better than an unknown outcome.
- */
-export const DOWN_GRACE_MS = 2_000
 /** Interim (1xx) responses of an attempt per second. Servers can report the progress of an upload with them. */
 export const INTERIMS_PER_SECOND_MAX = 500
 /** Largest response body of a refused attempt that is read to its end to keep the connection. */

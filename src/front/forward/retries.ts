@@ -1,6 +1,10 @@
 /** Decides whether another attempt follows a failed one, or which error the client gets. */
 import type { AriesError } from '../../base/errors.ts'
-import { IDEMPOTENT_METHODS, isMisleadingAfterRetry, LostAttempts } from '../../wire/repeating.ts'
+import {
+  isMisleadingAfterRetry,
+  isRepeatable as isRepeatableWith,
+  LostAttempts,
+} from '../../wire/repeating.ts'
 import type { AttemptFailure, Picker } from '../plan/plan.ts'
 import {
   type AttemptEnd,
@@ -23,7 +27,7 @@ interface RetriedRequest {
 
 /** Whether the request may be sent again when it may have been applied. `picker`: of its target. */
 export function isRepeatable(method: string, picker: Picker): boolean {
-  return IDEMPOTENT_METHODS.has(method) || picker.repeatable === true
+  return isRepeatableWith(method, picker.repeatable === true)
 }
 
 export class Retries {

@@ -13,7 +13,6 @@ import { CHALLENGE_PATH, type Challenge } from '../acme/challenge.ts'
 import type { Place } from '../balance/balanced.ts'
 import type { Balancing } from '../balance/balancing.ts'
 import { BesidePicker, CalledWorkers } from '../balance/beside.ts'
-import { mayGuess } from '../balance/new-workers.ts'
 import { compileStickiness } from '../balance/stickiness.ts'
 import { TaskPicker, TaskTargets } from '../balance/task.ts'
 import { type BoundGroup, UpstreamPicker } from '../balance/upstreams.ts'
@@ -425,15 +424,10 @@ export class RoutePlanner implements Planner {
       terms?.request?.(head.fields, head)
       return this.#planSession(head, worker, meter, { editReply, answerHeaders })
     }
-    const repeatable = head.header('idempotency-key') !== undefined
     return {
       kind: 'forward',
       meter,
-      picker: new WorkerPicker(this.#deps.workers, worker, {
-        method: head.method,
-        repeatable,
-        mayGuess: mayGuess(head),
-      }),
+      picker: new WorkerPicker(this.#deps.workers, worker, head),
       bodyLimit,
       terms,
       answerHeaders,

@@ -5,106 +5,58 @@
  * safe HTTP method or an idempotency key. Otherwise it fails with `ARIES_E_OUTCOME_UNKNOWN`.
  */
 
-import type { Dispatcher } from 'undici'
 import { AriesError, ERRORS, type ErrorCode, fromBody, toAriesError } from '../../base/errors.ts'
-import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
+import { formatWorkerId } from '../../base/identity.ts'
 import type { Logger } from '../../base/log.ts'
 import { type Clock, realWorld } from '../../base/world.ts'
 import type { ConfigFile } from '../../config/schema.ts'
-import { HEADER, type OwnerAddress, parseOwner } from '../../wire/headers.ts'
-import { HostPools, isUnsent } from '../../wire/host-pools.ts'
+import { HEADER, type OwnerAddress } from '../../wire/headers.ts'
 import { isInnerHeader } from '../../wire/http1/fields.ts'
 import { formatHolder } from '../../wire/idempotency-holder.ts'
 import type { Links } from '../../wire/links.ts'
-import {
-  type FailedAttempt,
-  isNotOwner,
-  nextAttempt,
-  type OwnerSearch,
-} from '../../wire/next-attempt.ts'
+import { BodyStream, type OwnerResponse, type ResponseHeaders } from '../../wire/owner-attempt.ts'
+import { isUnsent, OwnerClient } from '../../wire/owner-client.ts'
+import { type FailedAttempt, OwnerSearch } from '../../wire/owner-search.ts'
 import { Owners } from '../../wire/owners.ts'
-import { IDEMPOTENT_METHODS, isMisleadingAfterRetry, LostAttempts } from '../../wire/repeating.ts'
+import {
+  isMisleadingAfterRetry,
+  isNotOwner,
+  isRepeatable,
+  LostAttempts,
+} from '../../wire/repeating.ts'
 import { checkChain, formatChain } from '../../worker/call-chain.ts'
 import { CallError, callErrorFrom, toCallError } from '../../worker/call-error.ts'
 import { RESULT_STREAM, ResultBytes } from '../../worker/result-stream.ts'
 import type { CallAnswer, OutgoingCall } from '../../worker/workers.ts'
-import { type Answer, AnswerReader } from './answer-reader.ts'
 import { Connections } from './connections.ts'
 import { IpcRequests, type ResolvedMessage, type ResolveMessage } from './ipc-requests.ts'
 
-// One attempt of a call to a host over HTTP.
-
 /** The result of an attempt. */
 export type Outcome =
-  | { readonly kind: 'answered'; readonly answer: CallAnswer; readonly owner?: OwnerAddress }
+  | {
+      readonly kind: 'answered'
+      readonly answer: CallAnswer
+      readonly owner?: OwnerAddress | undefined
+    }
   /** The worker's host returned an error. */
-  | { readonly kind: 'fault'; readonly error: AriesError; readonly owner?: OwnerAddress }
+  | {
+      readonly kind: 'fault'
+      readonly error: AriesError
+      readonly owner?: OwnerAddress | undefined
+    }
   /** The call was not applied. `owner` is the current owner, if known. */
-  | { readonly kind: 'not-owner'; readonly owner?: OwnerAddress }
-  /** No host was reached (`unsent`), or the host failed before it answered. */
-  | { readonly kind: 'lost'; readonly unsent: boolean; readonly error: unknown }
+  | { readonly kind: 'not-owner'; readonly owner?: OwnerAddress | undefined }
+  /** No host was reached (see `isUnsent`), or the host failed before it answered. */
+  | { readonly kind: 'lost'; readonly error: unknown }
 
-interface AttemptInit {
-  /** The caller's node. */
-  readonly node: string
-  readonly call: OutgoingCall
-  readonly chain: readonly string[]
-  readonly token: string
-  readonly answerBytesMax: number
-  readonly passesOn: boolean
-  readonly signal: AbortSignal
-}
-
-async function attemptRemotely(
-  pools: HostPools,
-  owner: OwnerAddress,
-  init: AttemptInit,
-): Promise<Outcome> {
-  const { call, signal } = init
-  try {
-    const repeatable = call.key !== undefined || IDEMPOTENT_METHODS.has(call.method)
-    const { promise, resolve, reject } = Promise.withResolvers<Outcome>()
-    const sending = pools.send({ owner, repeatable, signal }, async (pool, until, streams) => {
-      const reader = new AnswerReader({
-        bytesMax: init.answerBytesMax,
-        isStream: (headers) => isStream(headers, init),
-        signal: until,
-      })
-      pool.dispatch(
-        {
-          path: call.url,
-          method: call.method as Dispatcher.HttpMethod,
-          headers: headersOf(init, owner),
-          body: call.body ?? null,
-        },
-        reader,
-      )
-      const outcome = outcomeOf(await reader.answer, init)
-      resolve(outcome)
-      // A stream ends too when its node is found dead.
-      const stream = outcome.kind === 'answered' ? outcome.answer.stream : undefined
-      if (!stream) return
-      streams()
-      await stream.ended
-    })
-    sending.catch(reject)
-    return await promise
-  } catch (error) {
-    return { kind: 'lost', unsent: isUnsent(error), error }
-  }
-}
-
-function headersOf({ node, call, chain, token }: AttemptInit, owner: OwnerAddress): string[] {
-  const headers: string[] = []
-  headers.push(
-    ...call.headers.flat(),
-    HEADER.worker,
-    formatWorkerId(call.id),
-    HEADER.epoch,
-    String(owner.epoch),
-  )
-  headers.push(HEADER.node, node)
-  if (token !== '') headers.push(HEADER.auth, token)
+/** The headers that tell the owner's host what to do. `node`: the caller's. */
+function headersOf(
+  call: OutgoingCall,
+  worker: string,
+  node: string,
+  chain: readonly string[],
+): string[] {
+  const headers = [...call.headers.flat(), HEADER.worker, worker, HEADER.node, node]
   if (chain.length > 0) headers.push(HEADER.chain, formatChain(chain))
   if (call.calls !== undefined) headers.push(HEADER.call, call.calls, HEADER.streams, '1')
   if (call.key !== undefined) headers.push('idempotency-key', call.key)
@@ -112,46 +64,30 @@ function headersOf({ node, call, chain, token }: AttemptInit, owner: OwnerAddres
   return headers
 }
 
-/** Whether the caller gets the body as it arrives. */
-function isStream(
-  headers: Dispatcher.ResponseData['headers'],
-  { call, answerBytesMax, passesOn }: AttemptInit,
-): boolean {
-  if (call.calls !== undefined) return headers['content-type'] === RESULT_STREAM
-  const isWhole =
-    headers['transfer-encoding'] === undefined &&
-    !(Number(headers['content-length']) > answerBytesMax)
-  return passesOn && !isWhole && call.method !== 'HEAD' && headers[HEADER.fault] === undefined
-}
-
 function outcomeOf(
-  { status, headers, body }: Answer,
-  { call, answerBytesMax }: AttemptInit,
+  { status, headers, owner, body }: OwnerResponse,
+  call: OutgoingCall,
+  bytesMax: number,
 ): Outcome {
-  const ownerHeader = headers[HEADER.owner]
-  const owner = typeof ownerHeader === 'string' ? parseOwner(ownerHeader) : undefined
-  const knownOwner = owner && { owner }
-  if (body === undefined) return { kind: 'fault', error: tooLarge(answerBytesMax), ...knownOwner }
-  if (body instanceof ResultBytes) {
+  if (body === undefined) return { kind: 'fault', error: tooLarge(bytesMax), owner }
+  if (body instanceof BodyStream) {
     const answerHeaders = call.calls === undefined ? pairs(headers) : []
-    const answer = { status, headers: answerHeaders, body: undefined, stream: body }
-    return { kind: 'answered', answer, ...knownOwner }
+    const stream = new ResultBytes(body.read, body.cancel)
+    return {
+      kind: 'answered',
+      answer: { status, headers: answerHeaders, body: undefined, stream },
+      owner,
+    }
   }
   const fault = headers[HEADER.fault]
-  if (fault !== undefined) {
-    return refusalOf(errorIn(body, String(fault), formatWorkerId(call.id)), knownOwner)
-  }
-  return { kind: 'answered', answer: { status, headers: pairs(headers), body }, ...knownOwner }
+  if (fault !== undefined)
+    return refusalOf(errorIn(body, String(fault), formatWorkerId(call.id)), owner)
+  return { kind: 'answered', answer: { status, headers: pairs(headers), body }, owner }
 }
 
 /** The outcome of an attempt that a host answered with `error`. */
-export function refusalOf(
-  error: AriesError,
-  knownOwner?: { readonly owner: OwnerAddress },
-): Outcome {
-  return isNotOwner(error.code)
-    ? { kind: 'not-owner', ...knownOwner }
-    : { kind: 'fault', error, ...knownOwner }
+export function refusalOf(error: AriesError, owner?: OwnerAddress): Outcome {
+  return isNotOwner(error.code) ? { kind: 'not-owner', owner } : { kind: 'fault', error, owner }
 }
 
 export function tooLarge(bytesMax: number): AriesError {
@@ -175,7 +111,7 @@ function errorIn(body: Buffer, code: string, worker: string): AriesError {
   return new AriesError(knownCode, `the host answered ${code}`)
 }
 
-function pairs(headers: Dispatcher.ResponseData['headers']): [string, string][] {
+function pairs(headers: ResponseHeaders): [string, string][] {
   const all: [string, string][] = []
   for (const [name, value] of Object.entries(headers)) {
     if (value === undefined || isInnerHeader(name)) continue
@@ -248,7 +184,7 @@ interface CallDeps {
   readonly clock: Clock
   readonly links: Links
   readonly owners: Owners
-  readonly pools: HostPools
+  readonly client: OwnerClient
   readonly local: CallerDeps['local']
 }
 
@@ -264,7 +200,7 @@ export class Caller {
     const { inFlightMax: waitingMax, timeoutMs } = init.calls
     const settings = { waitingMax: 'calls.inFlightMax', timeoutMs: 'calls.timeoutMs' }
     const resolves = new IpcRequests<OwnerAddress>(clock)
-    const pools = new HostPools(links)
+    const client = new OwnerClient(links)
     const owners = new Owners(
       {
         world: { clock, random: realWorld.random },
@@ -276,12 +212,16 @@ export class Caller {
       { waitingMax, timeoutMs, settings },
     )
     this.#resolves = resolves
-    this.#shared = { init, clock, links, owners, local, pools }
+    this.#shared = { init, clock, links, owners, local, client }
     this.connections = new Connections({ ...deps, owners }, init)
   }
 
   get owners(): Owners {
     return this.#shared.owners
+  }
+
+  get client(): OwnerClient {
+    return this.#shared.client
   }
 
   /** The control loop has answered. */
@@ -291,23 +231,17 @@ export class Caller {
 
   /** Gossip reports the node as dead or alive again. */
   setDead(node: string, dead: boolean): void {
-    const { links, owners, pools } = this.#shared
+    const { links, owners, client } = this.#shared
     if (dead) links.nodeDown(node)
     owners.setDeadHosts(node, dead ? 'all' : [])
-    pools.setDead(node, dead)
+    client.setDead(node, dead)
     if (dead) this.connections.nodeDown(node)
   }
 
   async close(): Promise<void> {
     await this.connections.close()
     this.#shared.owners.close()
-    await this.#shared.pools.close()
-  }
-
-  /** Asks the cluster for the owner, which opens the worker if necessary. `failed`: an attempt at this owner failed. */
-  findOwner(id: WorkerId, failed: OwnerAddress | undefined): Promise<OwnerAddress> {
-    const { owners } = this.#shared
-    return owners.resolve(id, failed ?? owners.get(formatWorkerId(id)))
+    await this.#shared.client.close()
   }
 
   /** Rejects with a `CallError` or with the reason of `signal`. */
@@ -373,8 +307,7 @@ class PendingCall {
     this.#from = from
     this.#worker = formatWorkerId(call.id)
     this.#timeoutMs = Math.min(call.timeoutMs ?? deps.init.calls.timeoutMs, 2 ** 31 - 1)
-    this.#isRepeatable =
-      call.key !== undefined || (call.calls === undefined && IDEMPOTENT_METHODS.has(call.method))
+    this.#isRepeatable = isRepeatable(call.method, call.key !== undefined)
     this.#ended = new Promise((_, reject) => {
       this.#end.signal.addEventListener('abort', () => reject(this.#end.signal.reason))
     })
@@ -416,17 +349,16 @@ class PendingCall {
       }
       const failed = this.#failedAttempt(outcome)
       this.#mayHaveBegun = () => false
-      const nowMs = this.#deps.clock.nowMs()
-      const next = nextAttempt(this.#search, failed, nowMs, this.#timeoutMs)
+      this.#search ??= new OwnerSearch(owners, this.#call.id)
+      const next = this.#search.next(failed, this.#timeoutMs)
       if (next === undefined) throw this.#timeoutError()
-      this.#search = next.search
-      found = await Promise.race([owners.follow(this.#call.id, next), this.#ended])
+      found = await Promise.race([next, this.#ended])
     }
   }
 
   async #attempt(found: OwnerAddress | undefined): Promise<Outcome> {
     const { signal } = this.#end
-    const { init, links, owners, pools } = this.#deps
+    const { owners } = this.#deps
     const { chain, passesOn = false } = this.#from
     const local = this.#deps.local?.(this.#call, { chain, signal, passesOn })
     if (local) {
@@ -440,16 +372,40 @@ class PendingCall {
       (await Promise.race([owners.resolve(this.#call.id), this.#ended]))
     this.#owner = owner
     this.#mayHaveBegun = () => true
-    const attempt = {
-      node: init.node,
-      call: this.#call,
-      chain,
-      token: links.token,
-      answerBytesMax: init.calls.answerBytesMax,
-      passesOn,
-      signal,
+    return await Promise.race([this.#send(owner), this.#ended])
+  }
+
+  async #send(owner: OwnerAddress): Promise<Outcome> {
+    const { init, client } = this.#deps
+    const { answerBytesMax } = init.calls
+    const call = this.#call
+    try {
+      const response = await client.send(owner, {
+        kind: 'call',
+        method: call.method,
+        target: call.url,
+        headers: headersOf(call, this.#worker, init.node, this.#from.chain),
+        body: call.body,
+        isRepeatable: this.#isRepeatable,
+        signal: this.#end.signal,
+        isStream: (headers) => this.#isStream(headers),
+        bodyBytesMax: answerBytesMax,
+      })
+      return outcomeOf(response, call, answerBytesMax)
+    } catch (error) {
+      return { kind: 'lost', error }
     }
-    return await Promise.race([attemptRemotely(pools, owner, attempt), this.#ended])
+  }
+
+  /** Whether the caller gets the body as it arrives. */
+  #isStream(headers: ResponseHeaders): boolean {
+    const { calls, method } = this.#call
+    if (calls !== undefined) return headers['content-type'] === RESULT_STREAM
+    if (this.#from.passesOn !== true || method === 'HEAD') return false
+    const isWhole =
+      headers['transfer-encoding'] === undefined &&
+      !(Number(headers['content-length']) > this.#deps.init.calls.answerBytesMax)
+    return !isWhole && headers[HEADER.fault] === undefined
   }
 
   /** How the attempt failed. Throws when the call must not be sent again. */
@@ -458,7 +414,7 @@ class PendingCall {
     if (outcome.kind === 'not-owner') return { owner, how: 'not-owner', namedOwner: outcome.owner }
     const { error } = outcome
     if (outcome.kind === 'lost') {
-      if (outcome.unsent) return { owner, how: 'unsent' }
+      if (isUnsent(error)) return { owner, how: 'unsent' }
       if (this.#addLostAttempt()) return { owner, how: 'lost' }
       if (owner) this.#deps.owners.forget(this.#worker, owner)
       throw this.#outcomeUnknown(`${owner?.node} failed after it was sent there`, error)

@@ -58,6 +58,7 @@ export class ServerExchange {
   #framing = NONE
   #remainingBytes = 0
   #isLast = false
+  #wakeWriter: (() => void) | undefined
 
   constructor(connection: RequestConnection, head: ParsedRequest, keepAliveLine: string) {
     this.#connection = connection
@@ -136,7 +137,7 @@ export class ServerExchange {
     this.#connection.flush()
   }
 
-  /** Sends the next piece of the body. If it returns false, wait for `onDrain` (or `onGone`). */
+  /** Sends the next piece of the body. If it returns false, wait for `untilDrained`. */
   write(piece: Uint8Array): boolean {
     if (this.over) return true
     if (this.#framing === NONE || piece.length === 0) return true
@@ -152,6 +153,15 @@ export class ServerExchange {
     if (this.#framing === CHUNKED) writeChunk(out, asBuffer(piece))
     else out.piece(asBuffer(piece))
     return this.#connection.flush()
+  }
+
+  /** Resolves when the peer accepts more data again, or has disconnected. */
+  untilDrained(): Promise<void> {
+    if (this.over) return Promise.resolve()
+    return new Promise((resolve) => {
+      this.onDrain = resolve
+      this.#wakeWriter = resolve
+    })
   }
 
   /** The body is complete. */
@@ -178,6 +188,7 @@ export class ServerExchange {
     if (this.over) return
     this.over = true
     this.onGone?.()
+    this.#wakeWriter?.()
   }
 
   /** Formats the status line and header lines, and decides whether the connection stays open. */

@@ -178,22 +178,15 @@ async function sendStream(
     http.end()
     return
   }
-  let wake: (() => void) | undefined
-  http.onDrain = () => wake?.()
   const { onGone } = http
   http.onGone = () => {
     onGone?.()
     reader.cancel().catch(() => undefined)
-    wake?.()
   }
   if (http.over) http.onGone()
   let piece = first
   for (let next = second; !http.over; next = reader.read()) {
-    if (!http.write(piece)) {
-      await new Promise<void>((resolve) => {
-        wake = resolve
-      })
-    }
+    if (!http.write(piece)) await http.untilDrained()
     const { done, value } = await next
     if (done) {
       http.end()

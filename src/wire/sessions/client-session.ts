@@ -3,7 +3,7 @@ import type { AriesError } from '../../base/errors.ts'
 import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
 import { HEADER, type HostAddress, type OwnerAddress } from '../headers.ts'
 import type { Links } from '../links.ts'
-import type { OwnerSearch } from '../next-attempt.ts'
+import type { OwnerSearch } from '../owner-search.ts'
 import { LostAttempts } from '../repeating.ts'
 import type { Resume } from './resumable.ts'
 import {
@@ -217,7 +217,7 @@ export class ClientSession {
   client: ClientEnd | undefined
   owner: OwnerAddress | undefined
   link: HostSessionLink | undefined
-  /** State of the search for a host. Undefined while a host has the session. */
+  /** Undefined while a host has the session. */
   search: OwnerSearch | undefined
   /** How the client disconnected. The host receives it after it has applied the earlier messages. */
   clientClose: readonly [code: number, reason: string] | undefined

@@ -8,7 +8,7 @@ import { parseWorkerId, type WorkerId } from '../../base/identity.ts'
 import type { Logger } from '../../base/log.ts'
 import type { OwnerAddress } from '../headers.ts'
 import type { Links } from '../links.ts'
-import { type FailedAttempt, type NextAttempt, nextAttempt } from '../next-attempt.ts'
+import { type FailedAttempt, OwnerSearch } from '../owner-search.ts'
 import type { Owners } from '../owners.ts'
 import { type ClientEnd, ClientSession, HostSessionLink, type Opening } from './client-session.ts'
 import type { Frame, PlainAnswer, SessionId, SessionPlace } from './session-frames.ts'
@@ -189,15 +189,15 @@ export class ClientSessions {
     this.#links.clear()
   }
 
-  /** `next`: an attempt has failed. */
-  async #locate(session: ClientSession, next?: NextAttempt): Promise<void> {
+  /** `next`: the owner after a failed attempt. */
+  async #locate(session: ClientSession, next?: Promise<OwnerAddress>): Promise<void> {
     const { owners } = this.#deps
     const isOpen = session.opening === undefined
     try {
       const owner =
         next === undefined
           ? (owners.get(session.worker) ?? (await owners.resolve(session.id)))
-          : await owners.follow(session.id, next, isOpen)
+          : await next
       if (!session.hasEnded) this.#attach(session, owner)
     } catch (thrown) {
       if (session.hasEnded) return
@@ -235,9 +235,9 @@ export class ClientSessions {
     session.detach()
     const { ownerTimeoutMs } = this.#limits
     const failed: FailedAttempt = { owner: session.owner, how, namedOwner }
-    const next = nextAttempt(session.search, failed, performance.now(), ownerTimeoutMs)
+    session.search ??= new OwnerSearch(this.#deps.owners, session.id)
+    const next = session.search.next(failed, ownerTimeoutMs, session.opening === undefined)
     if (next !== undefined) {
-      session.search = next.search
       void this.#locate(session, next)
       return
     }

@@ -4,10 +4,11 @@ import { createServer as createTlsServer, type TLSSocket } from 'node:tls'
 import t, { type Test } from 'tap'
 import { type MemberCredentials, NO_TOKENS, Tokens, tokenSet } from '../../../src/base/keys.ts'
 import { HEADER, LINK_PROTOCOL } from '../../../src/wire/headers.ts'
-import { HostPools } from '../../../src/wire/host-pools.ts'
 import { MuxLink, type MuxStream, WINDOW_BYTES } from '../../../src/wire/link.ts'
 import { Links } from '../../../src/wire/links.ts'
+import { OwnerClient } from '../../../src/wire/owner-client.ts'
 import { serveProcess } from '../../helpers/member-ports.ts'
+import { post } from '../../helpers/owner-requests.ts'
 import { listen } from '../../helpers/servers.ts'
 import { pair as certificate } from '../../helpers/tls.ts'
 import { transport } from '../../helpers/transport.ts'
@@ -103,7 +104,6 @@ t.test('a broken connection ends all streams', async (t) => {
 
 /** Reaches this machine, but is no loopback address. */
 const HOST = '0.0.0.0'
-const never = new AbortController().signal
 
 function given(...keys: string[]): MemberCredentials {
   return tokenSet(keys, { encrypts: true, requiresTls: false })
@@ -157,16 +157,13 @@ async function member(t: Test, tokens: Tokens) {
 
 function linksOf(t: Test, tokens: Tokens) {
   const links = new Links(transport, tokens)
-  const pools = new HostPools(links)
+  const client = new OwnerClient(links)
   t.teardown(async () => {
-    await pools.close()
+    await client.close()
     links.destroy()
   })
   const ask = (owner: Awaited<ReturnType<typeof member>>['to'], body: string): Promise<string> =>
-    pools.send({ owner, repeatable: false, signal: never }, async (pool, signal) => {
-      const response = await pool.request({ path: '/a-path', method: 'POST', signal, body })
-      return response.body.text()
-    })
+    post(client, owner, { target: '/a-path', body: Buffer.from(body) })
   return { links, ask }
 }
 

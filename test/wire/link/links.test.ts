@@ -8,16 +8,16 @@ import t, { type Test } from 'tap'
 import { NO_TOKENS, Tokens } from '../../../src/base/keys.ts'
 import type { ServerExchange } from '../../../src/host/http/exchange.ts'
 import { HEADER, LINK_PROTOCOL } from '../../../src/wire/headers.ts'
-import { HostPools, isUnsent } from '../../../src/wire/host-pools.ts'
 import { MuxStream } from '../../../src/wire/link.ts'
 import { Links } from '../../../src/wire/links.ts'
+import { isUnsent, OwnerClient } from '../../../src/wire/owner-client.ts'
 import { serveProcess } from '../../helpers/member-ports.ts'
+import { post } from '../../helpers/owner-requests.ts'
 import { listen } from '../../helpers/servers.ts'
 import { transport } from '../../helpers/transport.ts'
 import { until } from '../../helpers/until.ts'
 
 const TOKEN = 'secret'
-const never = new AbortController().signal
 const TIMEOUT_MS = 20_000
 
 /** The process of a member. `hasLinks`: false for release 0.1. */
@@ -53,19 +53,16 @@ function linksOf(t: Test, token = TOKEN): Links {
   return links
 }
 
-function poolsOf(t: Test, links: Links): HostPools {
-  const pools = new HostPools(links)
-  t.teardown(() => pools.close())
-  return pools
+function clientOf(t: Test, links: Links): OwnerClient {
+  const client = new OwnerClient(links)
+  t.teardown(() => client.close())
+  return client
 }
 
 type To = Awaited<ReturnType<typeof member>>['to']
 
-async function ask(pools: HostPools, owner: To, path = '/'): Promise<string> {
-  return pools.send({ owner, repeatable: false, signal: never }, async (pool, signal) => {
-    const { body } = await pool.request({ path, method: 'POST', signal, body: 'x' })
-    return body.text()
-  })
+function ask(client: OwnerClient, owner: To, target = '/'): Promise<string> {
+  return post(client, owner, { target, body: Buffer.from('x') })
 }
 
 t.test('requests to a process share a link', async (t) => {
@@ -76,10 +73,10 @@ t.test('requests to a process share a link', async (t) => {
   })
   const links = linksOf(t)
   await until('a link is open', () => links.hasOpen(to))
-  const pools = poolsOf(t, links)
+  const client = clientOf(t, links)
   const paths = Array.from({ length: 50 }, (_, i) => `/${i}`)
-  t.same(await Promise.all(paths.map((path) => ask(pools, to, path))), paths)
-  t.equal(await ask(pools, to, '/again'), '/again')
+  t.same(await Promise.all(paths.map((path) => ask(client, to, path))), paths)
+  t.equal(await ask(client, to, '/again'), '/again')
   t.equal(accepted.length, 1)
   t.ok(linked.every((each) => each))
 })
@@ -113,7 +110,7 @@ t.test('a process that knows no links, or is busy, gets connections of its own',
     http.send(200, '', 'ok')
   }
   const { to } = await member(t, handle, false)
-  t.equal(await ask(poolsOf(t, linksOf(t)), to), 'ok')
+  t.equal(await ask(clientOf(t, linksOf(t)), to), 'ok')
   t.same(linked, [false])
 
   // It answers only the second connection.
@@ -124,7 +121,7 @@ t.test('a process that knows no links, or is busy, gets connections of its own',
     }
   })
   const { port } = await listen(t, server)
-  t.equal(await ask(poolsOf(t, linksOf(t)), { ...to, port }), 'late')
+  t.equal(await ask(clientOf(t, linksOf(t)), { ...to, port }), 'late')
 })
 
 t.test('another protocol can use a stream of the link, or its own connection', async (t) => {
@@ -171,12 +168,12 @@ t.test('a process that ends finishes its requests and gets no new ones', async (
   })
   const links = linksOf(t)
   await until('a link is open', () => links.hasOpen(to))
-  const pools = poolsOf(t, links)
-  const slow = ask(pools, to, '/slow')
-  t.equal(await ask(pools, to), 'ok')
+  const client = clientOf(t, links)
+  const slow = ask(client, to, '/slow')
+  t.equal(await ask(client, to), 'ok')
   await until('it has begun', () => begun.length === 1)
   const closed = server.close()
-  const error: unknown = await ask(pools, to).catch((thrown: unknown) => thrown)
+  const error: unknown = await ask(client, to).catch((thrown: unknown) => thrown)
   t.ok(isUnsent(error), String(error))
   begun[0]!.send(200, '', 'done')
   t.equal(await slow, 'done')

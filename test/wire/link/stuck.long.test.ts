@@ -3,9 +3,10 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import t, { type Test } from 'tap'
 import { Tokens } from '../../../src/base/keys.ts'
 import { HEADER, LINK_PROTOCOL } from '../../../src/wire/headers.ts'
-import { HostPools } from '../../../src/wire/host-pools.ts'
 import { Links } from '../../../src/wire/links.ts'
+import { OwnerClient } from '../../../src/wire/owner-client.ts'
 import { serveProcess } from '../../helpers/member-ports.ts'
+import { post } from '../../helpers/owner-requests.ts'
 import { listen } from '../../helpers/servers.ts'
 import { transport } from '../../helpers/transport.ts'
 import { until } from '../../helpers/until.ts'
@@ -56,19 +57,13 @@ async function linked(t: Test, threads = 1) {
   })
   const to = { node: 'n2', host: '127.0.0.1', port: (await listen(t, relay)).port }
   const links = new Links(transport, new Tokens())
-  const pools = new HostPools(links)
+  const client = new OwnerClient(links)
   t.teardown(async () => {
-    await pools.close()
+    await client.close()
     links.destroy()
   })
-  const ask = (path = '/'): Promise<string> =>
-    pools.send(
-      { owner: to, repeatable: false, signal: new AbortController().signal },
-      async (pool) => {
-        const { body } = await pool.request({ path, method: 'GET' })
-        return body.text()
-      },
-    )
+  const ask = (target = '/'): Promise<string> =>
+    post(client, { ...to, epoch: 1 }, { method: 'GET', target })
   await until('a link is open', () => links.hasOpen(to))
   await ask()
   return { ask, relay, paths, first: paths[0]! }
