@@ -1,22 +1,7 @@
-/** Changes need a JSON content type, which a web page cannot send to another origin without a preflight. */
-
-import type { KeysInfo } from '../config/key-ring.ts'
+/** The answers that the admin API puts together itself. Those of nodes are in `wire/`. */
 import type { LoadVector, MemberRole, MemberState } from '../gossip/types.ts'
-import { CHECKPOINT_TYPE } from '../wire/headers.ts'
-import { INPUT_TYPE, type JobInfo } from '../wire/job.ts'
 import type { PrintedLine } from '../wire/printed.ts'
-import type {
-  DeployReport,
-  DrainReport,
-  MoveReport,
-  NodeStatusInfo,
-  RecoverReport,
-  WorkerDetail,
-  WorkerInfo,
-} from '../wire/rpc.ts'
-import type { ScheduleInfo, StoredState, StoredWorkers } from '../wire/stored.ts'
-import type { WorkerCommand } from '../wire/worker-commands.ts'
-import type { RequestDetail } from './request-detail.ts'
+import type { NodeStatusInfo } from '../wire/rpc.ts'
 import type { TrafficInfo } from './traffic-info.ts'
 import type { UpstreamInfo } from './upstream-info.ts'
 
@@ -71,7 +56,7 @@ export interface FrontInfo {
   readonly upstreams: readonly UpstreamInfo[]
 }
 
-interface HealthInfo {
+export interface HealthInfo {
   readonly status: 'ok'
 }
 
@@ -97,62 +82,7 @@ export interface LogLines {
   readonly silent: readonly string[]
 }
 
-export type CommandEndpoint = `POST /api/workers/{class}/{key}/${WorkerCommand}`
-
-/** Endpoint → the body of its 2xx answers. All other answers carry an `ErrorBody`. */
-export interface AdminApi extends Record<CommandEndpoint, Record<string, never>> {
-  'GET /': string
-  'GET /healthz': HealthInfo
-  'GET /readyz': ReadyInfo
-  'GET /metrics': string
-  'GET /api/cluster': ClusterInfo
-  'GET /api/status': readonly NodeStatusInfo[]
-  'GET /api/workers': readonly WorkerInfo[]
-  'GET /api/workers/{class}/{key}': WorkerDetail
-  'GET /api/workers/{class}/{key}/state': StoredState
-  'GET /api/stored-workers': StoredWorkers
-  'GET /api/schedules': readonly ScheduleInfo[]
-  'GET /api/logs': LogLines
-  'POST /api/workers/{class}/{key}/move': MoveReport
-  'GET /api/workers/{class}/{key}/checkpoint': Uint8Array
-  'POST /api/workers/{class}/{key}/recover': RecoverReport
-  'GET /api/keys': KeysInfo
-  'POST /api/keys': KeysInfo
-  'GET /api/jobs': readonly JobInfo[]
-  'POST /api/jobs': JobInfo
-  'GET /api/jobs/{id}': JobInfo
-  'POST /api/jobs/{id}/kill': JobInfo
-  'GET /api/jobs/{id}/output': Uint8Array
-  'POST /api/jobs/{id}/input': Record<string, never>
-  'GET /api/front': FrontInfo
-  'GET /api/upstreams': readonly UpstreamInfo[]
-  'GET /api/requests': readonly RequestDetail[]
-  'POST /api/upstreams/drain': UpstreamInfo
-  'POST /api/upstreams/undrain': UpstreamInfo
-  'POST /api/nodes/{id}/drain': DrainReport
-  'POST /api/nodes/{id}/deploy': DeployReport
-  'POST /api/nodes/{id}/restart': Record<string, never>
-  'POST /api/fronts/{id}/restart': FrontRestart
-  'POST /api/nodes/{id}/undrain': Record<string, never>
-  'POST /api/nodes/{id}/cordon': Record<string, never>
-}
-
-export type AdminEndpoint = keyof AdminApi
-
-/** Endpoints that receive a file, with its content type. All others receive JSON. */
-export const UPLOADS: Readonly<Partial<Record<AdminEndpoint, string>>> = {
-  'POST /api/workers/{class}/{key}/recover': CHECKPOINT_TYPE,
-  'POST /api/jobs/{id}/input': INPUT_TYPE,
-}
-
 /** The process that replaced a front. */
-interface FrontRestart {
+export interface FrontRestart {
   readonly pid: number
-}
-
-/** Body of `POST /api/upstreams/drain` and `undrain`. */
-export interface UpstreamBody {
-  readonly url: string
-  /** Milliseconds that clients bound to it may stay. */
-  readonly boundMs?: number
 }

@@ -9,43 +9,38 @@ import { machineCost, scaleOf } from '../placement/cost.ts'
 import { REQUESTS_PER_CORE } from '../placement/limits.ts'
 import type { JobInfo } from '../wire/job.ts'
 import type { Peers, StreamAnswer } from '../wire/peers.ts'
-import {
-  COMPARE,
-  type DeployReport,
-  type DrainReport,
-  firstOf,
-  type MoveReport,
-  type NodeStatusInfo,
-  type Rpc,
-  type RpcName,
-  type WorkerDetail,
-  type WorkerInfo,
-  type WorkersQuery,
-} from '../wire/rpc.ts'
+import type { NodeStatusInfo, Rpc, WorkerDetail } from '../wire/rpc.ts'
 import type { ClusterInfo, ClusterMember, LogLines } from './api.ts'
 import { describeRoutes } from './describe-routes.ts'
+import type { Operation } from './operation.ts'
+import {
+  type NodeCalls,
+  type NodeOperation,
+  OPERATIONS,
+  type ParamsOf,
+  type ResultOf,
+} from './operations.ts'
 import type { LogQuery } from './queries.ts'
 
 /** Nodes that do not answer within this time are left out of gathered results. */
 const GATHER_TIMEOUT_MS = 2_000
-/** Longer than any move may take. */
-const MOVE_TIMEOUT_MS = 90_000
+/** What a node may need to find the owner of a worker, before the time of the operation begins. */
+const FIND_OWNER_MS = 10_000
 /** Maximum number of decisions reported for one worker. */
 const DECISIONS_MAX = 10
-const DRAIN_TIMEOUT_MS = 600_000
 
 interface ClusterViewInit {
   readonly config: () => Config
   readonly status: () => NodeStatusInfo
 }
 
-/** Collects the data of the admin API. What only one node has is requested from its data port. */
+/** The cluster as one member reaches it: passes operations on to their nodes, and collects what several nodes know. */
 export class ClusterView {
   readonly #membership: Membership
-  readonly #peers: Peers
+  readonly #peers: Peers<NodeCalls>
   readonly #init: ClusterViewInit
 
-  constructor(deps: { membership: Membership; peers: Peers }, init: ClusterViewInit) {
+  constructor(deps: { membership: Membership; peers: Peers<NodeCalls> }, init: ClusterViewInit) {
     this.#membership = deps.membership
     this.#peers = deps.peers
     this.#init = init
@@ -57,6 +52,42 @@ export class ClusterView {
 
   get routes(): Config['routes'] {
     return this.#init.config().routes
+  }
+
+  /** Passes an operation on to its place. */
+  async ask<N extends NodeOperation>(name: N, params: ParamsOf<N>): Promise<ResultOf<N>> {
+    return (await this.#passOn(name, params)) as ResultOf<N>
+  }
+
+  async #passOn(name: NodeOperation, params: object): Promise<unknown> {
+    const operation: Operation = OPERATIONS[name]
+    const { place, timeoutMs } = operation
+    if (place === 'all-nodes') {
+      const answers = await this.#gather(name, params, this.#present(), timeoutMs)
+      const joined = answers.flatMap(([, list]): unknown => list)
+      return operation.narrow?.(joined, params) ?? joined
+    }
+    if (place === 'named-node') {
+      const { id, ...others } = params as { id: string }
+      const node = this.knownNode(id)
+      if (timeoutMs !== undefined) this.#mustBeReachable(node)
+      return this.#peers.call(node, name, others, { timeoutMs })
+    }
+    // Any node finds the owner of a worker.
+    const searchMs = place === 'any-node' ? 0 : FIND_OWNER_MS
+    return this.#peers.call(this.#anyNode(), name, params, {
+      timeoutMs: timeoutMs && timeoutMs + searchMs,
+    })
+  }
+
+  /** Returns the id. Throws `ARIES_E_NODE_UNKNOWN`. */
+  knownNode(id: string): string {
+    const nodes = this.#membership.members().flatMap((m) => (m.role === 'node' ? [m.id] : []))
+    if (nodes.includes(id)) return id
+    throw new AriesError(
+      'ARIES_E_NODE_UNKNOWN',
+      `there is no node "${id}"; the map has ${nodes.join(', ')}`,
+    )
   }
 
   cluster(): ClusterInfo {
@@ -110,12 +141,6 @@ export class ClusterView {
     return all.sort((a, b) => (a.id < b.id ? -1 : 1))
   }
 
-  async workers(query: WorkersQuery): Promise<WorkerInfo[]> {
-    const answers = await this.#gather('workers', query)
-    const workers = answers.flatMap(([, answer]) => answer)
-    return firstOf(workers, query.limit, COMPARE[query.order])
-  }
-
   /** Throws `ARIES_E_WORKER_UNKNOWN` when no node has the worker open. */
   async worker(id: WorkerId): Promise<WorkerDetail> {
     const memories = await this.#gather('recall', id)
@@ -145,15 +170,6 @@ export class ClusterView {
     }
   }
 
-  /** Sends the call to any node, because all of them share the store and know the workers. */
-  ask<N extends RpcName>(
-    name: N,
-    params: Rpc[N]['params'],
-    options?: { readonly timeoutMs: number },
-  ): Promise<Rpc[N]['result']> {
-    return this.#peers.call(this.#anyNode(), name, params, options)
-  }
-
   async logs({ after, ...query }: LogQuery): Promise<LogLines> {
     const nodes = this.#present()
     const next = new Map(after)
@@ -178,18 +194,13 @@ export class ClusterView {
     }
   }
 
-  move(id: WorkerId, to: string): Promise<MoveReport> {
-    this.#mustBeNode(to)
-    return this.ask('move', { ...id, to }, { timeoutMs: MOVE_TIMEOUT_MS })
-  }
-
   /** Downloads a checkpoint from a node or, with `body`, uploads one: see `RpcFiles`. */
   file(path: string, body?: Readable): Promise<StreamAnswer> {
     return this.#peers.stream(this.#anyNode(), path, body)
   }
 
   async jobs(query: Rpc['jobs']['params']): Promise<readonly JobInfo[]> {
-    const jobs = await this.ask('jobs', query)
+    const jobs = await this.#peers.call(this.#anyNode(), 'jobs', query)
     if (!jobs.some(({ state }) => state === 'running')) return jobs
     const usages = new Map<string, NonNullable<JobInfo['usage']>>()
     for (const [node, results] of await this.#gather('jobusage', {})) {
@@ -212,31 +223,6 @@ export class ClusterView {
     return this.#peers.stream(node, path, body)
   }
 
-  drain(node: string): Promise<DrainReport> {
-    this.#mustBeReachable(node)
-    return this.#peers.call(node, 'drain', {}, { timeoutMs: DRAIN_TIMEOUT_MS })
-  }
-
-  deploy(node: string, generation: number): Promise<DeployReport> {
-    this.#mustBeReachable(node)
-    return this.#peers.call(node, 'deploy', { generation }, { timeoutMs: DRAIN_TIMEOUT_MS })
-  }
-
-  sendCommand(
-    node: string,
-    call: 'restart' | 'undrain' | 'cordon',
-  ): Promise<Record<string, never>> {
-    this.#mustBeNode(node)
-    return this.#peers.call(node, call, {})
-  }
-
-  #nodes(): string[] {
-    return this.#membership
-      .members()
-      .filter((m) => m.role === 'node')
-      .map((m) => m.id)
-  }
-
   async #whyClosed(id: WorkerId): Promise<string> {
     if (!this.#init.config().classes.has(id.class)) return 'no route declares its class'
     // Nodes decide by the gossip they have received, so their answers can differ for a moment.
@@ -246,18 +232,9 @@ export class ClusterView {
 
   /** Throws if the node cannot be reached. Used before calls with long timeouts. */
   #mustBeReachable(node: string): void {
-    this.#mustBeNode(node)
     const state = this.#membership.members().find(({ id }) => id === node)?.state
     if (state !== 'unreachable' && state !== 'left') return
     throw new AriesError('ARIES_E_NODE_UNREACHABLE', `node ${node} is ${state}`)
-  }
-
-  #mustBeNode(node: string): void {
-    if (this.#nodes().includes(node)) return
-    throw new AriesError(
-      'ARIES_E_NODE_UNKNOWN',
-      `there is no node "${node}"; the map has ${this.#nodes().join(', ')}`,
-    )
   }
 
   #anyNode(): string {
@@ -273,16 +250,17 @@ export class ClusterView {
   }
 
   /** Calls all `nodes` in parallel and returns the answers that arrive in time. */
-  async #gather<N extends RpcName>(
+  async #gather<N extends keyof NodeCalls>(
     name: N,
-    params: Rpc[N]['params'],
+    params: NodeCalls[N]['params'],
     nodes: readonly Pick<KnownMember, 'id'>[] = this.#present(),
-  ): Promise<[node: string, answer: Rpc[N]['result']][]> {
+    timeoutMs = GATHER_TIMEOUT_MS,
+  ): Promise<[node: string, answer: NodeCalls[N]['result']][]> {
     const answers = await Promise.allSettled(
       nodes.map(
-        async (m): Promise<[string, Rpc[N]['result']]> => [
+        async (m): Promise<[string, NodeCalls[N]['result']]> => [
           m.id,
-          await this.#peers.call(m.id, name, params, { timeoutMs: GATHER_TIMEOUT_MS }),
+          await this.#peers.call(m.id, name, params, { timeoutMs }),
         ],
       ),
     )

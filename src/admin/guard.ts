@@ -9,7 +9,7 @@ import type { Logger } from '../base/log.ts'
 import type { Config } from '../config/schema.ts'
 import { canBeRead, plainRefused } from '../net/member-tls.ts'
 import { HEADER } from '../wire/headers.ts'
-import type { AdminEndpoint } from './api.ts'
+import type { Operation } from './operation.ts'
 
 interface GuardInit {
   readonly terms: () => Pick<Config, 'admin' | 'encryption'>
@@ -31,31 +31,31 @@ export class Guard {
   }
 
   /** Throws `ARIES_E_UNAUTHORIZED` when the request is not allowed, and sets the challenge header on `response`. */
-  admit(endpoint: AdminEndpoint, request: GuardedRequest, response: ServerResponse): void {
-    const mustEncrypt = this.#init.terms().encryption === 'required' && !this.#isForAll(endpoint)
+  admit(operation: Operation, request: GuardedRequest, response: ServerResponse): void {
+    const mustEncrypt = this.#init.terms().encryption === 'required' && !this.#isForAll(operation)
     if (mustEncrypt && canBeRead(request.socket)) throw plainRefused()
-    const isAuthenticated = this.#hasKey(request) || this.#hasPassword(endpoint, request)
+    const isAuthenticated = this.#hasKey(request) || this.#hasPassword(operation, request)
     const why = refusalOfPage(request, isAuthenticated || this.#hasTrustedHost(request))
     if (why !== undefined) {
       // A login would not help here, but a Basic challenge would make a browser ask for one.
       response.setHeader('www-authenticate', KEY_CHALLENGE)
       throw new AriesError('ARIES_E_UNAUTHORIZED', why)
     }
-    if (isAuthenticated || this.#isOpen(endpoint, request)) return
-    const canLogIn = this.#init.terms().admin.password !== '' && isForPassword(endpoint)
+    if (isAuthenticated || this.#isOpen(operation, request)) return
+    const canLogIn = this.#init.terms().admin.password !== '' && isForPassword(operation)
     response.setHeader(
       'www-authenticate',
       canLogIn ? [PASSWORD_CHALLENGE, KEY_CHALLENGE] : KEY_CHALLENGE,
     )
-    throw new AriesError('ARIES_E_UNAUTHORIZED', wordsFor(endpoint))
+    throw new AriesError('ARIES_E_UNAUTHORIZED', wordsFor(operation))
   }
 
-  /** Whether a request that was admitted may also use `endpoint`. */
-  allows(endpoint: AdminEndpoint, request: GuardedRequest): boolean {
+  /** Whether a request that was admitted may also use `operation`. */
+  allows(operation: Operation, request: GuardedRequest): boolean {
     return (
       this.#hasKey(request) ||
-      this.#hasPassword(endpoint, request) ||
-      this.#isOpen(endpoint, request)
+      this.#hasPassword(operation, request) ||
+      this.#isOpen(operation, request)
     )
   }
 
@@ -69,24 +69,24 @@ export class Guard {
     )
   }
 
-  #hasPassword(endpoint: AdminEndpoint, { headers }: GuardedRequest): boolean {
+  #hasPassword(operation: Operation, { headers }: GuardedRequest): boolean {
     const { password } = this.#init.terms().admin
     const shown = credentials(headers.authorization, 'basic')
-    if (password === '' || shown === undefined || !isForPassword(endpoint)) return false
+    if (password === '' || shown === undefined || !isForPassword(operation)) return false
     const text = Buffer.from(shown, 'base64').toString()
     return isSameText(text.slice(text.indexOf(':') + 1), password)
   }
 
-  #isForAll(endpoint: AdminEndpoint): boolean {
-    return this.#init.terms().admin.open.some((path) => endpoint === `GET ${path}`)
+  #isForAll(operation: Operation): boolean {
+    return this.#init.terms().admin.open.some((path) => operation.http === `GET ${path}`)
   }
 
-  #isOpen(endpoint: AdminEndpoint, request: GuardedRequest): boolean {
+  #isOpen(operation: Operation, request: GuardedRequest): boolean {
     const { password, loopback } = this.#init.terms().admin
-    if (this.#isForAll(endpoint)) return true
+    if (this.#isForAll(operation)) return true
     const hasKey = this.#init.keys().length > 0
     // Jobs run code and their output may be secret: they need the key, even from loopback.
-    if (isJobEndpoint(endpoint) && hasKey) return false
+    if (isAboutJobs(operation) && hasKey) return false
     const isForwarded = isByProxy(request)
     if (!hasKey && password === '') {
       if (isForwarded) this.#warn()
@@ -121,28 +121,21 @@ function refusalOfPage({ headers }: GuardedRequest, isAuthenticated: boolean): s
   return 'the admin API accepts only an IP address, localhost or a host of the map as `Host`, and no web pages'
 }
 
-function wordsFor(endpoint: AdminEndpoint): string {
+function wordsFor(operation: Operation): string {
   const how =
     'set ARIES_CLUSTER_KEY, or run `aries` where it can read the configuration and its key file'
-  if (isJobEndpoint(endpoint)) return `jobs need the key of the cluster: ${how}`
-  const log = isForPassword(endpoint) ? '; browsers log in with `admin.password`' : ''
+  if (isAboutJobs(operation)) return `jobs need the key of the cluster: ${how}`
+  const log = isForPassword(operation) ? '; browsers log in with `admin.password`' : ''
   return `this request needs the key of the cluster: ${how}${log}`
 }
 
-function isJobEndpoint(endpoint: AdminEndpoint): boolean {
-  return endpoint.includes(' /api/jobs')
+function isAboutJobs(operation: Operation): boolean {
+  return operation.http.includes(' /api/jobs')
 }
 
-/** Endpoints whose answers contain the data of users. */
-const PRIVATE: ReadonlySet<AdminEndpoint> = new Set([
-  'GET /api/workers/{class}/{key}/checkpoint',
-  'GET /api/workers/{class}/{key}/state',
-  'GET /api/logs',
-])
-
 /** The password shows the page and the lists, but no state of workers and no output. */
-function isForPassword(endpoint: AdminEndpoint): boolean {
-  return endpoint.startsWith('GET ') && !PRIVATE.has(endpoint) && !isJobEndpoint(endpoint)
+function isForPassword(operation: Operation): boolean {
+  return operation.http.startsWith('GET ') && !operation.isPrivate && !isAboutJobs(operation)
 }
 
 const FORWARDED = /^(?:forwarded|via|x-forwarded(?:-.+)?|x-real-ip|x-client-ip|x-original-.+)$/

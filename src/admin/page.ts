@@ -330,7 +330,7 @@ export async function gatherPage(view: ClusterView, request: PageRequest): Promi
   const { worker: name, canReadState } = request
   const [known, workers, worker, state] = await Promise.all([
     view.status(),
-    view.workers(request.query),
+    view.ask('workers', request.query),
     name === null ? undefined : orWhyNot(() => view.worker(parseWorkerId(name))),
     name === null || !canReadState
       ? undefined

@@ -1,3 +1,4 @@
+/** Checks the parameters of requests to the admin API. Each function throws `ARIES_E_BAD_REQUEST`. */
 import { AriesError } from '../base/errors.ts'
 import { formatWorkerId, isClassName, parseWorkerId } from '../base/identity.ts'
 import { LINES_LIMIT_MAX, type PrintedQuery } from '../wire/printed.ts'
@@ -9,10 +10,9 @@ import {
   type WorkerOrder,
   type WorkersQuery,
 } from '../wire/rpc.ts'
-import { STORED_LIMIT_MAX, type StateQuery, type StoredQuery } from '../wire/stored.ts'
+import type { StateQuery, StoredQuery } from '../wire/stored.ts'
 
 const WORKERS_LIMIT = 1_000
-const STORED_LIMIT = 1_000
 const LINES_LIMIT = 1_000
 /** Maximum size of a state that is read for display. */
 const STATE_BYTES_MAX = 67_108_864
@@ -47,7 +47,7 @@ export function storedQuery(query: URLSearchParams): StoredQuery {
   const prefix = query.get('prefix')
   const after = query.get('after')
   return {
-    limit: limitIn(query, STORED_LIMIT, STORED_LIMIT_MAX),
+    limit: limitIn(query, WORKERS_LIMIT, WORKERS_LIMIT_MAX),
     ...(name !== undefined && { class: name }),
     ...(prefix !== null && { prefix }),
     ...(after !== null && { after: parseWorkerId(after) }),
@@ -81,6 +81,28 @@ export function logQuery(query: URLSearchParams): LogQuery {
     ...(task !== null && { task }),
     ...(after !== null && { after: cursorOf(after) }),
   }
+}
+
+export function outputQuery(query: URLSearchParams): { from: number; follow: string } {
+  const from = query.get('from') ?? '0'
+  const follow = query.get('follow') ?? 'false'
+  if (/^\d{1,15}$/.test(from) && /^(true|false|whole)$/.test(follow)) {
+    return { from: Number(from), follow }
+  }
+  refuse('from must be a number of bytes, and follow must be true, false or whole')
+}
+
+export function textOf(value: unknown, refusal: string): string {
+  return typeof value === 'string' && value !== '' ? value : refuse(refusal)
+}
+
+export function wholeNumberOf(
+  value: unknown,
+  refusal: string,
+  max = Number.MAX_SAFE_INTEGER,
+): number {
+  const number = Number.isSafeInteger(value) ? (value as number) : -1
+  return number >= 0 && number <= max ? number : refuse(refusal)
 }
 
 function cursorOf(text: string): ReadonlyMap<string, number> {

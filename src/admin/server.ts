@@ -11,22 +11,21 @@ import { acceptTls, type TlsAcceptor } from '../net/member-tls.ts'
 import { HEADER } from '../wire/headers.ts'
 import type { ClusterKeys } from '../wire/keys/cluster-keys.ts'
 import { parseJsonObject, readBody } from '../wire/read-body.ts'
-import { type AdminEndpoint, UPLOADS } from './api.ts'
 import { AdminCertificate } from './certificate.ts'
-import { ADMIN_ENDPOINTS } from './endpoints.ts'
 import { Guard } from './guard.ts'
-import { type AdminAnswer, type AdminCall, type HandlerDeps, handlersOf } from './handlers.ts'
+import { type HandlerDeps, handlersOf, jsonAnswer, RawAnswer } from './handlers.ts'
+import { type Input, methodAndPath, type Operation } from './operation.ts'
+import { type NodeOperation, OPERATION_ROWS, OPERATIONS } from './operations.ts'
 import { refuse } from './queries.ts'
 
 /** Large enough for the arguments of a job, the largest body. */
 const BODY_BYTES_MAX = 131_072
-const NO_WORKER = { class: '', key: '' }
 
-/** The endpoints with the pattern of their path. The capture is class/key, or the id of a node or job. */
-const PATTERNS = (Object.keys(ADMIN_ENDPOINTS) as AdminEndpoint[]).map((endpoint) => {
-  const path = endpoint.slice(endpoint.indexOf(' ') + 1)
+/** The capture of a pattern is class/key, or the id of a member or job. */
+const ROUTES = OPERATION_ROWS.map(([name, operation]) => {
+  const [method, path] = methodAndPath(operation)
   const pattern = path.replace('{class}/{key}', '([^/]+/[^/]+)').replace('{id}', '([^/]+)')
-  return [endpoint, new RegExp(`^${pattern}$`)] as const
+  return { name, operation, method, pattern: new RegExp(`^${pattern}$`) }
 })
 
 export interface AdminDeps extends HandlerDeps {
@@ -35,7 +34,7 @@ export interface AdminDeps extends HandlerDeps {
   readonly clusterKeys?: Pick<ClusterKeys, 'attach'>
 }
 
-/** The admin API of a front or node: see `api.ts` and docs/reference/http-api.md. */
+/** The admin API of a front or node: see `operations.ts` and docs/reference/http-api.md. */
 export class AdminServer {
   readonly #view: AdminDeps['view']
   readonly #log: Logger
@@ -56,8 +55,7 @@ export class AdminServer {
     })
     this.#handlers = handlersOf(deps, {
       terms: () => ({ keys: keys.keys, encryption: terms().encryption }),
-      canReadState: (request) =>
-        this.#guard.allows('GET /api/workers/{class}/{key}/state', request),
+      canReadState: (request) => this.#guard.allows(OPERATIONS.state, request),
     })
     this.#server = createServer((request, response) => void this.#serve(request, response))
     this.#tls = acceptTls(this.#server, {
@@ -97,7 +95,7 @@ export class AdminServer {
 
   async #serve(request: IncomingMessage, response: ServerResponse): Promise<void> {
     try {
-      const { status = 200, headers, body } = await this.#answer(request, response)
+      const { status, headers, body } = await this.#answer(request, response)
       if (typeof body !== 'string') closeUnread(request, response)
       response.writeHead(status, { 'cache-control': 'no-store', ...headers })
       if (typeof body === 'string') response.end(body)
@@ -117,21 +115,24 @@ export class AdminServer {
     }
   }
 
-  async #answer(request: IncomingMessage, response: ServerResponse): Promise<AdminAnswer> {
+  async #answer(request: IncomingMessage, response: ServerResponse): Promise<RawAnswer> {
     const [path = '/'] = (request.url ?? '/').split('?')
     const method = request.method === 'HEAD' ? 'GET' : request.method
     const methods: string[] = []
-    for (const [endpoint, pattern] of PATTERNS) {
+    for (const { name, operation, method: own, pattern } of ROUTES) {
       const match = pattern.exec(path)
       if (!match) continue
-      const [own] = endpoint.split(' ') as [string]
       if (own !== method) {
         methods.push(own)
         continue
       }
-      this.#guard.admit(endpoint, request, response)
+      this.#guard.admit(operation, request, response)
       this.#checkAddressee(request)
-      return this.#handlers[endpoint](await callOf(endpoint, match[1] ?? '', request))
+      const params = (await this.#paramsOf(operation, match[1] ?? '', request)) as never
+      const result = await (operation.place === 'member'
+        ? this.#handlers[name as Exclude<typeof name, NodeOperation>](params, request)
+        : this.#view.ask(name as NodeOperation, params))
+      return result instanceof RawAnswer ? result : jsonAnswer(result)
     }
     if (methods.length === 0) {
       throw new AriesError('ARIES_E_NO_ENDPOINT', `the admin API has no ${path}`)
@@ -141,6 +142,22 @@ export class AdminServer {
       methods.map((own) => (own === 'GET' ? 'GET, HEAD' : own)).join(', '),
     )
     throw new AriesError('ARIES_E_METHOD_NOT_ALLOWED', `${path} takes ${methods.join(' and ')}`)
+  }
+
+  async #paramsOf(
+    operation: Operation,
+    captured: string,
+    request: IncomingMessage,
+  ): Promise<object> {
+    const worker = operation.http.includes('{class}') && parseWorkerId(captured)
+    const id = operation.http.includes('{id}') ? decode(captured) : ''
+    const input: Input = {
+      id,
+      query: new URLSearchParams(request.url?.split('?')[1]),
+      body: await bodyOf(operation, request),
+      knownNode: (node) => this.#view.knownNode(node),
+    }
+    return { ...worker, ...(id && { id }), ...operation.params?.(input) }
   }
 
   /** With admin ports on loopback, the address of a remote member leads to the local one. */
@@ -159,27 +176,20 @@ function closeUnread(request: IncomingMessage, response: ServerResponse): void {
   if (!request.complete) response.setHeader('connection', 'close')
 }
 
-async function callOf(
-  endpoint: AdminEndpoint,
-  captured: string,
+/** Leaves an upload unread. */
+async function bodyOf(
+  { http, upload }: Operation,
   request: IncomingMessage,
-): Promise<AdminCall> {
-  const call = {
-    request,
-    query: new URLSearchParams(request.url?.split('?')[1]),
-    body: {},
-    worker: endpoint.includes('{class}') ? parseWorkerId(captured) : NO_WORKER,
-    id: endpoint.includes('{id}') ? decode(captured) : '',
-  }
-  if (!endpoint.startsWith('POST')) return call
+): Promise<Input['body']> {
+  if (!http.startsWith('POST')) return {}
   // A page of another origin can send a form or plain text without a preflight, but not this type.
-  const type = UPLOADS[endpoint] ?? 'application/json'
+  const type = upload ?? 'application/json'
   if (request.headers['content-type']?.split(';')[0]?.toLowerCase() !== type) {
     refuse(`this request needs content-type: ${type}`)
   }
-  if (endpoint in UPLOADS) return call
+  if (upload) return {}
   const text = await readBody(request, BODY_BYTES_MAX)
-  return text === '' ? call : { ...call, body: parseJsonObject(text) as AdminCall['body'] }
+  return text === '' ? {} : (parseJsonObject(text) as Input['body'])
 }
 
 function decode(text: string): string {

@@ -1,10 +1,13 @@
 import { stripVTControlCharacters, styleText } from 'node:util'
 import { formatAddress } from '../base/address.ts'
+import type { AlarmRule } from '../base/alarm-rule.ts'
 import { formatWorkerId } from '../base/identity.ts'
 import { moduleName } from '../config/module-name.ts'
 import { urlsOf } from '../config/routes.ts'
 import type { Route } from '../config/schema.ts'
+import { formatQuantity } from '../config/text/units.ts'
 import type { CandidateCost, Caution, Decision } from '../placement/types.ts'
+import { exitCodeOfJob, type JobInfo } from '../wire/job.ts'
 import type {
   MoveReport,
   NodeStatusInfo,
@@ -12,6 +15,7 @@ import type {
   WorkerInfo,
   WorkerTraffic,
 } from '../wire/rpc.ts'
+import type { ScheduleInfo } from '../wire/stored.ts'
 import type { ClusterInfo, ClusterMember } from './api.ts'
 
 const CONTROL = /[\p{Cc}\u2028\u2029]/gu
@@ -190,6 +194,58 @@ function decisionLines(decision: Decision, which = 'last decision'): string[] {
     ...(failure === undefined ? [] : [`it failed: ${harmless(failure)}`]),
     table(columns, candidates),
   ]
+}
+
+const SCHEDULE_COLUMNS: readonly Column<ScheduleInfo>[] = [
+  { title: 'SCHEDULE', widthMax: 40, cell: ({ name }) => name },
+  { title: 'WORKER', widthMax: 60, cell: formatWorkerId },
+  { title: 'RULE', cell: ({ rule }) => ruleText(rule) },
+  { title: 'NEXT', cell: ({ nextMs }) => (nextMs === null ? '-' : new Date(nextMs).toISOString()) },
+  {
+    title: 'NOTE',
+    cell: ({ attempts: n }) => (n === 0 ? '' : `failed ${n} times, is tried again`),
+  },
+]
+
+export function schedulesText(schedules: readonly ScheduleInfo[]): string {
+  if (schedules.length === 0) return 'the configuration has no schedules'
+  return table(SCHEDULE_COLUMNS, schedules)
+}
+
+function ruleText({ everyMs, cron, timeZone }: AlarmRule): string {
+  return cron === undefined ? `every ${formatQuantity(everyMs, 'ms')}` : `${cron} ${timeZone}`
+}
+
+const JOB_COLUMNS: readonly Column<JobInfo>[] = [
+  { title: 'JOB', cell: ({ id }) => id },
+  { title: 'STATE', cell: ({ state }) => state },
+  { title: 'NODE', cell: ({ node }) => node ?? '-' },
+  { title: 'PRIORITY', right: true, cell: ({ priority }) => priority },
+  {
+    title: 'SINCE',
+    right: true,
+    cell: (job) => ageSince(job.endedMs ?? job.startedMs ?? job.queuedMs),
+  },
+  { title: 'CPU', right: true, cell: ({ usage }) => usage?.cpu.toFixed(2) ?? '-' },
+  { title: 'MEMORY', right: true, cell: ({ usage }) => (usage ? bytes(usage.memoryBytes) : '-') },
+  { title: 'EXIT', right: true, cell: exitText },
+  { title: 'MODULE', widthMax: 60, cell: ({ module }) => module },
+  { title: 'NOTE', cell: jobNote },
+]
+
+export function jobsText(jobs: readonly JobInfo[], { all }: { readonly all?: boolean }): string {
+  if (jobs.length > 0) return table(JOB_COLUMNS, jobs)
+  return all ? 'there are no jobs' : 'no job is running; --all shows ended jobs'
+}
+
+function jobNote({ runs, why }: JobInfo): string {
+  return [runs > 1 && `run ${runs}`, why].filter(Boolean).join('; ')
+}
+
+function exitText({ state, exitCode, signal }: JobInfo): string {
+  if (signal !== null) return `${signal} (${exitCodeOfJob({ exitCode, signal })})`
+  if (exitCode !== null) return String(exitCode)
+  return state === 'ended' || state === 'lost' ? '?' : '-'
 }
 
 // Descriptions of routes: which requests they match, and where these go.

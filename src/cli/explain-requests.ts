@@ -39,8 +39,7 @@ export type ExplainRequestsOptions = ReadOptions & { readonly request?: string }
 /** `aries explain --requests` and `aries explain --request <id>`: asks every front. */
 export async function explainRequests(options: ExplainRequestsOptions): Promise<void> {
   const { request, json } = options
-  const query = request === undefined ? {} : { id: request }
-  const answers = await eachFront(options, (client) => client.get('GET /api/requests', {}, query))
+  const answers = await eachFront(options, (client) => client.call('requests', { id: request }))
   const details = answers.flatMap(([, each]) => each).sort((a, b) => b.atMs - a.atMs)
   if (request !== undefined && details.length === 0) {
     throw new AriesError(

@@ -1,7 +1,6 @@
 import { fstatSync } from 'node:fs'
-import { constants } from 'node:os'
 import { isAbsolute, resolve } from 'node:path'
-import { ageSince, bytes, type Column, harmless, table } from '../admin/text.ts'
+import { harmless } from '../admin/text.ts'
 import { AriesError } from '../base/errors.ts'
 import { OutputDecoder } from '../node/jobs/keeper/output.ts'
 import { exitCodeOfJob, type JobInfo, type JobSpec } from '../wire/job.ts'
@@ -10,61 +9,6 @@ import { followJob, jsonPrinter, printOutput, printTail, printText } from './job
 import type { ReadOptions } from './terminal/options.ts'
 import { EXIT, onReaderGone, print, printJson, remark } from './terminal/output.ts'
 import { onStopSignals } from './terminal/signals.ts'
-
-const COLUMNS: readonly Column<JobInfo>[] = [
-  { title: 'JOB', cell: ({ id }) => id },
-  { title: 'STATE', cell: ({ state }) => state },
-  { title: 'NODE', cell: ({ node }) => node ?? '-' },
-  { title: 'PRIORITY', right: true, cell: ({ priority }) => priority },
-  {
-    title: 'SINCE',
-    right: true,
-    cell: (job) => ageSince(job.endedMs ?? job.startedMs ?? job.queuedMs),
-  },
-  { title: 'CPU', right: true, cell: ({ usage }) => usage?.cpu.toFixed(2) ?? '-' },
-  { title: 'MEMORY', right: true, cell: ({ usage }) => (usage ? bytes(usage.memoryBytes) : '-') },
-  { title: 'EXIT', right: true, cell: exitOf },
-  { title: 'MODULE', widthMax: 60, cell: ({ module }) => module },
-  { title: 'NOTE', cell: noteOf },
-]
-
-export interface JobsOptions extends ReadOptions {
-  readonly all?: boolean
-}
-
-export async function jobs(options: JobsOptions): Promise<void> {
-  const query = { all: String(options.all === true) }
-  const found = await withClient(options, (client) => client.get('GET /api/jobs', {}, query))
-  if (options.json) printJson(found)
-  else if (found.length > 0) print(table(COLUMNS, found))
-  else print(options.all ? 'there are no jobs' : 'no job is running; --all shows ended jobs')
-}
-
-function noteOf({ runs, why }: JobInfo): string {
-  return [runs > 1 && `run ${runs}`, why].filter(Boolean).join('; ')
-}
-
-function exitOf({ state, exitCode, signal }: JobInfo): string {
-  if (signal !== null) return `${signal} (${128 + constants.signals[signal]})`
-  if (exitCode !== null) return String(exitCode)
-  return state === 'ended' || state === 'lost' ? '?' : '-'
-}
-
-export interface KillOptions extends ReadOptions {
-  readonly signal?: string
-}
-
-export async function kill(id: string, options: KillOptions): Promise<void> {
-  const { signal } = options
-  const job = await changing(options, (client) =>
-    client.post('POST /api/jobs/{id}/kill', { id }, { body: { ...(signal && { signal }) } }),
-  )
-  if (options.json) printJson(job)
-  else if (job.state === 'running')
-    print(`job ${id} on ${job.node} was sent ${signal ?? 'SIGTERM'}`)
-  else if (job.startedMs === null) print(`job ${id} was removed from the queue`)
-  else print(`job ${id} had already ended`)
-}
 
 export interface LogsOptions extends ReadOptions {
   readonly follow?: boolean
@@ -79,7 +23,7 @@ export async function logs(id: string, options: LogsOptions): Promise<void> {
       await followJob(client, id, { tail, printFrame })
       return
     }
-    const { state } = await client.get('GET /api/jobs/{id}', { id })
+    const { state } = await client.call('job', { id })
     if (state === 'queued') remark(`job ${id} is queued`)
     else if (tail === undefined)
       await printOutput(client, id, new OutputDecoder(), 'false', printFrame)
@@ -118,8 +62,7 @@ export async function run(
     input,
     attached: !detach,
   }
-  const submit = (client: AdminClient): Promise<JobInfo> =>
-    client.post('POST /api/jobs', {}, { body: spec })
+  const submit = (client: AdminClient): Promise<JobInfo> => client.call('jobsubmit', spec)
   if (detach) {
     const job = await changing(options, submit)
     if (json) printJson(job)
@@ -142,7 +85,7 @@ export async function run(
       })
       if (json) {
         // The job has ended: its result counts, also when the member has gone.
-        const info = await client.get('GET /api/cluster').catch(() => undefined)
+        const info = await client.call('cluster').catch(() => undefined)
         remark(JSON.stringify({ cluster: info?.cluster, ...job }))
       }
       return endOf(job, json, input && process.stdin.bytesRead > 0)
@@ -169,7 +112,7 @@ function isPiped(): boolean {
 
 /** It is not an error when the job ignores its input, or ends before all of it is sent. */
 function sendInput(client: AdminClient, id: string): void {
-  client.upload('POST /api/jobs/{id}/input', { id }, process.stdin).catch(() => {})
+  client.upload('jobInput', { id }, process.stdin).catch(() => {})
 }
 
 /** `hadInput`: the first run received input. */
@@ -192,7 +135,7 @@ function handleSignals(client: AdminClient): { setJob(id: string): void; removeH
   let job: string | undefined
   let isStopped = false
   const sendKill = (id: string): void => {
-    const killed = client.post('POST /api/jobs/{id}/kill', { id })
+    const killed = client.call('jobkill', { id })
     killed.catch((error: Error) => remark(`job ${id} could not be killed: ${error.message}`))
   }
   const endJob = (id: string): void => {

@@ -42,7 +42,7 @@ export async function followJob(
   let decoder = new OutputDecoder()
   let runs = 0
   for (;;) {
-    const job = await withRetries(() => client.get('GET /api/jobs/{id}', { id }), printOnce)
+    const job = await withRetries(() => client.call('job', { id }), printOnce)
     if (job.runs !== runs) {
       if (runs > 0) printOnce(`job ${id} was restarted on ${job.node}`)
       runs = job.runs
@@ -117,8 +117,7 @@ async function* framesOf(
 ): AsyncGenerator<OutputFrame> {
   // After an interruption, the current frame is sent again from its start.
   decoder.restart()
-  const query = { from: String(decoder.at), follow }
-  const output = await client.stream('GET /api/jobs/{id}/output', { id }, query)
+  const output = await client.stream('jobOutput', { id, from: decoder.at, follow })
   try {
     for await (const chunk of output) yield* decoder.push(chunk as Buffer)
   } catch (error) {

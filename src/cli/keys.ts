@@ -136,22 +136,21 @@ class Rotation {
     const { accepts: has } = await infoOf(member, this.#keys)
     const order: KeyOrder = { ...act, member: member.id, has }
     const sealed = sealOrder(this.#known, order)
-    const body = { sealed }
-    await withMember(member, (client) => client.post('POST /api/keys', {}, { body }), this.#keys)
+    await withMember(member, (client) => client.call('changeKeys', { sealed }), this.#keys)
   }
 }
 
 async function membersOf(
   options: ReadOptions,
 ): Promise<{ present: ClusterMember[]; away: ClusterMember[] }> {
-  const { members } = await withClient(options, (client) => client.get('GET /api/cluster'))
+  const { members } = await withClient(options, (client) => client.call('cluster'))
   const ordered = members.toSorted(byRoleAndId)
   const present = ordered.filter(isSeen)
   return { present, away: ordered.filter((member) => !present.includes(member)) }
 }
 
 function infoOf(member: ClusterMember, keys?: KeySource): Promise<KeysInfo> {
-  return withMember(member, (client) => client.get('GET /api/keys'), keys)
+  return withMember(member, (client) => client.call('keys'), keys)
 }
 
 function statusText(infos: readonly KeysInfo[]): string {

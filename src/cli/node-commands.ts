@@ -13,20 +13,11 @@ import {
   workersOf,
 } from '../admin/text.ts'
 import type { DrainReport } from '../wire/rpc.ts'
-import { type AdminClient, change, changing, withClient } from './admin/client.ts'
+import { type AdminClient, changing, withClient } from './admin/client.ts'
 import type { ReadOptions } from './terminal/options.ts'
 import { EXIT, ignoreClosedOutput, print, printJson } from './terminal/output.ts'
 import { withProgress } from './terminal/progress.ts'
 import { runCancellable } from './terminal/signals.ts'
-
-export function cordon(id: string, options: ReadOptions): Promise<void> {
-  const done = `${id} gets nothing new; \`aries undrain ${id}\` puts it back into use`
-  return change(options, 'POST /api/nodes/{id}/cordon', { id }, done)
-}
-
-export function undrain(id: string, options: ReadOptions): Promise<void> {
-  return change(options, 'POST /api/nodes/{id}/undrain', { id }, `${id} is in use again`)
-}
 
 const COLUMNS: readonly Column<ClusterMember>[] = [
   { title: 'MEMBER', cell: ({ id }) => id },
@@ -45,7 +36,7 @@ const COLUMNS: readonly Column<ClusterMember>[] = [
 ]
 
 export async function nodes(options: ReadOptions): Promise<void> {
-  const { members } = await withClient(options, (client) => client.get('GET /api/cluster'))
+  const { members } = await withClient(options, (client) => client.call('cluster'))
   if (options.json) printJson(members)
   else print(table(COLUMNS, members.toSorted(byRoleAndId)))
 }
@@ -72,8 +63,8 @@ type NodeBefore = Pick<ClusterMember, 'id' | 'cordoned'>
 
 /** Undoes a drain. `undrain` also lifts a cordon, so a node that was cordoned before is cordoned again. */
 export async function undoDrain(client: AdminClient, { id, cordoned }: NodeBefore): Promise<void> {
-  await client.post('POST /api/nodes/{id}/undrain', { id })
-  if (cordoned) await client.post('POST /api/nodes/{id}/cordon', { id })
+  await client.call('undrain', { id })
+  if (cordoned) await client.call('cordon', { id })
 }
 
 /** Drains a node. If that is cancelled, the drain is undone. */
@@ -93,7 +84,7 @@ export async function drainNode(
   try {
     const report = await withProgress(
       () => leftText(client, id),
-      () => client.post('POST /api/nodes/{id}/drain', { id }),
+      () => client.call('drain', { id }),
     )
     // The signal may have been aborted before the listener was added.
     if (cancelSignal?.aborted && undrained === undefined) putBack()
@@ -115,7 +106,7 @@ function printReport(report: DrainReport): void {
 }
 
 async function leftText(client: AdminClient, id: string): Promise<string> {
-  const { members } = await client.get('GET /api/cluster')
+  const { members } = await client.call('cluster')
   const left = members.find((member) => member.id === id)?.workers ?? 0
   return `${id}: ${count(left, 'worker')} left`
 }

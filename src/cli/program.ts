@@ -1,14 +1,18 @@
-/** All commands, also the source of `docs/reference/cli.md`. Their code is imported when they run. */
+/**
+ * All commands, also the source of `docs/reference/cli.md`. Their code is imported when they run. A command that only
+ * asks the cluster and prints the answer comes from its row in `OPERATIONS`.
+ */
 import { Argument, Command, InvalidArgumentError, Option } from 'commander'
+import type { CommandParam, Operation } from '../admin/operation.ts'
+import { OPERATION_ROWS, OPERATIONS, type OperationName } from '../admin/operations.ts'
 import { parseAddress } from '../base/address.ts'
 import { AriesError } from '../base/errors.ts'
 import { formatWorkerId, parseWorkerId, type WorkerId } from '../base/identity.ts'
 import { VERSION } from '../base/version.ts'
 import { formatQuantity, quantityForms, readQuantity, type Unit } from '../config/text/units.ts'
 import { WORKER_ORDERS, WORKERS_LIMIT_MAX } from '../wire/rpc.ts'
-import { WORKER_COMMANDS, type WorkerCommand } from '../wire/worker-commands.ts'
 import { completion, SHELLS } from './completion.ts'
-import { ADMIN_DEFAULT } from './terminal/options.ts'
+import { ADMIN_DEFAULT, type ReadOptions } from './terminal/options.ts'
 import { writableFile } from './terminal/report-file.ts'
 
 class AriesCommand extends Command {
@@ -61,6 +65,12 @@ export function buildProgram(exit: (code: number) => void = () => {}): Command {
   addChanging(program)
   addSimulating(program)
   addJobs(program)
+  // Those that were given no place in the help stand at its end.
+  for (const [name, { command }] of OPERATION_ROWS) {
+    const isMissing =
+      command && !program.commands.some((each) => each.name() === (command.name ?? name))
+    if (isMissing) addPlain(program, name)
+  }
   return program
 }
 
@@ -215,18 +225,8 @@ Without --all, shows the open workers. The first request to a worker opens it.`)
         await (await import('./ps.ts')).ps(options)
       } else throw new AriesError('ARIES_E_USAGE', '--class and --prefix need --all')
     })
-  reading(program, 'schedules', 'show the schedules of the configuration with their next times')
-    .example('aries schedules')
-    .runs(async () => (await import('./schedules.ts')).schedules)
-  reading(program, 'state', 'show the committed state of a worker without opening it')
-    .addArgument(workerArgument())
-    .option('--entry <name>', 'show only this entry, with up to a million characters')
-    .option('--after <name>', 'start after this entry')
-    .notes(`
-Plain data is printed as JSON. Other types are named, for example Map { "a" => 1 }, Date 2024-05-01T…
-and Uint8Array(2) 0aff. Long values are cut, and a line below them has the command that shows more.`)
-    .example('aries state counter/a')
-    .runs(async () => (await import('./stored-workers.ts')).state)
+  addPlain(program, 'schedules')
+  addPlain(program, 'state')
   reading(program, 'sql', 'read the committed database of a worker')
     .addArgument(workerArgument())
     .argument('[statement]', 'what to read (default: the tables and indexes)')
@@ -264,22 +264,9 @@ order, / filters (enter keeps the filter, escape clears it), space pauses. Shows
 }
 
 function addChanging(program: AriesCommand): void {
-  reading(program, 'move', 'move a worker to another node while it serves')
-    .addArgument(workerArgument())
-    .argument('<node>', 'id of the target node')
-    .example('aries move counter/a n3')
-    .runs(async () => (await import('./worker-commands.ts')).move)
-  for (const [name, info] of Object.entries(WORKER_COMMANDS)) {
-    if (!('cli' in info)) continue
-    reading(program, name, info.cli)
-      .addArgument(workerArgument())
-      .example(`aries ${name} counter/a`)
-      .action(async (worker, options) => {
-        const { change } = await import('./admin/client.ts')
-        const endpoint = `POST /api/workers/{class}/{key}/${name as WorkerCommand}` as const
-        await change(options, endpoint, worker, info.done(formatWorkerId(worker)))
-      })
-  }
+  addPlain(program, 'move')
+  addPlain(program, 'freeze')
+  addPlain(program, 'thaw')
   reading(program, 'delete', 'delete a worker with its state')
     .addArgument(workerArgument())
     .option('--yes', 'do not ask')
@@ -347,10 +334,7 @@ interrupted, run it again.`)
     .argument('<node>', 'id of the node')
     .example('aries drain n2')
     .runs(async () => (await import('./node-commands.ts')).drain)
-  reading(program, 'undrain', 'put a drained or cordoned node back into use')
-    .argument('<node>', 'id of the node')
-    .example('aries undrain n2')
-    .runs(async () => (await import('./node-commands.ts')).undrain)
+  addPlain(program, 'undrain')
   reading(program, 'upstreams', 'list the upstreams with their health and drain state')
     .example('aries upstreams')
     .runs(async () => (await import('./upstreams.ts')).upstreams)
@@ -371,10 +355,7 @@ This applies to the fronts that are alive now. For a permanent drain, set \`drai
     .argument('<url>', 'URL of the upstream, as in the configuration')
     .example('aries undrain-upstream http://10.0.0.1:8080')
     .runs(async () => (await import('./upstreams.ts')).undrainUpstream)
-  reading(program, 'cordon', 'place nothing new on a node; its workers stay')
-    .argument('<node>', 'id of the node')
-    .example('aries cordon n2')
-    .runs(async () => (await import('./node-commands.ts')).cordon)
+  addPlain(program, 'cordon')
 }
 
 function addSimulating(program: AriesCommand): void {
@@ -425,10 +406,7 @@ ended it. Ctrl-C ends the job; a second Ctrl-C detaches from it. The job continu
 closed. Standard input is passed on when it is a pipe or a file. See docs/guides/jobs.md.`)
     .example('aries run --priority 5 primes.ts 1000000')
     .runs(async () => (await import('./job-commands.ts')).run)
-  reading(program, 'jobs', 'show queued and running jobs')
-    .option('--all', 'show ended jobs, too')
-    .example('aries jobs --all')
-    .runs(async () => (await import('./job-commands.ts')).jobs)
+  addPlain(program, 'jobs')
   reading(program, 'logs', 'print what workers and tasks logged, or the output of a job')
     .argument('[class/key|job]', 'a worker, as `aries ps` prints it, or the id of a job')
     .option('--class <name>', 'print what all workers of this class logged')
@@ -452,11 +430,45 @@ has none from before. The log of the node also has them.`)
         await (await import('./worker-logs.ts')).workerLogs({ ...options, ...id })
       }
     })
-  reading(program, 'kill', 'end a job with all its child processes')
-    .argument('<job>', 'id of the job, as `aries jobs` prints it')
-    .option('--signal <signal>', 'send only this signal (default: SIGTERM, then SIGKILL)')
-    .example('aries kill 0f3a9c21d4 --signal INT')
-    .runs(async () => (await import('./job-commands.ts')).kill)
+  addPlain(program, 'jobkill')
+}
+
+/** Adds the `command` of an operation. */
+function addPlain(program: AriesCommand, name: OperationName): void {
+  const { http, command: plain }: Operation = OPERATIONS[name]
+  const { name: word = name, summary, params = {}, notes, example } = plain!
+  const added = reading(program, word, summary)
+  const subject = subjectOf(http)
+  if (subject) added.addArgument(subject)
+  const inputs = Object.entries(params as Record<string, CommandParam>).map(
+    ([key, [syntax, help, parse]]) => {
+      const input = syntax.startsWith('-') ? new Option(syntax, help) : new Argument(syntax, help)
+      if (input instanceof Option) added.addOption(input)
+      else added.addArgument(input)
+      return { key, input, parse }
+    },
+  )
+  if (notes !== undefined) added.notes(notes)
+  added.example(example).action(async (...args) => {
+    const first = subject && args.shift()
+    const given = typeof first === 'string' ? { id: first } : { ...first }
+    for (const { key, input, parse } of inputs) {
+      const value =
+        input instanceof Option ? added.getOptionValue(input.attributeName()) : args.shift()
+      given[key] = parse && value !== undefined ? parse(value) : value
+    }
+    const { runPlainCommand } = await import('./admin/client.ts')
+    await runPlainCommand(name, given, added.opts<ReadOptions>())
+  })
+}
+
+/** The argument for the worker, node or job that a path names. */
+function subjectOf(http: string): Argument | undefined {
+  if (http.includes('{class}/{key}')) return workerArgument()
+  if (http.includes('/nodes/{id}')) return new Argument('<node>', 'id of the node')
+  if (http.includes('/jobs/{id}'))
+    return new Argument('<job>', 'id of the job, as `aries jobs` prints it')
+  return undefined
 }
 
 function command(program: AriesCommand, name: string, description: string): AriesCommand {

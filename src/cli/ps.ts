@@ -28,10 +28,7 @@ export async function ps(options: PsOptions): Promise<void> {
   const { limit, order, after } = options
   const query = after === undefined ? { order } : { order: 'name', after: formatWorkerId(after) }
   const [workers, { members }] = await withClient(options, (client) =>
-    Promise.all([
-      client.get('GET /api/workers', {}, { limit: String(limit), ...query }),
-      client.get('GET /api/cluster'),
-    ]),
+    Promise.all([client.call('workers', { limit, ...query }), client.call('cluster')]),
   )
   if (options.json) {
     printJson(workers)

@@ -24,7 +24,7 @@ export function restartFront(front: ClusterMember): Promise<number> {
   return withMember(front, async (client) => {
     const { pid } = await withProgress(
       async () => `${id} is being replaced`,
-      () => client.post('POST /api/fronts/{id}/restart', { id }),
+      () => client.call('restartFront', { id }),
     )
     await untilReady(client, id, pid)
     return pid
@@ -35,7 +35,7 @@ async function untilReady(client: AdminClient, id: string, pid: number): Promise
   const untilMs = performance.now() + FRONT_TIMEOUT_MS
   while (performance.now() < untilMs) {
     // During the handover, no process listens on the admin port for a moment.
-    const statuses = await client.get('GET /api/status').catch(() => [])
+    const statuses = await client.call('status').catch(() => [])
     const self = statuses.find((status) => status.id === id)
     if (self?.pid === pid && self.ready) return
     const failure = self?.notes.find((note) => note.startsWith('the front was not replaced'))
@@ -95,7 +95,7 @@ async function frontsAmong(
   client: AdminClient,
   named: readonly string[],
 ): Promise<Map<string, ClusterMember>> {
-  const { members } = await client.get('GET /api/cluster')
+  const { members } = await client.call('cluster')
   const unknown = named.find((name) => !members.some(({ id }) => id === name))
   if (unknown !== undefined) {
     const known = members.map(({ id }) => id).sort()
@@ -168,7 +168,7 @@ class NodeRestart {
 
   /** Whether no other node accepts workers. Draining this node would then only refuse new ones. */
   async #isAlone(): Promise<boolean> {
-    const { members } = await this.#client.get('GET /api/cluster')
+    const { members } = await this.#client.call('cluster')
     return !members.some(
       ({ id, role, state, draining, cordoned }) =>
         id !== this.#id && role === 'node' && state === 'alive' && !draining && !cordoned,
@@ -183,7 +183,7 @@ class NodeRestart {
 
   async #runningJob(): Promise<string | undefined> {
     try {
-      const jobs = await this.#client.get('GET /api/jobs')
+      const jobs = await this.#client.call('jobs')
       const job = jobs.find(({ node, state }) => node === this.#id && state === 'running')
       return job && `job ${job.id}`
     } catch (error) {
@@ -216,7 +216,7 @@ class NodeRestart {
   /** Requests the restart. If the node refuses because its configuration is invalid, it stays in use. */
   async #requestRestart(before: ClusterMember): Promise<void> {
     try {
-      await this.#client.post('POST /api/nodes/{id}/restart', { id: this.#id })
+      await this.#client.call('restart', { id: this.#id })
     } catch (error) {
       await this.#giveUp(before, error)
     }
@@ -242,8 +242,8 @@ class NodeRestart {
       // Requests fail while the member that answers them restarts.
       const now = await this.#member().catch(() => undefined)
       if (now?.state !== 'alive' || now.incarnation <= before.incarnation) continue
-      if (before.draining) await this.#client.post('POST /api/nodes/{id}/drain', { id })
-      else if (before.cordoned) await this.#client.post('POST /api/nodes/{id}/cordon', { id })
+      if (before.draining) await this.#client.call('drain', { id })
+      else if (before.cordoned) await this.#client.call('cordon', { id })
       if (before.draining || (await this.#status())?.ready) return
     }
     const { notes = [] } = (await this.#status()) ?? {}
@@ -254,13 +254,13 @@ class NodeRestart {
   }
 
   async #status(): Promise<NodeStatusInfo | undefined> {
-    const statuses = await this.#client.get('GET /api/status').catch(() => [])
+    const statuses = await this.#client.call('status').catch(() => [])
     return statuses.find((status) => status.id === this.#id)
   }
 
   async #member(): Promise<ClusterMember> {
     const id = this.#id
-    const { members } = await this.#client.get('GET /api/cluster')
+    const { members } = await this.#client.call('cluster')
     const member = members.find((each) => each.id === id)
     if (member) return member
     throw new AriesError('ARIES_E_NODE_UNKNOWN', `there is no node "${id}" any more`)

@@ -18,7 +18,7 @@ import { print, printJson } from './terminal/output.ts'
 
 export async function status(options: ReadOptions): Promise<void> {
   const [cluster, nodeStatuses] = await withClient(options, (client) =>
-    Promise.all([client.get('GET /api/cluster'), client.get('GET /api/status')]),
+    Promise.all([client.call('cluster'), client.call('status')]),
   )
   const members = [...nodeStatuses, ...(await otherFronts(cluster.members, nodeStatuses))]
   if (options.json) printJson({ ...cluster, status: members })
@@ -36,7 +36,7 @@ async function otherFronts(
   )
   const answers = await Promise.all(
     others.map((front) =>
-      withMember(front, (client) => client.get('GET /api/status'))
+      withMember(front, (client) => client.call('status'))
         .then((all) => all.filter(({ id }) => id === front.id))
         .catch(() => []),
     ),

@@ -1,4 +1,3 @@
-import { stateText } from '../admin/state-text.ts'
 import { ageSince, bytes, type Column, table } from '../admin/text.ts'
 import { formatWorkerId, type WorkerId } from '../base/identity.ts'
 import type { StoredWorker } from '../wire/stored.ts'
@@ -25,15 +24,8 @@ export interface StoredOptions extends ReadOptions {
 /** `aries ps --all` */
 export async function listStored(options: StoredOptions): Promise<void> {
   const { class: name, prefix, after, limit } = options
-  const query = {
-    limit: String(limit),
-    ...(name !== undefined && { class: name }),
-    ...(prefix !== undefined && { prefix }),
-    ...(after !== undefined && { after: formatWorkerId(after) }),
-  }
-  const found = await withClient(options, (client) =>
-    client.get('GET /api/stored-workers', {}, query),
-  )
+  const query = { limit, class: name, prefix, after: after && formatWorkerId(after) }
+  const found = await withClient(options, (client) => client.call('stored', query))
   if (options.json) {
     printJson(found)
     return
@@ -49,19 +41,4 @@ export async function listStored(options: StoredOptions): Promise<void> {
 
 function changedText({ changedMs }: StoredWorker): string {
   return changedMs === null ? '-' : `${ageSince(changedMs)} ago`
-}
-
-export interface StateOptions extends ReadOptions {
-  readonly entry?: string
-  readonly after?: string
-}
-
-export async function state(id: WorkerId, options: StateOptions): Promise<void> {
-  const { entry, after } = options
-  const query = { ...(entry !== undefined && { entry }), ...(after !== undefined && { after }) }
-  const found = await withClient(options, (client) =>
-    client.get('GET /api/workers/{class}/{key}/state', { ...id }, query),
-  )
-  if (options.json) printJson(found)
-  else print(stateText(found))
 }

@@ -1,6 +1,5 @@
 /** `aries upstreams`, `drain-upstream`, `undrain-upstream`. Each front has its own state of an upstream. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { UpstreamBody } from '../admin/api.ts'
 import { age, count, harmless, table } from '../admin/text.ts'
 import type { UpstreamInfo } from '../admin/upstream-info.ts'
 import { AriesError } from '../base/errors.ts'
@@ -29,8 +28,8 @@ export async function upstreams(options: ReadOptions): Promise<void> {
 /** `aries drain-upstream <url>`: resolves with the exit code when no request is in flight there. */
 export async function drainUpstream(url: string, options: DrainUpstreamOptions): Promise<number> {
   const infos = await changing(options, async () => {
-    const body = { url, boundMs: options.for * 1_000 }
-    const reported = await changeAtFronts(options, 'POST /api/upstreams/drain', body)
+    const params = { url, boundMs: options.for * 1_000 }
+    const reported = await changeAtFronts(options, 'drainUpstream', params)
     return options.wait ? untilIdle(url, options, reported) : reported
   })
   if (options.json) printJson(infos)
@@ -41,19 +40,17 @@ export async function drainUpstream(url: string, options: DrainUpstreamOptions):
 }
 
 export async function undrainUpstream(url: string, options: ReadOptions): Promise<void> {
-  const infos = await changing(options, () =>
-    changeAtFronts(options, 'POST /api/upstreams/undrain', { url }),
-  )
+  const infos = await changing(options, () => changeAtFronts(options, 'undrainUpstream', { url }))
   if (options.json) printJson(infos)
   else print(`${url} is in use again`)
 }
 
 async function changeAtFronts(
   options: ReadOptions,
-  endpoint: 'POST /api/upstreams/drain' | 'POST /api/upstreams/undrain',
-  body: UpstreamBody,
+  name: 'drainUpstream' | 'undrainUpstream',
+  params: { readonly url: string; readonly boundMs?: number },
 ): Promise<readonly UpstreamAtFront[]> {
-  const answers = await eachFront(options, (client) => client.post(endpoint, {}, { body }))
+  const answers = await eachFront(options, (client) => client.call(name, params))
   return answers.map(([front, info]) => ({ front, ...info }))
 }
 
@@ -80,7 +77,7 @@ async function untilIdle(
 }
 
 async function listUpstreams(options: ReadOptions): Promise<UpstreamAtFront[]> {
-  const answers = await eachFront(options, (client) => client.get('GET /api/upstreams'))
+  const answers = await eachFront(options, (client) => client.call('upstreams'))
   return answers.flatMap(([front, infos]) => infos.map((info) => ({ front, ...info })))
 }
 

@@ -1,4 +1,4 @@
-import { explainText, harmless, moveText } from '../admin/text.ts'
+import { explainText, harmless } from '../admin/text.ts'
 import { formatWorkerId, type WorkerId } from '../base/identity.ts'
 import { changing, withClient } from './admin/client.ts'
 import { confirm } from './terminal/confirm.ts'
@@ -14,7 +14,7 @@ export async function deleteWorker(id: WorkerId, options: DeleteOptions): Promis
   let isWanted = false
   const answer = await changing(options, async (client) => {
     isWanted = await confirm(`Delete ${harmless(name)} with its state?`, options.yes)
-    return isWanted ? client.post('POST /api/workers/{class}/{key}/delete', { ...id }) : {}
+    return isWanted ? client.call('delete', id) : {}
   })
   if (!isWanted) {
     remark('nothing was deleted')
@@ -26,17 +26,7 @@ export async function deleteWorker(id: WorkerId, options: DeleteOptions): Promis
 }
 
 export async function explain(id: WorkerId, options: ReadOptions): Promise<void> {
-  const detail = await withClient(options, (client) =>
-    client.get('GET /api/workers/{class}/{key}', { ...id }),
-  )
+  const detail = await withClient(options, (client) => client.call('worker', id))
   if (options.json) printJson(detail)
   else print(explainText(detail))
-}
-
-export async function move(id: WorkerId, to: string, options: ReadOptions): Promise<void> {
-  const report = await changing(options, (client) =>
-    client.post('POST /api/workers/{class}/{key}/move', { ...id }, { body: { to } }),
-  )
-  if (options.json) printJson(report)
-  else print(moveText(report))
 }

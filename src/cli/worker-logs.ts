@@ -24,11 +24,6 @@ export interface WorkerLogsOptions extends ReadOptions {
 /** `aries logs <class>/<key>`, `--class`, `--task`, or without any of them for everything. */
 export async function workerLogs(options: WorkerLogsOptions): Promise<void> {
   const { worker, class: name, task, follow, json } = options
-  const which = {
-    ...(worker !== undefined && { worker }),
-    ...(name !== undefined && { class: name }),
-    ...(task !== undefined && { task }),
-  }
   const tail = Math.min(options.tail ?? LINES, LINES_LIMIT_MAX)
   const printedTexts = new Set<string>()
   const printOnce = (text: string): void => {
@@ -40,8 +35,14 @@ export async function workerLogs(options: WorkerLogsOptions): Promise<void> {
     do {
       const isFirst = after === undefined
       if (!isFirst) await sleep(POLL_MS)
-      const query = { ...which, limit: String(isFirst ? tail : LINES), ...(after && { after }) }
-      const ask = () => client.get('GET /api/logs', {}, query)
+      const query = {
+        worker,
+        class: name,
+        task,
+        limit: isFirst ? tail : LINES,
+        after: after || undefined,
+      }
+      const ask = () => client.call('logs', query)
       const { lines, next, missed, silent } = isFirst
         ? await ask()
         : await withRetries(ask, printOnce)

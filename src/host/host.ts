@@ -1,6 +1,7 @@
 /** Connects the messages of the control loop with the server, the workers and the moves of a host. */
 
 import type { Socket } from 'node:net'
+import type { CommandCall, CommandParams } from '../admin/operations.ts'
 import { AriesError, toAriesError } from '../base/errors.ts'
 import { formatWorkerId, type WorkerId } from '../base/identity.ts'
 import { Tokens } from '../base/keys.ts'
@@ -11,7 +12,6 @@ import { nodeTransport } from '../net/node-transport.ts'
 import type { Store } from '../store/store.ts'
 import { HEADER } from '../wire/headers.ts'
 import { Links } from '../wire/links.ts'
-import type { CommandCall, CommandParams } from '../wire/rpc.ts'
 import { BEFORE_DEPLOY, schemaOf } from '../worker/worker.ts'
 import { workersBy } from '../worker/workers.ts'
 import { messageOf } from './authors/author-errors.ts'
@@ -44,7 +44,7 @@ const STATS_INTERVAL_MS = 500
 const SWEEP_INTERVAL_MS_MIN = 10
 const SWEEP_INTERVAL_MS_MAX = 500
 
-/** What operators do with a worker, in a turn: see `WORKER_COMMANDS`. */
+/** The functions of the `OPERATIONS` whose place is `turn`. */
 const COMMANDS: Record<CommandCall, (worker: OpenWorker, params: CommandParams) => void> = {
   freeze: (worker, { freeze }) => setFrozen(worker, freeze === true),
   delete: ({ state }) => deleteWorker(state),

@@ -1,4 +1,5 @@
 /** What fronts and nodes have in common. A `Front` or a `Node` is built on it. */
+import type { NodeCalls } from '../admin/operations.ts'
 import { Tokens } from '../base/keys.ts'
 import type { Logger } from '../base/log.ts'
 import { VERSION } from '../base/version.ts'
@@ -38,7 +39,7 @@ export class Member<Driver extends GossipDriver = GossipDriver> {
   readonly clusterKeys: ClusterKeys | undefined
   readonly keyRing: KeyRing
   readonly tokens: Tokens
-  readonly peers: Peers
+  readonly peers: Peers<NodeCalls>
   /** Undefined: the map declares the member. */
   readonly joiner: Joiner | undefined
   /** The configuration in force. */
@@ -72,7 +73,7 @@ export class Member<Driver extends GossipDriver = GossipDriver> {
     this.#keys = config.keys
     this.tokens = new Tokens(credentialsFor(config, gossip.members()))
     gossip.onChange(() => void this.#renewTokens())
-    const peers = new Peers({ membership: gossip }, { tokens: this.tokens })
+    const peers = new Peers<NodeCalls>({ membership: gossip }, { tokens: this.tokens })
     this.peers = peers
     this.#map = new MapHandover({ gossip, world }, { map })
     this.joiner = joining && new Joiner({ peers, gossip, log, world }, { map, entry: joining })

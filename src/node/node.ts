@@ -1,3 +1,4 @@
+import type { NodeCalls } from '../admin/operations.ts'
 import { AriesError } from '../base/errors.ts'
 import { sleep } from '../base/world.ts'
 import { withFormerlyScheduled } from '../config/classes.ts'
@@ -53,7 +54,7 @@ export class Node {
     return this.#init.entry.id
   }
 
-  get peers(): Peers {
+  get peers(): Peers<NodeCalls> {
     return this.#parts.peers
   }
 

@@ -2,6 +2,7 @@ import type { IncomingMessage, Server, ServerResponse } from 'node:http'
 import type { Socket } from 'node:net'
 import { type Duplex, Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
+import type { NodeCalls } from '../admin/operations.ts'
 import { AriesError, toAriesError } from '../base/errors.ts'
 import { parseWorkerId } from '../base/identity.ts'
 import type { Tokens } from '../base/keys.ts'
@@ -10,7 +11,7 @@ import type { Logger } from '../base/log.ts'
 import { createServer } from '../base/node-http.ts'
 import { acceptTls, canBeRead, plainRefused, type TlsAcceptor } from '../net/member-tls.ts'
 import { resetWhenStuck } from '../net/stuck-path.ts'
-import { CHECKPOINT_TYPE, HEADER, LINK_PROTOCOL, type OwnerAddress } from '../wire/headers.ts'
+import { HEADER, LINK_PROTOCOL, type OwnerAddress } from '../wire/headers.ts'
 import type { ClusterKeys } from '../wire/keys/cluster-keys.ts'
 import { MuxLink, MuxStream } from '../wire/link.ts'
 import {
@@ -22,7 +23,7 @@ import {
   SIGN_INTERVAL_MS,
 } from '../wire/owner-questions.ts'
 import { parseJsonObject, readBody } from '../wire/read-body.ts'
-import type { Rpc, RpcName } from '../wire/rpc.ts'
+import { CHECKPOINT_TYPE } from '../wire/rpc.ts'
 import { serveJobStream } from './jobs/job-streams.ts'
 import type { Jobs } from './jobs/jobs.ts'
 import type { RpcFiles } from './ownership/recovery.ts'
@@ -31,7 +32,9 @@ const BODY_BYTES_MAX = 1024 * 1024
 const FILE = /^\/(checkpoint|recover)\/([^/?]+\/[^/?]+)(\?replace=true)?$/
 
 export type RpcHandlers = {
-  readonly [N in RpcName]: (params: Rpc[N]['params']) => Promise<Rpc[N]['result']>
+  readonly [N in keyof NodeCalls]: (
+    params: NodeCalls[N]['params'],
+  ) => Promise<NodeCalls[N]['result']>
 }
 
 export type OwnerAnswers = (question: OwnerQuestion) => Promise<OwnerAddress>
@@ -179,7 +182,7 @@ export class RpcServer {
   }
 
   async #answer(request: IncomingMessage): Promise<unknown> {
-    const name = /^\/rpc\/([a-z]+)$/.exec(request.url ?? '')?.[1]
+    const name = /^\/rpc\/(\w+)$/.exec(request.url ?? '')?.[1]
     if (request.method !== 'POST' || !name || !Object.hasOwn(this.#deps.handlers, name)) {
       throw new AriesError(
         'ARIES_E_NO_ENDPOINT',
@@ -187,7 +190,9 @@ export class RpcServer {
       )
     }
     const params = parseJsonObject(await readBody(request, BODY_BYTES_MAX))
-    const handler = this.#deps.handlers[name as RpcName] as (params: unknown) => Promise<unknown>
+    const handler = this.#deps.handlers[name as keyof NodeCalls] as (
+      params: unknown,
+    ) => Promise<unknown>
     return handler(params)
   }
 }

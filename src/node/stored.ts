@@ -12,15 +12,15 @@ import {
   SQL_SECTIONS,
 } from '../store/sections.ts'
 import type { ListedWorker, Section, Store } from '../store/store.ts'
-import {
-  type ScheduleInfo,
-  STORED_LIMIT_MAX,
-  type StateEntry,
-  type StateQuery,
-  type StoredQuery,
-  type StoredState,
-  type StoredWorker,
-  type StoredWorkers,
+import { WORKERS_LIMIT_MAX } from '../wire/rpc.ts'
+import type {
+  ScheduleInfo,
+  StateEntry,
+  StateQuery,
+  StoredQuery,
+  StoredState,
+  StoredWorker,
+  StoredWorkers,
 } from '../wire/stored.ts'
 import { decodeSection, RESERVED } from '../worker/section.ts'
 import { quoted, textOfValue } from '../worker/value-text.ts'
@@ -30,7 +30,7 @@ const PAGE = 100
 
 /** Lists workers of the store in the order of their classes and keys. */
 export async function storedWorkers(store: Store, query: StoredQuery): Promise<StoredWorkers> {
-  const limit = Math.min(query.limit, STORED_LIMIT_MAX)
+  const limit = Math.min(query.limit, WORKERS_LIMIT_MAX)
   const found: ListedWorker[] = []
   // One more than asked for tells whether there is another page.
   while (found.length <= limit) {

@@ -110,9 +110,6 @@ export function parseLoad(text: string): PoolLoad | undefined {
   return isLoad ? { requests, threads } : undefined
 }
 
-/** Content type of a worker's checkpoint. */
-export const CHECKPOINT_TYPE = 'application/x-aries-checkpoint'
-
 /**
  * The scheme of the client's request, from the front's `X-Forwarded-Proto`. If it lists several,
  * the last one counts.

@@ -140,13 +140,3 @@ export interface JobUsage {
 
 /** Content type of a job's input. */
 export const INPUT_TYPE = 'application/octet-stream'
-
-/** Parses the query of `/api/jobs/{id}/output`. Throws `ARIES_E_BAD_REQUEST`. */
-export function outputQuery(query: URLSearchParams): string {
-  const from = query.get('from') ?? '0'
-  const follow = query.get('follow') ?? 'false'
-  if (/^\d{1,15}$/.test(from) && /^(true|false|whole)$/.test(follow)) {
-    return `?from=${Number(from)}${follow === 'false' ? '' : `&follow=${follow}`}`
-  }
-  return refuse('from must be a number of bytes, and follow must be true, false or whole')
-}

@@ -11,10 +11,10 @@ import { nodeTransport } from '../net/node-transport.ts'
 import type { OwnerAddress } from './headers.ts'
 import { type ConnectionOptions, Links } from './links.ts'
 import { type AskedNode, type OpenOrder, OwnerCalls, SILENCE_MAX_MS } from './owner-questions.ts'
-import type { Rpc, RpcName } from './rpc.ts'
+import type { Rpc } from './rpc.ts'
 
 const CONNECT_TIMEOUT_MS = 500
-/** Longer than any callee waits, except for `move`, which sets its own timeout. */
+/** Longer than any callee waits, except in operations that have their own `timeoutMs`. */
 const CALL_TIMEOUT_MS = 10_000
 const ANSWER_BYTES_MAX = 64 * 1024 * 1024
 
@@ -31,9 +31,9 @@ export interface StreamAnswer {
 /**
  * Calls other nodes on their data ports. An error that the peer returned is rethrown. Any other
  * failure is `ARIES_E_NODE_UNREACHABLE`; `isRefused` tells whether nothing listens on that port any
- * more.
+ * more. `Calls`: the calls that the caller knows, by name.
  */
-export class Peers {
+export class Peers<Calls extends Record<keyof Calls, { params: unknown; result: unknown }> = Rpc> {
   readonly #membership: Pick<Membership, 'member' | 'reportRefused' | 'selfId'>
   readonly #links: Links
   readonly #agent: Agent
@@ -75,12 +75,12 @@ export class Peers {
    * `node`: its id, or the address of its data port if gossip does not know it. Throws
    * `ARIES_E_NODE_UNKNOWN` when there is no such member.
    */
-  async call<N extends RpcName>(
+  async call<N extends keyof Calls & string>(
     node: string | Address,
     name: N,
-    params: Rpc[N]['params'],
-    { timeoutMs = CALL_TIMEOUT_MS }: { readonly timeoutMs?: number } = {},
-  ): Promise<Rpc[N]['result']> {
+    params: Calls[N]['params'],
+    { timeoutMs = CALL_TIMEOUT_MS }: { readonly timeoutMs?: number | undefined } = {},
+  ): Promise<Calls[N]['result']> {
     const member = typeof node === 'string' ? this.#memberOf(node) : calleeAt(node)
     const signal = AbortSignal.timeout(timeoutMs)
     try {
@@ -95,7 +95,7 @@ export class Peers {
       })
       const response = await untilAborted(request, signal)
       const answer = await readJson(response.body)
-      if (response.statusCode === 200) return answer as Rpc[N]['result']
+      if (response.statusCode === 200) return answer as Calls[N]['result']
       throw (
         fromBody(answer) ??
         new AriesError(

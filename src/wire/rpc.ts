@@ -7,10 +7,8 @@ import type { WorkerId } from '../base/identity.ts'
 import type { JoinedNode } from '../gossip/types.ts'
 import type { Caution, Decision } from '../placement/types.ts'
 import type { ChangedNotes, KnownNotes, NoteChange } from './front-notes.ts'
-import type { JobInfo, JobSpec, JobUsage } from './job.ts'
+import type { JobInfo, JobUsage } from './job.ts'
 import type { PrintedLine, PrintedQuery } from './printed.ts'
-import type { ScheduleInfo, StateQuery, StoredQuery, StoredState, StoredWorkers } from './stored.ts'
-import type { WORKER_COMMANDS, WorkerCommand } from './worker-commands.ts'
 
 type Figures = Omit<WorkerInfo, 'node'>
 type Compare = (a: Figures, b: Figures) => number
@@ -158,6 +156,9 @@ export interface MoveReport extends WorkerId {
   readonly commitMs: number
 }
 
+/** Content type of a worker's checkpoint. */
+export const CHECKPOINT_TYPE = 'application/x-aries-checkpoint'
+
 export interface RecoverReport extends WorkerId {
   /** From the checkpoint: its last turn, and the version of the class that wrote it. */
   readonly seq: number
@@ -215,15 +216,8 @@ export interface DeployReport {
   readonly ms: number
 }
 
-/** Any node: forward the command to the owner of the worker. */
-export type CommandCall = (typeof WORKER_COMMANDS)[WorkerCommand]['call']
-export type CommandParams = WorkerId & { readonly freeze?: boolean }
-
-/** Name → parameters and result. */
-export interface Rpc
-  extends Record<CommandCall, { params: CommandParams; result: Record<string, never> }> {
-  /** The open workers of the node. */
-  workers: { params: WorkersQuery; result: readonly WorkerInfo[] }
+/** The calls that are no operation of `admin/operations.ts`. Name → parameters and result. */
+export interface Rpc {
   /** This node's records of the worker. The newest record of all nodes counts. */
   recall: {
     params: WorkerId
@@ -236,12 +230,6 @@ export interface Rpc
       readonly lastMove?: MoveReport
     }
   }
-  /** Any node: the workers in the store. */
-  stored: { params: StoredQuery; result: StoredWorkers }
-  /** Any node: the committed state of a worker. */
-  state: { params: WorkerId & StateQuery; result: StoredState }
-  /** Any node: the schedules of its configuration, with the times that the store has. */
-  schedules: { params: Record<string, never>; result: readonly ScheduleInfo[] }
   /**
    * What workers and tasks printed on this node. `after`: the `next` of an earlier answer. Absent:
    * the newest lines. `missed`: lines after that number are no longer kept.
@@ -270,8 +258,6 @@ export interface Rpc
   frontnote: { params: NoteChange; result: { readonly written: boolean } }
   /** Liveness check before a node is evicted. */
   ping: { params: Record<string, never>; result: { readonly incarnation: number } }
-  /** Any node: find the owner and tell it to move the worker. */
-  move: { params: WorkerId & { readonly to: string }; result: MoveReport }
   /** Another node owns the worker under `epoch`: close any instance with an older epoch. */
   forget: { params: WorkerId & { readonly epoch: number }; result: Record<string, never> }
   /**
@@ -279,30 +265,15 @@ export interface Rpc
    * worker needs none to itself, but the process may have to start first.
    */
   berth: { params: WorkerId & { readonly shared?: boolean }; result: { readonly port: number } }
-  /** The node itself: drain. Responds when it is done. */
-  drain: { params: Record<string, never>; result: DrainReport }
-  /** Any node: accept a job and start it where it costs least, or queue it. */
-  jobsubmit: { params: JobSpec; result: JobInfo }
   /** The chosen node: start the queued jobs that fit, including this one if there is room. */
   jobhint: { params: { readonly id: string }; result: { readonly started: boolean } }
   /** Any node: the jobs of the cluster. `past` includes the jobs that have ended. */
   jobs: { params: { readonly past: boolean; readonly limit: number }; result: readonly JobInfo[] }
-  job: { params: { readonly id: string }; result: JobInfo }
   /** The node itself: resource usage of its jobs, by id. */
   jobusage: { params: Record<string, never>; result: readonly JobUsage[] }
-  /** Any node: end the job, or send it the given signal. */
-  jobkill: { params: { readonly id: string; readonly signal?: string }; result: JobInfo }
-  /** The node itself: run the code that is on disk now. Responds when it is done. */
-  deploy: { params: { readonly generation: number }; result: DeployReport }
-  /** The node itself: shut down cleanly and restart. Responds at once. */
-  restart: { params: Record<string, never>; result: Record<string, never> }
-  undrain: { params: Record<string, never>; result: Record<string, never> }
-  cordon: { params: Record<string, never>; result: Record<string, never> }
   /** The node's own view, for `aries status`. */
   status: { params: Record<string, never>; result: NodeStatusInfo }
 }
-
-export type RpcName = keyof Rpc
 
 /** A process of a node. */
 export interface ProcessInfo {

@@ -2,9 +2,6 @@
 import type { AlarmRule } from '../base/alarm-rule.ts'
 import type { WorkerId } from '../base/identity.ts'
 
-/** Most workers in one response. */
-export const STORED_LIMIT_MAX = 10_000
-
 export interface StoredQuery {
   /** Absent: workers of all classes. */
   readonly class?: string

@@ -3,8 +3,8 @@
 import { createServer, type IncomingHttpHeaders, type Server, type ServerResponse } from 'node:http'
 import { createServer as createTcpServer } from 'node:net'
 import t, { type Test } from 'tap'
-import type { AdminEndpoint } from '../../src/admin/api.ts'
 import { Guard } from '../../src/admin/guard.ts'
+import { OPERATIONS, type OperationName } from '../../src/admin/operations.ts'
 import { adminTokens, tlsKeysOf } from '../../src/base/keys.ts'
 import { createLogger } from '../../src/base/log.ts'
 import { AdminClient } from '../../src/cli/admin/client.ts'
@@ -16,8 +16,6 @@ import { listen } from '../helpers/servers.ts'
 
 const KEY = 'a key that is long enough'
 const SHOWN = { 'aries-auth': adminTokens([KEY])[0]! }
-const STATE = 'GET /api/workers/{class}/{key}/checkpoint'
-const DRAIN = 'POST /api/nodes/{id}/drain'
 
 interface Asks {
   readonly from?: string
@@ -28,7 +26,7 @@ interface Asks {
 }
 
 /** The challenges to somebody who is refused; undefined: the request is let in. */
-function refusal(endpoint: AdminEndpoint, asks: Asks): string[] | undefined {
+function refusal(name: OperationName, asks: Asks): string[] | undefined {
   const { from = '10.0.0.9', encryption = 'preferred' } = asks
   const logger = createLogger({ role: 'cli', id: 'test' }, 'silent')
   const terms = { admin: { ...adminSchema.parse(undefined), ...asks.terms }, encryption }
@@ -44,7 +42,7 @@ function refusal(endpoint: AdminEndpoint, asks: Asks): string[] | undefined {
   const headers = { host: '127.0.0.1:7300', ...asks.headers }
   const socket = { remoteAddress: from, ...(asks.encrypted && { encrypted: true }) } as never
   try {
-    guard.admit(endpoint, { headers, httpVersion: '1.1', socket }, response)
+    guard.admit(OPERATIONS[name], { headers, httpVersion: '1.1', socket }, response)
     return undefined
   } catch (error) {
     t.match(error, { code: 'ARIES_E_UNAUTHORIZED' })
@@ -55,24 +53,24 @@ function refusal(endpoint: AdminEndpoint, asks: Asks): string[] | undefined {
 const BY_KEY = ['www-authenticate: Bearer']
 
 t.test('with a key, other machines show its token', async (t) => {
-  for (const endpoint of ['GET /', 'GET /api/cluster', 'GET /api/keys', STATE, DRAIN] as const) {
-    t.strictSame(refusal(endpoint, {}), BY_KEY, endpoint)
-    t.notOk(refusal(endpoint, { headers: SHOWN }))
+  for (const name of ['page', 'cluster', 'keys', 'checkpoint', 'drain'] as const) {
+    t.strictSame(refusal(name, {}), BY_KEY, name)
+    t.notOk(refusal(name, { headers: SHOWN }))
     for (const from of ['127.0.0.1', '127.8.0.1', '::1', '::ffff:127.0.0.1']) {
-      t.notOk(refusal(endpoint, { from }), from)
+      t.notOk(refusal(name, { from }), from)
     }
   }
-  t.strictSame(refusal('GET /api/jobs', { from: '127.0.0.1' }), BY_KEY, 'jobs ask it of all')
+  t.strictSame(refusal('jobs', { from: '127.0.0.1' }), BY_KEY, 'jobs ask it of all')
 })
 
 t.test('if encryption is required, others may only use the public API without TLS', async (t) => {
   const encryption = 'required'
   const headers = { authorization: `Bearer ${adminTokens([KEY])[0]}` }
-  t.ok(refusal('GET /api/cluster', { headers, encryption }))
-  t.equal(refusal('GET /api/cluster', { headers, encryption, encrypted: true }), undefined)
-  t.equal(refusal('GET /api/cluster', { encryption, from: '127.0.0.1' }), undefined)
-  t.equal(refusal('GET /metrics', { encryption }), undefined)
-  t.ok(refusal('GET /metrics', { encryption, terms: { open: [] } }))
+  t.ok(refusal('cluster', { headers, encryption }))
+  t.equal(refusal('cluster', { headers, encryption, encrypted: true }), undefined)
+  t.equal(refusal('cluster', { encryption, from: '127.0.0.1' }), undefined)
+  t.equal(refusal('metrics', { encryption }), undefined)
+  t.ok(refusal('metrics', { encryption, terms: { open: [] } }))
 })
 
 /** Reaches this machine, but is no loopback address. */
@@ -90,7 +88,7 @@ async function start(t: Test, keys?: readonly string[]) {
   const ask = async (terms: AdminTerms, host = HOST): Promise<unknown> => {
     const client = new AdminClient(`${host}:${port}`, async () => terms)
     t.teardown(() => client.close())
-    return client.get('GET /api/cluster')
+    return client.call('cluster')
   }
   return { ask, asked }
 }
@@ -117,5 +115,5 @@ t.test('a silent server does not block a command', async (t) => {
   const { port } = await listen(t, createTcpServer())
   const client = new AdminClient(`${HOST}:${port}`, async () => ({ keys: ['a key'] }))
   t.teardown(() => client.close())
-  await t.rejects(client.get('GET /api/cluster'), { message: /the connection timed out/ })
+  await t.rejects(client.call('cluster'), { message: /the connection timed out/ })
 })

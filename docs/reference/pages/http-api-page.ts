@@ -1,10 +1,11 @@
 import { readFileSync } from 'node:fs'
-import { ADMIN_ENDPOINTS } from '../../../src/admin/endpoints.ts'
+import { OPERATION_ROWS } from '../../../src/admin/operations.ts'
 import { code, markdownTable, page } from './markdown.ts'
 
-/** The source files that declare the response types, relative to this file. */
+/** The source files that name or declare the response types, relative to this file. */
 const SOURCES = [
   '../../../src/base/identity.ts',
+  '../../../src/admin/operations.ts',
   '../../../src/admin/api.ts',
   '../../../src/wire/printed.ts',
   '../../../src/wire/rpc.ts',
@@ -45,7 +46,7 @@ const SHAPES = [
 ]
 
 /**
- * Generates `docs/reference/http-api.md`: the endpoints of `src/admin/endpoints.ts` and their
+ * Generates `docs/reference/http-api.md`: the endpoints of `src/admin/operations.ts` and their
  * response types.
  */
 export function httpApiPage(): string {
@@ -56,19 +57,19 @@ export function httpApiPage(): string {
     'Every front and node serves the admin API on its `admin` port from the cluster map. Any member can answer for the whole cluster. Requests and responses are JSON. Requests that change something must have the header `content-type: application/json`, which prevents other web pages from sending them. For access control see [the admin port](../guides/admin.md), for errors [errors.md](errors.md).',
     markdownTable(
       ['endpoint', 'does'],
-      Object.entries(ADMIN_ENDPOINTS).map(([name, { does }]) => [`\`${name}\``, does]),
+      OPERATION_ROWS.map(([, { http, does }]) => [`\`${http}\``, does]),
     ),
-    ...Object.entries(ADMIN_ENDPOINTS).flatMap(([name, info]) => [
-      `## ${name}`,
-      `${info.does} ${info.answers}`,
+    ...OPERATION_ROWS.flatMap(([, info]) => [
+      `## ${info.http}`,
+      `${info.does} ${info.answers.description}`,
       [
-        `- answers: \`${typeOf(name, source)}\``,
+        `- answers: \`${typeOf(info.http, source)}\``,
         ...(info.query ? [`- query: ${info.query}`] : []),
         ...(info.body ? [`- body: \`${info.body}\``] : []),
         ...(info.errors.length > 0
           ? [`- errors: ${[...new Set(info.errors)].map((each) => `\`${each}\``).join(', ')}`]
           : []),
-        `- \`${curlOf(name, info.body)}\``,
+        `- \`${curlOf(info.http, info.body)}\``,
       ].join('\n'),
     ]),
     '## Shapes',
@@ -76,11 +77,10 @@ export function httpApiPage(): string {
   ])
 }
 
-/** The type of an answer as `AdminApi` declares it. Commands answer with an empty object. */
+/** The type of an answer as the row of the endpoint spells it. */
 function typeOf(endpoint: string, source: string): string {
-  const line = source.split('\n').find((each) => each.startsWith(`  '${endpoint}': `))
-  const type = line?.slice(line.indexOf("': ") + 3).replace('readonly ', '')
-  return type === undefined || type.startsWith('Record<') ? '{}' : type
+  const [, type] = /answer<(.+?)>\(/s.exec(source.slice(source.indexOf(`http: '${endpoint}'`)))!
+  return type === 'Empty' ? '{}' : type!.replaceAll('readonly ', '')
 }
 
 function curlOf(endpoint: string, body: string | undefined): string {

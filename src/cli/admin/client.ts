@@ -1,6 +1,15 @@
 import { Readable } from 'node:stream'
 import type { Dispatcher } from 'undici'
-import { type AdminApi, type AdminEndpoint, type ClusterMember, UPLOADS } from '../../admin/api.ts'
+import type { ClusterMember } from '../../admin/api.ts'
+import { methodAndPath, type Operation } from '../../admin/operation.ts'
+import {
+  type Named,
+  OPERATIONS,
+  type OperationName,
+  type ParamsOf,
+  type PathParamsOf,
+  type ResultOf,
+} from '../../admin/operations.ts'
 import { adminAddressOf, harmless } from '../../admin/text.ts'
 import { AriesError, fromBody } from '../../base/errors.ts'
 import { adminTokens } from '../../base/keys.ts'
@@ -25,7 +34,7 @@ export function changing<T extends object>(
   ask: (client: AdminClient, members: readonly ClusterMember[]) => Promise<T>,
 ): Promise<WithCluster<T>> {
   return withClient(options, async (client) => {
-    const info = await client.get('GET /api/cluster').catch((error: AriesError) => {
+    const info = await client.call('cluster').catch((error: AriesError) => {
       // A change has no time limit, and would wait for a member that does not answer. It reports other errors itself.
       if (error.cause !== undefined) throw error
     })
@@ -35,16 +44,17 @@ export function changing<T extends object>(
   })
 }
 
-/** Makes a change whose answer is empty, and prints `done`. */
-export async function change(
+/** Runs the `command` of an operation. */
+export async function runPlainCommand(
+  name: OperationName,
+  params: object,
   options: ReadOptions,
-  endpoint: Changes,
-  names: Names,
-  done: string,
 ): Promise<void> {
-  const answer = await changing<object>(options, (client) => client.post(endpoint, names))
-  if (options.json) printJson(answer)
-  else print(done)
+  const { http, command }: Operation = OPERATIONS[name]
+  const ask = (client: AdminClient) => client.call(name, params) as Promise<object>
+  const result = await (http.startsWith('GET') ? withClient(options, ask) : changing(options, ask))
+  if (options.json) printJson(result)
+  else print(await command!.text(result, params))
 }
 
 function named<T extends object>(answer: T, cluster: string | undefined): WithCluster<T> {
@@ -58,7 +68,7 @@ export async function eachFront<T>(
   options: ReadOptions,
   ask: (client: AdminClient) => Promise<T>,
 ): Promise<[front: string, answer: T][]> {
-  const { members } = await withClient(options, (client) => client.get('GET /api/cluster'))
+  const { members } = await withClient(options, (client) => client.call('cluster'))
   const fronts = members.filter(({ role, state }) => role === 'front' && state === 'alive')
   if (fronts.length === 0) throw new AriesError('ARIES_E_NO_TARGET', 'no front is alive')
   return Promise.all(
@@ -71,8 +81,12 @@ const READ_TIMEOUT_MS = 15_000
 /** Enough for a cluster of a million workers. Limits the memory that a faulty server can fill. */
 const ANSWER_BYTES_MAX = 512 * 1024 * 1024
 
-type Reads = Extract<AdminEndpoint, `GET /api/${string}`>
-type Changes = Extract<AdminEndpoint, `POST ${string}`>
+/** The parameters of an operation, as a client gives them. Those that are undefined are not sent. */
+export type Given<N extends OperationName> = PathParamsOf<N> & {
+  readonly [K in keyof ParamsOf<N>]?:
+    | (N extends Named<{ http: `GET ${string}` }> ? string | number | boolean : ParamsOf<N>[K])
+    | undefined
+}
 
 /** Client of the admin API of one front or node. Throws the errors that it answers, or `ARIES_E_ADMIN_UNREACHABLE`. */
 export class AdminClient {
@@ -95,48 +109,34 @@ export class AdminClient {
     this.#fileAgent = agentFor(this.#keys, Number.MAX_SAFE_INTEGER)
   }
 
-  get<E extends Reads>(endpoint: E, names: Names = {}, query: Names = {}): Promise<AdminApi[E]> {
-    const signal = AbortSignal.timeout(READ_TIMEOUT_MS)
-    return this.#ask({ path: pathOf(endpoint, names, query), signal })
-  }
-
-  post<E extends Changes>(
-    endpoint: E,
-    names: Names,
-    { body = {} }: { readonly body?: unknown } = {},
-  ): Promise<AdminApi[E]> {
-    return this.#ask({
-      method: 'POST',
-      path: pathOf(endpoint, names),
-      headers: { 'content-type': 'application/json' },
-      body: JSON.stringify(body),
-    })
+  /** A change has no time limit. */
+  call<N extends OperationName>(
+    name: N,
+    ...[params]: object extends PathParamsOf<N> ? [params?: Given<N>] : [params: Given<N>]
+  ): Promise<ResultOf<N>> {
+    const request = requestOf(OPERATIONS[name], params)
+    if (request.method === 'POST') return this.#ask(request)
+    return this.#ask({ ...request, signal: AbortSignal.timeout(READ_TIMEOUT_MS) })
   }
 
   /** Sends a file, or a stream as it arrives. */
-  upload<E extends Changes>(
-    endpoint: E,
-    names: Names,
+  upload<N extends OperationName>(
+    name: N,
+    params: Given<N>,
     content: Blob | Readable,
-    query: Names = {},
-  ): Promise<AdminApi[E]> {
-    return this.#ask({
-      method: 'POST',
-      path: pathOf(endpoint, names, query),
-      headers: { 'content-type': UPLOADS[endpoint]! },
-      // undici accepts blobs, but its types do not.
-      body: content as Readable,
-      bodyTimeout: 0,
-    })
+  ): Promise<ResultOf<N>> {
+    // undici accepts blobs, but its types do not.
+    const body = content as Readable
+    return this.#ask({ ...requestOf(OPERATIONS[name], params), body, bodyTimeout: 0 })
   }
 
-  download<E extends Reads>(endpoint: E, names: Names): Promise<Readable> {
-    return this.#open({ path: pathOf(endpoint, names) })
+  download<N extends OperationName>(name: N, params: Given<N>): Promise<Readable> {
+    return this.#open(requestOf(OPERATIONS[name], params))
   }
 
   /** Reads a response that may arrive slowly. */
-  stream<E extends Reads>(endpoint: E, names: Names, query: Names): Promise<Readable> {
-    return this.#open({ path: pathOf(endpoint, names, query), bodyTimeout: 0 })
+  stream<N extends OperationName>(name: N, params: Given<N>): Promise<Readable> {
+    return this.#open({ ...requestOf(OPERATIONS[name], params), bodyTimeout: 0 })
   }
 
   async close(): Promise<void> {
@@ -178,7 +178,6 @@ export class AdminClient {
       const agent = isFile ? this.#fileAgent : this.#agent
       return await agent.request({
         origin: `http://${this.#address}`,
-        method: 'GET',
         ...request,
         headers,
       })
@@ -206,8 +205,7 @@ export class AdminClient {
   }
 }
 
-interface AdminRequest extends Omit<Dispatcher.RequestOptions, 'origin' | 'method'> {
-  readonly method?: 'POST'
+interface AdminRequest extends Omit<Dispatcher.RequestOptions, 'origin'> {
   readonly isFile?: boolean
 }
 
@@ -220,8 +218,6 @@ function agentFor(keys: KeySource, maxResponseSize: number): Agent {
     maxResponseSize,
   })
 }
-
-type Names = Readonly<Record<string, string>>
 
 export function withClient<T>(
   options: { readonly admin: string; readonly config?: string },
@@ -247,12 +243,26 @@ async function using<T>(client: AdminClient, ask: (client: AdminClient) => Promi
   }
 }
 
-function pathOf(endpoint: AdminEndpoint, names: Names, query: Names = {}): string {
-  const path = endpoint
-    .slice(endpoint.indexOf(' ') + 1)
-    .replace(/\{(\w+)\}/g, (_, name: string) => encodeURIComponent(names[name] ?? ''))
-  const search = new URLSearchParams(query).toString()
-  return search === '' ? path : `${path}?${search}`
+/** Parameters that the path does not name go into the JSON body if there is one, else into the query. */
+function requestOf(operation: Operation, params: object = {}): AdminRequest {
+  const [method, pattern] = methodAndPath(operation)
+  const left = new Map(Object.entries(params).filter(([, value]) => value !== undefined))
+  const path = pattern.replace(/\{(\w+)\}/g, (_, name: string) => {
+    const value = left.get(name)
+    left.delete(name)
+    return encodeURIComponent(value)
+  })
+  const { upload } = operation
+  if (method === 'POST' && upload === undefined) {
+    const body = JSON.stringify(Object.fromEntries(left))
+    return { method, path, headers: { 'content-type': 'application/json' }, body }
+  }
+  const query = new URLSearchParams([...left]).toString()
+  return {
+    method,
+    path: query === '' ? path : `${path}?${query}`,
+    ...(upload && { headers: { 'content-type': upload } }),
+  }
 }
 
 function parseJson(text: string): unknown {

@@ -7,7 +7,7 @@ export async function nodesInOrder(
   client: AdminClient,
   named: readonly string[] | undefined,
 ): Promise<readonly string[]> {
-  const { members } = await client.get('GET /api/cluster')
+  const { members } = await client.call('cluster')
   const nodes = members
     .filter(({ role }) => role === 'node')
     .toSorted((a, b) => a.id.localeCompare(b.id, 'en', { numeric: true }))

@@ -53,8 +53,7 @@ export async function checkpoint(
     return
   }
   const size = await withClient(options, async (client) => {
-    const download = (): Promise<Readable> =>
-      client.download('GET /api/workers/{class}/{key}/checkpoint', { ...id })
+    const download = (): Promise<Readable> => client.download('checkpoint', id)
     if (output !== undefined) return saveAs(output, download)
     await pipeline(await download(), process.stdout, { end: false })
     return 0

@@ -2,9 +2,9 @@ import { createReadStream, createWriteStream, openAsBlob } from 'node:fs'
 import { rename, rm, stat } from 'node:fs/promises'
 import type { Readable } from 'node:stream'
 import { pipeline } from 'node:stream/promises'
-import type { AdminApi } from '../../admin/api.ts'
 import type { WorkerId } from '../../base/identity.ts'
 import { type Checkpoint, CheckpointReader } from '../../store/checkpoint.ts'
+import type { RecoverReport } from '../../wire/rpc.ts'
 import type { AdminClient } from '../admin/client.ts'
 import type { ReadOptions } from '../terminal/options.ts'
 import { remark } from '../terminal/output.ts'
@@ -50,15 +50,10 @@ export async function sendCheckpoint(
   file: string,
   { as, replace }: RecoverOptions,
   head?: Checkpoint,
-): Promise<AdminApi['POST /api/workers/{class}/{key}/recover']> {
+): Promise<RecoverReport> {
   const { class: name, key } = as ?? head ?? (await readHead(file))
   const content = await openAsBlob(file)
-  const report = await client.upload(
-    'POST /api/workers/{class}/{key}/recover',
-    { class: name, key },
-    content,
-    { replace: String(replace === true) },
-  )
+  const report = await client.upload('recover', { class: name, key, replace }, content)
   if (report.untold) {
     remark(
       `${report.untold} does not answer; until it does, it may still serve reads from the old state`,

@@ -6,7 +6,8 @@ import { bytes, count } from '../../admin/text.ts'
 import { workConcurrently } from '../../base/concurrency.ts'
 import { AriesError, toAriesError } from '../../base/errors.ts'
 import type { WorkerId } from '../../base/identity.ts'
-import { STORED_LIMIT_MAX, type StoredWorkers } from '../../wire/stored.ts'
+import { WORKERS_LIMIT_MAX } from '../../wire/rpc.ts'
+import type { StoredWorkers } from '../../wire/stored.ts'
 import { type AdminClient, changing, withClient } from '../admin/client.ts'
 import type { ReadOptions } from '../terminal/options.ts'
 import { print, printJson, remark } from '../terminal/output.ts'
@@ -46,8 +47,7 @@ export async function checkpointAll(folder: string, options: ReadOptions): Promi
 }
 
 function pageAfter(client: AdminClient, after: string | null): Promise<StoredWorkers> {
-  const query = { limit: String(STORED_LIMIT_MAX), ...(after && { after }) }
-  return client.get('GET /api/stored-workers', {}, query)
+  return client.call('stored', { limit: WORKERS_LIMIT_MAX, after: after ?? undefined })
 }
 
 /** Saves the workers from the page `first` on. Resolves with the size of their files. */
@@ -63,7 +63,7 @@ async function saveAll(
     const name = `${id.class}/${nameOf(id.key)}`
     try {
       const size = await saveAs(join(folder, name), () =>
-        client.download('GET /api/workers/{class}/{key}/checkpoint', { ...id }),
+        client.download('checkpoint', { class: id.class, key: id.key }),
       )
       total += size
       await manifest.add(name)

@@ -52,7 +52,7 @@ export async function withDatabase<T>(
   const draft = new DatabaseDraft()
   try {
     const download = async (client: AdminClient): Promise<void> => {
-      const file = await client.download('GET /api/workers/{class}/{key}/checkpoint', { ...id })
+      const file = await client.download('checkpoint', id)
       for await (const piece of file) reader.push(piece as Uint8Array)
     }
     await withProgress(

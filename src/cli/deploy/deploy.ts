@@ -29,14 +29,14 @@ export async function* rollOut(
   cancelSignal?: AbortSignal,
 ): AsyncGenerator<DeployReport> {
   const nodes = await nodesInOrder(client, wanted)
-  const statuses = await client.get('GET /api/status')
+  const statuses = await client.call('status')
   const processes = statuses.flatMap((status) => status.processes)
   const generation = Math.max(1, ...processes.map((each) => each.generation)) + 1
   for (const id of nodes) {
     if (cancelSignal?.aborted) return
     const report = await withProgress(
       () => noteOf(client, id),
-      () => client.post('POST /api/nodes/{id}/deploy', { id }, { body: { generation } }),
+      () => client.call('deploy', { id, generation }),
     )
     yield report
     if (report.failure !== null) return
@@ -44,7 +44,7 @@ export async function* rollOut(
 }
 
 async function noteOf(client: AdminClient, id: string): Promise<string | undefined> {
-  const statuses = await client.get('GET /api/status')
+  const statuses = await client.call('status')
   const notes = statuses.find((status) => status.id === id)?.notes
   const note = notes?.find((each) => each.startsWith(DEPLOYING))
   return note && `${id}: ${note}`

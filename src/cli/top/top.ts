@@ -116,15 +116,11 @@ function viewOf({ view: table, sort, filter = '' }: TopOptions): TopView {
 }
 
 async function ask(client: AdminClient, view: TopView, workers: number): Promise<Snapshot> {
-  const query = {
-    limit: String(workers),
-    order: view.workerOrder,
-    ...(view.filter && { contains: view.filter }),
-  }
+  const query = { limit: workers, order: view.workerOrder, contains: view.filter || undefined }
   const [cluster, statuses, found] = await Promise.all([
-    client.get('GET /api/cluster'),
-    client.get('GET /api/status'),
-    client.get('GET /api/workers', {}, query),
+    client.call('cluster'),
+    client.call('status'),
+    client.call('workers', query),
   ])
   return { cluster, statuses, workers: found }
 }

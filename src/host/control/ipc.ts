@@ -4,6 +4,7 @@
  * never outlives its node.
  */
 
+import type { CommandCall, CommandParams } from '../../admin/operations.ts'
 import type { ErrorBody } from '../../base/errors.ts'
 import type { WorkerId } from '../../base/identity.ts'
 import type { MemberCredentials } from '../../base/keys.ts'
@@ -12,7 +13,7 @@ import type { ClassConfig, ConfigFile } from '../../config/schema.ts'
 import type { StoreTrouble } from '../../store/store.ts'
 import type { HostAddress, OwnerAddress } from '../../wire/headers.ts'
 import type { PrintedMessage } from '../../wire/printed.ts'
-import type { CommandCall, CommandParams, MoveReport, WorkerInfo } from '../../wire/rpc.ts'
+import type { MoveReport, WorkerInfo } from '../../wire/rpc.ts'
 import type { CallSettings } from '../calls/caller.ts'
 import type { ResolvedMessage, ResolveMessage } from '../calls/ipc-requests.ts'
 import type { LastTurn } from '../worker/state-reader.ts'

@@ -2,6 +2,7 @@ import { randomUUID } from 'node:crypto'
 import { readdir, rm } from 'node:fs/promises'
 import { availableParallelism } from 'node:os'
 import { dirname, join } from 'node:path'
+import type { NodeCalls } from '../../admin/operations.ts'
 import { AriesError, toAriesError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import { memoryBytesMax } from '../../base/resources.ts'
@@ -41,7 +42,7 @@ export interface JobsDeps {
   readonly store: JobStore
   readonly membership: Membership
   readonly placer: Placer
-  readonly peers: Peers
+  readonly peers: Peers<NodeCalls>
   readonly log: Logger
   readonly world: World
 }

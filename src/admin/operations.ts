@@ -1,0 +1,565 @@
+/**
+ * Everything that operators can ask of a cluster. The admin API's routes, the way to the right node, the client and the
+ * plain commands of the command line, and the reference pages follow from these rows. `Place` says where the function
+ * of each one is. Nodes of other releases know an operation that runs at a node by its name, so such names never change.
+ *
+ * Each start of the command line loads this file: it imports little, and the rest when it is needed.
+ */
+import type { ErrorCode } from '../base/errors.ts'
+import { formatWorkerId, type WorkerId } from '../base/identity.ts'
+import type { KeysInfo } from '../config/key-ring.ts'
+import { INPUT_TYPE, JOBS_LIMIT_MAX, type JobInfo, jobId, jobSpec, signalOf } from '../wire/job.ts'
+import {
+  CHECKPOINT_TYPE,
+  COMPARE,
+  type DeployReport,
+  type DrainReport,
+  firstOf,
+  type MoveReport,
+  type NodeStatusInfo,
+  type RecoverReport,
+  type Rpc,
+  type WorkerDetail,
+  type WorkerInfo,
+} from '../wire/rpc.ts'
+import type { ScheduleInfo, StoredState, StoredWorkers } from '../wire/stored.ts'
+import type {
+  ClusterInfo,
+  FrontInfo,
+  FrontRestart,
+  HealthInfo,
+  LogLines,
+  ReadyInfo,
+} from './api.ts'
+import {
+  answer,
+  type Empty,
+  type Operation,
+  operation,
+  type PathParams,
+  type Place,
+} from './operation.ts'
+import {
+  limitIn,
+  logQuery,
+  outputQuery,
+  stateQuery,
+  storedQuery,
+  textOf,
+  wholeNumberOf,
+  workersQuery,
+} from './queries.ts'
+import type { RequestDetail } from './request-detail.ts'
+import { jobsText, moveText, schedulesText } from './text.ts'
+import type { UpstreamInfo } from './upstream-info.ts'
+
+const PAGE_WORKERS = 100
+
+const onWorker: readonly ErrorCode[] = [
+  'ARIES_E_BAD_REQUEST',
+  'ARIES_E_CLASS_UNKNOWN',
+  'ARIES_E_WORKER_UNKNOWN',
+  'ARIES_E_NODE_UNREACHABLE',
+]
+const onNode: readonly ErrorCode[] = [
+  'ARIES_E_BAD_REQUEST',
+  'ARIES_E_NODE_UNKNOWN',
+  'ARIES_E_NODE_UNREACHABLE',
+]
+const onJob: readonly ErrorCode[] = [
+  'ARIES_E_BAD_REQUEST',
+  'ARIES_E_UNAUTHORIZED',
+  'ARIES_E_JOB_UNKNOWN',
+  'ARIES_E_STORE',
+  'ARIES_E_NODE_UNREACHABLE',
+]
+
+export const OPERATIONS = {
+  page: operation({
+    http: 'GET /',
+    place: 'member',
+    does: 'Shows the live state of the cluster as a web page: members with their load, workers, upstreams and routes. Read-only.',
+    query:
+      'Same as `/api/workers`, with a default `limit` of 100. `worker=<class>/<key>`: shows why the worker is on its node, and its state if the request may read that.',
+    answers: answer<string>('HTML, not JSON.'),
+    errors: ['ARIES_E_BAD_REQUEST'],
+    params: ({ query }) => ({
+      workers: workersQuery(query, PAGE_WORKERS),
+      worker: query.get('worker'),
+    }),
+  }),
+  health: operation({
+    http: 'GET /healthz',
+    place: 'member',
+    does: 'Liveness check of the process. It depends on no other process.',
+    answers: answer<HealthInfo>('Always 200 while the event loop runs.'),
+    errors: [],
+  }),
+  ready: operation({
+    http: 'GET /readyz',
+    place: 'member',
+    does: 'Readiness check: the configuration is loaded, the store is reachable, all processes run, and the member is not draining.',
+    answers: answer<ReadyInfo>('200 if ready; otherwise 503 with the same body and the reasons.'),
+    errors: [],
+  }),
+  metrics: operation({
+    http: 'GET /metrics',
+    place: 'member',
+    does: 'Returns the metrics of this process in the Prometheus text format.',
+    answers: answer<string>('Text, not JSON.'),
+    errors: [],
+  }),
+  cluster: operation({
+    http: 'GET /api/cluster',
+    place: 'member',
+    does: 'Returns the members with their loads and costs, the routes and notes, as seen by this process.',
+    answers: answer<ClusterInfo>('All members in the map, and all others known from gossip.'),
+    errors: [],
+  }),
+  status: operation({
+    http: 'GET /api/status',
+    place: 'member',
+    does: 'Returns the processes, readiness and notes of every reachable member.',
+    answers: answer<readonly NodeStatusInfo[]>('One entry for each member that responded.'),
+    errors: [],
+  }),
+  workers: operation({
+    http: 'GET /api/workers',
+    place: 'all-nodes',
+    does: 'Lists the open workers of every reachable node.',
+    query:
+      '`limit`: maximum number, 1,000 by default, up to 10,000. `order`: `load` (default; highest resource use first), `name`, or a figure, largest first: `cpu`, `state`, `requests`, `io`, `queue`, `sessions`, `age`. `contains`: only workers whose `class/key` contains the text, ignoring case. `after=<class>/<key>`: sorts by name and starts after this worker.',
+    answers: answer<readonly WorkerInfo[]>(
+      'The workers in the requested order. `/api/cluster` has their total number.',
+    ),
+    errors: ['ARIES_E_BAD_REQUEST'],
+    params: ({ query }) => workersQuery(query),
+    narrow: (workers, { limit, order }) => firstOf(workers, limit, COMPARE[order]),
+  }),
+  worker: operation({
+    http: 'GET /api/workers/{class}/{key}',
+    place: 'member',
+    does: 'Returns one worker with its last move and the last placement decision.',
+    answers: answer<WorkerDetail>('`{key}` is percent-encoded.'),
+    errors: onWorker,
+  }),
+  state: operation({
+    http: 'GET /api/workers/{class}/{key}/state',
+    place: 'any-node',
+    does: 'Returns the committed state of a worker as text, from the store. Does not open the worker.',
+    query:
+      '`entry`: only this entry, with up to a million characters instead of 2,000. `after`: starts after this entry.',
+    answers: answer<StoredState>(
+      'The entries in the order of their names, up to 64,000 characters. Plain data is JSON; other types are named, as in `Map { "a" => 1 }`.',
+    ),
+    errors: [
+      'ARIES_E_BAD_REQUEST',
+      'ARIES_E_WORKER_UNKNOWN',
+      'ARIES_E_STORE',
+      'ARIES_E_NODE_UNREACHABLE',
+    ],
+    params: ({ query }) => stateQuery(query),
+    isPrivate: true,
+    command: {
+      summary: 'show the committed state of a worker without opening it',
+      params: {
+        entry: ['--entry <name>', 'show only this entry, with up to a million characters'],
+        after: ['--after <name>', 'start after this entry'],
+      },
+      notes: `
+Plain data is printed as JSON. Other types are named, for example Map { "a" => 1 }, Date 2024-05-01T…
+and Uint8Array(2) 0aff. Long values are cut, and a line below them has the command that shows more.`,
+      example: 'aries state counter/a',
+      text: async (state) => (await import('./state-text.ts')).stateText(state),
+    },
+  }),
+  stored: operation({
+    http: 'GET /api/stored-workers',
+    place: 'any-node',
+    does: 'Lists the workers in the store, whether they are open or not.',
+    query:
+      '`class`: only workers of this class. `prefix`: only keys that begin with this text; needs `class`. `limit`: maximum number, 1,000 by default, up to 10,000. `after=<class>/<key>`: the `next` of the previous page.',
+    answers: answer<StoredWorkers>(
+      'Owner, size and last change of each worker, in the order of classes and keys. `next` is null on the last page. `changedMs` is null unless the store is PostgreSQL with `track_commit_timestamp = on`.',
+    ),
+    errors: ['ARIES_E_BAD_REQUEST', 'ARIES_E_STORE', 'ARIES_E_NODE_UNREACHABLE'],
+    params: ({ query }) => storedQuery(query),
+  }),
+  schedules: operation({
+    http: 'GET /api/schedules',
+    place: 'any-node',
+    does: 'Lists the schedules of the configuration with their next times.',
+    answers: answer<readonly ScheduleInfo[]>(
+      'In the order of their names. `nextMs` is null until the worker has the alarm, which takes a moment after a change of the configuration.',
+    ),
+    errors: ['ARIES_E_STORE', 'ARIES_E_NODE_UNREACHABLE'],
+    command: {
+      summary: 'show the schedules of the configuration with their next times',
+      example: 'aries schedules',
+      text: schedulesText,
+    },
+  }),
+  logs: operation({
+    http: 'GET /api/logs',
+    place: 'member',
+    does: 'Returns what workers and tasks printed with `console`. Each node keeps the last 50,000 texts, up to 4 million characters.',
+    query:
+      '`worker=<class>/<key>`, `class` or `task`: only what these printed. `limit`: maximum number for each node, 1,000 by default, up to 10,000. `after`: the `next` of an earlier answer; returns the lines that follow it. Without it, returns the newest lines.',
+    answers: answer<LogLines>(
+      'The lines of all nodes, oldest first, with the request that was being handled.',
+    ),
+    errors: ['ARIES_E_BAD_REQUEST'],
+    params: ({ query }) => logQuery(query),
+    isPrivate: true,
+  }),
+  move: operation({
+    http: 'POST /api/workers/{class}/{key}/move',
+    place: 'owner',
+    does: 'Moves a worker to another node while it serves. Responds when the move is complete.',
+    answers: answer<MoveReport>(
+      'Source and target node (equal if the worker was already there), epochs, bytes, the duration of each phase, and the time during which the worker was unavailable.',
+    ),
+    body: '{"to":"n3"}',
+    errors: [...onWorker, 'ARIES_E_NODE_UNKNOWN', 'ARIES_E_MOVE_REFUSED', 'ARIES_E_MOVE_ABORTED'],
+    params: ({ body, knownNode }) => ({
+      to: knownNode(textOf(body['to'], 'the body must name the target: {"to":"n3"}')),
+    }),
+    timeoutMs: 80_000,
+    command: {
+      summary: 'move a worker to another node while it serves',
+      params: { to: ['<node>', 'id of the target node'] },
+      example: 'aries move counter/a n3',
+      text: moveText,
+    },
+  }),
+  freeze: operation({
+    http: 'POST /api/workers/{class}/{key}/freeze',
+    place: 'turn',
+    does: 'Freezes a worker: it accepts no requests until it is thawed. Its alarm and client messages wait.',
+    answers: answer<Empty>('An empty object, when it is committed.'),
+    errors: onWorker,
+    params: () => ({ freeze: true }),
+    command: {
+      summary: 'stop requests to a worker until it is thawed',
+      example: 'aries freeze counter/a',
+      text: (_, worker) => {
+        const name = formatWorkerId(worker)
+        return `${name} accepts no requests; \`aries thaw ${name}\` puts it back into use`
+      },
+    },
+  }),
+  thaw: operation({
+    http: 'POST /api/workers/{class}/{key}/thaw',
+    // Nodes know it as `freeze` with `false`.
+    place: 'member',
+    does: 'Makes a frozen worker available again.',
+    answers: answer<Empty>('An empty object, when it is committed.'),
+    errors: onWorker,
+    command: {
+      summary: 'let a frozen worker serve requests again',
+      example: 'aries thaw counter/a',
+      text: (_, worker) => `${formatWorkerId(worker)} accepts requests again`,
+    },
+  }),
+  delete: operation({
+    http: 'POST /api/workers/{class}/{key}/delete',
+    place: 'turn',
+    does: 'Deletes a worker with its state and its alarm, and closes the connections of its clients. The next request begins a new worker.',
+    answers: answer<Empty>('An empty object, when it is committed.'),
+    errors: onWorker,
+  }),
+  checkpoint: operation({
+    http: 'GET /api/workers/{class}/{key}/checkpoint',
+    place: 'member',
+    does: 'Returns the state of a worker after its last committed turn. The worker continues to run.',
+    answers: answer<Uint8Array>('A binary file that ends with its digest.'),
+    errors: ['ARIES_E_BAD_REQUEST', 'ARIES_E_WORKER_UNKNOWN', 'ARIES_E_NODE_UNREACHABLE'],
+    isPrivate: true,
+  }),
+  recover: operation({
+    http: 'POST /api/workers/{class}/{key}/recover',
+    place: 'member',
+    does: 'Restores the state of a worker from a checkpoint, with a new epoch. `?replace=true` overwrites an existing state.',
+    answers: answer<RecoverReport>(
+      'The last turn and the class version from the checkpoint, and the new epoch.',
+    ),
+    body: 'the file, as `application/x-aries-checkpoint`',
+    errors: [
+      'ARIES_E_BAD_REQUEST',
+      'ARIES_E_CLASS_UNKNOWN',
+      'ARIES_E_CLASS_OLDER',
+      'ARIES_E_CHECKPOINT',
+      'ARIES_E_WORKER_EXISTS',
+      'ARIES_E_FENCED',
+      'ARIES_E_NODE_UNREACHABLE',
+    ],
+    params: ({ query }) => ({ replace: query.get('replace') === 'true' }),
+    upload: CHECKPOINT_TYPE,
+  }),
+  keys: operation({
+    http: 'GET /api/keys',
+    place: 'member',
+    does: 'Returns the ids of the cluster keys of this process, and the number of gossip packets received with each.',
+    answers: answer<KeysInfo>(
+      'The first id is the key used for encryption. All keys are accepted.',
+    ),
+    errors: [],
+  }),
+  changeKeys: operation({
+    http: 'POST /api/keys',
+    place: 'member',
+    does: 'Installs, activates or removes a key in the key file of this process. Used by `aries keys`.',
+    answers: answer<KeysInfo>(
+      'The keys of the process, once the change has taken effect in all its processes.',
+    ),
+    body: '{"sealed":"…"}: a command, encrypted with a cluster key',
+    errors: ['ARIES_E_BAD_REQUEST', 'ARIES_E_UNAUTHORIZED', 'ARIES_E_KEYS', 'ARIES_E_TIMEOUT'],
+    params: ({ body }) => ({
+      sealed: textOf(body['sealed'], 'the body must contain a sealed order: {"sealed":"…"}'),
+    }),
+  }),
+  jobs: operation({
+    http: 'GET /api/jobs',
+    place: 'member',
+    does: 'Lists the queued and running jobs.',
+    query:
+      '`all=true`: also lists finished jobs, newest first. `limit`: maximum number, up to 10,000.',
+    answers: answer<readonly JobInfo[]>('Node, start time and result of each job.'),
+    errors: ['ARIES_E_BAD_REQUEST', 'ARIES_E_UNAUTHORIZED', 'ARIES_E_STORE'],
+    params: ({ query }) => ({
+      all: query.get('all') === 'true',
+      limit: limitIn(query, JOBS_LIMIT_MAX, JOBS_LIMIT_MAX),
+    }),
+    command: {
+      summary: 'show queued and running jobs',
+      params: { all: ['--all', 'show ended jobs, too'] },
+      example: 'aries jobs --all',
+      text: jobsText,
+    },
+  }),
+  jobsubmit: operation({
+    http: 'POST /api/jobs',
+    place: 'any-node',
+    does: 'Starts a job on the node with the lowest cost, or queues it if no node has room.',
+    answers: answer<JobInfo>('The job, running or queued.'),
+    body: '{"module":"primes.ts","args":["1000"]}',
+    errors: [
+      'ARIES_E_BAD_REQUEST',
+      'ARIES_E_UNAUTHORIZED',
+      'ARIES_E_JOB_REFUSED',
+      'ARIES_E_JOB_TOO_LARGE',
+      'ARIES_E_OVERLOADED',
+      'ARIES_E_STORE',
+      'ARIES_E_NODE_UNREACHABLE',
+    ],
+    params: ({ body }) => jobSpec(body),
+    // Long enough to try several nodes in turn.
+    timeoutMs: 30_000,
+  }),
+  job: operation({
+    http: 'GET /api/jobs/{id}',
+    place: 'any-node',
+    does: 'Returns one job.',
+    answers: answer<JobInfo>('Node, start time and result of the job.'),
+    errors: onJob,
+    params: ({ id }) => ({ id: jobId(id) }),
+  }),
+  jobkill: operation({
+    http: 'POST /api/jobs/{id}/kill',
+    place: 'any-node',
+    does: 'Kills a job: SIGTERM to all its processes, then SIGKILL after `jobs.graceMs`. With `signal`, sends only that signal.',
+    answers: answer<JobInfo>('The job as it was before. A finished job is not changed.'),
+    body: '{"signal":"SIGINT"}',
+    errors: onJob,
+    params: ({ id, body: { signal } }) => ({
+      id: jobId(id),
+      ...(signal !== undefined && { signal: signalOf(signal) }),
+    }),
+    command: {
+      name: 'kill',
+      summary: 'end a job with all its child processes',
+      params: {
+        signal: [
+          '--signal <signal>',
+          'send only this signal (default: SIGTERM, then SIGKILL)',
+          (text) => text || undefined,
+        ],
+      },
+      example: 'aries kill 0f3a9c21d4 --signal INT',
+      text: ({ state, node, startedMs }, { id, signal }) => {
+        if (state === 'running') return `job ${id} on ${node} was sent ${signal ?? 'SIGTERM'}`
+        return `job ${id} ${startedMs === null ? 'was removed from the queue' : 'had already ended'}`
+      },
+    },
+  }),
+  jobOutput: operation({
+    http: 'GET /api/jobs/{id}/output',
+    place: 'member',
+    does: 'Returns the stored output of a job.',
+    query:
+      '`from`: offset to start at, in bytes of frames (0 by default). `follow=true`: streams until the job ends, and skips output that the client reads too slowly. `follow=whole`: the job waits for the client instead, so that nothing is skipped.',
+    answers: answer<Uint8Array>(
+      'Binary frames: one byte for the type (1 stdout, 2 stderr, 0 gap), four bytes for the length (big-endian), then the data. The data of a gap is an eight-byte number: how many bytes of frames are no longer stored.',
+    ),
+    errors: [...onJob, 'ARIES_E_NO_TARGET', 'ARIES_E_OVERLOADED'],
+    params: ({ id, query }) => ({ id: jobId(id), ...outputQuery(query) }),
+  }),
+  jobInput: operation({
+    http: 'POST /api/jobs/{id}/input',
+    place: 'member',
+    does: 'Sends standard input to a running job that was started with `"input":true`. The end of the body closes the input.',
+    answers: answer<Empty>(
+      'An empty object, once the job has read everything or closed its input.',
+    ),
+    body: 'bytes, as `application/octet-stream`',
+    errors: onJob,
+    params: ({ id }) => ({ id: jobId(id) }),
+    upload: INPUT_TYPE,
+  }),
+  front: operation({
+    http: 'GET /api/front',
+    place: 'member',
+    does: 'Returns the status of this front, its upstreams, and its traffic of the last 15 minutes: requests, errors and the 99th percentile of the response time, for all routes together, each route and each target.',
+    answers: answer<FrontInfo>(
+      'Series with one value for each 15 seconds. The last interval may still be running. Routes without requests are left out; of the targets, the busiest 200 are returned.',
+    ),
+    errors: ['ARIES_E_BAD_REQUEST'],
+  }),
+  upstreams: operation({
+    http: 'GET /api/upstreams',
+    place: 'member',
+    does: 'Lists the upstreams of this front: which are unavailable and why, which are draining, and the requests in flight.',
+    answers: answer<readonly UpstreamInfo[]>(
+      'The upstreams in the order of the configuration. Empty for nodes.',
+    ),
+    errors: ['ARIES_E_BAD_REQUEST'],
+  }),
+  requests: operation({
+    http: 'GET /api/requests',
+    place: 'member',
+    does: 'Lists the requests that this front recorded (`front.explain`): route, candidates with their costs, attempts and times.',
+    query: '`id`: only the request with this id, or the requests of the trace with this id.',
+    answers: answer<readonly RequestDetail[]>(
+      'The requests, newest first. The list can be up to a second old. Empty for nodes.',
+    ),
+    errors: ['ARIES_E_BAD_REQUEST'],
+    params: ({ query }) => ({ id: query.get('id') ?? undefined }),
+  }),
+  drainUpstream: operation({
+    http: 'POST /api/upstreams/drain',
+    place: 'member',
+    does: 'Drains an upstream: it receives no new clients, and clients bound to it stay for a limited time.',
+    answers: answer<UpstreamInfo>(
+      'The state of the upstream. Applies only to this front, until it stops or the upstream is undrained.',
+    ),
+    body: '{"url":"http://10.0.0.1:8080","boundMs":600000}',
+    errors: ['ARIES_E_BAD_REQUEST', 'ARIES_E_UPSTREAM_UNKNOWN'],
+    // Its function checks them, after it has refused the request at a node.
+    params: ({ body: { url, boundMs = 0 } }) => ({ url, boundMs }),
+  }),
+  undrainUpstream: operation({
+    http: 'POST /api/upstreams/undrain',
+    place: 'member',
+    does: 'Returns a drained upstream to service.',
+    answers: answer<UpstreamInfo>('The state of the upstream.'),
+    body: '{"url":"http://10.0.0.1:8080"}',
+    errors: ['ARIES_E_BAD_REQUEST', 'ARIES_E_UPSTREAM_UNKNOWN'],
+    params: ({ body: { url } }) => ({ url }),
+  }),
+  drain: operation({
+    http: 'POST /api/nodes/{id}/drain',
+    place: 'named-node',
+    does: 'Drains a node: moves all its workers to other nodes and places no new ones there. Responds when the drain is complete.',
+    answers: answer<DrainReport>(
+      'The number of workers moved, and the workers that could not be moved, with the reason.',
+    ),
+    errors: onNode,
+    timeoutMs: 600_000,
+  }),
+  deploy: operation({
+    http: 'POST /api/nodes/{id}/deploy',
+    place: 'named-node',
+    does: 'Deploys the code of workers and tasks that is on disk, in new processes. Responds when the deploy is complete.',
+    answers: answer<DeployReport>(
+      'The number of workers moved to the new process, and the reason if the deploy stopped.',
+    ),
+    body: '{"generation":2}',
+    errors: onNode,
+    params: ({ body: { generation = 0 } }) => ({
+      generation: wholeNumberOf(generation, 'generation must be a whole number: {"generation":2}'),
+    }),
+    timeoutMs: 600_000,
+  }),
+  restart: operation({
+    http: 'POST /api/nodes/{id}/restart',
+    place: 'named-node',
+    does: 'Restarts a node: it moves its workers to other nodes, shuts down gracefully and starts again. Responds at once.',
+    answers: answer<Empty>(
+      'An empty object. The node is back when `/api/cluster` shows a higher incarnation for it.',
+    ),
+    errors: [...onNode, 'ARIES_E_CONFIG'],
+  }),
+  restartFront: operation({
+    http: 'POST /api/fronts/{id}/restart',
+    place: 'member',
+    does: 'Replaces this front with a new process, which takes over its listening sockets. Responds when the new process serves. Available only on the admin port of that front.',
+    answers: answer<FrontRestart>(
+      'The id of the new process. It takes over the admin port shortly afterwards.',
+    ),
+    errors: ['ARIES_E_BAD_REQUEST', 'ARIES_E_NOT_REPLACED'],
+  }),
+  undrain: operation({
+    http: 'POST /api/nodes/{id}/undrain',
+    place: 'named-node',
+    does: 'Returns a drained or cordoned node to service.',
+    answers: answer<Empty>('An empty object.'),
+    errors: onNode,
+    command: {
+      summary: 'put a drained or cordoned node back into use',
+      example: 'aries undrain n2',
+      text: (_, { id }) => `${id} is in use again`,
+    },
+  }),
+  cordon: operation({
+    http: 'POST /api/nodes/{id}/cordon',
+    place: 'named-node',
+    does: 'Cordons a node: no new workers are placed there, and existing workers stay.',
+    answers: answer<Empty>('An empty object.'),
+    errors: onNode,
+    command: {
+      summary: 'place nothing new on a node; its workers stay',
+      example: 'aries cordon n2',
+      text: (_, { id }) => `${id} gets nothing new; \`aries undrain ${id}\` puts it back into use`,
+    },
+  }),
+}
+
+type Rows = typeof OPERATIONS
+
+export type OperationName = keyof Rows
+
+export const OPERATION_ROWS = Object.entries(OPERATIONS) as readonly [OperationName, Operation][]
+
+/** The names of the operations whose rows have these values: `Named<{ place: 'owner' }>`. */
+export type Named<Values> = {
+  [N in OperationName]: Rows[N] extends Values ? N : never
+}[OperationName]
+
+export type PathParamsOf<N extends OperationName> = PathParams<Rows[N]['http']>
+export type ParamsOf<N extends OperationName> = PathParamsOf<N> &
+  ReturnType<NonNullable<Rows[N]['params']>>
+export type ResultOf<N extends OperationName> = NonNullable<Rows[N]['answers']['type']>
+
+export type NodeOperation = Named<{ place: Exclude<Place, 'member'> }>
+
+/** All calls that a node answers on its data port. A named node is not told its own id. */
+export type NodeCalls = Rpc & {
+  [N in NodeOperation]: {
+    params: Rows[N]['place'] extends 'named-node' ? Omit<ParamsOf<N>, 'id'> : ParamsOf<N>
+    result: ResultOf<N>
+  }
+}
+
+/** An operation that a host runs as a turn. Of its parameters, the node has checked only the worker. */
+export type CommandCall = Named<{ place: 'turn' }>
+export type CommandParams = WorkerId & Readonly<Record<string, unknown>>

@@ -1,0 +1,198 @@
+/** The functions of the `OPERATIONS` that run at a node, and their way to the owner of a worker. */
+import {
+  type CommandCall,
+  type CommandParams,
+  type NodeCalls,
+  type NodeOperation,
+  OPERATION_ROWS,
+  OPERATIONS,
+} from '../admin/operations.ts'
+import { AriesError, toAriesError } from '../base/errors.ts'
+import { formatWorkerId, isClassName, isWorkerKey, type WorkerId } from '../base/identity.ts'
+import type { Config } from '../config/schema.ts'
+import type { Store } from '../store/store.ts'
+import { jobId, jobSpec, signalOf } from '../wire/job.ts'
+import {
+  COMPARE,
+  CONTAINS_MAX,
+  firstOf,
+  isAfter,
+  WORKERS_LIMIT_MAX,
+  type WorkerInfo,
+  type WorkersQuery,
+} from '../wire/rpc.ts'
+import type { NodeControl } from './init.ts'
+import { notOwner } from './ownership/search.ts'
+import type { NodeParts } from './parts.ts'
+import type { OpenEntry } from './processes/open-workers.ts'
+import type { RpcHandlers } from './rpc-server.ts'
+
+/** How often a turn of an operator follows a worker that moves away meanwhile. */
+const FOLLOW_TRIES_MAX = 5
+
+export type CallDeps = NodeParts & {
+  readonly node: NodeControl
+  readonly store: Store
+  readonly config: () => Config
+  readonly restart: () => Promise<void>
+}
+
+type NodeFunctions = {
+  readonly [N in Exclude<NodeOperation, CommandCall>]: (
+    deps: CallDeps,
+    params: NodeCalls[N]['params'],
+  ) => Promise<NodeCalls[N]['result']>
+}
+
+/** The parameters come from another member, which may run another release. */
+const FUNCTIONS: NodeFunctions = {
+  workers: async (deps, query) => openWorkers(deps, query),
+  // The code that decodes states is loaded when it is first needed.
+  state: async ({ store }, params) =>
+    (await import('./stored.ts')).storedState(store, workerId(params), params),
+  stored: async ({ store }, query) => (await import('./stored.ts')).storedWorkers(store, query),
+  schedules: async ({ store, config }) =>
+    (await import('./stored.ts')).storedSchedules(store, config().classes),
+  move: async ({ placer, mover }, params) => {
+    const [id, to] = [workerId(params), String(params.to)]
+    await placer.prepare(id)
+    return mover.move(id, to, placer.decided(id, to, 'operator'))
+  },
+  jobsubmit: async ({ jobs }, spec) => jobs.submit(jobSpec(spec)),
+  job: async ({ jobs }, { id }) => jobs.info(jobId(id)),
+  jobkill: async ({ jobs }, { id, signal }) =>
+    jobs.kill(jobId(id), signal === undefined ? undefined : signalOf(signal)),
+  drain: async ({ node }) => node.drain(),
+  deploy: async ({ node }, { generation }) => {
+    if (Number.isSafeInteger(generation)) return node.deploy(generation)
+    throw new AriesError('ARIES_E_BAD_REQUEST', 'generation must be an integer')
+  },
+  restart: async ({ restart }) => {
+    await restart()
+    return {}
+  },
+  undrain: async ({ node }) => {
+    node.setFlags({ draining: false, cordoned: false })
+    return {}
+  },
+  cordon: async ({ node }) => {
+    node.setFlags({ cordoned: true })
+    return {}
+  },
+}
+
+export function operationHandlers(deps: CallDeps): Pick<RpcHandlers, NodeOperation> {
+  const handlers = OPERATION_ROWS.filter(([, { place }]) => place !== 'member').map(([name]) => [
+    name,
+    (params: CommandParams) => run(deps, name as NodeOperation, params),
+  ])
+  return Object.fromEntries(handlers)
+}
+
+/** Runs an operation here, or passes it on to the owner of its worker. */
+async function run(
+  deps: CallDeps,
+  name: NodeOperation,
+  params: CommandParams,
+  triesLeft = FOLLOW_TRIES_MAX,
+): Promise<unknown> {
+  const { place, timeoutMs } = OPERATIONS[name]
+  if (place === 'owner' || place === 'turn') {
+    const owner = await ownerOf(deps, workerId(params))
+    if (owner !== deps.node.id) return deps.peers.call(owner, name, params, { timeoutMs })
+  }
+  if (place !== 'turn') return FUNCTIONS[name as keyof NodeFunctions](deps, params as never)
+  const id = workerId(params)
+  try {
+    const entry = deps.open.get(id)
+    if (!entry) throw notOwner(id, undefined)
+    await entry.host.command(name as CommandCall, params)
+    return {}
+  } catch (error) {
+    if (toAriesError(error).code !== 'ARIES_E_NOT_OWNER' || triesLeft <= 1) throw error
+    return run(deps, name, params, triesLeft - 1)
+  }
+}
+
+/** Returns the node that owns the worker, after that node has opened it. */
+async function ownerOf(deps: CallDeps, id: WorkerId): Promise<string> {
+  if (deps.open.has(id)) return deps.node.id
+  if (!deps.config().classes.has(id.class)) {
+    const known = [...deps.config().classes.keys()].join(', ')
+    throw new AriesError(
+      'ARIES_E_CLASS_UNKNOWN',
+      `no route declares the worker class "${id.class}"; known classes: ${known}`,
+    )
+  }
+  if (!(await deps.store.owner(id))) {
+    throw new AriesError(
+      'ARIES_E_WORKER_UNKNOWN',
+      `there is no worker ${formatWorkerId(id)}; its first request creates it`,
+    )
+  }
+  return (await deps.ownership.resolve(id)).node
+}
+
+/** Validates the worker name that a peer sent, which may be anything. */
+export function workerId(params: WorkerId): WorkerId {
+  const { class: className, key } = params as { class: unknown; key: unknown }
+  if (typeof className === 'string' && isClassName(className)) {
+    if (typeof key === 'string' && isWorkerKey(key)) return { class: className, key }
+  }
+  throw new AriesError('ARIES_E_BAD_REQUEST', 'a worker needs a valid class and key')
+}
+
+function openWorkers(deps: CallDeps, query: WorkersQuery): WorkerInfo[] {
+  const { order, limit, after, contains } = query
+  if (!Object.hasOwn(COMPARE, order) || !(limit > 0 && limit <= WORKERS_LIMIT_MAX)) {
+    throw new AriesError('ARIES_E_BAD_REQUEST', 'order and limit are required')
+  }
+  if (contains !== undefined && !(String(contains).length <= CONTAINS_MAX)) {
+    throw new AriesError('ARIES_E_BAD_REQUEST', `contains is limited to ${CONTAINS_MAX} characters`)
+  }
+  const part = contains === undefined ? '' : String(contains).toLowerCase()
+  return firstOf(matching(deps, after && workerId(after), part), limit, COMPARE[order])
+}
+
+function* matching(
+  deps: CallDeps,
+  after: WorkerId | undefined,
+  part: string,
+): Iterable<WorkerInfo> {
+  for (const entry of deps.open.all()) {
+    if (part !== '' && !formatWorkerId(entry.id).toLowerCase().includes(part)) continue
+    const worker = workerInfo(deps, entry)
+    if (!after || isAfter(worker, after)) yield worker
+  }
+}
+
+/** Figures of a worker that its host has not reported yet: it was opened in the last second. */
+const JUST_OPENED = {
+  seq: 0,
+  stateBytes: 0,
+  memoryBytes: 0,
+  sections: 0,
+  requestsPerSecond: 0,
+  cpuShare: 0,
+  ioBytesPerSecond: 0,
+  ageMs: 0,
+  sessions: 0,
+  queued: 0,
+  asleep: false,
+}
+
+export function workerInfo(deps: CallDeps, { id, epoch, host }: OpenEntry): WorkerInfo {
+  const figures = host.workers.get(formatWorkerId(id)) ?? JUST_OPENED
+  const { generation } = host
+  const held = host.onlyWorker &&
+    deps.children.hosts.quarantine.has(id) && { quarantined: true as const }
+  return {
+    ...figures,
+    class: id.class,
+    key: id.key,
+    epoch,
+    node: deps.node.id,
+    generation,
+    ...held,
+  }
+}

@@ -1,0 +1,37 @@
+/** The way of an operation to its place. */
+import t from 'tap'
+import { ClusterView } from '../../src/admin/cluster-view.ts'
+
+const WORKER = { class: 'counter', key: 'a' }
+const members = [
+  { id: 'n1', role: 'node', state: 'unreachable' },
+  { id: 'n2', role: 'node', state: 'alive' },
+  { id: 'n3', role: 'node', state: 'alive' },
+]
+const calls: unknown[] = []
+const call = async (node: string, name: string, params: object, { timeoutMs = 0 }) => {
+  calls.push([node, name, params, timeoutMs])
+  return [{ ...WORKER, key: node === 'n2' ? 'z' : 'a' }]
+}
+const view = new ClusterView(
+  { membership: { selfId: 'f1', members: () => members }, peers: { call } } as never,
+  {} as never,
+)
+
+t.test('each place gets the call, with the time of the row', async (t) => {
+  const query = { order: 'name', limit: 1 } as const
+  await view.ask('schedules', {})
+  await view.ask('move', { ...WORKER, to: 'n3' })
+  await view.ask('deploy', { id: 'n3', generation: 2 })
+  await view.ask('cordon', { id: 'n1' })
+  await t.rejects(view.ask('drain', { id: 'n1' }), { message: 'node n1 is unreachable' })
+  t.same(await view.ask('workers', query), [WORKER])
+  t.same(calls, [
+    ['n2', 'schedules', {}, 0],
+    ['n2', 'move', { ...WORKER, to: 'n3' }, 90_000],
+    ['n3', 'deploy', { generation: 2 }, 600_000],
+    ['n1', 'cordon', {}, 0],
+    ['n2', 'workers', query, 2_000],
+    ['n3', 'workers', query, 2_000],
+  ])
+})
