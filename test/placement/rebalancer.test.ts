@@ -106,6 +106,14 @@ t.test('fills a node again that gave its workers away, although they do little',
   t.ok(node.run({ self: own, other: { cpu: 0.01, loop: 0.01, workers: 2 } }, 10).length >= 7)
 })
 
+t.test('takes no smaller machine for one that gave its workers away', async (t) => {
+  const node = new Rounds()
+  node.workers = movables(100, { cpu: 0.006, loop: 0.003 })
+  const self = { cpu: 0.6, cpuCapacity: 4, loop: 0.3, workers: 100 }
+  const other = { cpu: 0.3, cpuCapacity: 3, loop: 0.15, workers: 60 }
+  t.strictSame(node.run({ self, other }, 20), [])
+})
+
 t.test('takes no burst for a lasting load', async (t) => {
   const node = new Rounds()
   node.run({ self: busy(0.3), other: busy(0.3) }, 10)
