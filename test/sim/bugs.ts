@@ -47,11 +47,11 @@ export const BUGS: readonly MoveBug[] = [
   {
     name: 'changes of turns during the copy are not sent',
     phase: 'copy',
-    file: 'host/moves/protocol/source.ts',
-    in: 'Source.#turn',
-    instead: `(original, ...args) => (this.#phase === 'copy' ? [] : original(...args))`,
+    file: 'host/moves/copy.ts',
+    in: 'Copy.onTurn',
+    instead: '(original, ...args) => this.#worker.isPaused && original(...args)',
     seeds: 60,
-    from: 85,
+    from: 98,
   },
   {
     name: 'the fence does not wait for the commits under way',
@@ -90,7 +90,7 @@ export const BUGS: readonly MoveBug[] = [
         ? this.#open(this.#epoch + 1, true, nowMs)
         : original(outcome, nowMs)`,
     seeds: 60,
-    from: 130,
+    from: 170,
   },
   {
     name: 'a source that lost the claim goes on all the same',
@@ -113,7 +113,7 @@ export const BUGS: readonly MoveBug[] = [
       return []
     }`,
     seeds: 30,
-    from: 12,
+    from: 21,
   },
   {
     name: 'the fronts are not told where the sessions went',

@@ -90,6 +90,8 @@ function nameOf({ host, port }: HostAddress, token: string): string {
 }
 
 const CONNECT_TIMEOUT_MS = 2_000
+/** With more unsent data, the other host does not keep up. The connection closes, which ends its move or its standbys. */
+const UNSENT_BYTES_MAX = 64 * 1024 * 1024
 
 /** The purpose of a connection between hosts: the value of `Upgrade`. */
 type HostProtocol = 'aries-move' | 'aries-standby'
@@ -110,6 +112,8 @@ export class HostConnection<Out extends WireMessage, In extends WireMessage> {
   /** The handlers of the current user. They change with each move on the connection. */
   handlers: LinkHandlers<In>
   bytes = 0
+  /** It was closed because of `UNSENT_BYTES_MAX`. */
+  hasOverflowed = false
 
   constructor(socket: Duplex, handlers: LinkHandlers<In>, shapes: Shapes, log: Logger) {
     this.#socket = socket
@@ -140,9 +144,8 @@ export class HostConnection<Out extends WireMessage, In extends WireMessage> {
     return !this.#socket.destroyed && !this.#socket.writableEnded
   }
 
-  /** Bytes that wait to be sent. */
-  get unsentBytes(): number {
-    return this.#socket.writableLength
+  hasUnsent(): boolean {
+    return this.#socket.writableLength > 0
   }
 
   send(message: Out): void {
@@ -153,6 +156,9 @@ export class HostConnection<Out extends WireMessage, In extends WireMessage> {
       this.#socket.write(piece)
     }
     this.#socket.uncork()
+    if (this.#socket.writableLength <= UNSENT_BYTES_MAX) return
+    this.hasOverflowed = true
+    this.destroy()
   }
 
   /** Resolves when everything was passed to the operating system, or the connection is closed. */

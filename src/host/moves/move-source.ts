@@ -8,13 +8,14 @@ import type { Store } from '../../store/store.ts'
 import type { HostAddress, OwnerAddress } from '../../wire/headers.ts'
 import type { MoveReport } from '../../wire/rpc.ts'
 import { releaseState } from '../../worker/release.ts'
-import { isOfDatabase } from '../../worker/section.ts'
 import type { OpenWorker } from '../worker/open-worker.ts'
 import { packSessions } from '../worker/sessions/carried.ts'
 import type { DatabaseSource, FileProof } from '../worker/sql/shared-file.ts'
 import type { Mail } from '../worker/turns/mailbox.ts'
 import { claimHandover } from './claim.ts'
+import { Copy, copyLimitMs, memoryBytes } from './copy.ts'
 import { type MoveLink, type MoveLinks, NO_HANDLERS } from './host-link.ts'
+import type { Fence } from './protocol/messages.ts'
 import {
   Source,
   type SourceEffect,
@@ -22,14 +23,11 @@ import {
   type SourceResult,
   type SourceTimer,
 } from './protocol/source.ts'
-import { copyLimitMs, copySections, memoryBytes } from './section-copy.ts'
 
 function rounded(ms: number): number {
   return Math.round(ms * 1_000) / 1_000
 }
 
-/** The move is aborted when this much data is unsent, because the target does not keep up. */
-const UNSENT_BYTES_MAX = 64 * 1024 * 1024
 export const PREPARE_TIMEOUT_MS = 5_000
 /** A running statement prevents that the file of a database is shared. */
 const SHARE_TRIES = 20
@@ -64,6 +62,7 @@ export class MoveSource {
   readonly #deps: MoveSourceDeps
   readonly #init: MoveSourceInit
   readonly #core: Source
+  readonly #copy: Copy
   #link: MoveLink
   /** The connection was used by an earlier move. */
   #isReused: boolean
@@ -74,8 +73,8 @@ export class MoveSource {
   /** No other connection can have unsent parts of the state. */
   readonly #ownsMemory: boolean
   readonly #report = Promise.withResolvers<MoveReport>()
-  /** The target takes packed sessions. */
-  #takesPacked = false
+  /** The target reads the database from its file. */
+  #isShared = false
   /** The last message of the target confirmed that the worker has moved. */
   #isConfirmed = false
   /** When the last turn had ended and no new one could begin. */
@@ -96,7 +95,6 @@ export class MoveSource {
     this.#init = init
     this.#sessions = worker.sessions.size
     this.#ownsMemory = !worker.isStateShared
-    worker.isStateShared = true
     this.#core = new Source({
       worker: worker.name,
       node: init.node,
@@ -113,6 +111,7 @@ export class MoveSource {
       fenceTimeoutMs: init.fenceTimeoutMs,
       requestTimeoutMs: init.requestTimeoutMs,
     })
+    this.#copy = new Copy(worker, deps.clock)
     this.#link = link
     this.#isReused = isReused
     this.#bytesBefore = link.bytes
@@ -124,9 +123,7 @@ export class MoveSource {
    * `ARIES_E_FENCED` when the worker is lost.
    */
   run(): Promise<MoveReport> {
-    const { worker } = this.#deps
-    worker.commits.tail = (seq, changes) => this.#handle({ type: 'turn', seq, changes })
-    worker.onLost = (why) => this.#handle({ type: 'worker-lost', why })
+    this.#deps.worker.onLost = (why) => this.#handle({ type: 'worker-lost', why })
     this.#begin()
     return this.#report.promise
   }
@@ -135,7 +132,6 @@ export class MoveSource {
     this.#link.handlers = {
       message: (message) => {
         this.#isConfirmed = message.type === 'committed'
-        if (message.type === 'prepared') this.#takesPacked = message.takesPacked === true
         this.#handle({ type: 'message', message })
       },
       closed: () => this.#linkLost(),
@@ -171,7 +167,10 @@ export class MoveSource {
   }
 
   #handle(event: SourceEvent): void {
-    for (const effect of this.#core.handle(event, this.#deps.clock.nowMs())) this.#apply(effect)
+    const effects = this.#core.handle(event, this.#deps.clock.nowMs())
+    // First, because `resume` runs turns.
+    if (this.#core.isCopyOver) this.#copy.stop()
+    for (const effect of effects) this.#apply(effect)
   }
 
   #apply(effect: SourceEffect): void {
@@ -181,11 +180,8 @@ export class MoveSource {
   readonly #effects: {
     readonly [D in SourceEffect['do']]: (effect: Extract<SourceEffect, { do: D }>) => void
   } = {
-    send: ({ message }) => {
-      this.#link.send(message)
-      if (this.#link.unsentBytes > UNSENT_BYTES_MAX) this.#link.destroy()
-    },
-    copy: ({ readsFiles }) => void this.#copy(readsFiles),
+    send: ({ message }) => this.#link.send(message),
+    copy: ({ readsFiles }) => void this.#startCopy(readsFiles),
     pause: ({ whole }) => this.#pause(whole),
     resume: ({ epoch }) => {
       const { worker, onReclaimed } = this.#deps
@@ -216,30 +212,27 @@ export class MoveSource {
       if (worker.dropped) return
       this.#closedMs = Math.max(pausedMs, worker.turnEndedMs)
       this.#quietMs = clock.nowMs()
-      const { sections } = worker.state
-      const sessions = worker.sessions.carry()
-      this.#handle({
-        type: 'quiet',
-        seq: worker.seq,
-        version: worker.version,
-        count: sections.size,
-        whole: whole ? Array.from(sections, ([name, value]) => ({ name, value })) : undefined,
-        sessions: this.#takesPacked ? packSessions(sessions) : sessions,
-      })
+      this.#handle({ type: 'quiet', fence: this.#fence(whole) })
     })
   }
 
-  async #copy(readsFiles: boolean): Promise<void> {
-    const { worker, clock } = this.#deps
-    const isShared = readsFiles && (await this.#share())
-    const isWhole = await copySections(worker, clock, {
-      isWanted: () => this.#core.phase === 'copy' && !worker.dropped,
-      has: (name) => (isShared && isOfDatabase(name)) || this.#core.hasSent(name),
-      take: (seq, set) => this.#handle({ type: 'sections', seq, set }),
-      drained: () => this.#link.drained(),
-      isSent: () => this.#link.unsentBytes === 0,
-    })
-    if (isWhole) this.#handle({ type: 'copied' })
+  #fence(isWhole: boolean): Fence {
+    const { seq, version, state, sessions } = this.#deps.worker
+    const { sent } = this.#copy
+    const whole = isWhole
+      ? Array.from(state.sections, ([name, value]) => ({ name, value }))
+      : undefined
+    if (whole) sent.apply({ set: whole })
+    // The worker's own count also shows a section that the copy has missed. But the target does not count those of a file.
+    const count = this.#isShared ? sent.count : state.sections.size
+    const packed = packSessions(sessions.carry())
+    return { type: 'fence', seq, version, whole, count, digest: sent.value, sessions: packed }
+  }
+
+  async #startCopy(readsFiles: boolean): Promise<void> {
+    this.#copy.start(this.#link)
+    this.#isShared = readsFiles && (await this.#share())
+    if (await this.#copy.sendSections(this.#isShared)) this.#handle({ type: 'copied' })
   }
 
   /** Shares the file with the database. Returns false if it was in use all the time. */
@@ -247,7 +240,8 @@ export class MoveSource {
     for (let tries = 0; tries < SHARE_TRIES && this.#core.phase === 'copy'; tries++) {
       const shared = (this.#deps.worker.state.source as DatabaseSource | undefined)?.share()
       if (shared) {
-        this.#handle({ type: 'shared', ...shared })
+        const { file, logs } = shared
+        this.#link.send({ type: 'database', file, set: [{ name: 'logs', value: logs }] })
         return true
       }
       await new Promise<void>((resolve) => void this.#deps.clock.after(SHARE_PAUSE_MS, resolve))
@@ -279,7 +273,6 @@ export class MoveSource {
 
   #end(result: SourceResult): void {
     const { worker, log, links } = this.#deps
-    worker.commits.tail = undefined
     worker.onLost = undefined
     // The connection is reused only if both sides know that the move is over. Then no messages of
     // this move are under way.

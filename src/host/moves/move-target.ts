@@ -17,11 +17,11 @@ import type { ArrivingSections } from '../worker/sql/arriving-sections.ts'
 import type { FileProof } from '../worker/sql/shared-file.ts'
 import type { WorkerTable } from '../worker/worker-table.ts'
 import { claimHandover } from './claim.ts'
+import { copyLimitMs } from './copy.ts'
 import type { HostConnection } from './host-link.ts'
 import { PREPARE_TIMEOUT_MS } from './move-source.ts'
 import type { ToSource, ToTarget } from './protocol/messages.ts'
 import { Target, type TargetEffect, type TargetEvent } from './protocol/target.ts'
-import { copyLimitMs } from './section-copy.ts'
 
 /** A connection that carries moves, one after the other. */
 export type ArrivalLink = HostConnection<ToSource, ToTarget>

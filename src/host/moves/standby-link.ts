@@ -3,22 +3,20 @@ import type { Logger } from '../../base/log.ts'
 import type { Clock } from '../../base/world.ts'
 import type { HostAddress } from '../../wire/headers.ts'
 import type { Links } from '../../wire/links.ts'
-import type { Changes } from '../../worker/state.ts'
 import type { OpenWorker } from '../worker/open-worker.ts'
+import { Copy, memoryBytes } from './copy.ts'
 import { connectHost, type HostConnection } from './host-link.ts'
 import { FROM_STANDBY, type FromStandby, type ToStandby } from './protocol/messages.ts'
-import { type CommittedTurns, StandbyFeed } from './protocol/standby-feed.ts'
-import { copySections, memoryBytes } from './section-copy.ts'
-
-/** A standby with more unsent data than this is dropped and started again. */
-const UNSENT_BYTES_MAX = 64 * 1024 * 1024
+import { feedMessage } from './protocol/standby.ts'
 
 type StandbyConnection = HostConnection<ToStandby, FromStandby>
 
 interface FollowedWorker {
   readonly worker: OpenWorker
-  readonly feed: StandbyFeed
-  readonly tail: (seq: number, changes: Changes) => void
+  readonly offer: Extract<ToStandby, { type: 'follow' }>
+  readonly copy: Copy
+  /** Whether the standby can take over at once. */
+  isLive: boolean
 }
 
 interface StandbyLinkDeps {
@@ -56,36 +54,34 @@ export class StandbyLink {
   }
 
   isLive(worker: OpenWorker): boolean {
-    return this.#byWorker.get(worker)?.feed.isLive ?? false
+    return this.#byWorker.get(worker)?.isLive ?? false
   }
 
   follow(worker: OpenWorker): void {
     const stream = ++this.#streams
-    const init = {
+    const offer = {
+      type: 'follow',
       stream,
       worker: worker.name,
       from: this.#node,
       epoch: worker.epoch,
       stateBytes: memoryBytes(worker.state),
-    }
-    const feed = new StandbyFeed(init)
-    const followed: FollowedWorker = {
-      worker,
-      feed,
-      tail: (seq, changes) => this.#turn(followed, seq, changes),
-    }
+    } as const
+    const copy = new Copy(worker, this.#deps.clock, () => {
+      this.unfollow(worker)
+      this.follow(worker)
+    })
+    const followed = { worker, offer, copy, isLive: false }
     this.#byWorker.set(worker, followed)
     this.#byStream.set(stream, followed)
-    worker.commits.feed = followed.tail
-    worker.isStateShared = true
-    this.#link?.send(feed.begin())
+    this.#link?.send(offer)
   }
 
   unfollow(worker: OpenWorker): void {
     const followed = this.#byWorker.get(worker)
     if (!followed) return
     this.#forget(followed)
-    this.#link?.send({ type: 'unfollow', stream: followed.feed.init.stream })
+    this.#link?.send({ type: 'unfollow', stream: followed.offer.stream })
   }
 
   destroy(): void {
@@ -108,11 +104,12 @@ export class StandbyLink {
       }
       this.#link = link
       link.handlers = {
-        message: (message) => this.#onMessage(message),
-        closed: () => this.#lost('the connection closed'),
+        message: (message) => this.#onMessage(message, link),
+        closed: () =>
+          this.#lost(link.hasOverflowed ? 'the standby does not keep up' : 'the connection closed'),
       }
       if (!link.isOpen) throw new Error('the connection closed')
-      for (const { feed } of this.#byWorker.values()) this.#link.send(feed.begin())
+      for (const { offer } of this.#byWorker.values()) link.send(offer)
     } catch (error) {
       this.#lost((error as Error).message)
     }
@@ -126,23 +123,20 @@ export class StandbyLink {
   }
 
   #forget(followed: FollowedWorker): void {
-    followed.worker.commits.feed = undefined
+    followed.copy.stop()
     this.#byWorker.delete(followed.worker)
-    this.#byStream.delete(followed.feed.init.stream)
+    this.#byStream.delete(followed.offer.stream)
   }
 
-  #onMessage(message: FromStandby): void {
+  #onMessage(message: FromStandby, link: StandbyConnection): void {
     const followed = this.#byStream.get(message.stream)
     if (!followed) {
       // `unfollow` was requested before the standby had accepted.
-      if (message.type === 'following') {
-        this.#link?.send({ type: 'unfollow', stream: message.stream })
-      }
+      if (message.type === 'following') link.send({ type: 'unfollow', stream: message.stream })
       return
     }
     if (message.type === 'following') {
-      followed.feed.accepted()
-      this.#copying = this.#copying.then(() => this.#copy(followed))
+      this.#startCopy(followed, link)
       return
     }
     const { worker } = followed
@@ -151,39 +145,16 @@ export class StandbyLink {
     this.#deps.onLost([worker])
   }
 
-  #turn(followed: FollowedWorker, seq: number, changes: Changes): void {
-    const { worker, feed } = followed
-    if (worker.epoch !== feed.init.epoch) {
-      // A move was cancelled after its fence, so the worker continues under a new epoch.
-      this.unfollow(worker)
-      this.follow(worker)
-      return
-    }
-    const message = feed.turn(seq, committedTurns(worker), changes)
-    if (message) this.#send(message)
-  }
-
-  async #copy(followed: FollowedWorker): Promise<void> {
-    const { worker, feed } = followed
-    const isWhole = await copySections(worker, this.#deps.clock, {
-      isWanted: () => this.#byStream.get(feed.init.stream) === followed && !worker.dropped,
-      has: (name) => feed.hasSent(name),
-      take: (seq, set) => this.#send(feed.sections(seq, set)),
-      drained: async () => this.#link?.drained(),
-      isSent: () => this.#link?.unsentBytes === 0,
+  #startCopy(followed: FollowedWorker, link: StandbyConnection): void {
+    const { worker, offer, copy } = followed
+    const send = (message: Parameters<typeof feedMessage>[0]): void =>
+      link.send(feedMessage(message, offer.stream, worker.commits, copy.sent))
+    copy.start({ send, drained: () => link.drained(), hasUnsent: () => link.hasUnsent() })
+    this.#copying = this.#copying.then(async () => {
+      if (!(await copy.sendSections())) return
+      send({ type: 'copied', seq: worker.seq })
+      followed.isLive = true
+      this.#deps.onChanged(worker)
     })
-    if (!isWhole) return
-    this.#send(feed.copied(worker.seq, committedTurns(worker)))
-    this.#deps.onChanged(worker)
   }
-
-  #send(message: ToStandby): void {
-    this.#link?.send(message)
-    if ((this.#link?.unsentBytes ?? 0) > UNSENT_BYTES_MAX)
-      this.#lost('the standby does not keep up')
-  }
-}
-
-function committedTurns({ commits, version }: OpenWorker): CommittedTurns {
-  return { committed: commits.committedSeq, version }
 }

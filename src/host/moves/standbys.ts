@@ -9,7 +9,7 @@ import type { Reserve } from '../control/ipc.ts'
 import type { ClassLoader } from '../worker/class-loader.ts'
 import { HostConnection } from './host-link.ts'
 import { type FromStandby, TO_STANDBY, type ToStandby } from './protocol/messages.ts'
-import { Standby, type StandbyState } from './protocol/standby.ts'
+import { type FeedMessage, Standby, type StandbyState } from './protocol/standby.ts'
 
 /** A standby is kept so long without its owner. A failover happens within this time or not at all. */
 const ORPHAN_MS = 60_000
@@ -23,7 +23,6 @@ interface StandbysDeps {
 }
 
 type FollowMessage = Extract<ToStandby, { type: 'follow' }>
-type FeedMessage = Extract<ToStandby, { type: 'sections' | 'changes' | 'copied' }>
 
 /** A connection from an owner, with the standbys that it feeds, by stream. */
 class FeederLink {

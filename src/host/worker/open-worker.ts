@@ -304,9 +304,7 @@ export class OpenWorker extends TurnRunner {
 
   /** The worker is no longer here. Returns the waiting mail. */
   retire(): Mail[] {
-    this.commits.dropped = true
-    this.commits.tail = undefined
-    this.commits.feed = undefined
+    this.commits.retire()
     this.#alarm.stop()
     this.streams.leave()
     // Discards its timers and waiting code.

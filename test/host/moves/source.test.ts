@@ -29,11 +29,7 @@ function source(bytes: number, version = 1): Source {
 
 const quiet = {
   type: 'quiet',
-  seq: 3,
-  version: 1,
-  count: 1,
-  whole: undefined,
-  sessions: [],
+  fence: { type: 'fence', seq: 3, version: 1, count: 0, digest: 0, whole: [], sessions: [] },
 } as const
 
 t.test('a copy or a turn that takes too long names its limit', (t) => {
@@ -54,7 +50,7 @@ t.test('an error names a migration that takes too long', async (t) => {
     const core = source(1)
     core.handle({ type: 'begin' }, 0)
     core.handle(onMessage({ type: 'prepared', classVersion }), 1)
-    core.handle({ ...quiet, whole: [] }, 2)
+    core.handle(quiet, 2)
     core.handle({ type: 'timer', name: 'phase' }, 3)
     return core.handle({ type: 'claimed', outcome: { ok: true, epoch: 8, seq: 3 } }, 4).at(-1)
   }
@@ -68,7 +64,7 @@ t.test('new entries of a schema may take as long as a turn', async (t) => {
     const core = source(1, versionOf(from))
     core.handle({ type: 'begin' }, 0)
     core.handle(onMessage({ type: 'prepared', classVersion: versionOf(to) }), 1)
-    const [timer] = core.handle({ ...quiet, whole: [] }, 2)
+    const [timer] = core.handle(quiet, 2)
     return timer?.do === 'timer' && timer.delayMs
   }
   t.same([limitMs(1, 1), limitMs(1, 2)], [200, 3_000])

@@ -1,36 +1,39 @@
 import t from 'tap'
 import { type Random, seededRandom } from '../../../src/base/world.ts'
-import type { ToStandby } from '../../../src/host/moves/protocol/messages.ts'
-import { Standby } from '../../../src/host/moves/protocol/standby.ts'
-import { StandbyFeed } from '../../../src/host/moves/protocol/standby-feed.ts'
+import { Digest } from '../../../src/host/moves/protocol/digest.ts'
+import { type FeedMessage, feedMessage, Standby } from '../../../src/host/moves/protocol/standby.ts'
 
 const NAMES = 'a b c d e f g h'.split(' ')
 const SEEDS = 2_000
 const STEPS = 60
-const WRITTEN = { committed: 4, version: 2 }
 
 type State = Map<string, number>
-type Heard = Extract<ToStandby, { type: 'sections' | 'changes' | 'copied' }>
+type Message = Parameters<typeof feedMessage>[0]
+
+/** The message as the owner sends it. `sent`: the digest of its copy. */
+function fed(sent: Digest, message: Message, committedSeq = 4): FeedMessage {
+  if (message.type !== 'copied') sent.apply(message)
+  return feedMessage(message, 1, { committedSeq, version: 2 }, sent)
+}
 
 /** An owner, its store and its standby, with a queue of messages between the two. */
 class Pair {
-  readonly feed: StandbyFeed
   readonly standby = new Standby({ worker: 'c/k', epoch: 3 })
   readonly #random: Random
   readonly #state: State
   /** What the store has after each turn. */
   readonly #history: State[] = []
-  readonly #wire: Heard[] = []
+  readonly #wire: FeedMessage[] = []
+  readonly #sent = new Digest()
+  #isLive = false
   #toCopy = [...NAMES]
   #seq = 0
   committed = 0
 
   constructor(seed: number) {
     this.#random = seededRandom(seed)
-    this.feed = new StandbyFeed({ stream: 1, worker: 'c/k', from: 'n1', epoch: 3, stateBytes: 8 })
     this.#state = new Map(NAMES.filter(() => this.#random.next() < 0.5).map((name) => [name, 1]))
     this.#history.push(new Map(this.#state))
-    this.feed.accepted()
   }
 
   step(): void {
@@ -50,7 +53,7 @@ class Pair {
   }
 
   settle(): void {
-    while (!this.feed.isLive) this.#copy()
+    while (!this.#isLive) this.#copy()
     this.committed = this.#seq
     this.deliver(Number.POSITIVE_INFINITY)
   }
@@ -62,8 +65,8 @@ class Pair {
     return { found, wanted: this.#history[this.committed]! }
   }
 
-  get #written() {
-    return { committed: this.committed, version: 1 }
+  #send(message: Message): void {
+    this.#wire.push(fed(this.#sent, message, this.committed))
   }
 
   #turn(): void {
@@ -76,15 +79,16 @@ class Pair {
     for (const name of remove) this.#state.delete(name)
     this.#history.push(new Map(this.#state))
     const changes = { set: set.map((name) => this.#section(name)), remove }
-    this.#wire.push(this.feed.turn(this.#seq, this.#written, changes) as Heard)
+    this.#send({ type: 'changes', seq: this.#seq, ...changes })
   }
 
   #copy(): void {
-    if (this.feed.isLive) return
+    if (this.#isLive) return
     const name = this.#toCopy.shift()
-    if (name === undefined) this.#wire.push(this.feed.copied(this.#seq, this.#written) as Heard)
-    else if (this.#state.has(name) && !this.feed.hasSent(name)) {
-      this.#wire.push(this.feed.sections(this.#seq, [this.#section(name)]) as Heard)
+    this.#isLive = name === undefined
+    if (name === undefined) this.#send({ type: 'copied', seq: this.#seq })
+    else if (this.#state.has(name) && !this.#sent.has(name)) {
+      this.#send({ type: 'sections', seq: this.#seq, set: [this.#section(name)] })
     }
   }
 
@@ -124,25 +128,21 @@ t.test('a standby that got all committed changes has the exact state', async (t)
 })
 
 t.test('a standby that is behind or of another epoch is not used', async (t) => {
-  const feed = new StandbyFeed({ stream: 1, worker: 'c/k', from: 'n1', epoch: 3, stateBytes: 1 })
-  t.equal(feed.turn(1, WRITTEN, { set: [], remove: [] }), undefined, 'not before it agreed')
-  feed.accepted()
+  const sent = new Digest()
   const standby = new Standby({ worker: 'c/k', epoch: 3 })
-  t.equal(standby.handle(feed.copied(4, WRITTEN) as Heard), undefined)
+  t.equal(standby.handle(fed(sent, { type: 'copied', seq: 4 })), undefined)
   t.same(standby.stateAt(3, 4), { sections: new Map(), version: 2 })
   t.equal(standby.stateAt(4, 4), undefined, 'another epoch')
   t.equal(standby.stateAt(3, 5), undefined, 'a turn that it has not heard of')
-  feed.turn(5, WRITTEN, { set: [{ name: 'a', value: Uint8Array.of(1) }], remove: [] })
-  const late = feed.turn(6, WRITTEN, { set: [], remove: [] }) as Heard
+  const late = fed(sent, { type: 'changes', seq: 6, set: [], remove: [] })
   t.match(standby.handle(late), /turn 6 came after turn 4/)
 })
 
 t.test('a copy that differs is found by its digest', async (t) => {
-  const feed = new StandbyFeed({ stream: 1, worker: 'c/k', from: 'n1', epoch: 3, stateBytes: 1 })
-  feed.accepted()
+  const sent = new Digest()
   const standby = new Standby({ worker: 'c/k', epoch: 3 })
-  feed.sections(4, [{ name: 'a', value: Uint8Array.of(1) }])
-  t.match(standby.handle(feed.copied(4, WRITTEN) as Heard), /not the state after turn 4/)
+  sent.set('a', Uint8Array.of(1))
+  t.match(standby.handle(fed(sent, { type: 'copied', seq: 4 })), /not the state after turn 4/)
 })
 
 function sameState(a: State, b: State): boolean {

@@ -1,6 +1,8 @@
 /**
  * The move of the small case: the production cores, the connection between them, and their effects.
  */
+import { Digest } from '../../../src/host/moves/protocol/digest.ts'
+import type { CopyMessage } from '../../../src/host/moves/protocol/messages.ts'
 import type { SourceEffect, SourceEvent } from '../../../src/host/moves/protocol/source.ts'
 import type { TargetEffect, TargetEvent } from '../../../src/host/moves/protocol/target.ts'
 import { type Name, opened, type Request, stepSource, stepTarget, type WalkState } from './state.ts'
@@ -65,8 +67,15 @@ export class Move extends Workers {
     const { worker } = this.state.hosts.s
     if (!worker) return
     const { length } = worker.log
-    if (length > 0) this.source({ type: 'sections', seq: length, set: sectionsOf(worker.log) })
+    this.state.copied = []
+    if (length > 0) this.sendCopy({ type: 'sections', seq: length, set: sectionsOf(worker.log) })
     this.source({ type: 'copied' })
+  }
+
+  sendCopy(message: CopyMessage): void {
+    if (!this.state.copied) return
+    this.state.copied.push(message)
+    this.applySource({ do: 'send', message })
   }
 
   toTarget(): void {
@@ -87,7 +96,8 @@ export class Move extends Workers {
   source(event: SourceEvent): void {
     const { source } = this.state
     if (!source || source.over) return
-    const effects = stepSource(source, event, this.small)
+    const { effects, isCopyOver } = stepSource(source, event, this.small)
+    if (isCopyOver) this.state.copied = undefined
     // An event without effects was ignored, so it need not be stored.
     if (effects.length > 0) source.events.push(event)
     for (const effect of effects) this.applySource(effect)
@@ -147,13 +157,19 @@ export class Move extends Workers {
   }
 
   checkQuiet(): void {
-    const { source, hosts } = this.state
+    const { source, hosts, copied = [] } = this.state
     const { worker } = hosts.s
     if (!worker?.paused || worker.held.length > 0 || worker.committed < worker.log.length) return
     if (!source || source.over || source.events.at(-1)?.type === 'quiet') return
     const { length } = worker.log
     const whole = this.small ? sectionsOf(worker.log) : undefined
-    this.source({ type: 'quiet', seq: length, version: 0, count: length, whole, sessions: [] })
+    const sent = new Digest()
+    for (const update of whole ? [{ set: whole }] : copied) sent.apply(update)
+    const check = { version: 0, count: length, digest: sent.value }
+    this.source({
+      type: 'quiet',
+      fence: { type: 'fence', seq: length, ...check, whole, sessions: [] },
+    })
   }
 
   target(event: TargetEvent): void {
@@ -211,6 +227,7 @@ export class Move extends Workers {
     state.linked[name] = false
     if (name === 's' && state.source) {
       Object.assign(state.source, { over: true, events: [], timers: [] })
+      state.copied = undefined
       state.toSource = []
     }
     if (name === 't' && state.target) {

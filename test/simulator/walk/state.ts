@@ -3,7 +3,7 @@
  * with two requests, and one move. The cores are stored as the events that they have handled, and
  * recreated from them when needed, so that a state can be copied and compared.
  */
-import type { ToSource, ToTarget } from '../../../src/host/moves/protocol/messages.ts'
+import type { CopyMessage, ToSource, ToTarget } from '../../../src/host/moves/protocol/messages.ts'
 import {
   Source,
   type SourceEffect,
@@ -64,6 +64,8 @@ export interface WalkState {
   }
   hosts: Record<Name, WalkHost>
   source: { epoch: number; events: SourceEvent[]; timers: string[]; over: boolean } | undefined
+  /** What the copy has sent. Set while it runs. */
+  copied: CopyMessage[] | undefined
   target: { events: TargetEvent[]; timer: boolean; over: boolean } | undefined
   toTarget: ToTarget[]
   toSource: ToSource[]
@@ -93,6 +95,7 @@ export function firstState(): WalkState {
       t: { up: true, incarnation: 1, worker: undefined },
     },
     source: undefined,
+    copied: undefined,
     target: undefined,
     toTarget: [],
     toSource: [],
@@ -116,7 +119,7 @@ export function stepSource(
   source: { readonly epoch: number; readonly events: readonly SourceEvent[] },
   event: SourceEvent,
   small: boolean,
-): SourceEffect[] {
+): { effects: SourceEffect[]; isCopyOver: boolean } {
   const core = new Source({
     worker: 'ledger/k',
     node: 's',
@@ -133,7 +136,8 @@ export function stepSource(
     requestTimeoutMs: 1,
   })
   for (const earlier of source.events) core.handle(earlier, 0)
-  return core.handle(event, 0)
+  const effects = core.handle(event, 0)
+  return { effects, isCopyOver: core.isCopyOver }
 }
 
 /** Passes `event` to the target that has handled `before`. `phase`: its phase afterwards. */

@@ -1,4 +1,5 @@
 /** The open workers of the small case: their turns, their commits, and the responses that wait. */
+import type { CopyMessage } from '../../../src/host/moves/protocol/messages.ts'
 import type { SourceEvent } from '../../../src/host/moves/protocol/source.ts'
 import type { Section } from '../../../src/store/store.ts'
 import type { Call, Name, Request, WalkState, WalkWorker } from './state.ts'
@@ -13,6 +14,9 @@ export abstract class Workers {
 
   /** Passes the event to the source of the move, if there is one. */
   abstract source(event: SourceEvent): void
+
+  /** Sends the message to the target, if a copy runs. */
+  abstract sendCopy(message: CopyMessage): void
 
   /** Notifies the source when its worker is idle. */
   abstract checkQuiet(): void
@@ -38,7 +42,7 @@ export abstract class Workers {
     worker.held.push({ request, value: known === 0 ? length : known, after: length })
     if (known === 0 && name === 's') {
       const set = sectionsOf(worker.log).slice(-1)
-      this.source({ type: 'turn', seq: length, changes: { set, remove: [] } })
+      this.sendCopy({ type: 'changes', seq: length, set, remove: [] })
     }
     this.commitNext(name, worker)
     this.release(name, worker)

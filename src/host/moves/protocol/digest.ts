@@ -1,4 +1,5 @@
 import { crc32 } from 'node:zlib'
+import type { Update } from './messages.ts'
 
 const MODULUS = 2 ** 48
 
@@ -36,6 +37,11 @@ export class Digest {
 
   has(name: string): boolean {
     return this.#hashes.has(name)
+  }
+
+  apply({ set = [], remove = [] }: Update): void {
+    for (const { name, value } of set) this.set(name, value)
+    for (const name of remove) this.remove(name)
   }
 
   set(name: string, value: Uint8Array): void {

@@ -29,7 +29,21 @@ const check = {
   count,
   digest: figure,
 }
-export type Check = Pick<Extract<ToStandby, { type: 'copied' }>, keyof typeof check>
+
+/** The messages of a `Copy`, to the target of a move or to a standby. Their turns may not be committed yet. */
+const COPY = {
+  /** Sections as they were after turn `seq`. */
+  sections: { seq: count, set: sections },
+  /** The changes of turn `seq`. */
+  changes: { seq: count, set: sections, remove: list(text) },
+} satisfies Shapes
+export type CopyMessage = MessageOf<typeof COPY>
+
+/** Sections that a copy gains or loses. */
+export interface Update {
+  readonly set?: readonly Section[]
+  readonly remove?: readonly string[]
+}
 
 /** A newer host may send a code that is not known here. */
 const errorCode = text as (value: unknown) => value is ErrorCode
@@ -57,10 +71,7 @@ export const TO_TARGET = {
    * are in it.
    */
   database: { file: record({ fd: count, inode: text, created: optional(text) }), set: sections },
-  /** Sections as they were after turn `seq`. */
-  sections: { seq: count, set: sections },
-  /** The changes of turn `seq`. */
-  changes: { seq: count, set: sections, remove: list(text) },
+  ...COPY,
   /** The target answers when it has applied everything before this message. Measures its lag. */
   probe: { n: count },
   /**
@@ -71,6 +82,7 @@ export const TO_TARGET = {
   abort: { why: text },
 } satisfies Shapes
 export type ToTarget = MessageOf<typeof TO_TARGET>
+export type Fence = Extract<ToTarget, { type: 'fence' }>
 
 /** The messages to the source of a move. */
 export const TO_SOURCE = {
@@ -79,7 +91,7 @@ export const TO_SOURCE = {
     classVersion: count,
     /** The target is on the same machine, according to `proof`. */
     readsFiles: optional(flag),
-    /** The target takes sessions from `packSessions`. Version 0.2.0 does not. */
+    /** Always true. Without it, a source of 0.3.0 does not use `packSessions`. */
     takesPacked: optional(flag),
   },
   refused: failure,
@@ -94,17 +106,9 @@ export type ToSource = MessageOf<typeof TO_SOURCE>
 /** The messages from the owner of a worker to its standby. `stream` identifies the worker. */
 export const TO_STANDBY = {
   follow: { stream: count, worker: workerName, from: text, epoch: count, stateBytes: count },
-  /** Sections as they were after turn `seq`, which may not be committed yet. */
-  sections: { stream: count, seq: count, set: sections },
-  /** The changes of turn `seq`, sent before its commit. Turns up to `committed` are committed. */
-  changes: {
-    stream: count,
-    seq: count,
-    committed: count,
-    set: sections,
-    remove: list(text),
-    ...check,
-  },
+  sections: { stream: count, ...COPY.sections },
+  /** Turns up to `committed` are committed. */
+  changes: { stream: count, ...COPY.changes, committed: count, ...check },
   /** Every section was sent. The state is that of turn `seq`. */
   copied: { stream: count, seq: count, committed: count, ...check },
   unfollow: { stream: count },

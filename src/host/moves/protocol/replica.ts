@@ -1,9 +1,9 @@
-import type { Section } from '../../../store/store.ts'
 import { Digest } from './digest.ts'
+import type { Update } from './messages.ts'
 
 /**
- * A copy of a worker's state. It is built from sections that are read while the worker serves
- * requests, and from the changes of its turns. The two may arrive in any order.
+ * The receiver of a `Copy`, in the target of a move or in a standby. It builds a worker's state from sections that are
+ * read while the worker serves requests, and from the changes of its turns. The two may arrive in any order.
  */
 export class Replica {
   readonly #digest = new Digest()
@@ -26,7 +26,7 @@ export class Replica {
   }
 
   /** Applies sections as they were after turn `seq`, and the names that the turn removed. */
-  apply(seq: number, set: readonly Section[], remove: readonly string[]): void {
+  apply({ seq, set = [], remove = [] }: Update & { readonly seq: number }): void {
     // First, because new pages of a database replace the patches that a turn removes.
     for (const name of remove) {
       if (!this.#isNewer(name, seq)) continue

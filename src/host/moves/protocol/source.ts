@@ -11,11 +11,8 @@
  */
 
 import { splitVersion, versionText } from '../../../store/class-version.ts'
-import type { Section } from '../../../store/store.ts'
-import type { Changes } from '../../../worker/state.ts'
-import type { FileProof, SharedFile } from '../../worker/sql/shared-file.ts'
-import { Digest } from './digest.ts'
-import type { CarriedSessions, ClaimOutcome, Failure, ToSource, ToTarget } from './messages.ts'
+import type { FileProof } from '../../worker/sql/shared-file.ts'
+import type { ClaimOutcome, Failure, Fence, ToSource, ToTarget } from './messages.ts'
 
 /** Smaller states are sent whole with the fence, which is cheaper than copying them first. */
 export const SMALL_STATE_BYTES = 64 * 1024
@@ -53,22 +50,10 @@ export type SourcePhase = 'prepare' | 'copy' | 'fence' | 'commit' | 'reclaim' | 
 export type SourceEvent =
   | { readonly type: 'begin' }
   | { readonly type: 'message'; readonly message: ToSource }
-  /** Sections read for the copy, as of turn `seq`. */
-  | { readonly type: 'sections'; readonly seq: number; readonly set: readonly Section[] }
-  /** The target takes the database from its file. */
-  | { readonly type: 'shared'; readonly file: SharedFile; readonly logs: Uint8Array }
-  /** All other sections were read. */
+  /** The copy has sent all sections. */
   | { readonly type: 'copied' }
-  | { readonly type: 'turn'; readonly seq: number; readonly changes: Changes }
   /** Answer to `pause`: no turn is running and everything is committed. */
-  | {
-      readonly type: 'quiet'
-      readonly seq: number
-      readonly version: number
-      readonly count: number
-      readonly whole: readonly Section[] | undefined
-      readonly sessions: CarriedSessions
-    }
+  | { readonly type: 'quiet'; readonly fence: Fence }
   | { readonly type: 'timer'; readonly name: SourceTimer }
   | { readonly type: 'link-lost' }
   /** The host dropped the worker, because it was fenced or a commit failed. */
@@ -87,7 +72,7 @@ export type SourceResult =
 
 export type SourceEffect =
   | { readonly do: 'send'; readonly message: ToTarget }
-  /** Read all sections piece by piece while the worker serves requests. `readsFiles`: the target can read its files. */
+  /** Start the `Copy`, which runs until `isCopyOver`. `readsFiles`: the target can read the files of this host. */
   | { readonly do: 'copy'; readonly readsFiles: boolean }
   /** Pause the mailbox. `whole`: the state is sent with the fence. */
   | { readonly do: 'pause'; readonly whole: boolean }
@@ -106,15 +91,12 @@ export type SourceEffect =
 
 export class Source {
   readonly init: SourceInit
-  readonly #sent = new Digest()
   readonly #isSmall: boolean
   #phase: SourcePhase = 'prepare'
   /** When each phase began. */
   readonly beganMs: Partial<Record<SourcePhase, number>> = {}
   /** Version of the class on the target. */
   #classVersion = 0
-  /** Sections in the file that the target reads are not counted. */
-  #isShared = false
   #probes = 0
   #probedMs = 0
   #failure: Failure = { why: '' }
@@ -128,9 +110,9 @@ export class Source {
     return this.#phase
   }
 
-  /** Whether the section was already sent, so that the copy can skip it. */
-  hasSent(name: string): boolean {
-    return this.#sent.has(name)
+  /** Whether the target must get no more turns, because the fence is sent or the move has failed. */
+  get isCopyOver(): boolean {
+    return this.#phase === 'commit' || this.#phase === 'reclaim' || this.#phase === 'over'
   }
 
   handle(event: SourceEvent, nowMs: number): SourceEffect[] {
@@ -140,16 +122,10 @@ export class Source {
         return this.#begin(nowMs)
       case 'message':
         return this.#onMessage(event.message, nowMs)
-      case 'sections':
-        return this.#phase === 'copy' ? this.#sections(event.seq, event.set) : []
-      case 'shared':
-        return this.#phase === 'copy' ? this.#shared(event) : []
       case 'copied':
         return this.#phase === 'copy' ? this.#probe(nowMs) : []
-      case 'turn':
-        return this.#turn(event.seq, event.changes)
       case 'quiet':
-        return this.#phase === 'fence' ? this.#fence(event, nowMs) : []
+        return this.#phase === 'fence' ? this.#fence(event.fence, nowMs) : []
       case 'timer':
         return this.#timer(event.name, nowMs)
       case 'link-lost':
@@ -201,23 +177,6 @@ export class Source {
     return [this.#enter('copy', nowMs, this.init.copyTimeoutMs), { do: 'copy', readsFiles }]
   }
 
-  #shared({ file, logs }: Extract<SourceEvent, { type: 'shared' }>): SourceEffect[] {
-    this.#isShared = true
-    return [send({ type: 'database', file, set: [{ name: 'logs', value: logs }] })]
-  }
-
-  #sections(seq: number, set: readonly Section[]): SourceEffect[] {
-    for (const { name, value } of set) this.#sent.set(name, value)
-    return [send({ type: 'sections', seq, set })]
-  }
-
-  #turn(seq: number, { set, remove }: Changes): SourceEffect[] {
-    if (this.#isSmall || (this.#phase !== 'copy' && this.#phase !== 'fence')) return []
-    for (const { name, value } of set) this.#sent.set(name, value)
-    for (const name of remove) this.#sent.remove(name)
-    return [send({ type: 'changes', seq, set, remove })]
-  }
-
   #probe(nowMs: number): SourceEffect[] {
     this.#probes++
     this.#probedMs = nowMs
@@ -236,15 +195,8 @@ export class Source {
     ]
   }
 
-  #fence(quiet: Extract<SourceEvent, { type: 'quiet' }>, nowMs: number): SourceEffect[] {
-    const { seq, version, whole, sessions } = quiet
-    for (const { name, value } of whole ?? []) this.#sent.set(name, value)
-    const digest = this.#sent.value
-    const count = this.#isShared ? this.#sent.count : quiet.count
-    return [
-      this.#enter('commit', nowMs, this.#commitLimit.ms),
-      send({ type: 'fence', seq, version, whole, count, digest, sessions }),
-    ]
+  #fence(fence: Fence, nowMs: number): SourceEffect[] {
+    return [this.#enter('commit', nowMs, this.#commitLimit.ms), send(fence)]
   }
 
   #timer(name: SourceTimer, nowMs: number): SourceEffect[] {

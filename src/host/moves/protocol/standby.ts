@@ -6,15 +6,35 @@
  * At a failover the store names the last committed turn. The copy is brought to exactly that turn,
  * or it is discarded. A standby never decides anything: it is a cache of the store.
  */
-import type { Section } from '../../../store/store.ts'
-import type { Check, ToStandby } from './messages.ts'
+import type { Digest } from './digest.ts'
+import type { CopyMessage, ToStandby } from './messages.ts'
 import { Replica } from './replica.ts'
 
-interface Pending extends Check {
-  readonly seq: number
-  readonly set: readonly Section[]
-  readonly remove: readonly string[]
-  readonly isCopied: boolean
+/** What the owner sends to a standby that has accepted. */
+export type FeedMessage = Extract<ToStandby, { type: 'sections' | 'changes' | 'copied' }>
+
+/** What the owner knows about the worker's turns. */
+interface OwnerTurns {
+  readonly committedSeq: number
+  /** Version of the class that wrote the state. 0: nothing was written yet. */
+  readonly version: number
+}
+
+/**
+ * A message of a copy as a standby gets it. No fence will tell a standby what is committed and what its copy must be, so
+ * each turn does. `sent`: the digest after the message.
+ */
+export function feedMessage(
+  message: CopyMessage | { readonly type: 'copied'; readonly seq: number },
+  stream: number,
+  { committedSeq: committed, version }: OwnerTurns,
+  { count, value: digest }: Digest,
+): FeedMessage {
+  const { type, seq } = message
+  if (type === 'sections') return { type, stream, seq, set: message.set }
+  if (type === 'copied') return { type, stream, seq, committed, version, count, digest }
+  const { set, remove } = message
+  return { type, stream, seq, committed, set, remove, version, count, digest }
 }
 
 export interface StandbyState {
@@ -23,14 +43,12 @@ export interface StandbyState {
   readonly version: number
 }
 
-type Feed = Extract<ToStandby, { type: 'sections' | 'changes' | 'copied' }>
-
 export class Standby {
   readonly worker: string
   readonly epoch: number
   readonly #replica: Replica
   /** In order of their turns. */
-  #pending: Pending[] = []
+  #pending: Exclude<FeedMessage, { type: 'sections' }>[] = []
   /** The turn that the copy corresponds to. Undefined while the copy is incomplete. */
   #seq: number | undefined
   #receivedSeq: number | undefined
@@ -52,9 +70,9 @@ export class Standby {
   }
 
   /** Applies a message of the owner. Returns the reason if the standby has become useless. */
-  handle(message: Feed): string | undefined {
+  handle(message: FeedMessage): string | undefined {
     if (message.type === 'sections') {
-      this.#replica.apply(message.seq, message.set, [])
+      this.#replica.apply(message)
       return undefined
     }
     const { seq, committed } = message
@@ -63,9 +81,7 @@ export class Standby {
       this.#receivedSeq === undefined || seq === this.#receivedSeq + (isCopied ? 0 : 1)
     if (!follows) return `turn ${seq} came after turn ${this.#receivedSeq}`
     this.#receivedSeq = seq
-    const { set, remove } = isCopied ? { set: [], remove: [] } : message
-    const { version, count, digest } = message
-    this.#pending.push({ seq, set, remove, version, count, digest, isCopied })
+    this.#pending.push(message)
     return this.#advance(committed)
   }
 
@@ -81,9 +97,9 @@ export class Standby {
     for (const pending of this.#pending) {
       if (pending.seq > seq) break
       count++
-      this.#replica.apply(pending.seq, pending.set, pending.remove)
+      this.#replica.apply(pending)
       this.#version = pending.version
-      if (pending.isCopied || this.#seq !== undefined) this.#seq = pending.seq
+      if (pending.type === 'copied' || this.#seq !== undefined) this.#seq = pending.seq
       // An incomplete copy may already contain sections of later turns.
       if (this.#seq !== undefined && !this.#replica.equals(pending)) {
         return `the copy is not the state after turn ${pending.seq} (digest)`

@@ -11,7 +11,14 @@
 import { isOlder, versionText } from '../../../store/class-version.ts'
 import type { Changes } from '../../../worker/state.ts'
 import type { FileProof } from '../../worker/sql/shared-file.ts'
-import type { CarriedSessions, ClaimOutcome, Failure, ToSource, ToTarget } from './messages.ts'
+import type {
+  CarriedSessions,
+  ClaimOutcome,
+  Failure,
+  Fence,
+  ToSource,
+  ToTarget,
+} from './messages.ts'
 import { Replica } from './replica.ts'
 
 const CLAIM_RETRY_MS = 100
@@ -89,8 +96,6 @@ export type TargetEffect =
   /** `why` undefined: the move succeeded. */
   | { readonly do: 'end'; readonly why: string | undefined }
 
-type Fence = Extract<ToTarget, { type: 'fence' }>
-
 export class Target {
   readonly #init: TargetInit
   #replica = new Replica()
@@ -140,10 +145,8 @@ export class Target {
     if (this.#phase !== 'copy') return []
     switch (message.type) {
       case 'sections':
-        this.#replica.apply(message.seq, message.set, [])
-        return []
       case 'changes':
-        this.#replica.apply(message.seq, message.set, message.remove)
+        this.#replica.apply(message)
         return []
       case 'database':
         // It is in `sections` already.
@@ -185,7 +188,7 @@ export class Target {
   }
 
   #fenced(fence: Fence, nowMs: number): TargetEffect[] {
-    if (fence.whole) this.#replica.apply(fence.seq, fence.whole, [])
+    if (fence.whole) this.#replica.apply({ seq: fence.seq, set: fence.whole })
     if (!this.#replica.equals(fence)) {
       return this.#fail({ why: 'the received state differs from that of the worker (digest)' })
     }

@@ -46,13 +46,14 @@ export interface FinishedTurn {
   readonly ownSeq: number
 }
 
-export type Tail = (seq: number, changes: Changes) => void
+/** Gets each numbered turn when it ends, before its commit: the copy for a move or a standby. */
+export interface Follower {
+  onTurn(seq: number, changes: Changes): void
+}
+
+const NO_FOLLOWERS: readonly Follower[] = []
 
 export class TurnCommits implements CommitOwner {
-  /** Called for each turn that changed the state. Used by a move. */
-  tail: Tail | undefined
-  /** Called for the same turns. Used by the feed of the worker's standby. */
-  feed: Tail | undefined
   /** Called when more turns have become durable. Set while the worker is paused. */
   onCommitted: (() => void) | undefined
   epoch: number
@@ -68,6 +69,8 @@ export class TurnCommits implements CommitOwner {
   readonly #deps: TurnCommitsDeps
   readonly #id: WorkerId
   readonly #name: string
+  /** Replaced and never changed, because a follower may come or go while they get a turn. */
+  #followers = NO_FOLLOWERS
   /** Finished turns that wait for commits. */
   readonly #finished: { readonly turn: FinishedTurn; readonly afterSeq: number }[] = []
   /** Only for relaxed workers. */
@@ -104,7 +107,21 @@ export class TurnCommits implements CommitOwner {
 
   /** Whether a move or a standby receives each turn. */
   get isFollowed(): boolean {
-    return this.tail !== undefined || this.feed !== undefined
+    return this.#followers.length > 0
+  }
+
+  follow(follower: Follower): void {
+    this.#followers = [follower, ...this.#followers]
+  }
+
+  unfollow(follower: Follower): void {
+    this.#followers = this.#followers.filter((other) => other !== follower)
+  }
+
+  /** The worker is no longer here. */
+  retire(): void {
+    this.dropped = true
+    this.#followers = NO_FOLLOWERS
   }
 
   /** Number of finished turns that wait for their commit. */
@@ -147,13 +164,12 @@ export class TurnCommits implements CommitOwner {
     for (const { name, value } of set) {
       if (value.length > SECTION_BYTES_REPORTED) this.#report(name, value.length)
     }
-    this.tail?.(seq, changes)
     const record: CommitRecord = { id: this.#id, epoch: this.epoch, seq, set, remove }
     if (migrated || this.version === 0) {
       this.version = this.#classVersion
       this.#sink.submit({ ...record, version: this.version }, this)
     } else this.#sink.submit(record, this)
-    this.feed?.(seq, changes)
+    for (const follower of this.#followers) follower.onTurn(seq, changes)
     return changed ? seq : 0
   }
 

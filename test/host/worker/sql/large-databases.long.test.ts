@@ -6,9 +6,8 @@ import { join } from 'node:path'
 import t from 'tap'
 import { randomInt, realWorld, seededRandom } from '../../../../src/base/world.ts'
 import { collector } from '../../../../src/host/control/memory.ts'
+import { Copy } from '../../../../src/host/moves/copy.ts'
 import { Replica } from '../../../../src/host/moves/protocol/replica.ts'
-import { copySections } from '../../../../src/host/moves/section-copy.ts'
-import type { OpenWorker } from '../../../../src/host/worker/open-worker.ts'
 import {
   ArrivingSections,
   canRead,
@@ -44,6 +43,7 @@ class Shop {
   state: SectionState
   database: NonNullable<ReturnType<typeof openDatabase>>
   seq = 0
+  readonly commits = { follow: () => undefined, unfollow: () => undefined }
   onTurn: ((changes: Changes) => void) | undefined
 
   constructor(sections?: ReadonlyMap<string, Uint8Array>) {
@@ -82,25 +82,17 @@ class Shop {
   /** Copies it while it changes, as a move and a standby do. */
   async copy(change: () => void, sections = new ArrivingSections()): Promise<Shop> {
     const replica = new Replica(sections)
-    const source = new Replica()
-    const sent = new Set<string>()
-    this.onTurn = ({ set, remove }) => {
-      for (const { name } of set) sent.add(name)
-      source.apply(this.seq, set, remove)
-      replica.apply(this.seq, structuredClone(set), remove)
-    }
-    await copySections(this as unknown as OpenWorker, realWorld.clock, {
-      isWanted: () => true,
-      has: (name) => sent.has(name),
-      take: (seq, piece) => {
-        for (const { name } of piece) sent.add(name)
-        source.apply(seq, piece, [])
-        replica.apply(seq, structuredClone(piece), [])
-        change()
+    const copy = new Copy(this as never, realWorld.clock)
+    this.onTurn = (changes) => copy.onTurn(this.seq, changes)
+    copy.start({
+      send: (message) => {
+        replica.apply(structuredClone(message))
+        if (message.type === 'sections') change()
       },
       drained: async () => undefined,
-      isSent: () => true,
+      hasUnsent: () => false,
     })
+    await copy.sendSections()
     for (let i = 0; i < 3; i++) change()
     this.onTurn = undefined
     return new Shop(replica.sections)
@@ -142,7 +134,7 @@ t.test('a database moves and becomes larger while it changes', async (t) => {
 t.test('a copy becomes large with a turn that writes all pages again', async (t) => {
   const shop = new Shop()
   const replica = new Replica(new ArrivingSections())
-  shop.onTurn = ({ set, remove }) => replica.apply(shop.seq, structuredClone(set), remove)
+  shop.onTurn = (changes) => replica.apply({ seq: shop.seq, ...structuredClone(changes) })
   shop.turn((sql) => sql.exec(FILL, 1_000))
   shop.turn((sql) => sql`UPDATE notes SET text = 'old' || substr(text, 4) WHERE id % 50 = 0`)
   shop.turn((sql) => sql.exec(`DELETE FROM notes; ${FILL}`, 1_500))
