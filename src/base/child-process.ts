@@ -27,6 +27,9 @@ export function sendToParent(message: object): void {
   if (process.connected) process.send?.(message, undefined, undefined, () => {})
 }
 
+/** The IPC channel to the parent, for a `Port`. */
+export const PARENT = { postMessage: sendToParent }
+
 /** Exits with the parent. A normal exit spends tens of milliseconds of CPU on tearing down threads and heaps. */
 export function dieWithParent(): void {
   process.once('disconnect', () => process.kill(process.pid, 'SIGKILL'))

@@ -1,28 +1,29 @@
-/** Connects the messages of the control loop with the server, the workers and the moves of a host. */
+/** Connects the server, the workers and the moves of a host, and serves the control loop with them. */
 
 import type { Socket } from 'node:net'
 import type { CommandCall, CommandParams } from '../admin/operations.ts'
 import { AriesError, toAriesError } from '../base/errors.ts'
 import { formatWorkerId, type WorkerId } from '../base/identity.ts'
-import { Tokens } from '../base/keys.ts'
+import { type MemberCredentials, Tokens } from '../base/keys.ts'
 import type { Logger } from '../base/log.ts'
+import type { Port } from '../base/port.ts'
 import type { Clock } from '../base/world.ts'
 import { longestTurnMs } from '../config/classes.ts'
 import { nodeTransport } from '../net/node-transport.ts'
 import type { Store } from '../store/store.ts'
-import { HEADER } from '../wire/headers.ts'
+import { HEADER, type HostAddress } from '../wire/headers.ts'
 import { Links } from '../wire/links.ts'
 import { BEFORE_DEPLOY, schemaOf } from '../worker/worker.ts'
 import { workersBy } from '../worker/workers.ts'
 import { messageOf } from './authors/author-errors.ts'
 import { HostCalls } from './calls/host-calls.ts'
-import { IpcRequests } from './calls/ipc-requests.ts'
 import { listKeys } from './calls/key-lists.ts'
-import type { Answer, FromHost, HostSetup, Reserve, ToHost } from './control/ipc.ts'
+import type { GoneReason, OwnedWorker, Reserve, ServedToHost } from './control/control-loop.ts'
+import type { HostSetup } from './control/ipc.ts'
 import { HeapUse, type MemoryReclaimer } from './control/memory.ts'
 import { Forwarder } from './forwarder.ts'
 import { HostServer } from './host-server.ts'
-import { Moves } from './moves/moves.ts'
+import { type MoveOrder, Moves } from './moves/moves.ts'
 import { StandbyFeeds } from './moves/standby-feeds.ts'
 import { Standbys } from './moves/standbys.ts'
 import { NewWorkers } from './new-workers.ts'
@@ -36,6 +37,7 @@ import { ClassLoader } from './worker/class-loader.ts'
 import { operatorMail, setFrozen, stopMail } from './worker/lifecycle-mail.ts'
 import { versionOf } from './worker/migrate.ts'
 import type { DropReason, OpenWorker } from './worker/open-worker.ts'
+import type { LastTurn } from './worker/state-reader.ts'
 import { Committer } from './worker/turns/committer.ts'
 import type { Turn } from './worker/turns/turn.ts'
 import { WorkerTable } from './worker/worker-table.ts'
@@ -54,7 +56,7 @@ export interface HostDeps {
   readonly store: Store
   readonly clock: Clock
   readonly log: Logger
-  readonly send: (message: FromHost) => void
+  readonly controlLoop: Port<ServedToHost>
   /** Undefined: only V8 decides when to collect garbage. */
   readonly memoryReclaimer?: MemoryReclaimer
   /** Undefined: heap use is not measured. */
@@ -74,7 +76,6 @@ export class Host {
   readonly #tasks: HostTasks
   readonly #server: HostServer
   readonly #moves: Moves
-  readonly #reservations: IpcRequests<{ readonly refusal: string | undefined }>
   readonly #standbys: Standbys
   readonly #feeds: StandbyFeeds
   readonly #stats: StatsSampler
@@ -83,7 +84,7 @@ export class Host {
   #stopped = false
 
   constructor(deps: HostDeps, setup: HostSetup) {
-    const { store, clock, log } = deps
+    const { store, clock, log, controlLoop } = deps
     const { node, limits } = setup
     this.#deps = deps
     this.#setup = setup
@@ -118,7 +119,7 @@ export class Host {
     )
     this.#table = table
     this.#newWorkers = new NewWorkers(
-      { store, table, classes, committer: this.#committer, log, send: deps.send },
+      { store, table, classes, committer: this.#committer, log, controlLoop },
       { node, host: setup.host },
     )
     this.#calls = new HostCalls(
@@ -126,7 +127,7 @@ export class Host {
         log,
         clock,
         links,
-        send: deps.send,
+        resolve: (id, suspect) => controlLoop.call('resolve', { id, suspect }),
         table,
         list: (page) => listKeys({ store, classes: classes.configs }, page),
       },
@@ -137,20 +138,15 @@ export class Host {
     this.#forwarder = new Forwarder(owners, client, log, () =>
       longestTurnMs(classes.configs.values()),
     )
-    const { send } = deps
-    this.#reservations = new IpcRequests(clock)
-    const reserve: Reserve = async (id, from, stateBytes) => {
-      const message = { type: 'reserve', id, from, stateBytes } as const
-      const reserved = this.#reservations.request((call) => send({ ...message, call }))
-      return (await reserved).refusal
-    }
+    const reserve: Reserve = (id, from, stateBytes) =>
+      controlLoop.call('reserve', { id, from, stateBytes })
     this.#standbys = new Standbys({ clock, log, reserve, classes })
     this.#feeds = new StandbyFeeds(
       { clock, log, links, onChanged: (worker) => table.active.note(worker.name) },
       { node, config: (name) => classes.configs.get(name) },
     )
     this.#moves = new Moves(
-      { table, sessions: this.#sessions, classes, store, clock, log, reserve, send, links },
+      { table, sessions: this.#sessions, classes, store, clock, log, reserve, controlLoop, links },
       setup,
     )
     this.#tasks = new HostTasks(
@@ -195,14 +191,18 @@ export class Host {
       feeds: this.#feeds,
       clock,
     })
+    controlLoop.serve(this.methods)
+    controlLoop.onCallFailed = (error) => {
+      if (toAriesError(error).code === 'ARIES_E_INTERNAL') log.error({ err: error }, 'call failed')
+    }
   }
 
-  /** Starts listening and sends `ready`. */
+  /** Starts listening and tells `ready`. */
   async start(): Promise<void> {
     const port = await this.#server.listen({ host: this.#setup.bind, ports: this.#setup.ports })
     this.#every(this.#sweepMs.bind(this), this.#sweep.bind(this))
     this.#every(() => STATS_INTERVAL_MS, this.#report.bind(this))
-    this.#deps.send({ type: 'ready', port })
+    this.#deps.controlLoop.tell('ready', { port })
   }
 
   /** Serves a connection that the node has accepted. */
@@ -254,68 +254,83 @@ export class Host {
     return this.#tasks.runs.current
   }
 
-  handle(message: ToHost): void {
-    const answer = this.#handlers[message.type]?.(message as never)
-    if (answer instanceof Promise && 'call' in message) this.#answer(message.call, answer)
-  }
-
-  /** What to do for each message of the control loop. A promise is its answer. */
-  readonly #handlers: {
-    readonly [T in ToHost['type']]?: (message: Extract<ToHost, { type: T }>) => unknown
-  } = {
-    version: ({ class: name }) => this.#classes.load(name).then(versionOf),
-    schema: async ({ class: name }) => schemaOf(await this.#classes.load(name)) ?? [],
-    expect: ({ id }) => {
-      if (!this.#standbys.has(formatWorkerId(id))) this.#table.readAhead(id)
-    },
-    open: (message) => this.#open(message),
-    forget: (message) => this.#forget(message),
-    command: (message) => this.#command(message),
-    close: ({ id }) => this.#close(id),
-    trial: ({ id, schema }) => this.#table.trial(formatWorkerId(id), schema),
-    release: ({ id }) => this.#table.release(formatWorkerId(id)),
+  /** What the control loop may call or tell. Its side takes the types from this table. */
+  readonly methods = {
+    /** Loads the class. */
+    version: (of: { class: string }) => this.#classes.load(of.class).then(versionOf),
+    /** Empty: the class has no `schema`. */
+    schema: async (of: { class: string }) => schemaOf(await this.#classes.load(of.class)) ?? [],
+    /** Loads every class now. Rejects with the error of one that fails to load. */
     load: () => this.#classes.loadAll(),
+    /** Runs the `BEFORE_DEPLOY` of each class. Rejects if one finds that its new code does not fit the stored data. */
     'check-deploy': () => this.#checkDeploy(),
-    move: (message) => this.#moves.move(message),
-    reserved: (message) => this.#reservations.settle(message.call, message),
-    resolved: (message) => this.#calls.caller.resolved(message),
-    declare: ({ classes }) => {
+    /** The routes changed. These classes replace the previous ones. */
+    declare: ({ classes }: Pick<HostSetup, 'classes'>) => {
       const before = this.#classes.configs
       this.#classes.declare(classes)
       this.#table.reconfigure(before)
       this.#feeds.reconfigure(this.#table.awake.values())
     },
-    tokens: async ({ tokens }) => {
-      this.#tokens.set(tokens)
-      this.#links.renew()
-      this.#server.http1.closeOldLinks()
+
+    /** The node is about to claim the worker from a dead owner and open it here. */
+    expect: ({ id }: { id: WorkerId }) => {
+      if (!this.#standbys.has(formatWorkerId(id))) this.#table.readAhead(id)
     },
-    store: ({ url }) => this.#deps.store.setUrl?.(url),
-    'standby-hosts': ({ hosts }) => this.#feeds.setHosts(hosts),
-    node: ({ node, dead }) => this.#calls.caller.setDead(node, dead),
-    'read-lease': ({ atMs, mayClaim }) => {
+    /**
+     * The node owns the worker. `from`: the last committed turn of the dead owner; a local standby with this turn makes
+     * loading unnecessary. Its epoch is 0 if the worker is new and has nothing to load.
+     */
+    open: ({ id, epoch, from }: OwnedWorker & { from?: LastTurn | undefined }) =>
+      this.#open(id, epoch, from),
+    /** Another host owns the worker: drops an older instance. */
+    forget: async ({ id, epoch }: OwnedWorker) => {
+      await this.#newWorkers.settled(formatWorkerId(id))
+      await this.#table.forget(id, epoch)
+    },
+    /** Does what an operator wants with the worker. Resolves when that is committed. */
+    command: ({ name, params }: { name: CommandCall; params: CommandParams }) =>
+      this.#command(name, params),
+    /** Stops the worker after its running turn, and forgets it when that is committed. */
+    close: ({ id }: { id: WorkerId }) => this.#close(id),
+    move: (order: MoveOrder) => this.#moves.move(order),
+    /**
+     * A move is about to bring the worker here to test new code. Resolves when its `start` has succeeded. After an error
+     * the worker stays paused until it moves or is released. `schema`: that of the code that it runs until then.
+     */
+    trial: ({ id, schema }: { id: WorkerId; schema: readonly string[] }) =>
+      this.#table.trial(formatWorkerId(id), schema),
+    /** The test of the worker is over and the worker stays here. */
+    release: ({ id }: { id: WorkerId }) => this.#table.release(formatWorkerId(id)),
+
+    /**
+     * The incarnation was confirmed at `atMs`, on the clock of `machineMs`. `mayClaim`: as long as that holds, the host
+     * may claim new workers by itself.
+     */
+    'read-lease': ({ atMs, mayClaim }: { atMs: number; mayClaim?: boolean }) => {
       this.#committer.readLease.renew(atMs)
       this.#newWorkers.allow(mayClaim === true)
     },
+    /** Claims no new workers until the next `read-lease`. Resolves when the last claim has been reported. */
     'claim-none': () => this.#newWorkers.stop(),
+    /** The incarnation is void: nothing may be acknowledged any more. */
     fenced: () => {
       this.#deps.log.warn('fenced: dropping all workers')
       this.#table.fence()
     },
-    renewed: ({ incarnation }) => this.#table.renew(incarnation),
-  }
+    /** The node has a new incarnation. Only for a process that has never had a worker. */
+    renewed: ({ incarnation }: { incarnation: number }) => this.#table.renew(incarnation),
 
-  #answer(call: number, promise: Promise<unknown>): void {
-    promise.then(
-      (result) => {
-        this.#deps.send({ type: 'answer', call, result: (result ?? null) as Answer })
-      },
-      (error: unknown) => {
-        const failed = toAriesError(error)
-        if (failed.code === 'ARIES_E_INTERNAL') this.#deps.log.error({ err: error }, 'call failed')
-        this.#deps.send({ type: 'failed', call, error: failed.toBody() })
-      },
-    )
+    tokens: ({ tokens }: { tokens: MemberCredentials }) => {
+      this.#tokens.set(tokens)
+      this.#links.renew()
+      this.#server.http1.closeOldLinks()
+    },
+    /** The password or another part of the store's URL changed that new connections use. */
+    store: ({ url }: { url: string }) => this.#deps.store.setUrl?.(url),
+    /** Hosts on other nodes that can take workers now. Standbys are kept there. */
+    'standby-hosts': ({ hosts }: { hosts: readonly HostAddress[] }) => this.#feeds.setHosts(hosts),
+    node: ({ node, dead }: { node: string; dead: boolean }) =>
+      this.#calls.caller.setDead(node, dead),
   }
 
   async #checkDeploy(): Promise<void> {
@@ -326,7 +341,7 @@ export class Host {
   }
 
   /** Runs an operator's command as a turn of the worker. */
-  async #command({ name: command, params }: Extract<ToHost, { type: 'command' }>): Promise<void> {
+  async #command(command: CommandCall, params: CommandParams): Promise<void> {
     const name = formatWorkerId(params)
     await this.#table.loadIfAsleep(name)
     const worker = this.#table.get(name)
@@ -338,7 +353,7 @@ export class Host {
     })
   }
 
-  async #open({ id, epoch, from }: Extract<ToHost, { type: 'open' }>): Promise<void> {
+  async #open(id: WorkerId, epoch: number, from: LastTurn | undefined): Promise<void> {
     await this.#moves.claimed(id)
     await this.#newWorkers.settled(formatWorkerId(id))
     try {
@@ -352,11 +367,6 @@ export class Host {
       }
       throw error
     }
-  }
-
-  async #forget({ id, epoch }: Extract<ToHost, { type: 'forget' }>): Promise<void> {
-    await this.#newWorkers.settled(formatWorkerId(id))
-    await this.#table.forget(id, epoch)
   }
 
   async #close(id: WorkerId): Promise<void> {
@@ -393,8 +403,8 @@ export class Host {
   }
 
   /** Informs the control loop that the worker is not here any more. */
-  #gone(id: WorkerId, why: Extract<FromHost, { type: 'gone' }>['why']): void {
-    this.#deps.send({ type: 'gone', id, owner: undefined, why })
+  #gone(id: WorkerId, why: GoneReason): void {
+    this.#deps.controlLoop.tell('gone', { id, owner: undefined, why })
   }
 
   /** Time limits are checked with a precision of 5 %. */
@@ -408,7 +418,7 @@ export class Host {
 
   #report(): void {
     const stats = this.#stats.sample()
-    this.#deps.send({ type: 'stats', stats, unloaded: this.#classes.failed.reasons })
+    this.#deps.controlLoop.tell('stats', { stats, unloaded: this.#classes.failed.reasons })
     this.#deps.memoryReclaimer?.onReport(stats)
   }
 

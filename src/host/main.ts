@@ -3,9 +3,10 @@
 import { Socket } from 'node:net'
 import { inspect } from 'node:util'
 import { setFlagsFromString } from 'node:v8'
-import { dieWithParent, entryUrl, sendToParent } from '../base/child-process.ts'
+import { dieWithParent, entryUrl, PARENT } from '../base/child-process.ts'
 import { collectAtRest } from '../base/garbage.ts'
 import type { Logger } from '../base/log.ts'
+import type { Message } from '../base/port.ts'
 import { realWorld } from '../base/world.ts'
 import { moduleName } from '../config/module-name.ts'
 import { DEV } from '../config/running.ts'
@@ -16,23 +17,14 @@ import { useLeanRequest } from '../worker/request.ts'
 import { installCodeHooks } from './authors/code-image.ts'
 import { copyPrinted } from './authors/printed.ts'
 import { childLog } from './control/child-log.ts'
-import {
-  type FromHost,
-  type HostSetup,
-  RECORD_FILE,
-  RUNNING_WORKER,
-  type ToHost,
-} from './control/ipc.ts'
+import { controlLoopPort, type ServedToHost } from './control/control-loop.ts'
+import { type HostSetup, RECORD_FILE, RUNNING_WORKER } from './control/ipc.ts'
 import { collector, heapBytes, MemoryReclaimer } from './control/memory.ts'
 import { Host } from './host.ts'
 import { rehearse } from './rehearsal.ts'
 import { importedFile } from './worker/class-loader.ts'
 import { record } from './worker/turns/flight-recorder.ts'
 import { currentTurn } from './worker/turns/turn.ts'
-
-function send(message: FromHost): void {
-  sendToParent(message)
-}
 
 /*
  * State sections are stored outside the V8 heap. By default V8 compares their size with the growth
@@ -49,9 +41,10 @@ installCodeHooks()
 useLeanResponse()
 useLeanRequest()
 
+const controlLoop = controlLoopPort<ServedToHost>(PARENT, realWorld.clock)
 let host: Host | undefined
 /** Messages that arrived while the store was being opened. */
-const queuedMessages: ToHost[] = []
+const queuedMessages: Message[] = []
 let log: Logger | undefined
 let rehearsal: (() => Promise<void>) | undefined
 
@@ -61,13 +54,13 @@ async function start(setup: HostSetup): Promise<void> {
     const beside = setup.isShared ? entryUrl('host/blocked-thread.ts') : undefined
     const refusal = async (): Promise<string> => 'the node already has it open'
     const store = await openStore({ log, beside }, setup.store, refusal)
-    store.onTrouble?.((trouble) => send({ type: 'store-trouble', trouble }))
+    store.onTrouble?.((trouble) => controlLoop.tell('store-trouble', { trouble }))
     const memoryReclaimer = new MemoryReclaimer(collector())
     host = new Host(
-      { store, clock: realWorld.clock, log, send, memoryReclaimer: memoryReclaimer, heapBytes },
+      { store, clock: realWorld.clock, log, controlLoop, memoryReclaimer, heapBytes },
       setup,
     )
-    for (const message of queuedMessages.splice(0)) host.handle(message)
+    for (const message of queuedMessages.splice(0)) controlLoop.receive(message)
     await host.start()
     if (process.env[DEV] === '1') collectAtRest()
     const deps = { store, clock: realWorld.clock, log }
@@ -90,31 +83,41 @@ function author(): string | undefined {
   return currentTurn.getStore()?.worker ?? host?.task?.task ?? importedFile.getStore()
 }
 
-copyPrinted(() => {
-  const turn = currentTurn.getStore()
-  if (turn) return { worker: turn.worker, requestId: turn.mail.requestId }
-  const run = host?.task
-  if (run) return { task: run.task, requestId: run.requestId }
-  const file = importedFile.getStore()
-  return file === undefined ? {} : { worker: moduleName(file) }
-}, send)
+copyPrinted(
+  () => {
+    const turn = currentTurn.getStore()
+    if (turn) return { worker: turn.worker, requestId: turn.mail.requestId }
+    const run = host?.task
+    if (run) return { task: run.task, requestId: run.requestId }
+    const file = importedFile.getStore()
+    return file === undefined ? {} : { worker: moduleName(file) }
+  },
+  (lines) => controlLoop.tell('printed', { lines }),
+)
 
-async function shutDown(keepsSessions: boolean): Promise<void> {
-  await host?.stop(keepsSessions)
-  process.exit(0)
+/** What is served before there is a `Host`, too. */
+const processMethods = {
+  setup: ({ setup }: { setup: HostSetup }) => start(setup),
+  connection: (_: object, handle: unknown) => {
+    const options: object = { handle, allowHalfOpen: true, readable: true, writable: true }
+    if (handle !== undefined) host?.accept(new Socket(options))
+  },
+  /** Records for `forMs` which author code is running; see `worker/turns/flight-recorder.ts`. */
+  record: ({ forMs }: { forMs: number }) => record(realWorld.clock, RECORD_FILE, forMs),
+  /** For a spare host: practises the steps of a failover. */
+  rehearse: () => rehearsal?.(),
+  /** See `Host.stop`. */
+  shutdown: async ({ keepsSessions }: { keepsSessions: boolean }) => {
+    await host?.stop(keepsSessions)
+    process.exit(0)
+  },
 }
 
-process.on('message', (message: ToHost, handle: unknown) => {
-  if (message.type === 'setup') void start(message.setup)
-  else if (message.type === 'connection') {
-    const options: object = { handle, allowHalfOpen: true, readable: true, writable: true }
-    // The other side may have left meanwhile.
-    if (handle !== undefined) host?.accept(new Socket(options))
-  } else if (message.type === 'shutdown') void shutDown(message.keepsSessions === true)
-  else if (message.type === 'record') record(realWorld.clock, RECORD_FILE, message.forMs)
-  else if (message.type === 'rehearse') {
-    void rehearsal?.().then(() => send({ type: 'answer', call: message.call, result: null }))
-  } else if (host) host.handle(message)
+export type HostMethods = typeof processMethods & Host['methods']
+
+controlLoop.serve(processMethods)
+process.on('message', (message: Message, handle: unknown) => {
+  if (host || message.type in processMethods) controlLoop.receive(message, handle)
   else queuedMessages.push(message)
 })
 // An author's mistake must not end the process with all of its workers: an unhandled rejection, a

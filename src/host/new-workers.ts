@@ -2,10 +2,11 @@ import { setImmediate } from 'node:timers'
 import { formatWorkerId, type WorkerId } from '../base/identity.ts'
 import type { Logger } from '../base/log.ts'
 import { machineMs } from '../base/machine-clock.ts'
+import type { Port } from '../base/port.ts'
 import { mayBeAnywhere } from '../config/classes.ts'
 import type { Store } from '../store/store.ts'
 import type { WorkerClass } from '../worker/worker.ts'
-import type { FromHost } from './control/ipc.ts'
+import type { ServedToHost } from './control/control-loop.ts'
 import type { ClassLoader } from './worker/class-loader.ts'
 import type { OpenWorker } from './worker/open-worker.ts'
 import type { Committer } from './worker/turns/committer.ts'
@@ -20,7 +21,7 @@ interface NewWorkersDeps {
   readonly classes: Pick<ClassLoader, 'configs' | 'load'>
   readonly committer: Pick<Committer, 'incarnation' | 'readLease'>
   readonly log: Logger
-  readonly send: (message: FromHost) => void
+  readonly controlLoop: Port<ServedToHost>
 }
 
 /** A new worker that the store gave to this host. */
@@ -106,13 +107,13 @@ export class NewWorkers {
   }
 
   #open(): void {
-    const { table, send } = this.#deps
+    const { table, controlLoop } = this.#deps
     const claimed = this.#claimed
     this.#claimed = []
     const open = claimed.flatMap((one) => this.#add(one) ?? [])
     // The control loop is informed first, because the first turns may block the process.
     if (open.length > 0) {
-      send({ type: 'claimed', workers: open.map(({ id, epoch }) => ({ id, epoch })) })
+      controlLoop.tell('claimed', { workers: open.map(({ id, epoch }) => ({ id, epoch })) })
     }
     for (const worker of open) table.begin(worker)
     for (const { done } of claimed) done()

@@ -11,12 +11,14 @@ import { fileURLToPath } from 'node:url'
 import { entryUrl } from '../base/child-process.ts'
 import { formatWorkerId, type WorkerId } from '../base/identity.ts'
 import { Tokens } from '../base/keys.ts'
+import { Port } from '../base/port.ts'
 import { sleep } from '../base/world.ts'
 import { nodeTransport } from '../net/node-transport.ts'
 import type { Store } from '../store/store.ts'
 import { HEADER } from '../wire/headers.ts'
 import { Links } from '../wire/links.ts'
-import type { FromHost, HostSetup } from './control/ipc.ts'
+import type { ServedToHost } from './control/control-loop.ts'
+import type { HostSetup } from './control/ipc.ts'
 import { Host, type HostDeps } from './host.ts'
 
 const WORKERS = 20
@@ -35,25 +37,24 @@ export async function rehearse(
 ): Promise<void> {
   const [like] = setup.classes
   if (!like) return
-  const onMessage = new Map<number, () => void>()
-  const ready = Promise.withResolvers<number>()
-  const send = (message: FromHost): void => {
-    if (message.type === 'ready') ready.resolve(message.port)
-    else if (message.type === 'answer' || message.type === 'failed') onMessage.get(message.call)?.()
-  }
+  const toHost: Port<Host['methods']> = new Port({
+    postMessage: (message) => controlLoop.receive(message),
+  })
+  const controlLoop = new Port<ServedToHost>({ postMessage: toHost.receive })
+  const ready = Promise.withResolvers<{ port: number }>()
+  toHost.serve({ ready: ready.resolve })
   const file = { ...like[1], file: FILE, standby: 0 }
   const host = new Host(
-    { ...deps, store: unowned(deps.store), send },
+    { ...deps, store: unowned(deps.store), controlLoop },
     { ...setup, bind: '127.0.0.1', ports: undefined, classes: [[CLASS, file]] },
   )
   await host.start()
   try {
-    for (let call = 0; call < WORKERS; call++) {
-      const id = { class: CLASS, key: `${call}` }
-      const opened = new Promise<void>((resolve) => onMessage.set(call, resolve))
-      host.handle({ type: 'open', call, id, epoch: 1 })
-      await opened
-      await ask(await ready.promise, id, setup.tokens.tokens[0])
+    const { port } = await ready.promise
+    for (let key = 0; key < WORKERS; key++) {
+      const id = { class: CLASS, key: `${key}` }
+      await toHost.call('open', { id, epoch: 1 }).catch(() => undefined)
+      await ask(port, id, setup.tokens.tokens[0])
       await sleep(deps.clock, PAUSE_MS)
     }
   } finally {

@@ -106,7 +106,7 @@ async function run(
   try {
     const entry = deps.open.get(id)
     if (!entry) throw notOwner(id, undefined)
-    await entry.host.command(name as CommandCall, params)
+    await entry.host.call('command', { name: name as CommandCall, params })
     return {}
   } catch (error) {
     if (toAriesError(error).code !== 'ARIES_E_NOT_OWNER' || triesLeft <= 1) throw error

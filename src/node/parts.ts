@@ -160,7 +160,7 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
       },
       lost: () => {
         // The hosts must not acknowledge anything any more.
-        hosts.tellAll({ type: 'fenced' })
+        hosts.tellAll('fenced')
         jobs.lost()
         open.clear()
         gossip.setMeta({ incarnation: 0 })

@@ -25,9 +25,3 @@ export interface PrintedQuery {
   readonly task?: string
   readonly limit: number
 }
-
-/** Message from a process or thread with the code of authors. */
-export interface PrintedMessage {
-  readonly type: 'printed'
-  readonly lines: readonly PrintedLine[]
-}

@@ -5,18 +5,19 @@ import { basename, join } from 'node:path'
 import type { Test } from 'tap'
 import { formatWorkerId, type WorkerId } from '../../src/base/identity.ts'
 import { NO_TOKENS } from '../../src/base/keys.ts'
+import { type Message, Port } from '../../src/base/port.ts'
 import { VERSION } from '../../src/base/version.ts'
 import { realWorld } from '../../src/base/world.ts'
 import { resolveClasses } from '../../src/config/schema/classes.ts'
 import { configSchema } from '../../src/config/schema.ts'
-import type { FromHost, HostSetup } from '../../src/host/control/ipc.ts'
+import { controlLoopPort, type ServedToHost } from '../../src/host/control/control-loop.ts'
+import type { HostSetup } from '../../src/host/control/ipc.ts'
 import { Host } from '../../src/host/host.ts'
 import { openStore } from '../../src/store/drivers/open.ts'
 import type { CommitRecord, CommitResult, Store } from '../../src/store/store.ts'
 import { HEADER, type HostAddress } from '../../src/wire/headers.ts'
 import type { MoveReport } from '../../src/wire/rpc.ts'
 import { log } from './log.ts'
-import { until } from './until.ts'
 
 const defaults = configSchema.parse({
   listeners: [{ http: '127.0.0.1:1' }],
@@ -67,8 +68,10 @@ export function setupOf(node: string, incarnation: number): HostSetup {
 export class SpoiledHost {
   readonly node: string
   readonly store: Store
-  readonly sent: FromHost[] = []
+  readonly sent: (Message & { readonly id?: WorkerId })[] = []
   readonly host: Host
+  /** The control loop's end of the channel. */
+  readonly ipc: Port<Host['methods']>
   spoil: Spoil = 'nothing'
   /** Records that reached the store. */
   records = 0
@@ -79,7 +82,6 @@ export class SpoiledHost {
   /** Where its clock stands still, if it does; timers run all the same. */
   standsMs: number | undefined
   port = 0
-  #moves = 0
   #wallAheadMs = 0
   readonly #timers = new Set<{ readonly ms: number; readonly ring: () => void }>()
 
@@ -105,8 +107,19 @@ export class SpoiledHost {
         return { cancel }
       },
     }
+    const postMessage = (message: object): void => {
+      this.sent.push(message as Message)
+      this.ipc.receive(message)
+    }
+    const controlLoop = controlLoopPort<ServedToHost>({ postMessage }, clock)
+    this.ipc = new Port({ postMessage: controlLoop.receive })
+    this.ipc.serve<Pick<ServedToHost, 'ready'>>({
+      ready: ({ port }) => {
+        this.port = port
+      },
+    })
     this.host = new Host(
-      { store: this.#spoiled(), clock, log, send: (message) => this.#onMessage(message) },
+      { store: this.#spoiled(), clock, log, controlLoop },
       // No move is given up because the machine is slow.
       { ...setupOf(node, incarnation), move: { ...defaults.move, fenceTimeoutMs: 60_000 } },
     )
@@ -137,9 +150,7 @@ export class SpoiledHost {
     } as const
     const result = await this.store.claim(claim)
     if (!result.ok) throw new Error(result.reason)
-    const call = this.sent.length + 1
-    this.host.handle({ type: 'open', call, id, epoch: result.epoch })
-    await until('opened', () => this.sent.some((m) => m.type === 'answer' && m.call === call))
+    await this.ipc.call('open', { id, epoch: result.epoch })
   }
 
   /** Holds all commits, until the result is called. */
@@ -178,17 +189,8 @@ export class SpoiledHost {
     }
   }
 
-  async move(id: WorkerId, to: HostAddress, awaitsTurn = false): Promise<MoveReport> {
-    const call = -++this.#moves
-    this.host.handle({ type: 'move', call, id, to, awaitsTurn })
-    const isAnswer = (message: FromHost): boolean => 'call' in message && message.call === call
-    await until('the move is over', () => this.sent.some(isAnswer))
-    const answer = this.sent.find(isAnswer)!
-    if (answer.type === 'failed') {
-      const { code, message } = answer.error.error
-      throw Object.assign(new Error(message), { code })
-    }
-    return (answer as { result: MoveReport }).result
+  move(id: WorkerId, to: HostAddress, awaitsTurn = false): Promise<MoveReport> {
+    return this.ipc.call('move', { id, to, awaitsTurn })
   }
 
   async request(id: WorkerId, init: RequestInit & { path?: string } = {}): Promise<Answer> {
@@ -199,11 +201,6 @@ export class SpoiledHost {
     const body = await response.text()
     const { status, headers } = response
     return { status, headers, body, code: headers.get(HEADER.fault) ?? undefined }
-  }
-
-  #onMessage(message: FromHost): void {
-    this.sent.push(message)
-    if (message.type === 'ready') this.port = message.port
   }
 
   #spoiled(): Store {

@@ -66,9 +66,9 @@ t.test('a lost store: reads go on, writes are refused before anything is sent', 
     t.ok(answer.headers.get('retry-after'))
     t.equal(countOf((await host.request(b)).body), 1, 'the refused turn is undone')
   }
-  host.host.handle({ type: 'read-lease', atMs: machineMs() - 10_000 })
+  host.ipc.tell('read-lease', { atMs: machineMs() - 10_000 })
   t.equal((await host.request(b)).status, 421, 'a read that nobody can confirm is asked again')
-  host.host.handle({ type: 'read-lease', atMs: machineMs() + 60_000 })
+  host.ipc.tell('read-lease', { atMs: machineMs() + 60_000 })
   t.equal(countOf((await host.request(b)).body), 1, 'and answered when the read lease is renewed')
   t.equal(host.records, sent, 'nothing was sent')
   host.spoil = 'nothing'
@@ -101,7 +101,7 @@ t.test(
     const open = host.holdCommits()
     const write = host.request(a, POST)
     await until('the record is with the store', () => host.records === 1)
-    host.host.handle({ type: 'fenced' })
+    host.ipc.tell('fenced')
     t.equal((await write).code, 'ARIES_E_OUTCOME_UNKNOWN')
     open()
     await until('it has been applied', async () => (await host.store.owner(a))?.seq === 1)

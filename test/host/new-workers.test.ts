@@ -27,25 +27,15 @@ async function start(t: Test) {
     return result
   }
   const allow = (mayClaim = true): void => {
-    host.host.handle({ type: 'read-lease', atMs: machineMs() + 60_000, mayClaim })
+    host.ipc.tell('read-lease', { atMs: machineMs() + 60_000, mayClaim })
   }
   allow()
   const address = `n1;127.0.0.1:${host.port}`
   const ask = (id = a, to = address): Promise<Answer> =>
     host.request(id, { method: 'POST', headers: { [HEADER.epoch]: '0', [HEADER.claim]: to } })
-  /** As the control loop does. Returns the number of the call. */
-  let calls = 1_000
-  const open = (epoch: number, id = a): number => {
-    host.host.handle({ type: 'open', call: ++calls, id, epoch })
-    return calls
-  }
-  const forget = (epoch: number): number => {
-    host.host.handle({ type: 'forget', call: ++calls, id: a, epoch })
-    return calls
-  }
-  const answered = (call: number): Promise<unknown> =>
-    until('the host has answered', () => host.sent.some((m) => 'call' in m && m.call === call))
-  return { host, clock, claims, held, allow, ask, open, forget, answered, address }
+  const open = (epoch: number, id = a) => host.ipc.call('open', { id, epoch })
+  const forget = (epoch: number) => host.ipc.call('forget', { id: a, epoch })
+  return { host, clock, claims, held, allow, ask, open, forget, address }
 }
 
 function gate(): { closed: Promise<void>; open: () => void } {
@@ -73,10 +63,10 @@ t.test('nothing is claimed without permission, or for another host', async (t) =
   allow(false)
   t.equal((await ask()).status, 421)
   allow()
-  host.host.handle({ type: 'read-lease', atMs: machineMs() - 1_000, mayClaim: true })
+  host.ipc.tell('read-lease', { atMs: machineMs() - 1_000, mayClaim: true })
   t.equal((await ask()).status, 421, 'the control loop has been silent')
   allow()
-  host.host.handle({ type: 'claim-none', call: 1 })
+  host.ipc.tell('claim-none')
   t.equal((await ask()).status, 421)
   t.equal(claims.length, 0)
   allow()
@@ -95,14 +85,14 @@ t.test('nothing is claimed of a class that is particular about its place', async
   ]
   for (const option of options) {
     const declared = classes.map(([name, config]) => [name, { ...config, ...option }] as const)
-    host.host.handle({ type: 'declare', classes: declared })
+    host.ipc.tell('declare', { classes: declared })
     t.equal((await ask()).status, 421, Object.keys(option).join())
   }
   t.equal(claims.length, 0)
 })
 
 t.test('orders of the control loop wait for a pending claim', async (t) => {
-  const { host, held, ask, open, forget, answered } = await start(t)
+  const { host, held, ask, open, forget } = await start(t)
   const answer = gate()
   held.hold = answer.closed
   const asked = ask()
@@ -111,8 +101,8 @@ t.test('orders of the control loop wait for a pending claim', async (t) => {
   const opening = open(1)
   const forgetting = forget(2)
   answer.open()
-  await answered(opening)
-  await answered(forgetting)
+  await opening
+  await forgetting
   await asked
   t.match(
     host.sent.filter(({ type }) => type === 'claimed' || type === 'gone'),
@@ -123,13 +113,13 @@ t.test('orders of the control loop wait for a pending claim', async (t) => {
 })
 
 t.test('leaves a claim with a lost or late answer to the control loop', async (t) => {
-  const { host, clock, held, ask, open, answered } = await start(t)
+  const { host, clock, held, ask, open } = await start(t)
   held.isLost = true
   t.equal((await ask()).status, 421)
   held.isLost = false
   t.equal((await ask()).status, 421, 'it exists now')
   t.notOk(host.sent.some(({ type }) => type === 'claimed'))
-  await answered(open(1))
+  await open(1)
   t.equal(valueIn(await ask()), 1)
 
   const late = gate()
@@ -149,14 +139,14 @@ t.test('a node that is fenced during a claim does not open the worker', async (t
   held.hold = answer.closed
   const asked = ask()
   await until('the store has applied the claim', () => held.applied === 1)
-  host.host.handle({ type: 'fenced' })
+  host.ipc.tell('fenced')
   answer.open()
   t.equal((await asked).status, 421)
   t.notOk(host.sent.some(({ type }) => type === 'claimed'))
 })
 
 t.test('a request that another host may have applied is refused', async (t) => {
-  const { host, ask, open, answered } = await start(t)
+  const { host, ask, open } = await start(t)
   const again = { method: 'POST', headers: { [HEADER.epoch]: '0', [HEADER.ifNew]: '1' } }
   await ask()
   t.equal(valueIn(await host.request(a, again)), 2, 'the worker has only been here')
@@ -170,7 +160,7 @@ t.test('a request that another host may have applied is refused', async (t) => {
   await host.store.leave('n2', incarnation)
   const own = { node: 'n1', incarnation: 1, host: 1, mode: 'takeover' } as const
   t.match(await host.store.claim({ id: b, fromEpoch: 1, ...own }), { ok: true, epoch: 2 })
-  await answered(open(2, b))
+  await open(2, b)
   const refused = await host.request(b, again)
   t.equal(refused.headers.get(HEADER.fault), 'ARIES_E_OUTCOME_UNKNOWN')
   t.equal((await host.request(b, { method: 'POST' })).status, 200)

@@ -40,7 +40,7 @@ t.test('a class that is declared while a host starts is served by it', async (t)
   const child = start(t, 'main.ts', { type: 'setup', setup: own }, declare)
   await next(child, /^ready$/)
   child.send({ type: 'open', call: 1, id, epoch: 1 })
-  t.match(await next(child, /^(answer|failed)$/), { type: 'answer' })
+  t.match(await next(child, /^(done|failed)$/), { type: 'done' })
 })
 
 t.test('fronts hear how many threads a task that computes has, also of an idle pool', async (t) => {

@@ -82,7 +82,7 @@ for (const spoil of ['everything', 'answers'] as const) {
     await host.open(a)
     await host.open(b)
     await host.open(strict)
-    host.host.handle({ type: 'read-lease', atMs: machineMs() + 60_000 })
+    host.ipc.tell('read-lease', { atMs: machineMs() + 60_000 })
     t.equal((await host.request(a, POST)).status, 200)
     host.spoil = spoil
     let done = 1
@@ -97,7 +97,7 @@ for (const spoil of ['everything', 'answers'] as const) {
     t.equal((await host.request(a, POST)).code, 'ARIES_E_STORE', 'its oldest turn is too old')
     t.equal(countOf((await host.request(a)).body), done, 'the refused turn is undone')
     t.notOk(
-      host.sent.some((message) => message.type === 'gone' && message.id.class === 'relaxed'),
+      host.sent.some((message) => message.type === 'gone' && message.id?.class === 'relaxed'),
       'it is not dropped',
     )
     host.spoil = 'nothing'
@@ -182,7 +182,7 @@ t.test('does not send waiting commits twice after a refusal', async (t) => {
 t.test('a node without a confirmed lease waits for its commits', async (t) => {
   const host = await start(t)
   await host.open(a)
-  host.host.handle({ type: 'read-lease', atMs: machineMs() - 10_000 })
+  host.ipc.tell('read-lease', { atMs: machineMs() - 10_000 })
   const open = host.holdCommits()
   let isAnswered = false
   const write = host.request(a, POST).then(() => (isAnswered = true))

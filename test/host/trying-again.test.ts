@@ -30,11 +30,11 @@ t.test('messages that nobody confirms, because the store and the node are late',
   const write = host.request(other, POST)
   await until('the record is with the store', () => host.records > 0)
   host.passSilence()
-  host.host.handle({ type: 'read-lease', atMs: machineMs() - 10_000 })
+  host.ipc.tell('read-lease', { atMs: machineMs() - 10_000 })
   for (const bytes of [1, 2]) guest.say(`say ${bytes} bytes`)
   await attempts(host, 3)
   t.same(guest.received, [])
-  host.host.handle({ type: 'read-lease', atMs: machineMs() + 60_000 })
+  host.ipc.tell('read-lease', { atMs: machineMs() + 60_000 })
   store.resolve()
   await write
   guest.say('say 3 bytes')

@@ -1,4 +1,4 @@
-import type { PrintedLine, PrintedMessage } from '../../wire/printed.ts'
+import type { PrintedLine } from '../../wire/printed.ts'
 
 /** Longer texts are cut. */
 const TEXT_MAX = 16_384
@@ -9,17 +9,18 @@ const LINES_MAX = 1_000
 const CHARACTERS_MAX = 1_000_000
 
 type Source = Pick<PrintedLine, 'worker' | 'task' | 'requestId'>
+type Send = (lines: readonly PrintedLine[]) => void
 
 /** Collects lines for messages of limited size and number. */
 class Outbox {
-  readonly #send: (message: PrintedMessage) => void
+  readonly #send: Send
   #lines: PrintedLine[] = []
   #characters = 0
   #dropped = 0
   #sentMs = Number.NEGATIVE_INFINITY
   #timer: NodeJS.Timeout | undefined
 
-  constructor(send: (message: PrintedMessage) => void) {
+  constructor(send: Send) {
     this.#send = send
   }
 
@@ -49,12 +50,12 @@ class Outbox {
     this.#characters = 0
     this.#dropped = 0
     this.#sentMs = performance.now()
-    this.#send({ type: 'printed', lines })
+    this.#send(lines)
   }
 }
 
 /** Copies what this process or thread prints from now on, with the `source` of each text. */
-export function copyPrinted(source: () => Source, send: (message: PrintedMessage) => void): void {
+export function copyPrinted(source: () => Source, send: Send): void {
   const outbox = new Outbox(send)
   for (const name of ['stdout', 'stderr'] as const) {
     const property = Object.getOwnPropertyDescriptor(process, name)!

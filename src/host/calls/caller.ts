@@ -6,7 +6,7 @@
  */
 
 import { AriesError, ERRORS, type ErrorCode, fromBody, toAriesError } from '../../base/errors.ts'
-import { formatWorkerId } from '../../base/identity.ts'
+import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
 import type { Logger } from '../../base/log.ts'
 import { type Clock, realWorld } from '../../base/world.ts'
 import type { ConfigFile } from '../../config/schema.ts'
@@ -29,7 +29,6 @@ import { CallError, callErrorFrom, toCallError } from '../../worker/call-error.t
 import { RESULT_STREAM, ResultBytes } from '../../worker/result-stream.ts'
 import type { CallAnswer, OutgoingCall } from '../../worker/workers.ts'
 import { Connections } from './connections.ts'
-import { IpcRequests, type ResolvedMessage, type ResolveMessage } from './ipc-requests.ts'
 
 /** The result of an attempt. */
 export type Outcome =
@@ -157,12 +156,17 @@ export interface LocalFrom {
   readonly passesOn: boolean
 }
 
+/** Asks the control loop for the owner. `suspect`: an owner that could not be reached. */
+export type ResolveOwner = (
+  id: WorkerId,
+  suspect?: { readonly node: string; readonly epoch: number },
+) => Promise<OwnerAddress>
+
 interface CallerDeps {
   readonly log: Pick<Logger, 'info' | 'error'>
   readonly clock: Clock
   readonly links: Links
-  /** Sends a message to the control loop. */
-  readonly send: (message: ResolveMessage) => void
+  readonly resolve: ResolveOwner
   /** Calls a worker in this process. Undefined: the worker is not here. */
   readonly local?: (call: OutgoingCall, from: LocalFrom) => LocalAttempt | undefined
 }
@@ -192,26 +196,21 @@ export class Caller {
   /** WebSockets to workers. */
   readonly connections: Connections
   readonly #shared: CallDeps
-  readonly #resolves: IpcRequests<OwnerAddress>
   #inFlight = 0
 
   constructor(deps: CallerDeps, init: CallerInit) {
-    const { clock, links, local, send } = deps
+    const { clock, links, local, resolve } = deps
     const { inFlightMax: waitingMax, timeoutMs } = init.calls
     const settings = { waitingMax: 'calls.inFlightMax', timeoutMs: 'calls.timeoutMs' }
-    const resolves = new IpcRequests<OwnerAddress>(clock)
     const client = new OwnerClient(links)
     const owners = new Owners(
       {
         world: { clock, random: realWorld.random },
-        resolve: (id, unreached) => {
-          const suspect = unreached && { node: unreached.node, epoch: unreached.epoch }
-          return resolves.request((call) => send({ type: 'resolve', call, id, suspect }))
-        },
+        resolve: (id, suspect) =>
+          resolve(id, suspect && { node: suspect.node, epoch: suspect.epoch }),
       },
       { waitingMax, timeoutMs, settings },
     )
-    this.#resolves = resolves
     this.#shared = { init, clock, links, owners, local, client }
     this.connections = new Connections({ ...deps, owners }, init)
   }
@@ -222,11 +221,6 @@ export class Caller {
 
   get client(): OwnerClient {
     return this.#shared.client
-  }
-
-  /** The control loop has answered. */
-  resolved({ call, result }: ResolvedMessage): void {
-    this.#resolves.settle(call, result)
   }
 
   /** Gossip reports the node as dead or alive again. */

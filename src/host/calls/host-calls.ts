@@ -38,11 +38,11 @@ import {
   type LocalAttempt,
   type LocalFrom,
   type Outcome,
+  type ResolveOwner,
   refusalOf,
   tooLarge,
   whenOver,
 } from './caller.ts'
-import type { ResolveMessage } from './ipc-requests.ts'
 
 /** As in a response from another host. */
 const REPLAYED = ['idempotent-replayed', 'true'] as const
@@ -153,7 +153,7 @@ interface HostCallsDeps {
   readonly log: Logger
   readonly clock: Clock
   readonly links: Links
-  readonly send: (message: ResolveMessage) => void
+  readonly resolve: ResolveOwner
   readonly table: Pick<WorkerTable, 'has' | 'loadIfAsleep' | 'get'>
   readonly list: ListKeys
 }

@@ -4,12 +4,14 @@ import type { Duplex } from 'node:stream'
 import { AriesError } from '../../base/errors.ts'
 import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
 import type { Logger } from '../../base/log.ts'
+import type { Port } from '../../base/port.ts'
 import type { Clock } from '../../base/world.ts'
 import type { Store } from '../../store/store.ts'
-import type { OwnerAddress } from '../../wire/headers.ts'
+import type { HostAddress, OwnerAddress } from '../../wire/headers.ts'
 import type { Links } from '../../wire/links.ts'
 import type { MoveReport } from '../../wire/rpc.ts'
-import type { FromHost, HostSetup, Reserve, ToHost } from '../control/ipc.ts'
+import type { Reserve, ServedToHost } from '../control/control-loop.ts'
+import type { HostSetup } from '../control/ipc.ts'
 import type { HostSessions } from '../sessions/sessions.ts'
 import type { ClassLoader } from '../worker/class-loader.ts'
 import type { OpenWorker } from '../worker/open-worker.ts'
@@ -34,14 +36,19 @@ interface MovesDeps {
   readonly log: Logger
   readonly reserve: Reserve
   readonly links: Links
-  readonly send: (message: FromHost) => void
+  readonly controlLoop: Port<ServedToHost>
 }
 
 function seconds(ms: number): string {
   return `${Math.floor(ms / 1_000)} s`
 }
 
-type MoveOrder = Extract<ToHost, { type: 'move' }>
+export interface MoveOrder {
+  readonly id: WorkerId
+  readonly to: HostAddress
+  /** Waits for the running turn even beyond `move.turnBudgetMs`. Set when the move must succeed. */
+  readonly awaitsTurn: boolean
+}
 
 export class Moves {
   readonly #deps: MovesDeps
@@ -98,7 +105,7 @@ export class Moves {
         link.destroy()
         throw new AriesError('ARIES_E_NOT_OWNER', `${name} is not on ${node} any more`)
       }
-      const { store, clock, log, send, classes } = this.#deps
+      const { store, clock, log, controlLoop, classes } = this.#deps
       const { incarnation } = this.#deps.table
       const { requestTimeoutMs = 0 } = classes.configs.get(id.class) ?? {}
       const turnBudgetMs = this.#setup.move.turnBudgetMs + (awaitsTurn ? requestTimeoutMs : 0)
@@ -111,7 +118,7 @@ export class Moves {
           links: this.#links,
           fileProof: classes.sql?.fileProof,
           handOver: (left, owner) => this.#handOver(left, owner),
-          onReclaimed: (of, epoch) => send({ type: 'arrived', id: of, epoch }),
+          onReclaimed: (of, epoch) => controlLoop.tell('arrived', { id: of, epoch }),
         },
         { node, incarnation, host, to, ...this.#setup.move, turnBudgetMs, requestTimeoutMs },
         { link, isReused: reused !== undefined },
@@ -164,15 +171,15 @@ export class Moves {
   }
 
   #arrive(link: ArrivalLink, first: ToTarget): void {
-    const { table, send } = this.#deps
+    const { table, controlLoop } = this.#deps
     const target = new MoveTarget(
       {
         ...this.#deps,
         onClaiming: (id, over) => this.#trackClaim(formatWorkerId(id), over),
-        onArrived: (id, epoch) => send({ type: 'arrived', id, epoch }),
+        onArrived: (id, epoch) => controlLoop.tell('arrived', { id, epoch }),
         onOpenFailed: (id) => {
           table.release(formatWorkerId(id))
-          send({ type: 'gone', id, owner: undefined, why: 'closed' })
+          controlLoop.tell('gone', { id, owner: undefined, why: 'closed' })
         },
         onOver: () => this.#awaitMove(link),
       },
@@ -212,7 +219,7 @@ export class Moves {
     const waiting = worker.retire()
     this.#deps.table.remove(worker, owner)
     this.#deps.sessions.onMoved(worker, owner)
-    this.#deps.send({ type: 'gone', id: worker.id, owner, why: 'moved' })
+    this.#deps.controlLoop.tell('gone', { id: worker.id, owner, why: 'moved' })
     return waiting
   }
 }

@@ -5,13 +5,15 @@
  * aborted. Here a task whose client has disconnected is also cheap to remove. One periodic check
  * enforces the time limits, instead of a timer per task.
  */
+
 import type { Worker } from 'node:worker_threads'
 import { Piscina, queueOptionsSymbol } from 'piscina'
 import { entryUrl } from '../../base/child-process.ts'
 import { AriesError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import type { ConfigFile } from '../../config/schema.ts'
-import type { AloneCall, DeclaredTask, FromSharedThread, ThreadSetup } from './messages.ts'
+import type { AloneCall, AloneRequest, DeclaredTask, ThreadSetup } from './messages.ts'
+import type { SharedThreadPort } from './shared-threads.ts'
 import { isLight, mostlyWaits, type RunUsage } from './task-profiles.ts'
 import { AlonePulse } from './thread-board.ts'
 import { ThreadMemory, threadOptions } from './thread-memory.ts'
@@ -52,9 +54,6 @@ interface AloneEvents {
   readonly message: (said: unknown) => void
 }
 
-/** A request that a shared thread has passed on. */
-type AloneRequest = Extract<FromSharedThread, { type: 'alone' }>
-
 /**
  * One run of a task. It is also its own abort signal for piscina, which uses only the two listener
  * methods. An `AbortController` with its events would cost more than the rest of the request.
@@ -62,7 +61,7 @@ type AloneRequest = Extract<FromSharedThread, { type: 'alone' }>
 export class AloneRun {
   readonly request: AloneRequest
   /** The shared thread that waits for the end of the run. */
-  readonly from: Worker
+  readonly from: SharedThreadPort
   readonly memory: ThreadMemory
   readonly pulse = new AlonePulse()
   /** Id of the thread that runs the task. 0 while it waits. */
@@ -78,7 +77,7 @@ export class AloneRun {
   reason: AriesError | undefined
   #listener: (() => void) | undefined
 
-  constructor(request: AloneRequest, from: Worker, taskMemoryMb: number) {
+  constructor(request: AloneRequest, from: SharedThreadPort, taskMemoryMb: number) {
     this.request = request
     this.from = from
     this.memory = new ThreadMemory(taskMemoryMb)
@@ -165,7 +164,7 @@ export class AloneRunner {
   }
 
   /** Starts or queues the task. It ends with `ARIES_E_OVERLOADED` when the queue is full. */
-  submit(request: AloneRequest, from: Worker): void {
+  submit(request: AloneRequest, from: SharedThreadPort): void {
     const run = new AloneRun(request, from, this.#limits.taskMemoryMb)
     if (this.#hasRoom && this.#mayTry(run)) this.#start(run)
     else if (this.#waiting.size < this.#limits.queueMax) this.#waiting.add(run)

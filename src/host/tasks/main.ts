@@ -3,13 +3,16 @@
  * It exits when the channel closes, so it never outlives its node.
  */
 
-import { dieWithParent, sendToParent } from '../../base/child-process.ts'
+import { dieWithParent, PARENT } from '../../base/child-process.ts'
 import { collectAtRest } from '../../base/garbage.ts'
+import { realWorld } from '../../base/world.ts'
 import { DEV } from '../../config/running.ts'
 import { childLog } from '../control/child-log.ts'
-import type { FromPool, ToPool } from './ipc.ts'
+import { controlLoopPort, type ServedToPool } from '../control/control-loop.ts'
+import type { PoolSetup } from '../control/ipc.ts'
 import { Pool } from './pool.ts'
 
+const controlLoop = controlLoopPort<ServedToPool>(PARENT, realWorld.clock)
 let pool: Pool | undefined
 let isStopping = false
 
@@ -20,17 +23,19 @@ async function stop(): Promise<void> {
   process.exit(0)
 }
 
-process.on('message', (message: ToPool, handle: unknown) => {
-  if (message.type === 'setup') {
-    const { setup } = message
-    const log = childLog('pool', setup)
-    const send = (said: FromPool): void => sendToParent(said)
-    pool = new Pool({ log, send }, setup)
+const processMethods = {
+  setup: ({ setup }: { setup: PoolSetup }) => {
+    pool = new Pool({ log: childLog('pool', setup), controlLoop }, setup)
     void pool.start()
     if (process.env[DEV] === '1') collectAtRest()
-  } else if (message.type === 'shutdown') void stop()
-  else pool?.handle(message, handle)
-})
+  },
+  shutdown: stop,
+}
+
+export type PoolMethods = typeof processMethods & Pool['methods']
+
+controlLoop.serve(processMethods)
+process.on('message', controlLoop.receive)
 dieWithParent()
 // Ctrl-C sends the signal to the whole process group. The node decides the order in which processes
 // end.

@@ -5,22 +5,17 @@
 
 import { createServer, Socket } from 'node:net'
 import { setTimeout } from 'node:timers/promises'
-import type { Worker } from 'node:worker_threads'
-import type { AriesError } from '../../base/errors.ts'
+import { AriesError } from '../../base/errors.ts'
 import { listenWithin } from '../../base/listen.ts'
 import type { Logger } from '../../base/log.ts'
+import { Port } from '../../base/port.ts'
 import { threadsByDefault } from '../../base/resources.ts'
 import { FailedModules } from '../authors/author-errors.ts'
+import type { ServedToPool } from '../control/control-loop.ts'
+import type { PoolSetup, PoolStats } from '../control/ipc.ts'
 import { type AloneRun, AloneRunner } from './alone-runner.ts'
-import type { FromPool, PoolSetup, PoolStats, ToPool } from './ipc.ts'
-import type {
-  DeclaredTask,
-  FromSharedThread,
-  FromTaskThread,
-  ThreadSetup,
-  ToSharedThread,
-} from './messages.ts'
-import { SharedThreads } from './shared-threads.ts'
+import type { DeclaredTask, ServedToSharedThread, ServedToThread, ThreadSetup } from './messages.ts'
+import { type SharedThreadPort, SharedThreads } from './shared-threads.ts'
 import { TaskProfiles } from './task-profiles.ts'
 import { newBoard, PoolBoard } from './thread-board.ts'
 import { ThreadQuestions } from './thread-questions.ts'
@@ -35,8 +30,7 @@ const LOAD_MIN = 0.02
 
 interface PoolDeps {
   readonly log: Logger
-  /** Sends a message to the control loop. */
-  readonly send: (message: FromPool) => void
+  readonly controlLoop: Port<ServedToPool>
 }
 
 export class Pool {
@@ -72,7 +66,7 @@ export class Pool {
     this.#board = new PoolBoard(board)
     this.#board.capacity = threads
     const { node, limits, calls } = setup
-    this.#questions = new ThreadQuestions(deps, { node, calls }, setup.tokens)
+    this.#questions = new ThreadQuestions(deps.controlLoop, { node, calls }, setup.tokens)
     const own: ThreadSetup = { node, limits, board }
     this.#shared = new SharedThreads(
       deps,
@@ -84,10 +78,13 @@ export class Pool {
         },
       },
       {
-        message: (thread, said) => this.#onMessage(thread, said),
+        methodsFor: (thread) => this.#servedToSharedThread(thread),
         lost: (tasks, why) => this.#onThreadLost(tasks, why),
       },
     )
+    // Piscina passes on the messages of all its threads, and has no way back to one of them.
+    const aloneThreads = new Port({ postMessage: () => undefined })
+    aloneThreads.serve(this.#servedToThread)
     this.#alone = new AloneRunner(
       deps,
       { setup: own, threads, isNew: (task) => this.#profiles.isNew(task) },
@@ -96,49 +93,43 @@ export class Pool {
         measured: ({ task }, usage) => {
           if (this.#profiles.ranAlone(task.name, usage)) this.#startSharing(task)
         },
-        message: (said) => this.#onThreadMessage(said as FromTaskThread),
+        message: aloneThreads.receive,
       },
     )
     this.#declare(setup.tasks)
     this.#timers.push(setInterval(() => this.#check(), CHECK_INTERVAL_MS))
+    deps.controlLoop.serve(this.methods)
   }
 
-  /** Starts listening and sends `ready`. */
+  /** Starts listening and tells `ready`. */
   async start(): Promise<void> {
     const { bind, ports } = this.#setup
     const at = { host: bind, ports }
     const port = await listenWithin(this.#server, at, 'the tasks of this node')
-    this.#deps.send({ type: 'ready', port })
+    this.#deps.controlLoop.tell('ready', { port })
     this.#timers.push(setInterval(() => this.#report(), STATS_INTERVAL_MS))
   }
 
-  /** `handle`: the connection of a `connection` message. */
-  handle(message: ToPool, handle: unknown): void {
-    this.#handlers[message.type]?.(message as never, handle)
-  }
-
-  readonly #handlers: {
-    readonly [T in ToPool['type']]?: (
-      message: Extract<ToPool, { type: T }>,
-      handle: unknown,
-    ) => void
-  } = {
-    connection: (_, handle) => {
+  /** What the control loop may call or tell. Its side takes the types from this table. */
+  readonly methods = {
+    connection: (_: object, handle: unknown) => {
       const options: object = { handle, pauseOnCreate: true, readable: true, writable: true }
-      // The client may have left meanwhile.
       if (handle !== undefined) this.#shared.accept(new Socket(options))
     },
-    load: (message) => void this.#load(message),
-    declare: ({ tasks }) => this.#declare(tasks),
-    tokens: ({ call, tokens }) => {
+    /**
+     * Loads every task now, `everywhere` in all threads. Rejects with the error of one that fails to load. Also reads the
+     * modules of `classes`, whose code must be kept although no host has started.
+     */
+    load: ({ classes, everywhere }: { classes: PoolSetup['tasks']; everywhere: boolean }) =>
+      this.#load(classes, everywhere),
+    /** The routes changed. These tasks replace the previous ones. */
+    declare: ({ tasks }: Pick<PoolSetup, 'tasks'>) => this.#declare(tasks),
+    tokens: ({ tokens }: Pick<PoolSetup, 'tokens'>) => {
       this.#tokens = tokens
       this.#questions.setTokens(tokens)
-      this.#shared.sayAll({ type: 'tokens', tokens })
-      this.#deps.send({ type: 'tokens', call })
+      this.#shared.tellAll('tokens', { tokens })
     },
-    node: ({ node, dead }) => this.#questions.setDead(node, dead),
-    resolved: (message) => this.#questions.answered(message),
-    listed: (message) => this.#questions.answered(message),
+    node: ({ node, dead }: { node: string; dead: boolean }) => this.#questions.setDead(node, dead),
   }
 
   /** Replaces the set of tasks. */
@@ -151,10 +142,10 @@ export class Pool {
       return { name, file, number: this.#nextNumber++ }
     })
     for (const name of known.keys()) this.#unloaded.delete(name)
-    this.#shared.sayAll({ type: 'tasks', tasks: this.#tasks })
+    this.#shared.tellAll('tasks', { tasks: this.#tasks })
   }
 
-  async #load({ classes, everywhere }: Extract<ToPool, { type: 'load' }>): Promise<void> {
+  async #load(classes: PoolSetup['tasks'], everywhere: boolean): Promise<void> {
     const files = this.#tasks.map(({ file }) => file)
     const failure = await this.#alone.check(files)
     if (failure === undefined && everywhere && files.length > 0) {
@@ -167,7 +158,7 @@ export class Pool {
       const why = failures.get(file)
       if (why !== undefined) this.#unloaded.add(file, `class ${name} does not load: ${why}`)
     }
-    this.#deps.send({ type: 'loaded', failure })
+    if (failure !== undefined) throw new AriesError('ARIES_E_TASK_FAILED', failure)
   }
 
   #report(): void {
@@ -191,7 +182,7 @@ export class Pool {
       memoryBytes: process.memoryUsage.rss(),
       requestsPerSecond: ((this.#last.done - done) * 1_000) / elapsedMs,
     }
-    this.#deps.send({ type: 'stats', stats, unloaded: this.#unloaded.reasons })
+    this.#deps.controlLoop.tell('stats', { stats, unloaded: this.#unloaded.reasons })
   }
 
   /** Accepts no new connections. Resolves when all requests and `waitUntil` work are done. */
@@ -206,44 +197,48 @@ export class Pool {
     return this.#tasks.map(({ name }) => name).filter((name) => this.#profiles.mayShare(name))
   }
 
-  #onMessage(thread: Worker, said: FromSharedThread): void {
-    if ('calls' in said) this.#onThreadMessage(said)
-    else if (said.type === 'alone') {
-      this.#alone.submit(said, thread)
-      // The last check may have found the pool idle, and the response must not say that it has room for thousands.
-      this.#estimateCapacity()
-    } else if (said.type === 'client-gone') {
-      const isGone = (run: AloneRun): boolean => run.from === thread && run.request.run === said.run
-      for (const run of this.#alone.withdraw(isGone)) reply(run, { type: 'ended' })
-    } else if (said.type === 'blocked') {
-      this.#blocked([said.task], `held the event loop for ${Math.round(said.ms)} ms`)
-    } else if (said.type !== 'loaded') this.#onThreadMessage(said)
+  #servedToSharedThread(thread: SharedThreadPort): ServedToSharedThread {
+    return {
+      ...this.#servedToThread,
+      alone: (request) => {
+        this.#alone.submit(request, thread)
+        // The last check may have found the pool idle, and the response must not say that it has room for thousands.
+        this.#estimateCapacity()
+      },
+      'client-gone': ({ run }) => {
+        const isGone = (each: AloneRun): boolean => each.from === thread && each.request.run === run
+        if (this.#alone.withdraw(isGone).length > 0) thread.tell('ended', { run })
+      },
+      blocked: ({ task, ms }) =>
+        this.#blocked([task], `held the event loop for ${Math.round(ms)} ms`),
+    }
   }
 
-  #onThreadMessage(said: FromTaskThread): void {
-    if ('calls' in said) this.#questions.connect(said.calls)
-    else if (said.type === 'printed') this.#deps.send(said)
-    else if (said.type === 'loads') {
-      for (const { name, file } of this.#tasks) if (file === said.file) this.#unloaded.delete(name)
-    } else {
-      const { message, task, isUnloaded, requestId, stack } = said
+  readonly #servedToThread: ServedToThread = {
+    calls: ({ calls }) => this.#questions.connect(calls),
+    printed: ({ lines }) => this.#deps.controlLoop.tell('printed', { lines }),
+    loads: (loaded) => {
+      for (const { name, file } of this.#tasks)
+        if (file === loaded.file) this.#unloaded.delete(name)
+    },
+    note: ({ message, task, isUnloaded, requestId, stack }) => {
       if (isUnloaded === true && task !== undefined) {
         this.#unloaded.add(task, `task ${task} does not load: ${message}`)
         this.#deps.log.warn({ task, requestId }, 'request for a task that does not load')
       } else this.#deps.log.error({ task, requestId, stack }, message)
-    }
+    },
   }
 
-  #ended(run: AloneRun, error: AriesError | undefined): void {
+  #ended({ from, request }: AloneRun, error: AriesError | undefined): void {
     this.#aloneDone[error === undefined ? 'completed' : 'failed']++
-    reply(run, { type: 'ended', ...(error && { error: error.toBody() }) })
+    from.tell('ended', { run: request.run, error: error?.toBody() })
   }
 
   /** The task may share a thread now. Its waiting runs return to the shared threads. */
   #startSharing({ name }: DeclaredTask): void {
-    this.#shared.sayAll({ type: 'sharing', sharing: this.#sharing() })
-    for (const run of this.#alone.withdraw(({ task }) => task.name === name)) {
-      reply(run, { type: 'returned' })
+    this.#shared.tellAll('sharing', { sharing: this.#sharing() })
+    for (const { from, request } of this.#alone.withdraw(({ task }) => task.name === name)) {
+      from.tell('returned', { run: request.run })
     }
     this.#estimateCapacity()
   }
@@ -253,7 +248,7 @@ export class Pool {
     if (shared.length === 0) return
     for (const task of shared) this.#profiles.blocked(task)
     this.#deps.log.info({ tasks: shared }, `runs alone for a while: it ${why}`)
-    this.#shared.sayAll({ type: 'sharing', sharing: this.#sharing() })
+    this.#shared.tellAll('sharing', { sharing: this.#sharing() })
   }
 
   #onThreadLost(numbers: readonly number[], why: string): void {
@@ -275,11 +270,4 @@ export class Pool {
     const capacity = requests === 0 || load < LOAD_MIN ? CAPACITY_MAX : requests / load
     this.#board.capacity = Math.min(CAPACITY_MAX, Math.max(this.#threads, Math.round(capacity)))
   }
-}
-
-type RunReply = Extract<ToSharedThread, { type: 'ended' | 'returned' }>
-
-/** Tells the shared thread what became of the run. Does nothing if that thread has ended. */
-function reply({ from, request: { run } }: AloneRun, message: Omit<RunReply, 'run'>): void {
-  from.postMessage({ ...message, run })
 }

@@ -2,24 +2,27 @@
  * Entry point of a thread in which many tasks run concurrently, as in any Node server. It owns the
  * connections of fronts. Requests for tasks that must run alone are passed to another thread.
  */
+
 import type { Socket } from 'node:net'
 import { setTimeout } from 'node:timers/promises'
 import { MessageChannel, parentPort, workerData } from 'node:worker_threads'
-import { AriesError, fromBody, REQUEST_ID, requestIdOf, toAriesError } from '../../base/errors.ts'
+import {
+  AriesError,
+  type ErrorBody,
+  fromBody,
+  REQUEST_ID,
+  requestIdOf,
+  toAriesError,
+} from '../../base/errors.ts'
 import { Tokens } from '../../base/keys.ts'
+import { Port } from '../../base/port.ts'
 import { HEADER, LINK_PROTOCOL } from '../../wire/headers.ts'
 import type { ParsedRequest } from '../../wire/http1/request-head.ts'
 import type { ServerHandlers, Upgrade } from '../http/connection.ts'
 import type { ServerExchange } from '../http/exchange.ts'
 import { Http1Server, MEMBER_LIMITS } from '../http/http1-server.ts'
 import { sendError } from '../http/response.ts'
-import type {
-  DeclaredTask,
-  FromSharedThread,
-  LostLink,
-  SharedThreadSetup,
-  ToSharedThread,
-} from './messages.ts'
+import type { DeclaredTask, LostLink, ServedToSharedThread, SharedThreadSetup } from './messages.ts'
 import { RelayedRequest } from './relay.ts'
 import { bodyOf, type TaskBody } from './task-body.ts'
 import { BLOCKED_MS } from './task-profiles.ts'
@@ -90,33 +93,30 @@ class SharedThread implements ServerHandlers {
     })
   }
 
-  onMessage(message: ToSharedThread | { readonly socket: Socket }): void {
-    if ('socket' in message) {
-      const { socket } = message
+  /** What the main thread may call or tell. */
+  readonly methods = {
+    /** A connection from which nothing was read yet. */
+    connection: ({ socket }: { socket: Socket }) => {
       socket.allowHalfOpen = true
       socket.once('close', () => this.#row.connectionClosed())
       this.#server.accept(socket)
-      return
-    }
-    this.#handlers[message.type](message as never)
-  }
-
-  readonly #handlers: {
-    readonly [T in ToSharedThread['type']]: (message: Extract<ToSharedThread, { type: T }>) => void
-  } = {
-    tasks: ({ tasks }) => this.#declare(tasks),
-    sharing: ({ sharing }) => {
+    },
+    tasks: ({ tasks }: Pick<SharedThreadSetup, 'tasks'>) => this.#declare(tasks),
+    sharing: ({ sharing }: Pick<SharedThreadSetup, 'sharing'>) => {
       this.#sharing = new Set(sharing)
     },
-    tokens: ({ tokens }) => {
+    tokens: ({ tokens }: Pick<SharedThreadSetup, 'tokens'>) => {
       this.#tokens.set(tokens)
       this.#server.closeOldLinks()
     },
-    'lost-links': ({ links }) => this.#addLost(links),
-    ended: ({ run, error }) => this.#ended(run, error && fromBody(error)),
-    returned: ({ run }) => this.#returned(run),
-    load: () => void this.#load(),
-    close: () => void this.#close(),
+    'lost-links': ({ links }: { links: readonly LostLink[] }) => this.#addLost(links),
+    /** A request that this thread passed on is over. `error`: the task sent no response. */
+    ended: ({ run, error }: { run: number; error?: ErrorBody | undefined }) =>
+      this.#ended(run, error && fromBody(error)),
+    /** The task no longer has to run alone. This thread must run the request. */
+    returned: ({ run }: { run: number }) => this.#returned(run),
+    load: () => this.#load(),
+    close: () => this.#close(),
   }
 
   // Called by the connections.
@@ -168,12 +168,11 @@ class SharedThread implements ServerHandlers {
     sendError(http, this.#setup.node, error)
   }
 
-  /** A module that does not load is reported with the requests for it. */
+  /** Loads the modules of all tasks. One that does not load is reported with the requests for it. */
   async #load(): Promise<void> {
     const { modules } = this.#thread
     const files = Array.from(this.#tasks.values(), ({ file }) => file)
     await Promise.allSettled(files.map((file) => Promise.resolve(modules.get(file))))
-    send({ type: 'loaded' })
   }
 
   /** Ends the thread when nothing is running in it any more. */
@@ -217,7 +216,7 @@ class SharedThread implements ServerHandlers {
     const left = this.#watched.get(task)! - 1
     if (ms >= BLOCKED_MS || left === 0) this.#watched.delete(task)
     else this.#watched.set(task, left)
-    if (ms >= BLOCKED_MS) send({ type: 'blocked', task, ms })
+    if (ms >= BLOCKED_MS) mainThread.tell('blocked', { task, ms })
   }
 
   /** Shows that the event loop is not blocked. Runs only while there are requests. */
@@ -233,10 +232,12 @@ class SharedThread implements ServerHandlers {
   #handOver(http: ServerExchange, task: DeclaredTask, body: TaskBody | undefined): void {
     const run = ++this.#runs
     const { port1, port2 } = new MessageChannel()
-    const relayed = new RelayedRequest(port1, http, body, () => send({ type: 'client-gone', run }))
+    const relayed = new RelayedRequest(port1, http, body, () =>
+      mainThread.tell('client-gone', { run }),
+    )
     this.#handedOver.set(run, { http, task, body, relayed })
     const requestId = requestIdOf(http.head.fields.get(REQUEST_ID))
-    send({ type: 'alone', run, task, requestId, port: port2 }, [port2])
+    mainThread.tell('alone', { run, task, requestId, port: port2 }, [port2])
   }
 
   #ended(run: number, error: AriesError | undefined): void {
@@ -266,15 +267,14 @@ class SharedThread implements ServerHandlers {
   }
 }
 
-function send(message: FromSharedThread, transfer: readonly MessagePortLike[] = []): void {
-  parentPort!.postMessage(message, transfer as never)
-}
+export type SharedThreadMethods = SharedThread['methods']
 
-type MessagePortLike = InstanceType<typeof MessageChannel>['port1']
-
+const mainThread = new Port<ServedToSharedThread>(parentPort!)
 const { exit } = process
 prepareThread()
-const thread = new SharedThread(workerData as SharedThreadSetup)
-parentPort!.on('message', (message: ToSharedThread | { readonly socket: Socket }) =>
-  thread.onMessage(message),
+const { methods } = new SharedThread(workerData as SharedThreadSetup)
+mainThread.serve(methods)
+// A pool of release 0.3.0 sends connections without a type.
+parentPort!.on('message', (message: { socket?: Socket }) =>
+  message.socket ? methods.connection({ socket: message.socket }) : mainThread.receive(message),
 )

@@ -1,12 +1,15 @@
 /** Manages the threads in which tasks run concurrently, from the main thread of the pool. */
+
 import { randomBytes } from 'node:crypto'
 import type { Socket } from 'node:net'
 import { type EventLoopUtilization, performance } from 'node:perf_hooks'
 import { Worker } from 'node:worker_threads'
 import { entryUrl } from '../../base/child-process.ts'
 import type { Logger } from '../../base/log.ts'
-import type { PoolStats } from './ipc.ts'
-import type { FromSharedThread, LostLink, SharedThreadSetup, ToSharedThread } from './messages.ts'
+import { Port } from '../../base/port.ts'
+import type { PoolStats } from '../control/ipc.ts'
+import type { LostLink, ServedToSharedThread, SharedThreadSetup } from './messages.ts'
+import type { SharedThreadMethods } from './shared-thread.ts'
 import { ThreadRequests, ThreadRow } from './thread-board.ts'
 import { ThreadMemory, threadOptions } from './thread-memory.ts'
 
@@ -18,8 +21,11 @@ const WAITING_FACTOR = 15
 /** The setup that all threads share. */
 export type CommonSetup = Omit<SharedThreadSetup, 'row' | 'requests' | 'name' | 'lostLinks'>
 
+export type SharedThreadPort = Port<SharedThreadMethods>
+
 interface SharedThread {
   readonly worker: Worker
+  readonly port: SharedThreadPort
   readonly row: ThreadRow
   readonly index: number
   readonly name: string
@@ -36,7 +42,7 @@ interface SharedThread {
 }
 
 interface SharedThreadsEvents {
-  readonly message: (thread: Worker, said: FromSharedThread) => void
+  readonly methodsFor: (thread: SharedThreadPort) => ServedToSharedThread
   /** The thread was ended or exited. `tasks`: numbers of the tasks that may be the cause. */
   readonly lost: (tasks: readonly number[], why: string) => void
 }
@@ -80,7 +86,7 @@ export class SharedThreads {
     const thread = starting ?? this.#threads[least] ?? this.#start(least)
     thread.accepted++
     try {
-      thread.worker.postMessage({ socket }, [socket as never])
+      thread.port.tell('connection', { socket }, [socket])
     } catch {
       // The socket was closed in the meantime.
       socket.destroy()
@@ -89,22 +95,12 @@ export class SharedThreads {
 
   /** Starts all threads. Resolves when each has loaded the modules of all tasks, or has ended. */
   async load(): Promise<void> {
-    const loading = this.#threads.map(async (running, index) => {
-      const { worker } = running ?? this.#start(index)
-      const loaded = new Promise<void>((resolve) => {
-        worker.on('message', (said: FromSharedThread) => {
-          if ('type' in said && said.type === 'loaded') resolve()
-        })
-        worker.once('exit', () => resolve())
-      })
-      worker.postMessage({ type: 'load' } satisfies ToSharedThread)
-      await loaded
-    })
-    await Promise.all(loading)
+    const threads = this.#threads.map((running, index) => running ?? this.#start(index))
+    await Promise.allSettled(threads.map(({ port }) => port.call('load')))
   }
 
-  sayAll(message: ToSharedThread): void {
-    for (const thread of this.#threads) thread?.worker.postMessage(message)
+  readonly tellAll: SharedThreadPort['tell'] = (name, ...args) => {
+    for (const thread of this.#threads) thread?.port.tell(name, ...args)
   }
 
   get stats(): Pick<PoolStats, 'connections' | 'completed' | 'failed'> {
@@ -152,7 +148,7 @@ export class SharedThreads {
   /** Resolves when the last request of each thread is over. */
   async close(): Promise<void> {
     this.#isClosing = true
-    this.sayAll({ type: 'close' })
+    this.tellAll('close')
     if (this.#threads.every((thread) => thread === undefined)) return
     await new Promise<void>((resolve) => {
       this.#onEmpty = resolve
@@ -188,8 +184,11 @@ export class SharedThreads {
       ...threadOptions(setup.limits.taskMemoryMb),
       workerData: setup,
     })
+    const port: SharedThreadPort = new Port(worker)
+    port.serve(this.#events.methodsFor(port))
     const thread: SharedThread = {
       worker,
+      port,
       row,
       index,
       name,
@@ -205,9 +204,10 @@ export class SharedThreads {
     worker.once('online', () => {
       thread.isStarting = false
     })
-    worker.on('message', (said: FromSharedThread) => this.#events.message(worker, said))
+    worker.on('message', port.receive)
     worker.on('error', (error) => this.#log.error({ err: error }, 'task thread failed'))
     worker.on('exit', (code) => {
+      port.close(new Error('the thread has ended'))
       requests.endAll()
       this.#end(thread, `ended with exit code ${code}`)
     })
@@ -221,7 +221,7 @@ export class SharedThreads {
     void worker.terminate()
     // Fronts ask the other threads about these links when they find them closed.
     this.#lostLinks = row.links.map(([link, begun]) => [`${name}-${link}`, begun])
-    this.sayAll({ type: 'lost-links', links: this.#lostLinks })
+    this.tellAll('lost-links', { links: this.#lostLinks })
     this.#completed += row.completed
     this.#failed += row.failed + row.running
     if (!this.#isClosing || row.running > 0) this.#events.lost(row.suspects(), why)

@@ -183,7 +183,6 @@ export class TaskRun implements TaskContext {
     const { task, requestId } = this
     const stack = thrown instanceof Error ? thrown.stack : undefined
     this.#place.note({
-      type: 'note',
       message: thrown instanceof UnloadedError ? thrown.message : `${what}: ${messageOf(thrown)}`,
       task,
       requestId,
@@ -248,7 +247,7 @@ export class TaskRun implements TaskContext {
     withoutWebSocket.add(this.task)
     const { task, requestId } = this
     const message = `a client that asked for a WebSocket got ${status}: a task can only hand it on to a worker, by \`return ctx.workers.get(…).fetch(request)\``
-    this.#place.note({ type: 'note', message, task, requestId })
+    this.#place.note({ message, task, requestId })
   }
 
   get #isForWebSocket(): boolean {

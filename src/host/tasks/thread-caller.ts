@@ -1,6 +1,8 @@
 /** Sends the calls of one task thread. It asks the control loop for owners and keys, through the main thread. */
+import type { MessagePort } from 'node:worker_threads'
 import { formatWorkerId } from '../../base/identity.ts'
-import { Tokens } from '../../base/keys.ts'
+import { type MemberCredentials, Tokens } from '../../base/keys.ts'
+import type { Message, Port } from '../../base/port.ts'
 import { realWorld } from '../../base/world.ts'
 import { nodeTransport } from '../../net/node-transport.ts'
 import { Links } from '../../wire/links.ts'
@@ -9,11 +11,22 @@ import { CallError } from '../../worker/call-error.ts'
 import type { OpenedConnection } from '../../worker/connection.ts'
 import type { ForwardTarget } from '../../worker/forward-target.ts'
 import type { CallAnswer, KeyPage, OutgoingCall } from '../../worker/workers.ts'
-import { Caller, whenOver } from '../calls/caller.ts'
-import { IpcRequests } from '../calls/ipc-requests.ts'
-import type { FromThread, ToThread } from './messages.ts'
+import { Caller, type CallerInit, type ResolveOwner, whenOver } from '../calls/caller.ts'
+import { controlLoopPort } from '../control/control-loop.ts'
+import type { ChildMethods } from '../control/ipc.ts'
+import type { ServedToCaller } from './messages.ts'
 
-type Begin = Extract<ToThread, { type: 'begin' }>
+interface CallerSetup {
+  readonly init: CallerInit
+  readonly tokens: MemberCredentials
+  /** The nodes that gossip found dead. */
+  readonly dead: readonly string[]
+}
+
+export interface CallerMethods extends Pick<ChildMethods, 'tokens' | 'node'> {
+  /** The first message. */
+  begin(setup: CallerSetup): void
+}
 
 /** The main thread has the log. A task hears how its WebSockets end. */
 const LOG = { info: () => undefined, error: () => undefined }
@@ -21,29 +34,37 @@ const LOG = { info: () => undefined, error: () => undefined }
 export class ThreadCaller {
   readonly #caller: Caller
   readonly #links: Links
-  readonly #lists = new IpcRequests<{ readonly keys: readonly string[] }>(realWorld.clock)
-  readonly #send: (message: FromThread) => void
+  readonly #mainThread: Port<ServedToCaller>
   readonly #tokens: Tokens
   readonly #callsMax: number
   #running = 0
 
-  constructor(send: (message: FromThread) => void, { init, tokens, dead }: Begin) {
+  static open(channel: MessagePort): Promise<ThreadCaller> {
+    const mainThread = controlLoopPort<ServedToCaller>(channel, realWorld.clock)
+    channel.on('message', (message: Message) => mainThread.receive(inPresentForm(message)))
+    return new Promise((resolve) => {
+      mainThread.serve<Pick<CallerMethods, 'begin'>>({
+        begin: (setup) => resolve(new ThreadCaller(mainThread, setup)),
+      })
+    })
+  }
+
+  private constructor(mainThread: Port<ServedToCaller>, { init, tokens, dead }: CallerSetup) {
     const { clock } = realWorld
     this.#tokens = new Tokens(tokens)
     this.#links = new Links(nodeTransport, this.#tokens)
-    this.#send = send
-    this.#caller = new Caller({ log: LOG, clock, links: this.#links, send }, init)
+    this.#mainThread = mainThread
+    const resolve: ResolveOwner = (id, suspect) => mainThread.call('resolve', { id, suspect })
+    this.#caller = new Caller({ log: LOG, clock, links: this.#links, resolve }, init)
     this.#callsMax = init.calls.perWorkerMax
     for (const node of dead) this.#caller.setDead(node, true)
-  }
-
-  onMessage(message: Exclude<ToThread, Begin>): void {
-    if (message.type === 'resolved') this.#caller.resolved(message)
-    else if (message.type === 'listed') this.#lists.settle(message.call, message.result)
-    else if (message.type === 'tokens') {
-      this.#tokens.set(message.tokens)
-      this.#links.renew()
-    } else this.#caller.setDead(message.node, message.dead)
+    mainThread.serve<Omit<CallerMethods, 'begin'>>({
+      tokens: ({ tokens }) => {
+        this.#tokens.set(tokens)
+        this.#links.renew()
+      },
+      node: ({ node, dead }) => this.#caller.setDead(node, dead),
+    })
   }
 
   async call(call: OutgoingCall, signal: AbortSignal | undefined): Promise<CallAnswer> {
@@ -60,8 +81,7 @@ export class ThreadCaller {
   async list(page: KeyPage): Promise<string[]> {
     this.#begin(page.class)
     try {
-      const listed = this.#lists.request((call) => this.#send({ type: 'list', call, page }))
-      return [...(await listed).keys]
+      return await this.#mainThread.call('list', { page })
     } finally {
       this.#running--
     }
@@ -78,4 +98,12 @@ export class ThreadCaller {
     }
     this.#running++
   }
+}
+
+/** A pool of release 0.3.0 answers by `resolved` and `listed`. */
+function inPresentForm(message: Message): object {
+  const { type, call, result } = message as Message & { readonly result: { keys?: string[] } }
+  if (type !== 'resolved' && type !== 'listed') return message
+  if ('error' in result) return { type: 'failed', call, error: result }
+  return { type: 'done', call, result: result.keys ?? result }
 }

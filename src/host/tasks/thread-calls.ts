@@ -1,37 +1,31 @@
 /** The calls of the tasks in this thread to workers, and their lists of workers. */
-import { MessageChannel, parentPort } from 'node:worker_threads'
-import type { CallsOpened, ToThread } from './messages.ts'
+import { MessageChannel } from 'node:worker_threads'
+import type { Port } from '../../base/port.ts'
+import type { ServedToThread } from './messages.ts'
 import type { Calls } from './task-run.ts'
 import type { ThreadCaller } from './thread-caller.ts'
 
-let caller: ThreadCaller | undefined
-let opening: Promise<ThreadCaller> | undefined
-
-export const threadCalls: Calls = {
-  call: async (call, signal) => {
-    signal?.throwIfAborted()
-    return (caller ?? (await open())).call(call, signal)
-  },
-  list: async (page) => (caller ?? (await open())).list(page),
-  connect: async (to) => (caller ?? (await open())).connect(to),
-}
-
-/** Most threads run tasks that call nobody, and need none of the code for that. */
-function open(): Promise<ThreadCaller> {
-  opening ??= connect()
-  return opening
-}
-
-async function connect(): Promise<ThreadCaller> {
-  const { port1, port2 } = new MessageChannel()
-  const { promise, resolve } = Promise.withResolvers<Extract<ToThread, { type: 'begin' }>>()
-  port1.on('message', (message: ToThread) => {
-    if (message.type === 'begin') resolve(message)
-    else caller?.onMessage(message)
-  })
-  const opened: CallsOpened = { calls: port2 }
-  parentPort!.postMessage(opened, [port2])
-  const { ThreadCaller } = await import('./thread-caller.ts')
-  caller = new ThreadCaller((message) => port1.postMessage(message), await promise)
-  return caller
+export function threadCalls(mainThread: Port<ServedToThread>): Calls {
+  let caller: ThreadCaller | undefined
+  let opening: Promise<ThreadCaller> | undefined
+  // Most threads run tasks that call nobody, and need none of the code for that.
+  const connect = async (): Promise<ThreadCaller> => {
+    const { port1, port2 } = new MessageChannel()
+    mainThread.tell('calls', { calls: port2 }, [port2])
+    const { ThreadCaller } = await import('./thread-caller.ts')
+    caller = await ThreadCaller.open(port1)
+    return caller
+  }
+  const open = (): Promise<ThreadCaller> => {
+    opening ??= connect()
+    return opening
+  }
+  return {
+    call: async (call, signal) => {
+      signal?.throwIfAborted()
+      return (caller ?? (await open())).call(call, signal)
+    },
+    list: async (page) => (caller ?? (await open())).list(page),
+    connect: async (to) => (caller ?? (await open())).connect(to),
+  }
 }

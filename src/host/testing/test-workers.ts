@@ -21,7 +21,9 @@ import { SectionState } from '../../worker/state.ts'
 import type { Task } from '../../worker/task.ts'
 import type { WorkerClass } from '../../worker/worker.ts'
 import { type KeyPage, workersBy } from '../../worker/workers.ts'
+import type { ResolveOwner } from '../calls/caller.ts'
 import { HostCalls } from '../calls/host-calls.ts'
+import { controlLoopPort, type ServedToHost } from '../control/control-loop.ts'
 import { missingMethod } from '../sessions/sessions.ts'
 import { type FetchApp, taskOf } from '../tasks/task-modules.ts'
 import { startMail } from '../worker/lifecycle-mail.ts'
@@ -124,8 +126,10 @@ export class TestWorkers<C extends TestClasses> {
     const calls = { ...callsSchema.parse({}), answerBytesMax: limits.bodyBytesMax }
     // Every worker is in this process.
     const links = new Links(nodeTransport, new Tokens())
+    const nobody = controlLoopPort<ServedToHost>({ postMessage: () => undefined }, clock)
+    const resolve: ResolveOwner = (id, suspect) => nobody.call('resolve', { id, suspect })
     this.#calls = new HostCalls(
-      { log, clock, links, table, list: (page) => this.#list(page), send: () => undefined },
+      { log, clock, links, table, list: (page) => this.#list(page), resolve },
       { node: NODE, calls, showsCauses: true },
     )
     this.#openScheduled()

@@ -169,7 +169,7 @@ export class DeployMoves {
     const now = this.#deps.open.get(id)
     if (!now || now.host === host) return undefined
     const stays = await this.#move(now, host, () => this.#deps.mover.moveInto(host, id))
-    if (stays !== undefined) now.host.release(id)
+    if (stays !== undefined) now.host.tell('release', { id })
     return stays
   }
 

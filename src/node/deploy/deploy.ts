@@ -121,7 +121,7 @@ export class Deploy {
       await images.bundle(generation, this.#init.project(), { isDeploy: true })
       host = await hosts.begin(generation, this.#init.loadTimeoutMs())
       await checkRollback(this.#deps, host, this.#init.classes())
-      await host.checkDeploy()
+      await host.call('check-deploy')
       return { host, pool: await pools.begin(generation) }
     } catch (error) {
       if (host) hosts.discard(host)

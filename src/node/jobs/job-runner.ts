@@ -5,7 +5,8 @@ import type { TimerHandle, World } from '../../base/world.ts'
 import type { JobUsage } from '../../wire/job.ts'
 import type { ProcessInfo } from '../../wire/rpc.ts'
 import { Child } from '../processes/child.ts'
-import type { FromKeeper, JobEnd, JobStart, KeeperSetup, ToKeeper } from './keeper/ipc.ts'
+import type { JobEnd, JobStart, KeeperSetup, ServedToKeeper } from './keeper/ipc.ts'
+import type { KeeperMethods } from './keeper/main.ts'
 import { signalGroup } from './keeper/process-group.ts'
 
 const SHUTDOWN_MS = 1_000
@@ -28,7 +29,7 @@ export class JobRunner {
   readonly #setup: KeeperSetup
   readonly #onEnded: Ended
   readonly #jobs = new Map<string, RunningJob>()
-  #keeper: Child<ToKeeper, FromKeeper> | undefined
+  #keeper: Child<KeeperMethods> | undefined
   #keeperStart: Promise<void> | undefined
   #leaseUntilMs = 0
 
@@ -66,7 +67,7 @@ export class JobRunner {
       this.#keeperStart ??= this.#startKeeper()
       await this.#keeperStart
       this.#tellLease()
-      this.#keeper?.send({ type: 'start', job })
+      this.#keeper?.tell('start', { job })
     } catch (error) {
       this.#keeperStart = undefined
       const why = `it could not be started: ${(error as Error).message}`
@@ -81,7 +82,7 @@ export class JobRunner {
 
   /** See `OutputLog`. */
   read(id: string, at: number): void {
-    this.#keeper?.send({ type: 'read', id, at })
+    this.#keeper?.tell('read', { id, at })
   }
 
   /** See `Jobs.extended`. */
@@ -93,7 +94,7 @@ export class JobRunner {
   signal(id: string, signal: NodeJS.Signals): void {
     const job = this.#jobs.get(id)
     if (job?.pid === 0) job.earlySignals.push(signal)
-    else this.#keeper?.send({ type: 'signal', id, signal })
+    else this.#keeper?.tell('signal', { id, signal })
   }
 
   /** Asks the job to end, and kills it after `graceMs`. */
@@ -112,55 +113,45 @@ export class JobRunner {
     if (!job || !this.#keeper) return false
     const taken = Promise.withResolvers<boolean>()
     job.inputTaken = taken.resolve
-    this.#keeper.send({ type: 'input', id, ...(bytes && { bytes }) })
+    this.#keeper.tell('input', { id, bytes })
     return taken.promise
   }
 
   /** Ends the keeper, and with it every remaining job. */
   async stop(): Promise<void> {
-    await this.#keeper?.stop({ type: 'shutdown' }, SHUTDOWN_MS)
+    await this.#keeper?.stop(SHUTDOWN_MS)
   }
 
   #tellLease(): void {
-    this.#keeper?.send({ type: 'lease', leftMs: this.leaseMs })
+    this.#keeper?.tell('lease', { leftMs: this.leaseMs })
   }
 
   async #startKeeper(): Promise<void> {
-    const keeper = new Child<ToKeeper, FromKeeper>(
-      this.#deps,
-      {
-        role: 'keeper',
-        entry: entryUrl('node/jobs/keeper/main.ts'),
-        detached: true,
-        setup: { type: 'setup', setup: this.#setup },
+    const keeper = new Child<KeeperMethods>(this.#deps, {
+      role: 'keeper',
+      entry: entryUrl('node/jobs/keeper/main.ts'),
+      detached: true,
+      setup: this.#setup,
+      onExit: (how) => this.#down(how),
+    })
+    keeper.ipc.serve<Omit<ServedToKeeper, 'ready'>>({
+      started: ({ id, pid }) => {
+        const job = this.#jobs.get(id)
+        if (!job) return
+        job.pid = pid
+        for (const signal of job.earlySignals) this.signal(id, signal)
       },
-      { message: (message) => this.#onMessage(message), down: (how) => this.#down(how) },
-    )
+      taken: ({ id, open }) => this.#jobs.get(id)?.inputTaken?.(open),
+      usage: ({ usage }) => {
+        for (const each of usage) {
+          const job = this.#jobs.get(each.id)
+          if (job) job.usage = each
+        }
+      },
+      ended: ({ id, end, fenced }) => this.#ended(id, end, !fenced),
+    })
     this.#keeper = keeper
     await keeper.start()
-  }
-
-  #onMessage(message: FromKeeper): void {
-    switch (message.type) {
-      case 'started': {
-        const job = this.#jobs.get(message.id)
-        if (!job) break
-        job.pid = message.pid
-        for (const signal of job.earlySignals) this.signal(message.id, signal)
-        break
-      }
-      case 'taken':
-        this.#jobs.get(message.id)?.inputTaken?.(message.open)
-        break
-      case 'usage':
-        for (const usage of message.usage) {
-          const job = this.#jobs.get(usage.id)
-          if (job) job.usage = usage
-        }
-        break
-      case 'ended':
-        this.#ended(message.id, message.end, !message.fenced)
-    }
   }
 
   #ended(id: string, end: JobEnd, known = true): void {

@@ -116,7 +116,7 @@ export class Recovery {
       const host = open.get(id)?.host
       // A process may have claimed it a moment ago.
       const mayHaveIt = host ? [host] : hosts.serving
-      await Promise.all(mayHaveIt.map((each) => each.forget(id, epoch)))
+      await Promise.all(mayHaveIt.map((each) => each.call('forget', { id, epoch })))
     })
   }
 

@@ -63,7 +63,7 @@ export class Mover {
     if (this.isDeclared(id)) return false
     const host = this.#deps.open.get(id)?.host
     // Without a host, its process has ended, and the worker with it.
-    await host?.close(id).catch(() => undefined)
+    await host?.call('close', { id }).catch(() => undefined)
     return true
   }
 
@@ -96,12 +96,14 @@ export class Mover {
 
   /** Like `moveInto`, for a worker that tries the new code. Resolves when it has started, or with the error. */
   async tryInto(host: HostClient, id: WorkerId): Promise<AriesError | undefined> {
-    const schema = await this.#deps.open.get(id)?.host.schemaOf(id.class)
-    const trial = host.trial(id, schema ?? [])
+    const schema = await this.#deps.open.get(id)?.host.call('schema', { class: id.class })
+    const trial = host
+      .call('trial', { id, schema: schema ?? [] })
+      .then(() => undefined, toAriesError)
     try {
       await this.moveInto(host, id)
     } catch (error) {
-      host.release(id)
+      host.tell('release', { id })
       throw error
     }
     return trial
@@ -119,7 +121,7 @@ export class Mover {
     try {
       // A deploy (which has no decision) and a drain would get stuck on a worker that stays.
       const awaitsTurn = decision === undefined || decision.why === 'drain'
-      const report = await source.move(id, target, awaitsTurn)
+      const report = await source.call('move', { id, to: target, awaitsTurn })
       this.#done++
       if (decision) this.#deps.placer.remember(id, decision)
       this.#deps.placer.rememberMove(id, report)

@@ -3,9 +3,12 @@ import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { fileURLToPath } from 'node:url'
 import { AriesError } from '../../base/errors.ts'
+import type { MemberCredentials } from '../../base/keys.ts'
 import type { Logger } from '../../base/log.ts'
 import { ownFilesForChild } from '../../base/own-files.ts'
+import { type Arguments, type MethodName, Port, type Result } from '../../base/port.ts'
 import type { Clock, World } from '../../base/world.ts'
+import type { ChildMethods } from '../../host/control/ipc.ts'
 import type { StartDeps } from './code-images.ts'
 
 const FIRST_MS = 50
@@ -50,7 +53,7 @@ export class FirstReady {
 /** Descriptor of the code image in a child process, whose first argument says whether there is one. */
 const IMAGE_FILE = 4
 
-interface ChildInit<To> {
+export interface ChildInit {
   /** `pool`, `host`. */
   readonly role: string
   readonly entry: URL
@@ -59,35 +62,43 @@ interface ChildInit<To> {
   readonly detached?: boolean
   /** Descriptors that the process inherits from `IMAGE_FILE` on. */
   readonly files?: readonly [image: number | undefined, ...(number | 'pipe' | undefined)[]]
-  /** The first message to the process. */
-  readonly setup: To
-}
-
-interface ChildHandlers<From> {
-  readonly message: (message: From) => void
+  /** The first message to the process, which answers by telling `ready`. */
+  readonly setup: object
+  /** Called for each message of the process, before it is served. */
+  readonly onMessage?: () => void
   /** The process is gone, on request or not. `how` describes the end. */
-  readonly down: (how: string, ranMs: number, signal: NodeJS.Signals | null) => void
+  readonly onExit: (how: string, ranMs: number, signal: NodeJS.Signals | null) => void
 }
 
-/** A child process of a node, from fork to exit. It exits when the IPC channel to the node closes. */
-export class Child<To extends object, From extends { readonly type: string }> {
+/** What the program of every child serves. `setup` has the same form in all releases: see `childLog`. */
+interface ProgramMethods {
+  setup(params: { readonly setup: object }): void
+  shutdown(params: { readonly keepsSessions: boolean }): void
+}
+
+/**
+ * A child process of a node, from fork to exit. It exits when the IPC channel to the node closes. `Methods`: what it
+ * serves.
+ */
+export class Child<Methods> {
   readonly #log: Logger
   readonly #world: World
   readonly #environment: StartDeps['environment']
-  readonly #init: ChildInit<To>
-  readonly #handlers: ChildHandlers<From>
+  readonly #init: ChildInit
   readonly #ended = Promise.withResolvers<string>()
+  readonly ipc = new Port<Methods>({
+    postMessage: (message, transfer?: readonly Socket[]) => this.#send(message, transfer?.[0]),
+  })
+  readonly #program = this.ipc as unknown as Port<ProgramMethods>
   #process: ChildProcess | undefined
   /** The port that it listens on. 0 before it listens and after it has ended. */
   port = 0
-  #ready: (() => void) | undefined
 
-  constructor(deps: Omit<StartDeps, 'images'>, init: ChildInit<To>, handlers: ChildHandlers<From>) {
+  constructor(deps: Omit<StartDeps, 'images'>, init: ChildInit) {
     this.#log = deps.log
     this.#world = deps.world
     this.#environment = deps.environment
     this.#init = init
-    this.#handlers = handlers
   }
 
   /** 0 before the process is started and after it has ended. */
@@ -114,17 +125,35 @@ export class Child<To extends object, From extends { readonly type: string }> {
         this.kill()
         fail(`was not ready after ${READY_TIMEOUT_MS} ms`)
       })
-      this.#ready = () => {
-        late.cancel()
-        resolve()
-      }
+      this.ipc.serve({
+        ready: ({ port }: { port?: unknown }) => {
+          // The code of authors may tell the same to a process manager.
+          if (typeof port !== 'number') return
+          this.port = port
+          late.cancel()
+          resolve()
+        },
+      })
       void this.#ended.promise.then(fail)
       this.#spawn()
     })
   }
 
+  /** Does nothing if the process does not run. */
+  readonly tell = this.ipc.tell.bind(this.ipc)
+
+  /** Rejects with `ARIES_E_NO_TARGET` if the process does not listen, or ends before it has answered. */
+  call<Name extends MethodName<Methods>>(
+    name: Name,
+    ...args: Arguments<Methods[Name]>
+  ): Promise<Result<Methods[Name]>> {
+    if (this.port !== 0) return this.ipc.call(name, ...args)
+    const words = `the ${this.#init.role} process of the node is restarting`
+    return Promise.reject(new AriesError('ARIES_E_NO_TARGET', words))
+  }
+
   /** `socket`: a connection without an owner here, from which nothing was read. */
-  send(message: To, socket?: Socket): void {
+  #send(message: object, socket: Socket | undefined): void {
     const child = this.#process
     if (!child?.connected) {
       socket?.destroy()
@@ -144,10 +173,10 @@ export class Child<To extends object, From extends { readonly type: string }> {
     this.#process?.kill('SIGKILL')
   }
 
-  /** Asks the process to finish, waits `graceMs`, then kills it. */
-  async stop(shutdown: To, graceMs: number): Promise<void> {
+  /** Asks the process to finish, waits `graceMs`, then kills it. `keepsSessions`: see `Host.stop`. */
+  async stop(graceMs: number, keepsSessions = false): Promise<void> {
     if (!this.#process) return
-    this.send(shutdown)
+    this.#program.tell('shutdown', { keepsSessions })
     const kill = this.#world.clock.after(graceMs, () => {
       const { role } = this.#init
       this.#log.warn({ role, graceMs }, 'the process did not finish in time and is killed')
@@ -179,7 +208,8 @@ export class Child<To extends object, From extends { readonly type: string }> {
       this.port = 0
       this.#process = undefined
       this.#ended.resolve(how)
-      this.#handlers.down(how, this.#world.clock.nowMs() - startedMs, signal)
+      this.ipc.close(new AriesError('ARIES_E_NO_TARGET', `the ${this.#init.role} process ${how}`))
+      this.#init.onExit(how, this.#world.clock.nowMs() - startedMs, signal)
     }
     // Node throws some reasons and emits others, without an `exit`: no memory, too many processes, no program.
     const refused = (error: Error): void => end(`could not be started: ${error.message}`, null)
@@ -196,18 +226,39 @@ export class Child<To extends object, From extends { readonly type: string }> {
     }
     this.#process = child
     child.on('message', (message) => {
-      const said = message as From & { port?: number }
-      if (said.type === 'ready' && typeof said.port === 'number') {
-        this.port = said.port
-        this.#ready?.()
-      } else {
-        this.#handlers.message(said)
-      }
+      this.#init.onMessage?.()
+      this.ipc.receive(message)
     })
     child.on('error', (error) => this.#log.error({ err: error, role: this.#init.role }, 'child'))
     child.once('exit', (code, signal) => {
       end(signal === null ? `ended with code ${code}` : `was ended by ${signal}`, signal)
     })
-    this.send(this.#init.setup)
+    this.#program.tell('setup', { setup: this.#init.setup })
+  }
+}
+
+/** A host or a pool: it runs one generation of the authors' code, and listens for requests. */
+export class ServerProcess<Methods extends ChildMethods> extends Child<Methods> {
+  /** Counted from 1. */
+  readonly generation: number
+  /** Why modules of authors do not load in the process. */
+  unloaded: readonly string[] = []
+  readonly #server = this as unknown as Child<ChildMethods>
+
+  constructor(deps: StartDeps, generation: number, init: ChildInit) {
+    super(deps, init)
+    this.generation = generation
+  }
+
+  /** Passes on a connection that was made while the process did not run. */
+  accept(socket: Socket): void {
+    this.#server.tell('connection', {}, [socket])
+  }
+
+  /** Resolves when the process sends and accepts these tokens, or is gone. */
+  async setTokens(tokens: MemberCredentials): Promise<void> {
+    // A process that does not listen yet gets the tokens before its first request.
+    if (this.port === 0) this.#server.tell('tokens', { tokens })
+    else await this.#server.call('tokens', { tokens }).catch(() => undefined)
   }
 }

@@ -180,13 +180,13 @@ export class Children {
   /** See `Store.setUrl`. */
   setStore(url: string): void {
     this.#store = url
-    this.hosts.tellAll({ type: 'store', url })
+    this.hosts.tellAll('store', { url })
   }
 
   /** Gossip reports the node as dead, or as alive again. */
   setDead(node: string, dead: boolean): void {
-    this.hosts.tellAll({ type: 'node', node, dead })
-    this.pools.tellAll({ type: 'node', node, dead })
+    this.hosts.tellAll('node', { node, dead })
+    this.pools.tellAll('node', { node, dead })
   }
 
   /** Sends changed routes to the processes. */
@@ -200,7 +200,7 @@ export class Children {
       return
     }
     this.hosts.declare(config.classes)
-    this.pools.tellAll({ type: 'declare', tasks: [...config.tasks] })
+    this.pools.tellAll('declare', { tasks: [...config.tasks] })
   }
 
   /** A project that the configuration has only now. */

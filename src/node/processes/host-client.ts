@@ -1,21 +1,19 @@
 import { closeSync, readFileSync } from 'node:fs'
-import type { Socket } from 'node:net'
 import { availableParallelism } from 'node:os'
-import type { CommandCall, CommandParams } from '../../admin/operations.ts'
 import { entryUrl, SEMI_SPACE_MB } from '../../base/child-process.ts'
-import { AriesError, fromBody, toAriesError } from '../../base/errors.ts'
+import { AriesError } from '../../base/errors.ts'
 import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
-import type { MemberCredentials } from '../../base/keys.ts'
 import type { Logger } from '../../base/log.ts'
 import type { Config } from '../../config/schema.ts'
-import { answerResolve, type ResolveOwner } from '../../host/calls/ipc-requests.ts'
-import type { Answer, FromHost, HostSetup, HostStats, ToHost } from '../../host/control/ipc.ts'
+import type { ResolveOwner } from '../../host/calls/caller.ts'
+import type { GoneReason, OwnedWorker, ServedToHost } from '../../host/control/control-loop.ts'
+import type { HostSetup, HostStats } from '../../host/control/ipc.ts'
+import type { HostMethods } from '../../host/main.ts'
 import type { LastTurn } from '../../host/worker/state-reader.ts'
 import type { StoreTrouble } from '../../store/store.ts'
 import type { OwnerAddress } from '../../wire/headers.ts'
 import type { PrintedLine } from '../../wire/printed.ts'
-import type { MoveReport } from '../../wire/rpc.ts'
-import { Child } from './child.ts'
+import { ServerProcess } from './child.ts'
 import type { StartDeps } from './code-images.ts'
 import { WorkerView } from './worker-view.ts'
 
@@ -97,15 +95,12 @@ export interface HostEvents {
   ) => string | undefined
   readonly arrived: (host: HostClient, id: WorkerId, epoch: number) => void
   /** The process has claimed new workers by itself. */
-  readonly claimed: (
-    host: HostClient,
-    workers: Extract<FromHost, { type: 'claimed' }>['workers'],
-  ) => void
+  readonly claimed: (host: HostClient, workers: readonly OwnedWorker[]) => void
   readonly gone: (
     host: HostClient,
     id: WorkerId,
     owner: OwnerAddress | undefined,
-    why: Extract<FromHost, { type: 'gone' }>['why'],
+    why: GoneReason,
   ) => void
 }
 
@@ -113,27 +108,14 @@ interface HostInit {
   readonly setup: HostSetup
   /** The generation of the code that it loads, counted from 1; see `Hosts`. */
   readonly generation: number
-  /** See `CodeImages`. */
-  readonly image: number | undefined
   readonly memoryMb: number
   /** The only worker that may run in the process. Undefined: the process is shared. */
   readonly onlyWorker?: WorkerId
 }
 
-/** A message that the process answers. */
-type Call = ToHost extends infer M ? (M extends { call: number } ? Omit<M, 'call'> : never) : never
-
-type Waiting = {
-  readonly resolve: (result: Answer) => void
-  readonly reject: (error: AriesError) => void
-  /** The call is needed to open a worker, and nothing of that worker runs before the answer. */
-  readonly opens: boolean
-}
-
 /** The control loop's side of one host process: calls, events and the latest statistics. */
-export class HostClient {
+export class HostClient extends ServerProcess<HostMethods> {
   readonly id: number
-  readonly generation: number
   /** The only worker that may run in the process. Undefined: the process is shared. */
   readonly onlyWorker: WorkerId | undefined
   /**
@@ -157,24 +139,29 @@ export class HostClient {
   running: string | undefined
   readonly #log: Logger
   readonly #events: HostEvents
-  readonly #child: Child<ToHost, FromHost>
   readonly #recordFile: number | undefined
-  readonly #waiting = new Map<number, Waiting>()
-  #calls = 0
   /** No worker is or was in the process, or is about to come. */
   unused = true
   #readLeaseMs: number | undefined
   readonly #versions = new Map<string, Promise<number>>()
   #classes: readonly string[]
   stats: HostTotals = NO_TOTALS
-  /** Why classes do not load in the process. */
-  unloaded: readonly string[] = []
   /** What the host has reported about each worker. */
   readonly workers: WorkerView
 
   constructor(deps: StartDeps, init: HostInit, events: HostEvents) {
+    const image = deps.images.of(init.generation)
+    const recordFile = deps.images.openScratchFile()
+    super(deps, init.generation, {
+      role: 'host',
+      entry: entryUrl('host/main.ts'),
+      execArgv: hostFlags(init.memoryMb),
+      files: [image, recordFile, 'pipe'],
+      setup: init.setup,
+      onMessage: () => this.#heard(),
+      onExit: (how, ranMs, signal) => this.#down(how, ranMs, signal),
+    })
     this.id = init.setup.host
-    this.generation = init.generation
     this.onlyWorker = init.onlyWorker
     this.#classes = init.setup.classes.map(([name]) => name)
     this.#log = deps.log
@@ -183,33 +170,27 @@ export class HostClient {
       heapBytes: this.stats.heapBytes,
       ...(init.onlyWorker && { ownBytes: this.stats.memoryBytes }),
     }))
-    this.#recordFile = deps.images.openScratchFile()
-    this.#child = new Child<ToHost, FromHost>(
-      deps,
-      {
-        role: 'host',
-        entry: entryUrl('host/main.ts'),
-        execArgv: hostFlags(init.memoryMb),
-        files: [init.image, this.#recordFile, 'pipe'],
-        setup: { type: 'setup', setup: init.setup },
+    this.#recordFile = recordFile
+    this.ipc.serve<Omit<ServedToHost, 'ready'>>({
+      resolve: ({ id, suspect }) => events.resolve(id, suspect),
+      reserve: ({ id, from, stateBytes }) => {
+        this.#markUsed()
+        return events.reserve(this, id, from, stateBytes)
       },
-      {
-        message: (message) => this.#onMessage(message),
-        down: (how, ranMs, signal) => {
-          this.crashed ||= CRASHES.has(signal)
-          this.#down(how, ranMs)
-        },
+      arrived: ({ id, epoch }) => events.arrived(this, id, epoch),
+      claimed: ({ workers }) => events.claimed(this, workers),
+      gone: ({ id, owner, why }) => {
+        this.workers.gone(id)
+        events.gone(this, id, owner, why)
       },
-    )
-  }
-
-  /** 0 while it does not listen. */
-  get port(): number {
-    return this.#child.port
-  }
-
-  get pid(): number {
-    return this.#child.pid
+      stats: ({ stats, unloaded }) => {
+        this.stats = stats
+        this.unloaded = unloaded
+        this.workers.update(stats.changed)
+      },
+      'store-trouble': ({ trouble }) => events.storeTrouble(trouble),
+      printed: ({ lines }) => events.printed(lines),
+    })
   }
 
   /** True while the process listens and is not about to end. */
@@ -221,15 +202,10 @@ export class HostClient {
     return this.silentMs >= SILENT_MS
   }
 
-  tell(message: ToHost): void {
-    this.#child.send(message)
-  }
-
-  /** Resolves when the process listens, and rejects when it does not. */
-  async start(): Promise<void> {
-    await this.#child.start()
+  override async start(): Promise<void> {
+    await super.start()
     this.silentMs = 0
-    this.#child.pipe
+    this.pipe
       ?.on('error', () => undefined)
       .on('data', (lines) => {
         this.#heardMs = Math.max(this.silentMs, SILENT_MS)
@@ -247,7 +223,7 @@ export class HostClient {
    */
   askBlocker(): void {
     if (++this.#unanswered > UNANSWERED_MAX) this.blocker = undefined
-    this.#child.pipe?.write('?')
+    this.pipe?.write('?')
   }
 
   /**
@@ -258,157 +234,87 @@ export class HostClient {
     return this.onlyWorker === undefined && this.silentMs - this.#heardMs >= STOPPED_MS
   }
 
-  /** `keepsSessions`: keeps the sessions of its workers for the next host that opens them. */
-  stop(graceMs: number, keepsSessions = false): Promise<void> {
-    return this.#child.stop({ type: 'shutdown', keepsSessions }, graceMs)
-  }
-
-  /** Passes on a connection that was made while the process did not run. */
-  accept(socket: Socket): void {
-    this.#child.send({ type: 'connection' }, socket)
-  }
-
-  /** Ends the process at once. */
-  kill(): void {
-    this.#child.kill()
-  }
-
   /** Announces that the worker is being claimed from an owner that is gone. `open` follows. */
   expect(id: WorkerId): void {
     this.#markUsed()
-    this.#child.send({ type: 'expect', id })
+    this.tell('expect', { id })
   }
 
   /** `from`: the last turn of a previous owner. Throws `ARIES_E_HOST_SILENT`: then the worker must be claimed again. */
   async open(id: WorkerId, epoch: number, from?: LastTurn): Promise<void> {
     this.#markUsed()
     try {
-      await this.#call({ type: 'open', id, epoch, from }, true)
+      await this.call('open', { id, epoch, from })
     } catch (error) {
       // If the process resumes, it finds this message behind the request to open the worker.
-      if (isSilent(error)) void this.forget(id, epoch + 1).catch(() => undefined)
+      if (isSilent(error)) void this.call('forget', { id, epoch: epoch + 1 }).catch(() => undefined)
       throw error
     }
   }
 
-  /** Rejects the pending opens of a silent process, so that other processes may open the workers. */
+  /**
+   * Rejects the calls that the opening of a worker waits for, so that other processes may open it. Nothing of that worker
+   * runs before their answers.
+   */
   giveUpOpening(): void {
-    for (const [call, { opens, reject }] of this.#waiting) {
-      if (!opens) continue
-      this.#waiting.delete(call)
-      reject(silent())
-    }
-  }
-
-  /** Closes the worker after its last turn has run and is committed. */
-  async close(id: WorkerId): Promise<void> {
-    await this.#call({ type: 'close', id })
+    this.ipc.abandon(['open', 'version', 'claim-none'], silent())
   }
 
   /** Closes the only worker of this process if it is asleep. */
   closeSleeper(): void {
     const figures = this.onlyWorker && this.workers.get(formatWorkerId(this.onlyWorker))
     if (!this.onlyWorker || !figures?.asleep || figures.sessions > 0) return
-    void this.close(this.onlyWorker).catch(() => undefined)
+    void this.call('close', { id: this.onlyWorker }).catch(() => undefined)
   }
 
   /** The version of a class in this process. Throws what `ClassLoader.load` throws. */
   classVersion(name: string): Promise<number> {
     let version = this.#versions.get(name)
     if (!version) {
-      version = this.#call({ type: 'version', class: name }, true) as Promise<number>
+      version = this.call('version', { class: name })
       this.#versions.set(name, version)
       version.catch(() => this.#versions.delete(name))
     }
     return version
   }
 
-  async schemaOf(name: string): Promise<readonly string[]> {
-    const schema = await this.#call({ type: 'schema', class: name })
-    return schema as readonly string[]
-  }
-
-  async command(name: CommandCall, params: CommandParams): Promise<void> {
-    await this.#call({ type: 'command', name, params })
-  }
-
-  async forget(id: WorkerId, epoch: number): Promise<void> {
-    await this.#call({ type: 'forget', id, epoch })
-  }
-
-  /** `awaitsTurn`: waits for the current turn even when it runs longer than `move.turnBudgetMs`. */
-  async move(
-    id: WorkerId,
-    to: { node: string; host: string; port: number },
-    awaitsTurn: boolean,
-  ): Promise<MoveReport> {
-    const report = await this.#call({ type: 'move', id, to, awaitsTurn })
-    return report as MoveReport
-  }
-
-  /**
-   * Tries a worker that a move brings. Resolves when it has started, or with the error. Nothing else runs in it until
-   * it moves or is `release`d. `schema`: that of its present code.
-   */
-  trial(id: WorkerId, schema: readonly string[]): Promise<AriesError | undefined> {
-    const trial = this.#call({ type: 'trial', id, schema })
-    return trial.then(() => undefined, toAriesError)
-  }
-
-  /** Ends the trial of the worker: it stays. */
-  release(id: WorkerId): void {
-    this.#child.send({ type: 'release', id })
-  }
-
   /** Loads every class now. Rejects with the error of the first one that does not load. */
   async load(): Promise<void> {
-    await this.#call({ type: 'load' })
+    await this.call('load')
     // Each claim names the version. After a failover nobody should wait for it.
     for (const name of this.#classes) this.classVersion(name).catch(() => undefined)
   }
 
-  /** Rejects if a class finds that its new code does not fit the stored data. */
-  async checkDeploy(): Promise<void> {
-    await this.#call({ type: 'check-deploy' })
-  }
-
   /** Has the process record whose code runs, for `forMs`. */
   record(forMs: number): void {
-    if (this.#recordFile !== undefined) this.#child.send({ type: 'record', forMs })
+    if (this.#recordFile !== undefined) this.tell('record', { forMs })
   }
 
   /** Rehearses requests in a spare process: see `src/host/rehearsal.ts`. */
   async rehearse(): Promise<void> {
     this.rehearsing = true
     // An error here means that the process has ended.
-    await this.#call({ type: 'rehearse' }).catch(() => undefined)
+    await this.call('rehearse').catch(() => undefined)
     this.rehearsing = false
-  }
-
-  /** Resolves when the process sends and accepts these tokens, or is gone. */
-  async setTokens(tokens: MemberCredentials): Promise<void> {
-    // A process that does not listen yet gets the tokens before its first request.
-    if (this.port === 0) this.#child.send({ type: 'tokens', call: 0, tokens })
-    else await this.#call({ type: 'tokens', tokens }).catch(() => undefined)
   }
 
   /** Sends changed routes to the process. */
   declare(classes: Config['classes']): void {
     this.#versions.clear()
     this.#classes = [...classes.keys()]
-    this.#child.send({ type: 'declare', classes: [...classes] })
+    this.tell('declare', { classes: [...classes] })
   }
 
   /** Confirms that the incarnation held at `atMs` (`ReadLease`). `mayClaim`: it may claim new workers. */
   renewReadLease(atMs: number, mayClaim = false): void {
     this.#readLeaseMs = atMs
-    if (!this.unused || this.rehearsing) this.#child.send({ type: 'read-lease', atMs, mayClaim })
+    if (!this.unused || this.rehearsing) this.tell('read-lease', { atMs, mayClaim })
   }
 
   /** The process claims no new workers for now. Resolves when those that it has claimed are known here. */
   async claimNone(): Promise<void> {
     if (this.unused) return
-    await this.#call({ type: 'claim-none' }, true).catch(() => undefined)
+    await this.call('claim-none').catch(() => undefined)
   }
 
   #markUsed(): void {
@@ -417,73 +323,10 @@ export class HostClient {
     if (this.#readLeaseMs !== undefined) this.renewReadLease(this.#readLeaseMs)
   }
 
-  #call(message: Call, opens = false): Promise<Answer> {
-    if (this.#child.port === 0) {
-      return Promise.reject(
-        new AriesError('ARIES_E_NO_TARGET', 'the host process of the node is restarting'),
-      )
-    }
-    const call = ++this.#calls
-    return new Promise((resolve, reject) => {
-      this.#waiting.set(call, { resolve, reject, opens })
-      this.#child.send({ ...message, call })
-    })
-  }
-
-  #onMessage(message: FromHost): void {
+  #heard(): void {
     this.silentMs = 0
     this.#heardMs = SILENT_MS
     this.blocker = undefined
-    switch (message.type) {
-      case 'answer':
-        this.#settle(message.call)?.resolve(message.result)
-        break
-      case 'failed':
-        this.#settle(message.call)?.reject(
-          fromBody(message.error) ?? new AriesError('ARIES_E_INTERNAL', 'the host failed'),
-        )
-        break
-      case 'reserve':
-        this.#markUsed()
-        this.#child.send({
-          type: 'reserved',
-          call: message.call,
-          refusal: this.#events.reserve(this, message.id, message.from, message.stateBytes),
-        })
-        break
-      case 'resolve':
-        void answerResolve(this.#events.resolve, message).then((answer) => this.#child.send(answer))
-        break
-      case 'arrived':
-        this.#events.arrived(this, message.id, message.epoch)
-        break
-      case 'claimed':
-        this.#events.claimed(this, message.workers)
-        break
-      case 'gone':
-        this.workers.gone(message.id)
-        this.#events.gone(this, message.id, message.owner, message.why)
-        break
-      case 'stats':
-        this.stats = message.stats
-        this.unloaded = message.unloaded
-        this.workers.update(message.stats.changed)
-        break
-      case 'store-trouble':
-        this.#events.storeTrouble(message.trouble)
-        break
-      case 'printed':
-        this.#events.printed(message.lines)
-        break
-      case 'ready':
-        break
-    }
-  }
-
-  #settle(call: number): Waiting | undefined {
-    const waiting = this.#waiting.get(call)
-    this.#waiting.delete(call)
-    return waiting
   }
 
   #readRecord(): string | undefined {
@@ -494,13 +337,10 @@ export class HostClient {
     return running || undefined
   }
 
-  #down(how: string, ranMs: number): void {
+  #down(how: string, ranMs: number, signal: NodeJS.Signals | null): void {
+    this.crashed ||= CRASHES.has(signal)
     this.stats = NO_TOTALS
     this.running = this.#readRecord() ?? this.blocker
-    for (const waiting of this.#waiting.values()) {
-      waiting.reject(new AriesError('ARIES_E_NO_TARGET', `the host process ${how}`))
-    }
-    this.#waiting.clear()
     this.#log.debug({ host: this.id, how }, 'host down')
     this.#events.down(this, how, ranMs)
     this.workers.clear()

@@ -5,7 +5,7 @@ import { memoryBytesMax } from '../../base/resources.ts'
 import { sleep, type TimerHandle } from '../../base/world.ts'
 import { isIsolated } from '../../config/classes.ts'
 import type { Config } from '../../config/schema.ts'
-import type { HostSetup, ToHost } from '../../host/control/ipc.ts'
+import type { HostSetup } from '../../host/control/ipc.ts'
 import type { HostAddress } from '../../wire/headers.ts'
 import type { ProcessInfo } from '../../wire/rpc.ts'
 import { ActivationListener } from './activation-listener.ts'
@@ -236,8 +236,7 @@ export class Hosts {
     if (!this.#isStarted) return
     this.#isolated.clear()
     for (const host of this.all) {
-      if (host.unused && !host.onlyWorker && !host.retiring)
-        host.tell({ type: 'renewed', incarnation })
+      if (host.unused && !host.onlyWorker && !host.retiring) host.tell('renewed', { incarnation })
       else this.discard(host)
     }
     if (this.current?.retiring) this.current = undefined
@@ -250,7 +249,7 @@ export class Hosts {
   setStandbyHosts(hosts: readonly HostAddress[]): void {
     if (isDeepStrictEqual(hosts, this.#standbyHosts)) return
     this.#standbyHosts = hosts
-    for (const host of this.serving) host.tell({ type: 'standby-hosts', hosts })
+    for (const host of this.serving) host.tell('standby-hosts', { hosts })
   }
 
   declare(classes: Config['classes']): void {
@@ -261,8 +260,8 @@ export class Hosts {
     await Promise.all(this.all.map((host) => host.setTokens(tokens)))
   }
 
-  tellAll(message: ToHost): void {
-    for (const host of this.#all) host.tell(message)
+  readonly tellAll: HostClient['tell'] = (name, ...args) => {
+    for (const host of this.#all) host.tell(name, ...args)
   }
 
   /** Confirms that the incarnation held at `atMs`, except to a spare, which answers no requests. */
@@ -342,10 +341,9 @@ export class Hosts {
     const config = onlyWorker && this.#init.classes().get(onlyWorker.class)
     const memoryMb = config?.memoryMb ?? this.#init.memoryMb
     const setup = { ...this.#init.setup(++this.#lastId), isShared: onlyWorker === undefined }
-    const image = this.#deps.images.of(generation)
     const host = new HostClient(
       this.#deps,
-      { setup, generation, image, memoryMb, ...(onlyWorker && { onlyWorker }) },
+      { setup, generation, memoryMb, ...(onlyWorker && { onlyWorker }) },
       { ...this.#events, down: (ended, how, ranMs) => this.#down(ended, how, ranMs) },
     )
     this.#all.add(host)
@@ -354,7 +352,7 @@ export class Hosts {
 
   async #startOne(host: HostClient): Promise<void> {
     await host.start()
-    host.tell({ type: 'standby-hosts', hosts: this.#standbyHosts })
+    host.tell('standby-hosts', { hosts: this.#standbyHosts })
   }
 
   get #keepsSpare(): boolean {

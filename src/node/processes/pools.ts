@@ -1,6 +1,6 @@
 import type { MemberCredentials } from '../../base/keys.ts'
 import { sleep, type TimerHandle } from '../../base/world.ts'
-import type { PoolSetup, PoolStats, ToPool } from '../../host/tasks/ipc.ts'
+import type { PoolSetup, PoolStats } from '../../host/control/ipc.ts'
 import type { ProcessInfo } from '../../wire/rpc.ts'
 import { ActivationListener } from './activation-listener.ts'
 import { Backoff, FirstReady } from './child.ts'
@@ -114,8 +114,8 @@ export class Pools {
     await Promise.all(this.all.map((pool) => pool.setTokens(tokens)))
   }
 
-  tellAll(message: ToPool): void {
-    for (const pool of this.#all) pool.tell(message)
+  readonly tellAll: PoolClient['tell'] = (name, ...args) => {
+    for (const pool of this.#all) pool.tell(name, ...args)
   }
 
   async stop(graceMs: number): Promise<void> {
@@ -132,7 +132,7 @@ export class Pools {
     try {
       await pool.start()
       // In all threads, so that the first requests after `replace` do not wait.
-      await pool.load([], true)
+      await pool.call('load', { classes: [], everywhere: true })
       return pool
     } catch (error) {
       pool.kill()
@@ -197,7 +197,7 @@ export class Pools {
   #make(generation: number): PoolClient {
     const pool = new PoolClient(
       this.#deps,
-      { setup: this.#init.setup(), generation, image: this.#deps.images.of(generation) },
+      { setup: this.#init.setup(), generation },
       { ...this.#events, down: (ended, how, ranMs) => this.#down(ended, how, ranMs) },
     )
     this.#all.add(pool)
@@ -210,7 +210,9 @@ export class Pools {
     try {
       await pool.start()
       // The code on disk may have changed by the first request.
-      const loaded = pool.load(this.#init.classes()).catch(() => undefined)
+      const loaded = pool
+        .call('load', { classes: this.#init.classes(), everywhere: false })
+        .catch(() => undefined)
       if (this.#starting === pool) this.#setCurrent(pool)
       if (this.#listener === undefined) return
       await loaded

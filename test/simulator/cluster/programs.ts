@@ -4,7 +4,8 @@ import type { Logger } from '../../../src/base/log.ts'
 import { realWorld } from '../../../src/base/world.ts'
 import { Shard } from '../../../src/front/shards/shard.ts'
 import type { FromShard, ShardSetup, ToShard } from '../../../src/front/shards/shard-ipc.ts'
-import type { ToHost } from '../../../src/host/control/ipc.ts'
+import { controlLoopPort, type ServedToHost } from '../../../src/host/control/control-loop.ts'
+import type { HostSetup } from '../../../src/host/control/ipc.ts'
 import { Host } from '../../../src/host/host.ts'
 import { WorkerTable } from '../../../src/host/worker/worker-table.ts'
 import { nodeTransport } from '../../../src/net/node-transport.ts'
@@ -41,17 +42,20 @@ WorkerTable.prototype.add = function addUntilDeath(...worker) {
 function hostProgram(c: ProgramDeps): Program {
   return {
     start(self, reply) {
+      const { clock } = realWorld
+      const controlLoop = controlLoopPort<ServedToHost>({ postMessage: reply }, clock)
       let host: Host | undefined
-      return (message) => {
-        const said = message as ToHost
-        if (said.type === 'setup') {
-          const { clock } = realWorld
-          const deps = { store: c.store(self), clock, log: c.log(self.name), send: reply }
-          host = new Host(deps, said.setup)
+      controlLoop.serve({
+        setup: ({ setup }: { setup: HostSetup }) => {
+          host = new Host(
+            { store: c.store(self), clock, log: c.log(self.name), controlLoop },
+            setup,
+          )
           void host.start()
-        } else if (said.type === 'shutdown') void host?.stop().then(() => self.kill())
-        else host?.handle(said)
-      }
+        },
+        shutdown: () => host?.stop().then(() => self.kill()),
+      })
+      return controlLoop.receive
     },
   }
 }

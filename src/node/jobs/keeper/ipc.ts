@@ -1,4 +1,7 @@
-/** The messages between a node and the keeper of its jobs. */
+/**
+ * What a node and the keeper of its jobs know of each other. A node of release 0.3.0 starts its keeper from the
+ * installed files, so the names and fields of the messages must stay as that release has them, and none is a call.
+ */
 import type { JobUsage } from '../../../wire/job.ts'
 
 export interface KeeperSetup {
@@ -24,18 +27,6 @@ export interface JobStart {
   readonly attached: boolean
 }
 
-export type ToKeeper =
-  | { readonly type: 'setup'; readonly setup: KeeperSetup }
-  | { readonly type: 'start'; readonly job: JobStart }
-  /** Output before `at` is read, and later output is not dropped. `Infinity`: nothing reads it. */
-  | { readonly type: 'read'; readonly id: string; readonly at: number }
-  /** How long the lease of the node lasts from now. */
-  | { readonly type: 'lease'; readonly leftMs: number }
-  | { readonly type: 'signal'; readonly id: string; readonly signal: NodeJS.Signals }
-  /** A piece of standard input, answered by `taken`. Without `bytes`: its end. */
-  | { readonly type: 'input'; readonly id: string; readonly bytes?: Uint8Array }
-  | { readonly type: 'shutdown' }
-
 export interface JobEnd {
   readonly exitCode: number | null
   readonly signal: NodeJS.Signals | null
@@ -43,15 +34,12 @@ export interface JobEnd {
   readonly why?: string
 }
 
-export type FromKeeper =
-  | { readonly type: 'ready'; readonly port: number }
-  | { readonly type: 'started'; readonly id: string; readonly pid: number }
-  | { readonly type: 'taken'; readonly id: string; readonly open: boolean }
-  | { readonly type: 'usage'; readonly usage: readonly JobUsage[] }
+export interface ServedToKeeper {
+  ready(params: { readonly port: 0 }): void
+  started(params: { readonly id: string; readonly pid: number }): void
+  /** The job has taken a piece of `input`. `open`: more may come. */
+  taken(params: { readonly id: string; readonly open: boolean }): void
+  usage(params: { readonly usage: readonly JobUsage[] }): void
   /** `fenced`: the job did not end by itself, but because the lease expired. */
-  | {
-      readonly type: 'ended'
-      readonly id: string
-      readonly end: JobEnd
-      readonly fenced: boolean
-    }
+  ended(params: { readonly id: string; readonly end: JobEnd; readonly fenced: boolean }): void
+}

@@ -4,11 +4,12 @@
  */
 
 import { readdirSync, readFileSync } from 'node:fs'
-import { sendToParent } from '../../../base/child-process.ts'
+import { PARENT } from '../../../base/child-process.ts'
 import { createLogger, type Logger } from '../../../base/log.ts'
+import { Port } from '../../../base/port.ts'
 import { pageBytes } from '../../../base/resources.ts'
 import type { JobUsage } from '../../../wire/job.ts'
-import type { FromKeeper, JobStart, KeeperSetup, ToKeeper } from './ipc.ts'
+import type { JobStart, KeeperSetup, ServedToKeeper } from './ipc.ts'
 import { JobProcess } from './job-process.ts'
 import { signalGroup } from './process-group.ts'
 
@@ -84,7 +85,7 @@ class Keeper {
 
   start(job: JobStart): void {
     const { id } = job
-    const started = (pid: number): void => send({ type: 'started', id, pid })
+    const started = (pid: number): void => node.tell('started', { id, pid })
     const process = new JobProcess(
       {
         started,
@@ -92,7 +93,7 @@ class Keeper {
           this.#jobs.delete(id)
           this.#log.debug({ job: id, ...end }, 'job ended')
           const fenced = this.#fenced.delete(id) && end.signal === 'SIGKILL'
-          send({ type: 'ended', id, end, fenced })
+          node.tell('ended', { id, end, fenced })
         },
       },
       job,
@@ -121,7 +122,7 @@ class Keeper {
 
   async input(id: string, bytes: Uint8Array | undefined): Promise<void> {
     const open = (await this.#jobs.get(id)?.input(bytes)) ?? false
-    send({ type: 'taken', id, open })
+    node.tell('taken', { id, open })
   }
 
   endJobs(): void {
@@ -143,41 +144,34 @@ class Keeper {
       const cpu = Math.max(0, now.cpuSeconds - (before.get(pid)?.cpuSeconds ?? 0)) / seconds
       usage.push({ id, cpu, memoryBytes: now.memoryBytes })
     }
-    send({ type: 'usage', usage })
+    node.tell('usage', { usage })
   }
 }
 
-function send(message: FromKeeper): void {
-  sendToParent(message)
-}
-
+const node = new Port<ServedToKeeper>(PARENT)
 let keeper: Keeper | undefined
 
-process.on('message', (message: ToKeeper) => {
-  switch (message.type) {
-    case 'setup':
-      keeper = new Keeper(message.setup)
-      send({ type: 'ready', port: 0 })
-      break
-    case 'start':
-      keeper?.start(message.job)
-      break
-    case 'read':
-      keeper?.job(message.id)?.read(message.at)
-      break
-    case 'lease':
-      keeper?.lease(message.leftMs)
-      break
-    case 'signal':
-      keeper?.job(message.id)?.signal(message.signal)
-      break
-    case 'input':
-      void keeper?.input(message.id, message.bytes)
-      break
-    case 'shutdown':
-      process.exit(0)
-  }
-})
+const methods = {
+  setup: ({ setup }: { setup: KeeperSetup }) => {
+    keeper = new Keeper(setup)
+    node.tell('ready', { port: 0 })
+  },
+  start: ({ job }: { job: JobStart }) => keeper?.start(job),
+  /** Output before `at` is read, and later output is not dropped. `Infinity`: nothing reads it. */
+  read: ({ id, at }: { id: string; at: number }) => keeper?.job(id)?.read(at),
+  /** How long the lease of the node lasts from now. */
+  lease: ({ leftMs }: { leftMs: number }) => keeper?.lease(leftMs),
+  signal: ({ id, signal }: { id: string; signal: NodeJS.Signals }) =>
+    keeper?.job(id)?.signal(signal),
+  /** A piece of standard input. Without `bytes`: its end. */
+  input: ({ id, bytes }: { id: string; bytes: Uint8Array | undefined }) => keeper?.input(id, bytes),
+  shutdown: () => process.exit(0),
+}
+
+export type KeeperMethods = typeof methods
+
+node.serve(methods)
+process.on('message', node.receive)
 process.once('disconnect', () => process.exit(0))
 // Runs at every kind of exit.
 process.once('exit', () => keeper?.endJobs())

@@ -1,0 +1,77 @@
+/** What the control loop of a node serves to its hosts and pools. */
+
+import { AriesError } from '../../base/errors.ts'
+import type { WorkerId } from '../../base/identity.ts'
+import { type Channel, Port } from '../../base/port.ts'
+import type { Clock } from '../../base/world.ts'
+import type { StoreTrouble } from '../../store/store.ts'
+import type { OwnerAddress } from '../../wire/headers.ts'
+import type { PrintedLine } from '../../wire/printed.ts'
+import type { KeyPage } from '../../worker/workers.ts'
+import type { HostStats, PoolStats } from './ipc.ts'
+
+/** Longer than a node searches for an owner. A control loop that takes longer hangs. */
+const ANSWER_TIMEOUT_MS = 6_000
+
+export function controlLoopPort<Methods>(channel: Channel, clock: Clock): Port<Methods> {
+  const error = (): AriesError =>
+    new AriesError('ARIES_E_NODE_UNREACHABLE', 'the control loop of the node did not answer')
+  return new Port(channel, { clock, ms: ANSWER_TIMEOUT_MS, error })
+}
+
+export interface ServedToChild<Stats> {
+  /** The process listens. */
+  ready(params: { readonly port: number }): void
+  /** Finds the owner of a worker. `suspect`: an owner that could not be reached. */
+  resolve(params: {
+    readonly id: WorkerId
+    readonly suspect: { readonly node: string; readonly epoch: number } | undefined
+  }): Promise<OwnerAddress>
+  printed(params: { readonly lines: readonly PrintedLine[] }): void
+  /** `unloaded`: why author modules failed to load. */
+  stats(params: { readonly stats: Stats; readonly unloaded: readonly string[] }): void
+}
+
+export interface ServedToPool extends ServedToChild<PoolStats> {
+  /** The keys of workers that the store has. */
+  list(params: { readonly page: KeyPage }): Promise<string[]>
+}
+
+/**
+ * Asks the control loop whether a worker or its standby may be placed here. It checks capacity,
+ * cordon and drain. Resolves with the reason for a refusal, or undefined.
+ */
+export type Reserve = (
+  id: WorkerId,
+  from: string,
+  stateBytes: number,
+) => Promise<string | undefined>
+
+export interface OwnedWorker {
+  readonly id: WorkerId
+  readonly epoch: number
+}
+
+/** `store`: it was dropped because the result of a commit is unknown. */
+export type GoneReason = 'moved' | 'fenced' | 'store' | 'closed'
+
+export interface ServedToHost extends ServedToChild<HostStats> {
+  /** See `Reserve`. */
+  reserve(params: {
+    readonly id: WorkerId
+    readonly from: string
+    readonly stateBytes: number
+  }): string | undefined
+  /** A move was committed or rolled back here. This node owns the worker. */
+  arrived(worker: OwnedWorker): void
+  /** The host has claimed these new workers by itself. This node owns them. */
+  claimed(params: { readonly workers: readonly OwnedWorker[] }): void
+  /** The worker is no longer here. `owner`: where it has moved. */
+  gone(params: {
+    readonly id: WorkerId
+    readonly owner: OwnerAddress | undefined
+    readonly why: GoneReason
+  }): void
+  /** See `Store.onTrouble`. */
+  'store-trouble'(params: { readonly trouble: StoreTrouble }): void
+}
