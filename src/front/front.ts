@@ -35,7 +35,7 @@ import type { FrontStats } from './metrics/metrics.ts'
 import { INTERVAL_MS, TrafficHistory } from './metrics/traffic-history.ts'
 import { RateTable } from './routes/rate-limits.ts'
 import { RouteTable } from './routes/routes.ts'
-import type { FromShard, ShardConfig } from './shards/shard-ipc.ts'
+import type { ShardConfig, TrafficReports } from './shards/shard-ipc.ts'
 import { Shards } from './shards/shards.ts'
 import { checkAccessFile } from './telemetry/access-log.ts'
 import { SpanExporter } from './telemetry/span-exporter.ts'
@@ -111,7 +111,7 @@ export class Front {
       init.inheritance,
     )
     this.states = new UpstreamStates(
-      { log, world, dns, publish: (message) => this.#shards.broadcast(message) },
+      { log, world, dns, tellShards: (name, ...args) => this.#shards.tellAll(name, ...args) },
       init.inheritance,
     )
     this.#boardMs = init.isDev ? DEV_BOARD_INTERVAL_MS : BOARD_INTERVAL_MS
@@ -121,7 +121,7 @@ export class Front {
       {
         log,
         world,
-        onMessage: (message) => this.#onShardMessage(message),
+        reports: this.#shardReports(),
         onRestart: (shard) => {
           this.states.shardEnded(shard)
           deps.onRestart?.(shard)
@@ -317,7 +317,7 @@ export class Front {
         this.certificates.setIssued(issued)
       const onChallenges = (challenges: readonly Challenge[]): void => {
         this.#challenges = challenges
-        this.#shards.broadcast({ type: 'challenges', challenges })
+        this.#shards.tellAll('challenges', { challenges })
       }
       const known = this.#inheritance?.acme
       this.#acme = new Loaded({ ...this.#deps, onIssued, onChallenges }, { config, known })
@@ -377,33 +377,26 @@ export class Front {
   #memberChanged({ member }: MemberChange): void {
     this.#refreshBoard()
     const nodes = this.#writer.views([member])
-    if (nodes.length > 0) this.#shards.broadcast({ type: 'nodes', nodes })
+    if (nodes.length > 0) this.#shards.tellAll('nodes', { nodes })
     const tokens = credentialsFor(this.#config, this.#deps.membership.members())
-    if (this.#tokens.set(tokens)) this.#shards.broadcast({ type: 'tokens', tokens })
+    if (this.#tokens.set(tokens)) this.#shards.tellAll('tokens', { tokens })
     const { role, state, id } = member
     if (role !== 'node' || (state !== 'unreachable' && state !== 'left')) return
-    this.#shards.broadcast({ type: 'down', node: id, dead: state === 'unreachable' })
+    this.#shards.tellAll('down', { node: id, dead: state === 'unreachable' })
   }
 
-  #onShardMessage(message: FromShard): void {
-    switch (message.type) {
-      case 'refused':
-        this.#deps.membership.reportRefused(message.node)
-        break
-      case 'pool-failed':
-        this.#writer.failed(message.node, performance.now())
+  #shardReports(): TrafficReports {
+    return {
+      ...this.states.reports,
+      refused: ({ node }) => this.#deps.membership.reportRefused(node),
+      'pool-failed': ({ node }) => {
+        this.#writer.failed(node, performance.now())
         this.#refreshBoard()
-        break
-      case 'requests':
-        this.requests.add(message.shard, message.recorded)
-        this.spans.add(message.recorded.exported, message.recorded.dropped)
-        break
-      case 'upstream-failed':
-      case 'upstream-in-row':
-      case 'upstream-recovered':
-      case 'outcomes':
-        this.states.onReport(message)
-        break
+      },
+      requests: ({ shard, recorded }) => {
+        this.requests.add(shard, recorded)
+        this.spans.add(recorded.exported, recorded.dropped)
+      },
     }
   }
 }

@@ -4,7 +4,7 @@ import { realWorld } from '../../src/base/world.ts'
 import { Board } from '../../src/front/balance/board.ts'
 import { parseListener } from '../../src/front/listeners/listen.ts'
 import { RateTable } from '../../src/front/routes/rate-limits.ts'
-import type { ShardConfig } from '../../src/front/shards/shard-ipc.ts'
+import type { ShardConfig, TrafficReports } from '../../src/front/shards/shard-ipc.ts'
 import { Shards } from '../../src/front/shards/shards.ts'
 import { freePort } from '../helpers/ports.ts'
 import { dial } from '../helpers/raw-socket.ts'
@@ -31,7 +31,7 @@ function twoShards(config: ShardConfig): Shards {
   const shared = { board: new Board().buffer, rates: new RateTable().buffer, counts: undefined }
   const known = { nodes: [], names: new Map(), unhealthy: [], challenges: [], draining: [] }
   return new Shards(
-    { log, world: realWorld, onMessage: () => {}, onRestart: () => {} },
+    { log, world: realWorld, reports: {} as TrafficReports, onRestart: () => {} },
     { count: 2, inherited: [], setup: () => ({ front: 'f1', ...shared, ...known, config }) },
   )
 }
@@ -50,7 +50,7 @@ t.test('shards refuse a change together, and keep their counters through a crash
   for (let i = 0; i < 5; i++) t.match(await (await dial(t, port)).get('/'), { status: 200 })
   await until('it is reported', () => shards.stats().requests.none['2xx'] === 5)
   // A message that no main thread sends: whatever throws in a shard ends it.
-  shards.broadcast({ type: 'nodes', nodes: null as never })
+  shards.tellAll('nodes', { nodes: null as never })
   await until('both are back', () => shards.stats().restarts === 2 && shards.stats().shards === 2)
   t.equal(shards.stats().requests.none['2xx'], 5)
   t.equal(shards.stats().connections, 0, 'clients of a dead shard are gone')

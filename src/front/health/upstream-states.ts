@@ -1,6 +1,7 @@
 import type { ServerInfo, UpstreamInfo } from '../../admin/upstream-info.ts'
 import { AriesError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
+import type { Port } from '../../base/port.ts'
 import type { TimerHandle, World } from '../../base/world.ts'
 import type { Config } from '../../config/schema.ts'
 import type { TargetHealth } from '../../placement/request-chooser.ts'
@@ -8,7 +9,8 @@ import type { Inheritance } from '../handover/handover.ts'
 import type { ListenerAddress } from '../listeners/listen.ts'
 import { namesOf, upstreamsOf } from '../routes/configured-upstreams.ts'
 import type { RouteTable } from '../routes/routes.ts'
-import type { FromShard, ToShard } from '../shards/shard-ipc.ts'
+import type { ShardMethods } from '../shards/serve-shard.ts'
+import type { UpstreamReports } from '../shards/shard-ipc.ts'
 import {
   type Names,
   nameOf,
@@ -126,17 +128,12 @@ interface UpstreamWeight {
 interface UpstreamStatesDeps {
   readonly log: Logger
   readonly world: World
-  readonly publish: (message: Extract<ToShard, { type: 'names' | 'health' | 'drain' }>) => void
+  readonly tellShards: Port<ShardMethods>['tell']
   /** Undefined: DNS of the system. */
   readonly dns?: Dns | undefined
 }
 
 type InheritedStates = Pick<Inheritance, 'names' | 'unhealthy' | 'draining'>
-
-type ShardReport = Extract<
-  FromShard,
-  { type: 'upstream-failed' | 'upstream-in-row' | 'upstream-recovered' | 'outcomes' }
->
 
 interface Terms {
   readonly addresses: readonly UpstreamAddress[]
@@ -225,30 +222,33 @@ export class UpstreamStates {
     this.#timer ??= this.#schedule()
   }
 
-  onReport(message: ShardReport): void {
-    if (message.type === 'upstream-failed') {
-      this.#health.failed(message.url, message.why)
-      const server = this.#servers.get(message.url)
+  readonly reports: UpstreamReports = {
+    'upstream-failed': ({ url, why }) => {
+      this.#health.failed(url, why)
+      const server = this.#servers.get(url)
       if (server !== undefined) this.#names.lookUpAgain(nameOf(server.address) ?? '')
-    } else if (message.type === 'upstream-in-row') {
-      const what = message.rule === '5xx' ? 'requests' : 'requests (502 to 504, or no response)'
-      const why = `${message.count} ${what} failed in a row`
-      this.#ejected(this.#outliers.failedInRow(message.url, why, this.#nowMs))
-    } else if (message.type === 'upstream-recovered') {
-      this.#outliers.recovered(message.url, this.#nowMs)
-      this.#settle(message.url)
-    } else {
-      for (const { url: id, requests, failed, inFlight } of message.outcomes) {
+    },
+    'upstream-in-row': ({ url, rule, count }) => {
+      const what = rule === '5xx' ? 'requests' : 'requests (502 to 504, or no response)'
+      const why = `${count} ${what} failed in a row`
+      this.#ejected(this.#outliers.failedInRow(url, why, this.#nowMs))
+    },
+    'upstream-recovered': ({ url }) => {
+      this.#outliers.recovered(url, this.#nowMs)
+      this.#settle(url)
+    },
+    outcomes: ({ shard, outcomes }) => {
+      for (const { url: id, requests, failed, inFlight } of outcomes) {
         const server = this.#servers.get(id)
         if (server === undefined) continue
         const state = this.#states.get(server.address.url)!
         state.requests += requests
         state.failed += failed
         server.requests += requests
-        server.inFlight.set(message.shard, inFlight)
+        server.inFlight.set(shard, inFlight)
         this.#outliers.count(id, requests, failed)
       }
-    }
+    },
   }
 
   /** Call when a shard has ended, so that its requests no longer count as in flight. */
@@ -269,7 +269,7 @@ export class UpstreamStates {
     state.drain(boundMs === undefined ? undefined : this.#nowMs + boundMs, this.#nowMs)
     const what = boundMs === undefined ? 'upstream is back in use' : 'upstream drains'
     this.#deps.log.info({ upstream: url, boundMs }, what)
-    this.#deps.publish({ type: 'drain', url, boundMs })
+    this.#deps.tellShards('drain', { url, boundMs })
     return this.#info(url, state)
   }
 
@@ -313,7 +313,7 @@ export class UpstreamStates {
   }
 
   #namesChanged(): void {
-    this.#deps.publish({ type: 'names', names: this.#names.found })
+    this.#deps.tellShards('names', { names: this.#names.found })
     if (this.#terms !== undefined) this.#apply(this.#terms)
   }
 
@@ -412,7 +412,7 @@ export class UpstreamStates {
     const before = server.health
     if (health === before) return
     server.health = health
-    this.#deps.publish({ type: 'health', url: id, health })
+    this.#deps.tellShards('health', { url: id, health })
     const healthy = health === 'healthy'
     if (!healthy && before !== 'healthy') return
     const { url } = server.address

@@ -1,9 +1,12 @@
 import { isMainThread, type MessagePort } from 'node:worker_threads'
 import { toAriesError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
+import { Port } from '../../base/port.ts'
 import { openTransport } from '../../net/ring/transport.ts'
 import { Shard } from './shard.ts'
-import type { FromShard, ShardSetup, ToShard } from './shard-ipc.ts'
+import type { ServedToShard, ShardSetup, StopTerms } from './shard-ipc.ts'
+
+export type ShardMethods = Shard['methods'] & { stop(terms: StopTerms): void }
 
 /** Runs a shard that receives the messages of its front at `port`. Closes the port when the shard has ended. */
 export async function serveShard(
@@ -12,19 +15,18 @@ export async function serveShard(
 ): Promise<void> {
   const { port } = deps
   const log = deps.log.child({ shard: setup.shard })
-  const post = (message: FromShard): void => port.postMessage(message)
+  const mainThread = new Port<ServedToShard>(port)
   try {
     const transport = await openTransport(setup.config.front.sockets, setup.resources)
-    const shard = new Shard({ log, post, transport }, setup)
+    const shard = new Shard({ log, mainThread, transport }, setup)
     if (!isMainThread) process.once('exit', () => shard.threadEnds())
-    port.on('message', (message: ToShard) => {
-      if (message.type === 'stop') void shard.stop(message).finally(() => port.close())
-      else shard.handle(message)
-    })
+    const stop = (terms: StopTerms): void => void shard.stop(terms).finally(() => port.close())
+    mainThread.serve<ShardMethods>({ ...shard.methods, stop })
+    port.on('message', mainThread.receive)
     await shard.start()
-    post({ type: 'done', call: 0 })
+    mainThread.tell('started')
   } catch (thrown) {
-    post({ type: 'failed', call: 0, error: toAriesError(thrown).toBody() })
+    mainThread.tell('failed', { error: toAriesError(thrown).toBody() })
     port.close()
   }
 }

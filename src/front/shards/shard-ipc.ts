@@ -1,9 +1,11 @@
-/** The messages between the main thread of a front and its shards. */
+/**
+ * What the main thread of a front and its shards know of each other. The methods of a shard are in `shard.ts`. A front of
+ * release 0.3.0 restarts a crashed shard from the installed files, so messages keep the names and fields that it knows.
+ */
 
 import type { ErrorBody } from '../../base/errors.ts'
 import type { MemberCredentials } from '../../base/keys.ts'
 import type { ConfigFile } from '../../config/schema.ts'
-import type { TargetHealth } from '../../placement/request-chooser.ts'
 import type { Challenge } from '../acme/challenge.ts'
 import type { NodeView } from '../balance/board.ts'
 import type { Inheritance } from '../handover/handover.ts'
@@ -70,60 +72,39 @@ export interface StopTerms {
   readonly spreadMs?: number | undefined
 }
 
-export type ToShard =
-  | { readonly type: 'tokens'; readonly tokens: MemberCredentials }
-  /** Answered with `done`, or with `failed` when nothing was applied. */
-  | { readonly type: 'config'; readonly call: number; readonly config: ShardConfig }
-  /** New nodes, and those whose addresses changed. */
-  | { readonly type: 'nodes'; readonly nodes: readonly NodeView[] }
-  /**
-   * Gossip found the node dead or gone: links to it are over. A node that has left (`dead` is
-   * false) still answers the requests that it has; a dead one does not.
-   */
-  | { readonly type: 'down'; readonly node: string; readonly dead: boolean }
-  | { readonly type: 'names'; readonly names: Names }
-  /** All running ACME challenges. */
-  | { readonly type: 'challenges'; readonly challenges: readonly Challenge[] }
-  /** `url`: of one server, see `serverId`. The same holds for the messages from shards. */
-  | { readonly type: 'health'; readonly url: string; readonly health: TargetHealth }
-  /** `boundMs`: how long sticky clients may stay. Undefined: the drain has ended. */
-  | { readonly type: 'drain'; readonly url: string; readonly boundMs: number | undefined }
-  | ({ readonly type: 'stop' } & StopTerms)
-  /** Answered with the listening sockets. */
-  | { readonly type: 'sockets' }
+/** What a shard tells about itself. */
+export interface ShardReports {
+  /** The shard listens. */
+  started(): void
+  /** The shard cannot start, and ends. */
+  failed(params: { readonly error: ErrorBody }): void
+  stats(params: { readonly stats: ShardStats; readonly traffic: Traffic }): void
+  /** The listening sockets, when it was asked for them. */
+  sockets(params: { readonly sockets: readonly ListeningSocket[] }): void
+}
 
-export type FromShard =
-  /** Call 0: the shard listens. */
-  | { readonly type: 'done'; readonly call: number }
-  | { readonly type: 'failed'; readonly call: number; readonly error: ErrorBody }
-  | { readonly type: 'stats'; readonly stats: ShardStats; readonly traffic: Traffic }
-  | { readonly type: 'sockets'; readonly sockets: readonly ListeningSocket[] }
-  /** The data port of that node refuses connections. */
-  | { readonly type: 'refused'; readonly node: string }
-  | { readonly type: 'pool-failed'; readonly node: string }
-  | {
-      readonly type: 'upstream-failed'
-      readonly url: string
-      readonly why: string | undefined
-    }
+/** What a shard tells about upstreams. `url`: of one server, see `serverId`. */
+export interface UpstreamReports {
+  'upstream-failed'(params: { readonly url: string; readonly why: string | undefined }): void
   /** An ejected server serves requests again. */
-  | { readonly type: 'upstream-recovered'; readonly url: string }
+  'upstream-recovered'(params: { readonly url: string }): void
   /** Several requests in a row failed there. */
-  | {
-      readonly type: 'upstream-in-row'
-      readonly url: string
-      readonly rule: FailureRule
-      readonly count: number
-    }
-  /** Sent once a second, when there are any. */
-  | {
-      readonly type: 'requests'
-      readonly shard: number
-      readonly recorded: RecorderReport
-    }
-  /** Sent once a second: upstreams that have or had requests. */
-  | {
-      readonly type: 'outcomes'
-      readonly shard: number
-      readonly outcomes: readonly UpstreamOutcome[]
-    }
+  'upstream-in-row'(params: {
+    readonly url: string
+    readonly rule: FailureRule
+    readonly count: number
+  }): void
+  /** Told once a second: upstreams that have or had requests. */
+  outcomes(params: { readonly shard: number; readonly outcomes: readonly UpstreamOutcome[] }): void
+}
+
+/** What a shard tells about its requests and their targets. */
+export interface TrafficReports extends UpstreamReports {
+  /** The data port of that node refuses connections. */
+  refused(params: { readonly node: string }): void
+  'pool-failed'(params: { readonly node: string }): void
+  /** Told once a second, when there are any. */
+  requests(params: { readonly shard: number; readonly recorded: RecorderReport }): void
+}
+
+export type ServedToShard = ShardReports & TrafficReports

@@ -4,11 +4,12 @@
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
-import { toAriesError } from '../../base/errors.ts'
 import { Tokens } from '../../base/keys.ts'
 import type { Logger } from '../../base/log.ts'
+import type { Port } from '../../base/port.ts'
 import { realWorld } from '../../base/world.ts'
 import type { Transport } from '../../net/connection.ts'
+import type { TargetHealth } from '../../placement/request-chooser.ts'
 import { Links } from '../../wire/links.ts'
 import { Owners, type OwnersInit } from '../../wire/owners.ts'
 import { ClientSessions, type SessionsLimits } from '../../wire/sessions/client-sessions.ts'
@@ -35,7 +36,7 @@ import { WebSocketClients } from '../sessions/websocket-clients.ts'
 import { AccessLog } from '../telemetry/access-log.ts'
 import { Recorder } from '../telemetry/recorder.ts'
 import { Resolver } from './resolver.ts'
-import type { FromShard, ShardConfig, ShardSetup, StopTerms, ToShard } from './shard-ipc.ts'
+import type { ServedToShard, ShardConfig, ShardSetup, StopTerms } from './shard-ipc.ts'
 import { TcpProxy } from './tcp-proxy.ts'
 
 const STATS_INTERVAL_MS = 1_000
@@ -43,7 +44,7 @@ const STATS_INTERVAL_MS = 1_000
 interface ShardDeps {
   readonly transport: Transport
   readonly log: Logger
-  readonly post: (message: FromShard) => void
+  readonly mainThread: Port<ServedToShard>
 }
 
 export class Shard {
@@ -74,7 +75,7 @@ export class Shard {
 
   /** Throws `ARIES_E_CONFIG` when the routes cannot be served. */
   constructor(deps: ShardDeps, setup: ShardSetup) {
-    const { log, post, transport } = deps
+    const { log, mainThread, transport } = deps
     const { random } = realWorld
     const { config } = setup
     const stats = this.#stats
@@ -88,7 +89,7 @@ export class Shard {
     this.#links = links
     this.#nodes = new Nodes({ board, random })
     this.#resolver = new Resolver(
-      { nodes: this.#nodes, onRefused: (node) => post({ type: 'refused', node }) },
+      { nodes: this.#nodes, onRefused: (node) => mainThread.tell('refused', { node }) },
       { links, connectTimeoutMs: connectTimeoutOf(config.front.connectTimeoutMs) },
     )
     this.#owners = new Owners(
@@ -108,10 +109,11 @@ export class Shard {
         stats,
         meters,
         counts: setup.counts && new SharedCounts(setup.counts, setup.shard),
-        onPoolFailed: (node) => post({ type: 'pool-failed', node }),
-        onUpstreamFailed: (url, why) => post({ type: 'upstream-failed', url, why }),
-        onUpstreamInRow: (url, rule, count) => post({ type: 'upstream-in-row', url, rule, count }),
-        onUpstreamRecovered: (url) => post({ type: 'upstream-recovered', url }),
+        onPoolFailed: (node) => mainThread.tell('pool-failed', { node }),
+        onUpstreamFailed: (url, why) => mainThread.tell('upstream-failed', { url, why }),
+        onUpstreamInRow: (url, rule, count) =>
+          mainThread.tell('upstream-in-row', { url, rule, count }),
+        onUpstreamRecovered: (url) => mainThread.tell('upstream-recovered', { url }),
       },
       config.balance,
     )
@@ -203,42 +205,39 @@ export class Shard {
     }, STATS_INTERVAL_MS)
   }
 
-  handle(message: Exclude<ToShard, { type: 'stop' }>): void {
-    switch (message.type) {
-      case 'config':
-        void this.#reload(message.call, message.config)
-        break
-      case 'nodes':
-        for (const { id, slot } of message.nodes) {
-          // Another node had this slot.
-          if (this.#nodes.slotOf(id) === undefined) this.#balancing.renewNode(slot)
-        }
-        this.#setNodes(message.nodes)
-        break
-      case 'down':
-        this.#nodeDown(message)
-        break
-      case 'tokens':
-        this.#tokens.set(message.tokens)
-        this.#links.renew()
-        this.#prepareLinks(this.#nodes.bySlot)
-        break
-      case 'names':
-        this.#balancing.upstreams.setNames(message.names)
-        break
-      case 'challenges':
-        this.#setChallenges(message.challenges)
-        break
-      case 'health':
-        this.#balancing.upstreams.setHealth(message.url, message.health)
-        break
-      case 'drain':
-        this.#balancing.upstreams.setDrain(message.url, message.boundMs)
-        break
-      case 'sockets':
-        this.#deps.post({ type: 'sockets', sockets: this.#listeners.sockets() })
-        break
-    }
+  /** What the main thread may call or tell. Its side takes the types from this table. */
+  readonly methods = {
+    /** If it rejects, nothing was applied. */
+    config: ({ config }: { config: ShardConfig }) => this.#reload(config),
+    /** New nodes, and those whose addresses changed. */
+    nodes: ({ nodes }: Pick<ShardSetup, 'nodes'>) => {
+      for (const { id, slot } of nodes) {
+        // Another node had this slot.
+        if (this.#nodes.slotOf(id) === undefined) this.#balancing.renewNode(slot)
+      }
+      this.#setNodes(nodes)
+    },
+    /**
+     * Gossip found the node dead or gone: links to it are over. A node that has left (`dead` is
+     * false) still answers the requests that it has; a dead one does not.
+     */
+    down: ({ node, dead }: { node: string; dead: boolean }) => this.#nodeDown(node, dead),
+    tokens: ({ tokens }: Pick<ShardConfig, 'tokens'>) => {
+      this.#tokens.set(tokens)
+      this.#links.renew()
+      this.#prepareLinks(this.#nodes.bySlot)
+    },
+    names: ({ names }: Pick<ShardSetup, 'names'>) => this.#balancing.upstreams.setNames(names),
+    /** All running ACME challenges. */
+    challenges: ({ challenges }: Pick<ShardSetup, 'challenges'>) => this.#setChallenges(challenges),
+    /** `url`: of one server, see `serverId`. */
+    health: ({ url, health }: { url: string; health: TargetHealth }) =>
+      this.#balancing.upstreams.setHealth(url, health),
+    /** `boundMs`: how long sticky clients may stay. Undefined: the drain has ended. */
+    drain: ({ url, boundMs }: { url: string; boundMs: number | undefined }) =>
+      this.#balancing.upstreams.setDrain(url, boundMs),
+    /** Not a call, because a front of release 0.3.0 waits for this message before it hands over. */
+    sockets: () => this.#deps.mainThread.tell('sockets', { sockets: this.#listeners.sockets() }),
   }
 
   /** Also called when the state of a node changes. */
@@ -270,7 +269,7 @@ export class Shard {
       : listeners.filter(({ unixMode }) => unixMode === undefined)
   }
 
-  #nodeDown({ node, dead }: Extract<ToShard, { type: 'down' }>): void {
+  #nodeDown(node: string, dead: boolean): void {
     const slot = this.#nodes.slotOf(node)
     if (slot !== undefined) this.#balancing.renewNode(slot)
     this.#sessions.nodeDown(node)
@@ -318,18 +317,18 @@ export class Shard {
 
   report(): void {
     Object.assign(this.#stats, this.#owners.stats(), { queued: this.#balancing.queues.length })
-    this.#deps.post({ type: 'stats', stats: this.#stats, traffic: this.#meters.rows() })
+    this.#deps.mainThread.tell('stats', { stats: this.#stats, traffic: this.#meters.rows() })
     const recorded = this.#recorder.take()
     if (recorded !== undefined) {
-      this.#deps.post({ type: 'requests', shard: this.#index, recorded })
+      this.#deps.mainThread.tell('requests', { shard: this.#index, recorded })
     }
     const outcomes = this.#balancing.upstreams.outcomes()
     if (outcomes.length > 0) {
-      this.#deps.post({ type: 'outcomes', shard: this.#index, outcomes })
+      this.#deps.mainThread.tell('outcomes', { shard: this.#index, outcomes })
     }
   }
 
-  async #reload(call: number, config: ShardConfig): Promise<void> {
+  async #reload(config: ShardConfig): Promise<void> {
     const before = upstreamsOf(new RouteTable(this.#config.routes), this.#config.listeners)
     try {
       const table = new RouteTable(config.routes)
@@ -357,10 +356,9 @@ export class Shard {
       this.#owners.setLimits(ownersLimits(config))
       this.#sessions.setLimits(sessionsLimits(config))
       this.#webSockets.setLimits(config)
-      this.#deps.post({ type: 'done', call })
     } catch (thrown) {
       this.#balancing.upstreams.set(before, this.#config.upstreamTls)
-      this.#deps.post({ type: 'failed', call, error: toAriesError(thrown).toBody() })
+      throw thrown
     }
   }
 }

@@ -1,5 +1,6 @@
-import { AriesError, fromBody } from '../../base/errors.ts'
+import { AriesError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
+import { errorOf, Port } from '../../base/port.ts'
 import { SameThreadWorker, startThread } from '../../base/threads.ts'
 import type { TimerHandle, World } from '../../base/world.ts'
 import { RingResources } from '../../net/ring/ring-resources.ts'
@@ -7,14 +8,21 @@ import type { ListeningSocket } from '../listeners/inherited.ts'
 import { type Traffic, TrafficSum } from '../metrics/meters.ts'
 import { addStats, emptyStats, type FrontStats, type ShardStats } from '../metrics/metrics.ts'
 import { SHARD_ENTRY, SHARD_OPTIONS } from './early-threads.ts'
-import type { FromShard, ShardConfig, ShardSetup, StopTerms, ToShard } from './shard-ipc.ts'
+import type { ShardMethods } from './serve-shard.ts'
+import type {
+  ShardConfig,
+  ShardReports,
+  ShardSetup,
+  StopTerms,
+  TrafficReports,
+} from './shard-ipc.ts'
 
 /** Added to the grace period that a shard gives its clients. */
 const STOP_SLACK_MS = 1_000
 
 interface ShardHandleDeps {
   readonly log: Logger
-  readonly onMessage: (message: FromShard) => void
+  readonly reports: TrafficReports
   /** Called when the thread has ended, expectedly or not. */
   readonly onExit: () => void
 }
@@ -25,18 +33,16 @@ class ShardHandle {
   /** The last report of the shard. */
   stats: ShardStats = emptyStats()
   traffic: Traffic | undefined
-  readonly #deps: ShardHandleDeps
+  readonly port: Port<ShardMethods>
   readonly #thread: ReturnType<typeof startThread> | SameThreadWorker
-  readonly #calls = new Map<number, PromiseWithResolvers<void>>()
   readonly #exited: Promise<void>
   /** Resolves when the shard serves. */
   readonly ready: Promise<void>
-  #lastCall = 0
   #whenSockets: (sockets: readonly ListeningSocket[]) => void = () => {}
 
   constructor(deps: ShardHandleDeps, setup: ShardSetup) {
-    this.#deps = deps
-    this.ready = this.#answerTo(0)
+    const ready = Promise.withResolvers<void>()
+    this.ready = ready.promise
     // `Shards.start` waits for this. A later crash must not be an unhandled rejection.
     this.ready.catch(() => {})
     this.#thread = setup.resources
@@ -48,41 +54,35 @@ class ShardHandle {
       : new SameThreadWorker(async (port) => {
           await (await import('./serve-shard.ts')).serveShard({ port, log: deps.log }, setup)
         })
-    this.#thread.on('message', (message: FromShard) => this.#onMessage(message))
+    this.port = new Port(this.#thread)
+    this.port.serve(deps.reports)
+    this.port.serve<ShardReports>({
+      started: () => ready.resolve(),
+      failed: ({ error }) => ready.reject(errorOf(error)),
+      stats: ({ stats, traffic }) => {
+        this.stats = stats
+        this.traffic = traffic
+      },
+      sockets: ({ sockets }) => this.#whenSockets(sockets),
+    })
+    this.#thread.on('message', this.port.receive)
     this.#thread.on('error', (error) => {
       deps.log.error({ shard: setup.shard, err: error }, 'shard crashed')
     })
     this.#exited = new Promise((resolve) => {
       this.#thread.once('exit', () => {
         const error = new AriesError('ARIES_E_INTERNAL', `shard ${setup.shard} ended`)
-        for (const call of this.#calls.values()) call.reject(error)
-        this.#calls.clear()
+        ready.reject(error)
+        this.port.close(error)
         deps.onExit()
         resolve()
       })
     })
   }
 
-  send(message: ToShard): void {
-    this.#thread.postMessage(message)
-  }
-
-  /** Rejects with the shard's error; then nothing of `config` was applied. */
-  configure(config: ShardConfig): Promise<void> {
-    const call = ++this.#lastCall
-    this.send({ type: 'config', call, config })
-    return this.#answerTo(call)
-  }
-
-  #answerTo(call: number): Promise<void> {
-    const answer = Promise.withResolvers<void>()
-    this.#calls.set(call, answer)
-    return answer.promise
-  }
-
   /** Ends the thread in any case. */
   async stop(terms: StopTerms): Promise<void> {
-    this.send({ type: 'stop', ...terms })
+    this.port.tell('stop', terms)
     const killTimer = setTimeout(() => void this.#thread.terminate(), terms.graceMs + STOP_SLACK_MS)
     await this.#exited
     clearTimeout(killTimer)
@@ -90,42 +90,18 @@ class ShardHandle {
 
   /** The listening sockets of the shard; none when it has ended. */
   sockets(): Promise<readonly ListeningSocket[]> {
-    this.send({ type: 'sockets' })
+    this.port.tell('sockets')
     return new Promise((resolve) => {
       this.#whenSockets = resolve
       void this.#exited.then(() => resolve([]))
     })
-  }
-
-  #onMessage(message: FromShard): void {
-    switch (message.type) {
-      case 'done':
-        this.#calls.get(message.call)?.resolve()
-        this.#calls.delete(message.call)
-        break
-      case 'failed':
-        this.#calls
-          .get(message.call)
-          ?.reject(fromBody(message.error) ?? new AriesError('ARIES_E_INTERNAL', 'shard failed'))
-        this.#calls.delete(message.call)
-        break
-      case 'stats':
-        this.stats = message.stats
-        this.traffic = message.traffic
-        break
-      case 'sockets':
-        this.#whenSockets(message.sockets)
-        break
-      default:
-        this.#deps.onMessage(message)
-    }
   }
 }
 
 interface ShardsDeps {
   readonly log: Logger
   readonly world: World
-  readonly onMessage: (message: FromShard) => void
+  readonly reports: TrafficReports
   /** Called after a crashed shard was restarted. */
   readonly onRestart: (shard: number) => void
 }
@@ -174,17 +150,19 @@ export class Shards {
     throw failed.reason
   }
 
-  broadcast(message: ToShard): void {
-    for (const handle of this.#handles.values()) handle.send(message)
+  readonly tellAll: Port<ShardMethods>['tell'] = (name, ...args) => {
+    for (const { port } of this.#handles.values()) port.tell(name, ...args)
   }
 
   /** When one shard refuses `config`, all return to `before` and its error is thrown. */
   async configure(config: ShardConfig, before: ShardConfig): Promise<void> {
     const handles = [...this.#handles.values()]
-    const results = await Promise.allSettled(handles.map((handle) => handle.configure(config)))
+    const results = await Promise.allSettled(
+      handles.map(({ port }) => port.call('config', { config })),
+    )
     const failed = results.find((result) => result.status === 'rejected')
     if (failed === undefined) return
-    await Promise.allSettled(handles.map((handle) => handle.configure(before)))
+    await Promise.allSettled(handles.map(({ port }) => port.call('config', { config: before })))
     throw failed.reason
   }
 
@@ -225,11 +203,11 @@ export class Shards {
       boot: this.#deps.world.clock.wallMs(),
       inherited,
     }
-    const { log, onMessage } = this.#deps
+    const { log, reports } = this.#deps
     const handle: ShardHandle = new ShardHandle(
       {
         log,
-        onMessage,
+        reports,
         onExit: () => {
           resources?.release()
           this.#exited(shard, handle)

@@ -1,12 +1,15 @@
 /** The gossip thread. Its `workerData` is a `ThreadSetup`. */
+
 import { parentPort } from 'node:worker_threads'
 import { toAriesError } from '../../base/errors.ts'
 import { createLogger, type Logger } from '../../base/log.ts'
+import { Port } from '../../base/port.ts'
 import { threadSetup } from '../../base/threads.ts'
 import { realWorld } from '../../base/world.ts'
+import type { ClusterMap } from '../../config/schema.ts'
 import { Gossip } from '../gossip.ts'
-import type { LoadVector } from '../types.ts'
-import type { FromThread, ThreadSetup, ToThread } from './messages.ts'
+import type { JoinedNode, LoadVector, MemberMeta, Place } from '../types.ts'
+import type { ServedToGossip, ThreadSetup } from './messages.ts'
 import { Reporter } from './reporter.ts'
 
 const CHECK_INTERVAL_MS = 250
@@ -68,43 +71,51 @@ export class MainLoop {
   }
 }
 
-const port = parentPort!
+const channel = parentPort!
 const setup = await threadSetup<ThreadSetup>()
 const log = createLogger(setup.log.identity, setup.log.level).child({ component: 'gossip' })
-const post = (message: FromThread): void => port.postMessage(message)
+const mainThread = new Port<ServedToGossip>(channel)
 
 const gossip = new Gossip({ log, world: realWorld }, setup.gossip)
-const reporter = new Reporter({ gossip, log, post })
+const reporter = new Reporter({ gossip, log, mainThread })
 const mainLoop = new MainLoop({ gossip, log })
 
 async function end(how: 'leave' | 'stop'): Promise<void> {
   mainLoop.stop()
   await gossip[how]()
   reporter.stop()
-  post({ type: 'over' })
-  port.close()
+  channel.close()
 }
 
-function handleMessage(message: ToThread): void {
-  mainLoop.beat()
-  if (message.type === 'load') mainLoop.setLoad(message.load)
-  else if (message.type === 'meta') gossip.setMeta(message.meta)
-  else if (message.type === 'map') gossip.setMap(message.map, message.leaving)
-  else if (message.type === 'keys') gossip.setKeys(message.keys)
-  else if (message.type === 'refused') gossip.reportRefused(message.id)
-  else if (message.type === 'join') gossip.join(message.node)
-  else if (message.type !== 'beat') void end(message.type)
+const methods = {
+  /** Heartbeat of the main loop. Every other message counts as one, too. */
+  beat: () => undefined,
+  load: ({ load }: { load: LoadVector }) => mainLoop.setLoad(load),
+  meta: ({ meta }: { meta: Partial<MemberMeta> }) => gossip.setMeta(meta),
+  map: ({ map, leaving }: { map: ClusterMap; leaving: readonly Place[] }) =>
+    gossip.setMap(map, leaving),
+  keys: ({ keys }: { keys: readonly string[] }) => gossip.setKeys(keys),
+  refused: ({ id }: { id: string }) => gossip.reportRefused(id),
+  join: ({ node }: { node: JoinedNode }) => gossip.join(node),
+  leave: () => end('leave'),
+  stop: () => end('stop'),
 }
+
+export type GossipMethods = typeof methods
 
 try {
   gossip.setMeta(setup.meta)
   if (setup.load) mainLoop.setLoad(setup.load)
   await gossip.start()
-  post({ type: 'started', members: gossip.members() })
+  mainThread.tell('started', { members: gossip.members() })
   reporter.start()
   mainLoop.start()
-  port.on('message', handleMessage)
+  mainThread.serve(methods)
+  channel.on('message', (message) => {
+    mainLoop.beat()
+    mainThread.receive(message)
+  })
 } catch (thrown) {
-  post({ type: 'failed', error: toAriesError(thrown).toBody() })
-  port.close()
+  mainThread.tell('failed', { error: toAriesError(thrown).toBody() })
+  channel.close()
 }

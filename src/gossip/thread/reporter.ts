@@ -1,7 +1,8 @@
 import type { Logger } from '../../base/log.ts'
+import type { Port } from '../../base/port.ts'
 import type { Gossip } from '../gossip.ts'
 import type { KnownMember, LoadVector } from '../types.ts'
-import { type FromThread, type ReportedChange, sharedMs } from './messages.ts'
+import { type ReportedChange, type ServedToGossip, sharedMs } from './messages.ts'
 
 /**
  * Interval of the loads, which members measure four times a second. Each report wakes the process.
@@ -27,7 +28,7 @@ const WARNINGS = {
 export class Reporter {
   readonly #gossip: Gossip
   readonly #log: Logger
-  readonly #post: (message: FromThread) => void
+  readonly #mainThread: Port<ServedToGossip>
   readonly #unsubscribe: () => void
   /** The last reported load of each member. */
   readonly #reportedLoads = new Map<string, LoadVector>()
@@ -40,11 +41,11 @@ export class Reporter {
   constructor(deps: {
     gossip: Gossip
     log: Logger
-    post: (message: FromThread) => void
+    mainThread: Port<ServedToGossip>
   }) {
     this.#gossip = deps.gossip
     this.#log = deps.log
-    this.#post = deps.post
+    this.#mainThread = deps.mainThread
     this.#unsubscribe = this.#gossip.onChange(({ member, before }) => {
       const isGone = this.#gossip.member(member.id) === undefined
       if (isGone) this.#reportedLoads.delete(member.id)
@@ -76,7 +77,7 @@ export class Reporter {
     this.#warn('mute', report.mute)
     const atMs = sharedMs()
     this.#reportedMs = atMs
-    this.#post({ type: 'news', atMs, changes, loads, report })
+    this.#mainThread.tell('news', { atMs, changes, loads, report })
   }
 
   /** Logs a warning once, and again when the problem is solved. */

@@ -1,6 +1,5 @@
-import type { Worker } from 'node:worker_threads'
-import { AriesError, fromBody } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
+import { errorOf, Port } from '../../base/port.ts'
 import { startThread } from '../../base/threads.ts'
 import type { TimerHandle, World } from '../../base/world.ts'
 import type { ClusterMap } from '../../config/schema.ts'
@@ -17,13 +16,14 @@ import type {
   MemberMeta,
   Place,
 } from '../types.ts'
+import type { GossipMethods } from './entry.ts'
 import {
-  type FromThread,
   GOSSIP_ENTRY,
   GOSSIP_OPTIONS,
+  type GossipNews,
+  type ServedToGossip,
   sharedMs,
   type ThreadSetup,
-  type ToThread,
 } from './messages.ts'
 
 interface ReportedMember {
@@ -112,8 +112,7 @@ export class ThreadedGossip implements GossipDriver {
   readonly #listeners = new Set<(change: MemberChange) => void>()
   #map: ClusterMap
   #keys: readonly string[]
-  #worker: Worker | undefined
-  #starting: PromiseWithResolvers<void> | undefined
+  #thread: Port<GossipMethods> | undefined
   #exited: Promise<void> = Promise.resolve()
   #ending = false
   #boot = 0
@@ -177,26 +176,34 @@ export class ThreadedGossip implements GossipDriver {
       log: { identity: { role, id }, level: this.#log.level },
     }
     const worker = startThread(GOSSIP_ENTRY, { ...GOSSIP_OPTIONS, workerData: setup })
-    this.#worker = worker
-    this.#starting = Promise.withResolvers<void>()
+    const started = Promise.withResolvers<void>()
+    this.#thread = new Port(worker)
+    this.#thread.serve<ServedToGossip>({
+      started: ({ members }) => {
+        this.#begin(members)
+        started.resolve()
+      },
+      failed: ({ error }) => started.reject(errorOf(error)),
+      news: (news) => this.#applyNews(news),
+    })
     this.#exited = new Promise((resolve) => worker.once('exit', () => resolve()))
-    worker.on('message', (message: FromThread) => this.#handleMessage(message))
+    worker.on('message', this.#thread.receive)
     // A member without gossip is useless. So a crash of the thread ends the process, as it would
     // without a thread.
     worker.on('error', (error) => {
       this.#log.fatal({ err: error }, 'the gossip thread crashed')
       throw error
     })
-    await this.#starting.promise
+    await started.promise
     this.#tick()
   }
 
   leave(): Promise<void> {
-    return this.#end({ type: 'leave' })
+    return this.#end('leave')
   }
 
   stop(): Promise<void> {
-    return this.#end({ type: 'stop' })
+    return this.#end('stop')
   }
 
   members(): readonly KnownMember[] {
@@ -214,7 +221,7 @@ export class ThreadedGossip implements GossipDriver {
 
   setLoad(load: LoadVector): void {
     this.#view.setLoad(load)
-    this.#post({ type: 'load', load })
+    this.#thread?.tell('load', { load })
   }
 
   /** Throws a RangeError when there are more than 64 host ports. */
@@ -222,55 +229,40 @@ export class ThreadedGossip implements GossipDriver {
     const meta = changedMeta(this.#view.meta, change)
     if (!meta) return
     this.#view.meta = meta
-    this.#post({ type: 'meta', meta: change })
+    this.#thread?.tell('meta', { meta: change })
   }
 
   setMap(map: ClusterMap, leaving: readonly Place[] = []): void {
     checkCluster(map, this.#map.cluster)
     this.#map = map
-    this.#post({ type: 'map', map, leaving })
+    this.#thread?.tell('map', { map, leaving })
   }
 
   setKeys(keys: readonly string[]): void {
     this.#keys = keys
-    this.#post({ type: 'keys', keys })
+    this.#thread?.tell('keys', { keys })
   }
 
   reportRefused(id: string): void {
-    this.#post({ type: 'refused', id })
+    this.#thread?.tell('refused', { id })
   }
 
   join(node: JoinedNode): void {
-    this.#post({ type: 'join', node })
-  }
-
-  #post(message: ToThread): void {
-    this.#worker?.postMessage(message)
+    this.#thread?.tell('join', { node })
   }
 
   #tick(): void {
-    this.#post({ type: 'beat' })
+    this.#thread?.tell('beat')
     this.#heartbeat = this.#world.clock.after(BEAT_INTERVAL_MS, () => this.#tick())
   }
 
-  async #end(message: ToThread): Promise<void> {
-    if (!this.#ending) this.#post(message)
+  async #end(how: 'leave' | 'stop'): Promise<void> {
+    if (!this.#ending) this.#thread?.tell(how)
     this.#ending = true
     await this.#exited
     this.#heartbeat?.cancel()
     this.#seedTimer?.cancel()
-    this.#worker = undefined
-  }
-
-  #handleMessage(message: FromThread): void {
-    if (message.type === 'news') this.#applyNews(message)
-    else if (message.type === 'started') {
-      this.#begin(message.members)
-      this.#starting?.resolve()
-    } else if (message.type === 'failed') {
-      const error = new AriesError('ARIES_E_INTERNAL', 'gossip failed to start')
-      this.#starting?.reject(fromBody(message.error) ?? error)
-    }
+    this.#thread = undefined
   }
 
   #begin(members: readonly KnownMember[]): void {
@@ -293,7 +285,7 @@ export class ThreadedGossip implements GossipDriver {
     this.#seeded.clear()
   }
 
-  #applyNews(news: Extract<FromThread, { type: 'news' }>): void {
+  #applyNews(news: GossipNews): void {
     const { atMs } = news
     this.#report = news.report
     for (const load of news.loads)

@@ -1,9 +1,11 @@
 /** The programs of the child processes' entry modules, without the real process around them. */
+
 import { toAriesError } from '../../../src/base/errors.ts'
 import type { Logger } from '../../../src/base/log.ts'
+import { Port } from '../../../src/base/port.ts'
 import { realWorld } from '../../../src/base/world.ts'
 import { Shard } from '../../../src/front/shards/shard.ts'
-import type { FromShard, ShardSetup, ToShard } from '../../../src/front/shards/shard-ipc.ts'
+import type { ServedToShard, ShardSetup, StopTerms } from '../../../src/front/shards/shard-ipc.ts'
 import { controlLoopPort, type ServedToHost } from '../../../src/host/control/control-loop.ts'
 import type { HostSetup } from '../../../src/host/control/ipc.ts'
 import { Host } from '../../../src/host/host.ts'
@@ -73,22 +75,17 @@ const poolProgram: Program = {
 function shardProgram(c: ProgramDeps): Program {
   return {
     start(self, reply) {
-      let shard: Shard | undefined
-      const post = (message: FromShard): void => reply(message)
+      const mainThread = new Port<ServedToShard>({ postMessage: reply })
+      let isSetUp = false
       return (message) => {
-        if (shard) {
-          const said = message as ToShard
-          if (said.type === 'stop') void shard.stop(said)
-          else shard.handle(said)
-          return
-        }
-        const deps = { log: c.log(`${self.name}/shard`), post, transport: nodeTransport }
-        const started = new Shard(deps, message as ShardSetup)
-        shard = started
-        started.start().then(
-          () => post({ type: 'done', call: 0 }),
-          (error: unknown) =>
-            post({ type: 'failed', call: 0, error: toAriesError(error).toBody() }),
+        if (isSetUp) return mainThread.receive(message)
+        isSetUp = true
+        const deps = { log: c.log(`${self.name}/shard`), mainThread, transport: nodeTransport }
+        const shard = new Shard(deps, message as ShardSetup)
+        mainThread.serve({ ...shard.methods, stop: (terms: StopTerms) => shard.stop(terms) })
+        shard.start().then(
+          () => mainThread.tell('started'),
+          (error: unknown) => mainThread.tell('failed', { error: toAriesError(error).toBody() }),
         )
       }
     },
