@@ -5,7 +5,6 @@ import type {
   JobRoom,
   JobRow,
   JobState,
-  JobStore,
   JobWrite,
   JobWriteResult,
 } from '../../store.ts'
@@ -81,46 +80,49 @@ const FORGET = {
       ORDER BY made_ms DESC, id LIMIT $1))`,
 }
 
-/** The calls of the store for jobs. */
-export abstract class JobCalls implements JobStore {
-  protected abstract readonly session: Session
+export async function readJob(session: Session, id: string): Promise<JobRecord | undefined> {
+  const [row] = await session.query(ONE, [id])
+  return row && toRecord(row)
+}
 
-  async job(id: string): Promise<JobRecord | undefined> {
-    const [row] = await this.session.query(ONE, [id])
-    return row && toRecord(row)
-  }
+export async function listJobs(
+  session: Session,
+  which: JobList,
+  limit: number,
+): Promise<JobRecord[]> {
+  checkCount('limit', limit)
+  return (await session.query(SOME[which], [limit])).map(toRecord)
+}
 
-  async jobs(which: JobList, limit: number): Promise<JobRecord[]> {
-    checkCount('limit', limit)
-    return (await this.session.query(SOME[which], [limit])).map(toRecord)
-  }
+export async function listQueuedJobs(
+  session: Session,
+  { cpu, memoryBytes }: JobRoom,
+  limit: number,
+): Promise<JobRecord[]> {
+  checkCount('limit', limit)
+  return (await session.query(QUEUED, [cpu, memoryBytes, limit])).map(toRecord)
+}
 
-  async queuedJobs({ cpu, memoryBytes }: JobRoom, limit: number): Promise<JobRecord[]> {
-    checkCount('limit', limit)
-    return (await this.session.query(QUEUED, [cpu, memoryBytes, limit])).map(toRecord)
-  }
+/** A write whose answer was lost is repeated, and then conflicts with itself (`isWritten`). */
+export async function writeJob(session: Session, write: JobWrite): Promise<JobWriteResult> {
+  checkJob(write)
+  const { row, by, queueMax } = write
+  const { id, version, state, node, incarnation, body } = row
+  const values = [by.node, by.incarnation, id, state, node, incarnation, body]
+  const [answer] =
+    version === 0
+      ? await session.query(MAKE, [...values, queueMax ?? null])
+      : await session.query(WRITE, [...values, version])
+  if (answer?.['done'] === true) return 'ok'
+  if (answer?.['active'] !== true) return 'fenced'
+  if (isWritten(row, await readJob(session, id))) return 'ok'
+  return answer['is_free'] === true ? 'conflict' : 'full'
+}
 
-  /** A write whose answer was lost is repeated, and then conflicts with itself (`isWritten`). */
-  async writeJob(write: JobWrite): Promise<JobWriteResult> {
-    checkJob(write)
-    const { row, by, queueMax } = write
-    const { id, version, state, node, incarnation, body } = row
-    const values = [by.node, by.incarnation, id, state, node, incarnation, body]
-    const [answer] =
-      version === 0
-        ? await this.session.query(MAKE, [...values, queueMax ?? null])
-        : await this.session.query(WRITE, [...values, version])
-    if (answer?.['done'] === true) return 'ok'
-    if (answer?.['active'] !== true) return 'fenced'
-    if (isWritten(row, await this.job(id))) return 'ok'
-    return answer['is_free'] === true ? 'conflict' : 'full'
-  }
-
-  async forgetJobs(keep: number, keepMs: number): Promise<void> {
-    checkCount('keep', keep)
-    checkCount('keepMs', keepMs)
-    await this.session.query(FORGET, [keep, keepMs])
-  }
+export async function forgetJobs(session: Session, keep: number, keepMs: number): Promise<void> {
+  checkCount('keep', keep)
+  checkCount('keepMs', keepMs)
+  await session.query(FORGET, [keep, keepMs])
 }
 
 function isWritten(row: JobRow, now: JobRecord | undefined): boolean {

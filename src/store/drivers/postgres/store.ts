@@ -21,6 +21,11 @@ import type {
   CommitResult,
   DueAlarm,
   Incarnation,
+  JobList,
+  JobRecord,
+  JobRoom,
+  JobWrite,
+  JobWriteResult,
   ListedWorker,
   LoadedWorker,
   NodeIncarnation,
@@ -33,7 +38,7 @@ import type {
 import { claimAll, prepareClaim } from './claim.ts'
 import { commitRecords, prepareCommit, testWrite } from './commit.ts'
 import { Connector } from './connector.ts'
-import { JobCalls } from './jobs.ts'
+import { forgetJobs, listJobs, listQueuedJobs, readJob, writeJob } from './jobs.ts'
 import { Loads, prepareLoad } from './loads.ts'
 import { identify, migrate } from './migrate.ts'
 import { LISTED, OWNER } from './records.ts'
@@ -185,10 +190,10 @@ const DUE_ALARMS = {
 }
 
 /** The store for clusters of several machines. Needs PostgreSQL 15 or newer. */
-export class PostgresStore extends JobCalls implements Store {
+export class PostgresStore implements Store {
   readonly description: string
   readonly #log: Logger
-  protected readonly session: Session
+  readonly #session: Session
   readonly #connector: Connector
   readonly #watches = new Set<NodeWatch>()
   readonly #claims: Batcher<ClaimRequest, ClaimResult>
@@ -203,7 +208,6 @@ export class PostgresStore extends JobCalls implements Store {
 
   /** `description`: the URL without secrets. Calls connect when they need to. Throws an `Error` for an invalid URL. */
   constructor(deps: { log: Logger }, init: { url: string; description: string }) {
-    super()
     const { description } = init
     this.#log = deps.log
     this.description = description
@@ -217,7 +221,7 @@ export class PostgresStore extends JobCalls implements Store {
       { ...deps, connector: this.#connector },
       { description, check, serverChanged },
     )
-    this.session = session
+    this.#session = session
     this.#claims = new Batcher((requests) => claimAll(session, requests), CLAIMS_MAX)
     this.#owners = new Batcher((ids) => readOwners(session, ids), OWNERS_MAX)
     this.#loads = new Loads(session)
@@ -225,10 +229,10 @@ export class PostgresStore extends JobCalls implements Store {
 
   async connect(): Promise<void> {
     // A single connection first, which shows whether the server can be used at all.
-    await this.session.use(prepare)
+    await this.#session.use(prepare)
     const count = Math.min(CONNECTIONS_KEPT, this.#connector.options.connections)
-    await Promise.all(Array.from({ length: count }, () => this.session.use(prepare)))
-    if (await this.session.use((client) => this.#isShared(client))) {
+    await Promise.all(Array.from({ length: count }, () => this.#session.use(prepare)))
+    if (await this.#session.use((client) => this.#isShared(client))) {
       this.#log.warn({ store: this.description }, SHARED_CONNECTIONS)
     }
     this.#log.debug({ store: this.description }, 'store open')
@@ -238,7 +242,7 @@ export class PostgresStore extends JobCalls implements Store {
   async #isShared(client: pg.PoolClient): Promise<boolean> {
     const pid = async (of: pg.PoolClient): Promise<unknown> => (await of.query(PID)).rows[0]?.pid
     const pidOfClient = await pid(client)
-    return this.session.use(async (other) => pidOfClient === (await pid(other)))
+    return this.#session.use(async (other) => pidOfClient === (await pid(other)))
   }
 
   setUrl(url: string): void {
@@ -269,7 +273,7 @@ export class PostgresStore extends JobCalls implements Store {
     this.id = id
     if (isMoved) {
       this.#log.warn({ store: this.description }, 'the store has moved to another server')
-      this.session.renew()
+      this.#session.renew()
     }
     this.#onMoved()
   }
@@ -279,19 +283,19 @@ export class PostgresStore extends JobCalls implements Store {
   }
 
   testWrite(): Promise<void> {
-    return this.session.use(testWrite)
+    return this.#session.use(testWrite)
   }
 
   async notes(): Promise<ReadonlyMap<string, string>> {
-    const rows = await this.session.query(NOTES, [])
+    const rows = await this.#session.query(NOTES, [])
     return new Map(rows.map((row) => [String(row['name']), String(row['value'])]))
   }
 
   async note(name: string, text: string, before: string | undefined): Promise<boolean> {
     const rows =
       before === undefined
-        ? await this.session.query(ADD_NOTE, [name, text])
-        : await this.session.query(CHANGE_NOTE, [name, text, before])
+        ? await this.#session.query(ADD_NOTE, [name, text])
+        : await this.#session.query(CHANGE_NOTE, [name, text, before])
     return rows.length === 1
   }
 
@@ -299,7 +303,7 @@ export class PostgresStore extends JobCalls implements Store {
     checkNode(node)
     checkCount('leaseMs', leaseMs)
     this.#monitor.forget()
-    return this.session.use(async (client) => {
+    return this.#session.use(async (client) => {
       await client.query('BEGIN')
       await client.query({ text: LOCKED, values: [node] })
       const { rows } = await client.query<Row>({ ...REGISTER, values: [node, leaseMs] })
@@ -312,7 +316,7 @@ export class PostgresStore extends JobCalls implements Store {
     checkNode(node)
     checkCount('incarnation', incarnation)
     checkCount('leaseMs', leaseMs)
-    return (await this.session.query(RENEW, [node, incarnation, leaseMs])).length === 1
+    return (await this.#session.query(RENEW, [node, incarnation, leaseMs])).length === 1
   }
 
   async leave(node: string, incarnation: Incarnation): Promise<void> {
@@ -326,7 +330,7 @@ export class PostgresStore extends JobCalls implements Store {
   }
 
   async nodes(): Promise<NodeRecord[]> {
-    return (await this.session.query(NODES, [])).map(toNode)
+    return (await this.#session.query(NODES, [])).map(toNode)
   }
 
   watch(node: string, onEvicted: () => void): () => void {
@@ -348,12 +352,12 @@ export class PostgresStore extends JobCalls implements Store {
     checkCount('limit', limit)
     if (after !== undefined) checkId(after)
     const values = [node, after?.class ?? '', after?.key ?? '', limit]
-    return (await this.session.query(OWNED_BY, values)).map(toOwner)
+    return (await this.#session.query(OWNED_BY, values)).map(toOwner)
   }
 
   async workers(page: WorkerPage): Promise<ListedWorker[]> {
     const values = [page.details === true, ...pageBounds(page), page.limit]
-    return (await this.session.query(WORKERS, values)).map(toListed)
+    return (await this.#session.query(WORKERS, values)).map(toListed)
   }
 
   async claim(request: ClaimRequest): Promise<ClaimResult> {
@@ -368,7 +372,10 @@ export class PostgresStore extends JobCalls implements Store {
   ): Promise<CommitResult[]> {
     checkNode(node)
     checkCount('incarnation', incarnation)
-    return this.#monitor.committed(records, commitRecords(this.session, node, incarnation, records))
+    return this.#monitor.committed(
+      records,
+      commitRecords(this.#session, node, incarnation, records),
+    )
   }
 
   async load(id: WorkerId, begin?: BeginLoad): Promise<LoadedWorker | undefined> {
@@ -379,10 +386,30 @@ export class PostgresStore extends JobCalls implements Store {
   async dueAlarms(afterMs: number, beforeMs: number, limit: number): Promise<DueAlarm[]> {
     checkAlarmRange(afterMs, beforeMs, limit)
     const values = [alarmBound(afterMs + 1), alarmBound(beforeMs + 1), limit]
-    return (await this.session.query(DUE_ALARMS, values)).map((row) => ({
+    return (await this.#session.query(DUE_ALARMS, values)).map((row) => ({
       id: { class: String(row['class']), key: String(row['key']) },
       dueMs: decodeAlarm(row['value'] as Uint8Array).dueMs,
     }))
+  }
+
+  job(id: string): Promise<JobRecord | undefined> {
+    return readJob(this.#session, id)
+  }
+
+  jobs(which: JobList, limit: number): Promise<JobRecord[]> {
+    return listJobs(this.#session, which, limit)
+  }
+
+  queuedJobs(room: JobRoom, limit: number): Promise<JobRecord[]> {
+    return listQueuedJobs(this.#session, room, limit)
+  }
+
+  writeJob(write: JobWrite): Promise<JobWriteResult> {
+    return writeJob(this.#session, write)
+  }
+
+  forgetJobs(keep: number, keepMs: number): Promise<void> {
+    return forgetJobs(this.#session, keep, keepMs)
   }
 
   close(): Promise<void> {
@@ -395,7 +422,7 @@ export class PostgresStore extends JobCalls implements Store {
     const groups = [this.#claims, this.#owners, this.#loads]
     await Promise.all(groups.map((group) => group.close()))
     await Promise.all(Array.from(this.#watches, (watch) => watch.stop()))
-    await this.session.close()
+    await this.#session.close()
   }
 
   async #end(
@@ -406,7 +433,7 @@ export class PostgresStore extends JobCalls implements Store {
   ): Promise<boolean> {
     checkNode(node)
     checkCount('incarnation', incarnation)
-    return (await this.session.query(statement, [node, incarnation, ...values])).length === 1
+    return (await this.#session.query(statement, [node, incarnation, ...values])).length === 1
   }
 }
 

@@ -1,10 +1,19 @@
-import type { DatabaseSync, StatementSync } from 'node:sqlite'
+import type { DatabaseSync, SQLOutputValue, StatementSync } from 'node:sqlite'
 import type { WorkerId } from '../../../base/identity.ts'
 import { toListed, toNode, toOwner } from '../../common.ts'
 import { ALARM_SECTION, alarmBound, decodeAlarm } from '../../sections.ts'
-import type { DueAlarm, Incarnation, ListedWorker, NodeRecord, OwnerRecord } from '../../store.ts'
+import type {
+  DueAlarm,
+  Incarnation,
+  JobList,
+  JobRecord,
+  JobRoom,
+  JobState,
+  ListedWorker,
+  NodeRecord,
+  OwnerRecord,
+} from '../../store.ts'
 import type { OpenFile } from './database.ts'
-import { JobReads } from './jobs.ts'
 import { type LoadedSlice, Loads, type Slice } from './loads.ts'
 
 const OWNER = `SELECT w.id, w.class, w.key, w.node, w.incarnation, w.host, w.epoch, w.seq,
@@ -22,8 +31,14 @@ const PAGE = `SELECT o.*, CASE WHEN ? THEN (
     ORDER BY w.class, w.key LIMIT ?
   ) o ORDER BY o.class, o.key`
 
+/** Takes the current time as its first two parameters. */
+const JOB = `SELECT j.*, ? - j.made_ms AS age,
+    n.status IS 'active' AND n.incarnation = j.incarnation AS active,
+    n.incarnation IS NOT j.incarnation OR (n.status <> 'active' AND n.lease_until_ms < ?) AS gone
+  FROM aries_jobs j LEFT JOIN aries_nodes n ON n.id = j.node`
+
 /** The read calls of the store, on its thread. The caller repeats them while the file is locked. */
-export class Reads extends JobReads {
+export class Reads {
   readonly #file: OpenFile
   readonly #loads: Loads
   readonly #nodes: StatementSync
@@ -33,10 +48,12 @@ export class Reads extends JobReads {
   readonly #ownedBy: StatementSync
   readonly #workers: StatementSync
   readonly #alarms: StatementSync
+  readonly #job: StatementSync
+  readonly #jobs: Readonly<Record<JobList, StatementSync>>
+  readonly #queuedJobs: StatementSync
 
   /** `openAgain` opens a connection for reads of large states. */
   constructor(db: DatabaseSync, file: OpenFile, openAgain: () => DatabaseSync) {
-    super(db)
     this.#file = file
     this.#loads = new Loads(db, openAgain)
     this.#nodes = db.prepare(
@@ -55,6 +72,20 @@ export class Reads extends JobReads {
       `SELECT w.class, w.key, s.value FROM aries_sections s JOIN aries_workers w ON w.id = s.worker
        WHERE s.name = '${ALARM_SECTION}' AND s.value >= ? AND s.value < ? ORDER BY s.value LIMIT ?`,
     )
+    this.#job = db.prepare(`${JOB} WHERE j.id = ?`)
+    const list = (states: string, order: string): StatementSync =>
+      db.prepare(`${JOB} WHERE j.state IN (${states}) ORDER BY ${order}, j.id LIMIT ?`)
+    this.#jobs = {
+      running: list("'running'", 'j.made_ms'),
+      live: list("'queued', 'running'", 'j.made_ms'),
+      past: list("'ended', 'lost'", 'j.made_ms DESC'),
+    }
+    // Only the chosen rows are joined and leave the database.
+    this.#queuedJobs = db.prepare(`${JOB} WHERE j.id IN (
+        SELECT id FROM aries_jobs WHERE state = 'queued' AND body ->> 'cpu' <= ?
+          AND body ->> 'memoryBytes' <= ?
+        ORDER BY body ->> 'priority' DESC, made_ms, id LIMIT ?)
+      ORDER BY j.body ->> 'priority' DESC, j.made_ms, j.id`)
   }
 
   close(): void {
@@ -101,11 +132,41 @@ export class Reads extends JobReads {
     }))
   }
 
+  job(id: string): JobRecord | undefined {
+    const nowMs = Date.now()
+    const row = this.#job.get(nowMs, nowMs, id)
+    return row && toJob(row)
+  }
+
+  jobs(which: JobList, limit: number): JobRecord[] {
+    const nowMs = Date.now()
+    return this.#jobs[which].all(nowMs, nowMs, limit).map(toJob)
+  }
+
+  queuedJobs({ cpu, memoryBytes }: JobRoom, limit: number): JobRecord[] {
+    const nowMs = Date.now()
+    return this.#queuedJobs.all(nowMs, nowMs, cpu, memoryBytes, limit).map(toJob)
+  }
+
   load(slice: Slice): LoadedSlice | undefined {
     return this.#loads.load(slice)
   }
 
   endLoad(snapshot: number): void {
     this.#loads.end(snapshot)
+  }
+}
+
+function toJob(row: Record<string, SQLOutputValue>): JobRecord {
+  return {
+    id: row['id'] as string,
+    version: Number(row['version']),
+    state: row['state'] as JobState,
+    node: row['node'] as string,
+    incarnation: Number(row['incarnation']),
+    body: row['body'] as string,
+    ageMs: Number(row['age']),
+    nodeActive: row['active'] === 1,
+    nodeGone: row['gone'] === 1,
   }
 }

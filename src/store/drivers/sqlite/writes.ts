@@ -12,11 +12,10 @@ import type {
 import { inTransaction, type OpenFile } from './database.ts'
 import type { Eraser } from './eraser.ts'
 import { type Batch, type Call, type Commit, run } from './ipc.ts'
-import { JobWrites } from './jobs.ts'
 import type { Reads } from './reads.ts'
 
 /** The write calls of the store, on its thread. Times are from the clock of the machine. */
-export class Writes extends JobWrites {
+export class Writes {
   readonly #db: DatabaseSync
   readonly #file: OpenFile
   readonly #reads: Reads
@@ -35,9 +34,12 @@ export class Writes extends JobWrites {
   readonly #delete: StatementSync
   readonly #deleteSections: StatementSync
   readonly #raiseLastEpoch: StatementSync
+  readonly #countQueuedJobs: StatementSync
+  readonly #addJob: StatementSync
+  readonly #changeJob: StatementSync
+  readonly #forgetJobs: StatementSync
 
   constructor(db: DatabaseSync, file: OpenFile, reads: Reads, eraser: Eraser) {
-    super(db)
     this.#db = db
     this.#file = file
     this.#reads = reads
@@ -81,6 +83,21 @@ export class Writes extends JobWrites {
     this.#raiseLastEpoch = db.prepare(
       `INSERT INTO aries_meta VALUES ('${LAST_EPOCH}', ?) ON CONFLICT DO UPDATE SET value = excluded.value
        WHERE CAST(value AS INTEGER) < CAST(excluded.value AS INTEGER)`,
+    )
+    this.#countQueuedJobs = db.prepare(
+      "SELECT count(*) AS count FROM aries_jobs WHERE state = 'queued'",
+    )
+    this.#addJob = db.prepare(
+      'INSERT INTO aries_jobs VALUES (?, 1, ?, ?, ?, ?, ?) ON CONFLICT DO NOTHING',
+    )
+    this.#changeJob = db.prepare(
+      `UPDATE aries_jobs SET version = version + 1, state = ?, node = ?, incarnation = ?, body = ?
+       WHERE id = ? AND version = ?`,
+    )
+    this.#forgetJobs = db.prepare(
+      `DELETE FROM aries_jobs WHERE state IN ('ended', 'lost') AND (made_ms < ? OR id NOT IN (
+         SELECT id FROM aries_jobs WHERE state IN ('ended', 'lost')
+         ORDER BY made_ms DESC, id LIMIT ?))`,
     )
   }
 
@@ -133,9 +150,22 @@ export class Writes extends JobWrites {
     return hasEnded
   }
 
-  writeJob(write: JobWrite): JobWriteResult {
-    const { node, incarnation } = write.by
-    return this.#reads.isActive(node, incarnation) ? this.putJob(write) : 'fenced'
+  writeJob({ row, by, queueMax }: JobWrite): JobWriteResult {
+    if (!this.#reads.isActive(by.node, by.incarnation)) return 'fenced'
+    const { id, version, state, node, incarnation, body } = row
+    if (version > 0) {
+      const { changes } = this.#changeJob.run(state, node, incarnation, body, id, version)
+      return changes === 1 ? 'ok' : 'conflict'
+    }
+    if (Number(this.#countQueuedJobs.get()?.['count']) >= (queueMax ?? Number.POSITIVE_INFINITY)) {
+      return 'full'
+    }
+    const { changes } = this.#addJob.run(id, state, node, incarnation, Date.now(), body)
+    return changes === 1 ? 'ok' : 'conflict'
+  }
+
+  forgetJobs(keep: number, keepMs: number): void {
+    this.#forgetJobs.run(Date.now() - keepMs, keep)
   }
 
   claim(request: ClaimRequest): ClaimResult {
