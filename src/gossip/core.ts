@@ -1,11 +1,11 @@
 import { type Random, sample } from '../base/world.ts'
+import { AntiEntropy } from './anti-entropy.ts'
 import { Awareness } from './awareness.ts'
 import { Board, type BoardRow } from './board.ts'
 import { Composer, type SendOptions } from './composer.ts'
 import { Detector } from './detector.ts'
 import { Dissemination } from './dissemination.ts'
 import type { CoreInit, GossipEffects, GossipEvent } from './events.ts'
-import { Exchange } from './exchange.ts'
 import { FirstContacts } from './first-contacts.ts'
 import { firstClaim } from './joined.ts'
 import { Loads } from './loads.ts'
@@ -116,7 +116,7 @@ export class GossipCore {
   readonly #detector: Detector
   readonly #composer: Composer
   readonly #loads: Loads
-  readonly #exchange: Exchange
+  readonly #antiEntropy: AntiEntropy
   readonly #pushes: Pushes
   readonly #firstContacts = new FirstContacts()
   readonly #self: Entry
@@ -148,7 +148,7 @@ export class GossipCore {
     this.#self = members.self
     for (const claim of init.initialClaims ?? []) members.seed(claim, init.nowMs)
     const sendClaims = this.#sendClaims.bind(this)
-    this.#exchange = new Exchange({ random, table, members, send, sendClaims }, { times })
+    this.#antiEntropy = new AntiEntropy({ random, table, members, send, sendClaims }, { times })
     this.#pushes = new Pushes(random, members, times)
     this.#loads = new Loads({ self: members.self, table, board })
     this.#detector = new Detector({ random, table, members, awareness, reach, send }, { times })
@@ -179,7 +179,7 @@ export class GossipCore {
     return Math.min(
       this.#flushAtMs,
       this.#gossipAtMs,
-      this.#exchange.nextDeadlineMs,
+      this.#antiEntropy.nextDeadlineMs,
       this.#detector.nextDeadlineMs(),
       this.#members.nextDeadlineMs(),
     )
@@ -274,7 +274,7 @@ export class GossipCore {
     this.#gossipDueMs = nowMs + this.#random.next() * gossipIntervalMs
     this.#gossipAtMs = this.#gossipDueMs
     this.#reprobeAtMs = nowMs + this.#random.next() * reprobeIntervalMs
-    this.#exchange.schedule(nowMs)
+    this.#antiEntropy.schedule(nowMs)
     this.#pushes.start(nowMs)
     this.#contact(this.#members.others(), nowMs)
   }
@@ -315,7 +315,7 @@ export class GossipCore {
     this.#members.expire(nowMs)
     for (const { place } of this.#members.forget(nowMs)) this.#board.forget(place.id)
     if (this.#gossipAtMs <= nowMs) this.#gossip(nowMs)
-    this.#exchange.tick(nowMs)
+    this.#antiEntropy.tick(nowMs)
   }
 
   /**
@@ -405,9 +405,9 @@ export class GossipCore {
       this.#loads.recordRows(packet.rows ?? [], nowMs)
     if (packet.answer) this.#detector.handleAnswer(packet.answer, entry, event.boot, nowMs)
     if (packet.probe) this.#detector.handleProbe(packet.probe, entry, event.stream, nowMs)
-    if (packet.sync) this.#exchange.handleSync(entry, packet.sync, nowMs)
+    if (packet.sync) this.#antiEntropy.handleSync(entry, packet.sync, nowMs)
     if (packet.probe?.type !== 'ping') this.#accuse(entry, nowMs)
-    this.#exchange.onMessage(entry, nowMs)
+    this.#antiEntropy.onMessage(entry, nowMs)
   }
 
   /**

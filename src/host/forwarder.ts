@@ -7,7 +7,7 @@ import type { BodyStream, OwnerResponse } from '../wire/owner-attempt.ts'
 import { isUnsent, type OwnerClient } from '../wire/owner-client.ts'
 import type { Owners } from '../wire/owners.ts'
 import { isRepeatable, SAFE_METHODS } from '../wire/repeating.ts'
-import type { ServerExchange } from './http/exchange.ts'
+import type { ServerExchange } from './http/server-exchange.ts'
 
 export interface RequestForMovedWorker {
   readonly http: ServerExchange

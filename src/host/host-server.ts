@@ -16,10 +16,15 @@ import { leanParts } from '../worker/lean-response.ts'
 import { checkKey } from './calls/caller.ts'
 import type { Forwarder, RequestForMovedWorker } from './forwarder.ts'
 import type { ServerHandlers, ServerLimits, Upgrade } from './http/connection.ts'
-import type { ServerExchange } from './http/exchange.ts'
 import { Http1Server, MEMBER_LIMITS } from './http/http1-server.ts'
 import { RequestBodies } from './http/request-bodies.ts'
-import { sendError, sendLean, sendReply, sendResponse } from './http/response.ts'
+import {
+  type ServerExchange,
+  sendError,
+  sendLean,
+  sendReply,
+  sendResponse,
+} from './http/server-exchange.ts'
 import type { NewWorkers } from './new-workers.ts'
 import type { HostTasks } from './tasks/host-tasks.ts'
 import type { OpenWorker } from './worker/open-worker.ts'

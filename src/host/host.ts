@@ -298,7 +298,7 @@ export class Host {
      * the worker stays paused until it moves or is released. `schema`: that of the code that it runs until then.
      */
     trial: ({ id, schema }: { id: WorkerId; schema: readonly string[] }) =>
-      this.#table.trial(formatWorkerId(id), schema),
+      this.#table.testStart(formatWorkerId(id), schema),
     /** The test of the worker is over and the worker stays here. */
     release: ({ id }: { id: WorkerId }) => this.#table.release(formatWorkerId(id)),
 

@@ -320,17 +320,17 @@ export function connect<C = unknown>(
     }
     schedule(() => onLost(1006, ''), PING_MS)
     const current = timer
-    const isLate = (): boolean => timer !== current
+    const isOutdated = (): boolean => timer !== current
     Promise.all([resolveValue(url), resolveValue(protocols)]).then(
       (now) => {
-        if (isLate()) return
+        if (isOutdated()) return
         try {
           dial(...now)
         } catch (error) {
           finish(1006, String(error))
         }
       },
-      () => isLate() || onLost(1006, ''),
+      () => isOutdated() || onLost(1006, ''),
     )
   }
 

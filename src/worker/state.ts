@@ -80,7 +80,7 @@ export class SectionState implements State<Record<string, unknown>> {
   #mode: 'idle' | 'turn' | 'reads' = 'idle'
 
   readonly #guard: StateGuard | undefined
-  readonly #isLate: () => boolean
+  readonly #isOfEndedTurn: () => boolean
   readonly #interleaving: InterleavingOptions | undefined
   /** Encoded values that this turn has set. Replaces `#values` for an interleaving worker. */
   readonly #copies = new Map<string, Uint8Array>()
@@ -89,16 +89,16 @@ export class SectionState implements State<Record<string, unknown>> {
   #undo: (() => void)[] | undefined
   #savepoints = 0
 
-  /** `isLate`: whether the running code belongs to a turn that has ended. Sparse sections are not copied. */
+  /** `isOfEndedTurn`: whether the running code belongs to a turn that has ended. Sparse sections are not copied. */
   constructor(
     sections: Iterable<readonly [string, Uint8Array]> = [],
     guard?: StateGuard,
-    isLate: () => boolean = () => false,
+    isOfEndedTurn: () => boolean = () => false,
     interleaving?: InterleavingOptions,
   ) {
     this.#interleaving = interleaving
     this.#guard = guard
-    this.#isLate = isLate
+    this.#isOfEndedTurn = isOfEndedTurn
     const isSparse = sections instanceof SparseSections && sections.absentBytes > 0
     this.#sections = isSparse ? sections : new SectionMap().addAll(sections)
     this.#size = this.#sections.size - this.#sections.reservedCount
@@ -262,7 +262,7 @@ export class SectionState implements State<Record<string, unknown>> {
   /** Access of the running code: change the state, only read it, or none outside a turn. */
   get access(): 'turn' | 'reads' | 'none' {
     if (this.#mode === 'idle') this.#interleaving?.begin()
-    return this.#mode === 'idle' || this.#isLate() ? 'none' : this.#mode
+    return this.#mode === 'idle' || this.#isOfEndedTurn() ? 'none' : this.#mode
   }
 
   /** An internal section, including changes of the running turn. */
@@ -410,14 +410,14 @@ export class SectionState implements State<Record<string, unknown>> {
   /** `name`: the section to change. Undefined: the whole worker. */
   #mustBeInTurn(name?: string): void {
     if (this.#mode === 'idle') this.#interleaving?.begin()
-    const isLate = this.#isLate()
-    if (this.#mode === 'turn' && !isLate) return
+    const isOfEndedTurn = this.#isOfEndedTurn()
+    if (this.#mode === 'turn' && !isOfEndedTurn) return
     const what =
       name === undefined ? 'the worker' : isReserved(name) ? 'the alarm' : `state "${name}"`
     const when =
-      this.#mode === 'reads' && !isLate
+      this.#mode === 'reads' && !isOfEndedTurn
         ? 'in a read: with `readsMax` above 1, GET and HEAD requests are read-only'
-        : `${isLate ? 'by a turn that has ended' : 'outside a turn'}: code that runs on after the response must call a method of its worker to save`
+        : `${isOfEndedTurn ? 'by a turn that has ended' : 'outside a turn'}: code that runs on after the response must call a method of its worker to save`
     throw new AriesError('ARIES_E_WORKER_FAILED', `${what} cannot be changed ${when}`)
   }
 

@@ -1,6 +1,6 @@
 import t from 'tap'
 import { randomInt, seededRandom } from '../../src/base/world.ts'
-import type { KeptReply } from '../../src/host/http/response.ts'
+import type { KeptReply } from '../../src/host/http/server-exchange.ts'
 import { Replies } from '../../src/host/worker/turns/replies.ts'
 import { SectionState } from '../../src/worker/state.ts'
 

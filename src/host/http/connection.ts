@@ -12,7 +12,7 @@ import {
   RequestReader,
 } from '../../wire/http1/request-reader.ts'
 import { MuxStream } from '../../wire/link.ts'
-import { type BodySink, type RequestConnection, ServerExchange } from './exchange.ts'
+import { type BodySink, type RequestConnection, ServerExchange } from './server-exchange.ts'
 
 /** Limits of an internal server. */
 export interface ServerLimits extends ReaderLimits {

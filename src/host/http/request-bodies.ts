@@ -2,7 +2,7 @@ import { AriesError } from '../../base/errors.ts'
 import { droppedBody } from '../../base/garbage.ts'
 import type { Clock } from '../../base/world.ts'
 import { BodyBuffer } from './body-buffer.ts'
-import type { BodySink, ServerExchange } from './exchange.ts'
+import type { BodySink, ServerExchange } from './server-exchange.ts'
 
 /** Limit for all request bodies together that are being read or wait in mailboxes. */
 const HELD_BYTES_MAX = 512 * 1024 * 1024

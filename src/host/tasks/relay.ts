@@ -6,8 +6,8 @@ import type { MessagePort } from 'node:worker_threads'
 import { release } from '../../base/garbage.ts'
 import type { Outbox } from '../../net/sockets.ts'
 import { ParsedRequest } from '../../wire/http1/request-head.ts'
-import { type BodySink, type RequestConnection, ServerExchange } from '../http/exchange.ts'
 import { MEMBER_LIMITS } from '../http/http1-server.ts'
+import { type BodySink, type RequestConnection, ServerExchange } from '../http/server-exchange.ts'
 import type { TaskBody } from './task-body.ts'
 
 /** Maximum bytes sent to the other side without an acknowledgement. */

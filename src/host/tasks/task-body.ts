@@ -2,7 +2,7 @@ import { AriesError } from '../../base/errors.ts'
 import { dropped } from '../../base/garbage.ts'
 import type { ArrivingBody } from '../../worker/request.ts'
 import { BodyBuffer } from '../http/body-buffer.ts'
-import type { BodySink, ServerExchange } from '../http/exchange.ts'
+import type { BodySink, ServerExchange } from '../http/server-exchange.ts'
 import type { ThreadSetup } from './messages.ts'
 
 /** Maximum bytes buffered while the task does not read the body. */

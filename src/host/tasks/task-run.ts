@@ -12,8 +12,7 @@ import { abortRequest, ReceivedRequest } from '../../worker/request.ts'
 import { SURVIVES_ERRORS, type Task, type TaskContext } from '../../worker/task.ts'
 import { forRequest, type ListKeys, type MakeCall, workersBy } from '../../worker/workers.ts'
 import { kindOf, messageOf } from '../authors/author-errors.ts'
-import type { ServerExchange } from '../http/exchange.ts'
-import { sendError, sendLean, sendResponse } from '../http/response.ts'
+import { type ServerExchange, sendError, sendLean, sendResponse } from '../http/server-exchange.ts'
 import type { DeclaredTask, TaskNote, ThreadSetup } from './messages.ts'
 import type { TaskBody } from './task-body.ts'
 import { UnloadedError } from './task-modules.ts'
@@ -95,7 +94,7 @@ export class TaskRun implements TaskContext {
   }
 
   /** Whether the time for the response headers is over. The time for receiving the body does not count. */
-  isLate(nowMs: number): boolean {
+  isOverdue(nowMs: number): boolean {
     const sinceMs = Math.max(this.#beganMs, this.#body?.servedMs ?? 0)
     return !this.needsNoResponse && nowMs - sinceMs >= this.#place.timeoutMs
   }
@@ -339,7 +338,7 @@ export class TaskRuns {
   #check(): void {
     const nowMs = performance.now()
     for (const run of this.#runs) {
-      if (run.isLate(nowMs)) run.timedOut()
+      if (run.isOverdue(nowMs)) run.timedOut()
     }
     if (this.#runs.size > 0) return
     clearInterval(this.#checking)

@@ -338,11 +338,11 @@ export class LiveInstance {
     const guard = freezeState ? new StateGuard() : undefined
     // Whether the running code belongs to an earlier turn of the worker: its changes would become part of the present
     // one. Code of other workers can only be here by a callback of a connection that they share.
-    const isLate = (): boolean => {
+    const isOfEndedTurn = (): boolean => {
       const from = currentTurn.getStore()
       return from?.isOver === true && from.worker === worker
     }
-    return new SectionState(sections, guard, isLate)
+    return new SectionState(sections, guard, isOfEndedTurn)
   }
 
   #openDatabase(): WorkerDatabase | undefined {

@@ -1,6 +1,12 @@
-/** An open worker: its parts, and how it pauses, leaves and ends. See `TurnRunner` for its turns. */
+/**
+ * An open worker runs its mail as turns, until it pauses, leaves or ends; `turns/interleaving.ts` has the order. The
+ * output of a turn leaves when everything before it is durable. The next turn may run meanwhile. When a commit fails,
+ * the state in memory is invalid and the worker is dropped.
+ */
 import { AriesError } from '../../base/errors.ts'
 import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
+import type { Logger } from '../../base/log.ts'
+import type { Clock } from '../../base/world.ts'
 import type { ClassConfig, Schedule } from '../../config/schema.ts'
 import { FROZEN_SECTION } from '../../store/sections.ts'
 import { type Connect, setOutgoing } from '../../worker/connection.ts'
@@ -8,6 +14,7 @@ import { ANSWER_METHOD } from '../../worker/event-order.ts'
 import type { Changes, SectionState } from '../../worker/state.ts'
 import type { StopReason, WorkerClass } from '../../worker/worker.ts'
 import { type CallAnswer, type KeyPage, type MakeCall, workersBy } from '../../worker/workers.ts'
+import { messageOf } from '../authors/author-errors.ts'
 import { OpenStreams } from '../http/open-streams.ts'
 import { AlarmClock, type AlarmClockDeps } from './alarms/alarm-clock.ts'
 import { isVacant } from './alarms/leftovers.ts'
@@ -17,16 +24,27 @@ import { versionOf } from './migrate.ts'
 import { hasDurableSessions, SessionLog } from './sessions/session-log.ts'
 import { WorkerSessions } from './sessions/worker-sessions.ts'
 import type { DatabaseOpener } from './sql/worker-database.ts'
-import { TurnRunner, type TurnRunnerDeps } from './turn-runner.ts'
 import { Background } from './turns/background.ts'
 import type { Committer } from './turns/committer.ts'
-import { afterChanges } from './turns/interleaving.ts'
+import { afterChanges, RunningEvents } from './turns/interleaving.ts'
 import { InternalMail, OutboundMessagesMail } from './turns/internal-mail.ts'
-import type { Mail } from './turns/mailbox.ts'
+import { type DeferredMail, type Mail, Mailbox } from './turns/mailbox.ts'
+import { type ActiveWorkers, type HostWork, WorkerMeter } from './turns/meter.ts'
 import type { Replies } from './turns/replies.ts'
-import { type Output, type Turn, timeout } from './turns/turn.ts'
-import { TurnCommits } from './turns/turn-commits.ts'
+import {
+  currentTurn,
+  isPromise,
+  type Output,
+  RunningTurns,
+  Turn,
+  type TurnKind,
+  timeout,
+  turnLimitText,
+} from './turns/turn.ts'
+import { type FinishedTurn, TurnCommits } from './turns/turn-commits.ts'
 
+/** How long the turns of one worker run before the event loop handles other events. */
+const SLICE_MS = 2
 /** Workers with more data on disk do not fall asleep. */
 const AWAKE_BYTES_MIN = 16 * 1024 * 1024
 
@@ -48,7 +66,11 @@ interface OpenWorkerInit extends LoadedState {
   readonly freezeState: boolean
 }
 
-export interface OpenWorkerDeps extends TurnRunnerDeps {
+export interface OpenWorkerDeps {
+  readonly clock: Clock
+  readonly log: Logger
+  readonly work: HostWork
+  readonly active: ActiveWorkers
   readonly workerClass: WorkerClass
   /** Only for a class with a `schema`. */
   readonly openDatabase?: DatabaseOpener | undefined
@@ -79,19 +101,31 @@ function isInterleaving(workerClass: WorkerClass): boolean {
   return (workerClass as { readonly interleaving?: unknown }).interleaving === true
 }
 
-export class OpenWorker extends TurnRunner {
+export class OpenWorker {
   readonly id: WorkerId
+  /** `formatWorkerId` of the worker. */
+  readonly name: string
   readonly node: string
+  readonly mailbox: Mailbox
+  readonly meter: WorkerMeter
+  readonly running: RunningTurns
   readonly sessions: WorkerSessions
   readonly streams = new OpenStreams()
   readonly background: Background
+  config: ClassConfig
+  turnEndedMs: number
+  /** It refuses requests; alarms and messages wait. The flag is a hidden section, so it survives failovers. */
+  frozen = false
+  /** Mail is queued and does not run. */
+  isPaused = false
+  /** It is paused, no turn is running and everything is committed. */
+  isQuiet = false
   /** Called with the reason when the worker is dropped. Set by a running move. */
   onLost: ((why: string) => void) | undefined
   /** The buffers of its state were passed to a connection, which may still use them. */
   isStateShared = false
   /** `stop` was called on the instance. `resume` creates a new one. */
   stopped = false
-  protected readonly answers: string | undefined
   readonly instance: LiveInstance
   readonly commits: TurnCommits
   readonly #alarm: AlarmClock
@@ -99,17 +133,37 @@ export class OpenWorker extends TurnRunner {
   readonly hadTurns: boolean
   readonly #deps: OpenWorkerDeps
   #schedules: readonly Schedule[]
+  /** `running`, if the worker interleaves. */
+  readonly #events: RunningEvents | undefined
   #onQuiet: (() => void) | undefined
+  /** When the worker was last frozen or thawed. Mail could not run before this time. */
+  #thawedMs = 0
+  /** The next mail runs in a later iteration of the event loop. */
+  #isScheduled = false
 
   constructor(deps: OpenWorkerDeps, init: OpenWorkerInit) {
     const { id, node } = init
     const { workerClass } = deps
     const name = formatWorkerId(id)
-    super(deps, name, init.config, isInterleaving(workerClass))
     this.#deps = deps
-    this.answers = workerClass[ANSWER_METHOD]
     this.id = id
+    this.name = name
     this.node = node
+    this.config = init.config
+    this.mailbox = new Mailbox(init.config.queueMax)
+    this.meter = new WorkerMeter(deps)
+    this.turnEndedMs = this.meter.openedMs
+    if (isInterleaving(workerClass)) {
+      this.#events = new RunningEvents(this, {
+        clock: deps.clock,
+        active: deps.active,
+        answerMethod: workerClass[ANSWER_METHOD],
+        run: (mail, kind) => this.#run(mail, kind),
+        finish: (step, error) => this.#finish(step, undefined, error),
+        replaceInstance: (turns, error) => this.#replaceInstance(turns, error),
+      })
+    }
+    this.running = this.#events ?? new RunningTurns()
     this.hadTurns = init.seq > 0
     this.#schedules = schedulesFor(init.config, id.key)
     this.background = new Background(deps, name, () => this.config)
@@ -146,7 +200,7 @@ export class OpenWorker extends TurnRunner {
         name,
         context,
         waitUntil: (work) => this.background.add(work),
-        events: this.events,
+        events: this.#events,
         config: () => this.config,
         freezeState: init.freezeState,
       },
@@ -161,6 +215,196 @@ export class OpenWorker extends TurnRunner {
     // Normally the turn that sets an alarm does this, but a worker that moved asleep may have had none here.
     this.#alarm.arm()
   }
+
+  // Turns.
+
+  /** How long the oldest running turn has been running. 0: none is running. */
+  get turnMs(): number {
+    return this.running.longestMs(this.#deps.clock.nowMs())
+  }
+
+  /** Returns false when the queue is full. A frozen worker refuses mail that cannot wait. */
+  offer(mail: Mail, always = false): boolean {
+    // Drops messages of a timer that `stop` did not clear.
+    if (this.commits.dropped && mail instanceof OutboundMessagesMail) return true
+    if (mail.whenFrozen === undefined && this.frozen) {
+      mail.fail(this.#frozenError())
+      return true
+    }
+    if (this.#events?.isAnswer(mail)) {
+      this.#run(mail, 'event')
+      return true
+    }
+    if (!this.mailbox.push(mail, always)) return false
+    this.#deps.active.note(this.name)
+    if (this.#events) this.#events.onMail()
+    else if (!this.running.exclusive && !this.isPaused) this.#pump()
+    return true
+  }
+
+  /** Takes deferred mail back, before the mail that has arrived since. */
+  putBack(mail: readonly DeferredMail[]): void {
+    if (this.commits.dropped) return
+    const nowMs = this.#deps.clock.nowMs()
+    for (const one of mail) one.arrivedMs = nowMs
+    if (mail.length > 0) this.mailbox.putBack(mail)
+    this.#deps.active.note(this.name)
+    this.#pump()
+  }
+
+  /** Aborts turns whose code may still be running: it keeps the old instance, and the worker gets a new one. */
+  abort(turns: readonly Turn[], error: unknown): void {
+    if (!turns.some(({ kind }) => kind === 'event')) {
+      this.#replaceInstance(turns, error)
+      return
+    }
+    // The instance stays, because other events are running in it. The code of these events continues, too.
+    for (const turn of turns) this.#finish(turn, undefined, error)
+    this.#pump()
+  }
+
+  #replaceInstance(turns: readonly Turn[], error: unknown): void {
+    this.#events?.replaceScheduler()
+    this.instance.replace()
+    for (const turn of turns) {
+      turn.isAborted = true
+      this.#finish(turn, undefined, error)
+    }
+    this.#pump()
+  }
+
+  /** Fails turns and mail that have exceeded their time limit. */
+  expire(): void {
+    const limitMs = this.config.requestTimeoutMs
+    const nowMs = this.#deps.clock.nowMs()
+    const limit = turnLimitText(limitMs)
+    const beforeMs = nowMs - limitMs
+    const overdue = this.running.all.filter(({ startedMs }) => startedMs < beforeMs)
+    if (overdue.length > 0) {
+      const what =
+        overdue[0]!.kind === 'event' ? 'event took too long' : 'turn took too long and was undone'
+      this.#deps.log.warn({ worker: this.name, limitMs }, what)
+      this.abort(overdue, timeout(`a turn of ${this.name} took over ${limit}`))
+    }
+    this.commits.expire(beforeMs - limitMs)
+    // Mail that waits for a move continues on the new host, even if `start` takes all of its time there.
+    if (this.isPaused || this.frozen || this.#thawedMs > beforeMs) return
+    for (const mail of this.mailbox.takeOlder(beforeMs)) {
+      mail.fail(timeout(`the request waited over ${limit} for ${this.name}`))
+    }
+  }
+
+  /** Runs waiting mail until the queue is empty, a turn blocks it, or the time slice ends. */
+  #pump(): void {
+    if (this.#events) {
+      this.#events.pump()
+      return
+    }
+    if (this.#isScheduled || this.mailbox.size === 0) return
+    const { clock, work } = this.#deps
+    let nowMs = clock.nowMs()
+    const untilMs = Math.min(nowMs + SLICE_MS, work.round.endMs(clock, nowMs))
+    const { readsMax } = this.config
+    while (!this.isPaused && !this.commits.dropped && this.sessions.slow.clients.size === 0) {
+      const mail = this.mailbox.peek(this.frozen)
+      if (!mail) return
+      const { exclusive, concurrent } = this.running
+      const isRead = readsMax > 1 && mail.isRead === true && this.instance.mayShareReads
+      // Up to `readsMax` reads run at the same time. All other turns run alone.
+      if (exclusive || (concurrent.length > 0 && !(isRead && concurrent.length < readsMax))) return
+      if (nowMs > untilMs) {
+        this.#isScheduled = true
+        work.round.later(mail.arrivedMs, () => {
+          this.#isScheduled = false
+          this.#pump()
+        })
+        return
+      }
+      this.mailbox.take(mail)
+      if (mail.abandoned || mail.defer?.()) continue
+      this.#run(mail, isRead ? 'read' : 'exclusive')
+      nowMs = clock.nowMs()
+    }
+  }
+
+  #run(mail: Mail, kind: TurnKind = 'exclusive'): void {
+    const turn = new Turn(mail, this.name, this.#deps.clock.nowMs(), kind)
+    if (kind === 'exclusive') this.running.exclusive = turn
+    else this.running.concurrent.push(turn)
+    if (kind === 'event') turn.seq = this.commits.seq
+    this.meter.begins()
+    try {
+      const result = currentTurn.run(turn, this.instance.run, turn)
+      if (isPromise(result)) {
+        this.meter.ran(turn.startedMs)
+        result.then(
+          (value) => this.#asyncEnded(turn, value, undefined),
+          (error) => this.#asyncEnded(turn, undefined, error ?? new Error(messageOf(error))),
+        )
+        return
+      }
+      this.#finish(turn, result, undefined)
+    } catch (error) {
+      this.#finish(turn, undefined, error ?? new Error(messageOf(error)))
+    }
+    this.meter.ran(turn.startedMs)
+  }
+
+  /** An asynchronous turn has ended. Does nothing if the turn was aborted before. */
+  #asyncEnded(turn: Turn, value: unknown, thrown: unknown): void {
+    if (!this.running.has(turn)) return
+    this.#finish(turn, value, thrown)
+    this.#pump()
+  }
+
+  /** Returns the error for which the turn failed. */
+  #finish(turn: Turn, value: unknown, thrown: unknown): AriesError | undefined {
+    const { mail, kind } = turn
+    this.turnEndedMs = this.#deps.clock.nowMs()
+    const failed = thrown ?? mail.fault?.(value)
+    const error = failed === undefined ? undefined : this.instance.failure(failed, mail)
+    const { concurrent } = this.running
+    if (kind === 'read' || kind === 'event') concurrent.splice(concurrent.indexOf(turn), 1)
+    if (kind === 'event') return this.#events!.endEvent(turn, value, error)
+    let finished: FinishedTurn
+    if (kind === 'read')
+      finished = this.instance.endRead(turn, value, error, concurrent.length === 0)
+    else {
+      this.running.exclusive = undefined
+      finished = this.instance.end(turn, value, error)
+    }
+    if (turn.deletes) turn.outputs.push(this.#resetAfterDelete())
+    if (turn.deletes || mail.whenFrozen === 'runs') {
+      this.frozen = this.instance.state.sections.has(FROZEN_SECTION)
+    }
+    turn.close(this.commits.seq)
+    this.commits.releaseWhenDurable(finished)
+    if (turn.changedInternalSections) {
+      this.#alarm.arm()
+      this.#deps.onHiddenChange?.(this)
+    }
+    if (mail.whenFrozen === 'runs') this.#onFrozenOrThawed()
+    if (turn.deletes && this.onLost) {
+      // A move that has begun would bring the deleted state to its target.
+      this.onLost('the worker was deleted')
+      if (this.isPaused) this.resume()
+    }
+    if (this.#onQuiet) this.#checkQuiet()
+    return finished.error
+  }
+
+  #onFrozenOrThawed(): void {
+    this.#thawedMs = this.#deps.clock.nowMs()
+    if (!this.frozen) return
+    const refused = this.mailbox.takeMatching(({ whenFrozen }) => whenFrozen === undefined)
+    for (const mail of refused) mail.fail(this.#frozenError())
+  }
+
+  #frozenError(): AriesError {
+    return new AriesError('ARIES_E_FROZEN', `${this.name} is frozen`)
+  }
+
+  // What the worker is and does now.
 
   get epoch(): number {
     return this.commits.epoch
@@ -241,16 +485,18 @@ export class OpenWorker extends TurnRunner {
 
   /** Resolves when all changes before the running turn are durable. Rejects if they will not be committed. */
   durable(): Promise<void> | undefined {
-    const { step, scheduler } = this.events ?? {}
+    const { step, scheduler } = this.#events ?? {}
     // During a transaction the step does not end, so waiting for it would be a deadlock.
     return (scheduler?.transactions === 0 && step?.durable()) || this.commits.durable()
   }
 
   /** Code of an interleaving worker awaits this after each response from outside, until it may continue. */
   get untilResumed(): (() => Promise<void>) | undefined {
-    const { scheduler } = this.events ?? {}
+    const { scheduler } = this.#events ?? {}
     return scheduler && (() => new Promise((resolve) => scheduler.goOn(resolve)))
   }
+
+  // Pausing, leaving and ending.
 
   /** Mail is still queued. Calls `onQuiet` when no turn is running and everything is committed. */
   pause(onQuiet: () => void): void {
@@ -266,7 +512,7 @@ export class OpenWorker extends TurnRunner {
     this.pause(() => {
       // The next host cannot run this mail.
       for (const mail of this.mailbox.takeMatching((one) => one instanceof OutboundMessagesMail))
-        this.run(mail)
+        this.#run(mail)
       // No code of a frozen worker runs.
       if (!this.instance.hasStop || this.frozen || this.dropped) {
         this.pause(onQuiet)
@@ -275,16 +521,16 @@ export class OpenWorker extends TurnRunner {
       const { clock } = this.#deps
       const mail = new InternalMail(clock.nowMs(), { run: (instance) => instance.stop?.(reason) })
       const timer = clock.after(limitMs, () => {
-        const lateTurns = this.running.all.filter((turn) => turn.mail === mail)
+        const overdue = this.running.all.filter((turn) => turn.mail === mail)
         const words = `\`stop\` took over ${limitMs} ms (its share of move.turnBudgetMs)`
-        if (lateTurns.length > 0) this.abort(lateTurns, timeout(words))
+        if (overdue.length > 0) this.abort(overdue, timeout(words))
       })
       this.stopped = true
       this.#onQuiet = () => {
         timer.cancel()
         onQuiet()
       }
-      this.run(mail)
+      this.#run(mail)
     })
   }
 
@@ -299,7 +545,7 @@ export class OpenWorker extends TurnRunner {
       this.stopped = false
       // Its `stop` may still be running.
       this.abort(this.running.all, timeout(`${this.name} stays here`))
-    } else this.pump()
+    } else this.#pump()
   }
 
   /** The worker is no longer here. Returns the waiting mail. */
@@ -308,7 +554,7 @@ export class OpenWorker extends TurnRunner {
     this.#alarm.stop()
     this.streams.leave()
     // Discards its timers and waiting code.
-    this.events?.scheduler.close()
+    this.#events?.scheduler.close()
     this.instance.retire()
     return this.mailbox.takeAll()
   }
@@ -344,7 +590,7 @@ export class OpenWorker extends TurnRunner {
   }
 
   /** The turn deleted the worker. Returns what happens when it is committed. */
-  protected resetAfterDelete(): Output {
+  #resetAfterDelete(): Output {
     const stop = this.instance.restart()
     this.streams.leave()
     const sessions = [...this.sessions.values()]
@@ -362,20 +608,6 @@ export class OpenWorker extends TurnRunner {
       this.#deps.onDeleted(this)
     }
     return { release, undo: () => undefined }
-  }
-
-  protected onHiddenChange(): void {
-    this.#alarm.arm()
-    this.#deps.onHiddenChange?.(this)
-  }
-
-  protected onTurnEnd({ deletes }: Turn): void {
-    if (deletes && this.onLost) {
-      // A move that has begun would bring the deleted state to its target.
-      this.onLost('the worker was deleted')
-      if (this.isPaused) this.resume()
-    }
-    if (this.#onQuiet) this.#checkQuiet()
   }
 
   #checkQuiet(): void {

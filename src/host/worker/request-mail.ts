@@ -14,7 +14,7 @@ import { abortRequest, giveBody, ReceivedRequest, type RequestParts } from '../.
 import type { Worker } from '../../worker/worker.ts'
 import { withDurableBody } from '../http/durable-body.ts'
 import { readUpTo } from '../http/read-up-to.ts'
-import type { KeptReply } from '../http/response.ts'
+import type { KeptReply } from '../http/server-exchange.ts'
 import { callMethod } from './method-call.ts'
 import type { OpenWorker } from './open-worker.ts'
 import type { Mail } from './turns/mailbox.ts'

@@ -90,7 +90,7 @@ export class WorkerTable {
   readonly #init: { readonly node: string; readonly freezeState: boolean }
   readonly #opening = new Map<string, { epoch: number; done: Promise<void> }>()
   /** Workers that are about to be tested here, with callbacks for the result of `start`. */
-  readonly #trials = new Map<string, (error?: AriesError) => void>()
+  readonly #testStarts = new Map<string, (error?: AriesError) => void>()
   readonly #departedWorkers: DepartedWorkers
   readonly #sleepers: Sleepers
   readonly #watch: SleepWatch
@@ -250,8 +250,8 @@ export class WorkerTable {
   /** Puts `start` first in the mailbox, unless the worker has nothing to start for. */
   begin(worker: OpenWorker): void {
     const { name } = worker
-    if (worker.isVacant && !this.#trials.has(name)) return
-    const onEnd = (error?: AriesError): void => this.#trials.get(name)?.(error)
+    if (worker.isVacant && !this.#testStarts.has(name)) return
+    const onEnd = (error?: AriesError): void => this.#testStarts.get(name)?.(error)
     worker.offer(startMail(worker, this.#deps.clock.nowMs(), onEnd))
   }
 
@@ -259,10 +259,10 @@ export class WorkerTable {
    * For a worker that is about to move here. Rejects if its `start` fails; the worker then stays paused until it moves
    * or is released. `schema`: that of the code that it runs until then.
    */
-  trial(name: string, schema: readonly string[]): Promise<void> {
+  testStart(name: string, schema: readonly string[]): Promise<void> {
     return new Promise((resolve, reject) => {
-      this.#trials.set(name, (startError) => {
-        this.#trials.delete(name)
+      this.#testStarts.set(name, (startError) => {
+        this.#testStarts.delete(name)
         const worker = this.awake.get(name)
         try {
           if (startError) throw startError
@@ -278,7 +278,7 @@ export class WorkerTable {
 
   /** The test of the worker is over. If the worker is here, it resumes. */
   release(name: string): void {
-    this.#trials.get(name)?.(new AriesError('ARIES_E_NOT_OWNER', `${name} did not arrive`))
+    this.#testStarts.get(name)?.(new AriesError('ARIES_E_NOT_OWNER', `${name} did not arrive`))
     this.awake.get(name)?.resume()
   }
 

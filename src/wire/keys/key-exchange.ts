@@ -161,8 +161,8 @@ export async function exchangeKeys(
   const used = await certificate.current()
   const signal = AbortSignal.timeout(TIMEOUT_MS)
   const plain = connect(to).on('error', () => undefined)
-  const late = Object.assign(new Error('it does not answer in time'), { code: NO_ANSWER })
-  const onTimeout = (): void => void plain.destroy(late)
+  const timeoutError = Object.assign(new Error('it does not answer in time'), { code: NO_ANSWER })
+  const onTimeout = (): void => void plain.destroy(timeoutError)
   signal.addEventListener('abort', onTimeout)
   try {
     await openTunnel(plain, to)

@@ -121,12 +121,12 @@ export class InstanceScheduler implements EventScheduler {
   async #withTimeout<T>(work: Promise<T>): Promise<T> {
     const { worker, clock, limitMs } = this.#deps
     const ms = limitMs()
-    const { promise: late, reject } = Promise.withResolvers<never>()
+    const { promise: timedOut, reject } = Promise.withResolvers<never>()
     const timer = clock.after(ms, () =>
       reject(timeout(`${worker} was blocked for over ${turnLimitText(ms)}`)),
     )
     try {
-      return await Promise.race([work, late])
+      return await Promise.race([work, timedOut])
     } finally {
       timer.cancel()
     }

@@ -1,6 +1,6 @@
 /**
  * How the events of a worker are ordered. An event is a request, a call, a message or an alarm. It waits in the `Mailbox`
- * until `TurnRunner` runs it.
+ * until its `OpenWorker` runs it.
  *
  * Usually each event is a *turn*: no other code of the worker runs until it has ended. Only reads may run together.
  *
@@ -16,13 +16,19 @@
  *
  * `InstanceScheduler` is what the code of the worker uses of this.
  */
+import { setImmediate } from 'node:timers'
 import { AriesError } from '../../../base/errors.ts'
+import type { Clock } from '../../../base/world.ts'
 import { isTransient, promisesNoEffect } from '../../../wire/repeating.ts'
 import { interleavingCaller } from '../../../worker/call-chain.ts'
-import type { InstanceScheduler } from './instance-scheduler.ts'
-import { InternalMail } from './internal-mail.ts'
-import type { Mail } from './mailbox.ts'
-import { currentTurn, RunningTurns, Turn, timeout } from './turn.ts'
+import type { Savepoint } from '../../../worker/event-order.ts'
+import type { SectionState } from '../../../worker/state.ts'
+import { InstanceScheduler } from './instance-scheduler.ts'
+import { InternalMail, startBeforeEvent } from './internal-mail.ts'
+import type { Mail, Mailbox } from './mailbox.ts'
+import type { ActiveWorkers } from './meter.ts'
+import { currentTurn, RunningTurns, Turn, type TurnKind, timeout } from './turn.ts'
+import type { TurnCommits } from './turn-commits.ts'
 
 /** The name of a turn in the chain of its call. For an event, a call back is no deadlock, so its name differs. */
 export function nameInChain({ worker, kind }: Turn): string {
@@ -77,13 +83,13 @@ export function afterChanges(error: AriesError, worker: string): AriesError {
 }
 
 /** The error for an event that has failed with `error`, and may have changed something before. */
-export function despiteChanges(error: AriesError): AriesError {
+function despiteChanges(error: AriesError): AriesError {
   if (!promisesNoEffect(error.code)) return error
   const message = `${error.message}; earlier changes of the event are kept`
   return new AriesError('ARIES_E_WORKER_FAILED', message, { cause: error })
 }
 
-export class Step extends Turn {
+class Step extends Turn {
   readonly #results: Result[]
   readonly #endedEvents: Turn[] = []
 
@@ -114,17 +120,54 @@ export class Step extends Turn {
   }
 }
 
+/** What the events need to know of their `OpenWorker`. */
+interface InterleavingWorker {
+  readonly name: string
+  readonly config: { readonly queueMax: number; readonly requestTimeoutMs: number }
+  readonly mailbox: Mailbox
+  readonly commits: TurnCommits
+  readonly sessions: { readonly slow: { readonly clients: { readonly size: number } } }
+  readonly instance: {
+    readonly state: SectionState
+    readonly isStarted: boolean
+    readonly isTouched: boolean
+    savepoint(): Savepoint
+    failure(cause: unknown, mail: Mail): AriesError
+  }
+  readonly frozen: boolean
+  readonly isPaused: boolean
+  readonly isQuiet: boolean
+  readonly dropped: boolean
+  durable(): Promise<void> | undefined
+}
+
+interface RunningEventsDeps {
+  readonly clock: Clock
+  readonly active: ActiveWorkers
+  /** Name of the method that receives answers for running events: see `ANSWER_METHOD`. */
+  readonly answerMethod: string | undefined
+  run(mail: Mail, kind: TurnKind): void
+  /** Returns the error for which the step failed. */
+  finish(step: Turn, error: unknown): AriesError | undefined
+  replaceInstance(turns: readonly Turn[], error: unknown): void
+}
+
+/** The events and the step of an interleaving worker. Decides when the next ones begin. */
 export class RunningEvents extends RunningTurns {
   override readonly interleaves = true
   step: Step | undefined
   /** Replaced together with the instance. */
   scheduler: InstanceScheduler
-  readonly #beginStep: () => Step | undefined
+  readonly #worker: InterleavingWorker
+  readonly #deps: RunningEventsDeps
+  /** The next mail runs when the gate lets it in. */
+  #isScheduled = false
 
-  constructor(scheduler: InstanceScheduler, beginStep: () => Step | undefined) {
+  constructor(worker: InterleavingWorker, deps: RunningEventsDeps) {
     super()
-    this.scheduler = scheduler
-    this.#beginStep = beginStep
+    this.#worker = worker
+    this.#deps = deps
+    this.scheduler = this.#newScheduler()
   }
 
   override get size(): number {
@@ -135,12 +178,6 @@ export class RunningEvents extends RunningTurns {
   ensureStep(): Step | undefined {
     this.step ??= this.#beginStep()
     return this.step
-  }
-
-  /** Whether a running event waits for this call, because it called the caller. */
-  isAwaiting({ chain }: Mail): boolean {
-    const [first] = this.concurrent
-    return first !== undefined && chain?.includes(nameInChain(first)) === true
   }
 
   override get isBetweenTurns(): boolean {
@@ -164,5 +201,143 @@ export class RunningEvents extends RunningTurns {
     this.scheduler.close()
     const events = super.abortAll()
     return step ? [...events, step] : events
+  }
+
+  // Events.
+
+  /** Whether it is an answer that running events may wait for. */
+  isAnswer({ calls }: Mail): boolean {
+    if (calls === undefined || calls !== this.#deps.answerMethod) return false
+    return !this.#worker.dropped && this.concurrent.length > 0
+  }
+
+  /** Mail has arrived in the mailbox. */
+  onMail(): void {
+    const { gate } = this.scheduler
+    // Mail that already waits goes first.
+    if (gate.isBlocked) gate.enter(() => void this.#beginEvent())
+    else this.pump()
+  }
+
+  /** Runs the waiting mail, as the gate lets it in. */
+  pump(): void {
+    if (this.#isScheduled) return
+    this.#isScheduled = this.#worker.mailbox.size > 0
+    if (this.#isScheduled) this.scheduler.gate.enter(this.#beginNext)
+  }
+
+  readonly #beginNext = (): void => {
+    this.#isScheduled = false
+    if (this.#beginEvent()) this.pump()
+  }
+
+  /** Runs the next mail, if it may run now. Returns whether others may follow. */
+  #beginEvent(): boolean {
+    const { mailbox, sessions, config, dropped, isPaused, frozen } = this.#worker
+    if (this.exclusive || dropped || sessions.slow.clients.size > 0) return false
+    const mayBegin = !isPaused && this.concurrent.length < config.queueMax
+    const next = mailbox.peek(frozen)
+    if (next && mayBegin && this.#runEvent(next)) return true
+    // Avoids a deadlock: the next mail, perhaps a move, may wait for an event that itself waits for this call.
+    const call = mailbox.find((mail) => this.#isAwaiting(mail))
+    if (!call) return false
+    mailbox.take(call)
+    if (!call.abandoned) this.#deps.run(call, 'event')
+    return true
+  }
+
+  /** Whether a running event waits for this call, because it called the caller. */
+  #isAwaiting({ chain }: Mail): boolean {
+    const [first] = this.concurrent
+    return first !== undefined && chain?.includes(nameInChain(first)) === true
+  }
+
+  /** Returns false if the mail has to wait. */
+  #runEvent(mail: Mail): boolean {
+    const { mailbox, instance, commits, frozen } = this.#worker
+    const isExclusive = mail.isExclusive === true
+    const isDue = !isExclusive && mail.whenFrozen !== 'runs' && !mail.abandoned
+    const mustStart = isDue && !instance.isStarted && !mail.isAnswered
+    if (mustStart || isExclusive || frozen) {
+      if (this.size > 0) return false
+      if (!mustStart) mailbox.take(mail)
+      this.#deps.run(mustStart ? startBeforeEvent(mail, mailbox) : mail, 'exclusive')
+      return true
+    }
+    mailbox.take(mail)
+    if (mail.abandoned || mail.defer?.()) return true
+    const error = mail.isRead === true ? undefined : commits.storeError(true)
+    if (error) mail.fail(error)
+    else this.#deps.run(mail, 'event')
+    return true
+  }
+
+  /** Adds the result of the event to the step. Returns the error that its sender gets. */
+  endEvent(event: Turn, value: unknown, error: AriesError | undefined): AriesError | undefined {
+    const { instance } = this.#worker
+    const { seq } = this.#worker.commits
+    const told = error && (event.seq < seq || instance.isTouched) ? despiteChanges(error) : error
+    this.ensureStep()?.addResult(event, value, told, seq)
+    return told
+  }
+
+  // Steps.
+
+  #beginStep(): Step | undefined {
+    const { name, instance, isQuiet, dropped, frozen } = this.#worker
+    if (isQuiet || dropped || frozen || this.exclusive) return undefined
+    const step = new Step(name, this.#deps.clock.nowMs())
+    this.#deps.active.note(name)
+    instance.state.beginTurn()
+    // Runs outside the context of any event.
+    currentTurn.exit(() => setImmediate(() => this.#endStep(step)))
+    return step
+  }
+
+  #endStep(step: Step): void {
+    if (this.step !== step || this.scheduler.keepsStep(step)) return
+    this.step = undefined
+    const error = this.#deps.finish(step, undefined)
+    // Running events have read changes that are now undone, so they are aborted, too.
+    if (error) this.#deps.replaceInstance(this.all, error.cause ?? error)
+    this.pump()
+  }
+
+  // The scheduler.
+
+  /** The instance is replaced, so its waiting code never continues. */
+  replaceScheduler(): void {
+    this.scheduler.close()
+    this.scheduler = this.#newScheduler()
+    this.#isScheduled = false
+  }
+
+  #newScheduler(): InstanceScheduler {
+    const worker = this.#worker
+    return new InstanceScheduler({
+      worker: worker.name,
+      clock: this.#deps.clock,
+      limitMs: () => worker.config.requestTimeoutMs,
+      beginStep: () => void this.ensureStep(),
+      endStep: () => {
+        if (this.step) this.#endStep(this.step)
+      },
+      savepoint: () => worker.instance.savepoint(),
+      durable: () => worker.durable(),
+      reset: (error) => this.#reset(error),
+    })
+  }
+
+  /** See `EventScheduler`. */
+  #reset(error: unknown): void {
+    const { step } = this
+    const { mailbox, instance, dropped } = this.#worker
+    // While `start` runs, the error makes `start` fail.
+    if (this.exclusive || dropped) return
+    this.step = undefined
+    if (step) this.#deps.finish(step, error)
+    const waiting = mailbox.takeMatching((mail) => mail.isExclusive !== true)
+    this.#deps.replaceInstance(this.all, error)
+    for (const mail of waiting) mail.fail(instance.failure(error, mail))
   }
 }

@@ -1,6 +1,6 @@
 import type { Clock } from '../../../base/world.ts'
 import type { WorkerTraffic } from '../../../wire/rpc.ts'
-import { LoopRound } from './loop-round.ts'
+import { LoopRound } from './mailbox.ts'
 
 /** How many peers of a worker are tracked, and how many of them are reported. */
 const PEERS_MAX = 16

@@ -8,7 +8,7 @@ import { bufferOf } from '../../../worker/bytes.ts'
 import { RESERVED } from '../../../worker/section.ts'
 import type { SectionState } from '../../../worker/state.ts'
 import type { IdempotencyLimits } from '../../../worker/worker.ts'
-import type { KeptReply } from '../../http/response.ts'
+import type { KeptReply } from '../../http/server-exchange.ts'
 
 // A page has consecutive replies as bytes, each with its length, time and key, so that opening decodes none.
 

@@ -56,10 +56,10 @@ interface Parts {
 }
 
 /**
- * Anti-entropy: periodically sends a digest of the table to a random member. It responds with the
+ * Periodically sends a digest of the table to a random member. It responds with the
  * claims that differ and its own digest, which is answered the same way.
  */
-export class Exchange {
+export class AntiEntropy {
   readonly #parts: Parts
   readonly #times: GossipTimes
   #initialSyncs = SYNCS_AT_START
