@@ -4,7 +4,7 @@ import { takeRelayed } from './relay.ts'
 import { bodyOf } from './task-body.ts'
 import type { UnloadedError } from './task-modules.ts'
 import type { RunUsage } from './task-profiles.ts'
-import { prepareThread, TaskThread } from './task-thread.ts'
+import { prepareThread, startTaskThread, type TaskThread } from './task-thread.ts'
 import { AlonePulse } from './thread-board.ts'
 
 const BEAT_MS = 50
@@ -17,7 +17,7 @@ let ended: (() => void) | undefined
 const ran = new Set<string>()
 
 function threadOf(setup: ThreadSetup): TaskThread {
-  thread ??= new TaskThread(setup, { over: () => ended?.() })
+  thread ??= startTaskThread(setup, { over: () => ended?.() })
   return thread
 }
 
@@ -41,7 +41,8 @@ export default async function run({ setup, task, port, pulse }: AloneCall): Prom
   await new Promise<void>((resolve) => {
     ended = resolve
     takeRelayed(port, (http) => {
-      own.run(http, task, http.head.hasBody ? bodyOf(http, setup.limits) : undefined)
+      const body = http.head.hasBody ? bodyOf(http, setup.limits) : undefined
+      own.runs.run(http, task, own.modules.get(task.file), body)
     })
   })
   clearInterval(beating)

@@ -25,7 +25,7 @@ import type { DeclaredTask, LostLink, ServedToSharedThread, SharedThreadSetup } 
 import { RelayedRequest } from './relay.ts'
 import { bodyOf, type TaskBody } from './task-body.ts'
 import { BLOCKED_MS } from './task-profiles.ts'
-import { prepareThread, TaskThread } from './task-thread.ts'
+import { prepareThread, startTaskThread, type TaskThread } from './task-thread.ts'
 import { ThreadRequests, ThreadRow } from './thread-board.ts'
 
 const BEAT_MS = 100
@@ -75,7 +75,7 @@ class SharedThread implements ServerHandlers {
     this.#declare(setup.tasks)
     this.#addLost(setup.lostLinks)
     const row = this.#row
-    this.#thread = new TaskThread(setup, {
+    this.#thread = startTaskThread(setup, {
       entered: (run) => {
         row.entered(run.declared.number)
         if (this.#watched.has(run.task)) this.#cpuBefore = process.threadCpuUsage()
@@ -205,7 +205,8 @@ class SharedThread implements ServerHandlers {
   #run(http: ServerExchange, task: DeclaredTask, body: TaskBody | undefined): void {
     this.#row.began(task.number)
     this.#beating ??= setInterval(() => this.#beat(), BEAT_MS)
-    this.#thread.run(http, task, body)
+    const { runs, modules } = this.#thread
+    runs.run(http, task, modules.loaded.get(task.file) ?? modules.get(task.file), body)
   }
 
   #watch(task: string, before: NodeJS.CpuUsage): void {

@@ -10,9 +10,7 @@ import { useLeanRequest } from '../../worker/request.ts'
 import { messageOf } from '../authors/author-errors.ts'
 import { installCodeHooks } from '../authors/code-image.ts'
 import { copyPrinted } from '../authors/printed.ts'
-import type { ServerExchange } from '../http/server-exchange.ts'
-import type { DeclaredTask, ServedToThread, TaskNote, ThreadSetup } from './messages.ts'
-import type { TaskBody } from './task-body.ts'
+import type { ServedToThread, TaskNote, ThreadSetup } from './messages.ts'
 import { TaskModules } from './task-modules.ts'
 import { type RunEvents, TaskRuns } from './task-run.ts'
 import { PoolBoard } from './thread-board.ts'
@@ -33,39 +31,37 @@ export function prepareThread(): void {
   useLeanRequest()
 }
 
-export class TaskThread {
-  readonly modules = new TaskModules((file) => mainThread.tell('loads', { file }))
-  readonly #runs: TaskRuns
+export interface TaskThread {
+  readonly modules: TaskModules
+  readonly runs: TaskRuns
+}
 
-  constructor({ node, limits, board }: ThreadSetup, events: RunEvents) {
-    const pool = new PoolBoard(board)
-    const lines = (): string => pool.loadLine()
-    const calls = threadCalls(mainThread)
-    this.#runs = new TaskRuns({ node, calls, events, lines, note }, limits)
-    copyPrinted(
-      () => {
-        const run = this.#runs.current
-        return run === undefined ? {} : { task: run.task, requestId: run.requestId }
-      },
-      (lines) => mainThread.tell('printed', { lines }),
-    )
-    // The run that caused the error is known, so other tasks are not affected.
-    for (const event of ['uncaughtException', 'unhandledRejection'] as const) {
-      process.on(event, (thrown: unknown) => this.#uncaughtError(thrown))
-    }
+/** Call it once. From then on, what tasks print and throw is reported to the main thread. */
+export function startTaskThread(
+  { node, limits, board }: ThreadSetup,
+  events: RunEvents,
+): TaskThread {
+  const { loadLine } = new PoolBoard(board)
+  const runs = new TaskRuns(
+    { node, calls: threadCalls(mainThread), events, lines: loadLine, note },
+    limits,
+  )
+  copyPrinted(
+    () => {
+      const run = runs.current
+      return run === undefined ? {} : { task: run.task, requestId: run.requestId }
+    },
+    (lines) => mainThread.tell('printed', { lines }),
+  )
+  // The run that caused the error is known, so other tasks are not affected.
+  for (const event of ['uncaughtException', 'unhandledRejection'] as const) {
+    process.on(event, (thrown: unknown) => {
+      const run = runs.current
+      if (run === undefined) note({ message: messageOf(thrown) })
+      else run.onUncaughtError(thrown)
+    })
   }
-
-  run(http: ServerExchange, declared: DeclaredTask, body: TaskBody | undefined): void {
-    const { loaded } = this.modules
-    const task = loaded.get(declared.file) ?? this.modules.get(declared.file)
-    this.#runs.run(http, declared, task, body)
-  }
-
-  #uncaughtError(thrown: unknown): void {
-    const run = this.#runs.current
-    if (run === undefined) note({ message: messageOf(thrown) })
-    else run.onUncaughtError(thrown)
-  }
+  return { modules: new TaskModules((file) => mainThread.tell('loads', { file })), runs }
 }
 
 function note(note: TaskNote): void {

@@ -88,7 +88,7 @@ export class PoolBoard {
   }
 
   /** The header line that tells fronts both, in the format of `parseLoad`. */
-  loadLine(): string {
+  readonly loadLine = (): string => {
     const requests = Atomics.load(this.#fields, POOL.requests)
     return `${HEADER.load}: ${requests}/${Atomics.load(this.#fields, POOL.capacity)}\r\n`
   }
