@@ -29,7 +29,7 @@ export interface NodeInit {
   /** Why the node still waits for the store. */
   readonly waitsFor: () => string | undefined
   /** Another process registered under this node's id: see `LeaseEvents`. */
-  readonly replaced: (error: AriesError) => void
+  readonly onNodeReplaced: (error: AriesError) => void
 }
 
 /** The methods of a node that its parts call. */

@@ -1,4 +1,3 @@
-import { formatWorkerId } from '../base/identity.ts'
 import { hasStandby, longestTurnMs, mayStandBy } from '../config/classes.ts'
 import type { Config } from '../config/schema.ts'
 import { listKeys } from '../host/calls/key-lists.ts'
@@ -22,15 +21,10 @@ import { Balancer } from './placement/balancer.ts'
 import { Mover } from './placement/mover.ts'
 import { Placer } from './placement/placer.ts'
 import { PrintedLines } from './printed-lines.ts'
-import { Children, type ChildrenEvents } from './processes/children.ts'
+import { Children } from './processes/children.ts'
 import { HostWatch } from './processes/host-watch.ts'
 import { OpenWorkers } from './processes/open-workers.ts'
-
-/**
- * When a host process is killed sooner than this, one of its workers may be the cause, for example because it filled
- * the memory. The workers are then not opened before a request needs them, or they might end one process after another.
- */
-export const SUSPICIOUS_RUN_MS = 5_000
+import { WorkerTracker } from './worker-tracker.ts'
 
 export type NodeParts = ReturnType<typeof nodeParts>
 
@@ -47,13 +41,13 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
     hosts.workerOpenedOrClosed(host, isOpen)
     if (isOpen) load.workerArrived(id.class)
   })
-  const sent = new UnreportedWorkers((id) => gossip.member(id)?.load)
+  const unreportedWorkers = new UnreportedWorkers((id) => gossip.member(id)?.load)
   const affinities = new Affinities(
-    { membership: gossip, store, open, sent, clock: world.clock },
+    { membership: gossip, store, open, unreportedWorkers, clock: world.clock },
     { node, config },
   )
   const placer = new Placer(
-    { membership: gossip, affinities, sent, world },
+    { membership: gossip, affinities, unreportedWorkers, world },
     {
       node,
       candidates: () => config().placement.candidates,
@@ -65,20 +59,12 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
     { node, classes, incarnation, classRefusal: (id) => affinities.refusal(id) },
   )
 
-  const gone: ChildrenEvents['gone'] = (host, id, owner, why) => {
-    log.debug({ worker: formatWorkerId(id), why }, 'gone')
-    open.gone(host, id, why === 'store')
-    if (owner) affinities.moved(id, owner.node)
-    // The worker moved into another process of this node, which is about to report the same.
-    const to = owner?.node === node ? hosts.atPort(owner.port) : undefined
-    if (owner && to) open.opened(to, id, owner.epoch)
-  }
   const writeTest = new WriteTest({ store, log: log.child({ component: 'store' }), world })
-  const storeTrouble = (trouble: StoreTrouble): void => {
+  const onStoreTrouble = (trouble: StoreTrouble): void => {
     if (trouble === 'went-back') lease.storeWentBack()
     else void writeTest.run()
   }
-  store.onTrouble?.(storeTrouble)
+  store.onTrouble?.(onStoreTrouble)
   const printed = new PrintedLines(world.clock.wallMs())
   const children: Children = new Children(
     { images, log, world },
@@ -93,13 +79,7 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
     },
     {
       changed: () => gossip.setMeta(children.ports),
-      down: (host, _how, ranMs) => {
-        const lost = open.openIn(host)
-        open.down(host)
-        const isToBlame = host.crashed || ranMs < SUSPICIOUS_RUN_MS
-        if (host.retiring || isToBlame || admission.stopping) return
-        ownership.reopen(lost.filter(({ id }) => host.workers.isBusy(formatWorkerId(id))))
-      },
+      down: (host, _how, ranMs) => tracker.onHostEnded(host, ranMs),
       resolve: (id, suspect) => ownership.resolve(id, suspect),
       list: (page) => listKeys({ store, classes: classes() }, page),
       printed: (lines) => printed.add(lines),
@@ -108,15 +88,9 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
         return admission.reserve(host, id, stateBytes)
       },
       arrived: (host, id, epoch) => open.opened(host, id, epoch),
-      claimed: (host, workers) => {
-        const decision = placer.decidedByFront(workers[0]!.id)
-        for (const { id, epoch } of workers) {
-          open.opened(host, id, epoch)
-          placer.remember(id, decision)
-        }
-      },
-      gone,
-      storeTrouble,
+      claimed: (host, workers) => tracker.onWorkersClaimed(host, workers),
+      gone: (host, id, owner, why) => tracker.onWorkerLeft(host, id, owner, why),
+      storeTrouble: onStoreTrouble,
     },
   )
   member.onTokens = () => children.setTokens(tokens.current)
@@ -137,7 +111,7 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
     {
       speed: entry.speed,
       isDev: init.isDev,
-      before: (intervalMs) => {
+      beforeReport: (intervalMs) => {
         watch.round(intervalMs)
         refreshStandbyHosts()
         hosts.closeSleepers()
@@ -149,24 +123,24 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
     { store, log: log.child({ component: 'lease' }), world },
     { node, leaseMs: started.host.leaseMs },
     {
-      extended: (leftMs) => jobs.extended(leftMs),
-      granted: (granted) => {
-        gossip.setMeta({ incarnation: granted })
+      onLeaseExtended: (leftMs) => jobs.onLeaseExtended(leftMs),
+      onLeaseGranted: (newIncarnation) => {
+        gossip.setMeta({ incarnation: newIncarnation })
         // Workers that a host process holds under an older incarnation are void.
         open.clear()
-        hosts.renew(granted)
-        jobs.granted()
+        hosts.renew(newIncarnation)
+        jobs.onLeaseGranted()
         scheduled.openAll()
       },
-      lost: () => {
+      onLeaseLost: () => {
         // The hosts must not acknowledge anything any more.
         hosts.tellAll('fenced')
-        jobs.lost()
+        jobs.onLeaseLost()
         open.clear()
         gossip.setMeta({ incarnation: 0 })
-        ownership.lost()
+        ownership.onLeaseLost()
       },
-      replaced: init.replaced,
+      onNodeReplaced: init.onNodeReplaced,
     },
   )
   const leaseHeartbeat = new LeaseHeartbeat({ lease, hosts, gossip, world })
@@ -197,9 +171,19 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
       lease,
       refusal: (id) => admission.refusalOfNew(id),
       classes,
-      evicted: (dead) => void takeover.run(dead),
+      onNodeEvicted: (dead) => void takeover.run(dead),
     },
   )
+  const tracker: WorkerTracker = new WorkerTracker({
+    node,
+    open,
+    hosts,
+    placer,
+    affinities,
+    admission,
+    ownership,
+    log,
+  })
   const takeover = new Takeover({ store, ownership, placer, log, world })
   const alarms = new AlarmScan(
     { store, ownership, open, log: log.child({ component: 'alarms' }), world },
@@ -214,7 +198,7 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
       config: started,
       incarnation,
       jobStarted: (cpu) => load.jobStarted(cpu),
-      takes: () => admission.refusal() === undefined,
+      acceptsJobs: () => admission.refusal() === undefined,
     },
   )
   const concurrency = (): number => config().move.concurrency
@@ -238,8 +222,8 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
       load: () => load.own,
       stretch: () => load.stretch,
       // No other node would open a worker whose class is no longer declared.
-      stays: (name) => classes().get(name)?.stay ?? true,
-      paused: () =>
+      classStays: (name) => classes().get(name)?.stay ?? true,
+      isPaused: () =>
         admission.draining || admission.stopping || deploy.running || lease.incarnation === 0,
     },
   )

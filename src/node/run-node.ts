@@ -190,7 +190,7 @@ class RunningNode implements Running {
           return isDev ? enter() : this.#wait.until(enter)
         },
         waitsFor: () => this.#wait.reason,
-        replaced: (error) => void this.#mustEnd(error),
+        onNodeReplaced: (error) => void this.#mustEnd(error),
       },
     )
   }

@@ -26,7 +26,12 @@ t.test('a lease ends while the process is suspended, though no timer has run', a
   const lease = new Lease(
     { store, log, world: realWorld },
     { node: 'n1', leaseMs: LEASE_MS },
-    { granted: nothing, extended: nothing, lost: nothing, replaced: nothing },
+    {
+      onLeaseGranted: nothing,
+      onLeaseExtended: nothing,
+      onLeaseLost: nothing,
+      onNodeReplaced: nothing,
+    },
   )
   await lease.start()
   const readLease = new ReadLease()

@@ -113,7 +113,7 @@ async function ownershipOf(t: Test, answer = UNREGISTERED): Promise<Scene> {
       lease,
       refusal: () => undefined,
       classes: () => new Map([['counter', {}]]) as unknown as Config['classes'],
-      evicted: (node) => told.push(node),
+      onNodeEvicted: (node) => told.push(node),
     },
   )
   return { ownership, asked, told, warned, store, meta, member, lease, link }
@@ -220,7 +220,7 @@ t.test('a node that loses the store sends waiting requests to other nodes', asyn
   link.isCut = true
   const waiting = [ownership.resolve(id), ownership.activate({ ...id, key: 'b' })]
   Object.assign(lease, { incarnation: 0, trouble: 'no answer for 5000 ms' })
-  ownership.lost()
+  ownership.onLeaseLost()
   const ended = await Promise.allSettled(waiting)
   t.match(ended, [
     { reason: { code: 'ARIES_E_STORE' } },

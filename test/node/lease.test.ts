@@ -22,10 +22,10 @@ function leaseOf(
     { store, log, world: { ...realWorld, clock } },
     { node: 'n1', leaseMs },
     {
-      extended: () => {},
-      granted: (incarnation) => events.push(`granted ${incarnation}`),
-      lost: () => events.push('lost'),
-      replaced: ({ code, message }) => events.push(`${code} ${message}`),
+      onLeaseExtended: () => {},
+      onLeaseGranted: (incarnation) => events.push(`granted ${incarnation}`),
+      onLeaseLost: () => events.push('lost'),
+      onNodeReplaced: ({ code, message }) => events.push(`${code} ${message}`),
     },
   )
 }

@@ -1,5 +1,5 @@
 import t from 'tap'
-import { SUSPICIOUS_RUN_MS } from '../../src/node/parts.ts'
+import { SUSPICIOUS_RUN_MS } from '../../src/node/worker-tracker.ts'
 import { hasSpares, pidsOf, signal } from '../chaos/processes.ts'
 import type { WorkerInfo } from '../helpers/admin.ts'
 import { TestCluster } from '../helpers/cluster.ts'

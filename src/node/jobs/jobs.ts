@@ -52,7 +52,7 @@ interface JobsInit {
   readonly config: Config
   readonly incarnation: () => number
   /** Whether this node accepts new work. */
-  readonly takes: () => boolean
+  readonly acceptsJobs: () => boolean
   /** A job that requested this many cores starts here. */
   readonly jobStarted: (cpu: number) => void
 }
@@ -84,7 +84,7 @@ export class Jobs {
       {
         node,
         limits,
-        mayStart: () => incarnation() !== 0 && this.#own.runner.leaseMs > 0 && init.takes(),
+        mayStart: () => incarnation() !== 0 && this.#own.runner.leaseMs > 0 && init.acceptsJobs(),
         capacity: () => this.#capacity,
         room: () => {
           const used = membership.member(node)?.load?.memoryBytes ?? 0
@@ -120,7 +120,7 @@ export class Jobs {
     await this.#own.stop()
   }
 
-  granted(): void {
+  onLeaseGranted(): void {
     this.#own.adopt().catch((error) => {
       this.#deps.log.warn(
         { err: toAriesError(error) },
@@ -130,11 +130,11 @@ export class Jobs {
   }
 
   /** The lease of this node ends after `leftMs`, unless this is called again. */
-  extended(leftMs: number): void {
+  onLeaseExtended(leftMs: number): void {
     this.#own.runner.extended(leftMs)
   }
 
-  lost(): void {
+  onLeaseLost(): void {
     this.#own.fence()
   }
 

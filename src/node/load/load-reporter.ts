@@ -39,7 +39,7 @@ interface LoadReporterInit {
   /** Started by `aries dev`. */
   readonly isDev: boolean
   /** Called before each report. `intervalMs`: time since the last one. */
-  readonly before: (intervalMs: number) => void
+  readonly beforeReport: (intervalMs: number) => void
 }
 
 /** Measures the load of this node, and reports it to all members four times a second (`aries dev`: once). */
@@ -105,7 +105,7 @@ export class LoadReporter {
   #report(dueMs: number): void {
     const { clock } = this.#deps.world
     this.#lagsMs = [Math.max(0, clock.nowMs() - dueMs), ...this.#lagsMs].slice(0, LAGS_KEPT)
-    this.#init.before(this.#intervalMs)
+    this.#init.beforeReport(this.#intervalMs)
     this.#deps.gossip.setLoad(this.#sample())
     const nextMs = clock.nowMs() + this.#intervalMs
     this.#timer = clock.after(this.#intervalMs, () => this.#report(nextMs))

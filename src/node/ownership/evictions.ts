@@ -31,7 +31,7 @@ export interface EvictionsInit {
   /** Holds the incarnation of this node, 0 while it may own no workers. */
   readonly lease: Pick<Lease, 'incarnation'>
   /** This node evicted `node`: the rest of its workers needs new owners. */
-  readonly evicted: (node: string) => void
+  readonly onNodeEvicted: (node: string) => void
 }
 
 /** Ends the incarnations of dead nodes in the store, after a last ping, so that others may claim their workers. */
@@ -156,6 +156,6 @@ export class Evictions {
     this.#deps.times.add('detect', detectMs)
     this.#deps.times.add('evict', evictMs)
     this.#deps.log.warn({ node, incarnation, detectMs, evictMs }, `evicted ${what}`)
-    this.#init.evicted(node)
+    this.#init.onNodeEvicted(node)
   }
 }

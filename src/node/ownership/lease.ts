@@ -14,13 +14,13 @@ const REPLACED_MAX = 2
 
 interface LeaseEvents {
   /** The store gave this node an incarnation, under which it may own workers. */
-  readonly granted: (incarnation: Incarnation) => void
+  readonly onLeaseGranted: (incarnation: Incarnation) => void
   /** The lease was renewed or is new. It ends after `leftMs` without another renewal. */
-  readonly extended: (leftMs: number) => void
+  readonly onLeaseExtended: (leftMs: number) => void
   /** The incarnation is void, or the lease expired while the store could not be reached. */
-  readonly lost: (why: string) => void
+  readonly onLeaseLost: (why: string) => void
   /** Another process with the id of this node started later: this one must end. */
-  readonly replaced: (error: AriesError) => void
+  readonly onNodeReplaced: (error: AriesError) => void
 }
 
 /**
@@ -144,7 +144,7 @@ export class Lease {
     this.#renewed(askedMs)
     this.#trouble = undefined
     this.#deps.log.info({ incarnation }, 'registered in the store')
-    this.#events.granted(incarnation)
+    this.#events.onLeaseGranted(incarnation)
   }
 
   /** Runs one renewal at a time: two that find the node evicted would register it twice. */
@@ -195,14 +195,16 @@ export class Lease {
     this.#deps.log.error({ incarnation }, what)
     if (++this.#timesReplaced < REPLACED_MAX) return false
     this.#stopped = true
-    this.#events.replaced(new AriesError('ARIES_E_NODE_TWIN', `${what} and has replaced this one`))
+    this.#events.onNodeReplaced(
+      new AriesError('ARIES_E_NODE_TWIN', `${what} and has replaced this one`),
+    )
     return true
   }
 
   /** Reports a renewal that other nodes see. One that was only read does not delay them in running its jobs. */
   #renewed(askedMs: number): void {
     this.#extend(askedMs)
-    this.#events.extended(this.#leftMs(askedMs))
+    this.#events.onLeaseExtended(this.#leftMs(askedMs))
   }
 
   #leftMs(askedMs: number): number {
@@ -243,6 +245,6 @@ export class Lease {
     this.#readTimer?.cancel()
     this.#deps.log.warn({ incarnation: this.#incarnation, why }, 'lost the incarnation')
     this.#incarnation = 0
-    this.#events.lost(why)
+    this.#events.onLeaseLost(why)
   }
 }

@@ -122,7 +122,7 @@ export class Ownership {
   }
 
   /** The lease is lost: callers that wait for a store that does not answer this node ask other nodes. */
-  lost(): void {
+  onLeaseLost(): void {
     if (this.#init.lease.trouble === undefined) return
     for (const end of this.#waitingCallers) end()
   }

@@ -17,7 +17,7 @@ interface AffinitiesDeps {
   readonly membership: Membership
   readonly store: Pick<Store, 'owner'>
   readonly open: OpenWorkers
-  readonly sent: UnreportedWorkers
+  readonly unreportedWorkers: UnreportedWorkers
   readonly clock: Clock
 }
 
@@ -95,13 +95,13 @@ export class Affinities {
 
   /** The number of other workers of its class on the node. */
   #countOthers(node: string, id: WorkerId): number {
-    const { membership, open, sent } = this.#deps
+    const { membership, open, unreportedWorkers } = this.#deps
     if (node === this.#init.node) {
       return (open.classes.get(id.class) ?? 0) - (open.has(id) ? 1 : 0)
     }
     const load = membership.member(node)?.load
     const reported = load?.classes.find(({ name }) => name === id.class)
-    return (reported?.workers ?? 0) + sent.ofClass(node, id.class)
+    return (reported?.workers ?? 0) + unreportedWorkers.ofClass(node, id.class)
   }
 
   #near(near: Near, id: WorkerId): readonly string[] {

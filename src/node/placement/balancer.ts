@@ -29,9 +29,9 @@ interface BalancerInit {
   /** See `LoadReporter.stretch`. */
   readonly stretch: () => number
   /** Whether workers of the class are exempt from moves for balance. */
-  readonly stays: (className: string) => boolean
+  readonly classStays: (className: string) => boolean
   /** True while this node should start no moves of its own. */
-  readonly paused: () => boolean
+  readonly isPaused: () => boolean
 }
 
 /**
@@ -54,7 +54,7 @@ export class Balancer {
     // Random delays keep the rounds of different nodes apart.
     const delayMs = rebalanceIntervalMs * (0.8 + 0.4 * this.#deps.world.random.next())
     this.#timer = this.#deps.world.clock.after(delayMs, () => {
-      if (!this.#init.paused()) this.#round()
+      if (!this.#init.isPaused()) this.#round()
       this.start()
     })
   }
@@ -123,7 +123,7 @@ export class Balancer {
         stateBytes: worker.stateBytes,
         ageMs: worker.ageMs,
         ...(worker.cannotMove !== undefined && { cannotMove: worker.cannotMove }),
-        stays: this.#init.stays(worker.class),
+        stays: this.#init.classStays(worker.class),
         affinity: affinities.of(worker, worker.traffic),
       }))
   }
@@ -131,7 +131,7 @@ export class Balancer {
   async #moveInTurn(batch: Batch): Promise<void> {
     const { clock } = this.#deps.world
     for (const move of batch.moves) {
-      const isOver = this.#init.paused() || clock.nowMs() > batch.untilMs
+      const isOver = this.#init.isPaused() || clock.nowMs() > batch.untilMs
       if (isOver || !(await this.#move(move, batch.why))) {
         this.#rebalancer.giveUp(batch)
         return

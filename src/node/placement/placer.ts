@@ -85,7 +85,7 @@ const DECISIONS_REMEMBERED = { workersMax: 10_000, perWorkerMax: 5 }
 interface PlacerDeps {
   readonly membership: Membership
   readonly affinities: Affinities
-  readonly sent: UnreportedWorkers
+  readonly unreportedWorkers: UnreportedWorkers
   readonly world: World
 }
 
@@ -121,7 +121,7 @@ export class Placer {
         id: member.id,
         load: member.load,
         loadAgeMs: member.loadAgeMs,
-        sentSince: this.#deps.sent.count(member.id),
+        sentSince: this.#deps.unreportedWorkers.count(member.id),
       })
     }
     return found
@@ -236,7 +236,7 @@ export class Placer {
 
   /** Counts the worker as one more on its way to the node. */
   sentTo(node: string, id: WorkerId): void {
-    this.#deps.sent.add(node, id.class)
+    this.#deps.unreportedWorkers.add(node, id.class)
   }
 
   remember(id: WorkerId, decision: Decision): void {

@@ -67,7 +67,7 @@ async function fixture(
     node: 'n1',
     config,
     incarnation: () => own.incarnation,
-    takes: () => true,
+    acceptsJobs: () => true,
     jobStarted: () => {},
   })
   const own: Fixture = {
@@ -80,7 +80,7 @@ async function fixture(
       return id
     },
   }
-  jobs.extended(60_000)
+  jobs.onLeaseExtended(60_000)
   jobs.start()
   t.teardown(async () => {
     await jobs.stop()
@@ -135,7 +135,7 @@ t.test('drains do not use up the restarts of a job', async (t) => {
   const body = JSON.stringify({ ...JSON.parse(row.body), node: 'n2' })
   const by = { node: 'n2', incarnation }
   t.equal(await f.store.writeJob({ row: { ...row, ...by, body }, by }), 'ok')
-  f.jobs.granted()
+  f.jobs.onLeaseGranted()
   await f.store.register('n2', 60_000)
   await until('it runs again', async () => (await f.jobs.info(id)).runs === 6)
 })
@@ -148,12 +148,12 @@ t.test('without a lease, a node ends restartable jobs and keeps the others', asy
   const [ended] = await pids(f, again)
   f.incarnation = 0
   await f.store.evict('n1', 1)
-  f.jobs.lost()
+  f.jobs.onLeaseLost()
   await until('it is ended', () => !isAlive(ended!))
   t.ok(isAlive(kept!))
   t.match(await f.jobs.info(again), { state: 'running', runs: 1 }, 'as the store knows')
   f.incarnation = await f.store.register('n1', 60_000)
-  f.jobs.granted()
+  f.jobs.onLeaseGranted()
   await until('it runs again', async () => (await f.jobs.info(again)).runs === 2)
   await until('the other is taken over', async () => (await f.store.job(once))!.nodeActive)
   t.match(await f.jobs.info(once), { state: 'running', runs: 1 })
@@ -167,10 +167,10 @@ t.test('ends restartable jobs in time although the control loop hangs', async (t
   const [kept] = await pids(f, once)
   const processes = await pids(f, again)
   // As of a control loop that is stopped: nothing follows.
-  f.jobs.extended(300)
+  f.jobs.onLeaseExtended(300)
   await until('it is ended', () => !processes.some(isAlive))
   t.ok(isAlive(kept!))
-  f.jobs.extended(60_000)
+  f.jobs.onLeaseExtended(60_000)
   await until('it runs again', async () => (await f.jobs.info(again)).runs === 2)
   t.notSame(await pids(f, again), processes)
   t.match(await f.jobs.info(once), { state: 'running', runs: 1 })
@@ -188,17 +188,17 @@ t.test('a job that an operator ends does not run again', async (t) => {
   process.kill((await pids(f, drained))[0]!, 'SIGKILL')
   t.match(await is(f, drained, 'ended'), { runs: 1 })
   await draining
-  f.jobs.extended(0)
+  f.jobs.onLeaseExtended(0)
   t.match(await is(f, fenced, 'ended'), { runs: 1, signal: 'SIGKILL' })
 })
 
 t.test('no job begins under a lease that is over', async (t) => {
   const f = await fixture(t)
   // As when the store has just come back: the renewal is still to come.
-  f.jobs.extended(0)
+  f.jobs.onLeaseExtended(0)
   const id = await f.begin('stay.ts', [], true)
   t.match(await f.jobs.info(id), { state: 'queued', runs: 0 })
-  f.jobs.extended(60_000)
+  f.jobs.onLeaseExtended(60_000)
   t.match(await is(f, id, 'running'), { runs: 1 })
 })
 
@@ -272,7 +272,7 @@ t.test('finds a job that was thought lost, and ends one that runs elsewhere', as
   await change(found, { state: 'lost' })
   await change(moved, { node: 'n2', runs: 2 })
   f.incarnation = await f.store.register('n1', 60_000)
-  f.jobs.granted()
+  f.jobs.onLeaseGranted()
   t.match(await is(f, found, 'running'), { node: 'n1' })
   await until('the other is ended here', () => !isAlive(ended!))
   t.ok(isAlive(kept!))

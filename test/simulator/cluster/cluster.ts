@@ -137,7 +137,7 @@ export class Cluster {
           refreshConfig: async () => undefined,
           entersStore: (register) => register(),
           waitsFor: () => undefined,
-          replaced: () => undefined,
+          onNodeReplaced: () => undefined,
         },
       )
       void this.#started(member, member.node.start())
