@@ -199,6 +199,8 @@ function evenOutNumber(round: RoundContext, lightest: readonly Movable[]): void 
 
 /** Whether the peer has far fewer workers, which also do less. That shows even where noise hides the difference in work. */
 function isDeserted({ load, isNew }: Peer, { load: own }: Peer): boolean {
+  // Another program still fills its machine. Gossip forwards too little of such a load for the price to show it.
+  if (load.cpu > load.cpuCapacity && own.cpu <= own.cpuCapacity) return false
   // A smaller machine is meant to have fewer. It would pass them on for their work, and they would come round again.
   const size = Math.min(1, load.cpuCapacity / own.cpuCapacity)
   return !isNew && load.workers < DESERTED * size * own.workers && load.loop < DESERTED * own.loop

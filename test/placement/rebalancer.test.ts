@@ -114,6 +114,13 @@ t.test('takes no smaller machine for one that gave its workers away', async (t) 
   t.strictSame(node.run({ self, other }, 20), [])
 })
 
+t.test('does not fill a node again while another program fills its machine', async (t) => {
+  const node = new Rounds()
+  const self = { cpu: 0.6, cpuCapacity: 8, loop: 0.6, workers: 100 }
+  const other = { cpu: 10, cpuCapacity: 8, loop: 0.4, workers: 60 }
+  t.strictSame(node.run({ self, other }, 20), [])
+})
+
 t.test('takes no burst for a lasting load', async (t) => {
   const node = new Rounds()
   node.run({ self: busy(0.3), other: busy(0.3) }, 10)
