@@ -63,7 +63,7 @@ export interface ServedToThread extends Pick<ServedToPool, 'printed'> {
 export type ServedToCaller = Pick<ServedToPool, 'resolve' | 'list'>
 
 /** A request whose task must run alone. `port` carries the request and its response; see `relay.ts`. */
-export interface AloneRequest {
+export interface ExclusiveRequest {
   readonly run: number
   readonly task: DeclaredTask
   readonly requestId: string | undefined
@@ -71,7 +71,7 @@ export interface AloneRequest {
 }
 
 export interface ServedToSharedThread extends ServedToThread {
-  alone(request: AloneRequest): void
+  exclusive(request: ExclusiveRequest): void
   /** The client of this request has disconnected. */
   'client-gone'(params: { readonly run: number }): void
   /** The task blocked the event loop of the thread for this long. */
@@ -79,10 +79,10 @@ export interface ServedToSharedThread extends ServedToThread {
 }
 
 /** A call of the thread that runs one task at a time. */
-export interface AloneCall {
+export interface ExclusiveCall {
   readonly setup: ThreadSetup
   readonly task: DeclaredTask
   readonly port: MessagePort
-  /** Numbers that the thread updates while it runs; see `AlonePulse`. */
-  readonly pulse: SharedArrayBuffer
+  /** Numbers that the thread updates while it runs; see `RunHeartbeat`. */
+  readonly heartbeat: SharedArrayBuffer
 }

@@ -13,7 +13,7 @@ import { threadsByDefault } from '../../base/resources.ts'
 import { FailedModules } from '../authors/author-errors.ts'
 import type { ServedToPool } from '../control/control-loop.ts'
 import type { PoolSetup, PoolStats } from '../control/ipc.ts'
-import { type AloneRun, AloneRunner } from './alone-runner.ts'
+import { type ExclusiveRun, ExclusiveRunner } from './exclusive-runner.ts'
 import type { DeclaredTask, ServedToSharedThread, ServedToThread, ThreadSetup } from './messages.ts'
 import { type SharedThreadPort, SharedThreads } from './shared-threads.ts'
 import { TaskProfiles } from './task-profiles.ts'
@@ -43,14 +43,14 @@ export class Pool {
   readonly #board: PoolBoard
   readonly #profiles = new TaskProfiles()
   readonly #shared: SharedThreads
-  readonly #alone: AloneRunner
+  readonly #exclusive: ExclusiveRunner
   readonly #server = createServer({ pauseOnConnect: true }, (socket) => this.#shared.accept(socket))
   #tasks: readonly DeclaredTask[] = []
   #nextNumber = 0
   /** The sum of the event loop utilizations of the shared threads at the last check. */
   #sharedBusy = 0
   #tokens: PoolSetup['tokens']
-  readonly #aloneDone = { completed: 0, failed: 0 }
+  readonly #exclusiveDone = { completed: 0, failed: 0 }
   readonly #timers: NodeJS.Timeout[] = []
   /** Totals at the last report. */
   #last = { usage: process.cpuUsage(), atMs: performance.now(), done: 0 }
@@ -83,17 +83,17 @@ export class Pool {
       },
     )
     // Piscina passes on the messages of all its threads, and has no way back to one of them.
-    const aloneThreads = new Port({ postMessage: () => undefined })
-    aloneThreads.serve(this.#servedToThread)
-    this.#alone = new AloneRunner(
+    const exclusiveThreads = new Port({ postMessage: () => undefined })
+    exclusiveThreads.serve(this.#servedToThread)
+    this.#exclusive = new ExclusiveRunner(
       deps,
       { setup: own, threads, isNew: (task) => this.#profiles.isNew(task) },
       {
         ended: (run, error) => this.#ended(run, error),
         measured: ({ task }, usage) => {
-          if (this.#profiles.ranAlone(task.name, usage)) this.#startSharing(task)
+          if (this.#profiles.ranExclusively(task.name, usage)) this.#startSharing(task)
         },
-        message: aloneThreads.receive,
+        message: exclusiveThreads.receive,
       },
     )
     this.#declare(setup.tasks)
@@ -147,13 +147,13 @@ export class Pool {
 
   async #load(classes: PoolSetup['tasks'], everywhere: boolean): Promise<void> {
     const files = this.#tasks.map(({ file }) => file)
-    const failure = await this.#alone.check(files)
+    const failure = await this.#exclusive.check(files)
     if (failure === undefined && everywhere && files.length > 0) {
       // A module that loads in one thread and hangs in another must not hold up a deploy.
       const limit = setTimeout(this.#setup.limits.taskTimeoutMs, undefined, { ref: false })
-      await Promise.all([Promise.race([this.#shared.load(), limit]), this.#alone.load(files)])
+      await Promise.all([Promise.race([this.#shared.load(), limit]), this.#exclusive.load(files)])
     }
-    const failures = await this.#alone.read(classes.map(([, file]) => file))
+    const failures = await this.#exclusive.read(classes.map(([, file]) => file))
     for (const [name, file] of classes) {
       const why = failures.get(file)
       if (why !== undefined) this.#unloaded.add(file, `class ${name} does not load: ${why}`)
@@ -165,8 +165,8 @@ export class Pool {
     const { usage, atMs, done } = this.#last
     const used = process.cpuUsage(usage)
     const { connections, ...shared } = this.#shared.stats
-    const completed = shared.completed + this.#aloneDone.completed
-    const failed = shared.failed + this.#aloneDone.failed
+    const completed = shared.completed + this.#exclusiveDone.completed
+    const failed = shared.failed + this.#exclusiveDone.failed
     this.#last = {
       usage: process.cpuUsage(),
       atMs: performance.now(),
@@ -190,7 +190,7 @@ export class Pool {
     this.#server.close()
     await this.#shared.close()
     for (const timer of this.#timers) clearInterval(timer)
-    await this.#alone.stop()
+    await this.#exclusive.stop()
   }
 
   #sharing(): string[] {
@@ -200,14 +200,15 @@ export class Pool {
   #servedToSharedThread(thread: SharedThreadPort): ServedToSharedThread {
     return {
       ...this.#servedToThread,
-      alone: (request) => {
-        this.#alone.submit(request, thread)
+      exclusive: (request) => {
+        this.#exclusive.submit(request, thread)
         // The last check may have found the pool idle, and the response must not say that it has room for thousands.
         this.#estimateCapacity()
       },
       'client-gone': ({ run }) => {
-        const isGone = (each: AloneRun): boolean => each.from === thread && each.request.run === run
-        if (this.#alone.withdraw(isGone).length > 0) thread.tell('ended', { run })
+        const isGone = (each: ExclusiveRun): boolean =>
+          each.from === thread && each.request.run === run
+        if (this.#exclusive.withdraw(isGone).length > 0) thread.tell('ended', { run })
       },
       blocked: ({ task, ms }) =>
         this.#blocked([task], `held the event loop for ${Math.round(ms)} ms`),
@@ -229,15 +230,15 @@ export class Pool {
     },
   }
 
-  #ended({ from, request }: AloneRun, error: AriesError | undefined): void {
-    this.#aloneDone[error === undefined ? 'completed' : 'failed']++
+  #ended({ from, request }: ExclusiveRun, error: AriesError | undefined): void {
+    this.#exclusiveDone[error === undefined ? 'completed' : 'failed']++
     from.tell('ended', { run: request.run, error: error?.toBody() })
   }
 
   /** The task may share a thread now. Its waiting runs return to the shared threads. */
   #startSharing({ name }: DeclaredTask): void {
     this.#shared.tellAll('sharing', { sharing: this.#sharing() })
-    for (const { from, request } of this.#alone.withdraw(({ task }) => task.name === name)) {
+    for (const { from, request } of this.#exclusive.withdraw(({ task }) => task.name === name)) {
       from.tell('returned', { run: request.run })
     }
     this.#estimateCapacity()
@@ -265,7 +266,7 @@ export class Pool {
   }
 
   #estimateCapacity(): void {
-    const load = (this.#sharedBusy + this.#alone.size) / this.#threads
+    const load = (this.#sharedBusy + this.#exclusive.size) / this.#threads
     const requests = this.#board.requests
     const capacity = requests === 0 || load < LOAD_MIN ? CAPACITY_MAX : requests / load
     this.#board.capacity = Math.min(CAPACITY_MAX, Math.max(this.#threads, Math.round(capacity)))

@@ -52,7 +52,7 @@ export class TaskProfiles {
   }
 
   /** A run in a separate thread has ended. Returns whether the task may share a thread from now on. */
-  ranAlone(task: string, usage: RunUsage): boolean {
+  ranExclusively(task: string, usage: RunUsage): boolean {
     const light = isLight(usage)
     // Runs that wait make the pool start more threads. If the first run in each counted against the task, it would
     // stay alone for as long as it has a backlog.

@@ -26,14 +26,14 @@ export function newBoard(threads: number): SharedArrayBuffer {
   return new SharedArrayBuffer(fields * Int32Array.BYTES_PER_ELEMENT)
 }
 
-const PULSE = { beats: 0, cpuMs: 1, waitedMs: 2, isFirst: 3 } as const
-const PULSE_FIELDS = 4
+const HEARTBEAT = { beats: 0, cpuMs: 1, waitedMs: 2, isFirst: 3 } as const
+const HEARTBEAT_FIELDS = 4
 
 /** The progress of a thread that runs one task. It can be read while the thread is blocked. */
-export class AlonePulse {
+export class RunHeartbeat {
   readonly #fields: Int32Array
 
-  constructor(buffer = new SharedArrayBuffer(PULSE_FIELDS * Int32Array.BYTES_PER_ELEMENT)) {
+  constructor(buffer = new SharedArrayBuffer(HEARTBEAT_FIELDS * Int32Array.BYTES_PER_ELEMENT)) {
     this.#fields = new Int32Array(buffer)
   }
 
@@ -43,21 +43,21 @@ export class AlonePulse {
 
   /** Shows that the event loop is running. */
   beat({ cpuMs, waitedMs, isFirst }: RunUsage): void {
-    this.#fields[PULSE.cpuMs] = Math.ceil(cpuMs)
-    this.#fields[PULSE.waitedMs] = waitedMs
-    this.#fields[PULSE.isFirst] = Number(isFirst)
-    this.#fields[PULSE.beats]! += 1
+    this.#fields[HEARTBEAT.cpuMs] = Math.ceil(cpuMs)
+    this.#fields[HEARTBEAT.waitedMs] = waitedMs
+    this.#fields[HEARTBEAT.isFirst] = Number(isFirst)
+    this.#fields[HEARTBEAT.beats]! += 1
   }
 
   get beats(): number {
-    return this.#fields[PULSE.beats]!
+    return this.#fields[HEARTBEAT.beats]!
   }
 
   /** At the last beat. */
   get usage(): RunUsage {
     const fields = this.#fields
-    const isFirst = fields[PULSE.isFirst] === 1
-    return { waitedMs: fields[PULSE.waitedMs]!, cpuMs: fields[PULSE.cpuMs]!, isFirst }
+    const isFirst = fields[HEARTBEAT.isFirst] === 1
+    return { waitedMs: fields[HEARTBEAT.waitedMs]!, cpuMs: fields[HEARTBEAT.cpuMs]!, isFirst }
   }
 }
 

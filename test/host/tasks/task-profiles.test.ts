@@ -6,27 +6,27 @@ const first = (cpuMs: number, waitedMs: number): RunUsage => ({ cpuMs, waitedMs,
 const thrice = (usage: RunUsage): RunUsage[] => [usage, usage, usage]
 const QUICK = run(1, 0)
 
-function after(runs: readonly RunUsage[]): 'shares' | 'new' | 'alone' {
+function after(runs: readonly RunUsage[]): 'shares' | 'new' | 'exclusive' {
   const profiles = new TaskProfiles()
-  for (const usage of runs) profiles.ranAlone('task', usage)
+  for (const usage of runs) profiles.ranExclusively('task', usage)
   if (profiles.mayShare('task')) return 'shares'
-  return profiles.isNew('task') ? 'new' : 'alone'
+  return profiles.isNew('task') ? 'new' : 'exclusive'
 }
 
 t.test('a task shares a thread after three light runs in a row', async (t) => {
   t.equal(after([QUICK, QUICK]), 'new')
   t.equal(after(thrice(QUICK)), 'shares')
-  t.equal(after([QUICK, QUICK, run(6, 0), QUICK]), 'alone')
+  t.equal(after([QUICK, QUICK, run(6, 0), QUICK]), 'exclusive')
 })
 
 t.test('a run that mostly waits is light, unless it may have blocked its thread', async (t) => {
   t.equal(after(thrice(run(12, 250))), 'shares')
-  t.equal(after(thrice(run(12, 50))), 'alone')
-  t.equal(after(thrice(run(20, 5_000))), 'alone')
+  t.equal(after(thrice(run(12, 50))), 'exclusive')
+  t.equal(after(thrice(run(20, 5_000))), 'exclusive')
 })
 
 t.test('the first run in a thread does not count against a task that waits', async (t) => {
   t.equal(after([QUICK, first(60, 300), QUICK, first(60, 300), QUICK]), 'shares')
   t.equal(after(thrice(first(60, 300))), 'new', 'nor for it')
-  t.equal(after([first(60, 0)]), 'alone')
+  t.equal(after([first(60, 0)]), 'exclusive')
 })

@@ -1,21 +1,25 @@
 /**
- * Runs tasks alone, one per piscina thread: new tasks and CPU-intensive ones.
+ * Runs tasks that need a thread for themselves, one per piscina thread: new tasks and CPU-intensive ones.
  *
- * The queue is not that of piscina, because its size limit does not apply to tasks that can be
- * aborted. Here a task whose client has disconnected is also cheap to remove. One periodic check
- * enforces the time limits, instead of a timer per task.
+ * piscina starts the threads, ends idle ones, and ends that of a stopped run. Its options cannot replace the queue here:
+ *
+ * - `maxQueue` does not count tasks that can be aborted, and every run can.
+ * - `maxThreads` is fixed, but the number of runs depends on how many only wait, and on which tasks are new.
+ * - When `loadBalancer` holds a task back, piscina starts threads up to `maxThreads`. It asks again only when a thread
+ *   becomes free, not when a run begins to wait.
+ *
+ * It has no limit for a blocked event loop or for memory outside the heap. One periodic check enforces both.
  */
-
 import type { Worker } from 'node:worker_threads'
 import { Piscina, queueOptionsSymbol } from 'piscina'
 import { entryUrl } from '../../base/child-process.ts'
 import { AriesError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import type { ConfigFile } from '../../config/schema.ts'
-import type { AloneCall, AloneRequest, DeclaredTask, ThreadSetup } from './messages.ts'
+import type { DeclaredTask, ExclusiveCall, ExclusiveRequest, ThreadSetup } from './messages.ts'
 import type { SharedThreadPort } from './shared-threads.ts'
 import { isLight, mostlyWaits, type RunUsage } from './task-profiles.ts'
-import { AlonePulse } from './thread-board.ts'
+import { RunHeartbeat } from './thread-board.ts'
 import { ThreadMemory, threadOptions } from './thread-memory.ts'
 
 const SWEEP_MS = 50
@@ -39,18 +43,18 @@ const LINGERING_MAX = 32
  */
 const TRIALS_MAX = 3
 
-interface AloneInit {
+interface ExclusiveInit {
   readonly setup: ThreadSetup
   readonly threads: number
   /** Whether it is not known yet how the task behaves. */
   readonly isNew: (task: string) => boolean
 }
 
-interface AloneEvents {
+interface ExclusiveEvents {
   /** `error` is set when the task sent no response. */
-  readonly ended: (run: AloneRun, error: AriesError | undefined) => void
+  readonly ended: (run: ExclusiveRun, error: AriesError | undefined) => void
   /** Reports the usage of a run once: when it ends, or when it starts to linger. */
-  readonly measured: (run: AloneRun, usage: RunUsage) => void
+  readonly measured: (run: ExclusiveRun, usage: RunUsage) => void
   readonly message: (said: unknown) => void
 }
 
@@ -58,12 +62,12 @@ interface AloneEvents {
  * One run of a task. It is also its own abort signal for piscina, which uses only the two listener
  * methods. An `AbortController` with its events would cost more than the rest of the request.
  */
-export class AloneRun {
-  readonly request: AloneRequest
+export class ExclusiveRun {
+  readonly request: ExclusiveRequest
   /** The shared thread that waits for the end of the run. */
   readonly from: SharedThreadPort
   readonly memory: ThreadMemory
-  readonly pulse = new AlonePulse()
+  readonly heartbeat = new RunHeartbeat()
   /** Id of the thread that runs the task. 0 while it waits. */
   threadId = 0
   startedMs = Number.POSITIVE_INFINITY
@@ -77,7 +81,7 @@ export class AloneRun {
   reason: AriesError | undefined
   #listener: (() => void) | undefined
 
-  constructor(request: AloneRequest, from: SharedThreadPort, taskMemoryMb: number) {
+  constructor(request: ExclusiveRequest, from: SharedThreadPort, taskMemoryMb: number) {
     this.request = request
     this.from = from
     this.memory = new ThreadMemory(taskMemoryMb)
@@ -104,22 +108,22 @@ export class AloneRun {
   }
 }
 
-export class AloneRunner {
+export class ExclusiveRunner {
   readonly #log: Logger
   readonly #limits: ConfigFile['pool']
-  readonly #init: AloneInit
-  readonly #events: AloneEvents
+  readonly #init: ExclusiveInit
+  readonly #events: ExclusiveEvents
   readonly #piscina: Piscina
   /** Ids of threads in which earlier tasks left too much memory in use. */
   readonly #retired = new Set<number>()
-  readonly #running = new Set<AloneRun>()
-  readonly #waiting = new Set<AloneRun>()
+  readonly #running = new Set<ExclusiveRun>()
+  readonly #waiting = new Set<ExclusiveRun>()
   #lingering = 0
   #sweep: NodeJS.Timeout | undefined
   #sweepMs = REST_SWEEP_MS
   #idleCheckMs = Number.NEGATIVE_INFINITY
 
-  constructor(deps: { readonly log: Logger }, init: AloneInit, events: AloneEvents) {
+  constructor(deps: { readonly log: Logger }, init: ExclusiveInit, events: ExclusiveEvents) {
     this.#log = deps.log
     this.#init = init
     this.#limits = init.setup.limits
@@ -132,7 +136,7 @@ export class AloneRunner {
         )
         if (worker === undefined) return null
         const run = task[queueOptionsSymbol]
-        if (run instanceof AloneRun) {
+        if (run instanceof ExclusiveRun) {
           run.threadId = worker.id
           run.startedMs = performance.now()
           run.beatMs = run.startedMs
@@ -146,7 +150,7 @@ export class AloneRunner {
   #threadsFor(options: ConstructorParameters<typeof Piscina>[0]): Piscina {
     const threads = new Piscina({
       ...threadOptions(this.#limits.taskMemoryMb),
-      filename: entryUrl('host/tasks/alone-thread.ts').href,
+      filename: entryUrl('host/tasks/exclusive-thread.ts').href,
       minThreads: 0,
       idleTimeout: IDLE_TIMEOUT_MS,
       atomics: 'async',
@@ -164,8 +168,8 @@ export class AloneRunner {
   }
 
   /** Starts or queues the task. It ends with `ARIES_E_OVERLOADED` when the queue is full. */
-  submit(request: AloneRequest, from: SharedThreadPort): void {
-    const run = new AloneRun(request, from, this.#limits.taskMemoryMb)
+  submit(request: ExclusiveRequest, from: SharedThreadPort): void {
+    const run = new ExclusiveRun(request, from, this.#limits.taskMemoryMb)
     if (this.#hasRoom && this.#mayTry(run)) this.#start(run)
     else if (this.#waiting.size < this.#limits.queueMax) this.#waiting.add(run)
     else {
@@ -179,7 +183,7 @@ export class AloneRunner {
     return this.#running.size < this.#init.threads + LINGERING_MAX
   }
 
-  #mayTry({ task }: AloneRun): boolean {
+  #mayTry({ task }: ExclusiveRun): boolean {
     if (!this.#init.isNew(task.name)) return true
     const sinceMs = performance.now() - LINGERS_MS
     let trials = 0
@@ -192,7 +196,7 @@ export class AloneRunner {
   }
 
   /** Removes and returns the waiting runs that match. */
-  withdraw(matches: (run: AloneRun) => boolean): AloneRun[] {
+  withdraw(matches: (run: ExclusiveRun) => boolean): ExclusiveRun[] {
     const runs = [...this.#waiting].filter(matches)
     for (const run of runs) this.#waiting.delete(run)
     return runs
@@ -237,17 +241,17 @@ export class AloneRunner {
     await this.#piscina.destroy()
   }
 
-  #start(run: AloneRun): void {
+  #start(run: ExclusiveRun): void {
     this.#running.add(run)
     if (this.#sweepMs === REST_SWEEP_MS) this.#sweepIn(SWEEP_MS)
     // Leaves time for a new thread to start, which takes longer on a busy machine.
     run.beatMs = performance.now() + THREAD_START_MS_MAX
     const { task: declared, port } = run.request
-    const call: AloneCall = {
+    const call: ExclusiveCall = {
       setup: this.#init.setup,
       task: declared,
       port,
-      pulse: run.pulse.buffer,
+      heartbeat: run.heartbeat.buffer,
     }
     const task = Object.assign(call, { [queueOptionsSymbol]: run })
     this.#piscina.run(task, { signal: run, transferList: [port] }).then(
@@ -259,7 +263,7 @@ export class AloneRunner {
     )
   }
 
-  #next(ended: AloneRun, error: AriesError | undefined): void {
+  #next(ended: ExclusiveRun, error: AriesError | undefined): void {
     if (error !== undefined) {
       const { task, requestId } = ended.request
       this.#log.error({ task: task.name, requestId, code: error.code }, error.message)
@@ -292,8 +296,8 @@ export class AloneRunner {
   #check(): void {
     const nowMs = performance.now()
     for (const run of this.#running) {
-      if (run.pulse.beats !== run.beats) {
-        run.beats = run.pulse.beats
+      if (run.heartbeat.beats !== run.beats) {
+        run.beats = run.heartbeat.beats
         run.beatMs = nowMs
         if (!run.lingers) this.#mayLinger(run)
       } else if (nowMs - run.beatMs >= this.#limits.taskTimeoutMs) {
@@ -330,8 +334,8 @@ export class AloneRunner {
     thread.once('exit', () => this.#retired.delete(threadId))
   }
 
-  #mayLinger(run: AloneRun): void {
-    const { usage } = run.pulse
+  #mayLinger(run: ExclusiveRun): void {
+    const { usage } = run.heartbeat
     if (usage.waitedMs < LINGERS_MS || !mostlyWaits(usage)) return
     run.lingers = true
     run.isLight = isLight(usage)
@@ -340,13 +344,13 @@ export class AloneRunner {
     this.#startWaiting()
   }
 
-  #memoryError({ task, memory }: AloneRun): AriesError | undefined {
+  #memoryError({ task, memory }: ExclusiveRun): AriesError | undefined {
     if (memory.excess === undefined) return undefined
     const message = `task ${task.name} used ${memory.excess}, and was stopped`
     return new AriesError('ARIES_E_TASK_MEMORY', message)
   }
 
-  #late({ task }: AloneRun): AriesError {
+  #late({ task }: ExclusiveRun): AriesError {
     const limitMs = this.#limits.taskTimeoutMs
     return new AriesError(
       'ARIES_E_TASK_TIMEOUT',

@@ -1,11 +1,11 @@
 /** Entry point of a piscina thread that runs one task at a time. */
-import type { AloneCall, ThreadSetup } from './messages.ts'
+import type { ExclusiveCall, ThreadSetup } from './messages.ts'
 import { takeRelayed } from './relay.ts'
 import { bodyOf } from './task-body.ts'
 import type { UnloadedError } from './task-modules.ts'
 import type { RunUsage } from './task-profiles.ts'
 import { prepareThread, startTaskThread, type TaskThread } from './task-thread.ts'
-import { AlonePulse } from './thread-board.ts'
+import { RunHeartbeat } from './thread-board.ts'
 
 const BEAT_MS = 50
 
@@ -22,7 +22,12 @@ function threadOf(setup: ThreadSetup): TaskThread {
 }
 
 /** Resolves with what the run has used, when all of its work is done. */
-export default async function run({ setup, task, port, pulse }: AloneCall): Promise<RunUsage> {
+export default async function run({
+  setup,
+  task,
+  port,
+  heartbeat,
+}: ExclusiveCall): Promise<RunUsage> {
   const own = threadOf(setup)
   // Loads the module first, because loading must not count as CPU time of the task.
   await Promise.resolve(own.modules.get(task.file)).catch(() => undefined)
@@ -35,7 +40,7 @@ export default async function run({ setup, task, port, pulse }: AloneCall): Prom
     const { user, system } = process.threadCpuUsage(before)
     return { cpuMs: (user + system) / 1_000, waitedMs: nodeTiming.idleTime - idleBeforeMs, isFirst }
   }
-  const progress = new AlonePulse(pulse)
+  const progress = new RunHeartbeat(heartbeat)
   progress.beat({ cpuMs: 0, waitedMs: 0, isFirst })
   const beating = setInterval(() => progress.beat(usage()), BEAT_MS)
   await new Promise<void>((resolve) => {
