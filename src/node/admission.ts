@@ -4,7 +4,7 @@ import type { Config } from '../config/schema.ts'
 import { isMinority, quorumOf } from '../gossip/quorum.ts'
 import type { GossipDriver, LoadVector } from '../gossip/types.ts'
 import { MEMORY_FULL, USHER } from '../placement/limits.ts'
-import type { HostClient } from './processes/host-client.ts'
+import type { HostProcess } from './processes/host-process.ts'
 import type { OpenWorkers } from './processes/open-workers.ts'
 
 export interface AdmissionDeps {
@@ -87,7 +87,7 @@ export class Admission {
   }
 
   /** Why a move may not bring this worker into that process. Undefined: it may. */
-  reserve(host: HostClient, id: WorkerId, stateBytes: number): string | undefined {
+  reserve(host: HostProcess, id: WorkerId, stateBytes: number): string | undefined {
     const { node, classes, incarnation } = this.#init
     // A worker from another process of this node needs no additional memory.
     const isHere = this.#deps.open.has(id)

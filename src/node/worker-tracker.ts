@@ -5,7 +5,7 @@ import type { Admission } from './admission.ts'
 import type { Ownership } from './ownership/ownership.ts'
 import type { Affinities } from './placement/affinities.ts'
 import type { Placer } from './placement/placer.ts'
-import type { HostClient, HostEvents } from './processes/host-client.ts'
+import type { HostEvents, HostProcess } from './processes/host-process.ts'
 import type { Hosts } from './processes/hosts.ts'
 import type { OpenWorkers } from './processes/open-workers.ts'
 
@@ -34,7 +34,7 @@ export class WorkerTracker {
     this.#deps = deps
   }
 
-  onWorkersClaimed(host: HostClient, workers: readonly { id: WorkerId; epoch: number }[]): void {
+  onWorkersClaimed(host: HostProcess, workers: readonly { id: WorkerId; epoch: number }[]): void {
     const { open, placer } = this.#deps
     const decision = placer.decidedByFront(workers[0]!.id)
     for (const { id, epoch } of workers) {
@@ -45,7 +45,7 @@ export class WorkerTracker {
 
   /** `owner`: where the worker is now, if the host knows that. */
   onWorkerLeft(
-    host: HostClient,
+    host: HostProcess,
     id: WorkerId,
     owner: OwnerAddress | undefined,
     why: Parameters<HostEvents['gone']>[3],
@@ -61,7 +61,7 @@ export class WorkerTracker {
   }
 
   /** Opens its busy workers again, unless they may have ended it. */
-  onHostEnded(host: HostClient, ranMs: number): void {
+  onHostEnded(host: HostProcess, ranMs: number): void {
     const { open, admission, ownership } = this.#deps
     const lostWorkers = open.openIn(host)
     open.down(host)

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import t from 'tap'
 import { realWorld } from '../../src/base/world.ts'
 import { CodeImages } from '../../src/node/processes/code-images.ts'
-import type { HostClient } from '../../src/node/processes/host-client.ts'
+import type { HostProcess } from '../../src/node/processes/host-process.ts'
 import { Hosts } from '../../src/node/processes/hosts.ts'
 import { openStore } from '../../src/store/drivers/open.ts'
 import { setupOf } from '../helpers/host-in-process.ts'
@@ -28,7 +28,6 @@ async function start(
   const hosts: Hosts = new Hosts(
     { images: new CodeImages(() => undefined), log, world: realWorld },
     {
-      generation: 1,
       memoryMb: 256,
       classes: () => new Map(),
       mayClaim: () => true,
@@ -63,7 +62,7 @@ function isWhole(hosts: Hosts): boolean {
   return (hosts.current?.port ?? 0) !== 0 && (spare?.port ?? 0) !== 0
 }
 
-async function ended(host: HostClient): Promise<void> {
+async function ended(host: HostProcess): Promise<void> {
   process.kill(host.pid, 'SIGKILL')
   await until('it has ended', () => host.port === 0)
 }

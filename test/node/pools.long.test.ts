@@ -25,7 +25,6 @@ function poolsOf(
   const pools = new Pools(
     { images: new CodeImages(() => undefined), log, world: { ...realWorld, clock } },
     {
-      generation: 1,
       mayRest,
       classes: () => [],
       setup: () => ({

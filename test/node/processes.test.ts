@@ -4,7 +4,7 @@ import t, { type Test } from 'tap'
 import type { WorkerId } from '../../src/base/identity.ts'
 import { realWorld } from '../../src/base/world.ts'
 import { PrintedLines } from '../../src/node/printed-lines.ts'
-import type { HostClient } from '../../src/node/processes/host-client.ts'
+import type { HostProcess } from '../../src/node/processes/host-process.ts'
 import { HostWatch } from '../../src/node/processes/host-watch.ts'
 import { IsolatedHosts } from '../../src/node/processes/isolated-hosts.ts'
 import type { PrintedLine } from '../../src/wire/printed.ts'
@@ -22,7 +22,7 @@ t.test('ends a silent process after the time limit of its turns', (t) => {
       kill: () => killed.push(name),
       giveUpOpening() {},
       askBlocker() {},
-    } as unknown as HostClient
+    } as unknown as HostProcess
   }
   const shared = process('shared')
   const own = process('own', { class: 'quick', key: 'a' })
@@ -60,9 +60,13 @@ function ownHosts(t: Test): IsolatedHosts {
   const own = new IsolatedHosts(
     { world: realWorld },
     {
-      make: (worker, generation) =>
-        ({ onlyWorker: worker, generation, port: ++port, isUsable: true }) as unknown as HostClient,
-      start: async () => undefined,
+      start: async (worker, generation) =>
+        ({
+          onlyWorker: worker,
+          generation,
+          port: ++port,
+          isUsable: true,
+        }) as unknown as HostProcess,
       retire: (host) => {
         host.retiring = true
       },

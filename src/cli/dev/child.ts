@@ -1,12 +1,8 @@
 /** One member of `aries dev`, or its demo upstreams: started, logged, and restarted after a crash. */
+import { Backoff } from '../../base/backoff.ts'
 import type { MemberMessage } from '../members/member.ts'
 import { LogTail } from './log-tail.ts'
 import { type End, RESTART_CODE, type Run } from './process-run.ts'
-
-const RESTART_FIRST_MS = 1_000
-const RESTART_MAX_MS = 15_000
-/** After this uptime, the restart delay starts again from its minimum. */
-const STABLE_MS = 30_000
 
 interface ChildInit {
   readonly id: string
@@ -31,7 +27,7 @@ export class DevChild {
   #run: Run | undefined
   #exitCode: number | null | undefined
   #startedMs = 0
-  #restartMs = RESTART_FIRST_MS
+  readonly #backoff = new Backoff({ firstMs: 1_000, maxMs: 15_000, stableMs: 30_000 })
   #timer: NodeJS.Timeout | undefined
   #stopping = false
 
@@ -100,13 +96,9 @@ export class DevChild {
       return
     }
     const again = code !== 0 && this.#handlers.mayRestart(this)
-    if (performance.now() - this.#startedMs > STABLE_MS) this.#restartMs = RESTART_FIRST_MS
-    const delayMs = this.#restartMs
-    if (again) {
-      this.#restartMs = Math.min(delayMs * 2, RESTART_MAX_MS)
-      this.#timer = setTimeout(() => this.#restart(), delayMs)
-    }
-    this.#handlers.ended(this, how, again ? delayMs : undefined)
+    const delayMs = again ? this.#backoff.delayMs(performance.now() - this.#startedMs) : undefined
+    if (again) this.#timer = setTimeout(() => this.#restart(), delayMs)
+    this.#handlers.ended(this, how, delayMs)
   }
 
   #restart(): void {

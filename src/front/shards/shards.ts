@@ -1,3 +1,4 @@
+import { Backoff } from '../../base/backoff.ts'
 import { AriesError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import { errorOf, Port } from '../../base/port.ts'
@@ -115,11 +116,6 @@ interface ShardsInit {
   readonly setup: () => Omit<ShardSetup, 'shard' | 'boot' | 'inherited' | 'resources'>
 }
 
-/** Pause before a crashed shard starts again. It doubles while the shard crashes soon after its start. */
-const RESTART_FIRST_MS = 100
-const RESTART_MAX_MS = 5_000
-const LIVED_LONG_MS = 10_000
-
 /** All shards of a front. Starts them, and starts a crashed one again. */
 export class Shards {
   readonly #deps: ShardsDeps
@@ -130,7 +126,7 @@ export class Shards {
   readonly #ended = emptyStats()
   readonly #endedTraffic = new TrafficSum()
   #restarts = 0
-  #crashesInARow = 0
+  readonly #backoff = new Backoff({ firstMs: 100, maxMs: 5_000, stableMs: 10_000 })
   #stopping = false
 
   constructor(deps: ShardsDeps, init: ShardsInit) {
@@ -225,8 +221,7 @@ export class Shards {
     if (this.#stopping) return
     const { log, world, onRestart } = this.#deps
     const livedMs = performance.now() - handle.startedAtMs
-    this.#crashesInARow = livedMs > LIVED_LONG_MS ? 0 : this.#crashesInARow + 1
-    const delayMs = Math.min(RESTART_MAX_MS, RESTART_FIRST_MS * 2 ** this.#crashesInARow)
+    const delayMs = this.#backoff.delayMs(livedMs)
     log.error({ shard, livedMs: Math.round(livedMs), delayMs }, 'shard ended, starting it again')
     const timer = world.clock.after(delayMs, () => {
       this.#restarts += 1

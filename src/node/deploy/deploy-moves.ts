@@ -3,7 +3,7 @@ import { AriesError, ERRORS, type ErrorCode, toAriesError } from '../../base/err
 import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
 import { sleep, type World } from '../../base/world.ts'
 import type { Mover } from '../placement/mover.ts'
-import type { HostClient } from '../processes/host-client.ts'
+import type { HostProcess } from '../processes/host-process.ts'
 import type { Hosts } from '../processes/hosts.ts'
 import type { OpenEntry, OpenWorkers } from '../processes/open-workers.ts'
 
@@ -58,7 +58,7 @@ export class DeployMoves {
    * Moves one worker of each class first. One that does not start goes back, and a second one tries. If that
    * fails too, the deploy stops and all go back. Returns how many run the new code in the end.
    */
-  async canaries(host: HostClient, stop: Stop): Promise<number> {
+  async canaries(host: HostProcess, stop: Stop): Promise<number> {
     const { hosts, open, mover } = this.#deps
     // Nothing runs in a frozen worker, not even `start`, and `start` could bring a deleted worker back.
     const mayStart = (id: WorkerId): boolean => {
@@ -85,7 +85,7 @@ export class DeployMoves {
   }
 
   /** Moves every worker of an older generation, several at a time. Returns how many were moved. */
-  async all(host: HostClient, stop: Stop): Promise<number> {
+  async all(host: HostProcess, stop: Stop): Promise<number> {
     const { hosts, mover } = this.#deps
     let moved = 0
     let queue: OpenEntry[] = []
@@ -126,7 +126,7 @@ export class DeployMoves {
   /** Tries workers until one of them starts. Adds those that were moved to `tried`. */
   async #tryClass(
     workers: readonly OpenEntry[],
-    host: HostClient,
+    host: HostProcess,
     { stop, tried }: { readonly stop: Stop; readonly tried: OpenEntry[] },
   ): Promise<void> {
     let fault: string | undefined
@@ -152,7 +152,7 @@ export class DeployMoves {
   }
 
   /** Has the worker start with the new code. Resolves with the error if that fails. */
-  async #try(worker: OpenEntry, host: HostClient, stop: Stop): Promise<AriesError | undefined> {
+  async #try(worker: OpenEntry, host: HostProcess, stop: Stop): Promise<AriesError | undefined> {
     const { hosts, mover } = this.#deps
     const { id } = worker
     const name = formatWorkerId(id)
@@ -176,7 +176,7 @@ export class DeployMoves {
   /** Has `move` bring the worker to `host`. If it stays where it is, resolves with the reason. */
   async #move(
     { id, host: from }: OpenEntry,
-    host: HostClient,
+    host: HostProcess,
     move: () => Promise<unknown>,
   ): Promise<string | undefined> {
     const { mover, open, world } = this.#deps

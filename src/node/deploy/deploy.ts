@@ -4,8 +4,8 @@ import { sleep } from '../../base/world.ts'
 import type { Project } from '../../config/project.ts'
 import { DEPLOYING, type DeployReport } from '../../wire/rpc.ts'
 import type { CodeImages } from '../processes/code-images.ts'
-import type { HostClient } from '../processes/host-client.ts'
-import type { PoolClient } from '../processes/pool-client.ts'
+import type { HostProcess } from '../processes/host-process.ts'
+import type { PoolProcess } from '../processes/pool-process.ts'
 import type { Pools } from '../processes/pools.ts'
 import { DeployMoves, type DeployMovesDeps, Stop } from './deploy-moves.ts'
 import { checkRollback, type RollbackDeps } from './rollback.ts'
@@ -114,9 +114,9 @@ export class Deploy {
   async #start(
     generation: number,
     stop: Stop,
-  ): Promise<{ host: HostClient; pool: PoolClient } | undefined> {
+  ): Promise<{ host: HostProcess; pool: PoolProcess } | undefined> {
     const { hosts, pools, images } = this.#deps
-    let host: HostClient | undefined
+    let host: HostProcess | undefined
     try {
       await images.bundle(generation, this.#init.project(), { isDeploy: true })
       host = await hosts.begin(generation, this.#init.loadTimeoutMs())
@@ -130,7 +130,7 @@ export class Deploy {
     }
   }
 
-  #settle({ host, pool }: { host: HostClient; pool: PoolClient }): void {
+  #settle({ host, pool }: { host: HostProcess; pool: PoolProcess }): void {
     const { hosts, pools } = this.#deps
     pools.replace(pool, GRACE_MS)
     hosts.settle(host.generation)
@@ -140,7 +140,7 @@ export class Deploy {
   }
 
   /** Moves workers that arrived in the old process at the last moment on to the new one. */
-  async #retire(old: HostClient, host: HostClient): Promise<void> {
+  async #retire(old: HostProcess, host: HostProcess): Promise<void> {
     const empty = async (): Promise<void> => {
       await this.#moves.all(host, new Stop())
     }
@@ -148,11 +148,11 @@ export class Deploy {
   }
 
   #giveUp(
-    { host, pool }: { host: HostClient; pool: PoolClient },
-    before: HostClient | undefined,
+    { host, pool }: { host: HostProcess; pool: PoolProcess },
+    before: HostProcess | undefined,
   ): void {
-    const { hosts, open } = this.#deps
-    pool.kill()
+    const { hosts, pools, open } = this.#deps
+    pools.discard(pool)
     hosts.giveUp(host, before)
     // Includes processes that an earlier deploy left behind and that this one has emptied.
     for (const each of hosts.serving) {

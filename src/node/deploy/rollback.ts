@@ -6,7 +6,7 @@ import { AriesError, ERRORS } from '../../base/errors.ts'
 import { formatWorkerId } from '../../base/identity.ts'
 import { isOlder, versionText } from '../../store/class-version.ts'
 import type { ListedWorker, Store } from '../../store/store.ts'
-import type { HostClient } from '../processes/host-client.ts'
+import type { HostProcess } from '../processes/host-process.ts'
 import type { Hosts } from '../processes/hosts.ts'
 
 /** Workers that the store reads at a time, so that its other calls do not wait for long. */
@@ -20,7 +20,7 @@ export interface RollbackDeps {
 /** Throws `ARIES_E_CLASS_OLDER` if `next` lowers the version of a class below that of a stored state. */
 export async function checkRollback(
   { hosts, store }: RollbackDeps,
-  next: HostClient,
+  next: HostProcess,
   classes: Iterable<string>,
 ): Promise<void> {
   for (const name of classes) {

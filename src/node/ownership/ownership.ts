@@ -11,7 +11,7 @@ import type { OwnerAddress } from '../../wire/headers.ts'
 import type { OpenOrder } from '../../wire/owner-questions.ts'
 import { isRefused, type Peers } from '../../wire/peers.ts'
 import { isExcludedByOperator, type Placer, whyNone } from '../placement/placer.ts'
-import { type HostClient, isSilent, silent } from '../processes/host-client.ts'
+import { type HostProcess, isSilent, silent } from '../processes/host-process.ts'
 import type { Hosts } from '../processes/hosts.ts'
 import type { OpenEntry, OpenWorkers } from '../processes/open-workers.ts'
 import { EVICTION_PING_MS } from './eviction-ping.ts'
@@ -368,7 +368,7 @@ export class Ownership {
   async #epochToOpen(
     id: WorkerId,
     owned: OwnerRecord | undefined,
-    host: HostClient,
+    host: HostProcess,
     by: Pick<ClaimRequest, 'incarnation' | 'mode' | 'fromEpoch'>,
   ): Promise<{ epoch: number; from?: LastTurn }> {
     if (owned && this.#deps.open.mayOpen(host, owned)) return { epoch: owned.epoch }
@@ -391,7 +391,7 @@ export class Ownership {
   }
 
   /** The process to open the worker in: the one that it was claimed for, if that may still have it. */
-  async #hostFor(id: WorkerId, owned: OwnerRecord | undefined): Promise<HostClient> {
+  async #hostFor(id: WorkerId, owned: OwnerRecord | undefined): Promise<HostProcess> {
     const claimed = owned && this.#deps.hosts.byId(owned.host)
     const mayHaveIt = claimed && !claimed.retiring && this.#deps.open.mayOpen(claimed, owned)
     const host = mayHaveIt ? claimed : await this.#deps.hosts.hostFor(id)

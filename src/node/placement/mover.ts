@@ -5,7 +5,7 @@ import type { Membership } from '../../gossip/types.ts'
 import type { Decision } from '../../placement/types.ts'
 import type { Peers } from '../../wire/peers.ts'
 import type { MoveReport } from '../../wire/rpc.ts'
-import type { HostClient } from '../processes/host-client.ts'
+import type { HostProcess } from '../processes/host-process.ts'
 import type { OpenWorkers } from '../processes/open-workers.ts'
 import type { Affinities } from './affinities.ts'
 import type { Placer } from './placer.ts'
@@ -89,13 +89,13 @@ export class Mover {
   }
 
   /** Moves the worker into another process of this node, which runs newer code. */
-  moveInto(host: HostClient, id: WorkerId): Promise<MoveReport> {
+  moveInto(host: HostProcess, id: WorkerId): Promise<MoveReport> {
     const { node, address } = this.#init
     return this.#run(id, { node, host: address, port: host.port })
   }
 
   /** Like `moveInto`, for a worker that tries the new code. Resolves when it has started, or with the error. */
-  async tryInto(host: HostClient, id: WorkerId): Promise<AriesError | undefined> {
+  async tryInto(host: HostProcess, id: WorkerId): Promise<AriesError | undefined> {
     const schema = await this.#deps.open.get(id)?.host.call('schema', { class: id.class })
     const trial = host
       .call('trial', { id, schema: schema ?? [] })

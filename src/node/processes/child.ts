@@ -7,48 +7,12 @@ import type { MemberCredentials } from '../../base/keys.ts'
 import type { Logger } from '../../base/log.ts'
 import { ownFilesForChild } from '../../base/own-files.ts'
 import { type Arguments, type MethodName, Port, type Result } from '../../base/port.ts'
-import type { Clock, World } from '../../base/world.ts'
+import type { World } from '../../base/world.ts'
 import type { ChildMethods } from '../../host/control/ipc.ts'
 import type { StartDeps } from './code-images.ts'
 
-const FIRST_MS = 50
-const MAX_MS = 5_000
-/** After a process has run this long, the next restart is quick again. */
-const HEALTHY_MS = 10_000
-
-/** The delay before a process that died is restarted. It grows with each restart. */
-export class Backoff {
-  #nextMs = FIRST_MS
-
-  /** The delay after a process that ran for `ranMs`. */
-  delayMs(ranMs: number): number {
-    if (ranMs > HEALTHY_MS) this.#nextMs = FIRST_MS
-    const delayMs = this.#nextMs
-    this.#nextMs = Math.min(MAX_MS, this.#nextMs * 2)
-    return delayMs
-  }
-}
-
 /** A start takes half a second on an idle machine, and much longer on a busy or swapping one. */
 export const READY_TIMEOUT_MS = 60_000
-
-/** Waits for the first process of a kind: the node is not ready without it. */
-export class FirstReady {
-  readonly #ready = Promise.withResolvers<void>()
-
-  /** Resolves when `up` is called, and rejects after a timeout. `what` names the process in the message. */
-  async wait(clock: Clock, what: string): Promise<void> {
-    const late = clock.after(READY_TIMEOUT_MS, () =>
-      this.#ready.reject(new Error(`no ${what} was ready after ${READY_TIMEOUT_MS} ms`)),
-    )
-    await this.#ready.promise
-    late.cancel()
-  }
-
-  up(): void {
-    this.#ready.resolve()
-  }
-}
 
 /** Descriptor of the code image in a child process, whose first argument says whether there is one. */
 const IMAGE_FILE = 4
@@ -243,11 +207,18 @@ export class ServerProcess<Methods extends ChildMethods> extends Child<Methods> 
   readonly generation: number
   /** Why modules of authors do not load in the process. */
   unloaded: readonly string[] = []
+  /** The process is about to end: it gets no new work, and its end is no crash. */
+  retiring = false
   readonly #server = this as unknown as Child<ChildMethods>
 
   constructor(deps: StartDeps, generation: number, init: ChildInit) {
     super(deps, init)
     this.generation = generation
+  }
+
+  /** True while the process listens and is not about to end. */
+  get isUsable(): boolean {
+    return this.port !== 0 && !this.retiring
   }
 
   /** Passes on a connection that was made while the process did not run. */

@@ -9,7 +9,7 @@ import type { MemberMeta } from '../../gossip/types.ts'
 import { ENCRYPTION_MARK } from '../../wire/keys/encryption.ts'
 import type { ProcessInfo } from '../../wire/rpc.ts'
 import { FIRST_GENERATION, type StartDeps } from './code-images.ts'
-import type { HostEvents } from './host-client.ts'
+import type { HostEvents } from './host-process.ts'
 import { Hosts } from './hosts.ts'
 import { Pools, type PoolsEvents } from './pools.ts'
 
@@ -49,7 +49,7 @@ export interface ChildrenEvents extends HostEvents, Pick<PoolsEvents, 'list'> {
   readonly changed: () => void
 }
 
-/** The child processes of a node: its pool and its hosts. */
+/** Gives the pool and the hosts of a node their configuration, and reports on them together. */
 export class Children {
   readonly pools: Pools
   readonly hosts: Hosts
@@ -77,7 +77,6 @@ export class Children {
       version: VERSION,
     }
     const environment = (): NodeJS.ProcessEnv => (config().project ? PROJECT_LOCALE : {})
-    const generation = FIRST_GENERATION
     this.#started = started
     this.#declared = started
     this.#project = started.project?.file
@@ -85,7 +84,6 @@ export class Children {
     this.pools = new Pools(
       { images, log: log.child({ component: 'pool' }), world, environment },
       {
-        generation,
         mayRest: init.isDev,
         classes: () =>
           init.isDev ? Array.from(config().classes, ([name, { file }]) => [name, file]) : [],
@@ -101,7 +99,6 @@ export class Children {
     this.hosts = new Hosts(
       { images, log: log.child({ component: 'host' }), world, environment },
       {
-        generation,
         memoryMb: heapMb(started, log),
         classes: () => config().classes,
         mayClaim: init.mayClaim,

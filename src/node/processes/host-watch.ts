@@ -1,6 +1,6 @@
 import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
 import type { Logger } from '../../base/log.ts'
-import type { HostClient } from './host-client.ts'
+import type { HostProcess } from './host-process.ts'
 import type { Hosts } from './hosts.ts'
 
 /** After this much silence of a host, the node reports itself as not ready. */
@@ -57,6 +57,6 @@ export class HostWatch {
   }
 }
 
-function blockerOf({ onlyWorker, blocker }: HostClient): string | undefined {
+function blockerOf({ onlyWorker, blocker }: HostProcess): string | undefined {
   return onlyWorker ? formatWorkerId(onlyWorker) : blocker
 }

@@ -1,8 +1,9 @@
+import { Backoff } from '../../base/backoff.ts'
 import { AriesError } from '../../base/errors.ts'
 import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
 import type { TimerHandle, World } from '../../base/world.ts'
-import { Backoff } from './child.ts'
-import type { HostClient } from './host-client.ts'
+import type { HostProcess } from './host-process.ts'
+import { RESTART_TIMES } from './supervisor.ts'
 
 /** A process is ended when its worker has not arrived after this time. Longer than any move takes. */
 const ARRIVAL_TIMEOUT_MS = 80_000
@@ -20,23 +21,21 @@ export function isolatedHostsMax(memoryBytes: number): number {
 }
 
 interface IsolatedHostsInit {
-  /** Creates the process without starting it. */
-  readonly make: (worker: WorkerId, generation: number) => HostClient
-  readonly start: (host: HostClient) => Promise<void>
+  readonly start: (worker: WorkerId, generation: number) => Promise<HostProcess>
   /** Ends a process that its worker has left, after pending requests are answered. */
-  readonly retire: (host: HostClient) => void
+  readonly retire: (host: HostProcess) => void
   /** The most processes at a time. A deploy may start replacements beyond it. */
   readonly max: number
 }
 
-/** The host processes of single workers, for classes with `isolation: process` and for workers in quarantine. */
+/** Which worker has which host process to itself: those of classes with `isolation: process` and those in quarantine. */
 export class IsolatedHosts {
   readonly #world: World
   readonly #init: IsolatedHostsInit
   /** The newest process of each worker. */
-  readonly #hosts = new Map<string, HostClient>()
-  readonly #starting = new Map<string, Promise<HostClient>>()
-  readonly #unused = new Map<HostClient, TimerHandle>()
+  readonly #hosts = new Map<string, HostProcess>()
+  readonly #starting = new Map<string, Promise<HostProcess>>()
+  readonly #unused = new Map<HostProcess, TimerHandle>()
   /** Crashed processes by worker. A new one is not started before `untilMs`. */
   readonly #crashes = new Map<string, { backoff: Backoff; untilMs: number }>()
 
@@ -46,7 +45,7 @@ export class IsolatedHosts {
   }
 
   /** The process of the worker. Starts one when there is none. */
-  get(id: WorkerId, generation: number): Promise<HostClient> {
+  get(id: WorkerId, generation: number): Promise<HostProcess> {
     const name = formatWorkerId(id)
     const host = this.#hosts.get(name)
     if (host?.isUsable) return Promise.resolve(host)
@@ -64,7 +63,7 @@ export class IsolatedHosts {
   }
 
   /** Another process for the worker, with newer code. The worker must move into it. */
-  replace(id: WorkerId, generation: number): Promise<HostClient> {
+  replace(id: WorkerId, generation: number): Promise<HostProcess> {
     const host = this.#hosts.get(formatWorkerId(id))
     return host?.generation === generation && host.port !== 0
       ? Promise.resolve(host)
@@ -72,13 +71,13 @@ export class IsolatedHosts {
   }
 
   /** The worker has arrived, and the process is in use. */
-  used(host: HostClient): void {
+  used(host: HostProcess): void {
     this.#unused.get(host)?.cancel()
     this.#unused.delete(host)
   }
 
   /** The worker has left the process, or never arrived. */
-  left(host: HostClient): void {
+  left(host: HostProcess): void {
     this.used(host)
     if (host.retiring || host.staysWhenEmpty) return
     this.#forget(host)
@@ -90,13 +89,13 @@ export class IsolatedHosts {
     for (const host of this.#unused.keys()) if (host.generation === generation) this.left(host)
   }
 
-  down(host: HostClient, ranMs: number): void {
+  down(host: HostProcess, ranMs: number): void {
     this.used(host)
     this.#forget(host)
     if (host.retiring || !host.onlyWorker) return
     const name = formatWorkerId(host.onlyWorker)
     this.#forgetOldCrashes()
-    const crashes = this.#crashes.get(name) ?? { backoff: new Backoff(), untilMs: 0 }
+    const crashes = this.#crashes.get(name) ?? { backoff: new Backoff(RESTART_TIMES), untilMs: 0 }
     crashes.untilMs = this.#world.clock.nowMs() + crashes.backoff.delayMs(ranMs)
     this.#crashes.set(name, crashes)
   }
@@ -108,13 +107,12 @@ export class IsolatedHosts {
     this.#crashes.clear()
   }
 
-  async #start(id: WorkerId, generation: number): Promise<HostClient> {
+  async #start(id: WorkerId, generation: number): Promise<HostProcess> {
     const name = formatWorkerId(id)
     if ((this.#crashes.get(name)?.untilMs ?? 0) > this.#world.clock.nowMs()) {
       throw new AriesError('ARIES_E_NO_TARGET', `the host process of ${name} has just crashed`)
     }
-    const host = this.#init.make(id, generation)
-    await this.#init.start(host)
+    const host = await this.#init.start(id, generation)
     this.#hosts.set(name, host)
     this.#unused.set(
       host,
@@ -131,7 +129,7 @@ export class IsolatedHosts {
     }
   }
 
-  #forget(host: HostClient): void {
+  #forget(host: HostProcess): void {
     const name = host.onlyWorker && formatWorkerId(host.onlyWorker)
     if (name === undefined || this.#hosts.get(name) !== host) return
     this.#hosts.delete(name)

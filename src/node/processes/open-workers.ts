@@ -1,6 +1,6 @@
 import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
 import type { OwnerRecord } from '../../store/store.ts'
-import type { HostClient } from './host-client.ts'
+import type { HostProcess } from './host-process.ts'
 
 const OPEN_MAX = 1_000_000
 
@@ -8,7 +8,7 @@ export interface OpenEntry {
   readonly id: WorkerId
   readonly epoch: number
   /** The host process that the worker runs in. */
-  readonly host: HostClient
+  readonly host: HostProcess
 }
 
 /** Which workers are open on this node, and in which process. If two report one, the higher epoch counts. */
@@ -18,10 +18,10 @@ export class OpenWorkers {
   readonly #retiredEpochs = new Map<string, number>()
   /** The number of open workers of each class. */
   readonly #classes = new Map<string, number>()
-  readonly #openedOrClosed: (host: HostClient, isOpen: boolean, id: WorkerId) => void
+  readonly #openedOrClosed: (host: HostProcess, isOpen: boolean, id: WorkerId) => void
 
   constructor(
-    workerOpenedOrClosed: (host: HostClient, isOpen: boolean, id: WorkerId) => void = () =>
+    workerOpenedOrClosed: (host: HostProcess, isOpen: boolean, id: WorkerId) => void = () =>
       undefined,
   ) {
     this.#openedOrClosed = workerOpenedOrClosed
@@ -45,7 +45,7 @@ export class OpenWorkers {
   }
 
   /** The workers of one process. */
-  openIn(host: HostClient): OpenEntry[] {
+  openIn(host: HostProcess): OpenEntry[] {
     return Array.from(this.#open.values()).filter((entry) => entry.host === host)
   }
 
@@ -58,7 +58,7 @@ export class OpenWorkers {
   }
 
   /** The process has opened the worker, on request or because a move brought it there. */
-  opened(host: HostClient, id: WorkerId, epoch: number): void {
+  opened(host: HostProcess, id: WorkerId, epoch: number): void {
     const name = formatWorkerId(id)
     const known = this.#open.get(name)
     // A late message of a process that has ended: the worker ended with it.
@@ -69,7 +69,7 @@ export class OpenWorkers {
   }
 
   /** The process no longer has the worker. `inDoubt`: its last commit may or may not be applied. */
-  gone(host: HostClient, id: WorkerId, inDoubt: boolean): void {
+  gone(host: HostProcess, id: WorkerId, inDoubt: boolean): void {
     const name = formatWorkerId(id)
     const known = this.#open.get(name)
     this.#openedOrClosed(host, false, id)
@@ -84,7 +84,7 @@ export class OpenWorkers {
   }
 
   /** The process has ended: its workers must be claimed again before another process opens them. */
-  down(host: HostClient): void {
+  down(host: HostProcess): void {
     for (const { id } of this.openIn(host)) this.#close(id)
   }
 
@@ -99,7 +99,7 @@ export class OpenWorkers {
    * Whether the process may open the worker under the record's epoch, which this incarnation owns. Another claim would
    * discard an instance that a move has just brought there.
    */
-  mayOpen(host: HostClient, record: OwnerRecord): boolean {
+  mayOpen(host: HostProcess, record: OwnerRecord): boolean {
     if (record.host !== host.id) return false
     return record.epoch > (this.#retiredEpochs.get(formatWorkerId(record.id)) ?? 0)
   }

@@ -2,7 +2,7 @@ import { AriesError } from '../../base/errors.ts'
 import { formatWorkerId, parseWorkerId, type WorkerId } from '../../base/identity.ts'
 import type { Logger } from '../../base/log.ts'
 import type { Clock } from '../../base/world.ts'
-import type { HostClient } from './host-client.ts'
+import type { HostProcess } from './host-process.ts'
 
 /** How long the next process records whose code runs after a crash, and a worker is isolated. */
 const QUARANTINE_MS = 600_000
@@ -38,12 +38,12 @@ export class Quarantine {
   }
 
   /** Workers open in that process from now on. After a crash, it records whose code runs. */
-  recordRunning(host: HostClient | undefined): void {
+  recordRunning(host: HostProcess | undefined): void {
     if (this.#clock.nowMs() < this.#recordUntilMs) host?.record(QUARANTINE_MS)
   }
 
   /** Handles the crash of a process. `current`: where its workers will open, if there is one yet. */
-  crashed({ id: host, onlyWorker, running }: HostClient, current: HostClient | undefined): void {
+  crashed({ id: host, onlyWorker, running }: HostProcess, current: HostProcess | undefined): void {
     if (onlyWorker) {
       if (this.has(onlyWorker)) this.hold(onlyWorker)
       return

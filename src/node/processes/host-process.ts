@@ -79,7 +79,7 @@ const CRASHES: ReadonlySet<string | null> = new Set<NodeJS.Signals>([
 /** The events of a host process that the control loop handles. */
 export interface HostEvents {
   /** The process is gone, and every worker in it is closed. */
-  readonly down: (host: HostClient, how: string, ranMs: number) => void
+  readonly down: (host: HostProcess, how: string, ranMs: number) => void
   /** See `Store.onTrouble`. */
   readonly storeTrouble: (trouble: StoreTrouble) => void
   /** A worker in the process calls another worker and needs its owner. */
@@ -88,16 +88,16 @@ export interface HostEvents {
   readonly printed: (lines: readonly PrintedLine[]) => void
   /** Whether this worker may come. Undefined: yes; otherwise why not. */
   readonly reserve: (
-    host: HostClient,
+    host: HostProcess,
     id: WorkerId,
     from: string,
     stateBytes: number,
   ) => string | undefined
-  readonly arrived: (host: HostClient, id: WorkerId, epoch: number) => void
+  readonly arrived: (host: HostProcess, id: WorkerId, epoch: number) => void
   /** The process has claimed new workers by itself. */
-  readonly claimed: (host: HostClient, workers: readonly OwnedWorker[]) => void
+  readonly claimed: (host: HostProcess, workers: readonly OwnedWorker[]) => void
   readonly gone: (
-    host: HostClient,
+    host: HostProcess,
     id: WorkerId,
     owner: OwnerAddress | undefined,
     why: GoneReason,
@@ -106,7 +106,7 @@ export interface HostEvents {
 
 interface HostInit {
   readonly setup: HostSetup
-  /** The generation of the code that it loads, counted from 1; see `Hosts`. */
+  /** The generation of the code that it loads, counted from 1; see `Supervisor`. */
   readonly generation: number
   readonly memoryMb: number
   /** The only worker that may run in the process. Undefined: the process is shared. */
@@ -114,7 +114,7 @@ interface HostInit {
 }
 
 /** The control loop's side of one host process: calls, events and the latest statistics. */
-export class HostClient extends ServerProcess<HostMethods> {
+export class HostProcess extends ServerProcess<HostMethods> {
   readonly id: number
   /** The only worker that may run in the process. Undefined: the process is shared. */
   readonly onlyWorker: WorkerId | undefined
@@ -123,8 +123,6 @@ export class HostClient extends ServerProcess<HostMethods> {
    * the messages of the process wait while the node itself is suspended.
    */
   silentMs = 0
-  /** The process is about to end, and no more workers are opened in it. */
-  retiring = false
   /** The process does not end when its only worker leaves, because the worker may come back. */
   staysWhenEmpty = false
   rehearsing = false
@@ -191,11 +189,6 @@ export class HostClient extends ServerProcess<HostMethods> {
       'store-trouble': ({ trouble }) => events.storeTrouble(trouble),
       printed: ({ lines }) => events.printed(lines),
     })
-  }
-
-  /** True while the process listens and is not about to end. */
-  get isUsable(): boolean {
-    return this.port !== 0 && !this.retiring
   }
 
   get isSilent(): boolean {

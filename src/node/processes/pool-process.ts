@@ -25,7 +25,7 @@ interface PoolInit {
 }
 
 export interface PoolEvents {
-  readonly down: (pool: PoolClient, how: string, ranMs: number) => void
+  readonly down: (pool: PoolProcess, how: string, ranMs: number) => void
   /** A task in the process calls a worker and needs its owner. */
   readonly resolve: ResolveOwner
   /** A task in the process lists workers. */
@@ -35,7 +35,7 @@ export interface PoolEvents {
 }
 
 /** The control loop's side of one pool process. */
-export class PoolClient extends ServerProcess<PoolMethods> {
+export class PoolProcess extends ServerProcess<PoolMethods> {
   stats: PoolStats = IDLE
 
   constructor(deps: StartDeps, { setup, generation }: PoolInit, events: PoolEvents) {
