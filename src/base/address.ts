@@ -128,6 +128,9 @@ export function isServiceName(name: string): boolean {
 
 export const UNIX_PREFIX = 'unix:'
 
+/** The address that means any client on a Unix socket. */
+export const UNIX_PEER = 'unix'
+
 /** Returns the path of `unix:PATH`, or undefined for anything else. */
 export function unixPath(text: string): string | undefined {
   const isUnix = text.startsWith(UNIX_PREFIX) && text.length > UNIX_PREFIX.length

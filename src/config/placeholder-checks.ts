@@ -16,10 +16,19 @@ export function checkPlaces(document: ConfigDocument, route: Route, at: KeyPath)
   if ('worker' in route && route.key !== undefined) add(['key'], keyProblems(route.key, path))
   if ('redirect' in route) add(['redirect'], templateProblems(route.redirect, path))
   if ('upstreams' in route) add(['rewrite'], templateProblems(route.rewrite ?? '', path))
-  for (const [keys, text] of plainTexts(route)) {
-    const name = [...namesIn(path)].find((each) => new RegExp(`${each}(?!\\w)`).test(text))
-    if (name) add(keys, [`has \`${name}\`, but placeholders are not replaced here`])
-  }
+  for (const [keys, text] of plainTexts(route))
+    checkPlainText(document, route, [...at, ...keys], text)
+}
+
+/** Checks the text at `at`, in which a placeholder of the route would be used literally. */
+export function checkPlainText(
+  document: ConfigDocument,
+  { path }: Route,
+  at: KeyPath,
+  text: string,
+): void {
+  const name = [...namesIn(path)].find((each) => new RegExp(`${each}(?!\\w)`).test(text))
+  if (name) document.add(at, `has \`${name}\`, but placeholders are not replaced here`)
 }
 
 /** Whether the worker key `key` on a route with `path` contains `place`. */
@@ -87,28 +96,14 @@ function rightPlace(inner: string): string {
   return `:${name && /^\d/.test(name) ? 'name' : (name ?? 'name')}`
 }
 
-/** Texts without placeholders. A placeholder in them would be used literally. */
+/** Texts without placeholders, apart from those of options. */
 function* plainTexts(route: Route): Generator<[KeyPath, string]> {
   if ('respond' in route) {
     for (const [name, text] of Object.entries(route.respond.headers)) {
       if (/^(content-)?location$/i.test(name)) yield [['respond', 'headers', name], text]
     }
   }
-  if ('upstreams' in route) {
-    const { sticky, health } = route
-    if (sticky && 'path' in sticky) yield [['sticky', 'path'], sticky.path]
-    if (health?.path) yield [['health', 'path'], health.path]
-  }
-  const { responseHeaders } = route
-  const requestHeaders = 'requestHeaders' in route ? route.requestHeaders : undefined
-  for (const [side, edits] of Object.entries({ requestHeaders, responseHeaders })) {
-    for (const action of ['set', 'add'] as const) {
-      const lines = Object.entries(edits?.[action] ?? {})
-      // A header may contain the whole pattern as the name of the route.
-      for (const [name, text] of lines)
-        yield [[side, action, name], text.replaceAll(route.path, '')]
-    }
-  }
+  if ('upstreams' in route && route.health?.path) yield [['health', 'path'], route.health.path]
 }
 
 /** Problems of a listener's worker key, whose placeholders are `:address` and `:port`. */

@@ -3,11 +3,14 @@ import { stat } from 'node:fs/promises'
 import { dirname, resolve } from 'node:path'
 import { parseUpstream } from '../base/address.ts'
 import { isClassName } from '../base/identity.ts'
+import type { RouteProblems } from '../route/option.ts'
+import { mapOptions, OPTIONS } from '../route/options/list.ts'
 import type { ConfigDocument } from './document.ts'
 import { moduleName } from './module-name.ts'
 import { pathHint } from './paths.ts'
 import {
   checkPlaces,
+  checkPlainText,
   hasPlaceholder,
   listenerKeyProblems,
   rightSegment,
@@ -53,9 +56,7 @@ export async function checkRoutes(document: ConfigDocument): Promise<CheckedRout
     const at: KeyPath = [...path, 'path']
     for (const words of patternProblems(route)) document.add(at, words)
     checkPlaces(document, route, path)
-    if (route.satisfy && !(route.auth && (route.allow ?? route.deny))) {
-      document.add([...path, 'satisfy'], 'needs `auth`, and `allow` or `deny`')
-    }
+    const urlRules = checkOptions(document, route, path)
     const same = seen.get(conditionsOf(route))
     if (same) document.add(at, `is never reached: routes[${same[1]}] matches the same requests`)
     else seen.set(conditionsOf(route), path)
@@ -71,7 +72,7 @@ export async function checkRoutes(document: ConfigDocument): Promise<CheckedRout
       }
       checked = { ...route, files: resolve(folder, route.files) }
     } else if ('upstreams' in route) {
-      checkEntries(document, route, path)
+      checkEntries(document, route, path, urlRules)
       checkRules(document, route, path, rules)
       checked = withTlsFiles(route, folder)
     } else if ('redirect' in route && route.redirect.includes('//{host}') && !route.host) {
@@ -79,7 +80,7 @@ export async function checkRoutes(document: ConfigDocument): Promise<CheckedRout
         'has `{host}`, which requires `host` on the route; otherwise clients could choose the target'
       document.add([...path, 'redirect'], words)
     }
-    routes.push(withErrorPages(checked, folder))
+    routes.push(mapOptions(checked, 'mapFiles', (file) => resolve(folder, file)))
   }
   for (const [path, value] of document.list('listeners')) {
     const listener = listenerSchema.safeParse(value).data
@@ -115,18 +116,19 @@ export function checkUpstreams(
 
 function checkEntries(
   document: ConfigDocument,
-  { upstreams, sticky, forwarder, grpcWeb, hedge, mirror }: UpstreamsRoute,
+  { upstreams, forwarder }: UpstreamsRoute,
   path: KeyPath,
+  urlRules: readonly UrlRule[],
 ): void {
   checkUpstreams(document, upstreams, 'http', [...path, 'upstreams'])
   const seen = new Set<string>()
   for (const [url, at] of urlsAt(upstreams, [...path, 'upstreams'])) {
     const normal = normalUpstream(url)
+    const broken = urlRules.find(([pattern]) => !pattern.test(normal))
     if (forwarder === 'http-proxy' && !normal.startsWith('http://')) {
       document.add(at, 'must be `http://…` with `forwarder: http-proxy`')
-    } else if (grpcWeb && !/^h2c?:/.test(normal)) {
-      document.add(at, 'must be `h2://…` or `h2c://…` with `grpcWeb`')
-    } else if (seen.has(normal)) document.add(at, 'is in the list twice')
+    } else if (broken) document.add(at, broken[1])
+    else if (seen.has(normal)) document.add(at, 'is in the list twice')
     seen.add(normal)
   }
   for (const [index, entry] of upstreams.entries()) {
@@ -143,23 +145,24 @@ function checkEntries(
       document.add([...at, 'tls'], 'needs both `cert` and `key`, or neither')
     }
   }
-  if (sticky && 'cookie' in sticky && sticky.sameSite === 'none' && sticky.secure === 'never') {
-    const words =
-      'must not be `never`: browsers reject a cookie with `sameSite: none` that is not secure'
-    document.add([...path, 'sticky', 'secure'], words)
-  }
-  if (hedge && sticky) {
-    const words =
-      'cannot be used with `sticky`: a second upstream would answer clients that are bound to the first'
-    document.add([...path, 'hedge'], words)
-  }
-  checkUpstreams(document, mirror?.upstreams ?? [], 'http', [...path, 'mirror', 'upstreams'])
 }
 
-function withErrorPages(route: Route, folder: string): Route {
-  if (route.errorPages === undefined) return route
-  const pages = Object.entries(route.errorPages).map(([on, file]) => [on, resolve(folder, file)])
-  return { ...route, errorPages: Object.fromEntries(pages) as Record<string, string> }
+/** A pattern that the URLs of a route's upstreams must match, and the problem of one that does not. */
+type UrlRule = readonly [pattern: RegExp, words: string]
+
+/** Runs the checks of all options. Returns their rules for the upstreams. */
+function checkOptions(document: ConfigDocument, route: Route, path: KeyPath): UrlRule[] {
+  const urlRules: UrlRule[] = []
+  const problems: RouteProblems = {
+    path: route.path,
+    has: (key) => key in route,
+    add: (keys, words) => document.add([...path, ...keys], words),
+    checkPlainText: (keys, text) => checkPlainText(document, route, [...path, ...keys], text),
+    checkServers: (keys, urls) => checkUpstreams(document, urls, 'http', [...path, ...keys]),
+    checkUpstreams: (...rule) => urlRules.push(rule),
+  }
+  for (const option of OPTIONS) option.check?.(route, problems)
+  return urlRules
 }
 
 function withTlsFiles(route: UpstreamsRoute, folder: string): UpstreamsRoute {

@@ -33,9 +33,6 @@ export type UpstreamsRoute = Extract<Route, { upstreams: unknown }>
 
 export type UpstreamEntry = UpstreamsRoute['upstreams'][number]
 
-/** Binds clients to upstreams. */
-export type StickyConfig = NonNullable<UpstreamsRoute['sticky']>
-
 export function upstreamTlsOf(routes: readonly Route[]) {
   const found = new Map<string, NonNullable<Exclude<UpstreamEntry, string>['tls']>>()
   for (const route of routes) {

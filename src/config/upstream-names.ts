@@ -4,6 +4,7 @@
  */
 import { posix } from 'node:path'
 import { formatAddress, parseUpstream, plainHost } from '../base/address.ts'
+import { mapOptions, optionServers } from '../route/options/list.ts'
 import { urlsOf, type WeighedEntry } from './routes.ts'
 import type { Config, Listener, Route } from './schema.ts'
 
@@ -43,12 +44,8 @@ export function withUpstreamNames({ routes, listeners }: Served): Served {
     })
   return {
     routes: routes.map((route) => {
-      if (!('upstreams' in route)) return route
-      const mirror = route.mirror && {
-        ...route.mirror,
-        upstreams: route.mirror.upstreams.map(name),
-      }
-      return { ...route, upstreams: renamed(route.upstreams), ...(mirror && { mirror }) }
+      const named = mapOptions(route, 'mapServers', name)
+      return 'upstreams' in named ? { ...named, upstreams: renamed(named.upstreams) } : named
     }),
     listeners: listeners.map((listener) => {
       if (!('upstreams' in listener)) return listener
@@ -60,11 +57,11 @@ export function withUpstreamNames({ routes, listeners }: Served): Served {
   }
 }
 
-/** All upstreams and mirrors that a route or listener names. */
+/** All servers that a route or listener names. */
 export function upstreamUrls(owner: Route | Listener): string[] {
   return [
     ...('upstreams' in owner ? owner.upstreams.flatMap(urlsOf) : []),
-    ...('mirror' in owner ? (owner.mirror?.upstreams ?? []) : []),
+    ...('path' in owner ? optionServers(owner) : []),
     ...('sni' in owner ? owner.sni : []).flatMap(({ upstreams }) => upstreams.flatMap(urlsOf)),
   ]
 }

@@ -1,8 +1,8 @@
 import t from 'tap'
 import { isConnectPlace, isSubnet } from '../../src/base/address.ts'
 import { hashPassword, isPassword, isPasswordHash } from '../../src/base/passwords.ts'
-import { compileAddressCheck } from '../../src/front/routes/access/addresses.ts'
-import { PasswordChecks } from '../../src/front/routes/access/password-checks.ts'
+import { PasswordChecks } from '../../src/route/logins/password-checks.ts'
+import { compileAddressCheck } from '../../src/route/options/access.ts'
 import { requestHead } from './stubs.ts'
 
 t.test('addresses in all of their forms', async (t) => {

@@ -4,7 +4,7 @@ import type { IncomingHttpHeaders } from 'node:http'
 import { join } from 'node:path'
 import t from 'tap'
 import { answerTo } from '../../src/base/file-conditions.ts'
-import { acceptedCodings } from '../../src/front/compression/codings.ts'
+import { acceptedCodings } from '../../src/route/codings.ts'
 import { LEAVE_ROOT, publicFolder } from '../helpers/other-user.ts'
 
 const MODULE = new URL('../../src/front/files/missing-files.ts', import.meta.url).href

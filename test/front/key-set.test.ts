@@ -2,8 +2,9 @@ import { generateKeyPairSync, type KeyObject, sign } from 'node:crypto'
 import { mock } from 'node:test'
 import t, { type Test } from 'tap'
 import type { AriesError } from '../../src/base/errors.ts'
-import { authSchema } from '../../src/config/schema/auth.ts'
-import { AuthShared, compileAuth } from '../../src/front/routes/access/auth.ts'
+import { routeSchema } from '../../src/config/schema/routes.ts'
+import { AuthClient } from '../../src/front/routes/auth-client.ts'
+import { compileAuth } from '../../src/route/options/access.ts'
 import { serve } from '../helpers/servers.ts'
 import { until } from '../helpers/until.ts'
 import { requestHead } from './stubs.ts'
@@ -43,7 +44,8 @@ async function started(t: Test, keys: Key[]) {
       .end(JSON.stringify({ keys: provider.keys.map(({ jwk }) => jwk) }))
   })
   const jwt = { jwks: `http://127.0.0.1:${port}`, timeoutMs: MINUTE_MS }
-  const auth = compileAuth(authSchema.parse({ jwt }), new AuthShared())
+  const route = routeSchema.parse({ path: '/', respond: {}, auth: { jwt } })
+  const auth = compileAuth(route.auth!, { http: new AuthClient(), shared: (Kind) => new Kind() })
   mock.timers.enable({ apis: ['Date'], now: Date.now() })
   t.teardown(() => mock.timers.reset())
   const ask = async ({ token }: Key): Promise<number> => {

@@ -1,14 +1,11 @@
 import t from 'tap'
 import { seededRandom } from '../../src/base/world.ts'
-import { hedgeSchema } from '../../src/config/schema/route-terms.ts'
 import { RetryBudget } from '../../src/front/balance/retry-budget.ts'
 import { RequestQueue, WaitQueues } from '../../src/front/balance/wait-queues.ts'
-import { RouteMeter } from '../../src/front/metrics/meters.ts'
-import { emptyStats } from '../../src/front/metrics/metrics.ts'
-import type { Target } from '../../src/front/plan/request.ts'
-import { RouteHedging } from '../../src/front/routes/hedges.ts'
-import { RateTable } from '../../src/front/routes/rate-limits.ts'
+import type { Target } from '../../src/front/plan/target.ts'
 import { Shedder } from '../../src/front/routes/shedder.ts'
+import { Hedging } from '../../src/route/options/hedge.ts'
+import { RateTable } from '../../src/route/rate-table.ts'
 
 /** Of `count` requests, one every `everyMs`, each wanting to be sent again: how many are. */
 function retried(budget: RetryBudget, count: number, everyMs: number): number {
@@ -39,8 +36,7 @@ t.test('forgets unused budget', async (t) => {
 })
 
 t.test('hedges requests that are slower than most', async (t) => {
-  const stats = emptyStats()
-  const hedging = new RouteHedging({ stats, meter: new RouteMeter() }, hedgeSchema.parse({}))
+  const hedging = new Hedging({ count() {} }, { quantile: 0.95 })
   t.equal(hedging.delayMs, Number.POSITIVE_INFINITY)
   for (let i = 0; i < 2_000; i++) hedging.answered((i * 7) % 100, false)
   t.ok(hedging.delayMs > 85 && hedging.delayMs < 105, `${hedging.delayMs}`)

@@ -1,8 +1,8 @@
 import t from 'tap'
 import { fillTemplate, PathPattern, unknownNames } from '../../src/config/text/path-pattern.ts'
-import { spellingOf } from '../../src/config/text/path-spelling.ts'
 import { RouteIndex } from '../../src/front/routes/route-index.ts'
 import { RouteTable } from '../../src/front/routes/routes.ts'
+import { spellingOf } from '../../src/route/path-spelling.ts'
 import { requestHead } from './stubs.ts'
 
 const table = new RouteTable([

@@ -1,17 +1,18 @@
 import t from 'tap'
 import { seededRandom } from '../../src/base/world.ts'
-import type { StickyConfig } from '../../src/config/routes.ts'
 import { balanceSchema } from '../../src/config/schema/balance.ts'
 import { Balancing } from '../../src/front/balance/balancing.ts'
 import { Board } from '../../src/front/balance/board.ts'
 import { Nodes } from '../../src/front/balance/nodes.ts'
-import { compileStickiness, type Stickiness } from '../../src/front/balance/stickiness.ts'
 import { Meters } from '../../src/front/metrics/meters.ts'
 import { emptyStats } from '../../src/front/metrics/metrics.ts'
 import type { ClientRequest } from '../../src/front/plan/client-request.ts'
-import { clientNetwork, compileRequestKey } from '../../src/front/plan/request-key.ts'
 import type { UpstreamItem } from '../../src/front/upstreams/addresses.ts'
 import { balancedRequest, NO_TARGET, TUNNELS_FULL } from '../../src/placement/request-chooser.ts'
+import type { StickyConfig } from '../../src/route/options/sticky.ts'
+import { compileStickiness } from '../../src/route/options/sticky.ts'
+import { clientNetwork, compileRequestKey } from '../../src/route/request-key.ts'
+import type { Affinity } from '../../src/route/step.ts'
 import { Fields } from '../../src/wire/http1/fields.ts'
 import { log, requestHead } from './stubs.ts'
 
@@ -24,18 +25,18 @@ const addressOf = (name: string) => ({
 
 /** The slot that `sticky` binds the request to. */
 function boundTo(
-  sticky: Stickiness,
+  sticky: Affinity,
   head: ClientRequest,
   nowMs = 0,
   tried?: ReadonlySet<number>,
 ): number {
   const key = sticky.keyOf(head)
   const tunnel = head.upgrade !== undefined
-  return key === undefined ? NO_TARGET : sticky.choose(key, nowMs, tried, tunnel)
+  return (key === undefined ? key : sticky.choose(key, nowMs, tried, tunnel)) ?? NO_TARGET
 }
 
 /** What `sticky` makes of the header lines of a response from `slot`. */
-function boundBy(sticky: Stickiness, head: ClientRequest, slot: number, lines = ''): Fields {
+function boundBy(sticky: Affinity, head: ClientRequest, slot: number, lines = ''): Fields {
   const fields = new Fields(`${lines}\r\n`, 0)
   sticky.bind?.(fields, slot, sticky.keyOf(head), head)
   return fields

@@ -1,10 +1,10 @@
 /** Where a worker goes when it is new, and when memory runs out. */
 import t from 'tap'
+import { rendezvous } from '../../src/base/rendezvous.ts'
 import { seededRandom } from '../../src/base/world.ts'
 import { Decisions } from '../../src/node/placement/placer.ts'
 import { choose } from '../../src/placement/choose.ts'
 import { price, WORKER_DEMAND } from '../../src/placement/cost.ts'
-import { rendezvous } from '../../src/placement/rendezvous.ts'
 import type { Decision } from '../../src/placement/types.ts'
 import { proposeUsher } from '../../src/placement/usher.ts'
 import { candidate, movable } from './loads.ts'

@@ -10,9 +10,10 @@ import { UpstreamPicker } from '../../../src/front/balance/upstreams.ts'
 import { REFUSED_INTERVAL_MS } from '../../../src/front/health/health.ts'
 import { Meters } from '../../../src/front/metrics/meters.ts'
 import { emptyStats } from '../../../src/front/metrics/metrics.ts'
-import type { RequestHead, Target } from '../../../src/front/plan/request.ts'
+import type { Target } from '../../../src/front/plan/target.ts'
 import { Outliers } from '../../../src/front/upstreams/outliers.ts'
 import type { Upstreams } from '../../../src/front/upstreams/upstreams.ts'
+import type { RequestHead } from '../../../src/route/request.ts'
 import type { Call, Policy, PolicyInit } from './policy.ts'
 
 const log = createLogger({ role: 'front', id: 'simulated' }, 'error')
@@ -55,7 +56,7 @@ export const ours: Policy = (init) => {
   )
   const item = { upstreams: addresses, weight: undefined, priority: 0, drain: false }
   const group = balancing.openGroup({ items: [item], forwarder: 'aries' })
-  const bound = { group, stickiness: undefined, retried: RETRIED, meter: meters.route('/*') }
+  const bound = { group, affinity: undefined, retried: RETRIED, meter: meters.route('/*') }
   return (path) => {
     const head = { method: 'GET', path } as RequestHead
     return callOf(new UpstreamPicker(balancing.upstreamBalance, bound, head))

@@ -3,10 +3,10 @@
 import { urlsOf } from '../../config/routes.ts'
 import type { Config, Route } from '../../config/schema.ts'
 import { fillTemplate, PathPattern } from '../../config/text/path-pattern.ts'
-import { encodePath, spellingOf } from '../../config/text/path-spelling.ts'
 import { normalUpstream } from '../../config/upstream-names.ts'
 import { RouteIndex } from '../../front/routes/route-index.ts'
 import { RouteTable } from '../../front/routes/routes.ts'
+import { encodePath, spellingOf } from '../../route/path-spelling.ts'
 
 /** A route, indexed by the path that it requests from its target. */
 interface ServingRoute {

@@ -3,9 +3,9 @@
 import { METHODS } from '../../base/node-http.ts'
 import type { Config, Route } from '../../config/schema.ts'
 import { PathPattern } from '../../config/text/path-pattern.ts'
-import { encodePath, spellingOf } from '../../config/text/path-spelling.ts'
-import { userHeaders } from '../../front/routes/access/auth.ts'
 import { RouteIndex } from '../../front/routes/route-index.ts'
+import { userHeaders } from '../../route/options/access.ts'
+import { encodePath, spellingOf } from '../../route/path-spelling.ts'
 
 interface Entry {
   readonly order: number

@@ -1,6 +1,6 @@
 /** Routes to a folder with files. */
 import { z } from 'zod'
-import { OWN_HEADERS } from './route-terms.ts'
+import { OWN_HEADERS } from '../../route/headers.ts'
 import { fieldName, fieldValue, text } from './values.ts'
 
 const name = z

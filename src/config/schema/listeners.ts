@@ -1,11 +1,10 @@
 /** Listeners: the addresses where the fronts accept clients. */
 import { z } from 'zod'
-import { isSubnet } from '../../base/address.ts'
+import { isSubnet, UNIX_PEER } from '../../base/address.ts'
 import { KEY_BYTES_MAX } from '../../base/identity.ts'
-import { UNIX_PEER } from '../text/words.ts'
-import { passedName } from './auth.ts'
+import { passedName } from '../../route/logins/login.ts'
 import { listenerHealthSchema } from './health.ts'
-import { asciiHost, certificateFiles, ms, proxyVersion, text, weight } from './values.ts'
+import { asciiHost, certificateFiles, fieldName, ms, proxyVersion, text, weight } from './values.ts'
 
 export const trustable = z.string().refine((text) => text === UNIX_PEER || isSubnet(text), {
   error: ({ input }) =>
@@ -73,7 +72,7 @@ const clientAuthSchema = z
       .describe(
         '`required`: requests of clients without a valid certificate get 403. `optional`: they are served, without `subjectHeader`.',
       ),
-    subjectHeader: passedName
+    subjectHeader: passedName(fieldName)
       .optional()
       .describe(
         'Request header that tells the target the subject of the certificate: `CN=ann,O=Shop`. Clients cannot set it.',

@@ -4,37 +4,30 @@ import { z } from 'zod'
 import { parseAddress } from '../../base/address.ts'
 import { isWorkerKey, KEY_BYTES_MAX } from '../../base/identity.ts'
 import { METHODS } from '../../base/node-http.ts'
-import { authSchema } from './auth.ts'
-import { corsSchema } from './cors.ts'
+import { OWN_HEADERS, TOKEN } from '../../route/headers.ts'
+import type { Scope } from '../../route/option.ts'
+import { OPTIONS, type OptionKeys } from '../../route/options/list.ts'
 import { filesTerms } from './files.ts'
 import { routeHealthSchema, routeOutliersSchema } from './health.ts'
-import { accessTerms } from './route-access.ts'
+import { trustable } from './listeners.ts'
+import { upstreamSchema } from './upstreams.ts'
 import {
-  compressSchema,
-  hedgeSchema,
-  limitsSchema,
-  mirrorSchema,
-  OWN_HEADERS,
-  prioritySchema,
-  queueSchema,
-  rateLimitSchema,
-  requestEditSchema,
-  responseEditSchema,
-  retrySchema,
-} from './route-terms.ts'
-import { stickySchema, upstreamSchema } from './upstreams.ts'
-import { asciiHost, fieldName, fieldValue, integer, quantity, TOKEN, text } from './values.ts'
+  asciiHost,
+  fieldName,
+  fieldValue,
+  fraction,
+  integer,
+  ms,
+  quantity,
+  text,
+} from './values.ts'
 
-const errorPagesSchema = z
-  .record(
-    z
-      .string()
-      .regex(/^[45](?:\d\d|xx)$/, 'is not an error status; write one such as `404` or `5xx`'),
-    text,
-  )
-  .describe(
-    'HTML files, relative to this file, for errors that browsers show: `404: ./missing.html`, `5xx: ./down.html`. They replace errors of the front and of the target. Other clients get the error itself.',
-  )
+/** The keys that options add to the routes of a scope. */
+function optionKeys<On extends Scope>(scope: On): OptionKeys<On> {
+  const values = { z, fieldName, fieldValue, fraction, integer, ms, quantity, text, trustable }
+  const options = OPTIONS.filter(({ on }) => on === scope)
+  return Object.assign({}, ...options.map(({ schema }) => schema(values)))
+}
 
 /** The forms of `host` in a route. */
 const HOST = /^(?:(?:\*\.)?[a-z0-9_-]+(?:\.[a-z0-9_-]+)*\.?|\[[0-9a-f:.]+\])$/i
@@ -69,23 +62,7 @@ function normalMethod(text: string): string {
 }
 
 const routeBase = {
-  ...accessTerms,
-  auth: authSchema.optional().describe('Who may use the route. Absent: everyone.'),
-  cors: corsSchema.optional(),
-  errorPages: errorPagesSchema.optional(),
-  rateLimits: z
-    .array(rateLimitSchema)
-    .min(1)
-    .max(8)
-    .optional()
-    .describe(
-      'Rate limits, across all shards of a front. Requests above a limit get 429 with `Retry-After`.',
-    ),
-  responseHeaders: responseEditSchema
-    .optional()
-    .describe(
-      'Changes to the headers of every response, including errors, redirects and refusals of the front. Headers that let caches keep a response, such as `Cache-Control: max-age=3600`, are only set when it is successful (2xx, 304).',
-    ),
+  ...optionKeys('all'),
   path: z
     .string()
     .startsWith('/')
@@ -125,19 +102,7 @@ const routeBase = {
     ),
 }
 
-/** Options of routes with a task, a worker or upstreams. */
-const terms = {
-  priority: prioritySchema,
-  compress: compressSchema.optional(),
-  limits: limitsSchema.optional(),
-  requestHeaders: requestEditSchema
-    .optional()
-    .describe('Changes to the request headers before the request is forwarded.'),
-}
-
-export type RouteTermsConfig = {
-  readonly [K in keyof typeof terms]?: z.output<(typeof terms)[K]>
-}
+const forwarding = optionKeys('forwarding')
 
 export type RouteConditions = {
   readonly [K in 'host' | 'scheme' | 'methods' | 'headers' | 'query']?: z.output<
@@ -154,7 +119,7 @@ export const routeSchema = z.union([
         .describe(
           'Module of a task, relative to this file. Its file name is the name of the task.',
         ),
-      ...terms,
+      ...forwarding,
     })
     .describe('Runs a task on the node with the lowest cost.'),
   z
@@ -172,7 +137,7 @@ export const routeSchema = z.union([
         .describe(
           'Key of the worker. It can contain the `:name` segments and the final `*` of the path: `:id`, `:org/:room`. Absent: the path segment `:key`. Write `\\:` for a literal colon.',
         ),
-      ...terms,
+      ...forwarding,
     })
     .describe(
       'Sends the request to the worker with this class and key, on whichever node it runs. The first request creates the worker.',
@@ -194,12 +159,6 @@ export const routeSchema = z.union([
         .describe(
           'Path to request from the upstreams. It can contain the `:name` segments and the final `*` of the matched path. Absent: the original path. `/api/*` with the rewrite `/*` strips the prefix. The query is kept.',
         ),
-      encodedSlashes: z
-        .enum(['keep', 'refuse'])
-        .optional()
-        .describe(
-          'Handling of `%2F` and `%5C` in the path. `keep` (default): forwards them unchanged. `refuse`: answers 400. Use `refuse` for upstreams that decode them as slashes, if an earlier route has a `:name` and does more than refuse requests.',
-        ),
       upstreamHost: z
         .string()
         .regex(/^(upstream|[a-z0-9_.-]+(:\d+)?|\[[0-9a-f:.]+\](:\d+)?)$/i, 'is not a valid host')
@@ -207,25 +166,10 @@ export const routeSchema = z.union([
         .describe(
           '`Host` header for the upstreams: a host, or `upstream` for the address of the upstream itself. Absent: the host that the client requested.',
         ),
-      ...terms,
-      queue: queueSchema.optional(),
-      retry: retrySchema.optional(),
-      hedge: hedgeSchema.optional(),
-      mirror: mirrorSchema.optional(),
+      ...forwarding,
+      ...optionKeys('upstreams'),
       health: routeHealthSchema.optional(),
       outliers: routeOutliersSchema.optional(),
-      sticky: stickySchema.optional().describe('Session affinity. Absent: none.'),
-      requestBuffers: quantity('B', 1, 67_108_864)
-        .optional()
-        .describe(
-          'The upstream gets a request when its body is complete, or when so many bytes of it have arrived. For servers that serve few requests at a time, so that slow clients do not occupy them. A body without a length is buffered to its end and sent with one, or refused. Takes memory (`front.keptBytesMax`). Absent: bodies are passed on as they come.',
-        ),
-      grpcWeb: z
-        .boolean()
-        .optional()
-        .describe(
-          'Translates gRPC-Web of browsers to gRPC, for `h2://` and `h2c://` upstreams that only speak that. Absent: passes it on.',
-        ),
       forwarder: z
         .enum(['aries', 'http-proxy'])
         .default('aries')
@@ -235,7 +179,7 @@ export const routeSchema = z.union([
     })
     .describe('Forwards requests to servers that Aries does not manage.'),
   z
-    .strictObject({ ...routeBase, ...filesTerms, ...terms })
+    .strictObject({ ...routeBase, ...filesTerms, ...forwarding })
     .describe('Serves the files of a folder, with types, ranges and ETags.'),
   z
     .strictObject({

@@ -1,15 +1,6 @@
-/** The upstreams of a route: addresses, weights and session affinity. */
+/** The upstreams of a route: addresses and weights. */
 import { z } from 'zod'
-import {
-  COOKIE_NAME,
-  fieldName,
-  integer,
-  proxyVersion,
-  quantity,
-  REQUEST_KEY,
-  text,
-  weight,
-} from './values.ts'
+import { integer, proxyVersion, text, weight } from './values.ts'
 
 const url = z
   .string()
@@ -86,79 +77,4 @@ export const upstreamSchema = z.union([
         'Maximum connections from one shard to each upstream, without tunnels. Default: 1024. With `sendProxyProtocol` the limit is per client.',
       ),
   }),
-])
-
-const secret = z
-  .string()
-  .min(16)
-  .optional()
-  .describe(
-    'With a secret, clients get an HMAC in place of the name of the upstream. Without it, a client that guesses the URL of an upstream can verify the guess. Must be the same on every front.',
-  )
-
-export const stickySchema = z.union([
-  z
-    .strictObject({
-      cookie: z
-        .string()
-        .regex(COOKIE_NAME, 'is not a valid cookie name')
-        .describe('Name of the cookie that the front sets.'),
-      maxAgeS: quantity('s', 1, 34_560_000)
-        .optional()
-        .describe('`Max-Age` of the cookie in seconds. Absent: until the browser is closed.'),
-      path: z
-        .string()
-        .regex(/^\/[!-:<-~]*$/, 'must begin with / and have no space or ;')
-        .default('/')
-        .describe('`Path` of the cookie.'),
-      sameSite: z
-        .enum(['strict', 'lax', 'none'])
-        .default('lax')
-        .describe('`SameSite` of the cookie.'),
-      secure: z
-        .enum(['auto', 'always', 'never'])
-        .default('auto')
-        .describe('`Secure` of the cookie. `auto`: set for clients that use HTTPS.'),
-      httpOnly: z
-        .boolean()
-        .default(true)
-        .describe('`HttpOnly` of the cookie: scripts cannot read it.'),
-      secret,
-    })
-    .describe(
-      'Session affinity by cookie: a client stays with the upstream that answered its first request, while that upstream is healthy.',
-    ),
-  z
-    .strictObject({
-      header: fieldName.describe(
-        'Response header in which the upstream names a session, for example `mcp-session-id`. The front appends a mark of the upstream to it, and removes the mark from later requests.',
-      ),
-      secret,
-    })
-    .describe(
-      'Session affinity by a session that the upstream names: requests with that name in the header go to the upstream that gave it.',
-    ),
-  z
-    .strictObject({
-      by: z
-        .string()
-        .regex(
-          REQUEST_KEY,
-          'must be `address`, `path`, `host`, `header:<name>`, `cookie:<name>` or `query:<name>`',
-        )
-        .describe(
-          'Request attribute to hash: `address` of the client, `path`, `host`, `header:<name>`, `cookie:<name>` or `query:<name>`. Requests without it go to the upstream with the lowest cost. `header:mcp-session-id` is the same as `header: mcp-session-id`.',
-        ),
-      loadFactor: z
-        .number()
-        .min(1.05)
-        .max(100)
-        .optional()
-        .describe(
-          'An upstream whose requests in flight exceed the mean by this factor is skipped in favour of the next in hash order, so requests with the same value may go to several upstreams. For WebSockets, open WebSockets are counted instead. Absent: none is skipped.',
-        ),
-    })
-    .describe(
-      'Session affinity by hash: requests with the same value go to the same upstream. When an upstream fails, only its own requests move to others (rendezvous hashing).',
-    ),
 ])

@@ -1,9 +1,9 @@
 /** Value types that several sections use. */
 import { domainToASCII } from 'node:url'
 import { z } from 'zod'
+import { TOKEN } from '../../route/headers.ts'
 import { hostWords } from '../text/address-words.ts'
 import { QUANTITY, type Unit } from '../text/units.ts'
-import { VARIABLE } from '../text/words.ts'
 
 export const id = z
   .string()
@@ -64,17 +64,6 @@ export const weight = z.number().min(0).max(1_000_000).optional()
 /** Version of the PROXY header sent to a server. */
 export const proxyVersion = z.enum(['v1', 'v2']).optional()
 
-/** The name of a header or a method (RFC 9110 §5.6.2). */
-export const TOKEN = /^[!#$%&'*+.^_`|~0-9A-Za-z-]+$/
-/** Also a token (RFC 6265 §4.1.1). */
-export const COOKIE_NAME = TOKEN
-/** A request attribute to group requests by: see `src/front/plan/request-key.ts`. */
-export const REQUEST_KEY =
-  /^(?:address|path|host|(?:header|cookie):[!#$%&'*+.^_`|~0-9A-Za-z-]+|query:[^&=#\s]+)$/
-
-/** A `REQUEST_KEY`, or `route` for all requests of the route. */
-export const RATE_KEY = new RegExp(`^route$|${REQUEST_KEY.source}`)
-
 /** A header value: printable ASCII without leading or trailing space. */
 const FIELD_VALUE = /^(?:[!-~](?:[ \t!-~]*[!-~])?)?$/
 
@@ -85,11 +74,6 @@ export const fieldValue = z
     FIELD_VALUE,
     'is not a valid header value: it must be printable ASCII without leading or trailing space',
   )
-
-export const fieldTemplate = fieldValue.refine(
-  (text) => !text.replace(VARIABLE, '').includes('{'),
-  'has a `{` that does not start a variable; write `{{` for a literal brace',
-)
 
 /** An international host name as clients send it: `bücher.example` becomes `xn--bcher-kva.example`. */
 export function asciiHost(name: string): string {

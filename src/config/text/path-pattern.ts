@@ -4,7 +4,12 @@
  * path: see `path-spelling.ts`. Pure.
  */
 import { AriesError } from '../../base/errors.ts'
-import { canonicalPath, encodePath, mergeSlashes, type Spelling } from './path-spelling.ts'
+import {
+  canonicalPath,
+  encodePath,
+  mergeSlashes,
+  type Spelling,
+} from '../../route/path-spelling.ts'
 
 /** The parts of a path that a pattern matched, by name; the rest is under `REST`. */
 export type PathParts = Readonly<Record<string, string>>

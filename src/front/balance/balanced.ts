@@ -13,7 +13,7 @@ import type { Meters, RouteMeter } from '../metrics/meters.ts'
 import { countRequest, type ShardStats } from '../metrics/metrics.ts'
 import type { AttemptFailure, AttemptOutcome, Picker, Refusal } from '../plan/plan.ts'
 import type { Recording } from '../plan/recording.ts'
-import type { Target } from '../plan/request.ts'
+import type { Target } from '../plan/target.ts'
 import type { RetryBudget } from './retry-budget.ts'
 import type { Waiting, WaitQueue, WaitQueues } from './wait-queues.ts'
 
@@ -81,7 +81,7 @@ export abstract class BalancedPicker implements Picker, BalancedRequest {
   #waiting: Waiting | undefined
   protected recording: Recording | undefined
 
-  /** `isSecond`: another picker already serves the same request (`hedge`). */
+  /** `isSecond`: another picker already serves the same request: see `Picker.second`. */
   constructor(
     balance: Balance,
     { queue, meter, history }: Place,

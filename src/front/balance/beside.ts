@@ -11,7 +11,7 @@ import { HEADER, HOLDS, type OwnerAddress, parseOwner } from '../../wire/headers
 import { countRequest } from '../metrics/metrics.ts'
 import type { AttemptFailure, AttemptOutcome, Picker, Refusal } from '../plan/plan.ts'
 import type { Recording } from '../plan/recording.ts'
-import type { Target } from '../plan/request.ts'
+import type { Target } from '../plan/target.ts'
 import type { TaskBalance, TaskPicker } from './task.ts'
 import { hostOf, type WorkerBalance } from './worker.ts'
 

@@ -3,10 +3,10 @@
  * serves the request at once. Asking the nodes first would take several times as long as the request itself. When the
  * guess is wrong, the host refuses the request or sends it on, and the nodes are asked after all.
  */
-import { hashText } from '../../placement/rendezvous.ts'
+import { hashText } from '../../base/rendezvous.ts'
+import type { RequestHead } from '../../route/request.ts'
 import type { HostAddress } from '../../wire/headers.ts'
 import { ENCRYPTION_MARK } from '../../wire/keys/encryption.ts'
-import type { RequestHead } from '../plan/request.ts'
 import type { Board } from './board.ts'
 import type { Nodes } from './nodes.ts'
 

@@ -1,7 +1,7 @@
 /** The nodes as a shard knows them: their addresses, and their state from the board. */
 
+import { rendezvous } from '../../base/rendezvous.ts'
 import { type Random, sample } from '../../base/world.ts'
-import { rendezvous } from '../../placement/rendezvous.ts'
 import type { DeadHosts } from '../../wire/owners.ts'
 import type { Board, NodeView } from './board.ts'
 

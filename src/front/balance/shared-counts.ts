@@ -1,4 +1,4 @@
-import { hashText } from '../../placement/rendezvous.ts'
+import { hashText } from '../../base/rendezvous.ts'
 import type { FrontCounts } from '../../placement/target-loads.ts'
 import { SLOTS_MAX } from './board.ts'
 

@@ -1,15 +1,17 @@
 import type { AriesError } from '../../base/errors.ts'
 import type { Random } from '../../base/world.ts'
 import { NO_TARGET } from '../../placement/request-chooser.ts'
+import type { ConnectionLogin } from '../../route/connection-login.ts'
+import type { HeaderFields } from '../../route/headers.ts'
+import type { RequestHead } from '../../route/request.ts'
+import type { Affinity } from '../../route/step.ts'
 import type { WeightedUpstreams } from '../listeners/listen.ts'
 import type { RouteMeter } from '../metrics/meters.ts'
-import type { ConnectionLogin } from '../plan/connection-login.ts'
-import type { AnswerFields, AttemptFailure, AttemptOutcome, Refusal } from '../plan/plan.ts'
-import type { RequestHead, Target } from '../plan/request.ts'
+import type { AttemptFailure, AttemptOutcome, Refusal } from '../plan/plan.ts'
+import type { Target } from '../plan/target.ts'
 import { isAsked } from '../upstreams/addresses.ts'
 import type { Upstream, Upstreams } from '../upstreams/upstreams.ts'
 import { type Balance, BalancedPicker, type Candidate } from './balanced.ts'
-import type { Stickiness } from './stickiness.ts'
 import type { UpstreamGroup } from './upstream-group.ts'
 
 export interface UpstreamBalance extends Balance {
@@ -17,10 +19,10 @@ export interface UpstreamBalance extends Balance {
   readonly onFailed: (upstream: Upstream, why?: string) => void
 }
 
-/** The upstreams of a route with its stickiness and retry rules, shared by all its requests. */
+/** The upstreams of a route with its affinity and retry rules, shared by all its requests. */
 export interface BoundGroup {
   readonly group: UpstreamGroup
-  readonly stickiness: Stickiness | undefined
+  readonly affinity: Affinity | undefined
   /** Response statuses after which another upstream is tried. */
   readonly retried: ReadonlySet<number>
   readonly meter: RouteMeter
@@ -123,7 +125,7 @@ export class UpstreamPicker extends BalancedPicker {
     this.#balance = balance
     this.#bound = bound
     this.#head = head
-    this.#key = bound.stickiness?.keyOf(head)
+    this.#key = bound.affinity?.keyOf(head)
   }
 
   get path(): string {
@@ -131,11 +133,11 @@ export class UpstreamPicker extends BalancedPicker {
   }
 
   protected choose(nowMs: number): number {
-    const { group, stickiness } = this.#bound
+    const { group, affinity } = this.#bound
     const { tried, tunnel } = this
     if (this.#key !== undefined) {
-      const bound = stickiness!.choose(this.#key, nowMs, tried, tunnel)
-      if (bound !== NO_TARGET) return bound
+      const bound = affinity!.choose(this.#key, nowMs, tried, tunnel)
+      if (bound !== undefined) return bound
     }
     const login = this.#head.connectionLogin
     const known = login && this.#serverOf(login, nowMs, tried)
@@ -174,8 +176,8 @@ export class UpstreamPicker extends BalancedPicker {
     return this.#bound.group.queue.timeoutMs
   }
 
-  bind(answer: AnswerFields): void {
-    this.#bound.stickiness?.bind?.(answer, this.#slot, this.#key, this.#head)
+  bind(answer: HeaderFields): void {
+    this.#bound.affinity?.bind?.(answer, this.#slot, this.#key, this.#head)
   }
 
   protected target(slot: number): Target | undefined {

@@ -2,8 +2,8 @@
 
 import { AriesError } from '../../base/errors.ts'
 import type { ConfigFile } from '../../config/schema.ts'
-import { PRIORITIES, type Priority } from '../../config/text/words.ts'
-import type { Target } from '../plan/request.ts'
+import { PRIORITIES, type Priority } from '../../route/step.ts'
+import type { Target } from '../plan/target.ts'
 
 type RequestQueueLimits = Pick<ConfigFile['balance'], 'queueMax' | 'queueTimeoutMs'>
 

@@ -1,5 +1,6 @@
 import { AriesError } from '../../base/errors.ts'
 import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
+import type { RequestHead } from '../../route/request.ts'
 import { HEADER, type HostAddress, type OwnerAddress, parseOwner } from '../../wire/headers.ts'
 import { type FailedAttempt, OwnerSearch } from '../../wire/owner-search.ts'
 import type { Owners } from '../../wire/owners.ts'
@@ -8,7 +9,7 @@ import type { Meters } from '../metrics/meters.ts'
 import { countRequest, type ShardStats } from '../metrics/metrics.ts'
 import type { AttemptFailure, AttemptOutcome, Picker } from '../plan/plan.ts'
 import type { Recording } from '../plan/recording.ts'
-import type { RequestHead, Target } from '../plan/request.ts'
+import type { Target } from '../plan/target.ts'
 import { mayGuess, type NewWorkers } from './new-workers.ts'
 
 export interface WorkerBalance {

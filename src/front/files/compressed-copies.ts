@@ -2,7 +2,7 @@ import type { Stats } from 'node:fs'
 import { readFile, stat } from 'node:fs/promises'
 import { promisify } from 'node:util'
 import { brotliDecompress, gunzip, zstdDecompress } from 'node:zlib'
-import type { Coding } from '../compression/codings.ts'
+import type { Coding } from '../../route/codings.ts'
 
 const DECODERS = {
   br: promisify(brotliDecompress),

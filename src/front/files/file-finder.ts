@@ -4,7 +4,7 @@ import { join, sep } from 'node:path'
 import { DEV } from '../../config/running.ts'
 import type { FilesConfig } from '../../config/schema/files.ts'
 import { cachedNowMs } from '../../net/time.ts'
-import { CODINGS, type Coding } from '../compression/codings.ts'
+import { CODINGS, type Coding } from '../../route/codings.ts'
 import { PrecompressedCheck } from './compressed-copies.ts'
 
 /** How long found and read files are cached. In development not at all, so that authors see their changes. */

@@ -1,15 +1,15 @@
 import { type AriesError, toAriesError } from '../../base/errors.ts'
 import { cachedNowMs, NEVER } from '../../net/time.ts'
+import type { TimeLimit } from '../../route/step.ts'
 import { HEADER } from '../../wire/headers.ts'
 import { DOWN_GRACE_MS, isNotOwner } from '../../wire/repeating.ts'
 import { SENT_HEAD_BYTES_MAX } from '../http2/limits.ts'
 import type { ClientRequest } from '../plan/client-request.ts'
-import type { AttemptFailure, AttemptOutcome, Picker, Refusal } from '../plan/plan.ts'
+import type { AttemptFailure, AttemptOutcome, HandedOn, Picker, Refusal } from '../plan/plan.ts'
 import type { AttemptRecording } from '../plan/recording.ts'
-import type { Target } from '../plan/request.ts'
 import { ParsedResponse } from '../plan/response-head.ts'
-import { connectTimeoutOf, type TimeLimit } from '../plan/route-terms.ts'
-import type { ClientResponse } from './client-response.ts'
+import type { Target } from '../plan/target.ts'
+import { connectTimeoutOf } from '../plan/time-limits.ts'
 import type { PoolWaiter } from './connection-queue.ts'
 import type { EngineContext } from './context.ts'
 import {
@@ -32,12 +32,28 @@ import {
   type Verdict,
 } from './failures.ts'
 import { INTERIMS_PER_SECOND_MAX, STREAM_AFTER_MS } from './limits.ts'
+import type { Peer } from './peer.ts'
 import { isRepeatable } from './retries.ts'
 import type { UpstreamLink, UpstreamUser } from './upstream-connection.ts'
 import type { UpstreamPools } from './upstream-pools.ts'
 
-/** What an attempt reports to its exchange. The response itself goes to the `ClientResponse`. */
-export interface AttemptHandler {
+/** The exchange, as any source of a response uses it. */
+export interface ResponseHandler {
+  readonly engine: EngineContext
+  readonly head: ClientRequest
+  /** Returns false when a reply of the front or another attempt replaces the response. */
+  beginResponse(response: ParsedResponse, isBodiless: boolean): boolean
+  responseData(piece: Buffer): void
+  /** All data of one read has been passed on. Returns false when the client must read first; then `resume` follows. */
+  flushResponse(): boolean
+  endResponse(trailers: string): void
+  /** Cuts the client's connection. */
+  abort(why: string): void
+}
+
+/** What an attempt reports to its exchange. */
+export interface AttemptHandler extends ResponseHandler {
+  readonly peer: Peer
   /** Whether another attempt may follow one that finds no connection. */
   readonly mayRetry: boolean
   /** The target accepts the request body, from its beginning. Not called without a body. */
@@ -49,8 +65,13 @@ export interface AttemptHandler {
    * not say whether the request was applied.
    */
   responded(attempt: Attempt, outcome: AttemptOutcome): Refusal | 'unknown' | undefined
-  /** The response is of no use: another attempt at `target` must follow. */
-  repeat(target: Target): void
+  interim(response: ParsedResponse): void
+  /** The response is a stream, which may last for hours. */
+  markStreaming(): void
+  /** The target switched protocols: its connection is a tunnel now. */
+  tunnel(response: ParsedResponse, link: UpstreamLink, target: Target): void
+  /** The task forwards the WebSocket to a worker. */
+  forwardToWorker(to: HandedOn): void
   /** The attempt ended without a response. */
   failed(attempt: Attempt, failure: AttemptFailure, how: AttemptEnd): void
 }
@@ -73,7 +94,6 @@ export class Attempt implements UpstreamUser, PoolWaiter {
    */
   readonly upgrade: boolean
   readonly #exchange: AttemptHandler
-  readonly #clientResponse: ClientResponse
   readonly #engine: EngineContext
   readonly #head: ClientRequest
   readonly #pools: UpstreamPools
@@ -89,18 +109,12 @@ export class Attempt implements UpstreamUser, PoolWaiter {
   /** Time from which a response that is still running counts as a stream. */
   #streamAtMs = NEVER
 
-  constructor(
-    exchange: AttemptHandler,
-    clientResponse: ClientResponse,
-    picker: Picker,
-    target: Target,
-  ) {
-    const { head } = clientResponse
+  constructor(exchange: AttemptHandler, picker: Picker, target: Target) {
+    const { head } = exchange
     this.#exchange = exchange
-    this.#clientResponse = clientResponse
-    this.#engine = clientResponse.engine
+    this.#engine = exchange.engine
     this.#head = head
-    this.#pools = clientResponse.peer.poolsFor(target, head.connectionLogin)
+    this.#pools = exchange.peer.poolsFor(target, head.connectionLogin)
     this.picker = picker
     this.target = target
     this.upgrade = head.upgrade !== undefined && head.upgrade.toLowerCase() === 'websocket'
@@ -262,7 +276,7 @@ export class Attempt implements UpstreamUser, PoolWaiter {
       this.#reportFailure(verdict)
       return
     }
-    if (!this.#clientResponse.begin(response, isBodiless, this)) {
+    if (!this.#exchange.beginResponse(response, isBodiless)) {
       this.#discard()
       this.#recording?.ended()
       return
@@ -276,28 +290,24 @@ export class Attempt implements UpstreamUser, PoolWaiter {
   upstreamData(piece: Buffer): void {
     if (this.#state !== RESPONDING) return
     this.target.meter?.received(piece.length)
-    this.#clientResponse.piece(piece)
+    this.#exchange.responseData(piece)
   }
 
   upstreamEnd(trailers: string): void {
     if (this.#state !== RESPONDING) return
     this.#finish()
     this.#recording?.ended()
-    this.#clientResponse.end(trailers)
+    this.#exchange.endResponse(trailers)
   }
 
   upstreamFlush(): void {
     const link = this.#link
     if (link === undefined || this.#state !== RESPONDING) return
-    if (this.#clientResponse.flush()) this.#awaitChunk(link)
+    if (this.#exchange.flushResponse()) this.#awaitChunk(link)
     else {
       link.stream.pause()
       this.#setDeadline(link, NEVER)
     }
-  }
-
-  repeat(): void {
-    this.#exchange.repeat(this.target)
   }
 
   /** The client reads again. */
@@ -364,7 +374,7 @@ export class Attempt implements UpstreamUser, PoolWaiter {
   /** The response ended early: cuts the client's connection. */
   #abortResponse(why: string): void {
     this.target.meter?.unanswered()
-    this.#clientResponse.abort(why)
+    this.#exchange.abort(why)
   }
 
   #failAsDead(): void {
@@ -383,7 +393,7 @@ export class Attempt implements UpstreamUser, PoolWaiter {
     // A 100 is for a client that waits for it. Java's needs it even if a refusal follows at once.
     const { expectContinue, bytesIn } = this.#head
     const isWanted = response.status !== 100 || (expectContinue && bytesIn === 0)
-    if (isWanted) this.#clientResponse.interim(response)
+    if (isWanted) this.#exchange.interim(response)
     return 'none'
   }
 
@@ -417,7 +427,7 @@ export class Attempt implements UpstreamUser, PoolWaiter {
 
   #startTunnel(response: ParsedResponse, link: UpstreamLink): void {
     this.#report(response)
-    this.#clientResponse.tunnel(response, link, this.target.meter)
+    this.#exchange.tunnel(response, link, this.target)
     this.#state = DONE
     this.#link = undefined
   }
@@ -429,7 +439,7 @@ export class Attempt implements UpstreamUser, PoolWaiter {
     this.#recording?.ended()
     const headers = fields.pairs().filter(([name]) => !POOL_HEADERS.test(name))
     const target = fields.get(HEADER.target) ?? this.#head.target
-    this.#clientResponse.forwardToWorker({ worker, target, headers })
+    this.#exchange.forwardToWorker({ worker, target, headers })
   }
 
   /** Reports the response to the exchange. Counts it unless the result is `unknown`. */
@@ -457,7 +467,7 @@ export class Attempt implements UpstreamUser, PoolWaiter {
     if (this.#streamAtMs <= this.#engine.deadlines.nowMs) {
       this.#streamAtMs = NEVER
       link.markStreaming()
-      this.#clientResponse.markStreaming()
+      this.#exchange.markStreaming()
     }
     this.#setDeadline(link, this.#head.times[this.#idleLimit])
     link.deadlineMs = Math.min(link.deadlineMs, this.#streamAtMs)

@@ -1,6 +1,6 @@
 import { AriesError } from '../../base/errors.ts'
 import { type Deadlines, NEVER, type Timed } from '../../net/time.ts'
-import type { Target } from '../plan/request.ts'
+import type { Target } from '../plan/target.ts'
 import { nameOf } from './failures.ts'
 import type { UpstreamLink } from './upstream-connection.ts'
 

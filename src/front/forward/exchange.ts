@@ -1,110 +1,158 @@
-import type { AriesError } from '../../base/errors.ts'
+import { type AriesError, type ErrorCode, forClient, isErrorCode } from '../../base/errors.ts'
+import type { FileData } from '../../net/connection.ts'
+import { cachedNowMs } from '../../net/time.ts'
+import type { Reply } from '../../route/reply.ts'
+import type { BodyFilter, BodySink, CopyRule, RaceRule, StepExchange } from '../../route/step.ts'
 import { tooSlow } from '../../wire/http1/request-head.ts'
 import type { ClientRequest } from '../plan/client-request.ts'
+import type { ClientWords } from '../plan/exchange-record.ts'
 import { fieldLines } from '../plan/field-lines.ts'
-import { GrpcWeb } from '../plan/grpc-web.ts'
-import type { AttemptFailure, AttemptOutcome, Mirror, Plan, Refusal } from '../plan/plan.ts'
-import type { BodyLimit, Target } from '../plan/request.ts'
-import { readResponse } from '../plan/response-head.ts'
-import { type ForwardTerms, limitText, timesWithin } from '../plan/route-terms.ts'
+import type {
+  AttemptFailure,
+  AttemptOutcome,
+  HandedOn,
+  Picker,
+  Plan,
+  Refusal,
+} from '../plan/plan.ts'
+import type { ParsedResponse } from '../plan/response-head.ts'
+import { NO_ROUTE } from '../plan/route-steps.ts'
+import type { BodyLimit, Target } from '../plan/target.ts'
+import { type ForwardTimes, limitText, timesWithin } from '../plan/time-limits.ts'
 import { Attempt, type AttemptHandler } from './attempt.ts'
-import { BufferedBody } from './buffered-body.ts'
-import { ClientResponse, type ExchangeClient } from './client-response.ts'
 import type { EngineContext } from './context.ts'
-import {
-  type AttemptEnd,
-  bodyMemoryFull,
-  bodyTooLarge,
-  clientLate,
-  internal,
-  lengthRequired,
-  responseNotRead,
-} from './failures.ts'
-import { FileAttempt } from './file-attempt.ts'
-import { Hedge, isGatewayError } from './hedge.ts'
-import { ATTEMPTS_MAX, LENGTH_MEMORY_PART, LENGTH_WAIT_MS } from './limits.ts'
-import { sendMirrored } from './mirror-attempt.ts'
-import { finalRecipientReply } from './replies.ts'
+import { sendCopy } from './copy-attempt.ts'
+import type { ExchangeClient } from './exchange-client.ts'
+import { type AttemptEnd, bodyTooLarge, internal, responseNotRead } from './failures.ts'
+import { FileAttempt, type FileHandler } from './file-attempt.ts'
+import { ATTEMPTS_MAX } from './limits.ts'
+import type { Peer } from './peer.ts'
+import { isGatewayError, Race } from './race.ts'
+import { errorReply, finalRecipientReply, withRequestId } from './replies.ts'
+import { RequestBody } from './request-body.ts'
 import { isRepeatable, Retries } from './retries.ts'
+import type { UpstreamLink } from './upstream-connection.ts'
 
 /**
- * One request of a client, from its head to the end of its response. Follows the plan of its route: chooses a target,
- * starts an attempt there, and chooses the next target if that fails. Its parts:
+ * One request of a client, from its head to the end of its response. Follows the plan of its route: runs its steps,
+ * starts an attempt at a target, chooses the next target if that fails, writes the response, and counts the request.
+ * Its parts report to it, and it alone changes its state:
  *
- * - `ClientRequest`: the request as the client sent it
- * - `Attempt`: sends the request to one target, and passes the response on; a `FileAttempt` serves a file instead
- * - `Hedge`: may run a second attempt beside the first
+ * - `Attempt`: sends the request to one target, and reads the response; a `FileAttempt` serves a file instead
+ * - `RequestBody`: streams and buffers the body
+ * - `Race`: may run a second attempt beside the first
  * - `Retries`: decides whether another attempt follows a failed one
- * - `ClientResponse`: writes the response to the client
  */
-export class Exchange implements AttemptHandler {
-  readonly response: ClientResponse
-  readonly #engine: EngineContext
-  readonly #client: ExchangeClient
-  readonly #head: ClientRequest
-  #terms: ForwardTerms | undefined
-  /** Receives a copy of the complete request. */
-  #mirror: Mirror | undefined
-  #attempt: Attempt | FileAttempt | undefined
-  /** The attempt to which the body is being streamed. */
-  #bodyReceiver: Attempt | undefined
-  #hedge: Hedge | undefined
-  #retries: Retries | undefined
-  /** The received part of the body, for another attempt. */
-  #bufferedBody: BufferedBody | undefined
-  /** A part of the body was dropped, so it cannot be sent again. */
-  #isBodyDropped = false
+export class Exchange implements AttemptHandler, FileHandler, StepExchange, BodySink {
+  readonly engine: EngineContext
+  readonly head: ClientRequest
+  readonly peer: Peer
+  #client: ExchangeClient
+  readonly #startedMs = cachedNowMs()
+  /** Read before a route edits the headers. */
+  readonly #said: ClientWords | undefined
+  #steps = NO_ROUTE
+  #plan: Extract<Plan, { kind: 'forward' }> | undefined
+  /** Undefined: the request has none. */
+  #body: RequestBody | undefined
   #bodyLimit: BodyLimit
-  #hasDelayed = false
-  /** Ends the wait for the body and starts the attempt. */
-  #endWait: (() => void) | undefined
-  #waitTimer: NodeJS.Timeout | undefined
+  /** Until the copy is sent. */
+  #copyRule: CopyRule | undefined
+  #race: Race | undefined
+  #retries: Retries | undefined
+  #picker: Picker | undefined
+  #attempt: Attempt | FileAttempt | undefined
+  #attempts = 0
+  #targetId = ''
+  /** Status of the response of the target; 0: it has not begun. */
+  #status = 0
+  /** Status of the response of the target, or of the picker's error; 0: there was neither. */
+  #countedStatus = 0
+  #filter: BodyFilter | undefined
+  #bytesOut = 0
+  /** The errors that the front and that a node answered with. */
+  #error: ErrorCode | undefined
+  #fault: ErrorCode | undefined
+  /** Message of the error, or the reason why the response was cut. */
+  #why: string | undefined
+  #isOver = false
 
   constructor(engine: EngineContext, client: ExchangeClient, head: ClientRequest) {
-    this.#engine = engine
+    this.engine = engine
+    this.head = head
+    this.peer = client.peer
     this.#client = client
-    this.#head = head
     const { requestIds, recorder } = engine
     const isTrusted = head.sender.trust !== undefined
     requestIds?.mark(head, isTrusted)
     if (recorder?.isEnabled === true) head.recording = recorder.begin(head, isTrusted)
-    this.response = new ClientResponse(engine, client, head)
+    if (engine.hooks?.exchangeDone !== undefined) {
+      const { host, fields } = head
+      this.#said = { host, userAgent: fields.get('user-agent'), referer: fields.get('referer') }
+    }
+    engine.stats.inFlight++
+    if (head.hasBody || !client.body.ended) this.#body = new RequestBody(this, client)
     this.#bodyLimit = engine.bodyLimit
-    head.times = head.carriesMessages ? timesWithin(engine.times, head.timeoutMs) : engine.times
-    head.untilMs = engine.deadlines.after(head.times.requestTimeoutMs)
+    this.#setTimes(engine.times)
   }
 
-  begin(): void {
-    const head = this.#head
-    if (head.maxForwards === 0) {
-      this.response.reply(finalRecipientReply(head.method))
-      return
-    }
-    try {
-      this.#execute(this.#engine.planner.plan(head))
-    } catch (thrown) {
-      this.fail(internal(this.#engine, head, thrown))
-    }
+  get isOver(): boolean {
+    return this.#isOver
+  }
+
+  /** Whether the response of a target has begun. */
+  get isResponding(): boolean {
+    return this.#status !== 0
+  }
+
+  /** Whether a 1xx may be sent: the response has not begun, and the client speaks at least HTTP/1.1. */
+  get takesInterim(): boolean {
+    return !this.#isOver && this.#status === 0 && this.head.minorVersion === 1
+  }
+
+  /** Whether the response is a stream, which may be silent for hours. */
+  get isStream(): boolean {
+    return !this.#isOver && this.head.pauseLimit === 'streamIdleTimeoutMs'
+  }
+
+  /** Whether this request changes the head of its response. */
+  get isEdited(): boolean {
+    const { response, body } = this.#steps
+    return (response ?? body) !== undefined || (this.#plan!.answerHeaders?.length ?? 0) > 0
+  }
+
+  get bufferBytes(): number | undefined {
+    return this.#steps.bufferBytes
   }
 
   // Route.
 
-  #execute(plan: Plan): void {
-    const { response } = this
-    if (response.meter !== plan.meter) {
-      response.meter = plan.meter
-      plan.meter?.began()
+  begin(): void {
+    const { head, engine } = this
+    if (head.maxForwards === 0) {
+      this.#reply(finalRecipientReply(head.method))
+      return
     }
-    response.editReply = plan.editReply
+    try {
+      this.#execute(engine.planner.plan(head))
+    } catch (thrown) {
+      this.#failInside(thrown)
+    }
+  }
+
+  #execute(plan: Plan): void {
+    const { steps = NO_ROUTE } = plan
+    if (steps.meter !== this.#steps.meter) steps.meter?.began()
+    this.#steps = steps
     if (plan.kind === 'forward') this.#forward(plan)
     else if (plan.kind === 'wait') this.#wait(plan.ready)
-    else if (plan.kind === 'take') response.take(plan.take)
-    else if (!this.#refusesBody(this.#head.contentLength)) {
+    else if (plan.kind === 'take') this.#take(plan.take)
+    else if (!this.#refusesBody(this.head.contentLength)) {
       // Throws when a header is invalid, before anything is written.
       fieldLines(plan.headers)
-      response.error = plan.error?.code
-      response.why = plan.error?.message
-      response.reply(plan)
+      this.#error = plan.error?.code
+      this.#why = plan.error?.message
+      this.#reply(plan)
     }
   }
 
@@ -112,97 +160,84 @@ export class Exchange implements AttemptHandler {
   #wait(ready: Promise<() => Plan>): void {
     ready
       .then((plan) => {
-        if (!this.response.isOver) this.#execute(plan())
+        if (!this.#isOver) this.#execute(plan())
       })
-      .catch((thrown: unknown) => this.fail(internal(this.#engine, this.#head, thrown)))
+      .catch((thrown: unknown) => this.#failInside(thrown))
   }
 
   #forward(plan: Extract<Plan, { kind: 'forward' }>): void {
-    const { response } = this
-    const head = this.#head
+    const { head } = this
     const client = this.#client
-    const { picker, bodyLimit, terms } = plan
-    response.plan = plan
-    response.picker = picker
-    if (head.recording !== undefined) picker.record?.(head.recording)
-    if (terms !== undefined) this.#setTerms(terms)
-    else if (bodyLimit !== undefined && bodyLimit.bytesMax < this.#bodyLimit.bytesMax) {
-      this.#bodyLimit = bodyLimit
-    }
-    const login = head.findConnectionLogin()
+    const steps = this.#steps
+    this.#plan = plan
+    this.#picker = plan.picker
+    if (head.recording !== undefined) plan.picker.record?.(head.recording)
+    if (steps.bodyLimit !== undefined) this.#bodyLimit = steps.bodyLimit
+    if (steps.times !== undefined) this.#setTimes(steps.times)
+    steps.request?.(head)
+    // A step may have changed the framing.
+    if (head.chunked) this.#body ??= new RequestBody(this, client)
+    if (plan.isToNode !== true) head.findConnectionLogin()
     if (plan.rewritten !== undefined) head.rewritten = plan.rewritten
     if (plan.host !== undefined) head.sentHost = plan.host
     // The target would close the connection while the body is being sent, and its response might
     // be lost.
     if (head.hasBody && this.#refusesBody(Math.max(head.contentLength, head.bytesIn))) return
-    this.#mirror = plan.mirror
+    steps.forward?.(this, head)
     if (!client.body.ended) client.pauseBody(false)
-    if (client.body.ended) {
-      if (head.chunked) this.#setLength()
-      if (this.#mirror !== undefined) this.#sendToMirror()
-      // A second server does not know the user, and its 401 would be the first response.
-      if (plan.hedging !== undefined && login === undefined) {
-        this.#hedge = new Hedge(this, plan.hedging)
-      }
-    }
-    if (!response.isOver && !this.#awaitsBody()) this.#choose(undefined)
+    if (client.body.ended) this.#received()
+    else this.#race = undefined
+    if (this.#isOver || (this.bufferBytes !== undefined && this.#awaitsBody())) return
+    this.#choose(undefined)
   }
 
-  /** Whether to choose a target only when the body is complete, so that a slow client does not occupy one. */
-  #awaitsBody(): boolean {
-    const head = this.#head
-    if (!this.#buffersRequest || this.#client.body.ended) return false
-    if (!head.chunked && this.#hasBufferedEnough) return false
-    this.#hasDelayed = true
-    if (head.expectContinue) this.response.interim(readResponse('HTTP/1.1 100 Continue\r\n\r\n'))
-    const late = (): void => this.fail(clientLate(head.times, true).error)
-    this.#waitForBody(() => this.#choose(undefined), head.times.requestTimeoutMs, late)
-    return true
+  #setTimes(times: ForwardTimes): void {
+    const { head } = this
+    head.times = head.carriesMessages ? timesWithin(times, head.timeoutMs) : times
+    head.untilMs = this.engine.deadlines.after(head.times.requestTimeoutMs)
   }
 
-  /** Whether the route has `requestBuffers`. Then no target gets a body without a length: it might read none of it. */
-  get #buffersRequest(): boolean {
-    return this.#terms?.requestBuffers !== undefined && !this.#head.carriesMessages
+  race(rule: RaceRule): void {
+    // A second server does not know the user, and its 401 would be the first response.
+    if (this.head.connectionLogin === undefined) this.#race = new Race(this, rule)
   }
 
-  /** Whether to stop waiting for a body that may be sent before it is complete. */
-  get #hasBufferedEnough(): boolean {
-    const { bufferedBytes, init } = this.#engine
-    if (this.#isBodyLarge || bufferedBytes >= init.keptBytesMax / 2) return true
-    return this.#head.bytesIn >= (this.#terms?.requestBuffers ?? Number.POSITIVE_INFINITY)
+  copy(rule: CopyRule): void {
+    this.#copyRule = rule
   }
 
-  /** Calls `begin` when the body is complete or enough of it is buffered, or else `late` after `ms`. */
-  #waitForBody(begin: () => void, ms: number, late = () => this.#endWait?.()): void {
-    this.#waitTimer = setTimeout(late, ms)
-    this.#endWait = () => {
-      this.#stopWaiting()
-      begin()
-    }
-  }
-
-  #stopWaiting(): void {
-    clearTimeout(this.#waitTimer)
-    this.#endWait = undefined
-  }
-
-  #setTerms(terms: ForwardTerms): void {
-    const head = this.#head
-    this.#terms = terms
-    this.#bodyLimit = terms.bodyLimit
-    head.times = head.carriesMessages ? timesWithin(terms.times, head.timeoutMs) : terms.times
-    head.untilMs = this.#engine.deadlines.after(head.times.requestTimeoutMs)
-    terms.request?.(head.fields, head)
-    if (terms.grpcWeb) head.web = GrpcWeb.of(head)
+  /** The whole request has arrived. */
+  #received(): void {
+    this.#body?.setLength()
+    const rule = this.#copyRule
+    if (rule === undefined || this.#isOver) return
+    this.#copyRule = undefined
+    const { head } = this
+    const body = this.#body === undefined ? [] : this.#body.copy()
+    if (body === undefined) rule.dropped()
+    else
+      sendCopy(
+        this.engine,
+        { head, body, trailers: head.passable(this.#client.body.trailers) },
+        rule,
+      )
   }
 
   // Choose.
 
+  #awaitsBody(): boolean {
+    return this.#body?.delaysChoice(() => this.#choose(undefined)) === true
+  }
+
+  #awaitsLength(target: Target): boolean {
+    return this.#body!.delaysAttempt(target, () => this.#send(target, false))
+  }
+
   #choose(failure: AttemptFailure | undefined): void {
     this.#attempt = undefined
-    this.#bodyReceiver = undefined
+    this.#body?.detach()
     try {
-      const chosen = this.response.picker!.pick(failure)
+      const chosen = this.#picker!.pick(failure)
       if (chosen instanceof Promise) {
         chosen.then(
           (target) => this.#send(target, false),
@@ -215,68 +250,57 @@ export class Exchange implements AttemptHandler {
   }
 
   #pickFailed(thrown: unknown): void {
-    const error = internal(this.#engine, this.#head, thrown)
-    this.response.countedStatus = error.status
+    const error = internal(this.engine, this.head, thrown)
+    this.#countedStatus = error.status
     this.fail(error)
   }
 
   #send(target: Target, isNew: boolean): void {
-    const { response } = this
     const { folder } = target
-    if (response.isOver) return
-    if (this.#head.chunked && !this.#hasDelayed && this.#awaitsLength(target)) return
-    response.attempts++
-    if (response.attempts > 1 && target.id !== response.targetId) response.meter?.redispatched()
-    response.targetId = target.id
-    this.#bodyReceiver = undefined
+    if (this.#isOver || (this.head.chunked && this.#awaitsLength(target))) return
+    this.#attempts++
+    if (this.#attempts > 1 && target.id !== this.#targetId) this.#steps.meter?.redispatched()
+    this.#targetId = target.id
+    this.#body?.detach()
     if (folder !== undefined) {
       // A file server ignores the body.
-      this.#dropBody()
-      this.#attempt = new FileAttempt(this, response, target)
+      this.#body?.drop()
+      this.#attempt = new FileAttempt(this, target)
       this.#attempt.begin(folder)
       return
     }
-    const attempt = new Attempt(this, response, response.picker!, target)
+    const attempt = new Attempt(this, this.#picker!, target)
     this.#attempt = attempt
-    if (response.attempts === 1) this.#hedge?.firstStarted(attempt)
+    if (this.#attempts === 1) this.#race?.firstStarted(attempt)
     attempt.begin(isNew)
   }
 
-  /** Whether to delay the first attempt until the length of the body is known: see `LENGTH_WAIT_MS`. */
-  #awaitsLength(target: Target): boolean {
-    this.#hasDelayed = true
-    const head = this.#head
-    const { process, http2, folder } = target
-    if (this.#client.body.ended || (process ?? http2 ?? folder) !== undefined) return false
-    if (head.carriesMessages || head.expectContinue || this.#hasBufferedEnough) return false
-    this.#waitForBody(() => this.#send(target, false), LENGTH_WAIT_MS)
-    return true
-  }
-
   get #areAttemptsUsedUp(): boolean {
-    return (
-      this.response.attempts >= Math.min(ATTEMPTS_MAX, this.#terms?.attemptsMax ?? ATTEMPTS_MAX)
-    )
+    return this.#attempts >= Math.min(ATTEMPTS_MAX, this.#steps.attemptsMax)
   }
 
   get mayRetry(): boolean {
-    return !this.#isBodyDropped && !this.#areAttemptsUsedUp
+    return this.#body?.isDropped !== true && !this.#areAttemptsUsedUp
+  }
+
+  get picker(): Picker | undefined {
+    return this.#picker
+  }
+
+  useAttempt(attempt: Attempt): void {
+    this.#attempt = attempt
+    this.#picker = attempt.picker
+    this.#targetId = attempt.target.id
   }
 
   // Events of the attempt.
 
   connected(attempt: Attempt): void {
-    this.#bodyReceiver = attempt
-    if (this.#bufferedBody !== undefined) {
-      for (const piece of this.#bufferedBody.list) attempt.send(piece)
-      // Its memory counts until the target has taken it.
-      if (this.#isBodyLarge) this.#isBodyDropped = true
-    }
-    this.#flush(attempt)
+    this.#body!.attach(attempt)
   }
 
   drained(): void {
-    if (this.#isBodyLarge) this.#dropBody()
+    this.#body?.drained()
     this.#client.pauseBody(false)
   }
 
@@ -285,163 +309,221 @@ export class Exchange implements AttemptHandler {
     if (fault !== undefined && this.#isOutcomeUnknown(fault)) return 'unknown'
     const refusal = status >= 500 ? this.#refusal(attempt, outcome) : undefined
     if (refusal !== undefined) return refusal
-    this.#hedge?.answered(attempt)
-    this.response.countedStatus = status
-    this.response.picker!.answered(outcome)
-    this.#isBodyDropped = true
-    if (this.#bufferedBody !== undefined) this.#dropBody()
+    this.#race?.answered(attempt)
+    this.accept(outcome)
     return undefined
+  }
+
+  accept(outcome: AttemptOutcome): void {
+    this.#countedStatus = outcome.status
+    this.#picker!.answered(outcome)
+    this.#body?.drop()
   }
 
   /** Whether the fault leaves the outcome unknown, but the request may be repeated. */
   #isOutcomeUnknown(fault: string): boolean {
-    const { method } = this.#head
-    if (!isRepeatable(method, this.response.picker!)) return false
+    const { method } = this.head
+    if (!isRepeatable(method, this.#picker!)) return false
     return fault === 'ARIES_E_OUTCOME_UNKNOWN' || this.#retries?.isInDoubt(method, fault) === true
   }
 
   /** Whether to drop the response and send the request elsewhere. */
   #refusal(attempt: Attempt, outcome: AttemptOutcome): Refusal | undefined {
-    if (this.#hedge?.hasOther(attempt) === true)
+    if (this.#race?.hasOther(attempt) === true)
       return isGatewayError(outcome) ? 'failed' : undefined
-    this.#hedge?.choose(attempt)
+    this.#race?.choose(attempt)
     if (!this.mayRetry) return undefined
-    const picker = this.response.picker!
-    const mayRepeat = isRepeatable(this.#head.method, picker) && this.#retries?.hasLost !== true
+    const picker = this.#picker!
+    const mayRepeat = isRepeatable(this.head.method, picker) && this.#retries?.hasLost !== true
     return picker.refused?.(outcome, mayRepeat)
   }
 
   failed(attempt: Attempt, failure: AttemptFailure, how: AttemptEnd): void {
-    const { response } = this
-    if (response.isOver || this.#hedge?.continuesWithout(attempt, failure) === true) return
-    const { method } = this.#head
+    if (this.#isOver || this.#race?.continuesWithout(attempt, failure) === true) return
+    const { method } = this.head
     this.#retries ??= new Retries()
     const error = this.#retries.after(failure, how, {
       method,
-      isRepeatable: isRepeatable(method, response.picker!),
-      isBodyLost: this.#isBodyDropped,
+      isRepeatable: isRepeatable(method, this.#picker!),
+      isBodyLost: this.#body?.isDropped === true,
       areAttemptsUsedUp: this.#areAttemptsUsedUp,
     })
     if (error !== undefined) {
       this.fail(error, failure)
       return
     }
-    this.#engine.stats.retries++
-    response.meter?.retried()
+    this.engine.stats.retries++
+    this.#steps.meter?.retried()
     if (this.#retries.isStale(how)) this.#send(failure.target, true)
     else this.#choose(failure)
   }
 
-  repeat(target: Target): void {
-    // Only requests without a body are repeated in this way.
-    this.#isBodyDropped = false
+  // The response of the target.
+
+  interim(response: ParsedResponse): void {
+    const client = this.#client
+    // HTTP/1.0 has no interim responses. A client that does not read gets none either.
+    if (this.head.minorVersion === 0 || !client.flush()) return
+    client.writer.interim(response)
+    client.flush()
+  }
+
+  beginResponse(response: ParsedResponse, isBodiless: boolean): boolean {
+    const { head } = this
+    const steps = this.#steps
+    const { status, fields } = response
+    this.#edit(response)
+    const instead = steps.review?.(response, head)
+    if (instead === 'reply') this.#reply({ status, headers: fields.pairs(), body: '' })
+    else if (instead === 'repeat') this.#repeat(this.#attempt!.target)
+    if (instead !== undefined) return false
+    this.#filter = steps.body?.(response, head, isBodiless ? undefined : this)
+    this.#status = status
+    this.#client.writer.begin(head, response, isBodiless)
+    return true
+  }
+
+  /** Only for requests without a body. */
+  #repeat(target: Target): void {
+    this.#body &&= new RequestBody(this, this.#client)
     // The attempt first has to release its connection.
     Promise.resolve()
       .then(() => this.#send(target, false))
-      .catch((thrown: unknown) => this.fail(internal(this.#engine, this.#head, thrown)))
+      .catch((thrown: unknown) => this.#failInside(thrown))
   }
 
-  useAttempt(attempt: Attempt): void {
-    this.#attempt = attempt
-    this.response.picker = attempt.picker
-    this.response.targetId = attempt.target.id
+  #edit(response: ParsedResponse): void {
+    const { urls, answerHeaders } = this.#plan!
+    if (response.fault !== undefined) this.#nodeFailed(response, response.fault)
+    urls?.edit(response, this.head)
+    this.#steps.response?.(response, this.head)
+    if (answerHeaders !== undefined) {
+      for (const [name, value] of answerHeaders) response.fields.add(name, value)
+    }
+    this.#picker!.bind?.(response.fields)
+  }
+
+  /** Replaces the request id by the one under which the node logged the error. */
+  #nodeFailed({ fields }: ParsedResponse, fault: string): void {
+    if (!isErrorCode(fault)) return
+    this.#fault = fault
+    const { requestId } = this.head
+    if (requestId === undefined) return
+    fields.remove('x-request-id')
+    fields.add('X-Request-Id', requestId)
+  }
+
+  responseData(piece: Buffer): void {
+    if (this.#filter === undefined) this.filteredData(piece)
+    else this.#filter.write(piece)
+  }
+
+  responseFile(data: FileData): boolean {
+    if (this.#filter !== undefined || this.#client.writer.file?.(data) !== true) return false
+    this.#bytesOut += data.length
+    return true
+  }
+
+  flushResponse(): boolean {
+    const isReady = this.#client.flush()
+    this.#filter?.flush?.()
+    return isReady && this.#filter?.isFull !== true
+  }
+
+  endResponse(trailers: string): void {
+    if (this.#filter === undefined) this.filteredEnd(trailers)
+    else this.#filter.end(trailers)
+  }
+
+  markStreaming(): void {
+    this.head.pauseLimit = 'streamIdleTimeoutMs'
+    this.engine.lasting.add(this)
+    this.#picker!.lasts?.()
+    this.#client.markStreaming()
+  }
+
+  tunnel(response: ParsedResponse, link: UpstreamLink, { meter }: Target): void {
+    this.#edit(response)
+    const { status } = response
+    this.#client.tunnel(response, link, (bytesIn, bytesOut) => {
+      meter?.attemptEnded()
+      this.#close(status, undefined, bytesIn, bytesOut)
+    })
+    this.#isOver = true
+    // Many tunnels stay open for days. They keep in memory only what is logged at their end.
+    this.#client = undefined!
+    this.#plan = this.#attempt = this.#body = this.#retries = undefined
+  }
+
+  forwardToWorker(to: HandedOn): void {
+    const handOn = this.#plan!.handOn!
+    this.#take((socket, early) => handOn(to, socket, early))
+  }
+
+  // The body of the response, behind its filter if there is one.
+
+  filteredData(piece: Buffer): void {
+    this.#bytesOut += piece.length
+    this.#client.writer.piece(piece)
+  }
+
+  filteredFlush(): boolean {
+    return this.#client.flush()
+  }
+
+  filteredEnd(trailers: string): void {
+    const client = this.#client
+    this.#filter = undefined
+    client.writer.end(trailers)
+    client.flush()
+    this.#close(this.#status)
+    client.exchangeDone(true)
+  }
+
+  filterDrained(): void {
+    this.#attempt!.resume()
   }
 
   // Events of the client.
 
-  clientData(sent: Buffer): void {
-    if (this.response.isOver) return
-    const head = this.#head
-    head.bytesIn += sent.length
-    if (this.#refusesBody(head.bytesIn)) return
-    const piece = head.web?.decoded(sent) ?? sent
-    if (head.chunked && this.#buffersRequest) {
-      if (this.#mayAwaitLength(piece.length)) this.#buffer(piece)
-      return
-    }
-    if (!this.#isBodyDropped && !this.#buffer(piece)) return
-    const isLarge = this.#isBodyLarge
-    if (this.#bodyReceiver !== undefined) {
-      this.#bodyReceiver.send(piece)
-      if (isLarge) this.#dropBody()
-    } else if (this.#endWait !== undefined) {
-      if (this.#hasBufferedEnough) this.#endWait()
-    } else if (isLarge) this.#client.pauseBody(true)
+  clientData(piece: Buffer): void {
+    if (this.#isOver) return
+    const { head } = this
+    head.bytesIn += piece.length
+    if (!this.#refusesBody(head.bytesIn)) this.#body!.add(head.translation?.decoded(piece) ?? piece)
   }
 
   /** All data of one read has been passed on. It may have been the last (`body.ended`). */
   clientFlush(): void {
-    if (this.#client.body.ended) {
-      if (this.#bodyReceiver === undefined) this.#setLength()
-      this.#sendToMirror()
-      if (this.#bodyReceiver === undefined) this.#endWait?.()
-    }
-    if (this.#bodyReceiver !== undefined) this.#flush(this.#bodyReceiver)
+    const body = this.#body
+    if (body === undefined) return
+    if (this.#client.body.ended) this.#received()
+    body.flush()
   }
 
   clientDrained(): void {
-    this.response.clientDrained()
+    if (this.#status === 0) return
+    this.#filter?.resume?.()
+    if (this.#filter?.isFull !== true) this.#attempt!.resume()
   }
 
   clientClosed(): void {
-    if (this.response.isOver) return
-    this.#end()
-    this.response.close(499)
+    if (this.#isOver) return
+    this.#stop()
+    this.#close(499)
   }
 
   /** The client sent nothing of its body for too long. */
   clientTooSlow(): void {
-    const { times, pauseLimit } = this.#head
+    const { times, pauseLimit } = this.head
     this.fail(tooSlow('body', limitText(times, pauseLimit)))
   }
 
   clientNotReading(): void {
-    this.breakOff(responseNotRead(this.#head.times, this.#head.idleLimit))
+    this.abort(responseNotRead(this.head.times, this.head.idleLimit))
   }
 
-  // The request body.
-
-  #flush(attempt: Attempt): void {
-    const head = this.#head
-    const { ended, trailers } = this.#client.body
-    const isReady = attempt.flush(ended ? head.passable(trailers) : undefined)
-    if (isReady && this.#isBodyLarge) this.#dropBody()
-    if (head.hasBody) this.#client.pauseBody(!isReady)
-  }
-
-  /**
-   * Buffers a chunk for another attempt. Returns false if the request was refused for lack of memory. A request that
-   * is already being sent continues without the copy.
-   */
-  #buffer(piece: Buffer): boolean {
-    this.#bufferedBody ??= new BufferedBody(this.#engine)
-    if (this.#bufferedBody.add(piece)) return true
-    if (this.#bodyReceiver !== undefined) this.#dropBody()
-    else this.fail(bodyMemoryFull(this.#engine.init.keptBytesMax))
-    return !this.response.isOver
-  }
-
-  /** Returns false if the request was refused, because `bytes` more of its body cannot wait for their length. */
-  #mayAwaitLength(bytes: number): boolean {
-    const { bufferedBytes, init } = this.#engine
-    const bytesMax = Math.floor(init.keptBytesMax * LENGTH_MEMORY_PART)
-    if (bufferedBytes + bytes <= bytesMax) return true
-    const isTooLarge = this.#head.bytesIn > bytesMax
-    this.fail(isTooLarge ? lengthRequired(bytesMax) : bodyMemoryFull(init.keptBytesMax))
-    return false
-  }
-
-  /** Whether the body is too large to keep after a target has received it. */
-  get #isBodyLarge(): boolean {
-    const bytesMax = Math.max(this.#engine.init.replayBytesMax, this.#terms?.requestBuffers ?? 0)
-    return this.#bufferedBody !== undefined && this.#bufferedBody.bytes > bytesMax
-  }
-
-  #dropBody(): void {
-    this.#isBodyDropped = true
-    this.#bufferedBody?.release()
-    this.#bufferedBody = undefined
-  }
+  // Ending.
 
   #refusesBody(bytes: number): boolean {
     if (bytes <= this.#bodyLimit.bytesMax) return false
@@ -449,58 +531,100 @@ export class Exchange implements AttemptHandler {
     return true
   }
 
-  /** Replaces chunked framing by a length, when the body is complete before the head is sent. */
-  #setLength(): void {
-    const head = this.#head
-    if (!head.chunked || head.carriesMessages) return
-    // A body with a length has no trailers, and a proxy may drop them (RFC 9112 §7.1.2).
-    if (this.#client.body.trailers !== '' && !this.#buffersRequest) return
-    head.fields.remove('trailer')
-    head.chunked = false
-    head.contentLength = head.bytesIn
-    head.hasBody = head.bytesIn > 0
+  #failInside(thrown: unknown): void {
+    this.fail(internal(this.engine, this.head, thrown))
   }
 
-  #sendToMirror(): void {
-    const mirror = this.#mirror
-    if (mirror === undefined || this.response.isOver) return
-    this.#mirror = undefined
-    const head = this.#head
-    const { body } = this.#client
-    if (this.#isBodyDropped || this.#isBodyLarge) mirror.dropped()
-    else {
-      const copy = {
-        head,
-        body: [...(this.#bufferedBody?.list ?? [])],
-        trailers: head.passable(body.trailers),
-      }
-      sendMirrored(this.#engine, copy, mirror)
-    }
-  }
-
-  // Ending.
-
-  /** Answers with `error`, or cuts the connection when the response has begun. */
+  /** Answers with an error, or cuts the connection when the response has begun. */
   fail(last: AriesError, failure?: AttemptFailure): void {
-    const { response } = this
-    if (response.isOver) return
-    const error = this.#retries?.errorFor(this.#head.method, last) ?? last
-    this.#end()
-    if (response.status === 0) response.fail(error, failure)
-    else response.abort(error.message)
+    if (this.#isOver) return
+    const error = this.#retries?.errorFor(this.head.method, last) ?? last
+    if (this.#status !== 0) {
+      this.abort(error.message)
+      return
+    }
+    this.#stop()
+    this.#error = error.code
+    this.#why = error.message
+    const reply = errorReply(forClient(error, this.head.requestId))
+    const headers = [...reply.headers, ...(this.#plan?.answerHeaders ?? [])]
+    this.#reply({ ...reply, headers }, failure)
   }
 
   /** Cuts the connection, whether the response has begun or not. */
-  breakOff(why: string): void {
-    if (this.response.isOver) return
-    this.#end()
-    this.response.abort(why)
+  abort(why: string): void {
+    if (this.#isOver) return
+    this.#stop()
+    const { method, path } = this.head
+    this.engine.truncationLog.report(`${method} ${path}`, this.#targetId, why)
+    this.#why = why
+    this.#close(0)
+    this.#client.exchangeDone(false)
   }
 
-  #end(): void {
-    this.#stopWaiting()
+  /** Stops all that is running for the request. */
+  #stop(): void {
     this.#attempt?.drop()
-    this.#hedge?.end()
-    this.#dropBody()
+    this.#race?.end()
+    this.#body?.end()
+  }
+
+  /** `failure`: of the last attempt. */
+  #reply(reply: Reply, failure?: AttemptFailure): void {
+    const { head } = this
+    const client = this.#client
+    const own = withRequestId(reply, head.requestId)
+    const answer = this.#steps.editReply?.(own, head) ?? own
+    this.#bytesOut = client.writer.reply(head, answer)
+    client.flush()
+    this.#close(answer.status, failure)
+    client.exchangeDone(true)
+  }
+
+  #take(take: Extract<Plan, { kind: 'take' }>['take']): void {
+    this.#close(101)
+    this.#client.take(take)
+  }
+
+  /**
+   * The exchange is over. `status`: sent to the client. `tunnelIn` and `tunnelOut`: bytes of a tunnel. They are logged,
+   * but not counted for the route, because they would all be counted at once.
+   */
+  #close(status: number, failure?: AttemptFailure, tunnelIn = 0, tunnelOut = 0): void {
+    const { engine, head } = this
+    const error = this.#error
+    const { stats, hooks } = engine
+    const fault = this.#fault
+    this.#isOver = true
+    if (head.pauseLimit === 'streamIdleTimeoutMs') engine.lasting.delete(this)
+    this.#filter?.destroy?.()
+    stats.inFlight--
+    // Uses the clock of the recording, so that the recording ends when the request does.
+    const ms = head.recording?.nowMs ?? cachedNowMs() - this.#startedMs
+    this.#picker?.done(failure, ms, failure?.error.status ?? this.#countedStatus)
+    this.#steps.meter?.ended(status, head.bytesIn, this.#bytesOut, ms)
+    const hasFailed = status === 0 || error !== undefined || fault !== undefined
+    if (hooks?.exchangeDone === undefined && head.recording === undefined && !hasFailed) return
+    const record = {
+      method: head.method,
+      target: head.target,
+      version: head.version,
+      remoteAddress: head.remoteAddress,
+      said: this.#said,
+      requestId: head.requestId,
+      traceId: head.traceId,
+      status,
+      targetId: this.#targetId,
+      attempts: this.#attempts,
+      bytesIn: head.bytesIn + tunnelIn,
+      bytesOut: this.#bytesOut + tunnelOut,
+      ms,
+      error,
+      fault,
+      why: this.#why,
+    }
+    head.recording?.ended(record)
+    if (hasFailed) engine.recorder?.failed(head, record)
+    hooks?.exchangeDone?.(record)
   }
 }

@@ -1,12 +1,13 @@
 /** The errors that a failed exchange reports to its client. */
 import { AriesError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
+import type { TimeLimit } from '../../route/step.ts'
 import { tooSlow } from '../../wire/http1/request-head.ts'
 import { SENT_HEAD_BYTES_MAX } from '../http2/limits.ts'
 import type { ClientRequest } from '../plan/client-request.ts'
 import type { AttemptFailure, Refusal } from '../plan/plan.ts'
-import type { BodyLimit, Target } from '../plan/request.ts'
-import { type ForwardTimes, limitText, type TimeLimit } from '../plan/route-terms.ts'
+import type { BodyLimit, Target } from '../plan/target.ts'
+import { type ForwardTimes, limitText } from '../plan/time-limits.ts'
 import { ATTEMPTS_MAX } from './limits.ts'
 
 // Failures of attempts: how far the attempt got, who caused the failure, and whether another attempt may follow.

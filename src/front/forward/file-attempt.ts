@@ -1,11 +1,13 @@
 import { read } from 'node:fs'
 import { AriesError } from '../../base/errors.ts'
+import type { FileData } from '../../net/connection.ts'
 import { NEVER, type Timed } from '../../net/time.ts'
 import type { FileAnswer, LargeBody, ServedFolder } from '../plan/file-answer.ts'
+import type { AttemptOutcome } from '../plan/plan.ts'
 import type { AttemptRecording } from '../plan/recording.ts'
-import type { Target } from '../plan/request.ts'
-import { limitText } from '../plan/route-terms.ts'
-import type { ClientResponse } from './client-response.ts'
+import type { Target } from '../plan/target.ts'
+import { limitText } from '../plan/time-limits.ts'
+import type { ResponseHandler } from './attempt.ts'
 import { internal, responseStalled } from './failures.ts'
 
 const READ_BYTES = 262_144
@@ -13,8 +15,13 @@ const READ_BYTES = 262_144
 const TRANSFER_BYTES = 1_048_576
 
 /** The exchange, as a file attempt uses it. */
-interface FileHandler {
-  repeat(target: Target): void
+export interface FileHandler extends ResponseHandler {
+  /** Whether the request changes the head of its response. */
+  readonly isEdited: boolean
+  /** The response is the one that counts. */
+  accept(outcome: AttemptOutcome): void
+  /** See `DirectStream`. */
+  responseFile(data: FileData): boolean
   fail(error: AriesError): void
 }
 
@@ -26,8 +33,7 @@ export class FileAttempt implements Timed {
   /** Deadline for opening the file, and then for reading the next piece. */
   deadlineMs = NEVER
   readonly #exchange: FileHandler
-  readonly #clientResponse: ClientResponse
-  readonly #target: Target
+  readonly target: Target
   readonly #recording: AttemptRecording | undefined
   /** The body that is being sent, and the index of its next piece. */
   #large: LargeBody | undefined
@@ -38,15 +44,14 @@ export class FileAttempt implements Timed {
   #isReading = false
   #isDone = false
 
-  constructor(exchange: FileHandler, clientResponse: ClientResponse, target: Target) {
+  constructor(exchange: FileHandler, target: Target) {
     this.#exchange = exchange
-    this.#clientResponse = clientResponse
-    this.#target = target
-    this.#recording = clientResponse.head.recording?.attempt(target)
+    this.target = target
+    this.#recording = exchange.head.recording?.attempt(target)
   }
 
   begin(folder: ServedFolder): void {
-    const { engine, head, isEdited } = this.#clientResponse
+    const { engine, head, isEdited } = this.#exchange
     const { method, fields, rewritten, target } = head
     const answer = folder.answer({ method, fields, target: rewritten ?? target }, isEdited)
     if (!(answer instanceof Promise)) {
@@ -66,7 +71,7 @@ export class FileAttempt implements Timed {
 
   /** The disk did not respond in time. */
   expired(): void {
-    const { engine, head } = this.#clientResponse
+    const { engine, head } = this.#exchange
     const isLate = engine.deadlines.nowMs >= head.untilMs
     if (this.#large === undefined) {
       const limit = limitText(head.times, isLate ? 'requestTimeoutMs' : 'responseTimeoutMs')
@@ -74,7 +79,7 @@ export class FileAttempt implements Timed {
       this.#exchange.fail(new AriesError('ARIES_E_TIMEOUT', message))
     } else {
       const limit = isLate ? 'requestTimeoutMs' : 'bodyIdleTimeoutMs'
-      this.#abort(responseStalled(this.#target, head.times, limit))
+      this.#abort(responseStalled(this.target, head.times, limit))
     }
   }
 
@@ -83,14 +88,13 @@ export class FileAttempt implements Timed {
       large?.file.release()
       return
     }
-    const clientResponse = this.#clientResponse
-    const { engine, head } = clientResponse
+    const exchange = this.#exchange
+    const { engine, head } = exchange
     const { status } = response
-    clientResponse.countedStatus = status
-    clientResponse.picker!.answered({ target: this.#target, status, waitedMs: 0 })
+    exchange.accept({ target: this.target, status, waitedMs: 0 })
     this.#recording?.answered(status)
     this.#large = large
-    if (!clientResponse.begin(response, head.method === 'HEAD' || response.bodiless, this)) {
+    if (!exchange.beginResponse(response, head.method === 'HEAD' || response.bodiless)) {
       this.drop()
       return
     }
@@ -101,13 +105,9 @@ export class FileAttempt implements Timed {
       this.resume()
       return
     }
-    if (body !== undefined) clientResponse.piece(body)
+    if (body !== undefined) exchange.responseData(body)
     this.#recording?.ended()
-    clientResponse.end('')
-  }
-
-  repeat(): void {
-    this.#exchange.repeat(this.#target)
+    exchange.endResponse('')
   }
 
   /** The client reads again. */
@@ -124,7 +124,7 @@ export class FileAttempt implements Timed {
     const truncated = (): void => this.#abort('the file became shorter')
     file.use()
     const piece = { fd: file.fd, start: this.#at, length, done, truncated }
-    if (this.#clientResponse.file(piece)) {
+    if (this.#exchange.responseFile(piece)) {
       this.#at += length
       return true
     }
@@ -137,7 +137,7 @@ export class FileAttempt implements Timed {
     while (this.#at > this.#end) {
       const piece = this.#large!.pieces[this.#next++]
       if (piece === undefined) return false
-      if (Buffer.isBuffer(piece)) this.#clientResponse.piece(piece)
+      if (Buffer.isBuffer(piece)) this.#exchange.responseData(piece)
       else [this.#at, this.#end] = [piece.start, piece.end]
     }
     return true
@@ -145,14 +145,14 @@ export class FileAttempt implements Timed {
 
   /** Returns whether to send more now. */
   #flushOrEnd(): boolean {
-    if (this.#advance()) return this.#clientResponse.flush()
+    if (this.#advance()) return this.#exchange.flushResponse()
     this.drop()
-    this.#clientResponse.end('')
+    this.#exchange.endResponse('')
     return false
   }
 
   #read({ file }: LargeBody): void {
-    const { engine, head } = this.#clientResponse
+    const { engine, head } = this.#exchange
     this.#isReading = true
     this.deadlineMs = Math.min(head.untilMs, engine.deadlines.after(head.times.bodyIdleTimeoutMs))
     const bytes = Math.min(READ_BYTES, this.#end + 1 - this.#at)
@@ -167,21 +167,21 @@ export class FileAttempt implements Timed {
 
   #send(piece: Buffer): void {
     this.#at += piece.length
-    this.deadlineMs = this.#clientResponse.head.untilMs
-    this.#clientResponse.piece(piece)
+    this.deadlineMs = this.#exchange.head.untilMs
+    this.#exchange.responseData(piece)
     if (this.#flushOrEnd()) this.resume()
   }
 
   #abort(why: string): void {
     this.drop()
-    this.#clientResponse.abort(why)
+    this.#exchange.abort(why)
   }
 
   drop(): void {
     if (this.#isDone) return
     this.#isDone = true
     this.#recording?.ended()
-    this.#clientResponse.engine.deadlines.delete(this)
+    this.#exchange.engine.deadlines.delete(this)
     // During a read, the file descriptor must not be closed and reused.
     if (!this.#isReading) this.#large?.file.release()
   }

@@ -5,17 +5,19 @@ import { keepAlive } from '../../net/keep-alive.ts'
 import { reset } from '../../net/reset.ts'
 import { type Outbox, removeHandler, writeChunk } from '../../net/sockets.ts'
 import { dateLine, NEVER } from '../../net/time.ts'
+import { grpcHeaders } from '../../route/grpc.ts'
+import type { HeaderPairs } from '../../route/headers.ts'
+import type { Reply } from '../../route/reply.ts'
 import type { ParsedRequest } from '../../wire/http1/request-head.ts'
 import { RequestReader } from '../../wire/http1/request-reader.ts'
 import type { Admission } from '../listeners/listeners.ts'
 import { ClientRequest } from '../plan/client-request.ts'
-import { fieldLines, type HeaderPairs, isDate } from '../plan/field-lines.ts'
-import { grpcHeaders } from '../plan/grpc.ts'
-import type { Plan, Reply } from '../plan/plan.ts'
+import { fieldLines, isDate } from '../plan/field-lines.ts'
+import type { Plan } from '../plan/plan.ts'
 import type { ParsedResponse } from '../plan/response-head.ts'
-import type { ExchangeClient } from './client-response.ts'
 import type { ClientConnection, EngineContext } from './context.ts'
 import { Exchange } from './exchange.ts'
+import type { ExchangeClient } from './exchange-client.ts'
 import { HALF_CLOSED_MS, PROBE_MS, PROBES_MAX } from './limits.ts'
 import { Peer } from './peer.ts'
 import { type ResponseWriter, refuse } from './replies.ts'
@@ -56,7 +58,7 @@ export class Http1Connection
   }
 
   destroy(why: string): void {
-    if (this.#exchange !== undefined) this.#exchange.breakOff(why)
+    if (this.#exchange !== undefined) this.#exchange.abort(why)
     else this.close()
   }
 
@@ -101,7 +103,7 @@ export class Http1Connection
   }
 
   tunnel(response: ParsedResponse, link: UpstreamLink, ended: TunnelEnded): void {
-    const { tunnelIdleTimeoutMs } = (this.#exchange?.response.head ?? this.#engine).times
+    const { tunnelIdleTimeoutMs } = (this.#exchange?.head ?? this.#engine).times
     this.writer.interim(response)
     this.flush()
     const fromTarget = link.detach()
@@ -155,7 +157,7 @@ export class Http1Connection
 
   protected onHalfClose(): void {
     if (this.body.ended) this.#setDeadline()
-    else if ((this.#exchange?.response.status ?? 0) !== 0) reset(this.#socket)
+    else if (this.#exchange?.isResponding === true) reset(this.#socket)
     else this.close()
   }
 
@@ -187,17 +189,17 @@ export class Http1Connection
     const exchange = this.#exchange
     if (exchange === undefined) return
     const { deadlines } = this.#engine
-    const { times, pauseLimit } = exchange.response.head
+    const { times, pauseLimit } = exchange.head
     if (this.out.needsDrain) this.deadlineMs = deadlines.after(times.bodyIdleTimeoutMs)
     else if (!this.body.ended && !this.isBodyPaused) {
       this.deadlineMs = deadlines.after(times[pauseLimit])
     } else if (!this.isHalfClosed) this.deadlineMs = NEVER
-    else if (exchange.response.isStream) this.deadlineMs = deadlines.after(HALF_CLOSED_MS)
+    else if (exchange.isStream) this.deadlineMs = deadlines.after(HALF_CLOSED_MS)
     else this.deadlineMs = this.#mayProbe ? deadlines.after(PROBE_MS) : NEVER
   }
 
   get #mayProbe(): boolean {
-    return this.#probes < PROBES_MAX && this.#exchange?.response.takesInterim === true
+    return this.#probes < PROBES_MAX && this.#exchange?.takesInterim === true
   }
 
   /**
@@ -205,7 +207,7 @@ export class Http1Connection
    * client that is gone answers the write with a reset. A client that still reads ignores a 100.
    */
   #probe(): void {
-    if (this.#exchange?.response.isStream === true) {
+    if (this.#exchange?.isStream === true) {
       this.close()
       return
     }

@@ -6,6 +6,7 @@ import { toAriesError } from '../../base/errors.ts'
 import { reset } from '../../net/reset.ts'
 import { SendProgress } from '../../net/send-progress.ts'
 import { NEVER, type Timed } from '../../net/time.ts'
+import type { Reply } from '../../route/reply.ts'
 import { Fields } from '../../wire/http1/fields.ts'
 import { headTooLarge } from '../../wire/http1/request-head.ts'
 import {
@@ -22,11 +23,11 @@ import {
 } from '../http2/heads.ts'
 import { breakOff, isComplete } from '../http2/stream-end.ts'
 import { ClientRequest } from '../plan/client-request.ts'
-import type { Plan, Reply } from '../plan/plan.ts'
+import type { Plan } from '../plan/plan.ts'
 import type { ParsedResponse } from '../plan/response-head.ts'
-import type { ExchangeClient } from './client-response.ts'
 import type { EngineContext } from './context.ts'
 import { Exchange } from './exchange.ts'
+import type { ExchangeClient } from './exchange-client.ts'
 import type { Peer } from './peer.ts'
 import { type ResponseWriter, refuse, tooManyClients } from './replies.ts'
 import { Tunnel, type TunnelEnded } from './tunnel.ts'
@@ -456,7 +457,7 @@ export class ClientStream implements ExchangeClient, Timed {
   /** Sets the deadline of a running exchange: for the next piece of a body, in either direction. */
   #setDeadline(): void {
     if (this.#state !== BUSY || this.#exchange === undefined) return
-    const { times, idleLimit, pauseLimit } = this.#exchange.response.head
+    const { times, idleLimit, pauseLimit } = this.#exchange.head
     const { deadlines } = this.#engine
     if (this.#stream.writableNeedDrain) {
       this.deadlineMs = deadlines.after(times[idleLimit])
@@ -525,7 +526,7 @@ export class ClientStream implements ExchangeClient, Timed {
     if (exchange === undefined) return
     const { abortReason } = this.#connection
     if (abortReason !== undefined) {
-      exchange.breakOff(abortReason)
+      exchange.abort(abortReason)
       return
     }
     this.#connection.cancelled(this.#engine.deadlines.nowMs - this.#beganMs)

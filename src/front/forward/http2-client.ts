@@ -174,7 +174,7 @@ export class Http2Connection implements ClientConnection, StreamConnection, Time
     this.#window.forwarded(bytes, this.#engine.deadlines.nowMs)
   }
 
-  /** Each answered request offsets a cancelled one, because clients that hedge cancel many. */
+  /** Each answered request offsets a cancelled one, because clients that race requests cancel many. */
   answered(): void {
     this.#resets.refund()
   }

@@ -19,8 +19,8 @@ import {
 } from '../http2/limits.ts'
 import { breakOff, isComplete, watchEnd } from '../http2/stream-end.ts'
 import type { ClientRequest } from '../plan/client-request.ts'
-import type { Target } from '../plan/request.ts'
 import type { ParsedResponse } from '../plan/response-head.ts'
+import type { Target } from '../plan/target.ts'
 import { ConnectionQueue, type PoolWaiter } from './connection-queue.ts'
 import {
   failure,

@@ -7,7 +7,7 @@ import { type ProxiedPeer, proxyHeader } from '../../net/proxy-protocol.ts'
 import type { Deadlines } from '../../net/time.ts'
 import type { HostAddress } from '../../wire/headers.ts'
 import type { Links } from '../../wire/links.ts'
-import type { Target } from '../plan/request.ts'
+import type { Target } from '../plan/target.ts'
 import { ConnectionQueue, type PoolWaiter } from './connection-queue.ts'
 import { Http2Pool } from './http2-upstreams.ts'
 import {

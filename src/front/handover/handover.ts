@@ -17,7 +17,7 @@ export interface Inheritance {
   readonly names?: Names
   /** Ids of unhealthy upstream servers (see `serverId`). */
   readonly unhealthy: readonly string[]
-  /** Draining upstreams, and how long their sticky clients may stay. */
+  /** Draining upstreams, and how long their bound clients may stay. */
   readonly draining: readonly { readonly url: string; readonly boundMs: number }[]
   /** The certificates in use: their files may be invalid by now. Older fronts do not send them. */
   readonly certificates?: readonly HeldCertificate[]

@@ -56,7 +56,7 @@ class UpstreamState {
     this.#sinceMs = nowMs
   }
 
-  /** Starts a drain. `boundUntilMs`: when sticky clients must leave; undefined ends the drain. */
+  /** Starts a drain. `boundUntilMs`: when bound clients must leave; undefined ends the drain. */
   drain(boundUntilMs: number | undefined, nowMs: number): void {
     this.boundUntilMs = boundUntilMs
     this.#sinceMs = nowMs

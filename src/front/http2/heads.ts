@@ -11,6 +11,9 @@ import type {
 import { AriesError } from '../../base/errors.ts'
 import { STATUS_CODES } from '../../base/node-http.ts'
 import { date } from '../../net/time.ts'
+import { grpcHeaders } from '../../route/grpc.ts'
+import type { HeaderPairs } from '../../route/headers.ts'
+import type { Reply } from '../../route/reply.ts'
 import { forwardableTrailers } from '../../wire/http1/body-reader.ts'
 import { Fields } from '../../wire/http1/fields.ts'
 import {
@@ -25,11 +28,9 @@ import {
 } from '../../wire/http1/grammar.ts'
 import { isHost } from '../../wire/http1/request-head.ts'
 import type { ClientRequest } from '../plan/client-request.ts'
-import { type HeaderPairs, isDate } from '../plan/field-lines.ts'
-import { grpcHeaders } from '../plan/grpc.ts'
-import type { Reply } from '../plan/plan.ts'
-import type { Target } from '../plan/request.ts'
+import { isDate } from '../plan/field-lines.ts'
 import { ParsedResponse, RESPONSE_KEPT } from '../plan/response-head.ts'
+import type { Target } from '../plan/target.ts'
 
 export function responseHeaders(response: ParsedResponse, nodePairs: HeaderPairs): string[] {
   // Node refuses a status above 599. Clients are to treat one as a 5xx anyway (RFC 9110 §15).
@@ -132,7 +133,7 @@ export function requestHeaders(
     else if (!OF_HTTP1.has(kind)) lines.push(fields.name(i).toLowerCase(), fields.value(i))
   }
   // gRPC servers refuse requests without `te: trailers`.
-  const te = head.web === undefined ? head.fields.get('te') : 'trailers'
+  const te = head.translation === undefined ? head.fields.get('te') : 'trailers'
   if (te?.toLowerCase().includes('trailers') === true) {
     lines.push('te', 'trailers')
   }

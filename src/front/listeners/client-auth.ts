@@ -3,7 +3,7 @@ import { X509Certificate } from 'node:crypto'
 import type { Socket } from 'node:net'
 import type { TLSSocket } from 'node:tls'
 import type { Connection } from '../../net/connection.ts'
-import type { ClientIdentity } from '../plan/request.ts'
+import type { ClientIdentity } from '../../route/request.ts'
 import { subjectOf } from './subject.ts'
 
 export interface ClientAuth {

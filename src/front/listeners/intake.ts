@@ -1,8 +1,7 @@
 import type { Socket } from 'node:net'
-import { plainAddress } from '../../base/address.ts'
+import { plainAddress, UNIX_PEER } from '../../base/address.ts'
 import { AriesError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
-import { UNIX_PEER } from '../../config/text/words.ts'
 import { asSocket, type Connection } from '../../net/connection.ts'
 import {
   PROXY_HEADER_BYTES_MAX,
@@ -10,8 +9,8 @@ import {
   parseProxyHeader,
 } from '../../net/proxy-protocol.ts'
 import { reset } from '../../net/reset.ts'
+import { AddressList } from '../../route/address-list.ts'
 import type { ShardStats } from '../metrics/metrics.ts'
-import { AddressList } from '../plan/address-list.ts'
 import { readFirst } from './first-bytes.ts'
 import type { ListenerAddress, ProxySettings } from './listen.ts'
 

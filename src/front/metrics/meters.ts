@@ -4,6 +4,7 @@
  * all shards on demand.
  */
 import type { MetricTable } from '../../admin/metrics.ts'
+import { OPTIONS, type OptionField } from '../../route/options/list.ts'
 import {
   counter,
   type FieldMetric,
@@ -99,11 +100,7 @@ const ROUTES = rowKind(
       'Attempts after the first that went to another target than the previous attempt.',
       'redispatches',
     ),
-    counter(
-      'aries_front_route_hedges_total',
-      'Second attempts for late requests (`hedge`): all that were `made`, and those that `won` by answering first.',
-      { what: { made: 'hedgesMade', won: 'hedgesWon' } },
-    ),
+    ...OPTIONS.flatMap(({ routeCounters = [] }) => routeCounters.map((each) => counter(...each))),
   ],
   {
     queueTime: [
@@ -208,12 +205,9 @@ export class RouteMeter {
     this.values[ROUTE.redispatches]! += 1
   }
 
-  hedged(): void {
-    this.values[ROUTE.hedgesMade]! += 1
-  }
-
-  hedgeWon(): void {
-    this.values[ROUTE.hedgesWon]! += 1
+  /** Counts for an option of the route, if it has that field in its `routeCounters`. */
+  count(field: OptionField): void {
+    if (field in ROUTE) this.values[ROUTE[field]]! += 1
   }
 }
 

@@ -6,6 +6,7 @@
 
 import type { MetricTable } from '../../admin/metrics.ts'
 import { ROUTE_KINDS, type RouteKind } from '../../admin/request-detail.ts'
+import { OPTIONS } from '../../route/options/list.ts'
 import { counter, type FieldMetric, fieldTable, gauge, histogramTable } from './field-metrics.ts'
 
 /** The metrics of single numbers. Bytes of a session or a raw connection are added at its end. */
@@ -16,16 +17,7 @@ const METRICS = [
     'Requests refused before a target was chosen: `rate` (429, `rateLimits`), `lag` (503, `front.shedLagMs`).',
     { why: { rate: 'rateLimited', lag: 'shed' } },
   ),
-  counter(
-    'aries_front_hedges_total',
-    'Second attempts beside late ones (`hedge`): all that were `made`, and those that `won`.',
-    { what: { made: 'hedgesMade', won: 'hedgesWon' } },
-  ),
-  counter(
-    'aries_front_mirrored_total',
-    'Copies of requests sent to a `mirror`: `answered`, `failed`, or `dropped` (body too large, or too many in flight).',
-    { outcome: { answered: 'copiesAnswered', failed: 'copiesFailed', dropped: 'copiesDropped' } },
-  ),
+  ...OPTIONS.flatMap(({ counters = [] }) => counters.map((each) => counter(...each))),
   gauge('aries_front_requests_in_flight', 'Requests in flight.', 'inFlight'),
   gauge(
     'aries_front_requests_queued',

@@ -1,13 +1,16 @@
 import type { Random } from '../../base/world.ts'
 import type { ConfigFile } from '../../config/schema.ts'
-import { RESPELLED, Spelling } from '../../config/text/path-spelling.ts'
 import { NEVER } from '../../net/time.ts'
+import { type ConnectionLogin, logsConnectionIn } from '../../route/connection-login.ts'
+import { grpcTimeoutMs, webTypeFor } from '../../route/grpc.ts'
+import { RESPELLED, Spelling } from '../../route/path-spelling.ts'
+import type { ClientIdentity, RequestHead } from '../../route/request.ts'
+import type { TimeLimit } from '../../route/step.ts'
 import { HEADER } from '../../wire/headers.ts'
 import { Fields } from '../../wire/http1/fields.ts'
 import { EXPECT, HOST, kindTable, OTHER } from '../../wire/http1/grammar.ts'
 import { ParsedRequest } from '../../wire/http1/request-head.ts'
 import { credentialsIn, formatHolder, keyHolder } from '../../wire/idempotency-holder.ts'
-import { type ConnectionLogin, logsConnectionIn } from './connection-login.ts'
 import {
   type Forwarding,
   forwardedElement,
@@ -16,11 +19,9 @@ import {
   type Scheme,
   schemeOf,
 } from './forwarding.ts'
-import { grpcTimeoutMs } from './grpc.ts'
-import { type GrpcWeb, webTypeFor } from './grpc-web.ts'
 import type { Recording } from './recording.ts'
-import type { ClientIdentity, RequestHead, Target } from './request.ts'
-import type { ForwardTimes, TimeLimit } from './route-terms.ts'
+import type { Target } from './target.ts'
+import type { ForwardTimes } from './time-limits.ts'
 import { randomHex, Traces } from './traces.ts'
 
 /** The sender of a connection's requests: the client, or a proxy in front of this one. */
@@ -95,8 +96,7 @@ export class ClientRequest extends ParsedRequest implements RequestHead {
   route: RequestHead['route']
   login: RequestHead['login']
   recording: Recording | undefined
-  /** Set if a gRPC-Web request is translated to gRPC for the target. */
-  web: GrpcWeb | undefined
+  translation: RequestHead['translation']
   /** `Host` for the target, when it differs from the client's. Empty: the target's own address. */
   sentHost: string | undefined
   connectionLogin: ConnectionLogin | undefined
@@ -133,11 +133,21 @@ export class ClientRequest extends ParsedRequest implements RequestHead {
 
   /** The content type with which the front reports its errors as a `grpc-status`. Undefined: it sends JSON. */
   get grpcType(): string | undefined {
-    return this.web?.type ?? webTypeFor(this) ?? (this.isGrpc ? 'application/grpc' : undefined)
+    return (
+      this.translation?.type ?? webTypeFor(this) ?? (this.isGrpc ? 'application/grpc' : undefined)
+    )
   }
 
   get identity(): ClientIdentity | undefined {
     return this.sender.identity
+  }
+
+  get credentials(): string {
+    const list = (name: string): string | undefined =>
+      this.headers
+        .flatMap(([each, value]) => (each.toLowerCase() === name ? [value] : []))
+        .join() || undefined
+    return credentialsIn({ list })
   }
 
   findConnectionLogin(): ConnectionLogin | undefined {

@@ -1,8 +1,6 @@
 import { AriesError } from '../../base/errors.ts'
+import type { HeaderPairs } from '../../route/headers.ts'
 import { isFieldValue, isToken } from '../../wire/http1/grammar.ts'
-
-/** node:http2 takes a flat list instead, in which names and values alternate. */
-export type HeaderPairs = readonly (readonly [string, string])[]
 
 /** Formats `pairs` as header lines. Throws an `AriesError` when one could add other lines. */
 export function fieldLines(pairs: HeaderPairs): string {

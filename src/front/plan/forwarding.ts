@@ -1,9 +1,9 @@
 import { isIP } from 'node:net'
 import { plainAddress } from '../../base/address.ts'
+import { AddressList } from '../../route/address-list.ts'
 import { type Fields, matchesAt } from '../../wire/http1/fields.ts'
 import { FORWARDED } from '../../wire/http1/grammar.ts'
 import { bareHost, isHost } from '../../wire/http1/request-head.ts'
-import { AddressList } from './address-list.ts'
 
 /**
  * Parses the header `Forwarded` (RFC 7239 §4) from its end. The nearest proxy wrote the last element. Earlier

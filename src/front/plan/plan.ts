@@ -9,11 +9,13 @@
 import type { Duplex } from 'node:stream'
 import type { AriesError } from '../../base/errors.ts'
 import type { Connection } from '../../net/connection.ts'
-import type { Fields } from '../../wire/http1/fields.ts'
-import type { RouteMeter } from '../metrics/meters.ts'
+import type { HeaderFields, HeaderPairs } from '../../route/headers.ts'
+import type { Reply } from '../../route/reply.ts'
+import type { RequestHead } from '../../route/request.ts'
+import type { ResponseHead } from '../../route/step.ts'
 import type { Recording } from './recording.ts'
-import type { BodyLimit, RequestHead, Target } from './request.ts'
-import type { ForwardTerms } from './route-terms.ts'
+import type { RouteSteps } from './route-steps.ts'
+import type { Target } from './target.ts'
 
 /** A failed attempt. It was not applied if nothing was sent, or if the target says so (421, a refusal). */
 export interface AttemptFailure {
@@ -40,13 +42,6 @@ export interface AttemptOutcome {
   readonly called?: string | undefined
   /** `Retry-After` of a 429 or 503. */
   readonly retryAfter?: string | undefined
-}
-
-/** The headers of a response. `name`: in lower case, except for `add`. */
-export interface AnswerFields {
-  get(name: string): string | undefined
-  remove(name: string): void
-  add(name: string, value: string): void
 }
 
 /** Why to drop a response and try another target: the request was not begun, or it failed. */
@@ -80,7 +75,7 @@ export interface Picker {
   /** The response has no known end, so it is no longer in flight. Called at most once, after `answered`. */
   lasts?(): void
   /** Edits the response that was `answered`, so that the client returns to its target. */
-  bind?(answer: AnswerFields): void
+  bind?(answer: HeaderFields): void
   /**
    * Returns a picker for a second attempt beside the last one, whose `pick` names another target at
    * once. Undefined: there is no other target, or no budget for it.
@@ -96,56 +91,13 @@ export interface Picker {
   done(failure: AttemptFailure | undefined, ms: number, status: number): void
 }
 
-/** Sends copies of requests to other targets. The responses are dropped. */
-export interface Mirror {
-  /** Returns the target of the next copy; undefined when too many copies are in flight. */
-  begin(): Target | undefined
-  /** A copy could not be made, because the body is too large. */
-  dropped(): void
-  /** Called once for each copy that was begun. */
-  ended(answered: boolean): void
-}
-
-/** A request whose response may be late. */
-export interface LateListener {
-  late(): void
-}
-
-/** Decides when to start a second attempt. */
-export interface Hedging {
-  /** Calls `late` once, when the response is late and the wait was not cancelled. */
-  wait(request: LateListener): void
-  cancel(request: LateListener): void
-  /** A second attempt begins. */
-  began(): void
-  /** The response arrived after `ms`. `bySecond`: from the second attempt. */
-  answered(ms: number, bySecond: boolean): void
-}
-
 /** Translates the URLs in the headers of a response. */
 export interface UrlEdit {
-  edit(response: { readonly status: number; readonly fields: Fields }, head: RequestHead): void
+  edit(response: ResponseHead, head: RequestHead): void
 }
 
-/** A response that the engine creates itself. */
-export interface Reply {
-  readonly status: number
-  readonly headers: readonly (readonly [string, string])[]
-  readonly body: string | Uint8Array
-  /** The error that the response reports. Some protocols report it in another form. */
-  readonly error?: AriesError | undefined
-  /** The response is the purpose of its route: a redirect or a fixed response. */
-  readonly isIntended?: boolean | undefined
-}
-
-/** Applies the route's edits to a response that the front creates itself, including errors. */
-export type ReplyEdit = (reply: Reply, head: RequestHead) => Reply
-
-/** `meter`: of the route, if there is one. The engine counts there. */
-export type Plan = {
-  readonly meter?: RouteMeter | undefined
-  readonly editReply?: ReplyEdit | undefined
-} & PlanKinds
+/** `steps`: of the route, if there is one. */
+export type Plan = { readonly steps?: RouteSteps | undefined } & PlanKinds
 
 type PlanKinds =
   | (Reply & { readonly kind: 'reply' })
@@ -153,10 +105,8 @@ type PlanKinds =
   | {
       readonly kind: 'forward'
       readonly picker: Picker
-      /** The largest body that the targets accept. Larger ones are not sent to them. */
-      readonly bodyLimit?: BodyLimit | undefined
-      /** The route's own terms, including `bodyLimit`. */
-      readonly terms?: ForwardTerms | undefined
+      /** The targets are pools or hosts, which log no connection in. */
+      readonly isToNode?: boolean
       /** Path and query for the target. Undefined: as the client sent them. */
       readonly rewritten?: string | undefined
       /** `Host` for the target; empty: the target's own address. Undefined: as the client sent it. */
@@ -164,13 +114,9 @@ type PlanKinds =
       /** Rewrites URLs in the response to those that the client knows. */
       readonly urls?: UrlEdit | undefined
       /** Headers to add to the response of the target. */
-      readonly answerHeaders?: readonly (readonly [string, string])[] | undefined
+      readonly answerHeaders?: HeaderPairs | undefined
       /** Connects the client's WebSocket to the worker that the task chose. */
       readonly handOn?: HandOn | undefined
-      /** Gets a copy of the request. */
-      readonly mirror?: Mirror | undefined
-      /** Only used for requests without a body. */
-      readonly hedging?: Hedging | undefined
     }
   /** The plan is not known yet. `ready` resolves to a function that makes it, if still needed. */
   | { readonly kind: 'wait'; readonly ready: Promise<() => Plan> }

@@ -8,8 +8,9 @@ import {
   type TargetCost,
 } from '../../admin/request-detail.ts'
 import { formatAddress } from '../../base/address.ts'
+import type { RequestHead } from '../../route/request.ts'
 import type { ExchangeRecord } from './exchange-record.ts'
-import type { RequestHead, Target } from './request.ts'
+import type { Target } from './target.ts'
 import { type IdentifiedRequest, traceparent } from './traces.ts'
 
 type RecordedEnd = Pick<ExchangeRecord, 'status' | 'error' | 'why' | 'bytesIn' | 'bytesOut' | 'ms'>
@@ -73,7 +74,7 @@ export class Recording {
   }
 
   /** The next attempt is a hedge: it runs in parallel with the first. */
-  hedges(): void {
+  races(): void {
     this.#isHedge = true
   }
 

@@ -4,11 +4,11 @@
  */
 
 import type { Random } from '../../base/world.ts'
-import type { Fields } from '../../wire/http1/fields.ts'
+import type { HeaderFields } from '../../route/headers.ts'
 
 /** The parts of a request that identify it. */
 export interface IdentifiedRequest {
-  readonly fields: Fields
+  readonly fields: HeaderFields
   requestId: string | undefined
   traceId: string | undefined
   /** Span id of the sender, when it sent one. */

@@ -1,4 +1,5 @@
 /** The upstreams of a whole configuration. */
+import { optionServers } from '../../route/options/list.ts'
 import type { ListenerAddress } from '../listeners/listen.ts'
 import { nameOf, type UpstreamAddress, upstreamAddress } from '../upstreams/addresses.ts'
 import type { RouteTable } from './routes.ts'
@@ -27,17 +28,14 @@ export function upstreamsOf(
   return [...byUrl.values()]
 }
 
-/** Returns the host names of all upstreams and mirrors that have to be resolved. */
+/** Returns the host names of all servers that have to be resolved. */
 export function namesOf(
   table: RouteTable,
   listeners: readonly ListenerAddress[],
 ): ReadonlySet<string> {
-  const mirrors = table.routes.flatMap((route) =>
-    route.kind === 'upstreams' ? (route.mirror?.upstreams ?? []) : [],
-  )
   const all = [
     ...upstreamsOf(table, listeners),
-    ...mirrors.map((url) => upstreamAddress(url, 'http')),
+    ...table.routes.flatMap(optionServers).map((url) => upstreamAddress(url, 'http')),
   ]
   return new Set(all.flatMap((address) => nameOf(address) ?? []))
 }

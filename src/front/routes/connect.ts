@@ -1,8 +1,9 @@
 import { parseAddress } from '../../base/address.ts'
 import { AriesError } from '../../base/errors.ts'
+import type { RequestHead } from '../../route/request.ts'
 import { countAnswer, type ShardStats } from '../metrics/metrics.ts'
 import type { AttemptFailure, AttemptOutcome, Picker, Plan } from '../plan/plan.ts'
-import type { RequestHead, Target } from '../plan/request.ts'
+import type { Target } from '../plan/target.ts'
 
 /** The destinations that clients may reach by CONNECT (RFC 9110 §9.3.6). None by default. */
 export class ConnectRules {
@@ -28,7 +29,7 @@ export class ConnectRules {
       throw new AriesError('ARIES_E_CONNECT_REFUSED', where)
     }
     const to = { id: `tcp://${place}`, poolKey: `connect ${place}`, ...address }
-    return { kind: 'forward', picker: new OnlyPicker(to), bodyLimit: undefined }
+    return { kind: 'forward', picker: new OnlyPicker(to) }
   }
 }
 

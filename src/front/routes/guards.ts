@@ -3,8 +3,8 @@
  * exact spelling: some servers treat `/admin` and `/Admin/x` as paths below `/admin/`. Pure.
  */
 import type { PathParts, PathPattern } from '../../config/text/path-pattern.ts'
-import { canonicalPath } from '../../config/text/path-spelling.ts'
-import type { RequestHead } from '../plan/request.ts'
+import { canonicalPath } from '../../route/path-spelling.ts'
+import type { RequestHead } from '../../route/request.ts'
 import { hostOf, type IndexedRoute, RouteIndex } from './route-index.ts'
 
 /** The parts of a route that decide whether it guards a request. */

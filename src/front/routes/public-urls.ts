@@ -9,9 +9,10 @@ import { formatAddress } from '../../base/address.ts'
 import { AriesError } from '../../base/errors.ts'
 import { namesIn } from '../../config/text/key-parts.ts'
 import { fillTemplate, type PathParts, PathPattern } from '../../config/text/path-pattern.ts'
-import { encodePath, pathFault } from '../../config/text/path-spelling.ts'
-import type { Fields } from '../../wire/http1/fields.ts'
-import type { RequestHead } from '../plan/request.ts'
+import { accessRulesOf } from '../../route/options/access.ts'
+import { encodePath, pathFault } from '../../route/path-spelling.ts'
+import type { RequestHead } from '../../route/request.ts'
+import type { ResponseHead } from '../../route/step.ts'
 import { hostOf, type IndexedRoute, RouteIndex } from './route-index.ts'
 import { type CompiledRoute, pathOf, type RouteOf, type RouteTable } from './routes.ts'
 
@@ -179,10 +180,7 @@ export class PublicUrls {
   }
 
   /** Translates the URLs in the headers of a response. */
-  edit(
-    { status, fields }: { readonly status: number; readonly fields: Fields },
-    head: RequestHead,
-  ): void {
+  edit({ status, fields }: ResponseHead, head: RequestHead): void {
     // Without a rewrite, only redirects and 201 need it: they may name the upstream's own address.
     if (!this.#hasRewrite && status !== 201 && (status < 300 || status > 399)) return
     for (const [name, change] of IN_RESPONSES) {
@@ -302,13 +300,9 @@ export class PublicUrls {
   #isEquivalent(route: CompiledRoute): boolean {
     const own = this.route
     if (route === own) return true
-    const { auth, allow, deny, satisfy } = route
-    const isUnprotected = auth === undefined && allow === undefined && deny === undefined
-    const isSameAccess = isDeepStrictEqual(
-      [auth, allow, deny, satisfy],
-      [own.auth, own.allow, own.deny, own.satisfy],
-    )
-    return this.#sharesServer(route) && (isUnprotected || isSameAccess)
+    const rules = accessRulesOf(route)
+    const isOpenToSame = rules === undefined || isDeepStrictEqual(rules, accessRulesOf(own))
+    return this.#sharesServer(route) && isOpenToSame
   }
 
   #sharesServer(route: CompiledRoute): boolean {

@@ -1,7 +1,7 @@
 /** Finds routes by host, then segment by segment, in a time that does not grow with their number. Pure. */
 import type { PathPattern } from '../../config/text/path-pattern.ts'
+import type { RequestHead } from '../../route/request.ts'
 import { bareHost } from '../../wire/http1/request-head.ts'
-import type { RequestHead } from '../plan/request.ts'
 
 export interface IndexedRoute {
   readonly pattern: Pick<PathPattern, 'segments' | 'isOpen'>

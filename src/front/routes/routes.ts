@@ -13,9 +13,10 @@ import type { RouteConditions } from '../../config/schema/routes.ts'
 import type { Route } from '../../config/schema.ts'
 import { keyParts } from '../../config/text/key-parts.ts'
 import { NO_PARTS, type PathParts, PathPattern, REST } from '../../config/text/path-pattern.ts'
-import { canonicalPath, spellingOf } from '../../config/text/path-spelling.ts'
-import type { Reply } from '../plan/plan.ts'
-import type { RequestHead } from '../plan/request.ts'
+import { accessRulesOf } from '../../route/options/access.ts'
+import { canonicalPath, spellingOf } from '../../route/path-spelling.ts'
+import type { Reply } from '../../route/reply.ts'
+import type { RequestHead } from '../../route/request.ts'
 import { compileItems, type UpstreamItem } from '../upstreams/addresses.ts'
 import { Guards } from './guards.ts'
 import { hostOf, RouteIndex } from './route-index.ts'
@@ -345,7 +346,7 @@ function folderOf(head: Path): Path {
 
 function protects(route: Route): boolean {
   if ('respond' in route && route.respond.status >= 400) return true
-  return [route.allow, route.deny, route.auth].some((each) => each !== undefined)
+  return accessRulesOf(route) !== undefined
 }
 
 /** The route refuses every request. */
@@ -353,12 +354,10 @@ const NOBODY = 'nobody'
 
 function accessOf(route: Route): string {
   if ('respond' in route && route.respond.status >= 400) return NOBODY
-  const { auth, allow, deny, satisfy } = route
-  if ((auth ?? allow ?? deny) === undefined) return ''
+  const rules = accessRulesOf(route)
+  if (rules === undefined) return ''
   // Lists of addresses may be long.
-  return createHash('sha1')
-    .update(JSON.stringify([auth, allow, deny, satisfy]))
-    .digest('base64')
+  return createHash('sha1').update(JSON.stringify(rules)).digest('base64')
 }
 
 /** For protected routes, GET includes HEAD: otherwise HEAD would bypass the protection. */

@@ -1,5 +1,5 @@
 import type { Random } from '../../base/world.ts'
-import type { Priority } from '../../config/text/words.ts'
+import type { Priority } from '../../route/step.ts'
 
 const TICK_MS = 100
 /** Weight of the newest lag. Low, because one pause of the garbage collector is no overload. */

@@ -10,6 +10,9 @@ import { AriesError, forClient, REQUEST_ID, requestIdOf } from '../../base/error
 import type { WorkerId } from '../../base/identity.ts'
 import type { Logger } from '../../base/log.ts'
 import { STATUS_CODES } from '../../base/node-http.ts'
+import type { Reply } from '../../route/reply.ts'
+import { errorAnswer } from '../../route/reply.ts'
+import type { RequestHead } from '../../route/request.ts'
 import { HEADER } from '../../wire/headers.ts'
 import type {
   Acceptance,
@@ -26,9 +29,8 @@ import {
   refusalCode,
 } from '../../wire/sessions/resumable.ts'
 import type { ShardStats } from '../metrics/metrics.ts'
-import type { Reply, ReplyEdit, UpgradedSocket } from '../plan/plan.ts'
-import { errorAnswer, writeAnswer } from '../plan/reply.ts'
-import type { RequestHead } from '../plan/request.ts'
+import type { UpgradedSocket } from '../plan/plan.ts'
+import type { ReplyEdit } from '../plan/route-steps.ts'
 import { REASON_BYTES_MAX, ResumableEnd, WebSocketEnd } from './websocket-end.ts'
 
 // The WebSocket handshake on a socket that the engine has handed over.
@@ -305,4 +307,28 @@ function openHeaders(sent: SentRequest, head: RequestHead): [string, string][] {
     ['x-forwarded-for', head.remoteAddress],
     ['x-forwarded-proto', head.scheme],
   ]
+}
+
+/**
+ * Writes a response to the request `head`, whose socket the engine has handed over, then closes the
+ * connection. `node`: the node that refused the request.
+ */
+function writeAnswer(
+  socket: UpgradedSocket,
+  { requestId }: RequestHead,
+  { status, headers, body: text }: Reply,
+  node: string,
+): void {
+  const isBare = status === 204 || status === 304
+  const body = Buffer.from(text)
+  const lines = [
+    `HTTP/1.1 ${status} ${STATUS_CODES[status] ?? ''}`,
+    ...headers.map(([name, value]) => `${name}: ${value}`),
+    `${HEADER.node}: ${node}`,
+    ...(requestId === undefined ? [] : [`x-request-id: ${requestId}`]),
+    ...(isBare ? [] : [`content-length: ${body.length}`]),
+    'connection: close',
+  ]
+  socket.write(Buffer.concat([Buffer.from(`${lines.join('\r\n')}\r\n\r\n`, 'latin1'), body]))
+  socket.destroySoon()
 }

@@ -10,6 +10,7 @@ import type { Port } from '../../base/port.ts'
 import { realWorld } from '../../base/world.ts'
 import type { Transport } from '../../net/connection.ts'
 import type { TargetHealth } from '../../placement/request-chooser.ts'
+import { RateTable } from '../../route/rate-table.ts'
 import { Links } from '../../wire/links.ts'
 import { Owners, type OwnersInit } from '../../wire/owners.ts'
 import { ClientSessions, type SessionsLimits } from '../../wire/sessions/client-sessions.ts'
@@ -25,10 +26,9 @@ import type { ListenerAddress } from '../listeners/listen.ts'
 import { Listeners } from '../listeners/listeners.ts'
 import { Meters } from '../metrics/meters.ts'
 import { emptyStats, type ShardStats } from '../metrics/metrics.ts'
-import { connectTimeoutOf } from '../plan/route-terms.ts'
+import { connectTimeoutOf } from '../plan/time-limits.ts'
 import { upstreamsOf } from '../routes/configured-upstreams.ts'
 import { type PlannerInit, RoutePlanner } from '../routes/planner.ts'
-import { RateTable } from '../routes/rate-limits.ts'
 import { RouteTable } from '../routes/routes.ts'
 import { Shedder } from '../routes/shedder.ts'
 import { TcpClients } from '../sessions/tcp-clients.ts'
@@ -233,7 +233,7 @@ export class Shard {
     /** `url`: of one server, see `serverId`. */
     health: ({ url, health }: { url: string; health: TargetHealth }) =>
       this.#balancing.upstreams.setHealth(url, health),
-    /** `boundMs`: how long sticky clients may stay. Undefined: the drain has ended. */
+    /** `boundMs`: how long bound clients may stay. Undefined: the drain has ended. */
     drain: ({ url, boundMs }: { url: string; boundMs: number | undefined }) =>
       this.#balancing.upstreams.setDrain(url, boundMs),
     /** Not a call, because a front of release 0.3.0 waits for this message before it hands over. */

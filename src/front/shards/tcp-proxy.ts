@@ -19,7 +19,7 @@ import {
 import { readFirst } from '../listeners/first-bytes.ts'
 import type { ListenerAddress, SniRule, WeightedUpstreams } from '../listeners/listen.ts'
 import type { ShardStats } from '../metrics/metrics.ts'
-import { connectTimeoutOf } from '../plan/route-terms.ts'
+import { connectTimeoutOf } from '../plan/time-limits.ts'
 import { lookupOf, type UpstreamAddress } from '../upstreams/addresses.ts'
 import type { Upstream, Upstreams } from '../upstreams/upstreams.ts'
 

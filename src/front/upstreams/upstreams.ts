@@ -5,7 +5,7 @@ import { AriesError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import type { RequestChooser, TargetHealth } from '../../placement/request-chooser.ts'
 import type { Meters, TargetMeter } from '../metrics/meters.ts'
-import type { Target } from '../plan/request.ts'
+import type { Target } from '../plan/target.ts'
 import {
   lookupOf,
   type Names,
@@ -36,7 +36,7 @@ export class Upstream {
   reportedInFlight = 0
   /** Requests and connections of this shard to the server. */
   inFlight = 0
-  /** When sticky clients must leave, on the clock of `performance`. Undefined: it does not drain. */
+  /** When bound clients must leave, on the clock of `performance`. Undefined: it does not drain. */
   boundUntilMs: number | undefined
   readonly #log: Logger
   #target: Target
@@ -65,7 +65,7 @@ export class Upstream {
     return this.boundUntilMs !== undefined
   }
 
-  /** Whether it drains and sticky clients must leave, too. */
+  /** Whether it drains and bound clients must leave, too. */
   isDrained(nowMs: number): boolean {
     return this.boundUntilMs !== undefined && nowMs >= this.boundUntilMs
   }
@@ -173,7 +173,7 @@ export class Upstreams {
   /** By `serverId`. */
   #servers = new Map<string, Upstream>()
   #byUrl = new Map<string, readonly Upstream[]>()
-  /** URL of a draining upstream → when its sticky clients must leave. */
+  /** URL of a draining upstream → when its bound clients must leave. */
   readonly #drains = new Map<string, number>()
   /** Incremented when the set of servers changes. */
   epoch = 0
@@ -291,7 +291,7 @@ export class Upstreams {
     return this.#bySlot[slot]
   }
 
-  /** `boundMs`: how long sticky clients may stay; undefined to end the drain. */
+  /** `boundMs`: how long bound clients may stay; undefined to end the drain. */
   setDrain(url: string, boundMs: number | undefined): void {
     const upstreams = this.#byUrl.get(url)
     if (upstreams === undefined) return

@@ -1,9 +1,9 @@
 /** The owner's side of standbys: keeps copies of this host's workers on other nodes. */
 import type { Logger } from '../../base/log.ts'
+import { rendezvous } from '../../base/rendezvous.ts'
 import type { Clock, TimerHandle } from '../../base/world.ts'
 import { hasStandby, mayStandBy } from '../../config/classes.ts'
 import type { ClassConfig } from '../../config/schema/classes.ts'
-import { rendezvous } from '../../placement/rendezvous.ts'
 import type { HostAddress } from '../../wire/headers.ts'
 import type { Links } from '../../wire/links.ts'
 import type { OpenWorker } from '../worker/open-worker.ts'

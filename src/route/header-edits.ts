@@ -1,0 +1,91 @@
+/** What `requestHeaders` and `responseHeaders` share: headers to remove, set and add, with variables of the request. */
+import type { z } from 'zod'
+import type { Values } from './option.ts'
+import type { RequestHead } from './request.ts'
+import { cookieOf } from './request-key.ts'
+
+/** Variables in header values. `{{` is an escaped brace. */
+const VARIABLE =
+  /\{\{|\{(client|scheme|host|method|path|query|(?:header|cookie):[!#$%&'*+.^_`|~0-9A-Za-z-]+)\}/g
+
+/** `isOwn`: whether only the front may write that header. */
+export function editSchema({ z, fieldName, fieldValue }: Values, isOwn: (name: string) => boolean) {
+  const fieldTemplate = fieldValue.refine(
+    (text) => !text.replace(VARIABLE, '').includes('{'),
+    'has a `{` that does not start a variable; write `{{` for a literal brace',
+  )
+  const name = fieldName.refine((text) => !isOwn(text), 'can only be set by the front')
+  const lines = (what: string) =>
+    z
+      .record(name, fieldTemplate)
+      .optional()
+      .describe(
+        `${what} Values can contain \`{client}\`, \`{scheme}\`, \`{host}\`, \`{method}\`, \`{path}\`, \`{query}\`, \`{header:<name>}\` and \`{cookie:<name>}\` of the request; write \`{{\` for a literal brace.`,
+      )
+  return z.strictObject({
+    set: lines('Headers to set. They replace headers of the same name.'),
+    add: lines('Headers to add. Existing headers of the same name are kept.'),
+    remove: z
+      .array(name)
+      .max(100)
+      .optional()
+      .describe('Headers to remove, before `set` and `add` apply.'),
+  })
+}
+
+export type EditConfig = z.output<ReturnType<typeof editSchema>>
+
+/** The values of an edit, each with its keys. `path`: of the route, which a header may contain as its name. */
+export function* valuesOf(
+  config: EditConfig | undefined,
+  path: string,
+): Generator<[string[], string]> {
+  for (const action of ['set', 'add'] as const) {
+    for (const [name, text] of Object.entries(config?.[action] ?? {})) {
+      yield [[action, name], text.replaceAll(path, '')]
+    }
+  }
+}
+
+export type Value = (request: RequestHead) => string
+
+export function compileValue(text: string): Value {
+  const parts: (string | Value)[] = []
+  let at = 0
+  for (const match of text.matchAll(VARIABLE)) {
+    parts.push(text.slice(at, match.index))
+    parts.push(match[1] === undefined ? '{' : compileVariable(match[1]))
+    at = match.index + match[0].length
+  }
+  parts.push(text.slice(at))
+  return (request) => {
+    let value = ''
+    for (const part of parts) value += typeof part === 'string' ? part : part(request)
+    return value.trim()
+  }
+}
+
+function compileVariable(named: string): Value {
+  const colon = named.indexOf(':')
+  const name = named.slice(colon + 1)
+  switch (colon < 0 ? named : named.slice(0, colon)) {
+    case 'client':
+      return ({ remoteAddress }) => remoteAddress
+    case 'scheme':
+      return ({ scheme }) => scheme
+    case 'host':
+      return (request) => request.header('host') ?? ''
+    case 'method':
+      return ({ method }) => method
+    case 'path':
+      return ({ path }) => path
+    case 'query':
+      return ({ target, path }) => target.slice(path.length + 1)
+    case 'cookie':
+      return (request) => cookieOf(request, name) ?? ''
+    default: {
+      const lower = name.toLowerCase()
+      return (request) => request.header(lower) ?? ''
+    }
+  }
+}

@@ -1,0 +1,34 @@
+/** Headers, as routes read and edit them. */
+
+/** node:http2 takes a flat list instead, in which names and values alternate. */
+export type HeaderPairs = readonly (readonly [string, string])[]
+
+/** The headers of a request or response. `name`: in lower case, except for `add`. */
+export interface HeaderFields {
+  has(name: string): boolean
+  /** The first value. */
+  get(name: string): string | undefined
+  /** All values, joined. */
+  list(name: string): string | undefined
+  add(name: string, value: string): void
+  remove(name: string): void
+}
+
+/** The name of a header or a method (RFC 9110 §5.6.2). */
+export const TOKEN = /^[!#$%&'*+.^_`|~0-9A-Za-z-]+$/
+/** Also a token (RFC 6265 §4.1.1). */
+export const COOKIE_NAME = TOKEN
+
+/** Headers that frame a message or belong to the connection. Only the front writes them. */
+export const OWN_HEADERS =
+  /^(connection|content-length|transfer-encoding|keep-alive|upgrade|http2-settings|trailer|te|aries-.*)$/i
+
+/** For responses with a cookie of the front: some caches would give it to other clients. */
+export const COOKIE_OF_ONE = ['Cache-Control', 'no-cache="Set-Cookie"'] as const
+
+/** Adds a header line, unless it exists already. */
+export function withLine(headers: HeaderPairs, name: string, value: string): HeaderPairs {
+  const lower = name.toLowerCase()
+  const isPresent = headers.some((line) => line[0].toLowerCase() === lower && line[1] === value)
+  return isPresent ? headers : [...headers, [name, value]]
+}

@@ -1,0 +1,125 @@
+import type { Logger } from '../../base/log.ts'
+import { STATUS_CODES } from '../../base/node-http.ts'
+import { readText, readTextSync } from '../../base/text.ts'
+import { withLine } from '../headers.ts'
+import { routeOption } from '../option.ts'
+import type { Reply } from '../reply.ts'
+import type { RequestHead } from '../request.ts'
+import type { ResponseHead, Step } from '../step.ts'
+
+export const errorPages = routeOption({
+  on: 'all',
+  schema: ({ z, text }) => ({
+    errorPages: z
+      .record(
+        z
+          .string()
+          .regex(/^[45](?:\d\d|xx)$/, 'is not an error status; write one such as `404` or `5xx`'),
+        text,
+      )
+      .describe(
+        'HTML files, relative to this file, for errors that browsers show: `404: ./missing.html`, `5xx: ./down.html`. They replace errors of the front and of the target. Other clients get the error itself.',
+      )
+      .optional(),
+  }),
+  mapFiles({ errorPages }, change) {
+    if (errorPages === undefined) return undefined
+    const pages = Object.entries(errorPages).map(([on, file]) => [on, change(file)] as const)
+    return { errorPages: Object.fromEntries(pages) }
+  },
+  step: ({ errorPages }, { log }): Step | undefined =>
+    errorPages && new ErrorPages(log, errorPages),
+})
+
+/** How long a page is cached before its file is read again. */
+const FRESH_MS = 1_000
+const TYPE = ['Content-Type', 'text/html; charset=utf-8'] as const
+/** Headers that an error keeps. The others describe its former body. */
+const KEPT = new RegExp(
+  `^(?:${[
+    'allow|cache-control|expires|retry-after|set-cookie|vary|www-authenticate|x-request-id|ratelimit.*',
+    'clear-site-data|permissions-policy|referrer-policy|strict-transport-security|x-content-type-options|x-frame-options',
+  ].join('|')})$`,
+  'i',
+)
+
+/** An HTML file, which is reloaded in the background while it is used. */
+class Page {
+  readonly #file: string
+  #text: string | undefined
+  #freshUntilMs = 0
+
+  constructor(log: Logger, file: string) {
+    this.#file = file
+    try {
+      this.#text = readTextSync(file, 'html')
+    } catch (error) {
+      log.warn({ err: error, file }, 'an error page cannot be read')
+    }
+  }
+
+  /** Undefined: the file could never be read. */
+  get text(): string | undefined {
+    const nowMs = performance.now()
+    if (nowMs >= this.#freshUntilMs) {
+      this.#freshUntilMs = nowMs + FRESH_MS
+      readText(this.#file, 'html').then(
+        (text) => (this.#text = text),
+        () => {},
+      )
+    }
+    return this.#text
+  }
+}
+
+/** HTML pages that replace error responses for browsers. */
+class ErrorPages implements Step {
+  /** By `404` or `4xx`. */
+  readonly #pages: ReadonlyMap<string, Page>
+
+  constructor(log: Logger, files: Readonly<Record<string, string>>) {
+    this.#pages = new Map(Object.entries(files).map(([on, file]) => [on, new Page(log, file)]))
+  }
+
+  /** Tells caches that other clients get another response to an error of a target. */
+  response({ fields, status }: ResponseHead): void {
+    if (this.#pageOf(status)?.text !== undefined) fields.add('Vary', 'Accept')
+  }
+
+  page(reply: Reply, head: RequestHead): Reply {
+    const text = this.#pageOf(reply.status)?.text
+    if (text === undefined) return reply
+    const headers = withLine(reply.headers, 'Vary', 'Accept')
+    if (!takesPages(head)) return { ...reply, headers }
+    const values: Readonly<Record<string, string | undefined>> = {
+      status: String(reply.status),
+      reason: STATUS_CODES[reply.status],
+      requestId: head.requestId,
+    }
+    return {
+      ...reply,
+      headers: [TYPE, ...headers.filter(([name]) => KEPT.test(name))],
+      body: text.replace(/\{(status|reason|requestId)\}/g, (_, name) =>
+        escaped(values[name] ?? ''),
+      ),
+    }
+  }
+
+  review({ status }: ResponseHead, head: RequestHead): 'reply' | undefined {
+    const isReplaced = status >= 400 && takesPages(head) && this.#pageOf(status)?.text !== undefined
+    return isReplaced ? 'reply' : undefined
+  }
+
+  #pageOf(status: number): Page | undefined {
+    if (status < 400) return undefined
+    return this.#pages.get(String(status)) ?? this.#pages.get(`${Math.trunc(status / 100)}xx`)
+  }
+}
+
+function takesPages(head: RequestHead): boolean {
+  return head.header('accept')?.includes('text/html') === true
+}
+
+function escaped(text: string): string {
+  return text.replace(/[&<>"']/g, (sign) => `&#${sign.charCodeAt(0)};`)
+}

@@ -1,0 +1,47 @@
+import { AriesError } from '../../base/errors.ts'
+import { routeOption } from '../option.ts'
+import { replyError } from '../reply.ts'
+import type { RequestHead } from '../request.ts'
+import type { Step, Verdict } from '../step.ts'
+
+export const limits = routeOption({
+  on: 'forwarding',
+  schema: ({ z, ms, quantity }) => ({
+    limits: z
+      .strictObject({
+        headBytesMax: quantity('B', 64, 1_048_576)
+          .optional()
+          .describe('Maximum request head, in bytes; cannot exceed `front.headBytesMax`.'),
+        uriBytesMax: quantity('B', 1, 8_192)
+          .optional()
+          .describe('Maximum length of path and query, in bytes. Default: 8192.'),
+        bodyBytesMax: quantity('B', 0)
+          .optional()
+          .describe('Maximum request body, in bytes. Default: `front.bodyBytesMax`.'),
+        bodyIdleTimeoutMs: ms.optional().describe('Overrides `front.bodyIdleTimeoutMs`.'),
+        streamIdleTimeoutMs: ms.optional().describe('Overrides `front.streamIdleTimeoutMs`.'),
+        connectTimeoutMs: ms.optional().describe('Overrides `front.connectTimeoutMs`.'),
+        responseTimeoutMs: ms.optional().describe('Overrides `front.responseTimeoutMs`.'),
+        requestTimeoutMs: ms.optional().describe('Overrides `front.requestTimeoutMs`.'),
+        tunnelIdleTimeoutMs: ms.optional().describe('Overrides `front.tunnelIdleTimeoutMs`.'),
+      })
+      .describe('Limits of this route.')
+      .optional(),
+  }),
+  step({ limits }): Step | undefined {
+    if (limits === undefined) return undefined
+    const { headBytesMax, uriBytesMax } = limits
+    const admit = (request: RequestHead): Verdict | undefined => {
+      if (uriBytesMax !== undefined && request.target.length > uriBytesMax) {
+        const why = `the request target is longer than limits.uriBytesMax of the route (${uriBytesMax} bytes)`
+        return { refusal: replyError(new AriesError('ARIES_E_URI_TOO_LONG', why)) }
+      }
+      if (headBytesMax !== undefined && request.bytes > headBytesMax) {
+        const why = `the head is larger than limits.headBytesMax of the route (${headBytesMax} bytes)`
+        return { refusal: replyError(new AriesError('ARIES_E_HEAD_TOO_LARGE', why)) }
+      }
+      return undefined
+    }
+    return { terms: { limits }, ...((headBytesMax ?? uriBytesMax) !== undefined && { admit }) }
+  },
+})

@@ -1,0 +1,15 @@
+import { routeOption } from '../option.ts'
+import { PRIORITIES } from '../step.ts'
+
+export const priority = routeOption({
+  on: 'forwarding',
+  schema: ({ z }) => ({
+    priority: z
+      .enum(PRIORITIES)
+      .optional()
+      .describe(
+        'Default: `normal`. When all targets are full, queued requests of higher priority are served first. When a shard is overloaded (`front.shedLagMs`), requests of lower priority are rejected first; those of `high` priority are never rejected.',
+      ),
+  }),
+  step: ({ priority }) => priority && { terms: { priority } },
+})

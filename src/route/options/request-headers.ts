@@ -1,0 +1,45 @@
+import { compileValue, type EditConfig, editSchema, type Value, valuesOf } from '../header-edits.ts'
+import { OWN_HEADERS } from '../headers.ts'
+import { routeOption } from '../option.ts'
+import type { Step } from '../step.ts'
+
+/** Further request headers that only the front writes: those about the host and the client. */
+const OWN_OF_REQUESTS =
+  /^(host|expect|max-forwards|proxy-.*|forwarded|x-forwarded-(for|host|proto))$/i
+
+export const requestHeaders = routeOption({
+  on: 'forwarding',
+  schema: (values) => ({
+    requestHeaders: editSchema(
+      values,
+      (name) => OWN_HEADERS.test(name) || OWN_OF_REQUESTS.test(name),
+    )
+      .optional()
+      .describe('Changes to the request headers before the request is forwarded.'),
+  }),
+  check({ requestHeaders }, problems) {
+    for (const [keys, text] of valuesOf(requestHeaders, problems.path)) {
+      problems.checkPlainText(['requestHeaders', ...keys], text)
+    }
+  },
+  step: ({ requestHeaders }) => requestHeaders && editStep(requestHeaders),
+})
+
+function editStep(config: EditConfig): Step {
+  const set = Object.entries(config.set ?? {})
+  const removed = [...(config.remove ?? []), ...set.map(([name]) => name)].map((name) =>
+    name.toLowerCase(),
+  )
+  const added = [...set, ...Object.entries(config.add ?? {})].map(
+    ([name, text]): [string, Value] => [name, compileValue(text)],
+  )
+  return {
+    request(request) {
+      const { fields } = request
+      // Compute the values first: they may use headers that are removed below.
+      const values = added.map(([, value]) => value(request))
+      for (const name of removed) fields.remove(name)
+      for (const [i, [name]] of added.entries()) fields.add(name, values[i]!)
+    },
+  }
+}

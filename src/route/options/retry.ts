@@ -1,0 +1,29 @@
+import { routeOption } from '../option.ts'
+
+export const retry = routeOption({
+  on: 'upstreams',
+  schema: ({ z, integer }) => ({
+    retry: z
+      .strictObject({
+        attemptsMax: integer(1, 32)
+          .default(32)
+          .describe('Maximum attempts per request, including the first. 1: no retries.'),
+        statuses: z
+          .array(integer(500, 599))
+          .max(100)
+          .optional()
+          .describe(
+            'Response statuses that are retried once on another upstream, if the request is safe to repeat. Default: 502, 503 and 504, but none with `sticky: { by }` or `sticky: { header }`, because other upstreams would not know what the request belongs to.',
+          ),
+      })
+      .describe(
+        'Retries. A retry always goes to another upstream, only if the request is safe to repeat, and only within the retry budget (`balance.retryRatio`).',
+      )
+      .optional(),
+  }),
+  step({ retry }) {
+    if (retry === undefined) return undefined
+    const { attemptsMax, statuses } = retry
+    return { terms: { attemptsMax, ...(statuses && { retriedStatuses: statuses }) } }
+  },
+})
