@@ -12,8 +12,7 @@ import type { Random } from '../base/world.ts'
 import type { RequestPrices } from './request-prices.ts'
 import { kindOf, RouteFailures } from './route-failures.ts'
 import { type FrontCounts, TargetLoads } from './target-loads.ts'
-import { TargetSpeeds } from './target-speeds.ts'
-import { UsualLatency } from './usual-latency.ts'
+import { TargetSpeeds, UsualLatency } from './target-speeds.ts'
 
 /** A failure costs as much as a request that takes this long, or this many latencies without overload. */
 const FAILURE_MS = 1_000

@@ -7,7 +7,7 @@
  * Blame lasts for a pause after the last failure. Then the target gets requests as if it were well. If it is not,
  * its next failure begins the next pause.
  */
-import type { UsualLatency } from './usual-latency.ts'
+import type { UsualLatency } from './target-speeds.ts'
 
 /** Paths are hashed to 2 to this power kinds. */
 const KIND_BITS = 4
