@@ -14,7 +14,7 @@ const IDEMPOTENT_METHODS: ReadonlySet<string> = new Set([...SAFE_METHODS, 'PUT',
  * Whether a request may be sent again when it may have been applied. `hasKey`: it has an `Idempotency-Key`, and is
  * for a worker.
  */
-export function isRepeatable(method: string, hasKey: boolean): boolean {
+export function isRepeatable(method: string, hasKey = false): boolean {
   return hasKey || IDEMPOTENT_METHODS.has(method)
 }
 

@@ -2,7 +2,7 @@ import { type AriesError, toAriesError } from '../../base/errors.ts'
 import { cachedNowMs, NEVER } from '../../net/time.ts'
 import type { TimeLimit } from '../../route/step.ts'
 import { HEADER } from '../../wire/headers.ts'
-import { DOWN_GRACE_MS, isNotOwner } from '../../wire/repeating.ts'
+import { DOWN_GRACE_MS, isNotOwner, isRepeatable } from '../../wire/repeating.ts'
 import { SENT_HEAD_BYTES_MAX } from '../http2/limits.ts'
 import type { ClientRequest } from '../plan/client-request.ts'
 import type { AttemptFailure, AttemptOutcome, HandedOn, Picker, Refusal } from '../plan/plan.ts'
@@ -33,7 +33,6 @@ import {
 } from './failures.ts'
 import { INTERIMS_PER_SECOND_MAX, STREAM_AFTER_MS } from './limits.ts'
 import type { Peer } from './peer.ts'
-import { isRepeatable } from './retries.ts'
 import type { UpstreamLink, UpstreamUser } from './upstream-connection.ts'
 import type { UpstreamPools } from './upstream-pools.ts'
 
@@ -329,7 +328,7 @@ export class Attempt implements UpstreamUser, PoolWaiter {
   upstreamDown(): void {
     const link = this.#link!
     if (this.#state !== SENDING) return
-    if (isRepeatable(this.#head.method, this.picker) || !link.sentAll) {
+    if (isRepeatable(this.#head.method, this.picker.repeatable) || !link.sentAll) {
       this.#failAsDead()
       return
     }

@@ -4,6 +4,7 @@ import { cachedNowMs } from '../../net/time.ts'
 import type { Reply } from '../../route/reply.ts'
 import type { BodyFilter, BodySink, CopyRule, RaceRule, StepExchange } from '../../route/step.ts'
 import { tooSlow } from '../../wire/http1/request-head.ts'
+import { isRepeatable } from '../../wire/repeating.ts'
 import type { ClientRequest } from '../plan/client-request.ts'
 import type { ClientWords } from '../plan/exchange-record.ts'
 import { fieldLines } from '../plan/field-lines.ts'
@@ -30,7 +31,7 @@ import type { Peer } from './peer.ts'
 import { isGatewayError, Race } from './race.ts'
 import { errorReply, finalRecipientReply, withRequestId } from './replies.ts'
 import { RequestBody } from './request-body.ts'
-import { isRepeatable, Retries } from './retries.ts'
+import { Retries } from './retries.ts'
 import type { UpstreamLink } from './upstream-connection.ts'
 
 /**
@@ -323,7 +324,7 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
   /** Whether the fault leaves the outcome unknown, but the request may be repeated. */
   #isOutcomeUnknown(fault: string): boolean {
     const { method } = this.head
-    if (!isRepeatable(method, this.#picker!)) return false
+    if (!isRepeatable(method, this.#picker!.repeatable)) return false
     return fault === 'ARIES_E_OUTCOME_UNKNOWN' || this.#retries?.isInDoubt(method, fault) === true
   }
 
@@ -334,7 +335,8 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
     this.#race?.choose(attempt)
     if (!this.mayRetry) return undefined
     const picker = this.#picker!
-    const mayRepeat = isRepeatable(this.head.method, picker) && this.#retries?.hasLost !== true
+    const mayRepeat =
+      isRepeatable(this.head.method, picker.repeatable) && this.#retries?.hasLost !== true
     return picker.refused?.(outcome, mayRepeat)
   }
 
@@ -344,7 +346,7 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
     this.#retries ??= new Retries()
     const error = this.#retries.after(failure, how, {
       method,
-      isRepeatable: isRepeatable(method, this.#picker!),
+      isRepeatable: isRepeatable(method, this.#picker!.repeatable),
       isBodyLost: this.#body?.isDropped === true,
       areAttemptsUsedUp: this.#areAttemptsUsedUp,
     })

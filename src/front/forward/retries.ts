@@ -1,11 +1,7 @@
 /** Decides whether another attempt follows a failed one, or which error the client gets. */
 import type { AriesError } from '../../base/errors.ts'
-import {
-  isMisleadingAfterRetry,
-  isRepeatable as isRepeatableWith,
-  LostAttempts,
-} from '../../wire/repeating.ts'
-import type { AttemptFailure, Picker } from '../plan/plan.ts'
+import { isMisleadingAfterRetry, LostAttempts } from '../../wire/repeating.ts'
+import type { AttemptFailure } from '../plan/plan.ts'
 import {
   type AttemptEnd,
   bodyDropped,
@@ -23,11 +19,6 @@ interface RetriedRequest {
   /** A part of the body is not available any more. */
   readonly isBodyLost: boolean
   readonly areAttemptsUsedUp: boolean
-}
-
-/** Whether the request may be sent again when it may have been applied. `picker`: of its target. */
-export function isRepeatable(method: string, picker: Picker): boolean {
-  return isRepeatableWith(method, picker.repeatable === true)
 }
 
 export class Retries {
