@@ -56,7 +56,7 @@ export const upstreamSchema = z.union([
       .boolean()
       .default(false)
       .describe(
-        'Drains the upstream: it receives no new clients, and clients with a sticky cookie for it stay.',
+        'Drains the upstream: it receives no new clients, and clients that a cookie binds to it stay.',
       ),
     inFlightMax: integer(1, 1_000_000)
       .optional()

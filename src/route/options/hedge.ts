@@ -46,12 +46,6 @@ export const hedge = routeOption({
       { what: { made: 'hedgesMade', won: 'hedgesWon' } },
     ],
   ],
-  check({ hedge }, problems) {
-    if (hedge === undefined || !problems.has('sticky')) return
-    const words =
-      'cannot be used with `sticky`: a second upstream would answer clients that are bound to the first'
-    problems.add(['hedge'], words)
-  },
   step: ({ hedge }, context): Step | undefined => hedge && new Hedging(context, hedge),
 })
 

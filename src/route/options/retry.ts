@@ -13,7 +13,7 @@ export const retry = routeOption({
           .max(100)
           .optional()
           .describe(
-            'Response statuses that are retried once on another upstream, if the request is safe to repeat. Default: 502, 503 and 504, but none with `sticky: { by }` or `sticky: { header }`, because other upstreams would not know what the request belongs to.',
+            'Response statuses that are retried once on another upstream, if the request is safe to repeat. Default: 502, 503 and 504, but none with session affinity by hash or by header, because other upstreams would not know what the request belongs to.',
           ),
       })
       .describe(

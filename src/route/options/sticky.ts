@@ -92,7 +92,13 @@ export const sticky = routeOption({
   on: 'upstreams',
   schema,
   check({ sticky }, problems) {
-    if (sticky === undefined || !('cookie' in sticky)) return
+    if (sticky === undefined) return
+    if (problems.has('hedge')) {
+      const words =
+        'cannot be used with `sticky`: a second upstream would answer clients that are bound to the first'
+      problems.add(['hedge'], words)
+    }
+    if (!('cookie' in sticky)) return
     problems.checkPlainText(['sticky', 'path'], sticky.path)
     if (sticky.sameSite !== 'none' || sticky.secure !== 'never') return
     const words =
