@@ -178,7 +178,7 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
     steps.request?.(head)
     // A step may have changed the framing.
     if (head.chunked) this.#body ??= new RequestBody(this, client)
-    if (plan.isToNode !== true) head.findConnectionLogin()
+    head.findConnectionLogin()
     if (plan.rewritten !== undefined) head.rewritten = plan.rewritten
     if (plan.host !== undefined) head.sentHost = plan.host
     // The target would close the connection while the body is being sent, and its response might

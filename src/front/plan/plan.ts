@@ -105,8 +105,6 @@ type PlanKinds =
   | {
       readonly kind: 'forward'
       readonly picker: Picker
-      /** The targets are pools or hosts, which log no connection in. */
-      readonly isToNode?: boolean
       /** Path and query for the target. Undefined: as the client sent them. */
       readonly rewritten?: string | undefined
       /** `Host` for the target; empty: the target's own address. Undefined: as the client sent it. */

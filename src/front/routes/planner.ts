@@ -364,7 +364,6 @@ export class RoutePlanner implements Planner {
         kind: 'forward',
         steps,
         picker: called === undefined || isForWebSocket ? pools(head.path) : beside(head.path),
-        isToNode: true,
         answerHeaders,
         handOn: isForWebSocket
           ? this.#handOn(head, { editReply: steps.editReply, answerHeaders })
@@ -385,7 +384,7 @@ export class RoutePlanner implements Planner {
     return (head, { worker }, answerHeaders) => {
       if (head.upgrade !== undefined) return this.#toSession(head, worker!, steps, answerHeaders)
       const picker = new WorkerPicker(this.#deps.workers, worker!, head)
-      return { kind: 'forward', steps, picker, isToNode: true, answerHeaders, handOn: undefined }
+      return { kind: 'forward', steps, picker, answerHeaders, handOn: undefined }
     }
   }
 
