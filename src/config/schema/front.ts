@@ -86,7 +86,7 @@ export const frontSchema = z
     requestTimeoutMs: ms
       .default(21_600_000)
       .describe(
-        'Maximum total time of a request in milliseconds, including both bodies. The default leaves time for large downloads. Does not apply to tunnels.',
+        'Maximum total time of a request in milliseconds, including both bodies. The default leaves time for large downloads. Does not apply to tunnels, or to the wait for a login.',
       ),
     ownerTimeoutMs: ms
       .default(10_000)

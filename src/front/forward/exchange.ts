@@ -157,11 +157,13 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
     }
   }
 
-  /** Continues when the plan is ready, unless the client has disconnected. */
+  /** Continues when the plan is ready, unless the client has disconnected. The request's time limit begins anew. */
   #wait(ready: Promise<() => Plan>): void {
     ready
       .then((plan) => {
-        if (!this.#isOver) this.#execute(plan())
+        if (this.#isOver) return
+        this.#setTimes(this.engine.times)
+        this.#execute(plan())
       })
       .catch((thrown: unknown) => this.#failInside(thrown))
   }

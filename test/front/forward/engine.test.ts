@@ -1,6 +1,8 @@
 /** What no client or upstream of a real front can bring about at will. */
 
 import { once } from 'node:events'
+import { createServer } from 'node:http'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { connect as connectTls, createServer as createTlsServer } from 'node:tls'
 import { Worker } from 'node:worker_threads'
 import t, { type Test } from 'tap'
@@ -211,3 +213,18 @@ t.test(
     }
   },
 )
+
+t.test('the wait for a login does not count for the time of a request', async (t) => {
+  const origin = await listen(
+    t,
+    createServer((_, response) => setTimeout(() => response.end(), 300)),
+  )
+  const picker = new ListPicker([targetAt(origin.port)])
+  const front = await startFront(
+    t,
+    () => ({ kind: 'wait', ready: sleep(2_200, () => ({ kind: 'forward', picker })) }),
+    { requestTimeoutMs: 2_000 },
+  )
+  const client = await dial(t, front.port)
+  t.match(await client.get('/'), { status: 200 })
+})
