@@ -150,7 +150,7 @@ export class ExclusiveRunner {
   #threadsFor(options: ConstructorParameters<typeof Piscina>[0]): Piscina {
     const threads = new Piscina({
       ...threadOptions(this.#limits.taskMemoryMb),
-      filename: entryUrl('host/tasks/exclusive-thread.ts').href,
+      filename: entryUrl('host/tasks/alone-thread.ts').href,
       minThreads: 0,
       idleTimeout: IDLE_TIMEOUT_MS,
       atomics: 'async',
@@ -251,7 +251,7 @@ export class ExclusiveRunner {
       setup: this.#init.setup,
       task: declared,
       port,
-      heartbeat: run.heartbeat.buffer,
+      pulse: run.heartbeat.buffer,
     }
     const task = Object.assign(call, { [queueOptionsSymbol]: run })
     this.#piscina.run(task, { signal: run, transferList: [port] }).then(

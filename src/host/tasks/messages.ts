@@ -71,7 +71,7 @@ export interface ExclusiveRequest {
 }
 
 export interface ServedToSharedThread extends ServedToThread {
-  exclusive(request: ExclusiveRequest): void
+  alone(request: ExclusiveRequest): void
   /** The client of this request has disconnected. */
   'client-gone'(params: { readonly run: number }): void
   /** The task blocked the event loop of the thread for this long. */
@@ -84,5 +84,5 @@ export interface ExclusiveCall {
   readonly task: DeclaredTask
   readonly port: MessagePort
   /** Numbers that the thread updates while it runs; see `RunHeartbeat`. */
-  readonly heartbeat: SharedArrayBuffer
+  readonly pulse: SharedArrayBuffer
 }

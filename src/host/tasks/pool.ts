@@ -200,7 +200,7 @@ export class Pool {
   #servedToSharedThread(thread: SharedThreadPort): ServedToSharedThread {
     return {
       ...this.#servedToThread,
-      exclusive: (request) => {
+      alone: (request) => {
         this.#exclusive.submit(request, thread)
         // The last check may have found the pool idle, and the response must not say that it has room for thousands.
         this.#estimateCapacity()

@@ -237,7 +237,7 @@ class SharedThread implements ServerHandlers {
     )
     this.#handedOver.set(run, { http, task, body, relayed })
     const requestId = requestIdOf(http.head.fields.get(REQUEST_ID))
-    mainThread.tell('exclusive', { run, task, requestId, port: port2 }, [port2])
+    mainThread.tell('alone', { run, task, requestId, port: port2 }, [port2])
   }
 
   #ended(run: number, error: AriesError | undefined): void {

@@ -1,4 +1,4 @@
-/** Entry point of a piscina thread that runs one task at a time. */
+/** Entry point of a piscina thread that runs one task at a time. A pool of release 0.3.0 starts it by this path. */
 import type { ExclusiveCall, ThreadSetup } from './messages.ts'
 import { takeRelayed } from './relay.ts'
 import { bodyOf } from './task-body.ts'
@@ -22,12 +22,7 @@ function threadOf(setup: ThreadSetup): TaskThread {
 }
 
 /** Resolves with what the run has used, when all of its work is done. */
-export default async function run({
-  setup,
-  task,
-  port,
-  heartbeat,
-}: ExclusiveCall): Promise<RunUsage> {
+export default async function run({ setup, task, port, pulse }: ExclusiveCall): Promise<RunUsage> {
   const own = threadOf(setup)
   // Loads the module first, because loading must not count as CPU time of the task.
   await Promise.resolve(own.modules.get(task.file)).catch(() => undefined)
@@ -40,7 +35,7 @@ export default async function run({
     const { user, system } = process.threadCpuUsage(before)
     return { cpuMs: (user + system) / 1_000, waitedMs: nodeTiming.idleTime - idleBeforeMs, isFirst }
   }
-  const progress = new RunHeartbeat(heartbeat)
+  const progress = new RunHeartbeat(pulse)
   progress.beat({ cpuMs: 0, waitedMs: 0, isFirst })
   const beating = setInterval(() => progress.beat(usage()), BEAT_MS)
   await new Promise<void>((resolve) => {
