@@ -83,8 +83,10 @@ t.test('a pool that may rest starts for a request, and ends without connections'
   t.equal(announced, pools.port, 'every change of the port is announced')
 })
 
-t.test('a pool process that dies during a deploy is started again', async (t) => {
-  const pools = poolsOf(t, false)
+t.test('a pool process that dies during a deploy is started again at once', async (t) => {
+  // No delay before a start ends.
+  const after: Clock['after'] = (ms, run) => realWorld.clock.after(ms, ms < 1_500 ? () => {} : run)
+  const pools = poolsOf(t, false, undefined, { ...realWorld.clock, after })
   await pools.start()
   const next = await pools.begin(2)
   process.kill(next.pid, 'SIGKILL')

@@ -85,7 +85,7 @@ export class JobRunner {
     this.#keeper?.tell('read', { id, at })
   }
 
-  /** See `Jobs.extended`. */
+  /** See `Jobs.onLeaseExtended`. */
   extended(leftMs: number): void {
     this.#leaseUntilMs = machineMs() + leftMs
     this.#tellLease()

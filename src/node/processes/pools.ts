@@ -83,7 +83,8 @@ export class Pools extends Supervisor<PoolMethods, PoolProcess> {
     this.settle(pool.generation)
     if (this.current === pool) this.#restWhenIdle(pool)
     else {
-      // It has died since `begin`.
+      // It has died since `begin`. A delay after a crash of the old code is not for the new one.
+      this.cancelDelay()
       this.replaceRetiring()
       this.#events.changed()
     }

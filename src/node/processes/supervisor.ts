@@ -199,9 +199,14 @@ export abstract class Supervisor<Methods extends ChildMethods, P extends ServerP
   protected rest(process: P, graceMs: number): void {
     this.current = undefined
     this.#isResting = true
+    this.cancelDelay()
+    void this.retire(process, graceMs)
+  }
+
+  /** The next start does not wait for the delay that is running. */
+  protected cancelDelay(): void {
     this.#nextStart?.cancel()
     this.#nextStart = undefined
-    void this.retire(process, graceMs)
   }
 
   /** Replaces the current process if it is retiring. */
