@@ -5,7 +5,7 @@
  */
 import { Socket } from 'node:net'
 import { workerData } from 'node:worker_threads'
-import { BLOCKED_PIPE, RUNNING_WORKER } from './control/ipc.ts'
+import { BLOCKED_PIPE, RUNNING_WORKER } from './control/child-ipc.ts'
 
 const node = new Socket({ fd: BLOCKED_PIPE })
 let isAsking = false

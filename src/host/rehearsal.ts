@@ -17,8 +17,8 @@ import { nodeTransport } from '../net/node-transport.ts'
 import type { Store } from '../store/store.ts'
 import { HEADER } from '../wire/headers.ts'
 import { Links } from '../wire/links.ts'
+import type { HostSetup } from './control/child-ipc.ts'
 import type { ServedToHost } from './control/control-loop.ts'
-import type { HostSetup } from './control/ipc.ts'
 import { Host, type HostDeps } from './host.ts'
 
 const WORKERS = 20

@@ -1,7 +1,7 @@
 import { performance } from 'node:perf_hooks'
 import { parseWorkerId } from '../base/identity.ts'
 import type { Clock } from '../base/world.ts'
-import type { HostStats, WorkerFigures } from './control/ipc.ts'
+import type { HostStats, WorkerFigures } from './control/child-ipc.ts'
 import type { HeapUse } from './control/memory.ts'
 import type { HostServer } from './host-server.ts'
 import type { Moves } from './moves/moves.ts'

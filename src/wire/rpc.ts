@@ -216,7 +216,10 @@ export interface DeployReport {
   readonly ms: number
 }
 
-/** The calls that are no operation of `admin/operations.ts`. Name → parameters and result. */
+/**
+ * The calls that are no operation of `admin/operations.ts`. Name → parameters and result. The names are part of the
+ * protocol, which members of neighbouring releases share.
+ */
 export interface Rpc {
   /** This node's records of the worker. The newest record of all nodes counts. */
   recall: {

@@ -1,6 +1,6 @@
 import t from 'tap'
-import { CalledWorkers } from '../../src/front/balance/beside.ts'
 import { Board } from '../../src/front/balance/board.ts'
+import { CalledWorkers } from '../../src/front/balance/called-workers.ts'
 import { mayGuess, NewWorkers } from '../../src/front/balance/new-workers.ts'
 import { Nodes } from '../../src/front/balance/nodes.ts'
 import { meanLoad } from '../../src/placement/cost.ts'

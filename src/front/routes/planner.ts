@@ -12,7 +12,7 @@ import type { RequestHead } from '../../route/request.ts'
 import type { Priority, Step, Verdict } from '../../route/step.ts'
 import { bareHost } from '../../wire/http1/request-head.ts'
 import { CHALLENGE_PATH, type Challenge } from '../acme/challenge.ts'
-import { BesidePicker, CalledWorkers } from '../balance/beside.ts'
+import { CalledWorkerPicker, CalledWorkers } from '../balance/called-workers.ts'
 import { TaskPicker, TaskTargets } from '../balance/task.ts'
 import { UpstreamPicker } from '../balance/upstreams.ts'
 import { type WorkerBalance, WorkerPicker } from '../balance/worker.ts'
@@ -349,8 +349,8 @@ export class RoutePlanner implements Planner {
     const pools = (path: string): TaskPicker => new TaskPicker(taskBalance, place, targets, path)
     // Which worker each path calls, to run the task beside it.
     const called = route.isProject ? new CalledWorkers() : undefined
-    const beside = (path: string): BesidePicker =>
-      new BesidePicker(
+    const calledHost = (path: string): CalledWorkerPicker =>
+      new CalledWorkerPicker(
         { workers, places: taskBalance },
         called!,
         { path, task: targets.task },
@@ -363,7 +363,7 @@ export class RoutePlanner implements Planner {
       return {
         kind: 'forward',
         steps,
-        picker: called === undefined || isForWebSocket ? pools(head.path) : beside(head.path),
+        picker: called === undefined || isForWebSocket ? pools(head.path) : calledHost(head.path),
         answerHeaders,
         handOn: isForWebSocket
           ? this.#handOn(head, { editReply: steps.editReply, answerHeaders })

@@ -1,6 +1,6 @@
 import { entryUrl, YOUNG_GENERATION_MB } from '../../base/child-process.ts'
 import { startEarly } from '../../base/threads.ts'
-import { GOSSIP_ENTRY, GOSSIP_OPTIONS } from '../../gossip/thread/messages.ts'
+import { GOSSIP_ENTRY, GOSSIP_OPTIONS } from '../../gossip/thread/gossip-ipc.ts'
 
 export const SHARD_ENTRY = entryUrl('front/shards/shard-thread.ts')
 export const SHARD_OPTIONS = {

@@ -9,7 +9,7 @@ import { realWorld } from '../../base/world.ts'
 import type { ClusterMap } from '../../config/schema.ts'
 import { Gossip } from '../gossip.ts'
 import type { JoinedNode, LoadVector, MemberMeta, Place } from '../types.ts'
-import type { ServedToGossip, ThreadSetup } from './messages.ts'
+import type { ServedToGossip, ThreadSetup } from './gossip-ipc.ts'
 import { Reporter } from './reporter.ts'
 
 const CHECK_INTERVAL_MS = 250

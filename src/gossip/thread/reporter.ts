@@ -2,7 +2,7 @@ import type { Logger } from '../../base/log.ts'
 import type { Port } from '../../base/port.ts'
 import type { Gossip } from '../gossip.ts'
 import type { KnownMember, LoadVector } from '../types.ts'
-import { type ReportedChange, type ServedToGossip, sharedMs } from './messages.ts'
+import { type ReportedChange, type ServedToGossip, sharedMs } from './gossip-ipc.ts'
 
 /**
  * Interval of the loads, which members measure four times a second. Each report wakes the process.

@@ -24,7 +24,7 @@ import {
   type ServedToGossip,
   sharedMs,
   type ThreadSetup,
-} from './messages.ts'
+} from './gossip-ipc.ts'
 
 interface ReportedMember {
   member: KnownMember

@@ -1,6 +1,6 @@
 import { createLogger, type Logger } from '../../base/log.ts'
 import { VERSION } from '../../base/version.ts'
-import type { ChildSetup } from './ipc.ts'
+import type { ChildSetup } from './child-ipc.ts'
 
 /**
  * The log of a process that a node starts. Ends the process if the node has another version of Aries, because their

@@ -8,7 +8,7 @@ import type { StoreTrouble } from '../../store/store.ts'
 import type { OwnerAddress } from '../../wire/headers.ts'
 import type { PrintedLine } from '../../wire/printed.ts'
 import type { KeyPage } from '../../worker/workers.ts'
-import type { HostStats, PoolStats } from './ipc.ts'
+import type { HostStats, PoolStats } from './child-ipc.ts'
 
 /** Longer than a node searches for an owner. A control loop that takes longer hangs. */
 const ANSWER_TIMEOUT_MS = 6_000

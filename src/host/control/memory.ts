@@ -1,7 +1,7 @@
 import { getHeapStatistics } from 'node:v8'
 import { garbageCollector } from '../../base/garbage.ts'
 import type { Clock } from '../../base/world.ts'
-import type { HostStats } from './ipc.ts'
+import type { HostStats } from './child-ipc.ts'
 
 export function collector(): MemoryReclaimerDeps {
   return {

@@ -1,10 +1,11 @@
 /** Entry point of a piscina thread that runs one task at a time. A pool of release 0.3.0 starts it by this path. */
-import type { ExclusiveCall, ThreadSetup } from './messages.ts'
+
 import { takeRelayed } from './relay.ts'
 import { bodyOf } from './task-body.ts'
 import type { UnloadedError } from './task-modules.ts'
 import type { RunUsage } from './task-profiles.ts'
 import { prepareThread, startTaskThread, type TaskThread } from './task-thread.ts'
+import type { ExclusiveCall, ThreadSetup } from './task-thread-ipc.ts'
 import { RunHeartbeat } from './thread-board.ts'
 
 const BEAT_MS = 50

@@ -16,9 +16,14 @@ import { entryUrl } from '../../base/child-process.ts'
 import { AriesError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import type { ConfigFile } from '../../config/schema.ts'
-import type { DeclaredTask, ExclusiveCall, ExclusiveRequest, ThreadSetup } from './messages.ts'
 import type { SharedThreadPort } from './shared-threads.ts'
 import { isLight, mostlyWaits, type RunUsage } from './task-profiles.ts'
+import type {
+  DeclaredTask,
+  ExclusiveCall,
+  ExclusiveRequest,
+  ThreadSetup,
+} from './task-thread-ipc.ts'
 import { RunHeartbeat } from './thread-board.ts'
 import { ThreadMemory, threadOptions } from './thread-memory.ts'
 
@@ -35,8 +40,8 @@ const THREAD_START_MS_MAX = 10_000
  * A task that has waited for this time and has used little CPU lets the next task start. It
  * keeps its thread; this many additional threads are allowed.
  */
-const LINGERS_MS = 250
-const LINGERING_MAX = 32
+const LONG_WAIT_MS = 250
+const WAITING_RUNS_MAX = 32
 /**
  * How many requests a new task gets at a time. The others wait for the moment until it is known how
  * the task behaves: more threads would have to load its module first.
@@ -53,7 +58,7 @@ interface ExclusiveInit {
 interface ExclusiveEvents {
   /** `error` is set when the task sent no response. */
   readonly ended: (run: ExclusiveRun, error: AriesError | undefined) => void
-  /** Reports the usage of a run once: when it ends, or when it starts to linger. */
+  /** Reports the usage of a run once: when it ends, or when it has waited long. */
   readonly measured: (run: ExclusiveRun, usage: RunUsage) => void
   readonly message: (said: unknown) => void
 }
@@ -74,8 +79,8 @@ export class ExclusiveRun {
   /** The number of beats at the last check, and when it last changed. */
   beats = 0
   beatMs = Number.POSITIVE_INFINITY
-  lingers = false
-  /** It was light when it began to linger. */
+  waitsLong = false
+  /** It was light when it had waited long. */
   isLight = false
   aborted = false
   reason: AriesError | undefined
@@ -118,7 +123,7 @@ export class ExclusiveRunner {
   readonly #retired = new Set<number>()
   readonly #running = new Set<ExclusiveRun>()
   readonly #waiting = new Set<ExclusiveRun>()
-  #lingering = 0
+  #waitingRuns = 0
   #sweep: NodeJS.Timeout | undefined
   #sweepMs = REST_SWEEP_MS
   #idleCheckMs = Number.NEGATIVE_INFINITY
@@ -129,7 +134,7 @@ export class ExclusiveRunner {
     this.#limits = init.setup.limits
     this.#events = events
     this.#piscina = this.#threadsFor({
-      maxThreads: init.threads + LINGERING_MAX,
+      maxThreads: init.threads + WAITING_RUNS_MAX,
       loadBalancer: (task, workers) => {
         const worker = workers.find(
           ({ id, currentUsage }) => currentUsage === 0 && !this.#retired.has(id),
@@ -179,17 +184,17 @@ export class ExclusiveRunner {
   }
 
   get #hasRoom(): boolean {
-    if (this.#running.size - this.#lingering >= this.#init.threads) return false
-    return this.#running.size < this.#init.threads + LINGERING_MAX
+    if (this.#running.size - this.#waitingRuns >= this.#init.threads) return false
+    return this.#running.size < this.#init.threads + WAITING_RUNS_MAX
   }
 
   #mayTry({ task }: ExclusiveRun): boolean {
     if (!this.#init.isNew(task.name)) return true
-    const sinceMs = performance.now() - LINGERS_MS
+    const sinceMs = performance.now() - LONG_WAIT_MS
     let trials = 0
     for (const other of this.#running) {
-      // The next runs cannot wait for the end of one that computes, or that lingers and has shown nothing.
-      const isTrial = other.lingers ? other.isLight : other.startedMs > sinceMs
+      // The next runs cannot wait for the end of one that computes, or that waits long and has shown nothing.
+      const isTrial = other.waitsLong ? other.isLight : other.startedMs > sinceMs
       if (isTrial && other.task.name === task.name) trials++
     }
     return trials < TRIALS_MAX
@@ -256,7 +261,7 @@ export class ExclusiveRunner {
     const task = Object.assign(call, { [queueOptionsSymbol]: run })
     this.#piscina.run(task, { signal: run, transferList: [port] }).then(
       (usage) => {
-        if (!run.lingers) this.#events.measured(run, usage as RunUsage)
+        if (!run.waitsLong) this.#events.measured(run, usage as RunUsage)
         this.#next(run, undefined)
       },
       (error: unknown) => this.#next(run, run.reason ?? endOfThread(error)),
@@ -269,7 +274,7 @@ export class ExclusiveRunner {
       this.#log.error({ task: task.name, requestId, code: error.code }, error.message)
     }
     this.#running.delete(ended)
-    if (ended.lingers) this.#lingering--
+    if (ended.waitsLong) this.#waitingRuns--
     this.#events.ended(ended, error)
     this.#startWaiting()
   }
@@ -299,7 +304,7 @@ export class ExclusiveRunner {
       if (run.heartbeat.beats !== run.beats) {
         run.beats = run.heartbeat.beats
         run.beatMs = nowMs
-        if (!run.lingers) this.#mayLinger(run)
+        if (!run.waitsLong) this.#noteLongWait(run)
       } else if (nowMs - run.beatMs >= this.#limits.taskTimeoutMs) {
         // If the heap is full, that is the real reason for the delay.
         run.stop(this.#memoryError(run) ?? this.#late(run))
@@ -334,12 +339,12 @@ export class ExclusiveRunner {
     thread.once('exit', () => this.#retired.delete(threadId))
   }
 
-  #mayLinger(run: ExclusiveRun): void {
+  #noteLongWait(run: ExclusiveRun): void {
     const { usage } = run.heartbeat
-    if (usage.waitedMs < LINGERS_MS || !mostlyWaits(usage)) return
-    run.lingers = true
+    if (usage.waitedMs < LONG_WAIT_MS || !mostlyWaits(usage)) return
+    run.waitsLong = true
     run.isLight = isLight(usage)
-    this.#lingering++
+    this.#waitingRuns++
     this.#events.measured(run, usage)
     this.#startWaiting()
   }

@@ -10,10 +10,10 @@ import { formatOwner, HEADER, type OwnerAddress } from '../../wire/headers.ts'
 import type { Task } from '../../worker/task.ts'
 import type { ServerExchange } from '../http/server-exchange.ts'
 import { type ClassLoader, importedFile } from '../worker/class-loader.ts'
-import type { DeclaredTask, TaskNote, ThreadSetup } from './messages.ts'
 import { bodyOf } from './task-body.ts'
 import { loadTask } from './task-modules.ts'
 import { type Calls, TaskRuns } from './task-run.ts'
+import type { DeclaredTask, TaskNote, ThreadSetup } from './task-thread-ipc.ts'
 
 const BEAT_MS = 10
 /** Code that uses the processor for so long delays the workers. */

@@ -7,9 +7,9 @@ import { dieWithParent, PARENT } from '../../base/child-process.ts'
 import { collectAtRest } from '../../base/garbage.ts'
 import { realWorld } from '../../base/world.ts'
 import { DEV } from '../../config/running.ts'
+import type { PoolSetup } from '../control/child-ipc.ts'
 import { childLog } from '../control/child-log.ts'
 import { controlLoopPort, type ServedToPool } from '../control/control-loop.ts'
-import type { PoolSetup } from '../control/ipc.ts'
 import { Pool } from './pool.ts'
 
 const controlLoop = controlLoopPort<ServedToPool>(PARENT, realWorld.clock)

@@ -11,12 +11,17 @@ import type { Logger } from '../../base/log.ts'
 import { Port } from '../../base/port.ts'
 import { threadsByDefault } from '../../base/resources.ts'
 import { FailedModules } from '../authors/author-errors.ts'
+import type { PoolSetup, PoolStats } from '../control/child-ipc.ts'
 import type { ServedToPool } from '../control/control-loop.ts'
-import type { PoolSetup, PoolStats } from '../control/ipc.ts'
 import { type ExclusiveRun, ExclusiveRunner } from './exclusive-runner.ts'
-import type { DeclaredTask, ServedToSharedThread, ServedToThread, ThreadSetup } from './messages.ts'
 import { type SharedThreadPort, SharedThreads } from './shared-threads.ts'
 import { TaskProfiles } from './task-profiles.ts'
+import type {
+  DeclaredTask,
+  ServedToSharedThread,
+  ServedToThread,
+  ThreadSetup,
+} from './task-thread-ipc.ts'
 import { newBoard, PoolBoard } from './thread-board.ts'
 import { ThreadQuestions } from './thread-questions.ts'
 

@@ -21,11 +21,16 @@ import type { ParsedRequest } from '../../wire/http1/request-head.ts'
 import type { ServerHandlers, Upgrade } from '../http/connection.ts'
 import { Http1Server, MEMBER_LIMITS } from '../http/http1-server.ts'
 import { type ServerExchange, sendError } from '../http/server-exchange.ts'
-import type { DeclaredTask, LostLink, ServedToSharedThread, SharedThreadSetup } from './messages.ts'
 import { RelayedRequest } from './relay.ts'
 import { bodyOf, type TaskBody } from './task-body.ts'
 import { BLOCKED_MS } from './task-profiles.ts'
 import { prepareThread, startTaskThread, type TaskThread } from './task-thread.ts'
+import type {
+  DeclaredTask,
+  LostLink,
+  ServedToSharedThread,
+  SharedThreadSetup,
+} from './task-thread-ipc.ts'
 import { ThreadRequests, ThreadRow } from './thread-board.ts'
 
 const BEAT_MS = 100

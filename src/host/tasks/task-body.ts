@@ -3,7 +3,7 @@ import { dropped } from '../../base/garbage.ts'
 import type { ArrivingBody } from '../../worker/request.ts'
 import { BodyBuffer } from '../http/body-buffer.ts'
 import type { BodySink, ServerExchange } from '../http/server-exchange.ts'
-import type { ThreadSetup } from './messages.ts'
+import type { ThreadSetup } from './task-thread-ipc.ts'
 
 /** Maximum bytes buffered while the task does not read the body. */
 const HELD_BYTES = 262_144

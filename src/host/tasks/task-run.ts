@@ -13,9 +13,9 @@ import { SURVIVES_ERRORS, type Task, type TaskContext } from '../../worker/task.
 import { forRequest, type ListKeys, type MakeCall, workersBy } from '../../worker/workers.ts'
 import { kindOf, messageOf } from '../authors/author-errors.ts'
 import { type ServerExchange, sendError, sendLean, sendResponse } from '../http/server-exchange.ts'
-import type { DeclaredTask, TaskNote, ThreadSetup } from './messages.ts'
 import type { TaskBody } from './task-body.ts'
 import { UnloadedError } from './task-modules.ts'
+import type { DeclaredTask, TaskNote, ThreadSetup } from './task-thread-ipc.ts'
 
 interface PlaceInit {
   readonly node: string

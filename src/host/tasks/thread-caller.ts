@@ -12,9 +12,9 @@ import type { OpenedConnection } from '../../worker/connection.ts'
 import type { ForwardTarget } from '../../worker/forward-target.ts'
 import type { CallAnswer, KeyPage, OutgoingCall } from '../../worker/workers.ts'
 import { Caller, type CallerInit, type ResolveOwner, whenOver } from '../calls/caller.ts'
+import type { ChildMethods } from '../control/child-ipc.ts'
 import { controlLoopPort } from '../control/control-loop.ts'
-import type { ChildMethods } from '../control/ipc.ts'
-import type { ServedToCaller } from './messages.ts'
+import type { ServedToCaller } from './task-thread-ipc.ts'
 
 interface CallerSetup {
   readonly init: CallerInit

@@ -1,8 +1,8 @@
 /** The calls of the tasks in this thread to workers, and their lists of workers. */
 import { MessageChannel } from 'node:worker_threads'
 import type { Port } from '../../base/port.ts'
-import type { ServedToThread } from './messages.ts'
 import type { Calls } from './task-run.ts'
+import type { ServedToThread } from './task-thread-ipc.ts'
 import type { ThreadCaller } from './thread-caller.ts'
 
 export function threadCalls(mainThread: Port<ServedToThread>): Calls {

@@ -5,7 +5,7 @@ import type { MemberCredentials } from '../../base/keys.ts'
 import { Port } from '../../base/port.ts'
 import type { CallerInit } from '../calls/caller.ts'
 import type { ServedToPool } from '../control/control-loop.ts'
-import type { ServedToCaller } from './messages.ts'
+import type { ServedToCaller } from './task-thread-ipc.ts'
 import type { CallerMethods } from './thread-caller.ts'
 
 export class ThreadQuestions {

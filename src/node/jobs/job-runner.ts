@@ -5,7 +5,7 @@ import type { TimerHandle, World } from '../../base/world.ts'
 import type { JobUsage } from '../../wire/job.ts'
 import type { ProcessInfo } from '../../wire/rpc.ts'
 import { Child } from '../processes/child.ts'
-import type { JobEnd, JobStart, KeeperSetup, ServedToKeeper } from './keeper/ipc.ts'
+import type { JobEnd, JobStart, KeeperSetup, ServedToKeeper } from './keeper/keeper-ipc.ts'
 import type { KeeperMethods } from './keeper/main.ts'
 import { signalGroup } from './keeper/process-group.ts'
 

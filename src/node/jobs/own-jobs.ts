@@ -9,7 +9,7 @@ import { isEnding, type JobInfo } from '../../wire/job.ts'
 import type { JobModule } from './job-folders.ts'
 import { JobRunner } from './job-runner.ts'
 import type { JobEntry, JobTable } from './job-table.ts'
-import type { JobEnd } from './keeper/ipc.ts'
+import type { JobEnd } from './keeper/keeper-ipc.ts'
 
 const RETRY_MS = 500
 const POLL_MS = 50

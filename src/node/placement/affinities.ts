@@ -2,7 +2,7 @@ import { formatWorkerId, parseWorkerId, type WorkerId } from '../../base/identit
 import type { Clock } from '../../base/world.ts'
 import type { ClassConfig, Config, Near } from '../../config/schema.ts'
 import type { LoadVector, Membership } from '../../gossip/types.ts'
-import type { WorkerFigures } from '../../host/control/ipc.ts'
+import type { WorkerFigures } from '../../host/control/child-ipc.ts'
 import type { Affinity, Traffic } from '../../placement/types.ts'
 import type { Store } from '../../store/store.ts'
 import type { OpenWorkers } from '../processes/open-workers.ts'

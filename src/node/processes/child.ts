@@ -8,7 +8,7 @@ import type { Logger } from '../../base/log.ts'
 import { ownFilesForChild } from '../../base/own-files.ts'
 import { type Arguments, type MethodName, Port, type Result } from '../../base/port.ts'
 import type { World } from '../../base/world.ts'
-import type { ChildMethods } from '../../host/control/ipc.ts'
+import type { ChildMethods } from '../../host/control/child-ipc.ts'
 import type { StartDeps } from './code-images.ts'
 
 /** A start takes half a second on an idle machine, and much longer on a busy or swapping one. */

@@ -1,7 +1,7 @@
 import { entryUrl } from '../../base/child-process.ts'
 import type { ResolveOwner } from '../../host/calls/caller.ts'
+import type { PoolSetup, PoolStats } from '../../host/control/child-ipc.ts'
 import type { ServedToPool } from '../../host/control/control-loop.ts'
-import type { PoolSetup, PoolStats } from '../../host/control/ipc.ts'
 import type { PoolMethods } from '../../host/tasks/main.ts'
 import type { PrintedLine } from '../../wire/printed.ts'
 import type { ListKeys } from '../../worker/workers.ts'

@@ -1,5 +1,5 @@
 import type { TimerHandle } from '../../base/world.ts'
-import type { PoolSetup, PoolStats } from '../../host/control/ipc.ts'
+import type { PoolSetup, PoolStats } from '../../host/control/child-ipc.ts'
 import type { PoolMethods } from '../../host/tasks/main.ts'
 import type { StartDeps } from './code-images.ts'
 import { IDLE, type PoolEvents, PoolProcess } from './pool-process.ts'

@@ -1,7 +1,7 @@
 import { Backoff, type BackoffTimes } from '../../base/backoff.ts'
 import type { MemberCredentials } from '../../base/keys.ts'
 import { sleep, type TimerHandle } from '../../base/world.ts'
-import type { ChildMethods, ChildSetup } from '../../host/control/ipc.ts'
+import type { ChildMethods, ChildSetup } from '../../host/control/child-ipc.ts'
 import type { ProcessInfo } from '../../wire/rpc.ts'
 import { ActivationListener } from './activation-listener.ts'
 import { type Child, READY_TIMEOUT_MS, type ServerProcess } from './child.ts'

@@ -5,7 +5,7 @@
 
 import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
 import type { ClassLoad } from '../../gossip/types.ts'
-import type { WorkerFigures } from '../../host/control/ipc.ts'
+import type { WorkerFigures } from '../../host/control/child-ipc.ts'
 import type { WorkerInfo } from '../../wire/rpc.ts'
 
 interface HostReport {

@@ -1,6 +1,6 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import type { Readable } from 'node:stream'
-import type { JobEnd, JobStart } from './ipc.ts'
+import type { JobEnd, JobStart } from './keeper-ipc.ts'
 import { STREAM, type Stream } from './output.ts'
 import { OutputLog } from './output-log.ts'
 import { signalGroup } from './process-group.ts'

@@ -9,8 +9,8 @@ import { createLogger, type Logger } from '../../../base/log.ts'
 import { Port } from '../../../base/port.ts'
 import { pageBytes } from '../../../base/resources.ts'
 import type { JobUsage } from '../../../wire/job.ts'
-import type { JobStart, KeeperSetup, ServedToKeeper } from './ipc.ts'
 import { JobProcess } from './job-process.ts'
+import type { JobStart, KeeperSetup, ServedToKeeper } from './keeper-ipc.ts'
 import { signalGroup } from './process-group.ts'
 
 /** `_SC_CLK_TCK`, which is the same for every Linux that Node runs on. */

@@ -41,9 +41,9 @@ import type {
   WorkerPage,
 } from '../../store.ts'
 import type { OpenMode } from './database.ts'
-import type { Batch, Call, FromThread, ThreadInit, ToThread } from './ipc.ts'
 import { type LoadedSlice, splitSections } from './loads.ts'
 import type { Reads } from './reads.ts'
+import type { Batch, Call, FromThread, ThreadInit, ToThread } from './sqlite-ipc.ts'
 import type { Writes } from './writes.ts'
 
 const READS_MAX = 64

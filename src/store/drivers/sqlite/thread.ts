@@ -5,9 +5,9 @@ import type { NodeRecord } from '../../store.ts'
 import { failureOf, OpenFile, openDatabase, retryWhileLocked } from './database.ts'
 import { Eraser } from './eraser.ts'
 import { EvictionWatch } from './eviction-watch.ts'
-import { type Call, type FromThread, run, type ThreadInit, type ToThread } from './ipc.ts'
 import type { LoadedSlice } from './loads.ts'
 import { Reads } from './reads.ts'
+import { type Call, type FromThread, run, type ThreadInit, type ToThread } from './sqlite-ipc.ts'
 import { Writes } from './writes.ts'
 
 /** Values of this size are transferred to the other thread. Copying smaller ones is cheaper. */

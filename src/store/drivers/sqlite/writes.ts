@@ -11,8 +11,8 @@ import type {
 } from '../../store.ts'
 import { inTransaction, type OpenFile } from './database.ts'
 import type { Eraser } from './eraser.ts'
-import { type Batch, type Call, type Commit, run } from './ipc.ts'
 import type { Reads } from './reads.ts'
+import { type Batch, type Call, type Commit, run } from './sqlite-ipc.ts'
 
 /** The write calls of the store, on its thread. Times are from the clock of the machine. */
 export class Writes {

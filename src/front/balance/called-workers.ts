@@ -64,7 +64,7 @@ export class CalledWorkers {
 type Places = Pick<TaskBalance, 'board' | 'nodes'>
 
 /** Picks the host of the worker that the request will probably call, or a pool. */
-export class BesidePicker implements Picker {
+export class CalledWorkerPicker implements Picker {
   readonly #balance: WorkerBalance
   readonly #places: Places
   readonly #called: CalledWorkers
