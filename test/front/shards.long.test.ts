@@ -1,3 +1,5 @@
+import { once } from 'node:events'
+import { createServer } from 'node:http'
 import t from 'tap'
 import { NO_TOKENS } from '../../src/base/keys.ts'
 import { realWorld } from '../../src/base/world.ts'
@@ -27,9 +29,9 @@ const config: ShardConfig = {
 /** Its route has no key. */
 const refused = { ...config, routes: [{ path: '/x', worker: '/w/x.ts' }] }
 
-function twoShards(config: ShardConfig): Shards {
+function twoShards(config: ShardConfig, unhealthy: string[] = []): Shards {
   const shared = { board: new Board().buffer, rates: new RateTable().buffer, counts: undefined }
-  const known = { nodes: [], names: new Map(), unhealthy: [], challenges: [], draining: [] }
+  const known = { nodes: [], names: new Map(), unhealthy, challenges: [], draining: [] }
   return new Shards(
     { log, world: realWorld, reports: {} as TrafficReports, onRestart: () => {} },
     { count: 2, inherited: [], setup: () => ({ front: 'f1', ...shared, ...known, config }) },
@@ -55,4 +57,28 @@ t.test('shards refuse a change together, and keep their counters through a crash
   t.equal(shards.stats().requests.none['2xx'], 5)
   t.equal(shards.stats().connections, 0, 'clients of a dead shard are gone')
   await until('they serve', async () => (await (await dial(t, port)).get('/')).status === 200)
+})
+
+t.test('a shard hears from a front of release 0.3.0 which upstreams are healthy', async (t) => {
+  const upstreams: string[] = []
+  for (const status of [201, 200]) {
+    const server = createServer((_, response) =>
+      response.writeHead(status, { 'content-length': 0 }).end(),
+    )
+    const port = await freePort()
+    await once(server.listen(port, '127.0.0.1'), 'listening')
+    t.teardown(() => void server.close().closeAllConnections())
+    upstreams.push(`http://127.0.0.1:${port}`)
+  }
+  const { routes } = testConfig({ routes: [{ path: '/', upstreams }] })
+  const proxy = { ...config, routes }
+  const shards = twoShards(proxy, [upstreams[0]!])
+  await shards.start()
+  t.teardown(() => shards.stop(0))
+  shards.tellAll('health', { url: upstreams[0]!, healthy: true })
+  shards.tellAll('health', { url: upstreams[1]!, healthy: false })
+  // A call is answered after the messages before it.
+  await shards.configure(proxy, proxy)
+  const client = await dial(t, port)
+  for (let i = 0; i < 20; i++) t.match(await client.get('/'), { status: 201 })
 })

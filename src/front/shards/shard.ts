@@ -230,9 +230,11 @@ export class Shard {
     names: ({ names }: Pick<ShardSetup, 'names'>) => this.#balancing.upstreams.setNames(names),
     /** All running ACME challenges. */
     challenges: ({ challenges }: Pick<ShardSetup, 'challenges'>) => this.#setChallenges(challenges),
-    /** `url`: of one server, see `serverId`. */
-    health: ({ url, health }: { url: string; health: TargetHealth }) =>
-      this.#balancing.upstreams.setHealth(url, health),
+    /** `url`: of one server, see `serverId`. A front of release 0.3.0 sends `healthy` instead of `health`. */
+    health: (told: { url: string; health?: TargetHealth; healthy?: boolean }) => {
+      const { url, healthy, health = healthy ? 'healthy' : 'unhealthy' } = told
+      this.#balancing.upstreams.setHealth(url, health)
+    },
     /** `boundMs`: how long bound clients may stay. Undefined: the drain has ended. */
     drain: ({ url, boundMs }: { url: string; boundMs: number | undefined }) =>
       this.#balancing.upstreams.setDrain(url, boundMs),
