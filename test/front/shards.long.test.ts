@@ -67,7 +67,7 @@ t.test('a shard hears from a front of release 0.3.0 which upstreams are healthy'
     )
     const port = await freePort()
     await once(server.listen(port, '127.0.0.1'), 'listening')
-    t.teardown(() => void server.close().closeAllConnections())
+    t.teardown(() => server.close().closeAllConnections())
     upstreams.push(`http://127.0.0.1:${port}`)
   }
   const { routes } = testConfig({ routes: [{ path: '/', upstreams }] })
