@@ -50,7 +50,10 @@ t.jobs = tier === undefined ? JOBS : LONG_JOBS
 t.setTimeout(0)
 // NODE_OPTIONS would bring the hooks, and tap sets it for each child.
 const node = ['-u', 'NODE_OPTIONS', process.execPath]
-const env = { ...process.env, ...temporary(), TAP_TIMEOUT: `${FILE_TIMEOUT_S}` }
+// Tap would remove the folder of `t.testdir` before the teardowns that follow it, while their processes still write there.
+// So it stays in `.tap/` until its test runs again.
+const tap = { TAP_TIMEOUT: `${FILE_TIMEOUT_S}`, TAP_SAVE_FIXTURE: '1' }
+const env = { ...process.env, ...temporary(), ...tap }
 const options = { buffered: true, timeout: (FILE_TIMEOUT_S + 10) * 1_000, at: null, stack: '' }
 const hasRing = process.env['ARIES_SOCKETS'] === undefined && whyNoRing() === undefined
 for (const file of files) {

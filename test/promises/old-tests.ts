@@ -91,7 +91,7 @@ function failuresIn(output: string, file: string): Map<string, string> {
 export async function runOldTest(t: Test, test: OldTest): Promise<void> {
   const child = spawn(process.execPath, [test.file], {
     cwd: graftOf(test.release),
-    env: { ...process.env, TAP_TIMEOUT: `${FILE_TIMEOUT_S}` },
+    env: { ...process.env, TAP_TIMEOUT: `${FILE_TIMEOUT_S}`, TAP_SAVE_FIXTURE: '1' },
     stdio: ['ignore', 'pipe', 'pipe'],
   })
   leash(child)
