@@ -21,7 +21,10 @@ t.test('the demo with a key', async (t) => {
       })),
       { path: '/nosy/:key', worker: fixture('nosy') },
     ],
-    config: { pool: { taskTimeoutMs: 10_000, taskMemoryMb: 64, threads: 2 } },
+    config: {
+      pool: { taskTimeoutMs: 10_000, taskMemoryMb: 64, threads: 2 },
+      placement: { rebalanceIntervalMs: 3_600_000 },
+    },
   })
   t.teardown(() => cluster.stop())
   const client = new Client(cluster.url)
