@@ -4,7 +4,7 @@ import { runSeeds } from '../simulator/seeds.ts'
 
 const SEEDS = 40
 /** Among these seeds, some close sessions. */
-const FIRST_SEED = 41
+const FIRST_SEED = 79
 
 async function run(from: number, seeds: number, threads = 2): Promise<Map<number, SeedResult>> {
   const results = new Map<number, SeedResult>()
