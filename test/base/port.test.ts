@@ -43,7 +43,7 @@ t.test('errors keep their code and message', async (t) => {
   await t.rejects(port.call('crash'), { code: 'ARIES_E_INTERNAL', message: /JSON/ })
 })
 
-t.test('what cannot be copied has to be transferred', async (t) => {
+t.test('rejects a call with a MessagePort unless it is transferred', async (t) => {
   const { port } = connected(t)
   const { port1 } = new MessageChannel()
   await t.rejects(port.call('close', { port: port1 }), { name: 'DataCloneError' })
