@@ -16,6 +16,7 @@ import type { WorkerId } from '../base/identity.ts'
 import { count, either, list, optional, owner, record, text } from '../base/shapes.ts'
 import { Agent } from '../base/undici.ts'
 import type { Place } from '../gossip/types.ts'
+import { afterRunning } from '../net/time.ts'
 import type { Decision } from '../placement/types.ts'
 import type { OwnerAddress } from './headers.ts'
 import type { Links } from './links.ts'
@@ -96,19 +97,22 @@ export class OwnerCalls {
     const call = new AbortController()
     const calls = this.#calls.get(node.id) ?? new Set()
     this.#calls.set(node.id, calls.add(call))
-    const silence = setTimeout(() => {
-      call.abort(new Error(`no data for ${SILENCE_MAX_MS} ms`))
-    }, SILENCE_MAX_MS)
+    const onSilence = (): void => call.abort(new Error(`no data for ${SILENCE_MAX_MS} ms`))
+    let stopWaiting = afterRunning(SILENCE_MAX_MS, onSilence)
+    const onData = (): void => {
+      stopWaiting()
+      stopWaiting = afterRunning(SILENCE_MAX_MS, onSilence)
+    }
     let why: unknown = new Error('the answer ended early')
     try {
       await endOfTurn()
       if (this.#gathered.get(node.id) === waiting) this.#gathered.delete(node.id)
       call.signal.throwIfAborted()
-      await untilAborted(this.#request(node, waiting, call.signal, silence), call.signal)
+      await untilAborted(this.#request(node, waiting, call.signal, onData), call.signal)
     } catch (error) {
       why = error
     } finally {
-      clearTimeout(silence)
+      stopWaiting()
       calls.delete(call)
     }
     for (const { reject } of waiting) reject(why)
@@ -118,7 +122,7 @@ export class OwnerCalls {
     node: AskedNode,
     waiting: readonly Waiting[],
     signal: AbortSignal,
-    silence: NodeJS.Timeout,
+    onData: () => void,
   ): Promise<void> {
     this.#asked.set(node.id, node)
     const { statusCode, body } = await this.#agent.request({
@@ -134,7 +138,7 @@ export class OwnerCalls {
     if (statusCode !== 200) throw await refusal(statusCode, body)
     const decoder = new AnswerDecoder(waiting.length)
     for await (const chunk of body as AsyncIterable<Buffer>) {
-      silence.refresh()
+      onData()
       for (const [n, answer] of answersIn(decoder, chunk)) {
         const { resolve, reject } = waiting[n]!
         if (answer instanceof AriesError) reject(answer)
@@ -183,6 +187,7 @@ export const OWNERS_TYPE = 'application/x-ndjson'
 export const SIGN_INTERVAL_MS = 500
 /**
  * After this long without data, the node counts as hung. A busy event loop sends heartbeats late.
+ * A pause of the process that asks does not count.
  */
 export const SILENCE_MAX_MS = 4 * SIGN_INTERVAL_MS
 /** Most questions in one request. */

@@ -91,6 +91,17 @@ t.test('waits for a busy node, not for a silent one', async (t) => {
   t.same(await Promise.all([atSlow, atSilent]), [owner(1), owner(2)])
 })
 
+t.test('does not take its own pause for the silence of a node', async (t) => {
+  const n1 = await node(t, (_questions, say, end) => {
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, SILENCE_MAX_MS)
+    void setTimeout(1).then(() => {
+      say(0, owner(1))
+      end()
+    })
+  })
+  t.same(await resolver(t, [n1]).resolver.resolve(id('a'), undefined), owner(1))
+})
+
 t.test('splits many questions into several requests', async (t) => {
   let requests = 0
   const n1 = await node(t, (questions, say, end) => {
