@@ -3,10 +3,12 @@ import { pino } from 'pino'
 import t, { type Test } from 'tap'
 import type { WorkerId } from '../../src/base/identity.ts'
 import { realWorld } from '../../src/base/world.ts'
+import { Deploy } from '../../src/node/deploy/deploy.ts'
 import { PrintedLines } from '../../src/node/printed-lines.ts'
 import type { HostProcess } from '../../src/node/processes/host-process.ts'
 import { HostWatch } from '../../src/node/processes/host-watch.ts'
 import { IsolatedHosts } from '../../src/node/processes/isolated-hosts.ts'
+import { OpenWorkers } from '../../src/node/processes/open-workers.ts'
 import type { PrintedLine } from '../../src/wire/printed.ts'
 
 const ROUND_MS = 100
@@ -146,4 +148,21 @@ t.test('continues with the lines of a restarted node', async (t) => {
   const found = after.find({ limit: 9, after: next })
   t.strictSame(textsOf(found), ['c'])
   t.notOk(found.missed)
+})
+
+t.test('a deploy gets a new generation while no process runs, as in `aries dev`', async (t) => {
+  const begin = () => Promise.reject(new Error('this test starts none'))
+  const deps = {
+    hosts: { all: [], generation: 1, begin },
+    pools: { all: [] },
+    images: { bundle() {}, settle() {} },
+    open: new OpenWorkers(),
+    world: realWorld,
+    log: pino({ level: 'silent' }),
+  }
+  const init = { project: () => undefined, loadTimeoutMs: () => 1 }
+  for (const requested of [0, 1]) {
+    const report = await new Deploy(deps as never, init as never).run(requested)
+    t.match(report, { generation: 2, failure: /starts none/ })
+  }
 })

@@ -83,7 +83,8 @@ export class Deploy {
   async #run(): Promise<DeployReport> {
     const { hosts, pools, images, world, log } = this.#deps
     const beganMs = world.clock.nowMs()
-    const known = [...hosts.all, ...pools.all].map((each) => each.generation)
+    // Where processes start on demand, there may be none.
+    const known = [hosts, ...hosts.all, ...pools.all].map((each) => each.generation)
     const generation = Math.max(this.#requestedGeneration, ...known.map((each) => each + 1))
     const stop = new Stop()
     let moved = 0
