@@ -74,6 +74,12 @@ const onJob: readonly ErrorCode[] = [
   'ARIES_E_NODE_UNREACHABLE',
 ]
 
+/** Two nodes report a worker while it moves, or while one does not know yet that it is fenced. */
+function atNewestOwners(workers: readonly WorkerInfo[]): Iterable<WorkerInfo> {
+  const oldestFirst = workers.toSorted((a, b) => a.epoch - b.epoch)
+  return new Map(oldestFirst.map((worker) => [formatWorkerId(worker), worker])).values()
+}
+
 export const OPERATIONS = {
   page: operation({
     http: 'GET /',
@@ -134,7 +140,7 @@ export const OPERATIONS = {
     ),
     errors: ['ARIES_E_BAD_REQUEST'],
     params: ({ query }) => workersQuery(query),
-    narrow: (workers, { limit, order }) => firstOf(workers, limit, COMPARE[order]),
+    narrow: (workers, { limit, order }) => firstOf(atNewestOwners(workers), limit, COMPARE[order]),
   }),
   worker: operation({
     http: 'GET /api/workers/{class}/{key}',
@@ -430,7 +436,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
     place: 'member',
     does: 'Lists the upstreams of this front: which are unavailable and why, which are draining, and the requests in flight.',
     answers: answer<readonly UpstreamInfo[]>(
-      'The upstreams in the order of the configuration. Empty for nodes.',
+      'The upstreams in the order of the configuration. A node refuses the request.',
     ),
     errors: ['ARIES_E_BAD_REQUEST'],
   }),
@@ -440,7 +446,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
     does: 'Lists the requests that this front recorded (`front.explain`): route, candidates with their costs, attempts and times.',
     query: '`id`: only the request with this id, or the requests of the trace with this id.',
     answers: answer<readonly RequestDetail[]>(
-      'The requests, newest first. The list can be up to a second old. Empty for nodes.',
+      'The requests, newest first. The list can be up to a second old. A node refuses the request.',
     ),
     errors: ['ARIES_E_BAD_REQUEST'],
     params: ({ query }) => ({ id: query.get('id') ?? undefined }),

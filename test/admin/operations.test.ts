@@ -13,10 +13,8 @@ const call = async (node: string, name: string, params: object, { timeoutMs = 0 
   calls.push([node, name, params, timeoutMs])
   return [{ ...WORKER, key: node === 'n2' ? 'z' : 'a' }]
 }
-const view = new ClusterView(
-  { membership: { selfId: 'f1', members: () => members }, peers: { call } } as never,
-  {} as never,
-)
+const membership = { selfId: 'f1', members: () => members }
+const view = new ClusterView({ membership, peers: { call } } as never, {} as never)
 
 t.test('each place gets the call, with the time of the row', async (t) => {
   const query = { order: 'name', limit: 1 } as const
@@ -34,4 +32,13 @@ t.test('each place gets the call, with the time of the row', async (t) => {
     ['n2', 'workers', query, 2_000],
     ['n3', 'workers', query, 2_000],
   ])
+})
+
+t.test('a worker that two nodes report is listed once, at its newer owner', async (t) => {
+  for (const owner of ['n2', 'n3']) {
+    const call = async (node: string) => [{ ...WORKER, node, epoch: node === owner ? 2 : 1 }]
+    const view = new ClusterView({ membership, peers: { call } } as never, {} as never)
+    const workers = await view.ask('workers', { order: 'name', limit: 10 })
+    t.same(workers, [{ ...WORKER, node: owner, epoch: 2 }])
+  }
 })
