@@ -21,6 +21,12 @@ export function cleanEnv(env: Record<string, string> = {}): NodeJS.ProcessEnv {
   return { PATH, HOME, ...env }
 }
 
+/** The environment of the test for a member, which heeds `ARIES_SOCKETS`, but gets no hooks of tap and no key. */
+export function inheritedEnv(): NodeJS.ProcessEnv {
+  const { NODE_OPTIONS: _hooks, ARIES_CLUSTER_KEY: _key, ...env } = process.env
+  return env
+}
+
 export interface RunningCommand {
   readonly ended: Promise<Outcome>
   /** What it has printed so far. */

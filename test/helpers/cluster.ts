@@ -13,6 +13,7 @@ import {
   type NodeStatusInfo,
   type WorkerInfo,
 } from './admin.ts'
+import { inheritedEnv } from './aries.ts'
 import { exitOf } from './exit.ts'
 import { leash } from './leash.ts'
 import { type Machines, SWITCH_ADDRESS } from './machines.ts'
@@ -92,12 +93,6 @@ interface FrontPorts {
   readonly http: number
   readonly gossip: number
   readonly admin: number
-}
-
-/** The environment without what a test runner put there for itself. */
-function cleanEnv(): NodeJS.ProcessEnv {
-  const { NODE_OPTIONS: _options, ARIES_CLUSTER_KEY: _key, ...env } = process.env
-  return env
 }
 
 export class TestCluster {
@@ -363,7 +358,7 @@ export class TestCluster {
     const [command, ...rest] = [...on, process.execPath, ...args]
     const child = spawn(command!, rest, {
       cwd: this.dir,
-      env: { ...cleanEnv(), NO_COLOR: '1', ...this.#options.env?.(id) },
+      env: { ...inheritedEnv(), NO_COLOR: '1', ...this.#options.env?.(id) },
       stdio: ['ignore', log, log, 'ipc'],
     })
     closeSync(log)

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import tap from 'tap'
-import { MAIN } from './aries.ts'
+import { inheritedEnv, MAIN } from './aries.ts'
 import { type Answer, ask, type Question } from './ask.ts'
 import { leash } from './leash.ts'
 import { freePort, freePorts } from './ports.ts'
@@ -101,11 +101,10 @@ export class TestFront {
     this.#members = { fronts, nodes: options.hasAbsentNode ? [node] : [] }
     this.admin = `${HOST}:${admin}`
     this.listeners = await this.#write(settings)
-    const { NODE_OPTIONS: _hooks, ARIES_CLUSTER_KEY: _key, ARIES_LOG: _log, ...env } = process.env
     const [command, ...args] = [...(options.through ?? []), process.execPath, MAIN, 'front']
     const child = spawn(command, [...args, '--config', this.configFile], {
       cwd: this.dir,
-      env: { ...env, NO_COLOR: '1', ...options.env },
+      env: { ...inheritedEnv(), ARIES_LOG: undefined, NO_COLOR: '1', ...options.env },
       stdio: ['ignore', 'ignore', 'pipe'],
     })
     leash(child)

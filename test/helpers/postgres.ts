@@ -16,12 +16,14 @@ import {
 } from 'node:fs'
 import { delimiter, join } from 'node:path'
 import pg from 'pg'
+import { cleanEnv } from './aries.ts'
 import { reachableTmp } from './other-user.ts'
 import { freePort } from './ports.ts'
 import { until } from './until.ts'
 
 const START_TIMEOUT_MS = 90_000
 const PASSWORD = 'secret-of-the-tests'
+const LOCALE = { LC_ALL: 'C', TZ: 'UTC' }
 
 export interface Postgres {
   /** `postgres://user:password@127.0.0.1:port/postgres` */
@@ -138,7 +140,7 @@ async function initialise(dir: string, programs: string, user: User | undefined)
       '--locale=C',
       '--no-sync',
     ],
-    { cwd: dir, env: cleanEnv(), stdio: ['ignore', 'pipe', 'pipe'], ...user },
+    { cwd: dir, env: cleanEnv(LOCALE), stdio: ['ignore', 'pipe', 'pipe'], ...user },
   )
   let output = ''
   for (const stream of [initdb.stdout, initdb.stderr]) {
@@ -197,7 +199,7 @@ async function startServer(
   const postgres = [join(programs, 'postgres'), '-D', join(dir, 'data'), ...settings]
   const guard = spawn('/bin/sh', ['-c', GUARD, 'postgres-guard', dir, ...postgres], {
     cwd: dir,
-    env: cleanEnv(),
+    env: cleanEnv(LOCALE),
     stdio: ['pipe', 'ignore', 'inherit'],
     ...user,
   })
@@ -230,9 +232,4 @@ async function answers(url: string): Promise<void> {
     }
   }
   await until('PostgreSQL answers', answer, START_TIMEOUT_MS)
-}
-
-/** Without PG… settings and loaders of the caller. */
-function cleanEnv(): NodeJS.ProcessEnv {
-  return { PATH: process.env['PATH'] ?? '/usr/bin:/bin', LC_ALL: 'C', TZ: 'UTC' }
 }
