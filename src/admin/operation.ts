@@ -70,7 +70,7 @@ export interface Operation<
 }
 
 /** Its first argument is the worker, node or job of the path. */
-export interface PlainCommand<Params = object, Result = unknown> {
+interface PlainCommand<Params = object, Result = unknown> {
   /** Default: the name of the operation. */
   readonly name?: string
   readonly summary: string

@@ -1,11 +1,12 @@
 import { formatWorkerId, type WorkerId } from '../base/identity.ts'
 import type { Logger } from '../base/log.ts'
+import type { GoneReason, OwnedWorker } from '../host/control/control-loop.ts'
 import type { OwnerAddress } from '../wire/headers.ts'
 import type { Admission } from './admission.ts'
 import type { Ownership } from './ownership/ownership.ts'
 import type { Affinities } from './placement/affinities.ts'
 import type { Placer } from './placement/placer.ts'
-import type { HostEvents, HostProcess } from './processes/host-process.ts'
+import type { HostProcess } from './processes/host-process.ts'
 import type { Hosts } from './processes/hosts.ts'
 import type { OpenWorkers } from './processes/open-workers.ts'
 
@@ -34,7 +35,7 @@ export class WorkerTracker {
     this.#deps = deps
   }
 
-  onWorkersClaimed(host: HostProcess, workers: readonly { id: WorkerId; epoch: number }[]): void {
+  onWorkersClaimed(host: HostProcess, workers: readonly OwnedWorker[]): void {
     const { open, placer } = this.#deps
     const decision = placer.decidedByFront(workers[0]!.id)
     for (const { id, epoch } of workers) {
@@ -48,7 +49,7 @@ export class WorkerTracker {
     host: HostProcess,
     id: WorkerId,
     owner: OwnerAddress | undefined,
-    why: Parameters<HostEvents['gone']>[3],
+    why: GoneReason,
   ): void {
     const { node, open, hosts, affinities, log } = this.#deps
     log.debug({ worker: formatWorkerId(id), why }, 'gone')

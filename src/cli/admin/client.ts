@@ -82,7 +82,7 @@ const READ_TIMEOUT_MS = 15_000
 const ANSWER_BYTES_MAX = 512 * 1024 * 1024
 
 /** The parameters of an operation, as a client gives them. Those that are undefined are not sent. */
-export type Given<N extends OperationName> = PathParamsOf<N> & {
+type Given<N extends OperationName> = PathParamsOf<N> & {
   readonly [K in keyof ParamsOf<N>]?:
     | (N extends Named<{ http: `GET ${string}` }> ? string | number | boolean : ParamsOf<N>[K])
     | undefined

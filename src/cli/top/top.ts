@@ -23,7 +23,7 @@ const LEAVE = '\u001b[?7h\u001b[?25h\u001b[?1049l'
 const SIZE: ScreenSize = { columns: 80, rows: 24 }
 
 /** Full-screen access to the terminal. The terminal is restored however the process ends. */
-export class Screen {
+class Screen {
   readonly #input: ReadStream
   readonly #output: WriteStream
   #drawn = ''

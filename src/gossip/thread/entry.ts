@@ -23,7 +23,7 @@ const BLOCKED_MS_MAX = 10_000
  * the lag in its load. If it stays blocked, gossip stops too, so that the others take over, until
  * the loop runs again.
  */
-export class MainLoop {
+class MainLoop {
   readonly #gossip: Gossip
   readonly #log: Logger
   #load: LoadVector | undefined

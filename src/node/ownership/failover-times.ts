@@ -1,7 +1,7 @@
 import type { Samples } from '../../admin/metrics.ts'
 
 /** Phases of a failover: finding a dead node, its eviction, and the claim and opening of each worker. */
-export const FAILOVER_PHASES = ['detect', 'evict', 'claim', 'open'] as const
+const FAILOVER_PHASES = ['detect', 'evict', 'claim', 'open'] as const
 type FailoverPhase = (typeof FAILOVER_PHASES)[number]
 
 /** Upper bounds of the buckets in milliseconds. One more bucket takes the rest. */

@@ -18,8 +18,7 @@ export const READY_TIMEOUT_MS = 60_000
 const IMAGE_FILE = 4
 
 export interface ChildInit {
-  /** `pool`, `host`. */
-  readonly role: string
+  readonly role: 'pool' | 'host' | 'keeper'
   readonly entry: URL
   readonly execArgv?: readonly string[]
   /** In its own session, so that a signal to the node's process group does not reach it. */

@@ -44,7 +44,7 @@ interface ChildrenInit {
 /** Projects count on UTC and on English formats, which their platform has everywhere. A thread cannot have its own. */
 const PROJECT_LOCALE = { TZ: 'UTC', LC_ALL: 'C.UTF-8' }
 
-export interface ChildrenEvents extends HostEvents, Pick<PoolsEvents, 'list'> {
+interface ChildrenEvents extends HostEvents, Pick<PoolsEvents, 'list'> {
   /** The ports have changed and must be announced. */
   readonly changed: () => void
 }

@@ -57,7 +57,7 @@ export function totalOf(all: Iterable<HostTotals>): HostTotals {
 const V8_THREADS = Math.min(4, Math.max(1, availableParallelism() - 1))
 
 /** V8's flags for a host process whose heap may grow to `memoryMb`. */
-export function hostFlags(memoryMb: number): string[] {
+function hostFlags(memoryMb: number): string[] {
   return [
     `--max-old-space-size=${memoryMb}`,
     `--max-semi-space-size=${SEMI_SPACE_MB}`,

@@ -34,14 +34,14 @@ function power(n: number, use: number): number {
 }
 
 /** The smallest power of two that is at least `jobsMost`, the most jobs seen on one machine so far. */
-export function paperScale(jobsMost: number): number {
+function paperScale(jobsMost: number): number {
   let scale = 1
   while (scale < jobsMost) scale *= 2
   return scale
 }
 
 /** The cost of a machine among `n`. `scale` is the L of the paper. */
-export function paperCost(machine: PaperMachine, n: number, scale: number): number {
+function paperCost(machine: PaperMachine, n: number, scale: number): number {
   return power(n, machine.usedMb / machine.memoryMb) + power(n, machine.jobs / scale)
 }
 
@@ -51,12 +51,7 @@ function withJob<M extends PaperMachine>(machine: M, memoryMb: number, count = 1
 }
 
 /** Cost that a job with `memoryMb` would add to the machine. */
-export function paperMarginal(
-  machine: PaperMachine,
-  memoryMb: number,
-  n: number,
-  scale: number,
-): number {
+function paperMarginal(machine: PaperMachine, memoryMb: number, n: number, scale: number): number {
   return paperCost(withJob(machine, memoryMb), n, scale) - paperCost(machine, n, scale)
 }
 
