@@ -9,6 +9,8 @@ import type { ExclusiveCall, ThreadSetup } from './task-thread-ipc.ts'
 import { RunHeartbeat } from './thread-board.ts'
 
 const BEAT_MS = 50
+/** The size of `pulse` in a pool of release 0.3.0, which expects only the CPU time as the result of a run. */
+const OLDER_PULSE_BYTES = 8
 
 prepareThread()
 
@@ -23,7 +25,8 @@ function threadOf(setup: ThreadSetup): TaskThread {
 }
 
 /** Resolves with what the run has used, when all of its work is done. */
-export default async function run({ setup, task, port, pulse }: ExclusiveCall): Promise<RunUsage> {
+export default async function run(call: ExclusiveCall): Promise<RunUsage | number> {
+  const { setup, task, port, pulse } = call
   const own = threadOf(setup)
   // Loads the module first, because loading must not count as CPU time of the task.
   await Promise.resolve(own.modules.get(task.file)).catch(() => undefined)
@@ -47,7 +50,7 @@ export default async function run({ setup, task, port, pulse }: ExclusiveCall): 
     })
   })
   clearInterval(beating)
-  return usage()
+  return pulse.byteLength === OLDER_PULSE_BYTES ? usage().cpuMs : usage()
 }
 
 /** Loads modules. Resolves with the error of the first that fails to load, if any. */

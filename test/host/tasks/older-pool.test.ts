@@ -36,7 +36,9 @@ t.test('task threads serve a pool that uses the names of release 0.3.0', async (
   const [{ type, task, port }] = await once(shared, 'message')
   t.equal(type, 'alone')
   const pulse = new Int32Array(new SharedArrayBuffer(8))
-  await piscina.run({ setup, task, port, pulse: pulse.buffer }, { transferList: [port] })
+  const call = { setup, task, port, pulse: pulse.buffer }
+  const cpuMs: unknown = await piscina.run(call, { transferList: [port] })
+  t.type(cpuMs, 'number', 'the pool can tell whether the task may share a thread')
   t.match(await answer, 'hello from n1')
   t.ok(pulse[0]! > 0, 'the pool sees that the thread is not blocked')
 })
