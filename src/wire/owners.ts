@@ -9,7 +9,7 @@
 import { AriesError, type ErrorCode, forClient, toAriesError } from '../base/errors.ts'
 import { formatWorkerId, type WorkerId } from '../base/identity.ts'
 import { RecentMap } from '../base/recent-map.ts'
-import type { Clock, TimerHandle, World } from '../base/world.ts'
+import { type Clock, sleep, type TimerHandle, type World } from '../base/world.ts'
 import type { OwnerAddress } from './headers.ts'
 
 interface OwnersDeps {
@@ -250,9 +250,7 @@ export class Owners {
   /** Between half of `ms` and `ms`, so that fronts that lost the same node do not retry in step. */
   pause(ms: number): Promise<void> {
     const { clock, random } = this.#deps.world
-    return new Promise((resolve) => {
-      clock.after(ms * (0.5 + random.next() / 2), resolve)
-    })
+    return sleep(clock, ms * (0.5 + random.next() / 2))
   }
 
   #armDeadline(resolution: Resolution): void {

@@ -19,7 +19,7 @@ export function controlLoopPort<Methods>(channel: Channel, clock: Clock): Port<M
   return new Port(channel, { clock, ms: ANSWER_TIMEOUT_MS, error })
 }
 
-export interface ServedToChild<Stats> {
+interface ServedToChild<Stats> {
   /** The process listens. */
   ready(params: { readonly port: number }): void
   /** Finds the owner of a worker. `suspect`: an owner that could not be reached. */

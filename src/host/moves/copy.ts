@@ -44,7 +44,7 @@ export function copyLimitMs(bytes: number, copyTimeoutMs: number): number {
 }
 
 /** The way to the other host. */
-export interface CopyLink {
+interface CopyLink {
   send(message: CopyMessage): void
   /** Resolves when it can take more. */
   drained(): Promise<void>

@@ -3,7 +3,7 @@
 import { AriesError, toAriesError } from '../../base/errors.ts'
 import type { WorkerId } from '../../base/identity.ts'
 import type { Logger } from '../../base/log.ts'
-import type { Clock, TimerHandle } from '../../base/world.ts'
+import { type Clock, sleep, type TimerHandle } from '../../base/world.ts'
 import type { Store } from '../../store/store.ts'
 import type { HostAddress, OwnerAddress } from '../../wire/headers.ts'
 import type { MoveReport } from '../../wire/rpc.ts'
@@ -244,7 +244,7 @@ export class MoveSource {
         this.#link.send({ type: 'database', file, set: [{ name: 'logs', value: logs }] })
         return true
       }
-      await new Promise<void>((resolve) => void this.#deps.clock.after(SHARE_PAUSE_MS, resolve))
+      await sleep(this.#deps.clock, SHARE_PAUSE_MS)
     }
     return false
   }

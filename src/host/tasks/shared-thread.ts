@@ -211,7 +211,7 @@ class SharedThread implements ServerHandlers {
     this.#row.began(task.number)
     this.#beating ??= setInterval(() => this.#beat(), BEAT_MS)
     const { runs, modules } = this.#thread
-    runs.run(http, task, modules.loaded.get(task.file) ?? modules.get(task.file), body)
+    runs.run(http, task, modules.get(task.file), body)
   }
 
   #watch(task: string, before: NodeJS.CpuUsage): void {

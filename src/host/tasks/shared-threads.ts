@@ -19,7 +19,7 @@ const BLOCKED_MS_MAX = 2_000
 const WAITING_FACTOR = 15
 
 /** The setup that all threads share. */
-export type CommonSetup = Omit<SharedThreadSetup, 'row' | 'requests' | 'name' | 'lostLinks'>
+type CommonSetup = Omit<SharedThreadSetup, 'row' | 'requests' | 'name' | 'lostLinks'>
 
 export type SharedThreadPort = Port<SharedThreadMethods>
 

@@ -31,7 +31,7 @@ function isFetchApp(value: unknown): value is FetchApp {
 /** The modules of tasks that a thread has loaded. */
 export class TaskModules {
   /** By file. Promises while they load. */
-  readonly loaded = new Map<string, Task | Promise<Task>>()
+  readonly #loaded = new Map<string, Task | Promise<Task>>()
   readonly #failed = new Set<string>()
   readonly #loadsNow: (file: string) => void
 
@@ -42,10 +42,10 @@ export class TaskModules {
 
   /** Rejects with an `UnloadedError`. The next call tries again. */
   get(file: string): Task | Promise<Task> {
-    let task = this.loaded.get(file)
+    let task = this.#loaded.get(file)
     if (task === undefined) {
       task = this.#load(file)
-      this.loaded.set(file, task)
+      this.#loaded.set(file, task)
     }
     return task
   }
@@ -53,11 +53,11 @@ export class TaskModules {
   async #load(file: string): Promise<Task> {
     try {
       const task = await loadTask(file)
-      this.loaded.set(file, task)
+      this.#loaded.set(file, task)
       if (this.#failed.delete(file)) this.#loadsNow(file)
       return task
     } catch (thrown) {
-      this.loaded.delete(file)
+      this.#loaded.delete(file)
       this.#failed.add(file)
       throw new UnloadedError(await describeLoadError(file, thrown))
     }

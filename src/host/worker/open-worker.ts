@@ -94,7 +94,7 @@ export interface OpenWorkerDeps {
 export type DropReason = 'fenced' | 'store' | 'ended'
 
 /** Clients of a deleted worker receive this close code. It is one of those for applications. */
-export const DELETED_CODE = 4410
+const DELETED_CODE = 4410
 
 function isInterleaving(workerClass: WorkerClass): boolean {
   // Not declared in the base class: authors may have a static member of that name.

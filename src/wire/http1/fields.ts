@@ -321,7 +321,7 @@ export function matchesAt(text: string, at: number, lower: string): boolean {
 /**
  * Like `matchesAt`, but also accepts `_` for `-`, as servers that use CGI names (RFC 3875 §4.1.18).
  */
-export function resemblesAt(text: string, at: number, lower: string): boolean {
+function resemblesAt(text: string, at: number, lower: string): boolean {
   for (let i = 0; i < lower.length; i++) {
     const code = text.charCodeAt(at + i)
     const want = lower.charCodeAt(i)

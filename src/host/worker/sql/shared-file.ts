@@ -27,7 +27,7 @@ export interface FileProof {
   readonly secret: string
 }
 
-export interface SharedFile {
+interface SharedFile {
   readonly fd: number
   /** Shows whether `fd` is still the same file. */
   readonly inode: string

@@ -1,7 +1,7 @@
 import { setImmediate } from 'node:timers'
 import { formatWorkerId } from '../../../base/identity.ts'
 import type { Logger } from '../../../base/log.ts'
-import type { Clock } from '../../../base/world.ts'
+import { type Clock, sleep } from '../../../base/world.ts'
 import type { CommitRecord, OwnerRecord, Store } from '../../../store/store.ts'
 import { ReadLease } from './read-lease.ts'
 
@@ -91,7 +91,7 @@ export class Committer {
       } catch (error) {
         this.#log.warn({ err: error, worker: formatWorkerId(id) }, 'failed to read the owner')
       }
-      await new Promise<void>((resolve) => void this.#clock.after(PROBE_MS, resolve))
+      await sleep(this.#clock, PROBE_MS)
     }
     return undefined
   }

@@ -6,7 +6,7 @@ import type { Row, Session } from './session.ts'
 import { CONNECTIONS_KEPT } from './url.ts'
 
 /** Limits concurrent work. `pg.Pool` would open a connection for each waiting query, and wait for that one. */
-export class ConcurrencyLimit {
+class ConcurrencyLimit {
   readonly #waiting: (() => void)[] = []
   #free: number
 
