@@ -10,7 +10,7 @@
  */
 import type { Random } from '../base/world.ts'
 import type { RequestPrices } from './request-prices.ts'
-import { kindOf, RouteFailures } from './route-failures.ts'
+import { kindOf, pauseMsOf, RouteFailures } from './route-failures.ts'
 import { type FrontCounts, TargetLoads } from './target-loads.ts'
 import { TargetSpeeds, UsualLatency } from './target-speeds.ts'
 
@@ -104,7 +104,8 @@ interface RequestChooserDeps {
 /** What a shard has learned about the requests of one route. Routes may share targets, and differ in all of this. */
 export class RouteHistory {
   readonly latency = new UsualLatency()
-  readonly failures = new RouteFailures(this.latency)
+  /** Undefined until a request of the route fails. */
+  failures: RouteFailures | undefined
   /** Mean cost of the latest choices. A request of this cost takes `latency.meanMs`. */
   cost = 1
   /** `latency.samples` at the last probe. */
@@ -265,7 +266,7 @@ export class RequestChooser {
     const { totals, cells } = this.loads
     const reportNumber = this.#prices?.reportNumber
     const worstHealth = WORST_HEALTHS[unhealthyPolicy]
-    const kind = history.failures.isTroubled ? kindOf(request.path) : -1
+    const kind = history.failures?.isTroubled === true ? kindOf(request.path) : -1
     const sampleSize = Math.min(this.#limits.candidates, count)
     const streamsMin = this.#streamsMin(open, sampleSize)
     let best = NO_TARGET
@@ -320,7 +321,7 @@ export class RequestChooser {
     const { latency, failures } = request.history
     this.#speeds.heard(slot, nowMs)
     this.#speeds.add(slot, nowMs - request.sentMs, request.queueFactor, nowMs, latency)
-    if (failures.isTroubled) failures.succeeded(slot, request.path, nowMs)
+    if (failures?.isTroubled === true) failures.succeeded(slot, request.path, nowMs)
     if (this.#slowStartBeganMs[slot] === Number.POSITIVE_INFINITY) {
       this.#slowStartBeganMs[slot] = nowMs
     }
@@ -332,6 +333,7 @@ export class RequestChooser {
   failed(slot: number, request: BalancedRequest, nowMs: number, retryAfterMs = 0): void {
     const { history, path, sentMs } = request
     this.#speeds.abandoned(slot, sentMs)
+    history.failures ??= new RouteFailures(history.latency)
     history.failures.failed({ slot, path, retryAfterMs, others: this.#usable(history) }, nowMs)
     this.#hasFailed[slot] = 1
     this.#failedMs[slot] = nowMs
@@ -436,7 +438,8 @@ export class RequestChooser {
     const failureMs = Math.max(FAILURE_MS, FAILURE_LATENCIES * latency.calmMs)
     // With the square, rare failures only keep a target from requests that others have room for.
     const failureCost = (blame * blame * failureMs * cost) / latency.meanMs
-    return this.#workCost(slot, streams + failures.unserved(slot, nowMs), nowMs) + failureCost
+    const unserved = failures?.unserved(slot, nowMs) ?? 0
+    return this.#workCost(slot, streams + unserved, nowMs) + failureCost
   }
 
   /** The cost of one more request if the target has `more` than those in flight. */
@@ -456,19 +459,19 @@ export class RequestChooser {
     if (this.#hasFailed[slot] === 0) return 0
     const { failures } = history
     // Where all targets fail often, one is ejected by chance.
-    if (this.isAiling(slot) && !failures.isCommon(kind) && this.#rests(slot, history, nowMs))
-      return 1
-    return kind < 0 ? 0 : failures.blame(slot, kind, nowMs)
+    const isEjected = this.isAiling(slot) && failures?.isCommon(kind) !== true
+    if (isEjected && this.#rests(slot, history, nowMs)) return 1
+    return kind < 0 || failures === undefined ? 0 : failures.blame(slot, kind, nowMs)
   }
 
   /** Whether an ailing target has failed too recently to be tried again, or is being tried. */
-  #rests(slot: number, { failures }: RouteHistory, nowMs: number): boolean {
+  #rests(slot: number, { latency, failures }: RouteHistory, nowMs: number): boolean {
     const failedMs = this.#failedMs[slot]!
     if (failedMs === Number.NEGATIVE_INFINITY) return false
     return (
       this.loads.ofFront(slot) > 0 ||
-      nowMs - failedMs < failures.pauseMs ||
-      failures.pauses(slot, nowMs)
+      nowMs - failedMs < pauseMsOf(latency) ||
+      failures?.pauses(slot, nowMs) === true
     )
   }
 

@@ -90,10 +90,6 @@ export class RouteFailures {
     return kind >= 0 && this.#bestRates[kind]! > RATE_MIN
   }
 
-  get pauseMs(): number {
-    return PAUSE_MS * Math.min(1, (STRAINED_FROM * this.#usual.calmMs) / this.#usual.meanMs)
-  }
-
   succeeded(slot: number, path: string, nowMs: number): void {
     this.#results++
     if (nowMs - this.#failedMs > FORGET_MS) this.#targets.clear()
@@ -157,7 +153,7 @@ export class RouteFailures {
 
   #pauses({ failedMs, failedAtResults }: TargetFailures, blame: number, nowMs: number): boolean {
     const pausedMs = nowMs - failedMs
-    if (pausedMs < this.pauseMs * blame) return true
+    if (pausedMs < pauseMsOf(this.#usual) * blame) return true
     const results = this.#results - failedAtResults
     return results < PAUSE_REQUESTS * blame && pausedMs < PAUSE_MS_MAX * blame
   }
@@ -173,6 +169,11 @@ export class RouteFailures {
     }
     return best
   }
+}
+
+/** The pause of a target that fails everything, on a route with that latency. */
+export function pauseMsOf({ calmMs, meanMs }: UsualLatency): number {
+  return PAUSE_MS * Math.min(1, (STRAINED_FROM * calmMs) / meanMs)
 }
 
 const SLASH = 0x2f
