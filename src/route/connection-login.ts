@@ -2,7 +2,6 @@
  * NTLM and Negotiate log a connection in, not a request: the server takes all later requests on it for those of the
  * same user (RFC 4559 §6). So a client that uses them shares no connection to a server with other clients.
  */
-import type { HeaderFields } from './headers.ts'
 
 /** Also matches `Nego2`, and a scheme in any line of the header, because servers differ in which line they read. */
 const SCHEMES = /(?:^|,)[ \t]*(?:ntlm|nego|kerberos|pku2u)/i
@@ -10,13 +9,9 @@ const SCHEMES = /(?:^|,)[ \t]*(?:ntlm|nego|kerberos|pku2u)/i
 /** How long the connection of a login stays open without a request, unless its server names a time. */
 export const LOGIN_IDLE_MS = 60_000
 
-/** Whether a request with these headers may log its connection in. A route can set `Proxy-Authorization`. */
-export function logsConnectionIn(fields: HeaderFields): boolean {
-  return hasScheme(fields.list('authorization')) || hasScheme(fields.list('proxy-authorization'))
-}
-
-function hasScheme(credentials: string | undefined): boolean {
-  return credentials !== undefined && SCHEMES.test(credentials)
+/** Whether a request with these credentials may log its connection in. */
+export function logsConnectionIn(credentials: string): boolean {
+  return SCHEMES.test(credentials)
 }
 
 interface Connections {

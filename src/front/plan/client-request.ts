@@ -151,7 +151,13 @@ export class ClientRequest extends ParsedRequest implements RequestHead {
   }
 
   findConnectionLogin(): ConnectionLogin | undefined {
-    this.connectionLogin = this.sender.loginOf?.(this.remoteAddress, logsConnectionIn(this.fields))
+    const forServer = this.fields.list('authorization')
+    // A route can set it.
+    const forProxy = this.fields.list('proxy-authorization')
+    const begins =
+      (forServer !== undefined && logsConnectionIn(forServer)) ||
+      (forProxy !== undefined && logsConnectionIn(forProxy))
+    this.connectionLogin = this.sender.loginOf?.(this.remoteAddress, begins)
     return this.connectionLogin
   }
 
