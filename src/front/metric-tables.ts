@@ -2,8 +2,7 @@ import type { MetricRow, MetricTable } from '../admin/metrics.ts'
 import type { UpstreamInfo } from '../admin/upstream-info.ts'
 import type { Front } from './front.ts'
 import type { CertificateEnd } from './listeners/certificates.ts'
-import { TRAFFIC_METRICS } from './metrics/meters.ts'
-import { TOTAL_METRICS } from './metrics/metrics.ts'
+import { TOTAL_METRICS, TRAFFIC_METRICS } from './metrics/metrics.ts'
 
 type Table = MetricTable<Front>
 

@@ -1,14 +1,12 @@
 import t from 'tap'
+import { bucketOf, Meters, OTHERS } from '../../src/front/metrics/meters.ts'
 import {
   BOUNDS_MS,
-  bucketOf,
   METERED_ROUTES_MAX,
-  Meters,
-  OTHERS,
   ROUTE,
   TARGET,
   TrafficSum,
-} from '../../src/front/metrics/meters.ts'
+} from '../../src/front/metrics/metrics.ts'
 import { quantile, TrafficHistory } from '../../src/front/metrics/traffic-history.ts'
 import { commonLine } from '../../src/front/telemetry/access-log.ts'
 

@@ -9,8 +9,8 @@ import {
   type RouteHistory,
 } from '../../placement/request-chooser.ts'
 import { type PoolLoad, parseLoad } from '../../wire/headers.ts'
-import type { Meters, RouteMeter } from '../metrics/meters.ts'
-import { countRequest, type ShardStats } from '../metrics/metrics.ts'
+import { countRequest, type Meters, type RouteMeter } from '../metrics/meters.ts'
+import type { ShardStats } from '../metrics/metrics.ts'
 import type { AttemptFailure, AttemptOutcome, Picker, Refusal } from '../plan/plan.ts'
 import type { Recording } from '../plan/recording.ts'
 import type { Target } from '../plan/target.ts'
@@ -134,6 +134,7 @@ export abstract class BalancedPicker implements Picker, BalancedRequest {
     }
     if (slot >= 0) return this.#send(slot)
     this.#waiting = this.#queue.wait(() => this.#takeFromQueue(failure))
+    this.#balance.stats.queued++
     this.#meter.queued()
     this.recording?.waits()
     return this.#waiting.promise
@@ -293,6 +294,7 @@ export abstract class BalancedPicker implements Picker, BalancedRequest {
   #leaveQueue(waiting: Waiting): void {
     this.#waiting = undefined
     this.#queue.leave(waiting)
+    this.#balance.stats.queued--
     this.#meter.unqueued(performance.now() - waiting.sinceMs)
   }
 
@@ -303,13 +305,13 @@ export abstract class BalancedPicker implements Picker, BalancedRequest {
 
   #endAttempt(): void {
     if (this.#slot === NO_SLOT) return
-    const { chooser, queues } = this.#balance
+    const { chooser, queues, stats } = this.#balance
     if (!this.#isReported) chooser.clientDisconnected(this.#slot, this, cachedNowMs())
     if (this.#isTunnel) chooser.tunnelEnded(this.#slot)
     else if (this.#isStream) chooser.streamEnded(this.#slot)
     else chooser.done(this.#slot)
     this.#slot = NO_SLOT
-    if (queues.isBusy) queues.advance()
+    if (stats.queued > 0) queues.advance()
   }
 }
 

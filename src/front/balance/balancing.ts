@@ -36,9 +36,9 @@ interface BalancingDeps {
 /** The load balancing of one shard: choosers, wait queues, retry budget and upstreams. */
 export class Balancing {
   readonly upstreams: Upstreams
-  readonly queues: WaitQueues
   readonly taskBalance: TaskBalance
   readonly upstreamBalance: UpstreamBalance
+  readonly #queues: WaitQueues
   readonly #random: Random
   #limits: ConfigFile['balance']
   readonly #retries: RetryBudget
@@ -57,11 +57,11 @@ export class Balancing {
     )
     const perUpstream = new RequestChooser({ random, counts }, { capacity: UPSTREAM_SLOTS }, limits)
     this.#choosers = [perNode, perUpstream]
-    this.queues = new WaitQueues(limits)
+    this.#queues = new WaitQueues(limits)
     this.taskQueues = {
-      high: this.queues.open('high'),
-      normal: this.queues.open('normal'),
-      low: this.queues.open('low'),
+      high: this.#queues.open('high'),
+      normal: this.#queues.open('normal'),
+      low: this.#queues.open('low'),
     }
     this.#retries = new RetryBudget(limits, performance.now())
     this.upstreams = new Upstreams({
@@ -72,7 +72,7 @@ export class Balancing {
       onInRow: deps.onUpstreamInRow ?? (() => {}),
       onRecovered: deps.onUpstreamRecovered ?? (() => {}),
     })
-    const shared = { queues: this.queues, retries: this.#retries, undeposited: 0, stats, meters }
+    const shared = { queues: this.#queues, retries: this.#retries, undeposited: 0, stats, meters }
     this.taskBalance = {
       ...shared,
       reportedLoads: [],
@@ -109,7 +109,7 @@ export class Balancing {
         chooser: this.upstreamBalance.chooser,
         random: this.#random,
         upstreams: this.upstreams,
-        queue: this.queues.open(queue?.priority, {
+        queue: this.#queues.open(queue?.priority, {
           queueMax: queue?.max ?? queueMax,
           queueTimeoutMs: queue?.timeoutMs ?? queueTimeoutMs,
         }),
@@ -126,13 +126,13 @@ export class Balancing {
   setLimits(limits: ConfigFile['balance']): void {
     this.#limits = limits
     for (const chooser of this.#choosers) chooser.setLimits(limits)
-    this.queues.setLimits(limits)
+    this.#queues.setLimits(limits)
     for (const queue of Object.values(this.taskQueues)) queue.setLimits(limits)
     this.#retries.setLimits(limits)
   }
 
   close(): void {
-    this.queues.close()
+    this.#queues.close()
     this.upstreams.close()
   }
 }

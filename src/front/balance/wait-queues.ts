@@ -144,21 +144,9 @@ export class WaitQueues {
     return new WaitQueue(this, priority, limits)
   }
 
-  /** Whether a request may be waiting. */
-  get isBusy(): boolean {
-    return this.#busy.size > 0
-  }
-
   /** Applies to queues opened from now on. */
   setLimits(limits: RequestQueueLimits): void {
     this.#limits = limits
-  }
-
-  /** Number of waiting requests. */
-  get length(): number {
-    let sum = 0
-    for (const queue of this.#busy) sum += queue.length
-    return sum
   }
 
   joined(queue: WaitQueue): void {
@@ -184,7 +172,7 @@ export class WaitQueues {
     for (const queue of this.#busy) {
       if (queue.length === 0) this.#busy.delete(queue)
     }
-    if (!this.isBusy) this.close()
+    if (this.#busy.size === 0) this.close()
   }
 }
 

@@ -1,13 +1,20 @@
 /**
- * The totals of a shard, and their sum for `/metrics`. Counters start at 0 with the shard. A shard sends all its
- * values once a second, not differences: so lost or late messages do not matter, and the last counters of a crashed
- * shard stay in the total.
+ * The metrics of a front, and their sum over its shards: totals, and a row for each route and target. Counters start at
+ * 0 with the shard. A shard sends all its values once a second, not differences: so lost or late messages do not
+ * matter, and the last counters of a crashed shard stay in the sum.
  */
 
 import type { MetricTable } from '../../admin/metrics.ts'
 import { ROUTE_KINDS, type RouteKind } from '../../admin/request-detail.ts'
 import { OPTIONS } from '../../route/options/list.ts'
-import { counter, type FieldMetric, fieldTable, gauge, histogramTable } from './field-metrics.ts'
+import {
+  counter,
+  type FieldMetric,
+  fieldTable,
+  gauge,
+  type Histogram,
+  histogramTable,
+} from './field-metrics.ts'
 
 /** The metrics of single numbers. Bytes of a session or a raw connection are added at its end. */
 const METRICS = [
@@ -79,16 +86,16 @@ const MAIN_THREAD_METRICS = [
 
 type FieldOf<M> = M extends readonly FieldMetric<infer F>[] ? F : never
 
-const STATUS_CLASSES = ['1xx', '2xx', '3xx', '4xx', '5xx'] as const
+export const STATUS_CLASSES = ['1xx', '2xx', '3xx', '4xx', '5xx'] as const
 type StatusClass = (typeof STATUS_CLASSES)[number]
 
 /** A field for each status class. */
-export const BY_CODE = {
+const BY_CODE = {
   code: { '1xx': '1xx', '2xx': '2xx', '3xx': '3xx', '4xx': '4xx', '5xx': '5xx' },
 } as const
 
 /** Upper bounds of the latency histogram in milliseconds. One more bucket holds everything above. */
-const LATENCY_BOUNDS_MS = [
+export const LATENCY_BOUNDS_MS = [
   1, 2.5, 5, 10, 25, 50, 100, 250, 500, 1_000, 2_500, 5_000, 10_000,
 ] as const
 
@@ -151,17 +158,216 @@ export function addStats(into: ShardStats, from: ShardStats, ended = false): voi
   for (const { field, isGauge } of FIELDS) if (!isGauge || !ended) into[field] += from[field]
 }
 
-/** Counts one answered request. */
-export function countAnswer({ requests }: ShardStats, kind: RouteKind, status: number): void {
-  const statusClass = STATUS_CLASSES[Math.min(5, Math.floor(status / 100)) - 1]
-  if (statusClass !== undefined) requests[kind][statusClass] += 1
+// Routes and targets.
+
+/** Most routes and targets with their own row. All others share one row. */
+export const METERED_ROUTES_MAX = 256
+export const METERED_TARGETS_MAX = 2_048
+
+/** Upper bounds of the histograms in milliseconds, each twice the one before: 0.25 ms to 33 s. */
+export const BOUNDS_MS: readonly number[] = Array.from({ length: 18 }, (_, i) => 0.25 * 2 ** i)
+/** The last bucket is for values above the last bound. */
+export const BUCKETS = BOUNDS_MS.length + 1
+
+/** The metrics of all routes, or of all targets. A row has the numbers of one. */
+interface RowKind<F extends string> {
+  /** The index of each field. That of a histogram has its buckets, followed by the sum in milliseconds. */
+  readonly at: Readonly<Record<F, number>>
+  readonly length: number
+  /** Indices of the gauges. Those of an ended shard no longer count. */
+  readonly gauges: readonly number[]
+  readonly table: MetricTable<TrafficSum>
 }
 
-/** Counts one answered request and its duration. */
-export function countRequest(stats: ShardStats, kind: RouteKind, status: number, ms: number): void {
-  countAnswer(stats, kind, status)
-  let bucket = 0
-  while (bucket < LATENCY_BOUNDS_MS.length && ms > LATENCY_BOUNDS_MS[bucket]!) bucket += 1
-  stats.latency.counts[bucket]! += 1
-  stats.latency.sumMs += ms
+/** `histograms`: the name of the metric and the measured time, by field. */
+function rowKind<F extends string, H extends string>(
+  label: 'route' | 'target',
+  metrics: readonly FieldMetric<F>[],
+  histograms: Readonly<Record<H, readonly [name: string, what: string]>>,
+): RowKind<F | H> {
+  const fields = metrics.flatMap(({ fields }) => fields.map(([field]) => field))
+  const times = Object.keys(histograms) as H[]
+  const at = Object.fromEntries([
+    ...fields.map((field, i) => [field, i]),
+    ...times.map((field, i) => [field, fields.length + i * (BUCKETS + 1)]),
+  ]) as Record<F | H, number>
+  const rowsOf = <T>(sum: TrafficSum, read: (row: Float64Array) => T) =>
+    Array.from(sum[`${label}s`], ([id, row]) => [{ [label]: id }, read(row)] as const)
+  return {
+    at,
+    length: fields.length + times.length * (BUCKETS + 1),
+    gauges: metrics.flatMap(({ kind, fields }) =>
+      kind === 'gauge' ? fields.map(([field]) => at[field]) : [],
+    ),
+    table: [
+      ...fieldTable(metrics, [label], (sum: TrafficSum) =>
+        rowsOf(sum, (row) => (field: F) => row[at[field]]!),
+      ),
+      ...times.flatMap((field) => {
+        const [name, what] = histograms[field]
+        return histogramTable({ name, what, boundsMs: BOUNDS_MS }, [label], (sum: TrafficSum) =>
+          rowsOf(sum, (row) => histogramOf(row, at[field])),
+        )
+      }),
+    ],
+  }
+}
+
+export const ROUTES = rowKind(
+  'route',
+  [
+    counter(
+      'aries_front_route_requests_total',
+      `Answered requests of each route by status class. A route is named by its host and path. The first ${METERED_ROUTES_MAX} routes have their own values; all others share \`(others)\`.`,
+      BY_CODE,
+    ),
+    counter(
+      'aries_front_route_aborts_total',
+      'Requests without a complete response: the client left (`client`), or the target aborted its response (`target`).',
+      { by: { client: 'clientAborts', target: 'targetAborts' } },
+    ),
+    counter(
+      'aries_front_route_bytes_total',
+      'Bytes of request bodies (`in`) and response bodies (`out`), without tunnels and WebSockets.',
+      { direction: { in: 'bytesIn', out: 'bytesOut' } },
+    ),
+    gauge('aries_front_route_requests_in_flight', 'Requests in flight.', 'inFlight'),
+    gauge(
+      'aries_front_route_requests_queued',
+      'Requests that wait in the queue because every target is full.',
+      'queued',
+    ),
+    counter('aries_front_route_retries_total', 'Attempts after the first.', 'retries'),
+    counter(
+      'aries_front_route_redispatches_total',
+      'Attempts after the first that went to another target than the previous attempt.',
+      'redispatches',
+    ),
+    ...OPTIONS.flatMap(({ routeCounters = [] }) => routeCounters.map((each) => counter(...each))),
+  ],
+  {
+    queueTime: [
+      'aries_front_route_queue_seconds',
+      'Time that queued requests waited because every target was full',
+    ],
+    duration: [
+      'aries_front_route_duration_seconds',
+      'Time from the request head to the last byte of the response, without tunnels',
+    ],
+  },
+)
+export const ROUTE = ROUTES.at
+
+export const TARGETS = rowKind(
+  'target',
+  [
+    counter(
+      'aries_front_target_attempts_total',
+      `Attempts to send a request or a raw connection to each target. A target is a node or an upstream. The first ${METERED_TARGETS_MAX} targets have their own values; all others share \`(others)\`.`,
+      'attempts',
+    ),
+    counter(
+      'aries_front_target_responses_total',
+      'Responses of each target by status class, including responses that were dropped to try another target.',
+      BY_CODE,
+    ),
+    counter(
+      'aries_front_target_connect_errors_total',
+      'Attempts without a connection: refused, timed out, or no free connection.',
+      'connectErrors',
+    ),
+    counter(
+      'aries_front_target_response_errors_total',
+      'Attempts without a complete response: aborted, timed out, or not HTTP.',
+      'responseErrors',
+    ),
+    counter(
+      'aries_front_target_bytes_total',
+      'Bytes sent to each target (`out`) and received from it (`in`): bodies and raw connections.',
+      { direction: { out: 'bytesSent', in: 'bytesReceived' } },
+    ),
+    gauge(
+      'aries_front_target_requests_in_flight',
+      'Requests, tunnels and raw connections in flight at each target.',
+      'inFlight',
+    ),
+    gauge(
+      'aries_front_target_connections',
+      'Open connections to each target, including idle ones. `aries_front_target_connect_seconds_count` has the total so far.',
+      'connections',
+    ),
+  ],
+  {
+    connectTime: ['aries_front_target_connect_seconds', 'Time to open a connection, including TLS'],
+    responseTime: [
+      'aries_front_target_response_seconds',
+      'Time from sending the request to receiving the response head',
+    ],
+  },
+)
+export const TARGET = TARGETS.at
+
+export const TRAFFIC_METRICS: MetricTable<TrafficSum> = [...ROUTES.table, ...TARGETS.table]
+
+/** All rows of one kind in one array, in the order of `names`. */
+export interface MeterRows {
+  readonly names: readonly string[]
+  readonly values: Float64Array
+}
+
+/** The metrics that a shard reports for its routes and targets. */
+export interface Traffic {
+  readonly routes: MeterRows
+  readonly targets: MeterRows
+}
+
+/** Adds up the metrics of running shards and the counters of ended ones. */
+export class TrafficSum {
+  readonly routes = new Map<string, Float64Array>()
+  readonly targets = new Map<string, Float64Array>()
+
+  /** `ended`: the shard has ended, so its gauges are left out. */
+  add({ routes, targets }: Traffic, ended = false): void {
+    addRows(this.routes, routes, ROUTES, ended)
+    addRows(this.targets, targets, TARGETS, ended)
+  }
+
+  /** Adds the rows of `ended` that exist here. The others are no longer configured. */
+  addEnded(ended: TrafficSum): void {
+    for (const [into, from] of [
+      [this.routes, ended.routes],
+      [this.targets, ended.targets],
+    ] as const) {
+      for (const [name, values] of into) addValues(values, from.get(name) ?? NOTHING)
+    }
+  }
+}
+
+const NOTHING = new Float64Array(0)
+
+/** Returns the histogram that begins at the field `at`. */
+export function histogramOf(
+  values: Float64Array,
+  at: number,
+): Histogram & { counts: Float64Array } {
+  return { counts: values.subarray(at, at + BUCKETS), sumMs: values[at + BUCKETS]! }
+}
+
+function addRows(
+  into: Map<string, Float64Array>,
+  { names, values }: MeterRows,
+  { length, gauges }: RowKind<string>,
+  ended: boolean,
+): void {
+  for (const [i, name] of names.entries()) {
+    const row = values.slice(i * length, (i + 1) * length)
+    if (ended) for (const gauge of gauges) row[gauge] = 0
+    const sum = into.get(name)
+    if (sum === undefined) into.set(name, row)
+    else addValues(sum, row)
+  }
+}
+
+function addValues(into: Float64Array, from: Float64Array): void {
+  for (let i = 0; i < from.length; i++) into[i]! += from[i]!
 }

@@ -1,5 +1,5 @@
 import type { TrafficInfo, TrafficSeries } from '../../admin/traffic-info.ts'
-import { BOUNDS_MS, histogramOf, ROUTE, TARGET, type TrafficSum } from './meters.ts'
+import { BOUNDS_MS, histogramOf, ROUTE, TARGET, type TrafficSum } from './metrics.ts'
 
 export const INTERVAL_MS = 15_000
 /** 15 minutes. */

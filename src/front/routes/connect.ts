@@ -1,7 +1,8 @@
 import { parseAddress } from '../../base/address.ts'
 import { AriesError } from '../../base/errors.ts'
 import type { RequestHead } from '../../route/request.ts'
-import { countAnswer, type ShardStats } from '../metrics/metrics.ts'
+import { countAnswer } from '../metrics/meters.ts'
+import type { ShardStats } from '../metrics/metrics.ts'
 import type { AttemptFailure, AttemptOutcome, Picker, Plan } from '../plan/plan.ts'
 import type { Target } from '../plan/target.ts'
 

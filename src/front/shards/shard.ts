@@ -318,7 +318,7 @@ export class Shard {
   }
 
   report(): void {
-    Object.assign(this.#stats, this.#owners.stats(), { queued: this.#balancing.queues.length })
+    Object.assign(this.#stats, this.#owners.stats())
     this.#deps.mainThread.tell('stats', { stats: this.#stats, traffic: this.#meters.rows() })
     const recorded = this.#recorder.take()
     if (recorded !== undefined) {

@@ -6,8 +6,14 @@ import { SameThreadWorker, startThread } from '../../base/threads.ts'
 import type { TimerHandle, World } from '../../base/world.ts'
 import { RingResources } from '../../net/ring/ring-resources.ts'
 import type { ListeningSocket } from '../listeners/inherited.ts'
-import { type Traffic, TrafficSum } from '../metrics/meters.ts'
-import { addStats, emptyStats, type FrontStats, type ShardStats } from '../metrics/metrics.ts'
+import {
+  addStats,
+  emptyStats,
+  type FrontStats,
+  type ShardStats,
+  type Traffic,
+  TrafficSum,
+} from '../metrics/metrics.ts'
 import { SHARD_ENTRY, SHARD_OPTIONS } from './early-threads.ts'
 import type { ShardMethods } from './serve-shard.ts'
 import type {
