@@ -80,6 +80,20 @@ t.test('a task waits until the port of a new pool is known', async (t) => {
   t.match(target, { id: 'n1', port: 7_000 })
 })
 
+t.test('a task whose client has left while it waited for a pool loads none', async (t) => {
+  const { inFlight, picker, setPorts } = tasks(['n1'])
+  setPorts(false)
+  const one = picker()
+  let isSettled = false
+  void Promise.allSettled([one.pick()]).then(() => {
+    isSettled = true
+  })
+  one.done(undefined, 1, 0)
+  setPorts(true)
+  await until('the wait is over', () => isSettled)
+  t.equal(inFlight[0], 0)
+})
+
 t.test('a task is tried at every node once, then its last error is the answer', async (t) => {
   const { inFlight, failed, stats, picker } = tasks(['n1', 'n2', 'n3', 'n4'])
   const one = picker()

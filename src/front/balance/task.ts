@@ -110,6 +110,7 @@ export class TaskPicker extends BalancedPicker {
   readonly path: string
   readonly #balance: TaskBalance
   readonly #targets: TaskTargets
+  #isDone = false
 
   constructor(balance: TaskBalance, place: Place, targets: TaskTargets, path: string) {
     super(balance, place, 'task')
@@ -131,7 +132,13 @@ export class TaskPicker extends BalancedPicker {
     const waiting = mayWait ? poolWait.untilPool() : undefined
     if (waiting === undefined) return super.noTarget(slot, failure)
     this.forgetTried()
-    return waiting.then(() => this.pick())
+    // After the client has left, nothing would end the attempt, and it would count as in flight for ever.
+    return waiting.then(() => (this.#isDone ? super.noTarget(slot, failure) : this.pick()))
+  }
+
+  override done(failure: AttemptFailure | undefined, ms: number, status: number): void {
+    this.#isDone = true
+    super.done(failure, ms, status)
   }
 
   protected candidates(): readonly Candidate[] {
