@@ -8,6 +8,8 @@ import type { OwnAddress } from './text/places.ts'
 export const DEV = 'ARIES_DEV'
 /** The variable with the descriptor of the code image that the nodes of `aries dev` share at first (ADR 33). */
 export const DEV_CODE = 'ARIES_DEV_CODE'
+/** The file name that means standard output. Not in the schema, which shards do not load. */
+export const STDOUT = 'stdout'
 
 export interface SuccessorCommand {
   /** Arguments for Node.js. */

@@ -1,7 +1,6 @@
 /** gRPC: the errors that the front reports to clients itself, and the deadlines that clients set. */
 import type { AriesError, ErrorCode } from '../base/errors.ts'
 import type { HeaderPairs } from './headers.ts'
-
 import type { RequestHead } from './request.ts'
 
 /** Status codes of gRPC (its `statuscodes.md`). */

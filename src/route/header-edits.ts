@@ -1,6 +1,6 @@
 /** What `requestHeaders` and `responseHeaders` share: headers to remove, set and add, with variables of the request. */
 import type { z } from 'zod'
-import type { Values } from './option.ts'
+import type { RouteProblems, Values } from './option.ts'
 import type { RequestHead } from './request.ts'
 import { cookieOf } from './request-key.ts'
 
@@ -35,14 +35,16 @@ export function editSchema({ z, fieldName, fieldValue }: Values, isOwn: (name: s
 
 export type EditConfig = z.output<ReturnType<typeof editSchema>>
 
-/** The values of an edit, each with its keys. `path`: of the route, which a header may contain as its name. */
-export function* valuesOf(
+/** Reports placeholders of the path in the values of the option `key`. */
+export function checkEdits(
+  key: string,
   config: EditConfig | undefined,
-  path: string,
-): Generator<[string[], string]> {
+  problems: RouteProblems,
+): void {
   for (const action of ['set', 'add'] as const) {
     for (const [name, text] of Object.entries(config?.[action] ?? {})) {
-      yield [[action, name], text.replaceAll(path, '')]
+      // A header may contain the whole pattern as the name of the route.
+      problems.checkPlainText([key, action, name], text.replaceAll(problems.path, ''))
     }
   }
 }

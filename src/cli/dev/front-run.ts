@@ -1,7 +1,6 @@
 import { appendTo, createLogger, type Logger } from '../../base/log.ts'
-import type { Running } from '../../config/running.ts'
+import { type Running, STDOUT } from '../../config/running.ts'
 import type { Config } from '../../config/schema.ts'
-import { STDOUT } from '../../config/text/words.ts'
 import { ConfigWatch } from '../../config/watch.ts'
 import type { GivenConfig } from '../members/given-config.ts'
 import { CLUSTER_STOPS, handlersOf, type MemberMessage } from '../members/member.ts'

@@ -41,7 +41,7 @@ interface Level {
   readonly panics: boolean
 }
 
-export interface GroupMember {
+interface GroupMember {
   readonly upstream: Upstream
   readonly slot: number
   readonly priority: number

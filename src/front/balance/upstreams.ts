@@ -20,7 +20,7 @@ export interface UpstreamBalance extends Balance {
 }
 
 /** The upstreams of a route with its affinity and retry rules, shared by all its requests. */
-export interface BoundGroup {
+interface BoundGroup {
   readonly group: UpstreamGroup
   readonly affinity: Affinity | undefined
   /** Response statuses after which another upstream is tried. */

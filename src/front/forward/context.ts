@@ -1,5 +1,6 @@
 import type { Logger } from '../../base/log.ts'
 import type { ConfigFile } from '../../config/schema.ts'
+import type { HeaderPairs } from '../../route/headers.ts'
 import type { ReaderContext } from '../../wire/http1/request-reader.ts'
 import type { Admission } from '../listeners/listeners.ts'
 import type { ShardStats } from '../metrics/metrics.ts'
@@ -47,7 +48,7 @@ export interface EngineContext extends ReaderContext {
   /** The header line `aries-node` for responses that come from no node. Empty: no header. */
   readonly nodeLine: string
   /** The same for HTTP/2. */
-  readonly nodePairs: readonly (readonly [string, string])[]
+  readonly nodePairs: HeaderPairs
   /** Limit for request bodies on any route. */
   readonly bodyLimit: BodyLimit
   /** Time limits for routes that set none. */

@@ -294,7 +294,7 @@ class Http1Writer implements ResponseWriter {
   reply(request: ClientRequest | undefined, own: Reply): number {
     const reply = inProtocolOf(request, own)
     const { status, headers } = reply
-    const body = typeof reply.body === 'string' ? Buffer.from(reply.body) : Buffer.from(reply.body)
+    const body = Buffer.from(reply.body)
     this.last = request === undefined || this.#closes(request, this.#reader.dropBody())
     const { nodeLine } = this.#engine
     this.out.text(replyHeadText(status, headers, body.length, request, this.last, nodeLine))

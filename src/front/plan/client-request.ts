@@ -3,6 +3,7 @@ import type { ConfigFile } from '../../config/schema.ts'
 import { NEVER } from '../../net/time.ts'
 import { type ConnectionLogin, logsConnectionIn } from '../../route/connection-login.ts'
 import { grpcTimeoutMs, webTypeFor } from '../../route/grpc.ts'
+import type { HeaderPairs } from '../../route/headers.ts'
 import { RESPELLED, Spelling } from '../../route/path-spelling.ts'
 import type { ClientIdentity, RequestHead } from '../../route/request.ts'
 import type { TimeLimit } from '../../route/step.ts'
@@ -195,12 +196,12 @@ export class ClientRequest extends ParsedRequest implements RequestHead {
     return this.fields.text.length
   }
 
-  get headers(): readonly (readonly [string, string])[] {
+  get headers(): HeaderPairs {
     this.#pairs ??= this.fields.pairs()
     return this.#pairs
   }
 
-  get passedHeaders(): readonly (readonly [string, string])[] {
+  get passedHeaders(): HeaderPairs {
     const own = this.fields.copy(REQUEST_KEPT_NO_HOST, this.connection.nominated)
     const lines = `Host: ${this.host}\r\n${own}${this.#aboutClient()}\r\n`
     return new Fields(lines, 0, Number.POSITIVE_INFINITY).pairs()

@@ -1,7 +1,7 @@
 import type { ConfigFile } from '../../config/schema.ts'
 import type { Reply } from '../../route/reply.ts'
 import type { RequestHead } from '../../route/request.ts'
-import type { Step, Terms } from '../../route/step.ts'
+import type { Priority, Step, Terms } from '../../route/step.ts'
 import type { RouteMeter } from '../metrics/meters.ts'
 import type { BodyLimit } from './target.ts'
 import { type ForwardTimes, timesOf } from './time-limits.ts'
@@ -20,6 +20,7 @@ export class RouteSteps {
   /** Undefined: those of the front. */
   readonly times: ForwardTimes | undefined
   readonly bodyLimit: BodyLimit | undefined
+  readonly priority: Priority
   readonly attemptsMax: number
   readonly bufferBytes: number | undefined
   readonly request: Step['request']
@@ -42,6 +43,7 @@ export class RouteSteps {
     this.terms = terms
     this.times = front && terms.limits && timesOf(front, terms.limits)
     this.bodyLimit = front && bodyLimitOf(front, terms, ofTargets)
+    this.priority = terms.priority ?? 'normal'
     this.attemptsMax = terms.attemptsMax ?? Number.POSITIVE_INFINITY
     this.bufferBytes = terms.bufferBytes
     this.request = inTurn(phaseOf(steps, 'request'))

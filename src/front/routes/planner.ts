@@ -165,7 +165,7 @@ export class RoutePlanner implements Planner {
     return {
       byOption,
       steps,
-      checks: this.#checksOf(route, list, steps.terms.priority),
+      checks: this.#checksOf(route, list, steps),
       hasOwnChecks: list.some((step) => 'screen' in step || 'admit' in step || 'authorize' in step),
       preflight: this.#compilePreflight(list, steps),
       serve: compileServe(),
@@ -201,16 +201,10 @@ export class RoutePlanner implements Planner {
     head.route = route
     if (head.upgrade !== undefined && !mayUpgrade(route, head)) head.upgrade = undefined
     if ((exact ?? limiter) !== undefined) {
-      const [ofExact, ofLimiter] = [exact, limiter].map(
-        (other) => other && routes.get(other)!.byOption,
-      )
+      const ofExact = exact && routes.get(exact)!.byOption
+      const ofLimiter = limiter && routes.get(limiter)!.byOption
       const list = inheritedSteps(planned.byOption, ofExact, ofLimiter)
-      return this.#check(
-        head,
-        match,
-        planned,
-        this.#checksOf(route, list, planned.steps.terms.priority),
-      )
+      return this.#check(head, match, planned, this.#checksOf(route, list, planned.steps))
     }
     const mayRefuse =
       planned.hasOwnChecks || this.#deps.shedder.isLate || !KNOWN_METHODS.has(head.method)
@@ -238,7 +232,7 @@ export class RoutePlanner implements Planner {
   // Checks.
 
   /** All checks of a route, in the order in which they refuse. */
-  #checksOf(route: CompiledRoute, list: readonly Step[], priority: Priority = 'normal'): Check[] {
+  #checksOf(route: CompiledRoute, list: readonly Step[], { priority }: RouteSteps): Check[] {
     // If the front answers at once, there is no work to save.
     const forwards = route.kind !== 'redirect' && route.kind !== 'respond'
     return [
@@ -343,7 +337,7 @@ export class RoutePlanner implements Planner {
     const { balancing, webSockets, workers } = this.#deps
     const { taskBalance, taskQueues } = balancing
     const targets = new TaskTargets(taskBalance, { ...route, token })
-    const queue = taskQueues[steps.terms.priority ?? 'normal']
+    const queue = taskQueues[steps.priority]
     const place = { queue, meter: steps.meter!, history: new RouteHistory() }
     const pools = (path: string): TaskPicker => new TaskPicker(taskBalance, place, targets, path)
     // Which worker each path calls, to run the task beside it.
@@ -413,8 +407,8 @@ export class RoutePlanner implements Planner {
   ): Serve {
     const { balancing } = this.#deps
     const { rewrite, upstreamHost } = route
-    const { queue, priority = 'normal', retriedStatuses = RETRIED } = steps.terms
-    const group = balancing.openGroup(route, { ...queue, priority })
+    const { queue, retriedStatuses = RETRIED } = steps.terms
+    const group = balancing.openGroup(route, { ...queue, priority: steps.priority })
     const affinity = phaseOf(list, 'affinity')[0]?.(group)
     const bound = { group, affinity, retried: new Set(retriedStatuses), meter: steps.meter! }
     const host = upstreamHost === 'upstream' ? '' : upstreamHost

@@ -10,8 +10,7 @@ import { AriesError, forClient, REQUEST_ID, requestIdOf } from '../../base/error
 import type { WorkerId } from '../../base/identity.ts'
 import type { Logger } from '../../base/log.ts'
 import { STATUS_CODES } from '../../base/node-http.ts'
-import type { Reply } from '../../route/reply.ts'
-import { errorAnswer } from '../../route/reply.ts'
+import { errorAnswer, type Reply } from '../../route/reply.ts'
 import type { RequestHead } from '../../route/request.ts'
 import { HEADER } from '../../wire/headers.ts'
 import type {

@@ -3,8 +3,8 @@ import { type Logger as PinoLogger, pino, stdTimeFunctions } from 'pino'
 import { AriesError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import type { Random } from '../../base/world.ts'
+import { STDOUT } from '../../config/running.ts'
 import type { ConfigFile } from '../../config/schema.ts'
-import { STDOUT } from '../../config/text/words.ts'
 import type { EngineHooks, ExchangeRecord } from '../plan/exchange-record.ts'
 
 const MONTHS = 'Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec'.split(' ')

@@ -1,4 +1,10 @@
-import { compileValue, type EditConfig, editSchema, type Value, valuesOf } from '../header-edits.ts'
+import {
+  checkEdits,
+  compileValue,
+  type EditConfig,
+  editSchema,
+  type Value,
+} from '../header-edits.ts'
 import { OWN_HEADERS } from '../headers.ts'
 import { routeOption } from '../option.ts'
 import type { Step } from '../step.ts'
@@ -17,11 +23,7 @@ export const requestHeaders = routeOption({
       .optional()
       .describe('Changes to the request headers before the request is forwarded.'),
   }),
-  check({ requestHeaders }, problems) {
-    for (const [keys, text] of valuesOf(requestHeaders, problems.path)) {
-      problems.checkPlainText(['requestHeaders', ...keys], text)
-    }
-  },
+  check: ({ requestHeaders }, problems) => checkEdits('requestHeaders', requestHeaders, problems),
   step: ({ requestHeaders }) => requestHeaders && editStep(requestHeaders),
 })
 

@@ -1,4 +1,10 @@
-import { compileValue, type EditConfig, editSchema, type Value, valuesOf } from '../header-edits.ts'
+import {
+  checkEdits,
+  compileValue,
+  type EditConfig,
+  editSchema,
+  type Value,
+} from '../header-edits.ts'
 import { OWN_HEADERS, withLine } from '../headers.ts'
 import { routeOption } from '../option.ts'
 import type { Reply } from '../reply.ts'
@@ -14,11 +20,8 @@ export const responseHeaders = routeOption({
         'Changes to the headers of every response, including errors, redirects and refusals of the front. Headers that let caches keep a response, such as `Cache-Control: max-age=3600`, are only set when it is successful (2xx, 304).',
       ),
   }),
-  check({ responseHeaders }, problems) {
-    for (const [keys, text] of valuesOf(responseHeaders, problems.path)) {
-      problems.checkPlainText(['responseHeaders', ...keys], text)
-    }
-  },
+  check: ({ responseHeaders }, problems) =>
+    checkEdits('responseHeaders', responseHeaders, problems),
   step: ({ responseHeaders }): Step | undefined =>
     responseHeaders && new ResponseHeaders(responseHeaders),
 })
