@@ -289,6 +289,8 @@ export class Front {
       throw thrown
     }
     this.#config = config
+    // A change of a member may have sent the earlier keys meanwhile.
+    this.#tellTokens()
     this.#listeners = listeners
     this.requests.setKeep(recordedMax(config))
     this.spans.set(config.front.trace?.export)
@@ -377,11 +379,15 @@ export class Front {
     this.#refreshBoard()
     const nodes = this.#writer.views([member])
     if (nodes.length > 0) this.#shards.tellAll('nodes', { nodes })
-    const tokens = credentialsFor(this.#config, this.#deps.membership.members())
-    if (this.#tokens.set(tokens)) this.#shards.tellAll('tokens', { tokens })
+    this.#tellTokens()
     const { role, state, id } = member
     if (role !== 'node' || (state !== 'unreachable' && state !== 'left')) return
     this.#shards.tellAll('down', { node: id, dead: state === 'unreachable' })
+  }
+
+  #tellTokens(): void {
+    const tokens = credentialsFor(this.#config, this.#deps.membership.members())
+    if (this.#tokens.set(tokens)) this.#shards.tellAll('tokens', { tokens })
   }
 
   #shardReports(): TrafficReports {
