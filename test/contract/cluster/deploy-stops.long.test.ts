@@ -38,7 +38,11 @@ t.test('code that is not in order stops the roll-out, the old code stays', async
   const { cluster } = deploying
   const ask = async (path: string): Promise<{ code: string; value?: number }> =>
     (await (await fetch(cluster.url + path)).json()) as { code: string; value?: number }
-  for (let key = 0; key < KEYS; key++) await ask(`/tally/k${key}`)
+  for (let key = 0; key < KEYS; key++) {
+    await ask(`/tally/k${key}`)
+    // On a busy machine, one node may look cheaper for all of them.
+    await cluster.post(`/api/workers/tally/k${key}/move`, { to: `n${1 + (key % 2)}` })
+  }
 
   await t.test('a module that does not load: nothing has happened', async (t) => {
     deploying.write('tally.js', `${tally('broken')}\nlet x = ;\n`)
