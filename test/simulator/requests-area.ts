@@ -6,8 +6,10 @@ import { simulate } from '../../loadtest/balance/simulated/simulation.ts'
 import type { Situation } from '../../loadtest/balance/situation.ts'
 import type { SeedResult, SimArea } from './area.ts'
 
-/** A loss in one run is often chance. It counts if it holds for so many runs together. */
+/** A loss in one run is often chance. It counts if it holds for so many runs together, */
 const CONFIRMING_RUNS = 8
+/** and then for so many: on a quiet route, the p99 of eight runs still varies by a tenth. */
+const DECIDING_RUNS = 64
 /** A front with this part of the best rival's failures has served the rest, and that takes time. Its p50 may double. */
 const FEWER_FAILED = 0.75
 const P50_FOR_FEWER_FAILED = 2
@@ -43,6 +45,8 @@ export const requestsArea = {
     const situation = randomSituation(seed)
     const first = race(situation, 1)
     const isDoubtful = first.violations.length > 0 || first.standing!.loss > TOLERANCE
-    return isDoubtful ? race(situation, CONFIRMING_RUNS) : first
+    if (!isDoubtful) return first
+    const second = race(situation, CONFIRMING_RUNS)
+    return second.violations.length > 0 ? race(situation, DECIDING_RUNS) : second
   },
 } satisfies SimArea
