@@ -104,16 +104,21 @@ export class SituationRun {
     return [...this.cluster.nodes.values()].filter(({ state }) => state === 'serving')
   }
 
-  /** Each event loop is a queue. */
+  /**
+   * Each event loop is a queue. On one machine with more work than cores, all queues are as long as requests may wait, and
+   * the same work gets done by few loops as by many. There it does not count that each of many gets less of a core.
+   */
   #slowdown(): number {
+    const { cores, work } = this.#situation
+    const isSwamped = this.#machines.length === 1 && work > cores
     let weighted = 0
     for (const { workersCpu, share, machine } of this.cluster.nodes.values()) {
       const capacity = share.available * machine.speed
       const used = workersCpu / capacity
       const waiting = Math.max(1, used / KNEE) / (1 - Math.min(KNEE, used))
-      weighted += (workersCpu * waiting) / capacity
+      weighted += (workersCpu * waiting) / (isSwamped ? 1 : capacity)
     }
-    return weighted / this.#situation.work
+    return weighted / work
   }
 
   #addNode(): SimNode {
