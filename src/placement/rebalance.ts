@@ -47,6 +47,8 @@ const RETURN_TIMES = 8
 const SATURATED_MOVES_MAX = 3
 /** A worker counts as idle if it does less than this part of the mean work of the node's workers. */
 const IDLE_PART = 0.2
+/** A worker up to this many times a slight one may be measured as slight on the next node, and come back for the number. */
+const NEARLY_SLIGHT_TIMES = 2
 /** See `isDeserted`. */
 const DESERTED = 0.7
 const USED: readonly Resource[] = ['work', 'memory', 'connections', 'io']
@@ -152,16 +154,21 @@ function evenOutWork(
   const { owed, size } = offer
   if (owed.size === 0) return
   // The workers that will leave for their number take some work along.
-  const leaving = sum(numberOffer(round, lightest).owed.values()) * plan.self.load.workers
+  const owedNumbers = numberOffer(round, lightest).owed
+  const leaving = sum(owedNumbers.values()) * plan.self.load.workers
   const along = sum(lightest.slice(0, leaving).map(size))
   const kept = Math.max(0, 1 - along / sum(owed.values()))
   for (const [peer, share] of owed) owed.set(peer, share * kept)
   handOver(round, offer, (worker, peer, fits) => {
     if (peer.isSaturated && !peer.isNew && plan.movesTo(peer) >= SATURATED_MOVES_MAX) return false
+    // While a node starts, demands have no CPU. A machine that another program fills would look idle by its event loop.
+    if (worker.demand.cpu === 0 && isOverloaded(peer) && !isOverloaded(plan.self)) return false
     if (isHastyReturn(round, worker, peer) || plan.fillsLoop(worker, peer)) return false
+    // A small share of work holds dozens of slight workers, so they go by the share of the number.
+    if (owedNumbers.has(peer) && isSlight(round, worker) && isWelcome(worker, peer)) return false
     const saving = leastSaving(neededLead('work', peer, options), options)
     if (!plan.pays(worker, peer, fits ? undefined : saving, uncounted(worker))) return false
-    return !isSlight(round, worker) || plan.pays(worker, peer, saving)
+    return !isSlight(round, worker, NEARLY_SLIGHT_TIMES) || plan.pays(worker, peer, saving)
   })
 }
 
@@ -184,7 +191,10 @@ function evenOutNumber(round: RoundContext, lightest: readonly Movable[]): void 
     const added = totalDemand([demand, peer.doubt ?? NO_DEMAND])
     return plan.level('work', peer, demand, added).height <= height - rise
   }
+  const hasSpareCpu = plan.peers.some((peer) => !peer.isStarting && !isOverloaded(peer))
   const isRefill = (worker: Movable, peer: Peer): boolean => {
+    // It has given its workers to a node with CPU to spare, and would do so again.
+    if (hasSpareCpu && isOverloaded(peer)) return false
     const height = (node: Peer): number => plan.level('work', node, worker.demand).height
     const isFree = worker.cameFrom !== peer.id && isDeserted(peer, plan.self)
     return isFree && height(peer) <= height(plan.self) + leastGap(options)
@@ -206,14 +216,19 @@ function isDeserted({ load, isNew }: Peer, { load: own }: Peer): boolean {
   return !isNew && load.workers < DESERTED * size * own.workers && load.loop < DESERTED * own.loop
 }
 
+/** Whether more work wants the CPU than it can do, and the node's own start is not the reason. */
+function isOverloaded({ load, isStarting }: Peer): boolean {
+  return !isStarting && load.cpu > load.cpuCapacity
+}
+
 /** Whether the move pays with and without the price of the number of workers. */
 function savesEitherWay(plan: Plan, worker: Movable, peer: Peer, saving: number): boolean {
   return plan.pays(worker, peer, saving) && plan.pays(worker, peer, 0, uncounted(worker))
 }
 
-/** Whether even a node full of such workers would not be busier than an empty one by the hysteresis. */
-function isSlight({ plan, options }: RoundContext, { demand }: Movable): boolean {
-  return sizeOf(plan, 'work', demand) * plan.pricing.scale.workers <= leastGap(options)
+/** Whether even a node full of such workers would not be busier than an empty one by `times` the hysteresis. */
+function isSlight({ plan, options }: RoundContext, { demand }: Movable, times = 1): boolean {
+  return sizeOf(plan, 'work', demand) * plan.pricing.scale.workers <= times * leastGap(options)
 }
 
 /** A peer that has just given work away would do so again, so it gets work only for the sake of work. */

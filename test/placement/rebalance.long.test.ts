@@ -111,6 +111,10 @@ t.test('a node that owes a part of a worker sends one only now and then', async 
   t.ok(sent.length > 15 && sent.length < 90, `${sent.length} in 200 rounds, for 0.3 of a worker`)
 })
 
+t.test('a new node is not flooded with workers that hardly work', async (t) => {
+  t.same(placementArea.runSeed(270, { quick: false }).violations, [])
+})
+
 t.test('the simulated cluster meets its goals in every scene', async (t) => {
   // Many more by `npm run sim -- --area placement`.
   for (let seed = 1; seed <= 20; seed++) {

@@ -61,3 +61,7 @@ t.test('in random situations, the rebalancer holds its own against simple rivals
     t.strictSame(violations, [], `seed ${seed}: ${standing!.text}`)
   }
 })
+
+t.test('light workers do not circle between the nodes that have a few heavy ones', async (t) => {
+  t.strictSame(rebalanceArea.runSeed(83).violations, [])
+})
