@@ -163,6 +163,8 @@ export class RequestChooser {
   readonly #hasFailed: Uint8Array
   /** Time of the last request of any route, if it failed. */
   readonly #failedMs: Float64Array
+  /** The same without requests that fail at every target. */
+  readonly #faultedMs: Float64Array
   /** Begin of the slow start. -Infinity: it is over. Infinity: it begins with the first response. */
   readonly #slowStartBeganMs: Float64Array
   /** Number of the last load report seen, and own requests in flight at that time. */
@@ -193,6 +195,7 @@ export class RequestChooser {
     this.#sentMs = new Float64Array(capacity)
     this.#hasFailed = new Uint8Array(capacity)
     this.#failedMs = new Float64Array(capacity).fill(Number.NEGATIVE_INFINITY)
+    this.#faultedMs = this.#failedMs.slice()
     this.#slowStartBeganMs = new Float64Array(capacity).fill(Number.NEGATIVE_INFINITY)
     this.#seenReport = new Int32Array(capacity)
     this.#inFlightAtReport = new Int32Array(capacity)
@@ -233,7 +236,7 @@ export class RequestChooser {
   /** Whether the target is ailing, and may have a request now that shows whether it is well again. */
   awaitsTrial(slot: number, history: RouteHistory, nowMs: number): boolean {
     if (!this.isAiling(slot) || this.loads.ofFront(slot) > 0) return false
-    return !this.#rests(slot, history, nowMs)
+    return !this.#rests(slot, history, this.#failedMs[slot]!, nowMs)
   }
 
   /**
@@ -326,6 +329,7 @@ export class RequestChooser {
       this.#slowStartBeganMs[slot] = nowMs
     }
     this.#failedMs[slot] = Number.NEGATIVE_INFINITY
+    this.#faultedMs[slot] = Number.NEGATIVE_INFINITY
     this.#costRequests[slot] = -1
   }
 
@@ -334,7 +338,8 @@ export class RequestChooser {
     const { history, path, sentMs } = request
     this.#speeds.abandoned(slot, sentMs)
     history.failures ??= new RouteFailures(history.latency)
-    history.failures.failed({ slot, path, retryAfterMs, others: this.#usable(history) }, nowMs)
+    const failure = { slot, path, retryAfterMs, others: this.#usable(history) }
+    if (history.failures.failed(failure, nowMs)) this.#faultedMs[slot] = nowMs
     this.#hasFailed[slot] = 1
     this.#failedMs[slot] = nowMs
     this.#costRequests[slot] = -1
@@ -419,7 +424,7 @@ export class RequestChooser {
     if (inFlight === 0) return false
     if (inFlight >= this.#limits.inFlightMax || inFlight >= this.#inFlightMax[slot]!) return true
     const threads = this.loads.threads[slot]!
-    return threads > 0 && this.loads.requests(slot, nowMs) >= QUEUED_PER_THREAD * threads
+    return threads > 0 && this.loads.requests(slot, nowMs, 1) >= QUEUED_PER_THREAD * threads
   }
 
   /** For tunnels, the cost is their number: latency says little about what lasts long. */
@@ -460,13 +465,17 @@ export class RequestChooser {
     const { failures } = history
     // Where all targets fail often, one is ejected by chance.
     const isEjected = this.isAiling(slot) && failures?.isCommon(kind) !== true
-    if (isEjected && this.#rests(slot, history, nowMs)) return 1
+    if (isEjected && this.#rests(slot, history, this.#faultedMs[slot]!, nowMs)) return 1
     return kind < 0 || failures === undefined ? 0 : failures.blame(slot, kind, nowMs)
   }
 
   /** Whether an ailing target has failed too recently to be tried again, or is being tried. */
-  #rests(slot: number, { latency, failures }: RouteHistory, nowMs: number): boolean {
-    const failedMs = this.#failedMs[slot]!
+  #rests(
+    slot: number,
+    { latency, failures }: RouteHistory,
+    failedMs: number,
+    nowMs: number,
+  ): boolean {
     if (failedMs === Number.NEGATIVE_INFINITY) return false
     return (
       this.loads.ofFront(slot) > 0 ||

@@ -25,6 +25,13 @@ const RATE_MIN = 0.02
 const DEVIATIONS = 2
 /** Nearly the rate after one failure, which alone gives little more than a lost tie. */
 const EXCUSED_RATE = 0.18
+/**
+ * A kind that fails so often at the best target fails anywhere. Such failures begin no pause: a target that pauses is idle
+ * and gets most of them, so its pause would never end.
+ */
+const HOPELESS_RATE = 0.8
+/** A burst has at most so many failures at one target within a latency. */
+const BURST_MAX = 16
 /** Targets that are searched for the best rate. */
 const COMPARED_MAX = 32
 /** The pause of a target that fails everything. A smaller blame has its part of each of these three. */
@@ -102,25 +109,33 @@ export class RouteFailures {
     target.failedKind = -1
   }
 
-  failed({ slot, path, retryAfterMs, others }: Failure, nowMs: number): void {
+  /** Returns whether the failure says something about the target. */
+  failed({ slot, path, retryAfterMs, others }: Failure, nowMs: number): boolean {
     const kind = kindOf(path)
     const target = this.#targets.get(slot) ?? new TargetFailures()
     this.#targets.set(slot, target)
-    // Where all targets fail now and then, a burst may be one client's. It counts as one failure.
     const latencies = (nowMs - target.failedMs) / this.#usual.meanMs
-    const weight = FAILURE_WEIGHT * (this.isCommon(kind) ? Math.min(1, latencies) : 1)
+    const unserved = target.unserved * Math.exp(-latencies) + 1
+    // Where all targets fail now and then, a burst may be one client's. It counts as one failure.
+    const isBurst = this.isCommon(kind) && unserved <= BURST_MAX
+    const weight = FAILURE_WEIGHT * (isBurst ? Math.min(1, latencies) : 1)
     target.rates[kind]! += (1 - target.rates[kind]!) * weight
     target.lastingRates[kind]! += (1 - target.lastingRates[kind]!) * LASTING_WEIGHT
-    if (target.failedKind >= 0 && target.failedKind !== kind) {
-      target.rateOfAll += (1 - target.rateOfAll) * 2 * weight
-    }
-    target.unserved = target.unserved * Math.exp(-latencies) + 1
-    target.failedKind = kind
-    target.failedMs = nowMs
-    target.failedAtResults = ++this.#results
-    target.retryAfterMs = Math.min(RETRY_AFTER_MS_MAX, retryAfterMs)
+    this.#results++
     this.#failedMs = nowMs
+    const isTelling = this.#bestRates[kind]! < HOPELESS_RATE || this.#targets.size === 1
+    if (isTelling) {
+      if (target.failedKind >= 0 && target.failedKind !== kind) {
+        target.rateOfAll += (1 - target.rateOfAll) * 2 * weight
+      }
+      target.unserved = unserved
+      target.failedKind = kind
+      target.failedMs = nowMs
+      target.failedAtResults = this.#results
+      target.retryAfterMs = Math.min(RETRY_AFTER_MS_MAX, retryAfterMs)
+    }
     this.#bestRates[kind] = this.#bestRate(kind, others)
+    return isTelling
   }
 
   /** The chance that a request of `kind` fails at the target and would not at another, from 0 to 1. */

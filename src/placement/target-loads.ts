@@ -5,6 +5,8 @@
 
 /** Reported requests of other fronts fade to half in this many latencies. */
 const FADE_LATENCIES = 20
+/** They count with this part in a cost. Many have ended by the next choice, and all fronts act on the same report. */
+const OTHERS_PART = 0.5
 
 /** Requests in flight from all shards of a front. */
 export interface FrontCounts {
@@ -63,13 +65,12 @@ export class TargetLoads {
     return this.totals[this.cells[slot]!]!
   }
 
-  /** Estimated requests in flight from all senders. */
-  requests(slot: number, nowMs: number): number {
+  /** Estimated requests in flight from all senders. `othersPart`: how much those of other fronts count. */
+  requests(slot: number, nowMs: number, othersPart = OTHERS_PART): number {
     const others = this.#others[slot]!
     if (others === 0) return this.ofFront(slot)
-    return (
-      this.ofFront(slot) + others / (1 + (nowMs - this.#reportedMs[slot]!) / this.#fadeMs[slot]!)
-    )
+    const age = (nowMs - this.#reportedMs[slot]!) / this.#fadeMs[slot]!
+    return this.ofFront(slot) + (othersPart * others) / (1 + age)
   }
 
   /** The target reported its requests, and how many it serves at a time. `latencyMs`: the usual one. */

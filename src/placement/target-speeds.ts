@@ -74,8 +74,15 @@ const DIFFERENCE_SCORE = 5
 const CHANGE_SCORE = 8
 /** A sample counts with at most this many standard deviations, so that one rare request proves nothing. */
 const SAMPLE_DEVIATIONS = 3
+/**
+ * Above this queue factor, that of 16 requests, a sample counts in part, so that the means span more time. A target that gets
+ * more requests answers the short ones first, and one that gets fewer has the long ones left. Neither is its speed.
+ */
+const CROWDED_QUEUE_FACTOR = 8
 /** The most by which each silent request multiplies the cost. It may be a long one, and only another can show that. */
 const SILENCE_FACTOR = 3
+/** More silent requests make a pause surer, but not longer, and the queue counts them already. */
+const SILENT_COUNTED_MAX = 1.5
 
 export class TargetSpeeds {
   /** Weighted sums of samples, and the sums of their weights. */
@@ -123,9 +130,9 @@ export class TargetSpeeds {
     if (unheard === 0) return factor
     const ageMs = nowMs - this.#unheardSumMs[slot]! / unheard
     const late = ageMs / (this.#lateMs[slot]! * Math.max(1, factor))
-    return late <= 1
-      ? factor
-      : factor * Math.min(1 + unheard * (late - 1), SILENCE_FACTOR ** unheard)
+    if (late <= 1) return factor
+    const silence = 1 + Math.min(unheard, SILENT_COUNTED_MAX) * (late - 1)
+    return factor * Math.min(silence, SILENCE_FACTOR ** unheard)
   }
 
   sent(slot: number, nowMs: number, usual: UsualLatency): void {
@@ -160,12 +167,13 @@ export class TargetSpeeds {
     const logarithm = Math.log(ms / queueFactor)
     const limit = SAMPLE_DEVIATIONS * Math.sqrt(usual.logVariance)
     const sample = Math.max(-limit, Math.min(limit, logarithm - usual.logMean))
-    const weight = 1 / usual.logVariance
+    const part = Math.min(1, CROWDED_QUEUE_FACTOR / queueFactor)
+    const weight = part / usual.logVariance
     usual.add(logarithm - this.#slowness(slot, nowMs), ms, nowMs)
     if (usual.samples === 1) return
     const silentMs = nowMs - this.#sampledMs[slot]!
-    const shortKept = (1 - 1 / SHORT_KEPT) / (1 + silentMs / SHORT_FADE_MS) ** 2
-    const longKept = (1 - 1 / LONG_KEPT) / (1 + silentMs / LONG_FADE_MS)
+    const shortKept = (1 - part / SHORT_KEPT) / (1 + silentMs / SHORT_FADE_MS) ** 2
+    const longKept = (1 - part / LONG_KEPT) / (1 + silentMs / LONG_FADE_MS)
     const shortSum = this.#shortSum[slot]! * shortKept + weight * sample
     const shortWeight = this.#shortWeight[slot]! * shortKept + weight
     const longSum = this.#longSum[slot]! * longKept + weight * sample

@@ -1,5 +1,6 @@
 import t from 'tap'
 import { ours } from '../../loadtest/balance/simulated/ours.ts'
+import { randomSituation } from '../../loadtest/balance/simulated/random-situation.ts'
 import { simulate } from '../../loadtest/balance/simulated/simulation.ts'
 import type { Situation } from '../../loadtest/balance/situation.ts'
 import { SITUATIONS } from '../../loadtest/balance/situations.ts'
@@ -55,6 +56,18 @@ for (const [title, parts] of Object.entries(HARD)) {
 t.test('no rival is better in random situations', async (t) => {
   for (let seed = 1; seed <= 25; seed++)
     t.same(requestsArea.runSeed(seed).violations, [], `seed ${seed}`)
+})
+
+t.test(
+  'failures that all servers give neither hide a broken one nor keep a sound one out',
+  async (t) => {
+    for (const seed of [160, 239])
+      t.same(race(randomSituation(seed), 1).violations, [], `seed ${seed}`)
+  },
+)
+
+t.test('short requests that return first do not make a server look fast', async (t) => {
+  t.same(race({ ...randomSituation(304), endMs: 12_000 }, 1).violations, [])
 })
 
 /** The attempts at server 0 in a period, as a part of an equal share. */
