@@ -57,7 +57,7 @@ export const PLACEMENT_BUGS: readonly Bug[] = [
     in: 'machineCost',
     instead: '(original, load, ...args) => original({ ...load, cpu: 0 }, ...args)',
     seeds: 40,
-    from: 2,
+    from: 177,
   },
   {
     name: 'ushering waits until memory is used up',
