@@ -53,6 +53,13 @@ export class SendProgress {
     return this.#receivedBytes !== last
   }
 
+  /** Whether the peer had received all that was written, at the last result of `hasProgressed`. */
+  get isReceived(): boolean {
+    return (
+      this.#receivedBytes === (this.#handle.bytesWritten ?? 0) && this.#stream.writableLength === 0
+    )
+  }
+
   /** Whether the system accepts no more data at the moment. */
   get isBlocked(): boolean {
     return (this.#handle.writeQueueSize ?? 0) > 0

@@ -7,9 +7,9 @@ import type { ConfigFile } from '../../config/schema.ts'
 import type { Connection, Transport } from '../../net/connection.ts'
 import { Deadlines } from '../../net/time.ts'
 import { HEADER } from '../../wire/headers.ts'
+import { PREFACE } from '../../wire/http2/frames.ts'
 import type { Links } from '../../wire/links.ts'
 import { readFirst } from '../listeners/first-bytes.ts'
-import { closeIfNameless, withSocket } from '../listeners/intake.ts'
 import type { Admission } from '../listeners/listeners.ts'
 import { RequestIds } from '../plan/client-request.ts'
 import { fieldLines } from '../plan/field-lines.ts'
@@ -22,8 +22,6 @@ import { errorReply, tooManyClients } from './replies.ts'
 import { TruncationLog } from './truncation-log.ts'
 import { UpstreamPools } from './upstream-pools.ts'
 
-/** The connection preface of HTTP/2 (RFC 9113 §3.4). No HTTP/1 request has the method PRI. */
-const PREFACE = 'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n'
 /** Length of the prefix that distinguishes HTTP/2 from HTTP/1. */
 const DECISIVE_LENGTH = 'PRI '.length
 
@@ -150,18 +148,9 @@ export class Engine implements ClientTracker {
       return
     }
     stats.connectionsTotal++
-    const add = (client: ClientConnection): void => {
-      this.#clients.add(client)
-      stats.connections++
-    }
-    if (!http2) {
-      add(new Http1Connection(this.#context, socket, admission))
-      return
-    }
-    // node:http2 requires a socket of Node, which reads the address anew.
-    withSocket(socket, (own) => {
-      if (!closeIfNameless(own)) add(new Http2Connection(this.#context, own, admission))
-    })
+    stats.connections++
+    const Client = http2 ? Http2Connection : Http1Connection
+    this.#clients.add(new Client(this.#context, socket, admission))
   }
 
   /**
@@ -179,16 +168,6 @@ export class Engine implements ClientTracker {
     if (!this.#isEmpty) await this.#whenClientsGone(graceMs, isGraceful)
     context.pools.destroy()
     context.deadlines.stop()
-  }
-
-  /**
-   * Call it when the thread ends. After a crash, Node reads its sockets once more although no JavaScript can run, and
-   * the data of a new HTTP/2 stream then aborts the whole process.
-   */
-  threadEnds(): void {
-    for (const client of this.#clients) {
-      if (client instanceof Http2Connection) client.peer.socket.destroy()
-    }
   }
 
   /** Makes the clients of `admission` reconnect. Their running requests finish. */

@@ -1,296 +1,300 @@
-import {
-  constants,
-  performServerHandshake,
-  type ServerHttp2Session,
-  type ServerHttp2Stream,
-} from 'node:http2'
-import type { Socket } from 'node:net'
+import type { TLSSocket } from 'node:tls'
+import type { Connection } from '../../net/connection.ts'
 import { KEEP_ALIVE_MS, keepAlive } from '../../net/keep-alive.ts'
 import { SendProgress } from '../../net/send-progress.ts'
+import { Outbox, type StreamHandler, setHandler } from '../../net/sockets.ts'
 import { NEVER, type Timed } from '../../net/time.ts'
 import { FIELDS_MAX, LINGER_MS } from '../../wire/http1/grammar.ts'
+import { FIELD_OVERHEAD_BYTES, type RequestFields } from '../../wire/http2/fields.ts'
+import type { FrameSink } from '../../wire/http2/frame-writer.ts'
 import {
-  BODIES_WINDOW_BYTES_MAX,
-  BODY_WINDOW_BYTES_MAX,
-  CONTROL_FRAMES_BURST,
-  CONTROL_FRAMES_PER_SECOND,
-  COOKIE_CRUMBS_MAX,
-  EARLY_RESET_MS,
-  END_STREAM,
-  HEAD_BLOCK_BYTES_MAX,
-  LINE_OVERHEAD_BYTES,
-  ROUND_TRIP_MS_MAX,
-  USELESS_FRAMES_MAX,
-  WAITING_BODIES,
-} from '../http2/limits.ts'
+  ENHANCE_YOUR_CALM,
+  INTERNAL_ERROR,
+  REFUSED_STREAM,
+  SETTINGS_TIMEOUT,
+} from '../../wire/http2/frames.ts'
+import { Session, type SessionHandler, type SessionLimits } from '../../wire/http2/session.ts'
+import type { Stream } from '../../wire/http2/stream.ts'
 import type { Admission } from '../listeners/listeners.ts'
 import type { ClientConnection, EngineContext } from './context.ts'
 import { ClientStream, type StreamConnection } from './http2-client-stream.ts'
 import { Peer } from './peer.ts'
 
-/** A token bucket: limits the rate of an event, with a burst. */
-class TokenBucket {
-  readonly #burst: number
-  readonly #perSecond: number
-  #tokens: number
-  #atMs = 0
-
-  constructor(burst: number, perSecond: number) {
-    this.#burst = burst
-    this.#perSecond = perSecond
-    this.#tokens = burst
-  }
-
-  /** Returns false when nothing is left. */
-  take(nowMs: number): boolean {
-    const earned = ((nowMs - this.#atMs) * this.#perSecond) / 1_000
-    this.#tokens = Math.min(this.#burst, this.#tokens + earned)
-    this.#atMs = nowMs
-    if (this.#tokens < 1) return false
-    this.#tokens -= 1
-    return true
-  }
-
-  refund(): void {
-    if (this.#tokens < this.#burst) this.#tokens += 1
-  }
-}
-
-/**
- * Controls how much a client may send before its targets have taken it. The window grows while
- * bodies are taken as fast as they arrive, so that a long round trip does not slow them down. It
- * does not grow while a body has to wait.
- */
-class UploadWindow {
-  readonly #session: ServerHttp2Session
-  /** Window of one body. */
-  #bytes: number
-  #received = 0
-  #sinceMs = 0
-
-  /** `bytes`: the first window of one body, as in the settings of the session. */
-  constructor(session: ServerHttp2Session, bytes: number) {
-    this.#session = session
-    this.#bytes = bytes
-    session.setLocalWindowSize(connectionWindow(bytes))
-  }
-
-  forwarded(bytes: number, nowMs: number): void {
-    this.#received += bytes
-    if (this.#received < this.#bytes) return
-    const isFast = nowMs - this.#sinceMs < ROUND_TRIP_MS_MAX
-    this.#received = 0
-    this.#sinceMs = nowMs
-    if (!isFast || this.#bytes >= BODY_WINDOW_BYTES_MAX || this.#session.closed) return
-    this.#bytes = Math.min(2 * this.#bytes, BODY_WINDOW_BYTES_MAX)
-    this.#session.settings({ initialWindowSize: this.#bytes })
-    this.#session.setLocalWindowSize(connectionWindow(this.#bytes))
-  }
-}
-
-/** Window of the whole connection. It is larger, so that a paused body does not block the others. */
-function connectionWindow(bytes: number): number {
-  return Math.max(bytes, Math.min(WAITING_BODIES * bytes, BODIES_WINDOW_BYTES_MAX))
-}
-
-/** The highest possible stream id. */
-const LAST_STREAM = 2 ** 31 - 1
 /** Time in which requests arrive that the client sent before it received the GOAWAY. */
 const ROUND_TRIP_MS = 1_000
+/** Bodies of one turn. More would delay the responses that come next. */
+const TURN_BYTES_MAX = 262_144
+/**
+ * Heads and control frames that may wait for a client that does not read. Above that, it is not read either. Not
+ * earlier, because a client may read only after it has written.
+ */
+const BACKLOG_BYTES_MAX = 1_048_576
+/** Input that is read and dropped after the session, so that no reset overtakes its last frames. */
+const DROPPED_BYTES_MAX = 16_777_216
+/** More cookies than browsers keep for a site. Each may have a field of its own (RFC 9113 §8.2.3). */
+const COOKIES_MAX = 512
+const PSEUDO_HEADERS_MAX = 5
 
-/** One HTTP/2 connection of a client, with its limits and its end. */
-export class Http2Connection implements ClientConnection, StreamConnection, Timed {
+function limitsOf({ headBytesMax, http2 }: EngineContext['init']): SessionLimits {
+  const fieldsMax = PSEUDO_HEADERS_MAX + FIELDS_MAX + COOKIES_MAX
+  return {
+    ...http2,
+    fieldsMax,
+    // More than the front accepts. A client with many short lines must be able to send them, and a client over the
+    // limit must get a response.
+    listBytesMax: headBytesMax + fieldsMax * FIELD_OVERHEAD_BYTES,
+    memoryBytesMax: http2.sessionMemoryMb * 1_000_000,
+  }
+}
+
+/** Connections that have written something in this turn of the event loop. All their frames leave in one write. */
+let unflushed: Http2Connection[] = []
+
+function flushAll(): void {
+  const all = unflushed
+  unflushed = []
+  for (const connection of all) connection.flush()
+}
+
+/** One HTTP/2 connection of a client. It joins a `Session` to its socket, and has its time limits. */
+export class Http2Connection
+  implements ClientConnection, StreamConnection, StreamHandler, SessionHandler, FrameSink, Timed
+{
   readonly peer: Peer
   deadlineMs: number
   abortReason: string | undefined
   readonly #engine: EngineContext
-  readonly #session: ServerHttp2Session
-  readonly #controlFrames = new TokenBucket(CONTROL_FRAMES_BURST, CONTROL_FRAMES_PER_SECOND)
-  readonly #resets: TokenBucket
-  #hadFrameThisTurn = false
-  readonly #window: UploadWindow
-  #streams = 0
-  /** The client has not acknowledged the last settings or ping. */
-  #awaitsAck = false
-  readonly #progress: SendProgress
+  readonly #socket: Connection
+  readonly #out: Outbox
+  readonly #session: Session
+  /** Streams that got a part of their body in this read. */
+  readonly #fed: ClientStream[] = []
+  /** The deadline without that of an incomplete head. */
+  #untilMs: number
+  #progress: SendProgress | undefined
+  /** When the client last took something, once the session is over. */
+  #movedMs = 0
+  #isEnding = false
+  #isLingering = false
+  #droppedBytes = 0
+  #isFlushScheduled = false
+  #flushedBytes = 0
+  /** The socket has asked to wait for `drained`. */
+  #isBlocked = false
+  /** Written since then. */
+  #backlogBytes = 0
 
-  constructor(engine: EngineContext, socket: Socket, admission: Admission) {
+  constructor(engine: EngineContext, socket: Connection, admission: Admission) {
     this.#engine = engine
+    this.#socket = socket
     this.peer = new Peer(engine, socket, admission, this)
-    this.deadlineMs = engine.deadlines.after(engine.init.idleTimeoutMs)
-    // HTTP/2 has no use for a half-closed connection, and node:http2 would not notice that the
-    // client has gone.
-    socket.allowHalfOpen = false
+    this.#untilMs = this.deadlineMs = engine.deadlines.after(engine.init.idleTimeoutMs)
+    socket.setNoDelay(true)
     keepAlive(socket)
-    this.#progress = new SendProgress(socket)
-    const session = performServerHandshake(socket, optionsOf(engine.init))
-    this.#session = session
-    const { resetsBurst, resetsPerSecond, windowBytes } = engine.init.http2
-    this.#resets = new TokenBucket(resetsBurst, resetsPerSecond)
-    this.#window = new UploadWindow(session, windowBytes)
-    session.on('stream', (stream, _headers, flags, raw) => this.#stream(stream, flags, raw))
-    session.on('ping', () => this.#controlFrame())
-    session.on('remoteSettings', () => this.#controlFrame())
-    session.on('goaway', () => this.#awaitEnd())
-    session.on('error', () => {})
-    session.once('close', () => this.#closed())
+    // RFC 9113 §9.2.1.
+    if ('encrypted' in socket) (socket as TLSSocket).disableRenegotiation()
+    this.#out = new Outbox(socket)
+    this.#session = new Session(this, this, limitsOf(engine.init))
+    setHandler(socket, this)
     engine.deadlines.add(this)
+    socket.resume()
   }
 
-  /**
-   * Sends GOAWAY, which names the last request that is still served. `isGraceful`: sends one without a last request
-   * first, because requests may be on their way (RFC 9113 §6.8).
-   */
+  // Calls from the engine.
+
   shutDown(isGraceful = false): void {
-    if (this.#session.closed || this.#session.destroyed) return
-    if (isGraceful) {
-      this.#session.goaway(0, LAST_STREAM)
-      setTimeout(() => this.shutDown(), ROUND_TRIP_MS).unref()
+    if (!isGraceful) {
+      this.#session.end()
       return
     }
-    this.#session.close()
-    this.#awaitEnd()
+    this.#session.announceEnd()
+    setTimeout(() => this.#session.end(), ROUND_TRIP_MS).unref()
   }
 
   dismiss(isGraceful: boolean): void {
     this.shutDown(isGraceful)
   }
 
-  destroy(why: string): void {
+  destroy(why: string, code = INTERNAL_ERROR): void {
     this.abortReason = why
-    // Without an error, node:http2 ends the streams first, and their responses would look complete.
-    this.#session.destroy(new Error(why))
+    this.#session.fail(code, why)
+    this.#out.flush()
+    this.#socket.destroy()
   }
 
-  expired(): void {
-    this.deadlineMs = NEVER
-    if (!this.#session.closed && this.#streams > 0) this.#probe()
-    else if (!this.#session.closed) this.shutDown()
-    else if (this.#streams === 0 || this.#awaitsAck) this.destroy('the client does not respond')
-    else this.#awaitEnd()
-  }
+  // Events of the socket.
 
-  bodyForwarded(bytes: number): void {
-    this.#window.forwarded(bytes, this.#engine.deadlines.nowMs)
-  }
-
-  /** Each answered request offsets a cancelled one, because clients that race requests cancel many. */
-  answered(): void {
-    this.#resets.refund()
-  }
-
-  cancelled(ms: number): void {
-    if (ms < EARLY_RESET_MS && !this.#resets.take(this.#engine.deadlines.nowMs)) {
-      this.#refuseFlood('too many cancelled requests')
-    }
-  }
-
-  /**
-   * One side has sent GOAWAY. Running requests may finish, but the client must acknowledge settings
-   * now and then. When the client breaks the protocol in this state, node:http2 stops reading, ends
-   * no stream, and does not notice that the client leaves. It also sends no more pings, so settings
-   * take their place.
-   */
-  #awaitEnd(): void {
-    const { deadlines, init } = this.#engine
-    this.deadlineMs = deadlines.after(this.#streams === 0 ? LINGER_MS : init.bodyIdleTimeoutMs)
-    if (this.#streams === 0 || this.#session.destroyed) return
-    this.#awaitsAck = true
-    this.#session.settings({}, () => {
-      this.#awaitsAck = false
-    })
-  }
-
-  /**
-   * Checks whether the client still responds, after a time without a new stream. TCP keep-alive is not enough,
-   * because a proxy in between may answer for a vanished client. A client that slowly reads a large response receives
-   * the ping late.
-   */
-  #probe(): void {
-    const { deadlines } = this.#engine
-    const isMoving = !this.#awaitsAck || this.#progress.hasProgressed()
-    if (isMoving === undefined) this.deadlineMs = deadlines.nowMs
-    else if (isMoving) this.deadlineMs = deadlines.after(KEEP_ALIVE_MS)
-    else this.destroy('the client does not respond')
-    if (this.#awaitsAck) return
-    this.#progress.restart()
-    this.#awaitsAck = true
-    this.#session.ping(() => {
-      this.#awaitsAck = false
-    })
-  }
-
-  #stream(stream: ServerHttp2Stream, flags: number, raw: readonly string[]): void {
-    if (!this.peer.isAdmitted) {
-      // The client may repeat the request on a new connection (RFC 9113 §8.7).
-      stream.on('error', () => {}).close(REFUSED_STREAM)
-      this.shutDown()
+  data(chunk: Buffer): void {
+    if (this.#isLingering) {
+      this.#droppedBytes += chunk.length
+      if (this.#droppedBytes > DROPPED_BYTES_MAX) this.#socket.destroy()
       return
     }
-    this.#streams++
-    if (!this.#session.closed) this.deadlineMs = this.#engine.deadlines.after(KEEP_ALIVE_MS)
-    const bodyEnded = (flags & END_STREAM) !== 0
-    new ClientStream(this.#engine, stream, this, bodyEnded).begin(raw)
+    this.#session.receive(chunk, this.#engine.deadlines.nowMs)
+    const fed = this.#fed
+    while (fed.length > 0) fed.pop()!.flushBody()
+    this.#setDeadline(this.#untilMs)
   }
 
-  streamClosed(): void {
-    if (--this.#streams > 0) return
-    const { deadlines, init } = this.#engine
-    this.deadlineMs = deadlines.after(this.#session.closed ? LINGER_MS : init.idleTimeoutMs)
+  /** HTTP/2 has no use for a half-closed connection. */
+  ended(): void {
+    this.#session.close()
+    this.flush()
   }
 
-  /**
-   * Counts a PING or SETTINGS frame. gRPC clients measure the connection with pings all the time,
-   * but wait for each acknowledgement. So one frame per turn of the event loop is free.
-   */
-  #controlFrame(): void {
-    if (this.#hadFrameThisTurn) {
-      const isFlood = !this.#controlFrames.take(this.#engine.deadlines.nowMs)
-      if (isFlood) this.#refuseFlood('too many control frames')
-      return
-    }
-    this.#hadFrameThisTurn = true
-    setImmediate(() => {
-      this.#hadFrameThisTurn = false
-    })
+  drained(): void {
+    if (this.isBacklogged) this.#socket.resume()
+    this.#isBlocked = false
+    this.#backlogBytes = 0
+    this.#session.drained()
   }
 
-  #refuseFlood(why: string): void {
-    if (!this.#session.destroyed) this.#session.destroy(new Error(why), ENHANCE_YOUR_CALM)
+  finished(): void {}
+
+  failed(): void {
+    this.#socket.destroy()
   }
 
-  #closed(): void {
+  closed(): void {
+    this.#session.close()
     this.#engine.deadlines.delete(this)
     this.peer.left()
     this.#engine.clients.left(this)
   }
-}
 
-const { NGHTTP2_ENHANCE_YOUR_CALM: ENHANCE_YOUR_CALM, NGHTTP2_REFUSED_STREAM: REFUSED_STREAM } =
-  constants
+  // Events of the session and its streams.
 
-/** Includes the pseudo-headers, and the lines into which a client may split its cookies. */
-const LINES_MAX = 5 + FIELDS_MAX + COOKIE_CRUMBS_MAX
-const NO_LIMIT = 2 ** 31
+  request(stream: Stream, fields: RequestFields): void {
+    if (this.peer.isAdmitted) {
+      new ClientStream(this.#engine, this, stream).start(fields)
+      return
+    }
+    // The client may repeat the request on a new connection (RFC 9113 §8.7).
+    stream.reset(REFUSED_STREAM)
+    this.#session.end()
+  }
 
-function optionsOf({ headBytesMax, http2 }: EngineContext['init']) {
-  return {
-    settings: {
-      maxConcurrentStreams: http2.streamsMax,
-      initialWindowSize: http2.windowBytes,
-      // More than the front accepts. A client with many short lines must be able to send them, and
-      // a client over the limit must get a response.
-      maxHeaderListSize: headBytesMax + LINES_MAX * LINE_OVERHEAD_BYTES,
-      enableConnectProtocol: true,
-    },
-    maxHeaderListPairs: LINES_MAX,
-    maxSendHeaderBlockLength: HEAD_BLOCK_BYTES_MAX,
-    maxSessionMemory: http2.sessionMemoryMb,
-    maxSessionInvalidFrames: USELESS_FRAMES_MAX,
-    // `cancelled` counts only the resets that cost something.
-    streamResetBurst: NO_LIMIT,
-    streamResetRate: NO_LIMIT,
-    // A header that a target sends twice is passed on twice.
-    strictSingleValueFields: false,
+  changed(): void {
+    const { isOver, isEnding, streamCount } = this.#session
+    const { deadlines, init } = this.#engine
+    if (isOver) this.#scheduleFlush()
+    else if (!isEnding) {
+      this.#setDeadline(deadlines.after(streamCount > 0 ? KEEP_ALIVE_MS : init.idleTimeoutMs))
+    } else if (!this.#isEnding) {
+      this.#isEnding = true
+      this.#probe()
+    }
+  }
+
+  fed(stream: ClientStream): void {
+    this.#fed.push(stream)
+  }
+
+  // Writing.
+
+  get isFull(): boolean {
+    return this.#isBlocked || this.#out.bytes - this.#flushedBytes >= TURN_BYTES_MAX
+  }
+
+  get isBacklogged(): boolean {
+    return this.#backlogBytes > BACKLOG_BYTES_MAX
+  }
+
+  text(text: string): void {
+    this.#out.text(text)
+    this.#scheduleFlush()
+  }
+
+  piece(piece: Buffer): void {
+    this.#out.piece(piece)
+  }
+
+  #scheduleFlush(): void {
+    if (this.#isFlushScheduled) return
+    this.#isFlushScheduled = true
+    if (unflushed.push(this) === 1) setImmediate(flushAll)
+  }
+
+  flush(): void {
+    this.#isFlushScheduled = false
+    if (this.#socket.destroyed || this.#isLingering) return
+    const bytes = this.#out.bytes - this.#flushedBytes
+    this.#flushedBytes += bytes
+    const isReady = this.#out.flush()
+    if (this.#session.isOver) this.#linger()
+    else if (this.#isBlocked) {
+      this.#backlogBytes += bytes
+      if (this.isBacklogged) this.#socket.pause()
+    } else if (!isReady) this.#isBlocked = true
+    else if (bytes >= TURN_BYTES_MAX) this.#session.drained()
+  }
+
+  // Time limits.
+
+  #setDeadline(untilMs: number): void {
+    const { headSinceMs, isOver } = this.#session
+    this.#untilMs = untilMs
+    this.deadlineMs = Math.min(
+      untilMs,
+      isOver ? NEVER : headSinceMs + this.#engine.init.headTimeoutMs,
+    )
+  }
+
+  expired(): void {
+    const session = this.#session
+    if (session.isOver) this.#closeWhenReceived()
+    else if (this.#untilMs > this.#engine.deadlines.nowMs) {
+      session.fail(ENHANCE_YOUR_CALM, 'a head did not arrive within front.headTimeoutMs')
+    } else if (session.streamCount === 0) session.end()
+    else if (!session.awaitsAck) this.#probe()
+    else {
+      // A client that slowly reads a large response receives the probe late.
+      const isMoving = this.#sendProgress.hasProgressed()
+      if (isMoving === true) this.#awaitAck()
+      else if (isMoving === false) this.destroy('the client does not respond', SETTINGS_TIMEOUT)
+    }
+  }
+
+  /**
+   * Checks whether the client still responds. TCP keep-alive is not enough, because a proxy in between may answer for
+   * a vanished client.
+   */
+  #probe(): void {
+    this.#sendProgress.restart()
+    this.#session.probe()
+    this.#awaitAck()
+  }
+
+  #awaitAck(): void {
+    const { deadlines, init } = this.#engine
+    this.#setDeadline(deadlines.after(this.#isEnding ? init.bodyIdleTimeoutMs : KEEP_ALIVE_MS))
+  }
+
+  get #sendProgress(): SendProgress {
+    this.#progress ??= new SendProgress(this.#socket)
+    return this.#progress
+  }
+
+  /** Ends the server's side, and waits for the client to close its own. */
+  #linger(): void {
+    const { deadlines } = this.#engine
+    this.#isLingering = true
+    this.#movedMs = deadlines.nowMs
+    this.#setDeadline(deadlines.after(LINGER_MS))
+    this.#out.end()
+    this.#socket.resume()
+  }
+
+  /** A client sends while it reads. If the socket were closed by then, the reset would destroy the rest of its responses. */
+  #closeWhenReceived(): void {
+    if (!this.#isLingering) return
+    const { deadlines, init } = this.#engine
+    const progress = this.#sendProgress
+    const isMoving = progress.hasProgressed()
+    if (isMoving === undefined) return
+    if (isMoving) this.#movedMs = deadlines.nowMs
+    const isStuck = deadlines.nowMs - this.#movedMs >= init.bodyIdleTimeoutMs
+    if (progress.isReceived || isStuck) this.#socket.destroy()
+    else this.#setDeadline(deadlines.after(LINGER_MS))
   }
 }

@@ -4,11 +4,10 @@ import type { Duplex } from 'node:stream'
 import { toAriesError } from '../../base/errors.ts'
 import { keepAlive } from '../../net/keep-alive.ts'
 import { type Deadlines, NEVER, type Timed } from '../../net/time.ts'
-import { parseResponse, requestHeaders, trailerHeaders, trailerLines } from '../http2/heads.ts'
+import { FIELD_OVERHEAD_BYTES } from '../../wire/http2/fields.ts'
+import { END_STREAM } from '../../wire/http2/frames.ts'
 import {
-  END_STREAM,
   HEAD_BLOCK_BYTES_MAX,
-  LINE_OVERHEAD_BYTES,
   PROBE_MS,
   SESSION_IDLE_MS,
   SESSION_MEMORY_MB,
@@ -18,6 +17,8 @@ import {
   TARGET_WINDOW_BYTES,
 } from '../http2/limits.ts'
 import { breakOff, isComplete, watchEnd } from '../http2/stream-end.ts'
+import { parseResponse, requestHeaders, trailerHeaders } from '../http2/target-heads.ts'
+import { trailerLines } from '../http2/trailers.ts'
 import type { ClientRequest } from '../plan/client-request.ts'
 import type { ParsedResponse } from '../plan/response-head.ts'
 import type { Target } from '../plan/target.ts'
@@ -36,7 +37,7 @@ const OPTIONS = {
   settings: {
     enablePush: false,
     initialWindowSize: TARGET_WINDOW_BYTES,
-    maxHeaderListSize: RESPONSE_HEAD_BYTES_MAX + LINES_MAX * LINE_OVERHEAD_BYTES,
+    maxHeaderListSize: RESPONSE_HEAD_BYTES_MAX + LINES_MAX * FIELD_OVERHEAD_BYTES,
   },
   maxHeaderListPairs: LINES_MAX,
   maxSendHeaderBlockLength: HEAD_BLOCK_BYTES_MAX,

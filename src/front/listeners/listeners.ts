@@ -164,7 +164,7 @@ export class Listeners {
       stats,
       handshakeTimeoutMs,
       onClient: (socket) => {
-        if (socket.alpnProtocol !== 'h2') transport.readFor(socket)
+        transport.readFor(socket)
         admit(socket)
       },
     })

@@ -1,4 +1,4 @@
-import { isMainThread, type MessagePort } from 'node:worker_threads'
+import type { MessagePort } from 'node:worker_threads'
 import { toAriesError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import { Port } from '../../base/port.ts'
@@ -19,7 +19,6 @@ export async function serveShard(
   try {
     const transport = await openTransport(setup.config.front.sockets, setup.resources)
     const shard = new Shard({ log, mainThread, transport }, setup)
-    if (!isMainThread) process.once('exit', () => shard.threadEnds())
     const stop = (terms: StopTerms): void => void shard.stop(terms).finally(() => port.close())
     mainThread.serve<ShardMethods>({ ...shard.methods, stop })
     port.on('message', mainThread.receive)

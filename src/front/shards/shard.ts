@@ -281,10 +281,6 @@ export class Shard {
     this.#engine.targetDown(node)
   }
 
-  threadEnds(): void {
-    this.#engine.threadEnds()
-  }
-
   /** Lets running requests finish. `spreadMs`: another process takes over, and clients move there in this time. */
   async stop({ graceMs, spreadMs }: StopTerms): Promise<void> {
     const isReplaced = spreadMs !== undefined

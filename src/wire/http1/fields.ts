@@ -190,13 +190,23 @@ export class Fields {
     return runStart < 0 ? out : out + this.text.slice(runStart, this.end)
   }
 
-  /** Like `copy`, for HTTP/2: appends alternating lowercase names and values to `out`. */
-  pairsInto(out: string[], keep: Uint8Array, nominated: readonly string[]): void {
+  /** Like `copy`, with each line as `encode` writes it. */
+  encode(
+    keep: Uint8Array,
+    nominated: readonly string[],
+    encode: (name: string, value: string) => string,
+  ): string {
+    let out = ''
     for (let i = 0; i < this.count; i++) {
       const kind = this.#offsets[i * STRIDE]!
-      if (keep[kind] !== 1 || (kind === OTHER && this.#isOneOf(i, nominated))) continue
-      out.push(this.name(i).toLowerCase(), this.value(i))
+      if (
+        keep[kind] !== 1 ||
+        (nominated.length > 0 && kind === OTHER && this.#isOneOf(i, nominated))
+      )
+        continue
+      out += encode(this.name(i), this.value(i))
     }
+    return out
   }
 
   #isOneOf(index: number, names: readonly string[]): boolean {
