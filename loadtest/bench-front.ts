@@ -1,6 +1,6 @@
 /**
  * `npm run bench:front`: the cost of forwarding, compared in one run with the usual proxies:
- * HAProxy and nginx (`apt-get install nginx libnginx-mod-stream haproxy wrk`; missing ones are
+ * HAProxy and nginx (`apt-get install nginx libnginx-mod-stream haproxy wrk nghttp2-client`; missing ones are
  * skipped), @fastify/http-proxy, and http-proxy with and without an agent. Every proxy is a process
  * with one thread for clients on one core, and has one configuration for all cases. Load and origin
  * share the other core. Rounds are interleaved, so that other activity on the machine affects all
@@ -21,7 +21,7 @@ import { BESIDE, besideOption } from './beside.ts'
 import { CASES, type Case, FILES } from './front/cases.ts'
 import { CERTIFICATE, type Setup } from './front/configs.ts'
 import { besides, type Contender, findContenders, NAMES } from './front/contenders.ts'
-import { type Load, startLoad } from './front/load.ts'
+import { type Generator, type Load, startLoad } from './front/load.ts'
 import { canPin, forkPinned, LOAD_CORE, stopProcess } from './front/pinned.ts'
 import { verdicts } from './front/verdicts.ts'
 import { namesOption, secondsOption } from './options.ts'
@@ -53,7 +53,7 @@ export interface Row extends Cpu {
   readonly p99Ms: number
   readonly rssMb: number
   readonly errors: number
-  readonly load: 'wrk' | 'own'
+  readonly load: Generator
 }
 
 const COLUMNS: readonly Column<Row>[] = [
@@ -203,7 +203,7 @@ await runBenchmark<Options>({
     new Option('--proxy <names...>', 'only these'),
     besideOption('compare only with the Aries of another checkout'),
     secondsOption(3),
-    new Option('--own-load', 'do not use wrk, even if it is installed'),
+    new Option('--own-load', 'do not use wrk and h2load, even if they are installed'),
   ],
   rounds: 4,
   quick: { rounds: 2, seconds: 1 },

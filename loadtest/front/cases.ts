@@ -63,6 +63,15 @@ const OF_BROWSER = [
   'Accept-Language: en-GB,en;q=0.9,de;q=0.8',
 ]
 
+/** A session, and what a tool for analytics adds. HTTP/2 clients send each in a field of its own. */
+const COOKIES = [
+  `Cookie: session=${'s'.repeat(64)}`,
+  'Cookie: _ga=GA1.1.1234567890.1767225600',
+  'Cookie: _ga_ABCDEF1234=GS2.1.s1767225600$o1$g1$t1767225660$j0$l0$h0',
+  'Cookie: theme=dark',
+]
+const H2: Case = { ...BASE, listener: 'https', speaks: 'h2' }
+
 export const CASES: readonly Case[] = [
   { ...BASE, name: 'small' },
   { ...BASE, name: 'small, 256 clients', connections: 256 },
@@ -71,7 +80,18 @@ export const CASES: readonly Case[] = [
   { ...BASE, name: 'upload 64 KiB', path: '/upload', uploadBytes: 65_536 },
   { ...BASE, name: 'new connection', closes: true },
   { ...BASE, name: 'TLS', listener: 'https' },
-  { ...BASE, name: 'h2', listener: 'https', speaks: 'h2', connections: 8, streams: 8 },
+  { ...BASE, name: 'new TLS connection', listener: 'https', closes: true, connections: 16 },
+  { ...H2, name: 'h2', connections: 8, streams: 8 },
+  { ...H2, name: 'h2, 1 stream' },
+  { ...H2, name: 'h2, 10 streams', connections: 16, streams: 10 },
+  {
+    ...H2,
+    name: 'h2, browser',
+    connections: 16,
+    streams: 10,
+    headers: [...OF_BROWSER, ...COOKIES],
+  },
+  { ...H2, name: 'h2, 64 KiB', path: '/large', connections: 16, streams: 4 },
   { ...BASE, name: 'WebSocket echo', speaks: 'websocket', path: '/echo' },
   { ...PAGE, name: 'file, 304', isKnown: true },
   { ...PAGE, name: 'file, 304, browser', isKnown: true, headers: OF_BROWSER },

@@ -98,7 +98,7 @@ export function findContenders(names?: readonly string[]): Contender[] {
   const native = [haproxy, nginx].filter(isWanted).filter(({ name }) => {
     if (isCommand(name)) return true
     progress(
-      `continuing without ${name}, which is not installed: apt-get install nginx libnginx-mod-stream haproxy wrk`,
+      `continuing without ${name}, which is not installed: apt-get install nginx libnginx-mod-stream haproxy wrk nghttp2-client`,
     )
     return false
   })

@@ -3,7 +3,7 @@
  * fraction of an HTTP client. It receives a case by IPC and answers with the results.
  */
 import { connect as connectH2 } from 'node:http2'
-import { connect as connectTls } from 'node:tls'
+import { connect as connectTls, createSecureContext } from 'node:tls'
 import type { Connection } from '../../src/net/connection.ts'
 import { nodeTransport } from '../../src/net/node-transport.ts'
 import { openRing } from '../../src/net/ring/ring-transport.ts'
@@ -12,6 +12,13 @@ import type { Case } from './cases.ts'
 
 /** For connections that last, so that the load costs little. It connects more slowly than Node's sockets. */
 const lasting = openRing() ?? nodeTransport
+
+/** X25519 alone, so that all proxies do the same work: the OpenSSL of some has no ML-KEM. */
+const TRUST = {
+  rejectUnauthorized: false,
+  servername: 'any.example',
+  secureContext: createSecureContext({ ecdhCurve: 'X25519' }),
+}
 
 export interface Shot {
   readonly case: Case
@@ -177,8 +184,7 @@ function lane({ case: of, port }: Shot, talk: Talk): Promise<void> {
       }
       const place = { host: '127.0.0.1', port }
       if (of.listener === 'https') {
-        const trust = { rejectUnauthorized: false, servername: 'any.example' }
-        socket = connectTls({ ...place, ...trust }, started).setNoDelay(true)
+        socket = connectTls({ ...place, ...TRUST }, started).setNoDelay(true)
       } else {
         socket = (of.closes ? nodeTransport : lasting).connect(place)
         socket.once('connect', started)
@@ -203,15 +209,14 @@ function lane({ case: of, port }: Shot, talk: Talk): Promise<void> {
 }
 
 async function laneH2({ case: of, port }: Shot): Promise<void> {
-  const session = connectH2(`https://127.0.0.1:${port}`, {
-    rejectUnauthorized: false,
-    servername: 'any.example',
-  })
+  const session = connectH2(`https://127.0.0.1:${port}`, TRUST)
+  const lines = of.headers.length > 0 ? of.headers : ['User-Agent: bench']
+  const pairs = lines.flatMap((line) => /^(.*?): (.*)$/.exec(line)!.slice(1))
   const stream = (): Promise<void> =>
     new Promise((resolve) => {
       const begin = (): void => {
         const sinceMs = performance.now()
-        const request = session.request({ ':path': of.path, 'user-agent': 'bench' })
+        const request = session.request([':path', of.path, ...pairs])
         let ok = false
         request.on('response', (headers) => {
           ok = headers[':status'] === 200

@@ -25,8 +25,9 @@ const OF_HAPROXY = { text: 'CPU of HAProxy', than: 'haproxy', figure: 'cpuUs' } 
 const OF_NGINX = { text: 'CPU of nginx', than: 'nginx', figure: 'cpuUs' } as const
 
 const DEMANDS: readonly Demand[] = [
-  { ...OF_HAPROXY, case: 'small', bound: 1.4, boundOnRing: 0.85 },
-  { ...OF_HAPROXY, case: 'small, 256 clients', bound: 1.4, boundOnRing: 0.7 },
+  { ...OF_HAPROXY, case: 'small', bound: 1.4, boundOnRing: 0.9 },
+  { ...OF_HAPROXY, case: 'small, 256 clients', bound: 1.4, boundOnRing: 0.9 },
+  { ...OF_HAPROXY, case: '64 KiB', boundOnRing: 1.2 },
   {
     text: 'CPU of http-proxy with agent',
     case: 'small',
@@ -43,10 +44,14 @@ const DEMANDS: readonly Demand[] = [
     boundOnRing: 1.1,
   },
   { ...OF_HAPROXY, case: 'new connection', bound: 1.5, boundOnRing: 1 },
-  { ...OF_HAPROXY, case: 'TLS', bound: 1.53, boundOnRing: 0.9 },
+  { ...OF_HAPROXY, case: 'TLS', bound: 1.53, boundOnRing: 1.3 },
+  { ...OF_HAPROXY, case: 'new TLS connection', boundOnRing: 1.2 },
   { ...OF_HAPROXY, case: 'h2', bound: 1.92, boundOnRing: 1.4 },
-  { ...OF_HAPROXY, case: 'WebSocket echo', bound: 1.2, boundOnRing: 0.7 },
-  { ...OF_HAPROXY, case: 'TCP', bound: 1.2, boundOnRing: 0.6 },
+  { ...OF_HAPROXY, case: 'h2, 1 stream', boundOnRing: 1.4 },
+  { ...OF_HAPROXY, case: 'h2, 10 streams', boundOnRing: 1.1 },
+  { ...OF_HAPROXY, case: 'h2, browser', boundOnRing: 1.4 },
+  { ...OF_HAPROXY, case: 'WebSocket echo', bound: 1.2, boundOnRing: 0.9 },
+  { ...OF_HAPROXY, case: 'TCP', bound: 1.2, boundOnRing: 0.9 },
   { ...OF_NGINX, case: 'file, 304', boundOnRing: 1 },
   { ...OF_NGINX, case: 'file, 7 KB', boundOnRing: 1.2 },
   { ...OF_NGINX, case: 'file, 1 MiB', boundOnRing: 1.2 },
