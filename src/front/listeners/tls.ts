@@ -1,4 +1,4 @@
-import { createPrivateKey } from 'node:crypto'
+import { createPrivateKey, getFips } from 'node:crypto'
 import type { Socket } from 'node:net'
 import {
   createSecureContext,
@@ -28,6 +28,18 @@ const UNLIMITED_MS = 2 ** 31 - 1
 const HANDSHAKES_MAX = 2_000
 /** Protocols inside TLS, the preferred one first. */
 const PROTOCOLS = ['h2', 'http/1.1', 'http/1.0']
+
+/**
+ * Node's groups for the key exchange, in another order: it prefers P-384, which costs nearly three times as much. Those
+ * before the slash resist quantum computers, and are worth another round trip.
+ */
+const GROUPS = 'X25519MLKEM768:SecP384r1MLKEM1024/X25519:P-256:P-384:P-521'
+
+/** Before 3.5, OpenSSL knows neither ML-KEM nor the slash, and its own order is good. */
+function groupOptions(): SecureContextOptions {
+  const isOld = process.versions.openssl.localeCompare('3.5', 'en', { numeric: true }) < 0
+  return isOld || getFips() === 1 ? {} : { ecdhCurve: GROUPS }
+}
 
 export interface TlsDeps {
   readonly log: Logger
@@ -111,7 +123,12 @@ export class TlsTerminator {
     this.#clientChecks ??= clientAuth && new ClientChecks(clientAuth)
     // Only the shard that has checked a client's certificate can tell whether its session is still valid.
     const ticketKeys = Buffer.from(clientAuth ? newTicketKeys() : terms.ticketKeys)
-    const rest = { minVersion, ticketKeys, ...(clientAuth && { ca: clientAuth.ca }) }
+    const rest = {
+      ...groupOptions(),
+      minVersion,
+      ticketKeys,
+      ...(clientAuth && { ca: clientAuth.ca }),
+    }
     askForCertificates(this.#server, clientAuth !== undefined)
     const byName = certificatesByName(certificates)
     const [first] = certificates

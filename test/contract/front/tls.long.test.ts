@@ -68,6 +68,20 @@ t.test('a client gets the certificate for the host that it names', async (t) => 
   )
 })
 
+t.test('the key exchange resists quantum computers, or else is the cheapest', async (t) => {
+  const { port } = await start(t, { certificates: [pairFiles('shop'), pairFiles('any')] })
+  for (const [ecdhCurve, name] of [
+    ['X25519:X25519MLKEM768', 'X25519MLKEM768'],
+    ['X25519:P-256:P-384', 'X25519'],
+    ['P-256:P-384', 'prime256v1'],
+    ['P-384', 'secp384r1'],
+    ['P-521', 'secp521r1'],
+  ] as const) {
+    const socket = await secure(t, port, 'b.any.example', { ecdhCurve })
+    t.match(socket.getEphemeralKeyInfo(), { name: new RegExp(`^${name}$`) }, ecdhCurve)
+  }
+})
+
 t.test('a client gets a certificate that it can verify', async (t) => {
   const certificates = [
     pairFiles('shop'),
