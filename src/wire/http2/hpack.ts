@@ -156,10 +156,27 @@ export function encodeStatus(status: number): string {
   return STATUSES.get(status) ?? encodeField(':status', String(status))
 }
 
+/** Names as they are written → their encoding. Most responses have the same few. */
+const encodedNames = new Map<string, string>()
+const ENCODED_NAMES_MAX = 512
+const KEPT_NAME_BYTES_MAX = 64
+
 /** Returns nothing for a header that HTTP/2 does not allow. */
 export function encodeField(name: string, value: string): string {
+  const start = encodedNames.get(name) ?? encodeName(name)
+  return start === '' ? '' : start + integer(value.length, 127) + value
+}
+
+function encodeName(name: string): string {
   const lower = name.toLowerCase()
-  if (CONNECTION_SPECIFIC.has(lower)) return ''
-  const start = NAMES.get(lower) ?? `\0${integer(lower.length, 127)}${lower}`
-  return start + integer(value.length, 127) + value
+  const literal = CONNECTION_SPECIFIC.has(lower) ? '' : `\0${integer(lower.length, 127)}${lower}`
+  const encoded = literal && (NAMES.get(lower) ?? literal)
+  if (encodedNames.size >= ENCODED_NAMES_MAX) encodedNames.clear()
+  if (name.length <= KEPT_NAME_BYTES_MAX) encodedNames.set(copyOf(name), copyOf(encoded))
+  return encoded
+}
+
+/** A part of a string keeps the whole in memory, and a joined one is walked at each use. */
+function copyOf(text: string): string {
+  return Buffer.from(text, 'latin1').toString('latin1')
 }

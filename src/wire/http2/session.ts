@@ -20,6 +20,7 @@ import {
   STREAM_CLOSED,
   UINT31_MAX,
 } from './frames.ts'
+import { OpenStreams } from './open-streams.ts'
 import { Stream, type StreamSession, TINY_BYTES } from './stream.ts'
 import { ReceiveWindow, SendWindow } from './windows.ts'
 
@@ -96,7 +97,7 @@ export class Session implements FrameHandler, StreamSession {
   readonly #handler: SessionHandler
   readonly #limits: SessionLimits
   readonly #reader: FrameReader
-  readonly #streams = new Map<number, Stream>()
+  readonly #streams = new OpenStreams()
   /** Streams with higher ids are idle. */
   #highestId = 0
   /** What the last GOAWAY has named. */
@@ -135,7 +136,7 @@ export class Session implements FrameHandler, StreamSession {
   }
 
   get streamCount(): number {
-    return this.#streams.size
+    return this.#streams.list.length
   }
 
   /** The last GOAWAY is sent. The session is over when its streams are. */
@@ -186,7 +187,7 @@ export class Session implements FrameHandler, StreamSession {
     if (this.isOver || this.#isEnding) return
     this.#isEnding = true
     this.#goAway(NO_ERROR)
-    this.isOver = this.#streams.size === 0
+    this.isOver = this.streamCount === 0
     this.#handler.changed()
   }
 
@@ -201,9 +202,9 @@ export class Session implements FrameHandler, StreamSession {
   close(): void {
     if (this.isOver) return
     this.isOver = true
-    // No handler may write while another learns of the end.
+    // No body may follow while the handlers learn of the end.
     this.sendWindow.bytes = 0
-    for (const stream of this.#streams.values()) stream.close(false)
+    for (const stream of this.#streams.list.toReversed()) stream.close(false)
     this.#handler.changed()
   }
 
@@ -235,7 +236,7 @@ export class Session implements FrameHandler, StreamSession {
 
   #begin(id: number, fields: Field[] | undefined, isLast: boolean): void {
     const { streamsMax, memoryBytesMax, listBytesMax } = this.#limits
-    const isFull = this.#streams.size >= streamsMax
+    const isFull = this.streamCount >= streamsMax
     if (isFull && this.#settingsAcked > 0) {
       this.fail(PROTOCOL_ERROR, 'more streams than agreed')
       return
@@ -257,7 +258,7 @@ export class Session implements FrameHandler, StreamSession {
     this.#requestBytes += request.lines.length + request.cookie.length + request.path.length
     this.#paid()
     const stream = new Stream(this, id, this.#nowMs, length, isLast)
-    this.#streams.set(id, stream)
+    this.#streams.add(stream)
     this.#handler.changed()
     this.#handler.request(stream, request)
   }
@@ -356,11 +357,11 @@ export class Session implements FrameHandler, StreamSession {
     const { sendWindow, writer } = this
     if (windows.length > 0) {
       const growthBytes = Math.max(...windows) - sendWindow.streamBytes
-      for (const stream of this.#streams.values()) {
+      for (const stream of this.#streams.list) {
         if (stream.windowBytes + growthBytes > UINT31_MAX) throw tooLarge()
       }
       sendWindow.streamBytes = windows.at(-1)!
-      for (const stream of this.#streams.values()) stream.schedule()
+      for (const stream of this.#streams.list) stream.schedule()
     }
     if (setsTableSize) writer.owesTableSize = true
     writer.settingsAck()
@@ -411,13 +412,13 @@ export class Session implements FrameHandler, StreamSession {
   }
 
   streamClosed(stream: Stream): void {
-    this.#streams.delete(stream.id)
+    this.#streams.delete(stream)
     if (this.isOver) return
     // Clients that race requests cancel many, so each answered one offsets a cancelled one.
     if (stream.isResponseWhole) this.#resets.refund(1)
     if (!stream.isRequestWhole) this.#rememberReset(stream.id)
     this.receiveWindow.refill()
-    if (this.#isEnding && this.#streams.size === 0) this.isOver = true
+    if (this.#isEnding && this.streamCount === 0) this.isOver = true
     this.#handler.changed()
   }
 }
