@@ -30,7 +30,13 @@ const BODY_BYTES_MIN = 65_536
 let droppedBytes = 0
 let collectNew: NodeJS.GCFunction | undefined
 
-/** Authors' code has probably dropped buffers of this size. For every 16 MB, new garbage is collected, in about 1 ms. */
+/** Smaller pieces make more garbage in the heap than outside, so V8 collects often enough by itself. */
+export const DROPPED_PIECE_BYTES_MIN = 4_096
+
+/**
+ * Buffers of this size are probably garbage, or soon will be. For every 16 MB, new garbage is collected, in about 1 ms.
+ * Otherwise large bodies cause one full collection after the other.
+ */
 export function dropped(bytes: number): void {
   droppedBytes += bytes
   if (droppedBytes < DROPPED_BYTES_MAX) return

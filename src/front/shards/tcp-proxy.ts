@@ -1,6 +1,8 @@
 /** Raw TCP: connects a client to an upstream and passes the bytes in both directions. */
+
 import { ArraySet } from '../../base/array-set.ts'
 import { AriesError } from '../../base/errors.ts'
+import { DROPPED_PIECE_BYTES_MIN, dropped } from '../../base/garbage.ts'
 import type { Logger } from '../../base/log.ts'
 import type { Random } from '../../base/world.ts'
 import type { ConfigFile } from '../../config/schema.ts'
@@ -220,6 +222,7 @@ export class TcpProxy {
 function pass(from: Connection, to: Connection): void {
   const writer = new DirectWriter(to)
   const write = (chunk: Buffer): void => {
+    if (chunk.length >= DROPPED_PIECE_BYTES_MIN) dropped(chunk.length)
     writer.write(chunk)
     if (writer.needsDrain) from.pause()
   }
