@@ -146,6 +146,10 @@ function hasItsParts({ method, scheme, authority, path, protocol, host }: Reques
 
 /** Alternating names and values. Returns undefined if they make the request malformed. */
 export function trailerFields(fields: readonly Field[]): string[] | undefined {
-  if (fields.some(({ kind }) => kind <= PROTOCOL || kind === FORBIDDEN)) return undefined
+  const isMalformed = fields.some(
+    ({ kind }) =>
+      kind <= PROTOCOL || kind === FORBIDDEN || kind === CONTENT_LENGTH || kind === HOST,
+  )
+  if (isMalformed) return undefined
   return fields.flatMap(({ kind, name, value }) => (kind === DROPPED ? [] : [name, value]))
 }

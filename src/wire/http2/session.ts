@@ -342,6 +342,8 @@ export class Session implements FrameHandler, StreamSession {
     if (code === NO_ERROR) return
     this.#cancelled(stream)
     stream.reset(code)
+    // Also after its END_STREAM, or the rest of this frame would get a second reset.
+    this.#rememberReset(stream.id)
     this.onIgnored()
   }
 

@@ -114,9 +114,11 @@ export class Stream implements Sender {
   resume(): void {
     this.#isPaused = false
     const pieces = this.#held?.list
+    const trailers = this.#heldEnd
+    // The handler may call this again. That call must not pass the end before the pieces.
+    this.#heldEnd = undefined
     this.#dropHeld()
     for (const piece of pieces ?? []) this.#pass(piece)
-    const trailers = this.#heldEnd
     if (trailers !== undefined) this.#passEnd(trailers)
     if (this.isClosed) return
     this.#returnWindow()
