@@ -14,13 +14,20 @@ import { progress } from './report.ts'
 /** Tests that use `ARIES_FUZZ_SEED` and `ARIES_FUZZ_ROUNDS`, and the number of rounds per turn. */
 const TESTS = [
   ['test/wire/http1/fuzz.test.ts', 100_000],
+  ['test/wire/http2/fuzz.test.ts', 2_000],
   ['test/front/forward/differential.test.ts', 3_000],
   ['test/front/http2/fuzz.long.test.ts', 3_000],
   ['test/fuzz/decoders.long.test.ts', 20_000],
 ] as const
 /** Timeout of one turn, long enough for a shared machine. */
-const TIMEOUT_S = '1800'
+const TIMEOUT_S = 1_800
 const ROOT = fileURLToPath(new URL('../', import.meta.url))
+
+interface Options {
+  readonly minutes: number
+  readonly seed: number
+  readonly only: string
+}
 
 /** Returns the installed servers, which the tests also put behind the engine. */
 function findOrigins(): string {
@@ -37,13 +44,16 @@ function findOrigins(): string {
 async function turn(file: string, seed: number, rounds: number, origins: string): Promise<boolean> {
   const child = spawn(process.execPath, [file], {
     cwd: ROOT,
+    // A test in an endless loop cannot time out by itself.
+    timeout: (TIMEOUT_S + 60) * 1_000,
+    killSignal: 'SIGKILL',
     stdio: ['ignore', 'pipe', 'inherit'],
     env: {
       ...process.env,
       ARIES_FUZZ_SEED: String(seed),
       ARIES_FUZZ_ROUNDS: String(rounds),
       ARIES_FUZZ_ORIGINS: origins,
-      TAP_TIMEOUT: TIMEOUT_S,
+      TAP_TIMEOUT: String(TIMEOUT_S),
     },
   })
   let output = ''
@@ -62,11 +72,14 @@ await new Command('fuzz')
   .description('Run the fuzz tests with new seeds until the time has passed or one fails.')
   .option('--minutes <n>', 'how long', wholeNumber, 10)
   .option('--seed <n>', 'the first seed', wholeNumber, Date.now() % 1_000_000_000)
-  .action(async ({ minutes, seed }: { minutes: number; seed: number }) => {
+  .option('--only <text>', 'only the tests whose path contains the text, such as http2', '')
+  .action(async ({ minutes, seed, only }: Options, command: Command) => {
+    const tests = TESTS.filter(([file]) => file.includes(only))
+    if (tests.length === 0) command.error(`no fuzz test has "${only}" in its path`)
     const origins = findOrigins()
     const endMs = performance.now() + minutes * 60_000
     for (let next = seed; performance.now() < endMs; next++) {
-      for (const [file, rounds] of TESTS) {
+      for (const [file, rounds] of tests) {
         if (!(await turn(file, next, rounds, origins))) {
           process.exitCode = 1
           return

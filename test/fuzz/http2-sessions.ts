@@ -4,28 +4,28 @@ import { END_HEADERS, END_STREAM, frame, hpack, pseudo, TYPE } from '../helpers/
 import { damaged } from './fuzz.ts'
 import { pick } from './pick.ts'
 
-type WaitQueues = readonly (readonly [string, string])[]
+export type Pairs = readonly (readonly [string, string])[]
 
 const PADDED = 8
 const PRIORITY = 32
 const PUSH_PROMISE = 5
 const MAX = 0x7fffffff
 
-function times<T>(count: number, make: (i: number) => T): T[] {
+export function times<T>(count: number, make: (i: number) => T): T[] {
   return Array.from({ length: count }, (_, i) => make(i))
 }
 
-function uint32(...values: number[]): Buffer {
+export function uint32(...values: number[]): Buffer {
   const bytes = Buffer.alloc(4 * values.length)
   for (const [i, value] of values.entries()) bytes.writeUInt32BE(value, 4 * i)
   return bytes
 }
 
-function setting(id: number, value: number): Buffer {
+export function setting(id: number, value: number): Buffer {
   return Buffer.concat([Buffer.of(0, id), uint32(value)])
 }
 
-const PSEUDO = [
+export const PSEUDO = [
   {},
   {},
   {},
@@ -43,7 +43,7 @@ const PSEUDO = [
   { ':scheme': 'x' },
   { ':status': '200' },
 ]
-const LINES: WaitQueues = [
+export const LINES: Pairs = [
   ['host', 'a'],
   ['host', 'b'],
   ['cookie', 'a=1'],

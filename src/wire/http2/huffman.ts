@@ -2,7 +2,7 @@
 import { COMPRESSION_ERROR, ConnectionError } from './frames.ts'
 
 /** Bits of each byte's code, and of the end mark (appendix B). The code is canonical, so its lengths define it. */
-const LENGTHS = `
+export const LENGTHS = `
 13 23 28 28 28 28 28 28 28 24 30 28 28 30 28 28 28 28 28 28 28 28 30 28 28 28 28 28 28 28 28 28
  6 10 10 12 13  6  8 11 10 10  8 11  8  6  6  6  5  5  5  6  6  6  6  6  6  6  7  8 15  6 12 10
 13  6  7  7  7  7  7  7  7  7  7  7  7  7  7  7  7  7  7  7  7  7  7  7  8  7  8 13 19 13 14  6

@@ -20,8 +20,8 @@ const ROUNDS = Number(process.env['ARIES_FUZZ_ROUNDS'] ?? 400)
 /** Turns of the event loop in which both ends have done what they do. */
 const TURNS = 150
 const GROWTH_BYTES_MAX = 24 * 1024 * 1024
-/** No time limit is to clean up behind anybody, but that for who breaks the protocol after GOAWAY. */
-const PATIENT = { idleTimeoutMs: 3_600_000, bodyIdleTimeoutMs: 1_000, headTimeoutMs: 3_600_000 }
+/** No time limit may clean up what a client has left. */
+const PATIENT = { idleTimeoutMs: 3_600_000, bodyIdleTimeoutMs: 3_600_000, headTimeoutMs: 3_600_000 }
 
 const LAST = frame(TYPE.ping, 0, 0, Buffer.from('the last'))
 

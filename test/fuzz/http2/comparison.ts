@@ -1,0 +1,166 @@
+/** Gives the same frames to our server and its peers, step by step, and compares what they make of them. */
+import { deepEqual, fail } from 'node:assert/strict'
+import { inspect, isDeepStrictEqual } from 'node:util'
+import type { Random } from '../../../src/base/world.ts'
+import { requestText } from '../../../src/front/http2/client-heads.ts'
+import { trailerLines } from '../../../src/front/http2/trailers.ts'
+import { ParsedRequest } from '../../../src/wire/http1/request-head.ts'
+import { type Field, trailerFields } from '../../../src/wire/http2/fields.ts'
+import * as h2 from '../../../src/wire/http2/frames.ts'
+import { HpackDecoder } from '../../../src/wire/http2/hpack.ts'
+import { type Frame, frame, PREFACE } from '../../helpers/http2-frames.ts'
+import { randomSession } from '../http2-sessions.ts'
+import { chunksOf, framesOf, LIMITS } from './encoder.ts'
+import { randomScript } from './script.ts'
+import { Nghttpd, NodeServer, OurServer, type Outcome, type PeerServer, PING } from './servers.ts'
+
+/** A step at which a peer differs. */
+interface Case {
+  readonly peer: PeerServer['name']
+  readonly ours: Outcome
+  readonly theirs: Outcome
+  /** The first of the step. */
+  readonly frame: Frame
+  readonly fields: readonly Field[]
+  /** Its stream was open before the step, or had been. */
+  readonly state: 'idle' | 'open' | 'closed'
+}
+
+function codeOf({ end, resets }: Outcome): number | undefined {
+  return end ?? resets[0]?.[1]
+}
+
+function refuses(outcome: Outcome): boolean {
+  return codeOf(outcome) !== undefined
+}
+
+function isDropped(field: Field): boolean {
+  return trailerFields([field])?.length === 0
+}
+
+/** Whether the front answers 400 to something that the session has accepted. */
+function isBadRequest({ heads, bodies }: Outcome): boolean {
+  try {
+    for (const head of heads) new ParsedRequest(requestText(head, true), undefined, true)
+    for (const { trailers } of bodies) trailerLines(trailers, false)
+    return false
+  } catch {
+    return true
+  }
+}
+
+/** The differences that are no faults. Sections are those of RFC 9113. */
+const DIFFERENCES: Record<string, (one: Case) => boolean> = {
+  'a stream error may end the connection (§5.4.1), and a generic code may replace another (§5.4)':
+    ({ ours, theirs }) => {
+      const codes = [codeOf(ours), codeOf(theirs)]
+      const isGeneric = codes.some(
+        (code) => code === h2.PROTOCOL_ERROR || code === h2.INTERNAL_ERROR,
+      )
+      return refuses(ours) && refuses(theirs) && (isGeneric || codes[0] === codes[1])
+    },
+  'a malformed request may get a 400 instead of a reset (§8.1.1)': ({ ours, theirs }) =>
+    refuses(theirs) && isBadRequest(ours),
+  'a field with a byte that no header may have is dropped, as Node does, and not refused (§8.2.1)':
+    ({ peer, ours, fields }) => peer === 'nghttpd' && !refuses(ours) && fields.some(isDropped),
+  'trailers must not frame or route a message (RFC 9110 §6.5.1)': ({ state, ours, fields }) =>
+    state === 'open' &&
+    refuses(ours) &&
+    fields.some(({ name }) => name === 'host' || name === 'content-length'),
+  'a capital in a name is malformed, also if Node drops the field for another byte (§8.2.1)': ({
+    peer,
+    ours,
+    fields,
+  }) => peer === 'node' && refuses(ours) && fields.some(({ name }) => /[A-Z]/.test(name)),
+  'Node does not check PRIORITY, which is deprecated (§5.3.2, §6.3)': ({ peer, ours, frame }) =>
+    peer === 'node' && frame.type === h2.PRIORITY && refuses(ours),
+  'a frame on a closed stream may be an error or be ignored (§5.1)': ({ state, ours }) =>
+    state === 'closed' && ours.heads.length === 0,
+  'an ACK that answers nothing has no rule (§6.5.3, §6.7)': ({ frame: { type, flags }, ours }) =>
+    (type === h2.SETTINGS || type === h2.PING) && (flags & h2.ACK) !== 0 && !refuses(ours),
+  'nghttpd does not offer the extended CONNECT (RFC 8441 §3)': ({ peer, ours }) =>
+    peer === 'nghttpd' && ours.heads.some(({ protocol }) => protocol !== ''),
+  'after the GOAWAY of a client, the server chooses when to close (§6.8)': ({ frame, ours }) =>
+    frame.type === h2.GOAWAY && !codeOf(ours),
+}
+
+function agrees(peer: PeerServer, ours: Outcome, theirs: Outcome): boolean {
+  if (ours.end !== undefined || theirs.end !== undefined) return ours.end === theirs.end
+  if (peer.name === 'node') return isDeepStrictEqual(ours, theirs)
+  if (!isDeepStrictEqual([ours.resets, ours.answered], [theirs.resets, theirs.answered]))
+    return false
+  return ours.answered.every((id, at) => {
+    const echo = peer.responses.get(id)
+    return echo === undefined || echo.startsWith('<html>') || echo === ours.bodies[at]!.body
+  })
+}
+
+function shown(value: unknown): string {
+  return inspect(value, { depth: 4, maxStringLength: 60, breakLength: 200 })
+}
+
+function fieldsOf(decoder: HpackDecoder, block: Buffer | undefined): Field[] {
+  try {
+    return (block && decoder.decode(block, 0, block.length)) ?? []
+  } catch {
+    return []
+  }
+}
+
+/** One connection to each server. A peer leaves at its first difference, because its state is another from then on. */
+export async function compareWithPeers(random: Random, nghttpdPort?: number): Promise<void> {
+  const [server, inChunks] = [new OurServer(), new OurServer()]
+  const all: PeerServer[] = [new NodeServer(), ...(nghttpdPort ? [new Nghttpd(nghttpdPort)] : [])]
+  const decoder = new HpackDecoder(LIMITS)
+  let peers = all
+  let highestId = 0
+  try {
+    for (const { bytes, block } of randomScript(random)) {
+      const first = framesOf(bytes).frames[0]!
+      const id = first?.stream & h2.UINT31_MAX
+      const state = server.open.has(id)
+        ? 'open'
+        : id > highestId || id % 2 === 0
+          ? 'idle'
+          : 'closed'
+      if (first?.type === h2.HEADERS) highestId = Math.max(highestId, id)
+      const fields = fieldsOf(decoder, block)
+      const ours = server.step([bytes, PING])
+      deepEqual(inChunks.step([...chunksOf(random, bytes), PING]), ours, 'the chunks matter')
+      const outcomes = await Promise.all(peers.map((peer) => peer.step(bytes)))
+      const isAccepted = ours.heads.length + ours.bodies.length > 0 && !refuses(ours)
+      if (outcomes.length === 2 && outcomes.every(refuses) && isAccepted && !isBadRequest(ours)) {
+        fail(
+          `both peers refuse a request that is passed on: ${shown(fields.map(({ name, value }) => [name, value]))}`,
+        )
+      }
+      peers = peers.filter((peer, at) => {
+        const theirs = outcomes[at]!
+        if (agrees(peer, ours, theirs)) return true
+        const one = { peer: peer.name, ours, theirs, frame: first, fields, state } as const
+        if (Object.values(DIFFERENCES).some((explains) => explains(one))) return false
+        const error = new Error(
+          `a peer differs: ${shown({ ...one, fields: fields.map(({ name, value }) => [name, value]) })}`,
+        )
+        throw Object.assign(error, { one })
+      })
+      if (ours.end !== undefined) break
+    }
+    server.close()
+    inChunks.close()
+  } finally {
+    for (const peer of all) peer.close()
+  }
+}
+
+/** Frames in disorder have the same outcome in one read and in many. */
+export function compareChunkings(random: Random): void {
+  const bytes = Buffer.concat([PREFACE, frame(h2.SETTINGS, 0, 0), randomSession(random)])
+  const [whole, inChunks] = [[bytes], chunksOf(random, bytes)].map((chunks) => {
+    const server = new OurServer()
+    const outcome = server.step(chunks)
+    server.close()
+    return outcome
+  })
+  deepEqual(inChunks, whole)
+}
