@@ -125,26 +125,24 @@ export async function compareWithPeers(random: Random, nghttpdPort?: number): Pr
           : 'closed'
       if (first?.type === h2.HEADERS) highestId = Math.max(highestId, id)
       const fields = fieldsOf(decoder, block)
+      const pairs = fields.map(({ name, value }) => [name, value])
       const ours = server.step([bytes, PING])
       deepEqual(inChunks.step([...chunksOf(random, bytes), PING]), ours, 'the chunks matter')
       const outcomes = await Promise.all(peers.map((peer) => peer.step(bytes)))
       const isAccepted = ours.heads.length + ours.bodies.length > 0 && !refuses(ours)
       if (outcomes.length === 2 && outcomes.every(refuses) && isAccepted && !isBadRequest(ours)) {
-        fail(
-          `both peers refuse a request that is passed on: ${shown(fields.map(({ name, value }) => [name, value]))}`,
-        )
+        fail(`both peers refuse a request that is passed on: ${shown(pairs)}`)
       }
       peers = peers.filter((peer, at) => {
         const theirs = outcomes[at]!
         if (agrees(peer, ours, theirs)) return true
         const one = { peer: peer.name, ours, theirs, frame: first, fields, state } as const
         if (Object.values(DIFFERENCES).some((explains) => explains(one))) return false
-        const error = new Error(
-          `a peer differs: ${shown({ ...one, fields: fields.map(({ name, value }) => [name, value]) })}`,
-        )
-        throw Object.assign(error, { one })
+        return fail(`a peer differs: ${shown({ ...one, fields: pairs })}`)
       })
       if (ours.end !== undefined) break
+      // The peers serve what we ignore: new streams after a GOAWAY (§6.8), and the body of a bad request.
+      if (server.session.isEnding || isBadRequest(ours)) peers = []
     }
     server.close()
     inChunks.close()
