@@ -11,6 +11,8 @@ import type { ResponseHandler } from './attempt.ts'
 import { internal, responseStalled } from './failures.ts'
 
 const READ_BYTES = 262_144
+/** Each stream of a client may queue one read, and all of them must fit into `front.http2.sessionMemoryMb`. */
+const HTTP2_READ_BYTES = 65_536
 /** Size of one transfer if the kernel sends the file itself. */
 const TRANSFER_BYTES = 1_048_576
 
@@ -155,7 +157,8 @@ export class FileAttempt implements Timed {
     const { engine, head } = this.#exchange
     this.#isReading = true
     this.deadlineMs = Math.min(head.untilMs, engine.deadlines.after(head.times.bodyIdleTimeoutMs))
-    const bytes = Math.min(READ_BYTES, this.#end + 1 - this.#at)
+    const bytesMax = head.version === '2.0' ? HTTP2_READ_BYTES : READ_BYTES
+    const bytes = Math.min(bytesMax, this.#end + 1 - this.#at)
     read(file.fd, Buffer.allocUnsafeSlow(bytes), 0, bytes, this.#at, (error, count, piece) => {
       this.#isReading = false
       if (this.#isDone) file.release()

@@ -17,6 +17,7 @@ import {
   responseBlock,
   trailerBlock,
 } from '../http2/client-heads.ts'
+import { isTooLargeToSend } from '../http2/limits.ts'
 import { trailerLines } from '../http2/trailers.ts'
 import { ClientRequest } from '../plan/client-request.ts'
 import type { Plan } from '../plan/plan.ts'
@@ -60,6 +61,8 @@ export class ClientStream implements ExchangeClient, ResponseWriter, StreamHandl
   /** Undefined when it is over. The rest of its response may still be queued. */
   #exchange: Exchange | undefined
   #hasKey = false
+  /** The head of a CONNECT had END_STREAM, so the stream reports no end. */
+  #endsWithHead = false
   #isPaused = false
   #isResuming = false
   /** The exchange got something of the body that it has not sent on. */
@@ -104,6 +107,7 @@ export class ClientStream implements ExchangeClient, ResponseWriter, StreamHandl
 
   /** What the client sends is no body. It waits for the tunnel. */
   #awaitTunnel(fields: RequestFields): void {
+    this.#endsWithHead = this.body.ended
     this.body.ended = true
     this.#hasKey = hasWebSocketKey(fields)
     this.#stream.pause()
@@ -181,13 +185,16 @@ export class ClientStream implements ExchangeClient, ResponseWriter, StreamHandl
   #detach(writesHead: boolean): TunnelEnd {
     this.#exchange = undefined
     this.#engine.deadlines.delete(this)
-    return new TunnelEnd(this.#stream, { hasKey: this.#hasKey, writesHead })
+    const end = new TunnelEnd(this.#stream, { hasKey: this.#hasKey, writesHead })
+    if (this.#endsWithHead) end.push(null)
+    return end
   }
 
   // The response.
 
   interim(response: ParsedResponse): void {
-    if (!this.#connection.isBacklogged) this.#stream.respond(interimBlock(response), false)
+    if (this.#connection.isBacklogged || isTooLargeToSend(response.fields)) return
+    this.#stream.respond(interimBlock(response), false)
   }
 
   begin(_: ClientRequest, response: ParsedResponse, isBodiless: boolean): void {
