@@ -6,14 +6,15 @@ import t from 'tap'
 import { TestFront } from '../../helpers/front.ts'
 import { until } from '../../helpers/until.ts'
 
-/** A bug in a shard: after its first request of HTTP/2, it stalls until the file `go` exists, and throws. */
+/** A bug in a shard: when the file `stall` appears, it stalls until the file `go` exists, and throws. */
 const BUG = `
 const fs = require('node:fs')
-require('node:diagnostics_channel').subscribe('http2.server.stream.start', () => setImmediate(() => {
+if (require('node:worker_threads').threadName === 'shard 0') setInterval(() => setImmediate(() => {
+  if (!fs.existsSync('stall') || fs.existsSync('go')) return
   fs.writeSync(2, 'the shard stalls\\n')
   while (!fs.existsSync('go')) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 5)
   throw new Error('a bug')
-}))`
+}), 5).unref()`
 
 t.test('a front outlives a shard that crashes while an upload of HTTP/2 arrives', async (t) => {
   const front = new TestFront()
@@ -24,7 +25,14 @@ t.test('a front outlives a shard that crashes while an upload of HTTP/2 arrives'
 
   const session = http2.connect(front.url).on('error', () => {})
   t.teardown(() => session.destroy())
-  session.request().on('error', () => {})
+  await once(
+    session
+      .request()
+      .on('error', () => {})
+      .resume(),
+    'end',
+  )
+  writeFileSync(join(front.dir, 'stall'), '')
   await until('the shard stalls', () => front.log.includes('the shard stalls'))
   const upload = session.request({ ':method': 'POST' }).on('error', () => {})
   await once(upload.end('body'), 'finish')
