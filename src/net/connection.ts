@@ -102,8 +102,8 @@ export interface Transport {
     failed: (error: Error) => void,
   ): Listener
   /**
-   * Receives the data of an encrypted socket of Node from now on, if that costs less. Its handshake must be over, and it
-   * must not carry HTTP/2, because `node:http2` reads from the handle itself.
+   * Receives the data of an encrypted socket of Node from now on, if that costs less. Its handshake must be over. Not for
+   * HTTP/2 to an upstream, because `node:http2` reads from the handle itself.
    */
   readFor(socket: TLSSocket): void
   /** The connection has `allowHalfOpen`, and emits `connect` when it is open. */

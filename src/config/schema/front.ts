@@ -113,7 +113,9 @@ export const frontSchema = z
           ),
         sessionMemoryMb: quantity('MB', 1, 1_024)
           .default(10)
-          .describe('Maximum memory per connection, in MB. Further streams are refused.'),
+          .describe(
+            'Maximum size of the responses that wait for one client to read them, in MB. Above it, new streams are refused. Request bodies that wait for their targets have a limit of the same size, above which the window of the connection shrinks.',
+          ),
         resetsPerSecond: integer(1)
           .default(33)
           .describe(

@@ -46,7 +46,7 @@ class TlsReader implements RingUser {
     if (this.#file >= 0) this.#handle.receive(data)
   }
 
-  /** `socket`: its handshake is over. Code of Node that reads from its handle, such as HTTP/2, cannot use it then. */
+  /** `socket`: its handshake is over. Code of Node that reads from its handle, such as `node:http2`, cannot use it then. */
   constructor(ring: Ring, socket: TLSSocket, handle: TlsHandle) {
     this.#ring = ring
     this.#id = ring.add(this)
