@@ -258,13 +258,14 @@ export class Session implements FrameHandler, StreamSession {
     this.#requestBytes += request.lines.length + request.cookie.length + request.path.length
     this.#paid()
     const stream = new Stream(this, id, this.#nowMs, length, isLast)
+    stream.isConnect = request.method === 'CONNECT'
     this.#streams.add(stream)
     this.#handler.changed()
     this.#handler.request(stream, request)
   }
 
   #trailers(stream: Stream, fields: Field[] | undefined, isLast: boolean): void {
-    const trailers = fields && isLast ? trailerFields(fields) : undefined
+    const trailers = fields && isLast && !stream.isConnect ? trailerFields(fields) : undefined
     if (stream.isRequestWhole) this.#check(stream, STREAM_CLOSED)
     else if (trailers !== undefined) this.#check(stream, stream.receiveEnd(trailers))
     else this.#check(stream, fields === undefined ? ENHANCE_YOUR_CALM : PROTOCOL_ERROR)

@@ -51,6 +51,8 @@ export class Stream implements Sender {
   handler = NOBODY
   isClosed = false
   isScheduled = false
+  /** It carries a tunnel, which has no trailers (§8.5). */
+  isConnect = false
   /** The client has sent END_STREAM. */
   isRequestWhole: boolean
   /** Bytes of the response that wait for a window or for the socket. */
