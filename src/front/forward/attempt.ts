@@ -3,7 +3,7 @@ import { cachedNowMs, NEVER } from '../../net/time.ts'
 import type { TimeLimit } from '../../route/step.ts'
 import { HEADER } from '../../wire/headers.ts'
 import { DOWN_GRACE_MS, isNotOwner, isRepeatable } from '../../wire/repeating.ts'
-import { isTooLargeToSend } from '../http2/limits.ts'
+import { SENT_HEAD_BYTES_MAX } from '../http2/limits.ts'
 import type { ClientRequest } from '../plan/client-request.ts'
 import type { AttemptFailure, AttemptOutcome, HandedOn, Picker, Refusal } from '../plan/plan.ts'
 import type { AttemptRecording } from '../plan/recording.ts'
@@ -246,7 +246,9 @@ export class Attempt implements UpstreamUser, PoolWaiter {
       if (upgrade !== undefined && response.status < 300) {
         return this.#refuse(notSwitched(this.target))
       }
-      if (isTooLargeToSend(response.fields)) return this.#refuse(headTooLarge(this.target))
+      if (response.fields.text.length > SENT_HEAD_BYTES_MAX) {
+        return this.#refuse(headTooLarge(this.target))
+      }
     }
     if (response.fault === undefined || !isNotOwner(response.fault)) return false
     this.#discard()

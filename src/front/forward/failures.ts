@@ -3,7 +3,7 @@ import { AriesError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import type { TimeLimit } from '../../route/step.ts'
 import { tooSlow } from '../../wire/http1/request-head.ts'
-import { SENT_FIELD_BYTES_MAX, SENT_HEAD_BYTES_MAX } from '../http2/limits.ts'
+import { SENT_HEAD_BYTES_MAX } from '../http2/limits.ts'
 import type { ClientRequest } from '../plan/client-request.ts'
 import type { AttemptFailure, Refusal } from '../plan/plan.ts'
 import type { BodyLimit, Target } from '../plan/target.ts'
@@ -99,7 +99,7 @@ export function notSwitched(target: Target): Verdict {
 }
 
 export function headTooLarge(target: Target): Verdict {
-  const what = `sent a response head of more than ${SENT_HEAD_BYTES_MAX} bytes or a header of more than ${SENT_FIELD_BYTES_MAX}, which clients with HTTP/2 do not accept`
+  const what = `sent a response head of more than ${SENT_HEAD_BYTES_MAX} bytes, which clients with HTTP/2 do not accept`
   return { phase: 'waiting', error: badGateway(target, what), how: 'final', byClient: true }
 }
 

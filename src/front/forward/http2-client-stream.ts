@@ -17,7 +17,7 @@ import {
   responseBlock,
   trailerBlock,
 } from '../http2/client-heads.ts'
-import { isTooLargeToSend } from '../http2/limits.ts'
+import { SENT_HEAD_BYTES_MAX } from '../http2/limits.ts'
 import { trailerLines } from '../http2/trailers.ts'
 import { ClientRequest } from '../plan/client-request.ts'
 import type { Plan } from '../plan/plan.ts'
@@ -193,7 +193,7 @@ export class ClientStream implements ExchangeClient, ResponseWriter, StreamHandl
   // The response.
 
   interim(response: ParsedResponse): void {
-    if (this.#connection.isBacklogged || isTooLargeToSend(response.fields)) return
+    if (this.#connection.isBacklogged || response.fields.text.length > SENT_HEAD_BYTES_MAX) return
     this.#stream.respond(interimBlock(response), false)
   }
 
@@ -223,7 +223,7 @@ export class ClientStream implements ExchangeClient, ResponseWriter, StreamHandl
     }
     const isConnect = request?.upgrade !== undefined
     const status = isConnect && reply.status < 300 ? NO_TUNNEL : reply.status
-    const body = typeof reply.body === 'string' ? Buffer.from(reply.body) : Buffer.from(reply.body)
+    const body = Buffer.from(reply.body)
     const isBodiless =
       request?.method === 'HEAD' || status === 204 || status === 304 || body.length === 0
     stream.respond(replyBlock(status, reply.headers, body.length, nodePairs), isBodiless)

@@ -1,13 +1,10 @@
 /** Limits of HTTP/2 that are not configurable. */
-import type { Fields } from '../../wire/http1/fields.ts'
 
 /**
  * Largest head that a client of HTTP/2 gets. curl, Node and others that use nghttp2 close the whole
  * connection after 144 KiB.
  */
 export const SENT_HEAD_BYTES_MAX = 131_072
-/** They also do at a longer name or value. */
-export const SENT_FIELD_BYTES_MAX = 65_536
 /** The limit of node:http2 for the head of a request, whose size it overestimates. */
 export const HEAD_BLOCK_BYTES_MAX = 4_194_304
 /** Connections from one shard to one target that sets no `connectionsMax`. */
@@ -24,10 +21,3 @@ export const SESSION_MEMORY_MB = 256
 export const SESSION_IDLE_MS = 60_000
 /** After a request without a response, the target must answer a ping within this time. */
 export const PROBE_MS = 2_000
-
-export function isTooLargeToSend(fields: Fields): boolean {
-  const { length } = fields.text
-  if (length <= SENT_FIELD_BYTES_MAX) return false
-  if (length > SENT_HEAD_BYTES_MAX) return true
-  return fields.flat().some((text) => text.length > SENT_FIELD_BYTES_MAX)
-}

@@ -36,7 +36,7 @@ const PROTOCOLS = ['h2', 'http/1.1', 'http/1.0']
 const GROUPS = 'X25519MLKEM768:SecP384r1MLKEM1024/X25519:P-256:P-384:P-521'
 
 /** Before 3.5, OpenSSL knows neither ML-KEM nor the slash, and its own order is good. */
-function groupOptions(): SecureContextOptions {
+function groupOptions(): Pick<SecureContextOptions, 'ecdhCurve'> {
   const isOld = process.versions.openssl.localeCompare('3.5', 'en', { numeric: true }) < 0
   return isOld || getFips() === 1 ? {} : { ecdhCurve: GROUPS }
 }

@@ -147,8 +147,7 @@ function hasItsParts({ method, scheme, authority, path, protocol, host }: Reques
 /** Alternating names and values. Returns undefined if they make the request malformed. */
 export function trailerFields(fields: readonly Field[]): string[] | undefined {
   const isMalformed = fields.some(
-    ({ kind }) =>
-      kind <= PROTOCOL || kind === FORBIDDEN || kind === CONTENT_LENGTH || kind === HOST,
+    ({ kind }) => kind <= PROTOCOL || kind === FORBIDDEN || kind === CONTENT_LENGTH,
   )
   if (isMalformed) return undefined
   return fields.flatMap(({ kind, name, value }) => (kind === DROPPED ? [] : [name, value]))

@@ -1,7 +1,7 @@
 /** The compression of header fields (RFC 7541). All text is latin1. */
 import { CONNECTION_SPECIFIC, Field } from './fields.ts'
 import { COMPRESSION_ERROR, ConnectionError } from './frames.ts'
-import { decodeHuffman } from './huffman.ts'
+import { decodeHuffman, encodeHuffman } from './huffman.ts'
 
 /** Appendix A. The first entry has the index 1. */
 const STATIC: readonly Field[] = `
@@ -160,11 +160,22 @@ export function encodeStatus(status: number): string {
 const encodedNames = new Map<string, string>()
 const ENCODED_NAMES_MAX = 512
 const KEPT_NAME_BYTES_MAX = 64
+/** Only longer values are worth the Huffman code: nghttp2 closes the connection at a longer string. */
+const PLAIN_BYTES_MAX = 65_536
 
 /** Returns nothing for a header that HTTP/2 does not allow. */
 export function encodeField(name: string, value: string): string {
   const start = encodedNames.get(name) ?? encodeName(name)
-  return start === '' ? '' : start + integer(value.length, 127) + value
+  if (start === '') return ''
+  return (
+    start + (value.length > PLAIN_BYTES_MAX ? shortest(value) : integer(value.length, 127) + value)
+  )
+}
+
+function shortest(value: string): string {
+  const coded = encodeHuffman(value)
+  if (coded.length >= value.length) return integer(value.length, 127) + value
+  return integer(coded.length, 127, 128) + coded.toString('latin1')
 }
 
 function encodeName(name: string): string {

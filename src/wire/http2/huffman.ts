@@ -1,8 +1,8 @@
-/** Decodes the Huffman code of HPACK (RFC 7541 §5.2). */
+/** The Huffman code of HPACK (RFC 7541 §5.2). */
 import { COMPRESSION_ERROR, ConnectionError } from './frames.ts'
 
 /** Bits of each byte's code, and of the end mark (appendix B). The code is canonical, so its lengths define it. */
-export const LENGTHS = `
+const LENGTHS = `
 13 23 28 28 28 28 28 28 28 24 30 28 28 30 28 28 28 28 28 28 28 28 30 28 28 28 28 28 28 28 28 28
  6 10 10 12 13  6  8 11 10 10  8 11  8  6  6  6  5  5  5  6  6  6  6  6  6  6  7  8 15  6 12 10
 13  6  7  7  7  7  7  7  7  7  7  7  7  7  7  7  7  7  7  7  7  7  7  7  8  7  8 13 19 13 14  6
@@ -20,22 +20,22 @@ const BITS_MIN = 5
 const BITS_MAX = 30
 const PADDING_BITS_MAX = 7
 
+/** The code of each symbol. */
+const CODES: number[] = []
+for (let bits = 1, code = 0; bits <= BITS_MAX; bits++, code *= 2) {
+  for (const [symbol, length] of LENGTHS.entries()) if (length === bits) CODES[symbol] = code++
+}
+
 /** The two children of each inner node; the first is the root. A child below zero is the complement of a symbol. */
-function treeOf(lengths: readonly number[]): [number, number][] {
-  const tree: [number, number][] = [[0, 0]]
-  let code = 0
-  for (let length = 1; length <= BITS_MAX; length++, code *= 2) {
-    for (const [symbol, bits] of lengths.entries()) {
-      if (bits !== length) continue
-      let node = 0
-      for (let bit = length - 1; bit > 0; bit--) {
-        const children = tree[node]!
-        node = children[(code >> bit) & 1] ||= tree.push([0, 0]) - 1
-      }
-      tree[node]![code++ & 1] = ~symbol
-    }
+const TREE: [number, number][] = [[0, 0]]
+for (const [symbol, code] of CODES.entries()) {
+  let children = TREE[0]!
+  for (let bit = LENGTHS[symbol]! - 1; bit > 0; bit--) {
+    const side = (code >> bit) & 1
+    children[side] ||= TREE.push([0, 0]) - 1
+    children = TREE[children[side]]!
   }
-  return tree
+  children[code & 1] = ~symbol
 }
 
 const EMITS = 1 << 16
@@ -45,7 +45,6 @@ const STEPS = new Int32Array(256 * 16)
 /** 1 for the nodes at which a string may end: the padding is the beginning of the end mark. */
 const MAY_END = new Uint8Array(256)
 
-const TREE = treeOf(LENGTHS)
 for (let node = 0, bits = 0; bits <= PADDING_BITS_MAX; bits++, node = TREE[node]![1])
   MAY_END[node] = 1
 for (let at = 0; at < STEPS.length; at++) {
@@ -85,4 +84,20 @@ export function decodeHuffman(bytes: Buffer, start: number, end: number): string
     throw new ConnectionError(COMPRESSION_ERROR, 'a string has a bad Huffman code')
   }
   return out.toString('latin1', 0, length)
+}
+
+/** `text`: latin1. */
+export function encodeHuffman(text: string): Buffer {
+  const bytes: number[] = []
+  let rest = 0
+  let bits = 0
+  for (const symbol of Buffer.from(text, 'latin1')) {
+    rest = rest * 2 ** LENGTHS[symbol]! + CODES[symbol]!
+    for (bits += LENGTHS[symbol]!; bits >= 8; bits -= 8) {
+      bytes.push(Math.floor(rest / 2 ** (bits - 8)))
+      rest %= 2 ** (bits - 8)
+    }
+  }
+  if (bits > 0) bytes.push(((rest + 1) << (8 - bits)) - 1)
+  return Buffer.from(bytes)
 }

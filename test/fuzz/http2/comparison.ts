@@ -63,10 +63,8 @@ const DIFFERENCES: Record<string, (one: Case) => boolean> = {
     refuses(theirs) && isBadRequest(ours),
   'a field with a byte that no header may have is dropped, as Node does, and not refused (§8.2.1)':
     ({ peer, ours, fields }) => peer === 'nghttpd' && !refuses(ours) && fields.some(isDropped),
-  'trailers must not frame or route a message (RFC 9110 §6.5.1)': ({ state, ours, fields }) =>
-    state === 'open' &&
-    refuses(ours) &&
-    fields.some(({ name }) => name === 'host' || name === 'content-length'),
+  'trailers must not frame a message (RFC 9110 §6.5.1)': ({ state, ours, fields }) =>
+    state === 'open' && refuses(ours) && fields.some(({ name }) => name === 'content-length'),
   'a capital in a name is malformed, also if Node drops the field for another byte (§8.2.1)': ({
     peer,
     ours,

@@ -3,7 +3,7 @@ import { type Random, randomInt, sample, seededRandom } from '../../../src/base/
 import type { RequestFields } from '../../../src/wire/http2/fields.ts'
 import { FRAME_BYTES_MAX, HAS_PRIORITY, PADDED } from '../../../src/wire/http2/frames.ts'
 import { HpackDecoder } from '../../../src/wire/http2/hpack.ts'
-import { LENGTHS } from '../../../src/wire/http2/huffman.ts'
+import { encodeHuffman } from '../../../src/wire/http2/huffman.ts'
 import type { SessionLimits } from '../../../src/wire/http2/session.ts'
 import { END_HEADERS, END_STREAM, type Frame, frame, TYPE } from '../../helpers/http2-frames.ts'
 import { type Pairs, times, uint32 } from '../http2-sessions.ts'
@@ -104,24 +104,6 @@ export function requestOf(pairs: Pairs): RequestFields {
 // Both tables are those of the code under test. The peers have their own, so they show a wrong entry.
 const INDEXES = Buffer.from(times(61, (at) => 129 + at))
 const STATIC = new HpackDecoder(LIMITS).decode(INDEXES, 0, INDEXES.length)!
-const CODES: number[] = []
-for (let bits = 1, code = 0; bits <= 30; bits++, code *= 2) {
-  for (const [symbol, length] of LENGTHS.entries()) if (length === bits) CODES[symbol] = code++
-}
-
-function huffman(text: string): Buffer {
-  const bytes: number[] = []
-  let [rest, bits] = [0, 0]
-  for (const symbol of Buffer.from(text, 'latin1')) {
-    rest = rest * 2 ** LENGTHS[symbol]! + CODES[symbol]!
-    for (bits += LENGTHS[symbol]!; bits >= 8; bits -= 8) {
-      bytes.push(Math.floor(rest / 2 ** (bits - 8)))
-      rest %= 2 ** (bits - 8)
-    }
-  }
-  if (bits > 0) bytes.push(((rest + 1) << (8 - bits)) - 1)
-  return Buffer.from(bytes)
-}
 
 function integer(value: number, mask: number, firstBits: number): Buffer {
   if (value < mask) return Buffer.of(firstBits | value)
@@ -179,7 +161,7 @@ export class Encoder {
     this.#evict()
     const strings = (named === 0 ? [name, value] : [value]).flatMap((text) => {
       const isCoded = text.length < 1_000 && oneIn(random, 2)
-      const bytes = isCoded ? huffman(text) : Buffer.from(text, 'latin1')
+      const bytes = isCoded ? encodeHuffman(text) : Buffer.from(text, 'latin1')
       return [integer(bytes.length, 127, isCoded ? 128 : 0), bytes]
     })
     return [integer(named, firstBits === 64 ? 63 : 15, firstBits), ...strings]

@@ -77,11 +77,14 @@ t.test('DATA after END_STREAM gets one reset, also in two reads', async (t) => {
   t.same(new OurServer().step([...START, head(END_STREAM), ...parts]).resets, [[1, STREAM_CLOSED]])
 })
 
-t.test('trailers with a length or a host are malformed', async (t) => {
-  for (const name of ['content-length', 'host']) {
-    const trailers = frame(TYPE.headers, END_HEADERS | END_STREAM, 1, hpack([[name, '3']]))
-    t.same(new OurServer().step([...START, head(0), trailers]).resets, [[1, PROTOCOL_ERROR]], name)
-  }
+t.test('trailers with a length are malformed', async (t) => {
+  const trailers = frame(
+    TYPE.headers,
+    END_HEADERS | END_STREAM,
+    1,
+    hpack([['content-length', '3']]),
+  )
+  t.same(new OurServer().step([...START, head(0), trailers]).resets, [[1, PROTOCOL_ERROR]])
 })
 
 t.test('a handler that resumes inside `data` gets the end last', async (t) => {

@@ -26,13 +26,13 @@ t.test('a tunnel ends whose client has ended its side with the head', async (t) 
   await settled(front, 1)
 })
 
-t.test('sends no header at which nghttp2 closes the connection', async (t) => {
+t.test('a header above 64 KiB reaches nghttp2, which takes no longer string', async (t) => {
   const line = (bytes: number) => `X-A: ${'a'.repeat(bytes)}\r\n`
   const ok = (lines: string) => `HTTP/1.1 200 OK\r\nContent-Length: 0\r\n${lines}\r\n`
   const cases = [
     [ok(line(65_536)), 200],
-    [ok(line(65_537)), 502],
-    [`HTTP/1.1 103 Early Hints\r\n${line(65_537)}\r\n${ok('')}`, 200],
+    [ok(line(100_000)), 200],
+    [`HTTP/1.1 103 Early Hints\r\n${line(200_000)}\r\n${ok('')}`, 200],
   ] as const
   const front = await frontToEach(await Promise.all(cases.map(([sent]) => rawOrigin(t, sent))))
   for (const [i, [, status]] of cases.entries()) {
