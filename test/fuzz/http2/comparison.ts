@@ -24,6 +24,7 @@ interface Case {
   readonly fields: readonly Field[]
   /** Its stream was open before the step, or had been. */
   readonly state: 'idle' | 'open' | 'closed'
+  readonly isConnect: boolean
 }
 
 function codeOf({ end, resets }: Outcome): number | undefined {
@@ -65,6 +66,8 @@ const DIFFERENCES: Record<string, (one: Case) => boolean> = {
     ({ peer, ours, fields }) => peer === 'nghttpd' && !refuses(ours) && fields.some(isDropped),
   'trailers must not frame a message (RFC 9110 §6.5.1)': ({ state, ours, fields }) =>
     state === 'open' && refuses(ours) && fields.some(({ name }) => name === 'content-length'),
+  'a tunnel has no trailers (§8.5)': ({ isConnect, ours, frame }) =>
+    isConnect && frame.type === h2.HEADERS && refuses(ours),
   'a capital in a name is malformed, also if Node drops the field for another byte (§8.2.1)': ({
     peer,
     ours,
@@ -112,6 +115,7 @@ export async function compareWithPeers(random: Random, nghttpdPort?: number): Pr
   const decoder = new HpackDecoder(LIMITS)
   let peers = all
   let highestId = 0
+  const connects = new Set<number>()
   try {
     for (const { bytes, block } of randomScript(random)) {
       const first = framesOf(bytes).frames[0]!
@@ -121,10 +125,12 @@ export async function compareWithPeers(random: Random, nghttpdPort?: number): Pr
         : id > highestId || id % 2 === 0
           ? 'idle'
           : 'closed'
+      const isConnect = connects.has(id)
       if (first?.type === h2.HEADERS) highestId = Math.max(highestId, id)
       const fields = fieldsOf(decoder, block)
       const pairs = fields.map(({ name, value }) => [name, value])
       const ours = server.step([bytes, PING])
+      if (ours.heads.some(({ method }) => method === 'CONNECT')) connects.add(id)
       deepEqual(inChunks.step([...chunksOf(random, bytes), PING]), ours, 'the chunks matter')
       const outcomes = await Promise.all(peers.map((peer) => peer.step(bytes)))
       const isAccepted = ours.heads.length + ours.bodies.length > 0 && !refuses(ours)
@@ -134,7 +140,15 @@ export async function compareWithPeers(random: Random, nghttpdPort?: number): Pr
       peers = peers.filter((peer, at) => {
         const theirs = outcomes[at]!
         if (agrees(peer, ours, theirs)) return true
-        const one = { peer: peer.name, ours, theirs, frame: first, fields, state } as const
+        const one = {
+          peer: peer.name,
+          ours,
+          theirs,
+          frame: first,
+          fields,
+          state,
+          isConnect,
+        } as const
         if (Object.values(DIFFERENCES).some((explains) => explains(one))) return false
         return fail(`a peer differs: ${shown({ ...one, fields: pairs })}`)
       })
