@@ -11,7 +11,7 @@ export interface Program {
 
 /** With the minutes of a run without options on two cores. */
 export const BENCHMARKS: readonly (Program & { readonly minutes: number })[] = [
-  bench('front', 20, 'CPU for forwarding, beside HAProxy, nginx and Node proxies'),
+  bench('front', 25, 'CPU for forwarding, beside HAProxy, nginx and Node proxies'),
   bench('balance', 15, 'unequal, slow and failing servers, beside HAProxy and nginx'),
   bench('connections', 3, 'memory of a front for idle connections and WebSockets'),
   bench('reload', 3, 'lost requests while a front is reloaded and replaced'),

@@ -50,61 +50,66 @@ export function peersParts(folder: string) {
 }
 
 const CASES = {
-  small: 'small request',
+  'h2, browser': "HTTP/2 with TLS, 10 streams, a browser's headers",
+  'h2, 10 streams': '… with few headers',
+  'h2, 1 stream': '… one stream at a time',
+  'h2, 64 KiB': '… responses of 64 KiB',
+  TLS: 'HTTP/1.1 with TLS',
+  'new TLS connection': '… a new connection for each request',
+  small: 'HTTP/1.1 without TLS',
+  '64 KiB': '… responses of 64 KiB',
   'WebSocket echo': 'WebSocket message',
-  TLS: 'with TLS',
-  h2: 'HTTP/2 with TLS',
+  TCP: 'TCP message',
 } as const
 
 /** Each file is a machine. */
 export function frontParts(folder: string) {
   const results = new Results<Forwarding>(folder, 'front')
-  const { reports } = results
+  const reports = results.reports.toReversed()
   const find = ({ rows }: Published<Forwarding>, name: string, proxy: string) =>
     rows.find((row) => row.case === name && row.proxy === proxy)
   const hasRing = ({ setup }: Published<Forwarding>): boolean => setup?.['sockets'] === 'io_uring'
   const onRing = (report: Published<Forwarding>, name: string): Summary<Forwarding> | undefined =>
     hasRing(report) ? find(report, name, 'aries') : undefined
-  const ratios = reports.map((report) => [
-    report.file,
-    ...[
-      ...Object.keys(CASES).map((name) => onRing(report, name)),
-      find(report, 'small', hasRing(report) ? "aries on Node's sockets" : 'aries'),
-    ].map((row) => cellOf(row, 'timesHaproxy', tenths)),
+  const ratio = (row: Summary<Forwarding> | undefined): string =>
+    cellOf(row, 'timesHaproxy', tenths)
+  const split = (name: string, proxy: string): string => {
+    const row = find(reports[0]!, name, proxy)
+    return row?.userUs === undefined ? '–' : `${tenths(row.userUs)} + ${tenths(row.kernelUs)}`
+  }
+  const cases = Object.entries(CASES)
+  const ratios = cases.map(([name, title]) => [
+    title,
+    ...reports.map((report) => ratio(onRing(report, name))),
   ])
-  const splits = reports.flatMap((report) =>
-    ['aries', 'haproxy', 'nginx'].flatMap((proxy) => {
-      const rows = Object.keys(CASES).map((name) => find(report, name, proxy))
-      if (rows.every((row) => row?.userUs === undefined)) return []
-      const cells = rows.map((row) =>
-        row ? `${tenths(row.userUs)} + ${tenths(row.kernelUs)}` : '–',
-      )
-      return [[report.file, proxy, ...cells]]
-    }),
+  const withoutRing = reports.map((report) =>
+    ratio(find(report, 'small', hasRing(report) ? "aries on Node's sockets" : 'aries')),
   )
   const range = (name: keyof typeof CASES): string => {
     results.newest(`the case ${name}`, (row) => row.case === name && row.proxy === 'aries')
     const rows = reports.map((report) => onRing(report, name))
     return rangeOf(
-      rows.flatMap((row) => row?.timesHaproxy ?? row?.spread?.timesHaproxy ?? []),
+      rows.flatMap((row) => row?.spread?.timesHaproxy ?? row?.timesHaproxy ?? []),
       1,
     )
   }
-  const titles = Object.values(CASES)
   return {
     table: [
-      figuresTable([['machine', ...titles, 'small, without io_uring'], ...ratios]),
-      ...(splits.length === 0
-        ? []
-        : [
-            'CPU in µs, in user space + in the kernel:',
-            figuresTable([['machine', 'proxy', ...titles], ...splits]),
-          ]),
+      figuresTable([
+        ['', ...reports.map(({ file }) => file)],
+        ...ratios,
+        ['HTTP/1.1 without TLS and io_uring', ...withoutRing],
+      ]),
+      `CPU in µs, in user space + in the kernel, from ${reports[0]!.file}:`,
+      figuresTable([
+        ['', 'Aries', 'HAProxy'],
+        ...cases.map(([name, title]) => [title, split(name, 'aries'), split(name, 'haproxy')]),
+      ]),
       originsOf(reports),
     ],
     headline: [
-      `For plain HTTP, a front on Linux needs ${range('small')} times the CPU of HAProxy, depending on the machine. For HTTPS it needs
-${range('TLS')} times as much, and for HTTP/2 ${range('h2')} times ([figures](docs/reference/comparison.md#a-front-beside-haproxy)).`,
+      `For HTTPS as browsers send it, with HTTP/2, a front on Linux needs ${range('h2, browser')} times the CPU of HAProxy. For HTTP/1.1 it
+needs ${range('TLS')} times as much with TLS, and ${range('small')} times without ([figures](docs/reference/comparison.md#a-front-beside-haproxy)).`,
     ],
   }
 }
