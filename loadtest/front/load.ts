@@ -69,7 +69,7 @@ async function fireH2load({ case: of, port, ms }: Shot): Promise<Hits> {
   const lines = of.headers.flatMap((line) => ['-H', line])
   const load = [`-c${of.connections}`, `-m${of.streams}`, `-D${ms}ms`, `--log-file=${log}`]
   const url = `https://127.0.0.1:${port}${of.path}`
-  const [file = '', ...args] = [...PIN, 'h2load', '-t1', ...load, ...lines, url]
+  const [file, ...args] = [...PIN, 'h2load', '-t1', ...load, ...lines, url]
   const { stdout } = await run(file, args)
   const result = /(\d+) succeeded, (\d+) failed/.exec(stdout)
   if (result === null) throw new Error(`h2load printed no result: ${stdout}`)

@@ -170,16 +170,16 @@ export class NodeServer extends PeerServer {
     this.#socket.on('error', () => {})
     session.on('error', () => {})
     this.#socket.on('finish', () => this.closed()).on('close', () => this.closed())
-    session.on('stream', (stream, _: unknown, __: unknown, raw: string[] = []) => {
+    session.on('stream', (stream, _: unknown, __: unknown, raw?: string[]) => {
       const got = { body: '', trailers: [] as string[] }
-      const pairs = times(raw.length / 2, (at) => [raw[2 * at]!, raw[2 * at + 1]!] as const)
+      const pairs = times(raw!.length / 2, (at) => [raw![2 * at]!, raw![2 * at + 1]!] as const)
       this.outcome.heads.push(requestOf(pairs))
       stream.on('error', () => {})
       stream.on('data', (piece: Buffer) => {
         got.body += piece.toString('latin1')
       })
-      stream.on('trailers', (_: unknown, __: unknown, trailers: string[] = []) => {
-        got.trailers = trailers
+      stream.on('trailers', (_: unknown, __: unknown, trailers?: string[]) => {
+        got.trailers = trailers!
       })
       stream.on('end', () => {
         if (stream.closed || stream.destroyed) return

@@ -254,7 +254,10 @@ t.test('RFC 8441 §5.1: the example', async (t) => {
   })
   const begin = head(1, [...pseudo({ ...Object.fromEntries(WEBSOCKET), ...target }), ...lines], 0)
   t.same(requestOf(begin), {
-    ...{ method: 'CONNECT', protocol: 'websocket', scheme: 'https', path: '/chat' },
+    method: 'CONNECT',
+    protocol: 'websocket',
+    scheme: 'https',
+    path: '/chat',
     authority: 'server.example.com',
     lines: lines.map((line) => `${line.join(': ')}\r\n`).join(''),
   })
