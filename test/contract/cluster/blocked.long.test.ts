@@ -1,6 +1,6 @@
 import { fileURLToPath } from 'node:url'
 import t from 'tap'
-import { TestCluster } from '../../helpers/cluster.ts'
+import { PATIENT, TestCluster } from '../../helpers/cluster.ts'
 import { Client } from '../../helpers/load.ts'
 import { startPostgres } from '../../helpers/postgres.ts'
 import { until } from '../../helpers/until.ts'
@@ -16,7 +16,7 @@ t.test(
       nodes: 2,
       routes: [{ path: '/blocker/:key', worker: blocker }],
       // The node is not ready from 3 s of silence until 2 s after this limit.
-      config: { host: { requestTimeoutMs: 4_000 } },
+      config: { front: PATIENT.front, host: { requestTimeoutMs: 4_000 } },
     })
     t.teardown(() => cluster.stop())
     const client = new Client(cluster.url)
@@ -52,7 +52,7 @@ t.test('the worker that blocks the process is named, not a slow one before it', 
     nodes: 1,
     routes: [{ path: '/blocker/:key', worker: blocker }],
     // The slow one has to end well before the process is replaced.
-    config: { host: { requestTimeoutMs: 4_000 } },
+    config: { front: PATIENT.front, host: { requestTimeoutMs: 4_000 } },
   })
   t.teardown(() => cluster.stop())
   for (const key of ['a', 'slow']) await (await fetch(`${cluster.url}/blocker/${key}`)).text()
@@ -73,7 +73,7 @@ t.test('on PostgreSQL, the log names the worker, too', async (t) => {
     store: postgres.url,
     nodes: 1,
     routes: [{ path: '/blocker/:key', worker: blocker }],
-    config: { host: { requestTimeoutMs: 2_000 } },
+    config: { front: PATIENT.front, host: { requestTimeoutMs: 2_000 } },
   })
   t.teardown(() => cluster.stop())
   t.ok((await fetch(`${cluster.url}/blocker/a`, { method: 'POST', body: 'now' })).status >= 500)
@@ -84,7 +84,7 @@ t.test('an endless statement of SQL ends like endless code', async (t) => {
   const cluster = await TestCluster.start({
     nodes: 1,
     routes: [{ path: '/rows/:key', worker: endlessStatement }],
-    config: { host: { requestTimeoutMs: 2_000 } },
+    config: { front: PATIENT.front, host: { requestTimeoutMs: 2_000 } },
   })
   t.teardown(() => cluster.stop())
   const client = new Client(cluster.url)
