@@ -25,6 +25,8 @@ interface Case {
   /** Its stream was open before the step, or had been. */
   readonly state: 'idle' | 'open' | 'closed'
   readonly isConnect: boolean
+  /** Our streams that are open after the step. */
+  readonly open: readonly number[]
 }
 
 function codeOf({ end, resets }: Outcome): number | undefined {
@@ -68,6 +70,18 @@ const DIFFERENCES: Record<string, (one: Case) => boolean> = {
     state === 'open' && refuses(ours) && fields.some(({ name }) => name === 'content-length'),
   'a tunnel has no trailers (§8.5)': ({ isConnect, ours, frame }) =>
     isConnect && frame.type === h2.HEADERS && refuses(ours),
+  'each server has its own limit for a head (§10.5.1)': ({ ours, fields }) =>
+    codeOf(ours) === h2.ENHANCE_YOUR_CALM && fields.length === 0,
+  'a window overflows only while its response is open, and nghttpd ends some later (§6.9.2)': ({
+    peer,
+    ours,
+    theirs,
+    open,
+  }) =>
+    peer === 'nghttpd' &&
+    !refuses(ours) &&
+    theirs.resets.length > 0 &&
+    theirs.resets.every(([id, code]) => code === h2.FLOW_CONTROL_ERROR && !open.includes(id)),
   'a capital in a name is malformed, also if Node drops the field for another byte (§8.2.1)': ({
     peer,
     ours,
@@ -148,6 +162,7 @@ export async function compareWithPeers(random: Random, nghttpdPort?: number): Pr
           fields,
           state,
           isConnect,
+          open: [...server.open.keys()],
         } as const
         if (Object.values(DIFFERENCES).some((explains) => explains(one))) return false
         return fail(`a peer differs: ${shown({ ...one, fields: pairs })}`)
