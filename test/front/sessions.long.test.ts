@@ -142,8 +142,8 @@ t.test('a client that resets its stream as it is accepted disturbs no other sess
   const head = { ':method': 'CONNECT', ':protocol': 'websocket', 'sec-websocket-version': '13' }
   const bad = client.request({ ...head, ':path': '/room/lobby' }).on('error', () => {})
   await until('the bad one asks', () => host.of('open').length === 2)
-  // What nobody reads yet keeps its stream from closing.
-  await new Promise((done) => bad.write(Buffer.alloc(100_000), done))
+  // Less than a window, because nobody reads it yet.
+  await new Promise((done) => bad.write(Buffer.alloc(60_000), done))
   bad.close()
   await askHttp2(client, { ':path': '/none' })
   accept(1)
