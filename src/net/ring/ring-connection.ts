@@ -458,13 +458,21 @@ export class RingConnection extends Duplex implements Connection, DirectStream, 
     // The system may give the number to another file at once.
     this.#file = -1
     // Operations in flight keep the connection open.
-    if (this.#operations > 0) {
-      this.#countOperation()
-      this.#ring.cancel(this.#id, file)
-    }
+    this.#cancelWaiting()
     this.#countOperation()
     this.#ring.close(this.#id, file)
     this.#destroyCallback?.()
+  }
+
+  /** The other operations do not wait for the peer. */
+  #cancelWaiting(): void {
+    if (this.#isReceiving) this.#cancel(RECEIVE)
+    if (this.#isPolling) this.#cancel(POLL)
+  }
+
+  #cancel(operation: number): void {
+    this.#countOperation()
+    this.#ring.cancel(this.#id, operation)
   }
 
   /** Call when no operation is in flight, so that the kernel no longer uses the buffers. */
@@ -482,10 +490,7 @@ export class RingConnection extends Duplex implements Connection, DirectStream, 
   release(callback: (socket: Socket) => void): void {
     this.#releaseCallback = callback
     if (this.#operations === 0) this.#handOver()
-    else {
-      this.#countOperation()
-      this.#ring.cancel(this.#id, this.#file)
-    }
+    else this.#cancelWaiting()
   }
 
   #handOver(): void {

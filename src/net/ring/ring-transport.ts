@@ -122,7 +122,7 @@ class RingListener implements Listener, RingUser {
     this.#isClosed = true
     clearTimeout(this.#retryTimer)
     this.#operations += 2
-    this.#ring.cancel(this.#id, this.fd)
+    this.#ring.cancel(this.#id, ACCEPT)
     this.#ring.close(this.#id, this.fd)
     // At once, because another socket may be about to listen at the port.
     this.#ring.submit()

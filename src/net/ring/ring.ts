@@ -88,7 +88,6 @@ export const NOT_EMPTY = 1 << 2
 
 const MULTISHOT = 1
 const POLL_FIRST = 1
-const CANCEL_ALL_OF_FILE = 3
 const CLOSE_ON_EXEC = 0x80000
 const NO_SIGNAL = 0x4000
 const MORE_FOLLOWS = 0x8000
@@ -357,11 +356,15 @@ export class Ring {
     this.#submissions[entry + 7] = WRITABLE
   }
 
-  /** All operations on the file end, most of them with ECANCELED. */
-  cancel(id: number, file: number): void {
-    const entry = this.#push(CANCEL, id, file)
-    this.#submissions[entry + 7] = CANCEL_ALL_OF_FILE
-    this.#receivesFrom[id] = -1
+  /**
+   * The operation of that user ends, mostly with ECANCELED. The kernel finds it in a hash table. To cancel by file, it
+   * would search the operations of all connections.
+   */
+  cancel(id: number, operation: number): void {
+    const entry = this.#push(CANCEL, id, 0)
+    this.#submissions[entry + 4] = id
+    this.#submissions[entry + 5] = operation
+    if (operation === RECEIVE) this.#receivesFrom[id] = -1
   }
 
   close(id: number, file: number): void {

@@ -92,7 +92,7 @@ class TlsReader implements RingUser {
     if (this.#file < 0) return
     if (this.#isReceiving) {
       this.#operations++
-      this.#ring.cancel(this.#id, this.#file)
+      this.#ring.cancel(this.#id, RECEIVE)
       this.#ring.submit()
     } else if (this.#operations === 0) this.#ring.remove(this.#id)
     this.#file = -1

@@ -146,9 +146,8 @@ t.test('writes each field of each operation, and clears the others', NEEDS_RING,
   expect(C.IORING_OP_POLL_ADD, { msg_flags: C.POLLOUT })
   ring.send(id, FILE, [Buffer.alloc(20_000)], 0, 20_000)
   expect(C.IORING_OP_SENDMSG, { addr, len: 1, msg_flags: SENDING })
-  ring.cancel(id, FILE)
-  const all = C.IORING_ASYNC_CANCEL_ALL | C.IORING_ASYNC_CANCEL_FD
-  expect(C.IORING_OP_ASYNC_CANCEL, { msg_flags: all })
+  ring.cancel(id, C.IORING_OP_RECV)
+  expect(C.IORING_OP_ASYNC_CANCEL, { fd: 0, addr: (BigInt(C.IORING_OP_RECV) << 32n) | BigInt(id) })
   ring.close(id, FILE)
   expect(C.IORING_OP_CLOSE)
   ring.sendFile(id, FILE, FILE, 0, 1)
