@@ -122,10 +122,14 @@ export class TestFront {
   /** Resolves when the front uses these settings. Rejects with the line of its log if it refuses them. */
   async reload(settings: Settings): Promise<void> {
     const from = this.log.length
+    // The front may refuse the file before this one twice: when it sees the change, and for the signal.
+    const isOfThisFile = ([line]: RegExpExecArray): boolean =>
+      Number(/aries\.yaml:(\d+):/.exec(line)?.[1] ?? this.#epoch) === this.#epoch
     const refusal = () =>
-      /^.*the changed configuration (is refused|did not take effect).*\n/m.exec(
-        this.log.slice(from),
-      )
+      this.log
+        .slice(from)
+        .matchAll(/^.*the changed configuration (is refused|did not take effect).*\n/gm)
+        .find(isOfThisFile) ?? null
     const listeners = await this.#write(settings)
     this.signal('SIGHUP')
     // The epoch of the map changes last.
@@ -167,7 +171,8 @@ export class TestFront {
     const front = { shards: 1, drainTimeoutMs: 500, shedLagMs: 600_000, ...settings.front }
     const health = { timeoutMs: 30_000, ...settings.health }
     const config = { store: 'sqlite:./aries.db', ...settings, map, listeners, front, health }
-    writeFileSync(`${this.configFile}.new`, JSON.stringify(config))
+    // The line tells which file a message is about.
+    writeFileSync(`${this.configFile}.new`, '\n'.repeat(this.#epoch - 1) + JSON.stringify(config))
     renameSync(`${this.configFile}.new`, this.configFile)
     return addresses
   }
