@@ -8,10 +8,12 @@ import { writeFileSync } from 'node:fs'
 import { Command, InvalidArgumentError, Option } from 'commander'
 import { writableFile } from '../src/cli/terminal/report-file.ts'
 import { PRESETS, type PresetName } from '../src/gossip/presets.ts'
+import { addressChaos } from '../test/addresses/chaos.ts'
 import { FAILOVERS } from '../test/chaos/failover.ts'
 import { type ChaosResult, chaos } from '../test/chaos/run.ts'
 import { quantile } from '../test/helpers/load.ts'
 import { canMakeMachines, inOwnNetwork } from '../test/helpers/machines.ts'
+import { enterOwnNetwork } from './own-network.ts'
 import { progress, writeJson } from './report.ts'
 
 const QUICK_MS = 30_000
@@ -30,6 +32,7 @@ interface Options {
   readonly rate: number
   readonly guests: number
   readonly keep?: boolean
+  readonly addresses?: boolean
 }
 
 function print(result: Omit<ChaosResult, 'history'>): void {
@@ -57,7 +60,8 @@ function print(result: Omit<ChaosResult, 'history'>): void {
 }
 
 async function main(options: Options): Promise<number> {
-  if (options.store === 'postgres') {
+  if (options.addresses) await enterOwnNetwork()
+  else if (options.store === 'postgres') {
     const code = await inOwnNetwork()
     if (code !== undefined) return code
     if (!canMakeMachines())
@@ -66,10 +70,27 @@ async function main(options: Options): Promise<number> {
   const stop = new AbortController()
   for (const signal of ['SIGINT', 'SIGTERM'] as const) process.on(signal, () => stop.abort())
   const seed = options.seed ?? Math.floor(Math.random() * 2 ** 31)
+  const ms = options.quick ? QUICK_MS : options.minutes * 60_000
   progress(`seed ${seed}, store ${options.store}`)
+  if (options.addresses) {
+    const { logs, ...row } = await addressChaos({
+      ...options,
+      seed,
+      ms,
+      progress,
+      signal: stop.signal,
+    })
+    const { faults, answers, lostConnections, violations } = row
+    console.log(
+      `faults ${faults}, answers ${answers}, connections lost with their front ${lostConnections}`,
+    )
+    console.log(violations.length === 0 ? 'no violation' : [...violations, logs].join('\n'))
+    if (options.json) writeJson(options.json, [row])
+    return violations.length === 0 ? 0 : 1
+  }
   const result = await chaos({
     seed,
-    ms: options.quick ? QUICK_MS : options.minutes * 60_000,
+    ms,
     store: options.store,
     nodes: 3,
     fronts: 2,
@@ -116,6 +137,12 @@ const program = new Command('chaos')
     new Option('--preset <name>', 'gossip timing preset, instead of the default').choices(
       Object.keys(PRESETS),
     ),
+  )
+  .addOption(
+    new Option(
+      '--addresses',
+      'drain, kill and cut off fronts with virtual addresses instead (root)',
+    ).conflicts(['store', 'rate', 'guests', 'keep', 'history']),
   )
   .option('--quick', 'half a minute')
   .option('--keep', 'keep logs and store even when no check failed')

@@ -15,6 +15,11 @@ export const BENCHMARKS: readonly (Program & { readonly minutes: number })[] = [
   bench('balance', 15, 'unequal, slow and failing servers, beside HAProxy and nginx'),
   bench('connections', 3, 'memory of a front for idle connections and WebSockets'),
   bench('reload', 3, 'lost requests while a front is reloaded and replaced'),
+  bench(
+    'handover',
+    12,
+    'what clients notice when their front is drained or dies, beside HAProxy with keepalived',
+  ),
   bench('tasks', 4, 'tasks and uploads, beside two Node processes behind nginx'),
   bench('workers', 8, 'durable counters, beside workerd and Express on PostgreSQL'),
   {

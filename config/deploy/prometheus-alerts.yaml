@@ -78,6 +78,37 @@ groups:
             A machine or a network has failed, or the map has a member that nobody started.
             `aries nodes` shows which.
 
+      # Virtual addresses
+      - alert: AriesAddressNotHeld
+        expr: max by (job, address) (aries_front_address_held) == 0
+        for: 30s
+        labels: { severity: critical }
+        annotations:
+          summary: "No front that answers holds {{ $labels.address }}"
+          description: "Its clients cannot connect. `aries status` shows why each front does not take it."
+      - alert: AriesAddressHeldTwice
+        expr: sum by (job, address) (aries_front_address_held) > 1
+        for: 1m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $value }} fronts hold {{ $labels.address }}"
+          description: They neither hear each other at their addressPort nor see each other's ARP. See the network.
+      - alert: AriesAddressWithoutStandby
+        expr: sum by (job, address) (aries_front_address_able) < 2
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: "No other front could take {{ $labels.address }}"
+          description: "`aries status` shows why. A drained front needs `aries undrain`."
+      - alert: AriesAddressTakenOften
+        expr: sum by (job) (increase(aries_front_address_takeovers_total[1h])) > 2 * count by (job) (max by (job, address) (aries_front_address_held))
+        labels: { severity: warning }
+        annotations:
+          summary: "The addresses of {{ $labels.job }} were taken over {{ $value | humanize }} times in an hour"
+          description: >-
+            Each time, their clients have to reconnect. If no front has crashed, its machine or the network has
+            stood still: choose a slower `gossip.preset`.
+
       # Clients
       - alert: AriesRouteErrors
         expr: |

@@ -45,6 +45,8 @@ export interface ClusterInfo {
   readonly mapEpoch: number
   readonly members: readonly ClusterMember[]
   readonly routes: readonly RouteInfo[]
+  /** Absent: the map has none. */
+  readonly virtualAddresses?: readonly string[]
   /** Problems that an operator should know about: a refused configuration, a lost store. */
   readonly notes: readonly string[]
 }

@@ -3,6 +3,7 @@ import { formatAddress } from '../base/address.ts'
 import { AriesError } from '../base/errors.ts'
 import { formatWorkerId, type WorkerId } from '../base/identity.ts'
 import type { Config } from '../config/schema.ts'
+import { virtualAddressesOf } from '../config/virtual-addresses.ts'
 import { isSeen } from '../gossip/quorum.ts'
 import type { KnownMember, LoadVector, Membership } from '../gossip/types.ts'
 import { machineCost, scaleOf } from '../placement/cost.ts'
@@ -95,6 +96,7 @@ export class ClusterView {
     const members = this.#membership.members()
     const alive = members.filter((m) => m.role === 'node' && m.state === 'alive')
     const scale = scaleOf(alive.flatMap((m) => m.load ?? []))
+    const virtualAddresses = virtualAddressesOf(config.map).map(({ address }) => address)
     return {
       cluster: config.map.cluster,
       mapEpoch: config.map.epoch,
@@ -119,6 +121,7 @@ export class ClusterView {
         }),
       ),
       routes: describeRoutes(config),
+      ...(virtualAddresses.length > 0 && { virtualAddresses }),
       notes: this.#init.status().notes,
     }
   }

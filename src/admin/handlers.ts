@@ -6,6 +6,7 @@ import type { KeyRing } from '../config/key-ring.ts'
 import { upstreamNamed } from '../config/upstream-names.ts'
 import type { AdminTerms } from '../wire/admin-connector.ts'
 import type { StreamAnswer } from '../wire/peers.ts'
+import type { FrontDrainReport } from './address-info.ts'
 import type { FrontInfo } from './api.ts'
 import type { ClusterView } from './cluster-view.ts'
 import type { Named, ParamsOf, ResultOf } from './operations.ts'
@@ -45,6 +46,8 @@ export interface HandlerDeps {
   readonly traffic?: () => TrafficInfo
   /** Only on a front: replaces it with a new process and resolves with that process's pid. */
   readonly replace?: () => Promise<number>
+  /** Only on a front. Undefined: it shares no virtual addresses. */
+  readonly addresses?: () => { drain(): Promise<FrontDrainReport>; undrain(): void } | undefined
 }
 
 interface HandlerInit {
@@ -60,7 +63,7 @@ type Handlers = {
 }
 
 export function handlersOf(
-  { view, keys, metrics, upstreams, requests, traffic, replace }: HandlerDeps,
+  { view, keys, metrics, upstreams, requests, traffic, replace, addresses }: HandlerDeps,
   { terms, canReadState }: HandlerInit,
 ): Handlers {
   const ofFront = () => upstreams ?? refuse('a node has no upstreams: ask a front')
@@ -72,6 +75,12 @@ export function handlersOf(
         .list()
         .map((info) => info.url),
     )
+  const addressesOf = (id: string) => {
+    if (!addresses || id !== view.self.id) {
+      refuse(`"${id}" is not this front: each front is drained through its own admin port`)
+    }
+    return addresses() ?? refuse(`${id} shares no virtual addresses, so there is nothing to drain`)
+  }
   /** Undefined on a node. */
   const front = (): FrontInfo | undefined =>
     traffic && upstreams && { status: view.self, traffic: traffic(), upstreams: upstreams.list() }
@@ -120,6 +129,11 @@ export function handlersOf(
       return ofFront().drain(knownUpstream(url), wholeNumberOf(boundMs, refusal, BOUND_MS_MAX))
     },
     undrainUpstream: ({ url }) => ofFront().drain(knownUpstream(url), undefined),
+    drainFront: ({ id }) => addressesOf(id).drain(),
+    undrainFront: ({ id }) => {
+      addressesOf(id).undrain()
+      return {}
+    },
     restartFront: async ({ id }) => {
       if (replace && id === view.self.id) return { pid: await replace() }
       refuse(`"${id}" is not this front: each front is restarted through its own admin port`)

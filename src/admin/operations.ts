@@ -23,6 +23,7 @@ import {
   type WorkerInfo,
 } from '../wire/rpc.ts'
 import type { ScheduleInfo, StoredState, StoredWorkers } from '../wire/stored.ts'
+import type { FrontDrainReport } from './address-info.ts'
 import type {
   ClusterInfo,
   FrontInfo,
@@ -514,17 +515,28 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
     ),
     errors: ['ARIES_E_BAD_REQUEST', 'ARIES_E_NOT_REPLACED'],
   }),
+  drainFront: operation({
+    http: 'POST /api/fronts/{id}/drain',
+    place: 'member',
+    does: 'Hands the virtual addresses of this front to other fronts, with their connections. It takes none until it is undrained or started again. Available only on the admin port of that front.',
+    answers: answer<FrontDrainReport>(
+      'For each address its new holder, and the numbers of the connections that moved and that ended, by kind. If one has a `failure`, the front stays in use.',
+    ),
+    errors: ['ARIES_E_BAD_REQUEST'],
+  }),
+  undrainFront: operation({
+    http: 'POST /api/fronts/{id}/undrain',
+    place: 'member',
+    does: 'Lets a drained front take virtual addresses again. Available only on the admin port of that front.',
+    answers: answer<Empty>('An empty object.'),
+    errors: ['ARIES_E_BAD_REQUEST'],
+  }),
   undrain: operation({
     http: 'POST /api/nodes/{id}/undrain',
     place: 'named-node',
     does: 'Returns a drained or cordoned node to service.',
     answers: answer<Empty>('An empty object.'),
     errors: onNode,
-    command: {
-      summary: 'put a drained or cordoned node back into use',
-      example: 'aries undrain n2',
-      text: (_, { id }) => `${id} is in use again`,
-    },
   }),
   cordon: operation({
     http: 'POST /api/nodes/{id}/cordon',

@@ -13,6 +13,7 @@ import {
   type WorkersQuery,
 } from '../wire/rpc.ts'
 import type { StoredState } from '../wire/stored.ts'
+import { addressRows } from './address-info.ts'
 import type { ClusterInfo, ClusterMember, FrontInfo } from './api.ts'
 import type { ClusterView } from './cluster-view.ts'
 import { Html, html, right, table } from './html.ts'
@@ -165,6 +166,16 @@ function frontTable({ cluster, fronts }: PageData): Html {
   return html`<h2>Fronts <small>with the last 15 minutes</small></h2>${table(titles, rows)}`
 }
 
+function addressTable({ fronts }: PageData): Html | undefined {
+  const rows = addressRows(fronts.map(({ status }) => status)).map((row) => {
+    const holder = row.holder === 'none' ? html`<span class="out">none</span>` : row.holder
+    return [row.address, holder, right(row.heldFor), right(row.connections), row.others]
+  })
+  if (rows.length === 0) return undefined
+  const titles = ['address', 'holder', 'for', 'connections', 'other fronts']
+  return html`<h2>Virtual addresses</h2>${table(titles, rows)}`
+}
+
 function routeTable({ routes, fronts }: PageData): Html {
   const shown = new Set<string>()
   const rows = routes.map(({ name, takes, goesTo }) => {
@@ -288,6 +299,7 @@ const SECTIONS = [
   workerState,
   nodeBoxes,
   frontTable,
+  addressTable,
   routeTable,
   targetTable,
   workerTable,

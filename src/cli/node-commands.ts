@@ -1,3 +1,4 @@
+import type { FrontDrainReport } from '../admin/address-info.ts'
 import type { ClusterMember } from '../admin/api.ts'
 import {
   adminAddressOf,
@@ -14,6 +15,13 @@ import {
 } from '../admin/text.ts'
 import type { DrainReport } from '../wire/rpc.ts'
 import { type AdminClient, changing, withClient } from './admin/client.ts'
+import {
+  drainFront,
+  frontDrainText,
+  isDrained,
+  sharingFronts,
+  undrainFront,
+} from './front-commands.ts'
 import type { ReadOptions } from './terminal/options.ts'
 import { EXIT, ignoreClosedOutput, print, printJson } from './terminal/output.ts'
 import { withProgress } from './terminal/progress.ts'
@@ -45,18 +53,39 @@ function loadAgeText({ loadAgeMs }: ClusterMember): string {
   return loadAgeMs === null ? '-' : `${milliseconds(loadAgeMs)} ago`
 }
 
-/** `aries drain <node>`: resolves with the exit code, 1 when workers or jobs remain on the node. */
+/** `aries drain <member>`: resolves with the exit code, 1 when workers, jobs or addresses remain there. */
 export async function drain(id: string, options: ReadOptions): Promise<number> {
   ignoreClosedOutput()
   return runCancellable(`cancelled: ${id} is back in use`, async (cancelSignal) => {
-    const report = await changing(options, (client, members) => {
-      const cordoned = members.some((member) => member.id === id && member.cordoned)
-      return drainNode(client, { id, cordoned }, cancelSignal)
-    })
+    const report = await changing<DrainReport | FrontDrainReport>(
+      options,
+      async (client, members, info) => {
+        const front = sharingFronts(info).find((each) => each.id === id)
+        const cordoned = members.some((member) => member.id === id && member.cordoned)
+        if (front === undefined) return drainNode(client, { id, cordoned }, cancelSignal)
+        const drained = await drainFront(front)
+        if (cancelSignal.aborted) await undrainFront(front)
+        return drained
+      },
+    )
     if (options.json) printJson(report)
-    else if (!cancelSignal.aborted) printReport(report)
+    if ('front' in report) {
+      if (!options.json && !cancelSignal.aborted) print(frontDrainText(report))
+      return isDrained(report) ? EXIT.ok : EXIT.failed
+    }
+    if (!options.json && !cancelSignal.aborted) printReport(report)
     return report.left.length > 0 || report.jobs.length > 0 ? EXIT.failed : EXIT.ok
   })
+}
+
+export async function undrain(id: string, options: ReadOptions): Promise<void> {
+  const result = await changing(options, async (client, _, info) => {
+    const front = sharingFronts(info).find((each) => each.id === id)
+    await (front ? undrainFront(front) : client.call('undrain', { id }))
+    return {}
+  })
+  if (options.json) printJson(result)
+  else print(`${id} is in use again`)
 }
 
 type NodeBefore = Pick<ClusterMember, 'id' | 'cordoned'>

@@ -298,13 +298,16 @@ running, it waits for it.`)
     .example('aries deploy')
     .runs(async () => (await import('./deploy/deploy.ts')).deploy)
   reading(program, 'restart', 'restart nodes and fronts without losing requests')
-    .argument('[member...]', 'ids of nodes and fronts (default: all live nodes)')
+    .argument(
+      '[member...]',
+      'ids of nodes and fronts (default: all live nodes, and fronts that share addresses)',
+    )
     .notes(`
 For a new version of Aries or Node.js, or settings that need a restart. Each node is drained first, and
 must be ready again before the next one restarts. Ctrl-C cancels and leaves the current node in use.
 Workers that no other node can take stay: their clients stay connected and wait until the node is back.
 A front hands its listening sockets to a new process, and its clients move to that process: see
-docs/guides/front-restart.md.`)
+docs/guides/front-restart.md. One with virtual addresses is drained first, if another can take them.`)
     .example('aries restart n1 f1')
     .runs(async () => (await import('./restart.ts')).restart)
   command(program, 'adopt-store', 'assign the configured store to the configured cluster')
@@ -330,11 +333,17 @@ member needs its key in a key file (\`keyFile:\` in the configuration). If the c
 interrupted, run it again.`)
     .example('aries keys rotate')
     .runs(async () => (await import('./keys.ts')).keysRotate)
-  reading(program, 'drain', 'move all workers off a node and place nothing new there')
-    .argument('<node>', 'id of the node')
+  reading(program, 'drain', 'move all workers off a node, or all virtual addresses off a front')
+    .argument('<node>', 'id of the node or front')
+    .notes(`
+Nothing new is placed there until \`aries undrain\`. The connections of a front move with its addresses
+as far as they can: see docs/guides/virtual-addresses.md.`)
     .example('aries drain n2')
     .runs(async () => (await import('./node-commands.ts')).drain)
-  addPlain(program, 'undrain')
+  reading(program, 'undrain', 'put a drained or cordoned node, or a drained front, back into use')
+    .argument('<node>', 'id of the node or front')
+    .example('aries undrain n2')
+    .runs(async () => (await import('./node-commands.ts')).undrain)
   reading(program, 'upstreams', 'list the upstreams with their health and drain state')
     .example('aries upstreams')
     .runs(async () => (await import('./upstreams.ts')).upstreams)

@@ -1,11 +1,13 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { ClusterMember } from '../admin/api.ts'
-import { count, harmless, milliseconds } from '../admin/text.ts'
+import { type AddressMove, addressMoveText } from '../admin/address-info.ts'
+import type { ClusterInfo, ClusterMember } from '../admin/api.ts'
+import { byRoleAndId, count, harmless, milliseconds } from '../admin/text.ts'
 import { AriesError, toAriesError } from '../base/errors.ts'
 import type { NodeStatusInfo } from '../wire/rpc.ts'
 import { type AdminClient, withMember } from './admin/client.ts'
 import { nodesInOrder } from './admin/node-order.ts'
 import { printReports } from './admin/reports.ts'
+import { drainFront, sharingFronts, undrainFront } from './front-commands.ts'
 import { drainNode, undoDrain } from './node-commands.ts'
 import type { ReadOptions } from './terminal/options.ts'
 import { withProgress } from './terminal/progress.ts'
@@ -57,6 +59,8 @@ export interface RestartReport {
   readonly waited?: number
   /** Only for a front: pid of the new process. */
   readonly pid?: number
+  /** Only for a front with virtual addresses: those that it has handed over first. */
+  readonly addresses?: readonly AddressMove[]
   /** Why the restart failed. Null when the member is ready again. */
   readonly failure: string | null
   readonly ms: number
@@ -76,54 +80,81 @@ async function* restartAll(
   named: readonly string[],
   cancelSignal: AbortSignal,
 ): AsyncGenerator<RestartReport> {
-  const fronts = await frontsAmong(client, named)
+  const cluster = await client.call('cluster')
+  const fronts = frontsAmong(cluster, named)
+  const sharing = sharingFronts(cluster)
   const nodes = named.filter((id) => !fronts.has(id))
   const isNodes = named.length === 0 || nodes.length > 0
   const valid = new Set(isNodes ? await nodesInOrder(client, nodes) : [])
-  for (const id of named.length === 0 ? valid : new Set(named)) {
+  for (const id of named.length === 0 ? [...valid, ...fronts.keys()] : new Set(named)) {
     if (cancelSignal.aborted) return
     const front = fronts.get(id)
     const report = front
-      ? await replaceFront(front)
+      ? await replaceFront(front, sharing.includes(front))
       : await new NodeRestart(client, id, cancelSignal).run()
     yield report
     if (report.failure !== null) return
   }
 }
 
-async function frontsAmong(
-  client: AdminClient,
-  named: readonly string[],
-): Promise<Map<string, ClusterMember>> {
-  const { members } = await client.call('cluster')
+function frontsAmong(cluster: ClusterInfo, named: readonly string[]): Map<string, ClusterMember> {
+  const { members } = cluster
   const unknown = named.find((name) => !members.some(({ id }) => id === name))
   if (unknown !== undefined) {
     const known = members.map(({ id }) => id).sort()
     const why = `there is no member "${unknown}"; the members are ${known.join(', ')}`
     throw new AriesError('ARIES_E_NODE_UNKNOWN', why)
   }
-  const fronts = members.filter(({ id, role }) => role === 'front' && named.includes(id))
+  const fronts =
+    named.length === 0
+      ? sharingFronts(cluster)
+          .filter(({ state }) => state === 'alive')
+          .toSorted(byRoleAndId)
+      : members.filter(({ id, role }) => role === 'front' && named.includes(id))
   return new Map(fronts.map((front) => [front.id, front]))
 }
 
-async function replaceFront(front: ClusterMember): Promise<RestartReport> {
+async function replaceFront(
+  front: ClusterMember,
+  sharesAddresses: boolean,
+): Promise<RestartReport> {
   const beganMs = performance.now()
-  const report = (rest: { pid?: number; failure: string | null }): RestartReport => ({
+  const report = (rest: Pick<RestartReport, 'pid' | 'addresses' | 'failure'>): RestartReport => ({
     node: front.id,
     moved: 0,
     ms: Math.round(performance.now() - beganMs),
     ...rest,
   })
   try {
-    return report({ pid: await restartFront(front), failure: null })
+    const done = sharesAddresses ? await drainAndRestart(front) : { pid: await restartFront(front) }
+    return report({ ...done, failure: null })
   } catch (error) {
     return report({ failure: toAriesError(error).message })
   }
 }
 
-function reportText({ node, moved, waited = 0, pid, failure, ms }: RestartReport): string {
+/** An address that no other front can take stays, and goes to the new process. */
+async function drainAndRestart(
+  front: ClusterMember,
+): Promise<Pick<RestartReport, 'pid' | 'addresses'>> {
+  const { status } = await withMember(front, (client) => client.call('front'))
+  const { addresses } = await drainFront(front)
+  try {
+    const failed = addresses.find(({ to, failure }) => to !== null && failure !== null)
+    if (failed) throw new AriesError('ARIES_E_MOVE_ABORTED', `${failed.address}: ${failed.failure}`)
+    return { pid: await restartFront(front), addresses: addresses.filter(({ to }) => to !== null) }
+  } finally {
+    if (!status.isDrained) await undrainFront(front)
+  }
+}
+
+function reportText(report: RestartReport): string {
+  const { node, moved, waited = 0, pid, addresses = [], failure, ms } = report
   if (failure !== null) return `${node} was not restarted: ${harmless(failure)}`
-  if (pid !== undefined) return `${node} now runs as process ${pid} after ${milliseconds(ms)}`
+  if (pid !== undefined) {
+    const first = `${node} now runs as process ${pid} after ${milliseconds(ms)}`
+    return [first, ...addresses.map(addressMoveText)].join('\n')
+  }
   const left = `${count(moved, 'worker')} moved off first`
   const waitedText = `the clients of ${count(waited, 'worker')} waited, because no other node can take them`
   const how = waited === 0 ? left : moved === 0 ? waitedText : `${left}; ${waitedText}`

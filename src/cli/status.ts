@@ -1,3 +1,4 @@
+import { type AddressRow, addressRows } from '../admin/address-info.ts'
 import type { ClusterInfo, ClusterMember, RouteInfo } from '../admin/api.ts'
 import {
   age,
@@ -50,15 +51,25 @@ const ROUTES: readonly Column<RouteInfo>[] = [
   { title: 'TARGETS', cell: ({ targets }) => targets.join(' ') },
 ]
 
+const ADDRESSES: readonly Column<AddressRow>[] = [
+  { title: 'ADDRESS', cell: ({ address }) => address },
+  { title: 'HOLDER', cell: ({ holder }) => holder },
+  { title: 'FOR', right: true, cell: ({ heldFor }) => heldFor },
+  { title: 'CONNECTIONS', right: true, cell: ({ connections }) => connections },
+  { title: 'OTHER FRONTS', cell: ({ others }) => others },
+]
+
 function statusText(cluster: ClusterInfo, members: readonly NodeStatusInfo[]): string {
   const ready = members.filter((member) => member.ready).length
   const { mapEpoch } = cluster
   const total = count(cluster.members.length, 'member')
   const notes = notesOf(cluster, members)
+  const addresses = addressRows(members)
   return [
     `cluster ${cluster.cluster}, map epoch ${mapEpoch}: ${total}, ${ready} ready`,
     '',
     membersTable(cluster.members, members),
+    ...(addresses.length === 0 ? [] : ['', table(ADDRESSES, addresses)]),
     '',
     table(ROUTES, cluster.routes),
     ...(notes.length === 0 ? [] : ['', bold('NOTES'), ...new Set(notes.map(noteLine))]),

@@ -5,6 +5,7 @@ import type { ConfigDocument } from './document.ts'
 import type { Config, FrontEntry, Listener, NodeEntry } from './schema.ts'
 import { adminBindOf, bindOf } from './text/places.ts'
 import type { KeyPath } from './text/problems.ts'
+import { addressPortOf } from './virtual-addresses.ts'
 
 export interface Listen extends Address {
   readonly transport: 'tcp' | 'udp'
@@ -36,6 +37,22 @@ export function memberListens(
   if ('data' in member) addTcp('data', member.data, 'data port')
   addTcp('admin', admin, 'admin API', adminBindOf(member))
   return listens
+}
+
+/** Of a front whose map has virtual addresses. */
+export function addressListens(front: FrontEntry, file: string, path: KeyPath): Listen[] {
+  const listen = {
+    host: bindOf(front),
+    member: front.host,
+    port: addressPortOf(front),
+    purpose: `addressPort of ${front.id}`,
+    file,
+    path: [...path, 'addressPort'],
+  }
+  return [
+    { ...listen, transport: 'udp' },
+    { ...listen, transport: 'tcp' },
+  ]
 }
 
 export function listenerListens(listener: Listener, file: string, path: KeyPath): Listen[] {

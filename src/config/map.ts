@@ -3,8 +3,8 @@
 import type { z } from 'zod'
 import { isLoopback, isWildcard, plainHost } from '../base/address.ts'
 import type { ConfigDocument } from './document.ts'
-import { type Listen, memberListens } from './listens.ts'
-import { frontEntrySchema, nodeEntrySchema } from './schema/map.ts'
+import { addressListens, type Listen, memberListens } from './listens.ts'
+import { frontEntrySchema, nodeEntrySchema, virtualAddressSchema } from './schema/map.ts'
 import type { ClusterMap, FrontEntry } from './schema.ts'
 import { adminBindOf, bindOf } from './text/places.ts'
 import type { KeyPath } from './text/problems.ts'
@@ -22,12 +22,19 @@ interface CheckedMap {
 /** Checks the valid entries: ids and ports must be unique, and all members must reach each other. */
 export function checkMap(document: ConfigDocument): CheckedMap {
   const nodes = membersIn(document, 'nodes', nodeEntrySchema)
-  const entries = [...nodes, ...membersIn(document, 'fronts', frontEntrySchema)]
+  const fronts = membersIn(document, 'fronts', frontEntrySchema)
+  const entries = [...nodes, ...fronts]
   const hosts = new Set(nodes.map(({ host }) => (isLoopback(host) ? 'loopback' : plainHost(host))))
   checkIds(entries, document)
   checkHosts(entries, document)
+  const hasAddresses = checkVirtualAddresses(document, entries, fronts)
   return {
-    listens: entries.flatMap((entry) => memberListens(entry, document.file, entry.path)),
+    listens: [
+      ...entries.flatMap((entry) => memberListens(entry, document.file, entry.path)),
+      ...fronts.flatMap((each) =>
+        hasAddresses ? addressListens(each, document.file, each.path) : [],
+      ),
+    ],
     machines: hosts.size > 1 ? [...hosts] : [],
     exposed: entries
       .flatMap((entry) => [entry.host, bindOf(entry), adminBindOf(entry)])
@@ -55,6 +62,49 @@ function checkIds(entries: readonly Entry[], document: ConfigDocument): void {
     seen.set(id, path)
   }
 }
+
+/** Returns whether the map has any. */
+function checkVirtualAddresses(
+  document: ConfigDocument,
+  members: readonly Entry[],
+  fronts: readonly Entry[],
+): boolean {
+  const list = document.list('virtualAddresses')
+  const seen = new Set<string>()
+  for (const [path, value] of list) {
+    const given = virtualAddressSchema.safeParse(value).data
+    if (given === undefined) continue
+    const entry = typeof given === 'string' ? { address: given } : given
+    const address = plainHost(entry.address)
+    const owner = members.find(({ host }) => plainHost(host) === address)
+    if (owner)
+      document.add(path, `${address} is the address of ${owner.id}; choose one that no machine has`)
+    else if (seen.has(address)) document.add(path, `${address} is in the list twice`)
+    else if (isLoopback(address) || isWildcard(address) || NOT_FOR_CLIENTS.test(address)) {
+      document.add(path, `${address} is no address at which clients can reach a machine`)
+    }
+    if ('command' in entry && 'interface' in entry) {
+      document.add([...path, 'interface'], 'has no effect with `command`, which does all the work')
+    } else if ('timeoutMs' in entry && !('command' in entry)) {
+      document.add([...path, 'timeoutMs'], 'is the time limit of `command`, which is not set')
+    }
+    seen.add(address)
+  }
+  if (list.length === 0) return false
+  if (document.list('fronts').length === 0) {
+    document.add(['virtualAddresses'], 'needs fronts in the map: those that join hold none')
+  }
+  for (const { host, path } of fronts) {
+    const first = fronts.find((each) => plainHost(each.host) === plainHost(host))!
+    if (first.path === path) continue
+    const words = `with virtualAddresses each front needs a machine of its own, but ${first.id} has this host, too`
+    document.add([...path, 'host'], words)
+  }
+  return true
+}
+
+/** Multicast, broadcast, and the link-local addresses of IPv6. */
+const NOT_FOR_CLIENTS = /^(?:2(?:2[4-9]|[3-5]\d)\.|ff[\da-f]{2}:|fe[89ab][\da-f]:)/
 
 function checkHosts(entries: readonly Entry[], document: ConfigDocument): void {
   const remote = entries.find(({ host }) => !isLoopback(host) && !isWildcard(host))

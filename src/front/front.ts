@@ -14,6 +14,7 @@ import { threadsByDefault } from '../base/resources.ts'
 import type { World } from '../base/world.ts'
 import { usesAcme } from '../config/routes.ts'
 import type { Config } from '../config/schema.ts'
+import { virtualAddressesOf } from '../config/virtual-addresses.ts'
 import type { MemberChange, Membership } from '../gossip/types.ts'
 import { type ServingSockets, servingSockets } from '../net/ring/transport.ts'
 import { RateTable } from '../route/rate-table.ts'
@@ -259,6 +260,10 @@ export class Front {
     return this.#listeners
   }
 
+  shards(): ReturnType<Shards['running']> {
+    return this.#shards.running()
+  }
+
   /** At most about a second old. */
   stats(): FrontStats {
     return this.#shards.stats()
@@ -365,6 +370,7 @@ export class Front {
       balance: config.balance,
       outliers: config.outliers,
       placementCandidates: config.placement.candidates,
+      virtualAddresses: virtualAddressesOf(config.map).map(({ address }) => address),
       tokens: credentialsFor(config, this.#deps.membership.members()),
       logLevel: this.#deps.log.level,
     }

@@ -1,13 +1,15 @@
+import { ENDED_KINDS, MOVED_KINDS } from '../admin/address-info.ts'
 import type { MetricRow, MetricTable } from '../admin/metrics.ts'
 import type { UpstreamInfo } from '../admin/upstream-info.ts'
+import type { AddressInfo } from '../wire/rpc.ts'
+import type { VirtualAddresses } from './addresses/virtual-addresses.ts'
 import type { Front } from './front.ts'
 import type { CertificateEnd } from './listeners/certificates.ts'
 import { TOTAL_METRICS, TRAFFIC_METRICS } from './metrics/metrics.ts'
 
 type Table = MetricTable<Front>
 
-/** The Prometheus metrics of a front, besides those of its process. */
-export const FRONT_METRICS: Table = [
+const SERVING_METRICS: Table = [
   ...of(TOTAL_METRICS, (front) => front.stats()),
   ...of(TRAFFIC_METRICS, (front) => front.traffic()),
   ofUpstreams(
@@ -67,6 +69,86 @@ export const FRONT_METRICS: Table = [
     ({ spans }) => Object.entries(spans.counts).map(([outcome, count]) => [{ outcome }, count]),
   ],
 ]
+
+const ADDRESS_METRICS: MetricTable<VirtualAddresses> = [
+  ofAddresses('held', '1 while this front holds the virtual address.', ({ holder }, self) =>
+    Number(holder === self),
+  ),
+  ofAddresses(
+    'able',
+    '1 while this front could hold it, and is not drained. `aries status` says why not.',
+    ({ isAble }) => Number(isAble),
+  ),
+  ofAddresses(
+    'since_seconds',
+    'Since when it has its holder or none, in seconds since 1970.',
+    ({ sinceMs }) => sinceMs / 1_000,
+  ),
+  ofAddresses(
+    'connections',
+    'Connections of this front at the address.',
+    ({ connections }) => connections,
+  ),
+  [
+    {
+      name: 'aries_front_address_takeovers_total',
+      help: 'Virtual addresses that this front has taken because they had no holder.',
+      kind: 'counter',
+    },
+    ({ counts }) => counts.takeovers,
+  ],
+  [
+    {
+      name: 'aries_front_address_failed_moves_total',
+      help: 'Planned moves of an address from this front that have failed.',
+      kind: 'counter',
+    },
+    ({ counts }) => counts.failedMoves,
+  ],
+  [
+    {
+      name: 'aries_front_address_moved_connections_total',
+      help: 'Connections that have moved from this front to another with their address.',
+      kind: 'counter',
+      labels: ['kind'],
+    },
+    ({ counts }) => MOVED_KINDS.map((kind) => [{ kind }, counts.moved[kind] ?? 0]),
+  ],
+  [
+    {
+      name: 'aries_front_address_ended_connections_total',
+      help: 'Connections that have ended in a planned move of their address, because they cannot move.',
+      kind: 'counter',
+      labels: ['kind'],
+    },
+    ({ counts }) => ENDED_KINDS.map((kind) => [{ kind }, counts.ended[kind] ?? 0]),
+  ],
+]
+
+interface Figures {
+  readonly front: Front
+  readonly addresses: VirtualAddresses | undefined
+}
+
+/** The Prometheus metrics of a front, besides those of its process. */
+export const FRONT_METRICS: MetricTable<Figures> = [
+  ...SERVING_METRICS.map(([row, read]) => [row, ({ front }: Figures) => read(front)] as const),
+  ...ADDRESS_METRICS.map(
+    ([row, read]) => [row, ({ addresses }: Figures) => (addresses ? read(addresses) : [])] as const,
+  ),
+]
+
+function ofAddresses(
+  name: string,
+  help: string,
+  read: (info: AddressInfo, self: string) => number,
+): MetricTable<VirtualAddresses>[number] {
+  return [
+    { name: `aries_front_address_${name}`, help, kind: 'gauge', labels: ['address'] },
+    (addresses) =>
+      addresses.info().map((info) => [{ address: info.address }, read(info, addresses.front)]),
+  ]
+}
 
 function of<S>(table: MetricTable<S>, source: (front: Front) => S): Table {
   return table.map(([row, read]) => [row, (front) => read(source(front))])

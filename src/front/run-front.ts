@@ -10,9 +10,10 @@ import type { Config } from '../config/schema.ts'
 import { adminBindOf } from '../config/text/places.ts'
 import { createAdminServer, createMember, type ProcessMember } from '../member/process-parts.ts'
 import type { NodeStatusInfo } from '../wire/rpc.ts'
+import type { VirtualAddresses } from './addresses/virtual-addresses.ts'
 import { missingFiles } from './files/missing-files.ts'
 import { Front } from './front.ts'
-import type { Inheritance } from './handover/handover.ts'
+import type { Inheritance, InheritedAddresses } from './handover/handover.ts'
 import { sendSignal } from './handover/keeper.ts'
 import { Predecessor, type ReplacedProcess } from './handover/predecessor.ts'
 import { isSuccessor, Successor } from './handover/successor.ts'
@@ -51,6 +52,9 @@ class RunningFront implements Running {
   readonly #admin: AdminServer
   readonly #predecessor: Predecessor
   readonly #stopped = Promise.withResolvers<number>()
+  /** Undefined while the map has none, and in a front that has joined. */
+  #addresses: VirtualAddresses | undefined
+  #addressChange: Promise<void> = Promise.resolve()
   #isServing = false
   /** Why the last attempt to replace this process failed. */
   #failure: string | undefined
@@ -74,17 +78,19 @@ class RunningFront implements Running {
     this.#admin = createAdminServer(member, log, {
       status: () => this.#status(),
       metrics: FRONT_METRICS,
-      figures: () => this.#front,
+      figures: () => ({ front: this.#front, addresses: this.#addresses }),
+      addresses: () => this.#addresses,
       upstreams: this.#front.states,
       requests: this.#front.requests,
       traffic: () => this.#front.recentTraffic(),
       replace: () => this.#replace('admin API'),
     })
+    member.onTokens = async () => this.#addresses?.setConfig()
     this.#predecessor = new Predecessor(
       {
         log,
         bequeath: () => this.#front.handOver(),
-        ports: { open: () => this.#openPorts(), close: () => this.#closePorts() },
+        ports: { open: (addresses) => this.#openPorts(addresses), close: () => this.#closePorts() },
         onLost: (code) => {
           void successor?.keeper.say({ type: 'ends', code })
           void this.stop(SUCCESSOR_ENDED)
@@ -106,8 +112,7 @@ class RunningFront implements Running {
     try {
       if (this.#successor) {
         await this.#front.start()
-        await this.#successor.serving()
-        await this.#openPorts()
+        await this.#openPorts(await this.#successor.serving())
         await this.#successor.complete()
         joiner?.watch()
       } else {
@@ -130,10 +135,11 @@ class RunningFront implements Running {
     )
   }
 
-  /** Rejects when no seed admits the front. */
+  /** Rejects when no seed admits the front, or the port for its virtual addresses is in use. */
   async #join(): Promise<void> {
     try {
       await this.#member.joiner?.start()
+      await this.#followAddresses()
     } catch (error) {
       await this.#front.stop(true)
       throw error
@@ -157,7 +163,11 @@ class RunningFront implements Running {
     process.off('SIGUSR2', this.#onReplace)
     await this.#member.clusterKeys.stop()
     this.#member.stopFollowing()
-    await this.#front.stop(reason === 'cluster-stops')
+    const isHurried = reason === 'cluster-stops'
+    await this.#addressChange
+    if (!isHurried) await this.#addresses?.handOver()
+    await this.#front.stop(isHurried)
+    await this.#addresses?.stop()
     await this.#admin.stop()
     await this.#successor?.ends(0)
     await this.#finish(0)
@@ -176,6 +186,41 @@ class RunningFront implements Running {
     // The front may refuse the configuration, so it comes first: then nothing has changed yet.
     await this.#front.setConfig(changed)
     await this.#member.setConfig(changed)
+    await this.#followAddresses()
+  }
+
+  /** Starts, changes or stops the virtual addresses, as the map says. Their code is loaded when it has one. */
+  #followAddresses(inherited?: InheritedAddresses): Promise<void> {
+    const follow = async (): Promise<void> => {
+      const { config, entry, joiner, tokens, gossip } = this.#member
+      const running = this.#addresses
+      if (joiner !== undefined || !config.map.virtualAddresses?.length) {
+        this.#addresses = undefined
+        await running?.stop()
+      } else if (running) running.setConfig(config)
+      else {
+        const { VirtualAddresses: Loaded } = await import('./addresses/virtual-addresses.ts')
+        const deps = {
+          log: this.#log,
+          tokens,
+          shards: () => this.#front.shards(),
+          impairment: () => (this.#lacksNodes ? 'it reaches no node' : undefined),
+          isAlive: (id: string) => gossip.member(id)?.state === 'alive',
+        }
+        const addresses = new Loaded(deps, entry, config)
+        await addresses.start(inherited)
+        this.#addresses = addresses
+      }
+    }
+    const followed = this.#addressChange.then(follow)
+    this.#addressChange = followed.catch(() => {})
+    return followed
+  }
+
+  get #lacksNodes(): boolean {
+    const { config, gossip } = this.#member
+    const hasNode = gossip.members().some((m) => m.role === 'node' && m.state === 'alive')
+    return !hasNode && needsNodes(config)
   }
 
   setRefusal(note: string | undefined): void {
@@ -189,9 +234,9 @@ class RunningFront implements Running {
   /** Whether the front is ready, and notes for the operator. */
   #status(): NodeStatusInfo {
     const { sockets } = this.#front
-    const { config, gossip, uptimeMs } = this.#member
-    const hasNode = gossip.members().some((m) => m.role === 'node' && m.state === 'alive')
-    const lacksNodes = !hasNode && needsNodes(config)
+    const { config, uptimeMs } = this.#member
+    const lacksNodes = this.#lacksNodes
+    const addresses = this.#addresses
     // Ready even without nodes: otherwise an external load balancer would remove all fronts at once, and nothing would
     // be served.
     const servesOthers = uptimeMs > NODES_WAIT_MS && worksWithoutNodes(config)
@@ -206,25 +251,32 @@ class RunningFront implements Running {
         lacksNodes && 'no node is alive',
       ],
       lastNotes: [
+        ...(addresses?.notes() ?? []),
         ...this.#front.states.notes(),
         ...this.#front.certificateNotes(),
         ...missingFiles(config),
       ],
       processes: [],
       sockets: sockets.name,
+      ...(addresses && { addresses: addresses.info(), isDrained: addresses.isDrained }),
     })
   }
 
   /** Opens the ports that only one process can have. */
-  async #openPorts(): Promise<void> {
+  async #openPorts(addresses: InheritedAddresses | undefined): Promise<void> {
     const { entry, gossip } = this.#member
+    await this.#followAddresses(addresses)
     await this.#admin.start(adminBindOf(entry), entry.admin)
     await gossip.start()
   }
 
-  async #closePorts(): Promise<void> {
+  async #closePorts(): Promise<InheritedAddresses | undefined> {
+    await this.#addressChange
+    const addresses = await this.#addresses?.pause()
+    this.#addresses = undefined
     await this.#admin.finish(ADMIN_GRACE_MS)
     await this.#member.gossip.stop()
+    return addresses
   }
 
   readonly #onReplace = (): void => {

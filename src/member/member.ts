@@ -23,7 +23,13 @@ type Notes = readonly (string | false | undefined)[]
 /** What only a front or only a node knows of its status. */
 type OwnStatus = Pick<
   NodeStatusInfo,
-  'ready' | 'processes' | 'sockets' | 'requestsPerSecond' | 'runningJobs'
+  | 'ready'
+  | 'processes'
+  | 'sockets'
+  | 'requestsPerSecond'
+  | 'runningJobs'
+  | 'addresses'
+  | 'isDrained'
 > & {
   readonly notes: Notes
   /** They follow the notes about the cluster. */

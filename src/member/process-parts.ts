@@ -49,7 +49,7 @@ export async function createMember(
 export function createAdminServer<Figures>(
   member: ProcessMember,
   log: Logger,
-  own: Pick<HandlerDeps, 'upstreams' | 'requests' | 'traffic' | 'replace'> & {
+  own: Pick<HandlerDeps, 'upstreams' | 'requests' | 'traffic' | 'replace' | 'addresses'> & {
     readonly status: () => NodeStatusInfo
     readonly metrics: MetricTable<Figures>
     readonly figures: () => Figures

@@ -27,6 +27,8 @@ export interface Connection extends Duplex {
   destroySoon(): void
   /** See `asSocket`. Absent if the connection is a `net.Socket`. */
   release?(callback: (socket: Socket) => void): void
+  /** Like `release`, but passes the open file, and what was received and not consumed. */
+  releaseFile?(callback: (fd: number, unread: readonly Buffer[]) => void): void
 }
 
 /** A part of an open file. */
@@ -70,6 +72,13 @@ export function asSocket(connection: Connection, callback: (socket: Socket) => v
   else connection.release(callback)
 }
 
+/** Empties the queue of a stream. Listeners of `data` would get it, too. */
+export function takeQueued(stream: Duplex): Buffer[] {
+  const queued: Buffer[] = []
+  while (stream.readableLength > 0 && !stream.destroyed) queued.push(stream.read() as Buffer)
+  return queued
+}
+
 /** The address of a server. */
 export interface ServerAddress {
   readonly host: string
@@ -108,6 +117,8 @@ export interface Transport {
   readFor(socket: TLSSocket): void
   /** The connection has `allowHalfOpen`, and emits `connect` when it is open. */
   connect(place: ServerAddress): Connection
+  /** `fd`: a connected socket. The connection has `allowHalfOpen`, and reads nothing before the next turn. */
+  adopt(fd: number): Connection
 }
 
 /** An error with the message and code that Node gives to a failed system call. */

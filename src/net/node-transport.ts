@@ -1,4 +1,4 @@
-import type { Server, Socket } from 'node:net'
+import { type Server, Socket } from 'node:net'
 import type { Connection, ServerAddress, Transport } from './connection.ts'
 import { onread, ReadAfterErrorSocket } from './sockets.ts'
 
@@ -18,6 +18,7 @@ export const nodeTransport: Transport = {
   },
   readFor() {},
   connect,
+  adopt: (fd) => new Socket({ fd, readable: true, writable: true, allowHalfOpen: true }),
 }
 
 function connect(place: ServerAddress): Connection {

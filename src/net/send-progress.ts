@@ -2,6 +2,7 @@ import { fstatSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import type { Duplex } from 'node:stream'
 import { setTimeout } from 'node:timers/promises'
+import { belowTls } from './reset.ts'
 
 /** Node's internal stream handle. */
 interface SendHandle {
@@ -83,9 +84,10 @@ export class SendProgress {
   }
 }
 
-function handleOf(stream: Duplex): Partial<SendHandle> {
+export function handleOf(stream: Duplex): Partial<SendHandle> {
   // A connection of io_uring is its own handle.
   if ('writeQueueSize' in stream) return stream as unknown as SendHandle
+  if (!('_handle' in stream) && belowTls(stream) !== stream) return handleOf(belowTls(stream))
   const { _handle } = stream as unknown as { _handle?: Partial<SendHandle> | null }
   // That of TLS shows no progress within a write.
   return _handle?._parent ?? _handle ?? {}

@@ -319,6 +319,10 @@ export function setHandler(stream: Duplex, handler: StreamHandler): void {
   for (const [event, listen] of LISTENERS) stream.on(event, listen)
 }
 
+export function handlerOf(stream: Duplex): StreamHandler | undefined {
+  return (stream as HandledStream)[HANDLER]
+}
+
 /** Removes the listeners, for an owner that adds its own. */
 export function removeHandler(stream: Duplex): void {
   if (isDirect(stream)) stream.setReader(undefined)

@@ -318,4 +318,22 @@ export interface NodeStatusInfo {
   readonly links?: 'encrypted' | 'plain' | 'local'
   /** The certificate by which it gets the cluster key expires then, in milliseconds since 1970. Absent: it has none. */
   readonly certificateUntilMs?: number
+  /** Of a front that shares virtual addresses: each of them, and whether the front is drained. */
+  readonly addresses?: readonly AddressInfo[]
+  readonly isDrained?: boolean
+}
+
+/** A virtual address, as one front sees it. */
+export interface AddressInfo {
+  readonly address: string
+  /** Null: it hears of none. */
+  readonly holder: string | null
+  /** Since when it has this holder or none, in milliseconds since 1970. */
+  readonly sinceMs: number
+  /** Those that this front has at the address. */
+  readonly connections: number
+  /** This front could hold it. */
+  readonly isAble: boolean
+  /** Why this front does not take it, or only if no other can. Null: it holds it, or stands by. */
+  readonly whyNot: string | null
 }

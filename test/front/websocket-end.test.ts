@@ -18,7 +18,11 @@ async function open(t: Test) {
   const [ws] = (await once(server, 'connection')) as [WebSocket]
   await opened
   const counts = { bytesRead: 0, bytesWritten: 0 }
-  const end = new WebSocketEnd(ws, { data: () => undefined, closed: () => undefined }, counts)
+  const end = new WebSocketEnd(
+    ws,
+    { data: () => undefined, closed: () => undefined },
+    counts as never,
+  )
   return { ws, client, counts, end }
 }
 

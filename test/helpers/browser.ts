@@ -15,6 +15,7 @@ const CHROMIUM = ['/usr/bin/chromium', '/usr/bin/google-chrome'].find((file) => 
 /** Why tests with a browser are skipped; false when they run. */
 export const noBrowser = CHROMIUM === undefined && 'there is no Chromium'
 
+const RESOLVER = '--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1'
 const FLAGS = [
   '--headless',
   '--no-sandbox',
@@ -22,7 +23,7 @@ const FLAGS = [
   '--disable-gpu',
   '--disable-background-networking',
   '--disable-component-update',
-  '--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1',
+  RESOLVER,
 ]
 const TIMEOUT_MS = 60_000
 
@@ -35,8 +36,12 @@ export function browse(url: string): Promise<string> {
   })
 }
 
-/** Runs `script` in a page of another origin, and returns the text that it resolves to. */
-export async function runInPage(t: Teardown, script: string): Promise<string> {
+/** Runs `script` in a page of another origin, and returns the text that it resolves to. `host`: it may reach that one, too, whatever its certificate. */
+export async function runInPage(
+  t: Teardown,
+  script: string,
+  { host, timeoutMs = TIMEOUT_MS }: { readonly host?: string; readonly timeoutMs?: number } = {},
+): Promise<string> {
   const told = Promise.withResolvers<string>()
   const { port } = await serve(t, async (request, response) => {
     if (request.method === 'POST') told.resolve(await text(request))
@@ -47,9 +52,12 @@ export async function runInPage(t: Teardown, script: string): Promise<string> {
     </script>`)
   })
   return withProfile(async (profile) => {
-    const args = [...FLAGS, profile, `http://127.0.0.1:${port}/`]
+    const other = host
+      ? [`${RESOLVER}, EXCLUDE ${host}`, '--ignore-certificate-errors', '--no-proxy-server']
+      : []
+    const args = [...FLAGS, ...other, profile, `http://127.0.0.1:${port}/`]
     const browser = spawn(CHROMIUM!, args, { stdio: 'ignore' })
-    const timer = setTimeout(() => told.reject(new Error('the page does not answer')), TIMEOUT_MS)
+    const timer = setTimeout(() => told.reject(new Error('the page does not answer')), timeoutMs)
     try {
       return await told.promise
     } finally {

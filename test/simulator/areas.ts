@@ -1,3 +1,4 @@
+import { addressesArea } from './addresses-area.ts'
 import type { SimArea } from './area.ts'
 import { gossipArea } from './gossip-area.ts'
 import { moveArea } from './move-area.ts'
@@ -12,4 +13,5 @@ export const areas: readonly SimArea[] = [
   rebalanceArea,
   requestsArea,
   moveArea,
+  addressesArea,
 ]

@@ -1,6 +1,6 @@
 import { Readable } from 'node:stream'
 import type { Dispatcher } from 'undici'
-import type { ClusterMember } from '../../admin/api.ts'
+import type { ClusterInfo, ClusterMember } from '../../admin/api.ts'
 import { methodAndPath, type Operation } from '../../admin/operation.ts'
 import {
   type Named,
@@ -31,7 +31,11 @@ type WithCluster<T> = T extends readonly (infer E)[]
 /** Runs `ask` after printing to stderr which cluster it will change. `members`: those of the cluster. */
 export function changing<T extends object>(
   options: ReadOptions,
-  ask: (client: AdminClient, members: readonly ClusterMember[]) => Promise<T>,
+  ask: (
+    client: AdminClient,
+    members: readonly ClusterMember[],
+    info: ClusterInfo | undefined,
+  ) => Promise<T>,
 ): Promise<WithCluster<T>> {
   return withClient(options, async (client) => {
     const info = await client.call('cluster').catch((error: AriesError) => {
@@ -40,7 +44,7 @@ export function changing<T extends object>(
     })
     const cluster = info?.cluster
     if (cluster && !options.json) remark(`cluster ${harmless(cluster)} at ${options.admin}`)
-    return named(await ask(client, info?.members ?? []), cluster)
+    return named(await ask(client, info?.members ?? [], info ?? undefined), cluster)
   })
 }
 

@@ -9,6 +9,7 @@ import { usesAcme } from '../../config/routes.ts'
 import type { Config } from '../../config/schema.ts'
 import { sqliteFile, storeWarnings } from '../../config/store.ts'
 import { formatFile, Problems } from '../../config/text/problems.ts'
+import { virtualAddressesOf } from '../../config/virtual-addresses.ts'
 import { missingFiles } from '../../front/files/missing-files.ts'
 import { checkCertificates } from '../../front/listeners/certificates.ts'
 import { nodeWarnings } from '../../front/listeners/node-holes.ts'
@@ -17,6 +18,7 @@ import { print, printJson, remark } from '../terminal/output.ts'
 import { gapWarnings } from './gaps.ts'
 import { loadModules } from './modules.ts'
 import { routeWarnings } from './routes.ts'
+import { virtualAddressLines, virtualAddressWarnings } from './virtual-addresses.ts'
 
 /** Why a node cannot open its store file. Undefined if it can, or if the store is a server. */
 function storeFileProblem({ store }: Pick<Config, 'store'>): string | undefined {
@@ -108,6 +110,7 @@ export async function check(options: ConfigOptions & { readonly json?: boolean }
     ...moduleWarnings,
     ...routeWarnings(config),
     ...gapWarnings(config),
+    ...virtualAddressWarnings(config),
     ...missingFiles(config),
     ...keyWarnings(config),
     ...jobFolderWarnings(config),
@@ -126,7 +129,8 @@ export async function check(options: ConfigOptions & { readonly json?: boolean }
     const routes = describeRoutes(config).map((route, i) => {
       return { ...route, takes: requestsText(config.routes[i]!) }
     })
-    printJson({ file, mapFile, cluster, epoch, members, routes, warnings, readings })
+    const addresses = map.virtualAddresses && { virtualAddresses: virtualAddressesOf(map) }
+    printJson({ file, mapFile, cluster, epoch, members, ...addresses, routes, warnings, readings })
     return
   }
   print(`${formatFile(file)} is valid: ${count(config.routes.length, 'route')}`)
@@ -134,6 +138,7 @@ export async function check(options: ConfigOptions & { readonly json?: boolean }
   print(
     `${formatFile(mapFile)} is valid: cluster ${map.cluster}, epoch ${map.epoch}, ${count(map.nodes.length, 'node')}, ${count(map.fronts.length, 'front')}${map.join ? `, up to ${map.join.max} more may join` : ''}`,
   )
+  for (const line of virtualAddressLines(config)) print(line)
   if (config.routes.length > 0) print(`\n${routesTable(config.routes)}`)
 }
 

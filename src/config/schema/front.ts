@@ -222,6 +222,17 @@ export const frontSchema = z
       .describe(
         'Time in milliseconds over which the WebSockets of workers are then closed with code 1012. Spreading them keeps the clients from all reconnecting at once.',
       ),
+    moveTimeoutMs: ms
+      .default(3_000)
+      .describe(
+        'Maximum time in milliseconds for which new clients wait before a virtual address moves, so that running responses and HTTP/2 connections can end.',
+      ),
+    moveTls: z
+      .boolean()
+      .default(false)
+      .describe(
+        'Connections with TLS 1.3 and HTTP/1.1 move with their virtual address. Aries then encrypts their records itself, and sends their secrets to the next front. See docs/guides/virtual-addresses.md.',
+      ),
   })
   .prefault({})
   .describe('Limits of the fronts. Sizes are in bytes, times in milliseconds.')

@@ -1,8 +1,8 @@
 /** The shape of `config/cluster.yaml`. */
 import { z } from 'zod'
-import { parseAddress } from '../../base/address.ts'
+import { isAddress as isIp, parseAddress } from '../../base/address.ts'
 import { portsOf } from '../text/places.ts'
-import { host, id, integer, ms, port } from './values.ts'
+import { host, id, integer, ms, port, text } from './values.ts'
 
 // Optional without a default: a default would change the hash of a map that does not set the key.
 const bind = host
@@ -51,7 +51,47 @@ export const frontEntrySchema = z.strictObject({
   admin: port.describe('TCP port of the admin API.'),
   bind,
   adminHost,
+  addressPort: port
+    .optional()
+    .describe(
+      'With `virtualAddresses`: UDP and TCP port at which the other fronts reach it. Absent: 7500.',
+    ),
 })
+
+const ipAddress = z
+  .string()
+  .refine(
+    (address) => isIp(address) && !address.includes('%'),
+    'must be an IP address without a prefix length, such as 10.0.0.100 or fd00::100',
+  )
+
+export const virtualAddressSchema = z.union([
+  ipAddress,
+  z.strictObject({
+    address: ipAddress.describe('An IPv4 or IPv6 address that no machine has for itself.'),
+    interface: z
+      .string()
+      .regex(/^[^\s/:]{1,15}$/, 'must be the name of an interface, such as eth0')
+      .optional()
+      .describe('The interface that gets it. Absent: the one whose network contains it.'),
+    failback: z
+      .boolean()
+      .optional()
+      .describe(
+        '`false`: it stays with its holder when another front has fewer addresses. Absent: it moves, with its connections.',
+      ),
+    command: z
+      .array(text)
+      .min(1)
+      .optional()
+      .describe(
+        'A program with its arguments that moves the address, where an API does that. It runs in the folder of the map, and also gets `take` or `release`, the address, and the id of the front.',
+      ),
+    timeoutMs: ms
+      .optional()
+      .describe('Time limit of `command`, in milliseconds. Absent: one minute.'),
+  }),
+])
 
 const isAddress = (text: string): boolean => parseAddress(text) !== undefined
 
@@ -90,6 +130,13 @@ export const mapSchema = z
       .optional()
       .describe('Allows members that are not in the map to join. Absent: only members in the map.'),
     fronts: z.array(frontEntrySchema).max(100).default([]).describe('The declared fronts.'),
+    virtualAddresses: z
+      .array(virtualAddressSchema)
+      .max(16)
+      .optional()
+      .describe(
+        'Addresses that the declared fronts share out among themselves, and take over from each other. See docs/guides/virtual-addresses.md.',
+      ),
   })
   .refine(({ nodes, fronts }) => nodes.length + fronts.length > 0, 'must have a node or a front')
   .refine(({ nodes, join }) => nodes.length > 0 || !join, {

@@ -132,9 +132,14 @@ export class Engine implements ClientTracker {
     })
   }
 
-  get #isFull(): boolean {
+  /** How many more connections it takes. */
+  get room(): number {
     const { stats, init } = this.#context
-    return stats.connections + this.#undetected >= init.connectionsMax
+    return init.connectionsMax - stats.connections - this.#undetected
+  }
+
+  get #isFull(): boolean {
+    return this.room <= 0
   }
 
   #accept(socket: Connection, http2: boolean, admission: Admission): void {

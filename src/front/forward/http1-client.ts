@@ -62,6 +62,25 @@ export class Http1Connection
     else this.close()
   }
 
+  get exchanges(): readonly Exchange[] {
+    return this.#exchange === undefined ? [] : [this.#exchange]
+  }
+
+  /**
+   * Gives the socket up before its next request. `left` gets what was read of that one. It is not called if the
+   * connection ends or is upgraded before. Undefined: the connection stays after all.
+   */
+  leave(left: ((unread: Buffer | undefined) => void) | undefined): void {
+    this.whenIdle(
+      left &&
+        (() => {
+          const unread = this.#detach()
+          removeHandler(this.#socket)
+          left(unread)
+        }),
+    )
+  }
+
   // Calls from the exchange.
 
   pauseBody(isHeld: boolean): void {

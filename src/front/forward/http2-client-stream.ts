@@ -83,6 +83,10 @@ export class ClientStream implements ExchangeClient, ResponseWriter, StreamHandl
     stream.handler = this
   }
 
+  get exchange(): Exchange | undefined {
+    return this.#exchange
+  }
+
   start(fields: RequestFields): void {
     const engine = this.#engine
     let head: ClientRequest
@@ -185,7 +189,11 @@ export class ClientStream implements ExchangeClient, ResponseWriter, StreamHandl
   #detach(writesHead: boolean): TunnelEnd {
     this.#exchange = undefined
     this.#engine.deadlines.delete(this)
-    const end = new TunnelEnd(this.#stream, { hasKey: this.#hasKey, writesHead })
+    const end = new TunnelEnd(this.#stream, {
+      hasKey: this.#hasKey,
+      writesHead,
+      connection: this.peer.socket,
+    })
     if (this.#endsWithHead) end.push(null)
     return end
   }

@@ -17,6 +17,7 @@ import { Session, type SessionHandler, type SessionLimits } from '../../wire/htt
 import type { Stream } from '../../wire/http2/stream.ts'
 import type { Admission } from '../listeners/listeners.ts'
 import type { ClientConnection, EngineContext } from './context.ts'
+import type { Exchange } from './exchange.ts'
 import { ClientStream, type StreamConnection } from './http2-client-stream.ts'
 import { Peer } from './peer.ts'
 
@@ -35,10 +36,12 @@ const DROPPED_BYTES_MAX = 16_777_216
 const COOKIES_MAX = 512
 const PSEUDO_HEADERS_MAX = 5
 
-function limitsOf({ headBytesMax, http2 }: EngineContext['init']): SessionLimits {
+function limitsOf({ headBytesMax, http2, moveTls }: EngineContext['init']): SessionLimits {
   const fieldsMax = PSEUDO_HEADERS_MAX + FIELDS_MAX + COOKIES_MAX
   return {
     ...http2,
+    // Browsers then open WebSockets by HTTP/1.1, whose connections can move.
+    hidesConnect: moveTls,
     fieldsMax,
     // More than the front accepts. A client with many short lines must be able to send them, and a client over the
     // limit must get a response.
@@ -98,6 +101,12 @@ export class Http2Connection
     setHandler(socket, this)
     engine.deadlines.add(this)
     socket.resume()
+  }
+
+  get exchanges(): readonly Exchange[] {
+    return this.#session.streams.flatMap(({ handler }) =>
+      handler instanceof ClientStream ? (handler.exchange ?? []) : [],
+    )
   }
 
   // Calls from the engine.

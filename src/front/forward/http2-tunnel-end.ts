@@ -16,6 +16,7 @@ interface TunnelEndInit {
   readonly hasKey: boolean
   /** What is written begins with the head of an HTTP/1.1 response, which becomes that of the stream. */
   readonly writesHead: boolean
+  readonly connection: Duplex
 }
 
 /** Makes the stream of a CONNECT look like a socket, for tunnels and WebSocket code. */
@@ -24,6 +25,8 @@ export class TunnelEnd extends Duplex {
   bytesWritten = 0
   /** The stream was reset before the client had ended its side. */
   isCut = false
+  /** The socket of the HTTP/2 connection. */
+  readonly connection: Duplex
   readonly #stream: Stream
   readonly #hasKey: boolean
   /** Undefined: it is sent. */
@@ -31,11 +34,12 @@ export class TunnelEnd extends Duplex {
   #whenSent: (() => void) | undefined
 
   /** `stream`: it is paused. */
-  constructor(stream: Stream, { hasKey, writesHead }: TunnelEndInit) {
+  constructor(stream: Stream, { hasKey, writesHead, connection }: TunnelEndInit) {
     // The stream holds what the reader does not take, with a limit.
     super({ readableHighWaterMark: 1 })
     this.#stream = stream
     this.#hasKey = hasKey
+    this.connection = connection
     this.#head = writesHead ? '' : undefined
     stream.handler = this.#handler()
   }

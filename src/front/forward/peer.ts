@@ -64,6 +64,11 @@ export class Peer implements Sender {
     return !this.admission.isOver && (untilMs === undefined || Date.now() < untilMs)
   }
 
+  /** Whether NTLM or Negotiate has logged in on this connection. */
+  get hasLogins(): boolean {
+    return this.#logins !== undefined
+  }
+
   /** Call it when the settings of the engine have changed. */
   renew(): void {
     const { forwarding, init } = this.#engine

@@ -25,10 +25,16 @@ export interface Inheritance {
   readonly acme?: AcmeTexts | undefined
 }
 
+/** The virtual addresses that the front holds. They stay on their interfaces. */
+export interface InheritedAddresses {
+  readonly held: readonly { address: string; term: number; heldMs: number }[]
+  readonly isDraining: boolean
+}
+
 export type FromPredecessor =
   | { readonly type: 'inheritance'; readonly inheritance: Inheritance }
-  /** The gossip and admin ports are free. */
-  | { readonly type: 'ports' }
+  /** The ports that only one process can have are free. */
+  | { readonly type: 'ports'; readonly addresses?: InheritedAddresses | undefined }
 
 export type FromSuccessor =
   /** The new process has its configuration. Answered with `inheritance`. */

@@ -3,7 +3,7 @@ import { closeSync, openSync } from 'node:fs'
 import { AriesError, fromBody } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import type { SuccessorCommand } from '../../config/running.ts'
-import type { Inheritance } from './handover.ts'
+import type { Inheritance, InheritedAddresses } from './handover.ts'
 import {
   type FromPredecessor,
   type FromSuccessor,
@@ -22,8 +22,11 @@ interface PredecessorDeps {
   readonly log: Logger
   /** See `Front.bequeath`. */
   readonly bequeath: () => Promise<{ inheritance: Inheritance; unlock: () => void }>
-  /** The ports that only one process can have: gossip and admin. */
-  readonly ports: { close(): Promise<void>; open(): Promise<void> }
+  /** The ports that only one process can have: gossip, admin, and that of the virtual addresses. */
+  readonly ports: {
+    close(): Promise<InheritedAddresses | undefined>
+    open(addresses: InheritedAddresses | undefined): Promise<void>
+  }
   /** The new process exited without being replaced. */
   readonly onLost: (code: number) => void
   /** The new process was replaced itself. */
@@ -77,18 +80,19 @@ export class Predecessor {
     if (output !== undefined) closeSync(output)
     const sendToChild = (message: FromPredecessor): void => void child.send(message)
     let isClosed = false
+    let addresses: InheritedAddresses | undefined
     try {
       await reported(child, 'began', START_TIMEOUT_MS)
       sendToChild({ type: 'inheritance', inheritance: { ...inheritance, sockets } })
       await reported(child, 'serving', START_TIMEOUT_MS)
       await onServing(child.pid!)
       isClosed = true
-      await ports.close()
-      sendToChild({ type: 'ports' })
+      addresses = await ports.close()
+      sendToChild({ type: 'ports', addresses })
       await reported(child, 'complete', PORTS_TIMEOUT_MS)
     } catch (thrown) {
       child.kill('SIGKILL')
-      if (isClosed) await ports.open()
+      if (isClosed) await ports.open(addresses)
       unlock()
       this.#running = false
       log.error({ err: thrown }, 'the new process did not take over; this one continues to serve')

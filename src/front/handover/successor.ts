@@ -4,6 +4,7 @@ import {
   type FromPredecessor,
   type FromSuccessor,
   type Inheritance,
+  type InheritedAddresses,
   SUCCESSOR_ENV,
 } from './handover.ts'
 import { KeeperPipe } from './keeper.ts'
@@ -25,8 +26,9 @@ export class Successor {
   }
 
   /** Reports that the shards accept clients. Resolves when the parent has closed its ports. */
-  async serving(): Promise<void> {
-    await this.#request({ type: 'serving' })
+  async serving(): Promise<InheritedAddresses | undefined> {
+    const message = await this.#request({ type: 'serving' })
+    return message.type === 'ports' ? message.addresses : undefined
   }
 
   /** Reports that the handover is complete. */

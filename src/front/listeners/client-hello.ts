@@ -10,6 +10,8 @@ export interface ClientHello {
   readonly serverName: string | undefined
   /** Protocols that the client offers, in its order. */
   readonly alpn: readonly string[]
+  /** Absent: it does not. */
+  readonly offersTls13?: true
 }
 
 const HANDSHAKE = 22
@@ -18,6 +20,8 @@ const RECORD_HEAD_BYTES = 5
 const RECORD_BYTES_MAX = 16_384
 const EXTENSION_SERVER_NAME = 0
 const EXTENSION_ALPN = 16
+const EXTENSION_VERSIONS = 43
+const TLS_1_3 = 0x0304
 /** Limit for the whole message. Messages with post-quantum keys have less than 2 KiB. */
 const HELLO_BYTES_MAX = 16_384
 /** Limits the cost of a client that splits the message into single bytes. */
@@ -81,6 +85,7 @@ function parseMessage(message: Buffer): ClientHello {
   const extensions = new Reader(reader.vector(2))
   reader.end()
   const seen = new Set<number>()
+  let offersTls13 = false
   while (!extensions.isOver) {
     const type = extensions.uint(2)
     const body = extensions.vector(2)
@@ -88,8 +93,15 @@ function parseMessage(message: Buffer): ClientHello {
     seen.add(type)
     if (type === EXTENSION_SERVER_NAME) serverName = serverNameOf(body)
     else if (type === EXTENSION_ALPN) alpn = protocolsOf(body)
+    else if (type === EXTENSION_VERSIONS) offersTls13 = hasVersion(body, TLS_1_3)
   }
-  return { serverName, alpn }
+  return { serverName, alpn, ...(offersTls13 && { offersTls13 }) }
+}
+
+function hasVersion(body: Buffer, version: number): boolean {
+  for (let at = 1; at + 2 <= body.length; at += 2)
+    if (body.readUInt16BE(at) === version) return true
+  return false
 }
 
 function serverNameOf(body: Buffer): string {

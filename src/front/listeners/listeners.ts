@@ -1,7 +1,10 @@
 import { createServer, type Server } from 'node:net'
+import type { Duplex } from 'node:stream'
+import { TLSSocket } from 'node:tls'
 import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from '../../base/log.ts'
 import type { Connection, Listener, Transport } from '../../net/connection.ts'
+import { belowTls } from '../../net/reset.ts'
 import type { Challenge } from '../acme/challenge.ts'
 import type { TlsTerms } from './certificates.ts'
 import { type ListeningSocket, listenAt } from './inherited.ts'
@@ -20,6 +23,13 @@ export interface Admission {
 
 /** Time in which the clients of a removed listener may send a last request. */
 const REMOVED_GRACE_MS = 2_000
+
+/** Follows the connections at virtual addresses. */
+export interface ClientWatcher extends Pick<TlsDeps, 'movableHandshake'> {
+  accepted(client: Connection, listener: ListenerAddress): void
+  /** Another stream carries the connection from now on. */
+  replaced(before: Duplex, now: Connection): void
+}
 
 interface ListenersDeps extends Pick<TlsDeps, 'handshakeTimeoutMs'> {
   readonly transport: Transport
@@ -52,6 +62,7 @@ interface Open {
 
 /** The listening sockets of one shard. */
 export class Listeners {
+  watcher: ClientWatcher | undefined
   readonly #deps: ListenersDeps
   /** Sockets of the previous process that no listener uses yet. */
   #inherited: readonly ListeningSocket[]
@@ -68,6 +79,12 @@ export class Listeners {
     return [...this.#open.values()].flatMap(({ sockets, entrance: { address } }) =>
       sockets.map(({ fd }) => ({ listener: listenerKey(address), port: address.port, fd })),
     )
+  }
+
+  /** The rules of the listener with this `listenerKey`, for a connection that has moved here. */
+  entranceOf(key: string): Pick<Entrance, 'address' | 'admission'> | undefined {
+    return [...this.#open.values()].find(({ entrance }) => listenerKey(entrance.address) === key)
+      ?.entrance
   }
 
   /** Listens at `addresses` and nowhere else. If one fails, throws its error and changes nothing. */
@@ -142,6 +159,7 @@ export class Listeners {
     // An inherited socket has the permissions of the earlier configuration.
     setMode(address.host, inode, address.unixMode)
     const accepted = (client: Connection): void => {
+      this.watcher?.accepted(client, open.entrance.address)
       open.entrance.intake.accept(client, open.entrance.address)
     }
     const failed = ({ message }: Error): void => {
@@ -163,8 +181,10 @@ export class Listeners {
       log,
       stats,
       handshakeTimeoutMs,
+      movableHandshake: (socket) => this.watcher?.movableHandshake(socket),
       onClient: (socket) => {
-        transport.readFor(socket)
+        this.watcher?.replaced(belowTls(socket), socket)
+        if (socket instanceof TLSSocket) transport.readFor(socket)
         admit(socket)
       },
     })
@@ -173,8 +193,14 @@ export class Listeners {
       log,
       stats,
       onClient: (client) => {
-        if (entrance.address.tls) withSocket(client, (socket) => tls.accept(socket))
-        else admit(client)
+        if (!entrance.address.tls) {
+          admit(client)
+          return
+        }
+        withSocket(client, (socket) => {
+          this.watcher?.replaced(client, socket)
+          tls.accept(socket)
+        })
       },
     })
     const entrance: Entrance = { intake, tls, admission, address }

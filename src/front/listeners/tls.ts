@@ -12,6 +12,7 @@ import {
 import { isDeepStrictEqual } from 'node:util'
 import { AriesError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
+import type { Connection } from '../../net/connection.ts'
 import { HeadFinder } from '../../wire/http1/request-head.ts'
 import { CHALLENGE_PROTOCOL, type Challenge } from '../acme/challenge.ts'
 import type { ShardStats } from '../metrics/metrics.ts'
@@ -47,14 +48,20 @@ export interface TlsDeps {
   /** The time that a handshake may take from now on. */
   readonly handshakeTimeoutMs: () => number
   /** The handshake has succeeded. */
-  readonly onClient: (socket: TLSSocket) => void
+  readonly onClient: (socket: Connection) => void
+  /** Returns the handshake for a client whose connection may move to another machine. */
+  readonly movableHandshake: (socket: Socket) => MovableHandshake | undefined
 }
+
+/** Only for TLS 1.3 without client certificates. `protocol`: of ALPN. */
+export type MovableHandshake = (context: SecureContext, protocol?: string) => Promise<Connection>
 
 /** The TLS settings for a server name. */
 interface NameContext {
   /** Undefined: the default certificates of `server`. */
   readonly context: SecureContext | undefined
   readonly server: Server
+  readonly options: SecureContextOptions
 }
 
 /** The TLS of one listener: takes raw connections and passes on those with a successful handshake. */
@@ -71,6 +78,9 @@ export class TlsTerminator {
   #hasServers = false
   /** The raw connection of each running handshake → the function that ends its time limit. */
   readonly #handshakes = new Map<Socket | undefined, () => void>()
+  #defaults: NameContext | undefined
+  /** Made when the first movable connection needs them. */
+  readonly #movableContexts = new WeakMap<NameContext, SecureContext>()
   #http2 = true
   #whenSettled: (() => void)[] = []
 
@@ -80,35 +90,45 @@ export class TlsTerminator {
   }
 
   #createServer(context: SecureContextOptions = {}): Server {
-    const deps = this.#deps
     const server = createServer({
       ...context,
       // A client that supports none of them gets an alert (RFC 7301 §3.2).
-      ALPNCallback: ({ protocols }) =>
-        PROTOCOLS.find((one) => protocols.includes(one) && (this.#http2 || one !== 'h2')),
+      ALPNCallback: ({ protocols }) => this.#protocolFor(protocols),
       handshakeTimeout: UNLIMITED_MS,
       // Requests of clients without a valid certificate are answered with the reason.
       rejectUnauthorized: false,
       SNICallback: (name, done) => done(null, this.#contextFor(name)?.context),
     })
     server.on('secureConnection', (socket) => {
-      socket.ref()
-      socket.allowHalfOpen = true
       const raw = rawOf(socket)
-      const peer = raw && knownPeer(raw)
-      if (peer) setPeer(socket, peer)
       this.#clientChecks?.finish(socket, raw)
-      deps.onClient(socket)
-      this.#handshakes.get(raw)?.()
+      this.#secured(socket, raw)
     })
     server.on('tlsClientError', (error: NodeJS.ErrnoException, socket) => {
       const raw = rawOf(socket)
       if (error.code === 'ERR_SSL_HTTP_REQUEST' && raw !== undefined) refusePlain(raw)
       else socket.destroy()
-      deps.stats.tlsFailures++
-      deps.log.debug({ why: error.message }, 'TLS handshake failed')
+      this.#failed(error)
     })
     return server
+  }
+
+  #protocolFor(offered: readonly string[]): string | undefined {
+    return PROTOCOLS.find((one) => offered.includes(one) && (this.#http2 || one !== 'h2'))
+  }
+
+  #secured(socket: Connection, raw: Socket | undefined): void {
+    socket.ref()
+    socket.allowHalfOpen = true
+    const peer = raw && knownPeer(raw)
+    if (peer) setPeer(socket, peer)
+    this.#deps.onClient(socket)
+    this.#handshakes.get(raw)?.()
+  }
+
+  #failed(error: Error): void {
+    this.#deps.stats.tlsFailures++
+    this.#deps.log.debug({ why: error.message }, 'TLS handshake failed')
   }
 
   /** Applies to new handshakes. Another `clientAuth` needs another terminator. */
@@ -133,10 +153,10 @@ export class TlsTerminator {
     const byName = certificatesByName(certificates)
     const [first] = certificates
     const defaults = byName.get(first?.names[0] ?? '') ?? certificates.slice(0, 1)
-    this.#server.setSecureContext({ ...optionsOf(defaults), ...rest })
-    const contexts = new Map([
-      [idOf(defaults), { context: undefined, server: this.#server } as NameContext],
-    ])
+    const options = { ...optionsOf(defaults), ...rest }
+    this.#server.setSecureContext(options)
+    this.#defaults = { context: undefined, server: this.#server, options }
+    const contexts = new Map([[idOf(defaults), this.#defaults]])
     for (const [name, served] of byName) {
       const context =
         contexts.get(idOf(served)) ?? this.#createContext({ ...optionsOf(served), ...rest })
@@ -151,12 +171,12 @@ export class TlsTerminator {
    */
   #createContext(options: SecureContextOptions & ReturnType<typeof optionsOf>): NameContext {
     if (options.cert.length === 1) {
-      return { context: createSecureContext(options), server: this.#server }
+      return { context: createSecureContext(options), server: this.#server, options }
     }
     this.#hasServers = true
     const server = this.#createServer(options)
     askForCertificates(server, this.#terms?.clientAuth !== undefined)
-    return { context: undefined, server }
+    return { context: undefined, server, options }
   }
 
   setChallenges(challenges: readonly Challenge[]): void {
@@ -180,9 +200,10 @@ export class TlsTerminator {
     socket.unref()
     // Inherited by the encrypted socket. A client that half-closes during the handshake has disconnected.
     socket.allowHalfOpen = false
-    const needsNoHello = this.#challenges.size === 0 && !this.#hasServers
+    const movable = this.#clientChecks ? undefined : this.#deps.movableHandshake(socket)
+    const needsNoHello = this.#challenges.size === 0 && !this.#hasServers && movable === undefined
     if (needsNoHello && this.#terms?.redirectHttp !== true) this.#server.emit('connection', socket)
-    else this.#acceptRead(socket)
+    else this.#acceptRead(socket, movable)
   }
 
   /** Clients that come with an earlier ticket get a full handshake. */
@@ -194,9 +215,9 @@ export class TlsTerminator {
 
   /**
    * Reads the ClientHello before TLS does. Needed for ACME challenges (which depend on ALPN), for names with their
-   * own server, and for redirecting plain HTTP.
+   * own server, for connections that may move, and for redirecting plain HTTP.
    */
-  #acceptRead(socket: Socket): void {
+  #acceptRead(socket: Socket, movable: MovableHandshake | undefined): void {
     socket.on('error', () => socket.destroy())
     readFirst(socket, HELLO_LIMITS, readHello, (read) => {
       if (read instanceof AriesError) {
@@ -209,14 +230,29 @@ export class TlsTerminator {
         else refusePlain(socket)
         return
       }
-      const { alpn = [], serverName = '' } = read.hello ?? {}
+      const { alpn = [], serverName = '', offersTls13 } = read.hello ?? {}
       const secureContext = alpn.includes(CHALLENGE_PROTOCOL)
         ? this.#challenges.get(serverName)
         : undefined
-      const server = this.#contextFor(serverName)?.server ?? this.#server
-      if (secureContext === undefined) server.emit('connection', socket)
-      else this.#answer(socket, secureContext)
+      const named = this.#contextFor(serverName) ?? this.#defaults!
+      const protocol = this.#protocolFor(alpn)
+      const isHttp1 = alpn.length === 0 || (protocol !== undefined && protocol !== 'h2')
+      if (secureContext !== undefined) this.#answer(socket, secureContext)
+      else if (movable && offersTls13 && isHttp1) {
+        movable(this.#movableContext(named), protocol).then(
+          (secured) => this.#secured(secured, socket),
+          (error: Error) => this.#failed(error),
+        )
+      } else named.server.emit('connection', socket)
     })
+  }
+
+  #movableContext(named: NameContext): SecureContext {
+    const context =
+      this.#movableContexts.get(named) ??
+      createSecureContext({ honorCipherOrder: true, ...named.options, minVersion: 'TLSv1.3' })
+    this.#movableContexts.set(named, context)
+    return context
   }
 
   /** Answers an ACME challenge. The handshake itself is the answer, so the connection then closes. */

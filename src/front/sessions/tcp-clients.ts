@@ -33,7 +33,7 @@ export class TcpClients {
 
   /** `socket`: new, with `allowHalfOpen`. It is reset when no session can be opened. */
   accept(socket: Connection, worker: WorkerListener): void {
-    const { log, sessions, stats } = this.#deps
+    const { log, sessions } = this.#deps
     socket.on('error', () => socket.destroy())
     socket.pause()
     const key = keyOf(socket, worker)
@@ -45,10 +45,22 @@ export class TcpClients {
     }
     const session = sessions.open({ class: worker.class, key }, new TcpClient(socket, this.#deps))
     socket.once('close', () => {
-      stats.bytesIn += socket.bytesRead
-      stats.bytesOut += socket.bytesWritten
+      this.#count(socket)
       if (session.opening !== undefined) sessions.clientClosed(session, ABNORMAL, '')
     })
+  }
+
+  /** The end for a connection that has moved here. `hasEnded`: the worker knows that the client has ended its side. */
+  adopt(socket: Connection, handlers: ClientHandlers, hasEnded: boolean): ClientEnd | undefined {
+    socket.once('close', () => this.#count(socket))
+    const client = new TcpClient(socket, this.#deps)
+    client.hasEnded = hasEnded
+    return client.accept(handlers)
+  }
+
+  #count({ bytesRead, bytesWritten }: Connection): void {
+    this.#deps.stats.bytesIn += bytesRead
+    this.#deps.stats.bytesOut += bytesWritten
   }
 }
 
@@ -66,25 +78,30 @@ function addressOf(socket: Connection): string {
 }
 
 /** One client, before and after its worker accepts it. Each direction of the connection ends independently. */
-class TcpClient implements Opening, ClientEnd {
+export class TcpClient implements Opening, ClientEnd {
   readonly request: Opening['request']
   readonly receivesCloseCodes = false
-  readonly #socket: Connection
+  readonly socket: Connection
+  /** The session has got the end of the client's side. */
+  hasEnded = false
   readonly #deps: TcpClientsDeps
 
   constructor(socket: Connection, deps: TcpClientsDeps) {
-    this.#socket = socket
+    this.socket = socket
     this.#deps = deps
     const tcp = { remoteAddress: addressOf(socket), localPort: socket.localPort ?? 0 }
     this.request = { url: '', headers: [], tcp }
   }
 
   accept(handlers: ClientHandlers): ClientEnd | undefined {
-    const socket = this.#socket
+    const socket = this.socket
     if (socket.destroyed) return undefined
     socket.setTimeout(this.#deps.idleTimeoutMs(), () => reset(socket))
     socket.on('data', (chunk: Buffer) => handlers.data(chunk))
-    socket.once('end', () => handlers.data(NO_MORE))
+    socket.once('end', () => {
+      if (!this.hasEnded) handlers.data(NO_MORE)
+      this.hasEnded = true
+    })
     socket.once('close', () => {
       const isComplete = socket.errored === null && socket.readableEnded && socket.writableFinished
       handlers.closed(isComplete ? NORMAL : ABNORMAL, '')
@@ -94,29 +111,29 @@ class TcpClient implements Opening, ClientEnd {
   }
 
   refuse(status: number, error: Error): void {
-    const client = this.#socket.remoteAddress
+    const client = this.socket.remoteAddress
     this.#deps.log.warn({ client, status, why: error.message }, 'TCP client reset')
-    reset(this.#socket)
+    reset(this.socket)
   }
 
   get bufferedBytes(): number {
-    return this.#socket.writableLength
+    return this.socket.writableLength
   }
 
   send(data: string | Uint8Array, handedOn: () => void): void {
-    const socket = this.#socket
+    const socket = this.socket
     if (socket.destroyed || socket.writableEnded) return
     if (data.length === 0) socket.end(handedOn)
     else socket.write(data, handedOn)
   }
 
   setReading(reads: boolean): void {
-    if (reads) this.#socket.resume()
-    else this.#socket.pause()
+    if (reads) this.socket.resume()
+    else this.socket.pause()
   }
 
   close(code: number): void {
-    if (code === NORMAL || code === GOING_AWAY) this.#socket.destroySoon()
-    else reset(this.#socket)
+    if (code === NORMAL || code === GOING_AWAY) this.socket.destroySoon()
+    else reset(this.socket)
   }
 }

@@ -5,7 +5,7 @@
 
 import { randomBytes } from 'node:crypto'
 import type { IncomingMessage } from 'node:http'
-import { type WebSocket, WebSocketServer } from 'ws'
+import { WebSocket, WebSocketServer } from 'ws'
 import { AriesError, forClient, REQUEST_ID, requestIdOf } from '../../base/errors.ts'
 import type { WorkerId } from '../../base/identity.ts'
 import type { Logger } from '../../base/log.ts'
@@ -149,18 +149,37 @@ export class WebSocketClients {
     answers: SessionAnswers = {},
     sent: SentRequest = { target: head.target, headers: head.passedHeaders },
   ): void {
-    const { sessions, stats } = this.#deps
+    const { sessions } = this.#deps
     const { socket } = client
-    const { bytesRead, bytesWritten } = socket
+    const count = this.#counter(socket)
     const handshake = { head, sent, client, ...answers }
     const session = sessions.open(id, new WebSocketOpening(handshake, this.#upgrade))
     // The functions below last as long as the WebSocket. If one used `head`, the request would stay in memory.
     socket.on('error', () => socket.destroy())
     socket.once('close', () => {
-      stats.bytesIn += socket.bytesRead - bytesRead
-      stats.bytesOut += socket.bytesWritten - bytesWritten
+      count()
       if (session.opening !== undefined) sessions.clientClosed(session, session.earlyCloseCode, '')
     })
+  }
+
+  /** The end for a WebSocket that has moved here. ws has no public API for one without a handshake. */
+  adopt(socket: UpgradedSocket, handlers: ClientHandlers): WebSocketEnd {
+    const { options } = this.#server
+    const ws = new WebSocket(null as never, undefined, options as never)
+    const { setSocket } = ws as unknown as { setSocket(...args: unknown[]): void }
+    setSocket.call(ws, socket, Buffer.alloc(0), options)
+    socket.once('close', this.#counter(socket)).resume()
+    return this.#end(ws, handlers, socket)
+  }
+
+  /** Returns a function that counts the bytes from now on. */
+  #counter(socket: UpgradedSocket): () => void {
+    const { stats } = this.#deps
+    const { bytesRead, bytesWritten } = socket
+    return () => {
+      stats.bytesIn += socket.bytesRead - bytesRead
+      stats.bytesOut += socket.bytesWritten - bytesWritten
+    }
   }
 
   /** Refuses a client of `aries/client` with a close code. Undefined: the client gets an HTTP response. */
@@ -261,7 +280,7 @@ class WebSocketOpening implements Opening {
     const upgraded = this.#upgrade({ protocol, node: by.node }, by.headers)
     if (upgraded === undefined || secret === undefined) return upgraded?.(handlers)
     const seen = by.resumes ? this.resume!.seen : 0
-    return new ResumableEnd(upgraded, handlers, { ...by, secret, seen })
+    return new ResumableEnd(upgraded, handlers, seen).greet(by, secret)
   }
 
   refuse(status: number, error: AriesError, { node, answer }: Refusal): void {

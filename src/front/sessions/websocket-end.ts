@@ -1,7 +1,7 @@
-import type { Socket } from 'node:net'
 import type { WebSocket } from 'ws'
 import type { Acceptance, ClientEnd, ClientHandlers } from '../../wire/sessions/client-session.ts'
 import { tokenOf } from '../../wire/sessions/resumable.ts'
+import type { UpgradedSocket } from '../plan/plan.ts'
 
 /** Time for the client to answer a close frame before its connection is destroyed. */
 const CLOSE_TIMEOUT_MS = 2_000
@@ -25,12 +25,10 @@ const CODE_AFTER: Readonly<Record<string, number>> = {
   WS_ERR_UNSUPPORTED_MESSAGE_LENGTH: 1009,
 }
 
-type ByteCounts = Pick<Socket, 'bytesRead' | 'bytesWritten'>
-
 export class WebSocketEnd implements ClientEnd {
   readonly receivesCloseCodes = true
-  readonly #ws: WebSocket
-  readonly #socket: ByteCounts
+  readonly ws: WebSocket
+  readonly socket: UpgradedSocket
   /** `bytesRead` of the connection at the last check. */
   #readBytes = 0
   /** Bytes that the client has received at least. */
@@ -38,9 +36,9 @@ export class WebSocketEnd implements ClientEnd {
   /** The unanswered ping: bytes written before it, and the time without data from the client since. */
   #ping: { readonly writtenBytes: number; silentMs: number } | undefined
 
-  constructor(ws: WebSocket, handlers: ClientHandlers, socket: ByteCounts) {
-    this.#ws = ws
-    this.#socket = socket
+  constructor(ws: WebSocket, handlers: ClientHandlers, socket: UpgradedSocket) {
+    this.ws = ws
+    this.socket = socket
     ws.on('message', (data: Buffer, isBinary: boolean) => {
       handlers.data(isBinary ? data : data.toString())
     })
@@ -59,29 +57,38 @@ export class WebSocketEnd implements ClientEnd {
   }
 
   get bufferedBytes(): number {
-    return this.#ws.bufferedAmount
+    return this.ws.bufferedAmount
+  }
+
+  /** Bytes that the client may not have received yet. It gets the time to read them. */
+  get underWayBytes(): number {
+    return this.socket.bytesWritten - this.#receivedBytes
+  }
+
+  set underWayBytes(bytes: number) {
+    this.#receivedBytes = this.socket.bytesWritten - bytes
   }
 
   get isLeaving(): boolean {
-    return this.#ws.readyState === 2
+    return this.ws.readyState === 2
   }
 
   /** `handedOn` is called when the data has been passed to the operating system. */
   send(data: string | Uint8Array, handedOn: () => void): void {
-    if (this.#ws.readyState !== 1) handedOn()
+    if (this.ws.readyState !== 1) handedOn()
     else if (typeof data === 'string' && data.length >= SHARED_LENGTH_MIN) {
-      this.#ws.send(bytesOf(data), { binary: false }, handedOn)
-    } else this.#ws.send(data, handedOn)
+      this.ws.send(bytesOf(data), { binary: false }, handedOn)
+    } else this.ws.send(data, handedOn)
   }
 
   setReading(reads: boolean): void {
-    if (!reads && !this.#ws.isPaused) this.#ws.pause()
-    else if (reads && this.#ws.isPaused) this.#ws.resume()
+    if (!reads && !this.ws.isPaused) this.ws.pause()
+    else if (reads && this.ws.isPaused) this.ws.resume()
   }
 
   /** A client that does not answer the close frame in time is disconnected. */
   close(code: number, reason: string): void {
-    const ws = this.#ws
+    const ws = this.ws
     if (ws.readyState === 3) return
     if (ws.isPaused) ws.resume()
     if (code === 1006) {
@@ -90,17 +97,16 @@ export class WebSocketEnd implements ClientEnd {
     }
     if (code === 1005) ws.close()
     else ws.close(isSendable(code) ? code : 1011, shorten(reason))
-    const underWayBytes = this.#socket.bytesWritten - this.#receivedBytes
-    const timeoutMs = CLOSE_TIMEOUT_MS + underWayBytes / SLOWEST_BYTES_PER_MS
+    const timeoutMs = CLOSE_TIMEOUT_MS + this.underWayBytes / SLOWEST_BYTES_PER_MS
     const timer = setTimeout(() => ws.terminate(), timeoutMs)
     ws.once('close', () => clearTimeout(timer))
   }
 
   /** Pings the client, or disconnects it if it is silent for too long. Call it every `intervalMs`. */
   checkAlive(intervalMs: number): void {
-    const ws = this.#ws
+    const ws = this.ws
     if (ws.readyState !== 1 || ws.isPaused) return
-    const { bytesRead, bytesWritten } = this.#socket
+    const { bytesRead, bytesWritten } = this.socket
     const hasReceived = bytesRead !== this.#readBytes
     this.#readBytes = bytesRead
     if (!this.#ping) {
@@ -131,34 +137,48 @@ function bytesOf(text: string): Buffer {
 /** The WebSocket of a client with a resumable session. See `src/wire/sessions/resumable.ts` for the protocol. */
 export class ResumableEnd implements ClientEnd {
   readonly receivesCloseCodes = true
-  readonly #end: WebSocketEnd
+  readonly end: WebSocketEnd
   readonly #handlers: ClientHandlers
   /** Callbacks for when the client has received the message `n`. */
   readonly #handedOn: [n: number, call: () => void][] = []
   #sent: number
 
-  /** `endOf` makes the plain end with these handlers. */
+  /** `endOf` makes the plain end with these handlers. `seen`: the last message that the client has. */
   constructor(
     endOf: (handlers: ClientHandlers) => WebSocketEnd,
     handlers: ClientHandlers,
-    { sid, secret, protocol, resumes, seen }: Acceptance & { secret: string; seen: number },
+    seen: number,
   ) {
     this.#handlers = handlers
     this.#sent = seen
-    this.#end = endOf({ data: (data) => this.#receive(data), closed: handlers.closed })
+    this.end = endOf({ data: (data) => this.#receive(data), closed: handlers.closed })
+  }
+
+  /** Sends the first frame of a connection. */
+  greet({ sid, protocol, resumes }: Acceptance, secret: string): this {
     this.#send(resumes ? 'r' : `s${tokenOf(sid, secret)} ${protocol}`)
+    return this
+  }
+
+  /** Counts a message as sent. `handedOn` is called when the client has received it. */
+  expectAck(handedOn: () => void): void {
+    this.#handedOn.push([++this.#sent, handedOn])
+  }
+
+  get socket(): UpgradedSocket {
+    return this.end.socket
   }
 
   get bufferedBytes(): number {
-    return this.#end.bufferedBytes
+    return this.end.bufferedBytes
   }
 
   get isLeaving(): boolean {
-    return this.#end.isLeaving
+    return this.end.isLeaving
   }
 
   send(data: string | Uint8Array, handedOn: () => void): void {
-    this.#handedOn.push([++this.#sent, handedOn])
+    this.expectAck(handedOn)
     if (data.length >= LONG_BYTES_MIN) this.#send(`l${data.length}`)
     this.#send(typeof data === 'string' ? `m${data}` : data)
   }
@@ -168,15 +188,15 @@ export class ResumableEnd implements ClientEnd {
   }
 
   setReading(reads: boolean): void {
-    this.#end.setReading(reads)
+    this.end.setReading(reads)
   }
 
   close(code: number, reason: string): void {
-    this.#end.close(code, reason)
+    this.end.close(code, reason)
   }
 
   #send(data: string | Uint8Array): void {
-    this.#end.send(data, () => undefined)
+    this.end.send(data, () => undefined)
   }
 
   #receive(data: string | Uint8Array): void {

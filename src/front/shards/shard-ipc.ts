@@ -35,6 +35,8 @@ export interface ShardConfig {
   readonly outliers: ConfigFile['outliers']
   /** `placement.candidates`: how many nodes are compared for a new worker. */
   readonly placementCandidates: number
+  /** Absent: the map has none. */
+  readonly virtualAddresses?: readonly string[] | undefined
   readonly tokens: MemberCredentials
   readonly logLevel: string
 }

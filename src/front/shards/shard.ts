@@ -15,6 +15,7 @@ import { Links } from '../../wire/links.ts'
 import { Owners, type OwnersInit } from '../../wire/owners.ts'
 import { ClientSessions, type SessionsLimits } from '../../wire/sessions/client-sessions.ts'
 import type { Challenge } from '../acme/challenge.ts'
+import type { AddressConnections } from '../addresses/connections.ts'
 import { Balancing } from '../balance/balancing.ts'
 import { Board, type NodeView } from '../balance/board.ts'
 import { NewWorkers } from '../balance/new-workers.ts'
@@ -70,6 +71,8 @@ export class Shard {
   readonly #engine: Engine
   readonly #tcpProxy: TcpProxy
   readonly #listeners: Listeners
+  /** Undefined while the map has had no virtual address. */
+  #addressConnections: AddressConnections | undefined
   #reporting: NodeJS.Timeout | undefined
   #released: Promise<void> | undefined
 
@@ -196,6 +199,7 @@ export class Shard {
 
   /** Resolves when the shard serves; throws `ARIES_E_PORT_IN_USE`. */
   async start(): Promise<void> {
+    await this.#watchAddresses(this.#config)
     await this.#listeners.set(this.#ownListeners(this.#config))
     this.#reporting = setInterval(() => {
       this.report()
@@ -240,6 +244,21 @@ export class Shard {
       this.#balancing.upstreams.setDrain(url, boundMs),
     /** Not a call, because a front of release 0.3.0 waits for this message before it hands over. */
     sockets: () => this.#deps.mainThread.tell('sockets', { sockets: this.#listeners.sockets() }),
+  }
+
+  async #watchAddresses({ virtualAddresses = [], front }: ShardConfig): Promise<void> {
+    if (virtualAddresses.length > 0 && this.#addressConnections === undefined) {
+      const { AddressConnections: Loaded } = await import('../addresses/connections.ts')
+      this.#addressConnections = new Loaded({
+        ...this.#deps,
+        listeners: this.#listeners,
+        engine: this.#engine,
+        sessions: this.#sessions,
+        webSockets: this.#webSockets,
+        tcpClients: this.#tcpClients,
+      })
+    }
+    this.#addressConnections?.set(virtualAddresses, front.moveTls)
   }
 
   /** Also called when the state of a node changes. */
@@ -354,6 +373,7 @@ export class Shard {
       this.#owners.setLimits(ownersLimits(config))
       this.#sessions.setLimits(sessionsLimits(config))
       this.#webSockets.setLimits(config)
+      await this.#watchAddresses(config)
     } catch (thrown) {
       this.#balancing.upstreams.set(before, this.#config.upstreamTls)
       throw thrown

@@ -40,6 +40,7 @@ class ShardHandle {
   /** The last report of the shard. */
   stats: ShardStats = emptyStats()
   traffic: Traffic | undefined
+  serves = false
   readonly port: Port<ShardMethods>
   readonly #thread: ReturnType<typeof startThread> | SameThreadWorker
   readonly #exited: Promise<void>
@@ -64,7 +65,10 @@ class ShardHandle {
     this.port = new Port(this.#thread)
     this.port.serve(deps.reports)
     this.port.serve<ShardReports>({
-      started: () => ready.resolve(),
+      started: () => {
+        this.serves = true
+        ready.resolve()
+      },
       failed: ({ error }) => ready.reject(errorOf(error)),
       stats: ({ stats, traffic }) => {
         this.stats = stats
@@ -154,6 +158,12 @@ export class Shards {
 
   readonly tellAll: Port<ShardMethods>['tell'] = (name, ...args) => {
     for (const { port } of this.#handles.values()) port.tell(name, ...args)
+  }
+
+  /** The ports of the shards that run, and whether all do. */
+  running(): { ports: Port<unknown>[]; areAll: boolean } {
+    const ports = [...this.#handles.values()].flatMap((each) => (each.serves ? [each.port] : []))
+    return { ports, areAll: ports.length === this.#init.count }
   }
 
   /** When one shard refuses `config`, all return to `before` and its error is thrown. */

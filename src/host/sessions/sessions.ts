@@ -117,6 +117,8 @@ export class HostSessions {
       const session = this.#restore(worker, carried)
       const link = links.get(session.id)
       if (link) session.wake(link)
+      // The log names the front at which the session began. Its connection may have moved since.
+      if (link instanceof SessionLink) session.front = link.front!
       if (session instanceof WebSocketSession) log?.register(session, no)
       session.pendingClose = pendingClose
       if (pendingClose) session.closing = true

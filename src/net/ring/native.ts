@@ -101,7 +101,7 @@ export function loadNative(): Native | undefined {
 }
 
 /** Node warns in each thread that FFI is experimental. A user can do nothing about that. */
-function loadFfi(): Ffi | undefined {
+export function loadFfi(): Ffi | undefined {
   const { emitWarning } = process
   process.emitWarning = () => {}
   try {

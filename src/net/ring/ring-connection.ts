@@ -1,7 +1,13 @@
 import { AsyncResource } from 'node:async_hooks'
 import { Socket } from 'node:net'
 import { Duplex } from 'node:stream'
-import { type Connection, type DirectStream, type FileData, systemError } from '../connection.ts'
+import {
+  type Connection,
+  type DirectStream,
+  type FileData,
+  systemError,
+  takeQueued,
+} from '../connection.ts'
 import { withCachedTime } from '../time.ts'
 import {
   type Data,
@@ -96,7 +102,7 @@ export class RingConnection extends Duplex implements Connection, DirectStream, 
   #destroyCallback: (() => void) | undefined
   #isClosed = false
   #resets = false
-  #releaseCallback: ((socket: Socket) => void) | undefined
+  #releaseCallback: ((fd: number, unread: readonly Buffer[]) => void) | undefined
 
   constructor(ring: Ring, { readsAfterWriteError }: { readonly readsAfterWriteError: boolean }) {
     super({ allowHalfOpen: true })
@@ -488,6 +494,15 @@ export class RingConnection extends Duplex implements Connection, DirectStream, 
    * sent.
    */
   release(callback: (socket: Socket) => void): void {
+    const { allowHalfOpen } = this
+    this.releaseFile((fd, unread) => {
+      const socket = new Socket({ fd, readable: true, writable: true, allowHalfOpen })
+      for (const data of unread.toReversed()) socket.unshift(data)
+      callback(socket)
+    })
+  }
+
+  releaseFile(callback: (fd: number, unread: readonly Buffer[]) => void): void {
     this.#releaseCallback = callback
     if (this.#operations === 0) this.#handOver()
     else this.#cancelWaiting()
@@ -496,16 +511,12 @@ export class RingConnection extends Duplex implements Connection, DirectStream, 
   #handOver(): void {
     const callback = this.#releaseCallback!
     const file = this.#file
-    const { allowHalfOpen } = this
-    const queued = this.read() as Buffer | null
-    const buffered = this.#buffered
+    const unread = takeQueued(this)
+    if (this.#buffered !== undefined) unread.push(this.#buffered)
     this.#file = -1
     this.#ring.resources.removeFile(file)
-    const socket = new Socket({ fd: file, readable: true, writable: true, allowHalfOpen })
-    if (buffered !== undefined) socket.unshift(buffered)
-    if (queued !== null) socket.unshift(queued)
     this.destroy()
-    callback(socket)
+    callback(file, unread)
   }
 
   // Operations.

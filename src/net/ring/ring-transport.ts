@@ -41,6 +41,12 @@ export class RingTransport implements Transport {
     readFor(this.#ring, socket)
   }
 
+  adopt(fd: number): Connection {
+    const connection = new RingConnection(this.#ring, { readsAfterWriteError: false })
+    connection.open(fd)
+    return connection
+  }
+
   connect(place: ServerAddress): Connection {
     const connection = new RingConnection(this.#ring, { readsAfterWriteError: true })
     const socket = connectTo(new Socket().setNoDelay(true), place)

@@ -102,6 +102,7 @@ export abstract class RequestReader<Head extends ParsedRequest> implements Strea
   /** The peer closes the connection after this request. */
   #isLast = false
   #lingering: Lingering | undefined
+  #whenIdle: (() => void) | undefined
 
   constructor(context: ReaderContext, stream: Duplex) {
     this.#context = context
@@ -188,6 +189,12 @@ export abstract class RequestReader<Head extends ParsedRequest> implements Strea
       if (pending !== undefined) this.#readBody(pending)
       this.#updateFlow()
     }
+  }
+
+  /** Begins no more requests, and calls `idle` when the running one is answered. It must detach. Undefined: go on. */
+  protected whenIdle(idle: (() => void) | undefined): void {
+    this.#whenIdle = idle
+    if (this.#state === READING) this.#next()
   }
 
   /** The stream gets another handler. Returns the data that was not processed. */
@@ -324,6 +331,10 @@ export abstract class RequestReader<Head extends ParsedRequest> implements Strea
   /** Begins the requests whose heads are complete, one after the other. */
   #next(): void {
     if (this.isPumping) return
+    if (this.#whenIdle !== undefined) {
+      if (this.out.flush()) this.#whenIdle()
+      return
+    }
     this.isPumping = true
     while (this.#state === READING && !this.out.needsDrain && this.#readHead()) {}
     this.isPumping = false

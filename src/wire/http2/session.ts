@@ -33,6 +33,8 @@ export interface SessionLimits extends HeadLimits {
   /** Requests that a client may cancel early: at once, and per second. */
   readonly resetsBurst: number
   readonly resetsPerSecond: number
+  /** Clients are not told that they may open WebSockets (RFC 8441). */
+  readonly hidesConnect?: boolean
 }
 
 /** Gets the events of a connection. */
@@ -130,9 +132,13 @@ export class Session implements FrameHandler, StreamSession {
       [MAX_CONCURRENT_STREAMS, limits.streamsMax],
       [INITIAL_WINDOW_SIZE, limits.windowBytes],
       [MAX_HEADER_LIST_SIZE, limits.listBytesMax],
-      [ENABLE_CONNECT_PROTOCOL, 1],
+      [ENABLE_CONNECT_PROTOCOL, limits.hidesConnect ? 0 : 1],
     ])
     this.receiveWindow.refill()
+  }
+
+  get streams(): readonly Stream[] {
+    return this.#streams.list
   }
 
   get streamCount(): number {

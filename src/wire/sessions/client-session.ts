@@ -15,6 +15,8 @@ import {
 } from './session-frames.ts'
 
 export interface ClientEnd {
+  /** What carries it, if it is a client of a front. */
+  readonly socket?: Duplex
   /** Bytes that wait to be written to the client. */
   readonly bufferedBytes: number
   /** With close codes, the client can distinguish a restart from an end. */
@@ -99,6 +101,8 @@ export class HostSessionLink {
     (sid) => this.#init.onFrame(this, { type: 'close', sid, code: 1009, reason: 'too large' }),
   )
   #closed = false
+  /** By the session of their question: see `whenAnswered`. */
+  readonly #waiting = new Map<SessionId, () => void>()
 
   constructor(init: HostSessionLinkInit) {
     const { links, to, connectTimeoutMs: timeoutMs } = init
@@ -137,6 +141,14 @@ export class HostSessionLink {
     this.#unsent.acknowledge(sid, n)
   }
 
+  /** Resolves when the host has handled the frames so far, and all that it has sent before has arrived. */
+  whenAnswered({ sid: other, worker }: ClientSession): Promise<void> {
+    // A host refuses a session that does not exist at once.
+    const sid = `?${other}`
+    this.send({ type: 'attach', sid, worker, seen: 0 })
+    return new Promise((resolve) => this.#waiting.set(sid, resolve))
+  }
+
   /** Sends the remaining frames, then closes without calling `closed`. */
   end(): void {
     if (this.#closed) return
@@ -151,6 +163,7 @@ export class HostSessionLink {
     if (this.#closed) return
     this.#closed = true
     this.#cancelConnect()
+    for (const resolve of this.#waiting.values()) resolve()
     this.#init.onClosed(this, why)
   }
 
@@ -171,6 +184,10 @@ export class HostSessionLink {
     try {
       for (const frame of this.#decoder.push(chunk)) {
         if (this.#closed) return
+        if (frame.type === 'refuse') {
+          this.#waiting.get(frame.sid)?.()
+          this.#waiting.delete(frame.sid)
+        }
         this.#init.onFrame(this, frame)
       }
     } catch (thrown) {
@@ -197,6 +214,19 @@ const UNACKED_BYTES_MAX = 4 * 1024 * 1024
  * flight, so a client above the limit reads too slowly.
  */
 const CLIENT_BYTES_MAX = 48 * 1024 * 1024
+
+/** All that another front needs to go on with a session. */
+export interface MovedSession {
+  readonly sid: SessionId
+  readonly worker: string
+  readonly owner: OwnerAddress | undefined
+  /** The numbers of the host's last message, and of the last one that the client has for sure. */
+  readonly received: number
+  readonly written: number
+  /** The number of the client's last message, and those up to it that the host has not acknowledged. */
+  readonly lastMessage: number
+  readonly unacked: readonly (string | Uint8Array)[]
+}
 
 interface InMessage {
   readonly n: number
@@ -225,7 +255,9 @@ export class ClientSession {
   /** The earlier session that the client wants to resume, until a host accepts it. */
   resume: Resume | undefined
   /** Whether the client can resume the session over another connection. */
-  readonly isResumable: boolean
+  isResumable: boolean
+  /** Its host was told that another front will attach. */
+  isLeaving = false
   /** The hosts that were lost while they opened the session or handled message `#lostMessage`. */
   #lost: LostAttempts | undefined
   #lostMessage = 0
@@ -254,6 +286,29 @@ export class ClientSession {
     this.sid = sid
     this.resume = undefined
     this.#received = this.#writtenToClient = this.#lastMessage = 0
+  }
+
+  /** All that was delivered must still reach a client that acknowledges nothing itself. */
+  get moved(): MovedSession {
+    const { sid, worker, owner } = this
+    const received = this.#received
+    const written = this.isResumable ? this.#writtenToClient : received
+    const unacked = this.#unacked.map(({ data }) => data)
+    return { sid, worker, owner, received, written, lastMessage: this.#lastMessage, unacked }
+  }
+
+  /** Goes on where another front has stopped. */
+  continueFrom({ received, written, lastMessage, unacked }: MovedSession): void {
+    this.#received = received
+    this.#writtenToClient = written
+    this.#lastMessage = lastMessage - unacked.length
+    for (const data of unacked) this.take(data)
+  }
+
+  /** The client has the host's messages up to `n`. */
+  written(n: number): void {
+    this.#writtenToClient = n
+    this.link?.acknowledge(this.sid, n)
   }
 
   /** Continues as another session. This one has had no message. */
@@ -318,10 +373,7 @@ export class ClientSession {
     if (n > this.#received + 1) return false
     if (n === this.#received + 1) {
       this.#received = n
-      this.client?.send(data, () => {
-        this.#writtenToClient = n
-        this.link?.acknowledge(this.sid, n)
-      })
+      this.client?.send(data, () => this.written(n))
     } else {
       this.link?.acknowledge(this.sid, this.#writtenToClient)
     }
@@ -339,6 +391,7 @@ export class ClientSession {
     this.link = link
     this.owner = owner
     this.#sentToHost = 0
+    this.isLeaving = false
     link.sessions.add(this)
     const { sid, worker, opening, resume } = this
     if (opening !== undefined && resume) {

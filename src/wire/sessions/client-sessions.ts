@@ -10,7 +10,14 @@ import type { OwnerAddress } from '../headers.ts'
 import type { Links } from '../links.ts'
 import { type FailedAttempt, OwnerSearch } from '../owner-search.ts'
 import type { Owners } from '../owners.ts'
-import { type ClientEnd, ClientSession, HostSessionLink, type Opening } from './client-session.ts'
+import {
+  type ClientEnd,
+  type ClientHandlers,
+  ClientSession,
+  HostSessionLink,
+  type MovedSession,
+  type Opening,
+} from './client-session.ts'
 import type { Frame, PlainAnswer, SessionId, SessionPlace } from './session-frames.ts'
 
 interface SessionsDeps {
@@ -35,6 +42,8 @@ export interface SessionsLimits {
 }
 
 type FrameOf<T extends Frame['type']> = Extract<Frame, { type: T }>
+
+type AcceptMoved = (handlers: ClientHandlers, session: ClientSession) => ClientEnd | undefined
 
 const DISMISS_TICK_MS = 100
 /** Most ended sessions to remember, because a `moved` frame for them may still arrive. */
@@ -70,6 +79,11 @@ export class ClientSessions {
 
   get size(): number {
     return this.#sessions.size
+  }
+
+  /** How many more sessions it takes. */
+  get room(): number {
+    return this.#limits.connectionsMax - this.#sessions.size
   }
 
   get front(): string {
@@ -111,12 +125,51 @@ export class ClientSessions {
     earlier.client?.close(1006, '')
   }
 
+  values(): Iterable<ClientSession> {
+    return this.#sessions.values()
+  }
+
   /** Detaches the session from this front, so that another end can attach to it. */
   handOver(session: ClientSession): SessionPlace {
     const { sid, worker } = session
-    session.link?.send({ type: 'detach', sid })
+    if (!session.isLeaving) session.link?.send({ type: 'detach', sid })
     this.#finish(session)
     return { worker, sid }
+  }
+
+  /** Makes the hosts keep what they have for these sessions. Resolves when all that they sent before is delivered. */
+  async prepareHandOver(sessions: readonly ClientSession[]): Promise<void> {
+    const last = new Map<HostSessionLink, ClientSession>()
+    for (const session of sessions) {
+      if (session.link === undefined) continue
+      session.isLeaving = true
+      session.link.send({ type: 'detach', sid: session.sid })
+      last.set(session.link, session)
+    }
+    await Promise.all(Array.from(last, ([link, session]) => link.whenAnswered(session)))
+  }
+
+  /** Goes on with the session of a client whose connection has moved here. `accept` makes its end at once. */
+  adopt(moved: MovedSession, isResumable: boolean, accept: AcceptMoved): void {
+    const { sid, worker, owner } = moved
+    const session: ClientSession = new ClientSession(sid, parseWorkerId(worker), {
+      request: { url: '', headers: [] },
+      accept: (handlers) => accept(handlers, session),
+      refuse: () => {},
+    })
+    session.isResumable = isResumable
+    session.continueFrom(moved)
+    const earlier = this.#sessions.get(sid)
+    if (earlier) this.#endEarlier(earlier)
+    this.#sessions.set(sid, session)
+    if (owner) this.#deps.owners.learn(worker, owner)
+    this.#accept(session, { type: 'accept', sid, protocol: '' })
+    void this.#locate(session)
+  }
+
+  /** Ends the session with 1012, after which its client may connect again. */
+  dismissOne(session: ClientSession, reason: string): void {
+    this.#end(session, 1012, reason)
   }
 
   /** Gossip found the node dead. TCP may notice it much later. */

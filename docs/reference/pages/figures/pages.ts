@@ -6,6 +6,7 @@ import type { GeneratedFile } from '../../../generated.ts'
 import { figuresTable } from '../markdown.ts'
 import { balancingParts } from './balancing.ts'
 import { frontParts, killedParts, otherParts, peersParts } from './comparison.ts'
+import { handoverParts } from './handover.ts'
 
 /** The paragraphs of each part, by its name. */
 type Parts = Readonly<Record<string, readonly string[]>>
@@ -30,6 +31,7 @@ export function figureFiles(folder = join(ROOT, 'docs/figures')): GeneratedFile[
       others: otherParts(folder),
     }),
     filled('docs/reference/chaos.md', { killed: killedParts(folder) }),
+    filled('docs/guides/virtual-addresses.md', { handover: handoverParts(folder) }),
     filled('docs/reference/balancing.md', balancing),
     { file: join(ROOT, 'docs/reference/balancing.svg'), text: svg },
     filled('docs/reference/benchmarks.md', {

@@ -1,0 +1,110 @@
+/** What fronts report about the moves of virtual addresses, and its text. */
+import type { NodeStatusInfo } from '../wire/rpc.ts'
+import { ageSince, count, harmless, milliseconds } from './text.ts'
+
+/** The connections that move with their address. */
+const MOVED = {
+  webSocket: 'WebSocket',
+  tcp: 'raw TCP connection',
+  http1: 'HTTP/1 connection',
+  closing: 'closing connection',
+}
+
+/** Those that do not, and what their clients see. */
+const ENDED = {
+  http2: ['HTTP/2 connection', 'told to connect again by GOAWAY'],
+  tls: [
+    'TLS connection',
+    'closed after a response or with code 1012; `front.moveTls` moves TLS 1.3',
+  ],
+  stream: ['event stream', 'reset'],
+  tunnel: ['tunnel', 'reset'],
+  response: ['running response', 'reset after `front.moveTimeoutMs`'],
+  other: ['other connection', 'closed'],
+} as const
+
+export type MovedKind = keyof typeof MOVED
+export type EndedKind = keyof typeof ENDED
+
+export const MOVED_KINDS = Object.keys(MOVED) as MovedKind[]
+export const ENDED_KINDS = Object.keys(ENDED) as EndedKind[]
+
+export interface AddressMove {
+  readonly address: string
+  /** Null: no front could take it. */
+  readonly to: string | null
+  /** Numbers of connections. Kinds with none are absent. */
+  readonly moved: Partial<Record<MovedKind, number>>
+  readonly ended: Partial<Record<EndedKind, number>>
+  /** How long the sessions that moved were without a front. */
+  readonly pauseMs: number
+  /** Why it did not move. */
+  readonly failure: string | null
+}
+
+export interface FrontDrainReport {
+  readonly front: string
+  readonly addresses: readonly AddressMove[]
+  readonly ms: number
+}
+
+/** Since the start of the front. */
+export interface AddressCounts extends Pick<AddressMove, 'moved' | 'ended'> {
+  takeovers: number
+  failedMoves: number
+}
+
+export function addressMoveText({
+  address,
+  to,
+  moved,
+  ended,
+  pauseMs,
+  failure,
+}: AddressMove): string {
+  if (failure !== null) return `  ${address} did not move: ${harmless(failure)}`
+  const movedText = MOVED_KINDS.flatMap((kind) =>
+    moved[kind] ? [count(moved[kind], MOVED[kind])] : [],
+  )
+  const along =
+    movedText.length === 0
+      ? ''
+      : ` with ${movedText.join(', ')}, after a pause of ${milliseconds(pauseMs)}`
+  const endedLines = ENDED_KINDS.flatMap((kind) => {
+    const [noun, how] = ENDED[kind]
+    return ended[kind] ? [`    ${count(ended[kind], noun)} did not move: ${how}`] : []
+  })
+  return [`  ${address} moved to ${to}${along}`, ...endedLines].join('\n')
+}
+
+/** One address, as `aries status` and the page show it. */
+export interface AddressRow {
+  readonly address: string
+  readonly holder: string
+  readonly heldFor: string
+  readonly connections: string
+  /** The fronts that could take it, and why the others do not. */
+  readonly others: string
+}
+
+/** `statuses`: of the fronts that answered. A holder is believed before what others have heard. */
+export function addressRows(statuses: readonly NodeStatusInfo[]): AddressRow[] {
+  const infos = statuses
+    .toSorted((a, b) => a.id.localeCompare(b.id, 'en', { numeric: true }))
+    .flatMap(({ id, addresses = [] }) => addresses.map((info) => ({ id, ...info })))
+  const byAddress = Map.groupBy(infos, ({ address }) => address)
+  return Array.from(byAddress, ([address, all]) => {
+    const holders = all.filter(({ id, holder }) => holder === id)
+    const known = holders[0] ?? all.find(({ holder }) => holder !== null) ?? all[0]!
+    const others = all.filter((each) => !holders.includes(each))
+    return {
+      address,
+      holder: holders.map(({ id }) => id).join(' and ') || (known.holder ?? 'none'),
+      heldFor: ageSince(known.sinceMs),
+      connections: String(holders[0]?.connections ?? '-'),
+      others: others
+        .map(({ id, whyNot }) => `${id}: ${whyNot?.split('. ')[0] ?? 'stands by'}`)
+        .join('; '),
+    }
+  })
+}

@@ -1,0 +1,109 @@
+import { spawn } from 'node:child_process'
+import type { Attachment } from './attachment.ts'
+
+/** After a failure, the other fronts get their turn. */
+const PAUSE_MS = 10_000
+/** The end of the command's error output that the status shows. */
+const OUTPUT_LENGTH_MAX = 300
+
+interface ByCommandInit {
+  readonly address: string
+  readonly front: string
+  readonly command: readonly string[]
+  readonly timeoutMs: number
+  /** That of the map. */
+  readonly folder: string
+}
+
+/** An address that a command of the operator moves, by the API of a cloud. */
+export class ByCommand implements Attachment {
+  readonly #init: ByCommandInit
+  /** The commands of one address run one after the other. */
+  #last: Promise<unknown> = Promise.resolve()
+  #failure: { readonly why: string; readonly untilMs: number } | undefined
+
+  constructor(init: ByCommandInit) {
+    this.#init = init
+  }
+
+  check(_: unknown, nowMs: number): string | undefined {
+    return this.#failure && nowMs < this.#failure.untilMs ? this.#failure.why : undefined
+  }
+
+  async take(): Promise<void> {
+    const why = await this.#run('take')
+    this.#failure = why === undefined ? undefined : { why, untilMs: performance.now() + PAUSE_MS }
+    if (why !== undefined) throw new Error(why)
+  }
+
+  async release(): Promise<void> {
+    const why = await this.#run('release')
+    if (why !== undefined) this.#failure ??= { why, untilMs: 0 }
+  }
+
+  /** Stays until the address was taken. */
+  note(): string | undefined {
+    return this.#failure?.why
+  }
+
+  inherit(): void {}
+
+  extend(): void {}
+
+  probe(): void {}
+
+  strangers(): [] {
+    return []
+  }
+
+  close(): void {}
+
+  /** Resolves with the reason if it fails. */
+  #run(verb: 'take' | 'release'): Promise<string | undefined> {
+    const run = async (): Promise<string | undefined> => {
+      const why = await runCommand(verb, this.#init)
+      return why && `\`${this.#init.command[0]} ${verb}\` ${why}`
+    }
+    const ended = this.#last.then(run)
+    this.#last = ended
+    return ended
+  }
+}
+
+function runCommand(verb: string, init: ByCommandInit): Promise<string | undefined> {
+  const { address, front, command, timeoutMs, folder } = init
+  const [program, ...args] = command
+  const { ARIES_CLUSTER_KEY: _, ...env } = process.env
+  const child = spawn(program!, [...args, verb, address, front], {
+    cwd: folder,
+    env,
+    stdio: ['ignore', 'ignore', 'pipe'],
+    // A group of its own, so that the time limit also ends its children.
+    detached: true,
+  })
+  let output = ''
+  child.stderr?.setEncoding('utf8').on('data', (text: string) => {
+    output = (output + text).slice(-OUTPUT_LENGTH_MAX)
+  })
+  return new Promise((resolve) => {
+    const end = (why: string | undefined): void => {
+      clearTimeout(timer)
+      child.stderr?.destroy()
+      resolve(why && (output.trim() === '' ? why : `${why}: ${output.trim()}`))
+    }
+    const timer = setTimeout(() => {
+      try {
+        process.kill(-child.pid!, 'SIGKILL')
+      } catch {
+        // It has just ended.
+      }
+      end(`did not end within ${timeoutMs} ms`)
+    }, timeoutMs)
+    child.on('error', ({ code }: NodeJS.ErrnoException) => end(`cannot be started (${code})`))
+    // A program that it has started in the background may keep the output open.
+    child.on('exit', (code) => code === 0 && end(undefined))
+    child.on('close', (code, signal) =>
+      end(code === 0 ? undefined : `ended with ${code ?? signal}`),
+    )
+  })
+}

@@ -1,0 +1,59 @@
+/**
+ * Sockets that the front has closed while their clients still have much to read. The kernel would send the rest by itself,
+ * but only as long as it has the address. So they stay open, and can move.
+ */
+import type { Connection } from '../../net/connection.ts'
+import { handleOf } from '../../net/send-progress.ts'
+import type { Origin, Parked } from './parked.ts'
+import { libc } from './system/libc.ts'
+import { endSending, hasUnsent } from './system/tcp-repair.ts'
+
+const KEPT_MAX = 1_000
+/** After this, the kernel goes on alone. */
+const KEPT_MS_MAX = 600_000
+
+interface Kept {
+  readonly origin: Origin
+  readonly untilMs: number
+}
+
+export class ClosingSockets {
+  /** By file descriptor. */
+  readonly #kept = new Map<number, Kept>()
+
+  /** Call it just before the socket closes its file. */
+  closing(socket: Connection, { ends, listener }: Origin): void {
+    const { fd = -1 } = handleOf(socket)
+    if (fd < 0 || this.#kept.size >= KEPT_MAX) return
+    try {
+      if (!hasUnsent(fd)) return
+      const own = libc().duplicate(fd)
+      socket.once('close', () => this.keep(own, { ends, listener }))
+    } catch {
+      // No file descriptor is free, or this Node cannot make such calls.
+    }
+  }
+
+  keep(fd: number, origin: Origin): void {
+    if (endSending(fd)) this.#kept.set(fd, { origin, untilMs: performance.now() + KEPT_MS_MAX })
+    else libc().close(fd)
+  }
+
+  /** Call it regularly. */
+  closeSent(): void {
+    const nowMs = performance.now()
+    for (const [fd, { untilMs }] of this.#kept) {
+      if (nowMs < untilMs && hasUnsent(fd)) continue
+      this.#kept.delete(fd)
+      libc().close(fd)
+    }
+  }
+
+  take(address: string): Parked[] {
+    const taken = [...this.#kept].filter(([, { origin }]) => origin.ends.address === address)
+    return taken.map(([fd, { origin }]) => {
+      this.#kept.delete(fd)
+      return { fd, carried: { ...origin, content: { kind: 'closing' }, unread: [] } }
+    })
+  }
+}

@@ -1,0 +1,275 @@
+/** A shard's part in virtual addresses. The main thread calls `methods`: `address-move.ts` has their order. */
+import type { Socket } from 'node:net'
+import type { Duplex } from 'node:stream'
+import { setImmediate as nextTurn } from 'node:timers/promises'
+import { Packr } from 'msgpackr'
+import type { EndedKind, MovedKind } from '../../admin/address-info.ts'
+import { AriesError } from '../../base/errors.ts'
+import type { Logger } from '../../base/log.ts'
+import type { Port } from '../../base/port.ts'
+import type { Connection } from '../../net/connection.ts'
+import { reset } from '../../net/reset.ts'
+import { type ListenerAddress, listenerKey } from '../listeners/listen.ts'
+import type { ClientWatcher } from '../listeners/listeners.ts'
+import type { MovableHandshake } from '../listeners/tls.ts'
+import { ClosingSockets } from './closing.ts'
+import { Departure, type ParkedHere } from './departure.ts'
+import { type Carried, type Owners, resume } from './parked.ts'
+import { dropSyns } from './system/syn-filter.ts'
+import { forget, freeze, restore, thaw } from './system/tcp-repair.ts'
+import { movableHandshake } from './tls/handshake.ts'
+import { Tracker } from './tracker.ts'
+
+/** The other machine restores one batch while this one freezes the next. */
+const BATCH = { connections: 250, bytes: 4 * 1024 * 1024 }
+/** Between two turns of the event loop, so that the first clients are served while the others are resumed. */
+const RESUMED_AT_ONCE = 250
+
+const packr = new Packr({ useRecords: true })
+
+interface ConnectionsDeps extends Owners {
+  readonly log: Logger
+  readonly mainThread: Pick<Port<unknown>, 'serve'>
+}
+
+interface At {
+  readonly address: string
+}
+
+type Step = At & { readonly timeoutMs: number }
+
+export interface Batch {
+  readonly packed: Uint8Array
+  readonly kinds: readonly MovedKind[]
+}
+
+/** A move from this shard. */
+interface Outgoing {
+  readonly departure: Departure
+  /** Those that are in repair mode. */
+  readonly frozen: ParkedHere[]
+  readonly canMove: boolean
+}
+
+export class AddressConnections implements ClientWatcher {
+  readonly #deps: ConnectionsDeps
+  readonly #closing = new ClosingSockets()
+  readonly #tracker = new Tracker((socket, tracked) => this.#closing.closing(socket, tracked))
+  readonly #outgoing = new Map<string, Outgoing>()
+  /** Restored sockets, which send nothing before `arrive`. */
+  readonly #incoming = new Map<string, ParkedHere[]>()
+  /** The addresses whose new clients have to wait. */
+  readonly #dropping = new Set<string>()
+  #movesTls = false
+
+  constructor(deps: ConnectionsDeps) {
+    this.#deps = deps
+    deps.listeners.watcher = this
+    deps.mainThread.serve(this.methods)
+  }
+
+  set(addresses: readonly string[], movesTls: boolean): void {
+    this.#tracker.addresses = new Set(addresses)
+    this.#movesTls = movesTls
+  }
+
+  // Calls from the listeners.
+
+  accepted(client: Connection, listener: ListenerAddress): void {
+    const hasUpstreams = listener.upstreams !== undefined
+    this.#tracker.accepted(client, { listener: listenerKey(listener), hasUpstreams })
+  }
+
+  replaced(before: Duplex, now: Connection): void {
+    const tracked = this.#tracker.of(before)
+    if (tracked) this.#tracker.setStream(tracked, now)
+  }
+
+  movableHandshake(socket: Socket): MovableHandshake | undefined {
+    if (!this.#movesTls || this.#tracker.of(socket) === undefined) return undefined
+    return (context, protocol) => movableHandshake(socket, context, protocol)
+  }
+
+  readonly methods = {
+    connectionChanges: () => {
+      this.#closing.closeSent()
+      return this.#tracker.changes()
+    },
+    /** Another front has the address, so the connections that are still here are dead. */
+    cut: ({ address }: At): void => {
+      for (const { stream } of this.#tracker.at(address)) reset(stream!)
+    },
+
+    // At the front that gives the address away.
+
+    awaitResponses: ({ address, timeoutMs, canMove }: Step & { canMove: boolean }) => {
+      const departure = new Departure({ ...this.#deps, tracker: this.#tracker }, address, canMove)
+      this.#outgoing.set(address, { departure, frozen: [], canMove })
+      return departure.awaitResponses(timeoutMs)
+    },
+    shed: ({ address, timeoutMs }: Step) => {
+      const outgoing = this.#outgoing.get(address)!
+      if (outgoing.canMove) this.#setDropping(address, true)
+      return outgoing.departure.shed(timeoutMs)
+    },
+    settle: ({ address, timeoutMs }: Step) => this.#departure(address).settle(timeoutMs),
+    park: async ({ address }: At): Promise<{ ended: EndedKind[]; left: string[] }> => {
+      const departure = this.#departure(address)
+      await departure.park()
+      for (const parked of this.#outgoing.get(address)!.canMove
+        ? this.#closing.take(address)
+        : []) {
+        departure.parked.push({ ...parked, tracked: this.#tracker.add(parked.carried) })
+      }
+      return { ended: departure.ended(), left: this.#tracker.at(address).map(({ key }) => key) }
+    },
+    /** The address is gone. Undefined: all are frozen. */
+    freeze: ({ address }: At): Batch | undefined => this.#freezeBatch(this.#outgoing.get(address)!),
+    /** The move has failed, and the address is back. */
+    stay: async ({ address }: At): Promise<void> => {
+      const outgoing = this.#endDeparture(address)
+      if (outgoing === undefined) return
+      await outgoing.departure.stop()
+      await this.#resumeAll(outgoing.frozen, ({ fd }) => thaw(fd))
+      await this.#resumeAll(outgoing.departure.parked, () => {})
+    },
+    /** The other front was told to go on. */
+    departed: ({ address }: At): void => this.#forgetAll(this.#endDeparture(address)?.frozen),
+
+    // At the front that gets it.
+
+    /** Returns how many cannot be restored, because this machine still knows an earlier connection of that client. */
+    restore: ({ address, packed }: At & Pick<Batch, 'packed'>): number => {
+      const incoming = this.#incoming.get(address) ?? []
+      this.#incoming.set(address, incoming)
+      const bytes = Buffer.from(packed.buffer, packed.byteOffset, packed.length)
+      const batch = packr.unpack(bytes) as Carried[]
+      this.#checkRoom(batch, incoming.length)
+      return batch.filter((carried) => !this.#restore(carried, incoming)).length
+    },
+    arrive: ({ address }: At): Promise<void> =>
+      this.#resumeAll(this.#takeIncoming(address), ({ fd, carried }) => thaw(fd, carried.tcp)),
+    discard: ({ address }: At): void => this.#forgetAll(this.#takeIncoming(address)),
+  }
+
+  #departure(address: string): Departure {
+    return this.#outgoing.get(address)!.departure
+  }
+
+  #endDeparture(address: string): Outgoing | undefined {
+    const outgoing = this.#outgoing.get(address)
+    this.#outgoing.delete(address)
+    if (outgoing?.canMove) this.#setDropping(address, false)
+    return outgoing
+  }
+
+  #setDropping(address: string, drops: boolean): void {
+    if (drops) this.#dropping.add(address)
+    else this.#dropping.delete(address)
+    for (const { fd, port } of this.#deps.listeners.sockets()) {
+      // A Unix socket has no port.
+      if (port !== 0) dropSyns(fd, [...this.#dropping])
+    }
+  }
+
+  #freezeBatch({ departure: { parked }, frozen }: Outgoing): Batch | undefined {
+    const batch: Carried[] = []
+    let bytes = 0
+    while (parked.length > 0 && batch.length < BATCH.connections && bytes < BATCH.bytes) {
+      const each = parked.shift()!
+      const { carried } = each
+      frozen.push(each)
+      carried.tcp = freeze(each.fd, carried.unread)
+      if (carried.tcp === undefined) {
+        // Its owner learns how it has ended.
+        this.#resume(frozen.pop()!)
+        continue
+      }
+      batch.push(carried)
+      bytes += bytesOf(carried)
+    }
+    if (batch.length === 0) return undefined
+    // A copy: the packer's buffer is larger, and all of it would be sent to the main thread.
+    const packed = new Uint8Array(packr.pack(batch))
+    return { packed, kinds: batch.map(({ content }) => content.kind) }
+  }
+
+  #checkRoom(batch: readonly Carried[], restored: number): void {
+    const { engine, sessions, listeners } = this.#deps
+    if (restored + batch.length > Math.min(engine.room, sessions.room)) {
+      throw new AriesError('ARIES_E_MOVE_REFUSED', 'it would exceed front.connectionsMax')
+    }
+    for (const { listener, tls, content } of batch) {
+      if (content.kind !== 'http1') continue
+      const address = listeners.entranceOf(listener)?.address
+      const isSame = address && Boolean(address.tls) === Boolean(tls) && !address.tls?.clientAuth
+      if (isSame) continue
+      throw new AriesError(
+        'ARIES_E_MOVE_REFUSED',
+        `its listener "${listener}" is missing or differs`,
+      )
+    }
+  }
+
+  #restore(carried: Carried, incoming: ParkedHere[]): boolean {
+    try {
+      const fd = restore(carried.ends, carried.tcp!)
+      incoming.push({ fd, carried, tracked: this.#tracker.add(carried) })
+      return true
+    } catch (error) {
+      if ((error as NodeJS.ErrnoException).code === 'EADDRNOTAVAIL') return false
+      throw new AriesError(
+        'ARIES_E_MOVE_REFUSED',
+        `its kernel refuses: ${(error as Error).message}`,
+      )
+    }
+  }
+
+  #takeIncoming(address: string): ParkedHere[] {
+    const incoming = this.#incoming.get(address) ?? []
+    this.#incoming.delete(address)
+    return incoming
+  }
+
+  async #resumeAll(all: readonly ParkedHere[], wake: (parked: ParkedHere) => void): Promise<void> {
+    for (const [i, parked] of all.entries()) {
+      if (i % RESUMED_AT_ONCE === RESUMED_AT_ONCE - 1) await nextTurn()
+      try {
+        wake(parked)
+      } catch (err) {
+        // Most often the client has reset it. Its stream must not go on with a hole.
+        this.#deps.log.debug({ err }, 'a connection has ended during its move')
+        const stream = this.#resume(parked)
+        if (stream) reset(stream)
+        continue
+      }
+      this.#resume(parked)
+    }
+  }
+
+  #resume(parked: ParkedHere): Connection | undefined {
+    if (parked.carried.content.kind === 'closing') {
+      const { ends, listener } = parked.carried
+      this.#tracker.remove(parked.tracked)
+      this.#closing.keep(parked.fd, { ends, listener })
+      return undefined
+    }
+    const stream = resume(this.#deps, parked)
+    if (stream.destroyed) this.#tracker.remove(parked.tracked)
+    else this.#tracker.setStream(parked.tracked, stream)
+    return stream
+  }
+
+  #forgetAll(all: readonly ParkedHere[] = []): void {
+    for (const { fd, tracked } of all) {
+      forget(fd)
+      this.#tracker.remove(tracked)
+    }
+  }
+}
+
+function bytesOf({ unread, tls, tcp, content }: Carried): number {
+  const unacked = 'session' in content ? content.session.unacked : []
+  const parts = [...unread, ...(tls?.unread ?? []), ...unacked, tcp?.unacknowledged ?? '']
+  return parts.reduce((sum, { length }) => sum + length, 0)
+}

@@ -1,0 +1,284 @@
+/** Drives `Holding` with the clock, the adverts and the interfaces. It has a thread, so that nothing makes it late. */
+import { networkInterfaces } from 'node:os'
+import { isDeepStrictEqual } from 'node:util'
+import { AriesError } from '../../base/errors.ts'
+import type { Logger, LogIdentity } from '../../base/log.ts'
+import type { Port } from '../../base/port.ts'
+import type { VirtualAddress } from '../../config/virtual-addresses.ts'
+import { Adverts, type FrontPlace } from './adverts.ts'
+import type { Attachment } from './attachment.ts'
+import { ByCommand } from './by-command.ts'
+import {
+  type AddressView,
+  type Advert,
+  type Effect,
+  FIT,
+  type Held,
+  Holding,
+  IMPAIRED,
+  UNABLE,
+} from './holding.ts'
+import { FramePacer, OnInterface } from './on-interface.ts'
+import type { AddressTimes } from './times.ts'
+
+const TICK_MS_MAX = 100
+const CHECK_MS = 200
+/** As in gossip. */
+const MAIN_LOOP_BLOCKED_MS_MAX = 10_000
+/** The time that a new process has to go on with the addresses. */
+const REPLACE_MS = 10_000
+/** The last advert of a process is sent this often, because none follows it. */
+const LAST_ADVERTS = 3
+
+export interface HolderSetup {
+  readonly self: FrontPlace
+  readonly cluster: string
+  readonly times: AddressTimes
+  readonly log: { readonly identity: LogIdentity; readonly level: string }
+}
+
+export interface HolderConfig {
+  readonly addresses: readonly VirtualAddress[]
+  readonly others: readonly FrontPlace[]
+  readonly keys: readonly string[]
+  /** That of the map. */
+  readonly folder: string
+}
+
+/** What the main thread knows, and tells several times a second. */
+export interface Condition {
+  readonly isImpaired: boolean
+  readonly isDraining: boolean
+  /** The addresses at which this front has connections. */
+  readonly withClients: readonly string[]
+}
+
+export interface HolderView {
+  /** `sinceMs` is wall-clock time here. `unable`: why this front cannot hold it. */
+  readonly addresses: readonly (AddressView & {
+    readonly unable: string | undefined
+    readonly note: string | undefined
+  })[]
+  /** The fronts that are heard. */
+  readonly peers: readonly string[]
+}
+
+export interface ServedToHolder {
+  view(view: HolderView): void
+  /** It is here now, and the connections that other fronts had at it are lost. */
+  taken(params: { readonly address: string; readonly isNew: boolean }): void
+}
+
+interface Attached {
+  readonly entry: VirtualAddress
+  readonly attachment: Attachment
+  unable: string | undefined
+  /** It is off the interface, because its connections are being moved. */
+  isVacated: boolean
+}
+
+export class Holder {
+  readonly #log: Logger
+  readonly #mainThread: Port<ServedToHolder>
+  readonly #setup: HolderSetup
+  readonly #core: Holding
+  readonly #adverts: Adverts
+  readonly #pacer = new FramePacer()
+  readonly #attached = new Map<string, Attached>()
+  /** Releases that a command has not finished. */
+  readonly #releasing = new Set<Promise<void>>()
+  #isImpaired = true
+  #toldMs = performance.now()
+  #checkedMs = 0
+  #timer: NodeJS.Timeout | undefined
+  #lastView: HolderView | undefined
+
+  constructor(deps: { log: Logger; mainThread: Port<ServedToHolder> }, setup: HolderSetup) {
+    const core = new Holding(setup.self.id, setup.times, performance.now())
+    this.#log = deps.log
+    this.#mainThread = deps.mainThread
+    this.#setup = setup
+    this.#core = core
+    const events = {
+      onAdvert: (from: string, advert: Advert) => {
+        core.heard(from, advert, performance.now())
+        this.#step()
+      },
+      onNew: (from: string) => void this.#adverts.send(core.advert(), from),
+      isHeard: (id: string) => core.peers.includes(id),
+    }
+    this.#adverts = new Adverts(events, setup.self, setup.cluster)
+  }
+
+  readonly methods = {
+    start: async ({ config, held }: { config: HolderConfig; held: Held }): Promise<HolderView> => {
+      this.#configure(config)
+      await this.#adverts.start()
+      const nowMs = performance.now()
+      this.#core.inherit(held, nowMs)
+      for (const { address } of held) this.#attached.get(address)?.attachment.inherit()
+      const tickMs = Math.min(TICK_MS_MAX, this.#setup.times.advertMs / 2)
+      this.#timer = setInterval(() => this.#step(), tickMs)
+      this.#step(true)
+      return this.#lastView!
+    },
+    configure: ({ config }: { config: HolderConfig }): void => {
+      this.#configure(config)
+      this.#step(true)
+    },
+    condition: ({ isImpaired, isDraining, withClients }: Condition): void => {
+      this.#toldMs = performance.now()
+      this.#isImpaired = isImpaired
+      this.#core.isDraining = isDraining
+      this.#core.setClients(withClients)
+      this.#step()
+    },
+    /** Takes the address off the interface for a move. This front still claims it. */
+    vacate: async ({ address }: { address: string }): Promise<void> => {
+      if (!this.#core.holds(address)) throw refused(`this front no longer holds ${address}`)
+      const attached = this.#attached.get(address)!
+      attached.isVacated = true
+      await attached.attachment.release()
+    },
+    /** The move has failed. */
+    reclaim: async ({ address }: { address: string }): Promise<void> => {
+      const attached = this.#attached.get(address)
+      if (attached?.isVacated !== true) return
+      attached.isVacated = false
+      await attached.attachment.take()
+    },
+    handedAway: ({ address }: { address: string }): void =>
+      this.#core.handedAway(address, performance.now()),
+    /** If it rejects, this front does not have the address. */
+    handedHere: async ({ address, term }: { address: string; term: number }): Promise<void> => {
+      const { attachment, unable } = this.#attached.get(address) ?? { unable: 'not in the map' }
+      if (attachment === undefined || unable !== undefined) throw refused(unable!)
+      await attachment.take()
+      this.#core.handedHere(address, term, performance.now())
+      this.#step()
+    },
+    /** Leaves the addresses to the process that replaces this one. */
+    pause: async (): Promise<Held> => {
+      for (const { attachment } of this.#attached.values()) attachment.extend(REPLACE_MS)
+      await this.#end({ ...this.#core.advert(), pauseMs: REPLACE_MS })
+      return this.#core.held(performance.now())
+    },
+    stop: async (): Promise<void> => {
+      for (const { address } of this.#core.held(0)) this.#release(address, 'this front stops')
+      await this.#end({ rows: [] })
+      await Promise.all(this.#releasing)
+    },
+  }
+
+  async #end(advert: Advert): Promise<void> {
+    clearInterval(this.#timer)
+    this.#timer = undefined
+    for (const { attachment } of this.#attached.values()) attachment.close()
+    for (let i = 0; i < LAST_ADVERTS; i++) await this.#adverts.send(advert)
+    await this.#adverts.stop()
+  }
+
+  #configure({ addresses, others, keys, folder }: HolderConfig): void {
+    const { self, times } = this.#setup
+    const nowMs = performance.now()
+    const way = ({ interface: name, command, timeoutMs }: VirtualAddress) => [
+      name,
+      command,
+      timeoutMs,
+    ]
+    this.#adverts.set(others, keys)
+    for (const [address, { entry, attachment }] of this.#attached) {
+      const next = addresses.find((each) => each.address === address)
+      if (next && isDeepStrictEqual(way(next), way(entry))) continue
+      if (this.#core.holds(address))
+        this.#release(address, next ? 'its entry in the map has changed' : 'it has left the map')
+      attachment.close()
+      this.#attached.delete(address)
+    }
+    // An entry that has changed begins anew.
+    this.#core.setAddresses([...this.#attached.keys()], nowMs)
+    for (const entry of addresses) {
+      const { address, command, timeoutMs } = entry
+      if (this.#attached.has(address)) continue
+      const attachment = command
+        ? new ByCommand({ address, command, timeoutMs, folder, front: self.id })
+        : new OnInterface(this.#pacer, { ...entry, lifetimeMs: times.lifetimeMs })
+      this.#attached.set(address, { entry, attachment, unable: undefined, isVacated: false })
+    }
+    this.#core.setAddresses([...this.#attached.keys()], nowMs)
+  }
+
+  #step(mustCheck = false): void {
+    if (this.#timer === undefined) return
+    const nowMs = performance.now()
+    if (mustCheck || nowMs - this.#checkedMs >= CHECK_MS) this.#check(nowMs)
+    for (const [address, { attachment }] of this.#attached) {
+      for (const { mac, isLower } of attachment.strangers()) {
+        this.#core.answered(address, mac, isLower, nowMs)
+      }
+    }
+    for (const effect of this.#core.step(nowMs)) this.#carryOut(effect)
+    this.#pacer.send(nowMs)
+    this.#report(nowMs)
+  }
+
+  #check(nowMs: number): void {
+    // The main thread has been paused, too, if this one was.
+    if (nowMs - this.#checkedMs > MAIN_LOOP_BLOCKED_MS_MAX / 2) this.#toldMs = nowMs
+    this.#checkedMs = nowMs
+    const all = networkInterfaces()
+    const isBlocked = nowMs - this.#toldMs > MAIN_LOOP_BLOCKED_MS_MAX
+    const fitness = this.#isImpaired || isBlocked ? IMPAIRED : FIT
+    for (const [address, attached] of this.#attached) {
+      attached.unable = attached.attachment.check(all, nowMs)
+      this.#core.setFitness(address, attached.unable === undefined ? fitness : UNABLE, nowMs)
+    }
+  }
+
+  #carryOut(effect: Effect): void {
+    if (effect.type === 'advert') void this.#adverts.send(effect.advert)
+    else if (effect.type === 'release') this.#release(effect.address, effect.why)
+    else if (effect.type === 'probe') this.#attached.get(effect.address)!.attachment.probe()
+    else void this.#take(effect.address, effect.type === 'take')
+  }
+
+  async #take(address: string, isNew: boolean): Promise<void> {
+    const { attachment, isVacated } = this.#attached.get(address)!
+    if (isVacated) return
+    try {
+      await attachment.take()
+      if (isNew) this.#log.info({ address }, 'address taken')
+      this.#mainThread.tell('taken', { address, isNew })
+    } catch (thrown) {
+      this.#log.error({ address, why: (thrown as Error).message }, 'address could not be taken')
+      this.#core.setFitness(address, UNABLE, performance.now())
+    }
+  }
+
+  #release(address: string, reason: string): void {
+    const attached = this.#attached.get(address)!
+    const { attachment, unable } = attached
+    attached.isVacated = false
+    this.#log.info({ address, why: unable ?? reason }, 'address released')
+    const releasing = (async () => attachment.release())()
+      .catch((err: unknown) => this.#log.error({ address, err }, 'address could not be released'))
+      .finally(() => this.#releasing.delete(releasing))
+    this.#releasing.add(releasing)
+  }
+
+  #report(nowMs: number): void {
+    const addresses = this.#core.view(nowMs).map((view) => {
+      const { attachment, unable } = this.#attached.get(view.address)!
+      const sinceMs = Math.round(performance.timeOrigin + view.sinceMs)
+      return { ...view, sinceMs, unable, note: attachment.note(nowMs) }
+    })
+    const view = { addresses, peers: this.#core.peers }
+    if (isDeepStrictEqual(view, this.#lastView)) return
+    this.#lastView = view
+    this.#mainThread.tell('view', view)
+  }
+}
+
+function refused(why: string): AriesError {
+  return new AriesError('ARIES_E_MOVE_REFUSED', why)
+}

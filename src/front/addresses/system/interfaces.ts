@@ -1,0 +1,114 @@
+/** Network interfaces, and the addresses on them. */
+import { isIPv6 } from 'node:net'
+import type { networkInterfaces } from 'node:os'
+import { subnetsOf } from '../../../base/address.ts'
+import { systemError } from '../../../net/connection.ts'
+import { DATAGRAM, familyOf, INET, ipBytes, libc, RAW, withSocket } from './libc.ts'
+
+export type Interfaces = ReturnType<typeof networkInterfaces>
+
+export interface Interface {
+  readonly name: string
+  readonly index: number
+  readonly mac: Buffer
+  /** It is up and has a carrier. */
+  readonly isRunning: boolean
+}
+
+// netdevice(7)
+const GET_FLAGS = 0x8913n
+const GET_MAC = 0x8927n
+const GET_INDEX = 0x8933n
+const REQUEST_BYTES = 40
+const NAME_BYTES = 16
+const UP_AND_RUNNING = 0x41
+
+/** Throws ENODEV. */
+export function interfaceNamed(name: string): Interface {
+  const request = Buffer.alloc(REQUEST_BYTES)
+  request.write(name, 0, NAME_BYTES - 1)
+  return withSocket([INET, DATAGRAM], (fd) => {
+    const ask = (what: bigint): Buffer => libc().ioctl(fd, what, request).subarray(NAME_BYTES)
+    return {
+      name,
+      index: ask(GET_INDEX).readInt32LE(0),
+      mac: Buffer.from(ask(GET_MAC).subarray(2, 8)),
+      isRunning: (ask(GET_FLAGS).readUInt16LE(0) & UP_AND_RUNNING) === UP_AND_RUNNING,
+    }
+  })
+}
+
+/** The name of the running interface whose network contains the address. */
+export function interfaceFor(address: string, all: Interfaces): string | undefined {
+  const family = isIPv6(address) ? 'ipv6' : 'ipv4'
+  return Object.keys(all).find((name) => {
+    const others = all[name]!.filter((each) => !each.internal && each.address !== address)
+    return subnetsOf(others.flatMap(({ cidr }) => cidr ?? [])).check(address, family)
+  })
+}
+
+/** The name of the running interface that has the address. */
+export function interfaceWith(address: string, all: Interfaces): string | undefined {
+  return Object.keys(all).find((name) => all[name]!.some((each) => each.address === address))
+}
+
+// rtnetlink(7)
+const NETLINK = 16
+const NEW_ADDRESS = 20
+const DELETE_ADDRESS = 21
+const REQUEST_WITH_ANSWER = 0x5
+const CREATE_OR_REPLACE = 0x500
+const [LOCAL, LIFETIMES, FLAGS] = [2, 6, 8]
+const NO_DUPLICATE_CHECK = 0x2
+const NO_PREFIX_ROUTE = 0x200
+const HEAD_BYTES = 16
+
+/**
+ * Adds the address, or renews its lifetime. It is a network of its own, because the removal of a network's first address
+ * would take the others along.
+ */
+export function addAddress(address: string, index: number, lifetimeMs: number): void {
+  const seconds = Math.ceil(lifetimeMs / 1_000)
+  // An IPv6 address that is not preferred never becomes the source of this machine's own connections.
+  const attributes = isIPv6(address)
+    ? [words(LIFETIMES, 0, seconds, 0, 0), words(FLAGS, NO_DUPLICATE_CHECK | NO_PREFIX_ROUTE)]
+    : [words(LIFETIMES, seconds, seconds, 0, 0)]
+  request(NEW_ADDRESS, CREATE_OR_REPLACE, address, index, attributes)
+}
+
+/** Does nothing if the address or the interface is gone. */
+export function removeAddress(address: string, index: number): void {
+  try {
+    request(DELETE_ADDRESS, 0, address, index, [])
+  } catch (error) {
+    const { code } = error as NodeJS.ErrnoException
+    if (code !== 'EADDRNOTAVAIL' && code !== 'ENODEV') throw error
+  }
+}
+
+function request(type: number, flags: number, address: string, index: number, more: Buffer[]) {
+  const ip = ipBytes(address)
+  const head = Buffer.alloc(HEAD_BYTES + 8)
+  const message = Buffer.concat([head, attribute(LOCAL, ip), ...more])
+  message.writeUInt32LE(message.length, 0)
+  message.writeUInt16LE(type, 4)
+  message.writeUInt16LE(REQUEST_WITH_ANSWER | flags, 6)
+  message.set([familyOf(ip), 8 * ip.length], HEAD_BYTES)
+  message.writeUInt32LE(index, HEAD_BYTES + 4)
+  const answer = Buffer.alloc(HEAD_BYTES + 4)
+  // The kernel has answered when `send` returns.
+  withSocket([NETLINK, RAW], (fd) => {
+    libc().send(fd, message)
+    libc().receive(fd, answer)
+  })
+  const status = answer.readInt32LE(HEAD_BYTES)
+  if (status < 0) throw systemError('rtnetlink', status)
+}
+
+function attribute(type: number, value: Uint8Array): Buffer {
+  return Buffer.concat([new Uint8Array(Uint16Array.of(4 + value.length, type).buffer), value])
+}
+
+function words(type: number, ...values: number[]): Buffer {
+  return attribute(type, new Uint8Array(Uint32Array.from(values).buffer))
+}

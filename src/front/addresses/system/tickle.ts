@@ -1,0 +1,55 @@
+/**
+ * Tells the clients of a lost front that their connections are gone, as CTDB does. Each gets an acknowledgement with
+ * wrong numbers and answers with the right ones (RFC 9293 §3.10.7.4). This machine does not know the connection, so its
+ * kernel sends a reset that the client accepts. A connection that exists here is not harmed.
+ */
+import { setTimeout as sleep } from 'node:timers/promises'
+import { familyOf, ipBytes, libc, RAW, socketAddress } from './libc.ts'
+
+const TCP = 6
+const ACK = 0x10
+/** A pause follows this many, so that no queue on the way overflows. */
+const BURST = 200
+
+export interface Endpoints {
+  readonly address: string
+  readonly port: number
+  readonly client: string
+  readonly clientPort: number
+}
+
+/** This machine must have the address. */
+export async function tickle(address: string, connections: readonly Endpoints[]): Promise<void> {
+  const from = ipBytes(address)
+  const fd = libc().socket(familyOf(from), RAW, TCP)
+  try {
+    // A raw socket would get a copy of every segment.
+    libc().attachFilter(fd, [[0x06, 0, 0, 0]])
+    libc().bind(fd, socketAddress(from))
+    for (const [i, { port, client, clientPort }] of connections.entries()) {
+      const to = ipBytes(client)
+      try {
+        libc().send(fd, segment(from, port, to, clientPort), socketAddress(to))
+      } catch {
+        // There is no route to that client.
+      }
+      if (i % BURST === BURST - 1) await sleep(1)
+    }
+  } finally {
+    libc().close(fd)
+  }
+}
+
+function segment(from: Buffer, fromPort: number, to: Buffer, toPort: number): Buffer {
+  const bytes = Buffer.alloc(20)
+  bytes.writeUInt16BE(fromPort, 0)
+  bytes.writeUInt16BE(toPort, 2)
+  bytes.set([(bytes.length / 4) << 4, ACK, 4, 0], 12)
+  let sum = TCP + bytes.length
+  for (const part of [from, to, bytes]) {
+    for (let at = 0; at < part.length; at += 2) sum += part.readUInt16BE(at)
+  }
+  while (sum > 0xffff) sum = (sum & 0xffff) + (sum >>> 16)
+  bytes.writeUInt16BE(~sum & 0xffff, 16)
+  return bytes
+}

@@ -1,0 +1,519 @@
+/** The virtual addresses of a front, in its main thread: planned moves, the lists of clients, and what operators see. */
+import { dirname } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { Worker } from 'node:worker_threads'
+import type { AddressCounts, AddressMove, FrontDrainReport } from '../../admin/address-info.ts'
+import { Backoff } from '../../base/backoff.ts'
+import { entryUrl } from '../../base/child-process.ts'
+import { AriesError, toAriesError } from '../../base/errors.ts'
+import type { Tokens } from '../../base/keys.ts'
+import type { Logger } from '../../base/log.ts'
+import { Port } from '../../base/port.ts'
+import { newThread } from '../../base/threads.ts'
+import type { Config, FrontEntry } from '../../config/schema.ts'
+import { addressPortOf, virtualAddressesOf } from '../../config/virtual-addresses.ts'
+import type { AddressInfo } from '../../wire/rpc.ts'
+import type { InheritedAddresses } from '../handover/handover.ts'
+import { moveAddress } from './address-move.ts'
+import type { FrontPlace } from './adverts.ts'
+import { Arrivals, type ShardPort, type TargetMethods } from './arrivals.ts'
+import { ClientList } from './client-lists.ts'
+import { type FrontLink, FrontLinks } from './front-links.ts'
+import type { Holder, HolderConfig, HolderSetup, HolderView, ServedToHolder } from './holder.ts'
+import { betterPlace, movesAway, type PlannedMove } from './sharing.ts'
+import { type Endpoints, tickle } from './system/tickle.ts'
+import { TIMES } from './times.ts'
+import { type Changes, endpointsOf } from './tracker.ts'
+
+const HOLDER_ENTRY = entryUrl('front/addresses/holder-thread.ts')
+const TICK_MS = 250
+/** A shard that has not answered for this long does not serve. */
+const SHARD_SILENT_MS = 10_000
+/** A client may have missed the first announcement, and Linux answers such a segment at most twice a second. */
+const TICKLE_AFTER_MS = [0, 600, 2_000]
+/** Lists for a front that does not read them. */
+const UNSENT_BYTES_MAX = 256 * 1024 * 1024
+/** A front that has just started is heard and connected after this. */
+const TARGET_WAIT_MS = 3_000
+const POLL_MS = 20
+
+export interface AddressesDeps {
+  readonly log: Logger
+  readonly tokens: Tokens
+  readonly shards: () => { readonly ports: readonly Port<unknown>[]; readonly areAll: boolean }
+  /** Why clients would be better off at another front. */
+  readonly impairment: () => string | undefined
+  /** Whether gossip hears that front. */
+  readonly isAlive: (id: string) => boolean
+}
+
+interface ListMethods {
+  clients(params: Changes & { readonly from: string; readonly isWhole?: true }): void
+}
+
+export class VirtualAddresses {
+  readonly counts: AddressCounts = { takeovers: 0, failedMoves: 0, moved: {}, ended: {} }
+  readonly #deps: AddressesDeps
+  readonly #self: FrontPlace
+  #config: Config
+  readonly #links: FrontLinks<TargetMethods & ListMethods>
+  readonly #arrivals = new Arrivals({
+    shards: () => this.#shards(),
+    holder: () => this.#holder,
+    refusal: (address) => this.#refusal(address),
+    onArrived: (address, left) => void this.#tickle(address, left.map(endpointsOf)),
+  })
+  readonly #moves = new Map<string, Promise<AddressMove>>()
+  /** The connections of each shard, and since when it owes an answer. */
+  readonly #own = new Map<ShardPort, { list: ClientList; askedMs: number | undefined }>()
+  /** Those of the other fronts. Under this one's id: those of moves whose outcome is not known. */
+  readonly #others = new Map<string, ClientList>()
+  #thread: Worker | undefined
+  #holder!: Port<Holder['methods']>
+  #view: HolderView = { addresses: [], peers: [] }
+  #timer: NodeJS.Timeout | undefined
+  #isDraining = false
+  readonly #backoff = new Backoff({ firstMs: 10_000, maxMs: 600_000, stableMs: 3_600_000 })
+  #failure: { readonly text: string; readonly atMs: number; readonly retryMs: number } | undefined
+  /** Since when gossip hears a front that the adverts or the links do not reach. */
+  readonly #unreachedMs = new Map<string, number>()
+
+  constructor(deps: AddressesDeps, entry: FrontEntry, config: Config) {
+    this.#deps = { ...deps, log: deps.log.child({ component: 'addresses' }) }
+    this.#self = placeOf(entry)
+    this.#config = config
+    this.#links = new FrontLinks({
+      tokens: deps.tokens,
+      onIncoming: (link) => this.#serve(link),
+      onConnected: ({ port }) => {
+        const added = [...this.#own.values()].flatMap(({ list }) => list.keys())
+        port.tell('clients', { from: entry.id, added, removed: [], isWhole: true })
+      },
+    })
+  }
+
+  /** Rejects if its port is in use. Then nothing is left running. */
+  async start(inherited?: InheritedAddresses): Promise<void> {
+    this.#isDraining = inherited?.isDraining ?? false
+    await this.#links.listen(this.#self)
+    try {
+      await this.#startHolder(inherited?.held ?? [])
+    } catch (error) {
+      await this.#end()
+      throw error
+    }
+    this.#timer = setInterval(() => this.#tick(), TICK_MS)
+  }
+
+  async #startHolder(held: InheritedAddresses['held']): Promise<void> {
+    const { log } = this.#deps
+    const workerData: HolderSetup = {
+      self: this.#self,
+      cluster: this.#config.map.cluster,
+      times: TIMES[this.#config.gossip.preset],
+      log: { identity: { role: 'front', id: this.#self.id }, level: log.level },
+    }
+    const thread = newThread(HOLDER_ENTRY, { name: 'addresses', workerData })
+    const port = new Port<Holder['methods']>(thread)
+    port.serve<ServedToHolder>({
+      view: (view) => this.#setView(view),
+      taken: ({ address, isNew }) => this.#taken(address, isNew),
+    })
+    thread.on('message', port.receive)
+    thread.on('error', (err) => log.error({ err }, 'the thread of the addresses crashed'))
+    thread.once('exit', () => {
+      port.close(new AriesError('ARIES_E_INTERNAL', 'the thread of the addresses has ended'))
+      // The next tick starts another.
+      if (this.#thread === thread) this.#thread = undefined
+    })
+    this.#thread = thread
+    this.#holder = port
+    this.#tellCondition()
+    this.#setView(await port.call('start', { config: this.#holderConfig(), held }))
+  }
+
+  /** Also call it when the keys have changed. */
+  setConfig(config: Config = this.#config): void {
+    this.#config = config
+    if (this.#thread) this.#holder.tell('configure', { config: this.#holderConfig() })
+  }
+
+  /** Stops, and leaves the addresses where they are for the process that replaces this one. */
+  async pause(): Promise<InheritedAddresses> {
+    const isDraining = this.#isDraining
+    await this.#finishMoves()
+    const held = await this.#holder.call('pause').catch(() => [])
+    await this.#end()
+    return { held, isDraining }
+  }
+
+  /** Releases what this front still holds. */
+  async stop(): Promise<void> {
+    await this.#finishMoves()
+    await this.#holder.call('stop').catch(() => {})
+    await this.#end()
+  }
+
+  /** No move begins any more, in either direction. */
+  async #finishMoves(): Promise<void> {
+    clearInterval(this.#timer)
+    this.#timer = undefined
+    await Promise.all(this.#moves.values())
+    await this.#whenArrived()
+  }
+
+  async #end(): Promise<void> {
+    const thread = this.#thread
+    this.#thread = undefined
+    this.#view = { addresses: [], peers: [] }
+    await Promise.all([thread?.terminate(), this.#links.close()])
+  }
+
+  // Drains.
+
+  /** Hands all addresses over, and takes none from now on. If one stays, this front stays in use. */
+  async drain(targetWaitMs = TARGET_WAIT_MS): Promise<FrontDrainReport> {
+    const startMs = performance.now()
+    const wasDraining = this.#isDraining
+    this.#setDraining(true)
+    await this.#whenArrived()
+    const earlier = await Promise.all(this.#moves.values())
+    const isReady = (): boolean => this.#held().length === this.#movesAway().length
+    await this.#when(isReady, targetWaitMs)
+    const planned = this.#movesAway()
+    const moves = await Promise.all(
+      this.#held().map(async (address) => {
+        const move = planned.find((each) => each.address === address)
+        return move ? this.#move(move) : failedMove(address, null, this.#whyNoTarget())
+      }),
+    )
+    if (moves.some(({ failure }) => failure !== null)) this.#setDraining(wasDraining)
+    const addresses = [...earlier.filter(({ failure }) => failure === null), ...moves]
+    return { front: this.#self.id, addresses, ms: Math.round(performance.now() - startMs) }
+  }
+
+  /** Before the front stops. An address that no other front takes stays until `stop`. */
+  async handOver(): Promise<void> {
+    await this.drain(0)
+    this.#setDraining(true)
+  }
+
+  undrain(): void {
+    this.#setDraining(false)
+  }
+
+  #setDraining(isDraining: boolean): void {
+    this.#isDraining = isDraining
+    this.#tellCondition()
+  }
+
+  #movesAway(): PlannedMove[] {
+    return movesAway(this.#reachedViews(), this.#self.id)
+  }
+
+  #whyNoTarget(): string {
+    const unreached = this.#view.peers.find((id) => this.#links.to(id) === undefined)
+    return unreached === undefined
+      ? 'no other front can take it; `aries status` says why'
+      : this.#unreachedNote(unreached)
+  }
+
+  #move({ address, to }: PlannedMove): Promise<AddressMove> {
+    const move = this.#moves.get(address) ?? this.#runMove(address, to)
+    this.#moves.set(address, move)
+    return move.finally(() => this.#moves.delete(address))
+  }
+
+  async #runMove(address: string, to: string): Promise<AddressMove> {
+    const { log } = this.#deps
+    const entry = virtualAddressesOf(this.#config.map).find((each) => each.address === address)
+    const { term } = this.#view.addresses.find((each) => each.address === address)!
+    const onDoubt = (): void => {
+      const added = [...this.#own.values()].flatMap(({ list }) => list.keysAt(address))
+      this.#listOf(this.#self.id).apply({ added, removed: [] })
+    }
+    log.info({ address, to }, 'moving the address')
+    try {
+      const move = await moveAddress(
+        { link: this.#links.to(to)!, shards: this.#shards(), holder: this.#holder, onDoubt },
+        { address, to, term, canMove: entry?.command === undefined, times: this.#config.front },
+      )
+      const { deadMs } = TIMES[this.#config.gossip.preset]
+      await this.#when(() => !this.#held().includes(address), 2 * deadMs)
+      add(this.counts.moved, move.moved)
+      add(this.counts.ended, move.ended)
+      this.#failure = undefined
+      log.info({ ...move, failure: undefined }, 'address moved')
+      return move
+    } catch (thrown) {
+      const { message } = toAriesError(thrown)
+      const atMs = performance.now()
+      const retryMs = this.#backoff.delayMs(
+        atMs - (this.#failure?.atMs ?? Number.NEGATIVE_INFINITY),
+      )
+      this.#failure = { text: `${address} was not moved: ${message}`, atMs, retryMs }
+      this.counts.failedMoves++
+      log.warn({ address, to, why: message }, 'address not moved')
+      return failedMove(address, to, message)
+    }
+  }
+
+  // Calls of other fronts.
+
+  #serve(link: FrontLink<unknown>): void {
+    link.port.serve(this.#arrivals.methodsFor(link))
+    link.port.serve<ListMethods>({
+      clients: ({ from, isWhole, ...changes }) => {
+        if (isWhole) this.#others.delete(from)
+        if (this.#otherFronts().some(({ id }) => id === from)) this.#listOf(from).apply(changes)
+      },
+    })
+    link.onClose(() => this.#arrivals.linkClosed(link))
+  }
+
+  #refusal(address: string): string | undefined {
+    const view = this.#view.addresses.find((each) => each.address === address)
+    if (this.#isDraining || this.#timer === undefined) return 'it is drained or stops'
+    if (view === undefined) return 'its map does not have the address'
+    if (this.#moves.has(address) || view.holder === this.#self.id)
+      return 'it holds the address, too'
+    return this.#shards().length === 0 ? 'none of its shards runs' : view.unable
+  }
+
+  /** Offers that are not committed yet are refused: their sources keep the addresses. */
+  async #whenArrived(): Promise<void> {
+    for (const { address } of this.#view.addresses) this.#arrivals.discard(address)
+    await this.#when(() => !this.#arrivals.isCommitting, Number.POSITIVE_INFINITY)
+  }
+
+  // Events of the holder.
+
+  #setView(view: HolderView): void {
+    const before = this.#view
+    if (this.#thread === undefined) return
+    this.#view = view
+    for (const { address, holder, unable } of view.addresses) {
+      const last = before.addresses.find((each) => each.address === address)
+      if (unable !== undefined && unable !== last?.unable) {
+        this.#deps.log.error({ address }, `this front cannot hold ${address}: ${unable}`)
+      }
+      const isLost = holder !== undefined && holder !== this.#self.id && holder !== last?.holder
+      if (!isLost || this.#moves.has(address)) continue
+      for (const shard of this.#shards()) shard.tell('cut', { address })
+    }
+    this.#keepLinks()
+  }
+
+  #taken(address: string, isNew: boolean): void {
+    if (isNew) this.counts.takeovers++
+    this.#arrivals.discard(address)
+    void this.#tickle(
+      address,
+      [...this.#others.values()].flatMap((list) => list.takeAt(address)),
+    )
+  }
+
+  async #tickle(address: string, connections: readonly Endpoints[]): Promise<void> {
+    const entry = virtualAddressesOf(this.#config.map).find((each) => each.address === address)
+    if (connections.length === 0 || entry?.command) return
+    const startMs = performance.now()
+    try {
+      for (const afterMs of TICKLE_AFTER_MS) {
+        await sleep(Math.max(0, startMs + afterMs - performance.now()), undefined, { ref: false })
+        await tickle(address, connections)
+      }
+    } catch (err) {
+      // The address has moved on.
+      this.#deps.log.debug({ address, err }, 'clients could not be told of their lost connections')
+    }
+  }
+
+  // Regular work.
+
+  #tick(): void {
+    if (this.#thread === undefined) {
+      this.#startHolder([]).catch(() => this.#thread?.terminate())
+      return
+    }
+    this.#askShards()
+    this.#keepLinks()
+    this.#tellCondition()
+    this.#noteUnreached()
+    const failure = this.#failure
+    if (this.#moves.size > 0 || (failure && performance.now() < failure.atMs + failure.retryMs))
+      return
+    const staying = virtualAddressesOf(this.#config.map).filter(({ failback }) => !failback)
+    const mayShare = (address: string): boolean => !staying.some((each) => each.address === address)
+    const move = betterPlace(this.#reachedViews(), this.#self.id, mayShare)
+    if (move) void this.#move(move)
+  }
+
+  #askShards(): void {
+    const shards = this.#shards()
+    const spread = (changes: Changes): void => {
+      if (changes.added.length + changes.removed.length === 0) return
+      for (const link of this.#links.connected()) {
+        if (link.unsentBytes > UNSENT_BYTES_MAX) link.close('it does not read')
+        else link.port.tell('clients', { from: this.#self.id, ...changes })
+      }
+    }
+    for (const [shard, { list }] of this.#own) {
+      if (shards.includes(shard)) continue
+      this.#own.delete(shard)
+      spread({ added: [], removed: list.keys() })
+    }
+    for (const shard of shards) {
+      const own = this.#own.get(shard) ?? { list: new ClientList(), askedMs: undefined }
+      this.#own.set(shard, own)
+      if (own.askedMs !== undefined) continue
+      own.askedMs = performance.now()
+      const answered = (changes: Changes): void => {
+        own.askedMs = undefined
+        own.list.apply(changes)
+        spread(changes)
+      }
+      // A shard that has ended is dropped above.
+      shard.call('connectionChanges').then(answered, () => {})
+    }
+  }
+
+  #keepLinks(): void {
+    const heard = this.#otherFronts().filter(({ id }) => this.#view.peers.includes(id))
+    if (this.#thread !== undefined) this.#links.keep(heard)
+  }
+
+  #tellCondition(): void {
+    const withClients = this.#view.addresses.flatMap(({ address }) =>
+      this.#countAt(address) > 0 ? [address] : [],
+    )
+    const isImpaired = this.#impairment() !== undefined
+    this.#holder.tell('condition', { isImpaired, isDraining: this.#isDraining, withClients })
+  }
+
+  #impairment(): string | undefined {
+    const silentSinceMs = performance.now() - SHARD_SILENT_MS
+    const isStuck = [...this.#own.values()].some(({ askedMs }) => askedMs! < silentSinceMs)
+    if (isStuck || !this.#deps.shards().areAll) return 'one of its shards does not serve'
+    return this.#deps.impairment()
+  }
+
+  #noteUnreached(): void {
+    for (const { id } of this.#otherFronts()) {
+      if (this.#links.to(id) || !this.#deps.isAlive(id)) this.#unreachedMs.delete(id)
+      else if (!this.#unreachedMs.has(id)) this.#unreachedMs.set(id, performance.now())
+    }
+  }
+
+  // What operators see.
+
+  info(): AddressInfo[] {
+    const impairment = this.#impairment()
+    return this.#view.addresses.map(({ address, holder, sinceMs, stranger, unable }) => {
+      const isHeld = holder === this.#self.id
+      const whyNot =
+        unable ??
+        (this.#isDraining ? 'it is drained' : undefined) ??
+        (stranger && `the machine ${stranger} has it`) ??
+        impairment
+      return {
+        address,
+        holder: holder ?? null,
+        sinceMs,
+        connections: this.#countAt(address),
+        isAble: unable === undefined && !this.#isDraining,
+        whyNot: isHeld ? null : (whyNot ?? null),
+      }
+    })
+  }
+
+  get front(): string {
+    return this.#self.id
+  }
+
+  get isDrained(): boolean {
+    return this.#isDraining
+  }
+
+  notes(): string[] {
+    const { deadMs } = TIMES[this.#config.gossip.preset]
+    const longAgoMs = performance.now() - Math.max(TARGET_WAIT_MS, 4 * deadMs)
+    const unreached = this.#otherFronts().filter(({ id }) => this.#unreachedMs.get(id)! < longAgoMs)
+    return [
+      ...this.#view.addresses.flatMap(({ address, holder, unable, note, stranger }) => {
+        if (unable !== undefined) return [`cannot hold ${address}: ${unable}`]
+        if (stranger === undefined || holder !== undefined)
+          return note ? [`${address}: ${note}`] : []
+        return [
+          `${address} is in use by the machine ${stranger}, which is no front that this one hears`,
+        ]
+      }),
+      ...unreached.map(({ id }) => this.#unreachedNote(id)),
+      ...(this.#failure ? [this.#failure.text] : []),
+    ]
+  }
+
+  #unreachedNote(id: string): string {
+    const port = this.#otherFronts().find((each) => each.id === id)?.port
+    const by = this.#view.peers.includes(id) ? 'TCP' : 'UDP'
+    return `${id} is alive, but ${by} between the fronts does not get through at port ${port} (addressPort); see the firewalls`
+  }
+
+  // Small questions.
+
+  #held(): string[] {
+    return this.#view.addresses.flatMap((each) =>
+      each.holder === this.#self.id ? [each.address] : [],
+    )
+  }
+
+  /** With only those fronts that a move can reach. */
+  #reachedViews(): HolderView['addresses'] {
+    const isReached = ({ id }: { id: string }) => id === this.#self.id || this.#links.to(id)
+    return this.#view.addresses.map((view) => ({ ...view, fronts: view.fronts.filter(isReached) }))
+  }
+
+  #countAt(address: string): number {
+    return [...this.#own.values()].reduce((sum, { list }) => sum + list.countAt(address), 0)
+  }
+
+  #listOf(id: string): ClientList {
+    const list = this.#others.get(id) ?? new ClientList()
+    this.#others.set(id, list)
+    return list
+  }
+
+  /** They serve these methods, too, when the map has addresses. */
+  #shards(): readonly ShardPort[] {
+    return this.#deps.shards().ports as readonly ShardPort[]
+  }
+
+  #otherFronts(): FrontPlace[] {
+    return this.#config.map.fronts.filter(({ id }) => id !== this.#self.id).map(placeOf)
+  }
+
+  #holderConfig(): HolderConfig {
+    return {
+      addresses: virtualAddressesOf(this.#config.map),
+      others: this.#otherFronts(),
+      keys: this.#deps.tokens.tlsKeys.map(({ secret }) => secret),
+      folder: dirname(this.#config.mapFile),
+    }
+  }
+
+  async #when(holds: () => boolean, timeoutMs: number): Promise<void> {
+    const untilMs = performance.now() + timeoutMs
+    while (!holds() && performance.now() < untilMs) await sleep(POLL_MS)
+  }
+}
+
+function placeOf(entry: FrontEntry): FrontPlace {
+  return { id: entry.id, host: entry.host, bind: entry.bind, port: addressPortOf(entry) }
+}
+
+function failedMove(address: string, to: string | null, failure: string): AddressMove {
+  return { address, to, moved: {}, ended: {}, pauseMs: 0, failure }
+}
+
+function add(sums: Record<string, number>, counts: Record<string, number>): void {
+  for (const [kind, count] of Object.entries(counts)) sums[kind] = (sums[kind] ?? 0) + count
+}

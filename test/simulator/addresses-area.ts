@@ -1,0 +1,353 @@
+/**
+ * Fronts that share addresses on one switch, with the real core. Processes are killed and paused, cables pulled, adverts
+ * lost and blocked, and a stranger takes an address. After each fault and its time, each address has one holder, and the
+ * clients point to it.
+ */
+import { VirtualClock } from '../../src/base/virtual-clock.ts'
+import { randomInt, sample, seededRandom } from '../../src/base/world.ts'
+import { type Effect, FIT, Holding, IMPAIRED, UNABLE } from '../../src/front/addresses/holding.ts'
+import { betterPlace, movesAway, type PlannedMove } from '../../src/front/addresses/sharing.ts'
+import { type AddressTimes, TIMES } from '../../src/front/addresses/times.ts'
+import type { SeedResult, SimArea } from './area.ts'
+import { Trace } from './trace.ts'
+
+/** Long enough for a conflict that only probes can find, and for the addresses to be shared out again. */
+const SETTLE_MS = 45_000
+const ANNOUNCE_AFTER_MS = [0, 200, 1_000, 2_000, 4_000]
+
+class Machine {
+  readonly id: string
+  core: Holding | undefined
+  isPaused = false
+  isPlugged = true
+  /** It reaches nothing, though its cable is in. */
+  isIsolated = false
+  isImpaired = false
+  /** The addresses on its interface, and when they expire. */
+  readonly expiryMs = new Map<string, number>()
+
+  constructor(id: string) {
+    this.id = id
+  }
+
+  get isOnline(): boolean {
+    return this.isPlugged && !this.isIsolated
+  }
+
+  get serves(): boolean {
+    return this.isOnline && this.core !== undefined && !this.isPaused
+  }
+}
+
+class AddressesRun {
+  readonly #clock = new VirtualClock()
+  readonly #trace = new Trace(60)
+  readonly #random
+  readonly #times: AddressTimes
+  readonly #fronts: Machine[]
+  readonly #stranger = new Machine('f0')
+  readonly #addresses: string[]
+  /** The machine that the clients send to. */
+  readonly #pointedTo = new Map<string, Machine>()
+  /** `from to`: adverts do not pass. */
+  readonly #blocked = new Set<string>()
+  /** `front address` */
+  readonly #hadClients = new Set<string>()
+  readonly #violations: string[] = []
+  readonly #stats = { faults: 0, takes: 0, moves: 0 }
+  #loss = 0
+
+  constructor(seed: number) {
+    const random = seededRandom(seed)
+    this.#random = random
+    this.#times = TIMES[seed % 2 === 0 ? 'local' : 'lan']
+    this.#fronts = Array.from(
+      { length: 2 + randomInt(random, 3) },
+      (_, i) => new Machine(`f${i + 1}`),
+    )
+    this.#addresses = Array.from({ length: 1 + randomInt(random, 5) }, (_, i) => `10.0.0.${i}`)
+  }
+
+  run(faults: number): SeedResult {
+    for (const front of this.#fronts) {
+      this.#clock.after(randomInt(this.#random, 3_000), () => this.#start(front))
+      this.#tick(front)
+    }
+    this.#settle('the start')
+    for (let i = 0; i < faults && this.#violations.length === 0; i++) {
+      const [[name, fault]] = sample(this.#random, Object.entries(this.#faults), 1) as [
+        [string, Fault],
+      ]
+      const [front, other] = sample(this.#random, this.#fronts, 2) as [Machine, Machine]
+      this.#note(`${name} ${front.id} ${other.id}`)
+      this.#stats.faults++
+      fault(front, other)
+      this.#settle(`the end of "${name}" at ${front.id}`)
+    }
+    const { kept: trace } = this.#trace
+    return {
+      violations: this.#violations,
+      stats: this.#stats,
+      traceHash: this.#trace.hash(),
+      trace,
+    }
+  }
+
+  /** Each runs, checks what must hold meanwhile, and ends. */
+  readonly #faults: Record<string, Fault> = {
+    kill: (front) => {
+      front.core = undefined
+      this.#takeover(front)
+      this.#start(front)
+    },
+    'kill and start at once': (front) => {
+      front.core = undefined
+      this.#wait(randomInt(this.#random, 2 * this.#times.deadMs))
+      this.#start(front)
+    },
+    pause: (front) => this.#away(front, { isPaused: true }),
+    unplug: (front) => this.#away(front, { isPlugged: false }),
+    isolate: (front) => this.#away(front, { isIsolated: true }),
+    'pause of all': () => {
+      this.#undisturbed('a pause of all fronts', () => {
+        for (const each of this.#fronts) each.isPaused = true
+        this.#wait(randomInt(this.#random, 5 * this.#times.deadMs))
+        for (const each of this.#fronts) each.isPaused = false
+        this.#wait(2 * this.#times.deadMs)
+      })
+    },
+    'block one way': (front, other) => this.#block([`${front.id} ${other.id}`]),
+    'block both ways': (front, other) =>
+      this.#block([`${front.id} ${other.id}`, `${other.id} ${front.id}`]),
+    'lose adverts': () => {
+      this.#loss = 0.6
+      this.#wait(20 * this.#times.deadMs)
+      this.#loss = 0
+    },
+    impair: (front) => {
+      front.isImpaired = true
+      this.#wait(2 * SETTLE_MS)
+      if (this.#heldBy(front).length > 0)
+        this.#violate(`${front.id} is impaired, and keeps an address`)
+      front.isImpaired = false
+    },
+    drain: (front) => {
+      front.core!.isDraining = true
+      const views = front.core!.view(this.#nowMs)
+      for (const move of movesAway(views, front.id)) this.#move(front, move)
+      this.#wait(1_000)
+      this.#checkServed('a drain')
+      if (this.#heldBy(front).length > 0)
+        this.#violate(`${front.id} is drained, and keeps an address`)
+      front.core!.isDraining = false
+    },
+    stranger: () => {
+      const [address] = sample(this.#random, this.#addresses, 1) as [string]
+      this.#stranger.expiryMs.set(address, Number.POSITIVE_INFINITY)
+      this.#wait(SETTLE_MS)
+      if (this.#machinesWith(address).length > 1)
+        this.#violate(`${address} stays beside a stranger`)
+      this.#stranger.expiryMs.delete(address)
+    },
+  }
+
+  #away(front: Machine, how: Partial<Machine>): void {
+    const before = Object.fromEntries(
+      Object.keys(how).map((key) => [key, front[key as keyof Machine]]),
+    )
+    Object.assign(front, how)
+    this.#takeover(front)
+    this.#undisturbed(`the return of ${front.id}`, () => {
+      Object.assign(front, before)
+      // Later, it gets its share by planned moves.
+      this.#wait(2_000)
+    })
+  }
+
+  #takeover(front: Machine): void {
+    const { deadMs, advertMs } = this.#times
+    this.#wait(deadMs + advertMs + 200)
+    this.#checkServed(`the loss of ${front.id}`)
+    this.#wait(5_000 + randomInt(this.#random, 10_000))
+  }
+
+  #block(ways: readonly string[]): void {
+    for (const way of ways) this.#blocked.add(way)
+    this.#wait(2 * SETTLE_MS)
+    this.#checkServed(`blocking ${ways.join(' and ')}`)
+    this.#checkAlone(`blocking ${ways.join(' and ')}`)
+    this.#blocked.clear()
+  }
+
+  #undisturbed(what: string, run: () => void): void {
+    const before = new Map(this.#pointedTo)
+    run()
+    const moved = this.#addresses.filter((address) => !before.get(address)!.core!.holds(address))
+    if (moved.length > 0) this.#violate(`${what} has taken ${moved} from its clients`)
+  }
+
+  #settle(after: string): void {
+    this.#wait(SETTLE_MS)
+    this.#checkServed(after)
+    this.#checkAlone(after)
+    const counts = this.#fronts.map((front) => this.#heldBy(front).length)
+    if (Math.max(...counts) - Math.min(...counts) > 1)
+      this.#violate(`shares of ${counts} after ${after}`)
+  }
+
+  #checkServed(after: string): void {
+    for (const address of this.#addresses) {
+      const front = this.#pointedTo.get(address)
+      if (front?.serves && this.#heldBy(front).includes(address)) continue
+      this.#violate(`the clients of ${address} are not served after ${after}`)
+    }
+  }
+
+  #checkAlone(after: string): void {
+    for (const address of this.#addresses) {
+      if (this.#machinesWith(address).length > 1)
+        this.#violate(`${address} has two holders after ${after}`)
+    }
+  }
+
+  // What the driver does.
+
+  #start(front: Machine): void {
+    front.core = new Holding(front.id, this.#times, this.#nowMs)
+    for (const address of this.#addresses) this.#hadClients.delete(`${front.id} ${address}`)
+    front.core.setAddresses(this.#addresses, this.#nowMs)
+  }
+
+  #tick(front: Machine): void {
+    const tickMs = Math.min(100, this.#times.advertMs / 2)
+    this.#clock.after(tickMs + this.#random.next() * 5, () => this.#tick(front))
+    const { core } = front
+    if (core === undefined || front.isPaused) return
+    for (const address of this.#addresses) {
+      const isLeftover = !core.holds(address) && this.#has(front, address)
+      const fitness = front.isImpaired ? IMPAIRED : FIT
+      core.setFitness(address, front.isPlugged && !isLeftover ? fitness : UNABLE, this.#nowMs)
+      if (core.holds(address)) front.expiryMs.set(address, this.#nowMs + this.#times.lifetimeMs)
+    }
+    // A front that was away still has the connections that it had.
+    const hasClients = (address: string): boolean => this.#hadClients.has(`${front.id} ${address}`)
+    core.setClients(this.#addresses.filter(hasClients))
+    this.#step(front)
+    const move =
+      this.#random.next() < 0.1 && betterPlace(core.view(this.#nowMs), front.id, () => true)
+    if (move) this.#move(front, move)
+  }
+
+  #step(front: Machine): void {
+    for (const effect of front.core!.step(this.#nowMs)) this.#carryOut(front, effect)
+  }
+
+  #carryOut(front: Machine, effect: Effect): void {
+    if (effect.type === 'advert') {
+      for (const to of this.#fronts) {
+        if (to === front || this.#blocked.has(`${front.id} ${to.id}`)) continue
+        if (this.#random.next() < this.#loss) continue
+        this.#send(front, to, (core) => core.heard(front.id, effect.advert, this.#nowMs))
+      }
+      return
+    }
+    const { address } = effect
+    if (effect.type === 'probe') {
+      for (const other of this.#machinesWith(address)) this.#answer(other, front, address)
+      return
+    }
+    this.#note(`${front.id} ${effect.type} ${address} ${'why' in effect ? effect.why : ''}`)
+    if (effect.type === 'take') this.#stats.takes++
+    if (effect.type !== 'release') this.#take(front, address)
+    else {
+      front.expiryMs.delete(address)
+      this.#hadClients.delete(`${front.id} ${address}`)
+    }
+  }
+
+  #take(front: Machine, address: string): void {
+    const { core } = front
+    front.expiryMs.set(address, this.#nowMs + this.#times.lifetimeMs)
+    for (const afterMs of ANNOUNCE_AFTER_MS) {
+      this.#clock.after(afterMs, () => {
+        if (front.core !== core || !front.serves || !core!.holds(address)) return
+        this.#pointedTo.set(address, front)
+        this.#hadClients.add(`${front.id} ${address}`)
+        for (const other of this.#fronts) this.#answer(front, other, address)
+      })
+    }
+  }
+
+  #answer(from: Machine, to: Machine, address: string): void {
+    if (from === to) return
+    this.#send(from, to, (core) => core.answered(address, from.id, from.id < to.id, this.#nowMs))
+  }
+
+  #send(from: Machine, to: Machine, deliver: (core: Holding) => void): void {
+    if (!from.isOnline || !to.isOnline) return
+    this.#clock.after(this.#random.next() * 2, () => {
+      if (to.core === undefined || to.isPaused) return
+      deliver(to.core)
+      this.#step(to)
+    })
+  }
+
+  /** It needs TCP in both directions. */
+  #move(front: Machine, { address, to }: PlannedMove): void {
+    const target = this.#fronts.find(({ id }) => id === to)!
+    const isBlocked = [`${front.id} ${to}`, `${to} ${front.id}`].some((way) =>
+      this.#blocked.has(way),
+    )
+    if (!front.serves || !target.serves || isBlocked || target.core!.holds(address)) return
+    const { term } = front.core!.view(this.#nowMs).find((each) => each.address === address)!
+    this.#note(`${front.id} hands ${address} to ${to}`)
+    this.#stats.moves++
+    front.core!.handedAway(address, this.#nowMs)
+    target.core!.handedHere(address, term + 1, this.#nowMs)
+    this.#take(target, address)
+    this.#step(target)
+  }
+
+  #has(machine: Machine, address: string): boolean {
+    return (machine.expiryMs.get(address) ?? 0) > this.#nowMs
+  }
+
+  #heldBy(front: Machine): string[] {
+    return this.#addresses.filter(
+      (address) => front.core?.holds(address) && this.#has(front, address),
+    )
+  }
+
+  #machinesWith(address: string): Machine[] {
+    return [...this.#fronts, this.#stranger].filter(
+      (each) => each.isOnline && this.#has(each, address),
+    )
+  }
+
+  get #nowMs(): number {
+    return this.#clock.nowMs()
+  }
+
+  #wait(ms: number): void {
+    this.#clock.runUntil(this.#nowMs + ms)
+  }
+
+  #note(text: string): void {
+    this.#trace.add(`${this.#nowMs.toFixed(0)} ${text}`)
+  }
+
+  #violate(text: string): void {
+    if (this.#violations.length === 0) this.#trace.keep()
+    this.#violations.push(`${text}, at ${this.#nowMs.toFixed(0)} ms`)
+  }
+}
+
+type Fault = (front: Machine, other: Machine) => void
+
+export const addressesArea = {
+  name: 'addresses',
+  about:
+    'fronts share virtual addresses, while they are killed, paused, cut off, and deaf to each other',
+  runSeed: (seed: number, { quick }: { quick: boolean }): SeedResult =>
+    new AddressesRun(seed).run(quick ? 2 : 4),
+} satisfies SimArea
