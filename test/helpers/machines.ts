@@ -134,7 +134,9 @@ export class Machines {
   /** What runs on them has ended. */
   async stop(): Promise<void> {
     await Promise.all(
-      this.#machines.map(async ({ holder }) => {
+      this.#machines.map(async ({ holder, cable }) => {
+        // The kernel takes its time to remove a namespace, and the next machines use the name.
+        spawnSync('ip', ['link', 'delete', cable])
         holder.stdin!.end()
         // A Ctrl-C that ends this program may have ended it already.
         await exitOf(holder)
