@@ -124,16 +124,15 @@ export abstract class CheckedClient {
 }
 
 function trickled(socket: Socket, chance: Chance): Duplex {
-  const write = async (data: Buffer): Promise<void> => {
+  const write = async (data: Buffer, done: () => void): Promise<void> => {
     const cut = chance.below(Math.min(data.length, chance.pick([16, 1e6])) + 1)
     socket.write(data.subarray(0, cut))
     await sleep(chance.below(40))
-    await new Promise((written) => socket.write(data.subarray(cut), written))
+    socket.write(data.subarray(cut), () => done())
   }
   const stream = new Duplex({
     read: () => void socket.resume(),
-    writev: (all, done) =>
-      void write(Buffer.concat(all.map(({ chunk }) => chunk))).then(() => done()),
+    writev: (all, done) => void write(Buffer.concat(all.map(({ chunk }) => chunk)), done),
     final: (done) => void socket.end(done),
     destroy: (error, done) => {
       socket.destroy()

@@ -77,10 +77,10 @@ export class Adverts {
   /** Resolves when the system has the datagrams. */
   async send(advert: Advert, to?: string): Promise<void> {
     const payload = pack([advert.pauseMs ?? 0, advert.rows.map(packedRow)])
-    const sent = this.#others.map(({ id, port }) => {
+    const sent = this.#others.flatMap(({ id, port }) => {
       const address = this.#book.addressOf(id)
       const socket = this.#socket
-      if (address === undefined || socket === undefined || (to ?? id) !== id) return undefined
+      if (address === undefined || socket === undefined || (to ?? id) !== id) return []
       const datagram = this.#envelope.seal(id, this.#boots.get(id) ?? 0, payload)
       // A datagram that cannot be sent is a lost one.
       return new Promise((done) => socket.send(datagram, port, address, done))

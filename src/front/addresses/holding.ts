@@ -88,6 +88,8 @@ interface OwnClaim {
   expiresMs: number
   /** Since when another front claims it, too. */
   rivalSinceMs: number | undefined
+  /** A rival has announced it, so clients may point to that one. */
+  isDisputed: boolean
 }
 
 class Address {
@@ -284,15 +286,18 @@ export class Holding {
       this.#release(state, why)
       return
     }
-    if (this.#claims(state).length > 0) {
+    const rivals = this.#claims(state)
+    if (rivals.length > 0) {
       claim.rivalSinceMs ??= nowMs
+      // The front that has handed it over announces nothing any more.
+      claim.isDisputed ||= rivals.some(([, { term }]) => !claim.isHandedOver || term >= claim.term)
       state.stranger = undefined
       return
     }
     const probeMs = Math.max(HOLDER_PROBE_MS_MIN, this.#probeMs)
     const hasStrangerGone = nowMs - (state.stranger?.lastMs ?? NEVER) > PROBES_MISSED * probeMs
-    // The front that has handed it over announces nothing any more.
-    const hasRivalGone = claim.rivalSinceMs !== undefined && !claim.isHandedOver
+    const hasRivalGone = claim.isDisputed
+    claim.isDisputed = false
     claim.rivalSinceMs = undefined
     if (hasStrangerGone) state.stranger = undefined
     if (hasStrangerGone || hasRivalGone) {
@@ -370,7 +375,14 @@ export class Holding {
   }
 
   #claim(state: Address, term: number, isHandedOver: boolean, nowMs: number): void {
-    state.claim = { term, sinceMs: nowMs, isHandedOver, expiresMs: NEVER, rivalSinceMs: undefined }
+    state.claim = {
+      term,
+      sinceMs: nowMs,
+      isHandedOver,
+      expiresMs: NEVER,
+      rivalSinceMs: undefined,
+      isDisputed: false,
+    }
     state.term = Math.max(state.term, term)
     state.orphanSinceMs = state.stranger = undefined
     state.wasHeld = true

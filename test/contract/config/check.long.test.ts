@@ -34,6 +34,20 @@ t.test('check refuses a bad configuration with 78 and every problem', async (t) 
   t.match(debugged.stderr, /\n {4}at /, 'ARIES_LOG=debug adds the stack')
 })
 
+t.test('check says what virtual addresses need, and which serve nobody', async (t) => {
+  const { config } = configFolder(t.testdir(), {
+    config: CONFIG.replace('127.0.0.1:18080', '0.0.0.0:18080'),
+    map: `${MAP}virtualAddresses: [{ address: 10.0.0.100, interface: eth1 }, 'fd00::100']\n`,
+  })
+  const { code, stdout, stderr } = await aries(['check', '--config', config])
+  t.equal(code, 0)
+  t.match(stdout, '10.0.0.100 is held by one of f1, on eth1')
+  t.match(stdout, 'need CAP_NET_ADMIN, CAP_NET_RAW, and UDP and TCP to each other at port 7500')
+  t.match(stderr, 'the map has one front, so no other can take over')
+  t.match(stderr, 'no listener takes the clients of fd00::100; listen at [::]')
+  t.notMatch(stderr, 'clients of 10.0.0.100')
+})
+
 t.test('check looks for the certificates, too', async (t) => {
   const tls = '{ certificates: [{ cert: missing.pem, key: missing.key }] }'
   const { config } = configFolder(t.testdir(), {

@@ -617,6 +617,36 @@ front: { trustedProxies: [localhost] }
     ],
   },
   {
+    name: 'virtual addresses that no front can hold',
+    map: `${MAP}virtualAddresses:
+  - 10.0.0.1/24
+  - 127.0.0.1
+  - 224.0.0.18
+  - fd00::1
+  - fd00:0::1
+  - { address: 10.0.0.2, interface: eth0, command: [move] }
+  - { address: 10.0.0.3, timeoutMs: 1s }
+`,
+    says: [
+      /virtualAddresses\[0\]: must be an IP address without a prefix length/,
+      /virtualAddresses\[1\]: 127\.0\.0\.1 is the address of n1/,
+      /virtualAddresses\[2\]: 224\.0\.0\.18 is no address at which clients can reach a machine/,
+      /virtualAddresses\[4\]: fd00::1 is in the list twice/,
+      /virtualAddresses\[5\]\.interface: has no effect with `command`/,
+      /virtualAddresses\[6\]\.timeoutMs: is the time limit of `command`, which is not set/,
+    ],
+  },
+  {
+    name: 'fronts that share an address and a machine, and a port that is taken',
+    map: `${MAP}  - { id: f2, host: 127.0.0.1, gossip: 17110, admin: 17310, addressPort: 17201 }
+virtualAddresses: [10.0.0.100]
+`,
+    says: [
+      /fronts\[1\]\.host: with virtualAddresses each front needs a machine of its own/,
+      /fronts\[1\]\.addressPort: .*17201/,
+    ],
+  },
+  {
     name: 'modules without a node',
     map: MAP.replace(/nodes:.*(?=fronts:)/s, ''),
     says: [/routes\[0\]\.task: needs a node, and .*cluster\.yaml has none/],

@@ -44,7 +44,9 @@ t.test('connections move with their address', { skip }, async (t) => {
   }
   await rig.holder(ADDRESS)
   const clients = [ADDRESS, ADDRESS6].flatMap((address) => everyClient(address, SEED))
-  t.teardown(() => Promise.all(clients.map((client) => client.close())))
+  t.teardown(() => {
+    for (const client of clients) client.close()
+  })
   await Promise.all(clients.map((client) => client.start()))
 
   await t.test('clients notice nothing of drains, also when packets are lost', async (t) => {
