@@ -13,7 +13,14 @@ import { until } from '../helpers/until.ts'
 
 export const ADDRESS = '10.77.0.100'
 export const ADDRESS6 = 'fd77::100'
-export const PORTS = { http: 8080, https: 8443, tcp: 9000, sink: 9001, upstream: 9100 }
+export const PORTS = {
+  http: 8080,
+  https: 8443,
+  tcp: 9000,
+  sink: 9001,
+  upstream: 9100,
+  fronts: 7600,
+}
 const PASSWORD = 'the password of the page'
 
 export interface RigInit {
@@ -78,7 +85,13 @@ export class Rig {
   }
 
   setAddresses(virtualAddresses: readonly unknown[]): void {
-    const fronts = this.ids.map((id) => ({ id, host: this.hostOf(id), gossip: 7100, admin: 7300 }))
+    const fronts = this.ids.map((id) => ({
+      id,
+      host: this.hostOf(id),
+      gossip: 7100,
+      admin: 7300,
+      addressPort: PORTS.fronts,
+    }))
     const node = { id: 'n1', host: SWITCH_ADDRESS, gossip: 7100, data: 7200, admin: 7300 }
     const nodes = this.#init.hasNode ? [node] : []
     const map = { cluster: 'shared', epoch: ++this.#epoch, fronts, nodes, virtualAddresses }

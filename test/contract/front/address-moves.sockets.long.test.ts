@@ -80,7 +80,7 @@ t.test('connections move with their address', { skip }, async (t) => {
       const rules = [
         'add table inet dead',
         'add chain inet dead in { type filter hook input priority 0; }',
-        'add rule inet dead in tcp dport 7500 quota over 100 kbytes drop',
+        `add rule inet dead in tcp dport ${PORTS.fronts} quota over 100 kbytes drop`,
       ]
       rig.run(other(from), 'nft', rules.join('; '))
       const { code, stdout } = await rig.aries(from, 'drain', from)

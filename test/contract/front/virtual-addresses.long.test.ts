@@ -114,7 +114,7 @@ t.test('fronts share addresses', { skip }, async (t) => {
   })
 
   // From here on, only failures move them.
-  rig.setAddresses(BOTH.map((address) => ({ address, failback: false })))
+  rig.setAddresses(BOTH.map((address) => ({ address, interface: 'eth0', failback: false })))
 
   await t.test(
     'the other front takes over after `kill -9`, and nothing stays behind',
