@@ -206,9 +206,10 @@ export class Pool {
     return {
       ...this.#servedToThread,
       alone: (request) => {
-        this.#exclusive.submit(request, thread)
         // The last check may have found the pool idle, and the response must not say that it has room for thousands.
-        this.#estimateCapacity()
+        // Once the run is submitted, it may respond before this thread goes on.
+        this.#estimateCapacity(this.#exclusive.size + 1)
+        this.#exclusive.submit(request, thread)
       },
       'client-gone': ({ run }) => {
         const isGone = (each: ExclusiveRun): boolean =>
@@ -270,8 +271,8 @@ export class Pool {
     this.#estimateCapacity()
   }
 
-  #estimateCapacity(): void {
-    const load = (this.#sharedBusy + this.#exclusive.size) / this.#threads
+  #estimateCapacity(exclusiveRuns = this.#exclusive.size): void {
+    const load = (this.#sharedBusy + exclusiveRuns) / this.#threads
     const requests = this.#board.requests
     const capacity = requests === 0 || load < LOAD_MIN ? CAPACITY_MAX : requests / load
     this.#board.capacity = Math.min(CAPACITY_MAX, Math.max(this.#threads, Math.round(capacity)))
