@@ -126,10 +126,11 @@ export class TestFront {
     const isOfThisFile = ([line]: RegExpExecArray): boolean =>
       Number(/aries\.yaml:(\d+):/.exec(line)?.[1] ?? this.#epoch) === this.#epoch
     const refusal = () =>
-      this.log
-        .slice(from)
-        .matchAll(/^.*the changed configuration (is refused|did not take effect).*\n/gm)
-        .find(isOfThisFile) ?? null
+      Array.from(
+        this.log
+          .slice(from)
+          .matchAll(/^.*the changed configuration (is refused|did not take effect).*\n/gm),
+      ).find(isOfThisFile) ?? null
     const listeners = await this.#write(settings)
     this.signal('SIGHUP')
     // The epoch of the map changes last.
