@@ -102,9 +102,10 @@ export function addressRows(statuses: readonly NodeStatusInfo[]): AddressRow[] {
       holder: holders.map(({ id }) => id).join(' and ') || (known.holder ?? 'none'),
       heldFor: ageSince(known.sinceMs),
       connections: String(holders[0]?.connections ?? '-'),
-      others: others
-        .map(({ id, whyNot }) => `${id}: ${whyNot?.split('. ')[0] ?? 'stands by'}`)
-        .join('; '),
+      others:
+        others
+          .map(({ id, whyNot }) => `${id}: ${whyNot?.split('. ')[0] ?? 'stands by'}`)
+          .join('; ') || 'none stands by',
     }
   })
 }

@@ -85,9 +85,10 @@ export class ClusterView {
   knownNode(id: string): string {
     const nodes = this.#membership.members().flatMap((m) => (m.role === 'node' ? [m.id] : []))
     if (nodes.includes(id)) return id
+    const isFront = this.#membership.members().some((m) => m.id === id)
     throw new AriesError(
       'ARIES_E_NODE_UNKNOWN',
-      `there is no node "${id}"; the map has ${nodes.join(', ')}`,
+      `there is no node "${id}"${isFront ? ', only such a front' : ''}; the map has ${nodes.join(', ') || 'no node'}`,
     )
   }
 

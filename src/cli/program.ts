@@ -338,7 +338,7 @@ interrupted, run it again.`)
     .notes(`
 Nothing new is placed there until \`aries undrain\`. The connections of a front move with its addresses
 as far as they can: see docs/guides/virtual-addresses.md.`)
-    .example('aries drain n2')
+    .example('aries drain n2', 'aries drain f1')
     .runs(async () => (await import('./node-commands.ts')).drain)
   reading(program, 'undrain', 'put a drained or cordoned node, or a drained front, back into use')
     .argument('<node>', 'id of the node or front')

@@ -16,13 +16,14 @@ function target(failure?: Error) {
     if (failure && name === 'handedHere') throw failure
   }
   const port = { call, tell: call } as never
+  const shards = [port]
   const arrivals = new Arrivals({
-    shards: () => [port],
+    shards: () => [...shards],
     holder: () => port,
     refusal: () => undefined,
     onArrived: () => {},
   })
-  return { arrivals, calls }
+  return { arrivals, calls, shards }
 }
 
 t.test('the sockets of an attempt whose link has died in silence are never resumed', async (t) => {
@@ -44,4 +45,14 @@ t.test('a front that refuses at the last moment has resumed nothing', async (t) 
   methods.offer(offer!)
   t.match(await methods.commit(commit!), 'eth0 is down')
   t.strictSame(calls, ['handedHere', 'discard'])
+})
+
+t.test('a front whose shard has crashed with restored sockets refuses', async (t) => {
+  const { arrivals, calls, shards } = target()
+  const methods = arrivals.methodsFor({})
+  methods.offer(offer!)
+  await methods.restore(batch!)
+  shards.pop()
+  t.match(await methods.commit(commit!), 'a shard has ended')
+  t.strictSame(calls, ['restore', 'discard'])
 })

@@ -1,32 +1,37 @@
+import { existsSync } from 'node:fs'
 import { isIPv6 } from 'node:net'
-import { isWildcard, parseAddress, plainHost } from '../../base/address.ts'
+import { dirname, resolve } from 'node:path'
 import type { Config } from '../../config/schema.ts'
-import { addressPortOf, virtualAddressesOf } from '../../config/virtual-addresses.ts'
+import {
+  addressPortOf,
+  listenerHosts,
+  listenerWarning,
+  virtualAddressesOf,
+} from '../../config/virtual-addresses.ts'
 
 /** Mistakes with which an address moves, but serves nobody. */
-export function virtualAddressWarnings({ map, listeners, front }: Config): string[] {
+export function virtualAddressWarnings(config: Config): string[] {
+  const { map, mapFile, front } = config
   const entries = virtualAddressesOf(map)
   if (entries.length === 0) {
     return front.moveTls
       ? ['front.moveTls: nothing moves, because the map has no virtualAddresses']
       : []
   }
-  const hosts = listeners.flatMap((each) => {
-    const host = parseAddress('http' in each ? each.http : each.tcp)?.host
-    return host === undefined ? [] : [plainHost(host)]
-  })
   const alone = 'virtualAddresses: the map has one front, so no other can take over'
   return [
     ...(map.fronts.length === 1 ? [alone] : []),
-    ...entries.flatMap(({ address, command }) => {
+    ...entries.flatMap((entry) => {
+      const { address, command: [program = ''] = [] } = entry
       const [wildcard, setting] = isIPv6(address) ? ['[::]', 'ipv6'] : ['0.0.0.0', 'ipv4']
-      if (hosts.includes(address)) {
+      if (listenerHosts(config).includes(address)) {
         return `virtualAddresses: a listener at ${address} can only be opened with the sysctl net.${setting}.ip_nonlocal_bind=1; one at ${wildcard} needs nothing`
       }
-      const isServed = hosts.some((host) => isWildcard(host) && (isIPv6(host) || !isIPv6(address)))
-      // A cloud may translate the address into the machine's own.
-      if (isServed || command) return []
-      return `virtualAddresses: no listener takes the clients of ${address}; listen at ${wildcard}`
+      if (program.includes('/') && !existsSync(resolve(dirname(mapFile), program))) {
+        return `virtualAddresses: the command of ${address} cannot run on this machine: there is no ${program}`
+      }
+      const warning = listenerWarning(entry, config)
+      return warning ? `virtualAddresses: ${warning}` : []
     }),
   ]
 }
@@ -43,7 +48,7 @@ export function virtualAddressLines({ map }: Config): string[] {
   return [
     ...entries.map(({ address, command, interface: name }) => {
       const how = command ? `by ${command[0]}` : `on ${name ?? 'the interface in its network'}`
-      return `  ${address} is held by one of ${fronts}, ${how}`
+      return `  ${address} goes to one of ${fronts}, ${how}`
     }),
     `  these fronts need ${privileges}UDP and TCP to each other at port ${ports}; \`aries status\` shows who holds what`,
   ]

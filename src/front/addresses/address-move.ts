@@ -7,15 +7,15 @@
  */
 import type { AddressMove, EndedKind, MovedKind } from '../../admin/address-info.ts'
 import { AriesError, toAriesError } from '../../base/errors.ts'
-import type { Arguments, MethodName, Port, Result } from '../../base/port.ts'
+import type { Port } from '../../base/port.ts'
 import type { ConfigFile } from '../../config/schema.ts'
-import type { ShardMethods, ShardPort, TargetMethods } from './arrivals.ts'
+import type { TargetMethods } from './arrivals.ts'
 import type { FrontLink } from './front-links.ts'
 import type { Holder } from './holder.ts'
+import { callAll, type ShardPort, within } from './shard-calls.ts'
 
 /** Hosts keep the sessions of a front for 10 s, which must be enough to take them back, too. */
 const TRANSFER_TIMEOUT_MS = 5_000
-const OFFER_TIMEOUT_MS = 5_000
 /** Batches on their way. More would only fill the memory. */
 const BATCHES_IN_FLIGHT_MAX = 8
 
@@ -26,6 +26,8 @@ interface At {
 interface SourceDeps {
   readonly link: FrontLink<TargetMethods>
   readonly shards: readonly ShardPort[]
+  /** The keys of the connections of shards that do not answer. */
+  readonly abandoned: readonly string[]
   readonly holder: Port<Holder['methods']>
   /** The target may have failed with these connections. */
   readonly onDoubt: () => void
@@ -42,20 +44,22 @@ interface SourceInit extends At {
 
 /** Rejects with the reason. Its message says what has become of the connections. */
 export async function moveAddress(deps: SourceDeps, init: SourceInit): Promise<AddressMove> {
-  const { link, shards, holder } = deps
+  const { link, shards, holder, abandoned } = deps
   const { address, to, canMove, times } = init
   const at = { address }
   const all = callAll(shards)
-  const offer = (waitMs: number): Promise<void> =>
-    within(link, OFFER_TIMEOUT_MS, link.port.call('offer', { address, waitMs }))
+  const offer = (waitMs: number): Promise<void> => link.port.call('offer', { address, waitMs })
+  const failed = new AbortController()
   const stay = async (thrown: unknown): Promise<never> => {
+    failed.abort()
     link.port.tell('withdraw', at)
     await holder.call('reclaim', at).catch(() => {})
-    await Promise.allSettled(shards.map((shard) => shard.call('stay', at)))
+    await all('stay', at).catch(() => {})
     const { message } = toAriesError(thrown)
     throw new AriesError('ARIES_E_MOVE_ABORTED', `${to} did not take it: ${message}`)
   }
   const prepare = async () => {
+    await holder.call('awaitCommands', at)
     await offer(times.drainTimeoutMs)
     await all('awaitResponses', { address, canMove, timeoutMs: times.drainTimeoutMs })
     await offer(times.moveTimeoutMs)
@@ -64,20 +68,21 @@ export async function moveAddress(deps: SourceDeps, init: SourceInit): Promise<A
     await all('settle', { address, timeoutMs: untilMs - performance.now() })
     const parkedMs = performance.now()
     const parked = await all('park', at)
-    if (canMove) await holder.call('vacate', at)
+    await holder.call('vacate', at)
     // No reset would reach these clients afterwards.
-    else await all('cut', at)
-    const { kinds, lost } = await within(link, TRANSFER_TIMEOUT_MS, transfer(deps, address))
+    if (!canMove) await all('cut', at)
+    const late = `the connections did not get there within ${TRANSFER_TIMEOUT_MS} ms`
+    const sent = transfer(deps, address, failed.signal)
+    const { kinds, lost } = await within(TRANSFER_TIMEOUT_MS, late, sent)
     if (!link.isOpen) throw new Error('the connection to it has closed')
-    const ended = [...parked.flatMap((each) => each.ended), ...Array<EndedKind>(lost).fill('other')]
-    return { parkedMs, kinds, ended, left: parked.flatMap((each) => each.left) }
+    const others = Array<EndedKind>(lost + abandoned.length).fill('other')
+    const ended = [...parked.flatMap((each) => each.ended), ...others]
+    return { parkedMs, kinds, ended, left: [...parked.flatMap((each) => each.left), ...abandoned] }
   }
   const { parkedMs, kinds, ended, left } = await prepare().catch(stay)
   const depart = async (): Promise<void> => {
     holder.tell('handedAway', at)
-    await Promise.allSettled(
-      shards.flatMap((each) => [each.call('departed', at), each.call('cut', at)]),
-    )
+    await Promise.allSettled([all('departed', at), all('cut', at)])
   }
   const refusal = await link.port
     .call('commit', { address, term: init.term + 1, left })
@@ -96,47 +101,24 @@ export async function moveAddress(deps: SourceDeps, init: SourceInit): Promise<A
   return { address, to, moved: tally(kinds), ended: tally(ended), pauseMs, failure: null }
 }
 
-async function transfer({ link, shards }: SourceDeps, address: string) {
+/** After `failed` it freezes nothing, because the connections are being taken back. */
+async function transfer({ link, shards }: SourceDeps, address: string, failed: AbortSignal) {
   const kinds: MovedKind[] = []
   let lost = 0
   const send = async (shard: ShardPort): Promise<void> => {
-    for (;;) {
-      const batch = link.isOpen ? await shard.call('freeze', { address }) : undefined
-      if (batch === undefined) return
+    while (!failed.aborted) {
+      const batch = await shard.call('freeze', { address })
+      if (batch === undefined || failed.aborted) return
       kinds.push(...batch.kinds)
-      const failed = await link.port.call('restore', { address, packed: batch.packed })
-      lost += failed
+      const unrestored = await link.port.call('restore', { address, packed: batch.packed })
+      lost += unrestored
     }
   }
-  // No shard may freeze anything once the caller has taken the connections back.
   const lanes = shards.flatMap((shard) =>
     Array.from({ length: BATCHES_IN_FLIGHT_MAX }, () => send(shard)),
   )
-  for (const lane of await Promise.allSettled(lanes))
-    if (lane.status === 'rejected') throw lane.reason
+  await Promise.all(lanes)
   return { kinds, lost }
-}
-
-/** Closes the link if the work takes too long, which rejects its calls. */
-async function within<T>(link: FrontLink<TargetMethods>, ms: number, work: Promise<T>): Promise<T> {
-  const timer = setTimeout(() => link.close(`it has not answered within ${ms} ms`), ms)
-  try {
-    return await work
-  } finally {
-    clearTimeout(timer)
-  }
-}
-
-/** Calls a method of all shards. It rejects only when none of them is at work any more. */
-function callAll(shards: readonly ShardPort[]) {
-  return async <Name extends MethodName<ShardMethods>>(
-    name: Name,
-    ...args: Arguments<ShardMethods[Name]>
-  ): Promise<Result<ShardMethods[Name]>[]> => {
-    const calls = shards.map((shard) => shard.call(name, ...args))
-    await Promise.allSettled(calls)
-    return Promise.all(calls)
-  }
 }
 
 function tally<Kind extends string>(kinds: readonly Kind[]): Partial<Record<Kind, number>> {

@@ -1,14 +1,12 @@
 /** The target's side of planned moves. `address-move.ts` is the other, and has the rule that both keep. */
 import { AriesError, toAriesError } from '../../base/errors.ts'
 import type { Port } from '../../base/port.ts'
-import type { AddressConnections } from './connections.ts'
 import type { Holder } from './holder.ts'
+import { callAll, type ShardPort } from './shard-calls.ts'
 
 /** What the source may take beyond the time that it has named. Its link may be dead without having closed. */
 const SLACK_MS = 15_000
 
-export type ShardMethods = AddressConnections['methods']
-export type ShardPort = Port<ShardMethods>
 export type TargetMethods = ReturnType<Arrivals['methodsFor']>
 
 interface ArrivalsDeps {
@@ -88,13 +86,15 @@ export class Arrivals {
     { address, term, left }: At & { term: number; left: string[] },
   ): Promise<string | null> {
     try {
+      const running = this.#deps.shards()
+      if (shards.some((shard) => !running.includes(shard))) throw new Error('a shard has ended')
       await this.#deps.holder().call('handedHere', { address, term })
     } catch (thrown) {
       for (const shard of shards) shard.tell('discard', { address })
       return toAriesError(thrown).message
     }
     this.#deps.onArrived(address, left)
-    await Promise.allSettled(shards.map((shard) => shard.call('arrive', { address })))
+    await callAll(shards)('arrive', { address }).catch(() => {})
     return null
   }
 

@@ -9,6 +9,8 @@ export interface Attachment {
   /** A replaced process has taken it. */
   inherit(): void
   release(): void | Promise<void>
+  /** Resolves when no `take` or `release` is running. */
+  awaitCommands(): void | Promise<void>
   /** Keeps it here for this long without a `check`. */
   extend(ms: number): void
   /** Asks who else has it. */

@@ -15,11 +15,14 @@ interface ByCommandInit {
   readonly folder: string
 }
 
+/** The last command of each address. They run one after the other, also when the map changes between them. */
+const lastCommands = new Map<string, Promise<unknown>>()
+
 /** An address that a command of the operator moves, by the API of a cloud. */
 export class ByCommand implements Attachment {
   readonly #init: ByCommandInit
-  /** The commands of one address run one after the other. */
-  #last: Promise<unknown> = Promise.resolve()
+  /** Whether it is known what an earlier process has left on this machine. */
+  #isKnown = false
   #failure: { readonly why: string; readonly untilMs: number } | undefined
 
   constructor(init: ByCommandInit) {
@@ -27,6 +30,9 @@ export class ByCommand implements Attachment {
   }
 
   check(_: unknown, nowMs: number): string | undefined {
+    // That process may have crashed with the address. If not, the command may well fail.
+    if (!this.#isKnown) void this.#run('release')
+    this.#isKnown = true
     return this.#failure && nowMs < this.#failure.untilMs ? this.#failure.why : undefined
   }
 
@@ -46,7 +52,13 @@ export class ByCommand implements Attachment {
     return this.#failure?.why
   }
 
-  inherit(): void {}
+  inherit(): void {
+    this.#isKnown = true
+  }
+
+  async awaitCommands(): Promise<void> {
+    await lastCommands.get(this.#init.address)
+  }
 
   extend(): void {}
 
@@ -61,16 +73,20 @@ export class ByCommand implements Attachment {
   /** Resolves with the reason if it fails. */
   #run(verb: 'take' | 'release'): Promise<string | undefined> {
     const run = async (): Promise<string | undefined> => {
-      const why = await runCommand(verb, this.#init)
+      const why = await runCommand(verb, this.#init).catch(cannotStart)
       return why && `\`${this.#init.command[0]} ${verb}\` ${why}`
     }
-    const ended = this.#last.then(run)
-    this.#last = ended
+    const ended = this.awaitCommands().then(run)
+    lastCommands.set(this.#init.address, ended)
     return ended
   }
 }
 
-function runCommand(verb: string, init: ByCommandInit): Promise<string | undefined> {
+function cannotStart({ code }: NodeJS.ErrnoException): string {
+  return `cannot be started (${code})`
+}
+
+async function runCommand(verb: string, init: ByCommandInit): Promise<string | undefined> {
   const { address, front, command, timeoutMs, folder } = init
   const [program, ...args] = command
   const { ARIES_CLUSTER_KEY: _, ...env } = process.env
@@ -99,7 +115,7 @@ function runCommand(verb: string, init: ByCommandInit): Promise<string | undefin
       }
       end(`did not end within ${timeoutMs} ms`)
     }, timeoutMs)
-    child.on('error', ({ code }: NodeJS.ErrnoException) => end(`cannot be started (${code})`))
+    child.on('error', (error) => end(cannotStart(error)))
     // A program that it has started in the background may keep the output open.
     child.on('exit', (code) => code === 0 && end(undefined))
     child.on('close', (code, signal) =>

@@ -11,6 +11,7 @@ import { endSending, hasUnsent } from './system/tcp-repair.ts'
 const KEPT_MAX = 1_000
 /** After this, the kernel goes on alone. */
 const KEPT_MS_MAX = 600_000
+const POLL_MS = 250
 
 interface Kept {
   readonly origin: Origin
@@ -20,6 +21,8 @@ interface Kept {
 export class ClosingSockets {
   /** By file descriptor. */
   readonly #kept = new Map<number, Kept>()
+  readonly #timer = setInterval(() => this.#closeSent(performance.now()), POLL_MS).unref()
+  #isClosed = false
 
   /** Call it just before the socket closes its file. */
   closing(socket: Connection, { ends, listener }: Origin): void {
@@ -35,13 +38,19 @@ export class ClosingSockets {
   }
 
   keep(fd: number, origin: Origin): void {
-    if (endSending(fd)) this.#kept.set(fd, { origin, untilMs: performance.now() + KEPT_MS_MAX })
+    if (!this.#isClosed && endSending(fd))
+      this.#kept.set(fd, { origin, untilMs: performance.now() + KEPT_MS_MAX })
     else libc().close(fd)
   }
 
-  /** Call it regularly. */
-  closeSent(): void {
-    const nowMs = performance.now()
+  /** The kernel goes on alone with all of them. */
+  close(): void {
+    this.#isClosed = true
+    clearInterval(this.#timer)
+    this.#closeSent(Number.POSITIVE_INFINITY)
+  }
+
+  #closeSent(nowMs: number): void {
     for (const [fd, { untilMs }] of this.#kept) {
       if (nowMs < untilMs && hasUnsent(fd)) continue
       this.#kept.delete(fd)

@@ -49,6 +49,8 @@ interface Outgoing {
   /** Those that are in repair mode. */
   readonly frozen: ParkedHere[]
   readonly canMove: boolean
+  /** The last step. A main thread that has given up on it may say `stay` before it is over. */
+  step: Promise<unknown>
 }
 
 export class AddressConnections implements ClientWatcher {
@@ -91,10 +93,7 @@ export class AddressConnections implements ClientWatcher {
   }
 
   readonly methods = {
-    connectionChanges: () => {
-      this.#closing.closeSent()
-      return this.#tracker.changes()
-    },
+    connectionChanges: () => this.#tracker.changes(),
     /** Another front has the address, so the connections that are still here are dead. */
     cut: ({ address }: At): void => {
       for (const { stream } of this.#tracker.at(address)) reset(stream!)
@@ -104,31 +103,32 @@ export class AddressConnections implements ClientWatcher {
 
     awaitResponses: ({ address, timeoutMs, canMove }: Step & { canMove: boolean }) => {
       const departure = new Departure({ ...this.#deps, tracker: this.#tracker }, address, canMove)
-      this.#outgoing.set(address, { departure, frozen: [], canMove })
-      return departure.awaitResponses(timeoutMs)
+      const step = departure.awaitResponses(timeoutMs)
+      this.#outgoing.set(address, { departure, frozen: [], canMove, step })
+      return step
     },
-    shed: ({ address, timeoutMs }: Step) => {
-      const outgoing = this.#outgoing.get(address)!
-      if (outgoing.canMove) this.#setDropping(address, true)
-      return outgoing.departure.shed(timeoutMs)
-    },
-    settle: ({ address, timeoutMs }: Step) => this.#departure(address).settle(timeoutMs),
-    park: async ({ address }: At): Promise<{ ended: EndedKind[]; left: string[] }> => {
-      const departure = this.#departure(address)
-      await departure.park()
-      for (const parked of this.#outgoing.get(address)!.canMove
-        ? this.#closing.take(address)
-        : []) {
-        departure.parked.push({ ...parked, tracked: this.#tracker.add(parked.carried) })
-      }
-      return { ended: departure.ended(), left: this.#tracker.at(address).map(({ key }) => key) }
-    },
+    shed: ({ address, timeoutMs }: Step) =>
+      this.#step(address, ({ departure, canMove }) => {
+        if (canMove) this.#setDropping(address, true)
+        return departure.shed(timeoutMs)
+      }),
+    settle: ({ address, timeoutMs }: Step) =>
+      this.#step(address, ({ departure }) => departure.settle(timeoutMs)),
+    park: ({ address }: At): Promise<{ ended: EndedKind[]; left: string[] }> =>
+      this.#step(address, async ({ departure, canMove }) => {
+        await departure.park()
+        for (const parked of canMove ? this.#closing.take(address) : []) {
+          departure.parked.push({ ...parked, tracked: this.#tracker.add(parked.carried) })
+        }
+        return { ended: departure.ended(), left: this.#tracker.at(address).map(({ key }) => key) }
+      }),
     /** The address is gone. Undefined: all are frozen. */
     freeze: ({ address }: At): Batch | undefined => this.#freezeBatch(this.#outgoing.get(address)!),
     /** The move has failed, and the address is back. */
     stay: async ({ address }: At): Promise<void> => {
       const outgoing = this.#endDeparture(address)
       if (outgoing === undefined) return
+      await outgoing.step.catch(() => {})
       await outgoing.departure.stop()
       await this.#resumeAll(outgoing.frozen, ({ fd }) => thaw(fd))
       await this.#resumeAll(outgoing.departure.parked, () => {})
@@ -152,8 +152,16 @@ export class AddressConnections implements ClientWatcher {
     discard: ({ address }: At): void => this.#forgetAll(this.#takeIncoming(address)),
   }
 
-  #departure(address: string): Departure {
-    return this.#outgoing.get(address)!.departure
+  /** The shard ends. */
+  close(): void {
+    this.#closing.close()
+  }
+
+  #step<T>(address: string, run: (outgoing: Outgoing) => Promise<T>): Promise<T> {
+    const outgoing = this.#outgoing.get(address)!
+    const step = run(outgoing)
+    outgoing.step = step
+    return step
   }
 
   #endDeparture(address: string): Outgoing | undefined {

@@ -17,6 +17,12 @@ const FRAME_BYTES_MAX = 256 * 1024 * 1024
 const INCOMING_MAX = 200
 const CONNECT_TIMEOUT_MS = 3_000
 const RETRY_MS = 500
+const PING_MS = 1_000
+const PINGS_MISSED_MAX = 5
+
+interface Ping {
+  ping(): void
+}
 
 export class FrontLink<Methods> {
   readonly port: Port<Methods>
@@ -24,6 +30,7 @@ export class FrontLink<Methods> {
   #chunks: Buffer[] = []
   #bytes = 0
   #neededBytes = LENGTH_BYTES
+  #missedPings = 0
 
   constructor(socket: Socket) {
     this.#socket = socket
@@ -32,6 +39,17 @@ export class FrontLink<Methods> {
     socket.setNoDelay(true).on('data', (chunk: Buffer) => this.#read(chunk))
     socket.on('error', () => socket.destroy()).on('end', () => socket.destroy())
     socket.on('close', () => this.close('the connection to it has closed'))
+    this.port.serve<Ping>({ ping: () => {} })
+  }
+
+  /** Closes the link when the other side falls silent, so that no call waits for ever. */
+  watch(why: string): void {
+    const ping = (): void => {
+      if (this.#missedPings++ >= PINGS_MISSED_MAX) this.close(why)
+      else (this.port as Port<unknown> as Port<Ping>).call('ping').catch(() => {})
+    }
+    const timer = setInterval(ping, PING_MS).unref()
+    this.onClose(() => clearInterval(timer))
   }
 
   /** If not, nothing that is sent now can arrive. */
@@ -60,6 +78,7 @@ export class FrontLink<Methods> {
   }
 
   #read(chunk: Buffer): void {
+    this.#missedPings = 0
     this.#chunks.push(chunk)
     this.#bytes += chunk.length
     if (this.#bytes < this.#neededBytes) return
@@ -141,6 +160,7 @@ export class FrontLinks<Methods> {
       this.#outgoing.set(front.id, outgoing)
       socket.once('secureConnect', () => {
         outgoing.isConnected = true
+        outgoing.link.watch(`it does not answer at TCP port ${front.port} (addressPort)`)
         this.#deps.onConnected(outgoing.link)
       })
     }

@@ -19,6 +19,7 @@ import {
   UNABLE,
 } from './holding.ts'
 import { FramePacer, OnInterface } from './on-interface.ts'
+import { closeSockets, type Interfaces } from './system/interfaces.ts'
 import type { AddressTimes } from './times.ts'
 
 const TICK_MS_MAX = 100
@@ -27,6 +28,8 @@ const CHECK_MS = 200
 const MAIN_LOOP_BLOCKED_MS_MAX = 10_000
 /** The time that a new process has to go on with the addresses. */
 const REPLACE_MS = 10_000
+/** No move takes this long without its commands, unless the main thread is blocked. */
+const VACATED_MS_MAX = 20_000
 /** The last advert of a process is sent this often, because none follows it. */
 const LAST_ADVERTS = 3
 
@@ -73,8 +76,8 @@ interface Attached {
   readonly entry: VirtualAddress
   readonly attachment: Attachment
   unable: string | undefined
-  /** It is off the interface, because its connections are being moved. */
-  isVacated: boolean
+  /** Set while it is being moved: the time at which this front gives it up anyway. */
+  vacatedUntilMs: number | undefined
 }
 
 export class Holder {
@@ -87,6 +90,7 @@ export class Holder {
   readonly #attached = new Map<string, Attached>()
   /** Releases that a command has not finished. */
   readonly #releasing = new Set<Promise<void>>()
+  #interfaces: Interfaces = {}
   #isImpaired = true
   #toldMs = performance.now()
   #checkedMs = 0
@@ -133,18 +137,22 @@ export class Holder {
       this.#core.setClients(withClients)
       this.#step()
     },
-    /** Takes the address off the interface for a move. This front still claims it. */
+    awaitCommands: async ({ address }: { address: string }): Promise<void> =>
+      this.#attached.get(address)?.attachment.awaitCommands(),
+    /** Takes the address off the interface for a move; a command leaves that to the next front. This one still claims it. */
     vacate: async ({ address }: { address: string }): Promise<void> => {
       if (!this.#core.holds(address)) throw refused(`this front no longer holds ${address}`)
       const attached = this.#attached.get(address)!
-      attached.isVacated = true
-      await attached.attachment.release()
+      const { attachment, entry } = attached
+      const commandsMs = entry.command ? 3 * entry.timeoutMs : 0
+      attached.vacatedUntilMs = performance.now() + VACATED_MS_MAX + commandsMs
+      await (entry.command ? attachment.awaitCommands() : attachment.release())
     },
     /** The move has failed. */
     reclaim: async ({ address }: { address: string }): Promise<void> => {
       const attached = this.#attached.get(address)
-      if (attached?.isVacated !== true) return
-      attached.isVacated = false
+      if (attached?.vacatedUntilMs === undefined) return
+      attached.vacatedUntilMs = undefined
       await attached.attachment.take()
     },
     handedAway: ({ address }: { address: string }): void =>
@@ -164,7 +172,8 @@ export class Holder {
       return this.#core.held(performance.now())
     },
     stop: async (): Promise<void> => {
-      for (const { address } of this.#core.held(0)) this.#release(address, 'this front stops')
+      for (const { address } of this.#core.held(0))
+        this.#release(address, 'this front stops, or its map has none')
       await this.#end({ rows: [] })
       await Promise.all(this.#releasing)
     },
@@ -174,6 +183,7 @@ export class Holder {
     clearInterval(this.#timer)
     this.#timer = undefined
     for (const { attachment } of this.#attached.values()) attachment.close()
+    closeSockets()
     for (let i = 0; i < LAST_ADVERTS; i++) await this.#adverts.send(advert)
     await this.#adverts.stop()
   }
@@ -203,7 +213,12 @@ export class Holder {
       const attachment = command
         ? new ByCommand({ address, command, timeoutMs, folder, front: self.id })
         : new OnInterface(this.#pacer, { ...entry, lifetimeMs: times.lifetimeMs })
-      this.#attached.set(address, { entry, attachment, unable: undefined, isVacated: false })
+      this.#attached.set(address, {
+        entry,
+        attachment,
+        unable: undefined,
+        vacatedUntilMs: undefined,
+      })
     }
     this.#core.setAddresses([...this.#attached.keys()], nowMs)
   }
@@ -226,11 +241,19 @@ export class Holder {
     // The main thread has been paused, too, if this one was.
     if (nowMs - this.#checkedMs > MAIN_LOOP_BLOCKED_MS_MAX / 2) this.#toldMs = nowMs
     this.#checkedMs = nowMs
-    const all = networkInterfaces()
+    try {
+      this.#interfaces = networkInterfaces()
+    } catch {
+      // No file descriptor is free. The last list serves until one is.
+    }
     const isBlocked = nowMs - this.#toldMs > MAIN_LOOP_BLOCKED_MS_MAX
     const fitness = this.#isImpaired || isBlocked ? IMPAIRED : FIT
     for (const [address, attached] of this.#attached) {
-      attached.unable = attached.attachment.check(all, nowMs)
+      if (nowMs > (attached.vacatedUntilMs ?? nowMs)) {
+        attached.vacatedUntilMs = Number.POSITIVE_INFINITY
+        this.#core.handedAway(address, nowMs)
+      }
+      attached.unable = attached.attachment.check(this.#interfaces, nowMs)
       this.#core.setFitness(address, attached.unable === undefined ? fitness : UNABLE, nowMs)
     }
   }
@@ -243,8 +266,8 @@ export class Holder {
   }
 
   async #take(address: string, isNew: boolean): Promise<void> {
-    const { attachment, isVacated } = this.#attached.get(address)!
-    if (isVacated) return
+    const { attachment, vacatedUntilMs } = this.#attached.get(address)!
+    if (vacatedUntilMs !== undefined) return
     try {
       await attachment.take()
       if (isNew) this.#log.info({ address }, 'address taken')
@@ -258,7 +281,7 @@ export class Holder {
   #release(address: string, reason: string): void {
     const attached = this.#attached.get(address)!
     const { attachment, unable } = attached
-    attached.isVacated = false
+    attached.vacatedUntilMs = undefined
     this.#log.info({ address, why: unable ?? reason }, 'address released')
     const releasing = (async () => attachment.release())()
       .catch((err: unknown) => this.#log.error({ address, err }, 'address could not be released'))

@@ -5,6 +5,7 @@ import {
   interfaceFor,
   interfaceNamed,
   interfaceWith,
+  isEdgeOfNetwork,
   removeAddress,
 } from './system/interfaces.ts'
 import { type Frame, Neighbours } from './system/neighbours.ts'
@@ -84,7 +85,8 @@ export class OnInterface implements Attachment {
       const why = this.#open(all)
       if (why !== undefined) return why
       const at = interfaceWith(address, all)
-      if (!this.#isHere) return at && `something else has put it on ${at}`
+      if (!this.#isHere)
+        return at && `it is on ${at} already: from keepalived, perhaps, or from an earlier process`
       this.#keep(at !== undefined, nowMs)
       return undefined
     } catch (thrown) {
@@ -102,6 +104,7 @@ export class OnInterface implements Attachment {
       if (last !== undefined && all[last] === undefined) return `${last} is down or has no carrier`
       return 'no interface that is up is in its network; name one with `interface`'
     }
+    if (isEdgeOfNetwork(address, all)) return 'it is the first or the last address of its network'
     const now = interfaceNamed(name)
     if (!now.isRunning) return `${name} is down or has no carrier`
     this.#ownMacs = new Set(Object.values(all).flatMap((each) => each![0]?.mac ?? []))
@@ -148,6 +151,8 @@ export class OnInterface implements Attachment {
     this.#pacer.drop(this.#neighbours)
     removeAddress(this.#init.address, this.#neighbours.interface.index)
   }
+
+  awaitCommands(): void {}
 
   extend(ms: number): void {
     if (this.#isHere) this.#add(ms)

@@ -13,7 +13,7 @@ import { handleOf } from '../../net/send-progress.ts'
 import type { ClientSession, MovedSession } from '../../wire/sessions/client-session.ts'
 import type { ClientSessions } from '../../wire/sessions/client-sessions.ts'
 import type { Engine } from '../forward/engine.ts'
-import { knownPeer, setPeer } from '../listeners/intake.ts'
+import { closeIfNameless, knownPeer, setPeer } from '../listeners/intake.ts'
 import type { Listeners } from '../listeners/listeners.ts'
 import { TcpClient, type TcpClients } from '../sessions/tcp-clients.ts'
 import type { WebSocketClients } from '../sessions/websocket-clients.ts'
@@ -113,6 +113,7 @@ export async function park(
   [content, used]: [Content, Buffer[]],
 ): Promise<Parked | undefined> {
   const below = belowTls(stream) as Connection
+  if (stream instanceof RecordStream) stream.stopReading()
   for (const each of new Set([stream, below])) {
     each.pause().removeAllListeners('data').removeAllListeners('end').on('error', ignore)
   }
@@ -173,7 +174,7 @@ export function resume(owners: Owners, { fd, carried }: Parked): Connection {
   if (peer) setPeer(stream, peer)
   if (content.kind === 'http1') {
     const admission = owners.listeners.entranceOf(carried.listener)?.admission
-    if (admission) owners.engine.accept(stream, false, admission)
+    if (admission && !closeIfNameless(stream)) owners.engine.accept(stream, false, admission)
     else stream.destroy()
   } else if (content.kind === 'tcp') {
     owners.sessions.adopt(content.session, false, (handlers) => {

@@ -11,15 +11,20 @@ import type { Logger } from '../../base/log.ts'
 import { Port } from '../../base/port.ts'
 import { newThread } from '../../base/threads.ts'
 import type { Config, FrontEntry } from '../../config/schema.ts'
-import { addressPortOf, virtualAddressesOf } from '../../config/virtual-addresses.ts'
+import {
+  addressPortOf,
+  listenerWarning,
+  virtualAddressesOf,
+} from '../../config/virtual-addresses.ts'
 import type { AddressInfo } from '../../wire/rpc.ts'
 import type { InheritedAddresses } from '../handover/handover.ts'
 import { moveAddress } from './address-move.ts'
 import type { FrontPlace } from './adverts.ts'
-import { Arrivals, type ShardPort, type TargetMethods } from './arrivals.ts'
+import { Arrivals, type TargetMethods } from './arrivals.ts'
 import { ClientList } from './client-lists.ts'
 import { type FrontLink, FrontLinks } from './front-links.ts'
 import type { Holder, HolderConfig, HolderSetup, HolderView, ServedToHolder } from './holder.ts'
+import { callAll, SHARD_SILENT_MS, type ShardPort } from './shard-calls.ts'
 import { betterPlace, movesAway, type PlannedMove } from './sharing.ts'
 import { type Endpoints, tickle } from './system/tickle.ts'
 import { TIMES } from './times.ts'
@@ -27,8 +32,6 @@ import { type Changes, endpointsOf } from './tracker.ts'
 
 const HOLDER_ENTRY = entryUrl('front/addresses/holder-thread.ts')
 const TICK_MS = 250
-/** A shard that has not answered for this long does not serve. */
-const SHARD_SILENT_MS = 10_000
 /** A client may have missed the first announcement, and Linux answers such a segment at most twice a second. */
 const TICKLE_AFTER_MS = [0, 600, 2_000]
 /** Lists for a front that does not read them. */
@@ -58,7 +61,7 @@ export class VirtualAddresses {
   #config: Config
   readonly #links: FrontLinks<TargetMethods & ListMethods>
   readonly #arrivals = new Arrivals({
-    shards: () => this.#shards(),
+    shards: () => this.#servingShards(),
     holder: () => this.#holder,
     refusal: (address) => this.#refusal(address),
     onArrived: (address, left) => void this.#tickle(address, left.map(endpointsOf)),
@@ -184,7 +187,7 @@ export class VirtualAddresses {
     const moves = await Promise.all(
       this.#held().map(async (address) => {
         const move = planned.find((each) => each.address === address)
-        return move ? this.#move(move) : failedMove(address, null, this.#whyNoTarget())
+        return move ? this.#moveToAny(move) : failedMove(address, null, this.#whyNoTarget())
       }),
     )
     if (moves.some(({ failure }) => failure !== null)) this.#setDraining(wasDraining)
@@ -192,10 +195,30 @@ export class VirtualAddresses {
     return { front: this.#self.id, addresses, ms: Math.round(performance.now() - startMs) }
   }
 
-  /** Before the front stops. An address that no other front takes stays until `stop`. */
+  /** Tries the other fronts in turn. `tried`: those that have not taken it. */
+  async #moveToAny(move: PlannedMove, tried: readonly string[] = []): Promise<AddressMove> {
+    const outcome = await this.#move(move)
+    const without = [...tried, move.to]
+    const next = this.#movesAway(without).find(({ address }) => address === move.address)
+    return outcome.failure === null || next === undefined ? outcome : this.#moveToAny(next, without)
+  }
+
+  /** Before the front stops. An address that no other front can hold stays until `stop`. */
   async handOver(): Promise<void> {
     await this.drain(0)
     this.#setDraining(true)
+    // Another front stands by, but no move has reached it. It must not wait while this one refuses new clients.
+    const wanted = movesAway(this.#view.addresses, this.#self.id)
+    if (wanted.length === 0) return
+    const all = callAll(this.#servingShards())
+    const timeoutMs = this.#config.front.moveTimeoutMs
+    const leave = async (address: string): Promise<void> => {
+      await all('awaitResponses', { address, canMove: false, timeoutMs })
+      await all('shed', { address, timeoutMs: timeoutMs / 2 })
+      await all('cut', { address })
+    }
+    await Promise.allSettled(wanted.map(({ address }) => leave(address)))
+    await this.stop()
   }
 
   undrain(): void {
@@ -207,8 +230,8 @@ export class VirtualAddresses {
     this.#tellCondition()
   }
 
-  #movesAway(): PlannedMove[] {
-    return movesAway(this.#reachedViews(), this.#self.id)
+  #movesAway(without: readonly string[] = []): PlannedMove[] {
+    return movesAway(this.#reachedViews(without), this.#self.id)
   }
 
   #whyNoTarget(): string {
@@ -232,10 +255,13 @@ export class VirtualAddresses {
       const added = [...this.#own.values()].flatMap(({ list }) => list.keysAt(address))
       this.#listOf(this.#self.id).apply({ added, removed: [] })
     }
+    const shards = this.#servingShards()
+    const silent = [...this.#own].filter(([shard]) => !shards.includes(shard))
+    const abandoned = silent.flatMap(([, { list }]) => list.keysAt(address))
     log.info({ address, to }, 'moving the address')
     try {
       const move = await moveAddress(
-        { link: this.#links.to(to)!, shards: this.#shards(), holder: this.#holder, onDoubt },
+        { link: this.#links.to(to)!, shards, abandoned, holder: this.#holder, onDoubt },
         { address, to, term, canMove: entry?.command === undefined, times: this.#config.front },
       )
       const { deadMs } = TIMES[this.#config.gossip.preset]
@@ -255,7 +281,16 @@ export class VirtualAddresses {
       this.counts.failedMoves++
       log.warn({ address, to, why: message }, 'address not moved')
       return failedMove(address, to, message)
+    } finally {
+      this.#cutIfLost(address)
     }
+  }
+
+  /** The connections at an address that another front has are dead. */
+  #cutIfLost(address: string): void {
+    const holder = this.#view.addresses.find((each) => each.address === address)?.holder
+    if (holder === undefined || holder === this.#self.id) return
+    for (const shard of this.#shards()) shard.tell('cut', { address })
   }
 
   // Calls of other fronts.
@@ -277,7 +312,7 @@ export class VirtualAddresses {
     if (view === undefined) return 'its map does not have the address'
     if (this.#moves.has(address) || view.holder === this.#self.id)
       return 'it holds the address, too'
-    return this.#shards().length === 0 ? 'none of its shards runs' : view.unable
+    return this.#servingShards().length === 0 ? 'none of its shards serves' : view.unable
   }
 
   /** Offers that are not committed yet are refused: their sources keep the addresses. */
@@ -297,9 +332,7 @@ export class VirtualAddresses {
       if (unable !== undefined && unable !== last?.unable) {
         this.#deps.log.error({ address }, `this front cannot hold ${address}: ${unable}`)
       }
-      const isLost = holder !== undefined && holder !== this.#self.id && holder !== last?.holder
-      if (!isLost || this.#moves.has(address)) continue
-      for (const shard of this.#shards()) shard.tell('cut', { address })
+      if (holder !== last?.holder && !this.#moves.has(address)) this.#cutIfLost(address)
     }
     this.#keepLinks()
   }
@@ -391,8 +424,7 @@ export class VirtualAddresses {
   }
 
   #impairment(): string | undefined {
-    const silentSinceMs = performance.now() - SHARD_SILENT_MS
-    const isStuck = [...this.#own.values()].some(({ askedMs }) => askedMs! < silentSinceMs)
+    const isStuck = this.#servingShards().length < this.#shards().length
     if (isStuck || !this.#deps.shards().areAll) return 'one of its shards does not serve'
     return this.#deps.impairment()
   }
@@ -447,6 +479,9 @@ export class VirtualAddresses {
           `${address} is in use by the machine ${stranger}, which is no front that this one hears`,
         ]
       }),
+      ...virtualAddressesOf(this.#config.map).flatMap(
+        (each) => listenerWarning(each, this.#config) ?? [],
+      ),
       ...unreached.map(({ id }) => this.#unreachedNote(id)),
       ...(this.#failure ? [this.#failure.text] : []),
     ]
@@ -467,8 +502,9 @@ export class VirtualAddresses {
   }
 
   /** With only those fronts that a move can reach. */
-  #reachedViews(): HolderView['addresses'] {
-    const isReached = ({ id }: { id: string }) => id === this.#self.id || this.#links.to(id)
+  #reachedViews(without: readonly string[] = []): HolderView['addresses'] {
+    const isReached = ({ id }: { id: string }) =>
+      id === this.#self.id || (this.#links.to(id) && !without.includes(id))
     return this.#view.addresses.map((view) => ({ ...view, fronts: view.fronts.filter(isReached) }))
   }
 
@@ -485,6 +521,13 @@ export class VirtualAddresses {
   /** They serve these methods, too, when the map has addresses. */
   #shards(): readonly ShardPort[] {
     return this.#deps.shards().ports as readonly ShardPort[]
+  }
+
+  #servingShards(): ShardPort[] {
+    const silentSinceMs = performance.now() - SHARD_SILENT_MS
+    return this.#shards().filter(
+      (shard) => (this.#own.get(shard)?.askedMs ?? silentSinceMs) >= silentSinceMs,
+    )
   }
 
   #otherFronts(): FrontPlace[] {

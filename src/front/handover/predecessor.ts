@@ -1,4 +1,5 @@
 import { type ChildProcess, spawn } from 'node:child_process'
+import { once } from 'node:events'
 import { closeSync, openSync } from 'node:fs'
 import { AriesError, fromBody } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
@@ -92,9 +93,14 @@ export class Predecessor {
       await reported(child, 'complete', PORTS_TIMEOUT_MS)
     } catch (thrown) {
       child.kill('SIGKILL')
-      if (isClosed) await ports.open(addresses)
-      unlock()
-      this.#running = false
+      try {
+        // It may have some of the ports.
+        if (isClosed && !hasExited(child)) await once(child, 'exit')
+        if (isClosed) await ports.open(addresses)
+      } finally {
+        unlock()
+        this.#running = false
+      }
       log.error({ err: thrown }, 'the new process did not take over; this one continues to serve')
       throw notReplaced((thrown as Error).message)
     }

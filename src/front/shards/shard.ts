@@ -328,6 +328,7 @@ export class Shard {
     this.#webSockets.stop()
     this.#owners.close()
     this.#balancing.close()
+    this.#addressConnections?.close()
     await Promise.all([this.#resolver.close(), this.#accessLog.close()])
     this.report()
   }

@@ -117,8 +117,6 @@ export class HostSessions {
       const session = this.#restore(worker, carried)
       const link = links.get(session.id)
       if (link) session.wake(link)
-      // The log names the front at which the session began. Its connection may have moved since.
-      if (link instanceof SessionLink) session.front = link.front!
       if (session instanceof WebSocketSession) log?.register(session, no)
       session.pendingClose = pendingClose
       if (pendingClose) session.closing = true
@@ -349,6 +347,8 @@ export class HostSessions {
     const isAllowed = secret === undefined || (session && isSame(session.secret, secret))
     if (session && !session.left && isAllowed && session.canFollow(seen)) {
       if (secret !== undefined) this.#reconnect(link, session)
+      else if (session.front.front !== link.front!.front)
+        session.worker.sessions.onOtherFront(session)
       session.front = link.front!
       session.attach(link, seen)
       return

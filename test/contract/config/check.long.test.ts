@@ -41,7 +41,7 @@ t.test('check says what virtual addresses need, and which serve nobody', async (
   })
   const { code, stdout, stderr } = await aries(['check', '--config', config])
   t.equal(code, 0)
-  t.match(stdout, '10.0.0.100 is held by one of f1, on eth1')
+  t.match(stdout, '10.0.0.100 goes to one of f1, on eth1')
   t.match(stdout, 'need CAP_NET_ADMIN, CAP_NET_RAW, and UDP and TCP to each other at port 7500')
   t.match(stderr, 'the map has one front, so no other can take over')
   t.match(stderr, 'no listener takes the clients of fd00::100; listen at [::]')

@@ -87,10 +87,7 @@ t.test('connections move with their address', { skip }, async (t) => {
       rig.run(other(from), 'nft', 'delete table inet dead')
       t.equal(code, 1)
       t.match(stdout, `${from} is not drained, and stays in use`)
-      t.match(
-        stdout,
-        `${ADDRESS} did not move: ${other(from)} did not take it: it has not answered`,
-      )
+      t.match(stdout, `${ADDRESS} did not move: ${other(from)} did not take it: `)
       t.equal(await rig.holder(ADDRESS), from)
       await allAnswered(clients)
       t.strictSame(failuresOf(clients), [])

@@ -1,3 +1,4 @@
+import { execFileSync } from 'node:child_process'
 import { once } from 'node:events'
 import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { connect, type Socket } from 'node:net'
@@ -12,6 +13,7 @@ if (code !== undefined) process.exit(code)
 
 const skip = !canMakeMachines() && 'needs network namespaces'
 const BOTH = [ADDRESS, ADDRESS6]
+const NAMED = { address: ADDRESS6, interface: 'eth0' }
 
 /** Resolves with a connection that has been answered by the front, and is idle. */
 async function servedBy(address: string, id: string): Promise<Socket> {
@@ -31,7 +33,7 @@ async function servedBy(address: string, id: string): Promise<Socket> {
 t.test('fronts share addresses', { skip }, async (t) => {
   const rig = await Rig.create({
     fronts: 2,
-    virtualAddresses: BOTH,
+    virtualAddresses: [ADDRESS, NAMED],
     config: { front: { shards: 1, idleTimeoutMs: 600_000 } },
   })
   t.teardown(() => {
@@ -114,7 +116,10 @@ t.test('fronts share addresses', { skip }, async (t) => {
   })
 
   // From here on, only failures move them.
-  rig.setAddresses(BOTH.map((address) => ({ address, interface: 'eth0', failback: false })))
+  rig.setAddresses([
+    { address: ADDRESS, failback: false },
+    { ...NAMED, failback: false },
+  ])
 
   await t.test(
     'the other front takes over after `kill -9`, and nothing stays behind',
@@ -169,10 +174,46 @@ t.test('fronts share addresses', { skip }, async (t) => {
     for (const id of rig.ids) rig.run(id, 'ip', 'route', 'flush', 'type', 'blackhole')
   })
 
+  await t.test('a front that has no free file descriptor keeps its address', async (t) => {
+    const holder = await rig.holder(ADDRESS)
+    const { pid } = await rig.status(holder)
+    const limit = (soft: string) => execFileSync('prlimit', [`--pid=${pid}`, `--nofile=${soft}:`])
+    const before = rig.log(holder).length
+    limit('3')
+    // Longer than the lifetime of an address.
+    const untilMs = performance.now() + 3_500
+    const seen = new Set<string>()
+    await until('some seconds have passed', () => {
+      return seen.add(String(rig.machinesWith(ADDRESS))) && performance.now() > untilMs
+    })
+    limit('1024')
+    t.strictSame([...seen], [holder])
+    t.notMatch(rig.log(holder).slice(before), /released|crashed/)
+  })
+
+  await t.test(
+    'a firewall that stops only moves is named, and the front still stops',
+    async (t) => {
+      const holder = await rig.holder(ADDRESS)
+      for (const id of rig.ids) {
+        const rule = ['ipproto', 'tcp', 'dport', String(PORTS.fronts), 'blackhole']
+        rig.run(id, 'ip', 'rule', 'add', ...rule)
+      }
+      await hasNote(holder, /TCP between the fronts does not get through at port 7600/)
+      t.match(await rig.aries(holder, 'drain', holder), { code: 1, stdout: /at port 7600/ })
+      const before = rig.log(holder).length
+      t.equal(await rig.end(holder, 'SIGTERM'), 0)
+      t.match(rig.log(holder).slice(before), 'address released')
+      ;(await servedBy(ADDRESS, other(holder))).destroy()
+      for (const id of rig.ids) rig.run(id, 'ip', 'rule', 'delete', 'blackhole')
+      await rig.start(holder)
+    },
+  )
+
   await t.test('a command moves an address where an API must', async (t) => {
     const file = (name: string): string => join(rig.folder, name)
     const script =
-      'echo "$@" >> calls; [ -e "hang-$3" ] && sleep 100; [ ! -e "fail-$3" ] || { echo no quota >&2; exit 3; }'
+      'echo "$@" >> calls; [ -e "hang-$3" ] && [ "$1" = take ] && sleep 100; [ ! -e "fail-$3" ] || { echo no quota >&2; exit 3; }'
     writeFileSync(file('move.sh'), script)
     writeFileSync(file('fail-f1'), '')
     writeFileSync(file('hang-f2'), '')
@@ -195,6 +236,11 @@ t.test('fronts share addresses', { skip }, async (t) => {
         holder !== ''
       )
     })
+    t.match(
+      readFileSync(file('calls'), 'utf8'),
+      /^release /,
+      'what a crash has left is removed first',
+    )
     t.match(await rig.handOver(holder), [{ to: other(holder), failure: null }])
     const calls = `take 203.0.113.7 ${other(holder)}\nrelease 203.0.113.7 ${holder}\n`
     await until('both commands have run', () => readFileSync(file('calls'), 'utf8').endsWith(calls))

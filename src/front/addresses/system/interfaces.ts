@@ -3,7 +3,7 @@ import { isIPv6 } from 'node:net'
 import type { networkInterfaces } from 'node:os'
 import { subnetsOf } from '../../../base/address.ts'
 import { systemError } from '../../../net/connection.ts'
-import { DATAGRAM, familyOf, INET, ipBytes, libc, RAW, withSocket } from './libc.ts'
+import { DATAGRAM, familyOf, INET, ipBytes, libc, RAW } from './libc.ts'
 
 export type Interfaces = ReturnType<typeof networkInterfaces>
 
@@ -23,19 +23,33 @@ const REQUEST_BYTES = 40
 const NAME_BYTES = 16
 const UP_AND_RUNNING = 0x41
 
+/** By family. They stay open, so that a process that has no free file descriptor keeps its addresses. */
+const sockets = new Map<number, number>()
+
+function socketOf(family: number, type: number): number {
+  const fd = sockets.get(family) ?? libc().socket(family, type)
+  sockets.set(family, fd)
+  return fd
+}
+
+/** Call it before the thread ends. */
+export function closeSockets(): void {
+  for (const fd of sockets.values()) libc().close(fd)
+  sockets.clear()
+}
+
 /** Throws ENODEV. */
 export function interfaceNamed(name: string): Interface {
   const request = Buffer.alloc(REQUEST_BYTES)
   request.write(name, 0, NAME_BYTES - 1)
-  return withSocket([INET, DATAGRAM], (fd) => {
-    const ask = (what: bigint): Buffer => libc().ioctl(fd, what, request).subarray(NAME_BYTES)
-    return {
-      name,
-      index: ask(GET_INDEX).readInt32LE(0),
-      mac: Buffer.from(ask(GET_MAC).subarray(2, 8)),
-      isRunning: (ask(GET_FLAGS).readUInt16LE(0) & UP_AND_RUNNING) === UP_AND_RUNNING,
-    }
-  })
+  const fd = socketOf(INET, DATAGRAM)
+  const ask = (what: bigint): Buffer => libc().ioctl(fd, what, request).subarray(NAME_BYTES)
+  return {
+    name,
+    index: ask(GET_INDEX).readInt32LE(0),
+    mac: Buffer.from(ask(GET_MAC).subarray(2, 8)),
+    isRunning: (ask(GET_FLAGS).readUInt16LE(0) & UP_AND_RUNNING) === UP_AND_RUNNING,
+  }
 }
 
 /** The name of the running interface whose network contains the address. */
@@ -45,6 +59,20 @@ export function interfaceFor(address: string, all: Interfaces): string | undefin
     const others = all[name]!.filter((each) => !each.internal && each.address !== address)
     return subnetsOf(others.flatMap(({ cidr }) => cidr ?? [])).check(address, family)
   })
+}
+
+/** Whether it is the first or the last address of an IPv4 network of this machine. */
+export function isEdgeOfNetwork(address: string, all: Interfaces): boolean {
+  if (isIPv6(address)) return false
+  const numberOf = (ip: string): number => Buffer.from(ipBytes(ip)).readInt32BE(0)
+  return Object.values(all).some((own) =>
+    own!.some((each) => {
+      // Networks of one or two addresses have no such edges.
+      const hosts = each.family === 'IPv4' ? ~numberOf(each.netmask) : 0
+      const first = hosts > 1 ? numberOf(each.address) & ~hosts : undefined
+      return first !== undefined && [first, first | hosts].includes(numberOf(address))
+    }),
+  )
 }
 
 /** The name of the running interface that has the address. */
@@ -97,10 +125,9 @@ function request(type: number, flags: number, address: string, index: number, mo
   message.writeUInt32LE(index, HEAD_BYTES + 4)
   const answer = Buffer.alloc(HEAD_BYTES + 4)
   // The kernel has answered when `send` returns.
-  withSocket([NETLINK, RAW], (fd) => {
-    libc().send(fd, message)
-    libc().receive(fd, answer)
-  })
+  const fd = socketOf(NETLINK, RAW)
+  libc().send(fd, message)
+  libc().receive(fd, answer)
   const status = answer.readInt32LE(HEAD_BYTES)
   if (status < 0) throw systemError('rtnetlink', status)
 }

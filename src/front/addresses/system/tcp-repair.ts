@@ -150,8 +150,9 @@ export function restore(ends: Endpoints, state: TcpState): number {
 }
 
 function optionsOf({ options, scales, segmentBytes }: TcpState): Uint8Array {
-  const pairs = [2, segmentBytes]
-  if ((options & WINDOW_SCALE) !== 0) pairs.push(3, (scales & 15) | ((scales >> 4) << 16))
+  // `connect` has chosen a scale, also for a peer that knows none.
+  const bothScales = (options & WINDOW_SCALE) === 0 ? 0 : (scales & 15) | ((scales >> 4) << 16)
+  const pairs = [2, segmentBytes, 3, bothScales]
   if ((options & SACK) !== 0) pairs.push(4, 0)
   if ((options & TIMESTAMPS) !== 0) pairs.push(8, 0)
   return new Uint8Array(Uint32Array.from(pairs).buffer)

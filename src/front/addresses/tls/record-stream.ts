@@ -15,6 +15,7 @@ export class RecordStream extends Duplex implements Connection {
   bytesWritten = 0
   readonly #layer: RecordLayer
   #hasEnded = false
+  #isReading = true
   #isTaken = false
 
   constructor(below: Connection, state: RecordState) {
@@ -33,8 +34,14 @@ export class RecordStream extends Duplex implements Connection {
     })
   }
 
+  /** From now on it does not resume the connection below. */
+  stopReading(): void {
+    this.#isReading = false
+  }
+
   /** Nothing may be waiting to be written. The connection below stays open when this stream is destroyed. */
   takeState(): RecordState {
+    this.stopReading()
     this.#isTaken = true
     return this.#layer.takeState()
   }
@@ -63,7 +70,7 @@ export class RecordStream extends Duplex implements Connection {
   }
 
   override _read(): void {
-    if (this.#isTaken) return
+    if (!this.#isReading) return
     if (this.#layer.hasEnded) this.#end()
     this._parent.resume()
   }

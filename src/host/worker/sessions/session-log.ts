@@ -138,6 +138,13 @@ export class SessionLog {
     return true
   }
 
+  /** Returns false if it was outdated already. */
+  outdate(): boolean {
+    const wasCurrent = !this.#isOutdated
+    this.#isOutdated = true
+    return wasCurrent
+  }
+
   get isOutdated(): boolean {
     return this.#isOutdated
   }

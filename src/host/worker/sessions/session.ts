@@ -32,6 +32,7 @@ export interface SessionWorker {
     add(session: WorkerSession): void
     receive(session: WorkerSession, n: number, data: string | Uint8Array): void
     isDurable(session: WorkerSession): boolean
+    onOtherFront(session: WorkerSession): void
     remove(session: WorkerSession): void
     close(session: WorkerSession, code: number, reason: string): void
     onClosed(session: WorkerSession, code: number, reason: string): void

@@ -118,6 +118,11 @@ export class WorkerSessions {
     this.#outbound.add(send, discard)
   }
 
+  /** Its connection has moved. The log must not name the earlier front, whose restart would end the session. */
+  onOtherFront(session: WorkerSession): void {
+    if (this.isDurable(session) && this.log!.outdate()) setImmediate(() => this.renewLog())
+  }
+
   /** Each turn renews the log of durable sessions if that is due, also an empty one. */
   renewLog(): void {
     this.#deps.offer(new InternalMail(this.#deps.clock.nowMs(), { whenFrozen: 'runs' }))
