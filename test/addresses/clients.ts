@@ -341,7 +341,8 @@ export class HttpClient extends CheckedClient {
   protected async send(): Promise<void> {
     const body = this.chance.bytes(this.chance.size())
     const options = { agent: this.#agent, method: 'POST', path: '/mirror/c' }
-    const [response] = await once(request(options).end(body), 'response')
+    const sent = request(options).on('error', (error) => this.lose(error.message))
+    const [response] = await once(sent.end(body), 'response')
     const answer = await buffer(response)
     if (response.statusCode === 200) this.expect(answer, body)
     else this.lose(`status ${response.statusCode}: ${answer}`)
