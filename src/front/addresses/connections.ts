@@ -15,6 +15,7 @@ import type { MovableHandshake } from '../listeners/tls.ts'
 import { ClosingSockets } from './closing.ts'
 import { Departure, type ParkedHere } from './departure.ts'
 import { type Carried, type Owners, resume } from './parked.ts'
+import { libc } from './system/libc.ts'
 import { dropSyns } from './system/syn-filter.ts'
 import { forget, freeze, restore, thaw } from './system/tcp-repair.ts'
 import { movableHandshake } from './tls/handshake.ts'
@@ -23,7 +24,7 @@ import { Tracker } from './tracker.ts'
 /** The other machine restores one batch while this one freezes the next. */
 const BATCH = { connections: 250, bytes: 4 * 1024 * 1024 }
 /** Between two turns of the event loop, so that the first clients are served while the others are resumed. */
-const RESUMED_AT_ONCE = 250
+const RESUMED_AT_ONCE = 100
 
 const packr = new Packr({ useRecords: true })
 
@@ -240,19 +241,24 @@ export class AddressConnections implements ClientWatcher {
   }
 
   async #resumeAll(all: readonly ParkedHere[], wake: (parked: ParkedHere) => void): Promise<void> {
-    for (const [i, parked] of all.entries()) {
-      if (i % RESUMED_AT_ONCE === RESUMED_AT_ONCE - 1) await nextTurn()
-      try {
-        wake(parked)
-      } catch (err) {
-        // Most often the client has reset it. Its stream must not go on with a hole.
-        this.#deps.log.debug({ err }, 'a connection has ended during its move')
-        const stream = this.#resume(parked)
-        if (stream) reset(stream)
-        continue
-      }
-      this.#resume(parked)
+    for (let rest = all; rest.length > 0; await nextTurn()) {
+      rest = waitingFirst(rest)
+      for (const parked of rest.slice(0, RESUMED_AT_ONCE)) this.#wake(parked, wake)
+      rest = rest.slice(RESUMED_AT_ONCE)
     }
+  }
+
+  #wake(parked: ParkedHere, wake: (parked: ParkedHere) => void): void {
+    try {
+      wake(parked)
+    } catch (err) {
+      // Most often the client has reset it. Its stream must not go on with a hole.
+      this.#deps.log.debug({ err }, 'a connection has ended during its move')
+      const stream = this.#resume(parked)
+      if (stream) reset(stream)
+      return
+    }
+    this.#resume(parked)
   }
 
   #resume(parked: ParkedHere): Connection | undefined {
@@ -274,6 +280,14 @@ export class AddressConnections implements ClientWatcher {
       this.#tracker.remove(tracked)
     }
   }
+}
+
+/** Clients that have sent something wait for an answer. */
+function waitingFirst(all: readonly ParkedHere[]): ParkedHere[] {
+  const readable = libc().areReadable(all.map(({ fd }) => fd))
+  const waits = ({ carried }: ParkedHere, i: number): boolean =>
+    readable[i]! || carried.unread.length > 0
+  return [...all.filter(waits), ...all.filter((each, i) => !waits(each, i))]
 }
 
 function bytesOf({ unread, tls, tcp, content }: Carried): number {

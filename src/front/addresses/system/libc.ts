@@ -12,7 +12,9 @@ export const RAW = 3
 const CLOSE_ON_EXEC = 0x80000
 const NO_SIGNAL = 0x4000
 const DUPLICATE = 1030
+const EINTR = 4
 const EAGAIN = 11
+const READABLE = 1
 const SCRATCH_BYTES = 256
 const ATTACH_FILTER = 26
 
@@ -62,6 +64,7 @@ function bind() {
   const connect = find('connect', 'ipi')
   const recv = find('recv', 'ippi', EAGAIN)
   const sendto = find('sendto', 'ippipi', EAGAIN)
+  const poll = find('poll', 'ppi', EINTR)
   const at = ffi.getRawPointer
   // The functions below name these buffers, so they stay.
   const scratch = Buffer.allocUnsafeSlow(SCRATCH_BYTES)
@@ -110,6 +113,16 @@ function bind() {
       if (to) scratch.set(to)
       const flags = DONT_WAIT | NO_SIGNAL
       return sendto(fd, at(data), BigInt(data.length), flags, to ? scratchAt : 0n, to?.length ?? 0)
+    },
+    /** For each, whether it has data or has ended. */
+    areReadable(fds: readonly number[]): boolean[] {
+      const entries = Buffer.allocUnsafeSlow(8 * fds.length)
+      for (const [i, fd] of fds.entries()) {
+        entries.writeInt32LE(fd, 8 * i)
+        entries.writeInt32LE(READABLE, 8 * i + 4)
+      }
+      poll(at(entries), BigInt(fds.length), 0)
+      return fds.map((_, i) => entries.readUInt16LE(8 * i + 6) !== 0)
     },
     attachFilter(fd: number, program: readonly Instruction[]): void {
       const bytes = Buffer.allocUnsafeSlow(8 * program.length)
