@@ -8,7 +8,7 @@ import { until } from '../../test/helpers/until.ts'
 const ROOM_SIZE = 100
 const OPENED_AT_ONCE = 200
 const TICK_MS = 20
-/** A client gives up a connection that owes it an answer for so long. */
+/** A client gives up a connection that owes it an answer, or has not opened, for so long. */
 const PATIENCE_MS = 10_000
 
 interface Connection {
@@ -62,6 +62,7 @@ class Client {
 
   constructor(open: typeof openHttp, index: number) {
     this.#open = () => {
+      this.#sentMs = performance.now()
       this.#connection = open(index, {
         opened: () => {
           this.isOpen = true
@@ -79,7 +80,8 @@ class Client {
   }
 
   ask(nowMs: number): void {
-    if (this.#isSent && nowMs - this.#sentMs > PATIENCE_MS) this.#connection!.destroy()
+    const isOwed = this.#isSent || !this.isOpen
+    if (isOwed && nowMs - this.#sentMs > PATIENCE_MS) this.#connection!.destroy()
     if (this.isWaiting) return
     this.#dueSinceMs = nowMs
     this.#number++

@@ -44,6 +44,6 @@ export function handoverParts(folder: string): string[] {
       ['failures', 'a new connection is served after', 'a silent client is told after'],
       ...failures,
     ]),
-    originsOf([...new Set([planned, failed])]),
+    originsOf([planned, failed]),
   ]
 }

@@ -59,7 +59,7 @@ function read<Row>(folder: string, file: string, name: string): Published<Row> {
 
 /** Where figures come from, for a page of docs/reference: a line for each report. */
 export function originsOf(reports: readonly Published<unknown>[]): string {
-  const lines = [...new Set(reports)].map(({ file, command, machine, aries, date, note }) => {
+  const lines = reports.map(({ file, command, machine, aries, date, note }) => {
     const { cpu, cores, node, systemCallUs } = machine
     const parts = [
       cores ? `${cores} cores (${cpu})` : 'machine not recorded',
@@ -70,7 +70,7 @@ export function originsOf(reports: readonly Published<unknown>[]): string {
     ]
     return `- [${file}](../figures/${file}): \`${command}\`; ${parts.flat().join(', ')}.${note ? ` ${note}` : ''}`
   })
-  return lines.join('\n')
+  return [...new Set(lines)].join('\n')
 }
 
 export const whole = (value: number): string => Math.round(value).toLocaleString('en-US')
