@@ -55,6 +55,7 @@ export interface FailureRow {
 }
 
 async function planned(name: string, system: System, options: Options): Promise<PlannedRow[]> {
+  system.rig.widenPorts()
   await holderOf(system)
   const counts = { WebSocket: options.sockets, 'HTTP/1.1': options.busy }
   const kinds = ['WebSocket', 'HTTP/1.1'] as const

@@ -216,6 +216,13 @@ export class Rig {
     for (const id of this.ids) this.run(id, 'sh', '-c', script)
   }
 
+  /** For thousands of connections to one server: the search for a port gets slow when half of them are taken. */
+  widenPorts(): void {
+    const script = 'echo 10000 65535 > /proc/sys/net/ipv4/ip_local_port_range'
+    execFileSync('sh', ['-c', script])
+    for (const id of this.ids) this.run(id, 'sh', '-c', script)
+  }
+
   /** From now on, that share of the packets between clients and the address is lost. Needs nftables. */
   losePackets(address: string, percent: number): void {
     const ip = address.includes(':') ? 'ip6' : 'ip'
