@@ -22,8 +22,8 @@ function exposed(): NodeJS.GCFunction | undefined {
   return collect
 }
 
-/** V8 itself waits until new buffers outside the heap have 64 MB. */
-const DROPPED_BYTES_MAX = 16 * 1024 * 1024
+/** V8 itself waits until new buffers outside the heap have 64 MB. With 16 MB or 1 MB, large responses cost half as much again. */
+const DROPPED_BYTES_MAX = 4 * 1024 * 1024
 /** Fewer bytes are not worth a call. */
 const BODY_BYTES_MIN = 65_536
 
@@ -31,13 +31,14 @@ let droppedBytes = 0
 let collectNew: NodeJS.GCFunction | undefined
 
 /** Smaller pieces make more garbage in the heap than outside, so V8 collects often enough by itself. */
-export const DROPPED_PIECE_BYTES_MIN = 4_096
+const PIECE_BYTES_MIN = 4_096
 
 /**
- * Buffers of this size are probably garbage, or soon will be. For every 16 MB, new garbage is collected, in about 1 ms.
+ * Buffers of this size are probably garbage, or soon will be. For every 4 MB, new garbage is collected, in about 1 ms.
  * Otherwise large bodies cause one full collection after the other.
  */
 export function dropped(bytes: number): void {
+  if (bytes < PIECE_BYTES_MIN) return
   droppedBytes += bytes
   if (droppedBytes < DROPPED_BYTES_MAX) return
   droppedBytes = 0

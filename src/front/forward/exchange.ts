@@ -1,5 +1,5 @@
 import { type AriesError, type ErrorCode, forClient, isErrorCode } from '../../base/errors.ts'
-import { DROPPED_PIECE_BYTES_MIN, dropped } from '../../base/garbage.ts'
+import { dropped } from '../../base/garbage.ts'
 import type { FileData } from '../../net/connection.ts'
 import { cachedNowMs } from '../../net/time.ts'
 import type { Reply } from '../../route/reply.ts'
@@ -419,7 +419,7 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
   }
 
   responseData(piece: Buffer): void {
-    if (piece.length >= DROPPED_PIECE_BYTES_MIN) dropped(piece.length)
+    dropped(piece.length)
     if (this.#filter === undefined) this.filteredData(piece)
     else this.#filter.write(piece)
   }
@@ -496,7 +496,7 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
     if (this.#isOver) return
     const { head } = this
     head.bytesIn += piece.length
-    if (piece.length >= DROPPED_PIECE_BYTES_MIN) dropped(piece.length)
+    dropped(piece.length)
     if (!this.#refusesBody(head.bytesIn)) this.#body!.add(head.translation?.decoded(piece) ?? piece)
   }
 

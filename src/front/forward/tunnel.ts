@@ -1,5 +1,5 @@
 import type { Duplex } from 'node:stream'
-import { DROPPED_PIECE_BYTES_MIN, dropped } from '../../base/garbage.ts'
+import { dropped } from '../../base/garbage.ts'
 import { keepAlive } from '../../net/keep-alive.ts'
 import { reset } from '../../net/reset.ts'
 import { DirectWriter, type StreamHandler, setHandler } from '../../net/sockets.ts'
@@ -136,7 +136,7 @@ class TunnelSide implements StreamHandler {
   data(chunk: Buffer): void {
     if (this.#to.destroyed) return
     this.#tunnel.countBytes(this.#from, chunk.length)
-    if (chunk.length >= DROPPED_PIECE_BYTES_MIN) dropped(chunk.length)
+    dropped(chunk.length)
     this.#writer.write(chunk)
     if (this.#writer.needsDrain) this.#from.pause()
   }

@@ -2,7 +2,7 @@
 
 import { ArraySet } from '../../base/array-set.ts'
 import { AriesError } from '../../base/errors.ts'
-import { DROPPED_PIECE_BYTES_MIN, dropped } from '../../base/garbage.ts'
+import { dropped } from '../../base/garbage.ts'
 import type { Logger } from '../../base/log.ts'
 import type { Random } from '../../base/world.ts'
 import type { ConfigFile } from '../../config/schema.ts'
@@ -222,7 +222,7 @@ export class TcpProxy {
 function pass(from: Connection, to: Connection): void {
   const writer = new DirectWriter(to)
   const write = (chunk: Buffer): void => {
-    if (chunk.length >= DROPPED_PIECE_BYTES_MIN) dropped(chunk.length)
+    dropped(chunk.length)
     writer.write(chunk)
     if (writer.needsDrain) from.pause()
   }
