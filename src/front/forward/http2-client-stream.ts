@@ -97,6 +97,7 @@ export class ClientStream implements ExchangeClient, ResponseWriter, StreamHandl
       if (text.length > init.headBytesMax)
         throw headTooLarge(init.headBytesMax, 'front.headBytesMax')
       head = new ClientRequest(text, this.peer, true)
+      head.neverIndexed = fields.neverIndexed
       if (fields.method === 'CONNECT') this.#awaitTunnel(fields)
     } catch (thrown) {
       refuse(engine, this, toAriesError(thrown), '2.0')

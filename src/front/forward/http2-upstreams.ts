@@ -1,4 +1,10 @@
-import { type ClientHttp2Session, type ClientHttp2Stream, connect, constants } from 'node:http2'
+import {
+  type ClientHttp2Session,
+  type ClientHttp2Stream,
+  connect,
+  constants,
+  sensitiveHeaders,
+} from 'node:http2'
 import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { toAriesError } from '../../base/errors.ts'
@@ -208,12 +214,13 @@ class UpstreamStream implements UpstreamLink, Timed {
 
   begin(head: ClientRequest, target: Target, askContinue: boolean): void {
     const headers = requestHeaders(head, target, askContinue)
+    if (head.neverIndexed) Object.assign(headers, { [sensitiveHeaders]: head.neverIndexed })
     this.#isHeadRequest = head.method === 'HEAD'
     const stream = this.#session.request(headers, !head.hasBody, head.chunked)
     this.#stream = stream
     watchEnd(stream)
-    stream.on('headers', (_all, _flags, raw) => this.#head(raw, false))
-    stream.on('response', (_all, flags, raw) => this.#head(raw, (flags & END_STREAM) !== 0))
+    stream.on('headers', (all, _flags, raw) => this.#head(all, raw, false))
+    stream.on('response', (all, flags, raw) => this.#head(all, raw, (flags & END_STREAM) !== 0))
     stream.on('trailers', (_all, _flags, raw) => this.#trailers(raw))
     stream.on('end', () => this.#ended())
     stream.on('drain', () => this.#user?.upstreamDrain())
@@ -283,13 +290,14 @@ class UpstreamStream implements UpstreamLink, Timed {
     return !stream.destroyed && !stream.closed && !stream.writableEnded
   }
 
-  #head(raw: readonly string[], ended: boolean): void {
+  #head(all: object, raw: readonly string[], ended: boolean): void {
     const user = this.#user
     if (user === undefined) return
     let response: ParsedResponse
     let bodyKind: string
     try {
       response = parseResponse(raw, ended, this.#isHeadRequest)
+      response.neverIndexed = (all as Record<symbol, string[] | undefined>)[sensitiveHeaders]
       if (response.status === 101) throw new Error('an unrequested protocol switch')
       bodyKind = user.upstreamHead(response)
     } catch (thrown) {

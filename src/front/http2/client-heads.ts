@@ -10,7 +10,7 @@ import type { HeaderPairs } from '../../route/headers.ts'
 import type { Reply } from '../../route/reply.ts'
 import { isHost } from '../../wire/http1/request-head.ts'
 import type { RequestFields } from '../../wire/http2/fields.ts'
-import { encodeField, encodeStatus } from '../../wire/http2/hpack.ts'
+import { encodeField, encodeNeverIndexed, encodeStatus } from '../../wire/http2/hpack.ts'
 import { isDate } from '../plan/field-lines.ts'
 import { type ParsedResponse, RESPONSE_KEPT } from '../plan/response-head.ts'
 import { trailerPairs } from './trailers.ts'
@@ -66,8 +66,12 @@ function encodePairs(pairs: HeaderPairs): string {
   return block
 }
 
-function encodeKept({ fields, connection }: ParsedResponse): string {
-  return fields.encode(RESPONSE_KEPT, connection.nominated, encodeField)
+function encodeKept({ fields, connection, neverIndexed }: ParsedResponse): string {
+  if (!neverIndexed?.length) return fields.encode(RESPONSE_KEPT, connection.nominated, encodeField)
+  const marked = new Set(neverIndexed)
+  return fields.encode(RESPONSE_KEPT, connection.nominated, (name, value) =>
+    marked.has(name) ? encodeNeverIndexed(name, value) : encodeField(name, value),
+  )
 }
 
 export function interimBlock(response: ParsedResponse): string {

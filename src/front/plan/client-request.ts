@@ -86,6 +86,8 @@ export class ClientRequest extends ParsedRequest implements RequestHead {
   rewritten: string | undefined
   /** Hops that a TRACE or OPTIONS may still take; undefined when there is no limit (RFC 9110 §7.6.2). */
   readonly maxForwards: number | undefined
+  /** Names of headers that HTTP/2 must not index, because the client has said so. */
+  neverIndexed: readonly string[] | undefined
   /** See `RequestIds`. */
   requestId: string | undefined
   traceId: string | undefined

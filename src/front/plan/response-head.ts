@@ -142,6 +142,8 @@ const FIELDS_MAX = Number.POSITIVE_INFINITY
 
 /** The head of a target's response, checked as strictly as a request. */
 export class ParsedResponse {
+  /** Names of headers that HTTP/2 must not index, because the target has said so. */
+  neverIndexed: readonly string[] | undefined
   readonly status: number
   readonly reason: string
   readonly fields: Fields

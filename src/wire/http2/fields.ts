@@ -58,6 +58,8 @@ export class Field {
   /** As HTTP/1 writes it. */
   readonly line: string
   readonly bytes: number
+  /** No later hop may put it into a table (RFC 7541 §6.2.3). */
+  isNeverIndexed = false
 
   constructor(name: string, value: string, nameKind = kindOfName(name)) {
     this.name = name
@@ -97,11 +99,13 @@ export interface RequestFields {
   contentLength: number
   /** The other headers as lines of HTTP/1, with that of the length. */
   lines: string
+  /** The names of the fields that have this mark. */
+  neverIndexed: string[] | undefined
 }
 
 /** Returns undefined for a malformed request (§8.1.1). */
 export function requestFields(fields: readonly Field[]): RequestFields | undefined {
-  const request = {
+  const request: RequestFields = {
     method: '',
     scheme: '',
     authority: '',
@@ -111,6 +115,12 @@ export function requestFields(fields: readonly Field[]): RequestFields | undefin
     cookie: '',
     contentLength: -1,
     lines: '',
+    neverIndexed: undefined,
+  }
+  for (const { name, isNeverIndexed } of fields) {
+    if (!isNeverIndexed) continue
+    request.neverIndexed ??= []
+    request.neverIndexed.push(name)
   }
   let at = 0
   for (let seen = 0; at < fields.length && fields[at]!.kind <= PROTOCOL; at++) {

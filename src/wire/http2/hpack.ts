@@ -75,7 +75,7 @@ export class HpackDecoder {
       this.table.push(field)
       this.tableBytes += field.bytes
       this.#evict()
-    }
+    } else field.isNeverIndexed = first >= NEVER_STORED
     return field
   }
 
@@ -170,6 +170,11 @@ export function encodeField(name: string, value: string): string {
   return (
     start + (value.length > PLAIN_BYTES_MAX ? shortest(value) : integer(value.length, 127) + value)
   )
+}
+
+export function encodeNeverIndexed(name: string, value: string): string {
+  const field = encodeField(name, value)
+  return field && char(field.charCodeAt(0) | NEVER_STORED) + field.slice(1)
 }
 
 function shortest(value: string): string {

@@ -30,7 +30,8 @@ export class Served {
 
   constructor(stream: Stream, request: RequestFields) {
     this.stream = stream
-    this.request = request
+    // The client chooses the form of each field at random.
+    this.request = { ...request, neverIndexed: undefined }
     if (stream.isRequestWhole) this.trailers = []
   }
 }

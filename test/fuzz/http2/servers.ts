@@ -88,7 +88,7 @@ export class OurServer extends Server {
 
   request(stream: Stream, head: RequestFields): void {
     let body = ''
-    this.outcome.heads.push(head)
+    this.outcome.heads.push({ ...head, neverIndexed: undefined })
     this.open.add(stream.id)
     stream.handler = {
       data: (piece) => {

@@ -1,7 +1,7 @@
 /** Upstreams that speak HTTP/2. */
 
 import { once } from 'node:events'
-import { constants, type ServerHttp2Stream } from 'node:http2'
+import { constants, type ServerHttp2Stream, sensitiveHeaders } from 'node:http2'
 import { buffer } from 'node:stream/consumers'
 import t from 'tap'
 import { askHttp2, serveHttp2, session } from '../../../helpers/http2.ts'
@@ -43,6 +43,20 @@ t.test('requests of both versions share one connection, and none of its headers'
     t.notMatch(answer, /settings|upgrade|keep-alive|"te"/, lines)
   }
   t.equal(target.sessions.length, 1)
+})
+
+t.test('a header that must never be indexed keeps that mark in both directions', async (t) => {
+  const markedIn = (headers: object): unknown => Reflect.get(headers, sensitiveHeaders)
+  const target = await serveHttp2(t, (stream, headers) => {
+    stream.respond({ 'x-ticket': 'a', 'x-plain': 'b', [sensitiveHeaders]: ['x-ticket'] })
+    stream.end(String(markedIn(headers)))
+  })
+  const { port } = await frontTo(target)
+  const own = { 'x-token': 'c', 'x-plain': 'd', [sensitiveHeaders]: ['x-token'] }
+  const stream = session(t, port).request({ ':path': '/', ...own })
+  const [headers] = await once(stream, 'response')
+  t.strictSame(markedIn(headers), ['x-ticket'])
+  t.equal(String(await buffer(stream)), 'x-token')
 })
 
 t.test('opens no more streams than the target allows', async (t) => {
