@@ -33,10 +33,11 @@ function cut(hello: Buffer, size: number): Buffer {
 
 t.test('finds the server name and protocols, in one record or several', async (t) => {
   const hello = await helloOf(t, { servername: 'Shop.Example', ALPNProtocols: ['h2', 'http/1.1'] })
-  const want = { serverName: 'shop.example', alpn: ['h2', 'http/1.1'] }
+  const want = { serverName: 'shop.example', alpn: ['h2', 'http/1.1'], offersTls13: true }
   t.same(parseClientHello(hello), want)
   t.same(parseClientHello(cut(hello, 50)), want)
-  t.same(parseClientHello(await helloOf(t, {})), { serverName: undefined, alpn: [] })
+  const old = await helloOf(t, { maxVersion: 'TLSv1.2' })
+  t.same(parseClientHello(old), { serverName: undefined, alpn: [] })
   t.throws(() => parseClientHello(cut(hello, 3)), FAULT, 'too many records')
   for (const whole of [hello, cut(hello, 50)]) {
     t.notOk(whole.some((_, length) => parseClientHello(whole.subarray(0, length)) !== undefined))
