@@ -38,7 +38,8 @@ interface SharedThread {
   beatMs: number
   /** CPU time of the thread when its event loop was first found blocked. */
   cpuAtBeat: number | undefined
-  utilization: EventLoopUtilization | undefined
+  /** Never undefined: Node would then measure a few microseconds, and give any number. */
+  utilization: EventLoopUtilization
 }
 
 interface SharedThreadsEvents {
@@ -120,7 +121,12 @@ export class SharedThreads {
     for (const thread of this.#threads) {
       if (thread === undefined) continue
       const now = thread.worker.performance.eventLoopUtilization()
-      busy += thread.worker.performance.eventLoopUtilization(now, thread.utilization).utilization
+      const { utilization } = thread.worker.performance.eventLoopUtilization(
+        now,
+        thread.utilization,
+      )
+      // It is not a number for a thread that has not started, and may be below zero after a short time.
+      if (utilization > 0) busy += Math.min(1, utilization)
       thread.utilization = now
     }
     return busy
@@ -198,7 +204,7 @@ export class SharedThreads {
       beats: 0,
       beatMs: performance.now(),
       cpuAtBeat: undefined,
-      utilization: undefined,
+      utilization: { idle: 0, active: 0, utilization: 0 },
     }
     this.#threads[index] = thread
     worker.once('online', () => {
