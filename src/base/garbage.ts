@@ -22,7 +22,7 @@ function exposed(): NodeJS.GCFunction | undefined {
   return collect
 }
 
-/** V8 itself waits until new buffers outside the heap have 64 MB. With 16 MB or 1 MB, large responses cost half as much again. */
+/** V8 itself waits until new buffers outside the heap have 64 MB. With 1 MB, large responses cost half as much again; with 16 MB, nearly twice. */
 const DROPPED_BYTES_MAX = 4 * 1024 * 1024
 /** Fewer bytes are not worth a call. */
 const BODY_BYTES_MIN = 65_536

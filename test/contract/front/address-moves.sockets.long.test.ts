@@ -98,7 +98,7 @@ t.test('connections move with their address', { skip }, async (t) => {
     },
   )
 
-  await t.test('what cannot move ends, and is counted', async (t) => {
+  await t.test('ends and counts connections that cannot move', async (t) => {
     const [download, goneAway] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()]
     const upstream = createServer(async ({ url }, response) => {
       const type = url === '/upstream/download' ? 'text/plain' : 'text/event-stream'

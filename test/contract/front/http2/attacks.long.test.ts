@@ -47,21 +47,25 @@ t.test('rapid reset: disconnects a client that keeps cancelling', async (t) => {
 
 t.test('refuses streams above the agreed number, and serves the others', async (t) => {
   const origin = await rawOrigin(t, () => {
-    if (origin.requests() < 10) return
+    if (origin.requests() !== 10) return
     for (const one of origin.connections) {
       one.write('HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n')
     }
   })
   const front = await frontTo(origin, { http2: HTTP2 })
   const client = await dialRaw(t, front.port)
-  for (let stream = 1; stream <= 23; stream += 2) client.request(stream, pseudo())
+  // In one write, so that no stream ends before the last one begins.
+  const twelveFrom = (first: number) =>
+    Array.from({ length: 12 }, (_, i) =>
+      frame(TYPE.headers, END_STREAM | END_HEADERS, first + 2 * i, hpack(pseudo())),
+    )
+  client.send(...twelveFrom(1))
   await until('ten answers', () => client.of(TYPE.headers).length === 10)
   t.equal(await client.code(21), 7, 'REFUSED_STREAM')
   t.equal(await client.code(23), 7)
   t.equal(origin.requests(), 10)
   // Who has acknowledged the limit knows it.
-  client.send(ACK)
-  for (let stream = 25; stream <= 47; stream += 2) client.request(stream, pseudo())
+  client.send(ACK, ...twelveFrom(25))
   t.equal(await client.code(0), 1, 'PROTOCOL_ERROR')
 })
 
