@@ -11,6 +11,7 @@ import { canBeRead } from '../net/member-tls.ts'
 import { reset } from '../net/reset.ts'
 import { type SendState, sendState } from '../net/send-progress.ts'
 import { Outbox, type StreamHandler, setHandler } from '../net/sockets.ts'
+import { StreamList } from './stream-list.ts'
 
 /** Stream numbers only increase. */
 const OPEN = 1
@@ -299,7 +300,7 @@ export class MuxLink implements StreamHandler {
   readonly out: Outbox
   readonly #socket: Connection
   readonly #handlers: LinkHandlers
-  readonly #streams = new Map<number, MuxStream>()
+  readonly #streams = new StreamList<MuxStream>()
   /** Streams with queued data, in the order of their turns. */
   readonly #queue = new Set<MuxStream>()
   /** Number of the newest stream. */
@@ -362,7 +363,7 @@ export class MuxLink implements StreamHandler {
 
   open(): MuxStream {
     const stream = new MuxStream(this, ++this.#last)
-    this.#streams.set(stream.id, stream)
+    this.#streams.add(stream)
     this.send(OPEN, stream.id, 0)
     return stream
   }
@@ -372,7 +373,7 @@ export class MuxLink implements StreamHandler {
     if (this.#isClosing || this.#isClosed) return
     this.send(CLOSE, this.#last + 1, 0)
     this.#isClosing = true
-    for (const stream of this.#streams.values()) stream.retire()
+    for (const stream of this.#streams.all()) stream.retire()
     this.#endIfDone()
   }
 
@@ -431,7 +432,7 @@ export class MuxLink implements StreamHandler {
   /** `isWhole`: both sides have sent `END`. */
   forget(stream: MuxStream, isWhole: boolean): void {
     this.#queue.delete(stream)
-    if (this.#streams.delete(stream.id) && !isWhole) this.send(RESET, stream.id, 0)
+    if (this.#streams.delete(stream) && !isWhole) this.send(RESET, stream.id, 0)
     this.#endIfDone()
   }
 
@@ -486,8 +487,8 @@ export class MuxLink implements StreamHandler {
     if (this.#isClosed) return
     this.#isClosed = true
     this.#queue.clear()
-    const streams = [...this.#streams.values()]
-    this.#streams.clear()
+    const streams = this.#streams.all()
+    for (const stream of streams) this.#streams.delete(stream)
     this.#handlers.onClose()
     if (this.#handlers.onLost === undefined) for (const stream of streams) stream.destroy()
     else this.#handlers.onLost(streams)
@@ -536,15 +537,15 @@ export class MuxLink implements StreamHandler {
     if (kind === END) stream.receivedEnd()
     else if (kind === WINDOW) stream.addCredit(value)
     else {
-      this.#streams.delete(id)
+      this.#streams.delete(stream)
       stream.destroy()
     }
   }
 
   #refusedFrom(first: number): void {
     this.#isClosing = true
-    for (const [id, stream] of this.#streams) {
-      if (id >= first) stream.refused()
+    for (const stream of this.#streams.all()) {
+      if (stream.id >= first) stream.refused()
       else stream.retire()
     }
     this.#endIfDone()
@@ -559,7 +560,7 @@ export class MuxLink implements StreamHandler {
     }
     this.#last = id
     const stream = new MuxStream(this, id)
-    this.#streams.set(id, stream)
+    this.#streams.add(stream)
     onStream(stream)
   }
 }

@@ -1,4 +1,5 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
+import { ArraySet } from '../../base/array-set.ts'
 import { AriesError, REQUEST_ID, requestIdOf, toAriesError } from '../../base/errors.ts'
 import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
 import { HEADER, HOLDS } from '../../wire/headers.ts'
@@ -34,11 +35,16 @@ export interface Calls extends Pick<Outgoing, 'connect'> {
   readonly list: ListKeys
 }
 
+/** A run among the others. The set writes to its members, and a task may freeze its context. */
+interface Listed {
+  readonly run: TaskRun
+}
+
 /** Where tasks run: a thread of a pool, or a host. */
 interface Place extends Omit<PlaceInit, 'calls'> {
   readonly workers: Workers
   readonly timeoutMs: number
-  readonly runs: Set<TaskRun>
+  readonly runs: ArraySet<Listed>
   /** Tasks that left a client without the WebSocket that it asked for. Each is logged once. */
   readonly withoutWebSocket: Set<string>
 }
@@ -54,6 +60,7 @@ export class TaskRun implements TaskContext {
   /** It may have blocked the thread: see `HOLDS`. */
   isSuspect = false
   readonly #place: Place
+  readonly #listed: Listed = { run: this }
   readonly #beganMs: number
   #body: TaskBody | undefined
   readonly #http: ServerExchange
@@ -75,6 +82,7 @@ export class TaskRun implements TaskContext {
     this.workers = place.workers
     this.#beganMs = nowMs
     http.onGone = () => this.#clientDisconnected()
+    place.runs.add(this.#listed)
   }
 
   /** Undefined: the request has no `Idempotency-Key`. */
@@ -260,7 +268,7 @@ export class TaskRun implements TaskContext {
   #done(): void {
     if (--this.#pending > 0) return
     // A task can begin more work when all of it was over. Nobody waits for that.
-    if (!this.#place.runs.delete(this)) return
+    if (!this.#place.runs.delete(this.#listed)) return
     this.#place.events.over(this, this.#isFailed)
   }
 }
@@ -282,7 +290,7 @@ export interface RunEvents {
 /** The tasks that run in one place. */
 export class TaskRuns {
   readonly #current = new AsyncLocalStorage<TaskRun>()
-  readonly #runs = new Set<TaskRun>()
+  readonly #runs = new ArraySet<Listed>()
   readonly #place: Place
   readonly #bodyBytesMax: number | undefined
   #checking: NodeJS.Timeout | undefined
@@ -318,7 +326,7 @@ export class TaskRuns {
 
   /** One of them has blocked the thread. */
   suspect(): void {
-    for (const run of this.#runs) run.isSuspect = true
+    for (const { run } of this.#runs) run.isSuspect = true
   }
 
   /** Must be called in the macrotask in which the request arrived. */
@@ -330,14 +338,13 @@ export class TaskRuns {
   ): void {
     if (this.#bodyBytesMax !== undefined) body?.limit(this.#bodyBytesMax)
     const run = new TaskRun(this.#place, http, declared, performance.now())
-    this.#runs.add(run)
     this.#checking ??= setInterval(() => this.#check(), CHECK_INTERVAL_MS)
     this.#current.run(run, () => void run.begin(task, body))
   }
 
   #check(): void {
     const nowMs = performance.now()
-    for (const run of this.#runs) {
+    for (const { run } of this.#runs) {
       if (run.isOverdue(nowMs)) run.timedOut()
     }
     if (this.#runs.size > 0) return

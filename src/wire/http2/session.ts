@@ -1,3 +1,4 @@
+import { StreamList } from '../stream-list.ts'
 import { type Field, type RequestFields, requestFields, trailerFields } from './fields.ts'
 import {
   type ClientSettings,
@@ -20,7 +21,6 @@ import {
   STREAM_CLOSED,
   UINT31_MAX,
 } from './frames.ts'
-import { OpenStreams } from './open-streams.ts'
 import { Stream, type StreamSession, TINY_BYTES } from './stream.ts'
 import { ReceiveWindow, SendWindow } from './windows.ts'
 
@@ -99,7 +99,7 @@ export class Session implements FrameHandler, StreamSession {
   readonly #handler: SessionHandler
   readonly #limits: SessionLimits
   readonly #reader: FrameReader
-  readonly #streams = new OpenStreams()
+  readonly #streams = new StreamList<Stream>()
   /** Streams with higher ids are idle. */
   #highestId = 0
   /** What the last GOAWAY has named. */
@@ -138,11 +138,11 @@ export class Session implements FrameHandler, StreamSession {
   }
 
   get streams(): readonly Stream[] {
-    return this.#streams.list
+    return this.#streams.all()
   }
 
   get streamCount(): number {
-    return this.#streams.list.length
+    return this.#streams.size
   }
 
   /** The last GOAWAY is sent. The session is over when its streams are. */
@@ -210,7 +210,7 @@ export class Session implements FrameHandler, StreamSession {
     this.isOver = true
     // No body may follow while the handlers learn of the end.
     this.sendWindow.bytes = 0
-    for (const stream of this.#streams.list.toReversed()) stream.close(false)
+    for (const stream of this.#streams.all().toReversed()) stream.close(false)
     this.#handler.changed()
   }
 
@@ -366,11 +366,11 @@ export class Session implements FrameHandler, StreamSession {
     const { sendWindow, writer } = this
     if (windows.length > 0) {
       const growthBytes = Math.max(...windows) - sendWindow.streamBytes
-      for (const stream of this.#streams.list) {
+      for (const stream of this.#streams.all()) {
         if (stream.windowBytes + growthBytes > UINT31_MAX) throw tooLarge()
       }
       sendWindow.streamBytes = windows.at(-1)!
-      for (const stream of this.#streams.list) stream.schedule()
+      for (const stream of this.#streams.all()) stream.schedule()
     }
     if (setsTableSize) writer.owesTableSize = true
     writer.settingsAck()
