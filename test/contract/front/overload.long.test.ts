@@ -152,14 +152,9 @@ t.test('a server that fails one path serves the others', async (t) => {
   const partly = await serve(t, ({ url }, res) =>
     res.writeHead(url!.startsWith('/orders/') ? 500 : 200).end(`${++asked}`),
   )
-  const front = await start([partly, await answering(t, 200)])
-  // While the front knows few latencies, a single late response decides which server gets the requests.
-  await until('both count as equally fast', async () => {
-    asked = 0
-    await statuses(front, 40)
-    return asked === 20
-  })
-  asked = 0
+  // Between equally fast servers, one late response would decide which gets the requests.
+  const slower = await serve(t, (_, res) => void setTimeout(() => res.end(), 15))
+  const front = await start([partly, slower])
   const withinBound = sinceNow(24)
   let failed = 0
   for (let i = 0; i < 300; i++) {
