@@ -145,8 +145,12 @@ export class TcpProxy {
         entry.upstreams.some((address) => this.#deps.upstreams.isLookedUp(address)),
       )
       if (areResolved) {
-        const retry = setTimeout(() => this.#connect(client, upstreams, sendProxy, tried), RETRY_MS)
-        client.once('close', () => clearTimeout(retry))
+        const cancel = (): void => clearTimeout(retry)
+        const retry = setTimeout(() => {
+          client.off('close', cancel)
+          this.#connect(client, upstreams, sendProxy, tried)
+        }, RETRY_MS)
+        client.once('close', cancel)
         return
       }
       log.warn({ client: client.remoteAddress }, 'no upstream accepted the TCP connection')
