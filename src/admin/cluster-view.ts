@@ -5,9 +5,8 @@ import { formatWorkerId, type WorkerId } from '../base/identity.ts'
 import type { Config } from '../config/schema.ts'
 import { virtualAddressesOf } from '../config/virtual-addresses.ts'
 import { isSeen } from '../gossip/quorum.ts'
-import type { KnownMember, LoadVector, Membership } from '../gossip/types.ts'
-import { machineCost, scaleOf } from '../placement/cost.ts'
-import { REQUESTS_PER_CORE } from '../placement/limits.ts'
+import type { KnownMember, Membership } from '../gossip/types.ts'
+import { machineCost, scaleOf, speedOf } from '../placement/cost.ts'
 import type { JobInfo } from '../wire/job.ts'
 import type { Peers, StreamAnswer } from '../wire/peers.ts'
 import type { NodeStatusInfo, Rpc, WorkerDetail } from '../wire/rpc.ts'
@@ -117,7 +116,7 @@ export class ClusterView {
           load: m.load ?? null,
           loadAgeMs: m.load ? Math.round(m.loadAgeMs) : null,
           workers: m.load?.workers ?? 0,
-          speed: m.load && m.role === 'node' ? speedOf(m.load) : null,
+          speed: m.load && m.role === 'node' ? Math.round(100 * speedOf(m.load)) / 100 : null,
           cost: m.load && m.role === 'node' ? machineCost(m.load, alive.length, scale) : null,
         }),
       ),
@@ -270,9 +269,4 @@ export class ClusterView {
     )
     return answers.flatMap((answer) => (answer.status === 'fulfilled' ? [answer.value] : []))
   }
-}
-
-/** `cpuCapacity` is cores, `requestsMax` is cores times speed: their ratio is the speed. */
-function speedOf({ cpuCapacity, requestsMax }: LoadVector): number {
-  return Math.round((100 * cpuCapacity * REQUESTS_PER_CORE) / requestsMax) / 100
 }

@@ -16,7 +16,8 @@
  *   node until they all wake up.
  */
 import type { LoadVector } from '../gossip/types.ts'
-import type { Candidate, Demand } from './types.ts'
+import { REQUESTS_PER_CORE } from './limits.ts'
+import type { Candidate, Demand, Peer } from './types.ts'
 
 /** Assumed I/O capacity of a machine: a link of 1 Gbit/s. */
 export const IO_BYTES_PER_SECOND_MAX = 125_000_000
@@ -134,6 +135,21 @@ export function usageOf(
     case 'workers':
       return [[load.workers, demand.workers, scale.workers / WORKERS_FULLEST]]
   }
+}
+
+/** The speed of one core. `cpuCapacity` is cores times speed, and `requestsMax` counts cores. */
+export function speedOf({ cpuCapacity, requestsMax }: LoadVector): number {
+  return (cpuCapacity * REQUESTS_PER_CORE) / requestsMax
+}
+
+/** What a demand of this node needs on the peer, whose event loop may be slower or faster. */
+export function demandOn({ slowness = 1 }: Peer, demand: Demand): Demand {
+  return slowness === 1 ? demand : { ...demand, loop: (demand.loop ?? 0) * slowness }
+}
+
+/** Whether more work wants the CPU than it can do. */
+export function isOverloaded({ cpu, cpuCapacity }: LoadVector): boolean {
+  return cpu > cpuCapacity
 }
 
 /** The demands together. */

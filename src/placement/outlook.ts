@@ -3,9 +3,16 @@
  * figures that fluctuate (`estimate.ts`), and says how much of a difference between two nodes may be noise.
  */
 import type { LoadVector } from '../gossip/types.ts'
-import { IO_BYTES_PER_SECOND_MAX, NO_DEMAND, totalDemand, withDemand } from './cost.ts'
+import {
+  IO_BYTES_PER_SECOND_MAX,
+  isOverloaded,
+  NO_DEMAND,
+  speedOf,
+  totalDemand,
+  withDemand,
+} from './cost.ts'
 import { Estimate } from './estimate.ts'
-import { COMPARED_MAX } from './limits.ts'
+import { ALIKE_TIMES, COMPARED_MAX } from './limits.ts'
 import type { Demand, MoveProposal, Peer } from './types.ts'
 
 /** A host reports twice a second, and `LoadSmoother` follows it with about this time constant. */
@@ -17,6 +24,8 @@ const KEPT_MS = 20_000
 const NEW_PEER = { forMs: 15_000, doubted: 0.5 }
 /** For so long, the figures of a new node show its start and not its work. */
 const START_MS = { loop: 1_500, cpu: 5_000 }
+/** For so long, a node may report the speed 1 because it has not measured its own yet. */
+const SPEED_UNKNOWN_MS = 7_000
 /**
  * Above this utilisation, CPU figures do not say which node is worse off: they count waiting in different ways, and
  * gossip forwards no more than 1.27.
@@ -64,7 +73,11 @@ export class Outlook {
       // A saturated event loop is too coarse a measure to improve on the first shares.
       const isNew = areSaturated ? isStarting : newForMs < NEW_PEER.forMs
       const doubt = this.#doubt(reported.id, isNew ? NEW_PEER.doubted : doubted)
-      const peer = { ...reported, load, doubt, isNew, isStarting }
+      // Its first report has no CPU load yet. A machine of the same size may be this one, which its start fills.
+      const mayBeFull = newForMs === 0 || (isOverloaded(load) && !isOverloaded(own))
+      const isUnproven = isStarting && load.cpuCapacity !== own.cpuCapacity && mayBeFull
+      const slowness = this.#slowness(reported.id)
+      const peer = { ...reported, load, doubt, isNew, isStarting, isUnproven, slowness }
       if (!areSaturated) return peer
       const { cpu, cpuCapacity } = own
       const alike = { load: { ...load, cpu, cpuCapacity }, doubt: { ...doubt, cpu: 0 } }
@@ -92,6 +105,7 @@ export class Outlook {
       const known = this.#known.get(node)
       if (!known) return
       const total = totalDemand(some.map(({ demand }) => demand))
+      total.loop *= this.#slowness(node)
       for (const figure of FIGURES) {
         known.estimates[figure].shift((times * total[figure]) / capacityOf(figure, known.load))
       }
@@ -109,7 +123,9 @@ export class Outlook {
   ): LoadVector {
     const measuredMs = nowMs - node.loadAgeMs
     const unseen = moves.map(([{ demand }, endedMs]) => unseenOf(demand, measuredMs - endedMs))
-    const load = withDemand(this.#withoutStart(node, nowMs), totalDemand(unseen), sign)
+    const total = totalDemand(unseen)
+    total.loop *= this.#slowness(node.id)
+    const load = withDemand(this.#withoutStart(node, nowMs), total, sign)
     const { estimates } = this.#sample(node.id, load, measuredMs, nowMs)
     const value = (figure: Figure): number => estimates[figure].value * capacityOf(figure, load)
     return {
@@ -118,6 +134,19 @@ export class Outlook {
       loop: value('loop'),
       ioBytesPerSecond: value('ioBytesPerSecond'),
     }
+  }
+
+  /** See `Peer.slowness`. */
+  #slowness(node: string): number {
+    const speed = (id: string): number | undefined => {
+      const known = this.#known.get(id)
+      if (!known) return undefined
+      const told = speedOf(known.load)
+      return told === 1 && known.measuredMs - known.sinceMs < SPEED_UNKNOWN_MS ? undefined : told
+    }
+    const [own, other] = [speed(this.#self), speed(node)]
+    if (own === undefined || other === undefined) return 1
+    return Math.max(own / other, other / own) > ALIKE_TIMES ? own / other : 1
   }
 
   /** The event loop of a new node is busy with its start. Only what its workers use counts. */
@@ -151,14 +180,19 @@ export class Outlook {
       estimate.blur(turnover * Math.max(estimate.value, part(figure)))
       estimate.add(part(figure), measuredMs - known.measuredMs)
     }
+    // The CPU load of a start says nothing about later, so it is not averaged in.
+    if (this.#newForMs(node, load, nowMs) < START_MS.cpu)
+      known.estimates.cpu = new Estimate(part('cpu'))
     return Object.assign(known, { load, measuredMs })
   }
 
   /** How long ago the peer came with few workers. Infinity: it came with its share. */
   #newForMs(peer: string, load: LoadVector, nowMs: number): number {
     const { sinceMs = nowMs, cameWith = load.workers } = this.#known.get(peer) ?? {}
-    const { workers } = this.#known.get(this.#self)!.load
-    return cameWith < workers / 2 ? nowMs - sinceMs : Number.POSITIVE_INFINITY
+    const own = this.#known.get(this.#self)!
+    // For a node that has come itself, an empty peer that was there before is not new.
+    const wasThere = own.cameWith === 0 && sinceMs === own.sinceMs
+    return !wasThere && cameWith < own.load.workers / 2 ? nowMs - sinceMs : Number.POSITIVE_INFINITY
   }
 
   /** `deviations`: how many standard deviations of the difference count as noise. */

@@ -2,7 +2,7 @@
 import type { Random } from '../base/world.ts'
 import type { LoadVector } from '../gossip/types.ts'
 import { placeCost } from './affinity.ts'
-import { costBase, machineCost, type Resource, scaleOf, withDemand } from './cost.ts'
+import { costBase, demandOn, machineCost, type Resource, scaleOf, withDemand } from './cost.ts'
 import { USHER } from './limits.ts'
 import { type Level, levelOf, type Pricing } from './shares.ts'
 import type { CandidateCost, Demand, Movable, MoveProposal, Peer } from './types.ts'
@@ -54,7 +54,7 @@ export class Plan {
 
   /** The level of the node after the moves so far, and with `added`. */
   level(resource: Resource, node: Peer, demand: Demand, added?: Demand): Level {
-    return levelOf(resource, this.#load(node, added), demand, this.pricing)
+    return levelOf(resource, this.#load(node, added), demandOn(node, demand), this.pricing)
   }
 
   movesTo(peer: Peer): number {
@@ -82,7 +82,10 @@ export class Plan {
 
   /** Whether the worker would make the peer's event loop the fuller one, and full. Its price says too little of that. */
   fillsLoop({ demand }: Movable, peer: Peer): boolean {
-    return this.#load(peer, demand).loop > Math.max(LOOP_FULL, this.#load(this.self).loop)
+    return (
+      this.#load(peer, demandOn(peer, demand)).loop >
+      Math.max(LOOP_FULL, this.#load(this.self).loop)
+    )
   }
 
   add(worker: Movable, peer: Peer): void {
@@ -96,7 +99,7 @@ export class Plan {
       costs: this.#costs(worker, peer),
     })
     this.#loads.set(this.self, withDemand(this.#load(this.self), demand, -1))
-    this.#loads.set(peer, this.#load(peer, demand))
+    this.#loads.set(peer, this.#load(peer, demandOn(peer, demand)))
     this.#moved.add(worker)
     if (affinity?.others) this.#spread.add(classOf(worker))
   }
@@ -114,7 +117,10 @@ export class Plan {
   }
 
   #added(worker: Movable, peer: Peer, demand: Demand, doubt?: Demand): number {
-    return this.#change(this.#load(peer, doubt), demand, 1) + this.placeCost(worker, peer)
+    return (
+      this.#change(this.#load(peer, doubt), demandOn(peer, demand), 1) +
+      this.placeCost(worker, peer)
+    )
   }
 
   #change(load: LoadVector, demand: Demand, times: 1 | -1): number {
@@ -157,7 +163,7 @@ export class Plan {
       return {
         id: node.id,
         cost: this.#cost(load),
-        marginal: Math.abs(this.#change(load, worker.demand, isSelf ? -1 : 1)),
+        marginal: Math.abs(this.#change(load, demandOn(node, worker.demand), isSelf ? -1 : 1)),
         ...(place > 0 && { place }),
         loadAgeMs: node.loadAgeMs,
         ...(excluded !== undefined && { excluded }),

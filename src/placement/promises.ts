@@ -4,7 +4,7 @@
  * difference before it moves work again.
  */
 import type { LoadVector } from '../gossip/types.ts'
-import { scaleOf, totalDemand, withDemand } from './cost.ts'
+import { demandOn, scaleOf, totalDemand, withDemand } from './cost.ts'
 import { levelOf } from './shares.ts'
 import type { Caution, Demand, MoveProposal, Peer } from './types.ts'
 
@@ -75,9 +75,10 @@ export class Promises {
     const byTarget = Map.groupBy(moves, ({ to }) => to)
     let narrowing = 0
     for (const [to, some] of byTarget) {
-      const { load } = peers.find(({ id }) => id === to)!
-      const before = leadOf(self.load, load, open)
-      const burdened = withDemand(load, totalDemand(some.map(({ demand }) => demand)))
+      const peer = peers.find(({ id }) => id === to)!
+      const before = leadOf(self.load, peer, open)
+      const sent = demandOn(peer, totalDemand(some.map(({ demand }) => demand)))
+      const burdened = { ...peer, load: withDemand(peer.load, sent) }
       // A move for another reason than work promises no relief.
       if (before <= 0) continue
       narrowing += (before - leadOf(relieved, burdened, open)) / byTarget.size
@@ -109,10 +110,10 @@ export class Promises {
     const targets = loads.peers.filter(({ id }) => open.leads.has(id))
     if (open.narrowing < PROMISED_MIN || targets.length === 0) return
     let brought = 0
-    for (const { id, load } of targets) {
+    for (const peer of targets) {
       // A lead that has turned round is as bad as one that has stayed.
-      const left = Math.abs(leadOf(loads.self.load, load, open))
-      brought += (open.leads.get(id)! - left) / targets.length
+      const left = Math.abs(leadOf(loads.self.load, peer, open))
+      brought += (open.leads.get(peer.id)! - left) / targets.length
     }
     const times = this.caution(nowMs)?.times ?? 1
     if (brought >= KEPT_PART * open.narrowing) {
@@ -132,9 +133,12 @@ export class Promises {
 }
 
 /** How much less work costs on the peer, as a fraction of a node. */
-function leadOf(self: LoadVector, peer: LoadVector, { mix, nMachines }: Promised): number {
+function leadOf(self: LoadVector, peer: Peer, { mix, nMachines }: Promised): number {
   const pricing = { nMachines, scale: scaleOf([]) }
-  return levelOf('work', self, mix, pricing).height - levelOf('work', peer, mix, pricing).height
+  return (
+    levelOf('work', self, mix, pricing).height -
+    levelOf('work', peer.load, demandOn(peer, mix), pricing).height
+  )
 }
 
 /** Whether a node has come or gone, or this one has a very different load. */

@@ -17,14 +17,17 @@ import { type Random, sample } from '../base/world.ts'
 import { preferredNodes } from './affinity.ts'
 import {
   costBase,
+  demandOn,
   discounted,
+  isOverloaded,
   meanLoad,
   NO_DEMAND,
   type Resource,
+  speedOf,
   totalDemand,
   usageOf,
 } from './cost.ts'
-import { COMPARED_MAX } from './limits.ts'
+import { ALIKE_TIMES, COMPARED_MAX } from './limits.ts'
 import { expectedMoveMs, isMisplaced, PAYBACK_MS, Plan } from './plan.ts'
 import { sharesOf } from './shares.ts'
 import type { Demand, Movable, MoveProposal, Peer } from './types.ts'
@@ -49,6 +52,10 @@ const SATURATED_MOVES_MAX = 3
 const IDLE_PART = 0.2
 /** A worker up to this many times a slight one may be measured as slight on the next node, and come back for the number. */
 const NEARLY_SLIGHT_TIMES = 2
+/** A worker without work may only be waiting for its next request, until it has been here for so long. */
+const IDLE_KNOWN_MS = 15_000
+/** A slower node keeps work up to this utilisation. Emptying it would take many moves of small workers, for little gain. */
+const EASY_LOOP = 0.25
 /** See `isDeserted`. */
 const DESERTED = 0.7
 const USED: readonly Resource[] = ['work', 'memory', 'connections', 'io']
@@ -152,6 +159,9 @@ function evenOutWork(
   const { plan, options } = round
   const offer = offerOf(round, 'work', users)
   const { owed, size } = offer
+  if (plan.self.load.loop < EASY_LOOP && !isCrowded(plan.self)) {
+    for (const peer of owed.keys()) if ((peer.slowness ?? 1) < 1) owed.delete(peer)
+  }
   if (owed.size === 0) return
   // The workers that will leave for their number take some work along.
   const owedNumbers = numberOffer(round, lightest).owed
@@ -162,13 +172,14 @@ function evenOutWork(
   handOver(round, offer, (worker, peer, fits) => {
     if (peer.isSaturated && !peer.isNew && plan.movesTo(peer) >= SATURATED_MOVES_MAX) return false
     // While a node starts, demands have no CPU. A machine that another program fills would look idle by its event loop.
-    if (worker.demand.cpu === 0 && isOverloaded(peer) && !isOverloaded(plan.self)) return false
+    if (worker.demand.cpu === 0 && isCrowded(peer) && !isCrowded(plan.self)) return false
     if (isHastyReturn(round, worker, peer) || plan.fillsLoop(worker, peer)) return false
     // A small share of work holds dozens of slight workers, so they go by the share of the number.
-    if (owedNumbers.has(peer) && isSlight(round, worker) && isWelcome(worker, peer)) return false
+    if (owedNumbers.has(peer) && isSlight(round, worker, peer) && isWelcome(worker, peer))
+      return false
     const saving = leastSaving(neededLead('work', peer, options), options)
     if (!plan.pays(worker, peer, fits ? undefined : saving, uncounted(worker))) return false
-    return !isSlight(round, worker, NEARLY_SLIGHT_TIMES) || plan.pays(worker, peer, saving)
+    return !isSlight(round, worker, peer, NEARLY_SLIGHT_TIMES) || plan.pays(worker, peer, saving)
   })
 }
 
@@ -188,13 +199,13 @@ function evenOutNumber(round: RoundContext, lightest: readonly Movable[]): void 
   const saving = leastSaving(leastGap(options), options)
   const staysLessBusy = ({ demand }: Movable, peer: Peer): boolean => {
     const { height, rise } = plan.level('work', plan.self, demand)
-    const added = totalDemand([demand, peer.doubt ?? NO_DEMAND])
+    const added = totalDemand([demandOn(peer, demand), peer.doubt ?? NO_DEMAND])
     return plan.level('work', peer, demand, added).height <= height - rise
   }
-  const hasSpareCpu = plan.peers.some((peer) => !peer.isStarting && !isOverloaded(peer))
+  const hasSpareCpu = plan.peers.some((peer) => !peer.isStarting && !isCrowded(peer))
   const isRefill = (worker: Movable, peer: Peer): boolean => {
     // It has given its workers to a node with CPU to spare, and would do so again.
-    if (hasSpareCpu && isOverloaded(peer)) return false
+    if (hasSpareCpu && isCrowded(peer)) return false
     const height = (node: Peer): number => plan.level('work', node, worker.demand).height
     const isFree = worker.cameFrom !== peer.id && isDeserted(peer, plan.self)
     return isFree && height(peer) <= height(plan.self) + leastGap(options)
@@ -202,23 +213,36 @@ function evenOutNumber(round: RoundContext, lightest: readonly Movable[]): void 
   handOver(round, numberOffer(round, lightest), (worker, peer, fits) => {
     if (plan.fillsLoop(worker, peer)) return false
     if (!plan.pays(worker, peer, fits ? undefined : saving)) return false
+    if (wouldPassOn(round, worker, peer)) return false
     if (isRefill(worker, peer)) return true
-    return isWelcome(worker, peer) && (isSlight(round, worker) || staysLessBusy(worker, peer))
+    return isWelcome(worker, peer) && (isSlight(round, worker, peer) || staysLessBusy(worker, peer))
   })
 }
 
+/** Whether the worker may do work, and the peer is weaker and already has its share of that. */
+function wouldPassOn({ plan, options }: RoundContext, worker: Movable, peer: Peer): boolean {
+  if (!worker.demand.loop && worker.ageMs >= IDLE_KNOWN_MS) return false
+  const { load, slowness = 1 } = peer
+  const own = plan.self.load
+  const isSmaller = load.cpuCapacity * ALIKE_TIMES < own.cpuCapacity
+  const isWeaker = slowness > 1 || isSmaller || (isCrowded(peer) && !isCrowded(plan.self))
+  const work = { ...NO_DEMAND, cpu: speedOf(own), loop: 1 }
+  const height = (node: Peer): number => plan.level('work', node, work).height
+  return isWeaker && height(peer) > height(plan.self) + leastGap(options)
+}
+
 /** Whether the peer has far fewer workers, which also do less. That shows even where noise hides the difference in work. */
-function isDeserted({ load, isNew }: Peer, { load: own }: Peer): boolean {
+function isDeserted({ load, isNew, slowness = 1 }: Peer, { load: own }: Peer): boolean {
   // Another program still fills its machine. Gossip forwards too little of such a load for the price to show it.
-  if (load.cpu > load.cpuCapacity && own.cpu <= own.cpuCapacity) return false
-  // A smaller machine is meant to have fewer. It would pass them on for their work, and they would come round again.
-  const size = Math.min(1, load.cpuCapacity / own.cpuCapacity)
+  if (isOverloaded(load) && !isOverloaded(own)) return false
+  // A smaller or slower machine is meant to have fewer. It would pass them on for their work, and they would come round again.
+  const size = Math.min(1, load.cpuCapacity / own.cpuCapacity, 1 / slowness)
   return !isNew && load.workers < DESERTED * size * own.workers && load.loop < DESERTED * own.loop
 }
 
 /** Whether more work wants the CPU than it can do, and the node's own start is not the reason. */
-function isOverloaded({ load, isStarting }: Peer): boolean {
-  return !isStarting && load.cpu > load.cpuCapacity
+function isCrowded({ load, isStarting }: Peer): boolean {
+  return !isStarting && isOverloaded(load)
 }
 
 /** Whether the move pays with and without the price of the number of workers. */
@@ -226,9 +250,15 @@ function savesEitherWay(plan: Plan, worker: Movable, peer: Peer, saving: number)
   return plan.pays(worker, peer, saving) && plan.pays(worker, peer, 0, uncounted(worker))
 }
 
-/** Whether even a node full of such workers would not be busier than an empty one by `times` the hysteresis. */
-function isSlight({ plan, options }: RoundContext, { demand }: Movable, times = 1): boolean {
-  return sizeOf(plan, 'work', demand) * plan.pricing.scale.workers <= times * leastGap(options)
+/** Whether even the peer, full of such workers, would not be busier than an empty one by `times` the hysteresis. */
+function isSlight(
+  { plan, options }: RoundContext,
+  { demand }: Movable,
+  peer: Peer,
+  times = 1,
+): boolean {
+  const size = sizeOf(plan, 'work', demandOn(peer, demand), peer)
+  return size * plan.pricing.scale.workers <= times * leastGap(options)
 }
 
 /** A peer that has just given work away would do so again, so it gets work only for the sake of work. */
@@ -293,7 +323,7 @@ function owedShares(
   const owed = new Map<Peer, number>()
   for (const [i, share] of sharesOf(own, levels).entries()) {
     const peer = plan.peers[i]!
-    if (share === 0 || peer.isBusy) continue
+    if (share === 0 || peer.isBusy || peer.isUnproven) continue
     const lead = own.height - levels[i]!.height
     const sureLead = own.height - plan.level(resource, peer, total, peer.doubt).height
     const needed = neededLead(resource, peer, options)
@@ -350,9 +380,9 @@ function roundsUp(workers: number, random: Random): boolean {
   return workers >= 1 || random.next() * ROUNDS_UNSEEN < workers
 }
 
-/** The fraction of this node's resource that the demand needs. */
-function sizeOf(plan: Plan, resource: Resource, demand: Demand): number {
-  const usage = usageOf(resource, plan.self.load, demand, plan.pricing.scale)
+/** The fraction of the node's resource that the demand needs. */
+function sizeOf(plan: Plan, resource: Resource, demand: Demand, node = plan.self): number {
+  const usage = usageOf(resource, node.load, demand, plan.pricing.scale)
   return Math.max(...usage.map(([, needed, capacity]) => needed / capacity))
 }
 

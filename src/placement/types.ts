@@ -14,12 +14,16 @@ export interface Candidate {
 export interface Peer extends Omit<Candidate, 'sentSince'> {
   /** How much of its lead over this node may be noise. Absent: the loads are exact. */
   readonly doubt?: Demand
+  /** How many times longer work takes on a core there than here. Absent: about as long. */
+  readonly slowness?: number
   /** It has more work than its CPU can do, and so has this node. It then has the CPU figures of this node. */
   readonly isSaturated?: boolean
   /** It has come in the last seconds, with few workers. */
   readonly isNew?: boolean
   /** It is so new that its CPU figures say nothing. */
   readonly isStarting?: boolean
+  /** It is starting, and another program may fill its machine. It counts for the mean, but gets no share yet. */
+  readonly isUnproven?: boolean
   /** It has recently sent workers here. */
   readonly hasSent?: boolean
   /** Moves to it are under way. It counts for the mean, but gets no further workers. */

@@ -1,6 +1,7 @@
 import t from 'tap'
 import { seededRandom } from '../../src/base/world.ts'
 import type { LoadVector } from '../../src/gossip/types.ts'
+import { REQUESTS_PER_CORE } from '../../src/placement/limits.ts'
 import { type Batch, Rebalancer } from '../../src/placement/rebalancer.ts'
 import type { Movable, MoveProposal } from '../../src/placement/types.ts'
 import { candidate, movables } from './loads.ts'
@@ -119,6 +120,29 @@ t.test('does not fill a node again while another program fills its machine', asy
   const self = { cpu: 0.6, cpuCapacity: 8, loop: 0.6, workers: 100 }
   const other = { cpu: 10, cpuCapacity: 8, loop: 0.4, workers: 60 }
   t.strictSame(node.run({ self, other }, 20), [])
+})
+
+/** The capacity of four cores of that speed. */
+const atSpeed = (speed: number) => ({ cpuCapacity: 4 * speed, requestsMax: 4 * REQUESTS_PER_CORE })
+
+t.test('gives work to an equally busy node only if its cores are clearly faster', async (t) => {
+  const work = (speed: number): number => {
+    const self = { ...busy(0.6), ...atSpeed(2), cpu: 0 }
+    const node = new Rounds()
+    node.workers = movables(100, { loop: 0.006 })
+    return workOf(node.run({ self, other: { ...self, ...atSpeed(speed) } }, 5))
+  }
+  t.ok(work(4) > 0.1)
+  t.equal(work(2.4), 0)
+})
+
+t.test('takes a node for equally fast until it can have measured its speed', async (t) => {
+  const self = { ...busy(0.6), ...atSpeed(0.5), cpu: 0 }
+  const loads = { self, other: { ...self, ...atSpeed(1) } }
+  const node = new Rounds()
+  node.workers = movables(100, { loop: 0.006 })
+  t.strictSame(node.run(loads, 6), [])
+  t.ok(node.run(loads, 6).length > 0)
 })
 
 t.test('takes no burst for a lasting load', async (t) => {

@@ -65,3 +65,7 @@ t.test('in random situations, the rebalancer holds its own against simple rivals
 t.test('light workers do not circle between the nodes that have a few heavy ones', async (t) => {
   t.strictSame(rebalanceArea.runSeed(83).violations, [])
 })
+
+t.test('workers do not come back from slow, small or crowded machines', async (t) => {
+  for (const seed of [143, 281, 846, 856]) t.strictSame(rebalanceArea.runSeed(seed).violations, [])
+})
