@@ -4,6 +4,7 @@
  */
 import type { LoadVector } from '../gossip/types.ts'
 import {
+  costBase,
   IO_BYTES_PER_SECOND_MAX,
   isOverloaded,
   NO_DEMAND,
@@ -26,6 +27,8 @@ const NEW_PEER = { forMs: 15_000, doubted: 0.5 }
 const START_MS = { loop: 1_500, cpu: 5_000 }
 /** For so long, a node may report the speed 1 because it has not measured its own yet. */
 const SPEED_UNKNOWN_MS = 7_000
+/** Speed makes up for at most this difference in utilisation. Otherwise a full node would be cheaper than a slow, idle one. */
+const SPEED_LEAD_MAX = 0.7
 /**
  * Above this utilisation, CPU figures do not say which node is worse off: they count waiting in different ways, and
  * gossip forwards no more than 1.27.
@@ -146,7 +149,9 @@ export class Outlook {
     }
     const [own, other] = [speed(this.#self), speed(node)]
     if (own === undefined || other === undefined) return 1
-    return Math.max(own / other, other / own) > ALIKE_TIMES ? own / other : 1
+    if (Math.max(own / other, other / own) <= ALIKE_TIMES) return 1
+    const most = costBase(this.#known.size) ** SPEED_LEAD_MAX
+    return Math.min(most, Math.max(1 / most, own / other))
   }
 
   /** The event loop of a new node is busy with its start. Only what its workers use counts. */

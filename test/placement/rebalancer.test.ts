@@ -136,6 +136,13 @@ t.test('gives work to an equally busy node only if its cores are clearly faster'
   t.equal(work(2.4), 0)
 })
 
+t.test('a full node gives work to an idle one, however slow that is', async (t) => {
+  const node = new Rounds()
+  node.workers = movables(100, { loop: 0.009 })
+  const self = { loop: 0.9, workers: 100, ...atSpeed(2) }
+  t.ok(workOf(node.run({ self, other: { workers: 100, ...atSpeed(0.5) } }, 3)) > 0.03)
+})
+
 t.test('takes a node for equally fast until it can have measured its speed', async (t) => {
   const self = { ...busy(0.6), ...atSpeed(0.5), cpu: 0 }
   const loads = { self, other: { ...self, ...atSpeed(1) } }
