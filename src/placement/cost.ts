@@ -143,7 +143,7 @@ export function speedOf({ cpuCapacity, requestsMax }: LoadVector): number {
 }
 
 /** What a demand of this node needs on the peer, whose event loop may be slower or faster. */
-export function demandOn({ slowness = 1 }: Peer, demand: Demand): Demand {
+export function demandOn({ slowness = 1 }: Pick<Peer, 'slowness'>, demand: Demand): Demand {
   return slowness === 1 ? demand : { ...demand, loop: (demand.loop ?? 0) * slowness }
 }
 

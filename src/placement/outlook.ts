@@ -5,6 +5,7 @@
 import type { LoadVector } from '../gossip/types.ts'
 import {
   costBase,
+  demandOn,
   IO_BYTES_PER_SECOND_MAX,
   isOverloaded,
   NO_DEMAND,
@@ -107,8 +108,10 @@ export class Outlook {
     const shift = (node: string, some: readonly MoveProposal[], times: number): void => {
       const known = this.#known.get(node)
       if (!known) return
-      const total = totalDemand(some.map(({ demand }) => demand))
-      total.loop *= this.#slowness(node)
+      const total = this.#totalOn(
+        node,
+        some.map(({ demand }) => demand),
+      )
       for (const figure of FIGURES) {
         known.estimates[figure].shift((times * total[figure]) / capacityOf(figure, known.load))
       }
@@ -126,9 +129,7 @@ export class Outlook {
   ): LoadVector {
     const measuredMs = nowMs - node.loadAgeMs
     const unseen = moves.map(([{ demand }, endedMs]) => unseenOf(demand, measuredMs - endedMs))
-    const total = totalDemand(unseen)
-    total.loop *= this.#slowness(node.id)
-    const load = withDemand(this.#withoutStart(node, nowMs), total, sign)
+    const load = withDemand(this.#withoutStart(node, nowMs), this.#totalOn(node.id, unseen), sign)
     const { estimates } = this.#sample(node.id, load, measuredMs, nowMs)
     const value = (figure: Figure): number => estimates[figure].value * capacityOf(figure, load)
     return {
@@ -137,6 +138,11 @@ export class Outlook {
       loop: value('loop'),
       ioBytesPerSecond: value('ioBytesPerSecond'),
     }
+  }
+
+  /** What these demands of this node need on that one. */
+  #totalOn(node: string, demands: readonly Demand[]): Required<Demand> {
+    return { ...NO_DEMAND, ...demandOn({ slowness: this.#slowness(node) }, totalDemand(demands)) }
   }
 
   /** See `Peer.slowness`. */
