@@ -44,7 +44,7 @@ interface Server {
   stop(): Promise<void>
 }
 
-interface Row {
+export interface Row {
   readonly case: string
   readonly unit: string
   readonly aries: number
@@ -72,7 +72,7 @@ interface Load {
 }
 
 const LOADS: readonly Load[] = [
-  { case: 'hello', path: '/greet', connections: 64, asked: '≥ 1.2 ×' },
+  { case: 'hello', path: '/greet', connections: 64, asked: '≥ 1.6 ×' },
   { case: 'waits 100 ms', path: '/wait', connections: 400, asked: '≥ 0.98 ×' },
   {
     case: 'POST to a relaxed worker',

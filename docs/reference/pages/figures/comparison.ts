@@ -1,8 +1,9 @@
-/** The figures of the benchmarks `peers`, `front`, `sql`, `examples` and `moves`. */
+/** The figures of the benchmarks `peers`, `front`, `sql`, `tasks`, `objects`, `examples` and `moves`. */
 import type { Row as Example } from '../../../../loadtest/bench-examples.ts'
 import type { Row as Forwarding } from '../../../../loadtest/bench-front.ts'
 import type { Row as Moves } from '../../../../loadtest/bench-moves.ts'
 import type { Row as Peers } from '../../../../loadtest/bench-peers.ts'
+import type { Row as Tasks } from '../../../../loadtest/bench-tasks.ts'
 import type { Row as Writes } from '../../../../loadtest/keyed-writes.ts'
 import type { Killed } from '../../../../loadtest/moves/killed.ts'
 import type { Summary } from '../../../../loadtest/rounds.ts'
@@ -121,6 +122,14 @@ export function otherParts(folder: string): string[] {
     isMany(row, 'Aries on SQLite'),
   )
   const workerd = sql.report.rows.find((row) => isMany(row, 'workerd'))
+  const objects = new Results<Writes>(folder, 'objects').newest(
+    'SQL in 1,000 objects',
+    (row) => row.case === '1,000 objects, sql.exec' && row.contender === 'Aries',
+  )
+  const tasks = new Results<Tasks>(folder, 'tasks').newest(
+    'the case "hello"',
+    (row) => row.case === 'hello' && row.unit === 'requests/s',
+  )
   const examples = new Results<Example>(folder, 'examples').newest('rows', () => true)
   const lines = (key: keyof Example): string =>
     examples.report.rows.map((row) => row[key]).join(' · ')
@@ -137,6 +146,16 @@ export function otherParts(folder: string): string[] {
         `workerd: ${cellOf(workerd, 'perSecond', rough)}`,
       ],
       [
+        'the same from a project with Durable Objects, as a multiple of the other',
+        cellOf(objects.row, 'timesWorkerd', tenths),
+        'workerd',
+      ],
+      [
+        'requests a second to a task that says hello, as a multiple of the other',
+        cellOf(tasks.row, 'compared', tenths),
+        'nginx with two Node processes',
+      ],
+      [
         'lines of a chat room · an assistant that lose no message when their process is killed',
         lines('aries'),
         `Durable Objects: ${lines('objects')}, of which ${examples.row.client} are for clients`,
@@ -148,7 +167,7 @@ export function otherParts(folder: string): string[] {
       ],
       ['… and the worker pauses for', cellOf(moves.row, 'stallP50Ms', tenths, 'ms'), '–'],
     ]),
-    originsOf([sql.report, examples.report, moves.report]),
+    originsOf([sql.report, objects.report, tasks.report, examples.report, moves.report]),
   ]
 }
 
