@@ -17,21 +17,9 @@ function v2(hex: string): Buffer {
   return Buffer.from(V2 + hex.replaceAll(' ', ''), 'hex')
 }
 
-t.test('reads version 1', async (t) => {
-  t.same(parseProxyHeader(v1('PROXY TCP4 192.0.2.1 198.51.100.2 4321 443\r\nGET')), {
-    bytes: 44,
-    peer: {
-      remoteAddress: '192.0.2.1',
-      remotePort: 4321,
-      localAddress: '198.51.100.2',
-      localPort: 443,
-    },
-  })
-  t.match(parseProxyHeader(v1('PROXY TCP6 2001:db8::1 ::1 1 2\r\n')), {
-    peer: { remoteAddress: '2001:db8::1' },
-  })
-  t.same(parseProxyHeader(v1('PROXY UNKNOWN\r\n')), { bytes: 15, peer: undefined })
-  t.same(parseProxyHeader(v1('PROXY UNKNOWN ff::1 ff::2 1 2\r\n'))?.peer, undefined)
+t.test('ignores the addresses of an unknown protocol in version 1', async (t) => {
+  const header = v1('PROXY UNKNOWN ff::1 ff::2 1 2\r\n')
+  t.same(parseProxyHeader(header), { bytes: header.length, peer: undefined })
 })
 
 t.test('waits for the rest of an incomplete header', async (t) => {

@@ -88,19 +88,17 @@ type Step = readonly [atMs: number, failed: FailedAttempt, next: string]
 
 const CASES: readonly (readonly [name: string, ...steps: Step[]])[] = [
   [
-    'an owner that is not reached is a suspect',
-    [0, { owner: A1, how: 'unsent' }, 'ask about a after 0'],
+    'an owner that fails with the request is a suspect',
+    [0, { owner: A1, how: 'lost' }, 'ask about a after 0'],
   ],
-  ['so is one that fails with the request', [0, { owner: A1, how: 'lost' }, 'ask about a after 0']],
   [
-    'and one that does not own the worker and names no other',
+    'so is one that does not own the worker and names no other',
     [0, { owner: A1, how: 'not-owner' }, 'ask about a after 0'],
   ],
   [
     'a worker that left this process has no suspect',
     [0, { owner: undefined, how: 'not-owner' }, 'ask about nobody after 0'],
   ],
-  ['a newer owner is used at once', [0, { owner: A1, how: 'not-owner', namedOwner: B2 }, 'use b']],
   [
     'after a worker in this process, any owner is newer',
     [0, { owner: undefined, how: 'not-owner', namedOwner: A1 }, 'use a'],

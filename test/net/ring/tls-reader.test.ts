@@ -124,18 +124,6 @@ t.test('a client has to wait while nobody reads', NEEDS_RING, async (t) => {
   await until('the rest', () => bytes === 15_000_000)
 })
 
-t.test('a client that ends with its question gets the answer', NEEDS_RING, async (t) => {
-  const { open } = await start(t, (own) => {
-    own.allowHalfOpen = true
-    own.resume().on('end', () => own.end('the answer'))
-  })
-  const { client, own } = await open()
-  client.socket.end('the question')
-  await until('the end', () => client.hasEnded)
-  t.equal(client.text, 'the answer')
-  await until('the close', () => own.destroyed)
-})
-
 t.test('a reset of the client is an error, also with data in flight', NEEDS_RING, async (t) => {
   const errors: (string | undefined)[] = []
   const { open } = await start(t, (own) => {

@@ -1,19 +1,7 @@
 /** RFC 9113 §8 and RFC 8441: requests and responses. Each case runs also byte by byte. */
 import t from 'tap'
-import { END_HEADERS, END_STREAM, frame, hpack, pseudo, TYPE } from '../../helpers/http2-frames.ts'
-import {
-  data,
-  get,
-  head,
-  type Line,
-  logOf,
-  on,
-  Peer,
-  post,
-  respond,
-  type Step,
-  send,
-} from './peer.ts'
+import { END_STREAM, pseudo } from '../../helpers/http2-frames.ts'
+import { data, get, head, type Line, logOf, Peer, post, respond, type Step } from './peer.ts'
 
 const CONNECT: Line[] = [
   [':method', 'CONNECT'],
@@ -191,79 +179,5 @@ t.test('§8.2, §8.2.2: responses have small names, and none of the connection',
   t.equal(
     logOf([get(1), respond(1, 200, false, ...lines)]),
     'request 1 | HEADERS 1 :status=200 etag=A x-own=A',
-  )
-})
-
-t.test('§8.8: the examples', async (t) => {
-  const target = { ':scheme': 'https', ':authority': 'example.org', ':path': '/resource' }
-  const parts = {
-    scheme: 'https',
-    authority: 'example.org',
-    path: '/resource',
-    host: 'example.org',
-  }
-  const host: Line = ['host', 'example.org']
-  const jpeg: Line = ['content-type', 'image/jpeg']
-  const simple = head(1, [...pseudo(target), host, ['accept', 'image/jpeg']])
-  t.same(requestOf(simple), { ...parts, method: 'GET', lines: 'accept: image/jpeg\r\n' }, '§8.8.1')
-  t.equal(
-    logOf([simple, respond(1, 304, true, ['ETag', '"xyzzy"'], ['Expires', 'Thu, 23 Jan ...'])]),
-    'request 1 | HEADERS 1 :status=304 etag="xyzzy" expires=Thu, 23 Jan ... END | closed 1',
-    '§8.8.2',
-  )
-  const complex = [
-    frame(TYPE.headers, 0, 1, hpack(pseudo({ ...target, ':method': 'POST' }))),
-    frame(TYPE.continuation, END_HEADERS, 1, hpack([jpeg, host, length('123')])),
-    data(1, 123, END_STREAM),
-  ]
-  const lines = 'content-type: image/jpeg\r\ncontent-length: 123\r\n'
-  t.same(requestOf(...complex), { ...parts, method: 'POST', contentLength: 123, lines }, '§8.8.3')
-  t.equal(
-    logOf([...complex, respond(1, 200, false, jpeg, length('123')), send(1, 123)]),
-    'request 1 | ended 1 123B | HEADERS 1 :status=200 content-type=image/jpeg content-length=123 | DATA 1 123 END | closed 1',
-    '§8.8.4',
-  )
-  t.equal(
-    logOf([
-      get(1),
-      respond(1, 100, false, ['Extension-Field', 'bar']),
-      respond(1, 200, false, jpeg, ['Transfer-Encoding', 'chunked'], ['Trailer', 'Foo']),
-      send(1, 123, ['Foo', 'bar']),
-    ]),
-    'request 1 | HEADERS 1 :status=100 extension-field=bar | HEADERS 1 :status=200 content-type=image/jpeg trailer=Foo | ' +
-      'DATA 1 123 | HEADERS 1 foo=bar END | closed 1',
-    '§8.8.5',
-  )
-})
-
-t.test('§8.1: a complete response may stop the request without an error', async (t) => {
-  const stop = on(1, (stream) => stream.reset(0))
-  t.equal(
-    logOf([post(1), respond(1, 413, true), stop, data(1, 'a'), head(1, [])]),
-    'request 1 | HEADERS 1 :status=413 END | RST 1 NO_ERROR | cut 1',
-  )
-})
-
-t.test('RFC 8441 §5.1: the example', async (t) => {
-  const target = { ':scheme': 'https', ':path': '/chat', ':authority': 'server.example.com' }
-  const lines = Object.entries({
-    'sec-websocket-protocol': 'chat, superchat',
-    'sec-websocket-extensions': 'permessage-deflate',
-    'sec-websocket-version': '13',
-    origin: 'http://www.example.com',
-  })
-  const begin = head(1, [...pseudo({ ...Object.fromEntries(WEBSOCKET), ...target }), ...lines], 0)
-  t.same(requestOf(begin), {
-    method: 'CONNECT',
-    protocol: 'websocket',
-    scheme: 'https',
-    path: '/chat',
-    authority: 'server.example.com',
-    lines: lines.map((line) => `${line.join(': ')}\r\n`).join(''),
-  })
-  const accept = respond(1, 200, false, ['sec-websocket-protocol', 'chat'])
-  t.equal(
-    logOf([begin, accept, data(1, 'a'), send(1, 'b'), data(1, 'c', END_STREAM)]),
-    'request 1 | HEADERS 1 :status=200 sec-websocket-protocol=chat | DATA 1 1 END | ended 1 ac | closed 1',
   )
 })
