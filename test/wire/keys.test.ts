@@ -222,13 +222,15 @@ t.test('the first of the members that start together makes the key', async (t) =
 })
 
 t.test('slow members that start one after the other make one key', async (t) => {
-  for (const startMs of [{ n1: 300 }, { n2: 300 }, { n1: 700 }, { n2: 700 }]) {
+  const starts = [{ n1: 300 }, { n2: 300 }, { n1: 700 }, { n2: 700 }]
+  const runs = starts.map(async (startMs) => {
     const slow = new Starting(2)
     slow.delayMs = 450
     Object.assign(slow.startMs, startMs)
     t.equal((await slow.run()).size, 1)
     t.equal(slow.makers.length, 1, JSON.stringify(startMs))
-  }
+  })
+  await Promise.all(runs)
 })
 
 t.test('makes no key while others may have one', async (t) => {
