@@ -1,6 +1,6 @@
 import { appendFileSync, mkdirSync, rmSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:net'
-import { dirname, join } from 'node:path'
+import { dirname, join, relative } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import t, { type Test } from 'tap'
 import { bannerText } from '../../src/cli/dev/banner.ts'
@@ -78,56 +78,49 @@ t.test('shows all output of authors', async (t) => {
   t.strictSame(shown(t, `${lines.join('\n')}\n${steering}`), [...lines, 'red    ?end'])
 })
 
+/** Watches the code of the worker in `main`. Paths begin at `folder`. */
+async function watching(t: Test, folder: string, main: string) {
+  const changed = new Set<string>()
+  const watch = new CodeWatch((files) => {
+    for (const file of files) changed.add(relative(folder, file))
+  })
+  t.teardown(() => watch.close())
+  const classes = new Map([['main', { file: join(folder, main) } as ClassConfig]])
+  const configure = () => watch.set({ tasks: new Map(), classes })
+  await configure()
+  /** Adds to a file, and waits until that is noticed. */
+  const change = async (path: string, text = '//\n'): Promise<void> => {
+    changed.delete(path)
+    mkdirSync(dirname(join(folder, path)), { recursive: true })
+    appendFileSync(join(folder, path), text)
+    await until(`${path} is noticed`, () => changed.has(path))
+  }
+  return { changed, change, configure }
+}
+
 t.test('watches code and its imports from other folders', async (t) => {
   const folder = t.testdir({
     workers: { 'cart.ts': "export { default } from '../lib/cart.ts'\n" },
     lib: { 'cart.ts': "import { tax } from './money/tax.ts'\n", money: { 'tax.ts': '' } },
     later: { 'late.ts': '' },
   })
-  const changed: string[] = []
-  const watch = new CodeWatch((files) => changed.push(...files))
-  t.teardown(() => watch.close())
-  const cart = { file: join(folder, 'workers/cart.ts') } as ClassConfig
-  const config = { tasks: new Map(), classes: new Map([['cart', cart]]) }
-  await watch.set(config)
-  const change = async (path: string, text: string): Promise<void> => {
-    const file = join(folder, path)
-    writeFileSync(file, text)
-    await until(`${path} is noticed`, () => changed.includes(file))
-  }
+  const { changed, change, configure } = await watching(t, folder, 'workers/cart.ts')
   await change('lib/money/tax.ts', "const late = await import('../../later/late.ts')\n")
-  await change('later/late.ts', '//\n')
+  await change('later/late.ts')
   writeFileSync(join(folder, 'lib/cart.ts'), '')
-  await watch.set(config)
-  await until('what was saved with a configuration', () =>
-    changed.includes(join(folder, 'lib/cart.ts')),
-  )
+  await configure()
+  await until('what was saved with a configuration', () => changed.has('lib/cart.ts'))
 })
 
 t.test('folders are watched that are created after their import, or again', async (t) => {
   const folder = t.testdir({ workers: { 'cart.ts': "import '../lib/money/tax.ts'\n" } })
-  const changed = new Set<string>()
-  const watch = new CodeWatch((files) => {
-    for (const file of files) changed.add(file)
-  })
-  t.teardown(() => watch.close())
-  const cart = { file: join(folder, 'workers/cart.ts') } as ClassConfig
-  await watch.set({ tasks: new Map(), classes: new Map([['cart', cart]]) })
-  const [lib, tax] = [join(folder, 'lib'), join(folder, 'lib/money/tax.ts')]
-  const change = async (what: string): Promise<void> => {
-    changed.clear()
-    appendFileSync(tax, '//\n')
-    await until(what, () => changed.has(tax))
-  }
-  mkdirSync(dirname(tax), { recursive: true })
+  const { change } = await watching(t, folder, 'workers/cart.ts')
+  mkdirSync(join(folder, 'lib/money'), { recursive: true })
   // The watch finds the folder while it is empty.
   await pause(500)
-  await change('the new file is noticed')
-  await change('its change is noticed')
-  rmSync(lib, { recursive: true })
-  mkdirSync(dirname(tax), { recursive: true })
-  await change('the file is noticed again')
-  await change('its change is noticed again')
+  for (const _ of ['created', 'changed']) await change('lib/money/tax.ts')
+  rmSync(join(folder, 'lib'), { recursive: true })
+  for (const _ of ['created again', 'changed']) await change('lib/money/tax.ts')
 })
 
 t.test('code that uses require is watched, and no file that it writes', async (t) => {
@@ -138,19 +131,11 @@ t.test('code that uses require is watched, and no file that it writes', async (t
     routes: { 'index.js': "require('../lib/user.model')\n" },
     lib: { 'user.model.js': '' },
   })
-  const changed: string[] = []
-  const watch = new CodeWatch((files) => changed.push(...files))
-  t.teardown(() => watch.close())
-  const app = { file: join(folder, 'workers/app.js') } as ClassConfig
-  await watch.set({ tasks: new Map(), classes: new Map([['app', app]]) })
+  const { changed, change } = await watching(t, folder, 'workers/app.js')
   writeFileSync(join(folder, 'visits.json'), '{}')
   const code = ['lib/user.model.js', 'routes/index.js', 'server.js', 'settings.json']
-  for (const name of code) {
-    const file = join(folder, name)
-    appendFileSync(file, '\n')
-    await until(`${name} is noticed`, () => changed.includes(file))
-  }
-  t.notOk(changed.includes(join(folder, 'visits.json')))
+  for (const name of code) await change(name, '\n')
+  t.notOk(changed.has('visits.json'))
 })
 
 t.test('packages of the workspace and SQL beside the code are watched', async (t) => {
@@ -172,11 +157,7 @@ t.test('packages of the workspace and SQL beside the code are watched', async (t
     },
     packages: { money: { 'package.json': '{ "name": "@shop/money" }', src: { 'tax.ts': '' } } },
   })
-  const changed: string[] = []
-  const watch = new CodeWatch((files) => changed.push(...files))
-  t.teardown(() => watch.close())
-  const cart = { file: join(folder, 'app/cart.ts') } as ClassConfig
-  await watch.set({ tasks: new Map(), classes: new Map([['cart', cart]]) })
+  const { changed, change } = await watching(t, folder, 'app/cart.ts')
   writeFileSync(join(folder, 'app/out/report.json'), '{}')
   writeFileSync(join(folder, 'node_modules/fastify/index.js'), '//')
   const code = [
@@ -185,13 +166,8 @@ t.test('packages of the workspace and SQL beside the code are watched', async (t
     'app/migrations/2.sql',
     'app/sql/schema.sql',
   ]
-  for (const name of code) {
-    const file = join(folder, name)
-    mkdirSync(dirname(file), { recursive: true })
-    appendFileSync(file, '\n')
-    await until(`${name} is noticed`, () => changed.includes(file))
-  }
-  t.strictSame(new Set(changed), new Set(code.map((name) => join(folder, name))))
+  for (const name of code) await change(name)
+  t.strictSame(changed, new Set(code))
 })
 
 t.test('a file that is saved without a change does not count', async (t) => {

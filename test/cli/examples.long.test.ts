@@ -1,17 +1,11 @@
 /** The programs of the manual, as a reader would put them into a new project. */
 import { spawnSync } from 'node:child_process'
-import {
-  copyFileSync,
-  globSync,
-  mkdirSync,
-  readFileSync,
-  symlinkSync,
-  writeFileSync,
-} from 'node:fs'
-import { basename, dirname, join } from 'node:path'
+import { copyFileSync, globSync, mkdirSync, readFileSync, symlinkSync } from 'node:fs'
+import { basename, join } from 'node:path'
 import t from 'tap'
 import { PROJECT_FILES, SHARED_FILES } from '../../src/cli/init-files.ts'
 import { ROOT } from '../helpers/dev-process.ts'
+import { writeFiles } from '../helpers/write-files.ts'
 
 /** What the programs import. */
 const PACKAGES =
@@ -39,17 +33,12 @@ t.test('each program of the manual passes the type check of a new project', asyn
     const module = join(ROOT, 'node_modules/typescript/bin/tsc')
     return spawnSync(process.execPath, [module, ...args], { cwd: folder, encoding: 'utf8' }).stdout
   }
-  const put = (file: string, text: string): void => {
-    mkdirSync(dirname(join(folder, file)), { recursive: true })
-    writeFileSync(join(folder, file), text)
-  }
   const pages = globSync(['README.md', 'docs/**/*.md'], { cwd: ROOT })
   const programs = pages.flatMap(programsOf)
   t.ok(programs.length > 10)
-  for (const [file, text] of Object.entries({ ...SHARED_FILES, ...PROJECT_FILES })) put(file, text)
-  for (const [file, code] of programs) put(file, code)
+  writeFiles(folder, { ...SHARED_FILES, ...PROJECT_FILES, ...Object.fromEntries(programs) })
   // Otherwise the folder would be a part of Aries, and import what is built there, perhaps without types.
-  put('package.json', '{ "type": "module" }')
+  writeFiles(folder, { 'package.json': '{ "type": "module" }' })
   // As `npm install` puts them there.
   const modules = join(folder, 'node_modules')
   mkdirSync(join(modules, 'aries'), { recursive: true })

@@ -5,11 +5,12 @@
  */
 import { execFile } from 'node:child_process'
 import { cpSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
-import { dirname, join } from 'node:path'
+import { join } from 'node:path'
 import { promisify } from 'node:util'
 import t from 'tap'
 import { cleanEnv } from '../helpers/aries.ts'
 import { ROOT } from '../helpers/dev-process.ts'
+import { writeFiles } from '../helpers/write-files.ts'
 
 const execute = promisify(execFile)
 const REAL = [
@@ -38,18 +39,13 @@ t.setTimeout(240_000)
 t.test('a project has it from the folder, as a package, from git', async (t) => {
   const folder = t.testdir()
   const source = join(folder, 'source')
-  const put = (file: string, text: string): void => {
-    mkdirSync(dirname(join(source, file)), { recursive: true })
-    writeFileSync(join(source, file), text)
-  }
   for (const file of REAL) cpSync(join(ROOT, file), join(source, file))
-  for (const [file, text] of Object.entries(SHORT)) put(file, text)
   const {
     dependencies: _,
     devDependencies: __,
     ...described
   } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8'))
-  put('package.json', JSON.stringify(described))
+  writeFiles(source, { ...SHORT, 'package.json': JSON.stringify(described) })
   const env = { ...cleanEnv(), npm_config_cache: join(folder, 'cache'), npm_config_offline: 'true' }
   const run = async (cwd: string, command: string, ...args: string[]): Promise<string> =>
     (await execute(command, args, { cwd, env })).stdout

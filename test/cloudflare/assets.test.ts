@@ -1,12 +1,11 @@
 /** The files of a project are served as Cloudflare serves them. The expected answers are those of `wrangler dev`. */
-import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
-import { dirname, join } from 'node:path'
+import { symlinkSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
 import t, { type Test } from 'tap'
 import { Assets } from '../../src/cloudflare/assets/assets.ts'
 import { parseHeaders, parseRedirects } from '../../src/cloudflare/assets/rules.ts'
 import type { AssetSettings, CloudflareProject } from '../../src/cloudflare/wrangler/project.ts'
-
-type Files = Readonly<Record<string, string>>
+import { type Files, writeFiles } from '../helpers/write-files.ts'
 
 const PAGES = ['index', 'page', 'both', 'both/index', 'folder/index', '404', 'deep/404', 'a b']
 const FILES: Files = {
@@ -23,11 +22,7 @@ function assets(
   files: Files = FILES,
   hasCode = true,
 ): Assets {
-  const directory = join(t.testdir({}), 'public')
-  for (const [name, text] of Object.entries(files)) {
-    mkdirSync(dirname(join(directory, name)), { recursive: true })
-    writeFileSync(join(directory, name), text)
-  }
+  const directory = writeFiles(join(t.testdir({}), 'public'), files)
   const all: AssetSettings = {
     directory,
     binding: 'ASSETS',
@@ -221,7 +216,7 @@ t.test('answers conditional and range requests', async (t) => {
 })
 
 t.test('rules are read as editors save them, and have paths in any script', async (t) => {
-  const saved = Buffer.from('\ufeff/köln /東京 301\r\n', 'utf16le') as never
+  const saved = Buffer.from('\ufeff/köln /東京 301\r\n', 'utf16le')
   t.equal(await answer(assets(t, {}, { _redirects: saved }), '/köln'), '301 /%E6%9D%B1%E4%BA%AC')
   t.match(parseRedirects('/a /k\ufffdln', true), {
     rules: { length: 0 },

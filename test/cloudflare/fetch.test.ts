@@ -8,10 +8,9 @@ import {
   Response,
   WorkerEntrypoint,
 } from '../../src/cloudflare/index.ts'
+import { type Any, CALLERS, Runner, requestFor, runJob } from './callers.ts'
 import { projectHere } from './here.ts'
 
-// biome-ignore lint/suspicious/noExplicitAny: stubs have any member
-type Any = any
 const encoder = new TextEncoder()
 let counted = 0
 
@@ -52,22 +51,11 @@ class Entry extends WorkerEntrypoint {
   }
 }
 
-const jobs: ((env: Any) => Promise<void>)[] = []
-
-class Runner extends DurableObject {
-  run(n: number): Promise<void> {
-    return jobs[n]!(this.env)
-  }
-}
-
 const main = {
-  async fetch(request: Request, env: Any): Promise<Response> {
-    const [, caller, n] = new URL(request.url).pathname.split('/')
-    if (caller === 'object') await env.RUNNER.getByName('x').run(Number(n))
-    else if (caller === 'task') await jobs[Number(n)]!(env)
-    else return env.ROOM.getByName('x').fetch(request)
-    return new Response()
-  },
+  fetch: (request: Request, env: Any, ctx: object): Promise<Response> =>
+    request.url === 'http://a/found'
+      ? env.ROOM.getByName('x').fetch(request)
+      : runJob(request, env, ctx),
 }
 const { fetch } = projectHere(
   { default: main, Room, Runner, Entry },
@@ -76,13 +64,12 @@ const { fetch } = projectHere(
 
 /** From a task and from an object, to an object and to an entrypoint. */
 function everywhere(name: string, job: (t: Test, service: Any) => Promise<void>): void {
-  for (const caller of ['task', 'object']) {
+  for (const caller of CALLERS) {
     for (const callee of ['object', 'entrypoint']) {
       t.test(`${name}: from ${caller} to ${callee}`, async (t) => {
         const serviceIn = ({ ROOM, ENTRY }: Any) =>
           callee === 'object' ? ROOM.getByName('x') : ENTRY
-        const n = jobs.push((env) => job(t, serviceIn(env))) - 1
-        await fetch(new Request(`http://test/${caller}/${n}`))
+        await fetch(requestFor(caller, (env) => job(t, serviceIn(env))))
       })
     }
   }

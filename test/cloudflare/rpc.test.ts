@@ -4,10 +4,9 @@ import { runInNewContext } from 'node:vm'
 import t, { type Test } from 'tap'
 import { DurableObject, RpcStub, RpcTarget, WorkerEntrypoint } from '../../src/cloudflare/index.ts'
 import { Arrivals, CallOrder } from '../../src/cloudflare/rpc/call-order.ts'
+import { until } from '../helpers/until.ts'
+import { type Any, CALLERS, Runner, requestFor, runJob } from './callers.ts'
 import { projectHere } from './here.ts'
-
-// biome-ignore lint/suspicious/noExplicitAny: stubs have any member
-type Any = any
 
 const disposed: string[] = []
 
@@ -129,16 +128,6 @@ class Room extends DurableObject {
   }
 }
 
-/** Runs a job of the test, as an object or as an entrypoint. */
-const run = async (n: number, env: object, ctx: object): Promise<void> => jobs[n]!(env, ctx)
-const jobs: ((env: Any, ctx: Any) => Promise<void>)[] = []
-
-class Runner extends DurableObject {
-  run(n: number): Promise<void> {
-    return run(n, this.env, this.ctx)
-  }
-}
-
 class Greeter extends WorkerEntrypoint {
   greet(name: string): string {
     return `${(this.ctx as Any).props.greeting ?? 'hello'} ${name}`
@@ -149,29 +138,24 @@ class Greeter extends WorkerEntrypoint {
   }
 }
 
-const main = {
-  async fetch(request: Request, env: Any, ctx: object): Promise<Response> {
-    const [, caller, n] = new URL(request.url).pathname.split('/')
-    await (caller === 'object'
-      ? env.RUNNER.getByName('x').run(Number(n))
-      : run(Number(n), env, ctx))
-    return new Response()
-  },
-}
-
 const { workers, fetch } = projectHere(
-  { default: main, Room, Runner, Greeter },
+  { default: { fetch: runJob }, Room, Runner, Greeter },
   { objects: { ROOM: 'Room', RUNNER: 'Runner' }, services: { GREETER: 'Greeter' } },
 )
 
 /** The same from a task and from another object. */
 function fromBoth(name: string, job: (t: Test, env: Any, ctx: Any) => Promise<void>): void {
-  for (const caller of ['task', 'object']) {
+  for (const caller of CALLERS) {
     t.test(`${name}, from ${caller === 'task' ? 'a task' : 'an object'}`, async (t) => {
-      const n = jobs.push((env, ctx) => job(t, env, ctx)) - 1
-      await fetch(new Request(`http://test/${caller}/${n}`))
+      await fetch(requestFor(caller, (env, ctx) => job(t, env, ctx)))
     })
   }
+}
+
+function fromTask(name: string, job: (t: Test, env: Any) => Promise<void>): void {
+  t.test(name, async (t) => {
+    await fetch(requestFor('task', (env) => job(t, env)))
+  })
 }
 
 fromBoth('data arrives as a copy', async (t, env) => {
@@ -270,7 +254,7 @@ fromBoth('the end of a stream is heard on its other side', async (t, env) => {
   await t.rejects(all(await room.numbers(-1)), failing)
   disposed.length = 0
   for await (const _ of await room.numbers(3)) break
-  await until(() => disposed.includes('numbers'))
+  await until('it is cancelled', () => disposed.includes('numbers'))
   const full = new WritableStream({
     write: () => {
       throw new RangeError('full')
@@ -299,12 +283,12 @@ fromBoth('what is no longer needed is disposed', async (t, env) => {
   t.equal(await result.counter.add(1), 6)
   result[Symbol.dispose]()
   await t.rejects(waited(result.counter.add(1)), /disposed/)
-  await until(() => disposed.includes('both') && disposed.includes('counter'))
+  await until('both are disposed', () => disposed.includes('both') && disposed.includes('counter'))
 
   // An argument belongs to the object only while the call runs.
   disposed.length = 0
   await room.keep(new Counter(), false)
-  await until(() => disposed.includes('counter'))
+  await until('it is disposed', () => disposed.includes('counter'))
   await room.keep(() => 'kept', false)
   await t.rejects(waited(room.useKept()), /disposed/)
   await room.keep(() => 'kept', true)
@@ -323,7 +307,7 @@ fromBoth('what is forgotten is disposed when its memory is freed', async (t, env
     const counter = await room.members()
     t.equal(await counter.add(1), 4)
   })()
-  await until(() => {
+  await until('it is disposed', () => {
     collectGarbage()
     return disposed.includes('counter')
   })
@@ -345,8 +329,9 @@ fromBoth('stubs of objects and entrypoints pass', async (t, env, ctx) => {
   t.equal(await (await env.GREETER.fetch('http://x/path', { method: 'PUT' })).text(), 'PUT /path')
 })
 
-t.test('a stub breaks when its object moves, and the next call reaches the object', async (t) => {
-  jobs[0] = async (env) => {
+fromTask(
+  'a stub breaks when its object moves, and the next call reaches the object',
+  async (t, env) => {
     const room = env.ROOM.getByName('moving')
     // A move waits for a new link.
     mock.timers.enable({ apis: ['setTimeout'] })
@@ -360,9 +345,8 @@ t.test('a stub breaks when its object moves, and the next call reaches the objec
     t.match(await broken.promise, { retryable: true, message: /moved/ })
     await t.rejects(waited(members.add(1)), /moved/)
     t.equal(await room.title, 'lobby')
-  }
-  await fetch(new Request('http://test/task/0'))
-})
+  },
+)
 
 /** `rejects` takes no promises that can be called. */
 async function waited(call: PromiseLike<unknown>): Promise<unknown> {
@@ -375,32 +359,22 @@ async function all<T>(stream: AsyncIterable<T>): Promise<T[]> {
   return values
 }
 
-t.test('a stub breaks when its object begins anew', async (t) => {
-  jobs[0] = async (env) => {
-    const room = env.ROOM.getByName('resetting')
-    const members = await room.members()
-    const broken = new Promise((resolve) => members.onRpcBroken(resolve))
-    await members.add(1)
-    await t.rejects(waited(room.reset()), /on purpose/)
-    t.type(await broken, Error)
-    t.equal(await room.title, 'lobby')
-  }
-  await fetch(new Request('http://test/task/0'))
+fromTask('a stub breaks when its object begins anew', async (t, env) => {
+  const room = env.ROOM.getByName('resetting')
+  const members = await room.members()
+  const broken = new Promise((resolve) => members.onRpcBroken(resolve))
+  await members.add(1)
+  await t.rejects(waited(room.reset()), /on purpose/)
+  t.type(await broken, Error)
+  t.equal(await room.title, 'lobby')
 })
 
-t.test('an object that was reset can dispose of stubs from before', async (t) => {
-  jobs[0] = async (env) => {
-    const room = env.ROOM.getByName('left')
-    await room.keep(() => 'kept', true)
-    await t.rejects(waited(room.resetAndDispose()), /on purpose/)
-    t.ok(disposed.includes('after the reset'))
-  }
-  await fetch(new Request('http://test/task/0'))
+fromTask('an object that was reset can dispose of stubs from before', async (t, env) => {
+  const room = env.ROOM.getByName('left')
+  await room.keep(() => 'kept', true)
+  await t.rejects(waited(room.resetAndDispose()), /on purpose/)
+  t.ok(disposed.includes('after the reset'))
 })
-
-async function until(isSo: () => boolean): Promise<void> {
-  while (!isSo()) await new Promise((resolve) => setTimeout(resolve, 1))
-}
 
 t.test('a later call does not overtake one that may not yet go on', async (t) => {
   const begun: string[] = []

@@ -1,5 +1,4 @@
-import { mkdirSync, writeFileSync } from 'node:fs'
-import { dirname, join } from 'node:path'
+import { join } from 'node:path'
 import t, { type Test } from 'tap'
 import { nextTimeMs } from '../../src/base/alarm-rule.ts'
 import { AriesError } from '../../src/base/errors.ts'
@@ -11,18 +10,14 @@ import { loadConfig } from '../../src/config/load.ts'
 import type { Config } from '../../src/config/schema.ts'
 import { Problems } from '../../src/config/text/problems.ts'
 import { MAP } from '../helpers/config-folder.ts'
+import { type Files, writeFiles } from '../helpers/write-files.ts'
 
-type Files = Readonly<Record<string, string>>
 type Env = Readonly<Record<string, string>>
 
 type ProjectConfig = Config & { readonly project?: CloudflareProject }
 
 async function load(t: Test, files: Files, env: Env = {}): Promise<ProjectConfig> {
-  const folder = t.testdir({})
-  for (const [path, text] of Object.entries(files)) {
-    mkdirSync(dirname(join(folder, path)), { recursive: true })
-    writeFileSync(join(folder, path), text)
-  }
+  const folder = writeFiles(t.testdir({}), files)
   return (await loadConfig(findConfig(folder)!, { env })) as ProjectConfig
 }
 

@@ -1,6 +1,3 @@
-/** Files and values as Windows and macOS write them are read as they were meant, or refused by name. */
-import { mkdirSync, writeFileSync } from 'node:fs'
-import { dirname, join } from 'node:path'
 import t, { type Test } from 'tap'
 import type { CloudflareProject } from '../../src/cloudflare/wrangler/project.ts'
 import { findConfig } from '../../src/config/find.ts'
@@ -8,8 +5,7 @@ import { loadConfig } from '../../src/config/load.ts'
 import type { Config } from '../../src/config/schema.ts'
 import { aries } from '../helpers/aries.ts'
 import { CONFIG, configFolder } from '../helpers/config-folder.ts'
-
-type Files = Readonly<Record<string, string | Buffer>>
+import { type Files, writeFiles } from '../helpers/write-files.ts'
 
 const latin1 = (text: string): Buffer => Buffer.from(text, 'latin1')
 const utf16 = (text: string): Buffer => Buffer.from(`\ufeff${text}`, 'utf16le')
@@ -18,11 +14,7 @@ const variable = (name: string): string => `$\{${name}}`
 function folderWith(t: Test, files: Files): string {
   const folder = t.testdir({})
   if (!Object.keys(files).some((name) => name.startsWith('wrangler'))) configFolder(folder)
-  for (const [path, content] of Object.entries(files)) {
-    mkdirSync(dirname(join(folder, path)), { recursive: true })
-    writeFileSync(join(folder, path), content, { mode: 0o600 })
-  }
-  return folder
+  return writeFiles(folder, files)
 }
 
 type ProjectConfig = Config & { readonly project?: CloudflareProject }

@@ -89,13 +89,9 @@ t.test('disconnects a client that does not read, and informs the host', async (t
 })
 
 t.test('closes with 1011 after a missing message', async (t) => {
-  const host = accepting(await StubHost.open(t, 'n1'))
-  const { port } = await front(t, host.owner(1))
-
-  const cheated = new Client(t, port)
-  await cheated.opened
+  const { host, client } = await connected(t)
   host.send({ type: 'message', sid: host.of('open').at(-1)!.sid, n: 2, data: 'no 1 before it' })
-  t.equal((await cheated.closed).code, 1011)
+  t.equal((await client.closed).code, 1011)
 })
 
 t.test('a front that stops keeps the close code of a client that left before', async (t) => {

@@ -1,5 +1,3 @@
-import { once } from 'node:events'
-import { createServer } from 'node:http'
 import t from 'tap'
 import { NO_TOKENS } from '../../src/base/keys.ts'
 import { realWorld } from '../../src/base/world.ts'
@@ -10,6 +8,7 @@ import { Shards } from '../../src/front/shards/shards.ts'
 import { RateTable } from '../../src/route/rate-table.ts'
 import { freePort } from '../helpers/ports.ts'
 import { dial } from '../helpers/raw-socket.ts'
+import { serve } from '../helpers/servers.ts'
 import { until } from '../helpers/until.ts'
 import { log, testConfig } from './stubs.ts'
 
@@ -62,13 +61,8 @@ t.test('shards refuse a change together, and keep their counters through a crash
 t.test('a shard hears from a front of release 0.3.0 which upstreams are healthy', async (t) => {
   const upstreams: string[] = []
   for (const status of [201, 200]) {
-    const server = createServer((_, response) =>
-      response.writeHead(status, { 'content-length': 0 }).end(),
-    )
-    const port = await freePort()
-    await once(server.listen(port, '127.0.0.1'), 'listening')
-    t.teardown(() => server.close().closeAllConnections())
-    upstreams.push(`http://127.0.0.1:${port}`)
+    const { url } = await serve(t, (_, res) => res.writeHead(status, { 'content-length': 0 }).end())
+    upstreams.push(url)
   }
   const { routes } = testConfig({ routes: [{ path: '/', upstreams }] })
   const proxy = { ...config, routes }

@@ -1,7 +1,7 @@
 /** What Aries does with the sockets of Node. */
 
 import { once } from 'node:events'
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
+import { mkdtempSync, rmSync } from 'node:fs'
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -12,6 +12,7 @@ import { reset } from '../../src/net/reset.ts'
 import { heldBytes, SendProgress } from '../../src/net/send-progress.ts'
 import { removeHandler, type StreamHandler, setHandler } from '../../src/net/sockets.ts'
 import { afterRunning, Deadlines, type Timed } from '../../src/net/time.ts'
+import { pair as certificate } from '../helpers/tls.ts'
 import { until } from '../helpers/until.ts'
 import { pair } from '../host/http/pair.ts'
 
@@ -128,11 +129,10 @@ t.test('a connection closes at every step of its end', async (t) => {
 })
 
 t.test('an encrypted connection too; a Unix socket is closed', async (t) => {
-  const fixture = (name: string) =>
-    readFileSync(new URL(`../front/fixtures/tls/${name}`, import.meta.url))
-  const terms = { cert: fixture('shop.pem'), key: fixture('shop.key') }
   const server = createServer()
-  const encrypted = createTlsServer(terms, (socket) => reset(socket.on('error', () => {})))
+  const encrypted = createTlsServer(certificate('shop'), (socket) =>
+    reset(socket.on('error', () => {})),
+  )
   server.on('connection', (socket) => encrypted.emit('connection', socket))
   const { client } = await pair(t, (port) => connect(port, '127.0.0.1'), server)
   const errors: (string | undefined)[] = []
