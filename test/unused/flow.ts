@@ -5,6 +5,12 @@ import { nameOf, nodesOf, type Sources, textOf } from './sources.ts'
 export type Call = ts.CallExpression | ts.NewExpression
 type Code = ts.Node & { readonly parameters: readonly ts.Node[]; readonly body?: ts.Node }
 
+/** A node with the nodes from which it gets its values. */
+interface Step {
+  readonly origins: readonly (ts.Node | undefined)[]
+  readonly isValue: boolean
+}
+
 const isCode = (node: ts.Node): node is Code =>
   'parameters' in node && node.parameters !== undefined
 const isCall = (node: ts.Node): node is Call =>
@@ -19,8 +25,10 @@ export class Flow {
   readonly #methods: Map<string | undefined, ts.Node[]>
   /** What is assigned or pushed to a variable, by its declaration, or to a field, by its file and name. */
   readonly #stored = new Map<ts.Node | string | undefined, ts.Node[]>()
+  /** The properties of each object literal, with their names. */
+  readonly #entries = new Map<ts.Node, (readonly [string | undefined, ts.Node])[]>()
   #values = new Map<ts.Node, readonly ts.Node[]>()
-  readonly #origins = new Map<ts.Node, readonly (ts.Node | undefined)[]>()
+  readonly #steps = new Map<ts.Node, Step>()
   readonly #callees = new Map<Call, Code[]>()
   /** What the round before has found. It answers a question that comes up again while it is being answered. */
   #earlier = new Map<ts.Node, readonly ts.Node[]>()
@@ -36,6 +44,10 @@ export class Flow {
       return isHeld || ts.isMethodDeclaration(node) || ts.isShorthandPropertyAssignment(node)
     })
     this.#methods = Map.groupBy(methods, nameOf)
+    for (const literal of sources.nodes.filter(ts.isObjectLiteralExpression)) {
+      const entries = Array.from(literal.properties, (each) => [nameOf(each), each] as const)
+      this.#entries.set(literal, entries)
+    }
     for (const node of sources.nodes) {
       if (isAssignment(node)) this.#store(this.#placeOf(node.left), [node.right])
       else if (ts.isPropertyDeclaration(node) && node.initializer) {
@@ -69,7 +81,7 @@ export class Flow {
         ...[...this.#values].filter((each) => !isKnown(each)),
       ])
       this.#values = new Map()
-      this.#origins.clear()
+      this.#steps.clear()
     }
   }
 
@@ -83,14 +95,20 @@ export class Flow {
     const visit = (node: ts.Node | undefined): void => {
       if (node === undefined || seen.has(node)) return
       seen.add(node)
-      const origins = this.#origins.get(node) ?? this.#originsOf(node)
-      this.#origins.set(node, origins)
-      if (origins.length === 0 || ts.isObjectLiteralExpression(node)) values.push(node)
+      const { origins, isValue } = this.#steps.get(node) ?? this.#stepOf(node)
+      if (isValue) values.push(node)
       for (const origin of origins) visit(origin)
     }
     visit(start)
     this.#values.set(start, values)
     return values
+  }
+
+  #stepOf(node: ts.Node): Step {
+    const origins = this.#originsOf(node)
+    const step = { origins, isValue: origins.length === 0 || ts.isObjectLiteralExpression(node) }
+    this.#steps.set(node, step)
+    return step
   }
 
   /** The functions that a call can run. Methods are told apart by their names only. */
@@ -155,10 +173,14 @@ export class Flow {
 
   /** Without `name`, all of them. */
   #propertiesOf(object: ts.Node, name: ts.Node | undefined): ts.Node[] {
-    return this.valuesOf(object)
-      .filter(ts.isObjectLiteralExpression)
-      .flatMap((literal) => [...literal.properties])
-      .filter((property) => name === undefined || nameOf(property) === textOf(name))
+    const text = textOf(name)
+    const found: ts.Node[] = []
+    for (const value of this.valuesOf(object)) {
+      for (const [key, property] of this.#entries.get(value) ?? []) {
+        if (name === undefined || key === text) found.push(property)
+      }
+    }
+    return found
   }
 
   /** A function of a library may return what it is given, and what its callbacks return. */

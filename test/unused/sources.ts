@@ -35,12 +35,16 @@ export function nodesOf(node: ts.Node, nodes: ts.Node[] = []): ts.Node[] {
   return nodes
 }
 
+/** A node decodes its text anew each time that it is asked. */
+const texts = new WeakMap<ts.Node, string | undefined>()
+
 /** The text of a name or of a string. */
 export function textOf(node: ts.Node | undefined): string | undefined {
-  if (node === undefined) return undefined
+  if (node === undefined || texts.has(node)) return node && texts.get(node)
   const isName = ts.isIdentifier(node) || ts.isPrivateIdentifier(node)
   const isString = ts.isStringLiteral(node) || ts.isNoSubstitutionTemplateLiteral(node)
-  return isName || isString ? node.text : undefined
+  texts.set(node, isName || isString ? node.text : undefined)
+  return texts.get(node)
 }
 
 export function nameOf(node: ts.Node): string | undefined {

@@ -152,10 +152,19 @@ function usedSettings(sources: Sources): string[] {
   return paths
 }
 
+/** A node is slow to tell its kind, and most are the value of many properties. */
+const plainValues = new WeakMap<ts.Node, unknown>()
+
 function plainValue(node: ts.Node): unknown {
-  if (ts.isStringLiteral(node)) return node.text
-  if (ts.isNumericLiteral(node)) return Number(node.text)
-  return node
+  let value = plainValues.get(node)
+  if (value !== undefined) return value
+  value = ts.isStringLiteral(node)
+    ? node.text
+    : ts.isNumericLiteral(node)
+      ? Number(node.text)
+      : node
+  plainValues.set(node, value)
+  return value
 }
 
 function stringOf(node: ts.Node): string | undefined {
