@@ -280,56 +280,24 @@ t.test('random and damaged bytes never throw, and never pass the limits', async 
 
 t.test('hostile fields are refused', async (t) => {
   const writer = new PacketWriter(300)
-  const refused = (change: (bytes: Buffer) => void): boolean => {
-    writer.begin(HEAD, 300)
-    writer.claim(claim('n1'))
-    const bytes = writer.finish()
-    change(bytes)
-    return decodePacket(bytes) === undefined
-  }
+  writer.begin(HEAD, 300)
+  writer.claim(claim('n1'))
+  const whole = writer.finish()
+  t.ok(decodePacket(whole))
   const claimAt = 1 + 1
-  t.equal(
-    refused(() => {}),
-    false,
-  )
-  t.equal(
-    refused((bytes) => bytes.writeUInt8(1, 0)),
-    true,
-    'another version',
-  )
-  t.equal(
-    refused((bytes) => bytes.writeUInt8(3, 1)),
-    true,
-    'two probes',
-  )
-  t.equal(
-    refused((bytes) => bytes.writeUInt8(12, 1)),
-    true,
-    'two answers',
-  )
-  t.equal(
-    refused((bytes) => bytes.writeUInt8(9, claimAt)),
-    true,
-    'an unknown item',
-  )
-  t.equal(
-    refused((bytes) => bytes.writeUInt8(200, claimAt + 1)),
-    true,
-    'a long id',
-  )
-  t.equal(
-    refused((bytes) => bytes.write('N', claimAt + 2)),
-    true,
-    'an id that is none',
-  )
-  t.equal(
-    refused((bytes) => bytes.writeUInt8(4, claimAt + 4)),
-    true,
-    'an unknown state',
-  )
-  t.equal(
-    refused((bytes) => bytes.writeUIntBE(0, claimAt + 5, 6)),
-    true,
-    'no boot',
-  )
+  const changes: Record<string, (bytes: Buffer) => unknown> = {
+    'another version': (bytes) => bytes.writeUInt8(1, 0),
+    'two probes': (bytes) => bytes.writeUInt8(3, 1),
+    'two answers': (bytes) => bytes.writeUInt8(12, 1),
+    'an unknown item': (bytes) => bytes.writeUInt8(9, claimAt),
+    'a long id': (bytes) => bytes.writeUInt8(200, claimAt + 1),
+    'an id that is none': (bytes) => bytes.write('N', claimAt + 2),
+    'an unknown state': (bytes) => bytes.writeUInt8(4, claimAt + 4),
+    'no boot': (bytes) => bytes.writeUIntBE(0, claimAt + 5, 6),
+  }
+  for (const [what, change] of Object.entries(changes)) {
+    const bytes = Buffer.from(whole)
+    change(bytes)
+    t.equal(decodePacket(bytes), undefined, what)
+  }
 })

@@ -18,6 +18,7 @@ import type { CommitRecord, CommitResult, Store } from '../../src/store/store.ts
 import { HEADER, type HostAddress } from '../../src/wire/headers.ts'
 import type { MoveReport } from '../../src/wire/rpc.ts'
 import { log } from './log.ts'
+import { withMethods } from './store.ts'
 
 const defaults = configSchema.parse({
   listeners: [{ http: '127.0.0.1:1' }],
@@ -217,12 +218,6 @@ export class SpoiledHost {
       if (spoil === 'answers' && records.length > 0) throw new Error('the answer was lost')
       return spoil === 'twice' ? this.store.commit(node, incarnation, records) : results
     }
-    return new Proxy(this.store, {
-      get: (store, name) => {
-        if (name === 'commit') return commit
-        const member: unknown = Reflect.get(store, name)
-        return typeof member === 'function' ? member.bind(store) : member
-      },
-    })
+    return withMethods(this.store, { commit })
   }
 }

@@ -2,6 +2,7 @@
  * A real PostgreSQL for tests and benchmarks, from the machine's own programs, in a temporary directory on a free
  * loopback port.
  */
+
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import {
@@ -19,6 +20,7 @@ import pg from 'pg'
 import { cleanEnv } from './aries.ts'
 import { reachableTmp } from './other-user.ts'
 import { freePort } from './ports.ts'
+import type { Teardown } from './teardown.ts'
 import { until } from './until.ts'
 
 const START_TIMEOUT_MS = 90_000
@@ -89,21 +91,31 @@ export async function startPostgres({ at, tls }: PostgresOptions = {}): Promise<
   }
 }
 
-/** Runs statements as the superuser, also while the server is set to read-only. */
-export async function administer({ url }: Postgres, ...statements: string[]): Promise<void> {
+/** A connection of the superuser, which ends with the test. */
+export async function adminOf(t: Teardown, { url }: Postgres): Promise<pg.Client> {
+  const client = new pg.Client({ connectionString: url })
+  client.on('error', () => undefined)
+  await client.connect()
+  t.teardown(() => client.end())
+  return client
+}
+
+/** Runs statements as the superuser, also while the server is set to read-only. Returns the rows of the last one. */
+export async function administer<Row>({ url }: Postgres, ...statements: string[]): Promise<Row[]> {
   const admin = new pg.Client({ connectionString: url })
   await admin.connect()
   try {
-    await admin.query('SET default_transaction_read_only = off')
-    for (const statement of statements) await admin.query(statement)
+    let { rows } = await admin.query('SET default_transaction_read_only = off')
+    for (const statement of statements) ({ rows } = await admin.query(statement))
+    return rows
   } finally {
     await admin.end()
   }
 }
 
-export function setReadOnly(server: Postgres, value: 'on' | 'off'): Promise<void> {
+export async function setReadOnly(server: Postgres, value: 'on' | 'off'): Promise<void> {
   const set = `ALTER SYSTEM SET default_transaction_read_only = ${value}`
-  return administer(server, set, 'SELECT pg_reload_conf()')
+  await administer(server, set, 'SELECT pg_reload_conf()')
 }
 
 /** An existing user without rights; initdb wants one that the system knows by name. */

@@ -1,17 +1,11 @@
 /** A host that has more requests than CPU time. */
+
 import { setImmediate as nextRound } from 'node:timers/promises'
 import t from 'tap'
 import { realWorld } from '../../src/base/world.ts'
-import { resolveClasses } from '../../src/config/schema/classes.ts'
-import { hostSchema } from '../../src/config/schema/members.ts'
 import { OpenWorker } from '../../src/host/worker/open-worker.ts'
-import { openDatabase } from '../../src/host/worker/sql/worker-database.ts'
-import { Committer } from '../../src/host/worker/turns/committer.ts'
-import { ActiveWorkers, HostWork } from '../../src/host/worker/turns/meter.ts'
 import { Worker } from '../../src/worker/index.ts'
-import { log } from '../helpers/log.ts'
-
-const config = resolveClasses(new Map([['c', 'c']]), hostSchema.parse({}), {}).get('c')!
+import { config, workerDeps } from './worker-deps.ts'
 
 class Idle extends Worker {
   fetch(): Response {
@@ -24,23 +18,8 @@ async function roundsOf(keys: string, turnMs: number): Promise<string[]> {
   let nowMs = 1
   let ran = ''
   const clock = { ...realWorld.clock, nowMs: () => nowMs }
-  const store = { commit: async () => [], owner: async () => undefined }
-  const committer = new Committer({ store, log, clock }, { node: 'n', incarnation: 1 })
-  Object.defineProperty(committer.readLease, 'fresh', { value: true })
-  const deps = {
-    workerClass: Idle,
-    openDatabase,
-    committer,
-    clock,
-    log,
-    work: new HostWork(),
-    afterTurns: new Set<never>(),
-    active: new ActiveWorkers(),
-    call: () => Promise.reject(new Error('nobody is there')),
-    list: async () => [],
-    onDropped: () => undefined,
-    onDeleted: () => undefined,
-  }
+  const deps = workerDeps(Idle, clock, async () => [])
+  Object.defineProperty(deps.committer.readLease, 'fresh', { value: true })
   const state = { node: 'n', epoch: 1, seq: 0, version: 0, config, freezeState: true }
   const open = (key: string): OpenWorker =>
     new OpenWorker(deps, { ...state, id: { class: 'c', key }, sections: new Map() })

@@ -3,27 +3,22 @@
  * store never has a part of what happened between two waits, and nothing is heard before it is stored. Now and then the store
  * fails, and the worker opens again.
  */
+
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import t from 'tap'
 import { type Random, randomInt, realWorld, seededRandom } from '../../src/base/world.ts'
-import { resolveClasses } from '../../src/config/schema/classes.ts'
-import { hostSchema } from '../../src/config/schema/members.ts'
 import { TestClient } from '../../src/host/testing/clients.ts'
 import { OpenWorker } from '../../src/host/worker/open-worker.ts'
 import { OpenMail } from '../../src/host/worker/sessions/open-mail.ts'
 import { WebSocketSession } from '../../src/host/worker/sessions/web-socket-session.ts'
-import { openDatabase } from '../../src/host/worker/sql/worker-database.ts'
-import { Committer } from '../../src/host/worker/turns/committer.ts'
 import type { Mail } from '../../src/host/worker/turns/mailbox.ts'
-import { ActiveWorkers, HostWork } from '../../src/host/worker/turns/meter.ts'
 import type { CommitRecord } from '../../src/store/store.ts'
 import { Worker } from '../../src/worker/index.ts'
 import { SectionState } from '../../src/worker/state.ts'
-import { log } from '../helpers/log.ts'
+import { config, workerDeps } from './worker-deps.ts'
 
 const EVENTS = 600
 const { clock } = realWorld
-const config = resolveClasses(new Map([['c', 'c']]), hostSchema.parse({}), {}).get('c')!
 
 type Entries = Record<string, number>
 
@@ -76,33 +71,16 @@ class Bench {
       for (const record of records) this.#store(record)
       return records.map(() => 'ok' as const)
     }
-    const store = { commit, owner: async () => undefined }
-    const worker = new OpenWorker(
-      {
-        workerClass: Room,
-        openDatabase,
-        committer: new Committer({ store, log, clock }, { node: 'n', incarnation: 1 }),
-        clock,
-        log,
-        work: new HostWork(),
-        afterTurns: new Set(),
-        active: new ActiveWorkers(),
-        call: () => Promise.reject(new Error('nobody is there')),
-        list: async () => [],
-        onDropped: () => undefined,
-        onDeleted: () => undefined,
-      },
-      {
-        id: { class: 'c', key: 'k' },
-        node: 'n',
-        epoch: ++this.#epoch,
-        seq: this.#seq,
-        sections: new Map(this.stored),
-        version: this.#seq === 0 ? 0 : 1,
-        config,
-        freezeState: true,
-      },
-    )
+    const worker = new OpenWorker(workerDeps(Room, clock, commit), {
+      id: { class: 'c', key: 'k' },
+      node: 'n',
+      epoch: ++this.#epoch,
+      seq: this.#seq,
+      sections: new Map(this.stored),
+      version: this.#seq === 0 ? 0 : 1,
+      config,
+      freezeState: true,
+    })
     this.#connect(worker)
     return worker
   }

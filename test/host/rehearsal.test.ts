@@ -1,16 +1,14 @@
-import { join } from 'node:path'
 import t from 'tap'
 import { NO_TOKENS } from '../../src/base/keys.ts'
 import { realWorld } from '../../src/base/world.ts'
 import { rehearse } from '../../src/host/rehearsal.ts'
-import { openStore } from '../../src/store/drivers/open.ts'
 import type { CommitResult, Store } from '../../src/store/store.ts'
 import { setupOf } from '../helpers/host-in-process.ts'
 import { log } from '../helpers/log.ts'
+import { storeOf } from '../helpers/store.ts'
 
 t.test('a host rehearses with the real store, and nothing is left of it', async (t) => {
-  const store = await openStore({ log }, `sqlite:${join(t.testdir(), 'aries.db')}`)
-  t.teardown(() => store.close())
+  const store = await storeOf(t)
   const incarnation = await store.register('n1', 60_000)
   // Somebody has a class of that name.
   const id = { class: 'rehearsal', key: '0' }

@@ -1,11 +1,9 @@
-import { join } from 'node:path'
 import t, { type Test } from 'tap'
 import { realWorld } from '../../src/base/world.ts'
 import type { LoadedState } from '../../src/host/worker/open-worker.ts'
 import { StateReader } from '../../src/host/worker/state-reader.ts'
-import { openStore } from '../../src/store/drivers/open.ts'
 import type { CommitRecord, Store } from '../../src/store/store.ts'
-import { log } from '../helpers/log.ts'
+import { storeOf } from '../helpers/store.ts'
 
 const id = { class: 'counter', key: 'c' }
 
@@ -23,8 +21,7 @@ async function ownedByN1(t: Test): Promise<{
   readonly commit: (seq: number) => Promise<void>
   readonly takeOver: () => Promise<{ epoch: number; from: { epoch: number; seq: number } }>
 }> {
-  const store = await openStore({ log }, `sqlite:${join(t.testdir(), 'aries.db')}`)
-  t.teardown(() => store.close())
+  const store = await storeOf(t)
   const incarnation = await store.register('n1', 60_000)
   const by = { id, host: 1, mode: 'takeover' } as const
   await store.claim({ ...by, node: 'n1', incarnation, fromEpoch: 0 })

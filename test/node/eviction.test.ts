@@ -1,6 +1,3 @@
-import { mkdtempSync, rmSync } from 'node:fs'
-import { tmpdir } from 'node:os'
-import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { pino } from 'pino'
 import t, { type Test } from 'tap'
@@ -14,10 +11,10 @@ import { AlarmScan, type AlarmScanDeps } from '../../src/node/ownership/alarm-sc
 import { Ownership, type OwnershipDeps } from '../../src/node/ownership/ownership.ts'
 import { Takeover, type TakeoverDeps } from '../../src/node/ownership/takeover.ts'
 import { OpenWorkers } from '../../src/node/processes/open-workers.ts'
-import { openStore } from '../../src/store/drivers/open.ts'
 import type { Store } from '../../src/store/store.ts'
 import type { Peers } from '../../src/wire/peers.ts'
 import { log } from '../helpers/log.ts'
+import { storeOf, withMethods } from '../helpers/store.ts'
 import { until } from '../helpers/until.ts'
 
 interface Scene {
@@ -44,27 +41,20 @@ const UNREGISTERED = new AriesError('ARIES_E_NOT_REGISTERED', 'n2 is not registe
  * when it is asked to open a worker.
  */
 async function ownershipOf(t: Test, answer = UNREGISTERED): Promise<Scene> {
-  const folder = mkdtempSync(join(tmpdir(), 'aries-evict-'))
-  const store = await openStore({ log }, `sqlite:${join(folder, 'aries.db')}`)
-  t.teardown(async () => {
-    await store.close()
-    rmSync(folder, { recursive: true, force: true })
-  })
+  const store = await storeOf(t)
   const asked: string[] = []
   const told: string[] = []
   const warned: string[] = []
   const link = { isCut: false }
   const write = (line: string): unknown => warned.push((JSON.parse(line) as { msg: string }).msg)
-  const counting = new Proxy(store, {
-    get: (target, name) => {
-      const member: unknown = Reflect.get(target, name)
-      if (typeof member !== 'function') return member
-      return (...args: unknown[]): unknown => {
-        if (name === 'evict') asked.push(`${args[0]} ${args[1]}`)
-        if (name === 'owner') asked.push('owner')
-        if (name === 'owner' && link.isCut) return new Promise(() => {})
-        return member.apply(target, args)
-      }
+  const counting = withMethods(store, {
+    evict: (node, incarnation, by) => {
+      asked.push(`${node} ${incarnation}`)
+      return store.evict(node, incarnation, by)
+    },
+    owner: (id) => {
+      asked.push('owner')
+      return link.isCut ? new Promise(() => {}) : store.owner(id)
     },
   })
   const lease: Scene['lease'] = {

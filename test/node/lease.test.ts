@@ -1,12 +1,12 @@
 import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
-import t, { type Test } from 'tap'
+import t from 'tap'
 import { type Clock, realWorld } from '../../src/base/world.ts'
 import { Lease } from '../../src/node/ownership/lease.ts'
-import { openStore } from '../../src/store/drivers/open.ts'
 import type { Store } from '../../src/store/store.ts'
 import { log } from '../helpers/log.ts'
 import { stopTime } from '../helpers/stopped-time.ts'
+import { storeOf, withMethods } from '../helpers/store.ts'
 import { until } from '../helpers/until.ts'
 
 const LEASE_MS = 300
@@ -28,12 +28,6 @@ function leaseOf(
       onNodeReplaced: ({ code, message }) => events.push(`${code} ${message}`),
     },
   )
-}
-
-async function storeOf(t: Test): Promise<Store> {
-  const store = await openStore({ log }, `sqlite:${join(t.testdir(), 'aries.db')}`)
-  t.teardown(() => store.close())
-  return store
 }
 
 t.test('a lease is granted, renewed and lost', async (t) => {
@@ -68,8 +62,7 @@ t.test('a lease is granted, renewed and lost', async (t) => {
 
 t.test('a large commit of another process does not end the lease', async (t) => {
   const path = join(t.testdir(), 'aries.db')
-  const store = await openStore({ log }, `sqlite:${path}`)
-  t.teardown(() => store.close())
+  const store = await storeOf(t, `sqlite:${path}`)
   const events: string[] = []
   const clock = stopTime(t)
   const lease = leaseOf(store, events, 1_000, clock)
@@ -103,15 +96,8 @@ t.test('a missing answer does not extend the lease', async (t) => {
     new Promise((resolve) => {
       answer = resolve
     })
-  const slow = new Proxy(store, {
-    get(target, name) {
-      if (name === 'renew') return renew
-      // Nothing but a renewal tells: so it is with PostgreSQL.
-      if (name === 'holds') return undefined
-      const member: unknown = Reflect.get(target, name)
-      return typeof member === 'function' ? member.bind(target) : member
-    },
-  })
+  // Nothing but a renewal tells: so it is with PostgreSQL.
+  const slow = withMethods(store, { renew, holds: undefined })
   const told: string[] = []
   const lease = leaseOf(slow, told)
   await lease.start()

@@ -1,23 +1,16 @@
 /** Which store a node may use. */
-import { join } from 'node:path'
-import t, { type Test } from 'tap'
+
+import t from 'tap'
 import type { Logger } from '../../src/base/log.ts'
 import type { World } from '../../src/base/world.ts'
 import type { ClusterMap } from '../../src/config/schema.ts'
 import type { GossipDriver, KnownMember } from '../../src/gossip/types.ts'
 import { enterStore } from '../../src/node/ownership/enter-store.ts'
 import { findOtherStore, withOtherStore } from '../../src/node/ownership/one-store.ts'
-import { openStore } from '../../src/store/drivers/open.ts'
 import type { Store } from '../../src/store/store.ts'
-import { log } from '../helpers/log.ts'
+import { storeOf } from '../helpers/store.ts'
 
 const LEASE_MS = 60_000
-
-async function storeOf(t: Test): Promise<Store> {
-  const store = await openStore({ log }, `sqlite:${join(t.testdir(), 'aries.db')}`)
-  t.teardown(() => store.close())
-  return store
-}
 
 /** Nodes `n1`, `n2`, whose data ports begin with `ports`. */
 function mapOf(cluster: string, ports = 7_200): ClusterMap {

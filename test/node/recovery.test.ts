@@ -10,6 +10,7 @@ import type { Store } from '../../src/store/store.ts'
 import type { Peers } from '../../src/wire/peers.ts'
 import { FakeTarget } from '../helpers/fake-target.ts'
 import { SpoiledHost } from '../helpers/host-in-process.ts'
+import { withMethods } from '../helpers/store.ts'
 
 t.test('a move that is aborted during a recovery does not restore the old state', async (t) => {
   const n1 = await SpoiledHost.start(t)
@@ -27,13 +28,7 @@ t.test('a move that is aborted during a recovery does not restore the old state'
     await over.promise
     return n1.store.load(of)
   }
-  const store = new Proxy(n1.store, {
-    get: (target, name) => {
-      if (name === 'load') return load
-      const member: unknown = Reflect.get(target, name)
-      return typeof member === 'function' ? member.bind(target) : member
-    },
-  })
+  const store = withMethods(n1.store, { load })
   const incarnation = 1
   const host = { id: 1, classVersion: async () => 1 }
   const recovery = new Recovery(

@@ -1,6 +1,15 @@
 import type { Test } from 'tap'
 import type { Store } from '../../src/store/store.ts'
-import { claimOf, LEASE_MS, ownedWorker, stateOf, turn, unique, worker } from './helpers.ts'
+import {
+  claimOf,
+  LEASE_MS,
+  newNode,
+  ownedWorker,
+  stateOf,
+  turn,
+  unique,
+  worker,
+} from './helpers.ts'
 
 export async function claimRules(t: Test, store: Store, other: Store): Promise<void> {
   await t.test('the first claim creates an empty worker at epoch 1', async (t) => {
@@ -22,8 +31,7 @@ export async function claimRules(t: Test, store: Store, other: Store): Promise<v
 
   await t.test('a takeover waits until the last owner is gone, a handover does not', async (t) => {
     const { node, incarnation, id } = await ownedWorker(store)
-    const heir = unique('heir')
-    await store.register(heir, LEASE_MS)
+    const heir = await newNode(store)
     const takeover = claimOf(id, 1, heir, 1)
     t.match(await store.claim(takeover), { ok: false, reason: 'owner-active', owner: { node } })
     t.same(await store.claim(claimOf(id, 1, heir, 1, 'handover')), { ok: true, epoch: 2, seq: 0 })
@@ -43,8 +51,7 @@ export async function claimRules(t: Test, store: Store, other: Store): Promise<v
       await store.commit(node, 1, [turn(id, 1, 1, { value: 'kept' })])
       await end(node)
       t.equal((await store.owner(id))?.ownerActive, false)
-      const heir = unique('heir')
-      await store.register(heir, LEASE_MS)
+      const heir = await newNode(store)
       t.same(await store.claim(claimOf(id, 1, heir, 1)), { ok: true, epoch: 2, seq: 1 })
       t.same(await stateOf(store, id), { value: 'kept' })
     })
@@ -68,8 +75,7 @@ export async function claimRules(t: Test, store: Store, other: Store): Promise<v
 
   await t.test('a void incarnation cannot claim, in both modes', async (t) => {
     const { node, id } = await ownedWorker(store)
-    const gone = unique('gone')
-    await store.register(gone, LEASE_MS)
+    const gone = await newNode(store)
     await store.evict(gone, 1)
     for (const mode of ['takeover', 'handover'] as const) {
       const result = await store.claim(claimOf(id, 1, gone, 1, mode))
@@ -110,9 +116,7 @@ export async function claimRules(t: Test, store: Store, other: Store): Promise<v
   })
 
   await t.test('concurrent claims in opposite orders give each worker one owner', async (t) => {
-    const [a, b] = [unique('a'), unique('b')]
-    await store.register(a, LEASE_MS)
-    await store.register(b, LEASE_MS)
+    const [a, b] = [await newNode(store), await newNode(store)]
     const ids = Array.from({ length: 300 }, () => worker())
     for (const fromEpoch of [0, 1, 2, 3]) {
       const [mine, theirs] = await Promise.all([

@@ -1,6 +1,6 @@
 import type { Test } from 'tap'
 import type { Store } from '../../src/store/store.ts'
-import { claimOf, LEASE_MS, ownedWorker, stateOf, turn, unique, worker } from './helpers.ts'
+import { claimOf, newNode, ownedWorker, stateOf, turn, worker } from './helpers.ts'
 
 export async function commitRules(t: Test, store: Store, other: Store): Promise<void> {
   await t.test('a turn sets and removes sections and is durable for every reader', async (t) => {
@@ -64,8 +64,7 @@ export async function commitRules(t: Test, store: Store, other: Store): Promise<
   })
 
   await t.test('keeps hundreds of workers in one commit apart', async (t) => {
-    const node = unique('node')
-    await store.register(node, LEASE_MS)
+    const node = await newNode(store)
     const ids = Array.from({ length: 400 }, () => worker())
     await Promise.all(ids.map((id) => store.claim(claimOf(id, 0, node, 1))))
     for (const seq of [1, 2, 3]) {

@@ -2,7 +2,7 @@ import type { Test } from 'tap'
 import type { WorkerId } from '../../src/base/identity.ts'
 import { ALARM_SECTION, encodeAlarm } from '../../src/store/sections.ts'
 import type { CommitRecord, Store } from '../../src/store/store.ts'
-import { claimOf, LEASE_MS, ownedWorker, stateOf, turn, unique, worker } from './helpers.ts'
+import { claimOf, newNode, ownedWorker, stateOf, turn, worker } from './helpers.ts'
 
 function end(id: WorkerId, epoch: number, seq: number): CommitRecord {
   return { ...turn(id, epoch, seq), ends: true }
@@ -88,8 +88,7 @@ export async function deletionRules(t: Test, store: Store, other: Store): Promis
     const backwards: string[] = []
     let lives = 0
     const live = async (by: Store): Promise<void> => {
-      const node = unique('node')
-      await by.register(node, LEASE_MS)
+      const node = await newNode(by)
       for (let i = 0; i < 40; i++) {
         const id = ids[i % ids.length]!
         const claim = await by.claim(claimOf(id, 0, node, 1))

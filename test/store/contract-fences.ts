@@ -1,6 +1,6 @@
 import type { Test } from 'tap'
 import type { Store } from '../../src/store/store.ts'
-import { claimOf, LEASE_MS, ownedWorker, stateOf, turn, unique } from './helpers.ts'
+import { claimOf, LEASE_MS, newNode, ownedWorker, stateOf, turn } from './helpers.ts'
 
 export async function fenceRules(t: Test, store: Store): Promise<void> {
   const ends: Record<string, (node: string) => Promise<unknown>> = {
@@ -20,8 +20,7 @@ export async function fenceRules(t: Test, store: Store): Promise<void> {
 
   await t.test('an owner that was taken over cannot commit, even while active', async (t) => {
     const { node, id } = await ownedWorker(store)
-    const heir = unique('heir')
-    await store.register(heir, LEASE_MS)
+    const heir = await newNode(store)
     await store.claim(claimOf(id, 1, heir, 1, 'handover'))
     t.same(await store.commit(node, 1, [turn(id, 1, 1, { v: 'old' })]), ['fenced'])
     t.same(await store.commit(node, 1, [turn(id, 2, 1, { v: 'old' })]), ['fenced'])
@@ -32,8 +31,7 @@ export async function fenceRules(t: Test, store: Store): Promise<void> {
   await t.test('an acknowledged commit survives a concurrent eviction and takeover', async (t) => {
     for (let round = 0; round < 15; round++) {
       const { node, id } = await ownedWorker(store)
-      const heir = unique('heir')
-      await store.register(heir, LEASE_MS)
+      const heir = await newNode(store)
       let acknowledged = 0
       const commits = (async () => {
         for (let seq = 1; ; seq++) {

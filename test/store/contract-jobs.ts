@@ -1,5 +1,6 @@
 import type { Test } from 'tap'
 import type { JobRow, Store } from '../../src/store/store.ts'
+import { until } from '../helpers/until.ts'
 import { LEASE_MS, unique } from './helpers.ts'
 
 const row = (id: string, more: Partial<JobRow> = {}): JobRow => ({
@@ -17,6 +18,17 @@ export async function jobRules(t: Test, store: Store, other: Store): Promise<voi
   const active = async (): Promise<{ node: string; incarnation: number }> => {
     const node = unique('node')
     return { node, incarnation: await store.register(node, LEASE_MS) }
+  }
+  /** Jobs are ordered by time. PostgreSQL rounds its clock: a millisecond apart may be the same one. */
+  const nextJob = async (
+    by: { node: string; incarnation: number },
+    more?: Partial<JobRow>,
+  ): Promise<string> => {
+    const id = jobId()
+    await store.writeJob({ row: row(id, more), by })
+    const made = Date.now()
+    while (Date.now() < made + 2) await new Promise((resolve) => setImmediate(resolve))
+    return id
   }
 
   await t.test('a job is made once, and each write replaces the version that it saw', async (t) => {
@@ -62,23 +74,18 @@ export async function jobRules(t: Test, store: Store, other: Store): Promise<voi
     await store.evict(gone, 1)
     const left = row(last, { state: 'running', node: gone, incarnation: 1 })
     await store.writeJob({ row: left, by })
-    const deadlineMs = Date.now() + 5_000
-    while (!(await store.job(last))?.nodeGone && Date.now() < deadlineMs) {
-      await new Promise((resolve) => setTimeout(resolve, 20))
-    }
-    t.match(await store.job(last), { nodeActive: false, nodeGone: true }, 'its lease is over')
+    await until('its lease is over', async () => (await store.job(last))!.nodeGone)
+    t.match(await store.job(last), { nodeActive: false })
   })
 
   await t.test('lists live jobs from the oldest, and ended ones from the newest', async (t) => {
     const by = await active()
-    const ids = [jobId(), jobId(), jobId(), jobId()] as const
-    for (const id of ids) {
-      await store.writeJob({ row: row(id), by })
-      // Made in different milliseconds: their order is by time.
-      // PostgreSQL rounds its clock: a millisecond apart may be the same one.
-      const made = Date.now()
-      while (Date.now() < made + 2) await new Promise((resolve) => setImmediate(resolve))
-    }
+    const ids = [
+      await nextJob(by),
+      await nextJob(by),
+      await nextJob(by),
+      await nextJob(by),
+    ] as const
     const own = async (which: 'live' | 'past'): Promise<string[]> =>
       (await other.jobs(which, 10_000)).map(({ id }) => id).filter((id) => ids.includes(id))
     t.strictSame(await own('live'), ids)
@@ -94,14 +101,8 @@ export async function jobRules(t: Test, store: Store, other: Store): Promise<voi
 
   await t.test('finds the next jobs that fit a node, by priority and age', async (t) => {
     const by = await active()
-    const make = async (priority: number, cpu: number, memoryBytes = 0): Promise<string> => {
-      const id = jobId()
-      const body = JSON.stringify({ priority, cpu, memoryBytes })
-      await store.writeJob({ row: row(id, { body }), by })
-      const made = Date.now()
-      while (Date.now() < made + 2) await new Promise((resolve) => setImmediate(resolve))
-      return id
-    }
+    const make = (priority: number, cpu: number, memoryBytes = 0): Promise<string> =>
+      nextJob(by, { body: JSON.stringify({ priority, cpu, memoryBytes }) })
     const ids = [await make(0, 1), await make(9, 0.5), await make(9, 8), await make(10, 1)]
     ids.push(await make(9, 1), await make(99, 1, 2 ** 40))
     const next = await other.queuedJobs({ cpu: 4, memoryBytes: 2 ** 30 }, 3)
@@ -124,19 +125,11 @@ export async function jobRules(t: Test, store: Store, other: Store): Promise<voi
 
   await t.test('keeps the newest ended jobs for a limited time', async (t) => {
     const by = await active()
-    const make = async (state: JobRow['state']): Promise<string> => {
-      const id = jobId()
-      await store.writeJob({ row: row(id, { state }), by })
-      // PostgreSQL rounds its clock: a millisecond apart may be the same one.
-      const made = Date.now()
-      while (Date.now() < made + 2) await new Promise((resolve) => setImmediate(resolve))
-      return id
-    }
     const [old, mid, live, last] = [
-      await make('ended'),
-      await make('lost'),
-      await make('running'),
-      await make('ended'),
+      await nextJob(by, { state: 'ended' }),
+      await nextJob(by, { state: 'lost' }),
+      await nextJob(by, { state: 'running' }),
+      await nextJob(by, { state: 'ended' }),
     ]
     await other.forgetJobs(2, 60_000)
     t.strictSame(

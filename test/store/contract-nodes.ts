@@ -1,6 +1,6 @@
 import type { Test } from 'tap'
 import type { Store } from '../../src/store/store.ts'
-import { LEASE_MS, unique } from './helpers.ts'
+import { LEASE_MS, newNode, unique } from './helpers.ts'
 
 export async function nodeRules(t: Test, store: Store): Promise<void> {
   const record = async (id: string) => (await store.nodes()).find((node) => node.id === id)
@@ -38,8 +38,7 @@ export async function nodeRules(t: Test, store: Store): Promise<void> {
   })
 
   await t.test('an eviction succeeds once, and its incarnation cannot return', async (t) => {
-    const node = unique('node')
-    await store.register(node, LEASE_MS)
+    const node = await newNode(store)
     const done = await Promise.all([1, 2, 3].map(() => store.evict(node, 1)))
     t.equal(done.filter((one) => one).length, 1)
     t.equal((await record(node))?.status, 'evicted')
@@ -49,8 +48,7 @@ export async function nodeRules(t: Test, store: Store): Promise<void> {
   })
 
   await t.test('an evicted node cannot evict others', async (t) => {
-    const [one, two] = [unique('node'), unique('node')]
-    for (const node of [one, two]) await store.register(node, LEASE_MS)
+    const [one, two] = [await newNode(store), await newNode(store)]
     t.equal(await store.evict(one, 1, { node: two, incarnation: 2 }), false, 'not yet registered')
     t.equal(await store.evict(one, 1, { node: two, incarnation: 1 }), true)
     t.equal(await store.evict(two, 1, { node: one, incarnation: 1 }), false)
@@ -71,8 +69,7 @@ export async function nodeRules(t: Test, store: Store): Promise<void> {
   })
 
   await t.test('leaving is idempotent, and does not affect a newer incarnation', async (t) => {
-    const node = unique('node')
-    await store.register(node, LEASE_MS)
+    const node = await newNode(store)
     await store.leave(node, 1)
     await store.leave(node, 1)
     t.equal((await record(node))?.status, 'left')

@@ -1,11 +1,10 @@
 import type { Test } from 'tap'
 import type { WorkerId } from '../../src/base/identity.ts'
 import type { Store, WorkerPage } from '../../src/store/store.ts'
-import { claimOf, LEASE_MS, turn, unique } from './helpers.ts'
+import { claimOf, newNode, turn, unique } from './helpers.ts'
 
 export async function pageRules(t: Test, store: Store): Promise<void> {
-  const node = unique('node')
-  await store.register(node, LEASE_MS)
+  const node = await newNode(store)
   // Other tests of the run share the store, so these classes have names of their own.
   const order = unique('order')
   const orders = `${order}s`

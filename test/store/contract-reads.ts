@@ -1,7 +1,16 @@
 import type { Test } from 'tap'
 import type { WorkerId } from '../../src/base/identity.ts'
 import type { Store } from '../../src/store/store.ts'
-import { claimOf, LEASE_MS, ownedWorker, stateOf, turn, unique, worker } from './helpers.ts'
+import {
+  claimOf,
+  LEASE_MS,
+  newNode,
+  ownedWorker,
+  stateOf,
+  turn,
+  unique,
+  worker,
+} from './helpers.ts'
 
 export async function readRules(
   t: Test,
@@ -15,8 +24,7 @@ export async function readRules(
   })
 
   await t.test('concurrent reads of owners each get their own result', async (t) => {
-    const node = unique('node')
-    await store.register(node, LEASE_MS)
+    const node = await newNode(store)
     const ids = Array.from({ length: 30 }, (_, i) => ({ class: 'counter', key: `${node}/${i}` }))
     const made = ids.filter((_, i) => i % 3 !== 0)
     await Promise.all(made.map((id) => store.claim(claimOf(id, 0, node, 1))))
@@ -29,8 +37,7 @@ export async function readRules(
   })
 
   await t.test('lists the workers of a node in pages, in order of class and key', async (t) => {
-    const node = unique('node')
-    await store.register(node, LEASE_MS)
+    const node = await newNode(store)
     const keys = ['b', 'a', 'B', 'é', '🔑', 'aa', '￿', 'a b']
     const ids = ['room', 'counter'].flatMap((name) =>
       keys.map((key) => ({ class: name, key: `${node}/${key}` })),
@@ -82,8 +89,7 @@ export async function readRules(
   })
 
   await t.test('concurrent reads of states each get their own result, of any size', async (t) => {
-    const node = unique('node')
-    await store.register(node, LEASE_MS)
+    const node = await newNode(store)
     const sizes = [0, 10, 65_535, 65_536, 65_537, 300_000]
     const ids = Array.from({ length: 240 }, (_, i) => ({ class: 'counter', key: `${node}/${i}` }))
     const made = ids.slice(0, 200)

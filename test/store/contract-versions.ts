@@ -1,6 +1,6 @@
 import type { Test } from 'tap'
 import type { Store } from '../../src/store/store.ts'
-import { claimOf, LEASE_MS, ownedWorker, turn, unique } from './helpers.ts'
+import { claimOf, newNode, ownedWorker, turn } from './helpers.ts'
 
 export async function versionRules(t: Test, store: Store, other: Store): Promise<void> {
   await t.test('the state has the version of its last commit with one', async (t) => {
@@ -25,8 +25,7 @@ export async function versionRules(t: Test, store: Store, other: Store): Promise
   await t.test('an older class gets no newer state, in neither mode', async (t) => {
     const { node, incarnation, id } = await ownedWorker(store)
     await store.commit(node, incarnation, [{ ...turn(id, 1, 1), version: 3 }])
-    const heir = unique('heir')
-    await store.register(heir, LEASE_MS)
+    const heir = await newNode(store)
     const handover = { ...claimOf(id, 1, heir, 1, 'handover'), classVersion: 2 }
     t.match(await store.claim(handover), { ok: false, reason: 'class-older', owner: { node } })
     await store.evict(node, incarnation)
@@ -43,8 +42,7 @@ export async function versionRules(t: Test, store: Store, other: Store): Promise
     for (let round = 0; round < 20; round++) {
       const { node, incarnation, id } = await ownedWorker(store)
       await store.commit(node, incarnation, [{ ...turn(id, 1, 1), version: 1 }])
-      const heir = unique('heir')
-      await store.register(heir, LEASE_MS)
+      const heir = await newNode(store)
       const claim = { ...claimOf(id, 1, heir, 1, 'handover'), classVersion: 1 }
       const newer = { ...turn(id, 1, 2), version: 2 }
       const [claimed, [committed]] = await Promise.all([

@@ -1,12 +1,11 @@
 import type { Test } from 'tap'
 import type { Store } from '../../src/store/store.ts'
 import { until } from '../helpers/until.ts'
-import { LEASE_MS, unique } from './helpers.ts'
+import { LEASE_MS, newNode } from './helpers.ts'
 
 export async function watchRules(t: Test, store: Store, other: Store): Promise<void> {
   await t.test('a watcher is told of the eviction of its node only', async (t) => {
-    const [node, neighbour] = [unique('node'), unique('node')]
-    for (const id of [node, neighbour]) await store.register(id, LEASE_MS)
+    const [node, neighbour] = [await newNode(store), await newNode(store)]
     const onMessage: string[] = []
     const stop = store.watch(node, () => onMessage.push(node))
     const stopOther = store.watch(neighbour, () => onMessage.push(neighbour))
@@ -30,8 +29,7 @@ export async function watchRules(t: Test, store: Store, other: Store): Promise<v
   })
 
   await t.test('a watcher is told of an eviction just before it began', async (t) => {
-    const node = unique('node')
-    await store.register(node, LEASE_MS)
+    const node = await newNode(store)
     await other.evict(node, 1)
     const onMessage = new Promise<void>((resolve) => {
       const stop = store.watch(node, resolve)

@@ -44,6 +44,13 @@ export async function stateOf(store: Store, id: WorkerId): Promise<Record<string
   )
 }
 
+/** A node that has registered for the first time: its incarnation is 1. */
+export async function newNode(store: Store): Promise<string> {
+  const node = unique('node')
+  await store.register(node, LEASE_MS)
+  return node
+}
+
 /** A new node with a new worker of its own. */
 export async function ownedWorker(store: Store): Promise<{
   node: string

@@ -8,8 +8,8 @@ import t from 'tap'
 import { createLogger } from '../../src/base/log.ts'
 import { openStore } from '../../src/store/drivers/open.ts'
 import type { Store } from '../../src/store/store.ts'
-import { log } from '../helpers/log.ts'
-import { startPostgres } from '../helpers/postgres.ts'
+import { administer, adminOf, setReadOnly, startPostgres } from '../helpers/postgres.ts'
+import { storeOf } from '../helpers/store.ts'
 import { until } from '../helpers/until.ts'
 import { claimOf, ownedWorker, stateOf, turn } from './helpers.ts'
 
@@ -17,11 +17,9 @@ const postgres = await startPostgres()
 t.teardown(() => postgres.stop())
 /** Parameters that PgBouncer and the proxy of RDS take as they are. */
 const PASSED_ON = ['user', 'database', 'client_encoding', 'application_name']
-const open = (): Promise<Store> => openStore({ log }, postgres.url)
 
 t.test('a restart under load loses nothing that was acknowledged, and fails few', async (t) => {
-  const store = await open()
-  t.teardown(() => store.close())
+  const store = await storeOf(t, postgres.url)
   const loads = await Promise.all(Array.from({ length: 8 }, () => startLoad(store)))
   await Promise.all(loads.map((load) => load.reaches(20)))
   await postgres.restart()
@@ -35,11 +33,8 @@ t.test('a restart under load loses nothing that was acknowledged, and fails few'
 })
 
 t.test('connections that are cut in the middle: each turn is applied once', async (t) => {
-  const store = await open()
-  t.teardown(() => store.close())
-  const admin = new pg.Client({ connectionString: postgres.url })
-  await admin.connect()
-  t.teardown(() => admin.end())
+  const store = await storeOf(t, postgres.url)
+  const admin = await adminOf(t, postgres)
   const load = await startLoad(store)
   for (let cut = 0; cut < 20; cut++) {
     await load.reaches(5)
@@ -54,8 +49,7 @@ t.test('connections that are cut in the middle: each turn is applied once', asyn
 
 t.test('an answer that is lost after the work was done', async (t) => {
   const proxy = await startProxy(t)
-  const store = await openStore({ log }, proxy.url)
-  t.teardown(() => store.close())
+  const store = await storeOf(t, proxy.url)
   const { node, id } = await ownedWorker(store)
   proxy.loseNextAnswer()
   t.same(await store.commit(node, 1, [turn(id, 1, 1, { v: '1' })]), ['ok'], 'found to be done')
@@ -72,8 +66,7 @@ t.test('an answer that is lost after the work was done', async (t) => {
 
 t.test('a pooler that does not reach the server is asked again', async (t) => {
   const proxy = await startProxy(t)
-  const store = await openStore({ log }, proxy.url)
-  t.teardown(() => store.close())
+  const store = await storeOf(t, proxy.url)
   const { node, id } = await ownedWorker(store)
   const refused = proxy.refuse()
   const commit = store.commit(node, 1, [turn(id, 1, 1, { v: '1' })])
@@ -88,18 +81,9 @@ t.test('a pooler that does not reach the server is asked again', async (t) => {
 })
 
 t.test('a server that takes no writes for a moment is asked again', async (t) => {
-  const store = await open()
-  t.teardown(() => store.close())
+  const store = await storeOf(t, postgres.url)
   const { node, id } = await ownedWorker(store)
-  const admin = new pg.Client({ connectionString: postgres.url })
-  await admin.connect()
-  t.teardown(() => admin.end())
-  const readOnly = async (value: 'on' | 'off'): Promise<void> => {
-    await admin.query('SET default_transaction_read_only = off')
-    await admin.query(`ALTER SYSTEM SET default_transaction_read_only = ${value}`)
-    await admin.query('SELECT pg_reload_conf()')
-  }
-  await readOnly('on')
+  await setReadOnly(postgres, 'on')
   await until('it takes none', async () => {
     const client = new pg.Client({ connectionString: postgres.url })
     await client.connect()
@@ -108,17 +92,13 @@ t.test('a server that takes no writes for a moment is asked again', async (t) =>
     return rows[0].transaction_read_only === 'on'
   })
   const commit = store.commit(node, 1, [turn(id, 1, 1, { v: '1' })])
-  await readOnly('off')
+  await setReadOnly(postgres, 'off')
   t.same(await commit, ['ok'])
 })
 
 t.test('a standby is not taken for the store', async () => {
-  const admin = new pg.Client({ connectionString: postgres.url })
-  await admin.connect()
-  const { rows } = await admin.query('SHOW data_directory')
-  await admin.end()
   await postgres.halt()
-  writeFileSync(join(rows[0].data_directory, 'standby.signal'), '')
+  writeFileSync(join(postgres.data, 'standby.signal'), '')
   await postgres.restart()
   const written: string[] = []
   const log = createLogger({ role: 'node', id: 'test' }, 'warn', {
@@ -126,10 +106,7 @@ t.test('a standby is not taken for the store', async () => {
   })
   const opening = openStore({ log }, postgres.url)
   await until('it says why it waits', () => written.join('').includes('the server is a standby'))
-  const promoter = new pg.Client({ connectionString: postgres.url })
-  await promoter.connect()
-  await promoter.query('SELECT pg_promote()')
-  await promoter.end()
+  await administer(postgres, 'SELECT pg_promote()')
   await (await opening).close()
 })
 

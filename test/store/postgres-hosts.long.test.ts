@@ -5,6 +5,7 @@ import t from 'tap'
 import { openStore } from '../../src/store/drivers/open.ts'
 import { log } from '../helpers/log.ts'
 import { startPostgres } from '../helpers/postgres.ts'
+import { storeOf } from '../helpers/store.ts'
 import { ownedWorker, stateOf, turn } from './helpers.ts'
 
 t.test('finds the primary server among several hosts', async (t) => {
@@ -24,8 +25,7 @@ t.test('finds the primary server among several hosts', async (t) => {
   const [hostA, hostB] = [new URL(a.url).host, new URL(b.url).host]
   const hosts = `127.0.0.1:1,${hostB},${hostA}`
   const url = `${a.url.replace(hostA, hosts)}?target_session_attrs=read-write`
-  const store = await openStore({ log }, url)
-  t.teardown(() => store.close())
+  const store = await storeOf(t, url)
   t.match(store.description, hosts)
   const { node, id } = await ownedWorker(store)
   t.same(await store.commit(node, 1, [turn(id, 1, 1, { v: 'at a' })]), ['ok'])

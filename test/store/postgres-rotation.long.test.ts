@@ -4,11 +4,11 @@ import { type AddressInfo, createConnection, createServer } from 'node:net'
 import { join } from 'node:path'
 import { TLSSocket } from 'node:tls'
 import { fileURLToPath } from 'node:url'
-import pg from 'pg'
 import t, { type Test } from 'tap'
 import { openStore } from '../../src/store/drivers/open.ts'
 import { log } from '../helpers/log.ts'
-import { startPostgres } from '../helpers/postgres.ts'
+import { adminOf, startPostgres } from '../helpers/postgres.ts'
+import { storeOf } from '../helpers/store.ts'
 import { ownedWorker, stateOf, turn } from './helpers.ts'
 
 const fixture = (name: string): string =>
@@ -20,9 +20,7 @@ const tls = {
 const postgres = await startPostgres({ tls })
 t.teardown(() => postgres.stop())
 
-const admin = new pg.Client({ connectionString: postgres.url })
-await admin.connect()
-t.teardown(() => admin.end())
+const admin = await adminOf(t, postgres)
 await admin.query("CREATE ROLE shop LOGIN PASSWORD 'first'; GRANT ALL ON SCHEMA public TO shop")
 
 function urlOf(password: string, query = ''): string {
@@ -45,8 +43,7 @@ async function disconnect(): Promise<void> {
 }
 
 t.test('new connections use the password that was set last', async (t) => {
-  const store = await openStore({ log }, urlOf('first'))
-  t.teardown(() => store.close())
+  const store = await storeOf(t, urlOf('first'))
   const { node, id } = await ownedWorker(store)
   await rotate('second')
   const commit = store.commit(node, 1, [turn(id, 1, 1, { v: '1' })])
@@ -57,8 +54,7 @@ t.test('new connections use the password that was set last', async (t) => {
 
 t.test('reads the password file for each connection', async (t) => {
   const file = join(t.testdir({ password: 'second\n' }), 'password')
-  const store = await openStore({ log }, urlOf('', `?passwordFile=${file}`))
-  t.teardown(() => store.close())
+  const store = await storeOf(t, urlOf('', `?passwordFile=${file}`))
   // As `>` of PowerShell writes it.
   writeFileSync(file, '\ufeff100%:a@b/ c\r\n', 'utf16le')
   await rotate('100%:a@b/ c')
@@ -87,8 +83,7 @@ t.test('channel binding is used, and required if the url says so', async (t) => 
 })
 
 t.test('a store that has moved to another server gets its new id', async (t) => {
-  const store = await openStore({ log }, urlOf('third'))
-  t.teardown(() => store.close())
+  const store = await storeOf(t, urlOf('third'))
   const before = store.id
   const moved = new Promise<void>((resolve) => store.onMoved?.(resolve))
   // As in a copy, the rows are the same and the table is another.

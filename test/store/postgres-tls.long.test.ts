@@ -1,10 +1,10 @@
 import { readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
-import pg from 'pg'
 import t from 'tap'
 import { openStore } from '../../src/store/drivers/open.ts'
 import { log } from '../helpers/log.ts'
-import { startPostgres } from '../helpers/postgres.ts'
+import { administer, adminOf, startPostgres } from '../helpers/postgres.ts'
+import { storeOf } from '../helpers/store.ts'
 import { until } from '../helpers/until.ts'
 import { LEASE_MS } from './helpers.ts'
 
@@ -28,14 +28,12 @@ function urlOf(host: string, parameters: Record<string, string>): string {
 
 /** Of the connections of stores: how many there are, and how many with TLS. */
 async function connections(): Promise<{ all: number; encrypted: number }> {
-  const client = new pg.Client({ connectionString: postgres.url })
-  await client.connect()
-  const { rows } = await client.query(
+  const [counts] = await administer<{ all: number; encrypted: number }>(
+    postgres,
     `SELECT count(*)::int AS all, (count(*) FILTER (WHERE ssl))::int AS encrypted
      FROM pg_stat_activity JOIN pg_stat_ssl USING (pid) WHERE application_name = 'aries'`,
   )
-  await client.end()
-  return rows[0]
+  return counts!
 }
 
 t.test('uses TLS as the URL says', async (t) => {
@@ -102,11 +100,8 @@ t.test('parameters that cannot be meant are faults of the configuration', async 
 
 t.test('connections and the time of statements have the limits of the url', async (t) => {
   const url = urlOf('127.0.0.1', { connections: '2', statementTimeoutMs: '300' })
-  const store = await openStore({ log }, url)
-  t.teardown(() => store.close())
-  const admin = new pg.Client({ connectionString: postgres.url })
-  await admin.connect()
-  t.teardown(() => admin.end())
+  const store = await storeOf(t, url)
+  const admin = await adminOf(t, postgres)
   await admin.query('BEGIN; LOCK TABLE aries_nodes')
   const asked = Array.from({ length: 6 }, () => store.nodes())
   const results = await Promise.allSettled(asked)

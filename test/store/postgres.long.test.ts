@@ -1,11 +1,10 @@
-import { setTimeout as sleep } from 'node:timers/promises'
 import pg from 'pg'
 import t from 'tap'
 import { createLogger } from '../../src/base/log.ts'
 import { openStore } from '../../src/store/drivers/open.ts'
 import { MIGRATIONS } from '../../src/store/drivers/postgres/migrate.ts'
 import type { Store } from '../../src/store/store.ts'
-import { startPostgres } from '../helpers/postgres.ts'
+import { administer, adminOf, startPostgres } from '../helpers/postgres.ts'
 import { until } from '../helpers/until.ts'
 import { storeContract } from './contract.ts'
 import { deletionRules } from './contract-deletions.ts'
@@ -35,7 +34,7 @@ t.test('claims of the same workers in opposite orders never wait in a circle', a
   const { node } = await ownedWorker(a)
   const ids = Array.from({ length: 9 }, () => worker())
   await Promise.all(ids.map((id) => a.claim(claimOf(id, 0, node, 1))))
-  const admin = await connect(t)
+  const admin = await adminOf(t, postgres)
   await admin.query('BEGIN')
   const middle = [ids[4]?.key]
   await admin.query({ text: 'SELECT FROM aries_workers WHERE key = $1 FOR UPDATE', values: middle })
@@ -77,7 +76,7 @@ t.test('errors and log lines never contain the password', async (t) => {
     t.match(error, { code: 'ARIES_E_CONFIG', message: /in user and password write @ .* as %40/ })
     t.notMatch(`${error.stack}`, password)
   }
-  const admin = await connect(t)
+  const admin = await adminOf(t, postgres)
   await admin.query('CREATE ROLE "of@all" LOGIN SUPERUSER PASSWORD \'100%:a@b\'')
   const { host } = new URL(postgres.url)
   for (const written of ['100%25%3Aa%40b', '100%:a@b']) {
@@ -95,7 +94,7 @@ t.test('an eviction waits for the commit that holds the node, and voids the next
   const store = await open()
   t.teardown(() => store.close())
   const { node, id } = await ownedWorker(store)
-  const admin = await connect(t)
+  const admin = await adminOf(t, postgres)
   await admin.query('BEGIN')
   await admin.query({
     text: 'SELECT FROM aries_workers WHERE key = $1 FOR UPDATE',
@@ -118,7 +117,7 @@ t.test('an eviction waits for no commit of the evictor, and neither for the disk
   t.teardown(() => store.close())
   const { node: dead } = await ownedWorker(store)
   const { node, id } = await ownedWorker(store)
-  const admin = await connect(t)
+  const admin = await adminOf(t, postgres)
   // Whoever waits for the disk waits for this standby too, which there is not.
   const needNobody = async (): Promise<void> => {
     await admin.query('ALTER SYSTEM RESET synchronous_standby_names')
@@ -151,7 +150,7 @@ t.test('notices an eviction while its listening connection is lost', async (t) =
   const { node } = await ownedWorker(store)
   let onMessage = 0
   t.teardown(store.watch(node, () => onMessage++))
-  const admin = await connect(t)
+  const admin = await adminOf(t, postgres)
   const listening = `SELECT pg_terminate_backend(pid) FROM pg_stat_activity
     WHERE application_name = 'aries-watch' AND query LIKE '%status = ''evicted''%'`
   await until('it listens', async () => (await admin.query(listening)).rowCount === 1)
@@ -160,7 +159,7 @@ t.test('notices an eviction while its listening connection is lost', async (t) =
 })
 
 t.test('a database of the first version is brought up to date', async (t) => {
-  const admin = await connect(t)
+  const admin = await adminOf(t, postgres)
   await admin.query('CREATE DATABASE first')
   const url = new URL(postgres.url)
   url.pathname = '/first'
@@ -181,7 +180,7 @@ t.test('commits and claims are durable although synchronous_commit is off', asyn
   const store = await open()
   t.teardown(() => store.close())
   const { id, node, incarnation } = await ownedWorker(store)
-  const admin = await connect(t)
+  const admin = await adminOf(t, postgres)
   await admin.query('ALTER SYSTEM SET wal_writer_delay = 10000')
   await admin.query('ALTER SYSTEM SET synchronous_commit = off')
   await admin.query('SELECT pg_reload_conf()')
@@ -206,7 +205,7 @@ t.test('commits and claims are durable although synchronous_commit is off', asyn
 })
 
 t.test('PostgreSQL can keep the time of changes', async (t) => {
-  const admin = await connect(t)
+  const admin = await adminOf(t, postgres)
   await admin.query('ALTER SYSTEM SET track_commit_timestamp = on')
   const before = await open()
   const old = await ownedWorker(before)
@@ -225,33 +224,16 @@ t.test('PostgreSQL can keep the time of changes', async (t) => {
 t.test('PostgreSQL deletes workers', async (t) => deletionRules(t, await open(), await open()))
 
 t.test('a schema newer than the code is refused', async (t) => {
-  const admin = await connect(t)
+  const admin = await adminOf(t, postgres)
   await admin.query("UPDATE aries_meta SET value = '99'")
   await t.rejects(open(), { code: 'ARIES_E_STORE_NEWER', message: /\b99\b/ })
 })
 
-async function connect(t: { teardown(end: () => Promise<void>): void }): Promise<pg.Client> {
-  const client = new pg.Client({ connectionString: postgres.url })
-  client.on('error', () => undefined)
-  await client.connect()
-  t.teardown(() => client.end())
-  return client
-}
-
 /** Resolves when so many statements of the stores wait for a lock. */
-async function waiters(count: number): Promise<void> {
-  const client = new pg.Client({ connectionString: postgres.url })
-  await client.connect()
-  const waiting = `SELECT count(*)::int AS waiting FROM pg_stat_activity
+function waiters(count: number): Promise<void> {
+  const waiting = `SELECT FROM pg_stat_activity
     WHERE application_name = 'aries' AND wait_event_type = 'Lock'`
-  try {
-    const deadlineMs = performance.now() + 10_000
-    while (performance.now() < deadlineMs) {
-      if ((await client.query(waiting)).rows[0].waiting === count) return
-      await sleep(5)
-    }
-    throw new Error(`there are not ${count} statements waiting for a lock`)
-  } finally {
-    await client.end()
-  }
+  return until(`${count} statements wait for a lock`, async () => {
+    return (await administer(postgres, waiting)).length === count
+  })
 }

@@ -1,22 +1,21 @@
 /** What reaches the file of SQLite, and when. */
+
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import t, { type Test } from 'tap'
 import { Batcher } from '../../src/store/batcher.ts'
-import { openStore } from '../../src/store/drivers/open.ts'
 import { inTransaction, openDatabase } from '../../src/store/drivers/sqlite/database.ts'
 import { WriteWatch } from '../../src/store/drivers/sqlite/eviction-watch.ts'
 import type { CommitRecord } from '../../src/store/store.ts'
-import { log } from '../helpers/log.ts'
+import { storeOf } from '../helpers/store.ts'
 import { until } from '../helpers/until.ts'
 import { LEASE_MS, turn } from './helpers.ts'
 
 /** A store with workers, of which every second is deleted after some turns. `secrets`: theirs, in the files. */
 async function afterDeletions(t: Test, workers: number, repeatsMax: number) {
   const dir = t.testdir()
-  const store = await openStore({ log }, `sqlite:${join(dir, 'aries.db')}`)
-  t.teardown(() => store.close())
+  const store = await storeOf(t, `sqlite:${join(dir, 'aries.db')}`)
   const incarnation = await store.register('n1', LEASE_MS)
   const ids = Array.from({ length: workers }, (_, i) => ({
     class: 'patient',
@@ -52,8 +51,7 @@ t.test('no piece of a deleted worker is left when the last node has stopped', as
   await store.leave('n1', 1)
   await store.close()
   t.same(secrets(), [])
-  const again = await openStore({ log }, store.description)
-  t.teardown(() => again.close())
+  const again = await storeOf(t, store.description)
   t.equal((await again.load(kept))?.sections.length, 3)
 })
 

@@ -4,17 +4,13 @@ import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import { fileURLToPath } from 'node:url'
 import t from 'tap'
-import { openStore } from '../../src/store/drivers/open.ts'
 import type { Store } from '../../src/store/store.ts'
-import { log } from '../helpers/log.ts'
+import { storeOf } from '../helpers/store.ts'
 import { ownedWorker, stateOf, turn, worker } from './helpers.ts'
-
-const open = (path: string): Promise<Store> => openStore({ log }, `sqlite:${path}`)
 
 t.test('a lock that another holds for ever fails the calls, not the store', async (t) => {
   const path = join(t.testdir(), 'aries.db')
-  const store = await open(path)
-  t.teardown(() => store.close())
+  const store = await storeOf(t, `sqlite:${path}`)
   const { node, id } = await ownedWorker(store)
   const db = new DatabaseSync(path)
   t.teardown(() => db.close())
@@ -42,8 +38,7 @@ t.test(
     t.equal(code, 0, 'the other ended well')
     t.equal(killed.stderr() + other.stderr(), '', 'no lock came to light')
 
-    const store = await open(path)
-    t.teardown(() => store.close())
+    const store = await storeOf(t, `sqlite:${path}`)
     for (const { lines } of [killed, other]) await checkAcknowledged(t, store, lines)
   },
 )

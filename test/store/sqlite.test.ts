@@ -15,6 +15,7 @@ import { MIGRATIONS } from '../../src/store/drivers/sqlite/migrate.ts'
 import { ALARM_SECTION } from '../../src/store/sections.ts'
 import type { Store } from '../../src/store/store.ts'
 import { log } from '../helpers/log.ts'
+import { storeOf } from '../helpers/store.ts'
 import { storeContract } from './contract.ts'
 import { deletionRules } from './contract-deletions.ts'
 import { LEASE_MS } from './helpers.ts'
@@ -65,8 +66,7 @@ t.test('a file of the first version is brought up to date', async (t) => {
     INSERT INTO aries_meta VALUES ('schema', '1'); ${MIGRATIONS[0]};
     INSERT INTO aries_workers (class, key, node, incarnation, epoch, seq)
     VALUES ('counter', 'written', 'n1', 1, 1, 3), ('counter', 'empty', 'n1', 1, 1, 0)`)
-  const store = await open(path)
-  t.teardown(() => store.close())
+  const store = await storeOf(t, `sqlite:${path}`)
   const schema = String(MIGRATIONS.length)
   t.match(db.prepare('SELECT value FROM aries_meta').get(), { value: schema })
   t.match(await store.owner({ class: 'counter', key: 'written' }), { seq: 3, version: 1 })
@@ -91,8 +91,7 @@ t.test('concurrent opens create one file', async (t) => {
 
 t.test('a file that is moved, removed or replaced takes nothing until it is back', async (t) => {
   const path = join(t.testdir(), 'aries.db')
-  const store = await open(path)
-  t.teardown(() => store.close())
+  const store = await storeOf(t, `sqlite:${path}`)
   t.equal(await store.register('n1', LEASE_MS), 1)
   renameSync(path, `${path}.away`)
   const gone = {
@@ -125,8 +124,7 @@ t.test('does not create a file again that is removed while it opens', async (t) 
 
 t.test('reads the lease again after it could not open the file', async (t) => {
   const path = join(t.testdir(), 'aries.db')
-  const store = await open(path)
-  t.teardown(() => store.close())
+  const store = await storeOf(t, `sqlite:${path}`)
   await store.register('n1', LEASE_MS)
   await store.renew('n1', 1, LEASE_MS)
   // What it opens now is no file.

@@ -1,11 +1,12 @@
 /** New entries of a schema, on databases that have rows already. */
+
 import { join } from 'node:path'
 import { DatabaseSync } from 'node:sqlite'
 import t, { type Test } from 'tap'
 import { readSections } from '../../../../src/host/worker/sql/database-image.ts'
 import { checkEdits, checkSchema } from '../../../../src/host/worker/sql/schema.ts'
-import { WorkerDatabase } from '../../../../src/host/worker/sql/worker-database.ts'
 import { SectionState } from '../../../../src/worker/state.ts'
+import { Database } from './database.ts'
 
 const BLOG = [
   `CREATE TABLE authors(id INTEGER PRIMARY KEY, name TEXT);
@@ -27,39 +28,11 @@ PRAGMA foreign_keys=ON;--> statement-breakpoint
 CREATE UNIQUE INDEX \`by_name\` ON \`authors\` (\`name\`);`
 const WITHOUT_VIEW = `DROP VIEW names; ${ANEW}`
 
-/** A worker's database, without a host. */
-class Blog {
-  readonly state: SectionState
-  readonly #database: WorkerDatabase
-
-  constructor(t: Test, schema: readonly string[], before?: Pick<Blog, 'state'>) {
-    this.state = new SectionState(before?.state.sections)
-    this.#database = new WorkerDatabase({ state: this.state, schema, bytesMax: () => 1e9 })
-    t.teardown(() => this.#database.close())
-  }
-
-  /** Runs statements in one turn, and returns the rows of the last one. */
-  turn(...texts: string[]): unknown[] {
-    this.state.beginTurn()
-    try {
-      const [rows] = texts.map((text) => this.#database.sql.exec(text).toArray()).slice(-1)
-      this.#database.commit()
-      this.state.endTurn()
-      this.#database.accepted()
-      return rows!
-    } catch (error) {
-      this.#database.rollBack()
-      this.state.rollBack()
-      throw error
-    }
-  }
-}
-
 const COUNT = 'SELECT (SELECT count(*) FROM posts) posts, (SELECT count(post) FROM likes) likes'
 
 /** `bytes`: the size of its texts. A larger database is in a file. */
-function filled(t: Test, bytes = 10): Blog {
-  const blog = new Blog(t, BLOG)
+function filled(t: Test, bytes = 10): Database {
+  const blog = new Database(t, BLOG)
   blog.turn(
     "INSERT INTO authors VALUES (1, 'ann'), (2, 'bob')",
     `INSERT INTO posts VALUES (1, 1, hex(randomblob(${bytes}))), (2, 1, ''), (3, 2, '')`,
@@ -70,10 +43,10 @@ function filled(t: Test, bytes = 10): Blog {
 
 for (const [size, bytes] of Object.entries({ small: 10, large: 1_000_000 })) {
   t.test(`a table of a ${size} database is created anew: rows that refer to it stay`, async (t) => {
-    const blog = new Blog(t, [...BLOG, WITHOUT_VIEW], filled(t, bytes))
+    const blog = new Database(t, [...BLOG, WITHOUT_VIEW], filled(t, bytes))
     t.same(blog.turn("INSERT INTO posts VALUES (4, 2, 'new')", COUNT), [{ posts: 4, likes: 2 }])
     // Opened again, from what the store has.
-    const next = new Blog(t, [...BLOG, WITHOUT_VIEW], blog)
+    const next = new Database(t, [...BLOG, WITHOUT_VIEW], blog)
     t.same(next.turn(COUNT), [{ posts: 4, likes: 2 }])
     t.same(next.turn('PRAGMA foreign_keys', 'PRAGMA integrity_check'), [{ integrity_check: 'ok' }])
     t.same(next.turn('DELETE FROM authors WHERE id = 1', COUNT), [{ posts: 2, likes: 1 }])
@@ -82,21 +55,21 @@ for (const [size, bytes] of Object.entries({ small: 10, large: 1_000_000 })) {
 
   t.test(`undoes a failed turn that extends a ${size} database`, async (t) => {
     const before = filled(t, bytes)
-    const blog = new Blog(t, [...BLOG, WITHOUT_VIEW], before)
+    const blog = new Database(t, [...BLOG, WITHOUT_VIEW], before)
     const { bytes: stored } = blog.state
     const fail = (): unknown => blog.turn('DELETE FROM posts', 'INSERT INTO missing VALUES (1)')
     t.throws(fail, /no such table: missing/)
     t.equal(blog.state.bytes, stored)
-    t.same(new Blog(t, BLOG, blog).turn('SELECT count(*) n FROM names'), [{ n: 2 }])
+    t.same(new Database(t, BLOG, blog).turn('SELECT count(*) n FROM names'), [{ n: 2 }])
     t.throws(fail, /no such table: missing/)
     t.same(blog.turn(COUNT), [{ posts: 3, likes: 2 }], 'the next turn extends it')
   })
 }
 
 t.test('a view of the table: the old way of renaming leaves it alone', async (t) => {
-  t.throws(() => new Blog(t, [...BLOG, ANEW], filled(t)).turn(COUNT), /error in view names/)
+  t.throws(() => new Database(t, [...BLOG, ANEW], filled(t)).turn(COUNT), /error in view names/)
   const schema = [...BLOG, `PRAGMA legacy_alter_table = ON; ${ANEW}`]
-  const blog = new Blog(t, schema, filled(t))
+  const blog = new Database(t, schema, filled(t))
   t.same(blog.turn('SELECT * FROM names ORDER BY 1'), [{ name: 'ann' }, { name: 'bob' }])
   t.same(blog.turn('PRAGMA legacy_alter_table'), [{ legacy_alter_table: 0 }])
 })
@@ -117,12 +90,12 @@ t.test('entries that would leave rows without those that they refer to are refus
     ],
   ]
   for (const [entry, why] of wrong) {
-    const blog = new Blog(t, [...BLOG, entry], filled(t))
+    const blog = new Database(t, [...BLOG, entry], filled(t))
     for (let i = 0; i < 2; i++) t.throws(() => blog.turn(COUNT), why, entry)
-    t.same(new Blog(t, BLOG, blog).turn(COUNT), [{ posts: 3, likes: 2 }])
+    t.same(new Database(t, BLOG, blog).turn(COUNT), [{ posts: 3, likes: 2 }])
   }
   const whole = 'DELETE FROM authors WHERE id = 2; DELETE FROM posts WHERE author = 2'
-  const blog = new Blog(t, [...BLOG, whole, 'DELETE FROM likes WHERE post = 3'], filled(t))
+  const blog = new Database(t, [...BLOG, whole, 'DELETE FROM likes WHERE post = 3'], filled(t))
   t.same(blog.turn(COUNT), [{ posts: 2, likes: 1 }], 'what matters is how the last entry leaves it')
 })
 
@@ -140,30 +113,30 @@ t.test(
       'ALTER TABLE posts ADD COLUMN more',
       "INSERT INTO likes VALUES (NULL, 'ann')",
     ]
-    const blog = new Blog(t, [...BLOG, ...tolerated], recovered)
+    const blog = new Database(t, [...BLOG, ...tolerated], recovered)
     t.same(blog.turn(COUNT), [{ posts: 1, likes: 0 }])
-    const changed = new Blog(t, [...BLOG, ...tolerated, 'UPDATE posts SET more = 1'], blog)
+    const changed = new Database(t, [...BLOG, ...tolerated, 'UPDATE posts SET more = 1'], blog)
     t.throws(() => changed.turn(COUNT), /leave row 7 of posts without/)
   },
 )
 
 t.test('a new worker whose tables were only read has nothing to store', async (t) => {
-  const blog = new Blog(t, [...BLOG, 'CREATE VIRTUAL TABLE words USING fts5(text)'])
+  const blog = new Database(t, [...BLOG, 'CREATE VIRTUAL TABLE words USING fts5(text)'])
   for (let i = 0; i < 2; i++) t.same(blog.turn(COUNT), [{ posts: 0, likes: 0 }])
   t.equal(blog.state.sections.size, 0)
   for (let i = 0; i < 2; i++) t.throws(() => blog.turn('DELETE FROM likes', 'SELEKT'), /SELEKT/)
   blog.turn("INSERT INTO authors VALUES (1, 'ann')")
   blog.turn("INSERT INTO words VALUES ('a word')")
-  const next = new Blog(t, [...BLOG, 'CREATE VIRTUAL TABLE words USING fts5(text)'], blog)
+  const next = new Database(t, [...BLOG, 'CREATE VIRTUAL TABLE words USING fts5(text)'], blog)
   t.same(next.turn('PRAGMA integrity_check'), [{ integrity_check: 'ok' }])
   t.same(next.turn("SELECT name, text FROM authors, words('word')"), [
     { name: 'ann', text: 'a word' },
   ])
   // What a response shows has to stay.
   for (const own of ['CREATE TABLE me(id); INSERT INTO me', 'CREATE TABLE me AS']) {
-    const seeded = new Blog(t, [`${own} SELECT hex(randomblob(8)) id`])
+    const seeded = new Database(t, [`${own} SELECT hex(randomblob(8)) id`])
     const id = seeded.turn('SELECT id FROM me')
-    t.same(new Blog(t, ['CREATE TABLE me(id)'], seeded).turn('SELECT id FROM me'), id)
+    t.same(new Database(t, ['CREATE TABLE me(id)'], seeded).turn('SELECT id FROM me'), id)
   }
 })
 
@@ -178,9 +151,9 @@ t.test('an edited entry: statements say why they fail, and new code is refused',
     'CREATE TABLE orders(id INTEGER PRIMARY KEY, Currency TEXT); CREATE TABLE bills(id)',
     before[1]!,
   ]
-  const old = new Blog(t, before)
+  const old = new Database(t, before)
   old.turn('INSERT INTO orders VALUES (1)')
-  const blog = new Blog(t, edited, old)
+  const blog = new Database(t, edited, old)
   const why = 'is missing in databases that ran an entry of `schema` before it was edited'
   for (const [text, part] of [
     ['SELECT o.currency FROM orders o', 'orders.Currency'],
