@@ -45,6 +45,7 @@ t.test('a lease is granted, renewed and lost', async (t) => {
   clock.runUntil(LEASE_MS / 3)
   await until('it is renewed', async () => (await store.nodes())[0]!.leaseUntilMs > until1)
 
+  // The clock stands still, so no renewal finds it out.
   await store.evict('n1', 1)
   await until('the evicted node registers anew', () => events.length === 3)
   t.strictSame(events, ['granted 1', 'lost', 'granted 2'])
@@ -108,16 +109,5 @@ t.test('a missing answer does not extend the lease', async (t) => {
   await until('it registers anew', () => told.length >= 3)
   const anew = ['granted 1', 'lost', 'granted 2']
   t.strictSame(told.slice(0, 3), anew, 'the late answer does not bring the old incarnation back')
-  await lease.stop()
-})
-
-t.test('an eviction is not found out at the next renewal only', async (t) => {
-  const store = await storeOf(t)
-  const events: string[] = []
-  const lease = leaseOf(store, events, 3_600_000)
-  await lease.start()
-  await store.evict('n1', 1)
-  await until('it registers anew', () => events.length === 3)
-  t.strictSame(events, ['granted 1', 'lost', 'granted 2'])
   await lease.stop()
 })

@@ -1,15 +1,6 @@
 import type { Test } from 'tap'
 import type { Store } from '../../src/store/store.ts'
-import {
-  claimOf,
-  LEASE_MS,
-  newNode,
-  ownedWorker,
-  stateOf,
-  turn,
-  unique,
-  worker,
-} from './helpers.ts'
+import { claimOf, LEASE_MS, newNode, ownedWorker, turn, unique, worker } from './helpers.ts'
 
 export async function claimRules(t: Test, store: Store, other: Store): Promise<void> {
   await t.test('the first claim creates an empty worker at epoch 1', async (t) => {
@@ -39,23 +30,6 @@ export async function claimRules(t: Test, store: Store, other: Store): Promise<v
     const back = claimOf(id, 1, node, incarnation)
     t.match(await store.claim(back), { ok: false, reason: 'conflict', owner: { node: heir } })
   })
-
-  const ends: Record<string, (node: string) => Promise<unknown>> = {
-    'was evicted': (node) => store.evict(node, 1),
-    left: (node) => store.leave(node, 1),
-    'registered anew': (node) => store.register(node, LEASE_MS),
-  }
-  for (const [how, end] of Object.entries(ends)) {
-    await t.test(`takes over a worker with its turns when its owner ${how}`, async (t) => {
-      const { node, id } = await ownedWorker(store)
-      await store.commit(node, 1, [turn(id, 1, 1, { value: 'kept' })])
-      await end(node)
-      t.equal((await store.owner(id))?.ownerActive, false)
-      const heir = await newNode(store)
-      t.same(await store.claim(claimOf(id, 1, heir, 1)), { ok: true, epoch: 2, seq: 1 })
-      t.same(await stateOf(store, id), { value: 'kept' })
-    })
-  }
 
   await t.test('the owner record names the host of the claim', async (t) => {
     const { node, incarnation, id } = await ownedWorker(store)

@@ -9,11 +9,14 @@ export async function fenceRules(t: Test, store: Store): Promise<void> {
     'a new registration': (node) => store.register(node, LEASE_MS),
   }
   for (const [what, end] of Object.entries(ends)) {
-    await t.test(`${what} fences every later commit of the incarnation`, async (t) => {
+    await t.test(`${what} fences every later commit, and allows a takeover`, async (t) => {
       const { node, id } = await ownedWorker(store)
       await store.commit(node, 1, [turn(id, 1, 1, { v: 'before' })])
       await end(node)
       t.same(await store.commit(node, 1, [turn(id, 1, 2, { v: 'zombie' })]), ['fenced'])
+      t.equal((await store.owner(id))?.ownerActive, false)
+      const heir = await newNode(store)
+      t.same(await store.claim(claimOf(id, 1, heir, 1)), { ok: true, epoch: 2, seq: 1 })
       t.same(await stateOf(store, id), { v: 'before' })
     })
   }
