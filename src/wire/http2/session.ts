@@ -366,11 +366,12 @@ export class Session implements FrameHandler, StreamSession {
     const { sendWindow, writer } = this
     if (windows.length > 0) {
       const growthBytes = Math.max(...windows) - sendWindow.streamBytes
-      for (const stream of this.#streams.all()) {
+      const streams = this.#streams.all()
+      for (const stream of streams) {
         if (stream.windowBytes + growthBytes > UINT31_MAX) throw tooLarge()
       }
       sendWindow.streamBytes = windows.at(-1)!
-      for (const stream of this.#streams.all()) stream.schedule()
+      for (const stream of streams) stream.schedule()
     }
     if (setsTableSize) writer.owesTableSize = true
     writer.settingsAck()
