@@ -30,8 +30,9 @@ export interface Figures {
 }
 
 const ROW_BOOT = 2 ** 16
-/** Fractions are sent in units of 1/200, up to 1.27. */
+/** Fractions are sent in one byte, in units of 1/200. */
 const PART_SCALE = 200
+export const FRACTION_MAX = 255 / PART_SCALE
 /** Steps per doubling: 9 % each, so one byte reaches 4 billion. */
 const LOG_STEPS = 8
 const LAG_SCALE = 10

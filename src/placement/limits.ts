@@ -5,6 +5,9 @@ export const REQUESTS_PER_CORE = 32
 /** Work that waits for a core counts as load, up to this many times the running work. */
 export const CPU_STRETCH_MAX = 8
 
+/** Above this utilisation, requests wait long for an event loop. */
+export const LOOP_FULL = 0.85
+
 /** Machines count as alike up to this ratio of their speeds or sizes. Equal ones do not measure the same speed. */
 export const ALIKE_TIMES = 1.25
 

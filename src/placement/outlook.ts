@@ -2,6 +2,7 @@
  * What the loads of the nodes will be once the moves of this node have ended and show in the reports. It averages the
  * figures that fluctuate (`estimate.ts`), and says how much of a difference between two nodes may be noise.
  */
+import { FRACTION_MAX } from '../gossip/load-row.ts'
 import type { LoadVector } from '../gossip/types.ts'
 import {
   costBase,
@@ -30,10 +31,7 @@ const START_MS = { loop: 1_500, cpu: 5_000 }
 const SPEED_UNKNOWN_MS = 7_000
 /** Speed makes up for at most this difference in utilisation. Otherwise a full node would be cheaper than a slow, idle one. */
 const SPEED_LEAD_MAX = 0.7
-/**
- * Above this utilisation, CPU figures do not say which node is worse off: they count waiting in different ways, and
- * gossip forwards no more than 1.27.
- */
+/** Above this utilisation, CPU figures do not say which node is worse off: they count waiting in different ways. */
 const SATURATED = 1.1
 
 const FIGURES = ['cpu', 'loop', 'ioBytesPerSecond'] as const
@@ -54,6 +52,8 @@ export class Outlook {
   /** The moves of this node, with the time of their end. Infinity: under way. */
   readonly #moves = new Map<MoveProposal, number>()
   #self = ''
+  /** Whether this node began without workers of its own. */
+  #hasCome: boolean | undefined
 
   /** The moves that have not ended. */
   get underWay(): MoveProposal[] {
@@ -63,6 +63,7 @@ export class Outlook {
   /** Takes the newest reports, and returns the same nodes with their expected loads. */
   update(self: Peer, peers: readonly Peer[], nowMs: number): { self: Peer; peers: Peer[] } {
     this.#self = self.id
+    this.#hasCome ??= self.load.workers === 0 || peers.some(({ hasSent }) => hasSent)
     this.#forget(new Set([self, ...peers].map(({ id }) => id)), nowMs - KEPT_MS)
     const all = [...this.#moves]
     const byTarget = Map.groupBy(all, ([move]) => move.to)
@@ -75,7 +76,8 @@ export class Outlook {
       const isStarting = newForMs < START_MS.cpu
       const areSaturated = ownIsSaturated && (isStarting || isSaturated(load))
       // A saturated event loop is too coarse a measure to improve on the first shares.
-      const isNew = areSaturated ? isStarting : newForMs < NEW_PEER.forMs
+      const mayLackWork = !areSaturated && load.loop < own.loop
+      const isNew = isStarting || (mayLackWork && newForMs < NEW_PEER.forMs)
       const doubt = this.#doubt(reported.id, isNew ? NEW_PEER.doubted : doubted)
       // Its first report has no CPU load yet. A machine of the same size may be this one, which its start fills.
       const mayBeFull = newForMs === 0 || (isOverloaded(load) && !isOverloaded(own))
@@ -134,7 +136,8 @@ export class Outlook {
     const value = (figure: Figure): number => estimates[figure].value * capacityOf(figure, load)
     return {
       ...load,
-      cpu: value('cpu'),
+      // Gossip forwards no more. A node that knew more than its peers would give away work that they send back.
+      cpu: Math.min(value('cpu'), FRACTION_MAX * load.cpuCapacity),
       loop: value('loop'),
       ioBytesPerSecond: value('ioBytesPerSecond'),
     }
@@ -202,7 +205,7 @@ export class Outlook {
     const { sinceMs = nowMs, cameWith = load.workers } = this.#known.get(peer) ?? {}
     const own = this.#known.get(this.#self)!
     // For a node that has come itself, an empty peer that was there before is not new.
-    const wasThere = own.cameWith === 0 && sinceMs === own.sinceMs
+    const wasThere = this.#hasCome && sinceMs === own.sinceMs
     return !wasThere && cameWith < own.load.workers / 2 ? nowMs - sinceMs : Number.POSITIVE_INFINITY
   }
 

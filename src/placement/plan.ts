@@ -3,7 +3,7 @@ import type { Random } from '../base/world.ts'
 import type { LoadVector } from '../gossip/types.ts'
 import { placeCost } from './affinity.ts'
 import { costBase, demandOn, machineCost, type Resource, scaleOf, withDemand } from './cost.ts'
-import { USHER } from './limits.ts'
+import { LOOP_FULL, USHER } from './limits.ts'
 import { type Level, levelOf, type Pricing } from './shares.ts'
 import type { CandidateCost, Demand, Movable, MoveProposal, Peer } from './types.ts'
 
@@ -12,7 +12,6 @@ const MOVE_MS_MIN = 20
 const MOVE_BYTES_PER_MS = 100_000
 /** A move must have paid for itself within this time. */
 export const PAYBACK_MS = 30_000
-const LOOP_FULL = 0.85
 /** Most nodes that the record of a decision lists besides this one. */
 const LISTED_PEERS_MAX = 8
 
@@ -82,10 +81,7 @@ export class Plan {
 
   /** Whether the worker would make the peer's event loop the fuller one, and full. Its price says too little of that. */
   fillsLoop({ demand }: Movable, peer: Peer): boolean {
-    return (
-      this.#load(peer, demandOn(peer, demand)).loop >
-      Math.max(LOOP_FULL, this.#load(this.self).loop)
-    )
+    return this.#loadWith(peer, demand).loop > Math.max(LOOP_FULL, this.#load(this.self).loop)
   }
 
   add(worker: Movable, peer: Peer): void {
@@ -99,7 +95,7 @@ export class Plan {
       costs: this.#costs(worker, peer),
     })
     this.#loads.set(this.self, withDemand(this.#load(this.self), demand, -1))
-    this.#loads.set(peer, this.#load(peer, demandOn(peer, demand)))
+    this.#loads.set(peer, this.#loadWith(peer, demand))
     this.#moved.add(worker)
     if (affinity?.others) this.#spread.add(classOf(worker))
   }
@@ -134,6 +130,10 @@ export class Plan {
   #load(node: Peer, added?: Demand): LoadVector {
     const load = this.#loads.get(node)!
     return added ? withDemand(load, added) : load
+  }
+
+  #loadWith(peer: Peer, demand: Demand): LoadVector {
+    return this.#load(peer, demandOn(peer, demand))
   }
 
   #whyNot({ affinity, demand }: Movable, peer: Peer): string | undefined {

@@ -27,9 +27,9 @@ import {
   totalDemand,
   usageOf,
 } from './cost.ts'
-import { ALIKE_TIMES, COMPARED_MAX } from './limits.ts'
+import { ALIKE_TIMES, COMPARED_MAX, LOOP_FULL } from './limits.ts'
 import { expectedMoveMs, isMisplaced, PAYBACK_MS, Plan } from './plan.ts'
-import { sharesOf } from './shares.ts'
+import { evenHeight, type Level, sharesOf } from './shares.ts'
 import type { Demand, Movable, MoveProposal, Peer } from './types.ts'
 
 /** Most workers to consider in one round, to limit the computation. */
@@ -54,7 +54,7 @@ const IDLE_PART = 0.2
 const NEARLY_SLIGHT_TIMES = 2
 /** A worker without work may only be waiting for its next request, until it has been here for so long. */
 const IDLE_KNOWN_MS = 15_000
-/** A slower node keeps work up to this utilisation. Emptying it would take many moves of small workers, for little gain. */
+/** A slower or smaller node keeps work up to this utilisation. Emptying it would take many moves of small workers, for little gain. */
 const EASY_LOOP = 0.25
 /** See `isDeserted`. */
 const DESERTED = 0.7
@@ -160,11 +160,14 @@ function evenOutWork(
   const offer = offerOf(round, 'work', users)
   const { owed, size } = offer
   if (plan.self.load.loop < EASY_LOOP && !isCrowded(plan.self)) {
-    for (const peer of owed.keys()) if ((peer.slowness ?? 1) < 1) owed.delete(peer)
+    for (const peer of owed.keys()) {
+      if ((peer.slowness ?? 1) < 1 || isSmaller(plan.self, peer)) owed.delete(peer)
+    }
   }
   if (owed.size === 0) return
   // The workers that will leave for their number take some work along.
   const owedNumbers = numberOffer(round, lightest).owed
+  for (const peer of satedPeers(round)) owedNumbers.delete(peer)
   const leaving = sum(owedNumbers.values()) * plan.self.load.workers
   const along = sum(lightest.slice(0, leaving).map(size))
   const kept = Math.max(0, 1 - along / sum(owed.values()))
@@ -203,32 +206,42 @@ function evenOutNumber(round: RoundContext, lightest: readonly Movable[]): void 
     return plan.level('work', peer, demand, added).height <= height - rise
   }
   const hasSpareCpu = plan.peers.some((peer) => !peer.isStarting && !isCrowded(peer))
+  const sated = satedPeers(round)
   const isRefill = (worker: Movable, peer: Peer): boolean => {
     // It has given its workers to a node with CPU to spare, and would do so again.
     if (hasSpareCpu && isCrowded(peer)) return false
-    const height = (node: Peer): number => plan.level('work', node, worker.demand).height
+    const height = (node: Peer): number =>
+      plan.level('work', node, worker.demand, node.doubt).height
     const isFree = worker.cameFrom !== peer.id && isDeserted(peer, plan.self)
     return isFree && height(peer) <= height(plan.self) + leastGap(options)
   }
   handOver(round, numberOffer(round, lightest), (worker, peer, fits) => {
     if (plan.fillsLoop(worker, peer)) return false
     if (!plan.pays(worker, peer, fits ? undefined : saving)) return false
-    if (wouldPassOn(round, worker, peer)) return false
+    if (sated.has(peer) && mayWork(worker)) return false
     if (isRefill(worker, peer)) return true
     return isWelcome(worker, peer) && (isSlight(round, worker, peer) || staysLessBusy(worker, peer))
   })
 }
 
-/** Whether the worker may do work, and the peer is weaker and already has its share of that. */
-function wouldPassOn({ plan, options }: RoundContext, worker: Movable, peer: Peer): boolean {
-  if (!worker.demand.loop && worker.ageMs >= IDLE_KNOWN_MS) return false
-  const { load, slowness = 1 } = peer
-  const own = plan.self.load
-  const isSmaller = load.cpuCapacity * ALIKE_TIMES < own.cpuCapacity
-  const isWeaker = slowness > 1 || isSmaller || (isCrowded(peer) && !isCrowded(plan.self))
-  const work = { ...NO_DEMAND, cpu: speedOf(own), loop: 1 }
-  const height = (node: Peer): number => plan.level('work', node, work).height
-  return isWeaker && height(peer) > height(plan.self) + leastGap(options)
+/** The peers that are weaker than this node and already have their share of the work. They would pass on more. */
+function satedPeers({ plan, options }: RoundContext): Set<Peer> {
+  const { self, peers } = plan
+  const work = { ...NO_DEMAND, cpu: speedOf(self.load), loop: 1 }
+  const level = (node: Peer): Level => plan.level('work', node, work)
+  const isWeaker = (peer: Peer): boolean =>
+    (peer.slowness ?? 1) > 1 || isSmaller(peer, self) || (isCrowded(peer) && !isCrowded(self))
+  const even = Math.min(level(self).height, evenHeight([self, ...peers].map(level)))
+  const lackMin = NUMBER_TIMES * leastGap(options)
+  return new Set(peers.filter((peer) => isWeaker(peer) && level(peer).height > even - lackMin))
+}
+
+function isSmaller(one: Peer, other: Peer): boolean {
+  return one.load.cpuCapacity * ALIKE_TIMES < other.load.cpuCapacity
+}
+
+function mayWork({ demand, ageMs }: Movable): boolean {
+  return (demand.loop ?? 0) > 0 || ageMs < IDLE_KNOWN_MS
 }
 
 /** Whether the peer has far fewer workers, which also do less. That shows even where noise hides the difference in work. */
@@ -262,8 +275,8 @@ function isSlight(
 }
 
 /** A peer that has just given work away would do so again, so it gets work only for the sake of work. */
-function isWelcome({ cameFrom, demand }: Movable, peer: Peer): boolean {
-  return cameFrom !== peer.id && !(peer.hasSent && (demand.loop ?? 0) > 0)
+function isWelcome(worker: Movable, peer: Peer): boolean {
+  return worker.cameFrom !== peer.id && !(peer.hasSent && mayWork(worker))
 }
 
 /** Whether the worker would go back to where it has just come from, although that node is not far less busy. */
@@ -304,10 +317,12 @@ function offerOf(round: RoundContext, resource: Resource, users: readonly Movabl
 function numberOffer(round: RoundContext, lightest: readonly Movable[]): Offer {
   const all = { ...NO_DEMAND, workers: Math.max(1, round.plan.self.load.workers) }
   const owed = owedShares(round, 'workers', all)
-  // Idle workers would go first. Saturated nodes have no CPU to spare for moves that bring nothing now.
+  // Idle workers would go first. Saturated nodes and full event loops have no time for moves that bring nothing now.
   const meanLoop = round.plan.self.load.loop / all.workers
   if ((lightest[0]?.demand.loop ?? 0) <= IDLE_PART * meanLoop) {
-    for (const peer of owed.keys()) if (peer.isSaturated) owed.delete(peer)
+    for (const peer of owed.keys()) {
+      if (peer.isSaturated || peer.load.loop > LOOP_FULL) owed.delete(peer)
+    }
   }
   return { owed, size: () => 1 / all.workers, workers: lightest }
 }

@@ -62,14 +62,19 @@ export function sharesOf(self: Level, peers: readonly Level[]): number[] {
   return sum(together) >= sum(unaided) ? together : unaided
 }
 
-function exactShares(self: Level, peers: readonly Level[]): number[] {
+/** The height that all machines can reach. */
+export function evenHeight(levels: readonly Level[]): number {
   let weighted = 0
   let weights = 0
-  for (const { height, rise } of [self, ...peers]) {
+  for (const { height, rise } of levels) {
     weighted += height / rise
     weights += 1 / rise
   }
-  const even = weighted / weights
+  return weighted / weights
+}
+
+function exactShares(self: Level, peers: readonly Level[]): number[] {
+  const even = evenHeight([self, ...peers])
   const excess = Math.min(GIVEN_MAX, (self.height - even) / self.rise)
   const lacks = peers.map(({ height, rise }) => Math.max(0, even - height) / rise)
   const lacking = lacks.reduce((a, b) => a + b, 0)
