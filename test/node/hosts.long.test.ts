@@ -2,10 +2,11 @@ import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import t from 'tap'
-import { realWorld } from '../../src/base/world.ts'
+import { type Clock, realWorld } from '../../src/base/world.ts'
 import { CodeImages } from '../../src/node/processes/code-images.ts'
 import type { HostProcess } from '../../src/node/processes/host-process.ts'
 import { Hosts } from '../../src/node/processes/hosts.ts'
+import { RESTART_TIMES } from '../../src/node/processes/supervisor.ts'
 import { openStore } from '../../src/store/drivers/open.ts'
 import { setupOf } from '../helpers/host-in-process.ts'
 import { log } from '../helpers/log.ts'
@@ -19,14 +20,14 @@ delete process.env.NODE_OPTIONS
 /** The processes of a node that is not there; `crashes`: how often one ended that was not to end. */
 async function start(
   t: { teardown: (end: () => Promise<void>) => void },
-  { startsOnDemand = false, down = (): void => undefined } = {},
+  { startsOnDemand = false, down = (): void => undefined, world = realWorld } = {},
 ) {
   const folder = mkdtempSync(join(tmpdir(), 'aries-hosts-'))
   const url = `sqlite:${join(folder, 'aries.db')}`
   const store = await openStore({ log }, url)
   const incarnation = await store.register('n1', LEASE_MS)
   const hosts: Hosts = new Hosts(
-    { images: new CodeImages(() => undefined), log, world: realWorld },
+    { images: new CodeImages(() => undefined), log, world },
     {
       memoryMb: 256,
       classes: () => new Map(),
@@ -68,7 +69,11 @@ async function ended(host: HostProcess): Promise<void> {
 }
 
 t.test('a node always gets a current and a spare host again', async (t) => {
-  const hosts = await start(t)
+  // The pauses between processes pass quickly; time limits are longer, and stay.
+  const { clock } = realWorld
+  const after: Clock['after'] = (ms, run) =>
+    clock.after(ms <= RESTART_TIMES.maxMs ? ms / 10 : ms, run)
+  const hosts = await start(t, { world: { ...realWorld, clock: { ...clock, after } } })
   const whole = () => until('there is a current host and a spare one', () => isWhole(hosts))
   t.equal(hosts.infos.length, 1, 'no spare before the first worker')
   hosts.workerOpenedOrClosed(hosts.current!, true)

@@ -62,15 +62,14 @@ t.test('uses TLS as the URL says', async (t) => {
 
 t.test('refuses a server with the wrong certificate', async (t) => {
   const strict = { sslmode: 'verify-full' }
-  await t.rejects(openStore({ log }, urlOf('localhost', strict)), {
-    code: 'ARIES_E_STORE',
-    message: /certificate/,
-  })
   const root = { sslrootcert: fixture('ca.pem') }
-  await t.rejects(openStore({ log }, urlOf('127.0.0.1', { ...strict, ...root })), {
-    code: 'ARIES_E_STORE',
-    message: /does not match certificate/,
-  })
+  const refuses = (url: string, message: RegExp) =>
+    t.rejects(openStore({ log }, url), { code: 'ARIES_E_STORE', message })
+  // Together, because each is tried again for seconds.
+  await Promise.all([
+    refuses(urlOf('localhost', strict), /certificate/),
+    refuses(urlOf('127.0.0.1', { ...strict, ...root }), /does not match certificate/),
+  ])
 })
 
 t.test('parameters that cannot be meant are faults of the configuration', async (t) => {
