@@ -72,7 +72,16 @@ export class RingTransport implements Transport {
   }
 }
 
+/** A ring ends only with its thread. So shards that follow each other in one thread use the same. */
+let threadTransport: Transport | undefined
+
+/** Returns the transport of this thread. The first call opens its ring. */
 export function openRing(resources?: SharedArrayBuffer): Transport | undefined {
+  threadTransport ??= newTransport(resources)
+  return threadTransport
+}
+
+function newTransport(resources: SharedArrayBuffer | undefined): Transport | undefined {
   if (whyNoRing() !== undefined) return undefined
   try {
     const ring = new Ring(new RingResources(resources))

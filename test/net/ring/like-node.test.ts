@@ -113,6 +113,10 @@ same('a silent peer is probed as often', async ({ connection }) => {
   return optionsOf(connection)
 })
 
+t.test('a thread opens one ring', NEEDS_RING, async (t) => {
+  t.equal(openRing(), openRing())
+})
+
 t.test('options that are set while it connects take effect', NEEDS_RING, async (t) => {
   const { port } = await listening(t)
   for (const transport of [nodeTransport, openRing()!]) {
