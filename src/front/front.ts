@@ -321,9 +321,9 @@ export class Front {
       const { Acme: Loaded } = await import('./acme/acme.ts')
       const onIssued = (issued: ReadonlyMap<string, Certificate>): void =>
         this.certificates.setIssued(issued)
-      const onChallenges = (challenges: readonly Challenge[]): void => {
+      const onChallenges = (challenges: readonly Challenge[]): Promise<void> => {
         this.#challenges = challenges
-        this.#shards.tellAll('challenges', { challenges })
+        return this.#shards.setChallenges(challenges)
       }
       const known = this.#inheritance?.acme
       this.#acme = new Loaded({ ...this.#deps, onIssued, onChallenges }, { config, known })

@@ -28,8 +28,8 @@ interface AcmeDeps extends FrontNotesDeps {
   readonly membership: Pick<Membership, 'selfId' | 'member' | 'members'>
   /** Called with all certificates by domain when one changes. */
   readonly onIssued: (issued: ReadonlyMap<string, Certificate>) => void
-  /** Called with all running challenges when one changes. */
-  readonly onChallenges: (challenges: readonly Challenge[]) => void
+  /** Called with all running challenges when one changes. Resolves when this front answers them. */
+  readonly onChallenges: (challenges: readonly Challenge[]) => Promise<void>
 }
 
 export type AcmeConfig = Pick<Config, 'store' | 'listeners' | 'keys' | 'encryption'>
@@ -68,8 +68,6 @@ const FIRST_READ_PAUSE_MS = 200
 const PROPAGATION_MS = 2 * READ_MS
 /** Pause before an authority that did not answer is asked again. */
 const RENEWAL_RETRY_MS = 3_600_000
-/** The same if this is the only front: time until its shards answer the challenge. */
-const OWN_PROPAGATION_MS = 100
 
 class NoteChangedError extends Error {}
 
@@ -85,6 +83,8 @@ export class Acme {
   #domains: ReadonlyMap<string, Domain> = new Map()
   /** The domain for which this front has an order. */
   #ordering: Domain | undefined
+  /** Resolves when this front answers the latest challenges. */
+  #answering: Promise<void> | undefined
   /** Why the notes could not be read. */
   #fault: string | undefined
   #timer: TimerHandle | undefined
@@ -221,7 +221,8 @@ export class Acme {
 
   #publish(): void {
     const domains = [...this.#domains.values()]
-    this.#deps.onChallenges(domains.flatMap(({ note }) => note.order?.challenge ?? []))
+    const challenges = domains.flatMap(({ note }) => note.order?.challenge ?? [])
+    this.#answering = this.#deps.onChallenges(challenges)
     this.#deps.onIssued(
       new Map(domains.flatMap(({ name, issued }) => (issued ? [[name, issued]] : []))),
     )
@@ -302,7 +303,7 @@ export class Acme {
         accountKey: await this.#accountKey(directory),
         publish: async (challenge) => {
           await this.#write(domain, { ...domain.note, order: { ...order, challenge } })
-          await sleep(world.clock, this.#hasOtherFronts() ? PROPAGATION_MS : OWN_PROPAGATION_MS)
+          await (this.#hasOtherFronts() ? sleep(world.clock, PROPAGATION_MS) : this.#answering)
         },
         onRefusal: (ms) => {
           waitMs = ms

@@ -178,6 +178,12 @@ export class Shards {
     throw failed.reason
   }
 
+  /** Resolves when each shard answers them or has ended. */
+  async setChallenges(challenges: ShardSetup['challenges']): Promise<void> {
+    const handles = [...this.#handles.values()]
+    await Promise.allSettled(handles.map(({ port }) => port.call('challenges', { challenges })))
+  }
+
   /** See `StopTerms`. */
   async stop(graceMs: number, spreadMs?: number): Promise<void> {
     this.#stopping = true
