@@ -4,10 +4,13 @@ import { getCACertificates, setDefaultCACertificates } from 'node:tls'
 import t from 'tap'
 import { keyId } from '../../src/base/keys.ts'
 import { realWorld, type World } from '../../src/base/world.ts'
+import { orderCertificate } from '../../src/front/acme/authority.ts'
 import { Front } from '../../src/front/front.ts'
 import { certificateOf, lacksPebble, PEBBLE_CA, startPebble } from '../helpers/pebble.ts'
 import { freePorts } from '../helpers/ports.ts'
+import { serve } from '../helpers/servers.ts'
 import type { Teardown } from '../helpers/teardown.ts'
+import { tlsFile } from '../helpers/tls.ts'
 import { until } from '../helpers/until.ts'
 import { log, StubMembership, testConfig } from './stubs.ts'
 
@@ -49,7 +52,7 @@ t.test('certificates are obtained, kept and renewed', { skip: lacksPebble }, asy
     email: 'me@shop.example',
     directory,
   }
-  const { front, clock } = await start(t, { store, tls, http, acme })
+  const { front } = await start(t, { store, tls, http, acme })
   t.equal(await certificateOf(tls, 'shop.example'), undefined, 'there is none yet')
   await until('both domains have one', async () => {
     const found = await Promise.all(acme.domains.map((name) => certificateOf(tls, name)))
@@ -60,17 +63,19 @@ t.test('certificates are obtained, kept and renewed', { skip: lacksPebble }, asy
   const untilMs = front.certificates.ends()[0]!.untilMs
 
   await front.stop()
-  const { front: next, clock: later } = await start(t, { store, tls, http, acme })
+  const { front: next, clock } = await start(t, { store, tls, http, acme })
   t.same(await certificateOf(tls, 'shop.example'), first, 'a front that starts has it at once')
-  later.aheadMs = (untilMs - Date.now()) * 0.7
+  clock.aheadMs = (untilMs - Date.now()) * 0.7
   await until('it is renewed', async () => {
-    return (await certificateOf(tls, 'shop.example'))?.serial !== first?.serial
+    const found = await certificateOf(tls, 'shop.example')
+    return found !== undefined && found.serial !== first?.serial
   })
+  // Otherwise the new certificate is due, too.
+  clock.aheadMs = 0
   t.same(
     next.acmeFailures().map(({ times }) => times),
     [0, 0],
   )
-  clock.aheadMs = 0
 })
 
 t.test('private keys in the store are encrypted', { skip: lacksPebble }, async (t) => {
@@ -125,10 +130,33 @@ t.test('an external account, for an international name', { skip: lacksPebble }, 
   const directory = await startPebble(t, { tls, http }, { mine: key })
   const acme = { domains: ['bücher.example'], directory, externalAccount: { id: 'mine', key } }
   await start(t, { store: join(t.testdir(), 'aries.db'), tls, http, acme })
-  await until('it has one', async () => {
-    const found = await certificateOf(tls, 'xn--bcher-kva.example')
-    return found?.name === 'DNS:xn--bcher-kva.example'
+  const shown = () => certificateOf(tls, 'xn--bcher-kva.example')
+  await until('it has one', async () => (await shown()) !== undefined)
+  t.equal((await shown())?.name, 'DNS:xn--bcher-kva.example')
+})
+
+t.test('a request whose nonce is rejected is sent again', async (t) => {
+  const problems = ['badNonce', 'unauthorized']
+  const { url } = await serve(t, (request, response) => {
+    response.setHeader('replay-nonce', 'nonce').setHeader('content-type', 'application/json')
+    if (request.method === 'POST') {
+      const detail = problems.shift()
+      response.statusCode = 400
+      response.end(JSON.stringify({ type: `urn:ietf:params:acme:error:${detail}`, detail }))
+    } else response.end(JSON.stringify({ newNonce: url, newAccount: url }))
   })
+  const ordered = orderCertificate({
+    directory: url,
+    email: undefined,
+    externalAccount: undefined,
+    replaces: undefined,
+    accountKey: readFileSync(tlsFile('shop.key'), 'utf8'),
+    domain: 'shop.example',
+    type: 'http-01',
+    publish: async () => {},
+    onRefusal: () => {},
+  })
+  await t.rejects(ordered, { message: 'unauthorized' })
 })
 
 t.test('an authority that cannot be reached is named, and asked again later', async (t) => {

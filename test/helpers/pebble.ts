@@ -29,6 +29,13 @@ function isInstalled(): boolean {
   }
 }
 
+/** By default, it sleeps, rejects good nonces and accepts earlier proofs at random. */
+const WITHOUT_CHANCE = {
+  PEBBLE_VA_NOSLEEP: '1',
+  PEBBLE_WFE_NONCEREJECT: '0',
+  PEBBLE_AUTHZREUSE: '0',
+}
+
 /** Where it looks for the answers to its challenges, on loopback. */
 interface ValidationPorts {
   readonly http: number
@@ -63,7 +70,7 @@ export async function startPebble(
   writeFileSync(file, JSON.stringify(config))
   const dns = await serveDns(t, new Map([['*', ['127.0.0.1']]]))
   const child = spawn('pebble', ['-config', file, '-dnsserver', dns], {
-    env: { PATH: process.env['PATH'], PEBBLE_VA_NOSLEEP: '1', PEBBLE_AUTHZREUSE: '0' },
+    env: { PATH: process.env['PATH'], ...WITHOUT_CHANCE },
     stdio: process.env['PEBBLE_LOG'] ? 'inherit' : 'ignore',
   })
   leash(child)
