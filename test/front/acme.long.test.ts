@@ -1,5 +1,6 @@
-import { existsSync, readFileSync } from 'node:fs'
+import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { DatabaseSync } from 'node:sqlite'
 import { getCACertificates, setDefaultCACertificates } from 'node:tls'
 import t from 'tap'
 import { keyId } from '../../src/base/keys.ts'
@@ -83,8 +84,12 @@ t.test('private keys in the store are encrypted', { skip: lacksPebble }, async (
   const directory = await startPebble(t, { tls, http })
   const store = join(t.testdir(), 'aries.db')
   const init = { store, tls, http, acme: { domains: ['shop.example'], directory } }
-  const has = (text: string): boolean =>
-    [store, `${store}-wal`].some((file) => existsSync(file) && readFileSync(file).includes(text))
+  /** Whether the notes of both the certificate and the account have the text. */
+  const has = (text: string): boolean => {
+    using db = new DatabaseSync(store, { readOnly: true, timeout: 5_000 })
+    const notes = db.prepare("SELECT * FROM aries_meta WHERE name LIKE 'front acme%'").all()
+    return notes.filter((note) => JSON.stringify(note).includes(text)).length === 2
+  }
   const plain = await start(t, init)
   const serial = async (): Promise<string | undefined> =>
     (await certificateOf(tls, 'shop.example'))?.serial

@@ -340,13 +340,17 @@ export class Acme {
   /** Encrypts the notes anew if the configuration has changed. This must happen before an old key is removed. */
   async reseal(): Promise<void> {
     for (const domain of this.#domains.values()) {
-      const { name, text, note, issued } = domain
+      const { name, text, note, issued, directory } = domain
       // The front that works on an order writes the note itself.
       if (issued === undefined || note.order !== undefined) continue
       if (text === undefined || this.#seal.isCurrent(text)) continue
-      await this.#write(domain, note).catch((thrown: unknown) => {
+      try {
+        // The account goes first, because only the domain's note shows that work is left.
+        await this.#resealAccount(directory)
+        await this.#write(domain, note)
+      } catch (thrown) {
         this.#deps.log.debug({ domain: name, err: thrown }, 'the note is not sealed anew yet')
-      })
+      }
     }
   }
 
@@ -357,16 +361,25 @@ export class Acme {
 
   /** All fronts and domains share one account with each authority. */
   async #accountKey(directory: string): Promise<string> {
+    const { name, before, key: known } = await this.#resealAccount(directory)
+    if (known) return known
+    const key = newAccountKey()
+    if (await this.#notes.change({ name, text: this.#seal.encrypt(name, key), before })) return key
+    // Another front has created the account key first.
+    return (await this.#resealAccount(directory)).key || key
+  }
+
+  /** Reads the note of an account, and encrypts it anew if needed. `key` is missing if there is none that can be read. */
+  async #resealAccount(
+    directory: string,
+  ): Promise<{ name: string; before: string | undefined; key: string | undefined }> {
     const name = `acme-account ${directory}`
     const before = (await this.#notes.changed({ [name]: '' }))[name] ?? undefined
-    const known = before && this.#seal.decrypt(name, before)
-    if (known && this.#seal.isCurrent(before)) return known
-    const key = known || newAccountKey()
-    const text = this.#seal.encrypt(name, key)
-    if (await this.#notes.change({ name, text, before })) return key
-    // Another front has created the account key first.
-    const other = (await this.#notes.changed({ [name]: '' }))[name]
-    return (other && this.#seal.decrypt(name, other)) || key
+    const key = before && this.#seal.decrypt(name, before)
+    if (key && !this.#seal.isCurrent(before)) {
+      await this.#notes.change({ name, text: this.#seal.encrypt(name, key), before })
+    }
+    return { name, before, key }
   }
 
   #hasOtherFronts(): boolean {
