@@ -67,11 +67,16 @@ export class Outlook {
     this.#forget(new Set([self, ...peers].map(({ id }) => id)), nowMs - KEPT_MS)
     const all = [...this.#moves]
     const byTarget = Map.groupBy(all, ([move]) => move.to)
-    const own = this.#expected(self, all, -1, nowMs)
+    // Nodes that go by more CPU load than gossip forwards disagree, and send work back and forth. That cannot happen with
+    // a peer that is as fast and has CPU to spare.
+    const hasTaker = peers.some(({ id, load }) => this.#slowness(id) <= 1 && !isOverloaded(load))
+    const capped = (load: LoadVector): LoadVector =>
+      hasTaker ? load : { ...load, cpu: Math.min(load.cpu, FRACTION_MAX * load.cpuCapacity) }
+    const own = capped(this.#expected(self, all, -1, nowMs))
     const doubted = doubtedAmong(Math.min(COMPARED_MAX, peers.length))
     const ownIsSaturated = isSaturated(own)
     const expected = peers.map((reported): Peer => {
-      const load = this.#expected(reported, byTarget.get(reported.id) ?? [], 1, nowMs)
+      const load = capped(this.#expected(reported, byTarget.get(reported.id) ?? [], 1, nowMs))
       const newForMs = this.#newForMs(reported.id, load, nowMs)
       const isStarting = newForMs < START_MS.cpu
       const areSaturated = ownIsSaturated && (isStarting || isSaturated(load))
@@ -136,8 +141,7 @@ export class Outlook {
     const value = (figure: Figure): number => estimates[figure].value * capacityOf(figure, load)
     return {
       ...load,
-      // Gossip forwards no more. A node that knew more than its peers would give away work that they send back.
-      cpu: Math.min(value('cpu'), FRACTION_MAX * load.cpuCapacity),
+      cpu: value('cpu'),
       loop: value('loop'),
       ioBytesPerSecond: value('ioBytesPerSecond'),
     }

@@ -276,7 +276,9 @@ function isSlight(
 
 /** A peer that has just given work away would do so again, so it gets work only for the sake of work. */
 function isWelcome(worker: Movable, peer: Peer): boolean {
-  return worker.cameFrom !== peer.id && !(peer.hasSent && mayWork(worker))
+  // A peer with time to spare can risk a worker whose work is not known yet.
+  const works = peer.load.loop < EASY_LOOP ? (worker.demand.loop ?? 0) > 0 : mayWork(worker)
+  return worker.cameFrom !== peer.id && !(peer.hasSent && works)
 }
 
 /** Whether the worker would go back to where it has just come from, although that node is not far less busy. */
