@@ -27,6 +27,8 @@ const WAIT_BLAME = 0.25
  */
 const STREAM_WEIGHT = 0.6
 const STREAMS_MAX = 3
+/** If a target has over this many more, its speed shows whether they occupy it. Then they count as one. */
+const STREAMS_MEASURED = 8
 /**
  * A target that seems slow gets no requests that could show otherwise. So one that has had none for `IDLE_MS` gets one
  * of every `REQUESTS_PER_PROBE`, and after `IDLE_MS_MAX` the next one.
@@ -311,7 +313,7 @@ export class RequestChooser {
   sent(slot: number, request: BalancedRequest, nowMs: number): void {
     const { loads } = this
     request.sentMs = nowMs
-    request.queueFactor = loads.queueFactor(slot, loads.requests(slot, nowMs) + 1)
+    request.queueFactor = loads.queueFactor(slot, loads.requests(slot, nowMs) + 1, nowMs)
     loads.add(slot, 1)
     this.#costRequests[slot] = -1
     this.#speeds.sent(slot, nowMs, request.history.latency)
@@ -322,8 +324,9 @@ export class RequestChooser {
   /** The target has sent a response that is no failure. */
   answered(slot: number, request: BalancedRequest, nowMs: number): void {
     const { latency, failures } = request.history
-    this.#speeds.heard(slot, nowMs)
-    this.#speeds.add(slot, nowMs - request.sentMs, request.queueFactor, nowMs, latency)
+    if (this.#speeds.heard(slot, request.sentMs, nowMs)) {
+      this.#speeds.add(slot, nowMs - request.sentMs, request.queueFactor, nowMs, latency)
+    }
     if (failures?.isTroubled === true) failures.succeeded(slot, request.path, nowMs)
     if (this.#slowStartBeganMs[slot] === Number.POSITIVE_INFINITY) {
       this.#slowStartBeganMs[slot] = nowMs
@@ -436,8 +439,8 @@ export class RequestChooser {
     nowMs: number,
   ): number {
     if (request.tunnel) return this.tunnels[slot]! + 1 + FAILURE_TUNNELS * blame * blame
-    const streams =
-      STREAM_WEIGHT * Math.max(0, Math.min(STREAMS_MAX, this.#streams[slot]! - streamsMin))
+    const excess = Math.max(0, this.#streams[slot]! - streamsMin)
+    const streams = STREAM_WEIGHT * (excess > STREAMS_MEASURED ? 1 : Math.min(STREAMS_MAX, excess))
     if (blame === 0) return this.#workCost(slot, streams, nowMs)
     const { latency, failures, cost } = request.history
     const failureMs = Math.max(FAILURE_MS, FAILURE_LATENCIES * latency.calmMs)
@@ -450,7 +453,7 @@ export class RequestChooser {
   /** The cost of one more request if the target has `more` than those in flight. */
   #workCost(slot: number, more: number, nowMs: number): number {
     const { loads } = this
-    const queueCost = loads.queueCost(slot, loads.requests(slot, nowMs) + more + 1)
+    const queueCost = loads.queueCost(slot, loads.requests(slot, nowMs) + more + 1, nowMs)
     const cost = this.#speeds.factor(slot, nowMs) * queueCost
     return this.#prices === undefined ? cost : cost * this.marginal(slot, this.#prices)
   }

@@ -21,6 +21,12 @@ const LASTING_WEIGHT = 0.02
 const LASTING_PAUSE = 5
 /** Below this, a failure rate or a blame counts as none. */
 const RATE_MIN = 0.02
+/**
+ * A target fails rarely if it had so many of the route's failures in a row, and its lasting rate is below this. Its
+ * recent rate is then chance: none for long, and high when two failures are close.
+ */
+const SOLE_FAILURES = 5
+const RARE_RATE = 0.08
 /** Standard deviations by which chance moves the failure rate. */
 const DEVIATIONS = 2
 /** Nearly the rate after one failure, which alone gives little more than a lost tie. */
@@ -81,6 +87,9 @@ export class RouteFailures {
   /** By kind: the failure rate of the best target at the last failure. */
   readonly #bestRates = new Float32Array(KINDS)
   #results = 0
+  /** The target of the last failure, and how many it has had since another one failed. */
+  #lastFailed: TargetFailures | undefined
+  #soleFailures = 0
   #failedMs = Number.NEGATIVE_INFINITY
 
   constructor(usual: UsualLatency) {
@@ -128,6 +137,8 @@ export class RouteFailures {
       if (target.failedKind >= 0 && target.failedKind !== kind) {
         target.rateOfAll += (1 - target.rateOfAll) * 2 * weight
       }
+      this.#soleFailures = target === this.#lastFailed ? this.#soleFailures + 1 : 1
+      this.#lastFailed = target
       target.unserved = unserved
       target.failedKind = kind
       target.failedMs = nowMs
@@ -142,6 +153,9 @@ export class RouteFailures {
   blame(slot: number, kind: number, nowMs: number): number {
     const target = this.#targets.get(slot)
     if (target === undefined) return 0
+    if (this.#failsRarely(target, kind)) {
+      return this.#pauses(target, 1, nowMs) ? target.lastingRates[kind]! : 0
+    }
     const rate = target.rate(kind)
     const best = this.#bestRates[kind]!
     const chance = DEVIATIONS * Math.sqrt((best * (1 - rate) * FAILURE_WEIGHT) / 2)
@@ -159,11 +173,24 @@ export class RouteFailures {
     return target !== undefined && target.failedKind >= 0 && this.#pauses(target, 1, nowMs)
   }
 
-  /** Failed requests that would still be in flight if they had been served. Failing fast must not look like idling. */
+  /**
+   * Failed requests that would still be in flight if they had been served. Failing fast must not look like idling. A
+   * target that fails alone always has one, so it gets only what the others have no room for.
+   */
   unserved(slot: number, nowMs: number): number {
     const target = this.#targets.get(slot)
     if (target === undefined) return 0
-    return target.unserved * Math.exp((target.failedMs - nowMs) / this.#usual.meanMs)
+    const unserved = target.unserved * Math.exp((target.failedMs - nowMs) / this.#usual.meanMs)
+    return this.#failsAlone(target) ? Math.max(1, unserved) : unserved
+  }
+
+  #failsAlone(target: TargetFailures): boolean {
+    return target === this.#lastFailed && this.#soleFailures >= SOLE_FAILURES
+  }
+
+  #failsRarely(target: TargetFailures, kind: number): boolean {
+    if (!this.#failsAlone(target) || target.rateOfAll > 0) return false
+    return target.lastingRates[kind]! < RARE_RATE
   }
 
   #pauses({ failedMs, failedAtResults }: TargetFailures, blame: number, nowMs: number): boolean {

@@ -98,6 +98,8 @@ export class TargetSpeeds {
   readonly #unheardSumMs: Float64Array
   /** `UsualLatency.lateMs` of the last of them. */
   readonly #lateMs: Float64Array
+  /** Time of the last response that ended a stall. */
+  readonly #resumedMs: Float64Array
 
   constructor(capacity: number) {
     const floats = (): Float64Array => new Float64Array(capacity)
@@ -110,6 +112,7 @@ export class TargetSpeeds {
     this.#unheard = new Int32Array(capacity)
     this.#unheardSumMs = floats()
     this.#lateMs = floats()
+    this.#resumedMs = floats()
   }
 
   forget(slot: number): void {
@@ -124,12 +127,10 @@ export class TargetSpeeds {
    * before its last response do not count for that: they are long ones, and the target is alive.
    */
   factor(slot: number, nowMs: number): number {
-    const slowness = this.#slowness(slot, nowMs)
-    const factor = slowness === 0 ? 1 : Math.exp(slowness)
+    const factor = this.#measuredFactor(slot, nowMs)
     const unheard = this.#unheard[slot]!
     if (unheard === 0) return factor
-    const ageMs = nowMs - this.#unheardSumMs[slot]! / unheard
-    const late = ageMs / (this.#lateMs[slot]! * Math.max(1, factor))
+    const late = this.#lateness(slot, factor, nowMs)
     if (late <= 1) return factor
     const silence = 1 + Math.min(unheard, SILENT_COUNTED_MAX) * (late - 1)
     return factor * Math.min(silence, SILENCE_FACTOR ** unheard)
@@ -141,11 +142,18 @@ export class TargetSpeeds {
     this.#lateMs[slot] = usual.lateMs
   }
 
-  /** The target has sent a response. */
-  heard(slot: number, nowMs: number): void {
+  /**
+   * The target has sent a response. Returns whether its latency is a sample. A stall delays all requests that wait, but
+   * is one event, and over: only the first of them is one.
+   */
+  heard(slot: number, sentMs: number, nowMs: number): boolean {
+    const endsStall =
+      this.#unheard[slot]! > 1 && this.#lateness(slot, this.#measuredFactor(slot, nowMs), nowMs) > 1
+    if (endsStall) this.#resumedMs[slot] = nowMs
     this.#heardMs[slot] = nowMs
     this.#unheard[slot] = 0
     this.#unheardSumMs[slot] = 0
+    return endsStall || sentMs >= this.#resumedMs[slot]!
   }
 
   /** A request has ended without a response. */
@@ -185,6 +193,17 @@ export class TargetSpeeds {
     this.#longSum[slot] = hasChanged ? shortSum : longSum
     this.#longWeight[slot] = hasChanged ? shortWeight : longWeight
     this.#sampledMs[slot] = nowMs
+  }
+
+  /** The mean age of the silent requests, as a multiple of that from which they are late at a target with `factor`. */
+  #lateness(slot: number, factor: number, nowMs: number): number {
+    const ageMs = nowMs - this.#unheardSumMs[slot]! / this.#unheard[slot]!
+    return ageMs / (this.#lateMs[slot]! * Math.max(1, factor))
+  }
+
+  #measuredFactor(slot: number, nowMs: number): number {
+    const slowness = this.#slowness(slot, nowMs)
+    return slowness === 0 ? 1 : Math.exp(slowness)
   }
 
   /** The part of the long mean that is beyond chance. */

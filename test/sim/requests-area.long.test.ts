@@ -70,6 +70,22 @@ t.test('short requests that return first do not make a server look fast', async 
   t.same(race({ ...randomSituation(304), endMs: 12_000 }, 1).violations, [])
 })
 
+t.test('the requests that waited through a stall do not make a server look slow', async (t) => {
+  t.same(race(randomSituation(617), 2).violations, [])
+})
+
+t.test('a server that fails rarely is spared steadily, not in fits', async (t) => {
+  t.same(race(randomSituation(662), 8).violations, [])
+})
+
+t.test('free threads of slower servers are used before requests wait at faster ones', async (t) => {
+  t.same(race({ ...randomSituation(717), endMs: 10_000 }, 1).violations, [])
+})
+
+t.test('idle streams of the other server do not crowd one that is back', async (t) => {
+  t.same(race(randomSituation(816), 4).violations, [])
+})
+
 /** The attempts at server 0 in a period, as a part of an equal share. */
 function shareOfFirst(situation: Situation, fromMs: number, toMs: number): number {
   const sent = situation.servers.map(() => 0)
