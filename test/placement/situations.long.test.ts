@@ -67,5 +67,11 @@ t.test('light workers do not circle between the nodes that have a few heavy ones
 })
 
 t.test('workers do not come back from slow, small or crowded machines', async (t) => {
-  for (const seed of [143, 281, 846, 856]) t.strictSame(rebalanceArea.runSeed(seed).violations, [])
+  for (const seed of [86, 143, 274, 281, 738, 846, 856, 944]) {
+    t.strictSame(rebalanceArea.runSeed(seed).violations, [], `seed ${seed}`)
+  }
+})
+
+t.test('a full event loop gives work to a faster machine that is overloaded', async (t) => {
+  t.strictSame(rebalanceArea.runSeed(179).violations, [])
 })
