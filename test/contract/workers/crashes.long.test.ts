@@ -95,8 +95,9 @@ t.test('a relaxed worker has the state of one moment, and loses few turns', asyn
 t.test('the next owner of a large database has all rows, and goes on erasing', async (t) => {
   const worker = app.worker('bank')
   const sql = (text: string) => worker.run((self, text) => self.sql.exec(text).toArray(), text)
+  // No random rows: where SQLite moves them, it may leave copies, which the manual says are not erased.
   await sql(`WITH RECURSIVE n(i) AS (VALUES (1) UNION ALL SELECT i + 1 FROM n WHERE i < 30000)
-    INSERT INTO customers SELECT i, iif(i % 100, hex(randomblob(100)), 'Ash Lane ' || i) FROM n`)
+    INSERT INTO customers SELECT i, iif(i % 100, printf('%0200d', i), 'Ash Lane ' || i) FROM n`)
   await crash(() => sql('DELETE FROM customers WHERE id % 100 = 0'))
   const check = 'SELECT count(*) n, (SELECT * FROM pragma_integrity_check) ok FROM customers'
   t.same(await sql(check), [{ n: 29_700, ok: 'ok' }])
