@@ -1,5 +1,4 @@
 import type { IncomingMessage, Server, ServerResponse } from 'node:http'
-import { pipeline } from 'node:stream/promises'
 import { AriesError, toAriesError } from '../base/errors.ts'
 import { parseWorkerId } from '../base/identity.ts'
 import { tlsKeysOf, withSpellings } from '../base/keys.ts'
@@ -11,6 +10,7 @@ import { acceptTls, type TlsAcceptor } from '../net/member-tls.ts'
 import { HEADER } from '../wire/headers.ts'
 import type { ClusterKeys } from '../wire/keys/cluster-keys.ts'
 import { parseJsonObject, readBody } from '../wire/read-body.ts'
+import { sendStream } from '../wire/send-stream.ts'
 import { AdminCertificate } from './certificate.ts'
 import { Guard } from './guard.ts'
 import { type HandlerDeps, handlersOf, jsonAnswer, RawAnswer } from './handlers.ts'
@@ -100,8 +100,8 @@ export class AdminServer {
       response.writeHead(status, { 'cache-control': 'no-store', ...headers })
       if (typeof body === 'string') response.end(body)
       else {
-        await pipeline(body, response).catch((error: unknown) => {
-          // The client disconnected or the source node failed. The client sees the truncated response.
+        await sendStream(body, response).catch((error: unknown) => {
+          // The source node failed. The client sees the truncated response.
           this.#log.debug({ err: error }, 'a response streamed from a node was cut off')
         })
       }

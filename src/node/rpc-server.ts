@@ -1,7 +1,6 @@
 import type { IncomingMessage, Server, ServerResponse } from 'node:http'
 import type { Socket } from 'node:net'
 import { type Duplex, Readable } from 'node:stream'
-import { pipeline } from 'node:stream/promises'
 import type { NodeCalls } from '../admin/operations.ts'
 import { AriesError, toAriesError } from '../base/errors.ts'
 import { parseWorkerId } from '../base/identity.ts'
@@ -24,6 +23,7 @@ import {
 } from '../wire/owner-questions.ts'
 import { parseJsonObject, readBody } from '../wire/read-body.ts'
 import { CHECKPOINT_TYPE } from '../wire/rpc.ts'
+import { sendStream } from '../wire/send-stream.ts'
 import { serveJobStream } from './jobs/job-streams.ts'
 import type { Jobs } from './jobs/jobs.ts'
 import type { RpcFiles } from './ownership/recovery.ts'
@@ -147,7 +147,7 @@ export class RpcServer {
       response.writeHead(200, { 'content-type': CHECKPOINT_TYPE })
       if (!first.done) response.write(first.value)
       // A reader detects a truncated file by its missing digest.
-      await pipeline(Readable.from({ [Symbol.asyncIterator]: () => pieces }), response)
+      await sendStream(Readable.from({ [Symbol.asyncIterator]: () => pieces }), response)
       return
     }
     send(response, 200, await this.#deps.files.recover(id, request, replace !== undefined))

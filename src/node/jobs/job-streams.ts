@@ -1,6 +1,6 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { Readable } from 'node:stream'
-import { pipeline } from 'node:stream/promises'
+import { sendStream } from '../../wire/send-stream.ts'
 import type { FollowMode, Jobs } from './jobs.ts'
 
 const OUTPUT_TYPE = 'application/x-aries-output'
@@ -26,7 +26,7 @@ export async function serveJobStream(
     )
     response.writeHead(200, { 'content-type': OUTPUT_TYPE })
     response.flushHeaders()
-    await untilGone(pipeline(frames, response))
+    await sendStream(frames, response)
     return true
   }
   const [, input] = (method === 'POST' && INPUT.exec(url)) || []
@@ -37,13 +37,4 @@ export async function serveJobStream(
   response.writeHead(200, { 'content-type': 'application/json', connection })
   response.end('{}')
   return true
-}
-
-/** A reader may disconnect at any time. */
-async function untilGone(streaming: Promise<void>): Promise<void> {
-  try {
-    await streaming
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code !== 'ERR_STREAM_PREMATURE_CLOSE') throw error
-  }
 }

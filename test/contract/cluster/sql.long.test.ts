@@ -1,8 +1,11 @@
+import { once } from 'node:events'
 import { rmSync } from 'node:fs'
+import { connect } from 'node:net'
 import { join } from 'node:path'
 import t from 'tap'
 import { aries } from '../../helpers/aries.ts'
-import { TestCluster } from '../../helpers/cluster.ts'
+import { PATIENT, TestCluster } from '../../helpers/cluster.ts'
+import { openIn } from '../../helpers/open-files.ts'
 import { until } from '../../helpers/until.ts'
 import { Deploying } from './deploying.ts'
 
@@ -100,6 +103,32 @@ export default class Notes extends Worker {
   }
 }
 `
+
+const skip = process.platform !== 'linux' && 'needs /proc'
+
+t.test('a reader may leave a checkpoint at any time', { skip }, async (t) => {
+  const folder = t.testdir({ temporary: {}, 'notes.js': NOTES })
+  const temporary = join(folder, 'temporary')
+  const cluster = await TestCluster.start({
+    nodes: 1,
+    config: PATIENT,
+    env: () => ({ TMPDIR: temporary }),
+    routes: [{ path: '/notes/:key', worker: join(folder, 'notes.js') }],
+  })
+  t.teardown(() => cluster.stop())
+  t.equal((await fetch(`${cluster.url}/notes/a`, { method: 'POST' })).status, 200)
+  const url = new URL(`${cluster.adminUrl('n1')}/api/workers/notes/a/checkpoint`)
+  const copies = (): number => openIn({ pid: cluster.pid('n1') }, temporary, 20_000_000)
+  const before = copies()
+
+  const early = connect(Number(url.port), url.hostname).resume()
+  early.end(`GET ${url.pathname} HTTP/1.1\r\nHost: ${url.host}\r\n\r\n`)
+  await once(early, 'close')
+  await (await fetch(url)).body!.cancel()
+  t.ok((await (await fetch(url)).arrayBuffer()).byteLength > 20_000_000)
+  await until('the node has closed its copies', () => copies() <= before)
+  t.notMatch(cluster.logs(), /"level":"error"/)
+})
 
 t.test('names the reason when a node cannot write temporary files', async (t) => {
   const folder = t.testdir({ temporary: {}, 'notes.js': NOTES })

@@ -2,15 +2,15 @@
 
 import { execFileSync } from 'node:child_process'
 import { once } from 'node:events'
-import { readdirSync, readlinkSync } from 'node:fs'
 import { truncate, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { buffer } from 'node:stream/consumers'
 import { gzipSync } from 'node:zlib'
 import t from 'tap'
 import { open } from '../../helpers/ask.ts'
-import { sharedFront, type TestFront } from '../../helpers/front.ts'
+import { sharedFront } from '../../helpers/front.ts'
 import { session } from '../../helpers/http2.ts'
+import { openIn } from '../../helpers/open-files.ts'
 import { dial } from '../../helpers/raw-socket.ts'
 import { until } from '../../helpers/until.ts'
 import { stuck } from './pour.ts'
@@ -26,17 +26,6 @@ function bytesOf(length: number): Buffer {
 
 function started(files: string, more: object = {}) {
   return sharedFront({ routes: [{ path: '/*', files }], ...more })
-}
-
-/** How many files of the folder the front has open. */
-function openIn({ pid }: TestFront, folder: string): number {
-  return readdirSync(`/proc/${pid}/fd`).filter((fd) => {
-    try {
-      return readlinkSync(`/proc/${pid}/fd/${fd}`).startsWith(folder)
-    } catch {
-      return false
-    }
-  }).length
 }
 
 t.test('large files arrive whole, and in parts', async (t) => {
