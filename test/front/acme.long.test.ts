@@ -106,8 +106,12 @@ t.test('private keys in the store are encrypted', { skip: lacksPebble }, async (
   t.equal(has(next!), true, 'before the old key is removed')
   await front.stop()
 
+  // Release 0.3.0 encrypted only the certificates.
+  using db = new DatabaseSync(store, { timeout: 5_000 })
+  db.prepare("UPDATE aries_meta SET value = ? WHERE name LIKE 'front acme-account%'").run('a key')
   await start(t, { ...init, keys: ['the new key'] })
   t.equal(await serial(), first)
+  await until('the account is sealed, too', () => has(next!))
 })
 
 t.test(

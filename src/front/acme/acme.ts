@@ -81,6 +81,8 @@ export class Acme {
   readonly #seal: NoteSeal
   readonly #inheritedTexts: AcmeTexts
   #domains: ReadonlyMap<string, Domain> = new Map()
+  /** By authority: the `NoteSeal.keyId` for which the note of its account needs no more work. */
+  readonly #sealedAccounts = new Map<string, string>()
   /** The domain for which this front has an order. */
   #ordering: Domain | undefined
   /** Resolves when this front answers the latest challenges. */
@@ -339,19 +341,29 @@ export class Acme {
 
   /** Encrypts the notes anew if the configuration has changed. This must happen before an old key is removed. */
   async reseal(): Promise<void> {
-    for (const domain of this.#domains.values()) {
-      const { name, text, note, issued, directory } = domain
+    const domains = [...this.#domains.values()].filter(({ text }) => text !== undefined)
+    const later = (err: unknown): void =>
+      this.#deps.log.debug({ err }, 'a note is not sealed anew yet')
+    for (const directory of new Set(domains.map((domain) => domain.directory))) {
+      await this.#resealAccount(directory).catch(later)
+    }
+    for (const domain of domains) {
+      const { text, note, issued } = domain
       // The front that works on an order writes the note itself.
       if (issued === undefined || note.order !== undefined) continue
-      if (text === undefined || this.#seal.isCurrent(text)) continue
-      try {
-        // The account goes first, because only the domain's note shows that work is left.
-        await this.#resealAccount(directory)
-        await this.#write(domain, note)
-      } catch (thrown) {
-        this.#deps.log.debug({ domain: name, err: thrown }, 'the note is not sealed anew yet')
-      }
+      if (!this.#seal.isCurrent(text!)) await this.#write(domain, note).catch(later)
     }
+  }
+
+  async #resealAccount(directory: string): Promise<void> {
+    const { keyId } = this.#seal
+    if (this.#sealedAccounts.get(directory) === keyId) return
+    const { name, before, key } = await this.#readAccount(directory)
+    if (before && key && !this.#seal.isCurrent(before)) {
+      const text = this.#seal.encrypt(name, key)
+      if (!(await this.#notes.change({ name, text, before }))) return
+    }
+    this.#sealedAccounts.set(directory, keyId)
   }
 
   #parse(text: string | undefined, name: string): Pick<Domain, 'text' | 'note' | 'issued'> {
@@ -361,25 +373,21 @@ export class Acme {
 
   /** All fronts and domains share one account with each authority. */
   async #accountKey(directory: string): Promise<string> {
-    const { name, before, key: known } = await this.#resealAccount(directory)
+    const { name, before, key: known } = await this.#readAccount(directory)
     if (known) return known
     const key = newAccountKey()
     if (await this.#notes.change({ name, text: this.#seal.encrypt(name, key), before })) return key
     // Another front has created the account key first.
-    return (await this.#resealAccount(directory)).key || key
+    return (await this.#readAccount(directory)).key || key
   }
 
-  /** Reads the note of an account, and encrypts it anew if needed. `key` is missing if there is none that can be read. */
-  async #resealAccount(
+  /** `key` is missing if there is none that can be read. */
+  async #readAccount(
     directory: string,
   ): Promise<{ name: string; before: string | undefined; key: string | undefined }> {
     const name = `acme-account ${directory}`
     const before = (await this.#notes.changed({ [name]: '' }))[name] ?? undefined
-    const key = before && this.#seal.decrypt(name, before)
-    if (key && !this.#seal.isCurrent(before)) {
-      await this.#notes.change({ name, text: this.#seal.encrypt(name, key), before })
-    }
-    return { name, before, key }
+    return { name, before, key: before && this.#seal.decrypt(name, before) }
   }
 
   #hasOtherFronts(): boolean {

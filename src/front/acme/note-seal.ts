@@ -33,8 +33,13 @@ export class NoteSeal {
 
   /** Whether the text is encrypted with the current key, or plain if there is none. */
   isCurrent(text: string): boolean {
+    return (SEALED.exec(text)?.[1] ?? '') === this.keyId
+  }
+
+  /** Of the key that encrypts. Empty if there is none. */
+  get keyId(): string {
     const key = this.#key
-    return SEALED.exec(text)?.[1] === (key && keyId(key))
+    return key === undefined ? '' : keyId(key)
   }
 
   get #key(): string | undefined {
