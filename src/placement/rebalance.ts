@@ -240,8 +240,12 @@ function isSmaller(one: Peer, other: Peer): boolean {
   return one.load.cpuCapacity * ALIKE_TIMES < other.load.cpuCapacity
 }
 
-function mayWork({ demand, ageMs }: Movable): boolean {
-  return (demand.loop ?? 0) > 0 || ageMs < IDLE_KNOWN_MS
+function doesWork({ demand }: Movable): boolean {
+  return (demand.loop ?? 0) > 0
+}
+
+function mayWork(worker: Movable): boolean {
+  return doesWork(worker) || worker.ageMs < IDLE_KNOWN_MS
 }
 
 /** Whether the peer has far fewer workers, which also do less. That shows even where noise hides the difference in work. */
@@ -277,7 +281,7 @@ function isSlight(
 /** A peer that has just given work away would do so again, so it gets work only for the sake of work. */
 function isWelcome(worker: Movable, peer: Peer): boolean {
   // A peer with time to spare can risk a worker whose work is not known yet.
-  const works = peer.load.loop < EASY_LOOP ? (worker.demand.loop ?? 0) > 0 : mayWork(worker)
+  const works = peer.load.loop < EASY_LOOP ? doesWork(worker) : mayWork(worker)
   return worker.cameFrom !== peer.id && !(peer.hasSent && works)
 }
 
