@@ -10,7 +10,7 @@ import type { ClaimRequest, OwnerRecord, Store } from '../../store/store.ts'
 import type { OwnerAddress } from '../../wire/headers.ts'
 import type { OpenOrder } from '../../wire/owner-questions.ts'
 import { isRefused, type Peers } from '../../wire/peers.ts'
-import { isExcludedByOperator, type Placer, whyNone } from '../placement/placer.ts'
+import { awaitsHost, isExcludedByOperator, type Placer, whyNone } from '../placement/placer.ts'
 import { type HostProcess, isSilent, silent } from '../processes/host-process.ts'
 import type { Hosts } from '../processes/hosts.ts'
 import type { OpenEntry, OpenWorkers } from '../processes/open-workers.ts'
@@ -243,7 +243,8 @@ export class Ownership {
         )
       }
       const [older] = search.tooOld.values()
-      if (older && search.tooOld.size === refused.size) throw new NoNodeHasClass(older)
+      const areAllOlder = search.tooOld.size === refused.size && !awaitsHost(decision)
+      if (older && areAllOlder) throw new NoNodeHasClass(older)
       search.tooOld.clear()
       refused.clear()
       throw new AriesError(

@@ -23,6 +23,7 @@ function demandOfClass(className: string, loads: Iterable<LoadVector>): Demand {
   return { ...WORKER_DEMAND, ...mean, loop: mean.cpu }
 }
 
+const NO_HOST = 'no host process'
 /** Reasons that an operator set: draining, cordoned, `perNodeMax` of the class. */
 const BY_OPERATOR = /^(?:draining|cordoned|has \d+ of at most )/
 /** Nodes that a class is not pinned to do not count. The others may be down, and back soon. */
@@ -33,6 +34,11 @@ export function isExcludedByOperator({ candidates }: Decision): boolean {
   const reasons = candidates.map(({ excluded }) => excluded ?? '')
   const counted = reasons.filter((reason) => !PINNED_ELSEWHERE.test(reason))
   return counted.length > 0 && counted.every((reason) => BY_OPERATOR.test(reason))
+}
+
+/** Whether a node was left out because its host process starts. That may bring newer code. */
+export function awaitsHost({ candidates }: Decision): boolean {
+  return candidates.some(({ excluded }) => excluded === NO_HOST)
 }
 
 /** Why each candidate refused the worker: `n1: draining; n2: pinned to n3`. */
@@ -132,7 +138,7 @@ export class Placer {
     const member = this.#deps.membership.member(node)
     if (member?.state !== 'alive') return member?.state ?? 'unknown'
     // Checked first, because a restart passes, while the reasons below last until an operator acts.
-    if (member.meta.hostPorts.length === 0) return 'no host process'
+    if (member.meta.hostPorts.length === 0) return NO_HOST
     if (member.meta.draining) return 'draining'
     if (member.meta.cordoned) return 'cordoned'
     if (member.meta.incarnation === 0) return 'not registered'

@@ -3,7 +3,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import t from 'tap'
-import { PATIENT_MOVES, TestCluster } from '../../helpers/cluster.ts'
+import { PATIENT, TestCluster } from '../../helpers/cluster.ts'
+import { isAlive } from '../../helpers/exit.ts'
 import { until } from '../../helpers/until.ts'
 
 const POST = { method: 'POST' }
@@ -19,7 +20,7 @@ t.test('a newer state waits for a node with newer code', async (t) => {
   const cluster = await TestCluster.start({
     nodes: 2,
     routes: [route],
-    config: { move: PATIENT_MOVES },
+    config: PATIENT,
   })
   t.teardown(async () => {
     await cluster.stop()
@@ -43,7 +44,11 @@ t.test('a newer state waits for a node with newer code', async (t) => {
   const keyOf = (node: string): string => [...nodeOf].find(([, on]) => on === node)![0]
 
   /** Kills the host of a node; it comes back with the code of `version`. */
-  const reload = async (node: string, version: number): Promise<void> => {
+  const reload = async (
+    node: string,
+    version: number,
+    meanwhile?: (killed: number) => Promise<void>,
+  ): Promise<void> => {
     writeFileSync(versionFile, String(version))
     const host = async (): Promise<{ pid: number } | undefined> =>
       (await cluster.get('/api/status'))
@@ -51,6 +56,7 @@ t.test('a newer state waits for a node with newer code', async (t) => {
         ?.processes.find(({ role, port }) => role === 'host' && port !== 0)
     const before = (await host())!.pid
     process.kill(before, 'SIGKILL')
+    await meanwhile?.(before)
     await until('the host is back', async () => ((await host())?.pid ?? before) !== before)
   }
 
@@ -60,7 +66,10 @@ t.test('a newer state waits for a node with newer code', async (t) => {
   t.match(await ask('new', POST), { status: 200, count: 1 }, 'a new one may live on either')
   await reload('n2', 1)
   t.match(await ask(key, POST), { status: 503, error: { code: 'ARIES_E_CLASS_OLDER' } })
-  await reload('n1', 2)
-  t.match(await ask(key, POST), { status: 200, version: 2, count: 3, node: 'n1' })
+  await reload('n1', 2, async (pid) => {
+    await until('the host has ended', () => !isAlive(pid))
+    const served = { status: 200, version: 2, count: 3, node: 'n1' }
+    t.match(await ask(key, POST), served, 'a host that starts may have the code')
+  })
   if (!t.passing()) t.comment(cluster.logs())
 })
