@@ -151,6 +151,7 @@ export class MoveTarget {
       const outcome = await claimHandover(this.#deps.store, this.#id!, fromEpoch, this.#init)
       this.#handle({ type: 'claimed', outcome })
     },
+    announce: ({ epoch }) => this.#deps.onArrived(this.#id!, epoch),
     open: (effect) => this.#open(effect),
     timer: ({ delayMs }) => {
       this.#timer?.cancel()
@@ -222,10 +223,9 @@ export class MoveTarget {
   }
 
   #open(effect: Extract<TargetEffect, { do: 'open' }>): void {
-    const { table, sessions, log, onArrived, onOpenFailed: onStillborn } = this.#deps
+    const { table, sessions, log, onOpenFailed } = this.#deps
     const id = this.#id!
     const { epoch, seq, sections, version, migrated } = effect
-    onArrived(id, epoch)
     try {
       const carried = unpackSessions(effect.sessions)
       const existing = table.get(formatWorkerId(id))
@@ -242,7 +242,7 @@ export class MoveTarget {
       // If the node has lost its incarnation, that was already logged.
       const level = toAriesError(error).code === 'ARIES_E_FENCED' ? 'info' : 'error'
       log[level]({ err: error, worker: id, epoch }, 'failed to open a worker after its move')
-      onStillborn(id)
+      onOpenFailed(id)
     }
   }
 }

@@ -70,6 +70,12 @@ t.test('a state that the class here is too old for is refused, also at the fence
   t.equal(effects.at(-1)?.do, 'end')
 })
 
+t.test('its node hears of the worker before the source ends the move', async (t) => {
+  const outcome = { ok: true, epoch: 8, seq: 3 } as const
+  const effects = fencedAt(3).core.handle({ type: 'claimed', outcome }, 3)
+  t.same(told(effects), ['announce', 'send committed', 'open', 'timer', 'end'])
+})
+
 t.test('a state that cannot be migrated stays with the source', async (t) => {
   const { core } = fencedAt(2)
   const failure = { why: 'it threw', code: 'ARIES_E_MIGRATE_FAILED' } as const

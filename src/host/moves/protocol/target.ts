@@ -76,6 +76,8 @@ export type TargetEffect =
       readonly sections: ReadonlyMap<string, Uint8Array>
     }
   | { readonly do: 'claim'; readonly fromEpoch: number }
+  /** Tell the control loop that the worker is here. */
+  | { readonly do: 'announce'; readonly epoch: number }
   /**
    * This node owns the worker: open it. `sections` undefined: the received state is not that of the
    * store, so load it from there.
@@ -243,7 +245,9 @@ export class Target {
     const sections = isWhole ? (this.#migrated?.sections ?? this.#replica.sections) : undefined
     const migrated = this.#migrated?.changes
     return [
-      // Sent first, so that the source hands over while this node opens the worker.
+      // Before the move ends at the source, so that some node lists the worker.
+      { do: 'announce', epoch },
+      // Sent early, so that the source hands over while this node opens the worker.
       send({ type: 'committed', epoch, commitMs: nowMs - this.#claimBeganMs }),
       { do: 'open', epoch, seq, sections, version, migrated, sessions },
       ...this.#end(undefined),
