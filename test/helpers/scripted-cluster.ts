@@ -250,14 +250,7 @@ export class RemoteWorker extends Remote<Scripted> {
   /** By default to the other one of two nodes. */
   async move(to?: string): Promise<MoveReport> {
     const body = { to: to ?? ((await this.info()).node === 'n1' ? 'n2' : 'n1') }
-    for (let attempt = 1; ; attempt++) {
-      try {
-        return (await this.command('move', body)) as MoveReport
-      } catch (error) {
-        // No setting gives a target on a slow machine more time to accept the connection.
-        if (attempt === 20 || !/it does not answer/.test(String(error))) throw error
-      }
-    }
+    return (await this.command('move', body)) as MoveReport
   }
 
   async connect(protocols: string[] = []): Promise<Guest> {

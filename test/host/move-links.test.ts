@@ -1,3 +1,4 @@
+import { connect, createServer } from 'node:net'
 import { duplexPair } from 'node:stream'
 import t, { type Test } from 'tap'
 import { createLogger } from '../../src/base/log.ts'
@@ -9,13 +10,17 @@ import type { HostAddress } from '../../src/wire/headers.ts'
 import { Links } from '../../src/wire/links.ts'
 import { FakeTarget } from '../helpers/fake-target.ts'
 import { log } from '../helpers/log.ts'
+import { listen } from '../helpers/servers.ts'
 import { until } from '../helpers/until.ts'
 
 /** Links, and somebody to connect to. */
 async function start(t: Test) {
   const { clock } = realWorld
   const tokens = { sent: 'first', tlsKey: undefined }
-  const links = new MoveLinks({ clock, links: new Links(nodeTransport, tokens), log })
+  const links = new MoveLinks(
+    { clock, links: new Links(nodeTransport, tokens), log },
+    { fenceTimeoutMs: 60_000 },
+  )
   const target = new FakeTarget(() => undefined)
   t.teardown(() => {
     links.close()
@@ -31,6 +36,15 @@ t.test('is not reused with another key', async (t) => {
   tokens.sent = 'second'
   links.keep(link)
   t.equal(links.take(to), undefined)
+})
+
+t.test('waits for a target that stalls, as long as for its commit', async (t) => {
+  const { links, to } = await start(t)
+  const stalling = createServer((socket) => {
+    setTimeout(() => socket.pipe(connect(to).on('error', () => {})).pipe(socket), 2_500)
+  })
+  const { port } = await listen(t, stalling)
+  t.ok((await links.connect({ ...to, port })).isOpen)
 })
 
 t.test('keeps a limited number, and none when the host ends', async (t) => {

@@ -231,7 +231,7 @@ export const moveSchema = z
     fenceTimeoutMs: ms
       .default(500)
       .describe(
-        'Maximum time in milliseconds between closing the mailbox and the commit. After that the move is aborted.',
+        'Maximum time in milliseconds between closing the mailbox and the commit. After that the move is aborted. The target has as long to accept the connection, and at least 2 s.',
       ),
     copyTimeoutMs: ms
       .default(60_000)

@@ -34,14 +34,16 @@ interface MoveLinksDeps {
 /** A pool of connections to the hosts that workers move to. */
 export class MoveLinks {
   readonly #deps: MoveLinksDeps
+  readonly #limits: { readonly fenceTimeoutMs: number }
   /** The host and token that each open connection was created with. */
   readonly #names = new WeakMap<MoveLink, string>()
   /** Idle connections, most recently used last, with the timers that close them. */
   readonly #idle = new Map<MoveLink, TimerHandle>()
   #closed = false
 
-  constructor(deps: MoveLinksDeps) {
+  constructor(deps: MoveLinksDeps, limits: { readonly fenceTimeoutMs: number }) {
     this.#deps = deps
+    this.#limits = limits
   }
 
   /** Returns an idle connection, if there is one. */
@@ -55,7 +57,8 @@ export class MoveLinks {
   /** Rejects with `ARIES_E_MOVE_REFUSED`. */
   async connect(to: HostAddress): Promise<MoveLink> {
     const name = nameOf(to, this.#deps.links.token)
-    const link: MoveLink = await connectHost(this.#deps, to, 'aries-move', TO_SOURCE)
+    const timeoutMs = Math.max(CONNECT_TIMEOUT_MS, this.#limits.fenceTimeoutMs)
+    const link: MoveLink = await connectHost(this.#deps, to, 'aries-move', TO_SOURCE, timeoutMs)
     this.#names.set(link, name)
     return link
   }
@@ -191,10 +194,11 @@ export function connectHost<Out extends WireMessage, In extends WireMessage>(
   to: HostAddress,
   protocol: HostProtocol,
   shapes: Shapes,
+  timeoutMs = CONNECT_TIMEOUT_MS,
 ): Promise<HostConnection<Out, In>> {
   return new Promise((resolve, reject) => {
     // A state may be large, and must not delay requests.
-    const options = { ownConnection: true, protocol, timeoutMs: CONNECT_TIMEOUT_MS }
+    const options = { ownConnection: true, protocol, timeoutMs }
     links.reach(to, options, {
       opened: (socket) => resolve(new HostConnection(socket, NO_HANDLERS, shapes, log)),
       failed: ({ message }) =>

@@ -65,7 +65,7 @@ export class Moves {
   constructor(deps: MovesDeps, setup: HostSetup) {
     this.#deps = deps
     this.#setup = setup
-    this.#links = new MoveLinks(deps)
+    this.#links = new MoveLinks(deps, setup.move)
   }
 
   /** Why a move of the worker would be refused or delayed now. */
