@@ -127,11 +127,13 @@ t.test('obeys Retry-After of the authority', async (t) => {
 
 t.test('an order lasts as long as the process that made it', (t) => {
   const order = { front: 'f2', boot: 7 }
-  t.equal(isActive(order, node('f2', { boot: 7, state: 'suspect' })), true)
-  t.equal(isActive(order, node('f2', { boot: 0 })), true, 'it was not heard from yet')
-  t.equal(isActive(order, node('f2', { boot: 8 })), false)
-  t.equal(isActive(order, node('f2', { boot: 7, state: 'unreachable' })), false)
-  t.equal(isActive(order, undefined), false)
+  t.equal(isActive(order, node('f2', { boot: 7, state: 'suspect' }), 0), true)
+  const unheard = node('f2', { boot: 0, state: 'unreachable' })
+  t.equal(isActive(order, unheard, 0), true, 'it was not heard from yet')
+  t.equal(isActive(order, unheard, MINUTE_MS), false)
+  t.equal(isActive(order, node('f2', { boot: 8 }), 0), false)
+  t.equal(isActive(order, node('f2', { boot: 7, state: 'unreachable' }), 0), false)
+  t.equal(isActive(order, undefined, 0), false)
   t.end()
 })
 

@@ -272,10 +272,10 @@ export class Acme {
   }
 
   #isOrderedElsewhere({ order }: DomainNote): boolean {
-    const { membership } = this.#deps
+    const { membership, world } = this.#deps
     // This process has no other order, so its own entry is of a previous process.
     if (order === undefined || order.front === membership.selfId) return false
-    return isActive(order, membership.member(order.front))
+    return isActive(order, membership.member(order.front), world.clock.wallMs() - this.#startedMs)
   }
 
   async #order(domain: Domain): Promise<void> {

@@ -31,6 +31,8 @@ interface Failure {
   readonly untilMs?: number | undefined
 }
 
+/** A front that starts has heard from all running ones after this time. */
+const FIRST_PACKET_MS = 10_000
 const RETRY_FIRST_MS = 60_000
 /**
  * Backoff factor. Authorities allow only a few failures an hour, and Let's Encrypt blocks a domain after 1,152
@@ -114,16 +116,16 @@ export function retryMsOf(
   return Math.max(backoffMs, Math.min(untilMs - atMs, RETRY_AFTER_MAX_MS))
 }
 
-/** Whether the process that made the order may still work on it. `member`: its front. */
+/** Whether the process that made the order may still work on it. `member`: its front. `upMs`: the age of this process. */
 export function isActive(
   { boot }: Order,
   member: Pick<KnownMember, 'state' | 'boot'> | undefined,
+  upMs: number,
 ): boolean {
-  if (member === undefined || member.state === 'unreachable' || member.state === 'left') {
-    return false
-  }
-  // 0: this front has just started, and gossip has no packet of the other one yet.
-  return member.boot === boot || member.boot === 0
+  if (member === undefined) return false
+  // Gossip calls a member unreachable until its first packet.
+  if (member.boot === 0) return upMs < FIRST_PACKET_MS
+  return member.boot === boot && member.state !== 'unreachable' && member.state !== 'left'
 }
 
 /** The note after a failed attempt. If the challenge failed, the next attempt uses the other type. */
