@@ -234,6 +234,10 @@ export class Rig {
     execFileSync('nft', [['add table bridge loss', ...rules].join('; ')])
   }
 
+  keepPackets(): void {
+    execFileSync('nft', ['delete table bridge loss'])
+  }
+
   /** The fronts whose machines have the address. */
   machinesWith(address: string): string[] {
     return this.ids.filter((id) => this.run(id, 'ip', '-br', 'address').includes(` ${address}/`))

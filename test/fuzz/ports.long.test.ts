@@ -7,7 +7,7 @@ import { seededRandom } from '../../src/base/world.ts'
 import { encodeMessage } from '../../src/host/moves/protocol/messages.ts'
 import { encodeFrame } from '../../src/wire/sessions/session-frames.ts'
 import type { ProcessInfo } from '../helpers/admin.ts'
-import { TestCluster } from '../helpers/cluster.ts'
+import { PATIENT, TestCluster } from '../helpers/cluster.ts'
 import { until } from '../helpers/until.ts'
 import { damaged } from './fuzz.ts'
 
@@ -21,7 +21,7 @@ const BODIES = [
   { order: 'load', limit: 5, after: id },
 ].map((body) => Buffer.from(JSON.stringify(body)))
 
-const cluster = await TestCluster.start({ nodes: 1 })
+const cluster = await TestCluster.start({ nodes: 1, config: { host: PATIENT.host } })
 t.teardown(() => cluster.stop())
 const admin = cluster.adminUrl('n1')
 

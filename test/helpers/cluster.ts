@@ -26,9 +26,12 @@ const READY_TIMEOUT_MS = 90_000
 /** For `move:` of the configuration: none is given up because other tests slow the machine down. */
 export const PATIENT_MOVES = { fenceTimeoutMs: 10_000, turnBudgetMs: 10_000 } as const
 
+/** For `gossip:`: a short pause makes no node suspect, which would refuse moves to it. */
+export const PATIENT_GOSSIP = { preset: 'lan' } as const
+
 /** Settings with which no limit of Aries ends a wait, and no member seems dead, because the machine is slow. */
 export const PATIENT = {
-  gossip: { preset: 'lan' },
+  gossip: PATIENT_GOSSIP,
   front: { ownerTimeoutMs: 60_000, connectTimeoutMs: 60_000, shedLagMs: 60_000 },
   host: { leaseMs: 60_000 },
   calls: { timeoutMs: 60_000 },

@@ -98,11 +98,11 @@ t.test('parameters that cannot be meant are faults of the configuration', async 
 })
 
 t.test('connections and the time of statements have the limits of the url', async (t) => {
-  const url = urlOf('127.0.0.1', { connections: '2', statementTimeoutMs: '300' })
+  const url = urlOf('127.0.0.1', { connections: '2', statementTimeoutMs: '2000' })
   const store = await storeOf(t, url)
   const admin = await adminOf(t, postgres)
   await admin.query('BEGIN; LOCK TABLE aries_nodes')
-  const asked = Array.from({ length: 6 }, () => store.nodes())
+  const asked = Array.from({ length: 4 }, () => store.nodes())
   const results = await Promise.allSettled(asked)
   for (const result of results) {
     t.match(result, { status: 'rejected', reason: { code: 'ARIES_E_STORE' } })

@@ -1,3 +1,5 @@
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
 import type { Test } from 'tap'
 import type { ClusterInfo } from '../../helpers/admin.ts'
 import type { TestCluster } from '../../helpers/cluster.ts'
@@ -26,7 +28,7 @@ export async function blockedLoop(t: Test, cluster: TestCluster): Promise<void> 
   await until('the others hear how late it is', async () => {
     const lags = await Promise.all(others.map(lagOf))
     return lags.every((lagMs) => lagMs >= 2_000)
-  })
+  }).finally(() => writeFileSync(join(cluster.dir, 'unblock'), ''))
   await until('and that it has caught up', async () => (await lagOf(others[0]!)) < 500)
   t.equal(doubts(), before, 'nobody doubted it')
   for (const by of others) {

@@ -61,6 +61,10 @@ async function undeclare(t: Test, deploying: Deploying): Promise<void> {
   const count = async (): Promise<{ value: number }> =>
     (await (await fetch(`${cluster.url}/tally/k0`)).json()) as { value: number }
   const { value } = await count()
+  // Only a node that has one of them tells of it.
+  for (const [key, to] of Object.entries({ k1: 'n1', k2: 'n2' })) {
+    await cluster.post(`/api/workers/tally/${key}/move`, { to })
+  }
   const putBack = cluster.withoutRoute('/tally/:key')
   const told = /no route uses the worker class tally any more/g
   await until('both nodes tell of it', () => cluster.logs().match(told)?.length === 2)

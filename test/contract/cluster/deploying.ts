@@ -5,7 +5,7 @@ import { fileURLToPath } from 'node:url'
 import type { Test } from 'tap'
 import type { DeployReport } from '../../helpers/admin.ts'
 import { aries } from '../../helpers/aries.ts'
-import { PATIENT_MOVES, TestCluster } from '../../helpers/cluster.ts'
+import { PATIENT_GOSSIP, PATIENT_MOVES, TestCluster } from '../../helpers/cluster.ts'
 
 const ROOM = fileURLToPath(new URL('../../../workers/room.ts', import.meta.url))
 
@@ -53,7 +53,7 @@ export class Deploying {
     })
     const cluster = await TestCluster.start({
       nodes: 2,
-      config: { move: PATIENT_MOVES, ...config },
+      config: { gossip: PATIENT_GOSSIP, move: PATIENT_MOVES, ...config },
       routes: [
         { path: '/tally/:key', worker: join(folder, 'tally.js') },
         { path: '/lobby/:key', worker: join(folder, 'lobby.ts') },

@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import t from 'tap'
 import { tokenOf } from '../../helpers/admin.ts'
 import { startAries } from '../../helpers/aries.ts'
-import { TestCluster } from '../../helpers/cluster.ts'
+import { PATIENT, TestCluster } from '../../helpers/cluster.ts'
 import { until } from '../../helpers/until.ts'
 
 const TALKER = `import { Worker } from 'aries'
@@ -38,6 +38,7 @@ t.test('admin API for stored workers, their state and output', async (t) => {
     nodes: 2,
     key: KEY,
     config: {
+      ...PATIENT,
       admin: { password: 'password', loopback: false },
       // On a busy machine, the balancer would move the worker while the test does.
       placement: { rebalanceIntervalMs: 3_600_000 },

@@ -2,7 +2,7 @@ import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import t from 'tap'
 import { aries } from '../../helpers/aries.ts'
-import { PATIENT_MOVES, TestCluster } from '../../helpers/cluster.ts'
+import { PATIENT_GOSSIP, PATIENT_MOVES, TestCluster } from '../../helpers/cluster.ts'
 import { isAlive } from '../../helpers/exit.ts'
 import { until } from '../../helpers/until.ts'
 
@@ -35,6 +35,7 @@ t.test('workers of a class with a process each', async (t) => {
       classes: { alone: OWN },
       // Each opening starts a process, which takes its time on a busy machine.
       front: { ownerTimeoutMs: 30_000 },
+      gossip: PATIENT_GOSSIP,
       move: PATIENT_MOVES,
       // Nothing moves by itself.
       placement: { hysteresis: 10 },

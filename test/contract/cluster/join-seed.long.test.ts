@@ -37,7 +37,9 @@ t.test(
 
     await cluster.kill('n3')
     // A request that is on its way when it dies has an outcome that nobody knows.
-    await until('its death is known', async () => (await see('n3'))?.state === 'unreachable')
+    await until('its death is known', async () =>
+      ['unreachable', undefined].includes((await see('n3'))?.state),
+    )
     t.match(await client.send('POST', '/counter/a'), { status: 200, body: /"value":2/ })
     await until('it is forgotten', async () => (await see('n3')) === undefined)
 

@@ -21,6 +21,8 @@ export async function killUnderLoad(
   const unknown: string[] = []
   const bad: string[] = []
   for (let key = 0; key < KEYS; key++) await client.send('GET', `/counter/k${key}`)
+  // Placement need not have given it any.
+  await cluster.post('/api/workers/counter/k0/move', { to: 'n2' })
 
   const workers = await cluster.get('/api/workers')
   const victims = new Set(workers.filter((w) => w.node === 'n2').map((w) => Number(w.key.slice(1))))

@@ -4,7 +4,7 @@ import { fileURLToPath } from 'node:url'
 import t from 'tap'
 import type { WorkerDetail } from '../../helpers/admin.ts'
 import { Cgroup, mayMakeCgroups } from '../../helpers/cgroups.ts'
-import { PATIENT_MOVES, TestCluster } from '../../helpers/cluster.ts'
+import { PATIENT_GOSSIP, PATIENT_MOVES, TestCluster } from '../../helpers/cluster.ts'
 import { Client, OpenLoop } from '../../helpers/load.ts'
 import { until } from '../../helpers/until.ts'
 
@@ -30,7 +30,7 @@ t.test(
       on: (i) => groups[i]!.on,
       routes: [{ path: '/busy/:key', worker: fixture('busy') }],
       // Balance has no say in this: what goes, goes for the memory.
-      config: { classes: { busy: { stay: true } }, move: PATIENT_MOVES },
+      config: { classes: { busy: { stay: true } }, gossip: PATIENT_GOSSIP, move: PATIENT_MOVES },
     })
     t.teardown(() => cluster.stop())
     const client = new Client(cluster.url)

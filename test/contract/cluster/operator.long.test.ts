@@ -1,6 +1,6 @@
 import { fileURLToPath } from 'node:url'
 import t from 'tap'
-import { PATIENT_MOVES, TestCluster } from '../../helpers/cluster.ts'
+import { PATIENT_GOSSIP, PATIENT_MOVES, TestCluster } from '../../helpers/cluster.ts'
 import { savedAndRecovered } from './checkpoint.ts'
 import { frozenOnItsWay, frozenUntilThawed } from './freeze.ts'
 import { longTurnPutsMoveOff } from './long-turn.ts'
@@ -18,7 +18,7 @@ t.test('an operator manages single workers', async (t) => {
       route('library', '../../host/fixtures/library.ts'),
       route('reminder', '../../host/fixtures/reminder.ts'),
     ],
-    config: { move: { ...PATIENT_MOVES, turnBudgetMs: 1_000 } },
+    config: { gossip: PATIENT_GOSSIP, move: { ...PATIENT_MOVES, turnBudgetMs: 1_000 } },
   })
   t.teardown(() => cluster.stop())
   await t.test('moves a worker in a long turn', (t) => longTurnPutsMoveOff(t, cluster))

@@ -1,7 +1,7 @@
 import { fileURLToPath } from 'node:url'
 import t from 'tap'
 import type { WorkerDetail } from '../../helpers/admin.ts'
-import { PATIENT_MOVES, TestCluster } from '../../helpers/cluster.ts'
+import { PATIENT_GOSSIP, PATIENT_MOVES, TestCluster } from '../../helpers/cluster.ts'
 import { Client } from '../../helpers/load.ts'
 import { until } from '../../helpers/until.ts'
 
@@ -21,7 +21,12 @@ t.test('places workers as their class says, and explains it', async (t) => {
       path: `/${name}/:key`,
       worker: fixture(name),
     })),
-    config: { resources: { photos: ['n3'] }, classes: CLASSES, move: PATIENT_MOVES },
+    config: {
+      resources: { photos: ['n3'] },
+      classes: CLASSES,
+      gossip: PATIENT_GOSSIP,
+      move: PATIENT_MOVES,
+    },
   })
   t.teardown(() => cluster.stop())
   const client = new Client(cluster.url)

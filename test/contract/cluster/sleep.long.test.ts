@@ -67,17 +67,19 @@ t.test('sleeping workers', async (t) => {
     cluster.startNode('n2')
     await cluster.readyNode('n2')
     const keys = ['a', 'b', 'c', 'd']
-    for (const key of keys) {
-      t.equal((await fetch(`${cluster.url}/reminder/${key}?in=3000`)).status, 200)
+    // They open first, so that no alarm runs while another one loads its class.
+    for (const query of ['', '?in=3000']) {
+      const asked = keys.map((key) => fetch(`${cluster.url}/reminder/${key}${query}`))
+      for (const { status } of await Promise.all(asked)) t.equal(status, 200)
     }
     await Promise.all(['n1', 'n2'].map((id) => cluster.kill(id)))
     for (const id of ['n1', 'n2']) cluster.startNode(id)
     await Promise.all(['n1', 'n2'].map((id) => cluster.readyNode(id)))
     // Nobody asks for them: what opens them is their alarm.
-    await until(
-      'they are open',
-      async () => (await cluster.get('/api/workers')).length === keys.length,
-    )
+    await until('they are open', async () => {
+      const workers = await cluster.get('/api/workers')
+      return workers.filter((worker) => worker.class === 'reminder').length === keys.length
+    })
     for (const key of keys) {
       await until(`${key} has rung`, async () => {
         const answer = await fetch(`${cluster.url}/reminder/${key}`)

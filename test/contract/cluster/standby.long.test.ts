@@ -1,6 +1,6 @@
 import t from 'tap'
 import type { WorkerDetail } from '../../helpers/admin.ts'
-import { TestCluster } from '../../helpers/cluster.ts'
+import { PATIENT_GOSSIP, TestCluster } from '../../helpers/cluster.ts'
 import { until } from '../../helpers/until.ts'
 import { killUnderLoad } from './kill.ts'
 
@@ -8,6 +8,7 @@ t.test('workers with a standby go on there when their node is killed under load'
   const cluster = await TestCluster.start({
     // Nothing moves afterwards: the last decision about each is that of the failover.
     config: {
+      gossip: PATIENT_GOSSIP,
       classes: { counter: { standby: 1 } },
       placement: { rebalanceIntervalMs: 3_600_000 },
     },

@@ -1,7 +1,7 @@
 import { fileURLToPath } from 'node:url'
 import t from 'tap'
 import type { WorkerDetail } from '../../helpers/admin.ts'
-import { PATIENT_MOVES, TestCluster } from '../../helpers/cluster.ts'
+import { PATIENT_GOSSIP, PATIENT_MOVES, TestCluster } from '../../helpers/cluster.ts'
 import { Client, OpenLoop } from '../../helpers/load.ts'
 import { until } from '../../helpers/until.ts'
 
@@ -12,7 +12,7 @@ t.test('a worker moves towards workers that it often calls', async (t) => {
   const cluster = await TestCluster.start({
     nodes: 2,
     routes: ['mate', 'chatty'].map((name) => ({ path: `/${name}/:key`, worker: fixture(name) })),
-    config: { classes: { mate: { pin: 'n2' } }, move: PATIENT_MOVES },
+    config: { classes: { mate: { pin: 'n2' } }, gossip: PATIENT_GOSSIP, move: PATIENT_MOVES },
   })
   t.teardown(() => cluster.stop())
   const client = new Client(cluster.url)

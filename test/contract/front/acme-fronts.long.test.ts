@@ -3,7 +3,7 @@ import { connect, createServer } from 'node:net'
 import { join } from 'node:path'
 import type { Test } from 'tap'
 import t from 'tap'
-import { TestCluster } from '../../helpers/cluster.ts'
+import { PATIENT_GOSSIP, TestCluster } from '../../helpers/cluster.ts'
 import { certificateOf, lacksPebble, PEBBLE_CA, startPebble } from '../../helpers/pebble.ts'
 import { freePorts } from '../../helpers/ports.ts'
 import { listen } from '../../helpers/servers.ts'
@@ -35,6 +35,7 @@ t.test(
     const cluster = await TestCluster.start({
       nodes: 1,
       fronts: 2,
+      config: { gossip: PATIENT_GOSSIP },
       tls: { acme: { domains: ['shop.example'], directory } },
       env: () => ({ NODE_EXTRA_CA_CERTS: PEBBLE_CA }),
     })

@@ -99,6 +99,8 @@ t.test('connections move with their address', { skip }, async (t) => {
   )
 
   await t.test('ends and counts connections that cannot move', async (t) => {
+    // A silent client learns of its end by packets that nobody sends again.
+    if (isInstalled('nft')) rig.keepPackets()
     const [download, goneAway] = [Promise.withResolvers<void>(), Promise.withResolvers<void>()]
     const upstream = createServer(async ({ url }, response) => {
       const type = url === '/upstream/download' ? 'text/plain' : 'text/event-stream'

@@ -202,7 +202,11 @@ t.test('a client that ends with its request gets its answer', async (t) => {
   const socket = connect({ ...at, ca, servername: 'shop.example' })
   t.teardown(() => socket.destroy())
   socket.end('GET /x HTTP/1.1\r\nHost: a\r\n\r\n')
-  t.match(await readText(socket), /^HTTP\/1\.1 200 OK\r\n.*https$/s)
+  // While the answer is late, the front probes such a client.
+  t.match(
+    await readText(socket),
+    /^(HTTP\/1\.1 100 Continue\r\n\r\n)*HTTP\/1\.1 200 OK\r\n.*https$/s,
+  )
 })
 
 t.test('uses replaced files for new clients when both fit together', async (t) => {
