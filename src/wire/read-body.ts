@@ -22,7 +22,7 @@ export function readBody(request: IncomingMessage, bytesMax: number): Promise<st
       if (!request.readableEnded) reject(new AriesError('ARIES_E_BAD_REQUEST', message))
     }
     request.once('end', () => resolve(pieces.whole().toString()))
-    request.once('error', reject)
+    request.once('error', closed)
     request.once('close', closed)
     if (request.destroyed) closed()
   })

@@ -3,6 +3,7 @@ import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
 import type { IncomingMessage } from 'node:http'
 import { get } from 'node:https'
+import { connect } from 'node:net'
 import { join } from 'node:path'
 import t from 'tap'
 import { ask } from '../../helpers/ask.ts'
@@ -29,6 +30,15 @@ t.test('each mistake has its code', async (t) => {
     t.match([answer.status, JSON.parse(answer.text)], [status, { error: { code } }], code)
     if (status === 405) t.equal(answer.headers['allow'], 'GET, HEAD, POST')
   }
+})
+
+t.test('a client that leaves in the middle of its body causes no error in the log', async (t) => {
+  const { hostname, port } = new URL(`http://${front.admin}`)
+  const socket = connect(Number(port), hostname).resume()
+  const headers = `Host: ${front.admin}\r\nContent-Type: application/json\r\nContent-Length: 9`
+  await once(socket.end(`POST /api/nodes/n1/drain HTTP/1.1\r\n${headers}\r\n\r\n{`), 'close')
+  await front.reload({ routes, admin: { tls } })
+  t.notMatch(front.log, /"level":"error"/)
 })
 
 t.test('browsers and dashboards may use https', async (t) => {
