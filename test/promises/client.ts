@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import type { Test } from 'tap'
 import { WebSocket } from 'ws'
-import { TestCluster } from '../helpers/cluster.ts'
+import { PATIENT_GOSSIP, TestCluster } from '../helpers/cluster.ts'
 import { until } from '../helpers/until.ts'
 import type { Build } from './releases.ts'
 
@@ -54,7 +54,7 @@ async function checkClient(t: Test, file: string, url: string): Promise<void> {
 export async function checkClients(t: Test, releases: Build[], today: Build): Promise<void> {
   const worker = fileURLToPath(new URL('fixtures/echo.ts', import.meta.url))
   const routes = [{ path: '/echo/:key', worker }]
-  const config = { front: { shards: 1 }, pool: { threads: 1 } }
+  const config = { gossip: PATIENT_GOSSIP, front: { shards: 1 }, pool: { threads: 1 } }
   const cluster = await TestCluster.start({ checkout: today.folder, nodes: 1, routes, config })
   t.teardown(() => cluster.stop())
   for (const { version, folder, modules } of releases) {

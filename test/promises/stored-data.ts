@@ -2,7 +2,7 @@
 import { cpSync, existsSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Test } from 'tap'
-import { TestCluster } from '../helpers/cluster.ts'
+import { PATIENT_GOSSIP, TestCluster } from '../helpers/cluster.ts'
 import { freePorts } from '../helpers/ports.ts'
 import { startPostgres } from '../helpers/postgres.ts'
 import { until } from '../helpers/until.ts'
@@ -65,6 +65,7 @@ export async function checkStoredData(
           ...(since2 ? [{ http: `127.0.0.1:${secure}`, tls }] : []),
         ],
         routes: classes.map((name) => ({ path: `/${name}/:key`, worker: at(`${name}.ts`) })),
+        gossip: PATIENT_GOSSIP,
         front: { shards: 1 },
         pool: { threads: 1 },
         jobs: { folders: [at('jobs')], output: at('output') },
