@@ -190,10 +190,16 @@ function declarations() {
   })
 }
 
+/** Compares all files and folders, as `src/cli/bin.js` does, which runs the sources if one is newer. */
 function isCurrent() {
-  const changedMs = (file) => statSync(join(ROOT, file), { throwIfNoEntry: false })?.mtimeMs ?? 0
-  const builtMs = changedMs('dist/LICENSES')
-  return [...sources('src'), ...sources('workers')].every((file) => changedMs(file) < builtMs)
+  const changedMs = (...path) =>
+    statSync(join(ROOT, ...path), { throwIfNoEntry: false })?.mtimeMs ?? 0
+  const builtMs = Math.min(changedMs('dist/src/cli/main.js'), changedMs('dist/LICENSES'))
+  return ['src', 'workers'].every((folder) =>
+    ['.', ...readdirSync(join(ROOT, folder), { recursive: true })].every(
+      (path) => changedMs(folder, path) < builtMs,
+    ),
+  )
 }
 
 if (process.argv.includes('--if-older') && isCurrent()) process.exit()

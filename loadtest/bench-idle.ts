@@ -263,6 +263,7 @@ function processRow(
 async function measureRound(options: Options) {
   const postgres = options.store === 'postgres' ? await startPostgres() : undefined
   const cluster = await TestCluster.start({
+    times: 'production',
     spareHosts: true,
     ...(postgres && { store: postgres.url }),
     routes: [{ path: '/idle/:key', worker: fileURLToPath(new URL('./idle.ts', import.meta.url)) }],

@@ -269,6 +269,7 @@ function start(size: Size, standby = 0): Promise<TestCluster> {
   const module = size.isDatabase ? './moves/database/ballast.ts' : './ballast.ts'
   const file = fileURLToPath(new URL(module, import.meta.url))
   return TestCluster.start({
+    times: 'production',
     spareHosts: true,
     nodes: 2,
     routes: [{ path: '/ballast/:key', worker: file }],

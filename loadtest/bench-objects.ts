@@ -38,6 +38,7 @@ const aries: Contender = {
   name: 'Aries',
   async start() {
     const cluster = await TestCluster.start({
+      times: 'production',
       nodes: 1,
       spareHosts: true,
       config: { cloudflare: PROJECT },
@@ -61,7 +62,11 @@ async function write(options: Options): Promise<Row[]> {
 /** `faults`: what the clients noticed besides the messages. */
 async function chat({ clients: count, chatSeconds }: Options) {
   progress(`${count} clients chat for ${chatSeconds} s`)
-  const cluster = await TestCluster.start({ nodes: 2, config: { cloudflare: PROJECT } })
+  const cluster = await TestCluster.start({
+    times: 'production',
+    nodes: 2,
+    config: { cloudflare: PROJECT },
+  })
   try {
     const clients = Array.from({ length: count }, (_, i) => {
       return new ChatClient(`${cluster.url}${ROOM}`, `c${i}`)

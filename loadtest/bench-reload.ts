@@ -59,6 +59,7 @@ async function run(options: Options): Promise<Outcome> {
 async function measureRound(init: Options, found: Findings): Promise<Row[]> {
   const echo = await startEcho()
   const cluster = await TestCluster.start({
+    times: 'production',
     spareHosts: true,
     nodes: 1,
     legacy: true,

@@ -72,6 +72,7 @@ async function measure(url: string, kind: Kind, options: Options, roots?: number
 async function run(options: Options): Promise<Outcome> {
   const postgres = options.store === 'postgres' ? await startPostgres() : undefined
   const cluster = await TestCluster.start({
+    times: 'production',
     ...(postgres && { store: postgres.url }),
     routes: [{ path: '/lobby/:key', worker: LOBBY }],
   })

@@ -105,6 +105,7 @@ async function startAries(options: ClusterOptions = {}): Promise<Server> {
     { path: '/archive/:key', worker: own('archive.ts') },
   ]
   const cluster = await TestCluster.start({
+    times: 'production',
     nodes: 1,
     spareHosts: true,
     routes,

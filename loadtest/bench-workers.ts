@@ -46,7 +46,7 @@ function aries(nodes: number, suffix = '', more: ClusterOptions = {}): Contender
     {
       name: `Aries on SQLite${suffix}`,
       async start() {
-        const cluster = await TestCluster.start(options)
+        const cluster = await TestCluster.start({ times: 'production', ...options })
         return { url: cluster.url, stop: () => cluster.stop() }
       },
     },
@@ -54,7 +54,11 @@ function aries(nodes: number, suffix = '', more: ClusterOptions = {}): Contender
       name: `Aries on PostgreSQL${suffix}`,
       async start() {
         const postgres = await startPostgres()
-        const cluster = await TestCluster.start({ ...options, store: postgres.url })
+        const cluster = await TestCluster.start({
+          times: 'production',
+          ...options,
+          store: postgres.url,
+        })
         const stop = async (): Promise<void> => {
           await cluster.stop()
           await postgres.stop()

@@ -1,14 +1,15 @@
 /**
- * Runs the test files, each once and as a plain Node process: `npm test` runs the quick ones, `--long` those named
+ * Runs the test files, each once and in plain Node processes: `npm test` runs the quick ones, `--long` those named
  * `*.long.test.ts`, and `--planted` those that try whether a check finds planted bugs. With other arguments it runs all
  * files whose path contains one of them.
  *
  * Tap's own runner adds hooks for coverage and mocks to every module of every process and thread. They cost half a
  * second of CPU in the smallest file, and half of the time of a large one.
  */
-import { globSync } from 'node:fs'
-import t from 'tap'
+import { globSync, readFileSync } from 'node:fs'
+import t, { type Test } from 'tap'
 import { whyNoRing } from '../src/net/ring/probe.ts'
+import { inProcesses } from './groups.ts'
 import { temporary } from './helpers/temporary.ts'
 
 /** Twice the cores of the CI machine, because a file waits for a third of its time. */
@@ -56,10 +57,24 @@ const tap = { TAP_TIMEOUT: `${FILE_TIMEOUT_S}`, TAP_SAVE_FIXTURE: '1' }
 const env = { ...process.env, ...temporary(), ...tap }
 const options = { buffered: true, timeout: (FILE_TIMEOUT_S + 10) * 1_000, at: null, stack: '' }
 const hasRing = process.env['ARIES_SOCKETS'] === undefined && whyNoRing() === undefined
-for (const file of files) {
-  void t.spawn('env', [...node, file], { ...options, env }, file)
-  if (hasRing && file.includes(ON_BOTH_TRANSPORTS)) {
+
+function run(parent: Test, name: string, own: readonly string[]): void {
+  const command = [...node, ...(own.length > 1 ? ['test/together.ts'] : []), ...own]
+  void parent.spawn('env', command, { ...options, env }, name)
+  if (hasRing && name.includes(ON_BOTH_TRANSPORTS)) {
     const onSockets = { ...options, env: { ...env, ARIES_SOCKETS: 'node' } }
-    void t.spawn('env', [...node, file], onSockets, `${file} on Node's sockets`)
+    void parent.spawn('env', command, onSockets, `${name} on Node's sockets`)
   }
+}
+
+// These clusters take half a second of silence for a failure, so only one of them runs at a time.
+const impatient = files.filter((file) => readFileSync(file, 'utf8').includes("times: 'production'"))
+if (impatient.length > 0) {
+  void t.test('failure detection', { buffered: true, timeout: 0 }, async (lane) => {
+    lane.jobs = 1
+    for (const file of impatient) run(lane, file, [file])
+  })
+}
+for (const [name, own] of inProcesses(files.filter((file) => !impatient.includes(file)))) {
+  run(t, name, own)
 }

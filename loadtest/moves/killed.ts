@@ -154,6 +154,7 @@ async function measureOne(fault: Fault, kills: number, checkout?: string): Promi
   const postgres = await startPostgres()
   try {
     const cluster = await TestCluster.start({
+      times: 'production',
       fronts: 2,
       spareHosts: true,
       store: postgres.url,

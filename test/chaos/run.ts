@@ -107,6 +107,7 @@ async function onStore(
 ): Promise<ChaosResult> {
   const { seed, nodes, fronts, progress, signal } = options
   const cluster = await TestCluster.start({
+    times: 'production',
     nodes,
     fronts,
     key: CLUSTER_KEY,

@@ -38,7 +38,24 @@ export const PATIENT = {
   move: PATIENT_MOVES,
 }
 
+/** Returns `config` with the settings of `defaults` that it does not set itself. */
+export function withDefaults(
+  defaults: Readonly<Record<string, object>>,
+  config: Readonly<Record<string, unknown>> = {},
+): Record<string, unknown> {
+  const sections = Object.entries(defaults).map(([name, section]) => [
+    name,
+    { ...section, ...(config[name] as object | undefined) },
+  ])
+  return { ...config, ...Object.fromEntries(sections) }
+}
+
 export interface ClusterOptions {
+  /**
+   * A cluster is `PATIENT` unless this asks for the default times of Aries. Benchmarks and tests of failure detection
+   * do, and `test/all.ts` runs those tests one at a time.
+   */
+  readonly times?: 'production'
   readonly nodes?: number
   /** Each with a listener of its own; `url` is that of the first. */
   readonly fronts?: number
@@ -240,7 +257,8 @@ export class TestCluster {
   }
 
   #config(httpPort: number): Record<string, unknown> {
-    const { spareHosts = false, config, routes = [], tls } = this.#options
+    const { spareHosts = false, routes = [], tls, times } = this.#options
+    const config = withDefaults(times === 'production' ? {} : PATIENT, this.#options.config)
     const worker = (name: string): string => join(this.#root, `workers/${name}.ts`)
     const upstreams = this.#legacy.map((port) => `http://127.0.0.1:${port}`)
     return {
@@ -257,8 +275,7 @@ export class TestCluster {
         { path: '/compat/*', upstreams, forwarder: 'http-proxy' },
         ...routes,
       ],
-      ...config,
-      host: { spare: spareHosts, ...(config?.['host'] as object | undefined) },
+      ...withDefaults({ host: { spare: spareHosts } }, config),
     }
   }
 

@@ -8,25 +8,18 @@ import { transformSync } from 'esbuild'
 import type { Test } from 'tap'
 import { WebSocket } from 'ws'
 import type { MoveReport, ProcessInfo, WorkerInfo } from './admin.ts'
-import { type ClusterOptions, PATIENT_MOVES, TestCluster } from './cluster.ts'
+import { type ClusterOptions, TestCluster, withDefaults } from './cluster.ts'
 import { Scripted } from './scripted.ts'
 import { until } from './until.ts'
 
 const IMPORTS = `import { Scripted, failure, forever, isOpen, note, runScript, task, wait } from './scripted.mjs'`
 
-/** Nothing fails over or moves by itself, however slow the machine is. */
-const PATIENT = {
-  gossip: { preset: 'lan' },
-  front: {
-    connectTimeoutMs: 60_000,
-    ownerTimeoutMs: 60_000,
-    responseTimeoutMs: 240_000,
-    shedLagMs: 600_000,
-  },
-  host: { leaseMs: 60_000, requestTimeoutMs: 120_000 },
+/** Scripts may wait for long at their gates, and nothing moves by itself. */
+const DEFAULTS = {
+  front: { responseTimeoutMs: 240_000, shedLagMs: 600_000 },
+  host: { requestTimeoutMs: 120_000 },
   pool: { taskTimeoutMs: 120_000 },
   calls: { timeoutMs: 120_000 },
-  move: PATIENT_MOVES,
   placement: { rebalanceIntervalMs: 3_600_000 },
 }
 
@@ -82,10 +75,7 @@ export class ScriptedCluster {
       })),
       ...others,
     ]
-    const config: Record<string, unknown> = { ...given, routes }
-    for (const [name, patient] of Object.entries(PATIENT)) {
-      config[name] = { ...patient, ...(given[name] as object | undefined) }
-    }
+    const config = withDefaults(DEFAULTS, { ...given, routes })
     app.cluster = await TestCluster.start({ nodes: 1, ...options, config })
     t.teardown(async () => {
       if (!t.passing()) console.error(app.cluster.logs())

@@ -56,6 +56,7 @@ async function start(
     return startBalancer(contender, ports, stage)
   }
   const cluster = await TestCluster.start({
+    times: 'production',
     nodes: servers.length,
     checkout,
     routes: [{ path: '/items/*', task: TASK }],

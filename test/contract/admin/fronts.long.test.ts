@@ -8,7 +8,13 @@ const KEY = 'a key that is long enough'
 
 t.test('the page of each member has the traffic of all fronts', async (t) => {
   const config = { admin: { loopback: false } }
-  const cluster = await TestCluster.start({ nodes: 1, fronts: 2, key: KEY, config })
+  const cluster = await TestCluster.start({
+    times: 'production',
+    nodes: 1,
+    fronts: 2,
+    key: KEY,
+    config,
+  })
   t.teardown(() => cluster.stop())
   const headers = tokenOf(KEY)
   const read = async (origin: string): Promise<string> => (await fetch(origin, { headers })).text()

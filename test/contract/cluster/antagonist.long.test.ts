@@ -43,6 +43,7 @@ t.test(
       for (const group of groups) group.remove()
     })
     const cluster = await TestCluster.start({
+      times: 'production',
       on: (i) => groups[i]!.on,
       routes: [{ path: '/busy/:key', worker: BUSY }],
     })

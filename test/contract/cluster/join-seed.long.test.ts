@@ -9,6 +9,7 @@ t.test(
   'nodes that the map does not have join by a seed, die, are forgotten and are sent away',
   async (t) => {
     const cluster = await TestCluster.start({
+      times: 'production',
       nodes: 2,
       spare: 2,
       key: 'a key of the whole cluster',
@@ -55,7 +56,11 @@ t.test(
 )
 
 t.test('a front that the map does not have joins, serves, is replaced and leaves', async (t) => {
-  const cluster = await TestCluster.start({ nodes: 1, join: { max: 2, forgetMs: 60_000 } })
+  const cluster = await TestCluster.start({
+    times: 'production',
+    nodes: 1,
+    join: { max: 2, forgetMs: 60_000 },
+  })
   t.teardown(() => cluster.stop())
   const see = async () => (await cluster.get('/api/cluster')).members.find(({ id }) => id === 'x1')
 
@@ -79,7 +84,7 @@ t.test('a front that the map does not have joins, serves, is replaced and leaves
 
 t.test('a joined node admits others while no node of the map is alive', async (t) => {
   const join = { max: 2, forgetMs: 60_000, seeds: ['n2'] }
-  const cluster = await TestCluster.start({ nodes: 1, spare: 2, join })
+  const cluster = await TestCluster.start({ times: 'production', nodes: 1, spare: 2, join })
   t.teardown(() => cluster.stop())
   const seen = async () =>
     (await cluster.get('/api/cluster')).members

@@ -8,7 +8,7 @@ const KEYS = 300
 const AT_ONCE = 8
 
 t.test('a wave of new workers over two fronts, with a drain and a killed node', async (t) => {
-  const cluster = await TestCluster.start({ nodes: 3, fronts: 2 })
+  const cluster = await TestCluster.start({ times: 'production', nodes: 3, fronts: 2 })
   t.teardown(() => cluster.stop())
   const write = async (key: string, front: number): Promise<{ value: number; node: string }> => {
     // The host of a killed node lives on for a moment, and may take a request with it.

@@ -5,7 +5,7 @@ import { Client } from '../../helpers/load.ts'
 import { until } from '../../helpers/until.ts'
 
 t.test('new workers open elsewhere while the host process of a node is paused', async (t) => {
-  const cluster = await TestCluster.start({ nodes: 2 })
+  const cluster = await TestCluster.start({ times: 'production', nodes: 2 })
   t.teardown(() => cluster.stop())
   const client = new Client(cluster.url)
   t.teardown(() => client.close())
@@ -43,6 +43,7 @@ export default class Idle extends Worker {
 }`,
   })
   const cluster = await TestCluster.start({
+    times: 'production',
     nodes: 1,
     routes: [{ path: '/idle/:key', worker: join(folder, 'idle.js') }],
     config: { host: { requestTimeoutMs: 2_000 } },

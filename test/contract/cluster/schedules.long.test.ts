@@ -17,6 +17,7 @@ t.test('the configuration wakes a worker that nobody has requested', async (t) =
   const yearly = { worker, key: 'all', cron: '0 0 1 1 *', timeZone: 'Europe/Berlin' }
   const tick = { worker, key: 'all', everyMs: '1s', payload: { full: true } }
   const cluster = await TestCluster.start({
+    times: 'production',
     nodes: 2,
     routes: [{ path: '/agenda/:key', worker }],
     config: { host: { sleepAfterMs: 100 }, schedules: { tick, yearly } },

@@ -10,6 +10,7 @@ const reminder = fileURLToPath(new URL('../../host/fixtures/reminder.ts', import
 
 t.test('sleeping workers', async (t) => {
   const cluster = await TestCluster.start({
+    times: 'production',
     nodes: 2,
     routes: [{ path: '/reminder/:key', worker: reminder }],
     config: { host: { sleepAfterMs: 200 } },

@@ -43,6 +43,7 @@ t.teardown(() => postgres.stop())
 
 t.test('a PostgreSQL in trouble', async (t) => {
   const cluster = await TestCluster.start({
+    times: 'production',
     nodes: 1,
     spareHosts: true,
     store: postgres.url,
@@ -112,7 +113,11 @@ t.test('a PostgreSQL in trouble', async (t) => {
 })
 
 t.test('an SQLite in trouble', async (t) => {
-  const cluster = await TestCluster.start({ nodes: 1, config: { host: { leaseMs: 9_000 } } })
+  const cluster = await TestCluster.start({
+    times: 'production',
+    nodes: 1,
+    config: { host: { leaseMs: 9_000 } },
+  })
   t.teardown(() => cluster.stop())
   await t.test('SQLite is locked by another process', (t) => storeLostForAWhile(t, cluster))
   await t.test('moved away, and back', (t) => movedAway(t, cluster))

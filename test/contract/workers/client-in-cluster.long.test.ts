@@ -19,6 +19,7 @@ t.test('a client of aries/client', async (t) => {
   const ann =
     '$scrypt$ln=4,r=1,p=1$uqqMGlJFR7qGRewgzD+wiA$eB9Q6wt1zHxvDjcvxRrsiWID7YNnR4vQODLItGSDHiE'
   const cluster = await TestCluster.start({
+    times: 'production',
     nodes: 2,
     fronts: 2,
     spareHosts: true,

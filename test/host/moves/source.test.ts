@@ -9,12 +9,12 @@ import {
 import { joinVersion } from '../../../src/store/class-version.ts'
 
 const onMessage = (message: ToSource) => ({ type: 'message', message }) as const
-function source(bytes: number, version = 1): Source {
+function source(bytes: number, version = 1, target = 'n2'): Source {
   return new Source({
     worker: 'c/k',
     node: 'n1',
     host: 1,
-    target: 'n2',
+    target,
     epoch: 7,
     bytes,
     stateBytes: bytes,
@@ -68,4 +68,18 @@ t.test('new entries of a schema may take as long as a turn', async (t) => {
     return timer?.do === 'timer' && timer.delayMs
   }
   t.same([limitMs(1, 1), limitMs(1, 2)], [200, 3_000])
+})
+
+t.test('tells two hosts of one node apart when the confirmation is lost', async (t) => {
+  const afterClaimBy = (host: number): string | undefined => {
+    const core = source(1, 1, 'n1')
+    core.handle({ type: 'begin' }, 0)
+    core.handle(onMessage({ type: 'prepared', classVersion: 1 }), 1)
+    core.handle(quiet, 2)
+    core.handle({ type: 'timer', name: 'phase' }, 3)
+    const outcome = { ok: false, why: 'conflict', node: 'n1', host, epoch: 8 } as const
+    return core.handle({ type: 'claimed', outcome }, 4)[0]?.do
+  }
+  t.equal(afterClaimBy(2), 'hand-over', 'the other host has the worker')
+  t.equal(afterClaimBy(1), 'resume', 'its own claim was applied')
 })

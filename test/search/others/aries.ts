@@ -54,6 +54,7 @@ export class Aries {
     const NODE_OPTIONS = `--require ${JSON.stringify(own('preload.cjs'))}`
     const front = { NODE_OPTIONS, ARIES_SOCKETS: sockets, INTERPRETED: interpreted ? '1' : '' }
     const cluster = await TestCluster.start({
+      times: 'production',
       checkout,
       nodes: this.#hasNode ? 1 : 0,
       key: 'only-for-this-search-0123456789',

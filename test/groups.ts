@@ -1,0 +1,25 @@
+/** The test files that share a process, because its start and that of its front cost more than their tests. */
+import { matchesGlob } from 'node:path'
+
+/**
+ * A file fits into a group if it leaves the globals as they were, and does not depend on what the shared front keeps:
+ * its log, its counters and its number of shards.
+ */
+const GROUPS = [
+  'test/contract/front/{abandoned,access,cors,files,login-service,response-headers,routes}.test.ts',
+  'test/contract/front/{client-claims,compress,connection-login,error-pages,public-urls}.long.test.ts',
+  'test/contract/workers/{handles,idempotency,own-members,sockets,sql-statements,state}.test.ts',
+  'test/{addresses,admin,config,gossip,placement}/+([a-z-]).test.ts',
+  'test/front/{access,balance,board,certificate,client-hello,new-workers,nodes,proxy-protocol,routes,upstream-group}.test.ts',
+  'test/host/moves/+([a-z-]).test.ts',
+  'test/host/{body,committer,flight-recorder,forwarder,new-workers,replies,session-log,state-reader}.test.ts',
+  'test/host/worker/sql/{memory-database,page-sections,recent-pages,schema}.test.ts',
+  'test/node/{admission,eviction,eviction-ping,lease,load,recovery}.test.ts',
+  'test/wire/{client-sessions,owner-client,owners,sessions,stream-list,http2/frames,http2/hpack,http2/messages}.test.ts',
+  'test/worker/{client-values,content-coding,counter,memory-socket,request,result-stream,shop,state,value-text}.test.ts',
+]
+
+/** The files of each process, by the pattern of their group or the name of a single file. */
+export function inProcesses(files: readonly string[]): Map<string, string[]> {
+  return Map.groupBy(files, (file) => GROUPS.find((group) => matchesGlob(file, group)) ?? file)
+}
