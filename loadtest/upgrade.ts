@@ -1,13 +1,21 @@
 /**
  * `npm run upgrade -- --beside FOLDER`: upgrades a cluster under load from the release in FOLDER (a checkout after
- * `npm ci`) to this one, back, and here again, as operators do it: the link to the installed release changes, then
+ * `npm ci`) to this one, back, and here again, as operators do it: the installed files or the link to them change, then
  * `aries restart` runs. No request may fail and no write may be lost. A WebSocket may only close when its front is
  * replaced, with 1012. Then it uses what the earlier release does not know. If this user may make a network, the members
  * are not on loopback, so that they encrypt their connections when all of them can.
  */
 import { execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
+import {
+  cpSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { fileURLToPath } from 'node:url'
@@ -15,6 +23,7 @@ import { promisify } from 'node:util'
 import { Command, Option } from 'commander'
 import { WebSocket } from 'ws'
 import type { NodeStatusInfo } from '../src/wire/rpc.ts'
+import { PATIENT } from '../test/helpers/cluster.ts'
 import { exitOf } from '../test/helpers/exit.ts'
 import { leash } from '../test/helpers/leash.ts'
 import { Client, OpenLoop } from '../test/helpers/load.ts'
@@ -73,18 +82,23 @@ export default class Room extends Worker<{ rang: string }> {
 
 interface Options {
   readonly beside: string
+  readonly to: string
+  readonly inPlace?: true
+  readonly patient?: true
   readonly store: 'sqlite' | 'postgres'
 }
 
-/** A project whose Aries is a link to the installed release. */
+/** A project with a copy of a release, or a link to one. */
 class Project {
   readonly #folder = mkdtempSync(join(tmpdir(), 'aries-upgrade-'))
   readonly #link = join(this.#folder, 'node_modules', 'aries')
   readonly #routes: object[] = [{ path: '/counter/:key', worker: './counter.ts' }]
   readonly #store: string
   readonly #ports: readonly number[]
+  readonly #options: Options
 
-  constructor(store: string | undefined, ports: readonly number[]) {
+  constructor(store: string | undefined, ports: readonly number[], options: Options) {
+    this.#options = options
     this.#store = store ?? `sqlite:${join(this.#folder, 'aries.db')}`
     this.#ports = ports
     mkdirSync(join(this.#folder, 'node_modules'))
@@ -111,8 +125,15 @@ class Project {
   }
 
   install(release: string): void {
-    rmSync(this.#link, { force: true })
-    symlinkSync(resolve(release), this.#link)
+    rmSync(this.#link, { force: true, recursive: true })
+    if (!this.#options.inPlace) {
+      symlinkSync(resolve(release), this.#link)
+      return
+    }
+    for (const name of ['dist', 'src/cli/bin.js', 'package.json']) {
+      cpSync(join(release, name), join(this.#link, name), { recursive: true })
+    }
+    symlinkSync(resolve(release, 'node_modules'), join(this.#link, 'node_modules'))
   }
 
   /** Arguments of Node for a command of the installed release. */
@@ -152,6 +173,7 @@ class Project {
       store: this.#store,
       listeners: [{ http: this.address }],
       routes: this.#routes,
+      ...(this.#options.patient && PATIENT),
     }
     writeFileSync(join(this.#folder, 'aries.yaml'), JSON.stringify(config))
   }
@@ -241,11 +263,12 @@ async function useNewFeatures(project: Project): Promise<void> {
   socket.close()
 }
 
-async function main({ beside, store }: Options): Promise<void> {
+async function main(options: Options): Promise<void> {
+  const { beside, to, store } = options
   const versionOf = (folder: string): string =>
     (JSON.parse(readFileSync(join(folder, 'package.json'), 'utf8')) as { version: string }).version
   const database = store === 'postgres' ? await startPostgres() : undefined
-  const project = new Project(database?.url, await freePorts(10))
+  const project = new Project(database?.url, await freePorts(10), options)
   project.install(beside)
   const members = [project.start('front', 'f1'), ...NODES.map((id) => project.start('node', id))]
   const traffic = new Traffic(project.address)
@@ -256,7 +279,7 @@ async function main({ beside, store }: Options): Promise<void> {
       return members.length === 3 && members.every(({ ready }) => ready) && (await fetch(url)).ok
     })
     await traffic.start()
-    for (const release of [HERE, beside, HERE]) {
+    for (const release of [to, beside, to]) {
       const version = versionOf(release)
       progress(`restarting with ${version}`)
       project.install(release)
@@ -286,6 +309,9 @@ async function main({ beside, store }: Options): Promise<void> {
 const options = new Command('upgrade')
   .description('Upgrade a cluster under load from an earlier release, back, and again.')
   .requiredOption('--beside <folder>', 'checkout of the earlier release, after `npm ci`')
+  .option('--to <folder>', 'checkout of the later release', HERE)
+  .option('--in-place', 'replace the files as `npm install` does, instead of switching a link')
+  .option('--patient', 'use long time limits, for a busy machine')
   .addOption(new Option('--store <name>').choices(['sqlite', 'postgres']).default('sqlite'))
   .parse()
   .opts<Options>()

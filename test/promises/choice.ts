@@ -9,6 +9,8 @@ export const COMMAND_LINE = 'src/cli/command-line.ts'
 const VOCABULARY = /^src\/(base|config|wire)\/|^src\/[^/]+$|\/(checkpoint|client-request)\.ts$/
 /** A test itself may only make the password of a configuration with it. */
 const PASSWORDS = 'src/base/passwords.ts'
+/** A test that builds a package of its own runs none of today's code. */
+const BUILD = '.ci/build.js'
 const IMPORT = /^import (?:[^'\n]|\n(?=[ }]))*'[^']+'$/gm
 const TYPE_IMPORT = /^(?:import|export) type (?:[^'\n=]|\n(?=[ }]))* from '[^']+'$/gm
 const ASSERTION = /\bt\.(equal|same|strictSame|ok|match|rejects)\(/
@@ -82,6 +84,7 @@ export function chooseTests(releases: readonly Release[]): OldTest[] {
     const isPrivate = (file: string): boolean => isSource(file) && !isPublic(file)
     return filesOf(folder).flatMap((file) => {
       if (pathsIn(folder, file).some((each) => isPrivate(each) && each !== PASSWORDS)) return []
+      if (read(folder, file).includes(BUILD)) return []
       const used = outsideSources(folder, file)
       const borrowed = used.filter(isPrivate)
       const usesAries = (each: string): boolean =>

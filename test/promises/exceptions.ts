@@ -112,5 +112,8 @@ export const DIFFERENCES: readonly Difference[] = [
 
 /** Short tests that `--quick` leaves out. They cannot be mended in git. */
 export const NOT_QUICK: Readonly<Record<string, string>> = {
+  '0.3.0 test/cloudflare/packages.test.ts':
+    'race: on a busy machine, members seem dead to each other',
+  '0.3.0 test/e2e/door.test.ts': 'race: on a busy machine, members seem dead to each other',
   '0.1.0 test/e2e/demo.test.ts': 'race: a task has to fill its heap within its timeout of 10 s',
 }

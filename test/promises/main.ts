@@ -13,6 +13,7 @@ import { checkGraft, graft, runOldTest } from './old-tests.ts'
 import { buildRelease, buildToday, linkPackages, missingReleases, RELEASES } from './releases.ts'
 import { checkStoredData, STORES } from './stored-data.ts'
 import { checkTypes } from './types.ts'
+import { checkUpgrade } from './upgrade.ts'
 import { listedChecks } from './verdict.ts'
 
 /** Clusters keep the cores busy. With more at a time, members seem dead to each other. */
@@ -65,6 +66,7 @@ await Promise.all(releases.map((release) => graft(release, today, tests)))
 const checks: Check[] = [
   { name: 'names', run: (t) => checkNames(t, releases, today) },
   { name: 'clients', run: (t) => checkClients(t, releases, today) },
+  { name: 'upgrade in place', run: (t) => checkUpgrade(t, releases[0]!, today) },
   ...releases.flatMap((release): Check[] => [
     { name: `${release.version} types`, run: (t) => checkTypes(t, release, today) },
     { name: `${release.version} runs today's code`, run: (t) => checkGraft(t, release, today) },

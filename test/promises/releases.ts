@@ -7,6 +7,7 @@ import { promisify } from 'node:util'
 
 /** The newest comes first. */
 export const RELEASES = [
+  { version: '0.4.0', commit: '8ebcda03' },
   { version: '0.3.0', commit: 'bef5d2bf' },
   { version: '0.2.0', commit: '39996dae' },
   { version: '0.1.0', commit: '3319445a' },

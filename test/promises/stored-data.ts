@@ -54,6 +54,8 @@ export async function checkStoredData(
     const [plain, secure] = (await freePorts(2)) as [number, number]
     const classes = since2 ? ['keeper', 'ledger'] : ['keeper']
     const cluster = await TestCluster.start({
+      // The next cluster waits for the lease of the killed node.
+      times: 'production',
       checkout: build.folder,
       nodes: 1,
       key: KEY,

@@ -52,8 +52,8 @@ function headlineOf(result: (name: string) => Result): string {
     2,
   )
   const rest = ratio(beside('blip', 'answeredP99Ms')).toFixed(1)
-  return `Beside the best of HAProxy's and nginx's policies in ${ALL.length} situations, Aries does best when a server breaks: it fails ${broken[0]} requests
-where they fail ${broken[1]}. With unequal servers, its p99 is ${unequal} of theirs. It does worst when a server fails and the others
+  return `Beside HAProxy and nginx with their default retries and limits, in ${ALL.length} situations, Aries does best when a server breaks: it fails ${broken[0]} requests
+where they fail ${broken[1]}; with \`proxy_next_upstream\`, nginx fails none there. With unequal servers, its p99 is ${unequal} of theirs. It does worst when a server fails and the others
 are too few: it fails ${blip[0]} requests instead of ${blip[1]}, but the rest have ${rest} times the p99 ([balancing](docs/reference/balancing.md)).`
 }
 

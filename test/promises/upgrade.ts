@@ -1,0 +1,10 @@
+/** Installs today's files over those of a running cluster of the last release, and restarts it under load. */
+import { join } from 'node:path'
+import type { Test } from 'tap'
+import { type Build, type Release, ROOT, run } from './releases.ts'
+
+export async function checkUpgrade(t: Test, release: Release, today: Build): Promise<void> {
+  const args = ['--beside', release.folder, '--to', today.folder, '--in-place', '--patient']
+  const { stdout } = await run(process.execPath, [join(ROOT, 'loadtest/upgrade.ts'), ...args])
+  t.match(stdout, /^[1-9]\d* requests, 0 faults$/m, `from ${release.version}, back, and again`)
+}
