@@ -1,3 +1,4 @@
+import type { LimitCount } from '../base/limits.ts'
 import type { GossipDriver, KnownMember, MemberState } from '../gossip/types.ts'
 import type { ClusterKeys } from '../wire/keys/cluster-keys.ts'
 import { encrypts } from '../wire/keys/encryption.ts'
@@ -89,6 +90,18 @@ export const MEMBER_CERTIFICATE_METRICS: MetricTable<Pick<ClusterKeys, 'untilMs'
       labels: [],
     },
     ({ untilMs }) => (untilMs === undefined ? [] : [[{}, untilMs / 1_000]]),
+  ],
+]
+
+export const LIMIT_METRICS: MetricTable<readonly LimitCount[]> = [
+  [
+    {
+      name: 'aries_limit_reached_total',
+      help: 'Times that a limit refused or ended work, by the name of its setting. Limits without a setting begin with `fixed.`.',
+      kind: 'counter',
+      labels: ['limit'],
+    },
+    (limits) => limits.map(({ limit, count }) => [{ limit }, count]),
   ],
 ]
 

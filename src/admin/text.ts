@@ -11,6 +11,7 @@ import { exitCodeOfJob, type JobInfo } from '../wire/job.ts'
 import type {
   MoveReport,
   NodeStatusInfo,
+  ReachedLimit,
   WorkerDetail,
   WorkerInfo,
   WorkerTraffic,
@@ -112,10 +113,25 @@ export function stateOf(member: ClusterMember): string {
 /** All notes, each prefixed with the id of the member that reports it. The asked member may have notes of its own. */
 export function notesOf(
   cluster: Pick<ClusterInfo, 'notes'>,
-  statuses: readonly Pick<NodeStatusInfo, 'id' | 'notes'>[],
+  statuses: readonly Pick<NodeStatusInfo, 'id' | 'notes' | 'limits'>[],
 ): string[] {
   const own = cluster.notes.filter((note) => !statuses.some(({ notes }) => notes.includes(note)))
-  return [...own, ...statuses.flatMap(({ id, notes }) => notes.map((note) => `${id}: ${note}`))]
+  const ofMembers = statuses.flatMap(({ id, notes, limits = [] }) =>
+    [...notes, ...limitWarnings(limits)].map((note) => `${id}: ${note}`),
+  )
+  return [...own, ...ofMembers]
+}
+
+/** A limit is shown for this long after it was last reached. */
+const LIMIT_SHOWN_MS = 15 * 60_000
+
+function limitWarnings(limits: readonly ReachedLimit[]): string[] {
+  return limits
+    .filter(({ ageMs }) => ageMs < LIMIT_SHOWN_MS)
+    .map(
+      ({ limit, count: times, ageMs, message }) =>
+        `limit ${limit} was reached ${count(times, 'time')}, last ${age(ageMs)} ago: ${message}`,
+    )
 }
 
 export function moveText(report: MoveReport): string {

@@ -5,6 +5,7 @@ import { inspect } from 'node:util'
 import { setFlagsFromString } from 'node:v8'
 import { dieWithParent, entryUrl, PARENT } from '../base/child-process.ts'
 import { collectAtRest } from '../base/garbage.ts'
+import { reportLimitsTo } from '../base/limits.ts'
 import type { Logger } from '../base/log.ts'
 import type { Message } from '../base/port.ts'
 import { realWorld } from '../base/world.ts'
@@ -42,6 +43,7 @@ useLeanResponse()
 useLeanRequest()
 
 const controlLoop = controlLoopPort<ServedToHost>(PARENT, realWorld.clock)
+reportLimitsTo((counted) => controlLoop.tell('limit', counted))
 let host: Host | undefined
 /** Messages that arrived while the store was being opened. */
 const queuedMessages: Message[] = []

@@ -15,6 +15,7 @@ import { Peers } from '../wire/peers.ts'
 import type { NodeStatusInfo } from '../wire/rpc.ts'
 import { Joiner } from './joiner.ts'
 import { MapHandover } from './map-handover.ts'
+import { ReachedLimits } from './reached-limits.ts'
 
 export type Role = 'front' | 'node'
 
@@ -45,6 +46,7 @@ export class Member<Driver extends GossipDriver = GossipDriver> {
   readonly clusterKeys: ClusterKeys | undefined
   readonly keyRing: KeyRing
   readonly tokens: Tokens
+  readonly limits: ReachedLimits
   readonly peers: Peers<NodeCalls>
   /** Undefined: the map declares the member. */
   readonly joiner: Joiner | undefined
@@ -73,6 +75,7 @@ export class Member<Driver extends GossipDriver = GossipDriver> {
     this.gossip = gossip
     this.clusterKeys = clusterKeys
     this.config = config
+    this.limits = new ReachedLimits(log, world.clock)
     this.#world = world
     this.#started = config
     this.#startedMs = world.clock.nowMs()
@@ -125,6 +128,7 @@ export class Member<Driver extends GossipDriver = GossipDriver> {
     const { role, config, gossip, tokens, clusterKeys } = this
     const { id } = this.entry
     const members = gossip.members()
+    const limits = this.limits.list()
     const all = [
       this.refusal,
       restartNote(role, id, this.#started, config),
@@ -144,6 +148,7 @@ export class Member<Driver extends GossipDriver = GossipDriver> {
       notes: all.filter((note) => typeof note === 'string'),
       mapEpoch: config.map.epoch,
       ...own,
+      ...(limits.length > 0 && { limits }),
       links: linkKind(members, tokens),
       ...(clusterKeys?.untilMs !== undefined && { certificateUntilMs: clusterKeys.untilMs }),
     }

@@ -1,9 +1,14 @@
 /** Builds the parts that every member has in a real process: its keys, its gossip and its admin API. */
 import { ClusterView } from '../admin/cluster-view.ts'
 import type { HandlerDeps } from '../admin/handlers.ts'
-import { MEMBER_CERTIFICATE_METRICS, MEMBER_METRICS } from '../admin/member-metrics.ts'
+import {
+  LIMIT_METRICS,
+  MEMBER_CERTIFICATE_METRICS,
+  MEMBER_METRICS,
+} from '../admin/member-metrics.ts'
 import { Metrics, type MetricTable } from '../admin/metrics.ts'
 import { AdminServer } from '../admin/server.ts'
+import { reportLimitsTo } from '../base/limits.ts'
 import type { Logger } from '../base/log.ts'
 import { realWorld } from '../base/world.ts'
 import type { OwnEntry } from '../config/own-entry.ts'
@@ -42,6 +47,7 @@ export async function createMember(
   const gossip = isDev && !known ? new Gossip(deps, init) : new ThreadedGossip(deps, init)
   if (known && gossip instanceof ThreadedGossip) gossip.seed(known)
   const member = new Member({ ...deps, gossip, clusterKeys }, { role, config, entry, joining })
+  reportLimitsTo((counted) => member.limits.add(counted))
   return member as ProcessMember
 }
 
@@ -62,6 +68,7 @@ export function createAdminServer<Figures>(
   metrics.add(table, figures)
   metrics.add(MEMBER_METRICS, () => gossip)
   metrics.add(MEMBER_CERTIFICATE_METRICS, () => clusterKeys)
+  metrics.add(LIMIT_METRICS, () => member.limits.list())
   return new AdminServer({
     ...handlers,
     view: new ClusterView({ membership: gossip, peers }, { config, status }),

@@ -4,6 +4,7 @@
  */
 
 import type { WorkerId } from '../base/identity.ts'
+import type { LimitCount } from '../base/limits.ts'
 import type { JoinedNode } from '../gossip/types.ts'
 import type { Caution, Decision } from '../placement/types.ts'
 import type { ChangedNotes, KnownNotes, NoteChange } from './front-notes.ts'
@@ -321,6 +322,13 @@ export interface NodeStatusInfo {
   /** Of a front that shares virtual addresses: each of them, and whether the front is drained. */
   readonly addresses?: readonly AddressInfo[]
   readonly isDrained?: boolean
+  /** The limits that have refused or ended work since the member started. Absent: none has. */
+  readonly limits?: readonly ReachedLimit[]
+}
+
+export interface ReachedLimit extends LimitCount {
+  /** The time since it was last reached. */
+  readonly ageMs: number
 }
 
 /** A virtual address, as one front sees it. */

@@ -1,4 +1,8 @@
-import { MEMBER_CERTIFICATE_METRICS, MEMBER_METRICS } from '../../../src/admin/member-metrics.ts'
+import {
+  LIMIT_METRICS,
+  MEMBER_CERTIFICATE_METRICS,
+  MEMBER_METRICS,
+} from '../../../src/admin/member-metrics.ts'
 import type { MetricRow } from '../../../src/admin/metrics.ts'
 import { FRONT_METRICS } from '../../../src/front/metric-tables.ts'
 import { NODE_METRICS } from '../../../src/node/metrics.ts'
@@ -13,7 +17,7 @@ export function metricsPage(): string {
     '## Nodes',
     table(NODE_METRICS.map(([row]) => row)),
     '## Both',
-    table([...MEMBER_METRICS, ...MEMBER_CERTIFICATE_METRICS].map(([row]) => row)),
+    table([...MEMBER_METRICS, ...MEMBER_CERTIFICATE_METRICS, ...LIMIT_METRICS].map(([row]) => row)),
   ])
 }
 

@@ -1,5 +1,6 @@
-import type { MessagePort } from 'node:worker_threads'
+import { isMainThread, type MessagePort } from 'node:worker_threads'
 import { toAriesError } from '../../base/errors.ts'
+import { reportLimitsTo } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
 import { Port } from '../../base/port.ts'
 import { openTransport } from '../../net/ring/transport.ts'
@@ -16,6 +17,7 @@ export async function serveShard(
   const { port } = deps
   const log = deps.log.child({ shard: setup.shard })
   const mainThread = new Port<ServedToShard>(port)
+  if (!isMainThread) reportLimitsTo((counted) => mainThread.tell('limit', counted))
   try {
     const transport = await openTransport(setup.config.front.sockets, setup.resources)
     const shard = new Shard({ log, mainThread, transport }, setup)

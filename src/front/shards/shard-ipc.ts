@@ -5,6 +5,7 @@
 
 import type { ErrorBody } from '../../base/errors.ts'
 import type { MemberCredentials } from '../../base/keys.ts'
+import type { LimitCount } from '../../base/limits.ts'
 import type { ConfigFile } from '../../config/schema.ts'
 import type { Challenge } from '../acme/challenge.ts'
 import type { NodeView } from '../balance/board.ts'
@@ -80,6 +81,7 @@ export interface ShardReports {
   /** The shard cannot start, and ends. */
   failed(params: { readonly error: ErrorBody }): void
   stats(params: { readonly stats: ShardStats; readonly traffic: Traffic }): void
+  limit(counted: LimitCount): void
   /** The listening sockets, when it was asked for them. */
   sockets(params: { readonly sockets: readonly ListeningSocket[] }): void
 }

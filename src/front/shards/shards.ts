@@ -1,5 +1,6 @@
 import { Backoff } from '../../base/backoff.ts'
 import { AriesError } from '../../base/errors.ts'
+import { addLimitCount } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
 import { errorOf, Port } from '../../base/port.ts'
 import { SameThreadWorker, startThread } from '../../base/threads.ts'
@@ -74,6 +75,7 @@ class ShardHandle {
         this.stats = stats
         this.traffic = traffic
       },
+      limit: addLimitCount,
       sockets: ({ sockets }) => this.#whenSockets(sockets),
     })
     this.#thread.on('message', this.port.receive)

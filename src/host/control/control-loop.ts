@@ -2,6 +2,7 @@
 
 import { AriesError } from '../../base/errors.ts'
 import type { WorkerId } from '../../base/identity.ts'
+import type { LimitCount } from '../../base/limits.ts'
 import { type Channel, Port } from '../../base/port.ts'
 import type { Clock } from '../../base/world.ts'
 import type { StoreTrouble } from '../../store/store.ts'
@@ -28,6 +29,7 @@ interface ServedToChild<Stats> {
     readonly suspect: { readonly node: string; readonly epoch: number } | undefined
   }): Promise<OwnerAddress>
   printed(params: { readonly lines: readonly PrintedLine[] }): void
+  limit(counted: LimitCount): void
   /** `unloaded`: why author modules failed to load. */
   stats(params: { readonly stats: Stats; readonly unloaded: readonly string[] }): void
 }

@@ -6,6 +6,7 @@
 import { createServer, Socket } from 'node:net'
 import { setTimeout } from 'node:timers/promises'
 import { AriesError } from '../../base/errors.ts'
+import { addLimitCount } from '../../base/limits.ts'
 import { listenWithin } from '../../base/listen.ts'
 import type { Logger } from '../../base/log.ts'
 import { Port } from '../../base/port.ts'
@@ -223,6 +224,7 @@ export class Pool {
 
   readonly #servedToThread: ServedToThread = {
     calls: ({ calls }) => this.#questions.connect(calls),
+    limit: addLimitCount,
     printed: ({ lines }) => this.#deps.controlLoop.tell('printed', { lines }),
     loads: (loaded) => {
       for (const { name, file } of this.#tasks)

@@ -2,6 +2,7 @@
 
 import { parentPort } from 'node:worker_threads'
 import { collectAtRest } from '../../base/garbage.ts'
+import { reportLimitsTo } from '../../base/limits.ts'
 import { Port } from '../../base/port.ts'
 import { DEV } from '../../config/running.ts'
 import { resolveAriesForAuthors } from '../../worker/author-import.ts'
@@ -46,6 +47,7 @@ export function startTaskThread(
     { node, calls: threadCalls(mainThread), events, lines: loadLine, note },
     limits,
   )
+  reportLimitsTo((counted) => mainThread.tell('limit', counted))
   copyPrinted(
     () => {
       const run = runs.current

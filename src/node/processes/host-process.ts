@@ -3,6 +3,7 @@ import { availableParallelism } from 'node:os'
 import { entryUrl, SEMI_SPACE_MB } from '../../base/child-process.ts'
 import { AriesError } from '../../base/errors.ts'
 import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
+import { addLimitCount } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
 import type { Config } from '../../config/schema.ts'
 import type { ResolveOwner } from '../../host/calls/caller.ts'
@@ -187,6 +188,7 @@ export class HostProcess extends ServerProcess<HostMethods> {
         this.workers.update(stats.changed)
       },
       'store-trouble': ({ trouble }) => events.storeTrouble(trouble),
+      limit: addLimitCount,
       printed: ({ lines }) => events.printed(lines),
     })
   }

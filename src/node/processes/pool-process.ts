@@ -1,4 +1,5 @@
 import { entryUrl } from '../../base/child-process.ts'
+import { addLimitCount } from '../../base/limits.ts'
 import type { ResolveOwner } from '../../host/calls/caller.ts'
 import type { PoolSetup, PoolStats } from '../../host/control/child-ipc.ts'
 import type { ServedToPool } from '../../host/control/control-loop.ts'
@@ -49,6 +50,7 @@ export class PoolProcess extends ServerProcess<PoolMethods> {
     this.ipc.serve<Omit<ServedToPool, 'ready'>>({
       resolve: ({ id, suspect }) => events.resolve(id, suspect),
       list: ({ page }) => events.list(page),
+      limit: addLimitCount,
       printed: ({ lines }) => events.printed(lines),
       stats: ({ stats, unloaded }) => {
         this.stats = stats
