@@ -92,6 +92,8 @@ interface RequestChooserLimits {
 
 interface TargetMax {
   readonly inFlightMax?: number | undefined
+  /** Set if each request needs a connection of its own. */
+  readonly connectionsMax?: number | undefined
   readonly tunnelsMax?: number | undefined
 }
 
@@ -149,8 +151,9 @@ export class RequestChooser {
   readonly #healths: Uint8Array
   /** Incremented when the set of targets or the health of one changes. */
   healthEpoch = 0
-  /** Limit of requests in flight for each target, in addition to the general one. */
+  /** Limit of requests in flight for each target; 0: the general one applies. */
   readonly #inFlightMax: Int32Array
+  readonly #connectionsMax: Int32Array
   /** Tunnels of this shard, which do not count as requests in flight. */
   readonly tunnels: Int32Array
   readonly #tunnelsMax: Int32Array
@@ -189,7 +192,8 @@ export class RequestChooser {
     this.#costs = new Float64Array(capacity)
     this.#costRequests = new Int32Array(capacity).fill(-1)
     this.#healths = new Uint8Array(capacity)
-    this.#inFlightMax = new Int32Array(capacity).fill(UNLIMITED)
+    this.#inFlightMax = new Int32Array(capacity)
+    this.#connectionsMax = new Int32Array(capacity).fill(UNLIMITED)
     this.tunnels = new Int32Array(capacity)
     this.#streams = new Int32Array(capacity)
     this.#tunnelsMax = new Int32Array(capacity).fill(UNLIMITED)
@@ -213,8 +217,9 @@ export class RequestChooser {
   }
 
   /** Sets the limits of one target. Undefined: the general limit for requests, no limit for tunnels. */
-  setMax(slot: number, { inFlightMax, tunnelsMax }: TargetMax): void {
-    this.#inFlightMax[slot] = inFlightMax ?? UNLIMITED
+  setMax(slot: number, { inFlightMax, connectionsMax, tunnelsMax }: TargetMax): void {
+    this.#inFlightMax[slot] = inFlightMax ?? 0
+    this.#connectionsMax[slot] = connectionsMax ?? UNLIMITED
     this.#tunnelsMax[slot] = tunnelsMax ?? UNLIMITED
   }
 
@@ -425,7 +430,8 @@ export class RequestChooser {
   #isFull(slot: number, nowMs: number): boolean {
     const inFlight = this.loads.inFlight[slot]!
     if (inFlight === 0) return false
-    if (inFlight >= this.#limits.inFlightMax || inFlight >= this.#inFlightMax[slot]!) return true
+    const inFlightMax = this.#inFlightMax[slot]! || this.#limits.inFlightMax
+    if (inFlight >= inFlightMax || inFlight >= this.#connectionsMax[slot]!) return true
     const threads = this.loads.threads[slot]!
     return threads > 0 && this.loads.requests(slot, nowMs, 1) >= QUEUED_PER_THREAD * threads
   }

@@ -8,6 +8,7 @@
  */
 import { AriesError, type ErrorCode, forClient, toAriesError } from '../base/errors.ts'
 import { formatWorkerId, type WorkerId } from '../base/identity.ts'
+import { limitError, limitReached } from '../base/limits.ts'
 import { RecentMap } from '../base/recent-map.ts'
 import { type Clock, sleep, type TimerHandle, type World } from '../base/world.ts'
 import type { OwnerAddress } from './headers.ts'
@@ -164,7 +165,8 @@ export class Owners {
     if (this.#closed) return Promise.reject(stopping())
     if (!isOpen && this.#waiting >= this.#init.waitingMax) {
       return Promise.reject(
-        new AriesError(
+        limitError(
+          this.#init.settings.waitingMax,
           'ARIES_E_OVERLOADED',
           `${this.#waiting} requests are already waiting for an owner (${this.#init.settings.waitingMax})`,
         ),
@@ -272,7 +274,10 @@ export class Owners {
         firstKept < 0 ? resolution.waiters.length : firstKept,
       )
       this.#waiting -= countOf(expired)
-      for (const waiter of expired) waiter.reject(error)
+      for (const waiter of expired) {
+        limitReached(this.#init.settings.timeoutMs, error.message)
+        waiter.reject(error)
+      }
       this.#armDeadline(resolution)
     })
   }

@@ -1,5 +1,6 @@
 import type { IncomingMessage } from 'node:http'
 import { AriesError } from '../base/errors.ts'
+import { limitError } from '../base/limits.ts'
 import { ChunkList } from './http1/body-reader.ts'
 
 /** Reads the whole body as text. Throws `ARIES_E_BODY_TOO_LARGE`. */
@@ -13,7 +14,7 @@ export function readBody(request: IncomingMessage, bytesMax: number): Promise<st
       if (bytes <= bytesMax) pieces.add(chunk)
       else {
         const message = `the body is larger than ${bytesMax} bytes`
-        reject(new AriesError('ARIES_E_BODY_TOO_LARGE', message))
+        reject(limitError('fixed.controlBodyBytes', 'ARIES_E_BODY_TOO_LARGE', message))
         request.destroy()
       }
     })

@@ -2,6 +2,8 @@
  * The workers that wait for a call, outermost first, as `formatWorkerId` writes them, without commas. A call back to
  * one would deadlock, unless it interleaves. Its entry then starts with this mark, which no name has.
  */
+
+import { limitReached } from '../base/limits.ts'
 import { CallError } from './call-error.ts'
 
 const INTERLEAVING_MARK = '~'
@@ -37,5 +39,6 @@ export function checkChain(chain: readonly string[], worker: string): void {
     ? `${worker} is itself waiting for this call`
     : `${CHAIN_MAX} workers are already waiting`
   const path = [...chain.map(withoutMark), worker].join(' → ')
+  if (!isCycle) limitReached('fixed.callDepth', why)
   throw new CallError('ARIES_E_CALL_CYCLE', worker, `${why}: ${path}`)
 }

@@ -6,7 +6,8 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { performance } from 'node:perf_hooks'
 import { setImmediate } from 'node:timers/promises'
-import { AriesError, type ErrorCode } from '../base/errors.ts'
+import type { AriesError, ErrorCode } from '../base/errors.ts'
+import { limitError } from '../base/limits.ts'
 import { bufferOf } from './bytes.ts'
 import { CallError, callErrorFrom, packedCause } from './call-error.ts'
 import { decodeValue, encodeValue } from './section.ts'
@@ -106,7 +107,8 @@ function sourceOf(values: AsyncIterable<unknown>): Source {
 function valueFrame(value: unknown, bytesMax: number): Uint8Array<ArrayBuffer> {
   const bytes = encodeValue(value)
   if (bytes.length <= bytesMax) return frame(VALUE, bytes)
-  throw new AriesError(
+  throw limitError(
+    'host.bodyBytesMax',
     'ARIES_E_ANSWER_TOO_LARGE',
     `a value of a stream has ${bytes.length} bytes; the limit is ${bytesMax} (host.bodyBytesMax)`,
   )

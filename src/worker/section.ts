@@ -2,6 +2,7 @@
 import { types } from 'node:util'
 import { addExtension, Packr } from 'msgpackr'
 import { AriesError } from '../base/errors.ts'
+import { limitError } from '../base/limits.ts'
 import { SQL_SECTIONS } from '../store/sections.ts'
 import { cloneOf, hasClone, readClone, setErrorParts, withClone } from './value-clone.ts'
 
@@ -198,7 +199,8 @@ export function encodeSection(name: string, value: unknown, rank = 0): Uint8Arra
     throw new AriesError('ARIES_E_WORKER_FAILED', `state "${name}" cannot be stored: ${why}`)
   }
   if (packed.length > SECTION_BYTES_MAX) {
-    throw new AriesError(
+    throw limitError(
+      'fixed.stateEntryBytes',
       'ARIES_E_STATE_TOO_LARGE',
       `state "${name}" has ${packed.length} bytes; the limit for one entry is ${SECTION_BYTES_MAX}`,
     )

@@ -4,6 +4,7 @@
  * changes inside objects.
  */
 import { AriesError } from '../base/errors.ts'
+import { limitError } from '../base/limits.ts'
 import { isSectionName, NAME_BYTES_MAX, RECORD_BYTES_MAX } from '../store/arguments.ts'
 import type { Section } from '../store/store.ts'
 import { copyIfBytes } from './bytes.ts'
@@ -481,7 +482,8 @@ export class SectionState implements State<Record<string, unknown>> {
     for (const name of remove) if (!isOfDatabase(name)) growth -= this.#bytesOf(name)
     const after = bytes - databaseBytes + growth
     if (growth <= 0 || after <= bytesMax) return
-    throw new AriesError(
+    throw limitError(
+      'host.stateBytesMax',
       'ARIES_E_STATE_TOO_LARGE',
       `the state would have ${after} bytes; the limit is ${bytesMax} (stateBytesMax)`,
     )
@@ -512,7 +514,8 @@ function checkName(name: unknown): void {
 
 /** Error for a turn that changes more than `RECORD_BYTES_MAX`, the limit of one commit record. */
 export function turnTooLarge(): AriesError {
-  return new AriesError(
+  return limitError(
+    'fixed.turnBytes',
     'ARIES_E_STATE_TOO_LARGE',
     `a turn cannot change more than ${RECORD_BYTES_MAX} bytes; change the rest in another one`,
   )

@@ -74,7 +74,7 @@ export const upstreamSchema = z.union([
     connectionsMax: integer(1, 65_535)
       .optional()
       .describe(
-        'Maximum connections from one shard to each upstream, without tunnels. Default: 1024. With `sendProxyProtocol` the limit is per client.',
+        'Maximum connections from one shard to each upstream, without tunnels. Default: 1024, or `inFlightMax` of this entry if that is higher. With `sendProxyProtocol` the limit is per client.',
       ),
   }),
 ])

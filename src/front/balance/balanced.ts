@@ -1,5 +1,6 @@
 import type { RouteKind, TargetCost } from '../../admin/request-detail.ts'
 import { AriesError } from '../../base/errors.ts'
+import { limitError } from '../../base/limits.ts'
 import { cachedNowMs } from '../../net/time.ts'
 import {
   type BalancedRequest,
@@ -249,7 +250,7 @@ export abstract class BalancedPicker implements Picker, BalancedRequest {
     if (failure !== undefined) return failure.error
     if (slot === NO_TARGET) return new AriesError('ARIES_E_NO_TARGET', this.noneMessage)
     const message = 'every upstream has reached its limit of upgraded connections (tunnelsMax)'
-    return new AriesError('ARIES_E_OVERLOADED', message)
+    return limitError('upstreams[].tunnelsMax', 'ARIES_E_OVERLOADED', message)
   }
 
   #report({ status, load, retryAfter }: AttemptOutcome): void {

@@ -112,6 +112,7 @@ export class Balancing {
         queue: this.#queues.open(queue?.priority, {
           queueMax: queue?.max ?? queueMax,
           queueTimeoutMs: queue?.timeoutMs ?? queueTimeoutMs,
+          own: queue,
         }),
       },
       { ...route, panicBelow: this.#limits.panicBelow },

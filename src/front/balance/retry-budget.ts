@@ -1,3 +1,4 @@
+import { limitReached } from '../../base/limits.ts'
 import type { ConfigFile } from '../../config/schema.ts'
 
 type RetryBudgetLimits = Pick<ConfigFile['balance'], 'retryRatio' | 'retriesPerSecond'>
@@ -36,7 +37,13 @@ export class RetryBudget {
   /** Takes one retry from the budget. False when there is none left. */
   withdraw(nowMs: number): boolean {
     this.#expire(nowMs)
-    if (this.#retries < 1) return false
+    if (this.#retries < 1) {
+      limitReached(
+        'balance.retryRatio',
+        'a request was not sent again, because the retry budget is used up',
+      )
+      return false
+    }
     this.#retries -= 1
     return true
   }

@@ -1,11 +1,17 @@
 /** The queues of a shard, where requests wait while all their targets are full. */
 
 import { AriesError } from '../../base/errors.ts'
+import { limitReached } from '../../base/limits.ts'
 import type { ConfigFile } from '../../config/schema.ts'
 import { PRIORITIES, type Priority } from '../../route/step.ts'
 import type { Target } from '../plan/target.ts'
 
-type RequestQueueLimits = Pick<ConfigFile['balance'], 'queueMax' | 'queueTimeoutMs'>
+type RequestQueueLimits = Pick<ConfigFile['balance'], 'queueMax' | 'queueTimeoutMs'> & {
+  /** What the route sets itself. */
+  readonly own?:
+    | { readonly max?: number | undefined; readonly timeoutMs?: number | undefined }
+    | undefined
+}
 
 interface QueuedRequest<T> {
   readonly request: T
@@ -34,6 +40,10 @@ export class RequestQueue<T> {
 
   get timeoutMs(): number {
     return this.#limits.queueTimeoutMs
+  }
+
+  protected get own(): RequestQueueLimits['own'] {
+    return this.#limits.own
   }
 
   setLimits(limits: RequestQueueLimits): void {
@@ -74,6 +84,9 @@ export class RequestQueue<T> {
 /** How often waiting requests are checked for a timeout, and offered to their targets. */
 const POLL_MS = 50
 
+const TARGETS_FULL =
+  'every target was full (by inFlightMax, connectionsMax or the load that it reports)'
+
 /** A request in a queue. */
 export interface Waiting extends PromiseWithResolvers<Target> {
   /** Takes a target if one has room, else returns undefined. Throws when waiting is useless. */
@@ -100,6 +113,8 @@ export class WaitQueue extends RequestQueue<Waiting> {
     const sinceMs = performance.now()
     const waiting = { take, sinceMs, ...Promise.withResolvers<Target>() }
     if (!this.join(waiting, sinceMs)) {
+      const limit = this.own?.max === undefined ? 'balance.queueMax' : 'routes[].queue.max'
+      limitReached(limit, `${TARGETS_FULL}, and so was the queue`)
       throw overloaded('the queue of waiting requests is full (balance.queueMax)')
     }
     this.#queues.joined(this)
@@ -124,6 +139,9 @@ export class WaitQueue extends RequestQueue<Waiting> {
 
   rejectExpired(): void {
     for (const { reject } of this.expire(performance.now())) {
+      const limit =
+        this.own?.timeoutMs === undefined ? 'balance.queueTimeoutMs' : 'routes[].queue.timeoutMs'
+      limitReached(limit, `${TARGETS_FULL} for ${this.timeoutMs} ms`)
       reject(overloaded('every target was full for too long (balance.queueTimeoutMs)'))
     }
   }

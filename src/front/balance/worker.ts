@@ -1,5 +1,6 @@
-import { AriesError } from '../../base/errors.ts'
+import type { AriesError } from '../../base/errors.ts'
 import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
+import { limitError } from '../../base/limits.ts'
 import type { RequestHead } from '../../route/request.ts'
 import { HEADER, type HostAddress, type OwnerAddress, parseOwner } from '../../wire/headers.ts'
 import { type FailedAttempt, OwnerSearch } from '../../wire/owner-search.ts'
@@ -122,7 +123,8 @@ export class WorkerPicker implements Picker {
   #timeUp(failure: AttemptFailure): AriesError {
     if (failure.phase !== 'not-owner') return failure.error
     const { timeoutMs } = this.#balance
-    return new AriesError(
+    return limitError(
+      'front.ownerTimeoutMs',
       'ARIES_E_NO_TARGET',
       `${this.#worker}: no owner accepted the request within ${timeoutMs} ms (front.ownerTimeoutMs)`,
     )

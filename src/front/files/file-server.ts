@@ -4,6 +4,7 @@ import type Mime from 'mime'
 import { AriesError, REQUEST_ID, requestIdOf } from '../../base/errors.ts'
 import type { HeaderReader } from '../../base/file-conditions.ts'
 import { FileContents } from '../../base/file-contents.ts'
+import { limitError } from '../../base/limits.ts'
 import type { FilesConfig } from '../../config/schema/files.ts'
 import { acceptedCodings, type Coding } from '../../route/codings.ts'
 import { HEADER } from '../../wire/headers.ts'
@@ -113,7 +114,7 @@ export class FileServer implements ServedFolder {
       if (code === 'ENOENT') return undefined
       if (code !== 'EMFILE' && code !== 'ENFILE') throw thrown
       this.#files.clear()
-      throw new AriesError('ARIES_E_OVERLOADED', 'the front has too many open files')
+      throw limitError('fixed.openFiles', 'ARIES_E_OVERLOADED', 'the front has too many open files')
     }
   }
 

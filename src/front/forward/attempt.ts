@@ -1,4 +1,5 @@
 import { type AriesError, toAriesError } from '../../base/errors.ts'
+import { limitReached } from '../../base/limits.ts'
 import { cachedNowMs, NEVER } from '../../net/time.ts'
 import type { TimeLimit } from '../../route/step.ts'
 import { HEADER } from '../../wire/headers.ts'
@@ -388,7 +389,10 @@ export class Attempt implements UpstreamUser, PoolWaiter {
       this.#interimsUntilMs = nowMs + 1_000
       this.#interims = 0
     }
-    if (++this.#interims > INTERIMS_PER_SECOND_MAX) throw new Error('too many interim responses')
+    if (++this.#interims > INTERIMS_PER_SECOND_MAX) {
+      limitReached('fixed.interimResponses', `${this.target.id} sent too many interim responses`)
+      throw new Error('too many interim responses')
+    }
     // A 100 is for a client that waits for it. Java's needs it even if a refusal follows at once.
     const { expectContinue, bytesIn } = this.#head
     const isWanted = response.status !== 100 || (expectContinue && bytesIn === 0)

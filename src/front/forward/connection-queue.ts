@@ -1,4 +1,5 @@
 import { AriesError } from '../../base/errors.ts'
+import { limitError, limitReached } from '../../base/limits.ts'
 import { type Deadlines, NEVER, type Timed } from '../../net/time.ts'
 import type { Target } from '../plan/target.ts'
 import { nameOf } from './failures.ts'
@@ -94,8 +95,12 @@ export class ConnectionQueue implements Timed {
 function errorOf({ isHeld, target, connectTimeoutMs }: Waiting): AriesError {
   if (isHeld) {
     const message = `all connections to ${nameOf(target)} (connectionsMax) were in use for too long (balance.queueTimeoutMs)`
-    return new AriesError('ARIES_E_OVERLOADED', message)
+    return limitError('upstreams[].connectionsMax', 'ARIES_E_OVERLOADED', message)
   }
   const message = `${nameOf(target)} gave no connection within connectTimeoutMs (${connectTimeoutMs})`
+  limitReached(
+    'front.connectTimeoutMs',
+    `${target.id} gave no connection within ${connectTimeoutMs} ms`,
+  )
   return new AriesError('ARIES_E_NO_TARGET', message)
 }

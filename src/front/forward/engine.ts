@@ -2,6 +2,7 @@ import type { TLSSocket } from 'node:tls'
 import { isDeepStrictEqual } from 'node:util'
 import { ArraySet } from '../../base/array-set.ts'
 import { AriesError } from '../../base/errors.ts'
+import { limitReached } from '../../base/limits.ts'
 import { realWorld } from '../../base/world.ts'
 import type { ConfigFile } from '../../config/schema.ts'
 import type { Connection, Transport } from '../../net/connection.ts'
@@ -123,6 +124,7 @@ export class Engine implements ClientTracker {
       bytesMax: PREFACE.length,
       idleTimeoutMs,
       timeoutMs: headTimeoutMs,
+      setting: 'front.headTimeoutMs',
       what: 'the first request',
     }
     readFirst(socket, limits, detectHttp2, (first) => {
@@ -218,6 +220,10 @@ export class Engine implements ClientTracker {
       }, lastingMs)
       const timer = setTimeout(() => {
         log.warn({ connections: this.#clients.size, graceMs }, 'cutting requests that still run')
+        limitReached(
+          isGraceful ? 'front.handoverTimeoutMs' : 'front.drainTimeoutMs',
+          `requests still ran after ${graceMs} ms`,
+        )
         for (const client of this.#clients) client.destroy(stopped(graceMs))
       }, graceMs)
       this.#whenEmpty.push(() => {

@@ -4,7 +4,6 @@ import type { FileData } from '../../net/connection.ts'
 import { cachedNowMs } from '../../net/time.ts'
 import type { Reply } from '../../route/reply.ts'
 import type { BodyFilter, BodySink, CopyRule, RaceRule, StepExchange } from '../../route/step.ts'
-import { tooSlow } from '../../wire/http1/request-head.ts'
 import { isRepeatable } from '../../wire/repeating.ts'
 import type { ClientRequest } from '../plan/client-request.ts'
 import type { ClientWords } from '../plan/exchange-record.ts'
@@ -20,12 +19,18 @@ import type {
 import type { ParsedResponse } from '../plan/response-head.ts'
 import { NO_ROUTE } from '../plan/route-steps.ts'
 import type { BodyLimit, Target } from '../plan/target.ts'
-import { type ForwardTimes, limitText, timesWithin } from '../plan/time-limits.ts'
+import { type ForwardTimes, timesWithin } from '../plan/time-limits.ts'
 import { Attempt, type AttemptHandler } from './attempt.ts'
 import type { EngineContext } from './context.ts'
 import { sendCopy } from './copy-attempt.ts'
 import type { ExchangeClient } from './exchange-client.ts'
-import { type AttemptEnd, bodyTooLarge, internal, responseNotRead } from './failures.ts'
+import {
+  type AttemptEnd,
+  bodyTooLarge,
+  bodyTooSlow,
+  internal,
+  responseNotRead,
+} from './failures.ts'
 import { FileAttempt, type FileHandler } from './file-attempt.ts'
 import { ATTEMPTS_MAX } from './limits.ts'
 import type { Peer } from './peer.ts'
@@ -523,7 +528,7 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
   /** The client sent nothing of its body for too long. */
   clientTooSlow(): void {
     const { times, pauseLimit } = this.head
-    this.fail(tooSlow('body', limitText(times, pauseLimit)))
+    this.fail(bodyTooSlow(times, pauseLimit))
   }
 
   clientNotReading(): void {

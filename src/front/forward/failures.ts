@@ -1,13 +1,13 @@
 /** The errors that a failed exchange reports to its client. */
 import { AriesError } from '../../base/errors.ts'
+import { limitError, limitReached } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
 import type { TimeLimit } from '../../route/step.ts'
-import { tooSlow } from '../../wire/http1/request-head.ts'
 import { SENT_HEAD_BYTES_MAX } from '../http2/limits.ts'
 import type { ClientRequest } from '../plan/client-request.ts'
 import type { AttemptFailure, Refusal } from '../plan/plan.ts'
 import type { BodyLimit, Target } from '../plan/target.ts'
-import { type ForwardTimes, limitText } from '../plan/time-limits.ts'
+import { type ForwardTimes, reportTimeout } from '../plan/time-limits.ts'
 import { ATTEMPTS_MAX } from './limits.ts'
 
 // Failures of attempts: how far the attempt got, who caused the failure, and whether another attempt may follow.
@@ -62,10 +62,15 @@ export function nodeDead(target: Target, phase: SentPhase): Verdict {
   return { phase, error, how: 'again', blameless: true }
 }
 
+export function bodyTooSlow(times: ForwardTimes, limit: TimeLimit): AriesError {
+  const message = reportTimeout(times, limit, 'the request body did not arrive')
+  return new AriesError('ARIES_E_REQUEST_TIMEOUT', message)
+}
+
 /** `isOver`: the time limit of the whole exchange has passed. */
 export function clientLate(times: ForwardTimes, isOver: boolean): Verdict {
   const limit = isOver ? 'requestTimeoutMs' : 'bodyIdleTimeoutMs'
-  const error = tooSlow('body', limitText(times, limit))
+  const error = bodyTooSlow(times, limit)
   return { phase: 'sending', error, how: 'final', byClient: true }
 }
 
@@ -76,8 +81,12 @@ export function targetLate(
   isOver: boolean,
 ): Verdict {
   const phaseLimit = phase === 'waiting' ? 'responseTimeoutMs' : 'bodyIdleTimeoutMs'
-  const text = limitText(times, isOver ? 'requestTimeoutMs' : phaseLimit)
-  const message = `${nameOf(target)} did not answer within ${text}; the request may have been applied`
+  const text = reportTimeout(
+    times,
+    isOver ? 'requestTimeoutMs' : phaseLimit,
+    `${nameOf(target)} did not answer`,
+  )
+  const message = `${text}; the request may have been applied`
   // A deadline that the client sets says nothing about the target.
   const byClient = isOver && times.byClient === true
   const error = new AriesError('ARIES_E_TIMEOUT', message)
@@ -85,11 +94,11 @@ export function targetLate(
 }
 
 export function responseStalled(target: Target, times: ForwardTimes, limit: TimeLimit): string {
-  return `${nameOf(target)} did not continue its response within ${limitText(times, limit)}`
+  return reportTimeout(times, limit, `${nameOf(target)} did not continue its response`)
 }
 
 export function responseNotRead(times: ForwardTimes, limit: TimeLimit): string {
-  return `the client did not read the response within ${limitText(times, limit)}`
+  return reportTimeout(times, limit, 'the client did not read the response')
 }
 
 /** The target ignored the upgrade, as it may (RFC 9110 §7.8). */
@@ -100,6 +109,7 @@ export function notSwitched(target: Target): Verdict {
 
 export function headTooLarge(target: Target): Verdict {
   const what = `sent a response head of more than ${SENT_HEAD_BYTES_MAX} bytes, which clients with HTTP/2 do not accept`
+  limitReached('fixed.responseHeadBytes', `${target.id} ${what}`)
   return { phase: 'waiting', error: badGateway(target, what), how: 'final', byClient: true }
 }
 
@@ -160,15 +170,17 @@ export function internal(
   return new AriesError('ARIES_E_INTERNAL', message, { isForClients: true })
 }
 
-export function bodyTooLarge({ bytesMax, setting }: BodyLimit): AriesError {
-  return new AriesError(
+export function bodyTooLarge({ bytesMax, setting, name = setting }: BodyLimit): AriesError {
+  return limitError(
+    setting,
     'ARIES_E_BODY_TOO_LARGE',
-    `the request body is larger than ${setting} (${bytesMax})`,
+    `the request body is larger than ${name} (${bytesMax})`,
   )
 }
 
 export function bodyMemoryFull(keptBytesMax: number): AriesError {
-  return new AriesError(
+  return limitError(
+    'front.keptBytesMax',
     'ARIES_E_OVERLOADED',
     `buffered request bodies already fill front.keptBytesMax (${keptBytesMax})`,
   )
@@ -176,7 +188,8 @@ export function bodyMemoryFull(keptBytesMax: number): AriesError {
 
 /** The body cannot be kept until its length is known, even if it is the only one. */
 export function lengthRequired(bytesMax: number): AriesError {
-  return new AriesError(
+  return limitError(
+    'front.keptBytesMax',
     'ARIES_E_BODY_TOO_LARGE',
     `a request body without Content-Length is larger than front.keptBytesMax allows (${bytesMax})`,
   )
@@ -214,5 +227,9 @@ export function bodyDropped(failure: AttemptFailure): AriesError {
 
 export function tooManyAttempts(failure: AttemptFailure): AriesError {
   if (failure.phase !== 'not-owner') return failure.error
-  return new AriesError('ARIES_E_NO_TARGET', `no owner of the worker in ${ATTEMPTS_MAX} attempts`)
+  return limitError(
+    'fixed.attempts',
+    'ARIES_E_NO_TARGET',
+    `no owner of the worker in ${ATTEMPTS_MAX} attempts`,
+  )
 }

@@ -6,7 +6,7 @@ import type { FileAnswer, LargeBody, ServedFolder } from '../plan/file-answer.ts
 import type { AttemptOutcome } from '../plan/plan.ts'
 import type { AttemptRecording } from '../plan/recording.ts'
 import type { Target } from '../plan/target.ts'
-import { limitText } from '../plan/time-limits.ts'
+import { reportTimeout } from '../plan/time-limits.ts'
 import type { ResponseHandler } from './attempt.ts'
 import { internal, responseStalled } from './failures.ts'
 
@@ -76,8 +76,8 @@ export class FileAttempt implements Timed {
     const { engine, head } = this.#exchange
     const isLate = engine.deadlines.nowMs >= head.untilMs
     if (this.#large === undefined) {
-      const limit = limitText(head.times, isLate ? 'requestTimeoutMs' : 'responseTimeoutMs')
-      const message = `no file could be opened within ${limit}`
+      const limit = isLate ? 'requestTimeoutMs' : 'responseTimeoutMs'
+      const message = reportTimeout(head.times, limit, 'no file could be opened')
       this.#exchange.fail(new AriesError('ARIES_E_TIMEOUT', message))
     } else {
       const limit = isLate ? 'requestTimeoutMs' : 'bodyIdleTimeoutMs'

@@ -122,7 +122,7 @@ export class Http1Connection
   }
 
   tunnel(response: ParsedResponse, link: UpstreamLink, ended: TunnelEnded): void {
-    const { tunnelIdleTimeoutMs } = (this.#exchange?.head ?? this.#engine).times
+    const { times } = this.#exchange?.head ?? this.#engine
     this.writer.interim(response)
     this.flush()
     const fromTarget = link.detach()
@@ -130,7 +130,7 @@ export class Http1Connection
     const init = {
       client: this.#socket,
       target: link.stream,
-      idleTimeoutMs: tunnelIdleTimeoutMs,
+      times,
       protocol: response.fields.get('upgrade'),
     }
     new Tunnel(this.#engine, init, ended).begin(fromClient, fromTarget)

@@ -176,7 +176,7 @@ export class ClientStream implements ExchangeClient, ResponseWriter, StreamHandl
       client.once('close', () => client.isCut && reset(target))
     }
     const protocol = response.fields.get('upgrade')
-    const init = { client, target, idleTimeoutMs: times.tunnelIdleTimeoutMs, protocol }
+    const init = { client, target, times, protocol }
     const tunnel = new Tunnel(this.#engine, init, ended)
     // Most HTTP/2 clients send no key, so they cannot check the answer itself.
     const accept = hash('sha1', `${fields.get('sec-websocket-key')}${GUID}`, 'base64')

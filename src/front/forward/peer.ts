@@ -1,4 +1,5 @@
 import { plainAddress } from '../../base/address.ts'
+import { limitReached } from '../../base/limits.ts'
 import type { Connection } from '../../net/connection.ts'
 import { peerOf } from '../../net/proxy-protocol.ts'
 import { ConnectionLogin } from '../../route/connection-login.ts'
@@ -83,6 +84,10 @@ export class Peer implements Sender {
     this.#logins ??= new Map()
     this.#logins.set(address, login)
     if (this.#logins.size > LOGINS_PER_PROXY_MAX) {
+      limitReached(
+        'fixed.authenticationsPerProxy',
+        'the oldest authentication on the connection of a proxy was ended',
+      )
       const [oldest] = this.#logins.keys()
       this.#logins.get(oldest!)!.close()
       this.#logins.delete(oldest!)

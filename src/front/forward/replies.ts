@@ -1,4 +1,5 @@
-import { AriesError } from '../../base/errors.ts'
+import type { AriesError } from '../../base/errors.ts'
+import { limitError } from '../../base/limits.ts'
 import type { FileData } from '../../net/connection.ts'
 import type { Reply } from '../../route/reply.ts'
 import type { ClientRequest } from '../plan/client-request.ts'
@@ -69,7 +70,11 @@ export function refuse(
 }
 
 export function tooManyClients(connectionsMax: number): AriesError {
-  return new AriesError('ARIES_E_OVERLOADED', `more than front.connectionsMax (${connectionsMax})`)
+  return limitError(
+    'front.connectionsMax',
+    'ARIES_E_OVERLOADED',
+    `more than front.connectionsMax (${connectionsMax})`,
+  )
 }
 
 /** Writes responses to a client of any HTTP version. */

@@ -5,6 +5,7 @@ import { reset } from '../../net/reset.ts'
 import { DirectWriter, type StreamHandler, setHandler } from '../../net/sockets.ts'
 import type { Timed } from '../../net/time.ts'
 import { LINGER_MS } from '../../wire/http1/grammar.ts'
+import { type ForwardTimes, reportTimeout } from '../plan/time-limits.ts'
 import type { EngineContext } from './context.ts'
 
 /** Reports the end of a tunnel. `bytesIn`: from the client. `bytesOut`: to the client. */
@@ -13,7 +14,7 @@ export type TunnelEnded = (bytesIn: number, bytesOut: number) => void
 interface TunnelInit {
   readonly client: Duplex
   readonly target: Duplex
-  readonly idleTimeoutMs: number
+  readonly times: ForwardTimes
   /** The protocol inside the tunnel; undefined when it is not known. */
   readonly protocol: string | undefined
 }
@@ -29,7 +30,7 @@ export class Tunnel implements Timed {
   readonly #ended: TunnelEnded
   readonly #client: Duplex
   readonly #target: Duplex
-  readonly #idleTimeoutMs: number
+  readonly #times: ForwardTimes
   /** The protocol has its own end marker, so a normal TCP close does not look like a complete message. */
   readonly #hasEndMarker: boolean
   #open = true
@@ -41,9 +42,9 @@ export class Tunnel implements Timed {
     this.#ended = ended
     this.#client = init.client
     this.#target = init.target
-    this.#idleTimeoutMs = init.idleTimeoutMs
+    this.#times = init.times
     this.#hasEndMarker = init.protocol?.toLowerCase() === 'websocket'
-    this.deadlineMs = engine.deadlines.after(init.idleTimeoutMs)
+    this.deadlineMs = engine.deadlines.after(init.times.tunnelIdleTimeoutMs)
   }
 
   /** Begins to pass bytes. The arguments are the data that was already read from each side. */
@@ -70,6 +71,7 @@ export class Tunnel implements Timed {
   }
 
   expired(): void {
+    reportTimeout(this.#times, 'tunnelIdleTimeoutMs', 'a tunnel carried no data')
     this.destroy()
   }
 
@@ -93,7 +95,7 @@ export class Tunnel implements Timed {
       this.#bytesOut += bytes
       stats.bytesOut += bytes
     }
-    this.deadlineMs = this.#engine.deadlines.after(this.#idleTimeoutMs)
+    this.deadlineMs = this.#engine.deadlines.after(this.#times.tunnelIdleTimeoutMs)
   }
 
   closed(): void {

@@ -1,5 +1,6 @@
 import type { Duplex } from 'node:stream'
 import { AriesError, toAriesError } from '../../base/errors.ts'
+import { limitReached } from '../../base/limits.ts'
 import type { Connection } from '../../net/connection.ts'
 import { keepAlive } from '../../net/keep-alive.ts'
 import { Outbox, type StreamHandler, setHandler, writeChunk } from '../../net/sockets.ts'
@@ -322,7 +323,10 @@ export class UpstreamConnection implements StreamHandler, Timed, UpstreamLink {
         this.#pending === undefined ? chunk : Buffer.concat([this.#pending, chunk])
       const end = this.#finder.find(buffer)
       if (end < 0) {
-        if (buffer.length > RESPONSE_HEAD_BYTES_MAX) throw new Error('its head is too large')
+        if (buffer.length > RESPONSE_HEAD_BYTES_MAX) {
+          limitReached('fixed.responseHeadBytes', `${this.target.id} sent a head that is too large`)
+          throw new Error('its head is too large')
+        }
         this.#pending = buffer
         return
       }

@@ -297,7 +297,9 @@ class Http1Pool implements UpstreamPool, TargetPool {
     return true
   }
 
-  #isFull({ connectionsMax = TARGET_CONNECTIONS_MAX }: Target): boolean {
+  #isFull(target: Target): boolean {
+    const { inFlightMax = 0, connectionsMax = Math.max(TARGET_CONNECTIONS_MAX, inFlightMax) } =
+      target
     return this.#open.size - this.#streams >= connectionsMax
   }
 

@@ -1,4 +1,5 @@
 import { AriesError } from '../../base/errors.ts'
+import { limitError, limitReached } from '../../base/limits.ts'
 import type { Connection } from '../../net/connection.ts'
 
 interface FirstBytesLimits {
@@ -6,6 +7,8 @@ interface FirstBytesLimits {
   /** From the first byte on, or from the start if there is no `idleTimeoutMs`. */
   readonly timeoutMs: number
   readonly idleTimeoutMs?: number
+  /** The setting of `timeoutMs`. */
+  readonly setting: string
   /** Name of the expected data, for messages. */
   readonly what: string
 }
@@ -17,7 +20,7 @@ interface FirstBytesLimits {
  */
 export function readFirst<T extends { readonly used: number }>(
   socket: Connection,
-  { bytesMax, timeoutMs, idleTimeoutMs = timeoutMs, what }: FirstBytesLimits,
+  { bytesMax, timeoutMs, idleTimeoutMs = timeoutMs, setting, what }: FirstBytesLimits,
   parse: (bytes: Buffer) => T | undefined,
   done: (result: T | AriesError, isSilent: boolean) => void,
 ): void {
@@ -33,7 +36,12 @@ export function readFirst<T extends { readonly used: number }>(
   }
   const fail = (why: string): void => finish(new AriesError('ARIES_E_BAD_REQUEST', why))
   const startTimer = (ms: number): (() => void) =>
-    afterReading(ms, () => fail(`${what} did not arrive within ${ms} ms`))
+    afterReading(ms, () => {
+      const message = `${what} did not arrive within ${ms} ms`
+      // A connection that is only idle loses no work.
+      if (bytes.length > 0 || idleTimeoutMs === timeoutMs) limitReached(setting, message)
+      fail(message)
+    })
   const read = (chunk: Buffer): void => {
     if (bytes.length === 0 && idleTimeoutMs !== timeoutMs) {
       stopTimer()
@@ -48,7 +56,10 @@ export function readFirst<T extends { readonly used: number }>(
       return
     }
     if (result !== undefined) finish(result)
-    else if (bytes.length >= bytesMax) fail(`${what} is longer than ${bytesMax} bytes`)
+    else if (bytes.length >= bytesMax) {
+      const message = `${what} is longer than ${bytesMax} bytes`
+      finish(limitError('fixed.firstBytes', 'ARIES_E_BAD_REQUEST', message))
+    }
   }
   const left = (): void => fail(`the client disconnected before ${what} arrived`)
   let stopTimer = startTimer(idleTimeoutMs)

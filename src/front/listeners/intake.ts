@@ -1,6 +1,7 @@
 import type { Socket } from 'node:net'
 import { plainAddress, UNIX_PEER } from '../../base/address.ts'
 import { AriesError } from '../../base/errors.ts'
+import { limitReached } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
 import { asSocket, type Connection } from '../../net/connection.ts'
 import {
@@ -50,6 +51,10 @@ export class Intake {
       return
     }
     if (this.#waiting >= WAITING_MAX) {
+      limitReached(
+        'fixed.proxyHeaders',
+        `${WAITING_MAX} connections already wait for their PROXY header`,
+      )
       this.#deps.stats.proxyFailures++
       socket.destroy()
       return
@@ -61,6 +66,7 @@ export class Intake {
     const limits = {
       bytesMax: PROXY_HEADER_BYTES_MAX,
       timeoutMs: settings.timeoutMs,
+      setting: 'listeners[].proxyProtocol.timeoutMs',
       what: 'the PROXY header',
     }
     readFirst(socket, limits, parsed, (header) => {

@@ -11,6 +11,7 @@ import {
 } from 'node:tls'
 import { isDeepStrictEqual } from 'node:util'
 import { AriesError } from '../../base/errors.ts'
+import { limitReached } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
 import type { Connection } from '../../net/connection.ts'
 import { HeadFinder } from '../../wire/http1/request-head.ts'
@@ -190,6 +191,7 @@ export class TlsTerminator {
   /** The encrypted connection keeps the client address that a proxy reported for `socket`. */
   accept(socket: Socket): void {
     if (this.#handshakes.size >= HANDSHAKES_MAX) {
+      limitReached('fixed.tlsHandshakes', `${HANDSHAKES_MAX} TLS handshakes already run`)
       this.#deps.stats.tlsFailures++
       socket.destroy()
       return
@@ -272,7 +274,10 @@ export class TlsTerminator {
 
   /** Counts the handshake until it succeeds or its connection closes, and limits its time. */
   #beginHandshake(socket: Socket): void {
-    const timer = setTimeout(() => socket.destroy(), this.#deps.handshakeTimeoutMs()).unref()
+    const timer = setTimeout(() => {
+      limitReached('front.headTimeoutMs', 'a TLS handshake took too long')
+      socket.destroy()
+    }, this.#deps.handshakeTimeoutMs()).unref()
     const end = (): void => {
       clearTimeout(timer)
       socket.off('close', end)
@@ -294,6 +299,7 @@ export class TlsTerminator {
 const HELLO_LIMITS = {
   bytesMax: CLIENT_HELLO_BYTES_MAX,
   timeoutMs: UNLIMITED_MS,
+  setting: 'front.headTimeoutMs',
   what: 'the ClientHello',
 }
 

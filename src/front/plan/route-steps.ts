@@ -100,6 +100,10 @@ function bodyLimitOf(
   const own: BodyLimit =
     limits?.bodyBytesMax === undefined
       ? { bytesMax: front.bodyBytesMax, setting: 'front.bodyBytesMax' }
-      : { bytesMax: limits.bodyBytesMax, setting: 'limits.bodyBytesMax of the route' }
+      : {
+          bytesMax: limits.bodyBytesMax,
+          setting: 'routes[].limits.bodyBytesMax',
+          name: 'limits.bodyBytesMax of the route',
+        }
   return ofTarget !== undefined && ofTarget.bytesMax < own.bytesMax ? ofTarget : own
 }

@@ -36,6 +36,8 @@ export interface Target {
   readonly secure?: boolean
   /** Most connections to the target at a time, without tunnels. Undefined: the default. */
   readonly connectionsMax?: number | undefined
+  /** The default of `connectionsMax` leaves room for this many requests. */
+  readonly inFlightMax?: number | undefined
   /** Called when an attempt begins. `onLost`: to call if the target will not apply the request. */
   readonly watch?: (onLost: () => void) => void
   readonly meter?: TargetMeter | undefined
@@ -46,4 +48,6 @@ export interface BodyLimit {
   readonly bytesMax: number
   /** For example `pool.bodyBytesMax`. */
   readonly setting: string
+  /** What the message to the client calls the setting, if that differs. */
+  readonly name?: string
 }

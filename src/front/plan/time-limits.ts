@@ -1,4 +1,6 @@
 /** The time limits of an exchange: those of the front, of its route and of its client. */
+
+import { limitReached } from '../../base/limits.ts'
 import type { ConfigFile } from '../../config/schema.ts'
 import { type Terms, TIME_LIMITS, type TimeLimit } from '../../route/step.ts'
 
@@ -45,9 +47,16 @@ export function timesWithin(times: ForwardTimes, deadlineMs: number | undefined)
   return { ...times, requestTimeoutMs: deadlineMs, byClient: true }
 }
 
-/** The name and value of the limit, for a message. */
-export function limitText(times: ForwardTimes, limit: TimeLimit): string {
-  if (times.byClient && limit === 'requestTimeoutMs') return `its grpc-timeout (${times[limit]} ms)`
+/** The setting from which a time limit comes. */
+function settingOf(times: ForwardTimes, limit: TimeLimit): string {
+  return times.own.includes(limit) ? `routes[].limits.${limit}` : `front.${limit}`
+}
+
+/** Counts that `what` did not happen in time, and returns the message. A client's own deadline is not counted. */
+export function reportTimeout(times: ForwardTimes, limit: TimeLimit, what: string): string {
+  if (times.byClient && limit === 'requestTimeoutMs')
+    return `${what} within its grpc-timeout (${times[limit]} ms)`
+  limitReached(settingOf(times, limit), `${what} within ${times[limit]} ms`)
   const setting = times.own.includes(limit) ? `limits.${limit} of the route` : `front.${limit}`
-  return `${setting} (${times[limit]} ms)`
+  return `${what} within ${setting} (${times[limit]} ms)`
 }

@@ -1,5 +1,6 @@
 import { AriesError, toAriesError } from '../../base/errors.ts'
 import { parseWorkerId, type WorkerId } from '../../base/identity.ts'
+import { limitError } from '../../base/limits.ts'
 import { METHODS } from '../../base/node-http.ts'
 import type { ConfigFile } from '../../config/schema.ts'
 import { fillTemplate, REST } from '../../config/text/path-pattern.ts'
@@ -299,7 +300,7 @@ export class RoutePlanner implements Planner {
     if (!shedder.refuses(priority)) return undefined
     stats.shed += 1
     const message = `the event loop lags by ${Math.round(shedder.lagMs)} ms (front.shedLagMs)`
-    return { refusal: replyError(new AriesError('ARIES_E_OVERLOADED', message)) }
+    return { refusal: replyError(limitError('front.shedLagMs', 'ARIES_E_OVERLOADED', message)) }
   }
 
   /** Lets the route for the method that a preflight request asks about answer it. */

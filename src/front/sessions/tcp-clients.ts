@@ -2,6 +2,7 @@
 
 import { plainAddress } from '../../base/address.ts'
 import { isWorkerKey } from '../../base/identity.ts'
+import { limitReached } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
 import type { Connection } from '../../net/connection.ts'
 import { reset } from '../../net/reset.ts'
@@ -96,7 +97,10 @@ export class TcpClient implements Opening, ClientEnd {
   accept(handlers: ClientHandlers): ClientEnd | undefined {
     const socket = this.socket
     if (socket.destroyed) return undefined
-    socket.setTimeout(this.#deps.idleTimeoutMs(), () => reset(socket))
+    socket.setTimeout(this.#deps.idleTimeoutMs(), () => {
+      limitReached('front.tunnelIdleTimeoutMs', 'an idle TCP connection was closed')
+      reset(socket)
+    })
     socket.on('data', (chunk: Buffer) => handlers.data(chunk))
     socket.once('end', () => {
       if (!this.hasEnded) handlers.data(NO_MORE)

@@ -1,4 +1,5 @@
 import type { WebSocket } from 'ws'
+import { limitReached } from '../../base/limits.ts'
 import type { Acceptance, ClientEnd, ClientHandlers } from '../../wire/sessions/client-session.ts'
 import { tokenOf } from '../../wire/sessions/resumable.ts'
 import type { UpgradedSocket } from '../plan/plan.ts'
@@ -49,7 +50,10 @@ export class WebSocketEnd implements ClientEnd {
     // The worker gets this code if the client does not answer the close frame, and not just 1006.
     let faultCode: number | undefined
     ws.on('error', ({ code = '' }: NodeJS.ErrnoException) => {
-      if (code.startsWith('WS_ERR_')) faultCode = CODE_AFTER[code] ?? 1002
+      if (!code.startsWith('WS_ERR_')) return
+      faultCode = CODE_AFTER[code] ?? 1002
+      if (faultCode === 1009) limitReached('host.messageBytesMax', 'a message was too large')
+      if (faultCode === 1008) limitReached('fixed.messageFrames', 'a message had too many frames')
     })
     ws.once('close', (code: number, reason: Buffer) => {
       handlers.closed(code === 1006 ? (faultCode ?? code) : code, reason.toString())

@@ -3,6 +3,7 @@
 import { ArraySet } from '../../base/array-set.ts'
 import { AriesError } from '../../base/errors.ts'
 import { dropped } from '../../base/garbage.ts'
+import { limitReached } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
 import type { Random } from '../../base/world.ts'
 import type { ConfigFile } from '../../config/schema.ts'
@@ -73,6 +74,7 @@ export class TcpProxy {
   accept(client: Connection, listener: TcpListener): void {
     const { stats } = this.#deps
     if (this.#clients.size >= this.#limits.connectionsMax) {
+      limitReached('front.connectionsMax', 'a TCP connection was refused')
       reset(client)
       return
     }
@@ -100,6 +102,7 @@ export class TcpProxy {
       bytesMax: CLIENT_HELLO_BYTES_MAX,
       idleTimeoutMs: others.length > 0 ? Math.min(helloWaitMs, headTimeoutMs) : headTimeoutMs,
       timeoutMs: headTimeoutMs,
+      setting: 'front.headTimeoutMs',
       what: 'the ClientHello',
     }
     readFirst(client, limits, helloIn, (hello, isSilent) => {
@@ -168,7 +171,13 @@ export class TcpProxy {
     const abandon = (): void => void server.destroy()
     const isLast = !hasOtherForConnection(entries, upstream, tried)
     const timeoutMs = connectTimeoutOf(this.#limits.connectTimeoutMs, isLast)
-    const stopWaiting = afterRunning(timeoutMs, abandon)
+    const stopWaiting = afterRunning(timeoutMs, () => {
+      limitReached(
+        'front.connectTimeoutMs',
+        `${upstream.address.url} gave no connection within ${timeoutMs} ms`,
+      )
+      abandon()
+    })
     client.once('close', abandon)
     server.once('connect', () => {
       connected = true
@@ -209,7 +218,10 @@ export class TcpProxy {
 
   #splice(client: Connection, server: Connection): void {
     const { tunnelIdleTimeoutMs } = this.#limits
-    client.setTimeout(tunnelIdleTimeoutMs, () => reset(client))
+    client.setTimeout(tunnelIdleTimeoutMs, () => {
+      limitReached('front.tunnelIdleTimeoutMs', 'an idle TCP connection was closed')
+      reset(client)
+    })
     client.once('close', () => {
       // The server gets a limited time to read the remaining data.
       server.setTimeout(tunnelIdleTimeoutMs, () => reset(server))

@@ -118,22 +118,30 @@ export class Upstream {
 }
 
 /** With HTTP/1, each request needs a connection. With a PROXY header, `connectionsMax` is for each client. */
-function inFlightMaxOf(address: UpstreamAddress): number | undefined {
-  const { scheme, sendProxy, inFlightMax, connectionsMax } = address
-  const isShared = scheme !== 'h2' && scheme !== 'h2c' && sendProxy === undefined
-  if (!isShared || connectionsMax === undefined) return inFlightMax
-  return Math.min(connectionsMax, inFlightMax ?? connectionsMax)
+function hasConnectionPerRequest({ scheme, sendProxy }: UpstreamAddress): boolean {
+  return scheme !== 'h2' && scheme !== 'h2c' && sendProxy === undefined
 }
 
 let connectors = 0
 
 /** Returns the target for an upstream. `tls`: undefined for default verification. */
 export function targetOf(address: UpstreamAddress, tls?: UpstreamTls, meter?: TargetMeter): Target {
-  const { url, scheme, host, port, socketPath, ips, connectionsMax, sendProxy } = address
+  const { url, scheme, host, port, socketPath, ips, inFlightMax, connectionsMax, sendProxy } =
+    address
   const ip = ips?.[0]
   const poolKey = socketPath ?? (ip === undefined ? `${host}:${port}` : `${host}:${port} ${ip}`)
   const found = ips && { ip, lookup: lookupOf(ips) }
-  const base = { id: url, poolKey, host, port, ...found, connectionsMax, sendProxy, meter }
+  const base = {
+    id: url,
+    poolKey,
+    host,
+    port,
+    ...found,
+    inFlightMax,
+    connectionsMax,
+    sendProxy,
+    meter,
+  }
   if (scheme === 'h2c') return { ...base, http2: (first) => connectClear(address, first) }
   if (scheme !== 'https' && scheme !== 'h2') return { ...base, ...(socketPath && { socketPath }) }
   const connector = new TlsConnector(address, tls)
@@ -254,7 +262,8 @@ export class Upstreams {
       const upstream = this.#servers.get(id)!
       if (this.#counts) this.#chooser.loads.setCell(upstream.slot, this.#counts.cellOf(id))
       upstream.setAddress(address, this.#tls.get(address.url))
-      this.#chooser.setMax(upstream.slot, { ...address, inFlightMax: inFlightMaxOf(address) })
+      const connectionsMax = hasConnectionPerRequest(address) ? address.connectionsMax : undefined
+      this.#chooser.setMax(upstream.slot, { ...address, connectionsMax })
       const { consecutive5xx, consecutiveGateway } = this.#rules
       this.counted.setLimits(upstream.slot, {
         consecutive5xx: address.outliers?.consecutive5xx ?? consecutive5xx,

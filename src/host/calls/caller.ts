@@ -7,6 +7,7 @@
 
 import { AriesError, ERRORS, type ErrorCode, fromBody, toAriesError } from '../../base/errors.ts'
 import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
+import { limitError, limitReached } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
 import { type Clock, realWorld } from '../../base/world.ts'
 import type { ConfigFile } from '../../config/schema.ts'
@@ -90,7 +91,8 @@ export function refusalOf(error: AriesError, owner?: OwnerAddress): Outcome {
 }
 
 export function tooLarge(bytesMax: number): AriesError {
-  return new AriesError(
+  return limitError(
+    'host.bodyBytesMax',
     'ARIES_E_ANSWER_TOO_LARGE',
     `the answer has more than ${bytesMax} bytes (host.bodyBytesMax)`,
   )
@@ -244,11 +246,9 @@ export class Caller {
     checkChain(from.chain, worker)
     from.signal?.throwIfAborted()
     if (this.#inFlight >= this.#shared.init.calls.inFlightMax) {
-      throw new CallError(
-        'ARIES_E_OVERLOADED',
-        worker,
-        `${this.#inFlight} calls are already running (calls.inFlightMax)`,
-      )
+      const message = `${this.#inFlight} calls are already running (calls.inFlightMax)`
+      limitReached('calls.inFlightMax', message)
+      throw new CallError('ARIES_E_OVERLOADED', worker, message)
     }
     this.#inFlight++
     let answer: CallAnswer | undefined
@@ -427,6 +427,7 @@ class PendingCall {
 
   #timeoutError(): AriesError {
     const words = `${this.#worker} did not answer within ${this.#timeoutMs} ms (calls.timeoutMs, or timeoutMs of the call)`
+    limitReached('calls.timeoutMs', words)
     if (this.#mayHaveBegun() && !this.#isRepeatable) return this.#outcomeUnknown(words, undefined)
     return new AriesError('ARIES_E_TIMEOUT', words)
   }

@@ -5,6 +5,7 @@
 import { randomBytes } from 'node:crypto'
 import type { AriesError } from '../../base/errors.ts'
 import { formatWorkerId } from '../../base/identity.ts'
+import { limitReached } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
 import type { ConfigFile } from '../../config/schema.ts'
 import type { Links } from '../../wire/links.ts'
@@ -79,6 +80,7 @@ export class Connections {
     const worker = formatWorkerId(to.id)
     if (this.#sessions.size >= this.#openMax) {
       const message = `${this.#openMax} WebSockets to workers are open already (calls.inFlightMax)`
+      limitReached('calls.inFlightMax', message)
       throw new CallError('ARIES_E_OVERLOADED', worker, message)
     }
     const { promise, resolve, reject } = Promise.withResolvers<Acceptance | PlainAnswer>()
@@ -175,6 +177,7 @@ export class OpenConnection implements Connection, Opening, ClientEnd {
     this.#unacknowledged.push(said.length)
     this.#unacknowledgedBytes += said.length
     if (this.#unacknowledgedBytes > UNACKNOWLEDGED_BYTES_MAX) {
+      limitReached('fixed.waitingMessages', 'a worker did not take its messages')
       this.#send({ code: 1013, reason: 'the worker does not take the messages' })
     } else this.#handlers!.data(said)
   }

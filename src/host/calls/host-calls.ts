@@ -3,6 +3,7 @@
 import { setImmediate } from 'node:timers'
 import { AriesError, toAriesError } from '../../base/errors.ts'
 import { formatWorkerId } from '../../base/identity.ts'
+import { limitReached } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
 import type { Clock } from '../../base/world.ts'
 import type { OwnerAddress } from '../../wire/headers.ts'
@@ -267,11 +268,9 @@ export class HostCalls {
     }
     const { perWorkerMax } = this.#init.calls
     if ((this.#running.get(from.name) ?? 0) < perWorkerMax) return
-    throw new CallError(
-      'ARIES_E_OVERLOADED',
-      callee,
-      `${perWorkerMax} calls of ${from.name} are already running (calls.perWorkerMax)`,
-    )
+    const message = `${perWorkerMax} calls of ${from.name} are already running (calls.perWorkerMax)`
+    limitReached('calls.perWorkerMax', message)
+    throw new CallError('ARIES_E_OVERLOADED', callee, message)
   }
 
   #count(name: string, more: 1 | -1): void {

@@ -20,11 +20,11 @@ import {
 export const MEMBER_LIMITS: ServerLimits = {
   /** More than the largest value of `front.headBytesMax` plus the headers that the front adds. */
   headBytesMax: 1_114_112,
-  headBytesLimit: 'a fixed limit',
+  headBytesLimit: 'fixed.headBytes',
   /** A front accepts a hundred header lines from a client and adds its own. */
   fieldsMax: 256,
   headTimeoutMs: 60_000,
-  headTimeoutLimit: 'a fixed limit',
+  headTimeoutLimit: 'fixed.headTimeout',
   /** Longer than any front waits for the next piece of a body. */
   bodyTimeoutMs: 86_400_000,
   /** Longer than any front keeps an idle connection, so that the front closes it. */

@@ -1,5 +1,6 @@
 import { AriesError } from '../../base/errors.ts'
 import { droppedBody } from '../../base/garbage.ts'
+import { limitError } from '../../base/limits.ts'
 import type { Clock } from '../../base/world.ts'
 import { BodyBuffer } from './body-buffer.ts'
 import type { BodySink, ServerExchange } from './server-exchange.ts'
@@ -90,7 +91,8 @@ export class RequestBodies {
   }
 
   #tooLarge(): AriesError {
-    return new AriesError(
+    return limitError(
+      'host.bodyBytesMax',
       'ARIES_E_BODY_TOO_LARGE',
       `the limit for a request body is ${this.#bytesMax} bytes (host.bodyBytesMax)`,
     )
@@ -98,5 +100,9 @@ export class RequestBodies {
 }
 
 function overloaded(): AriesError {
-  return new AriesError('ARIES_E_OVERLOADED', 'too many request bodies are waiting in this host')
+  return limitError(
+    'fixed.waitingBodyBytes',
+    'ARIES_E_OVERLOADED',
+    'too many request bodies are waiting in this host',
+  )
 }

@@ -4,6 +4,7 @@ import { timingSafeEqual } from 'node:crypto'
 import type { Duplex } from 'node:stream'
 import { AriesError, forClient, requestIdIn, toAriesError } from '../../base/errors.ts'
 import { parseWorkerId } from '../../base/identity.ts'
+import { limitReached } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
 import type { Clock } from '../../base/world.ts'
 import { type OwnerAddress, schemeOf } from '../../wire/headers.ts'
@@ -284,8 +285,10 @@ export class HostSessions {
     else if (!worker)
       refuse(link, sid, 421, 'not here', { owner: this.#deps.table.newOwnerOf(frame.worker) })
     else if (fault !== undefined) refuse(link, sid, 400, fault)
-    else if (this.#sessions.size >= SESSIONS_MAX) refuse(link, sid, 503, 'too many sessions')
-    else this.#openNew(link, frame, worker)
+    else if (this.#sessions.size >= SESSIONS_MAX) {
+      limitReached('fixed.sessions', `a host already has ${SESSIONS_MAX} sessions`)
+      refuse(link, sid, 503, 'too many sessions')
+    } else this.#openNew(link, frame, worker)
   }
 
   /** Loads the worker first. Does nothing if the client disconnects in the meantime. */
@@ -383,8 +386,10 @@ export class HostSessions {
     }
     // The limit does not apply to raw connections, because their chunks are not messages.
     if (data.length > this.#messageBytesMax && !(session instanceof TcpSession)) {
+      limitReached('host.messageBytesMax', 'a message was too large')
       this.#end(session, 1009, 'the message is too large')
     } else if (n - session.lastApplied > UNAPPLIED_MAX) {
+      limitReached('fixed.waitingMessages', 'a worker did not take its messages')
       this.#end(session, 1013, 'too many messages are waiting')
     } else {
       session.lastReceived = n

@@ -14,6 +14,7 @@ import type { Worker } from 'node:worker_threads'
 import { Piscina, queueOptionsSymbol } from 'piscina'
 import { entryUrl } from '../../base/child-process.ts'
 import { AriesError } from '../../base/errors.ts'
+import { limitError } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
 import type { ConfigFile } from '../../config/schema.ts'
 import type { SharedThreadPort } from './shared-threads.ts'
@@ -179,7 +180,7 @@ export class ExclusiveRunner {
     else if (this.#waiting.size < this.#limits.queueMax) this.#waiting.add(run)
     else {
       const message = `${this.#waiting.size} tasks are waiting for a thread of node ${this.#init.setup.node} (pool.queueMax)`
-      this.#events.ended(run, new AriesError('ARIES_E_OVERLOADED', message))
+      this.#events.ended(run, limitError('pool.queueMax', 'ARIES_E_OVERLOADED', message))
     }
   }
 
@@ -305,7 +306,7 @@ export class ExclusiveRunner {
         run.beats = run.heartbeat.beats
         run.beatMs = nowMs
         if (!run.waitsLong) this.#noteLongWait(run)
-      } else if (nowMs - run.beatMs >= this.#limits.taskTimeoutMs) {
+      } else if (!run.aborted && nowMs - run.beatMs >= this.#limits.taskTimeoutMs) {
         // If the heap is full, that is the real reason for the delay.
         run.stop(this.#memoryError(run) ?? this.#late(run))
       }
@@ -352,12 +353,13 @@ export class ExclusiveRunner {
   #memoryError({ task, memory }: ExclusiveRun): AriesError | undefined {
     if (memory.excess === undefined) return undefined
     const message = `task ${task.name} used ${memory.excess}, and was stopped`
-    return new AriesError('ARIES_E_TASK_MEMORY', message)
+    return limitError('pool.taskMemoryMb', 'ARIES_E_TASK_MEMORY', message)
   }
 
   #late({ task }: ExclusiveRun): AriesError {
     const limitMs = this.#limits.taskTimeoutMs
-    return new AriesError(
+    return limitError(
+      'pool.taskTimeoutMs',
       'ARIES_E_TASK_TIMEOUT',
       `task ${task.name} ran longer than ${limitMs} ms (pool.taskTimeoutMs) and was stopped`,
     )
@@ -367,7 +369,11 @@ export class ExclusiveRunner {
 function endOfThread(error: unknown): AriesError {
   const { code, message } = error as NodeJS.ErrnoException
   if (code === 'ERR_WORKER_OUT_OF_MEMORY') {
-    return new AriesError('ARIES_E_TASK_MEMORY', 'the task used up the heap and was stopped')
+    return limitError(
+      'pool.taskMemoryMb',
+      'ARIES_E_TASK_MEMORY',
+      'the task used up the heap and was stopped',
+    )
   }
   const why = /exited with code: (\d+)/.exec(message)
   const said = why ? `the task ended its thread with exit code ${why[1]}` : message

@@ -5,6 +5,7 @@ import type { Socket } from 'node:net'
 import { type EventLoopUtilization, performance } from 'node:perf_hooks'
 import { Worker } from 'node:worker_threads'
 import { entryUrl } from '../../base/child-process.ts'
+import { limitReached } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
 import { Port } from '../../base/port.ts'
 import type { PoolStats } from '../control/child-ipc.ts'
@@ -175,7 +176,9 @@ export class SharedThreads {
 
   async #checkMemory(thread: SharedThread): Promise<void> {
     const isOver = await thread.memory.check(thread.worker)
-    if (isOver) this.#end(thread, `used ${thread.memory.excess}`)
+    if (!isOver) return
+    limitReached('pool.taskMemoryMb', `a thread for tasks used ${thread.memory.excess}`)
+    this.#end(thread, `used ${thread.memory.excess}`)
   }
 
   #start(index: number): SharedThread {

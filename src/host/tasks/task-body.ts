@@ -1,5 +1,6 @@
 import { AriesError } from '../../base/errors.ts'
 import { dropped } from '../../base/garbage.ts'
+import { limitError } from '../../base/limits.ts'
 import type { ArrivingBody } from '../../worker/request.ts'
 import { BodyBuffer } from '../http/body-buffer.ts'
 import type { BodySink, ServerExchange } from '../http/server-exchange.ts'
@@ -156,7 +157,8 @@ export function bodyOf(
 }
 
 function bodyTooLarge(bytesMax: number): AriesError {
-  return new AriesError(
+  return limitError(
+    'pool.bodyBytesMax',
     'ARIES_E_BODY_TOO_LARGE',
     `the request body is larger than pool.bodyBytesMax (${bytesMax} bytes)`,
   )

@@ -1,7 +1,8 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { ArraySet } from '../../base/array-set.ts'
-import { AriesError, REQUEST_ID, requestIdOf, toAriesError } from '../../base/errors.ts'
+import { REQUEST_ID, requestIdOf, toAriesError } from '../../base/errors.ts'
 import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
+import { limitError } from '../../base/limits.ts'
 import { HEADER, HOLDS } from '../../wire/headers.ts'
 import { holderIn, type KeyedRequest } from '../../wire/idempotency-holder.ts'
 import type { Workers } from '../../worker/calls.ts'
@@ -147,7 +148,8 @@ export class TaskRun implements TaskContext {
   timedOut(): void {
     if (this.#request !== undefined) abortRequest(this.#request)
     this.#fail(
-      new AriesError(
+      limitError(
+        'pool.taskTimeoutMs',
         'ARIES_E_TASK_TIMEOUT',
         `task ${this.task} did not answer within ${this.#place.timeoutMs} ms (pool.taskTimeoutMs)`,
       ),

@@ -2,6 +2,7 @@
 import type { MessagePort } from 'node:worker_threads'
 import { formatWorkerId } from '../../base/identity.ts'
 import { type MemberCredentials, Tokens } from '../../base/keys.ts'
+import { limitReached } from '../../base/limits.ts'
 import type { Message, Port } from '../../base/port.ts'
 import { realWorld } from '../../base/world.ts'
 import { nodeTransport } from '../../net/node-transport.ts'
@@ -94,6 +95,7 @@ export class ThreadCaller {
   #begin(name: string): void {
     if (this.#running >= this.#callsMax) {
       const message = `${this.#callsMax} calls of the task are already running (calls.perWorkerMax)`
+      limitReached('calls.perWorkerMax', message)
       throw new CallError('ARIES_E_OVERLOADED', name, message)
     }
     this.#running++

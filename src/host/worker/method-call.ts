@@ -1,6 +1,7 @@
 /** Calls of a worker's methods from outside. */
 import { AriesError } from '../../base/errors.ts'
 import { formatWorkerId } from '../../base/identity.ts'
+import { limitError } from '../../base/limits.ts'
 import { encodeStream, isStream, RESULT_STREAM } from '../../worker/result-stream.ts'
 import { decodeValue, encodeValue } from '../../worker/section.ts'
 import { Worker } from '../../worker/worker.ts'
@@ -105,7 +106,8 @@ function answerOf(name: string, value: unknown, bytesMax: number): Response {
     throw new Error(`the result of ${name} cannot be copied: ${why}`, { cause: error })
   }
   if (body.length > bytesMax) {
-    throw new AriesError(
+    throw limitError(
+      'host.bodyBytesMax',
       'ARIES_E_ANSWER_TOO_LARGE',
       `the result of ${name} has ${body.length} bytes; the limit is ${bytesMax} (host.bodyBytesMax)`,
     )

@@ -5,6 +5,7 @@
  */
 import { AriesError } from '../../base/errors.ts'
 import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
+import { limitError, limitReached } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
 import type { Clock } from '../../base/world.ts'
 import type { ClassConfig, Schedule } from '../../config/schema.ts'
@@ -40,6 +41,7 @@ import {
   type TurnKind,
   timeout,
   turnLimitText,
+  turnTimeout,
 } from './turns/turn.ts'
 import { type FinishedTurn, TurnCommits } from './turns/turn-commits.ts'
 
@@ -235,7 +237,10 @@ export class OpenWorker {
       this.#run(mail, 'event')
       return true
     }
-    if (!this.mailbox.push(mail, always)) return false
+    if (!this.mailbox.push(mail, always)) {
+      limitReached('host.queueMax', `the mailbox of ${this.name} is full (queueMax of its class)`)
+      return false
+    }
     this.#deps.active.note(this.name)
     if (this.#events) this.#events.onMail()
     else if (!this.running.exclusive && !this.isPaused) this.#pump()
@@ -284,13 +289,13 @@ export class OpenWorker {
       const what =
         overdue[0]!.kind === 'event' ? 'event took too long' : 'turn took too long and was undone'
       this.#deps.log.warn({ worker: this.name, limitMs }, what)
-      this.abort(overdue, timeout(`a turn of ${this.name} took over ${limit}`))
+      this.abort(overdue, turnTimeout(`a turn of ${this.name} took over ${limit}`))
     }
     this.commits.expire(beforeMs - limitMs)
     // Mail that waits for a move continues on the new host, even if `start` takes all of its time there.
     if (this.isPaused || this.frozen || this.#thawedMs > beforeMs) return
     for (const mail of this.mailbox.takeOlder(beforeMs)) {
-      mail.fail(timeout(`the request waited over ${limit} for ${this.name}`))
+      mail.fail(turnTimeout(`the request waited over ${limit} for ${this.name}`))
     }
   }
 
@@ -523,7 +528,8 @@ export class OpenWorker {
       const timer = clock.after(limitMs, () => {
         const overdue = this.running.all.filter((turn) => turn.mail === mail)
         const words = `\`stop\` took over ${limitMs} ms (its share of move.turnBudgetMs)`
-        if (overdue.length > 0) this.abort(overdue, timeout(words))
+        if (overdue.length > 0)
+          this.abort(overdue, limitError('move.turnBudgetMs', 'ARIES_E_TIMEOUT', words))
       })
       this.stopped = true
       this.#onQuiet = () => {

@@ -2,6 +2,7 @@
 
 import { createHash } from 'node:crypto'
 import { AriesError, type ErrorCode } from '../../base/errors.ts'
+import { limitError } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
 import type { Clock } from '../../base/world.ts'
 import { HEADER, type OwnerAddress } from '../../wire/headers.ts'
@@ -265,7 +266,8 @@ async function readReply(response: Response): Promise<ReplyParts> {
   const bytesMax = REPLY_BYTES_MAX - bytes
   const body = lean ? Buffer.from(lean.body) : await readUpTo(response, bytesMax)
   if (!body || body.length > bytesMax) {
-    throw new AriesError(
+    throw limitError(
+      'fixed.replyBytes',
       'ARIES_E_REPLY_TOO_LARGE',
       `the reply to a request with an Idempotency-Key is limited to ${REPLY_BYTES_MAX} bytes`,
     )

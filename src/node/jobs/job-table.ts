@@ -1,4 +1,5 @@
 import { AriesError } from '../../base/errors.ts'
+import { limitError } from '../../base/limits.ts'
 import type { JobList, JobRecord, JobRoom, JobStore } from '../../store/store.ts'
 import type { JobInfo } from '../../wire/job.ts'
 
@@ -55,7 +56,8 @@ export class JobTable {
     const { queueMax } = this.#init
     const result = await this.#write({ info, version: 0, incarnation: 0 }, queueMax)
     if (result !== 'full') return result === 'ok'
-    throw new AriesError(
+    throw limitError(
+      'jobs.queueMax',
       'ARIES_E_OVERLOADED',
       `the job queue is full: ${queueMax} jobs are waiting (jobs.queueMax)`,
     )

@@ -4,6 +4,7 @@ import { availableParallelism } from 'node:os'
 import { dirname, join } from 'node:path'
 import type { NodeCalls } from '../../admin/operations.ts'
 import { AriesError, toAriesError } from '../../base/errors.ts'
+import { limitError } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
 import { memoryBytesMax } from '../../base/resources.ts'
 import { sleep, type TimerHandle, type World } from '../../base/world.ts'
@@ -150,7 +151,8 @@ export class Jobs {
     const room = this.#capacity
     if (spec.cpu > room.cpu || spec.memoryBytes > room.memoryBytes) {
       const memoryMib = Math.floor(room.memoryBytes / 1_048_576)
-      throw new AriesError(
+      throw limitError(
+        spec.cpu > room.cpu ? 'jobs.cpu' : 'fixed.jobMemory',
         'ARIES_E_JOB_TOO_LARGE',
         `a node has ${room.cpu} cores and ${memoryMib} MiB of memory for jobs, and the job requests more`,
       )
@@ -223,7 +225,8 @@ export class Jobs {
     isRead = (): boolean => true,
   ): AsyncGenerator<Buffer> {
     if (this.#followers >= FOLLOWERS_MAX) {
-      throw new AriesError(
+      throw limitError(
+        'fixed.jobReaders',
         'ARIES_E_OVERLOADED',
         `${FOLLOWERS_MAX} clients already read the output of jobs here`,
       )

@@ -1,5 +1,5 @@
 import { createHmac, randomBytes } from 'node:crypto'
-import { AriesError } from '../../base/errors.ts'
+import { limitError } from '../../base/limits.ts'
 import { isPassword } from '../../base/passwords.ts'
 
 /** Most cached results, for right and for wrong passwords each. */
@@ -37,7 +37,11 @@ export class PasswordChecks {
     if (running !== undefined) return running
     const own = this.#waiting.get(client) ?? []
     if (own.length >= CLIENT_WAITING_MAX || this.#running.size >= WAITING_MAX) {
-      throw new AriesError('ARIES_E_OVERLOADED', 'too many passwords wait for their check')
+      throw limitError(
+        'fixed.passwordChecks',
+        'ARIES_E_OVERLOADED',
+        'too many passwords wait for their check',
+      )
     }
     const { promise, resolve } = Promise.withResolvers<boolean>()
     own.push({ password, hash, done: resolve })

@@ -1,4 +1,4 @@
-import { AriesError } from '../../base/errors.ts'
+import { limitError } from '../../base/limits.ts'
 import { routeOption } from '../option.ts'
 import { replyError } from '../reply.ts'
 import type { RequestHead } from '../request.ts'
@@ -34,11 +34,19 @@ export const limits = routeOption({
     const admit = (request: RequestHead): Verdict | undefined => {
       if (uriBytesMax !== undefined && request.target.length > uriBytesMax) {
         const why = `the request target is longer than limits.uriBytesMax of the route (${uriBytesMax} bytes)`
-        return { refusal: replyError(new AriesError('ARIES_E_URI_TOO_LONG', why)) }
+        return {
+          refusal: replyError(
+            limitError('routes[].limits.uriBytesMax', 'ARIES_E_URI_TOO_LONG', why),
+          ),
+        }
       }
       if (headBytesMax !== undefined && request.bytes > headBytesMax) {
         const why = `the head is larger than limits.headBytesMax of the route (${headBytesMax} bytes)`
-        return { refusal: replyError(new AriesError('ARIES_E_HEAD_TOO_LARGE', why)) }
+        return {
+          refusal: replyError(
+            limitError('routes[].limits.headBytesMax', 'ARIES_E_HEAD_TOO_LARGE', why),
+          ),
+        }
       }
       return undefined
     }

@@ -1,4 +1,6 @@
 /** Sends copies of a route's requests to other servers and ignores the responses. */
+
+import { limitReached } from '../../base/limits.ts'
 import { routeOption, type Settings, type StepContext, type Values } from '../option.ts'
 import type { RequestHead } from '../request.ts'
 import type { CopyRule, Server, Step, StepExchange } from '../step.ts'
@@ -66,6 +68,7 @@ class Mirror implements Step, CopyRule {
   begin(): Server | undefined {
     const servers = this.#servers()
     if (this.#inFlight >= this.#config.inFlightMax || servers.length === 0) {
+      if (servers.length > 0) limitReached('routes[].mirror.inFlightMax', 'a copy was dropped')
       this.dropped()
       return undefined
     }

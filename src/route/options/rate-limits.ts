@@ -1,6 +1,6 @@
 /** The rate limits of a route: counts requests, and refuses those above a limit. */
 
-import { AriesError } from '../../base/errors.ts'
+import { limitError } from '../../base/limits.ts'
 import type { HeaderPairs } from '../headers.ts'
 import { routeOption, type Settings, type Values } from '../option.ts'
 import type { LimitState, Rate, RateTable } from '../rate-table.ts'
@@ -134,7 +134,7 @@ function refusal(limit: Limit, taken: LimitState, earlier: HeaderPairs = []): Ve
   const { requests, windowMs } = limit.rate
   const why = `more than ${requests} requests in ${windowMs} ms by ${limit.by}`
   return {
-    refusal: replyError(new AriesError('ARIES_E_RATE_LIMITED', why), [
+    refusal: replyError(limitError('routes[].rateLimits', 'ARIES_E_RATE_LIMITED', why), [
       ...earlier,
       ['retry-after', String(secondsOf(taken.waitMs))],
       ['ratelimit-policy', limit.policy],

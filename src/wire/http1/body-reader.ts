@@ -1,4 +1,5 @@
 import { AriesError } from '../../base/errors.ts'
+import { limitError } from '../../base/limits.ts'
 import { Fields } from './fields.ts'
 import {
   CHUNK_EXTENSION_BYTES_MAX,
@@ -169,7 +170,12 @@ export class ChunkDecoder {
   }
 
   #countExtension(): void {
-    if (++this.#extensionBytes > CHUNK_EXTENSION_BYTES_MAX) throw bad('too many chunk extensions')
+    if (++this.#extensionBytes > CHUNK_EXTENSION_BYTES_MAX)
+      throw limitError(
+        'fixed.chunkExtensionBytes',
+        'ARIES_E_BAD_REQUEST',
+        'too many chunk extensions',
+      )
   }
 
   #sizeByte(byte: number): void {
@@ -223,7 +229,12 @@ export class ChunkDecoder {
   #addTrailerByte(byte: number): void {
     if (FIELD_VALUE[byte] !== 1) throw bad('bad byte in a trailer')
     const bytesMax = this.#isLenient ? RESPONSE_TRAILER_BYTES_MAX : TRAILER_BYTES_MAX
-    if (++this.#trailerBytes > bytesMax) throw bad('the trailer section is too large')
+    if (++this.#trailerBytes > bytesMax)
+      throw limitError(
+        'fixed.trailerBytes',
+        'ARIES_E_BAD_REQUEST',
+        'the trailer section is too large',
+      )
     this.#trailer += String.fromCharCode(byte)
     this.#state = TRAILER
   }

@@ -3,6 +3,7 @@
  * requested, and lines that are forwarded unchanged are copied in runs.
  */
 import { AriesError } from '../../base/errors.ts'
+import { limitError } from '../../base/limits.ts'
 import {
   ADDED,
   ARIES,
@@ -50,7 +51,8 @@ export class Fields {
     let count = 0
     while (at < this.end) {
       if (++count > countMax) {
-        throw new AriesError(
+        throw limitError(
+          'fixed.headerLines',
           'ARIES_E_HEAD_TOO_LARGE',
           `more than ${countMax} header lines (a fixed limit)`,
         )

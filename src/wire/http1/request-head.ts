@@ -1,4 +1,5 @@
 import { AriesError } from '../../base/errors.ts'
+import { limitError } from '../../base/limits.ts'
 import { type ConnectionOptions, connectionOptions, Fields, parseLength } from './fields.ts'
 import {
   CONTENT_LENGTH,
@@ -165,7 +166,8 @@ function percentEncoded(byte: string): string {
 }
 
 function targetTooLong(): AriesError {
-  return new AriesError(
+  return limitError(
+    'fixed.uriBytes',
     'ARIES_E_URI_TOO_LONG',
     `the request target is longer than ${TARGET_BYTES_MAX} bytes`,
   )
@@ -178,16 +180,18 @@ export function checkFirstLine(bytes: number): void {
 
 /** `limit`: the name of the setting of `bytesMax`. */
 export function headTooLarge(bytesMax: number, limit: string): AriesError {
-  return new AriesError(
+  return limitError(
+    limit,
     'ARIES_E_HEAD_TOO_LARGE',
     `the head is larger than ${bytesMax} bytes (${limit})`,
   )
 }
 
-export function tooSlow(part: 'head' | 'body', limit: string): AriesError {
-  return new AriesError(
+export function headTooSlow(timeoutMs: number, limit: string): AriesError {
+  return limitError(
+    limit,
     'ARIES_E_REQUEST_TIMEOUT',
-    `the request ${part} did not arrive within ${limit}`,
+    `the request head did not arrive within ${limit} (${timeoutMs} ms)`,
   )
 }
 

@@ -9,8 +9,8 @@ import {
   checkFirstLine,
   HeadFinder,
   headTooLarge,
+  headTooSlow,
   type ParsedRequest,
-  tooSlow,
   withCrLf,
 } from './request-head.ts'
 
@@ -288,7 +288,7 @@ export abstract class RequestReader<Head extends ParsedRequest> implements Strea
     else if (isMoving) this.deadlineMs = deadlines.after(limits.lingerTimeoutMs)
     else if (this.#state === READING && this.hasInput && !closing) {
       const { headTimeoutMs, headTimeoutLimit } = limits
-      this.#refuse(tooSlow('head', `${headTimeoutLimit} (${headTimeoutMs} ms)`))
+      this.#refuse(headTooSlow(headTimeoutMs, headTimeoutLimit))
     } else this.close()
   }
 

@@ -5,6 +5,7 @@
  */
 import { AriesError, forClient, fromBody, toAriesError } from '../../base/errors.ts'
 import { parseWorkerId, type WorkerId } from '../../base/identity.ts'
+import { limitError, limitReached } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
 import type { OwnerAddress } from '../headers.ts'
 import type { Links } from '../links.ts'
@@ -94,7 +95,8 @@ export class ClientSessions {
   fault(): AriesError | undefined {
     if (this.#stopping) return new AriesError('ARIES_E_NO_TARGET', 'the front is stopping')
     if (this.#sessions.size >= this.#limits.connectionsMax) {
-      return new AriesError(
+      return limitError(
+        'front.connectionsMax',
         'ARIES_E_OVERLOADED',
         `${this.#sessions.size} sessions are open already (front.connectionsMax)`,
       )
@@ -295,7 +297,7 @@ export class ClientSessions {
       return
     }
     const message = `${session.worker}: no owner accepted the session within ${ownerTimeoutMs} ms (front.ownerTimeoutMs)`
-    this.#fail(session, new AriesError('ARIES_E_TIMEOUT', message))
+    this.#fail(session, limitError('front.ownerTimeoutMs', 'ARIES_E_TIMEOUT', message))
   }
 
   #frame(link: HostSessionLink, frame: Frame): void {
@@ -370,6 +372,7 @@ export class ClientSessions {
       this.#deps.log.error({ sid: session.sid, n: frame.n }, 'session message is missing')
       this.#end(session, 1011, 'a message was lost')
     } else if (session.isTooSlow(frame.data.length)) {
+      limitReached('fixed.slowClient', `a client of ${session.worker} read too slowly`)
       this.#end(session, 1013, 'the client reads too slowly')
     }
   }

@@ -6,6 +6,7 @@
 
 import { type AlarmRule, checkedRule, nextTimeMs } from '../../../base/alarm-rule.ts'
 import { AriesError } from '../../../base/errors.ts'
+import { limitReached } from '../../../base/limits.ts'
 import {
   ALARM_SECTION,
   ALARMS_SECTION,
@@ -182,6 +183,7 @@ function checkName(name: string, others: readonly StoredAlarm[]): void {
     refuse(`the name of an alarm must have 1 to ${NAME_LENGTH_MAX} characters of Unicode text`)
   }
   if (others.filter((one) => one.name !== null && !one.scheduled).length >= ALARMS_MAX) {
+    limitReached('fixed.alarms', `a worker already has ${ALARMS_MAX} alarms`)
     refuse(`a worker can have ${ALARMS_MAX} named alarms; remove one before you set "${name}"`)
   }
 }

@@ -1,5 +1,6 @@
 /** The alarms of one open worker: a timer for the earliest one, and the turn of each. */
 import type { AriesError } from '../../../base/errors.ts'
+import { limitReached } from '../../../base/limits.ts'
 import type { Logger } from '../../../base/log.ts'
 import type { Clock, TimerHandle } from '../../../base/world.ts'
 import type { Schedule } from '../../../config/schema.ts'
@@ -163,6 +164,7 @@ export class AlarmClock {
     const current = alarms.find((one) => isSameAlarm(one, failed))
     if (current?.dueMs !== dueMs) return
     if (attempts >= RETRIES_MAX) {
+      limitReached('fixed.alarmRetries', 'an alarm failed too often and was given up')
       this.#deps.log.error({ alarm: figures(current) }, 'alarm given up')
       saveAlarms(state, without(alarms, current, nowMs))
       return

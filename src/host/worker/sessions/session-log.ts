@@ -4,7 +4,7 @@
  * time, entries with the present state of the sessions replace the older ones.
  */
 import { Packr } from 'msgpackr'
-import { AriesError } from '../../../base/errors.ts'
+import { limitError } from '../../../base/limits.ts'
 import type { ClassConfig } from '../../../config/schema/classes.ts'
 import { SESSION_SECTIONS } from '../../../store/sections.ts'
 import type { SectionState } from '../../../worker/state.ts'
@@ -90,7 +90,11 @@ export class SessionLog {
   /** Throws when the worker cannot have another session. */
   checkRoom(): void {
     if (this.#sessionsBytes < SESSIONS_BYTES_MAX) return
-    throw new AriesError('ARIES_E_OVERLOADED', 'the worker has too many durable sessions')
+    throw limitError(
+      'fixed.durableSessions',
+      'ARIES_E_OVERLOADED',
+      'the worker has too many durable sessions',
+    )
   }
 
   /** Reads what the previous owner wrote. Call `register` or `registerUnlogged` for each session that goes on. */

@@ -1,3 +1,4 @@
+import { limitReached } from '../../../base/limits.ts'
 import { type Bytes, copyBytes, viewOf } from '../../../worker/bytes.ts'
 import { decodeValue } from '../../../worker/section.ts'
 import type { WorkerSocket } from '../../../worker/web-socket.ts'
@@ -72,6 +73,7 @@ export class WebSocketSession extends WorkerSession implements WorkerSocket, Log
       throw new TypeError('a message must be a string, an ArrayBuffer or a view of one')
     const { sendBytesMax } = this.worker.sessions
     if (Buffer.byteLength(data) > sendBytesMax) {
+      limitReached('host.sendBytesMax', 'a message of a worker was too large')
       throw new RangeError(`a message may have at most ${sendBytesMax} bytes (host.sendBytesMax)`)
     }
     // A client may disconnect at any time, so sending to it is not an error of the turn.

@@ -1,5 +1,6 @@
 /** The sessions of one open worker. */
 
+import { limitReached } from '../../../base/limits.ts'
 import type { SessionId } from '../../../wire/sessions/session-frames.ts'
 import type { WebSockets } from '../../../worker/web-socket.ts'
 import type { WorkerTcpSocket } from '../../../worker/worker.ts'
@@ -39,7 +40,10 @@ export class WorkerSessions {
 
   constructor(deps: WorkerSessionsDeps, log?: SessionLog) {
     this.#deps = deps
-    const disconnect = (session: WorkerSession): void => this.close(session, 1013, 'too slow')
+    const disconnect = (session: WorkerSession): void => {
+      limitReached('fixed.slowClient', 'a client of a worker read too slowly')
+      this.close(session, 1013, 'too slow')
+    }
     this.slow = new SlowClients(deps.clock, { disconnect, onCaughtUp: deps.resume })
     this.log = log
     this.#attached = new AttachedIndex(log !== undefined)

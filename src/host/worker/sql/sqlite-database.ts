@@ -1,5 +1,6 @@
 import type { SQLInputValue, SQLOutputValue } from 'node:sqlite'
 import { AriesError } from '../../../base/errors.ts'
+import { limitReached } from '../../../base/limits.ts'
 import type { Savepoint } from '../../../worker/event-order.ts'
 import type { SqlCursor, SqlInput, SqlValue } from '../../../worker/sql.ts'
 import type { SectionState } from '../../../worker/state.ts'
@@ -265,6 +266,7 @@ export class SqliteDatabase implements DatabaseSource {
       bytesMax < limit
         ? `a turn cannot write more than ${bytesMax} bytes; write the rest in another one`
         : `the database would have more than ${limit} bytes (sqlBytesMax)`
+    limitReached(bytesMax < limit ? 'fixed.turnBytes' : 'classes.*.sqlBytesMax', why)
     return new AriesError('ARIES_E_STATE_TOO_LARGE', why, { cause: error })
   }
 

@@ -1,5 +1,6 @@
 /** Work that continues after the turns that began it: the promises of `waitUntil`. */
 import { AriesError } from '../../../base/errors.ts'
+import { limitError } from '../../../base/limits.ts'
 import type { Logger } from '../../../base/log.ts'
 import type { Clock } from '../../../base/world.ts'
 import type { ClassConfig } from '../../../config/schema.ts'
@@ -61,7 +62,8 @@ export class Background {
     )
     const { queueMax } = this.#config()
     if (this.size >= queueMax) {
-      throw new AriesError(
+      throw limitError(
+        'host.queueMax',
         'ARIES_E_OVERLOADED',
         `${worker} already waits for ${queueMax} promises of waitUntil (queueMax)`,
       )

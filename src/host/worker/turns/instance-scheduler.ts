@@ -3,7 +3,7 @@ import { setImmediate } from 'node:timers'
 import type { Clock, TimerHandle } from '../../../base/world.ts'
 import type { EventScheduler, Savepoint } from '../../../worker/event-order.ts'
 import { Gate } from './gate.ts'
-import { currentTurn, timeout, turnLimitText } from './turn.ts'
+import { currentTurn, turnLimitText, turnTimeout } from './turn.ts'
 
 /** Limit for nested blocks. More are a mistake, and each takes memory. */
 const DEPTH_MAX = 64
@@ -123,7 +123,7 @@ export class InstanceScheduler implements EventScheduler {
     const ms = limitMs()
     const { promise: timedOut, reject } = Promise.withResolvers<never>()
     const timer = clock.after(ms, () =>
-      reject(timeout(`${worker} was blocked for over ${turnLimitText(ms)}`)),
+      reject(turnTimeout(`${worker} was blocked for over ${turnLimitText(ms)}`)),
     )
     try {
       return await Promise.race([work, timedOut])

@@ -1,5 +1,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { AriesError } from '../../../base/errors.ts'
+import { limitError } from '../../../base/limits.ts'
 import type { Mail } from './mailbox.ts'
 
 /** Codes of failures that the author's code did not cause. */
@@ -99,6 +100,10 @@ export function isPromise(value: unknown): value is Promise<unknown> {
 
 export function turnLimitText(ms: number): string {
   return `${ms} ms (requestTimeoutMs of its class)`
+}
+
+export function turnTimeout(message: string): AriesError {
+  return limitError('host.requestTimeoutMs', 'ARIES_E_TIMEOUT', message)
 }
 
 export function timeout(message: string): AriesError {

@@ -1,0 +1,27 @@
+/** A node shows the limits that its hosts and pools reach. */
+import t from 'tap'
+import { aries } from '../../helpers/aries.ts'
+import { forever, Scripted } from '../../helpers/scripted.ts'
+import { ScriptedCluster } from '../../helpers/scripted-cluster.ts'
+import { until } from '../../helpers/until.ts'
+
+const app = await ScriptedCluster.start(t, {
+  workers: { small: Scripted },
+  tasks: ['waits'],
+  config: { classes: { small: { stateBytesMax: 2_000 } }, pool: { taskTimeoutMs: 500 } },
+})
+
+t.test('counts, logs and shows a limit of a worker', async (t) => {
+  await app.worker('small').ask((self) => void self.state.set('text', 'x'.repeat(5_000)))
+  await app.measures('aries_limit_reached_total', 'host.stateBytesMax', 1)
+  await app.logged(/host\.stateBytesMax.*limit reached/)
+  const { stdout } = await aries(['status', '--admin', app.cluster.adminAddress])
+  t.match(stdout, /n1: limit host.stateBytesMax was reached 1 time,/)
+})
+
+t.test('shows a limit of a task', async (t) => {
+  t.match(await app.task('waits').ask(() => forever()), { status: 504 })
+  await until('the status has the limit', async () =>
+    JSON.stringify(await app.cluster.get('/api/status')).includes('"limit":"pool.taskTimeoutMs"'),
+  )
+})
