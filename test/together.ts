@@ -4,7 +4,11 @@
  */
 import { registerHooks } from 'node:module'
 import { pathToFileURL } from 'node:url'
-import t, { type Test } from 'tap'
+import type { Test } from 'tap'
+
+// Tap would put the arguments into the names of fixture folders when it loads.
+const files = process.argv.splice(2)
+const { default: t } = await import('tap')
 
 const subtests = new Map<string, Test>()
 Object.assign(globalThis, { subtests })
@@ -18,8 +22,7 @@ registerHooks({
   },
 })
 
-// Tap would put the arguments into the names of fixture folders.
-for (const file of process.argv.splice(2)) {
+for (const file of files) {
   void t.test(file, { timeout: 0 }, async (subtest) => {
     const url = pathToFileURL(file).href
     subtests.set(url, subtest)

@@ -4,7 +4,11 @@ import { until } from '../../helpers/until.ts'
 import { JobCluster } from './job-cluster.ts'
 
 t.test('a job on a node that stops', async (t) => {
-  const c = await JobCluster.start(t, { cpu: 4, drainMs: 500 }, { key: 'a key of the cluster' })
+  const c = await JobCluster.start(
+    t,
+    { cpu: 4, drainMs: 500 },
+    { times: 'production', key: 'a key of the cluster' },
+  )
   const { cluster } = c
   await t.test('refuses to list or run jobs without the key', async (t) => {
     const answer = await fetch(`http://${cluster.adminAddress}/api/jobs`, {

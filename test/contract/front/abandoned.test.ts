@@ -1,24 +1,33 @@
+import { createServer as createHttpsServer } from 'node:https'
+import { createServer } from 'node:net'
 import t from 'tap'
-import { dial, rawOrigin } from '../../helpers/raw-socket.ts'
+import { dial } from '../../helpers/raw-socket.ts'
+import { listen } from '../../helpers/servers.ts'
+import { pair } from '../../helpers/tls.ts'
 import { until } from '../../helpers/until.ts'
 import { frontOf, get } from './forwarding.ts'
 
 t.test('never sends a request whose client left while it waited for a connection', async (t) => {
-  const origin = await rawOrigin(t)
-  const upstreams = [{ url: origin.url, connectionsMax: 1 }]
-  const front = await frontOf([{ path: '/*', upstreams, queue: { timeoutMs: '10m' } }])
-  const first = front.ask('/first')
-  await until('the first has the connection', () => origin.requests() === 1)
+  const paths: unknown[] = []
+  const secure = createHttpsServer(pair('shop'), (request, response) => {
+    paths.push(request.url)
+    response.end()
+  })
+  // The handshake waits until the test passes the connection on.
+  const { server, sockets, url } = await listen(t, createServer({ pauseOnConnect: true }), {
+    scheme: 'https',
+  })
+  const upstreams = [{ url, connectionsMax: 1, tls: { verify: false } }]
+  const front = await frontOf([{ path: '/*', upstreams }], { connectTimeoutMs: '10m' })
   const leaving = await dial(t, front.port)
   leaving.write(get('/abandoned'))
-  await front.counts({ aries_front_requests_in_flight: 2 })
-  leaving.socket.resetAndDestroy()
+  await until('the front connects', () => sockets.length === 1)
   await front.counts({ aries_front_requests_in_flight: 1 })
+  leaving.socket.resetAndDestroy()
+  await front.counts({ aries_front_requests_in_flight: 0 })
 
-  origin.connections[0]!.write('HTTP/1.1 204 No Content\r\n\r\n')
-  await first
-  ;(await dial(t, front.port)).write(get('/last'))
-  await until('the next arrives', () => origin.requests() >= 2)
-  const received = origin.connections.map(({ text }) => text).join()
-  t.same(received.match(/GET \S+/g), ['GET /first', 'GET /last'])
+  server.on('connection', (socket) => secure.emit('connection', socket))
+  secure.emit('connection', sockets[0]!)
+  t.equal((await front.ask('/next')).status, 200)
+  t.same(paths, ['/next'])
 })

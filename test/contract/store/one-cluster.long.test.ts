@@ -9,7 +9,7 @@ import { TestCluster } from '../../helpers/cluster.ts'
 import { freePorts } from '../../helpers/ports.ts'
 import { until } from '../../helpers/until.ts'
 
-const cluster = await TestCluster.start({ nodes: 1 })
+const cluster = await TestCluster.start({ times: 'production', nodes: 1 })
 t.teardown(() => cluster.stop())
 const config = cluster.configFile
 const count = async (): Promise<unknown> =>

@@ -77,7 +77,7 @@ t.test('tells two hosts of one node apart when the confirmation is lost', async 
     core.handle(onMessage({ type: 'prepared', classVersion: 1 }), 1)
     core.handle(quiet, 2)
     core.handle({ type: 'timer', name: 'phase' }, 3)
-    const outcome = { ok: false, why: 'conflict', node: 'n1', host, epoch: 8 } as const
+    const outcome = { ok: false, why: 'conflict', node: 'n1', host, epoch: 8, seq: 3 } as const
     return core.handle({ type: 'claimed', outcome }, 4)[0]?.do
   }
   t.equal(afterClaimBy(2), 'hand-over', 'the other host has the worker')
