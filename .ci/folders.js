@@ -1,6 +1,6 @@
 // Part of `npm run lint`. Each folder of `src/` imports only those that stand before it in docs/ARCHITECTURE.md.
 // Inside them, folders and files import each other in one direction. Lazy imports count, too.
-// A folder that the page calls closed has one import from outside, a lazy one, for which the order does not hold.
+// A folder that the page calls closed has one import from outside, a lazy one.
 import { readdirSync, readFileSync } from 'node:fs'
 import { dirname, join, relative, sep } from 'node:path'
 
@@ -91,7 +91,6 @@ for (const folder of closed) {
 /** @type {Map<string, Set<string>>} The files that each file imports. */
 const files = new Map()
 for (const each of imports) {
-  if (closed.some((folder) => enters(each, folder))) continue
   files.set(each.file, (files.get(each.file) ?? new Set()).add(each.target))
 }
 for (const [file, targets] of files) {

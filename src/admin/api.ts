@@ -35,6 +35,10 @@ export interface ClusterMember {
 /** A route as `aries status` and `aries dev` show it. */
 export interface RouteInfo {
   readonly path: string
+  /** Absent: it matches every host. */
+  readonly host?: string
+  /** Its scheme and methods, and the names of the headers and parameters that it requires. Absent: it has none. */
+  readonly conditions?: readonly string[]
   readonly kind: 'task' | 'worker' | 'upstreams' | 'files' | 'redirect' | 'respond'
   /** Name of the task or class, addresses of the upstreams, or the folder. */
   readonly targets: readonly string[]

@@ -34,7 +34,10 @@ interface ClusterViewInit {
   readonly status: () => NodeStatusInfo
 }
 
-/** The cluster as one member reaches it: passes operations on to their nodes, and collects what several nodes know. */
+/**
+ * The cluster as one member reaches it: passes operations on to their nodes, and collects what several nodes know. A
+ * method with `missing` adds the nodes to it whose part its result lacks.
+ */
 export class ClusterView {
   readonly #membership: Membership
   readonly #peers: Peers<NodeCalls>
@@ -55,15 +58,19 @@ export class ClusterView {
   }
 
   /** Passes an operation on to its place. */
-  async ask<N extends NodeOperation>(name: N, params: ParamsOf<N>): Promise<ResultOf<N>> {
-    return (await this.#passOn(name, params)) as ResultOf<N>
+  async ask<N extends NodeOperation>(
+    name: N,
+    params: ParamsOf<N>,
+    missing?: Set<string>,
+  ): Promise<ResultOf<N>> {
+    return (await this.#passOn(name, params, missing)) as ResultOf<N>
   }
 
-  async #passOn(name: NodeOperation, params: object): Promise<unknown> {
+  async #passOn(name: NodeOperation, params: object, missing?: Set<string>): Promise<unknown> {
     const operation: Operation = OPERATIONS[name]
     const { place, timeoutMs } = operation
     if (place === 'all-nodes') {
-      const answers = await this.#gather(name, params, this.#present(), timeoutMs)
+      const answers = await this.#gather(name, params, missing, this.#present(), timeoutMs)
       const joined = answers.flatMap(([, list]): unknown => list)
       return operation.narrow?.(joined, params) ?? joined
     }
@@ -126,10 +133,10 @@ export class ClusterView {
     }
   }
 
-  async status(): Promise<NodeStatusInfo[]> {
+  async status(missing?: Set<string>): Promise<NodeStatusInfo[]> {
     const self = this.#init.status()
     const asked = this.#present().filter(({ id }) => id !== self.id)
-    const others = await this.#gather('status', {}, asked)
+    const others = await this.#gather('status', {}, missing, asked)
     const answered = new Set(others.map(([id]) => id))
     const present = new Set(this.#present().map(({ id }) => id))
     const silent = asked.filter(({ id }) => present.has(id) && !answered.has(id))
@@ -145,15 +152,16 @@ export class ClusterView {
   }
 
   /** Throws `ARIES_E_WORKER_UNKNOWN` when no node has the worker open. */
-  async worker(id: WorkerId): Promise<WorkerDetail> {
-    const memories = await this.#gather('recall', id)
+  async worker(id: WorkerId, missing = new Set<string>()): Promise<WorkerDetail> {
+    const memories = await this.#gather('recall', id, missing)
     // Two nodes report the worker while it moves, or while one does not know yet that it is fenced.
     const infos = memories.flatMap(([, memory]) => memory.info ?? [])
     const info = infos.sort((a, b) => b.epoch - a.epoch)[0]
     if (!info) {
+      const where = missing.size === 0 ? 'any node' : 'any node that responded'
       throw new AriesError(
         'ARIES_E_WORKER_UNKNOWN',
-        `no worker ${formatWorkerId(id)} is open on any node; ${await this.#whyClosed(id)}`,
+        `no worker ${formatWorkerId(id)} is open on ${where}; ${await this.#whyClosed(id)}`,
       )
     }
     const [decision, ...earlier] = memories
@@ -173,13 +181,14 @@ export class ClusterView {
     }
   }
 
-  async logs({ after, ...query }: LogQuery): Promise<LogLines> {
+  async logs({ after, ...query }: LogQuery, missing = new Set<string>()): Promise<LogLines> {
     const nodes = this.#present()
+    this.#addUnreachable(missing)
     const next = new Map(after)
     const results = await Promise.all(
       nodes.map(async ({ id }) => {
         const from = after && { after: after.get(id) ?? 0 }
-        const [answer] = await this.#gather('printed', { ...query, ...from }, [{ id }])
+        const [answer] = await this.#gather('printed', { ...query, ...from }, missing, [{ id }])
         if (answer) next.set(id, answer[1].next)
         return { id, answer: answer?.[1] }
       }),
@@ -193,7 +202,7 @@ export class ClusterView {
         Array.from(next, ([id, n]): [string, string] => [id, String(n)]),
       ).toString(),
       missed: results.filter(({ answer }) => answer?.missed).map(({ id }) => id),
-      silent: results.filter(({ answer }) => !answer).map(({ id }) => id),
+      silent: [...missing].sort(),
     }
   }
 
@@ -202,11 +211,11 @@ export class ClusterView {
     return this.#peers.stream(this.#anyNode(), path, body)
   }
 
-  async jobs(query: Rpc['jobs']['params']): Promise<readonly JobInfo[]> {
+  async jobs(query: Rpc['jobs']['params'], missing?: Set<string>): Promise<readonly JobInfo[]> {
     const jobs = await this.#peers.call(this.#anyNode(), 'jobs', query)
     if (!jobs.some(({ state }) => state === 'running')) return jobs
     const usages = new Map<string, NonNullable<JobInfo['usage']>>()
-    for (const [node, results] of await this.#gather('jobusage', {})) {
+    for (const [node, results] of await this.#gather('jobusage', {}, missing)) {
       for (const { id, cpu, memoryBytes } of results)
         usages.set(`${node}/${id}`, { cpu, memoryBytes })
     }
@@ -252,13 +261,22 @@ export class ClusterView {
     return this.#membership.members().filter((m) => m.role === 'node' && m.boot !== 0 && isSeen(m))
   }
 
+  /** These nodes are not asked, but may still run behind a partition. */
+  #addUnreachable(missing: Set<string>): void {
+    for (const { id, role, boot, state } of this.#membership.members()) {
+      if (role === 'node' && boot !== 0 && state === 'unreachable') missing.add(id)
+    }
+  }
+
   /** Calls all `nodes` in parallel and returns the answers that arrive in time. */
   async #gather<N extends keyof NodeCalls>(
     name: N,
     params: NodeCalls[N]['params'],
+    missing = new Set<string>(),
     nodes: readonly Pick<KnownMember, 'id'>[] = this.#present(),
     timeoutMs = GATHER_TIMEOUT_MS,
   ): Promise<[node: string, answer: NodeCalls[N]['result']][]> {
+    this.#addUnreachable(missing)
     const answers = await Promise.allSettled(
       nodes.map(
         async (m): Promise<[string, NodeCalls[N]['result']]> => [
@@ -267,6 +285,8 @@ export class ClusterView {
         ],
       ),
     )
+    for (const [i, { id }] of nodes.entries())
+      if (answers[i]!.status === 'rejected') missing.add(id)
     return answers.flatMap((answer) => (answer.status === 'fulfilled' ? [answer.value] : []))
   }
 }

@@ -4,7 +4,19 @@ import type { Config, Route } from '../config/schema.ts'
 import type { RouteInfo } from './api.ts'
 
 export function describeRoutes({ routes }: Pick<Config, 'routes'>): RouteInfo[] {
-  return routes.map((route) => ({ path: route.path, ...targetsOf(route) }))
+  return routes.map((route) => ({ ...matchOf(route), ...targetsOf(route) }))
+}
+
+/** Leaves out the values of headers and parameters, which may be secrets. */
+function matchOf(route: Route): Pick<RouteInfo, 'path' | 'host' | 'conditions'> {
+  const { path, host, scheme, methods = [], headers = {}, query = {} } = route
+  const conditions = [
+    ...(scheme ? [scheme] : []),
+    ...methods,
+    ...Object.keys(headers).map((name) => `header ${name}`),
+    ...Object.keys(query).map((name) => `parameter ${name}`),
+  ]
+  return { path, ...(host && { host }), ...(conditions.length > 0 && { conditions }) }
 }
 
 function targetsOf(route: Route): Pick<RouteInfo, 'kind' | 'targets'> {

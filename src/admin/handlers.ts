@@ -59,6 +59,8 @@ type Handlers = {
   readonly [N in Named<{ place: 'member' }>]: (
     params: ParamsOf<N>,
     request: IncomingMessage,
+    /** Receives the members whose part the result lacks. */
+    missing: Set<string>,
   ) => ResultOf<N> | RawAnswer | Promise<ResultOf<N> | RawAnswer>
 }
 
@@ -104,9 +106,9 @@ export function handlersOf(
     metrics: async () =>
       new RawAnswer(await metrics(), { 'content-type': 'text/plain; version=0.0.4' }),
     cluster: () => view.cluster(),
-    status: () => view.status(),
-    worker: (worker) => view.worker(worker),
-    logs: (query) => view.logs(query),
+    status: (_params, _request, missing) => view.status(missing),
+    worker: (worker, _, missing) => view.worker(worker, missing),
+    logs: (query, _, missing) => view.logs(query, missing),
     thaw: (worker) => view.ask('freeze', { ...worker, freeze: false }),
     checkpoint: (worker) => relayed(view.file(`/checkpoint/${formatWorkerId(worker)}`)),
     recover: ({ replace: replaces, ...worker }, request) => {
@@ -115,7 +117,7 @@ export function handlersOf(
     },
     keys: () => keys.info,
     changeKeys: ({ sealed }) => keys.order(sealed),
-    jobs: ({ all, limit }) => view.jobs({ past: all, limit }),
+    jobs: ({ all, limit }, _, missing) => view.jobs({ past: all, limit }, missing),
     jobOutput: ({ id, from, follow }) => {
       const query = `?from=${from}${follow === 'false' ? '' : `&follow=${follow}`}`
       return relayed(view.jobStream(id, `/output/${id}${query}`))

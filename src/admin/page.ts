@@ -19,6 +19,7 @@ import type { ClusterView } from './cluster-view.ts'
 import { Html, html, right, table } from './html.ts'
 import { LIVE, STYLE } from './page-assets.ts'
 import { sumOf, TREND_TITLES, trends } from './page-traffic.ts'
+import { absentFrom, partialWarning } from './partial.ts'
 import { stateText } from './state-text.ts'
 import {
   adminAddressOf,
@@ -44,6 +45,8 @@ export interface PageData {
   readonly workers: readonly WorkerInfo[]
   /** The fronts that answered. */
   readonly fronts: readonly FrontInfo[]
+  /** The warning that members are missing. */
+  readonly partial?: string | undefined
   readonly routes: readonly PageRoute[]
   readonly query: WorkersQuery
   /** The worker that `?worker=` names, or an error message when it is not open. */
@@ -68,8 +71,8 @@ const WORKERS_IN_BOX = 12
 const WARM = 0.7
 const HOT = 0.9
 
-function noteList({ cluster, statuses }: PageData): Html | undefined {
-  const all = [...new Set(notesOf(cluster, statuses))]
+function noteList({ cluster, statuses, partial }: PageData): Html | undefined {
+  const all = [...new Set(notesOf(cluster, statuses)), ...(partial ? [partial] : [])]
   if (all.length === 0) return undefined
   return html`<ul class="notes">${all.map((note) => html`<li>${note}</li>`)}</ul>`
 }
@@ -340,10 +343,11 @@ const STATE_BYTES_MAX = 1_048_576
 
 export async function gatherPage(view: ClusterView, request: PageRequest): Promise<string> {
   const { worker: name, canReadState } = request
+  const missing = new Set<string>()
   const [known, workers, worker, state] = await Promise.all([
     view.status(),
-    view.ask('workers', request.query),
-    name === null ? undefined : orWhyNot(() => view.worker(parseWorkerId(name))),
+    view.ask('workers', request.query, missing),
+    name === null ? undefined : orWhyNot(() => view.worker(parseWorkerId(name), missing)),
     name === null || !canReadState
       ? undefined
       : orWhyNot(() => view.ask('state', { ...parseWorkerId(name), bytesMax: STATE_BYTES_MAX })),
@@ -359,7 +363,8 @@ export async function gatherPage(view: ClusterView, request: PageRequest): Promi
     goesTo: targetText(route),
   }))
   const data = { ...request, self: view.self.id, cluster, statuses, workers, worker, state, routes }
-  return pageText(data)
+  const partial = partialWarning([...missing, ...absentFrom(cluster.members, statuses)])
+  return pageText({ ...data, partial })
 }
 
 /** Returns the error message instead of throwing, so that a closed worker does not fail the whole page. */

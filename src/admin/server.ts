@@ -16,6 +16,7 @@ import { Guard } from './guard.ts'
 import { type HandlerDeps, handlersOf, jsonAnswer, RawAnswer } from './handlers.ts'
 import { type Input, methodAndPath, type Operation } from './operation.ts'
 import { type NodeOperation, OPERATION_ROWS, OPERATIONS } from './operations.ts'
+import { PARTIAL_HEADER } from './partial.ts'
 import { refuse } from './queries.ts'
 
 /** Large enough for the arguments of a job, the largest body. */
@@ -94,8 +95,13 @@ export class AdminServer {
   }
 
   async #serve(request: IncomingMessage, response: ServerResponse): Promise<void> {
+    const missing = new Set<string>()
     try {
-      const { status, headers, body } = await this.#answer(request, response)
+      const { status, headers, body } = await this.#answer(request, response, missing).finally(
+        () => {
+          if (missing.size > 0) response.setHeader(PARTIAL_HEADER, [...missing].sort().join(', '))
+        },
+      )
       if (typeof body !== 'string') closeUnread(request, response)
       response.writeHead(status, { 'cache-control': 'no-store', ...headers })
       if (typeof body === 'string') response.end(body)
@@ -115,7 +121,11 @@ export class AdminServer {
     }
   }
 
-  async #answer(request: IncomingMessage, response: ServerResponse): Promise<RawAnswer> {
+  async #answer(
+    request: IncomingMessage,
+    response: ServerResponse,
+    missing: Set<string>,
+  ): Promise<RawAnswer> {
     const [path = '/'] = (request.url ?? '/').split('?')
     const method = request.method === 'HEAD' ? 'GET' : request.method
     const methods: string[] = []
@@ -130,8 +140,8 @@ export class AdminServer {
       this.#checkAddressee(request)
       const params = (await this.#paramsOf(operation, match[1] ?? '', request)) as never
       const result = await (operation.place === 'member'
-        ? this.#handlers[name as Exclude<typeof name, NodeOperation>](params, request)
-        : this.#view.ask(name as NodeOperation, params))
+        ? this.#handlers[name as Exclude<typeof name, NodeOperation>](params, request, missing)
+        : this.#view.ask(name as NodeOperation, params, missing))
       return result instanceof RawAnswer ? result : jsonAnswer(result)
     }
     if (methods.length === 0) {

@@ -382,7 +382,7 @@ epvm-each, epvm-long, failures, late-news; and scaling (throughput per node and 
 core at 1 to 1,024 nodes). Policies: round-robin, least-loaded, e-pvm, mosix, e-mosix,
 aries (the production core). Format of scenario files: docs/reference/scenarios.md.`)
     .example('aries simulate --scenario epvm --policy round-robin aries --seeds 50')
-    .runs(async () => (await import('../simulations/command.ts')).simulate)
+    .runs(async () => (await import('./simulate.ts')).simulate)
 }
 
 function addJobs(program: AriesCommand): void {

@@ -1,7 +1,7 @@
 import { age, bytes, type Column, count, percent, table, workerNotes } from '../admin/text.ts'
 import { formatWorkerId, type WorkerId } from '../base/identity.ts'
 import type { WorkerInfo, WorkerOrder } from '../wire/rpc.ts'
-import { withClient } from './admin/client.ts'
+import { gathering } from './admin/client.ts'
 import type { ReadOptions } from './terminal/options.ts'
 import { print, printJson } from './terminal/output.ts'
 
@@ -27,8 +27,16 @@ export interface PsOptions extends ReadOptions {
 export async function ps(options: PsOptions): Promise<void> {
   const { limit, order, after } = options
   const query = after === undefined ? { order } : { order: 'name', after: formatWorkerId(after) }
-  const [workers, { members }] = await withClient(options, (client) =>
-    Promise.all([client.call('workers', { limit, ...query }), client.call('cluster')]),
+  const [workers, { members }, missing] = await gathering(
+    options,
+    async (client) =>
+      [
+        ...(await Promise.all([
+          client.call('workers', { limit, ...query }),
+          client.call('cluster'),
+        ])),
+        client.missing,
+      ] as const,
   )
   if (options.json) {
     printJson(workers)
@@ -42,6 +50,8 @@ export async function ps(options: PsOptions): Promise<void> {
   const more = members.reduce((sum, member) => sum + member.workers, 0) - workers.length
   if (workers.length === limit && more > 0) {
     print(`… ${count(more, 'more worker')} (--limit, --after)`)
+  } else if (workers.length === 0 && missing.size > 0) {
+    print('the nodes that responded list no worker')
   } else if (workers.length === 0 && after !== undefined) {
     print(`no worker comes after ${formatWorkerId(after)}`)
   } else if (workers.length === 0) {

@@ -13,7 +13,7 @@ import {
 } from '../admin/text.ts'
 import { dateOf } from '../base/certificate.ts'
 import type { NodeStatusInfo } from '../wire/rpc.ts'
-import { withClient, withMember } from './admin/client.ts'
+import { warnOfMissingFronts, withClient, withMember } from './admin/client.ts'
 import type { ReadOptions } from './terminal/options.ts'
 import { print, printJson } from './terminal/output.ts'
 
@@ -24,6 +24,8 @@ export async function status(options: ReadOptions): Promise<void> {
   const members = [...nodeStatuses, ...(await otherFronts(cluster.members, nodeStatuses))]
   if (options.json) printJson({ ...cluster, status: members })
   else print(statusText(cluster, members))
+  // The notes name the nodes that did not respond.
+  warnOfMissingFronts(cluster.members, members)
 }
 
 /** `GET /api/status` has all nodes, but no front besides the one that was asked. */
@@ -46,7 +48,11 @@ async function otherFronts(
 }
 
 const ROUTES: readonly Column<RouteInfo>[] = [
-  { title: 'ROUTE', cell: ({ path }) => path },
+  {
+    title: 'ROUTE',
+    cell: ({ host = '', path, conditions }) =>
+      `${host}${path}${conditions ? ` (${conditions.join(', ')})` : ''}`,
+  },
   { title: 'KIND', cell: ({ kind }) => kind },
   { title: 'TARGETS', cell: ({ targets }) => targets.join(' ') },
 ]

@@ -1,6 +1,6 @@
 import { explainText, harmless } from '../admin/text.ts'
 import { formatWorkerId, type WorkerId } from '../base/identity.ts'
-import { changing, withClient } from './admin/client.ts'
+import { changing, gathering } from './admin/client.ts'
 import { confirm } from './terminal/confirm.ts'
 import type { ReadOptions } from './terminal/options.ts'
 import { EXIT, print, printJson, remark } from './terminal/output.ts'
@@ -26,7 +26,7 @@ export async function deleteWorker(id: WorkerId, options: DeleteOptions): Promis
 }
 
 export async function explain(id: WorkerId, options: ReadOptions): Promise<void> {
-  const detail = await withClient(options, (client) => client.call('worker', id))
+  const detail = await gathering(options, (client) => client.call('worker', id))
   if (options.json) printJson(detail)
   else print(explainText(detail))
 }

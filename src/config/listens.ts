@@ -1,5 +1,6 @@
 /** All addresses that Aries listens on, to detect duplicates and ports in use. */
 
+import { isIP } from 'node:net'
 import { type Address, isLoopback, isWildcard, parseAddress, plainHost } from '../base/address.ts'
 import type { ConfigDocument } from './document.ts'
 import type { Config, FrontEntry, Listener, NodeEntry } from './schema.ts'
@@ -89,6 +90,11 @@ export function checkDoubles(
 
 function collides(a: Listen, b: Listen): boolean {
   if (a.transport !== b.transport || a.port !== b.port || areOnDifferentMachines(a, b)) return false
+  const [ipv4, ipv6] = [4, 6].map((family) =>
+    [a, b].find(({ host }) => isIP(plainHost(host)) === family),
+  )
+  // `[::]` also takes IPv4 clients, but leaves them to an IPv4 listener of the same front.
+  if (ipv4 && ipv6) return isWildcard(ipv6.host) && (a.member ?? b.member) !== undefined
   const isSame = plainHost(a.host) === plainHost(b.host)
   return isSame || isWildcard(a.host) || isWildcard(b.host) || bothLocal(a, b)
 }

@@ -7,6 +7,7 @@ import { addProject, withProjectDefaults } from './add-project.ts'
 import { checkClasses } from './class-checks.ts'
 import { ConfigDocument } from './document.ts'
 import { currentEnvironment, environmentFile } from './environment.ts'
+import { foreignValueWarnings } from './foreign-values.ts'
 import { healthKind } from './health-kind.ts'
 import { validate } from './issues.ts'
 import { memberFiles, resolveKeys } from './keys.ts'
@@ -36,6 +37,8 @@ interface LoadOptions {
   readonly env?: Environment
   /** Receives a line for each converted value, such as `30s` to `30000`. */
   readonly conversions?: string[]
+  /** Receives a line for each value that means something else in other proxies. */
+  readonly warnings?: string[]
   /** Receives the fingerprint (`fileFingerprint`) that each file had before it was read. */
   readonly fingerprints?: Map<string, string>
   /** Texts to use in place of files, by absolute path. `${VAR}` is not replaced in them. */
@@ -111,6 +114,7 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
     throw problems.toError()
   }
   options.conversions?.push(...document.conversions, ...mapDocument.conversions)
+  options.warnings?.push(...foreignValueWarnings(document, routes.routes))
   const { key: _key, keyFile: _keyFile, ...settings } = parsed
   return {
     ...settings,

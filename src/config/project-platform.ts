@@ -1,11 +1,18 @@
-/** All that Aries asks of the platform of a project, and the line that loads it. */
+/** All that Aries asks of the platform of a project. The command line says which platform that is. */
 import type { BuildCommand, Project } from './project.ts'
 import type { ClassOptions, ConfigFile, ModuleName, Schedule } from './schema.ts'
 import type { Environment } from './text/interpolate.ts'
 import type { Problems } from './text/problems.ts'
 
+let loader: (() => Promise<ProjectPlatform>) | undefined
+
+export function setPlatformLoader(load: () => Promise<ProjectPlatform>): void {
+  loader = load
+}
+
 export async function loadPlatform(): Promise<ProjectPlatform> {
-  return (await import('../cloudflare/platform.ts')).platform
+  if (loader === undefined) throw new Error('no platform of projects is set')
+  return loader()
 }
 
 /** A method with `problems` adds what is wrong to them, and resolves with undefined if it cannot go on. */

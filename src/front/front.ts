@@ -7,6 +7,7 @@
 import { closeSync } from 'node:fs'
 import { RecordedRequests } from '../admin/recorded-requests.ts'
 import type { TrafficInfo } from '../admin/traffic-info.ts'
+import { parseAddress } from '../base/address.ts'
 import type { Certificate } from '../base/certificate.ts'
 import { Tokens } from '../base/keys.ts'
 import type { Logger } from '../base/log.ts'
@@ -430,7 +431,11 @@ async function probeNew(
   // A port that changes between HTTP and TCP is in use by this front until the new listener is there.
   const isOurs = ({ name, port }: ListenerAddress): boolean =>
     port !== 0 && (open.has(`http ${name}`) || open.has(`tcp ${name}`))
-  const probed = await probe(wanted.filter((each) => !open.has(listenerKey(each)) && !isOurs(each)))
+  const held = [...open.keys()].flatMap((key) => parseAddress(key.split(' ')[1]!) ?? [])
+  const probed = await probe(
+    wanted.filter((each) => !open.has(listenerKey(each)) && !isOurs(each)),
+    held,
+  )
   const fresh = new Map(probed.map((listener) => [listenerKey(listener), listener.port]))
   return wanted.map((listener) => {
     const key = listenerKey(listener)

@@ -2,12 +2,15 @@
 import { realpathSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import t, { type Test } from 'tap'
+import { useCloudflarePlatform } from '../../src/cli/platform.ts'
 import { bundleProject, withSettings } from '../../src/cloudflare/bundle.ts'
 import type { CloudflareProject } from '../../src/cloudflare/wrangler/project.ts'
 import { loadConfig } from '../../src/config/load.ts'
 import type { Bundle } from '../../src/config/project-platform.ts'
 import { Problems } from '../../src/config/text/problems.ts'
 import { type ProjectFiles, writeProject } from '../helpers/project-cluster.ts'
+
+useCloudflarePlatform()
 
 interface Bundled {
   readonly project: CloudflareProject

@@ -2,6 +2,7 @@ import { join } from 'node:path'
 import t, { type Test } from 'tap'
 import { nextTimeMs } from '../../src/base/alarm-rule.ts'
 import { AriesError } from '../../src/base/errors.ts'
+import { useCloudflarePlatform } from '../../src/cli/platform.ts'
 import { cronRule, isDue } from '../../src/cloudflare/wrangler/crons.ts'
 import type { CloudflareProject } from '../../src/cloudflare/wrangler/project.ts'
 import { cronSchedules } from '../../src/cloudflare/wrangler/project-parts.ts'
@@ -11,6 +12,8 @@ import type { Config } from '../../src/config/schema.ts'
 import { Problems } from '../../src/config/text/problems.ts'
 import { MAP } from '../helpers/config-folder.ts'
 import { type Files, writeFiles } from '../helpers/write-files.ts'
+
+useCloudflarePlatform()
 
 type Env = Readonly<Record<string, string>>
 

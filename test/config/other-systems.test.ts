@@ -1,4 +1,5 @@
 import t, { type Test } from 'tap'
+import { useCloudflarePlatform } from '../../src/cli/platform.ts'
 import type { CloudflareProject } from '../../src/cloudflare/wrangler/project.ts'
 import { findConfig } from '../../src/config/find.ts'
 import { loadConfig } from '../../src/config/load.ts'
@@ -6,6 +7,8 @@ import type { Config } from '../../src/config/schema.ts'
 import { aries } from '../helpers/aries.ts'
 import { CONFIG, configFolder } from '../helpers/config-folder.ts'
 import { type Files, writeFiles } from '../helpers/write-files.ts'
+
+useCloudflarePlatform()
 
 const latin1 = (text: string): Buffer => Buffer.from(text, 'latin1')
 const utf16 = (text: string): Buffer => Buffer.from(`\ufeff${text}`, 'utf16le')

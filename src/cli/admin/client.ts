@@ -10,6 +10,7 @@ import {
   type PathParamsOf,
   type ResultOf,
 } from '../../admin/operations.ts'
+import { absentFrom, PARTIAL_HEADER, partialWarning } from '../../admin/partial.ts'
 import { adminAddressOf, harmless } from '../../admin/text.ts'
 import { AriesError, fromBody } from '../../base/errors.ts'
 import { adminTokens } from '../../base/keys.ts'
@@ -56,7 +57,7 @@ export async function runPlainCommand(
 ): Promise<void> {
   const { http, command }: Operation = OPERATIONS[name]
   const ask = (client: AdminClient) => client.call(name, params) as Promise<object>
-  const result = await (http.startsWith('GET') ? withClient(options, ask) : changing(options, ask))
+  const result = await (http.startsWith('GET') ? gathering(options, ask) : changing(options, ask))
   if (options.json) printJson(result)
   else print(await command!.text(result, params))
 }
@@ -75,6 +76,7 @@ export async function eachFront<T>(
   const { members } = await withClient(options, (client) => client.call('cluster'))
   const fronts = members.filter(({ role, state }) => role === 'front' && state === 'alive')
   if (fronts.length === 0) throw new AriesError('ARIES_E_NO_TARGET', 'no front is alive')
+  warnOfMissingFronts(members, fronts)
   return Promise.all(
     fronts.map(async (front): Promise<[string, T]> => [front.id, await withMember(front, ask)]),
   )
@@ -94,6 +96,8 @@ type Given<N extends OperationName> = PathParamsOf<N> & {
 
 /** Client of the admin API of one front or node. Throws the errors that it answers, or `ARIES_E_ADMIN_UNREACHABLE`. */
 export class AdminClient {
+  /** The members whose part a response has lacked. */
+  readonly missing = new Set<string>()
   readonly #address: string
   readonly #keys: KeySource
   readonly #agent: Agent
@@ -196,7 +200,8 @@ export class AdminClient {
     throw new AriesError('ARIES_E_ADMIN_UNREACHABLE', message, { cause: error })
   }
 
-  async #resultOf<T>({ statusCode, body }: Dispatcher.ResponseData): Promise<T> {
+  async #resultOf<T>({ statusCode, headers, body }: Dispatcher.ResponseData): Promise<T> {
+    for (const id of headers[PARTIAL_HEADER]?.toString().split(', ') ?? []) this.missing.add(id)
     const value = parseJson(await body.text().catch((error: Error) => this.#unreachable(error)))
     if (statusCode < 300 && value !== undefined) return value as T
     throw (
@@ -228,6 +233,35 @@ export function withClient<T>(
   ask: (client: AdminClient) => Promise<T>,
 ): Promise<T> {
   return using(new AdminClient(options.admin, localKeys(options.config)), ask)
+}
+
+/** Like `withClient`, for commands that show what several members know. Warns if one of them is missing. */
+export function gathering<T>(
+  options: ReadOptions,
+  ask: (client: AdminClient) => Promise<T>,
+): Promise<T> {
+  return withClient(options, async (client) => {
+    // With `--json`, an error is all that standard error has.
+    const result = await ask(client).catch((error: unknown) => {
+      if (!options.json) warnOfMissing(client.missing)
+      throw error
+    })
+    warnOfMissing(client.missing)
+    return result
+  })
+}
+
+export function warnOfMissingFronts(
+  members: readonly ClusterMember[],
+  responses: readonly { readonly id: string }[],
+): void {
+  const fronts = members.filter(({ role }) => role === 'front')
+  warnOfMissing(absentFrom(fronts, responses))
+}
+
+function warnOfMissing(missing: Iterable<string>): void {
+  const warning = partialWarning(missing)
+  if (warning) remark(`warning: ${harmless(warning)}`)
 }
 
 /** Like `withClient`, with one member at its own admin port, for data and actions of that member alone. */

@@ -99,9 +99,11 @@ async function projectWarnings({ project }: Pick<Config, 'project'>): Promise<re
 
 export async function check(options: ConfigOptions & { readonly json?: boolean }): Promise<void> {
   const readings: string[] = []
+  const valueWarnings: string[] = []
   const config = await loadConfig(configFileOf(options), {
     ...mapFileOf(options),
     conversions: readings,
+    warnings: valueWarnings,
   })
   const certificateWarnings = await checkCertificates(config)
   const moduleWarnings = await checkFiles(config)
@@ -109,6 +111,7 @@ export async function check(options: ConfigOptions & { readonly json?: boolean }
     ...(await projectWarnings(config)),
     ...moduleWarnings,
     ...routeWarnings(config),
+    ...valueWarnings,
     ...gapWarnings(config),
     ...virtualAddressWarnings(config),
     ...missingFiles(config),

@@ -78,7 +78,7 @@ function sortedTable<Row>(
   return table(marked, rows, { plain: true })
 }
 
-function summary({ cluster, statuses }: Snapshot): string {
+function summary({ cluster, statuses, missing }: Snapshot): string {
   const { members } = cluster
   const nodes = members.filter(({ role }) => role === 'node')
   const alive = nodes.filter(({ state }) => state === 'alive').length
@@ -87,6 +87,7 @@ function summary({ cluster, statuses }: Snapshot): string {
   const cpu = nodes.reduce((sum, { load }) => sum + (load?.cpu ?? 0), 0)
   return [
     `cluster ${cluster.cluster}: ${alive} of ${count(nodes.length, 'node')} alive`,
+    ...(missing ? [`no response from ${missing.join(' ')}`] : []),
     count(workers, 'worker'),
     `${rate.toFixed(1)} req/s`,
     `${cpu.toFixed(2)} cores used`,

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { ReadStream, WriteStream } from 'node:tty'
 import { AriesError, toAriesError } from '../../base/errors.ts'
 import { WORKER_ORDERS, type WorkerOrder } from '../../wire/rpc.ts'
-import { type AdminClient, withClient } from '../admin/client.ts'
+import { type AdminClient, gathering } from '../admin/client.ts'
 import type { ReadOptions } from '../terminal/options.ts'
 import { EXIT, print, printJson } from '../terminal/output.ts'
 import { afterKey, keysOf } from './keys.ts'
@@ -94,7 +94,7 @@ export interface TopOptions extends ReadOptions {
 /** `aries top`: resolves with the exit code. */
 export function top(options: TopOptions): Promise<number> {
   const view = viewOf(options)
-  return withClient(options, async (client) => {
+  return gathering(options, async (client) => {
     if (!options.once && !options.json) return live(client, view)
     const snapshot = await ask(client, view, ONCE_WORKERS)
     if (options.json) printJson(snapshot)
@@ -117,12 +117,18 @@ function viewOf({ view: table, sort, filter = '' }: TopOptions): TopView {
 
 async function ask(client: AdminClient, view: TopView, workers: number): Promise<Snapshot> {
   const query = { limit: workers, order: view.workerOrder, contains: view.filter || undefined }
+  client.missing.clear()
   const [cluster, statuses, found] = await Promise.all([
     client.call('cluster'),
     client.call('status'),
     client.call('workers', query),
   ])
-  return { cluster, statuses, workers: found }
+  return {
+    cluster,
+    statuses,
+    workers: found,
+    ...(client.missing.size > 0 && { missing: [...client.missing] }),
+  }
 }
 
 async function live(client: AdminClient, first: TopView): Promise<number> {

@@ -8,6 +8,8 @@ export interface Snapshot {
   readonly statuses: readonly NodeStatusInfo[]
   /** The first workers in the requested order. */
   readonly workers: readonly WorkerInfo[]
+  /** The nodes that did not respond. Absent: all did. */
+  readonly missing?: readonly string[]
 }
 
 export const NODE_ORDERS = [

@@ -161,7 +161,7 @@ export const listenerSchema = z.union([
       http: z
         .string()
         .describe(
-          'Address to accept HTTP and WebSocket: `host:port`, `0.0.0.0:80` for every IPv4 address, or `unix:PATH` for a Unix socket.',
+          'Address to accept HTTP and WebSocket: `host:port`, `0.0.0.0:80` for every IPv4 address, `[::]:80` for every IPv6 address and those of IPv4 that no other listener has, or `unix:PATH` for a Unix socket.',
         ),
       tls: tlsSchema.optional(),
       scheme: z

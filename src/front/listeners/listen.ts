@@ -1,7 +1,7 @@
 /** Parses the addresses of listeners, and checks whether they are free. */
-import { createServer, type Server } from 'node:net'
+import { createServer, isIPv4, type Server } from 'node:net'
 import { isDeepStrictEqual } from 'node:util'
-import { unixPath } from '../../base/address.ts'
+import { type Address, plainHost, unixPath } from '../../base/address.ts'
 import { AriesError } from '../../base/errors.ts'
 import { listenOn } from '../../base/listen.ts'
 import { randomInt, realWorld } from '../../base/world.ts'
@@ -164,10 +164,20 @@ export function listen(
   server: Server,
   address: Pick<ListenerAddress, 'host' | 'port' | 'unixMode'>,
   reusePort: boolean,
+  ipv6Only = false,
 ): Promise<void> {
   const { host, port, unixMode } = address
   if (unixMode !== undefined) return listenAtPath(server, host, unixMode)
-  return listenOn(server, { host, port, reusePort, backlog: 1_024 }, 'listener')
+  return listenOn(server, { host, port, reusePort, ipv6Only, backlog: 1_024 }, 'listener')
+}
+
+/** Whether the listener is at `[::]`. The system gives it the IPv4 clients, too, unless an IPv4 socket shares its port. */
+export function isDualStack({ host }: Address): boolean {
+  return plainHost(host) === '::'
+}
+
+function covers(dual: Address, ipv4: Address): boolean {
+  return dual.port === ipv4.port && isDualStack(dual) && isIPv4(plainHost(ipv4.host))
 }
 
 /** Range for port 0, below the range for outgoing connections (RFC 6335; Linux: from 32768). */
@@ -176,9 +186,13 @@ const ATTEMPTS_MAX = 50
 
 /**
  * Checks that all `addresses` are free, and chooses a port where it is 0. Shards listen with `SO_REUSEPORT`, which
- * would also let two fronts of one user share a port. So the check listens without it.
+ * would also let two fronts of one user share a port. So the check listens without it. `held`: where this front
+ * listens already.
  */
-export async function probe(addresses: readonly ListenerAddress[]): Promise<ListenerAddress[]> {
+export async function probe(
+  addresses: readonly ListenerAddress[],
+  held: readonly Address[] = [],
+): Promise<ListenerAddress[]> {
   const servers: Server[] = []
   try {
     const probed: ListenerAddress[] = []
@@ -192,7 +206,9 @@ export async function probe(addresses: readonly ListenerAddress[]): Promise<List
       servers.push(server)
       if (address.port === 0) probed.push(await listenAnywhere(server, address))
       else {
-        await listen(server, address, false)
+        const ipv6Only = [...addresses, ...held].some((other) => covers(address, other))
+        if (!held.some((other) => covers(other, address)))
+          await listen(server, address, false, ipv6Only)
         probed.push(address)
       }
     }

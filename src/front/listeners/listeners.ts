@@ -9,7 +9,7 @@ import type { Challenge } from '../acme/challenge.ts'
 import type { TlsTerms } from './certificates.ts'
 import { type ListeningSocket, listenAt } from './inherited.ts'
 import { closeIfNameless, Intake, type IntakeDeps, withSocket } from './intake.ts'
-import { type ListenerAddress, listen, listenerKey, protocolOf } from './listen.ts'
+import { isDualStack, type ListenerAddress, listen, listenerKey, protocolOf } from './listen.ts'
 import { type TlsDeps, TlsTerminator } from './tls.ts'
 import { inodeOf, removeSocket, setMode } from './unix-socket.ts'
 
@@ -90,8 +90,10 @@ export class Listeners {
   /** Listens at `addresses` and nowhere else. If one fails, throws its error and changes nothing. */
   async set(addresses: readonly ListenerAddress[]): Promise<void> {
     const added: Open[] = []
+    // Until an IPv4 listener is open, `[::]` would get its clients.
+    const ordered = addresses.toSorted((a, b) => Number(isDualStack(a)) - Number(isDualStack(b)))
     try {
-      for (const address of addresses) {
+      for (const address of ordered) {
         if (!this.#open.has(keyOf(address))) added.push(await this.#listen(address))
       }
     } catch (thrown) {

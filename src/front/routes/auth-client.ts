@@ -1,4 +1,5 @@
 import type { Agent as AgentTypes, Dispatcher } from 'undici'
+import { limitReached } from '../../base/limits.ts'
 import { Agent } from '../../base/undici.ts'
 import { type ConnectionLogin, LOGIN_IDLE_MS } from '../../route/connection-login.ts'
 import { unavailable } from '../../route/logins/login.ts'
@@ -34,6 +35,11 @@ export class AuthClient implements HttpClient {
         return send(this.#freshAgent, question)
       })
     } catch (thrown) {
+      if (signal.aborted)
+        limitReached(
+          'routes[].auth.*.timeoutMs',
+          `${origin} did not respond within ${timeoutMs} ms`,
+        )
       throw unavailable(origin, thrown)
     }
   }

@@ -1,6 +1,7 @@
 import { open, stat } from 'node:fs/promises'
 import { type Logger as PinoLogger, pino, stdTimeFunctions } from 'pino'
 import { AriesError } from '../../base/errors.ts'
+import { limitReached } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
 import type { Random } from '../../base/world.ts'
 import { STDOUT } from '../../config/running.ts'
@@ -71,7 +72,10 @@ class AccessFile {
       maxLength: WAITING_BYTES_MAX,
     })
     this.#destination.on('error', (error: Error) => this.#warn(error.message))
-    this.#destination.on('drop', () => this.#warn('the disk is too slow'))
+    this.#destination.on('drop', () => {
+      limitReached('fixed.accessLogBytes', 'a line of the access log was dropped')
+      this.#warn('the disk is too slow')
+    })
     if (file === STDOUT) return
     this.#destination.on('ready', () => void this.#remember())
     this.#rotation = setInterval(() => void this.#followRotation(), ROTATION_CHECK_MS).unref()

@@ -1,4 +1,5 @@
 import type { RequestDetail } from '../../admin/request-detail.ts'
+import { addLimitCount } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
 import { Agent } from '../../base/undici.ts'
 import { VERSION } from '../../base/version.ts'
@@ -64,10 +65,12 @@ export class SpanExporter {
 
   /** `dropped`: requests that were lost before they reached the exporter. */
   add(requests: readonly RequestDetail[], dropped: number): void {
-    this.#drop(dropped)
     const room = Math.max(0, (this.#settings?.queueMax ?? 0) - this.#queue.length)
     this.#queue.push(...requests.slice(0, room))
-    this.#drop(Math.max(0, requests.length - room))
+    const count = dropped + Math.max(0, requests.length - room)
+    this.#drop(count)
+    if (count > 0)
+      addLimitCount({ limit: 'front.trace.export.queueMax', count, message: 'spans were dropped' })
     this.#next()
   }
 

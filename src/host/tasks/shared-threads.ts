@@ -171,6 +171,8 @@ export class SharedThreads {
     const cpuMs = (used.user + used.system) / 1_000
     thread.cpuAtBeat ??= cpuMs
     if (cpuMs - thread.cpuAtBeat < blockedMsMax) return
+    const limit = blockedMsMax < BLOCKED_MS_MAX ? 'pool.taskTimeoutMs' : 'fixed.blockedThread'
+    limitReached(limit, `a thread for tasks was blocked for ${blockedMsMax} ms`)
     this.#end(thread, `was blocked for ${blockedMsMax} ms`)
   }
 

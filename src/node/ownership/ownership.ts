@@ -1,5 +1,6 @@
 import { AriesError, forClient, toAriesError } from '../../base/errors.ts'
 import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
+import { limitError, limitReached } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
 import { sleep, type World } from '../../base/world.ts'
 import type { Config } from '../../config/schema.ts'
@@ -10,7 +11,13 @@ import type { ClaimRequest, OwnerRecord, Store } from '../../store/store.ts'
 import type { OwnerAddress } from '../../wire/headers.ts'
 import type { OpenOrder } from '../../wire/owner-questions.ts'
 import { isRefused, type Peers } from '../../wire/peers.ts'
-import { awaitsHost, isExcludedByOperator, type Placer, whyNone } from '../placement/placer.ts'
+import {
+  awaitsHost,
+  isAtPerNodeMax,
+  isExcludedByOperator,
+  type Placer,
+  whyNone,
+} from '../placement/placer.ts'
 import { type HostProcess, isSilent, silent } from '../processes/host-process.ts'
 import type { Hosts } from '../processes/hosts.ts'
 import type { OpenEntry, OpenWorkers } from '../processes/open-workers.ts'
@@ -237,6 +244,8 @@ export class Ownership {
         : this.#deps.placer.place(id, record ? 'failover' : 'create', refused)
     if (decision.chosen === undefined) {
       if (isExcludedByOperator(decision)) {
+        if (isAtPerNodeMax(decision))
+          limitReached('classes.*.perNodeMax', `no node takes ${formatWorkerId(id)}`)
         throw new AriesError(
           'ARIES_E_NO_NODE',
           `no node takes ${formatWorkerId(id)} (${whyNone(decision)})`,
@@ -321,7 +330,8 @@ export class Ownership {
     const incarnation = this.#init.lease.incarnation
     if (incarnation === 0) throw this.#cannotOpen()
     const { isFull, count } = this.#deps.open
-    if (isFull) throw noTarget(`this node has ${count} workers`)
+    if (isFull)
+      throw limitError('fixed.openWorkers', 'ARIES_E_NO_TARGET', `this node has ${count} workers`)
     const { decision } = order
     // The caller has just read the record. If it is out of date, the claim fails.
     const record = order.fromEpoch === undefined ? await this.#deps.store.owner(id) : undefined

@@ -36,6 +36,10 @@ export function isExcludedByOperator({ candidates }: Decision): boolean {
   return counted.length > 0 && counted.every((reason) => BY_OPERATOR.test(reason))
 }
 
+export function isAtPerNodeMax({ candidates }: Decision): boolean {
+  return candidates.some(({ excluded }) => excluded?.includes(' of at most '))
+}
+
 /** Whether a node was left out because its host process starts. That may bring newer code. */
 export function awaitsHost({ candidates }: Decision): boolean {
   return candidates.some(({ excluded }) => excluded === NO_HOST)

@@ -1,17 +1,17 @@
 import { type Column, count, milliseconds, table } from '../admin/text.ts'
 import { AriesError } from '../base/errors.ts'
-import { print, remark } from '../cli/terminal/output.ts'
-import { writeReport } from '../cli/terminal/report-file.ts'
-import { SCALING_REQUIRED, type ScalingRow, scalingRows } from './scaling/scaling.ts'
+import { SCALING_REQUIRED, type ScalingRow, scalingRows } from '../simulations/scaling/scaling.ts'
 import {
   type Comparison,
   PolicyResults,
   type PolicySummary,
   type Ratio,
-} from './scenario/compare.ts'
-import { loadScenario } from './scenario/load.ts'
-import { POLICIES } from './scenario/policies.ts'
-import type { Scenario } from './scenario/schema.ts'
+} from '../simulations/scenario/compare.ts'
+import { loadScenario } from '../simulations/scenario/load.ts'
+import { POLICIES } from '../simulations/scenario/policies.ts'
+import type { Scenario } from '../simulations/scenario/schema.ts'
+import { print, remark } from './terminal/output.ts'
+import { writeReport } from './terminal/report-file.ts'
 
 const PROGRESS_INTERVAL_MS = 2_000
 const QUICK_SEEDS = 20

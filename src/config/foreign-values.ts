@@ -1,0 +1,147 @@
+/**
+ * Finds valid values that mean something else in nginx or HAProxy. They get warnings, because each may be intended. A
+ * warning does not quote the value, which may be a secret.
+ */
+import type { ConfigDocument } from './document.ts'
+import type { Route } from './schema.ts'
+import { formatPath, type KeyPath } from './text/problems.ts'
+
+/** The sections that have counterparts in other proxies. */
+const SECTIONS = [
+  'listeners',
+  'routes',
+  'front',
+  'balance',
+  'health',
+  'outliers',
+  'pool',
+  'host',
+  'accessLog',
+]
+
+/** `$host` and `$1` of nginx, `%[src]`, `%ci` and `\1` of HAProxy, and `%{HTTP_HOST}` of Apache. */
+const VARIABLE =
+  /\$(?:[a-z][a-z_\d]+|\d(?![\d.,]))|%\[[^\]]+\]|%\{[^}]+\}|%(?:[cfs][ip]|ID|H[MPQUV]|Ts)\b|\\\d/
+
+const PLACEHOLDERS: readonly (readonly [variable: RegExp, placeholder: string])[] = [
+  [/^(?:\$remote_addr|%\[src\]|%ci)$/, '{client}'],
+  [/^\$(?:host|http_host|server_name)$/, '{host}'],
+  [/^\$scheme$/, '{scheme}'],
+  [/^\$request_method$/, '{method}'],
+  [/^\$uri$/, '{path}'],
+  [/^\$(?:args|query_string)$/, '{query}'],
+  [/^\$http_|^%\[(?:req\.)?hdr/, '{header:<name>}'],
+  [/^\$cookie_/, '{cookie:<name>}'],
+]
+
+/** Anchors, alternatives, classes, escapes and repetitions of regular expressions. */
+const EXPRESSION = /^\/?\^|\$$|\||\[[^\]:]+\]|\\[.dwsb]|[.)]\+|\(\?|\{\d+,?\d*\}/
+/** Wildcards within a text, and modifiers such as `~*`, `!` and `-i`. */
+const WILDCARD_OR_MODIFIER = /^(?!\*\/\*$)(?:.+\*|\*.)|^[~!]|^(?:=|-[imf]) /
+
+/** The settings with which requests or responses are compared. */
+const COMPARED =
+  /^routes\.\d+\.(?:host$|(?:headers|query|methods)\.)|\.(?:remove|exposeHeaders)\.\d+$|\.(?:forward|cors)\.headers\.|\.claims\.|\.expectText$/
+/** Any characters are usual in secrets, and `$` is in the names of modules. */
+const OPAQUE = /\.users\.|\.(?:secret|task|worker)$|\.externalAccount\.|\.export\.headers\./
+
+export function foreignValueWarnings(document: ConfigDocument, routes: readonly Route[]): string[] {
+  const withUnit = new Set(document.conversions.map((line) => line.split(': ')[0]))
+  const warnings: string[] = []
+  const visit = (value: unknown, path: KeyPath): void => {
+    let warning: string | undefined
+    if (typeof value === 'string') warning = textWarning(value, path)
+    else if (typeof value === 'number') {
+      if (!withUnit.has(formatPath(path))) warning = numberWarning(value, path.join('.'))
+    } else {
+      for (const [key, each] of Object.entries(value ?? {})) {
+        visit(each, [...path, Array.isArray(value) ? Number(key) : key])
+      }
+    }
+    if (warning !== undefined) warnings.push(`${formatPath(path)}: ${warning}`)
+  }
+  for (const name of SECTIONS) visit(document.setting(name), [name])
+  const paths = new Set(routes.map(({ path }) => path))
+  for (const [i, route] of routes.entries()) {
+    for (const warning of routeWarnings(route, paths)) warnings.push(`routes[${i}].${warning}`)
+  }
+  return warnings
+}
+
+function textWarning(text: string, path: KeyPath): string | undefined {
+  const setting = path.join('.')
+  if (OPAQUE.test(setting)) return undefined
+  if (/^routes\.\d+\.path$/.test(setting)) {
+    return EXPRESSION.test(text)
+      ? 'looks like a regular expression, but is compared as plain text; use `:name`, a final `*`, or a route for each path'
+      : undefined
+  }
+  if (/^routes\.\d+\.host$|\.names\.\d+$/.test(setting)) {
+    if (text === '_')
+      return 'matches only the name `_`; to match every host, leave the condition out'
+    if (text.startsWith('*.')) return undefined
+  }
+  if (COMPARED.test(setting)) {
+    const isPattern = EXPRESSION.test(text) || WILDCARD_OR_MODIFIER.test(text)
+    if (
+      isPattern ||
+      String(path.at(-1)).includes('*') ||
+      (text === '*' && path.at(-2) === 'remove')
+    ) {
+      return 'looks like a pattern, but is compared as plain text; name each value in full'
+    }
+  }
+  if (/\.(?:index|fallback)$/.test(setting) && /\.\w+ \S|^[@=]/.test(text)) {
+    return 'is the name of one file, not a list, a location or a status'
+  }
+  if (setting === 'accessLog.file' && /^(?:off$|syslog:)/.test(text)) {
+    return 'is taken as the name of a file; without `accessLog`, no log is written'
+  }
+  if (text === '' && setting.includes('Headers.set.')) {
+    return 'sends an empty header, where nginx sends none; to send none, list it in `remove`'
+  }
+  return variableWarning(text, setting)
+}
+
+function variableWarning(text: string, setting: string): string | undefined {
+  const variable = VARIABLE.exec(text)?.[0]
+  if (variable === undefined) return undefined
+  const placeholder = PLACEHOLDERS.find(([pattern]) => pattern.test(variable))?.[1]
+  // A body may have prices and scripts.
+  if (setting.endsWith('.body') && !placeholder && !/_|^%\[/.test(variable)) return undefined
+  const hint =
+    placeholder && /Headers\.(?:set|add)\./.test(setting) ? `; write \`${placeholder}\`` : ''
+  return `seems to have a variable of another proxy, which is not replaced${hint}`
+}
+
+function numberWarning(value: number, setting: string): string | undefined {
+  if (value === 0) {
+    if (setting.endsWith('bodyBytesMax')) {
+      return '0 refuses every body, where nginx allows all; write a size such as `1TB`, or `0B` if that is intended'
+    }
+    return /queue(?:Max|\.max)$/.test(setting)
+      ? '0 lets no request wait, where HAProxy lets all wait'
+      : undefined
+  }
+  // 300 and 3600 are whole minutes if they are seconds, and unusual as milliseconds.
+  const looksLikeSeconds = value < 100 || (value % 60 === 0 && value % 500 !== 0)
+  return looksLikeSeconds &&
+    /(?:timeout|interval|window|slowStart|ejection|maxAge)Ms$/i.test(setting)
+    ? `${value} means milliseconds, where nginx means seconds; write \`${value}s\` or \`${value}ms\``
+    : undefined
+}
+
+/** Each warning begins with the key of the route that it is about. `paths`: those of all routes. */
+function* routeWarnings(route: Route, paths: ReadonlySet<string>): Generator<string> {
+  const { path, allow, deny } = route
+  const isRefusal = 'respond' in route && route.respond.status >= 400
+  if (path.endsWith('/') && ('upstreams' in route || isRefusal) && !paths.has(`${path}*`)) {
+    yield `path: matches only this path, where nginx also matches those below it; for them, write \`${path}*\``
+  }
+  if ('upstreams' in route && path.endsWith('*') && route.rewrite?.endsWith('/')) {
+    yield 'rewrite: replaces the whole path, where nginx replaces its prefix; to keep the rest, append `*`'
+  }
+  if (allow && deny?.some((subnet) => subnet.endsWith('/0'))) {
+    yield 'deny: also refuses the addresses in `allow`, unlike a final `deny all` of nginx; `allow` alone refuses all others'
+  }
+}
