@@ -30,7 +30,14 @@ export function sendToParent(message: object): void {
 /** The IPC channel to the parent, for a `Port`. */
 export const PARENT = { postMessage: sendToParent }
 
-/** Exits with the parent. A normal exit spends tens of milliseconds of CPU on tearing down threads and heaps. */
+/** Ends this process from any thread. A normal exit waits for blocked threads, and spends CPU on tearing down heaps. */
+export function killSelf(): void {
+  process.kill(process.pid, 'SIGKILL')
+}
+
+/** Exits with the parent. This needs the event loop of the main thread. */
 export function dieWithParent(): void {
-  process.once('disconnect', () => process.kill(process.pid, 'SIGKILL'))
+  process.once('disconnect', killSelf)
+  // The parent may have ended while the modules were loaded.
+  if (process.send && !process.connected) killSelf()
 }

@@ -20,7 +20,15 @@ const REDACTED = [
 
 /** Leaves out the message of the cause, which pino appends, if the error's own message has it. */
 function serializeError(error: unknown): unknown {
-  const serialized = stdSerializers.err(error as Error)
+  let serialized: object
+  try {
+    serialized = stdSerializers.err(error as Error)
+  } catch {
+    // Pino writes to the error and calls its getters. Authors also throw frozen errors.
+    return error instanceof Error
+      ? { type: error.name, message: error.message, stack: error.stack }
+      : {}
+  }
   if (!(error instanceof Error) || !(error.cause instanceof Error)) return serialized
   return error.message.includes(error.cause.message)
     ? { ...serialized, message: error.message }

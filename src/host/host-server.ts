@@ -11,7 +11,6 @@ import type { ParsedRequest } from '../wire/http1/request-head.ts'
 import { holderIn } from '../wire/idempotency-holder.ts'
 import { isNotOwner } from '../wire/repeating.ts'
 import { callerIn, parseChain } from '../worker/call-chain.ts'
-import { responseOf } from '../worker/foreign-response.ts'
 import { leanParts } from '../worker/lean-response.ts'
 import { checkKey } from './calls/caller.ts'
 import type { Forwarder, RequestForMovedWorker } from './forwarder.ts'
@@ -117,7 +116,9 @@ class WorkerRequest extends RequestMail implements RequestForMovedWorker {
       return
     }
     const { streams } = this.worker!
-    const sent = sendResponse(this.http, responseOf(result), { node, streams }, this.#ownerLine)
+    const sent = this.readResult(result, (response) =>
+      sendResponse(this.http, response, { node, streams }, this.#ownerLine),
+    )
     sent.catch((error: unknown) => {
       const { requestId } = this
       log.warn({ err: error, url: this.http.head.target, requestId }, 'response body failed')

@@ -15,6 +15,7 @@ import { openStore } from '../store/drivers/open.ts'
 import { resolveAriesForAuthors } from '../worker/author-import.ts'
 import { useLeanResponse } from '../worker/lean-response.ts'
 import { useLeanRequest } from '../worker/request.ts'
+import { isOwnFailure } from './authors/author-errors.ts'
 import { installCodeHooks } from './authors/code-image.ts'
 import { copyPrinted } from './authors/printed.ts'
 import { type HostSetup, RECORD_FILE, RUNNING_WORKER } from './control/child-ipc.ts'
@@ -25,7 +26,7 @@ import { Host } from './host.ts'
 import { rehearse } from './rehearsal.ts'
 import { importedFile } from './worker/class-loader.ts'
 import { record } from './worker/turns/flight-recorder.ts'
-import { currentTurn } from './worker/turns/turn.ts'
+import { currentTurn, runningWorker } from './worker/turns/turn.ts'
 
 /*
  * State sections are stored outside the V8 heap. By default V8 compares their size with the growth
@@ -42,6 +43,8 @@ installCodeHooks()
 useLeanResponse()
 useLeanRequest()
 
+/** The original, because `process.exit` is replaced below. */
+const exit = process.exit.bind(process)
 const controlLoop = controlLoopPort<ServedToHost>(PARENT, realWorld.clock)
 reportLimitsTo((counted) => controlLoop.tell('limit', counted))
 let host: Host | undefined
@@ -53,7 +56,7 @@ let rehearsal: (() => Promise<void>) | undefined
 async function start(setup: HostSetup): Promise<void> {
   log = childLog('host', setup)
   try {
-    const beside = setup.isShared ? entryUrl('host/blocked-thread.ts') : undefined
+    const beside = entryUrl('host/blocked-thread.ts')
     const refusal = async (): Promise<string> => 'the node already has it open'
     const store = await openStore({ log, beside }, setup.store, refusal)
     store.onTrouble?.((trouble) => controlLoop.tell('store-trouble', { trouble }))
@@ -72,17 +75,17 @@ async function start(setup: HostSetup): Promise<void> {
       })
   } catch (error) {
     log.fatal({ err: error }, 'host cannot start')
-    process.exit(1)
+    exit(1)
   }
 }
 
 Object.defineProperty(globalThis, Symbol.for(RUNNING_WORKER), {
-  value: () => currentTurn.getStore()?.worker,
+  value: runningWorker,
 })
 
 /** The worker, task or module whose code is running. Undefined: Aries' own code. */
 function author(): string | undefined {
-  return currentTurn.getStore()?.worker ?? host?.task?.task ?? importedFile.getStore()
+  return runningWorker() ?? host?.task?.task ?? importedFile.getStore()
 }
 
 copyPrinted(
@@ -111,7 +114,7 @@ const processMethods = {
   /** See `Host.stop`. */
   shutdown: async ({ keepsSessions }: { keepsSessions: boolean }) => {
     await host?.stop(keepsSessions)
-    process.exit(0)
+    exit(0)
   },
 }
 
@@ -132,19 +135,21 @@ process.on('uncaughtException', (error) => {
   const turn = currentTurn.getStore()
   const of = author()
   if (turn && host) host.onUncaughtException(turn, error)
-  else if (of !== undefined)
-    log?.error({ err: error, of }, 'uncaught exception in the code of a module')
+  else if (log && (of !== undefined || !isOwnFailure(error)))
+    log.error({ err: error, of }, 'uncaught exception in the code of a module')
   else {
     process.stderr.write(`${inspect(error)}\n`)
-    process.exit(1)
+    exit(1)
   }
 })
 for (const name of ['exit', 'abort'] as const) {
   const end: (code?: number | string | null) => never = process[name]
   process[name] = (code?: number | string | null) => {
-    const of = author()
-    if (of === undefined) return end(code)
-    throw new Error(`${of} called process.${name}, which would end every worker of the process`)
+    // No code of authors runs before there is a host.
+    if (!host) return end(code)
+    throw new Error(
+      `${author() ?? 'a module'} called process.${name}, which would end every worker of the process`,
+    )
   }
 }
 dieWithParent()

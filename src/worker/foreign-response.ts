@@ -24,6 +24,14 @@ interface ForeignHeaders {
 
 /** Returns why an author's return value cannot be sent as a response, or undefined. */
 export function faultOf(value: unknown): string | undefined {
+  try {
+    return faultIn(value)
+  } catch (error) {
+    return `a getter of the response threw${error instanceof Error ? `: ${error.message}` : ''}`
+  }
+}
+
+function faultIn(value: unknown): string | undefined {
   if (!isResponse(value) && !isForeign(value)) return 'no Response was returned'
   // `Response.error()` has status 0. It stands for a failed fetch and cannot be sent.
   if (value.status === 0) return 'Response.error() was returned'

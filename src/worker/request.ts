@@ -3,6 +3,7 @@
  * only for what is rarely read. This one is `instanceof Request`, and `new Request(request)` and `fetch(request)`
  * accept it.
  */
+import { AsyncResource } from 'node:async_hooks'
 import { Readable } from 'node:stream'
 import { markAsUncloneable } from 'node:worker_threads'
 import { AriesError } from '../base/errors.ts'
@@ -214,6 +215,8 @@ class LeanRequest {
   #stream: ReadableStream<Uint8Array> | undefined
   #native: Request | undefined
   #abort: AbortController | undefined
+  /** The listeners of the signal run in the context of the code that first asked for it, which answers for their errors. */
+  #signalContext: AsyncResource | undefined
   #isAborted = false
   #returnsRedirects = false
 
@@ -258,7 +261,7 @@ class LeanRequest {
   static abortRequest(request: Request): void {
     if (!(#parts in request)) return
     request.#isAborted = true
-    request.#abort?.abort(clientGone())
+    request.#signalContext?.runInAsyncScope(() => request.#abort?.abort(clientGone()))
   }
 
   /** Only the author needs the body from now on. Its memory is freed as soon as all of it was read. */
@@ -334,6 +337,7 @@ class LeanRequest {
   get signal(): AbortSignal {
     if (this.#abort === undefined) {
       this.#abort = new AbortController()
+      this.#signalContext = new AsyncResource('RequestSignal')
       if (this.#isAborted) this.#abort.abort(clientGone())
     }
     return this.#abort.signal

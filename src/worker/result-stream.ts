@@ -100,7 +100,7 @@ function sourceOf(values: AsyncIterable<unknown>): Source {
   const iterator = values[Symbol.asyncIterator]()
   return {
     next: () => iterator.next(),
-    cancel: () => void Promise.resolve(iterator.return?.()).catch(ignore),
+    cancel: () => void (async () => iterator.return?.())().catch(ignore),
   }
 }
 
@@ -120,6 +120,11 @@ function frame(kind: number, value: Uint8Array = EMPTY): Uint8Array<ArrayBuffer>
   bytes.writeUInt32BE(value.length, 1)
   bytes.set(value, HEAD_BYTES)
   return bytes
+}
+
+/** Returns a function that cancels the stream. The author's `cancel` runs in the present context, whoever calls it. */
+export function cancelerOf(reader: ReadableStreamDefaultReader<unknown>): () => void {
+  return AsyncLocalStorage.bind(() => void reader.cancel().catch(() => undefined))
 }
 
 /** The bytes of a stream on their way to the caller. They are read only as the caller reads. */
@@ -142,8 +147,8 @@ export class ResultBytes {
   static from(stream: ReadableStream<Uint8Array>): ResultBytes {
     const reader = stream.getReader()
     return new ResultBytes(
-      async () => (await reader.read()).value,
-      () => void reader.cancel().catch(() => undefined),
+      AsyncLocalStorage.bind(async () => (await reader.read()).value),
+      cancelerOf(reader),
     )
   }
 

@@ -47,8 +47,19 @@ export function eventScheduler(): (run: () => void) => void {
   const order = eventContext.getStore()?.order
   const inContext = AsyncLocalStorage.snapshot()
   return (run) => {
-    if (order) order.goOn(() => inContext(run))
-    else setImmediate(inContext, run)
+    if (order) order.goOn(() => inContext(runCallback, run))
+    else setImmediate(inContext, runCallback, run)
+  }
+}
+
+/** An error becomes uncaught in the callback's own context. That of its caller may belong to another object. */
+function runCallback(callback: () => void): void {
+  try {
+    callback()
+  } catch (error) {
+    process.nextTick(() => {
+      throw error
+    })
   }
 }
 

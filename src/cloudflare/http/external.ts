@@ -1,10 +1,9 @@
 /**
  * `fetch` and timers. In an object, earlier changes are stored first, and the scheduler decides when code continues.
  */
-import { AsyncLocalStorage } from 'node:async_hooks'
 import { promisify } from 'node:util'
 import { connectBy } from './connect.ts'
-import { eventContext, whenResumed } from './event-context.ts'
+import { eventContext, eventScheduler, whenResumed } from './event-context.ts'
 import { ProjectRequest } from './request.ts'
 
 const BODY_METHODS = ['arrayBuffer', 'blob', 'bytes', 'formData', 'json', 'text'] as const
@@ -63,14 +62,15 @@ function startedBy(start: StartTimer): StartTimer {
     const order = eventContext.getStore()?.order
     if (!order) return start(callback, ms, ...args)
     let isWaiting = false
-    const ring = AsyncLocalStorage.bind(() => {
+    const schedule = eventScheduler()
+    const ring = (): void => {
       isWaiting = false
       if (!cleared.has(timer)) callback(...args)
-    })
+    }
     const timer = start(() => {
       if (isWaiting) return
       isWaiting = true
-      order.goOn(ring)
+      schedule(ring)
     }, ms)
     return timer
   }

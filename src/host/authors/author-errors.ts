@@ -60,10 +60,25 @@ function commonJsHint(file: string, { message }: SyntaxError): string {
   return type === 'commonjs' ? `; set "type": "module" in ${packageFile}` : ''
 }
 
+const PLACES = /(?<=^|[\s(])((?:file:\/\/)?\/[^\s()]+?):(\d+)(?::\d+)?(?=[\s)]|$)/gm
+
+/**
+ * Whether the stack shows that Aries' own code has failed. Callbacks of authors can run without a context that names
+ * them, and they may pass on an error that Aries gave them.
+ */
+export function isOwnFailure(thrown: unknown): boolean {
+  if (!(thrown instanceof Error) || thrown instanceof AriesError || thrown instanceof DOMException)
+    return false
+  const stack = String(thrown.stack)
+  // Code that was compiled from a text, such as a template, has no file.
+  if (/<anonymous>:\d/.test(stack)) return false
+  const places = [...stack.matchAll(PLACES)]
+  return places.length > 0 && places.every(([, path = '']) => isOwnModule(path))
+}
+
 /** The first `file:line` in the stack that belongs to the author's code. */
 function placeIn(stack: string): string | undefined {
-  const places = /(?<=^|[\s(])((?:file:\/\/)?\/[^\s()]+?):(\d+)(?::\d+)?(?=[\s)]|$)/gm
-  for (const [, path = '', line] of stack.matchAll(places)) {
+  for (const [, path = '', line] of stack.matchAll(PLACES)) {
     // The stack of every failed import contains Aries' own module hooks.
     if (isOwnModule(path)) continue
     return `${path.startsWith('file:') ? fileURLToPath(path) : path}:${line}`

@@ -14,7 +14,6 @@ import type { PlainAnswer } from '../../wire/sessions/session-frames.ts'
 import { callerIn } from '../../worker/call-chain.ts'
 import { CallError, callErrorFrom, packedCause, toCallError } from '../../worker/call-error.ts'
 import type { OpenedConnection } from '../../worker/connection.ts'
-import { responseOf } from '../../worker/foreign-response.ts'
 import type { ForwardTarget } from '../../worker/forward-target.ts'
 import { leanParts } from '../../worker/lean-response.ts'
 import { withField } from '../../worker/request.ts'
@@ -102,10 +101,13 @@ class LocalCall extends RequestMail implements LocalAttempt {
       this.#settle({ kind: 'answered', answer })
       return
     }
-    this.#read(responseOf(result)).then(this.#settle, (error: unknown) => {
-      const message = `the turn is committed, but the body of its response failed: ${toAriesError(error).message}`
-      this.#settle({ kind: 'fault', error: new AriesError('ARIES_E_WORKER_FAILED', message) })
-    })
+    this.readResult(result, (response) => this.#read(response)).then(
+      this.#settle,
+      (error: unknown) => {
+        const message = `the turn is committed, but the body of its response failed: ${toAriesError(error).message}`
+        this.#settle({ kind: 'fault', error: new AriesError('ARIES_E_WORKER_FAILED', message) })
+      },
+    )
   }
 
   fail(error: AriesError): void {

@@ -51,8 +51,6 @@ export interface HostSetup extends ChildSetup {
   /** For tasks that run beside workers. */
   readonly pool: ConfigFile['pool']
   readonly move: ConfigFile['move']
-  /** Several workers may run in the process, and the node asks which of them blocks it. */
-  readonly isShared?: boolean
 }
 
 export interface PoolSetup extends ChildSetup {

@@ -2,6 +2,7 @@
  * A request to a host or pool, and the writing of its response: `ServerExchange` frames the bytes, and the `send`
  * functions turn what workers and tasks return into them.
  */
+
 import { type AriesError, ERRORS, forClient, REQUEST_ID, requestIdOf } from '../../base/errors.ts'
 import { STATUS_CODES } from '../../base/node-http.ts'
 import { type Outbox, writeChunk } from '../../net/sockets.ts'
@@ -13,6 +14,7 @@ import type { KeyHolder } from '../../wire/idempotency-holder.ts'
 import { copyChunk } from '../../worker/bytes.ts'
 import { packedCause } from '../../worker/call-error.ts'
 import type { LeanParts } from '../../worker/lean-response.ts'
+import { cancelerOf } from '../../worker/result-stream.ts'
 import { matchesCoding } from './content-coding.ts'
 import type { OpenStreams } from './open-streams.ts'
 
@@ -308,11 +310,9 @@ export async function sendResponse(
     return
   }
   const reader: ReadableStreamDefaultReader<unknown> = body.getReader()
-  const open = {
-    isEvents: EVENTS.test(response.headers.get('content-type') ?? ''),
-    end: () => void reader.cancel().catch(() => undefined),
-  }
   const sendOn = async (first: Uint8Array, next: Promise<Chunk>): Promise<void> => {
+    const isEvents = EVENTS.test(response.headers.get('content-type') ?? '')
+    const open = { isEvents, end: cancelerOf(reader) }
     streams?.add(open)
     try {
       await sendStream(http, reader, first, next)
@@ -391,9 +391,10 @@ async function sendStream(
     return
   }
   const { onGone } = http
+  const cancel = cancelerOf(reader)
   http.onGone = () => {
     onGone?.()
-    reader.cancel().catch(() => undefined)
+    cancel()
   }
   if (http.over) http.onGone()
   let piece = first

@@ -15,6 +15,7 @@ import { migrate, versionOf } from '../worker/migrate.ts'
 import { unpackSessions } from '../worker/sessions/carried.ts'
 import type { ArrivingSections } from '../worker/sql/arriving-sections.ts'
 import type { FileProof } from '../worker/sql/shared-file.ts'
+import { runOutsideTurns } from '../worker/turns/turn.ts'
 import type { WorkerTable } from '../worker/worker-table.ts'
 import { claimHandover } from './claim.ts'
 import { copyLimitMs } from './copy.ts'
@@ -203,7 +204,9 @@ export class MoveTarget {
     try {
       await database?.prepare()
       state.beginTurn()
-      await migrate(state, from, workerClass, database)
+      await runOutsideTurns(formatWorkerId(this.#id!), () =>
+        migrate(state, from, workerClass, database),
+      )
       database?.commit()
       const changes = state.endTurn(config?.stateBytesMax)
       this.#handle({ type: 'migrated', migrated: { sections: state.sections, changes } })

@@ -32,6 +32,7 @@ import {
   EXPLAINED_IN_LOG,
   isPromise,
   NOT_THE_WORKERS,
+  runOutsideTurns,
   type Turn,
   timeout,
 } from './turns/turn.ts'
@@ -91,7 +92,7 @@ export class LiveInstance {
   /** Whether the class has handlers for such sessions. */
   accepts(sessions: 'webSocket' | 'tcp'): boolean {
     try {
-      this.#worker ??= this.#create()
+      this.#worker ??= runOutsideTurns(this.#init.name, () => this.#create())
       const { webSocketOpen, webSocketMessage, tcpOpen, tcpData } = this.#worker
       if (sessions === 'tcp') return (tcpOpen ?? tcpData) !== undefined
       return (webSocketOpen ?? webSocketMessage ?? clientMethodsOf(this.#worker)) !== undefined
@@ -108,7 +109,7 @@ export class LiveInstance {
 
   endWaits(): void {
     const worker = this.#worker as { [END_WAITS]?: () => void } | undefined
-    worker?.[END_WAITS]?.()
+    runOutsideTurns(this.#init.name, () => worker?.[END_WAITS]?.())
   }
 
   /** Whether a turn has needed the author's object. */
@@ -309,7 +310,7 @@ export class LiveInstance {
 
   async #stop(worker: Worker | undefined, reason: StopReason): Promise<void> {
     try {
-      await worker?.stop?.(reason)
+      await runOutsideTurns(this.#init.name, () => worker?.stop?.(reason))
     } catch (error) {
       this.#deps.log.warn({ err: error, worker: this.#init.name }, 'stop threw')
     }

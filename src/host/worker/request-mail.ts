@@ -20,7 +20,7 @@ import { callMethod } from './method-call.ts'
 import type { OpenWorker } from './open-worker.ts'
 import type { Mail } from './turns/mailbox.ts'
 import { REPLY_BYTES_MAX, type Replies } from './turns/replies.ts'
-import { isPromise } from './turns/turn.ts'
+import { currentTurn, isPromise, type Turn } from './turns/turn.ts'
 
 /** In base64: 132 bits. It only has to detect mistakes of clients, and a worker saves a thousand of them. */
 const FINGERPRINT_LENGTH = 22
@@ -63,6 +63,7 @@ export abstract class RequestMail implements Mail {
   protected readonly incoming: IncomingRequest
   readonly #deps: RequestMailDeps
   #request: Request | undefined
+  #turn: Turn | undefined
   /** The reply to an earlier request with the key. */
   #saved: KeptReply | undefined
   /** Contains its reply, if that was saved. */
@@ -104,6 +105,7 @@ export abstract class RequestMail implements Mail {
   /** Returns a `Response` or a `Reply`, unless the author's code is faulty. */
   run(instance: Worker): unknown {
     const { key } = this.incoming
+    this.#turn = currentTurn.getStore()
     if (key !== undefined) return this.#handleOnce(instance, key)
     return this.#withDurableBody(this.#handle(instance))
   }
@@ -125,6 +127,11 @@ export abstract class RequestMail implements Mail {
 
   overdue(error: AriesError): void {
     this.fail(error)
+  }
+
+  /** Reading a response runs the author's code, which counts as left running by the turn. It never throws, but rejects. */
+  protected readResult<T>(result: unknown, read: (response: Response) => Promise<T>): Promise<T> {
+    return currentTurn.run(this.#turn!, async () => read(responseOf(result)))
   }
 
   /** Nothing but the author's code needs the body any more. */

@@ -223,10 +223,10 @@ export class HostProcess extends ServerProcess<HostMethods> {
 
   /**
    * No thread of the silent process runs, so no worker is to blame: a signal, a debugger or a lack of memory has stopped
-   * it. Unknown for the process of a single worker, which has no thread that answers.
+   * it.
    */
   get isStopped(): boolean {
-    return this.onlyWorker === undefined && this.silentMs - this.#heardMs >= STOPPED_MS
+    return this.silentMs - this.#heardMs >= STOPPED_MS
   }
 
   /** Announces that the worker is being claimed from an owner that is gone. `open` follows. */

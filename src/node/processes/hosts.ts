@@ -224,7 +224,7 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
   protected create(generation: number, onlyWorker?: WorkerId): HostProcess {
     const config = onlyWorker && this.#init.classes().get(onlyWorker.class)
     const memoryMb = config?.memoryMb ?? this.#init.memoryMb
-    const setup = { ...this.#init.setup(++this.#lastId), isShared: onlyWorker === undefined }
+    const setup = this.#init.setup(++this.#lastId)
     return new HostProcess(
       this.deps,
       { setup, generation, memoryMb, ...(onlyWorker && { onlyWorker }) },

@@ -2,7 +2,7 @@
 import { createHook } from 'node:async_hooks'
 import { writeSync } from 'node:fs'
 import type { Clock, TimerHandle } from '../../../base/world.ts'
-import { currentTurn } from './turn.ts'
+import { runningWorker } from './turn.ts'
 
 /** False almost always. */
 export let isRecording = false
@@ -28,7 +28,7 @@ export function record(clock: Clock, into: number, forMs: number): void {
 /** Called at the start of a turn while `isRecording`. The async hook covers the code that runs after an `await`. */
 export function recordRunning(): void {
   if (file === undefined) return
-  const running = currentTurn.getStore()?.worker
+  const running = runningWorker()
   if (running === last) return
   last = running
   try {

@@ -94,6 +94,18 @@ export class Turn {
 /** The turn that started the running code, also after an `await`. */
 export const currentTurn: AsyncLocalStorage<Turn> = new AsyncLocalStorage()
 
+const workerOutsideTurns = new AsyncLocalStorage<string>()
+
+/** Calls code of a worker that belongs to no turn, so that the log names the worker for what that code leaves running. */
+export function runOutsideTurns<T>(worker: string, code: () => T): T {
+  return currentTurn.exit(() => workerOutsideTurns.run(worker, code))
+}
+
+/** The worker that started the running code. */
+export function runningWorker(): string | undefined {
+  return currentTurn.getStore()?.worker ?? workerOutsideTurns.getStore()
+}
+
 export function isPromise(value: unknown): value is Promise<unknown> {
   return typeof (value as Promise<unknown> | undefined)?.then === 'function'
 }
