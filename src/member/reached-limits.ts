@@ -24,7 +24,7 @@ export class ReachedLimits {
     const isDue = before === undefined || nowMs - before.loggedMs >= LOG_INTERVAL_MS
     const loggedMs = isDue ? nowMs : before.loggedMs
     this.#totals.set(limit, { limit, count, message, lastMs: nowMs, loggedMs })
-    if (isDue) this.#log.warn({ limit, count, reason: message }, 'limit reached')
+    if (isDue) this.#log.warn({ limit, count, why: message }, `limit reached: ${limit}`)
   }
 
   list(): ReachedLimit[] {

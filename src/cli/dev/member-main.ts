@@ -1,7 +1,9 @@
 /** Entry point of the members of `aries dev`: `front` and `node` without the code of all commands. */
 import { parseArgs } from 'node:util'
+import { useCloudflarePlatform } from '../platform.ts'
 import { fail, handleOutputErrors } from '../terminal/output.ts'
 
+useCloudflarePlatform()
 handleOutputErrors()
 const text = { type: 'string' } as const
 const { positionals, values } = parseArgs({
