@@ -1,7 +1,7 @@
 /** Entry point of the `aries` process. */
 import { cleanOwnVariables } from '../config/environment.ts'
 import { commandLine } from './command-line.ts'
-import { useCloudflarePlatform } from './platform.ts'
+import { useCloudflarePlatform } from './members/platform.ts'
 import { handleOutputErrors } from './terminal/output.ts'
 
 useCloudflarePlatform()

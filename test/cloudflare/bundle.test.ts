@@ -2,7 +2,7 @@
 import { realpathSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import t, { type Test } from 'tap'
-import { useCloudflarePlatform } from '../../src/cli/platform.ts'
+import { useCloudflarePlatform } from '../../src/cli/members/platform.ts'
 import { bundleProject, withSettings } from '../../src/cloudflare/bundle.ts'
 import type { CloudflareProject } from '../../src/cloudflare/wrangler/project.ts'
 import { loadConfig } from '../../src/config/load.ts'

@@ -1,5 +1,5 @@
 import t, { type Test } from 'tap'
-import { useCloudflarePlatform } from '../../src/cli/platform.ts'
+import { useCloudflarePlatform } from '../../src/cli/members/platform.ts'
 import type { CloudflareProject } from '../../src/cloudflare/wrangler/project.ts'
 import { findConfig } from '../../src/config/find.ts'
 import { loadConfig } from '../../src/config/load.ts'

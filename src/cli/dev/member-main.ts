@@ -1,6 +1,6 @@
 /** Entry point of the members of `aries dev`: `front` and `node` without the code of all commands. */
 import { parseArgs } from 'node:util'
-import { useCloudflarePlatform } from '../platform.ts'
+import { useCloudflarePlatform } from '../members/platform.ts'
 import { fail, handleOutputErrors } from '../terminal/output.ts'
 
 useCloudflarePlatform()
