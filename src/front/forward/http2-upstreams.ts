@@ -8,27 +8,32 @@ import {
 import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { toAriesError } from '../../base/errors.ts'
+import { limitError, limitReached } from '../../base/limits.ts'
 import { keepAlive } from '../../net/keep-alive.ts'
 import { type Deadlines, NEVER, type Timed } from '../../net/time.ts'
 import { FIELD_OVERHEAD_BYTES } from '../../wire/http2/fields.ts'
-import { END_STREAM } from '../../wire/http2/frames.ts'
+import { END_STREAM, ENHANCE_YOUR_CALM, PROTOCOL_ERROR } from '../../wire/http2/frames.ts'
 import {
   HEAD_BLOCK_BYTES_MAX,
   PROBE_MS,
+  RETIRED_SESSIONS_MAX,
   SESSION_IDLE_MS,
   SESSION_MEMORY_MB,
+  SILENCE_MS_MAX,
   TARGET_SESSION_WINDOW_BYTES,
   TARGET_SESSIONS_MAX,
   TARGET_STREAMS_MAX,
   TARGET_WINDOW_BYTES,
 } from '../http2/limits.ts'
-import { breakOff, isComplete, watchEnd } from '../http2/stream-end.ts'
+import { ResetPacer } from '../http2/reset-pacer.ts'
+import { isComplete, watchEnd } from '../http2/stream-end.ts'
 import { parseResponse, requestHeaders, trailerHeaders } from '../http2/target-heads.ts'
 import { trailerLines } from '../http2/trailers.ts'
 import type { ClientRequest } from '../plan/client-request.ts'
 import type { ParsedResponse } from '../plan/response-head.ts'
 import type { Target } from '../plan/target.ts'
 import { ConnectionQueue, type PoolWaiter } from './connection-queue.ts'
+import { nameOf } from './failures.ts'
 import {
   failure,
   RESPONSE_HEAD_BYTES_MAX,
@@ -49,6 +54,8 @@ const OPTIONS = {
   maxSendHeaderBlockLength: HEAD_BLOCK_BYTES_MAX,
   maxSessionMemory: SESSION_MEMORY_MB,
   strictSingleValueFields: false,
+  // Otherwise a field whose value ends in a blank is dropped.
+  strictFieldWhitespaceValidation: false,
 }
 
 /** One HTTP/2 connection to a target. */
@@ -65,7 +72,12 @@ class UpstreamSession implements Timed {
   readonly #deadlines: Deadlines
   readonly #session: ClientHttp2Session
   readonly #streams = new Set<UpstreamStream>()
+  readonly #socket: Socket
+  readonly #resets: ResetPacer
   #isClosed = false
+  /** `late`: the target has not acknowledged the probe within `PROBE_MS`. */
+  #probe: 'none' | 'sent' | 'late' = 'none'
+  #nextProbeMs = 0
   /** From a GOAWAY: the last stream that the target began to process. */
   #lastStreamId = Number.POSITIVE_INFINITY
 
@@ -77,6 +89,8 @@ class UpstreamSession implements Timed {
   ) {
     this.target = target
     this.#pool = pool
+    this.#socket = socket
+    this.#resets = new ResetPacer(deadlines)
     this.#deadlines = deadlines
     this.deadlineMs = deadlines.after(timeoutMs)
     const scheme = target.secure === true ? 'https' : 'http'
@@ -101,10 +115,21 @@ class UpstreamSession implements Timed {
     })
     session.once('close', () => this.#closed(error))
     deadlines.add(this)
+    deadlines.add(this.#resets)
+  }
+
+  /** It finishes its streams, and gets no new ones for now. */
+  get isRetired(): boolean {
+    return this.#resets.isStrained || this.#probe === 'late' || this.#session.closed
+  }
+
+  /** Bodies that the target has not read fill the window of the connection, so another body would wait for them. */
+  get isCongested(): boolean {
+    return this.#streams.size > 0 && this.#session.state.remoteWindowSize === 0
   }
 
   get hasRoom(): boolean {
-    if (this.connecting || this.#session.closed || this.#session.destroyed) return false
+    if (this.connecting || this.isRetired || this.#session.destroyed) return false
     const { maxConcurrentStreams = TARGET_STREAMS_MAX } = this.#session.remoteSettings
     return this.#streams.size < Math.min(maxConcurrentStreams, TARGET_STREAMS_MAX)
   }
@@ -112,7 +137,7 @@ class UpstreamSession implements Timed {
   open(): UpstreamStream {
     const stream = new UpstreamStream(this, this.#deadlines)
     this.#streams.add(stream)
-    this.deadlineMs = NEVER
+    if (this.#probe === 'none') this.deadlineMs = NEVER
     return stream
   }
 
@@ -134,13 +159,31 @@ class UpstreamSession implements Timed {
     this.deadlineMs = NEVER
     this.isLate = this.connecting
     if (this.connecting) this.#session.destroy(new Error('connecting took too long'))
-    else if (this.#streams.size === 0) this.close()
-    else this.#session.destroy(new Error('it does not respond'))
+    else if (this.#probe === 'none') this.close()
+    else if (this.#probe === 'late') {
+      limitReached(
+        'fixed.http2Silence',
+        `HTTP/2: a connection was closed: ${nameOf(this.target)} does not respond`,
+      )
+      this.#cut(new Error('it does not respond'))
+    } else {
+      // The target may only be busy, and the other requests may have more time than the one that caused the probe.
+      this.#probe = 'late'
+      this.deadlineMs = this.#deadlines.after(SILENCE_MS_MAX)
+      this.#changed()
+    }
   }
 
   // Calls from the streams.
 
   request(headers: string[], endStream: boolean, waitForTrailers: boolean): ClientHttp2Stream {
+    // Many servers close the whole connection for a head above the limit that they have announced.
+    const { maxHeaderListSize = Number.POSITIVE_INFINITY } = this.#session.remoteSettings
+    const bytes = headers.reduce((sum, text) => sum + text.length + FIELD_OVERHEAD_BYTES / 2, 0)
+    if (bytes > maxHeaderListSize) {
+      const message = `the head is larger than the ${maxHeaderListSize} bytes that the upstream accepts`
+      throw limitError('fixed.http2UpstreamHead', 'ARIES_E_HEAD_TOO_LARGE', message)
+    }
     const stream = this.#session.request(headers, { endStream, waitForTrailers })
     this.reused = true
     return stream
@@ -152,32 +195,70 @@ class UpstreamSession implements Timed {
     return id === undefined || id > this.#lastStreamId
   }
 
-  /** Sends a ping. When the target does not answer that either, all streams of the session fail. */
+  /** Checks whether the target still responds. Not by PING: servers of gRPC close the connection after a few. */
   probe(): void {
-    if (this.#session.closed || this.deadlineMs !== NEVER) return
-    this.deadlineMs = this.#deadlines.after(PROBE_MS)
-    this.#session.ping(() => {
-      if (this.#streams.size > 0) this.deadlineMs = NEVER
+    const session = this.#session
+    const deadlines = this.#deadlines
+    if (session.closed || session.destroyed) return
+    if (this.#probe !== 'none' || deadlines.nowMs < this.#nextProbeMs) return
+    this.#probe = 'sent'
+    this.deadlineMs = this.#nextProbeMs = deadlines.after(PROBE_MS)
+    session.settings({}, () => {
+      this.#probe = 'none'
+      this.deadlineMs = NEVER
+      this.#changed()
     })
+  }
+
+  reset(stream: ClientHttp2Stream, code: number): void {
+    this.#resets.reset(stream, code)
+    if (!this.#resets.delayed.has(stream)) return
+    limitReached(
+      'fixed.http2UpstreamResets',
+      `HTTP/2: ${nameOf(this.target)} learns late of a cancelled request`,
+    )
+    this.#changed()
+  }
+
+  /** The target has reset a stream. Servers limit the invalid requests of a connection, too. */
+  rejected({ rstCode }: ClientHttp2Stream): void {
+    if (rstCode === PROTOCOL_ERROR || rstCode === ENHANCE_YOUR_CALM) this.#resets.count()
   }
 
   ended(stream: UpstreamStream): void {
     this.#streams.delete(stream)
+    this.#resets.delayed.delete(stream.stream)
+    this.#changed()
+  }
+
+  #changed(): void {
     if (this.#isClosed) return
-    if (this.#streams.size === 0) this.deadlineMs = this.#deadlines.after(SESSION_IDLE_MS)
-    this.#pool.hasRoom()
+    const { size } = this.#streams
+    const isUnused = size === this.#resets.delayed.size
+    if (isUnused && (size > 0 || this.#probe === 'late')) this.#cut()
+    else if (isUnused && this.isRetired) this.close()
+    else if (isUnused && this.#probe === 'none')
+      this.deadlineMs = this.#deadlines.after(SESSION_IDLE_MS)
+    this.#pool.serve()
+  }
+
+  /** Closes the connection without waiting for the target. */
+  #cut(error?: Error): void {
+    this.#session.destroy(error)
+    this.#socket.destroy()
   }
 
   #opened(): void {
     this.connecting = false
     this.target.meter?.opened(performance.now() - this.#startedMs)
     this.deadlineMs = this.#deadlines.after(SESSION_IDLE_MS)
-    this.#pool.opened()
+    this.#pool.serve()
   }
 
   #closed(error: Error | undefined): void {
     this.#isClosed = true
     this.#deadlines.delete(this)
+    this.#deadlines.delete(this.#resets)
     this.#pool.closed(this, error, this.connecting)
   }
 }
@@ -259,7 +340,7 @@ class UpstreamStream implements UpstreamLink, Timed {
   abandon(): void {
     this.#user = undefined
     if (this.#stream === undefined) this.#finish()
-    else breakOff(this.#stream, constants.NGHTTP2_CANCEL)
+    else this.#session.reset(this.#stream, constants.NGHTTP2_CANCEL)
   }
 
   discard(): void {
@@ -332,7 +413,7 @@ class UpstreamStream implements UpstreamLink, Timed {
     const user = this.#user
     this.#user = undefined
     const error = new Error(`its response is not strict HTTP: ${why}`)
-    breakOff(this.stream, constants.NGHTTP2_PROTOCOL_ERROR)
+    this.#session.reset(this.stream, constants.NGHTTP2_PROTOCOL_ERROR)
     user?.upstreamFailed(failure(this.#session.target, error, false), 'invalid')
   }
 
@@ -347,13 +428,14 @@ class UpstreamStream implements UpstreamLink, Timed {
     this.#user = undefined
     this.deadlineMs = NEVER
     // The target does not wait for the rest of the request, so that is not sent (RFC 9113 §8.1).
-    if (!this.sentAll) breakOff(this.stream, constants.NGHTTP2_CANCEL)
+    if (!this.sentAll) this.#session.reset(this.stream, constants.NGHTTP2_CANCEL)
     user?.upstreamEnd(this.#trailersIn)
   }
 
   #closed(): void {
-    this.#finish()
     const { stream } = this
+    if (this.#user !== undefined) this.#session.rejected(stream)
+    this.#finish()
     if (this.#user !== undefined && isComplete(stream)) {
       // The target reset the stream after its response, which the client has not read yet.
       for (let piece = stream.read(); piece !== null; piece = stream.read()) {
@@ -393,18 +475,21 @@ export class Http2Pool {
   readonly #init: Http2PoolInit
   readonly #queue: ConnectionQueue
   readonly #sessions = new Set<UpstreamSession>()
+  #isServing = false
 
   constructor(deadlines: Deadlines, init: Http2PoolInit) {
     this.#deadlines = deadlines
     this.#init = init
     this.#queue = new ConnectionQueue(deadlines, () =>
-      this.#isFull && !this.#isConnecting ? 0 : Number.POSITIVE_INFINITY,
+      this.#isFull(this.#queue.waiting[0]?.target) && !this.#isConnecting
+        ? 0
+        : Number.POSITIVE_INFINITY,
     )
   }
 
   acquire(target: Target, waiter: PoolWaiter): void {
     for (const session of this.#sessions) {
-      if (!session.hasRoom) continue
+      if (!this.#mayUse(session, target)) continue
       waiter.connected(session.open())
       return
     }
@@ -416,18 +501,30 @@ export class Http2Pool {
     this.#queue.cancel(waiter)
   }
 
-  opened(): void {
-    this.hasRoom()
+  /** A session may have room for the requests that wait, or have left room for another session. */
+  serve(): void {
+    const { waiting } = this.#queue
+    // A request that fails at once calls this again, which a long queue would turn into a stack overflow.
+    if (this.#isServing || waiting.length === 0) return
+    this.#isServing = true
+    try {
+      for (const session of this.#sessions) {
+        while (waiting.length > 0 && this.#mayUse(session, waiting[0]!.target)) {
+          this.#queue.shift()!.connected(session.open())
+        }
+      }
+    } finally {
+      this.#isServing = false
+    }
     this.#connect()
   }
 
-  /** A session can open another stream. */
-  hasRoom(): void {
-    for (const session of this.#sessions) {
-      while (this.#queue.waiting.length > 0 && session.hasRoom) {
-        this.#queue.shift()!.connected(session.open())
-      }
-    }
+  #mayUse(session: UpstreamSession, target: Target): boolean {
+    if (!session.hasRoom) return false
+    if (!session.isCongested) return true
+    const isBetter = (other: UpstreamSession) =>
+      other.connecting || (other.hasRoom && !other.isCongested)
+    return this.#isFull(target) && ![...this.#sessions].some(isBetter)
   }
 
   /** `wasConnecting`: the connection was never established. */
@@ -462,14 +559,16 @@ export class Http2Pool {
     return [...this.#sessions].some(({ connecting }) => connecting)
   }
 
-  get #isFull(): boolean {
-    const sessionsMax = this.#queue.waiting[0]?.target.connectionsMax ?? TARGET_SESSIONS_MAX
-    return this.#sessions.size >= sessionsMax
+  #isFull(target: Target | undefined): boolean {
+    let retired = 0
+    for (const session of this.#sessions) if (session.isRetired) retired++
+    const counted = this.#sessions.size - Math.min(retired, RETIRED_SESSIONS_MAX)
+    return counted >= (target?.connectionsMax ?? TARGET_SESSIONS_MAX)
   }
 
   #connect(): void {
     const next = this.#queue.waiting[0]
-    if (next === undefined || this.#isConnecting || this.#isFull) return
+    if (next === undefined || this.#isConnecting || this.#isFull(next.target)) return
     const { target, waiter, connectTimeoutMs } = next
     try {
       const socket = this.#init.open(target) as Socket
