@@ -51,6 +51,20 @@ export const DIFFERENCES: readonly Difference[] = [
     },
   },
   {
+    why: 'HTTP/2: one stream too many ended all requests of its connection. Only that stream is refused.',
+    where: {
+      '0.4.0 test/contract/front/http2/attacks.long.test.ts': [69],
+    },
+  },
+  {
+    why: "HTTP/2: windows grew by SETTINGS, with which Java's uploads hung. They grow by WINDOW_UPDATE.",
+    where: { '0.4.0 test/contract/front/http2/exchange.long.test.ts': [181] },
+  },
+  {
+    why: 'HTTP/2: a request went on without an invalid header, such as its condition. It gets 400, as in HTTP/1.1.',
+    where: { '0.4.0 test/contract/front/http2/strict.test.ts': [87] },
+  },
+  {
     why: '`Response.json(undefined)` threw in a project. It sends `undefined`, as workerd does.',
     where: { '0.3.0 test/cloudflare/stores.long.test.ts': ['"undefined" is not valid JSON'] },
   },

@@ -109,7 +109,7 @@ export const frontSchema = z
         windowBytes: quantity('B', 65_535, 16_777_216)
           .default(65_535)
           .describe(
-            'Initial flow-control window of a stream, in bytes. It grows up to 4 MiB while the target reads as fast as the client sends. Each stream may buffer that much.',
+            'Initial flow-control window of a stream, in bytes. It grows up to 4 MiB while the target reads as fast as the client sends, within `sessionMemoryMb` for all streams. Each stream may buffer its window.',
           ),
         sessionMemoryMb: quantity('MB', 1, 1_024)
           .default(10)
@@ -119,7 +119,7 @@ export const frontSchema = z
         resetsPerSecond: integer(1)
           .default(33)
           .describe(
-            'Sustained rate of streams per second that one connection may open and cancel within a second, in addition to one for each request that was answered. A connection above the rate is closed (rapid reset, CVE-2023-44487).',
+            'Sustained rate of streams per second that one connection may open and cancel at once, in addition to one for each request that was answered. Streams that it cancels later, within their first second, may have 30 times the rate. A connection above the rate gets no new streams, and is closed after its running ones (rapid reset, CVE-2023-44487).',
           ),
         resetsBurst: integer(1)
           .default(1_000)

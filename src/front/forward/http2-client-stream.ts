@@ -1,9 +1,11 @@
 import { hash } from 'node:crypto'
 import { toAriesError } from '../../base/errors.ts'
+import { limitReached } from '../../base/limits.ts'
 import { reset } from '../../net/reset.ts'
 import { SendProgress } from '../../net/send-progress.ts'
 import { NEVER, type Timed } from '../../net/time.ts'
 import type { Reply } from '../../route/reply.ts'
+import { LINGER_MS } from '../../wire/http1/grammar.ts'
 import { headTooLarge } from '../../wire/http1/request-head.ts'
 import type { RequestFields } from '../../wire/http2/fields.ts'
 import { CANCEL, CONNECT_ERROR, INTERNAL_ERROR, NO_ERROR } from '../../wire/http2/frames.ts'
@@ -17,7 +19,7 @@ import {
   responseBlock,
   trailerBlock,
 } from '../http2/client-heads.ts'
-import { SENT_HEAD_BYTES_MAX } from '../http2/limits.ts'
+import { DISCARD_MS_MAX, DISCARDED_BYTES_MAX, SENT_HEAD_BYTES_MAX } from '../http2/limits.ts'
 import { trailerLines } from '../http2/trailers.ts'
 import { ClientRequest } from '../plan/client-request.ts'
 import type { Plan } from '../plan/plan.ts'
@@ -45,6 +47,10 @@ export interface StreamConnection {
   readonly abortReason: string | undefined
   /** Many frames wait for the client to read. */
   readonly isBacklogged: boolean
+  /** When a piece of any request body last arrived. */
+  readonly dataMs: number
+  /** Sends a frame that changes nothing. */
+  wake(): void
   /** Calls `flushBody` at the end of this read. */
   fed(stream: ClientStream): void
 }
@@ -61,6 +67,7 @@ export class ClientStream implements ExchangeClient, ResponseWriter, StreamHandl
   /** Undefined when it is over. The rest of its response may still be queued. */
   #exchange: Exchange | undefined
   #hasKey = false
+  #isWebSocket = false
   /** The head of a CONNECT had END_STREAM, so the stream reports no end. */
   #endsWithHead = false
   #isPaused = false
@@ -68,6 +75,11 @@ export class ClientStream implements ExchangeClient, ResponseWriter, StreamHandl
   /** The exchange got something of the body that it has not sent on. */
   #isFed = false
   #fedBytes = 0
+  /** The response was complete before the request body. */
+  #isUploading = false
+  /** Until when the rest of the body is read and discarded; 0 while it is not. */
+  #discardUntilMs = 0
+  #discardedBytes = 0
   /** Most streams never need a deadline. */
   #isTimed = false
   /** `Stream.progress` when the deadline was set. */
@@ -114,6 +126,7 @@ export class ClientStream implements ExchangeClient, ResponseWriter, StreamHandl
   #awaitTunnel(fields: RequestFields): void {
     this.#endsWithHead = this.body.ended
     this.body.ended = true
+    this.#isWebSocket = fields.protocol !== ''
     this.#hasKey = hasWebSocketKey(fields)
     this.#stream.pause()
     const { stats, init } = this.#engine
@@ -145,11 +158,32 @@ export class ClientStream implements ExchangeClient, ResponseWriter, StreamHandl
 
   exchangeDone(isWhole: boolean): void {
     const stream = this.#stream
+    const head = this.#exchange?.head
     this.#exchange = undefined
     stream.flush()
     if (!isWhole) stream.reset(INTERNAL_ERROR)
     if (stream.isClosed) return
     stream.pause()
+    stream.release()
+    stream.mayEndShort = true
+    // Clients of gRPC expect the reset, and their calls may have no end.
+    this.#isUploading = !stream.isRequestWhole && !stream.isConnect && head?.isGrpc !== true
+    if (this.#isUploading && stream.missingBytes <= DISCARDED_BYTES_MAX) this.#discardBody()
+    this.#setDeadline()
+  }
+
+  /** Java 17, httpx and OkHttp 3 look at the response only when they have sent all. A reset makes them hang or throw. */
+  #discardBody(): void {
+    this.#discardUntilMs = this.#engine.deadlines.after(DISCARD_MS_MAX)
+    // Not at once, because the exchange may be in the middle of a piece.
+    process.nextTick(() => this.#stream.resume())
+  }
+
+  #discard(bytes: number): void {
+    this.#discardedBytes += bytes
+    if (this.#discardedBytes <= DISCARDED_BYTES_MAX) return
+    this.#discardUntilMs = 0
+    this.#stream.pause()
     this.#setDeadline()
   }
 
@@ -192,6 +226,7 @@ export class ClientStream implements ExchangeClient, ResponseWriter, StreamHandl
     this.#engine.deadlines.delete(this)
     const end = new TunnelEnd(this.#stream, {
       hasKey: this.#hasKey,
+      isWebSocket: this.#isWebSocket,
       writesHead,
       connection: this.peer.socket,
     })
@@ -210,6 +245,7 @@ export class ClientStream implements ExchangeClient, ResponseWriter, StreamHandl
     // Many clients refuse a status above 599. They are to treat one as a 5xx anyway (RFC 9110 §15).
     const status = response.status > 599 ? 500 : response.status
     const block = responseBlock(response, status, this.#engine.nodePairs)
+    this.#stream.mayEndShort = status >= 300
     this.#stream.respond(block, isBodiless || response.ended)
   }
 
@@ -246,6 +282,10 @@ export class ClientStream implements ExchangeClient, ResponseWriter, StreamHandl
 
   data(piece: Buffer): void {
     this.#engine.stats.bytesIn += piece.length
+    if (this.#discardUntilMs > 0) {
+      this.#discard(piece.length)
+      return
+    }
     this.#exchange?.clientData(piece)
     this.#fedBytes += piece.length
     this.#feed()
@@ -285,12 +325,15 @@ export class ClientStream implements ExchangeClient, ResponseWriter, StreamHandl
   }
 
   drained(): void {
-    this.#exchange?.clientDrained()
+    if (this.#exchange === undefined) this.#stream.release()
+    else this.#exchange.clientDrained()
     this.#setDeadline()
   }
 
   closed(isWhole: boolean): void {
     if (this.#isTimed) this.#engine.deadlines.delete(this)
+    // When its own frame closes a stream, curl 7 notices that only at its next read.
+    if (isWhole && this.#isUploading) this.#connection.wake()
     const exchange = this.#exchange
     // After a whole response, the exchange ends by itself.
     if (isWhole || exchange === undefined) return
@@ -311,8 +354,9 @@ export class ClientStream implements ExchangeClient, ResponseWriter, StreamHandl
     if (stream.queuedBytes > 0) {
       this.#progress = stream.progress
       this.deadlineMs = deadlines.after(head?.times[head.idleLimit] ?? times.bodyIdleTimeoutMs)
-    } else if (head === undefined) this.deadlineMs = deadlines.nowMs
-    else if (this.body.ended || this.#isPaused) this.deadlineMs = NEVER
+    } else if (head === undefined) {
+      this.deadlineMs = Math.min(this.#discardUntilMs, deadlines.after(LINGER_MS))
+    } else if (this.body.ended || this.#isPaused) this.deadlineMs = NEVER
     else this.deadlineMs = deadlines.after(head.times[head.pauseLimit])
     if (this.#isTimed || this.deadlineMs === NEVER) return
     this.#isTimed = true
@@ -328,13 +372,25 @@ export class ClientStream implements ExchangeClient, ResponseWriter, StreamHandl
       if (isMoving !== false) return
       this.#exchange = undefined
       stream.reset(CANCEL)
-      exchange?.clientNotReading()
+      if (exchange !== undefined) exchange.clientNotReading()
+      else limitReached('front.bodyIdleTimeoutMs', 'HTTP/2: a client did not read its response')
       return
     }
     this.deadlineMs = NEVER
-    // The response is complete, so the rest of the body is not needed (RFC 9113 §8.1). Most end before this tick.
-    if (exchange === undefined) stream.reset(NO_ERROR)
+    if (exchange === undefined) this.#endUpload()
     else exchange.clientTooSlow()
+  }
+
+  /** The response is complete, so the rest of the body is not needed (RFC 9113 §8.1). */
+  #endUpload(): void {
+    const { nowMs } = this.#engine.deadlines
+    // A client may send its other bodies first.
+    this.deadlineMs = Math.min(this.#discardUntilMs, this.#connection.dataMs + LINGER_MS)
+    if (this.deadlineMs > nowMs) return
+    if (this.#isUploading && this.#discardUntilMs <= nowMs) {
+      limitReached('fixed.http2DiscardedBody', 'HTTP/2: a long upload was reset after its response')
+    }
+    this.#stream.reset(NO_ERROR)
   }
 
   /**

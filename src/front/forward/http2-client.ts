@@ -1,4 +1,5 @@
 import type { TLSSocket } from 'node:tls'
+import { limitReached } from '../../base/limits.ts'
 import type { Connection } from '../../net/connection.ts'
 import { KEEP_ALIVE_MS, keepAlive } from '../../net/keep-alive.ts'
 import { SendProgress } from '../../net/send-progress.ts'
@@ -10,6 +11,7 @@ import type { FrameSink } from '../../wire/http2/frame-writer.ts'
 import {
   ENHANCE_YOUR_CALM,
   INTERNAL_ERROR,
+  type Limit,
   REFUSED_STREAM,
   SETTINGS_TIMEOUT,
 } from '../../wire/http2/frames.ts'
@@ -35,6 +37,15 @@ const DROPPED_BYTES_MAX = 16_777_216
 /** More cookies than browsers keep for a site. Each may have a field of its own (RFC 9113 §8.2.3). */
 const COOKIES_MAX = 512
 const PSEUDO_HEADERS_MAX = 5
+
+const LIMIT_NAMES: Readonly<Record<Limit, string>> = {
+  streams: 'front.http2.streamsMax',
+  memory: 'front.http2.sessionMemoryMb',
+  resets: 'front.http2.resetsPerSecond',
+  head: 'front.headBytesMax',
+  frames: 'fixed.http2Frames',
+  protocol: 'fixed.http2Protocol',
+}
 
 function limitsOf({ headBytesMax, http2, moveTls }: EngineContext['init']): SessionLimits {
   const fieldsMax = PSEUDO_HEADERS_MAX + FIELDS_MAX + COOKIES_MAX
@@ -195,6 +206,18 @@ export class Http2Connection
     }
   }
 
+  limited(limit: Limit, what: string): void {
+    limitReached(LIMIT_NAMES[limit], `HTTP/2: ${what}`)
+  }
+
+  get dataMs(): number {
+    return this.#session.dataMs
+  }
+
+  wake(): void {
+    if (!this.#session.isOver) this.#session.writer.ping()
+  }
+
   fed(stream: ClientStream): void {
     this.#fed.push(stream)
   }
@@ -253,6 +276,7 @@ export class Http2Connection
     const session = this.#session
     if (session.isOver) this.#closeWhenReceived()
     else if (this.#untilMs > this.#engine.deadlines.nowMs) {
+      limitReached('front.headTimeoutMs', 'HTTP/2: a connection was closed: a head did not arrive')
       session.fail(ENHANCE_YOUR_CALM, 'a head did not arrive within front.headTimeoutMs')
     } else if (session.streamCount === 0) session.end()
     else if (!session.awaitsAck) this.#probe()
@@ -260,7 +284,11 @@ export class Http2Connection
       // A client that slowly reads a large response receives the probe late.
       const isMoving = this.#sendProgress.hasProgressed()
       if (isMoving === true) this.#awaitAck()
-      else if (isMoving === false) this.destroy('the client does not respond', SETTINGS_TIMEOUT)
+      else if (isMoving === false) {
+        const limit = this.#isEnding ? 'front.bodyIdleTimeoutMs' : 'fixed.http2Silence'
+        limitReached(limit, 'HTTP/2: a connection was closed: the client does not respond')
+        this.destroy('the client does not respond', SETTINGS_TIMEOUT)
+      }
     }
   }
 
@@ -303,6 +331,8 @@ export class Http2Connection
     if (isMoving === undefined) return
     if (isMoving) this.#movedMs = deadlines.nowMs
     const isStuck = deadlines.nowMs - this.#movedMs >= init.bodyIdleTimeoutMs
+    if (isStuck && !progress.isReceived)
+      limitReached('front.bodyIdleTimeoutMs', 'HTTP/2: a client did not read its last responses')
     if (progress.isReceived || isStuck) this.#socket.destroy()
     else this.#setDeadline(deadlines.after(LINGER_MS))
   }

@@ -1,5 +1,6 @@
 import { Duplex } from 'node:stream'
 import { Fields } from '../../wire/http1/fields.ts'
+import { LINGER_MS } from '../../wire/http1/grammar.ts'
 import { CANCEL, INTERNAL_ERROR, NO_ERROR } from '../../wire/http2/frames.ts'
 import { encodeField, encodeStatus } from '../../wire/http2/hpack.ts'
 import type { Stream, StreamHandler } from '../../wire/http2/stream.ts'
@@ -14,6 +15,8 @@ interface TunnelEndInit {
    * the key, and it never ends its own side, but waits until the server closes both.
    */
   readonly hasKey: boolean
+  /** Unlike a plain tunnel, a WebSocket is over when the server has ended its side. */
+  readonly isWebSocket: boolean
   /** What is written begins with the head of an HTTP/1.1 response, which becomes that of the stream. */
   readonly writesHead: boolean
   readonly connection: Duplex
@@ -29,16 +32,19 @@ export class TunnelEnd extends Duplex {
   readonly connection: Duplex
   readonly #stream: Stream
   readonly #hasKey: boolean
+  readonly #isWebSocket: boolean
+  #lingering: NodeJS.Timeout | undefined
   /** Undefined: it is sent. */
   #head: string | undefined
   #whenSent: (() => void) | undefined
 
   /** `stream`: it is paused. */
-  constructor(stream: Stream, { hasKey, writesHead, connection }: TunnelEndInit) {
+  constructor(stream: Stream, { hasKey, isWebSocket, writesHead, connection }: TunnelEndInit) {
     // The stream holds what the reader does not take, with a limit.
     super({ readableHighWaterMark: 1 })
     this.#stream = stream
     this.#hasKey = hasKey
+    this.#isWebSocket = isWebSocket
     this.connection = connection
     this.#head = writesHead ? '' : undefined
     stream.handler = this.#handler()
@@ -94,10 +100,16 @@ export class TunnelEnd extends Duplex {
     stream.flush()
     done()
     if (this.#hasKey) setImmediate(() => stream.reset(NO_ERROR))
+    else if (this.#isWebSocket && !stream.isClosed) {
+      // The client's Close frame may still arrive, but Firefox never ends its side.
+      stream.release()
+      this.#lingering = setTimeout(() => stream.reset(NO_ERROR), LINGER_MS).unref()
+    }
   }
 
   override _destroy(error: Error | null, done: Callback): void {
     const stream = this.#stream
+    clearTimeout(this.#lingering)
     if (error !== null) stream.reset(INTERNAL_ERROR)
     else stream.reset(stream.isResponseWhole ? NO_ERROR : CANCEL)
     done(error)

@@ -32,6 +32,7 @@ export function hasWebSocketKey({ lines }: RequestFields): boolean {
 /** The text for `ClientRequest`. `isWhole`: no body follows. Throws the `AriesError` to answer with. */
 export function requestText(request: RequestFields, isWhole: boolean): string {
   const { method, scheme, authority, path, protocol, host, cookie, contentLength } = request
+  if (request.invalid !== '') throw bad(request.invalid)
   const isToPlace = method === 'CONNECT' && protocol === ''
   if (!isToPlace && scheme !== 'https' && scheme !== 'http') throw bad('bad :scheme')
   if (

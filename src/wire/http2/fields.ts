@@ -1,6 +1,6 @@
 /** The header fields of a request, and what RFC 9113 §8 demands of them. */
 import { parseLength } from '../http1/fields.ts'
-import { isToken } from '../http1/grammar.ts'
+import { isFieldValue, isToken } from '../http1/grammar.ts'
 
 // Kinds of fields.
 const METHOD = 0
@@ -13,8 +13,8 @@ const COOKIE = 6
 const HOST = 7
 const CONTENT_LENGTH = 8
 const TE = 9
-/** Its name or value has a byte that no header may have. The request goes on without it. */
-const DROPPED = 10
+/** Its name or value has a byte that no header may have. */
+const INVALID = 10
 /** No request may have it. */
 const FORBIDDEN = 11
 
@@ -40,8 +40,6 @@ const KINDS: ReadonlyMap<string, number> = new Map([
   ...Array.from(CONNECTION_SPECIFIC, (name) => [name, FORBIDDEN] as const),
 ])
 
-/** A control byte, or a blank at either end (§8.2.1). */
-const BAD_VALUE = /[^\t\x20-\x7e\x80-\xff]|^[\t ]|[\t ]$/
 /** What a part of a request line, or a host, must not be. */
 const BAD_WORD = /[^\x21-\x7e\x80-\xff]|^$/
 
@@ -52,6 +50,8 @@ export const FIELD_OVERHEAD_BYTES = 32
 export class Field {
   readonly name: string
   readonly value: string
+  /** The value without blanks at its ends. §8.2.1 forbids them, but clients send what programs give them. */
+  readonly trimmed: string
   /** The kind that the name alone gives. */
   readonly nameKind: number
   readonly kind: number
@@ -65,23 +65,32 @@ export class Field {
     this.name = name
     this.value = value
     this.nameKind = nameKind
-    this.kind = kindWith(nameKind, value)
-    this.line = nameKind <= PROTOCOL ? '' : `${name}: ${value}\r\n`
+    this.trimmed = nameKind <= PROTOCOL ? value : withoutBlanks(value)
+    this.kind = kindWith(nameKind, this.trimmed)
+    this.line = nameKind <= PROTOCOL ? '' : `${name}: ${this.trimmed}\r\n`
     this.bytes = name.length + value.length + FIELD_OVERHEAD_BYTES
   }
 }
 
+/** `trim` would also remove line breaks, and the byte 0xa0 of UTF-8. */
+function withoutBlanks(value: string): string {
+  let start = 0
+  let end = value.length
+  while (value[start] === ' ' || value[start] === '\t') start++
+  while (end > start && (value[end - 1] === ' ' || value[end - 1] === '\t')) end--
+  return value.slice(start, end)
+}
+
 function kindOfName(name: string): number {
-  return KINDS.get(name) ?? (/^:|[A-Z]/.test(name) ? FORBIDDEN : isToken(name) ? ORDINARY : DROPPED)
+  return KINDS.get(name) ?? (/^:|[A-Z]/.test(name) ? FORBIDDEN : isToken(name) ? ORDINARY : INVALID)
 }
 
 function kindWith(nameKind: number, value: string): number {
-  if (nameKind === ORDINARY || nameKind === COOKIE)
-    return BAD_VALUE.test(value) ? DROPPED : nameKind
+  if (nameKind === ORDINARY || nameKind === COOKIE) return isFieldValue(value) ? nameKind : INVALID
   if (nameKind === METHOD) return isToken(value) ? METHOD : FORBIDDEN
   if (nameKind === CONTENT_LENGTH) return parseLength(value) < 0 ? FORBIDDEN : CONTENT_LENGTH
   if (nameKind === TE) return value.toLowerCase() === 'trailers' ? TE : FORBIDDEN
-  return nameKind < DROPPED && BAD_WORD.test(value) ? FORBIDDEN : nameKind
+  return nameKind < INVALID && BAD_WORD.test(value) ? FORBIDDEN : nameKind
 }
 
 /** The head of a request. A part that the client has not sent is empty. */
@@ -99,6 +108,8 @@ export interface RequestFields {
   contentLength: number
   /** The other headers as lines of HTTP/1, with that of the length. */
   lines: string
+  /** Why the handler has to refuse the request: it has a field that is not in `lines`. */
+  invalid: string
   /** The names of the fields that have this mark. */
   neverIndexed: string[] | undefined
 }
@@ -115,6 +126,7 @@ export function requestFields(fields: readonly Field[]): RequestFields | undefin
     cookie: '',
     contentLength: -1,
     lines: '',
+    invalid: '',
     neverIndexed: undefined,
   }
   for (const { name, isNeverIndexed } of fields) {
@@ -134,16 +146,21 @@ export function requestFields(fields: readonly Field[]): RequestFields | undefin
     else request.protocol = value
   }
   for (; at < fields.length; at++) {
-    const { kind, value, line } = fields[at]!
+    const { kind, trimmed: value, line } = fields[at]!
     if (kind === ORDINARY || kind === TE) request.lines += line
     else if (kind === COOKIE) request.cookie += request.cookie === '' ? value : `; ${value}`
     else if (kind === HOST && request.host === '') request.host = value
     else if (kind === CONTENT_LENGTH && request.contentLength < 0) {
       request.contentLength = parseLength(value)
       request.lines += line
-    } else if (kind !== DROPPED) return undefined
+    } else if (kind === INVALID) request.invalid ||= whyInvalid(fields[at]!)
+    else return undefined
   }
   return hasItsParts(request) ? request : undefined
+}
+
+function whyInvalid({ name, nameKind }: Field): string {
+  return nameKind === INVALID ? 'bad header name' : `control character in the header ${name}`
 }
 
 /** §8.3.1, §8.5 and RFC 8441 §4. */
@@ -157,8 +174,8 @@ function hasItsParts({ method, scheme, authority, path, protocol, host }: Reques
 /** Alternating names and values. Returns undefined if they make the request malformed. */
 export function trailerFields(fields: readonly Field[]): string[] | undefined {
   const isMalformed = fields.some(
-    ({ kind }) => kind <= PROTOCOL || kind === FORBIDDEN || kind === CONTENT_LENGTH,
+    ({ kind }) => kind <= PROTOCOL || kind >= INVALID || kind === CONTENT_LENGTH,
   )
   if (isMalformed) return undefined
-  return fields.flatMap(({ kind, name, value }) => (kind === DROPPED ? [] : [name, value]))
+  return fields.flatMap(({ name, trimmed }) => [name, trimmed])
 }

@@ -90,6 +90,10 @@ export class FrameWriter {
     this.#frame(SETTINGS, ACK, 0, '')
   }
 
+  ping(): void {
+    this.#frame(PING, 0, 0, '\0'.repeat(8))
+  }
+
   pingAck(payload: string): void {
     this.#frame(PING, ACK, 0, payload)
   }

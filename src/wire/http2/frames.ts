@@ -52,12 +52,17 @@ export const COMPRESSION_ERROR = 9
 export const CONNECT_ERROR = 10
 export const ENHANCE_YOUR_CALM = 11
 
+/** Why a session refuses or ends work. `frames`: the limits against floods. `protocol`: the client has broken a rule. */
+export type Limit = 'streams' | 'memory' | 'resets' | 'head' | 'frames' | 'protocol'
+
 /** A mistake of the client that ends its connection (§5.4.1). The client gets the message in the GOAWAY. */
 export class ConnectionError extends Error {
   readonly code: number
+  readonly limit: Limit
 
-  constructor(code: number, message: string) {
+  constructor(code: number, message: string, limit?: Limit) {
     super(message)
     this.code = code
+    this.limit = limit ?? (code === ENHANCE_YOUR_CALM ? 'frames' : 'protocol')
   }
 }

@@ -13,6 +13,7 @@ import {
   ENHANCE_YOUR_CALM,
   FLOW_CONTROL_ERROR,
   INITIAL_WINDOW_SIZE,
+  type Limit,
   MAX_CONCURRENT_STREAMS,
   MAX_HEADER_LIST_SIZE,
   NO_ERROR,
@@ -43,6 +44,8 @@ export interface SessionHandler {
   request(stream: Stream, fields: RequestFields): void
   /** `streamCount`, `isEnding` or `isOver` has changed. */
   changed(): void
+  /** The session has refused or ended work. `what` has no data of the client. */
+  limited?(limit: Limit, what: string): void
 }
 
 /** PING and SETTINGS frames that a client may send without waiting for their answers: at once, and per second. */
@@ -53,6 +56,11 @@ const USELESS_FRAMES_BURST = 10_000
 const USELESS_FRAMES_PER_SECOND = 100
 /** Only requests that are cancelled earlier count against the client. A later cancel has cost the client time, too. */
 const EARLY_RESET_MS = 1_000
+/**
+ * So many times `resetsPerSecond` are allowed for requests that the client has waited for, as with short deadlines. By
+ * default that is one burst a second, which a new connection would get, too.
+ */
+const AWAITED_RESETS_FACTOR = 30
 /** Streams that the server has reset and still knows. */
 const RESET_IDS_MAX = 128
 
@@ -96,10 +104,14 @@ export class Session implements FrameHandler, StreamSession {
   isOver = false
   /** Since when the preface or a head is incomplete. Infinite while none is. */
   headSinceMs = Number.POSITIVE_INFINITY
+  /** When DATA last arrived, for any stream. */
+  dataMs = Number.NEGATIVE_INFINITY
   readonly #handler: SessionHandler
   readonly #limits: SessionLimits
   readonly #reader: FrameReader
   readonly #streams = new StreamList<Stream>()
+  /** See `Stream.release`. Some clients no longer count these streams, and never end them. */
+  #released: Set<Stream> | undefined
   /** Streams with higher ids are idle. */
   #highestId = 0
   /** What the last GOAWAY has named. */
@@ -111,11 +123,14 @@ export class Session implements FrameHandler, StreamSession {
   #forgottenId = 0
   #settingsSent = 0
   #settingsAcked = 0
-  readonly #resets: TokenBucket
+  readonly #earlyResets: TokenBucket
+  /** Of those, the ones that arrive together with their request, or that the client provokes. */
+  readonly #rapidResets: TokenBucket
   readonly #controlFrames = new TokenBucket(CONTROL_FRAMES_BURST, CONTROL_FRAMES_PER_SECOND)
   readonly #uselessFrames = new TokenBucket(USELESS_FRAMES_BURST, USELESS_FRAMES_PER_SECOND)
   // Of the last read.
   #nowMs = 0
+  #highestIdBefore = 0
   #hadControlFrame = false
   #requestBytes = 0
 
@@ -124,10 +139,17 @@ export class Session implements FrameHandler, StreamSession {
     this.#handler = handler
     this.#limits = limits
     this.#reader = new FrameReader(this, limits)
-    this.#resets = new TokenBucket(limits.resetsBurst, limits.resetsPerSecond)
+    const { resetsBurst, resetsPerSecond } = limits
+    this.#earlyResets = new TokenBucket(resetsBurst, AWAITED_RESETS_FACTOR * resetsPerSecond)
+    this.#rapidResets = new TokenBucket(resetsBurst, resetsPerSecond)
     this.writer = new FrameWriter(sink)
     this.sendWindow = new SendWindow(sink)
-    this.receiveWindow = new ReceiveWindow(this.writer, limits.windowBytes, limits.memoryBytesMax)
+    this.receiveWindow = new ReceiveWindow(
+      this.writer,
+      limits.windowBytes,
+      limits.memoryBytesMax,
+      limits.streamsMax,
+    )
     this.#sendSettings([
       [MAX_CONCURRENT_STREAMS, limits.streamsMax],
       [INITIAL_WINDOW_SIZE, limits.windowBytes],
@@ -161,12 +183,14 @@ export class Session implements FrameHandler, StreamSession {
     const reader = this.#reader
     const { heads } = reader
     this.#nowMs = nowMs
+    this.#highestIdBefore = this.#highestId
     this.#hadControlFrame = false
     this.#requestBytes = 0
     try {
       reader.read(chunk)
     } catch (thrown) {
       if (!(thrown instanceof ConnectionError)) throw thrown
+      this.#handler.limited?.(thrown.limit, `a connection was closed: ${thrown.message}`)
       this.fail(thrown.code, thrown.message)
     }
     if (!reader.isInHead) this.headSinceMs = Number.POSITIVE_INFINITY
@@ -189,10 +213,10 @@ export class Session implements FrameHandler, StreamSession {
   }
 
   /** Serves only the requests that have begun. */
-  end(): void {
+  end(why?: string): void {
     if (this.isOver || this.#isEnding) return
     this.#isEnding = true
-    this.#goAway(NO_ERROR)
+    this.#goAway(NO_ERROR, why)
     this.isOver = this.streamCount === 0
     this.#handler.changed()
   }
@@ -236,20 +260,20 @@ export class Session implements FrameHandler, StreamSession {
     const stream = this.#streams.get(id)
     if (stream !== undefined) this.#trailers(stream, fields, isLast)
     else if (this.#mayBeLate(id)) this.onIgnored()
-    else if (id === this.#highestId) this.fail(STREAM_CLOSED, 'HEADERS on a closed stream')
-    else this.fail(PROTOCOL_ERROR, 'a new stream has a lower id than an earlier one')
+    else if (id === this.#highestId)
+      throw new ConnectionError(STREAM_CLOSED, 'HEADERS on a closed stream')
+    else
+      throw new ConnectionError(PROTOCOL_ERROR, 'a new stream has a lower id than an earlier one')
   }
 
   #begin(id: number, fields: Field[] | undefined, isLast: boolean): void {
     const { streamsMax, memoryBytesMax, listBytesMax } = this.#limits
+    if (this.streamCount >= streamsMax) this.#released?.values().next().value?.reset(NO_ERROR)
     const isFull = this.streamCount >= streamsMax
-    if (isFull && this.#settingsAcked > 0) {
-      this.fail(PROTOCOL_ERROR, 'more streams than agreed')
-      return
-    }
     // Requests that are answered at once leave the count. A few bytes each can make large heads of them.
     const isBusy = this.#requestBytes >= streamsMax * listBytesMax
     if (isFull || isBusy || this.sendWindow.queuedBytes > memoryBytesMax) {
+      this.#handler.limited?.(isFull || isBusy ? 'streams' : 'memory', 'a stream was refused')
       this.#refuse(id, REFUSED_STREAM, isLast)
       return
     }
@@ -258,7 +282,9 @@ export class Session implements FrameHandler, StreamSession {
     const length =
       request === undefined || request.method === 'CONNECT' ? -1 : request.contentLength
     if (request === undefined || (isLast && length > 0)) {
-      this.#refuse(id, fields === undefined ? ENHANCE_YOUR_CALM : PROTOCOL_ERROR, isLast)
+      const code = fields === undefined ? ENHANCE_YOUR_CALM : PROTOCOL_ERROR
+      this.#reportReset(code)
+      this.#refuse(id, code, isLast)
       return
     }
     this.#requestBytes += request.lines.length + request.cookie.length + request.path.length
@@ -280,6 +306,7 @@ export class Session implements FrameHandler, StreamSession {
   onData(id: number, piece: Buffer, flowBytes: number, isLast: boolean): void {
     const stream = this.#streamOf(id)
     const { receiveWindow } = this
+    this.dataMs = this.#nowMs
     receiveWindow.bytes -= flowBytes
     if (receiveWindow.bytes < 0)
       throw new ConnectionError(FLOW_CONTROL_ERROR, 'more DATA than allowed')
@@ -287,13 +314,27 @@ export class Session implements FrameHandler, StreamSession {
     else if (!this.#mayBeLate(id)) this.#refuse(id, STREAM_CLOSED, false)
     if (piece.length === 0) this.onIgnored()
     else if (stream !== undefined) this.#paid()
-    if (!this.isOver) receiveWindow.refill()
+    if (this.isOver) return
+    receiveWindow.refill()
+    if (receiveWindow.bytes === 0 && flowBytes > 0)
+      this.#handler.limited?.(
+        'memory',
+        'all uploads of a connection wait for those that are not read',
+      )
   }
 
   onReset(id: number): void {
     const stream = this.#streamOf(id)
     if (stream !== undefined) {
-      this.#cancelled(stream)
+      if (!this.#mayCancel(stream, id > this.#highestIdBefore)) {
+        if (this.streamCount === 1) throw flood('cancelled requests', 'resets')
+        this.#handler.limited?.(
+          'resets',
+          'a connection takes no more streams: too many cancelled requests',
+        )
+        // The other requests may be those of other users of a proxy. Some clients drop them at a GOAWAY with an error.
+        this.end('too many cancelled requests')
+      }
       stream.close(false)
       this.#resetIds?.delete(id)
     }
@@ -347,16 +388,29 @@ export class Session implements FrameHandler, StreamSession {
   /** Resets the stream unless `code` is `NO_ERROR`. A reset that the client provokes counts like its own (CVE-2025-8671). */
   #check(stream: Stream, code: number): void {
     if (code === NO_ERROR) return
-    this.#cancelled(stream)
+    if (!this.#mayCancel(stream, true)) throw flood('cancelled requests', 'resets')
+    this.#reportReset(code)
     stream.reset(code)
     // Also after its END_STREAM, or the rest of this frame would get a second reset.
     this.#rememberReset(stream.id)
     this.onIgnored()
   }
 
-  #cancelled(stream: Stream): void {
-    const isEarly = !stream.isAnswered && this.#nowMs - stream.beganMs < EARLY_RESET_MS
-    if (isEarly && !this.#resets.take(this.#nowMs)) throw flood('cancelled requests')
+  #reportReset(code: number): void {
+    if (code === ENHANCE_YOUR_CALM)
+      this.#handler.limited?.('head', 'a stream was reset: its head is too large')
+    else
+      this.#handler.limited?.(
+        'protocol',
+        `a stream was reset with error code ${code}: its request is malformed`,
+      )
+  }
+
+  /** Counts a cancelled request. Returns false if it is one too many. */
+  #mayCancel(stream: Stream, isRapid: boolean): boolean {
+    const nowMs = this.#nowMs
+    if (this.#isEnding || stream.isAnswered || nowMs - stream.beganMs >= EARLY_RESET_MS) return true
+    return this.#earlyResets.take(nowMs) && (!isRapid || this.#rapidResets.take(nowMs))
   }
 
   // Frames of the connection.
@@ -411,21 +465,28 @@ export class Session implements FrameHandler, StreamSession {
 
   // Calls from the streams.
 
-  taken(bytes: number): void {
-    const { receiveWindow } = this
-    if (!receiveWindow.taken(bytes, this.#nowMs)) return
-    this.#sendSettings([[INITIAL_WINDOW_SIZE, receiveWindow.streamBytes]])
+  get nowMs(): number {
+    return this.#nowMs
   }
 
   sent(): void {
     this.#paid()
   }
 
+  streamReleased(stream: Stream): void {
+    this.#released ??= new Set()
+    this.#released.add(stream)
+  }
+
   streamClosed(stream: Stream): void {
+    this.#released?.delete(stream)
     this.#streams.delete(stream)
     if (this.isOver) return
     // Clients that race requests cancel many, so each answered one offsets a cancelled one.
-    if (stream.isResponseWhole) this.#resets.refund(1)
+    if (stream.isResponseWhole) {
+      this.#earlyResets.refund(1)
+      this.#rapidResets.refund(1)
+    }
     if (!stream.isRequestWhole) this.#rememberReset(stream.id)
     this.receiveWindow.refill()
     if (this.#isEnding && this.streamCount === 0) this.isOver = true
@@ -437,6 +498,6 @@ function tooLarge(): ConnectionError {
   return new ConnectionError(FLOW_CONTROL_ERROR, 'a window is too large')
 }
 
-function flood(what: string): ConnectionError {
-  return new ConnectionError(ENHANCE_YOUR_CALM, `too many ${what}`)
+function flood(what: string, limit?: Limit): ConnectionError {
+  return new ConnectionError(ENHANCE_YOUR_CALM, `too many ${what}`, limit)
 }

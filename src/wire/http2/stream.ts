@@ -1,6 +1,7 @@
 import { ChunkList } from '../http1/body-reader.ts'
 import type { FrameWriter } from './frame-writer.ts'
 import {
+  FIRST_WINDOW_BYTES,
   FLOW_CONTROL_ERROR,
   FRAME_BYTES_MAX,
   NO_ERROR,
@@ -25,10 +26,11 @@ export interface StreamSession {
   readonly writer: FrameWriter
   readonly sendWindow: SendWindow
   readonly receiveWindow: ReceiveWindow
-  /** A handler has taken a piece of a request. */
-  taken(bytes: number): void
+  /** The time of the last read. */
+  readonly nowMs: number
   /** A DATA frame was sent, and no tiny window has cut it. */
   sent(): void
+  streamReleased(stream: Stream): void
   streamClosed(stream: Stream): void
 }
 
@@ -53,16 +55,24 @@ export class Stream implements Sender {
   isScheduled = false
   /** It carries a tunnel, which has no trailers (§8.5). */
   isConnect = false
+  /**
+   * The request is refused, so a body that ends before its length does not reset the stream: curl 7 stops an upload in
+   * that way, and still wants the response. The handler gets no end of such a body.
+   */
+  mayEndShort = false
   /** The client has sent END_STREAM. */
   isRequestWhole: boolean
   /** Bytes of the response that wait for a window or for the socket. */
   queuedBytes = 0
   readonly #session: StreamSession
 
-  /** What `Content-Length` still promises; -1 without one. */
   #missingBytes: number
   /** The part of its window that the client has used. */
   #usedBytes = 0
+  /** What its window has above the first one. */
+  #extraBytes = 0
+  /** When the last WINDOW_UPDATE was sent. */
+  #updatedMs: number | undefined
   #isPaused = false
   #held: ChunkList | undefined
   #heldBytes = 0
@@ -107,6 +117,16 @@ export class Stream implements Sender {
 
   // The request.
 
+  /** What `Content-Length` still promises; -1 without one. */
+  get missingBytes(): number {
+    return this.#missingBytes
+  }
+
+  /** Nobody needs the rest of the request. If the response is complete, a new stream may take the place of this one. */
+  release(): void {
+    if (!this.isClosed && this.isResponseWhole) this.#session.streamReleased(this)
+  }
+
   /** Holds the body back, up to one window. */
   pause(): void {
     this.#isPaused = true
@@ -131,10 +151,10 @@ export class Stream implements Sender {
   receiveData(piece: Buffer, flowBytes: number, isLast: boolean): number {
     if (this.isRequestWhole) return STREAM_CLOSED
     this.#usedBytes += flowBytes
-    if (this.#usedBytes > this.#session.receiveWindow.streamBytes) return FLOW_CONTROL_ERROR
+    if (this.#usedBytes > this.#receiveBytes) return FLOW_CONTROL_ERROR
     if (this.#missingBytes >= 0) {
       this.#missingBytes -= piece.length
-      if (this.#missingBytes < 0 || (isLast && this.#missingBytes > 0)) return PROTOCOL_ERROR
+      if (this.#missingBytes < 0 || (isLast && this.#isTooShort)) return PROTOCOL_ERROR
     }
     if (piece.length > 0) this.#pass(piece)
     if (this.isClosed) return NO_ERROR
@@ -145,11 +165,15 @@ export class Stream implements Sender {
 
   /** Like `receiveData`. */
   receiveEnd(trailers: readonly string[]): number {
-    if (this.#missingBytes > 0) return PROTOCOL_ERROR
+    if (this.#isTooShort) return PROTOCOL_ERROR
     this.isRequestWhole = true
-    this.#passEnd(trailers)
+    if (this.#missingBytes <= 0) this.#passEnd(trailers)
     if (this.#response === ENDED) this.close(true)
     return NO_ERROR
+  }
+
+  get #isTooShort(): boolean {
+    return this.#missingBytes > 0 && !this.mayEndShort
   }
 
   /** Whether a reset has closed the stream. Its handler then gets nothing more. */
@@ -160,7 +184,7 @@ export class Stream implements Sender {
   #pass(piece: Buffer): void {
     if (this.#isBroken) return
     if (!this.#isPaused) {
-      if (!this.isClosed) this.#session.taken(piece.length)
+      if (!this.isClosed) this.#session.receiveWindow.taken(piece.length, this.#session.nowMs)
       this.handler.data(piece)
       return
     }
@@ -173,7 +197,9 @@ export class Stream implements Sender {
 
   #passEnd(trailers: readonly string[]): void {
     this.#heldEnd = this.#isPaused ? trailers : undefined
-    if (!this.#isPaused) this.handler.ended(trailers)
+    if (this.#isPaused) return
+    this.#widen(-this.#extraBytes)
+    this.handler.ended(trailers)
   }
 
   #dropHeld(): void {
@@ -186,12 +212,29 @@ export class Stream implements Sender {
     this.#heldBytes = 0
   }
 
+  /** The size of the window for the request body. */
+  get #receiveBytes(): number {
+    return this.#session.receiveWindow.streamBytes + this.#extraBytes
+  }
+
+  #widen(bytes: number): void {
+    this.#extraBytes += bytes
+    this.#session.receiveWindow.extraBytes += bytes
+  }
+
   #returnWindow(): void {
-    const { writer, receiveWindow } = this.#session
-    if (this.#isPaused || this.isRequestWhole || 2 * this.#usedBytes < receiveWindow.streamBytes)
-      return
-    writer.windowUpdate(this.id, this.#usedBytes)
+    const { writer, receiveWindow, nowMs } = this.#session
+    // A client that began before it had our SETTINGS may wait for an update at the end of the default window.
+    const knownBytes = this.#updatedMs === undefined ? FIRST_WINDOW_BYTES : this.#receiveBytes
+    if (this.#isPaused || this.isRequestWhole || 2 * this.#usedBytes < knownBytes) return
+    const elapsedMs = nowMs - (this.#updatedMs ?? this.beganMs)
+    const shareBytes = receiveWindow.shareOf(this.#extraBytes, elapsedMs)
+    // A window can only shrink by returning less than was used.
+    const growthBytes = Math.max(shareBytes - this.#extraBytes, -(this.#usedBytes >> 1))
+    this.#widen(growthBytes)
+    writer.windowUpdate(this.id, this.#usedBytes + growthBytes)
     this.#usedBytes = 0
+    this.#updatedMs = nowMs
   }
 
   // The response.
@@ -304,6 +347,7 @@ export class Stream implements Sender {
     this.isClosed = true
     const { handler } = this
     const session = this.#session
+    this.#widen(-this.#extraBytes)
     if (isWhole) this.#uncountHeld()
     else {
       this.handler = NOBODY

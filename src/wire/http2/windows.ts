@@ -55,8 +55,6 @@ export class SendWindow {
   }
 }
 
-/** Request bodies of one client that may wait for their targets without blocking the others. */
-const WAITING_BODIES = 16
 /** Largest window of one request body, and of all bodies of a connection, unless the first is larger. */
 const STREAM_BYTES_MAX = 4_194_304
 const CONNECTION_BYTES_MAX = 8_388_608
@@ -65,48 +63,63 @@ const ROUND_TRIP_MS_MAX = 500
 
 /**
  * Controls how much a client may send before its targets have taken it. The windows grow while bodies are taken as fast
- * as they arrive, so that a long round trip does not slow them down.
+ * as they arrive, so that a long round trip does not slow them down. Each stream grows by WINDOW_UPDATE, out of a budget.
+ * SETTINGS would also widen the streams that wait, and does not wake the uploads of Java's client.
  */
 export class ReceiveWindow {
   /** What the client may still send on the connection. */
   bytes = FIRST_WINDOW_BYTES
-  /** The window of each stream. */
-  streamBytes: number
+  /** The window with which each stream begins. */
+  readonly streamBytes: number
+  /** What the windows of all streams have above `streamBytes`. */
+  extraBytes = 0
   /** What the streams hold for handlers that have paused them. */
   heldBytes = 0
   readonly #writer: FrameWriter
   readonly #heldBytesMax: number
+  readonly #extraBytesMax: number
+  /** The window that a fast body needs on this connection. */
+  #neededBytes: number
   #takenBytes = 0
   #sinceMs = 0
 
-  constructor(writer: FrameWriter, streamBytes: number, heldBytesMax: number) {
+  constructor(writer: FrameWriter, streamBytes: number, heldBytesMax: number, streamsMax: number) {
     this.#writer = writer
     this.streamBytes = streamBytes
+    this.#neededBytes = streamBytes
     this.#heldBytesMax = heldBytesMax
+    // The first windows of all streams have priority, but a part remains for growth even if they do not fit.
+    const leftBytes = heldBytesMax + CONNECTION_BYTES_MAX - streamsMax * streamBytes
+    this.#extraBytesMax = Math.min(heldBytesMax, Math.max(heldBytesMax / 2, leftBytes))
   }
 
   /** Opens the window of the connection again. Held bytes narrow it only as far as they are above their limit. */
   refill(): void {
-    const { streamBytes } = this
-    const whole = Math.max(
-      streamBytes,
-      Math.min(WAITING_BODIES * streamBytes, CONNECTION_BYTES_MAX),
-    )
+    const whole = Math.max(this.streamBytes, CONNECTION_BYTES_MAX)
     const wanted = whole - Math.max(0, this.heldBytes - this.#heldBytesMax)
     if (wanted <= 2 * this.bytes) return
     this.#writer.windowUpdate(0, wanted - this.bytes)
     this.bytes = wanted
   }
 
-  /** A handler has taken a piece. Returns whether `streamBytes` has grown. */
-  taken(bytes: number, nowMs: number): boolean {
+  /** A handler has taken a piece. */
+  taken(bytes: number, nowMs: number): void {
     this.#takenBytes += bytes
-    if (this.#takenBytes < this.streamBytes) return false
+    if (this.#takenBytes < this.#neededBytes) return
     const isFast = nowMs - this.#sinceMs < ROUND_TRIP_MS_MAX
     this.#takenBytes = 0
     this.#sinceMs = nowMs
-    if (!isFast || this.streamBytes >= STREAM_BYTES_MAX) return false
-    this.streamBytes = Math.min(2 * this.streamBytes, STREAM_BYTES_MAX)
-    return true
+    if (!isFast || this.#neededBytes >= STREAM_BYTES_MAX) return
+    this.#neededBytes = Math.min(2 * this.#neededBytes, STREAM_BYTES_MAX)
+  }
+
+  /**
+   * The part of `extraBytes` for a stream that has `ownBytes` of them, and has used half of its window in `elapsedMs`.
+   * It gets at most half of what the others leave, because it keeps its part if it stalls.
+   */
+  shareOf(ownBytes: number, elapsedMs: number): number {
+    if (elapsedMs >= ROUND_TRIP_MS_MAX) return 0
+    const freeBytes = this.#extraBytesMax - this.extraBytes + ownBytes
+    return Math.min(this.#neededBytes - this.streamBytes, Math.floor(freeBytes / 2))
   }
 }

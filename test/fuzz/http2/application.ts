@@ -40,6 +40,7 @@ export function assertEmpty({ streamCount, sendWindow, receiveWindow }: Session)
   equal(streamCount, 0, 'streams are left')
   equal(sendWindow.queuedBytes, 0, 'queuedBytes are left')
   equal(receiveWindow.heldBytes, 0, 'heldBytes are left')
+  equal(receiveWindow.extraBytes, 0, 'extraBytes are left')
 }
 
 export class Application implements FrameSink {

@@ -4,8 +4,9 @@ import { inspect, isDeepStrictEqual } from 'node:util'
 import type { Random } from '../../../src/base/world.ts'
 import { requestText } from '../../../src/front/http2/client-heads.ts'
 import { trailerLines } from '../../../src/front/http2/trailers.ts'
+import { isFieldValue, isToken } from '../../../src/wire/http1/grammar.ts'
 import { ParsedRequest } from '../../../src/wire/http1/request-head.ts'
-import { type Field, trailerFields } from '../../../src/wire/http2/fields.ts'
+import type { Field } from '../../../src/wire/http2/fields.ts'
 import * as h2 from '../../../src/wire/http2/frames.ts'
 import { HpackDecoder } from '../../../src/wire/http2/hpack.ts'
 import { type Frame, frame, PREFACE } from '../../helpers/http2-frames.ts'
@@ -37,8 +38,12 @@ function refuses(outcome: Outcome): boolean {
   return codeOf(outcome) !== undefined
 }
 
-function isDropped(field: Field): boolean {
-  return trailerFields([field])?.length === 0
+function isTrimmed({ value, trimmed }: Field): boolean {
+  return value !== trimmed
+}
+
+function isInvalid({ name, value }: Field): boolean {
+  return !name.startsWith(':') && !(isToken(name) && isFieldValue(value))
 }
 
 /** Whether the front answers 400 to something that the session has accepted. */
@@ -64,8 +69,10 @@ const DIFFERENCES: Record<string, (one: Case) => boolean> = {
     },
   'a malformed request may get a 400 instead of a reset (§8.1.1)': ({ ours, theirs }) =>
     refuses(theirs) && isBadRequest(ours),
-  'a field with a byte that no header may have is dropped, as Node does, and not refused (§8.2.1)':
-    ({ peer, ours, fields }) => peer === 'nghttpd' && !refuses(ours) && fields.some(isDropped),
+  'Node drops a field with a byte that no header may have (§8.2.1)': ({ peer, ours, fields }) =>
+    peer === 'node' && (refuses(ours) || isBadRequest(ours)) && fields.some(isInvalid),
+  'blanks at the ends of a value are trimmed, as in HTTP/1.1 (§8.2.1)': ({ ours, fields }) =>
+    !refuses(ours) && fields.some(isTrimmed),
   'trailers must not frame a message (RFC 9110 §6.5.1)': ({ state, ours, fields }) =>
     state === 'open' && refuses(ours) && fields.some(({ name }) => name === 'content-length'),
   'a tunnel has no trailers (§8.5)': ({ isConnect, ours, frame }) =>
@@ -148,7 +155,13 @@ export async function compareWithPeers(random: Random, nghttpdPort?: number): Pr
       deepEqual(inChunks.step([...chunksOf(random, bytes), PING]), ours, 'the chunks matter')
       const outcomes = await Promise.all(peers.map((peer) => peer.step(bytes)))
       const isAccepted = ours.heads.length + ours.bodies.length > 0 && !refuses(ours)
-      if (outcomes.length === 2 && outcomes.every(refuses) && isAccepted && !isBadRequest(ours)) {
+      if (
+        outcomes.length === 2 &&
+        outcomes.every(refuses) &&
+        isAccepted &&
+        !isBadRequest(ours) &&
+        !fields.some(isTrimmed)
+      ) {
         fail(`both peers refuse a request that is passed on: ${shown(pairs)}`)
       }
       peers = peers.filter((peer, at) => {

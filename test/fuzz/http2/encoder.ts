@@ -98,6 +98,7 @@ export function requestOf(pairs: Pairs): RequestFields {
     cookie: cookies.reduce((all, value) => (all === '' ? value : `${all}; ${value}`), ''),
     contentLength: Number(one('content-length') || -1),
     lines: lines.map(([name, value]) => `${name}: ${value}\r\n`).join(''),
+    invalid: '',
     neverIndexed: undefined,
   }
 }

@@ -54,7 +54,7 @@ const end: Step = ({ session }) => session.end()
 const announce: Step = ({ session }) => session.announceEnd()
 
 t.test('§3.4: the prefaces', async (t) => {
-  const first = 'SETTINGS 3=4 4=65535 6=20000 8=1 | WINDOW 0 983025'
+  const first = 'SETTINGS 3=4 4=65535 6=20000 8=1 | WINDOW 0 8323073'
   const after = (...steps: Step[]) => logOf(steps, () => new Peer())
   t.equal(after(), first, 'SETTINGS is first, without push (§6.5.2), with CONNECT (RFC 8441 §3)')
   t.equal(after(PREFACE, settings(), get(1)), `${first} | ACK | request 1`)
@@ -79,8 +79,6 @@ const CONNECTION_ERRORS: Record<string, Record<string, Step[]>> = {
     '§5.1: a frame on a stream of the server': [get(3), grow(2, 1)],
     '§5.1.1: an even id': [get(2)],
     '§5.1.1: a lower id': [get(5), get(3)],
-    '§5.1.2, §5.4.1: more streams than acknowledged': [times(5, get)],
-    '§5.1.2: half-closed streams count': [times(4, post), NO_CONTENT, get(9)],
     '§5.5: an unknown frame in a block': [BEGUN, zeros(99, 1, 0)],
     '§6.1: DATA on stream 0': [data(0, 'a')],
     '§6.1: padding as long as the payload': [post(1), frame(TYPE.data, PADDED, 1, hex('02 00'))],
@@ -270,6 +268,20 @@ const CASES: Record<string, [...Step[], string]> = {
     get(MAX),
     respond(MAX, 204, true),
     `request 5 | request ${MAX} | HEADERS ${MAX} :status=204 END | closed ${MAX}`,
+  ],
+  '§5.1.2: a stream too many is refused, and half-closed streams count': [
+    times(4, post),
+    NO_CONTENT,
+    get(9),
+    'request 1 | request 3 | request 5 | request 7 | HEADERS 1 :status=204 END | RST 9 REFUSED_STREAM',
+  ],
+  '§8.1: a stream that nobody needs makes room, if its response is complete': [
+    times(4, post),
+    NO_CONTENT,
+    ({ streams }) => [3, 1].map((id) => streams.get(id)!.release()),
+    get(9),
+    get(11),
+    'request 1 | request 3 | request 5 | request 7 | HEADERS 1 :status=204 END | RST 1 NO_ERROR | cut 1 | request 9 | RST 11 REFUSED_STREAM',
   ],
   '§5.1.2: closed streams do not count': [
     times(4, get),

@@ -76,6 +76,30 @@ t.test(
   },
 )
 
+t.test(
+  'requests that are cancelled after a wait have a higher rate, which is limited too',
+  async (t) => {
+    const cancelEach = (ms: number) =>
+      after().run(
+        ...Array.from({ length: 100 }, (_, i) => [
+          get(1 + 2 * i),
+          wait(ms),
+          cancel(1 + 2 * i),
+        ]).flat(),
+      )
+    t.match(cancelEach(17), SERVED)
+    t.match(cancelEach(15), CALM)
+  },
+)
+
+t.test('after too many cancelled requests, none begins, and the others finish', async (t) => {
+  const rapid: Make = (id) => [get(id), cancel(id)]
+  const peer = after(get(1))
+  t.match(peer.run(times(100, rapid, 3)), /request 13 \| GOAWAY 13 NO_ERROR \| cut 13$/)
+  t.match(peer.run(respond(1, 204, true)), /^HEADERS 1 :status=204 END \| over/)
+  t.match(after(get(1)).run(times(6_000, rapid, 3)), CALM, 'unless the flood goes on')
+})
+
 t.test('frames that do nothing (CVE-2019-9511, -9513, -9514, -9518)', async (t) => {
   const closed = [get(1), respond(1, 204, true)]
   const cases: Record<string, [Make, ...Step[]]> = {
@@ -95,6 +119,7 @@ t.test('frames that do nothing (CVE-2019-9511, -9513, -9514, -9518)', async (t) 
     ],
     'updates of a closed stream': [() => grow(1, 1_000), ...closed],
     'resets of a closed stream': [() => cancel(1), ...closed],
+    'streams above the limit': [(id) => get(id), times(4, get)],
     'malformed requests': [(id) => head(id, [])],
     'requests after GOAWAY': [(id) => head(id, []), get(1), ({ session }) => session.end()],
   }

@@ -24,9 +24,16 @@ function requestOf(...steps: Step[]): Record<string, unknown> | undefined {
 }
 
 const MALFORMED: Record<string, Line[][]> = {
-  '§8.1.1: a length that is none': ['', '-1', '+0', '0x0', '0, 0', ' 0', '1e3', '9'.repeat(30)].map(
-    (value) => plus(length(value)),
-  ),
+  '§8.1.1: a length that is none': [
+    '',
+    '-1',
+    '+0',
+    '0x0',
+    '0, 0',
+    '0 0',
+    '1e3',
+    '9'.repeat(30),
+  ].map((value) => plus(length(value))),
   '§8.1.1: two lengths': [plus(length('0'), length('1'))],
   '§8.2.1: a capital in a name': [
     plus(['A', 'b']),
@@ -126,11 +133,11 @@ t.test('§8.2.1, §10.3: no field with a forbidden byte is passed on', async (t)
   )
   t.equal(
     passing((byte) => ['a', `${byte}b`]),
-    visible,
+    `\t ${visible}`,
   )
   t.equal(
     passing((byte) => ['a', `b${byte}`]),
-    visible,
+    `\t ${visible}`,
   )
   const bad: Line[] = [
     ['', 'a'],
@@ -138,8 +145,15 @@ t.test('§8.2.1, §10.3: no field with a forbidden byte is passed on', async (t)
     ['a', 'b\r\nc: d'],
     ['cookie', 'a\n'],
   ]
-  t.same(requestOf(get(1, ...bad)), requestOf(get(1)), 'the request goes on without them')
-  t.equal(logOf([post(1), head(1, [...bad, ['e', 'f']])]), 'request 1 | ended 1 e f')
+  for (const line of bad) {
+    t.match(requestOf(get(1, line)), { invalid: /header/, lines: undefined, cookie: undefined })
+    t.equal(logOf([post(1), head(1, [line])]), 'request 1 | RST 1 PROTOCOL_ERROR | cut 1')
+  }
+  t.equal(
+    logOf([post(1), head(1, [['e', ' f\t']])]),
+    'request 1 | ended 1 e f',
+    'blanks are trimmed',
+  )
 })
 
 t.test('valid heads', async (t) => {

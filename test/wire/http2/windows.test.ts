@@ -22,8 +22,8 @@ import {
 } from './peer.ts'
 
 const FRAME = 16_384
-/** The first window of a connection: that of 16 streams. */
-const CONNECTION = 16 * 65_535
+/** The window of a connection. */
+const CONNECTION = 8_388_608
 const OPEN = [settings(WINDOW, MAX), grow(0, MAX - 65_535)]
 
 const pause = (id: number) => on(id, (stream) => stream.pause())
@@ -110,30 +110,71 @@ t.test('§5.1, §6.8, §6.9: all DATA counts for the connection, and is given ba
   }
   // So slowly that no window grows.
   const read = [wait(500), frame(TYPE.data, 8, 3, Buffer.alloc(FRAME, 255))]
-  const reads = Array.from({ length: 32 }, () => read).flat()
+  const reads = Array.from({ length: 257 }, () => read).flat()
   for (const [what, steps] of Object.entries(cases)) {
-    t.match(Peer.greeted().run(...steps, ...reads), new RegExp(`WINDOW 0 ${32 * FRAME}$`), what)
+    t.match(Peer.greeted().run(...steps, ...reads), new RegExp(`WINDOW 0 ${257 * FRAME}$`), what)
   }
 })
 
-t.test('windows grow up to 4 MiB while a body is taken fast', async (t) => {
-  const peer = Peer.greeted()
+/** Uploads fast until the window has grown, and returns what the stream takes after its target has stalled. */
+function stall(peer: Peer, id: number): number {
+  peer.run(post(id), () => peer.upload(id, 10_000_000), pause(id))
+  peer.pieces.length = 0
+  return peer.upload(id, MAX)
+}
+
+t.test('the window of a body that is taken fast grows up to 4 MiB, by WINDOW_UPDATE', async (t) => {
+  const peer = Peer.greeted({ memoryBytesMax: 10_000_000 })
+  const { receiveWindow } = peer.session
   peer.run(post(1))
   for (let i = 0; i < 5; i++) peer.run(wait(500), () => peer.upload(1, 65_535))
-  t.equal(peer.windowBytes, 65_535, 'not for a slow one')
-  t.equal(peer.upload(1, 14_000_000), 14_000_000)
-  t.equal(peer.windowBytes, 4_194_304)
-  t.notMatch(peer.run(post(3), pause(3)), /RST|GOAWAY|8=0/, 'RFC 8441 §3: CONNECT stays')
-  t.equal(peer.upload(3, MAX), 4_194_304, 'a later body has the same')
-  t.notMatch(peer.run(), /RST|GOAWAY/)
+  t.equal(receiveWindow.extraBytes, 0, 'not for a slow one')
+  t.notMatch(
+    peer.run(() => peer.upload(1, 14_000_000)),
+    /SETTINGS|RST|GOAWAY/,
+  )
+  t.equal(receiveWindow.extraBytes, 4_194_304 - 65_535)
+  for (let i = 0; i < 400; i++) peer.run(wait(500), () => peer.upload(1, 2 * FRAME))
+  t.equal(receiveWindow.extraBytes, 0, 'it shrinks when the body slows down')
+  t.match(
+    peer.run(post(3), () => peer.upload(3, 2 * FRAME)),
+    /WINDOW 3 4161537/,
+    'a later body grows in one step',
+  )
+  peer.run(data(3, '', END_STREAM))
+  t.equal(receiveWindow.extraBytes, 0, 'and needs nothing after its end')
 })
+
+t.test('bodies that stall after their windows have grown block no other', async (t) => {
+  const peer = Peer.greeted({ streamsMax: 100, memoryBytesMax: 10_000_000 })
+  const held = Array.from({ length: 12 }, (_, i) => stall(peer, 1 + 2 * i))
+  t.ok(held[0]! > 2_000_000 && held[3]! > 300_000, 'each leaves a part for the next')
+  for (let id = 25; id < 199; id += 2) peer.run(post(id), pause(id), () => peer.upload(id, MAX))
+  peer.run(post(199))
+  t.equal(peer.upload(199, 10_000_000), 10_000_000)
+  peer.run(wait(1_000), times(100, cancel))
+  t.match(peer.session.receiveWindow, { extraBytes: 0, heldBytes: 0 })
+})
+
+t.test(
+  'a client that has missed a larger first window gets an update within the default one',
+  async (t) => {
+    t.match(
+      Peer.greeted({ windowBytes: 1_000_000 }).run(
+        post(1),
+        times(3, () => data(1, FRAME)),
+      ),
+      /WINDOW 1/,
+    )
+  },
+)
 
 t.test('held bodies block no other, until they fill the memory of the connection', async (t) => {
   const memoryBytesMax = 2_000_000
-  const ids = Array.from({ length: 60 }, (_, i) => 1 + 2 * i)
+  const ids = Array.from({ length: 200 }, (_, i) => 1 + 2 * i)
   const filled = () => {
-    const peer = Peer.greeted({ streamsMax: 100, memoryBytesMax })
-    peer.run(times(61, post), ...ids.map(pause))
+    const peer = Peer.greeted({ streamsMax: 201, memoryBytesMax, resetsBurst: 200 })
+    peer.run(times(201, post), ...ids.map(pause))
     return { peer, sent: ids.map((id) => peer.upload(id, MAX)) }
   }
   const { peer, sent } = filled()
@@ -143,12 +184,12 @@ t.test('held bodies block no other, until they fill the memory of the connection
     memoryBytesMax + CONNECTION,
   )
   t.same(peer.pieces, [])
-  t.match(peer.run(data(121, 1)), /GOAWAY 121 FLOW_CONTROL_ERROR/, '§6.9.1')
+  t.match(peer.run(data(401, 1)), /GOAWAY 401 FLOW_CONTROL_ERROR/, '§6.9.1')
   for (const release of [resume, cancel]) {
     const { peer } = filled()
     peer.run(...ids.map((id) => release(id)))
     t.equal(peer.session.receiveWindow.heldBytes, 0, release.name)
-    t.equal(peer.upload(121, 65_535), 65_535)
+    t.equal(peer.upload(401, 65_535), 65_535)
   }
 })
 

@@ -64,9 +64,9 @@ t.test('refuses streams above the agreed number, and serves the others', async (
   t.equal(await client.code(21), 7, 'REFUSED_STREAM')
   t.equal(await client.code(23), 7)
   t.equal(origin.requests(), 10)
-  // Who has acknowledged the limit knows it.
   client.send(ACK, ...twelveFrom(25))
-  t.equal(await client.code(0), 1, 'PROTOCOL_ERROR')
+  t.equal(await client.code(47), 7, 'also after the client has acknowledged the limit')
+  t.same(client.of(TYPE.goaway), [])
 })
 
 t.test('a head without end is ended: CONTINUATION', async (t) => {

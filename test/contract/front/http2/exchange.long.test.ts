@@ -178,7 +178,6 @@ t.test('a target that does not read holds its stream back, and no other', async 
   await new Pour(held).isHeldBack(t)
   const answer = await askHttp2(client, { ':method': 'POST', ':path': '/' }, 'x'.repeat(4_000_000))
   t.equal(answer.body, 'ok')
-  t.ok(client.remoteSettings.initialWindowSize! > 500_000)
 })
 
 t.test('HTTP/1 at a port of prior knowledge, byte by byte, and no HTTP/2 at others', async (t) => {

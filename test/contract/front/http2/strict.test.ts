@@ -17,6 +17,10 @@ const MALFORMED: Record<string, [string, string][]> = {
   upgrade: [...pseudo(), ['upgrade', 'websocket']],
   te: [...pseudo(), ['te', 'gzip']],
   'capital name': [...pseudo(), ['X-Own', 'a']],
+  'empty name': [...pseudo(), ['', 'a']],
+  'colon in a name': [...pseudo(), ['a:b', 'c']],
+  'line break in a value': [...pseudo(), ['x-cr', 'b\r\nevil: yes']],
+  'NUL in a value': [...pseudo(), ['if-match', 'b\0c']],
   'LF in the path': pseudo({ ':path': '/a\nGET /evil' }),
   'space in the path': pseudo({ ':path': '/ HTTP/1.1' }),
   'space in the method': pseudo({ ':method': 'GET /evil' }),
@@ -68,25 +72,6 @@ t.test('malformed requests reach no target', async (t) => {
   t.equal(origin.connections.length, 0)
   client.request(stream, pseudo())
   await until('the connection is as good as new', () => client.of(TYPE.data, stream).length > 0)
-})
-
-t.test('lines that no request can have are left out', async (t) => {
-  const origin = await rawOrigin(t, OK)
-  const front = await frontTo(origin, { requestId: false })
-  const client = await dialRaw(t, front.port)
-  client.request(1, [
-    ...pseudo(),
-    ['', 'a'],
-    ['a:b', 'c'],
-    ['x-cr', 'b\r\nevil: yes'],
-    ['x-nul', 'b\0c'],
-    ['x-good', 'd'],
-  ])
-  await until('an answer', () => client.of(TYPE.data, 1).length > 0)
-  t.match(
-    origin.connections[0]!.text,
-    /^GET \/ HTTP\/1.1\r\nHost: a\r\nx-good: d\r\nX-Forwarded-For/,
-  )
 })
 
 t.test('a body with a wrong length does not reach the target as complete', async (t) => {
