@@ -83,7 +83,13 @@ const LOST_ATTEMPTS_MAX = 3
  */
 export class LostAttempts {
   readonly #targets = new Set<string>()
+  readonly #factor: number
   #count = 0
+
+  /** `factor` multiplies the limits. */
+  constructor(factor = 1) {
+    this.#factor = factor
+  }
 
   /** `target`: its address. */
   add(target: string): void {
@@ -92,6 +98,9 @@ export class LostAttempts {
   }
 
   get areTooMany(): boolean {
-    return this.#targets.size >= LOST_TARGETS_MAX || this.#count >= LOST_ATTEMPTS_MAX
+    return (
+      this.#targets.size >= this.#factor * LOST_TARGETS_MAX ||
+      this.#count >= this.#factor * LOST_ATTEMPTS_MAX
+    )
   }
 }

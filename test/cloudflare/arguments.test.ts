@@ -6,6 +6,7 @@ import { runInNewContext } from 'node:vm'
 import t from 'tap'
 import * as runtime from '../../src/cloudflare/index.ts'
 import { serve } from '../helpers/servers.ts'
+import { until } from '../helpers/until.ts'
 import { projectHere } from './here.ts'
 
 // biome-ignore lint/suspicious/noExplicitAny: it stands for code without types
@@ -74,6 +75,7 @@ t.test('a queue converts types and delays', async (t) => {
     await t.rejects(env.QUEUE.send(Uint8Array.of(1), { contentType: 'xml' }), /Unsupported/)
   })
   await project.workers.get('cloudflare-queue', 'q').ring()
+  await until('the batch is delivered', () => received.length > 0)
   t.same(received, [1, 'a'])
 })
 

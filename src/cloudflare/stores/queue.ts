@@ -1,5 +1,5 @@
 /** Queues: a worker stores the messages and passes them to the project's `queue` handler in batches. */
-import { setTimeout as sleep } from 'node:timers/promises'
+import { setImmediate, setTimeout as sleep } from 'node:timers/promises'
 import { decodeValue, encodeValue } from '../../worker/section.ts'
 import type { Worker, WorkerClass } from '../../worker/worker.ts'
 import { toInt32, toOptions, toText } from '../http/arguments.ts'
@@ -116,15 +116,29 @@ export function queueWorker({ settingsOf, run }: Consumer): WorkerClass {
       const controller = new AbortController()
       const holding = this.#holdUntil(controller.signal, () => self.hold(ids))
       try {
-        const batch = new MessageBatch(this.key, messages, settings)
-        const hasFailed = await run(this, batch).then(
-          () => false,
-          (error: unknown) => {
-            console.error(error)
-            return true
-          },
+        // The attempt must be in the store before the handler can crash the host.
+        // A call from within the turn of the alarm would be refused as a cycle.
+        await setImmediate()
+        await self.hold([]).catch(() => undefined)
+        // The host was lost during the last attempt of a spent message.
+        const { live = [], spent = [] } = Object.groupBy(messages, ({ attempts }) =>
+          attempts > settings.retriesMax ? 'spent' : 'live',
         )
-        const { done, again, dead } = MessageBatch.settle(batch, hasFailed)
+        if (spent.length > 0) {
+          console.error(`queue ${this.key}: ${spent.length} messages have used up max_retries`)
+        }
+        const batch = new MessageBatch(this.key, live, settings)
+        const hasFailed =
+          live.length > 0 &&
+          (await run(this, batch).then(
+            () => false,
+            (error: unknown) => {
+              console.error(error)
+              return true
+            },
+          ))
+        const { done, again, dead: failed } = MessageBatch.settle(batch, hasFailed)
+        const dead = [...spent, ...failed]
         if (dead.length > 0 && settings.deadLetters) {
           const letters = this.workers.get<QueueCalls>(this.className, settings.deadLetters)
           await letters.call.add(dead.map(({ type, body }) => ({ type, body, delayMs: 0 })))

@@ -118,6 +118,7 @@ export class HostSessions {
       const session = this.#restore(worker, carried)
       const link = links.get(session.id)
       if (link) session.wake(link)
+      else session.isOrphan = true
       if (session instanceof WebSocketSession) log?.register(session, no)
       session.pendingClose = pendingClose
       if (pendingClose) session.closing = true
@@ -353,6 +354,7 @@ export class HostSessions {
       else if (session.front.front !== link.front!.front)
         session.worker.sessions.onOtherFront(session)
       session.front = link.front!
+      session.isOrphan = false
       session.attach(link, seen)
       return
     }

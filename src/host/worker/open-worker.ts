@@ -213,7 +213,9 @@ export class OpenWorker {
     const schedules = (): readonly Schedule[] => this.#schedules
     const state = (): SectionState => this.instance.state
     const alarmDeps = { ...deps, state, schedules, offer, interleaves: this.running.interleaves }
-    this.#alarm = deps.alarmClockOf?.(alarmDeps, name) ?? new AlarmClock(alarmDeps, name)
+    this.#alarm =
+      deps.alarmClockOf?.(alarmDeps, name) ??
+      new AlarmClock({ ...alarmDeps, durable: () => this.commits.durable() }, name)
     // Normally the turn that sets an alarm does this, but a worker that moved asleep may have had none here.
     this.#alarm.arm()
   }

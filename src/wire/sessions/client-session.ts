@@ -215,6 +215,12 @@ const UNACKED_BYTES_MAX = 4 * 1024 * 1024
  */
 const CLIENT_BYTES_MAX = 48 * 1024 * 1024
 
+/**
+ * The message of a resumable session gets this many times the usual attempts, because its client does not come back
+ * afterwards. If another worker crashes the hosts, it is in quarantine by then.
+ */
+const RESUMABLE_FACTOR = 2
+
 /** All that another front needs to go on with a session. */
 export interface MovedSession {
   readonly sid: SessionId
@@ -417,7 +423,7 @@ export class ClientSession {
     if (first === undefined || this.owner === undefined) return true
     if (first !== this.#lostMessage) this.#lost = undefined
     this.#lostMessage = first
-    this.#lost ??= new LostAttempts()
+    this.#lost ??= new LostAttempts(this.isResumable && !this.opening ? RESUMABLE_FACTOR : 1)
     this.#lost.add(`${this.owner.host}:${this.owner.port}`)
     return !this.#lost.areTooMany
   }

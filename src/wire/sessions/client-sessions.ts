@@ -281,7 +281,12 @@ export class ClientSessions {
       session.detach()
       const what = session.opening ? 'opened the session' : 'handled a message of the client'
       const message = `the host process of ${link.node} died while it ${what}`
-      this.#fail(session, new AriesError('ARIES_E_PROCESS_DIED', message))
+      const error = new AriesError('ARIES_E_PROCESS_DIED', message)
+      limitReached('fixed.sessionCrashes', message)
+      // After 1012 the client would resume its session and send the message again.
+      if (session.isResumable && !session.opening)
+        this.#end(session, 1011, forClient(error).message)
+      else this.#fail(session, error)
     }
   }
 

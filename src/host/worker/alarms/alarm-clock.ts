@@ -34,6 +34,8 @@ const BACKOFF_FIRST_MS = 1_000
 const BACKOFF_MAX_MS = 60_000
 /** Retry interval while the store is lost or the disk is full. These retries are not counted. */
 const TRANSIENT_RETRY_MS = 1_000
+/** An alarm that was overdue by this much when its worker opened may have crashed the previous host. */
+const SUSPECT_AFTER_MS = 1_000
 /** A timer cannot be longer than 2^31 ms. Longer waits use several timers. */
 const TIMER_MS_MAX = 3_600_000
 
@@ -45,6 +47,8 @@ export interface AlarmClockDeps {
   /** What the configuration sets for this worker. A new array after a change. */
   readonly schedules: () => readonly Schedule[]
   readonly offer: (mail: Mail) => void
+  /** Resolves when all turns so far are in the store. Undefined: there is no process that an alarm could crash. */
+  readonly durable?: () => Promise<void> | undefined
   readonly interleaves?: boolean | undefined
   /** The longest time that a timer of `clock` is set for. */
   readonly timerMsMax?: number
@@ -64,10 +68,15 @@ export class AlarmClock {
   /** Consecutive failures of `start` or `migrate`, before `alarm` was called. */
   #startFailures = 0
   #stopped = false
+  /** Alarms that are due before this time have their attempt counted first. */
+  readonly #suspectBeforeMs: number
+  /** The alarm whose next attempt is in the store already, as it was before. */
+  #counted: StoredAlarm | undefined
 
   constructor(deps: AlarmClockDeps, worker: string) {
     this.#deps = deps
     this.#worker = worker
+    this.#suspectBeforeMs = deps.durable ? deps.clock.wallMs() - SUSPECT_AFTER_MS : 0
   }
 
   /** Sets the timer according to the state. Call it after a turn that changed internal sections. */
@@ -117,8 +126,65 @@ export class AlarmClock {
     this.#timer = clock.after(delayMs, () => {
       if (clock.wallMs() < dueMs) this.#wait(dueMs)
       else if (isVacant(this.#deps.state())) this.#change(removeExpiry)
-      else this.#offer(ringMail(this.#deps, this.#onEnd))
+      else if (dueMs < this.#suspectBeforeMs && this.#uncounted()) this.#countAttempt()
+      else this.#offer(ringMail(this.#deps, this.#onEnd, this.#next))
     })
+  }
+
+  /** The earliest alarm, with the number of attempts that have really failed. */
+  readonly #next: ChooseAlarm = (alarms) => {
+    const alarm = earliest(alarms)
+    return alarm && this.#isCounted(alarm) ? { ...alarm, attempts: alarm.attempts - 1 } : alarm
+  }
+
+  #isCounted(alarm: StoredAlarm): boolean {
+    const counted = this.#counted
+    if (!counted || !isSameAlarm(alarm, counted)) return false
+    return alarm.dueMs === counted.dueMs && alarm.attempts === counted.attempts + 1
+  }
+
+  /** The earliest alarm, if its attempt has to be counted before it fires. */
+  #uncounted(): StoredAlarm | undefined {
+    const { sections } = this.#deps.state()
+    const alarm = earliest(alarmsIn((name) => sections.get(name)))
+    return alarm && alarm.dueMs < this.#suspectBeforeMs && !this.#isCounted(alarm)
+      ? alarm
+      : undefined
+  }
+
+  /** Stores the next attempt as failed before it begins, because nothing can do that after a crash. */
+  #countAttempt(): void {
+    const run = (): void => {
+      const alarm = this.#uncounted()
+      if (!alarm) return
+      const state = this.#deps.state()
+      const alarms = alarmsIn((name) => state.reserved(name))
+      if (alarm.attempts > RETRIES_MAX) {
+        this.#giveUp(alarms, alarm)
+        return
+      }
+      this.#counted = alarm
+      const attempts = alarm.attempts + 1
+      saveAlarms(
+        state,
+        alarms.map((one) => (isSameAlarm(one, alarm) ? { ...one, attempts } : one)),
+      )
+    }
+    // The turn of a relaxed worker succeeds before its commit. If that fails, the worker is dropped.
+    const succeed = (): void => {
+      Promise.resolve(this.#deps.durable?.()).then(
+        () => this.#onEnd(undefined, undefined),
+        () => undefined,
+      )
+    }
+    this.#offer(alarmMail(this.#deps, this.#onEnd, { run, succeed }))
+  }
+
+  #giveUp(alarms: readonly StoredAlarm[], alarm: StoredAlarm): void {
+    const { log, state, clock } = this.#deps
+    log.error({ worker: this.#worker, alarm: figures(alarm) }, 'alarm given up')
+    limitReached('fixed.alarmRetries', 'an alarm failed too often and was given up')
+    saveAlarms(state(), without(alarms, alarm, clock.wallMs()))
   }
 
   #offer(mail: Mail): void {
@@ -164,9 +230,7 @@ export class AlarmClock {
     const current = alarms.find((one) => isSameAlarm(one, failed))
     if (current?.dueMs !== dueMs) return
     if (attempts >= RETRIES_MAX) {
-      limitReached('fixed.alarmRetries', 'an alarm failed too often and was given up')
-      this.#deps.log.error({ alarm: figures(current) }, 'alarm given up')
-      saveAlarms(state, without(alarms, current, nowMs))
+      this.#giveUp(alarms, current)
       return
     }
     const next = { ...current, dueMs: nowMs + backoffMs(attempts), attempts: attempts + 1 }
@@ -206,7 +270,7 @@ function alarmMail({ clock }: AlarmClockDeps, onEnd: EndHandler, handlers: Parti
 }
 
 /** The turn of the earliest alarm that is due. Unless it fails, the alarm is removed or gets its next time. */
-function ringMail(deps: AlarmClockDeps, onEnd: EndHandler, choose: ChooseAlarm = earliest): Mail {
+function ringMail(deps: AlarmClockDeps, onEnd: EndHandler, choose: ChooseAlarm): Mail {
   let attempted: StoredAlarm | undefined
   /** Only set for an interleaving worker. */
   let ringingIn: SectionState | undefined

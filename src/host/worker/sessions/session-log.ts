@@ -22,6 +22,8 @@ import {
 } from './session-events.ts'
 
 const PREFIX = `${SESSION_SECTIONS}/`
+/** The number of attempts to end a session, and its id: see `orphans.ts`. */
+export const CLOSE_ATTEMPTS_SECTION = `${SESSION_SECTIONS}-closing`
 /** Each turn rewrites the last page, so pages are small. */
 const PAGE_BYTES_MAX = 1_800
 /** A page with the state of many sessions. */
@@ -60,7 +62,8 @@ export function hasLog({ size, sections }: SectionState): boolean {
 /** Removes the log, because the sessions of the class are not durable any more. */
 export function forgetLog(state: SectionState): void {
   for (const name of state.sections.keys())
-    if (name.startsWith(PREFIX)) state.setReserved(name, undefined)
+    if (name.startsWith(PREFIX) || name === CLOSE_ATTEMPTS_SECTION)
+      state.setReserved(name, undefined)
 }
 
 const packr = new Packr({ useRecords: false })
@@ -169,6 +172,9 @@ export class SessionLog {
     const entries = eventsOf(events, this.#numbers)
     const renews = (this.#isOutdated || this.#hasGrown) && !this.#isReleasing
     if (entries.length === 0 && !renews) return nothing
+    if ((gone.length > 0 || this.#isOutdated) && state.reserved(CLOSE_ATTEMPTS_SECTION)) {
+      state.setReserved(CLOSE_ATTEMPTS_SECTION, undefined)
+    }
     if (this.#numbers.size === gone.length) {
       for (const { no } of this.#pages) state.setReserved(PREFIX + no, undefined)
       return () => this.#clear()

@@ -1,5 +1,6 @@
 import { type AriesError, forClient } from '../../../base/errors.ts'
 import type { Frame, SessionId } from '../../../wire/sessions/session-frames.ts'
+import type { SectionState } from '../../../worker/state.ts'
 import type { Worker } from '../../../worker/worker.ts'
 import type { DeferredMail, Mail } from '../turns/mailbox.ts'
 import type { WorkerMeter } from '../turns/meter.ts'
@@ -19,6 +20,7 @@ export interface Inbox {
 
 /** The parts of `OpenWorker` that sessions use. */
 export interface SessionWorker {
+  readonly state: SectionState
   readonly name: string
   readonly dropped: boolean
   readonly meter: WorkerMeter
@@ -77,6 +79,8 @@ export abstract class WorkerSession implements SlowClient {
   accepted = false
   /** The worker knows the session, so its close handler must be called. */
   isKnown = false
+  /** It was restored from the log, and no front has attached to it since. */
+  isOrphan = false
   /** The worker has the client's listeners in memory. */
   staysAwake = false
   /** The worker can send no more messages, because it closed the session or the client has disconnected. */

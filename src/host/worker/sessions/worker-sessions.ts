@@ -7,6 +7,7 @@ import type { WorkerTcpSocket } from '../../../worker/worker.ts'
 import { InternalMail, OutboundMessagesMail } from '../turns/internal-mail.ts'
 import { type Attached, AttachedIndex } from './attached.ts'
 import type { CarriedSession } from './carried.ts'
+import { Orphans } from './orphans.ts'
 import type { WorkerSession } from './session.ts'
 import { SessionInbox } from './session-inbox.ts'
 import type { SessionLog } from './session-log.ts'
@@ -34,6 +35,7 @@ export class WorkerSessions {
   /** Undefined: the sessions are not durable. */
   readonly log: SessionLog | undefined
   #outbound: OutboundMessagesMail | undefined
+  #orphans: Orphans | undefined
   readonly slow: SlowClients<WorkerSession>
   /** Removes an ended session from the host's index. */
   onRemoved: ((session: WorkerSession) => void) | undefined
@@ -153,7 +155,10 @@ export class WorkerSessions {
     session.closing = true
     session.left = [code, reason]
     this.slow.drop(session)
-    this.#deps.offer(new CloseMail(session, this.#deps))
+    if (session.isOrphan) {
+      this.#orphans ??= new Orphans(this.#deps)
+      this.#orphans.close(session)
+    } else this.#deps.offer(new CloseMail(session, this.#deps))
   }
 
   /** The client of a raw connection has received enough to get more. */
