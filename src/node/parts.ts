@@ -187,7 +187,10 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
   const takeover = new Takeover({ store, ownership, placer, log, world })
   const alarms = new AlarmScan(
     { store, ownership, open, log: log.child({ component: 'alarms' }), world },
-    { mayScan: () => lease.incarnation !== 0 && lease.trouble === undefined },
+    {
+      classes: () => classes().keys(),
+      mayScan: () => lease.incarnation !== 0 && lease.trouble === undefined,
+    },
   )
   const scheduled = new ScheduledWorkers({ ownership, log, world })
 

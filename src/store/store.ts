@@ -290,8 +290,13 @@ export interface Store extends JobStore {
   ): Promise<CommitResult[]>
   /** The state after one turn. With `begin`, a large one is not returned in `sections`. */
   load(id: WorkerId, begin?: BeginLoad): Promise<LoadedWorker | undefined>
-  /** Workers whose alarm is due after `afterMs` and until `beforeMs`, earliest first. Wall clock. */
-  dueAlarms(afterMs: number, beforeMs: number, limit: number): Promise<DueAlarm[]>
+  /** Workers whose alarm is due after `afterMs` and until `beforeMs`, earliest first. Wall clock. `classes`: only theirs. */
+  dueAlarms(
+    afterMs: number,
+    beforeMs: number,
+    limit: number,
+    classes?: readonly string[],
+  ): Promise<DueAlarm[]>
 
   /** Finishes running calls and refuses new ones. Idempotent. */
   close(): Promise<void>

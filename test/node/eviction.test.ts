@@ -256,7 +256,10 @@ function startScan(t: Test, deps: object): { waitedMs: number } {
     },
   }
   const all = { ...deps, log, world: { random: { next: () => 0.5 }, clock } }
-  const scan = new AlarmScan(all as unknown as AlarmScanDeps, { mayScan: () => true })
+  const scan = new AlarmScan(all as unknown as AlarmScanDeps, {
+    mayScan: () => true,
+    classes: () => ['gone', 'report'],
+  })
   t.teardown(() => scan.stop())
   scan.start()
   return clock
@@ -308,4 +311,31 @@ t.test('opens all workers with overdue alarms without a pause', async (t) => {
   })
   await until('all are open', () => opened.size === due.length)
   t.ok(untilAllMs < 3_000, `it waited for ${untilAllMs} ms`)
+})
+
+t.test('alarms of removed and broken classes do not delay others', async (t) => {
+  const due = Array.from({ length: 16_000 }, (_, i) => ({
+    id: { class: i % 2 ? 'removed' : 'gone', key: String(i) },
+    dueMs: MIDNIGHT_MS + i,
+  }))
+  due.push({ id: { class: 'report', key: 'last' }, dueMs: 50_000 })
+  const tried: string[] = []
+  startScan(t, {
+    open: { has: () => false },
+    store: {
+      dueAlarms: async (afterMs: number, _: number, limit: number, classes?: string[]) =>
+        due
+          .filter(({ id, dueMs }) => dueMs > afterMs && classes?.includes(id.class) !== false)
+          .slice(0, limit),
+    },
+    ownership: {
+      resolve: async (id: WorkerId) => {
+        tried.push(id.class)
+        if (id.class !== 'report') throw new Error('its module does not load')
+      },
+    },
+  })
+  await until('the last one opens', () => tried.includes('report'))
+  t.ok(tried.indexOf('report') <= 600, 'after three pages at most')
+  t.notOk(tried.includes('removed'))
 })

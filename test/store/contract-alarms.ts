@@ -26,6 +26,8 @@ export async function alarmRules(t: Test, store: Store, other: Store): Promise<v
     t.same(await due(THEN + 5, THEN + 70_000), [d, a, c], 'after, and not at')
     t.same(await due(THEN, THEN + 70_000, 2), [b, d])
     t.match(await other.dueAlarms(THEN, THEN + 10, 1), [{ id: b, dueMs: THEN + 5 }])
+    t.match(await other.dueAlarms(THEN, THEN + 10, 9, ['other', b!.class]), [{ id: b }])
+    t.same(await other.dueAlarms(THEN, THEN + 10, 9, ['other']), [], 'only of the given classes')
 
     const { node } = workers[1]!
     await store.commit(node, 1, [turn(b!, 1, 2, {}, [ALARM_SECTION])])

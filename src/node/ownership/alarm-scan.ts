@@ -26,17 +26,64 @@ export interface AlarmScanDeps {
  * scans, and the store lets only one of them claim a worker.
  */
 export class AlarmScan {
+  readonly #cursor: Cursor
+  readonly #stuckCursor: Cursor
+
+  constructor(
+    deps: AlarmScanDeps,
+    init: { mayScan: () => boolean; classes: () => Iterable<string> },
+  ) {
+    // Classes whose alarms stay overdue have a cursor of their own, so that they do not delay the others.
+    const stuck = new Set<string>()
+    const classes = (areStuck: boolean): string[] =>
+      init.mayScan() ? [...init.classes()].filter((name) => stuck.has(name) === areStuck) : []
+    const onCaughtUp = (name: string): void => void stuck.delete(name)
+    const onStuck = (name: string): void => {
+      stuck.add(name)
+      if (!this.#stuckCursor.isStarted) this.#stuckCursor.start()
+    }
+    this.#cursor = new Cursor(deps, { classes: () => classes(false), onStuck })
+    this.#stuckCursor = new Cursor(deps, { classes: () => classes(true), onCaughtUp })
+  }
+
+  start(): void {
+    this.#cursor.start()
+  }
+
+  stop(): void {
+    this.#cursor.stop()
+    this.#stuckCursor.stop()
+  }
+}
+
+interface CursorInit {
+  /** The classes to scan now. */
+  readonly classes: () => readonly string[]
+  /** Called for the classes of a full page that brought no progress. */
+  readonly onStuck?: (name: string) => void
+  /** Called for a class that had no overdue alarm in a whole pass. */
+  readonly onCaughtUp?: (name: string) => void
+}
+
+/** Goes through the overdue alarms of some classes, page by page, and then begins again. */
+class Cursor {
   readonly #deps: AlarmScanDeps
-  readonly #mayScan: () => boolean
+  readonly #init: CursorInit
+  /** The classes with overdue alarms in this pass. */
+  readonly #seen = new Set<string>()
   #timer: TimerHandle | undefined
   #stopped = false
   /** Where the next page begins, so that workers that cannot be opened do not hide the others. */
   #afterMs = 0
   #pageMax = PAGE
 
-  constructor(deps: AlarmScanDeps, init: { mayScan: () => boolean }) {
+  constructor(deps: AlarmScanDeps, init: CursorInit) {
     this.#deps = deps
-    this.#mayScan = init.mayScan
+    this.#init = init
+  }
+
+  get isStarted(): boolean {
+    return this.#timer !== undefined
   }
 
   start(): void {
@@ -72,11 +119,13 @@ export class AlarmScan {
 
   /** Returns whether more workers can be opened at once. */
   async #scan(): Promise<boolean> {
-    if (!this.#mayScan()) return false
+    const { onStuck, onCaughtUp } = this.#init
+    const classes = this.#init.classes()
+    if (classes.length === 0) return false
     const { store, ownership, open, log, world } = this.#deps
     try {
       const beforeMs = world.clock.wallMs() - OVERDUE_MS
-      const page = await store.dueAlarms(this.#afterMs, beforeMs, this.#pageMax)
+      const page = await store.dueAlarms(this.#afterMs, beforeMs, this.#pageMax, classes)
       const isFull = page.length === this.#pageMax
       this.#turnPage(page)
       const queue = page.map(({ id }) => id).filter((id) => !open.has(id))
@@ -91,6 +140,14 @@ export class AlarmScan {
           log.debug({ err: error, worker }, 'could not open a worker with a due alarm')
         }
       })
+      for (const { id } of page) {
+        this.#seen.add(id.class)
+        if (isFull && opened === 0) onStuck?.(id.class)
+      }
+      if (!isFull) {
+        for (const name of classes) if (!this.#seen.has(name)) onCaughtUp?.(name)
+        this.#seen.clear()
+      }
       return isFull && opened > 0
     } catch (error) {
       log.debug({ err: error }, 'could not scan the alarms')

@@ -274,9 +274,15 @@ export class VirtualStore {
     return { epoch: row.epoch, seq: row.seq, version: row.version, sections }
   }
 
-  dueAlarms(afterMs: number, beforeMs: number, limit: number): DueAlarm[] {
+  dueAlarms(
+    afterMs: number,
+    beforeMs: number,
+    limit: number,
+    classes?: readonly string[],
+  ): DueAlarm[] {
     const due: DueAlarm[] = []
     for (const { id, sections } of this.workers.values()) {
+      if (classes?.includes(id.class) === false) continue
       const value = sections.get(ALARM_SECTION)
       const dueMs = value ? decodeAlarm(value).dueMs : Number.NaN
       if (dueMs > afterMs && dueMs <= beforeMs) due.push({ id, dueMs })
@@ -368,8 +374,13 @@ class StoreConnection implements Store {
     return this.#call('load', () => this.#store.load(id))
   }
 
-  dueAlarms(afterMs: number, beforeMs: number, limit: number): Promise<DueAlarm[]> {
-    return this.#call('dueAlarms', () => this.#store.dueAlarms(afterMs, beforeMs, limit))
+  dueAlarms(
+    afterMs: number,
+    beforeMs: number,
+    limit: number,
+    classes?: readonly string[],
+  ): Promise<DueAlarm[]> {
+    return this.#call('dueAlarms', () => this.#store.dueAlarms(afterMs, beforeMs, limit, classes))
   }
 
   /** No simulated member runs jobs. */

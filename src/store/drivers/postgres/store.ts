@@ -186,7 +186,8 @@ const WORKERS = {
 const DUE_ALARMS = {
   name: 'aries-due-alarms',
   text: `SELECT w.class, w.key, s.value FROM aries_sections s JOIN aries_workers w ON w.id = s.worker
-    WHERE s.name = '${ALARM_SECTION}' AND s.value >= $1 AND s.value < $2 ORDER BY s.value LIMIT $3`,
+    WHERE s.name = '${ALARM_SECTION}' AND s.value >= $1 AND s.value < $2
+      AND ($4::jsonb IS NULL OR $4::jsonb ? w.class) ORDER BY s.value LIMIT $3`,
 }
 
 /** The store for clusters of several machines. Needs PostgreSQL 15 or newer. */
@@ -383,9 +384,19 @@ export class PostgresStore implements Store {
     return this.#loads.load(id, begin)
   }
 
-  async dueAlarms(afterMs: number, beforeMs: number, limit: number): Promise<DueAlarm[]> {
+  async dueAlarms(
+    afterMs: number,
+    beforeMs: number,
+    limit: number,
+    classes?: readonly string[],
+  ): Promise<DueAlarm[]> {
     checkAlarmRange(afterMs, beforeMs, limit)
-    const values = [alarmBound(afterMs + 1), alarmBound(beforeMs + 1), limit]
+    const values = [
+      alarmBound(afterMs + 1),
+      alarmBound(beforeMs + 1),
+      limit,
+      classes ? JSON.stringify(classes) : null,
+    ]
     return (await this.#session.query(DUE_ALARMS, values)).map((row) => ({
       id: { class: String(row['class']), key: String(row['key']) },
       dueMs: decodeAlarm(row['value'] as Uint8Array).dueMs,

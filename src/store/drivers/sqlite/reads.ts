@@ -70,7 +70,8 @@ export class Reads {
     this.#workers = db.prepare(PAGE)
     this.#alarms = db.prepare(
       `SELECT w.class, w.key, s.value FROM aries_sections s JOIN aries_workers w ON w.id = s.worker
-       WHERE s.name = '${ALARM_SECTION}' AND s.value >= ? AND s.value < ? ORDER BY s.value LIMIT ?`,
+       WHERE s.name = '${ALARM_SECTION}' AND s.value >= ? AND s.value < ?
+         AND (? IS NULL OR w.class IN (SELECT value FROM json_each(?))) ORDER BY s.value LIMIT ?`,
     )
     this.#job = db.prepare(`${JOB} WHERE j.id = ?`)
     const list = (states: string, order: string): StatementSync =>
@@ -124,8 +125,20 @@ export class Reads {
     return this.#workers.all(details ? 1 : 0, ...bounds, limit).map(toListed)
   }
 
-  dueAlarms(afterMs: number, beforeMs: number, limit: number): DueAlarm[] {
-    const rows = this.#alarms.all(alarmBound(afterMs + 1), alarmBound(beforeMs + 1), limit)
+  dueAlarms(
+    afterMs: number,
+    beforeMs: number,
+    limit: number,
+    classes?: readonly string[],
+  ): DueAlarm[] {
+    const names = classes ? JSON.stringify(classes) : null
+    const rows = this.#alarms.all(
+      alarmBound(afterMs + 1),
+      alarmBound(beforeMs + 1),
+      names,
+      names,
+      limit,
+    )
     return rows.map((row) => ({
       id: { class: row['class'] as string, key: row['key'] as string },
       dueMs: decodeAlarm(row['value'] as Uint8Array).dueMs,

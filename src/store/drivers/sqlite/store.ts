@@ -207,9 +207,14 @@ export class SqliteStore implements Store {
     return slice && toLoaded(slice, slice.parts.flatMap(splitSections))
   }
 
-  async dueAlarms(afterMs: number, beforeMs: number, limit: number): Promise<DueAlarm[]> {
+  async dueAlarms(
+    afterMs: number,
+    beforeMs: number,
+    limit: number,
+    classes?: readonly string[],
+  ): Promise<DueAlarm[]> {
     checkAlarmRange(afterMs, beforeMs, limit)
-    return this.#read('dueAlarms', afterMs, beforeMs, limit)
+    return this.#read('dueAlarms', afterMs, beforeMs, limit, classes)
   }
 
   async job(id: string): Promise<JobRecord | undefined> {
