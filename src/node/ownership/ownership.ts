@@ -166,7 +166,8 @@ export class Ownership {
         return await this.#place(id, record, search)
       } catch (error) {
         if (!isWorthRetrying(error)) throw error
-        last = error
+        // The refusal of one node is not final, also if it is the last before the time is over.
+        last = isClassOlder(error) ? noTarget(error.message) : error
       }
       await sleep(clock, RESOLVE_RETRY_MS)
     }

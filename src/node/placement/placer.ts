@@ -24,6 +24,9 @@ function demandOfClass(className: string, loads: Iterable<LoadVector>): Demand {
 }
 
 const NO_HOST = 'no host process'
+const NOT_REGISTERED = 'not registered'
+/** Reasons that can pass by themselves, as after a pause of the node. */
+const PASSING = new Set<string | undefined>([NO_HOST, NOT_REGISTERED, 'suspect', 'unreachable'])
 /** Reasons that an operator set: draining, cordoned, `perNodeMax` of the class. */
 const BY_OPERATOR = /^(?:draining|cordoned|has \d+ of at most )/
 /** Nodes that a class is not pinned to do not count. The others may be down, and back soon. */
@@ -40,9 +43,9 @@ export function isAtPerNodeMax({ candidates }: Decision): boolean {
   return candidates.some(({ excluded }) => excluded?.includes(' of at most '))
 }
 
-/** Whether a node was left out because its host process starts. That may bring newer code. */
+/** Whether a node was left out that may be back soon, perhaps with newer code. */
 export function awaitsHost({ candidates }: Decision): boolean {
-  return candidates.some(({ excluded }) => excluded === NO_HOST)
+  return candidates.some(({ excluded }) => PASSING.has(excluded))
 }
 
 /** Why each candidate refused the worker: `n1: draining; n2: pinned to n3`. */
@@ -145,7 +148,7 @@ export class Placer {
     if (member.meta.hostPorts.length === 0) return NO_HOST
     if (member.meta.draining) return 'draining'
     if (member.meta.cordoned) return 'cordoned'
-    if (member.meta.incarnation === 0) return 'not registered'
+    if (member.meta.incarnation === 0) return NOT_REGISTERED
     return undefined
   }
 
