@@ -81,10 +81,16 @@ export function ownFilesForChild(as: number): {
 /** The `execArgv` with which a thread or a process loads even its first module from the copy. */
 export function ownFilesFlags(): string[] {
   if (own === undefined) return []
-  // `fork` passes `execArgv` on, and `--import` would change how Node loads the programs of authors.
-  const code = `import { getEnvironmentData } from 'node:worker_threads'
+  // `fork` and new threads inherit `execArgv`, and `--import` would change how Node loads the programs of authors.
+  const code = `import { syncBuiltinESMExports } from 'node:module'
+import threads, { getEnvironmentData } from 'node:worker_threads'
 const at = process.execArgv.indexOf(import.meta.url)
 if (at > 0) process.execArgv.splice(at - 1, 2)
+threads.Worker = new Proxy(threads.Worker, {
+  construct: (Worker, [file, options], target) =>
+    Reflect.construct(Worker, [file, { ...options, execArgv: options?.execArgv ?? [] }], target),
+})
+syncBuiltinESMExports()
 const files = getEnvironmentData('${KEY}') ?? JSON.parse(process.env.${KEY} ?? 'null')
 if (files) (${loadFrom})(files)`
   return ['--import', `data:text/javascript,${encodeURIComponent(code)}`]

@@ -5,7 +5,7 @@ import { storeAtStart } from './store.ts'
 
 /** The sections that a running member does not reload. */
 const AT_START = {
-  node: ['store', 'gossip', 'pool', 'host', 'calls', 'move', 'jobs', 'log'],
+  node: ['store', 'gossip', 'pool', 'host', 'calls', 'move', 'jobs', 'log', 'locale'],
   front: ['gossip', 'log'],
 } as const satisfies Record<string, readonly (keyof Config)[]>
 

@@ -73,6 +73,12 @@ export const configSchema = z
       .describe(
         'A project for Cloudflare Workers: its folder or its wrangler file, relative to this file. It gets the requests that no route takes, and its Durable Objects are workers. With it, limits default to those of Cloudflare, and local time is UTC (docs/guides/durable-objects.md).',
       ),
+    locale: z
+      .enum(['cloudflare', 'system'])
+      .optional()
+      .describe(
+        'The time zone and locale of all tasks and workers, which share their processes. `cloudflare`: UTC and English. `system`: those of the node, also for a project. Default: `cloudflare` with a project, else `system`.',
+      ),
     gossip: z
       .strictObject({
         preset: z

@@ -69,6 +69,8 @@ export interface RequestHead {
   readonly identity?: ClientIdentity | undefined
   /** The headers by which the client may identify itself, as one text. Read it before a login changes them. */
   readonly credentials: string
+  /** The values that `idempotency.sender` names. They take the place of the `credentials`. */
+  namedCredentials?: string | undefined
   /** The login of the route sets it. */
   login?: Login | undefined
   /** Set if this request or an earlier one of its client logs connections in. `findConnectionLogin` sets it. */

@@ -6,12 +6,14 @@
 import { hash } from 'node:crypto'
 import { HEADER } from './headers.ts'
 
-/** Both parts are digests, or empty. */
+/** All parts are digests, or empty. */
 export interface KeyHolder {
   /** The user that the front has identified, by a login or a certificate. */
   readonly user: string
   /** What else the sender has shown. */
   readonly credentials: string
+  /** For a call: the key of the request, if that is so short that the call's key may contain it by chance. */
+  readonly shortKey?: string | undefined
 }
 
 interface Headers {
@@ -20,6 +22,8 @@ interface Headers {
 
 /** In base64: 132 bits. A worker saves a thousand of them. */
 const DIGEST_LENGTH = 22
+/** A key of this length is not part of another one by chance. */
+const LONG_KEY_LENGTH = 16
 
 /** The digests differ for each key, so stored replies do not show which have the same sender. */
 export function keyHolder(key: string, user: string, credentials: string): KeyHolder {
@@ -35,16 +39,24 @@ export function credentialsIn(headers: Headers): string {
   return headers.list('cookie') ?? ''
 }
 
-export function formatHolder({ user, credentials }: KeyHolder): string {
-  return `${user};${credentials}`
+export function formatHolder({ user, credentials, shortKey }: KeyHolder): string {
+  return `${user};${credentials}${shortKey ? `;${shortKey}` : ''}`
+}
+
+/** Whether a reply that was stored for one may go to the other. */
+export function mayShareReply(a: KeyHolder | undefined, b: KeyHolder | undefined): boolean {
+  if (!a || !b) return true
+  // Requests with different keys have led to the same key of a call, so that is the application's own.
+  if (a.shortKey && b.shortKey && a.shortKey !== b.shortKey) return true
+  return a.user === b.user && a.credentials === b.credentials
 }
 
 /** The holder of the key of a request. Undefined: code of the application calls with a key of its own. */
 export function holderIn(headers: Headers, key: string, isCall: boolean): KeyHolder | undefined {
   const named = headers.list(HEADER.holder)
   if (named !== undefined) {
-    const [user = '', credentials = ''] = named.split(';')
-    return { user, credentials }
+    const [user = '', credentials = '', shortKey] = named.split(';')
+    return { user, credentials, shortKey }
   }
   const credentials = credentialsIn(headers)
   return isCall && credentials === '' ? undefined : keyHolder(key, '', credentials)
@@ -68,5 +80,8 @@ export function holderOfCall(
 ): KeyHolder | undefined {
   if (holder === undefined || !call.key.includes(key)) return undefined
   if (call.key === key && call.url === target) return holder
-  return { user: '', credentials: holder.user + holder.credentials }
+  const isShort = key.length < LONG_KEY_LENGTH && key !== call.key
+  const shortKey =
+    holder.shortKey ?? (isShort ? keyHolder(call.key, '', key).credentials : undefined)
+  return { user: '', credentials: holder.user + holder.credentials, shortKey }
 }

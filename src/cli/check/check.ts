@@ -97,6 +97,16 @@ async function projectWarnings({ project }: Pick<Config, 'project'>): Promise<re
   return [...project.warnings, ...(await platform.checkFiles(project))]
 }
 
+/** A project changes the time zone and locale of the tasks and workers beside it. */
+function localeWarnings({ project, locale, tasks, classes }: Config): string[] {
+  if (!project || locale !== undefined) return []
+  const files = [...tasks.values(), ...[...classes.values()].map(({ file }) => file)]
+  if (files.every((file) => file === project.file)) return []
+  return [
+    'locale: beside a Cloudflare project, all tasks and workers have UTC and English formats; set `locale: system` for those of the machine, or `locale: cloudflare` to keep this',
+  ]
+}
+
 export async function check(options: ConfigOptions & { readonly json?: boolean }): Promise<void> {
   const readings: string[] = []
   const valueWarnings: string[] = []
@@ -109,6 +119,7 @@ export async function check(options: ConfigOptions & { readonly json?: boolean }
   const moduleWarnings = await checkFiles(config)
   const warnings = [
     ...(await projectWarnings(config)),
+    ...localeWarnings(config),
     ...moduleWarnings,
     ...routeWarnings(config),
     ...valueWarnings,

@@ -1,6 +1,6 @@
 /** KV: each namespace is a worker with a database. */
 
-import { toInt32, toOptions, toText } from '../http/arguments.ts'
+import { toInteger, toOptions, toText } from '../http/arguments.ts'
 import { currentContext } from '../http/event-context.ts'
 import { STORE_CLASSES } from '../wrangler/stores.ts'
 import { type BytesLike, bytesOf } from './bytes.ts'
@@ -173,7 +173,7 @@ export class KvNamespace {
 
   async list(options?: ListOptions): Promise<object> {
     const { prefix, limit, cursor } = toOptions(options, 'options')
-    const size = Math.min(Math.max(toInt32(limit), 0) || LIST_MAX, LIST_MAX)
+    const size = Math.min(Math.max(toInteger(limit), 0) || LIST_MAX, LIST_MAX)
     const after = cursor ? Buffer.from(toText(cursor), 'base64url').toString() : ''
     const found = await this.#worker.page({ prefix: toText(prefix ?? ''), after, limit: size })
     const isComplete = found.length <= size
@@ -216,13 +216,19 @@ function checkKey(method: string, key: string): void {
   )
 }
 
+/** In seconds this is after the year 30000, in milliseconds it was in 2001. */
+const EXPIRATION_S_MAX = 1e12
+
 /** Expiry in seconds since 1970. Null: never. */
 function expiryOf(options: PutOptions): number | null {
   const [ttl, expiration] = [options.expirationTtl, options.expiration].map((given) => {
-    return given === undefined || given === null ? undefined : toInt32(given)
+    return given === undefined || given === null ? undefined : toInteger(given)
   })
+  if (ttl === undefined && (expiration ?? 0) >= EXPIRATION_S_MAX) {
+    throw new TypeError('Value out of range. An expiration is in seconds, not in milliseconds.')
+  }
   if (ttl !== undefined) {
-    if (ttl >= TTL_MIN_S) return nowS() + ttl
+    if (ttl >= TTL_MIN_S) return Math.min(nowS() + ttl, EXPIRATION_S_MAX)
     const why = `Expiration TTL must be at least ${TTL_MIN_S}.`
     throw failure('PUT', 400, `Invalid expiration_ttl of ${ttl}. ${why}`)
   }

@@ -98,6 +98,7 @@ export class ClientRequest extends ParsedRequest implements RequestHead {
   guarded: readonly string[] = []
   route: RequestHead['route']
   login: RequestHead['login']
+  namedCredentials: string | undefined
   recording: Recording | undefined
   translation: RequestHead['translation']
   /** `Host` for the target, when it differs from the client's. Empty: the target's own address. */
@@ -150,7 +151,7 @@ export class ClientRequest extends ParsedRequest implements RequestHead {
       this.headers
         .flatMap(([each, value]) => (each.toLowerCase() === name ? [value] : []))
         .join() || undefined
-    return credentialsIn({ list })
+    return this.namedCredentials ?? credentialsIn({ list })
   }
 
   findConnectionLogin(): ConnectionLogin | undefined {
@@ -243,12 +244,15 @@ export class ClientRequest extends ParsedRequest implements RequestHead {
 
   /** Tells a worker whose `Idempotency-Key` it is, if the front knows more than the headers show. */
   #holderLine(): string {
-    const { login, sender, fields } = this
+    const { login, sender, fields, namedCredentials } = this
     // That of a proxy says nothing about its clients.
     const certificate = sender.trust === undefined ? sender.identity?.login : undefined
-    const key = (login ?? certificate) && fields.list('idempotency-key')
+    const key = (login ?? certificate ?? namedCredentials) && fields.list('idempotency-key')
     if (key === undefined) return ''
-    const credentials = [login?.credentials ?? credentialsIn(fields), certificate]
+    const credentials = [
+      login?.credentials ?? namedCredentials ?? credentialsIn(fields),
+      certificate,
+    ]
     const user = login?.user ?? certificate?.user ?? ''
     const holder = keyHolder(key, user, JSON.stringify(credentials))
     return `${HEADER.holder}: ${formatHolder(holder)}\r\n`

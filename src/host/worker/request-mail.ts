@@ -7,7 +7,7 @@ import type { Logger } from '../../base/log.ts'
 import type { Clock } from '../../base/world.ts'
 import { HEADER, type OwnerAddress } from '../../wire/headers.ts'
 import { isInnerHeader } from '../../wire/http1/fields.ts'
-import type { KeyedRequest, KeyHolder } from '../../wire/idempotency-holder.ts'
+import { type KeyedRequest, type KeyHolder, mayShareReply } from '../../wire/idempotency-holder.ts'
 import { CallError } from '../../worker/call-error.ts'
 import { faultOf, responseOf } from '../../worker/foreign-response.ts'
 import { type LeanParts, leanParts } from '../../worker/lean-response.ts'
@@ -193,7 +193,12 @@ export abstract class RequestMail implements Mail {
       return reply
     }
     // The holder comes first: others must not find out what the request was.
-    if (!isSameHolder(saved.holder, holder)) throw reused(key, 'with other credentials')
+    if (!mayShareReply(saved.holder, holder)) {
+      throw reused(
+        key,
+        'with other credentials; `idempotency.sender` of the route can name the cookies or headers that identify a sender',
+      )
+    }
     if (saved.fingerprint !== fingerprint) throw reused(key, 'for another request')
     const refusal = refusalIn(saved)
     if (refusal) throw refusal
@@ -251,10 +256,6 @@ function refusalIn({ headers, body }: KeptReply): AriesError | undefined {
 
 function reused(key: string, how: string): AriesError {
   return new AriesError('ARIES_E_KEY_REUSED', `the Idempotency-Key "${key}" was used ${how}`)
-}
-
-function isSameHolder(a: KeyHolder | undefined, b: KeyHolder | undefined): boolean {
-  return !a || !b || (a.user === b.user && a.credentials === b.credentials)
 }
 
 function fingerprintOf({ method, target, body }: IncomingRequest): string {

@@ -76,7 +76,10 @@ export class Children {
       logLevel: log.level,
       version: VERSION,
     }
-    const environment = (): NodeJS.ProcessEnv => (config().project ? PROJECT_LOCALE : {})
+    const environment = (): NodeJS.ProcessEnv => {
+      const locale = started.locale ?? (config().project ? 'cloudflare' : 'system')
+      return locale === 'cloudflare' ? PROJECT_LOCALE : {}
+    }
     this.#started = started
     this.#declared = started
     this.#project = started.project?.file

@@ -8,6 +8,7 @@ import { encodedSlashes } from './encoded-slashes.ts'
 import { errorPages } from './error-pages.ts'
 import { grpcWeb } from './grpc-web.ts'
 import { hedge } from './hedge.ts'
+import { idempotency } from './idempotency.ts'
 import { limits } from './limits.ts'
 import { mirror } from './mirror.ts'
 import { priority } from './priority.ts'
@@ -30,6 +31,7 @@ const LIST = [
   limits,
   requestHeaders,
   compress,
+  idempotency,
   queue,
   sticky,
   retry,

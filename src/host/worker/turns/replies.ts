@@ -20,7 +20,7 @@ type ReplyFields = [
   KeptReply['status'],
   KeptReply['headers'],
   KeptReply['body'],
-  ...([] | [user: string, credentials: string]),
+  ...[user?: string, credentials?: string, shortKey?: string],
 ]
 
 const packr = new Packr({ useRecords: false })
@@ -37,7 +37,7 @@ function appendReply(
   { fingerprint, holder, atMs, status, headers, body }: KeptReply,
 ): { bytes: Uint8Array; at: number } {
   const fields: ReplyFields = holder
-    ? [fingerprint, status, headers, body, holder.user, holder.credentials]
+    ? [fingerprint, status, headers, body, holder.user, holder.credentials, holder.shortKey ?? '']
     : [fingerprint, status, headers, body]
   const packed = packr.pack(fields)
   const at = page?.length ?? 0
@@ -64,11 +64,11 @@ function replyAt(page: Uint8Array, at: number): KeptReply {
   const bytes = bufferOf(page)
   const begin = at + KEY + bytes.readUInt8(at + KEY_BYTES)
   const end = at + bytes.readUInt32LE(at)
-  const [fingerprint, status, headers, body, user, credentials = ''] = packr.unpack(
+  const [fingerprint, status, headers, body, user, credentials = '', shortKey] = packr.unpack(
     bytes.subarray(begin, end),
   ) as ReplyFields
   const reply = { fingerprint, atMs: bytes.readDoubleLE(at + AT_MS), status, headers, body }
-  return user === undefined ? reply : { ...reply, holder: { user, credentials } }
+  return user === undefined ? reply : { ...reply, holder: { user, credentials, shortKey } }
 }
 
 function keyAt(bytes: Buffer, at: number): string {

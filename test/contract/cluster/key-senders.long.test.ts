@@ -1,0 +1,55 @@
+/** What may differ between two requests that get the same stored reply. */
+import { join } from 'node:path'
+import t from 'tap'
+import { TestCluster } from '../../helpers/cluster.ts'
+
+const REFUSED = 'ARIES_E_KEY_REUSED'
+const worker = join(import.meta.dirname, 'fixtures/tokens.ts')
+const task = join(import.meta.dirname, 'fixtures/tokens-task.ts')
+const idempotency = { sender: ['cookie:sid', 'header:X-Token'] }
+const cluster = await TestCluster.start({
+  nodes: 1,
+  routes: [
+    { path: '/open/:key', worker },
+    { path: '/task/*', task },
+    { path: '/named/:key', worker, idempotency },
+    { path: '/named-task/*', task, idempotency },
+  ],
+})
+t.teardown(() => cluster.stop())
+
+async function post(path: string, cookie: string, more: object = {}): Promise<string> {
+  const headers = { 'idempotency-key': 'k', cookie, ...more }
+  return (await fetch(cluster.url + path, { method: 'POST', headers })).text()
+}
+
+t.test('only what the route names identifies a sender', async (t) => {
+  for (const path of ['/named/a', '/named-task/b', '/named-task/c?call=order-k']) {
+    t.equal(await post(path, 'sid=ann; visit=1'), '1')
+    t.equal(await post(path, 'visit=2; sid=ann'), '1')
+    for (const other of ['sid=bob; visit=1', 'visit=1', 'sid=ann; sid=bob']) {
+      t.match(await post(path, other), REFUSED, other)
+    }
+    t.match(await post(path, 'sid=ann', { 'x-token': 'bob' }), REFUSED)
+  }
+})
+
+t.test('without any of that, all credentials count', async (t) => {
+  t.equal(await post('/named/d', 'sid=; session=ann'), '1')
+  t.match(await post('/named/d', 'sid=; session=bob'), REFUSED)
+})
+
+t.test('the refusal names the setting', async (t) => {
+  await post('/open/e', 'visit=1')
+  t.match(await post('/open/e', 'visit=2'), 'idempotency.sender')
+})
+
+t.test("the application's key may contain short keys of requests by chance", async (t) => {
+  const order = (user: string, key: string) =>
+    post('/task/f?call=gift-123', `sid=${user}`, { 'idempotency-key': key })
+  t.same(
+    [await order('ann', '1'), await order('ann', '2'), await order('bob', '3')],
+    ['1', '1', '1'],
+  )
+  t.equal(await order('bob', '1'), REFUSED, 'the same key may be what the call was made from')
+})
