@@ -196,3 +196,18 @@ t.test('counts and logs what it refuses or ends, with the name of the limit', as
     t.pass(limit)
   }
 })
+
+t.test('waits for a refused upload while its client sends another body', async (t) => {
+  const { port } = await frontTo(await rawOrigin(t))
+  const [busy, idle] = [await dialRaw(t, port), await dialRaw(t, port)]
+  for (const client of [busy, idle]) {
+    client.request(1, pseudo({ ':method': 'POST', ':path': '/mark' }), 0)
+    await until('the response', () => hasEnded(client, 1))
+  }
+  busy.request(3, POST, 0)
+  await until('the upload of the idle client is reset', () => {
+    busy.send(frame(TYPE.data, 0, 3, Buffer.of(0)))
+    return idle.of(TYPE.reset).length > 0
+  })
+  t.same(busy.of(TYPE.reset), [])
+})
