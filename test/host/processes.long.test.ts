@@ -14,7 +14,11 @@ const setup = { ...setupOf('n1', 1), logLevel: 'error' }
 const pool = { ...setup, limits: { ...setup.pool, threads: 1, bodyBytesMax: 0 } }
 
 function start(t: Test, main: string, ...messages: object[]): ChildProcess {
-  const child = fork(join(ROOT, 'src/host', main), { serialization: 'advanced', silent: true })
+  const child = fork(join(ROOT, 'src/host', main), {
+    serialization: 'advanced',
+    // A host watches its node by the last pipe.
+    stdio: ['pipe', 'pipe', 'pipe', 'ipc', 'ignore', 'ignore', 'pipe'],
+  })
   t.teardown(() => child.kill('SIGKILL'))
   for (const message of messages) child.send(message)
   return child
