@@ -30,7 +30,8 @@ listeners:
 routes:
   # Tasks are stateless. Each request runs on the node with the lowest cost.
   - { path: /hello, task: ../workers/hello.ts }
-  - { path: /primes, task: ../workers/primes.ts }
+  # Under overload, requests that would take over a second get 503 at once.
+  - { path: /primes, task: ../workers/primes.ts, latencyTargetMs: 1s }
 
   # Workers are stateful: one per key, each on exactly one node. /room/:key also accepts WebSockets.
   - { path: /counter/:key, worker: ../workers/counter.ts }

@@ -123,7 +123,7 @@ export function counts({ kinds, warmUpMs }: Situation, request: PlannedRequest):
   return request.atMs >= warmUpMs && kinds[request.kind]!.refusedWith === undefined
 }
 
-function normal(random: Random): number {
+export function normal(random: Random): number {
   return Math.sqrt(-2 * Math.log(1 - random.next())) * Math.cos(2 * Math.PI * random.next())
 }
 

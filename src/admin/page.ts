@@ -17,6 +17,7 @@ import { addressRows } from './address-info.ts'
 import type { ClusterInfo, ClusterMember, FrontInfo } from './api.ts'
 import type { ClusterView } from './cluster-view.ts'
 import { Html, html, right, table } from './html.ts'
+import { LATENCY_TARGET_TITLES, latencyTargetRows } from './latency-target-rows.ts'
 import { LIVE, STYLE } from './page-assets.ts'
 import { sumOf, TREND_TITLES, trends } from './page-traffic.ts'
 import { absentFrom, partialWarning } from './partial.ts'
@@ -169,6 +170,13 @@ function frontTable({ cluster, fronts }: PageData): Html {
   return html`<h2>Fronts <small>with the last 15 minutes</small></h2>${table(titles, rows)}`
 }
 
+function latencyTargetTable({ fronts }: PageData): Html | undefined {
+  const rows = latencyTargetRows(fronts.map(({ status }) => status))
+  if (rows.length === 0) return undefined
+  const cells = rows.map((row) => row.map((text, i) => (i > 1 ? right(text) : text)))
+  return html`<h2>Latency targets</h2>${table(LATENCY_TARGET_TITLES, cells)}`
+}
+
 function addressTable({ fronts }: PageData): Html | undefined {
   const rows = addressRows(fronts.map(({ status }) => status)).map((row) => {
     const holder = row.holder === 'none' ? html`<span class="out">none</span>` : row.holder
@@ -303,6 +311,7 @@ const SECTIONS = [
   nodeBoxes,
   frontTable,
   addressTable,
+  latencyTargetTable,
   routeTable,
   targetTable,
   workerTable,

@@ -15,6 +15,7 @@ const CLIENT_MESSAGES: Partial<Record<ErrorCode, string>> = {
   ARIES_E_DATABASE_FILE: 'the database of the worker cannot be used at the moment',
   ARIES_E_STORE: 'the store is not available; no change was acknowledged',
   ARIES_E_AUTH_UNAVAILABLE: 'the login cannot be checked at the moment',
+  ARIES_E_LATENCY_TARGET: 'the route is overloaded, so the request was not started',
   ARIES_E_INTERNAL: 'internal error in Aries',
 }
 
@@ -214,6 +215,12 @@ const rows = {
     status: 503,
     means: 'A queue is full. The request was not started.',
     todo: 'Try again after `Retry-After`.',
+  },
+  ARIES_E_LATENCY_TARGET: {
+    status: 503,
+    means:
+      'The route is overloaded, so the response would have missed its `latencyTargetMs`. The request was not started, and is safe to repeat.',
+    todo: 'Try again after `Retry-After`. `aries status` shows the capacity of the route.',
   },
   // Tasks.
   ARIES_E_TASK_FAILED: {

@@ -63,6 +63,11 @@ function detailText(detail: RequestDetail): string {
     harmless(`request ${id}${traceId === undefined || traceId === id ? '' : `, trace ${traceId}`}`),
     harmless(`${where}; ${endText(status, error)} after ${milliseconds(ms)}`),
   ]
+  if (detail.latencyTarget !== undefined) {
+    const { targetMs, capacityPerSecond: rate } = detail.latencyTarget
+    const capacity = rate === 0 ? 'not reached' : `${rate.toFixed(1)}/s for this shard`
+    lines.push(`latency target ${milliseconds(targetMs)}, capacity ${capacity}`)
+  }
   if (why !== undefined) lines.push(harmless(why))
   if (attempts.length === 0 && target !== undefined) {
     lines.push(harmless(`last target ${target}: its log may have more about request ${id}`))

@@ -143,6 +143,10 @@ a folder with a wrangler file, creates only the configuration that runs its proj
     .argument('<listen>', 'address for clients: host:port, or :port for this machine only')
     .argument('<upstream...>', 'URLs of the upstreams')
     .option('--health <path>', 'check upstreams at this path, which must answer with 200 to 399')
+    .option(
+      '--latency-target <time>',
+      'under overload, refuse what would take longer, such as 500ms',
+    )
     .option('--sticky', 'keep each client at one upstream, by a cookie')
     .option('--upstream-host <host>', 'Host header for the upstreams, or `upstream` for their own')
     .option('--cert <file>', 'accept HTTPS with this certificate and its chain (PEM)')

@@ -1,5 +1,6 @@
 import { type AddressRow, addressRows } from '../admin/address-info.ts'
 import type { ClusterInfo, ClusterMember, RouteInfo } from '../admin/api.ts'
+import { LATENCY_TARGET_TITLES, latencyTargetRows } from '../admin/latency-target-rows.ts'
 import {
   age,
   bold,
@@ -65,12 +66,19 @@ const ADDRESSES: readonly Column<AddressRow>[] = [
   { title: 'OTHER FRONTS', cell: ({ others }) => others },
 ]
 
+const LATENCY_TARGETS: readonly Column<string[]>[] = LATENCY_TARGET_TITLES.map((title, i) => ({
+  title: title.toUpperCase(),
+  right: i > 1,
+  cell: (row) => row[i]!,
+}))
+
 function statusText(cluster: ClusterInfo, members: readonly NodeStatusInfo[]): string {
   const ready = members.filter((member) => member.ready).length
   const { mapEpoch } = cluster
   const total = count(cluster.members.length, 'member')
   const notes = notesOf(cluster, members)
   const addresses = addressRows(members)
+  const latencyTargets = latencyTargetRows(members)
   return [
     `cluster ${cluster.cluster}, map epoch ${mapEpoch}: ${total}, ${ready} ready`,
     '',
@@ -78,6 +86,7 @@ function statusText(cluster: ClusterInfo, members: readonly NodeStatusInfo[]): s
     ...(addresses.length === 0 ? [] : ['', table(ADDRESSES, addresses)]),
     '',
     table(ROUTES, cluster.routes),
+    ...(latencyTargets.length === 0 ? [] : ['', table(LATENCY_TARGETS, latencyTargets)]),
     ...(notes.length === 0 ? [] : ['', bold('NOTES'), ...new Set(notes.map(noteLine))]),
   ].join('\n')
 }

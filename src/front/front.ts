@@ -35,6 +35,7 @@ import { type ListenerAddress, listenerKey, parseListeners, probe } from './list
 import { nodeWarnings } from './listeners/node-holes.ts'
 import type { FrontStats, TrafficSum } from './metrics/metrics.ts'
 import { INTERVAL_MS, TrafficHistory } from './metrics/traffic-history.ts'
+import { type OverloadReport, OverloadStatus } from './overload/overload-status.ts'
 import { RouteTable } from './routes/routes.ts'
 import type { ShardConfig, TrafficReports } from './shards/shard-ipc.ts'
 import { Shards } from './shards/shards.ts'
@@ -90,6 +91,7 @@ export class Front {
   readonly #boardMs: number
   readonly #inheritance: Inheritance | undefined
   #refreshing: NodeJS.Timeout | undefined
+  readonly #overload = new OverloadStatus()
   readonly #history = new TrafficHistory(performance.now())
   #recording: NodeJS.Timeout | undefined
   #unsubscribe: () => void = () => {}
@@ -187,10 +189,11 @@ export class Front {
     this.#acme?.start()
     this.#setStates(table)
     this.#refreshing = setInterval(() => this.#refreshBoard(), this.#boardMs)
-    this.#recording = setInterval(
-      () => this.#history.record(this.traffic(), performance.now()),
-      INTERVAL_MS,
-    )
+    this.#recording = setInterval(() => {
+      const traffic = this.traffic()
+      this.#history.record(traffic, performance.now())
+      this.#overload.record(traffic)
+    }, INTERVAL_MS)
   }
 
   /**
@@ -273,6 +276,10 @@ export class Front {
   /** Traffic of each route and target, also at most about a second old. */
   traffic(): TrafficSum {
     return this.#shards.traffic()
+  }
+
+  overload(): OverloadReport {
+    return this.#overload.report(this.#config.routes, this.traffic())
   }
 
   /** Traffic of the last 15 minutes. */

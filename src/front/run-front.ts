@@ -240,6 +240,7 @@ class RunningFront implements Running {
     // Ready even without nodes: otherwise an external load balancer would remove all fronts at once, and nothing would
     // be served.
     const servesOthers = uptimeMs > NODES_WAIT_MS && worksWithoutNodes(config)
+    const { latencyTargets, notes: overloadNotes } = this.#front.overload()
     return this.#member.status({
       ready: this.#isServing && (!lacksNodes || servesOthers),
       notes: [
@@ -255,9 +256,11 @@ class RunningFront implements Running {
         ...this.#front.states.notes(),
         ...this.#front.certificateNotes(),
         ...missingFiles(config),
+        ...overloadNotes,
       ],
       processes: [],
       sockets: sockets.name,
+      ...(latencyTargets.length > 0 && { latencyTargets }),
       ...(addresses && { addresses: addresses.info(), isDrained: addresses.isDrained }),
     })
   }

@@ -31,6 +31,7 @@ type OwnStatus = Pick<
   | 'runningJobs'
   | 'addresses'
   | 'isDrained'
+  | 'latencyTargets'
 > & {
   readonly notes: Notes
   /** They follow the notes about the cluster. */

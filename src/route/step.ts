@@ -82,6 +82,7 @@ export type TimeLimit = (typeof TIME_LIMITS)[number]
 export interface Terms {
   readonly limits?: Limits<TimeLimit | 'connectTimeoutMs' | 'bodyBytesMax'>
   readonly priority?: Priority
+  readonly latencyTargetMs?: number
   /** For requests that wait while every upstream is full. */
   readonly queue?: Limits<'max' | 'timeoutMs'>
   readonly attemptsMax?: number

@@ -324,6 +324,8 @@ export interface NodeStatusInfo {
   readonly isDrained?: boolean
   /** The limits that have refused or ended work since the member started. Absent: none has. */
   readonly limits?: readonly ReachedLimit[]
+  /** Of a front. Absent: no route has a latency target. */
+  readonly latencyTargets?: readonly LatencyTargetInfo[]
 }
 
 export interface ReachedLimit extends LimitCount {
@@ -344,4 +346,17 @@ export interface AddressInfo {
   readonly isAble: boolean
   /** Why this front does not take it, or only if no other can. Null: it holds it, or stands by. */
   readonly whyNot: string | null
+}
+
+/** A route with `latencyTargetMs` at one front. */
+export interface LatencyTargetInfo {
+  readonly route: string
+  readonly targetMs: number
+  /** The responses a second in the last overload. 0: not known. */
+  readonly capacityPerSecond: number
+  /** Requests that wait in the front now, and the mean wait of those that waited in the last minute. */
+  readonly waiting: number
+  readonly waitMs: number
+  /** Since the front started. */
+  readonly refused: number
 }

@@ -12,6 +12,7 @@ import { runMember } from './member.ts'
 
 export interface ProxyOptions {
   readonly health?: string
+  readonly latencyTarget?: string
   readonly sticky?: boolean
   readonly upstreamHost?: string
   readonly cert?: string
@@ -43,7 +44,7 @@ export function proxy(
 async function configOf(
   address: string,
   upstreams: readonly string[],
-  { health, sticky, upstreamHost, cert, key }: ProxyOptions,
+  { health, latencyTarget, sticky, upstreamHost, cert, key }: ProxyOptions,
 ): Promise<Config> {
   if ((cert === undefined) !== (key === undefined)) {
     throw new AriesError('ARIES_E_USAGE', '--cert and --key need each other')
@@ -58,6 +59,9 @@ async function configOf(
         upstreams,
         ...(upstreamHost !== undefined && { upstreamHost }),
         ...(health !== undefined && { health: { path: health, expect: ['200-399'] } }),
+        ...(latencyTarget !== undefined && {
+          latencyTargetMs: Number(latencyTarget) || latencyTarget,
+        }),
         ...(sticky && { sticky: { cookie: 'aries-upstream' } }),
       },
     ],
@@ -88,6 +92,7 @@ function inArguments(message: string, upstreams: readonly string[]): string {
   const names = new Map([
     ['listeners[0].http', 'the address for clients'],
     ['routes[0].upstreamHost', '--upstream-host'],
+    ['routes[0].latencyTargetMs', '--latency-target'],
     ['routes[0].health.path', '--health'],
     ...upstreams.map((_, i): [string, string] => [
       `routes[0].upstreams[${i}]`,

@@ -4,7 +4,7 @@ import type { FileData } from '../../net/connection.ts'
 import { cachedNowMs } from '../../net/time.ts'
 import type { Reply } from '../../route/reply.ts'
 import type { BodyFilter, BodySink, CopyRule, RaceRule, StepExchange } from '../../route/step.ts'
-import { isRepeatable } from '../../wire/repeating.ts'
+import { isRepeatable, SAFE_METHODS } from '../../wire/repeating.ts'
 import type { ClientRequest } from '../plan/client-request.ts'
 import type { ClientWords } from '../plan/exchange-record.ts'
 import { fieldLines } from '../plan/field-lines.ts'
@@ -32,7 +32,7 @@ import {
   responseNotRead,
 } from './failures.ts'
 import { FileAttempt, type FileHandler } from './file-attempt.ts'
-import { ATTEMPTS_MAX } from './limits.ts'
+import { ATTEMPTS_MAX, GIVES_UP_MS } from './limits.ts'
 import type { Peer } from './peer.ts'
 import { isGatewayError, Race } from './race.ts'
 import { errorReply, finalRecipientReply, withRequestId } from './replies.ts'
@@ -117,6 +117,17 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
     return !this.#isOver && this.#status === 0 && this.head.minorVersion === 1
   }
 
+  /** Whether a client that half-closes now has probably given up, and work is saved by finding that out. */
+  get mayBeGivenUp(): boolean {
+    const { method, route } = this.head
+    const isDropped =
+      SAFE_METHODS.has(method) && (route?.kind === 'task' || route?.kind === 'worker')
+    return (
+      (isDropped || this.#plan?.ticket !== undefined) &&
+      cachedNowMs() - this.#startedMs > GIVES_UP_MS
+    )
+  }
+
   /** Whether the response is a stream, which may be silent for hours. */
   get isStream(): boolean {
     return !this.#isOver && this.head.pauseLimit === 'streamIdleTimeoutMs'
@@ -197,7 +208,7 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
     if (client.body.ended) this.#received()
     else this.#race = undefined
     if (this.#isOver || (this.bufferBytes !== undefined && this.#awaitsBody())) return
-    this.#choose(undefined)
+    this.#admit()
   }
 
   #setTimes(times: ForwardTimes): void {
@@ -235,11 +246,25 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
   // Choose.
 
   #awaitsBody(): boolean {
-    return this.#body?.delaysChoice(() => this.#choose(undefined)) === true
+    return this.#body?.delaysChoice(() => this.#admit()) === true
   }
 
   #awaitsLength(target: Target): boolean {
     return this.#body!.delaysAttempt(target, () => this.#send(target, false))
+  }
+
+  /** Chooses the first target, when the route's latency target allows it. */
+  #admit(): void {
+    const { ticket } = this.#plan!
+    if (ticket === undefined) {
+      this.#choose(undefined)
+      return
+    }
+    this.#body?.detach()
+    void ticket.enter(this.head.recording).then((refusal) => {
+      if (refusal !== undefined) this.#pickFailed(refusal)
+      else if (!this.#isOver) this.#choose(undefined)
+    })
   }
 
   #choose(failure: AttemptFailure | undefined): void {
@@ -268,6 +293,7 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
     const { folder } = target
     if (this.#isOver || (this.head.chunked && this.#awaitsLength(target))) return
     this.#attempts++
+    this.#plan!.ticket?.onAttempt()
     if (this.#attempts > 1 && target.id !== this.#targetId) this.#steps.meter?.redispatched()
     this.#targetId = target.id
     this.#body?.detach()
@@ -290,6 +316,10 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
 
   get mayRetry(): boolean {
     return this.#body?.isDropped !== true && !this.#areAttemptsUsedUp
+  }
+
+  get isOverloaded(): boolean {
+    return this.#plan?.ticket?.hasRoom === false
   }
 
   get picker(): Picker | undefined {
@@ -326,6 +356,7 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
   accept(outcome: AttemptOutcome): void {
     this.#countedStatus = outcome.status
     this.#picker!.answered(outcome)
+    this.#plan!.ticket?.onResponse(outcome)
     this.#body?.drop()
   }
 
@@ -341,7 +372,7 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
     if (this.#race?.hasOther(attempt) === true)
       return isGatewayError(outcome) ? 'failed' : undefined
     this.#race?.choose(attempt)
-    if (!this.mayRetry) return undefined
+    if (!this.mayRetry || this.isOverloaded) return undefined
     const picker = this.#picker!
     const mayRepeat =
       isRepeatable(this.head.method, picker.repeatable) && this.#retries?.hasLost !== true
@@ -521,6 +552,7 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
 
   clientClosed(): void {
     if (this.#isOver) return
+    if (this.#status === 0) this.#steps.meter?.leftWaiting()
     this.#stop()
     this.#close(499)
   }
@@ -614,6 +646,7 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
     // Uses the clock of the recording, so that the recording ends when the request does.
     const ms = head.recording?.nowMs ?? cachedNowMs() - this.#startedMs
     this.#picker?.done(failure, ms, failure?.error.status ?? this.#countedStatus)
+    this.#plan?.ticket?.onEnd(status)
     this.#steps.meter?.ended(status, head.bytesIn, this.#bytesOut, ms)
     const hasFailed = status === 0 || error !== undefined || fault !== undefined
     if (hooks?.exchangeDone === undefined && head.recording === undefined && !hasFailed) return

@@ -175,7 +175,8 @@ export class Http1Connection
   }
 
   protected onHalfClose(): void {
-    if (this.body.ended) this.#setDeadline()
+    if (this.body.ended && this.#mayProbe && this.#exchange!.mayBeGivenUp) this.#probeAtOnce()
+    else if (this.body.ended) this.#setDeadline()
     else if (this.#exchange?.isResponding === true) reset(this.#socket)
     else this.close()
   }
@@ -236,6 +237,13 @@ export class Http1Connection
       this.flush()
     }
     this.#setDeadline()
+  }
+
+  /** Adds a probe before the usual ones, which are still needed if the reset of a distant client takes longer. */
+  #probeAtOnce(): void {
+    this.#probe()
+    this.#probes = 0
+    if (!this.out.needsDrain) this.deadlineMs = this.#engine.deadlines.nowMs
   }
 
   /** Releases the socket to another owner. Returns data that was read but not used. */

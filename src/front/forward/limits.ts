@@ -22,6 +22,8 @@ export const CLOSES_WITHIN_MS = 500
 export const WATCHED_MAX = 32
 /** A client that half-closed its connection and waits for a response is probed after this time. */
 export const PROBE_MS = 1_000
+/** A client that only half-closes does so with its request. One that does so this much later is probed at once. */
+export const GIVES_UP_MS = 200
 /** The first probe makes the system of a disconnected client send a reset, and the second one detects it. */
 export const PROBES_MAX = 2
 /**

@@ -5,6 +5,7 @@ import { Attempt, type AttemptHandler } from './attempt.ts'
 interface RacedExchange extends AttemptHandler {
   /** That of the attempt which it uses. */
   readonly picker: Picker | undefined
+  readonly isOverloaded: boolean
   /** The exchange continues with that attempt. */
   useAttempt(attempt: Attempt): void
 }
@@ -31,6 +32,7 @@ export class Race implements LateListener {
   }
 
   late(): void {
+    if (this.#exchange.isOverloaded) return
     const picker = this.#first?.picker.second?.()
     if (picker === undefined) return
     const target = picker.pick()

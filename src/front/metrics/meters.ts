@@ -65,6 +65,21 @@ export class RouteMeter {
     observe(this.values, ROUTE.queueTime, ms)
   }
 
+  /** The client has left before the response began. */
+  leftWaiting(): void {
+    this.values[ROUTE.leftWaiting]! += 1
+  }
+
+  refusedAsLate(): void {
+    this.values[ROUTE.refusedAsLate]! += 1
+  }
+
+  /** Sets what the route's latency target has learned. */
+  setLearned(capacityPerSecond: number, isTooSlow: boolean): void {
+    this.values[ROUTE.capacity] = capacityPerSecond
+    this.values[ROUTE.tooSlow] = Number(isTooSlow)
+  }
+
   retried(): void {
     this.values[ROUTE.retries]! += 1
   }

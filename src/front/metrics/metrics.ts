@@ -234,8 +234,28 @@ export const ROUTES = rowKind(
     gauge('aries_front_route_requests_in_flight', 'Requests in flight.', 'inFlight'),
     gauge(
       'aries_front_route_requests_queued',
-      'Requests that wait in the queue because every target is full.',
+      'Requests that wait in the front because every target is full, or for `latencyTargetMs`.',
       'queued',
+    ),
+    counter(
+      'aries_front_route_left_waiting_total',
+      'Requests whose client left before the head of the response.',
+      'leftWaiting',
+    ),
+    counter(
+      'aries_front_route_latency_refusals_total',
+      'Requests refused because they would have missed `latencyTargetMs`.',
+      'refusedAsLate',
+    ),
+    gauge(
+      'aries_front_route_capacity',
+      'Responses a second in the last overload of a route with `latencyTargetMs`. 0: not known.',
+      'capacity',
+    ),
+    gauge(
+      'aries_front_route_latency_target_unmet',
+      'Shards in which responses take longer than `latencyTargetMs` even without a queue.',
+      'tooSlow',
     ),
     counter('aries_front_route_retries_total', 'Attempts after the first.', 'retries'),
     counter(
@@ -246,10 +266,7 @@ export const ROUTES = rowKind(
     ...OPTIONS.flatMap(({ routeCounters = [] }) => routeCounters.map((each) => counter(...each))),
   ],
   {
-    queueTime: [
-      'aries_front_route_queue_seconds',
-      'Time that queued requests waited because every target was full',
-    ],
+    queueTime: ['aries_front_route_queue_seconds', 'Time that queued requests waited in the front'],
     duration: [
       'aries_front_route_duration_seconds',
       'Time from the request head to the last byte of the response, without tunnels',

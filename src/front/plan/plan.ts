@@ -91,6 +91,18 @@ export interface Picker {
   done(failure: AttemptFailure | undefined, ms: number, status: number): void
 }
 
+/** Admits one request to a route with a latency target, and learns from its result. */
+export interface Ticket {
+  /** Call it before the first `pick`. Requests resolve in their order, with an error if they are refused. */
+  enter(recording: Recording | undefined): Promise<AriesError | undefined>
+  /** False: the targets are overloaded, so a hedge or the retry of a response would harm other requests. */
+  readonly hasRoom: boolean
+  onAttempt(): void
+  onResponse(outcome: AttemptOutcome): void
+  /** The exchange is over. `status`: as in the access log. */
+  onEnd(status: number): void
+}
+
 /** Translates the URLs in the headers of a response. */
 export interface UrlEdit {
   edit(response: ResponseHead, head: RequestHead): void
@@ -105,6 +117,7 @@ type PlanKinds =
   | {
       readonly kind: 'forward'
       readonly picker: Picker
+      readonly ticket?: Ticket | undefined
       /** Path and query for the target. Undefined: as the client sent them. */
       readonly rewritten?: string | undefined
       /** `Host` for the target; empty: the target's own address. Undefined: as the client sent it. */

@@ -44,6 +44,7 @@ export class Recording {
   #by: AttemptDetail['by']
   #waitsSinceMs: number | undefined
   #isHedge = false
+  #latencyTarget: RequestDetail['latencyTarget']
 
   constructor(
     head: RecordedHead,
@@ -70,7 +71,11 @@ export class Recording {
 
   /** Every target is full, so the request waits in the queue until the next attempt. */
   waits(): void {
-    this.#waitsSinceMs = this.nowMs
+    this.#waitsSinceMs ??= this.nowMs
+  }
+
+  aimsAt(latencyTarget: RequestDetail['latencyTarget']): void {
+    this.#latencyTarget = latencyTarget
   }
 
   /** The next attempt is a hedge: it runs in parallel with the first. */
@@ -105,6 +110,7 @@ export class Recording {
     this.#done(this, {
       ...detailOf(this.#init, this.#head, end),
       attempts: this.#attempts.map((attempt) => attempt.closed(end.ms)),
+      ...(this.#latencyTarget !== undefined && { latencyTarget: this.#latencyTarget }),
       ...(this.#candidates !== undefined && { unchosen: this.#candidates }),
       ...(this.exports && { spanId: newSpanId(), ...(parentId !== undefined && { parentId }) }),
     })

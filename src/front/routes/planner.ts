@@ -1,5 +1,5 @@
 import { AriesError, toAriesError } from '../../base/errors.ts'
-import { parseWorkerId, type WorkerId } from '../../base/identity.ts'
+import { formatWorkerId, parseWorkerId, type WorkerId } from '../../base/identity.ts'
 import { limitError } from '../../base/limits.ts'
 import { METHODS } from '../../base/node-http.ts'
 import type { ConfigFile } from '../../config/schema.ts'
@@ -19,6 +19,7 @@ import { UpstreamPicker } from '../balance/upstreams.ts'
 import { type WorkerBalance, WorkerPicker } from '../balance/worker.ts'
 import { filesTarget } from '../files/file-server.ts'
 import { countAnswer, type Meters } from '../metrics/meters.ts'
+import { LatencyTargets } from '../overload/latency-targets.ts'
 import type { HandOn, Plan, Planner } from '../plan/plan.ts'
 import { chained, phaseOf, RouteSteps } from '../plan/route-steps.ts'
 import type { BodyLimit } from '../plan/target.ts'
@@ -94,6 +95,7 @@ interface RoutesInForce {
 
 /** Plans each request of a shard by the current routes. */
 export class RoutePlanner implements Planner {
+  readonly latencyTargets = new LatencyTargets()
   readonly #deps: PlannerDeps
   readonly #compiler: RouteCompiler
   #inForce: RoutesInForce
@@ -122,6 +124,7 @@ export class RoutePlanner implements Planner {
   #compile(init: PlannerInit): RoutesInForce {
     const { table, front, subjectHeaders } = init
     const urls = new UrlTable(table)
+    this.latencyTargets.reset()
     this.#deps.meters.keepRoutes(new Set(table.routes.map(({ name }) => name)))
     const routes = new Map(
       table.routes.map((route) => [route, this.#compileRoute(route, init, urls)]),
@@ -152,7 +155,7 @@ export class RoutePlanner implements Planner {
         case 'task':
           return this.#toPool(route, steps, token)
         case 'worker':
-          return this.#toWorker(steps)
+          return this.#toWorker(route, steps)
         case 'upstreams':
           return this.#toUpstreams(route, steps, list, urls.of(route))
         case 'files':
@@ -341,6 +344,7 @@ export class RoutePlanner implements Planner {
     const queue = taskQueues[steps.priority]
     const place = { queue, meter: steps.meter!, history: new RouteHistory() }
     const pools = (path: string): TaskPicker => new TaskPicker(taskBalance, place, targets, path)
+    const tickets = this.latencyTargets.open(route.name, steps)
     // Which worker each path calls, to run the task beside it.
     const called = route.isProject ? new CalledWorkers() : undefined
     const calledHost = (path: string): CalledWorkerPicker =>
@@ -358,6 +362,7 @@ export class RoutePlanner implements Planner {
         kind: 'forward',
         steps,
         picker: called === undefined || isForWebSocket ? pools(head.path) : calledHost(head.path),
+        ticket: tickets?.(head, called?.get(head.path)?.name),
         answerHeaders,
         handOn: isForWebSocket
           ? this.#handOn(head, { editReply: steps.editReply, answerHeaders })
@@ -374,11 +379,15 @@ export class RoutePlanner implements Planner {
     }
   }
 
-  #toWorker(steps: RouteSteps): Serve {
+  #toWorker(route: RouteOf<'worker'>, steps: RouteSteps): Serve {
+    const { owners } = this.#deps.workers
+    const tickets = this.latencyTargets.open(route.name, steps)
     return (head, { worker }, answerHeaders) => {
       if (head.upgrade !== undefined) return this.#toSession(head, worker!, steps, answerHeaders)
       const picker = new WorkerPicker(this.#deps.workers, worker!, head)
-      return { kind: 'forward', steps, picker, answerHeaders, handOn: undefined }
+      const name = tickets && formatWorkerId(worker!)
+      const ticket = tickets?.(head, name, owners.get(name!)?.node)
+      return { kind: 'forward', steps, picker, ticket, answerHeaders, handOn: undefined }
     }
   }
 
@@ -412,6 +421,7 @@ export class RoutePlanner implements Planner {
     const group = balancing.openGroup(route, { ...queue, priority: steps.priority })
     const affinity = phaseOf(list, 'affinity')[0]?.(group)
     const bound = { group, affinity, retried: new Set(retriedStatuses), meter: steps.meter! }
+    const tickets = this.latencyTargets.open(route.name, steps)
     const host = upstreamHost === 'upstream' ? '' : upstreamHost
     return (head, { taken }, answerHeaders) => {
       const rewritten =
@@ -426,7 +436,8 @@ export class RoutePlanner implements Planner {
       }
       if ((head.login ?? head.identity?.header) !== undefined) showLogin(head)
       const picker = new UpstreamPicker(balancing.upstreamBalance, bound, head)
-      return { kind: 'forward', steps, picker, answerHeaders, rewritten, host, urls }
+      const ticket = tickets?.(head, affinity?.keyOf(head))
+      return { kind: 'forward', steps, picker, ticket, answerHeaders, rewritten, host, urls }
     }
   }
 

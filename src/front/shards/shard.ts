@@ -334,6 +334,7 @@ export class Shard {
   }
 
   report(): void {
+    this.#planner.latencyTargets.report()
     Object.assign(this.#stats, this.#owners.stats())
     this.#deps.mainThread.tell('stats', { stats: this.#stats, traffic: this.#meters.rows() })
     const recorded = this.#recorder.take()

@@ -9,6 +9,7 @@ import { errorPages } from './error-pages.ts'
 import { grpcWeb } from './grpc-web.ts'
 import { hedge } from './hedge.ts'
 import { idempotency } from './idempotency.ts'
+import { latencyTarget } from './latency-target.ts'
 import { limits } from './limits.ts'
 import { mirror } from './mirror.ts'
 import { priority } from './priority.ts'
@@ -22,6 +23,7 @@ import { sticky } from './sticky.ts'
 
 const LIST = [
   access,
+  latencyTarget,
   priority,
   cors,
   errorPages,

@@ -1,0 +1,72 @@
+/** What the status of a front says about overload. It follows from the metrics of its routes. */
+import { nameOfRoute } from '../../config/routes.ts'
+import type { Config } from '../../config/schema.ts'
+import type { LatencyTargetInfo } from '../../wire/rpc.ts'
+import { histogramOf, ROUTE, ROUTES, type TrafficSum } from '../metrics/metrics.ts'
+
+/** With a record every 15 s, the status covers about a minute. */
+const RECORDS = 4
+/** A target is suggested when so many clients have left, and this share of all. */
+const LEFT_MIN = 20
+const LEFT_SHARE_MIN = 0.1
+
+export interface OverloadReport {
+  readonly latencyTargets: LatencyTargetInfo[]
+  readonly notes: string[]
+}
+
+export class OverloadStatus {
+  #records: TrafficSum['routes'][] = [new Map()]
+
+  record({ routes }: TrafficSum): void {
+    this.#records = [...this.#records.slice(-RECORDS), routes]
+  }
+
+  report(routes: Config['routes'], sum: TrafficSum): OverloadReport {
+    const latencyTargets: LatencyTargetInfo[] = []
+    const notes: string[] = []
+    const served = routes.filter(
+      (route) => 'upstreams' in route || 'task' in route || 'worker' in route,
+    )
+    for (const [route, own] of Map.groupBy(served, nameOfRoute)) {
+      const targetMs = own.find((each) => each.latencyTargetMs !== undefined)?.latencyTargetMs
+      const row = sum.routes.get(route) ?? new Float64Array(ROUTES.length)
+      const before = this.#records[0]!.get(route)
+      const recent = row.map((value, i) => Math.max(0, value - (before?.[i] ?? 0)))
+      const left = recent[ROUTE.leftWaiting]!
+      if (targetMs !== undefined)
+        latencyTargets.push({ route, targetMs, ...learnedOf(row, recent) })
+      if (targetMs !== undefined && row[ROUTE.tooSlow]! > 0) {
+        notes.push(
+          `route ${route}: the latency target of ${targetMs} ms cannot be met, because responses take longer even without a queue; raise latencyTargetMs, or make them faster`,
+        )
+      }
+      if (
+        targetMs === undefined &&
+        left >= Math.max(LEFT_MIN, LEFT_SHARE_MIN * countOf(recent, ROUTE.duration))
+      ) {
+        notes.push(
+          `route ${route}: ${left} clients left in the last minute while they waited for a response; if it is overloaded, set latencyTargetMs to the time that they wait`,
+        )
+      }
+    }
+    return { latencyTargets, notes }
+  }
+}
+
+function learnedOf(
+  row: Float64Array,
+  recent: Float64Array,
+): Omit<LatencyTargetInfo, 'route' | 'targetMs'> {
+  return {
+    capacityPerSecond: row[ROUTE.capacity]!,
+    waiting: row[ROUTE.queued]!,
+    waitMs:
+      histogramOf(recent, ROUTE.queueTime).sumMs / Math.max(1, countOf(recent, ROUTE.queueTime)),
+    refused: row[ROUTE.refusedAsLate]!,
+  }
+}
+
+function countOf(row: Float64Array, histogram: number): number {
+  return histogramOf(row, histogram).counts.reduce((a, b) => a + b, 0)
+}

@@ -1,0 +1,113 @@
+/** What a latency target promises at any speed. The simulator and the benchmark measure how well it holds. */
+import type { ServerResponse } from 'node:http'
+import t, { type Test } from 'tap'
+import { aries } from '../../helpers/aries.ts'
+import { ask } from '../../helpers/ask.ts'
+import { dial } from '../../helpers/raw-socket.ts'
+import { serve } from '../../helpers/servers.ts'
+import { Surge } from '../../helpers/surge.ts'
+import { until } from '../../helpers/until.ts'
+import { frontOf, get } from './forwarding.ts'
+
+/** Serves one request at a time, and keeps their queries. */
+async function narrowServer(t: Test, received: string[]): Promise<string> {
+  let freeMs = 0
+  const { url } = await serve(t, (request, response) => {
+    received.push(...request.url!.split('?n=').slice(1))
+    freeMs = Math.max(freeMs, performance.now()) + 50
+    setTimeout(() => response.end(), freeMs - performance.now())
+  })
+  return url
+}
+
+t.test('refuses a part of a surge before it begins, shows that, and recovers', async (t) => {
+  const received: string[] = []
+  const routes = [
+    { path: '/surge', upstreams: [await narrowServer(t, received)], latencyTargetMs: '1s' },
+  ]
+  const front = await frontOf(routes)
+  for (let i = 0; i < 10; i++) await front.ask('/surge')
+  const surge = new Surge(front.url, (n) => `/surge?n=${n}`)
+  const { headers, text } = await surge.refusal()
+  await front.reload({ routes, health: { kind: 'none' } })
+  await surge.stop()
+  t.equal(headers['retry-after'], '1')
+  t.match(JSON.parse(text), { error: { code: 'ARIES_E_LATENCY_TARGET' } })
+  t.same(
+    received.map(Number).sort((a, b) => a - b),
+    surge.numbersWith(200),
+    'all that began was finished',
+  )
+  const refused = surge.numbersWith(503).length
+  t.equal(refused + received.length, surge.responses.size)
+  await front.counts({
+    'aries_front_route_latency_refusals_total{route="/surge"}': refused,
+    'aries_limit_reached_total{limit="routes[].latencyTargetMs"}': refused,
+    'aries_front_route_capacity{route="/surge"}': (perSecond) => perSecond > 0,
+    'aries_front_route_requests_queued{route="/surge"}': 0,
+  })
+  const command = async (...args: string[]) =>
+    (await aries([...args, '--admin', front.admin])).stdout
+  t.match(await command('status'), new RegExp(`^/surge +f1 .*\\d/s .* ${refused}$`, 'm'))
+  t.match((await ask(`http://${front.admin}`, '/')).text, /Latency targets.*\d\/s/s)
+  t.match(
+    await command('explain', '--request', String(headers['x-request-id'])),
+    /responses a second.*waited \d+ ms/,
+  )
+  await until('it serves again', async () => (await front.ask('/surge')).status === 200)
+})
+
+t.test('passes a burst of long polls on', async (t) => {
+  const held: ServerResponse[] = []
+  const { url } = await serve(
+    t,
+    (request, response) =>
+      void (request.url === '/polls/wait' ? held.push(response) : response.end()),
+  )
+  const front = await frontOf([{ path: '/polls/*', upstreams: [url], latencyTargetMs: 100 }])
+  await front.ask('/polls/quick')
+  const polls = Array.from({ length: 200 }, () => front.ask('/polls/wait'))
+  await until('all have arrived', () => held.length === polls.length)
+  t.equal((await front.ask('/polls/quick')).status, 200)
+  for (const response of held) response.end()
+  t.ok((await Promise.all(polls)).every(({ status }) => status === 200))
+})
+
+t.test('uses a server that is slower than the target, and says so', async (t) => {
+  const { url } = await serve(t, (_, response) => void setTimeout(() => response.end(), 100))
+  const front = await frontOf([{ path: '/slow', upstreams: [url], latencyTargetMs: 20 }])
+  for (let i = 0; i < 3; i++) t.equal((await front.ask('/slow')).status, 200)
+  await front.counts({ 'aries_front_route_latency_target_unmet{route="/slow"}': 1 })
+  t.match(
+    (await front.status()).notes.join(),
+    'route /slow: the latency target of 20 ms cannot be met',
+  )
+})
+
+t.test('suggests a target when many clients leave while they wait', async (t) => {
+  let requests = 0
+  const { url } = await serve(t, () => void requests++)
+  const front = await frontOf([{ path: '/left', upstreams: [url] }])
+  const clients = await Promise.all(Array.from({ length: 20 }, () => dial(t, front.port)))
+  for (const client of clients) client.write(get('/left'))
+  await until('all wait', () => requests === 20)
+  for (const { socket } of clients) socket.resetAndDestroy()
+  await front.counts({ 'aries_front_route_left_waiting_total{route="/left"}': 20 })
+  t.match((await front.status()).notes.join(), /route \/left: 20 clients left.*set latencyTargetMs/)
+})
+
+t.test('refuses a target that has no meaning', async (t) => {
+  await t.rejects(
+    frontOf([{ path: '/*', files: '.', latencyTargetMs: 100 }]),
+    /latencyTargetMs.*needs `upstreams`/,
+  )
+  const { code, stderr } = await aries([
+    'proxy',
+    ':1',
+    'http://127.0.0.1:1',
+    '--latency-target',
+    'soon',
+  ])
+  t.equal(code, 2)
+  t.match(stderr, '--latency-target: ')
+})

@@ -1,0 +1,23 @@
+/** `npm run sim:overload`: prints how well a latency target holds in each simulated situation. */
+import { Command } from 'commander'
+import { countOption } from '../../../loadtest/options.ts'
+import { CASE_NAMES, distributionsOf } from './cases.ts'
+
+const program = new Command('sim:overload')
+  .description('Simulate a latency target, and print the distribution of each score in percent.')
+  .argument('[text]', 'run only the situations whose names contain it')
+  .addOption(countOption('--seeds <n>', 'how many seeds to run', 100))
+  .addOption(countOption('--from <seed>', 'the first seed', 1))
+  .parse()
+const { seeds, from } = program.opts<{ seeds: number; from: number }>()
+const names = CASE_NAMES.filter((name) => name.includes(program.args[0] ?? ''))
+if (names.length === 0) program.error(`there is no such situation: ${CASE_NAMES.join('; ')}`)
+
+console.log('| situation | median, mean and 5th percentile, in % |\n| --- | --- |')
+for (const name of names) {
+  const texts = distributionsOf(name, from, seeds).map(
+    ({ score, median, mean, p5 }) =>
+      `${score} ${[median, mean, p5].map((share) => Math.floor(1_000 * share + 1e-9) / 10).join(', ')}`,
+  )
+  console.log(`| ${name} | ${texts.join('; ')} |`)
+}
