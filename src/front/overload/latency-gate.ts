@@ -5,7 +5,7 @@
  */
 
 import { RecentMap } from '../../base/recent-map.ts'
-import type { Clock, TimerHandle } from '../../base/world.ts'
+import type { Clock } from '../../base/world.ts'
 import type { Priority } from '../../route/step.ts'
 import { LatencyModel } from './latency-model.ts'
 
@@ -59,7 +59,7 @@ export class LatencyGate {
   readonly #byKey = new Map<string, number>()
   /** By kind: the share of requests that later ones have overtaken by far, such as long polls and slow uploads. */
   readonly #overtaken = new RecentMap<number>(KINDS_MAX)
-  #timer: TimerHandle | undefined
+  #isPolling = false
   #sentMs = Number.NEGATIVE_INFINITY
   #heardMs = Number.NEGATIVE_INFINITY
   #refusedMs = Number.NEGATIVE_INFINITY
@@ -277,8 +277,10 @@ export class LatencyGate {
   }
 
   #poll(): void {
-    this.#timer ??= this.#clock.after(this.init.targetMs / 50, () => {
-      this.#timer = undefined
+    if (this.#isPolling) return
+    this.#isPolling = true
+    this.#clock.after(this.init.targetMs / 50, () => {
+      this.#isPolling = false
       this.#advance()
       if (this.#waiting.size > 0) this.#poll()
     })
