@@ -1,8 +1,6 @@
 /**
- * Chooses the target of a request: the cheapest of a random few. The cost of a target is its speed
- * (`target-speeds.ts`) times its queue (`target-loads.ts`), for nodes also times their price on the board
- * (`request-prices.ts`), plus the failures that it is to blame for (`route-failures.ts`). Among equal targets that
- * leaves the one with the fewest requests, and among those the one that has waited longest for a request.
+ * Chooses the target of a request, a stream or a connection: the cheapest of a random few, and among equal ones the
+ * one that has waited longest. `#cost` is the formula, which docs/reference/cost.md explains.
  *
  * A shard does this many thousand times a second, so a choice allocates nothing, and costs are cached. A cost is
  * recomputed when its target is compared after a change. Because costs also change with time, each choice recomputes
@@ -10,36 +8,27 @@
  */
 import type { Random } from '../base/world.ts'
 import type { RequestPrices } from './request-prices.ts'
-import { kindOf, pauseMsOf, RouteFailures } from './route-failures.ts'
-import { type FrontCounts, TargetLoads } from './target-loads.ts'
+import { KINDS, kindOf, PAUSE_MS, RouteFailures } from './route-failures.ts'
+import { type FrontCounts, queueFactor, TargetLoads } from './target-loads.ts'
 import { TargetSpeeds, UsualLatency } from './target-speeds.ts'
 
-/** A failure costs as much as a request that takes this long, or this many latencies without overload. */
+/** A failure costs as much as a request that takes this long, or this many latencies without a queue. */
 const FAILURE_MS = 1_000
 const FAILURE_LATENCIES = 5
-/** For an upgrade, a target that fails every request costs as much as one with this many tunnels. */
-const FAILURE_TUNNELS = 1_000_000
+/** For work that lasts, a failure costs as much as this many open connections. */
+const FAILURE_CONNECTIONS = 1_000_000
 /** Waiting for a full target is better than going to one with this blame. */
 const WAIT_BLAME = 0.25
-/**
- * A stream may occupy its target like a request, or not at all. So it counts as this part of one, and only for a few
- * more than the target with the fewest has: one that has just started must not get every request.
- */
-const STREAM_WEIGHT = 0.6
+/** Streams may occupy their target or be idle. To a short request, all of them count as at most this many requests. */
 const STREAMS_MAX = 3
-/** If a target has over this many more, its speed shows whether they occupy it. Then they count as one. */
-const STREAMS_MEASURED = 8
-/**
- * A target that seems slow gets no requests that could show otherwise. So one that has had none for `IDLE_MS` gets one
- * of every `REQUESTS_PER_PROBE`, and after `IDLE_MS_MAX` the next one.
- */
-const IDLE_MS = 1_000
-const REQUESTS_PER_PROBE = 200
-const IDLE_MS_MAX = 10_000
+/** A target that is this many times as fast as the median may be skipping the work. */
+const SUSPECT_SPEED = 4
+/** The median latency is that of at most so many targets, and is computed again after as many choices. */
+const MEDIAN_TARGETS = 15
 /** Least fraction of its share that a new target gets. */
 const SLOW_START_MIN = 0.1
-/** Choices in `RouteHistory.cost`. */
-const COSTS_KEPT = 10
+/** Requests in the moving means of `RouteHistory`. */
+const HISTORY_SAMPLES = 10
 
 /** A target is full at this many requests for each one that it serves at a time. */
 const QUEUED_PER_THREAD = 64
@@ -112,11 +101,25 @@ export class RouteHistory {
   failures: RouteFailures | undefined
   /** Mean cost of the latest choices. A request of this cost takes `latency.meanMs`. */
   cost = 1
-  /** `latency.samples` at the last probe. */
-  probedAtSamples = 0
+  /** By kind of path, the part of the responses that became streams. Undefined until one does. */
+  streamShares: Float32Array | undefined
+  /** No target counts as faster than this, because a fast response may be a wrong one. */
+  slownessMin = 0
+  choices = 0
+  /** Time of the last success. A target counts as silent only while others respond. */
+  answeredMs = Number.NEGATIVE_INFINITY
   /** The targets of the last choice: the first `openCount` of `open`. */
   open: Int32Array = new Int32Array(0)
   openCount = 0
+
+  /** A successful response has ended, or has become a stream. */
+  countResponse(path: string, isStream: boolean): void {
+    if (isStream) this.streamShares ??= new Float32Array(KINDS)
+    const shares = this.streamShares
+    if (shares === undefined) return
+    const kind = kindOf(path)
+    shares[kind]! += (Number(isStream) - shares[kind]!) / HISTORY_SAMPLES
+  }
 }
 
 /** A request, as the chooser sees it. */
@@ -125,7 +128,7 @@ export interface BalancedRequest {
   readonly path: string
   /** The slots of earlier attempts. */
   readonly tried: ReadonlySet<number> | undefined
-  /** It asks for an upgrade. */
+  /** It asks for an upgrade, or is a TCP connection. */
   readonly tunnel: boolean
   /** Of the current attempt; `sent` sets them. */
   sentMs: number
@@ -143,8 +146,10 @@ export class RequestChooser {
   readonly #random: Random
   readonly #prices: RequestPrices | undefined
   #limits: RequestChooserLimits
-  /** Costs without streams and failures, which depend on the route. */
-  readonly #costs: Float64Array
+  /** The parts of the cost that do not depend on the route. */
+  readonly #queueCosts: Float64Array
+  readonly #slownesses: Float64Array
+  readonly #sortedLogs = new Float64Array(MEDIAN_TARGETS)
   /** `loads.ofFront` when the cost was computed; -1: it is outdated. */
   readonly #costRequests: Int32Array
   #recomputeIndex = 0
@@ -157,13 +162,14 @@ export class RequestChooser {
   /** Tunnels of this shard, which do not count as requests in flight. */
   readonly tunnels: Int32Array
   readonly #tunnelsMax: Int32Array
-  /** Streaming responses of this shard, which do not count as requests in flight, and their sum. */
+  /** Streaming responses of this shard, which do not count as requests in flight. */
   readonly #streams: Int32Array
-  #allStreams = 0
-  /** The number and the time of the last request to each target. */
+  /** The number of the last request to each target. */
   readonly #turns: Float64Array
   #turn = 0
-  readonly #sentMs: Float64Array
+  /** When the first request since the last response was sent, and the first that may last. Infinity: none was. */
+  readonly #silentSinceMs: Float64Array
+  readonly #handshakeMs: Float64Array
   /** 1: a request has failed since `renew`. Routes may remember earlier failures, of another server. */
   readonly #hasFailed: Uint8Array
   /** Time of the last request of any route, if it failed. */
@@ -189,7 +195,8 @@ export class RequestChooser {
     this.#random = deps.random
     this.#prices = deps.prices
     this.#limits = limits
-    this.#costs = new Float64Array(capacity)
+    this.#slownesses = new Float64Array(capacity).fill(1)
+    this.#queueCosts = new Float64Array(capacity)
     this.#costRequests = new Int32Array(capacity).fill(-1)
     this.#healths = new Uint8Array(capacity)
     this.#inFlightMax = new Int32Array(capacity)
@@ -198,7 +205,8 @@ export class RequestChooser {
     this.#streams = new Int32Array(capacity)
     this.#tunnelsMax = new Int32Array(capacity).fill(UNLIMITED)
     this.#turns = new Float64Array(capacity)
-    this.#sentMs = new Float64Array(capacity)
+    this.#silentSinceMs = new Float64Array(capacity).fill(Number.POSITIVE_INFINITY)
+    this.#handshakeMs = this.#silentSinceMs.slice()
     this.#hasFailed = new Uint8Array(capacity)
     this.#failedMs = new Float64Array(capacity).fill(Number.NEGATIVE_INFINITY)
     this.#faultedMs = this.#failedMs.slice()
@@ -227,6 +235,7 @@ export class RequestChooser {
   renew(slot: number): void {
     this.loads.forget(slot)
     this.#speeds.forget(slot)
+    this.heard(slot)
     this.#hasFailed[slot] = 0
     this.#slowStartBeganMs[slot] = Number.POSITIVE_INFINITY
     this.#costRequests[slot] = -1
@@ -261,6 +270,7 @@ export class RequestChooser {
     unhealthyPolicy: UnhealthyPolicy = UNHEALTHY_LAST,
   ): number {
     const { history, tried, tunnel } = request
+    const isMedianDue = history.open !== open || ++history.choices % MEDIAN_TARGETS === 0
     history.open = open
     history.openCount = count
     const healths = this.#healths
@@ -269,21 +279,22 @@ export class RequestChooser {
       return this.admit(onlySlot, nowMs, tunnel)
     }
     this.#recomputeSome(open, count, nowMs)
+    if (isMedianDue) history.slownessMin = this.#slownessMin(history)
     const random = this.#random
     const turns = this.#turns
-    const costs = this.#costs
+    const queueCosts = this.#queueCosts
+    const slownesses = this.#slownesses
     const costRequests = this.#costRequests
     const { totals, cells } = this.loads
     const reportNumber = this.#prices?.reportNumber
     const worstHealth = WORST_HEALTHS[unhealthyPolicy]
     const kind = history.failures?.isTroubled === true ? kindOf(request.path) : -1
     const sampleSize = Math.min(this.#limits.candidates, count)
-    const streamsMin = this.#streamsMin(open, sampleSize)
+    const lasting = lastingOf(request)
     let best = NO_TARGET
     let lowestCost = FULL_COST
     let isBestBlamed = false
     let index = Math.floor(random.next() * count)
-    const anySlot = open[index]!
     const step = sampleSize === count ? 1 : stepFor(count, random)
     for (let i = 0; i < sampleSize; i++, index += step) {
       if (index >= count) index -= count
@@ -292,25 +303,21 @@ export class RequestChooser {
         reportNumber !== undefined && reportNumber[slot] !== this.#seenReport[slot]
       if (hasNewReport || costRequests[slot] !== totals[cells[slot]!]) this.#recompute(slot, nowMs)
       this.comparedSlots?.push(slot)
-      let cost = tunnel ? this.#tunnelCost(slot, nowMs) : costs[slot]!
-      if (cost > lowestCost || cost === FULL_COST) continue
+      // Most candidates lose by this lower bound of their cost.
+      if (lasting === 0 && queueCosts[slot]! * slownesses[slot]! > lowestCost) continue
+      if (tunnel ? this.admit(slot, nowMs, true) < 0 : queueCosts[slot] === FULL_COST) continue
       if (healths[slot]! > worstHealth || tried?.has(slot) === true) continue
       const blame = this.#blame(slot, history, kind, nowMs)
-      if (blame > 0 || this.#streams[slot]! > streamsMin) {
-        cost = this.#cost(slot, request, blame, streamsMin, nowMs)
-      }
+      const cost = this.#cost(slot, request, queueCosts[slot]!, blame, lasting, nowMs)
       if (cost > lowestCost || (cost === lowestCost && turns[slot]! >= turns[best]!)) continue
       if (count > 1 && !this.#passesSlowStart(slot, count, nowMs)) continue
       best = slot
       lowestCost = cost
       isBestBlamed = blame > 0
     }
-    if (best < 0) return this.#chooseAny(open, count, request, nowMs, unhealthyPolicy)
-    if (tunnel) return best
-    if (anySlot !== best && this.#probes(anySlot, request, kind, nowMs)) return anySlot
-    // The others are to blame as well, or in their slow start.
-    if (isBestBlamed) return this.#chooseAny(open, count, request, nowMs, unhealthyPolicy)
-    history.cost += (lowestCost - history.cost) / COSTS_KEPT
+    if (best < 0 || isBestBlamed)
+      return this.#chooseAny(open, count, request, nowMs, unhealthyPolicy)
+    if (lasting === 0) history.cost += (lowestCost - history.cost) / HISTORY_SAMPLES
     return best
   }
 
@@ -318,20 +325,26 @@ export class RequestChooser {
   sent(slot: number, request: BalancedRequest, nowMs: number): void {
     const { loads } = this
     request.sentMs = nowMs
-    request.queueFactor = loads.queueFactor(slot, loads.requests(slot, nowMs) + 1, nowMs)
+    request.queueFactor = queueFactor(loads.requests(slot, nowMs) + 1)
     loads.add(slot, 1)
     this.#costRequests[slot] = -1
-    this.#speeds.sent(slot, nowMs, request.history.latency)
     this.#turns[slot] = ++this.#turn
-    this.#sentMs[slot] = nowMs
+    this.#silentSinceMs[slot] = Math.min(this.#silentSinceMs[slot]!, nowMs)
+    if (nowMs < this.#handshakeMs[slot]! && lastingOf(request) > 0) this.#handshakeMs[slot] = nowMs
+  }
+
+  /** The target has begun a response, so it does not hang. */
+  heard(slot: number): void {
+    this.#handshakeMs[slot] = Number.POSITIVE_INFINITY
+    this.#silentSinceMs[slot] = Number.POSITIVE_INFINITY
   }
 
   /** The target has sent a response that is no failure. */
   answered(slot: number, request: BalancedRequest, nowMs: number): void {
     const { latency, failures } = request.history
-    if (this.#speeds.heard(slot, request.sentMs, nowMs)) {
-      this.#speeds.add(slot, nowMs - request.sentMs, request.queueFactor, nowMs, latency)
-    }
+    this.heard(slot)
+    request.history.answeredMs = nowMs
+    this.#speeds.add(slot, nowMs - request.sentMs, request.queueFactor, nowMs, latency)
     if (failures?.isTroubled === true) failures.succeeded(slot, request.path, nowMs)
     if (this.#slowStartBeganMs[slot] === Number.POSITIVE_INFINITY) {
       this.#slowStartBeganMs[slot] = nowMs
@@ -343,9 +356,8 @@ export class RequestChooser {
 
   /** The request failed or was refused. It gives no latency. */
   failed(slot: number, request: BalancedRequest, nowMs: number, retryAfterMs = 0): void {
-    const { history, path, sentMs } = request
-    this.#speeds.abandoned(slot, sentMs)
-    history.failures ??= new RouteFailures(history.latency)
+    const { history, path } = request
+    history.failures ??= new RouteFailures()
     const failure = { slot, path, retryAfterMs, others: this.#usable(history) }
     if (history.failures.failed(failure, nowMs)) this.#faultedMs[slot] = nowMs
     this.#hasFailed[slot] = 1
@@ -355,10 +367,10 @@ export class RequestChooser {
 
   /** The client left before the response. The latency is at least the time so far. */
   clientDisconnected(slot: number, request: BalancedRequest, nowMs: number): void {
-    const { history, sentMs, queueFactor } = request
-    this.#speeds.abandoned(slot, sentMs)
+    const { history, sentMs } = request
     const ms = nowMs - sentMs
-    if (ms > history.latency.meanMs) this.#speeds.add(slot, ms, queueFactor, nowMs, history.latency)
+    if (ms > history.latency.meanMs)
+      this.#speeds.add(slot, ms, request.queueFactor, nowMs, history.latency)
   }
 
   /** The target reported its number of requests, and how many it serves at a time. */
@@ -386,13 +398,12 @@ export class RequestChooser {
   /** The response is a stream. Call `streamEnded` instead of `done`. */
   streamBegan(slot: number): void {
     this.#streams[slot]! += 1
-    this.#allStreams += 1
     this.done(slot)
   }
 
   streamEnded(slot: number): void {
     this.#streams[slot]! -= 1
-    this.#allStreams -= 1
+    this.#costRequests[slot] = -1
   }
 
   /** Whether this shard has requests, tunnels or streams there. */
@@ -400,12 +411,11 @@ export class RequestChooser {
     return this.loads.inFlight[slot] !== 0 || this.tunnels[slot] !== 0 || this.#streams[slot] !== 0
   }
 
-  /** The cost of the request at `slot`: roughly milliseconds, or the number of tunnels. */
+  /** The cost of the request at `slot`: roughly milliseconds, or for a tunnel the number of connections. */
   cost(slot: number, request: BalancedRequest, nowMs: number): number {
     const { history, path, tunnel } = request
     const blame = this.#blame(slot, history, kindOf(path), nowMs)
-    const streamsMin = this.#streamsMin(history.open, history.openCount)
-    const cost = this.#cost(slot, request, blame, streamsMin, nowMs)
+    const cost = this.#currentCost(slot, request, blame, nowMs)
     return tunnel ? cost : cost * Math.exp(history.latency.logMean)
   }
 
@@ -436,36 +446,61 @@ export class RequestChooser {
     return threads > 0 && this.loads.requests(slot, nowMs, 1) >= QUEUED_PER_THREAD * threads
   }
 
-  /** For tunnels, the cost is their number: latency says little about what lasts long. */
+  /** `lasting`: the chance that the request stays open. Its latency then says little about the work that it brings. */
   #cost(
     slot: number,
-    request: BalancedRequest,
+    { history }: BalancedRequest,
+    queueCost: number,
     blame: number,
-    streamsMin: number,
+    lasting: number,
     nowMs: number,
   ): number {
-    if (request.tunnel) return this.tunnels[slot]! + 1 + FAILURE_TUNNELS * blame * blame
-    const excess = Math.max(0, this.#streams[slot]! - streamsMin)
-    const streams = STREAM_WEIGHT * (excess > STREAMS_MEASURED ? 1 : Math.min(STREAMS_MAX, excess))
-    if (blame === 0) return this.#workCost(slot, streams, nowMs)
-    const { latency, failures, cost } = request.history
-    const failureMs = Math.max(FAILURE_MS, FAILURE_LATENCIES * latency.calmMs)
+    const { latency } = history
+    const isSilent =
+      history.answeredMs - this.#silentSinceMs[slot]! > FAILURE_LATENCIES * latency.meanMs
+    const silence = isSilent ? this.loads.inFlight[slot]! + 1 : 1
+    const work = Math.max(this.#slownesses[slot]!, history.slownessMin) * queueCost * silence
+    if (blame === 0 && lasting === 0) return work
+    const failureMs = Math.max(FAILURE_MS, FAILURE_LATENCIES * Math.exp(latency.logMean))
     // With the square, rare failures only keep a target from requests that others have room for.
-    const failureCost = (blame * blame * failureMs * cost) / latency.meanMs
-    const unserved = failures?.unserved(slot, nowMs) ?? 0
-    return this.#workCost(slot, streams + unserved, nowMs) + failureCost
+    const risk = blame * blame
+    const shortCost = work + (risk * failureMs * history.cost) / latency.meanMs
+    const hangs = this.loads.inFlight[slot]! > 0 && nowMs - this.#handshakeMs[slot]! > failureMs
+    const connections = this.loads.ofFront(slot) + this.tunnels[slot]! + this.#streams[slot]!
+    const lastingCost = connections + 1 + FAILURE_CONNECTIONS * (hangs ? 1 : risk)
+    return lasting === 1 ? lastingCost : (1 - lasting) * shortCost + lasting * lastingCost
   }
 
-  /** The cost of one more request if the target has `more` than those in flight. */
-  #workCost(slot: number, more: number, nowMs: number): number {
-    const { loads } = this
-    const queueCost = loads.queueCost(slot, loads.requests(slot, nowMs) + more + 1, nowMs)
-    const cost = this.#speeds.factor(slot, nowMs) * queueCost
+  /** The cost without cached parts. */
+  #currentCost(slot: number, request: BalancedRequest, blame: number, nowMs: number): number {
+    this.#recompute(slot, nowMs)
+    return this.#cost(slot, request, this.#queueCost(slot, nowMs), blame, lastingOf(request), nowMs)
+  }
+
+  #queueCost(slot: number, nowMs: number): number {
+    const streams = this.#streams[slot]!
+    const busyStreams = (STREAMS_MAX * streams) / (STREAMS_MAX + streams)
+    const cost = this.loads.queueCost(slot, this.loads.requests(slot, nowMs) + busyStreams + 1)
     return this.#prices === undefined ? cost : cost * this.marginal(slot, this.#prices)
   }
 
-  #tunnelCost(slot: number, nowMs: number): number {
-    return this.admit(slot, nowMs, true) < 0 ? FULL_COST : this.tunnels[slot]! + 1
+  /**
+   * While a target is suspiciously fast, all up to twice the median count as equal. Of two in the middle, the median is
+   * the faster one, so that a slow half is still avoided.
+   */
+  #slownessMin({ open, openCount: count, latency }: RouteHistory): number {
+    const sorted = this.#sortedLogs.fill(Number.POSITIVE_INFINITY)
+    const size = Math.min(count, MEDIAN_TARGETS)
+    let known = 0
+    for (let i = 0; i < size; i++) {
+      const slot = open[Math.floor((i * count) / size)]!
+      const logarithm = this.#speeds.recentLogs[slot]!
+      if (this.isHealthy(slot) && Number.isFinite(logarithm)) sorted[known++] = logarithm
+    }
+    if (known < 3) return 0
+    const median = sorted.sort()[(known - 1) >> 1]!
+    if (median - sorted[0]! < Math.log(SUSPECT_SPEED)) return 0
+    return 2 * Math.exp(Math.max(0, median - latency.logMean))
   }
 
   /** `kind`: -1 if the route has had no failures. */
@@ -479,40 +514,13 @@ export class RequestChooser {
   }
 
   /** Whether an ailing target has failed too recently to be tried again, or is being tried. */
-  #rests(
-    slot: number,
-    { latency, failures }: RouteHistory,
-    failedMs: number,
-    nowMs: number,
-  ): boolean {
+  #rests(slot: number, { failures }: RouteHistory, failedMs: number, nowMs: number): boolean {
     if (failedMs === Number.NEGATIVE_INFINITY) return false
     return (
       this.loads.ofFront(slot) > 0 ||
-      nowMs - failedMs < pauseMsOf(latency) ||
+      nowMs - failedMs < PAUSE_MS ||
       failures?.pauses(slot, nowMs) === true
     )
-  }
-
-  /** The fewest streams at one of the first `count` targets. */
-  #streamsMin(open: Int32Array, count: number): number {
-    if (this.#allStreams === 0) return 0
-    let fewest = UNLIMITED
-    for (let i = 0; i < count; i++) {
-      if (this.isHealthy(open[i]!)) fewest = Math.min(fewest, this.#streams[open[i]!]!)
-    }
-    return fewest
-  }
-
-  /** Whether the request goes to that target to measure it. */
-  #probes(slot: number, { history, tried }: BalancedRequest, kind: number, nowMs: number): boolean {
-    const idleMs = nowMs - this.#sentMs[slot]!
-    if (idleMs < IDLE_MS || this.loads.ofFront(slot) > 0 || tried !== undefined) return false
-    if (this.#healths[slot] === UNHEALTHY || this.#blame(slot, history, kind, nowMs) > 0)
-      return false
-    const { samples } = history.latency
-    if (idleMs < IDLE_MS_MAX && samples - history.probedAtSamples < REQUESTS_PER_PROBE) return false
-    history.probedAtSamples = samples
-    return true
   }
 
   *#usable({ open, openCount }: RouteHistory): Iterable<number> {
@@ -542,7 +550,8 @@ export class RequestChooser {
 
   #recompute(slot: number, nowMs: number): void {
     this.#costRequests[slot] = this.loads.ofFront(slot)
-    this.#costs[slot] = this.#isFull(slot, nowMs) ? FULL_COST : this.#workCost(slot, 0, nowMs)
+    this.#slownesses[slot] = this.#speeds.slowness(slot, nowMs)
+    this.#queueCosts[slot] = this.#isFull(slot, nowMs) ? FULL_COST : this.#queueCost(slot, nowMs)
   }
 
   /** Chooses among all targets when none of the random ones is good. This is rare, so it may be slow. */
@@ -555,7 +564,6 @@ export class RequestChooser {
   ): number {
     const { history, tried, tunnel } = request
     const kind = kindOf(request.path)
-    const streamsMin = this.#streamsMin(open, count)
     let refusal = NO_TARGET
     const last = unhealthyPolicy === UNHEALTHY_NEVER ? HEALTHY : UNHEALTHY
     for (let worst = WORST_HEALTHS[unhealthyPolicy]; worst <= last; worst++) {
@@ -573,7 +581,7 @@ export class RequestChooser {
           continue
         }
         const blame = this.#blame(slot, history, kind, nowMs)
-        const cost = this.#cost(slot, request, blame, streamsMin, nowMs)
+        const cost = this.#currentCost(slot, request, blame, nowMs)
         if (best >= 0 && cost >= lowestCost) continue
         best = slot
         bestBlame = blame
@@ -585,6 +593,13 @@ export class RequestChooser {
     }
     return refusal
   }
+}
+
+/** The chance that the request stays open, in tenths, so that a rare stream is soon forgotten. */
+function lastingOf(request: BalancedRequest): number {
+  if (request.tunnel) return 1
+  const shares = request.history.streamShares
+  return shares === undefined ? 0 : Math.round(10 * shares[kindOf(request.path)]!) / 10
 }
 
 /** Distances between the compared targets. One that divides their number would reach only a few. */

@@ -7,10 +7,6 @@
 const FADE_LATENCIES = 20
 /** They count with this part in a cost. Many have ended by the next choice, and all fronts act on the same report. */
 const OTHERS_PART = 0.5
-/** New ones take their threads, though. There the mean of so many reports stands for the other part. */
-const REPORTS_KEPT = 20
-/** A request that finds no free thread costs at least so many rounds, so a free thread of a slightly slower target wins. */
-const WAITING_ROUNDS_MIN = 1.5
 
 /** Requests in flight from all shards of a front. */
 export interface FrontCounts {
@@ -33,8 +29,6 @@ export class TargetLoads {
   readonly #others: Float64Array
   readonly #reportedMs: Float64Array
   readonly #fadeMs: Float64Array
-  /** Mean of the latest `#others`. */
-  readonly #usualOthers: Float32Array
 
   /** `front`: undefined if it has only this shard. */
   constructor(capacity: number, front?: FrontCounts) {
@@ -46,7 +40,6 @@ export class TargetLoads {
     this.#others = new Float64Array(capacity)
     this.#reportedMs = new Float64Array(capacity)
     this.#fadeMs = new Float64Array(capacity)
-    this.#usualOthers = new Float32Array(capacity)
   }
 
   /** Sets the cell in which all shards count the target. By default it has the number of the slot. */
@@ -59,7 +52,6 @@ export class TargetLoads {
   forget(slot: number): void {
     this.threads[slot] = 0
     this.#others[slot] = 0
-    this.#usualOthers[slot] = 0
   }
 
   /** Changes the requests of this shard in flight. */
@@ -75,7 +67,10 @@ export class TargetLoads {
 
   /** Estimated requests in flight from all senders. `othersPart`: how much those of other fronts count. */
   requests(slot: number, nowMs: number, othersPart = OTHERS_PART): number {
-    return this.ofFront(slot) + this.#faded(slot, othersPart * this.#others[slot]!, nowMs)
+    const others = this.#others[slot]!
+    if (others === 0) return this.ofFront(slot)
+    const age = (nowMs - this.#reportedMs[slot]!) / this.#fadeMs[slot]!
+    return this.ofFront(slot) + (othersPart * others) / (1 + age)
   }
 
   /** The target reported its requests, and how many it serves at a time. `latencyMs`: the usual one. */
@@ -88,45 +83,18 @@ export class TargetLoads {
   ): void {
     this.threads[slot] = threads
     this.#others[slot] = Math.max(0, requests - this.ofFront(slot))
-    this.#usualOthers[slot]! += (this.#others[slot]! - this.#usualOthers[slot]!) / REPORTS_KEPT
     this.#reportedMs[slot] = nowMs
     this.#fadeMs[slot] = FADE_LATENCIES * latencyMs
   }
 
-  /**
-   * How much longer a request takes if the target then has `requests`. It may serve one at a time or thousands, so the
-   * factor is between theirs. Free threads do not settle that: its requests may all wait for one database.
-   */
-  queueFactor(slot: number, requests: number, nowMs: number): number {
-    return fourthRoot(requests * requests * requests * this.#rounds(slot, requests, nowMs))
-  }
-
-  /**
-   * The cost of a request if the target then has `requests`, as a multiple of its latency without a queue. It grows
-   * faster than `queueFactor`, because a request that waits also delays the next, and the length of a wait is the
-   * least certain.
-   */
-  queueCost(slot: number, requests: number, nowMs: number): number {
-    let rounds = this.#rounds(slot, requests, nowMs)
-    if (rounds > 1) rounds = Math.max(WAITING_ROUNDS_MIN, rounds)
-    return requests * fourthRoot(requests * rounds * rounds * rounds)
-  }
-
-  /** Requests for each reported thread, at least 1. */
-  #rounds(slot: number, requests: number, nowMs: number): number {
+  /** The cost of a request if the target then has `requests`. Beyond its reported threads, it grows with the square. */
+  queueCost(slot: number, requests: number): number {
     const threads = this.threads[slot]!
-    if (threads === 0) return 1
-    const uncounted = this.#faded(slot, (1 - OTHERS_PART) * this.#usualOthers[slot]!, nowMs)
-    return Math.max(1, (requests + uncounted) / threads)
-  }
-
-  /** What is left of `requests` of other fronts at the age of the last report. */
-  #faded(slot: number, requests: number, nowMs: number): number {
-    if (requests === 0) return 0
-    return requests / (1 + (nowMs - this.#reportedMs[slot]!) / this.#fadeMs[slot]!)
+    return threads === 0 || requests <= threads ? requests : (requests * requests) / threads
   }
 }
 
-function fourthRoot(value: number): number {
-  return Math.sqrt(Math.sqrt(value))
+/** How much longer a request takes among `requests`: their number to the power of 0.75, since some run in parallel. */
+export function queueFactor(requests: number): number {
+  return Math.sqrt(requests * Math.sqrt(requests))
 }

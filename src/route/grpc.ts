@@ -62,6 +62,19 @@ function grpcStatus({ code, status }: AriesError): number {
   return status >= 500 ? INTERNAL : INVALID_ARGUMENT
 }
 
+/** The HTTP status that says as much about the server as a `grpc-status`. Most errors may be those of the call. */
+export function httpStatusOf(status: string): number {
+  const code = Number(status)
+  if (code === 0) return 200
+  if (code === UNAVAILABLE) return 503
+  return code === INTERNAL ? 500 : 400
+}
+
+/** `trailers`: lines, each with its CR LF. */
+export function statusInTrailers(trailers: string): string | undefined {
+  return /^grpc-status:[ \t]*(\d+)/im.exec(trailers)?.[1]
+}
+
 /** Milliseconds of a `grpc-timeout`; undefined when it is missing or invalid. */
 export function grpcTimeoutMs(value: string | undefined): number | undefined {
   const match = value === undefined ? null : TIMEOUT.exec(value)

@@ -2,55 +2,15 @@ import t from 'tap'
 import { seededRandom } from '../../src/base/world.ts'
 import { balanceSchema } from '../../src/config/schema/balance.ts'
 import { SharedCounts } from '../../src/front/balance/shared-counts.ts'
-import { upstreamForConnection } from '../../src/front/balance/upstreams.ts'
-import { Meters, TargetMeter } from '../../src/front/metrics/meters.ts'
+import { Meters } from '../../src/front/metrics/meters.ts'
 import type { UpstreamAddress } from '../../src/front/upstreams/addresses.ts'
-import { UPSTREAM_SLOTS, Upstream, Upstreams } from '../../src/front/upstreams/upstreams.ts'
+import { UPSTREAM_SLOTS, Upstreams } from '../../src/front/upstreams/upstreams.ts'
 import {
   balancedRequest,
   RequestChooser,
   RouteHistory,
 } from '../../src/placement/request-chooser.ts'
 import { log } from './stubs.ts'
-
-t.test('prefers healthy upstreams with the fewest requests', async (t) => {
-  const random = seededRandom(7)
-  const make = (port: number): Upstream =>
-    new Upstream(
-      { log, meter: new TargetMeter() },
-      { url: `http://h:${port}`, host: 'h', port, scheme: 'http' },
-      port,
-    )
-  const [a, b, c] = [make(1), make(2), make(3)]
-  const all = [{ upstreams: [a, b, c], weight: 1 }]
-  a.begin()
-  a.begin()
-  const picks = Array.from({ length: 100 }, () => upstreamForConnection(all, random))
-  t.notOk(picks.includes(a))
-  t.ok(picks.filter((one) => one === b).length > 20)
-  t.ok(picks.filter((one) => one === c).length > 20)
-  b.health = 'unhealthy'
-  for (let i = 0; i < 5; i++) c.begin()
-  t.equal(upstreamForConnection(all, random), a)
-  t.equal(upstreamForConnection(all, random, new Set([a])), c)
-  t.equal(
-    upstreamForConnection(all, random, new Set([a, c])),
-    b,
-    'the unhealthy one is better than none',
-  )
-  t.equal(upstreamForConnection(all, random, new Set([a, b, c])), undefined)
-  b.health = 'healthy'
-  const weighed = [
-    { upstreams: [a], weight: 3 },
-    { upstreams: [b, c], weight: 1 },
-  ]
-  const drawn = Array.from({ length: 400 }, () => upstreamForConnection(weighed, random))
-  const ofA = drawn.filter((one) => one === a).length
-  t.ok(ofA > 260 && ofA < 340, `a has ${ofA} of 400`)
-  t.notOk(drawn.includes(c), 'in an entry the fewest count')
-  t.equal(upstreamForConnection(weighed, random, new Set([a])), b)
-  t.equal(upstreamForConnection([{ upstreams: [a], weight: 0 }], random), undefined)
-})
 
 function withoutFront() {
   const chooser = new RequestChooser(

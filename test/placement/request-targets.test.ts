@@ -115,13 +115,15 @@ t.test('after a failure of all targets, all have their share at once', async (t)
 })
 
 t.test('silence makes a target dearer, but one long request does not', async (t) => {
-  const targets = new Targets(1, 50)
+  const targets = new Targets(2, 50)
   targets.run(3_000, () => 20)
-  const [, short] = [targets.send(0), targets.send(0)]
-  t.ok(targets.cost(0, 200) > 5 * targets.cost(0, 10))
-  t.ok(targets.cost(0, 60_000) < 10 * targets.cost(0, 10), 'under load, it is tried again')
-  targets.chooser.answered(0, short, targets.nowMs + 20)
-  t.equal(targets.cost(0, 200), targets.cost(0, 20))
+  for (const slot of [0, 0, 1, 1]) targets.send(slot)
+  targets.nowMs += 1_000
+  t.equal(targets.cost(0), targets.cost(1))
+  targets.chooser.answered(1, targets.send(1), targets.nowMs + 50)
+  targets.chooser.done(1)
+  t.ok(targets.cost(0) > 2 * targets.cost(1))
+  t.ok(targets.cost(0, 60_000) < 10 * targets.cost(1), 'under load, it is tried again')
 })
 
 /** Two targets, of which the first has failed until it was ejected. */
@@ -181,4 +183,25 @@ t.test('balances over a thousand targets', async (t) => {
   const least = Math.min(...targets.sentTo)
   const most = Math.max(...targets.sentTo)
   t.ok(least > 25 && most < 100, `from ${least} to ${most}, 50 in the mean`)
+})
+
+t.test('a target that is far faster than most gets little more than its share', async (t) => {
+  for (const [count, everyMs] of [
+    [3, 50],
+    [4, 20],
+    [4, 200],
+    [8, 20],
+  ] as const) {
+    const targets = new Targets(count, everyMs)
+    const { chooser } = targets
+    let fast = 0
+    for (let i = 0; i < 700; i++, targets.nowMs += everyMs) {
+      const slot = targets.pick()
+      const isFast = slot === 0 && i >= 100
+      fast += Number(isFast)
+      chooser.answered(slot, targets.send(slot), targets.nowMs + (isFast ? 1 : 17 + (i % 3)))
+      chooser.done(slot)
+    }
+    t.ok(fast < (1.4 * 600) / count, `${fast} of 600 at one of ${count}`)
+  }
 })

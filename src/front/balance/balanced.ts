@@ -9,6 +9,7 @@ import {
   type RequestChooser,
   type RouteHistory,
 } from '../../placement/request-chooser.ts'
+import { httpStatusOf, statusInTrailers } from '../../route/grpc.ts'
 import { type PoolLoad, parseLoad } from '../../wire/headers.ts'
 import { countRequest, type Meters, type RouteMeter } from '../metrics/meters.ts'
 import type { ShardStats } from '../metrics/metrics.ts'
@@ -71,6 +72,9 @@ export abstract class BalancedPicker implements Picker, BalancedRequest {
   #slot = NO_SLOT
   /** Whether the chooser knows the result of the attempt at `#slot`. */
   #isReported = false
+  /** When the head of a gRPC response came whose status is still to come. */
+  #grpcHeadMs: number | undefined
+  #hasSucceeded = false
   /** The request has become a tunnel to the target in `#slot`. */
   #isTunnel = false
   /** The response is a long-lived stream, so the request no longer counts as in flight. */
@@ -161,9 +165,19 @@ export abstract class BalancedPicker implements Picker, BalancedRequest {
     this.#balance.queues.advance()
   }
 
+  ended(trailers: string): void {
+    if (this.#grpcHeadMs === undefined) return
+    // The latency counts until the head, as for any other response.
+    this.sentMs += cachedNowMs() - this.#grpcHeadMs
+    this.#grpcHeadMs = undefined
+    if (!this.#isReported) this.#reportStatus(httpStatusOf(statusInTrailers(trailers) ?? '0'))
+  }
+
   lasts(): void {
     if (this.#slot === NO_SLOT) return
+    this.ended('')
     this.#isStream = true
+    this.history.countResponse(this.path, true)
     this.#balance.chooser.streamBegan(this.#slot)
     this.#balance.queues.advance()
   }
@@ -253,7 +267,7 @@ export abstract class BalancedPicker implements Picker, BalancedRequest {
     return limitError('upstreams[].tunnelsMax', 'ARIES_E_OVERLOADED', message)
   }
 
-  #report({ status, load, retryAfter }: AttemptOutcome): void {
+  #report({ status, load, retryAfter, grpcStatus }: AttemptOutcome): void {
     const { chooser, reportedLoads } = this.#balance
     const nowMs = cachedNowMs()
     if (load !== undefined) {
@@ -264,11 +278,20 @@ export abstract class BalancedPicker implements Picker, BalancedRequest {
       }
       if (last.load !== undefined) chooser.loadReported(this.#slot, this, last.load, nowMs)
     }
+    chooser.heard(this.#slot)
+    if (grpcStatus === '') this.#grpcHeadMs = nowMs
+    else
+      this.#reportStatus(grpcStatus === undefined ? status : httpStatusOf(grpcStatus), retryAfter)
+  }
+
+  #reportStatus(status: number, retryAfter?: string): void {
+    const { chooser } = this.#balance
     this.#isReported = true
     this.onStatus?.(this.#slot, status)
-    // A 4xx, too: it counts against the target only if the others would not give it, as after a bad deploy.
-    if (status >= 400) chooser.failed(this.#slot, this, nowMs, retryAfterMs(retryAfter))
-    else chooser.answered(this.#slot, this, nowMs)
+    // A redirect or a 4xx counts against the target only if the others would not give it, as after a bad deploy.
+    this.#hasSucceeded = status < 300 || status === 304
+    if (this.#hasSucceeded) chooser.answered(this.#slot, this, cachedNowMs())
+    else chooser.failed(this.#slot, this, cachedNowMs(), retryAfterMs(retryAfter))
   }
 
   /** Failed targets may be chosen again: they have been replaced meanwhile. */
@@ -307,10 +330,14 @@ export abstract class BalancedPicker implements Picker, BalancedRequest {
   #endAttempt(): void {
     if (this.#slot === NO_SLOT) return
     const { chooser, queues, stats } = this.#balance
+    this.ended('')
     if (!this.#isReported) chooser.clientDisconnected(this.#slot, this, cachedNowMs())
     if (this.#isTunnel) chooser.tunnelEnded(this.#slot)
     else if (this.#isStream) chooser.streamEnded(this.#slot)
-    else chooser.done(this.#slot)
+    else {
+      chooser.done(this.#slot)
+      if (this.#hasSucceeded) this.history.countResponse(this.path, false)
+    }
     this.#slot = NO_SLOT
     if (stats.queued > 0) queues.advance()
   }

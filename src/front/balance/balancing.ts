@@ -96,7 +96,7 @@ export class Balancing {
 
   /** The group of one route, until the routes change. `Upstreams` must already know its upstreams. */
   openGroup(
-    route: Pick<UpstreamGroupInit, 'items' | 'forwarder'>,
+    route: Pick<UpstreamGroupInit, 'items' | 'forwarder'> & { readonly panicBelow?: number },
     queue?: {
       readonly max?: number | undefined
       readonly timeoutMs?: number | undefined
@@ -115,7 +115,7 @@ export class Balancing {
           own: queue,
         }),
       },
-      { ...route, panicBelow: this.#limits.panicBelow },
+      { panicBelow: this.#limits.panicBelow, ...route },
     )
   }
 

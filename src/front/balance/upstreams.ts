@@ -1,15 +1,12 @@
 import type { AriesError } from '../../base/errors.ts'
-import type { Random } from '../../base/world.ts'
 import { NO_TARGET } from '../../placement/request-chooser.ts'
 import type { ConnectionLogin } from '../../route/connection-login.ts'
 import type { HeaderFields } from '../../route/headers.ts'
 import type { RequestHead } from '../../route/request.ts'
 import type { Affinity } from '../../route/step.ts'
-import type { WeightedUpstreams } from '../listeners/listen.ts'
 import type { RouteMeter } from '../metrics/meters.ts'
 import type { AttemptFailure, AttemptOutcome, Refusal } from '../plan/plan.ts'
 import type { Target } from '../plan/target.ts'
-import { isAsked } from '../upstreams/addresses.ts'
 import type { Upstream, Upstreams } from '../upstreams/upstreams.ts'
 import { type Balance, BalancedPicker, type Candidate } from './balanced.ts'
 import type { UpstreamGroup } from './upstream-group.ts'
@@ -26,83 +23,6 @@ interface BoundGroup {
   /** Response statuses after which another upstream is tried. */
   readonly retried: ReadonlySet<number>
   readonly meter: RouteMeter
-}
-
-/**
- * Picks the upstream for a raw connection: draws an entry by weight, then takes its upstream with the
- * fewest connections, ties at random. Only healthy upstreams that were not tried yet count. When there
- * is none, unhealthy ones count too (panic): the health checks may be wrong, and without an upstream the
- * front would have to refuse the connection anyway. That excludes servers which have not said that they
- * are the right one. The weights and priorities of SRV records apply within an entry.
- */
-export function upstreamForConnection(
-  entries: readonly WeightedUpstreams<Upstream>[],
-  random: Random,
-  tried?: ReadonlySet<Upstream>,
-): Upstream | undefined {
-  return drawUpstream(entries, random, tried, true) ?? drawUpstream(entries, random, tried, false)
-}
-
-/** Whether another upstream is as likely to accept the connection as `chosen`. */
-export function hasOtherForConnection(
-  entries: readonly WeightedUpstreams<Upstream>[],
-  chosen: Upstream,
-  tried: ReadonlySet<Upstream>,
-): boolean {
-  const isOther = (one: Upstream): boolean =>
-    one !== chosen && !one.draining && !tried.has(one) && (one.healthy || !chosen.healthy)
-  return entries.some(({ upstreams, weight }) => weight > 0 && upstreams.some(isOther))
-}
-
-function drawUpstream(
-  entries: readonly WeightedUpstreams<Upstream>[],
-  random: Random,
-  tried: ReadonlySet<Upstream> | undefined,
-  healthyOnly: boolean,
-): Upstream | undefined {
-  let drawn: Upstream | undefined
-  let weights = 0
-  for (const { upstreams, weight } of entries) {
-    if (weight === 0) continue
-    const upstream = leastLoaded(upstreams, random, tried, healthyOnly)
-    if (upstream === undefined) continue
-    weights += weight
-    if (random.next() * weights < weight) drawn = upstream
-  }
-  return drawn
-}
-
-function leastLoaded(
-  upstreams: readonly Upstream[],
-  random: Random,
-  tried: ReadonlySet<Upstream> | undefined,
-  healthyOnly: boolean,
-): Upstream | undefined {
-  let best: Upstream | undefined
-  let ties = 0
-  for (const upstream of upstreams) {
-    if (upstream.draining || tried?.has(upstream)) continue
-    if (!upstream.healthy && (healthyOnly || isAsked(upstream.address))) continue
-    const order = best === undefined ? -1 : compareLoads(upstream, best)
-    if (order < 0) {
-      best = upstream
-      ties = weightOf(upstream)
-    } else if (order === 0) {
-      ties += weightOf(upstream)
-      if (random.next() * ties < weightOf(upstream)) best = upstream
-    }
-  }
-  return best
-}
-
-/** Negative: a new connection should go to `a`. */
-function compareLoads(a: Upstream, b: Upstream): number {
-  const order = (a.address.rank?.priority ?? 0) - (b.address.rank?.priority ?? 0)
-  return order || a.inFlight / weightOf(a) - b.inFlight / weightOf(b)
-}
-
-function weightOf({ address }: Upstream): number {
-  return address.rank?.weight ?? 1
 }
 
 /** Sends a request to the cheapest upstream among a random few of its route. */

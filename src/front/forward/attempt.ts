@@ -297,6 +297,7 @@ export class Attempt implements UpstreamUser, PoolWaiter {
     if (this.#state !== RESPONDING) return
     this.#finish()
     this.#recording?.ended()
+    this.picker.ended?.(trailers)
     this.#exchange.endResponse(trailers)
   }
 
@@ -452,7 +453,9 @@ export class Attempt implements UpstreamUser, PoolWaiter {
     const waitedMs = this.#sentMs === 0 ? 0 : cachedNowMs() - this.#sentMs
     const retryAfter =
       status === 429 || status === 503 ? response.fields.get('retry-after') : undefined
-    const outcome = { target, status, waitedMs, owner, fault, load, called, retryAfter }
+    const isCall = this.#head.carriesMessages && status === 200
+    const grpcStatus = isCall ? (response.fields.get('grpc-status') ?? '') : undefined
+    const outcome = { target, status, waitedMs, owner, fault, load, called, retryAfter, grpcStatus }
     const refusal = this.#exchange.responded(this, outcome)
     if (refusal === 'unknown') return refusal
     target.meter?.answered(status, waitedMs)

@@ -42,6 +42,8 @@ export interface AttemptOutcome {
   readonly called?: string | undefined
   /** `Retry-After` of a 429 or 503. */
   readonly retryAfter?: string | undefined
+  /** `grpc-status` of a 200 to a gRPC call. Empty: it may come in the trailers. */
+  readonly grpcStatus?: string | undefined
 }
 
 /** Why to drop a response and try another target: the request was not begun, or it failed. */
@@ -74,6 +76,8 @@ export interface Picker {
   answered(outcome: AttemptOutcome): void
   /** The response has no known end, so it is no longer in flight. Called at most once, after `answered`. */
   lasts?(): void
+  /** The response is complete. `trailers`: lines, each with its CR LF. */
+  ended?(trailers: string): void
   /** Edits the response that was `answered`, so that the client returns to its target. */
   bind?(answer: HeaderFields): void
   /**

@@ -174,7 +174,7 @@ export class Shard {
     )
     const { upstreams, onFailed } = this.#balancing.upstreamBalance
     this.#tcpProxy = new TcpProxy(
-      { transport, log, random, stats, upstreams, onFailed },
+      { transport, log, balancing: this.#balancing, stats, upstreams, onFailed },
       config.front,
     )
     this.#listeners = new Listeners(

@@ -5,7 +5,6 @@ import { AriesError } from '../../base/errors.ts'
 import { dropped } from '../../base/garbage.ts'
 import { limitReached } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
-import type { Random } from '../../base/world.ts'
 import type { ConfigFile } from '../../config/schema.ts'
 import type { Connection, Transport } from '../../net/connection.ts'
 import { keepAlive } from '../../net/keep-alive.ts'
@@ -13,7 +12,9 @@ import { type ProxyVersion, peerOf, proxyHeader } from '../../net/proxy-protocol
 import { reset } from '../../net/reset.ts'
 import { attachReader, DirectWriter } from '../../net/sockets.ts'
 import { afterRunning } from '../../net/time.ts'
-import { hasOtherForConnection, upstreamForConnection } from '../balance/upstreams.ts'
+import { balancedRequest, FULL } from '../../placement/request-chooser.ts'
+import type { Balancing } from '../balance/balancing.ts'
+import type { UpstreamGroup } from '../balance/upstream-group.ts'
 import {
   CLIENT_HELLO_BYTES_MAX,
   type ClientHello,
@@ -23,15 +24,15 @@ import { readFirst } from '../listeners/first-bytes.ts'
 import type { ListenerAddress, SniRule, WeightedUpstreams } from '../listeners/listen.ts'
 import type { ShardStats } from '../metrics/metrics.ts'
 import { connectTimeoutOf } from '../plan/time-limits.ts'
-import { lookupOf, type UpstreamAddress } from '../upstreams/addresses.ts'
+import { isAsked, lookupOf, type UpstreamAddress } from '../upstreams/addresses.ts'
 import type { Upstream, Upstreams } from '../upstreams/upstreams.ts'
 
 interface TcpDeps {
   readonly transport: Transport
   readonly log: Logger
-  readonly random: Random
+  readonly balancing: Pick<Balancing, 'openGroup'>
   readonly stats: ShardStats
-  readonly upstreams: Pick<Upstreams, 'of' | 'isLookedUp' | 'counted'>
+  readonly upstreams: Pick<Upstreams, 'bySlot' | 'isLookedUp' | 'counted'>
   readonly onFailed: (upstream: Upstream) => void
 }
 
@@ -45,7 +46,7 @@ interface TcpListener extends Pick<ListenerAddress, 'sni' | 'helloWaitMs' | 'sen
   readonly upstreams: readonly WeightedUpstreams<UpstreamAddress>[]
 }
 
-/** Pause between checks whether the names of the upstreams are resolved. */
+/** Pause between checks whether the names of the upstreams are resolved, or a full one has room. */
 const RETRY_MS = 50
 
 /** A fatal alert, unrecognized_name (RFC 6066 §3). */
@@ -60,6 +61,7 @@ export class TcpProxy {
   readonly #deps: TcpDeps
   #limits: TcpLimits
   readonly #clients = new ArraySet<Connection>()
+  readonly #groups = new WeakMap<TcpListener['upstreams'], UpstreamGroup>()
 
   constructor(deps: TcpDeps, limits: TcpLimits) {
     this.#deps = deps
@@ -138,16 +140,24 @@ export class TcpProxy {
     client: Connection,
     upstreams: readonly WeightedUpstreams<UpstreamAddress>[],
     sendProxy: ProxyVersion | undefined,
-    tried: Set<Upstream>,
+    tried: Set<number>,
   ): void {
-    const { log, random, onFailed } = this.#deps
-    const entries = this.#serversOf(upstreams)
-    const upstream = upstreamForConnection(entries, random, tried)
+    const { log, onFailed } = this.#deps
+    const group = this.#groupOf(upstreams)
+    const { chooser } = group
+    const request = {
+      ...balancedRequest(group.history),
+      tunnel: true,
+      tried: excludedSlots(group, tried),
+    }
+    const startedMs = performance.now()
+    const slot = group.choose(request, startedMs)
+    const upstream = this.#deps.upstreams.bySlot(slot)
     if (upstream === undefined) {
       const areResolved = upstreams.some((entry) =>
         entry.upstreams.some((address) => this.#deps.upstreams.isLookedUp(address)),
       )
-      if (areResolved) {
+      if (areResolved || slot === FULL) {
         const cancel = (): void => clearTimeout(retry)
         const retry = setTimeout(() => {
           client.off('close', cancel)
@@ -166,10 +176,10 @@ export class TcpProxy {
     upstream.begin()
     meter.attemptStarted()
     meter.opening()
-    const startedMs = performance.now()
+    chooser.sent(slot, request, startedMs)
     let connected = false
     const abandon = (): void => void server.destroy()
-    const isLast = !hasOtherForConnection(entries, upstream, tried)
+    const isLast = !group.hasOther(slot, request.tried)
     const timeoutMs = connectTimeoutOf(this.#limits.connectTimeoutMs, isLast)
     const stopWaiting = afterRunning(timeoutMs, () => {
       limitReached(
@@ -181,6 +191,8 @@ export class TcpProxy {
     client.once('close', abandon)
     server.once('connect', () => {
       connected = true
+      chooser.answered(slot, request, performance.now())
+      chooser.tunnelBegan(slot)
       this.#deps.upstreams.counted.connected(upstream.slot)
       meter.opened(performance.now() - startedMs)
       stopWaiting()
@@ -188,10 +200,19 @@ export class TcpProxy {
       if (sendProxy) server.write(proxyHeader(sendProxy, peerOf(client)))
       this.#splice(client, server)
     })
+    // A server that drops its clients without a byte has the fewest connections, and would get all new ones.
+    const reportIfDropped = (): void => {
+      if (server.bytesRead > 0 || client.readableEnded || client.destroyed) return
+      chooser.failed(slot, request, performance.now())
+    }
+    server.once('end', reportIfDropped)
     server.on('error', abandon)
     server.once('close', () => {
       stopWaiting()
       client.off('close', abandon)
+      if (!server.readableEnded) reportIfDropped()
+      if (connected) chooser.tunnelEnded(slot)
+      else chooser.done(slot)
       upstream.end()
       meter.attemptEnded()
       meter.closed()
@@ -203,17 +224,18 @@ export class TcpProxy {
       }
       meter.connectFailed()
       onFailed(upstream)
-      this.#connect(client, upstreams, sendProxy, tried.add(upstream))
+      this.#connect(client, upstreams, sendProxy, tried.add(slot))
     })
   }
 
-  #serversOf(
-    entries: readonly WeightedUpstreams<UpstreamAddress>[],
-  ): WeightedUpstreams<Upstream>[] {
-    return entries.map(({ upstreams, weight }) => ({
-      upstreams: upstreams.flatMap(({ url }) => this.#deps.upstreams.of(url)),
-      weight,
-    }))
+  #groupOf(entries: TcpListener['upstreams']): UpstreamGroup {
+    let group = this.#groups.get(entries)
+    if (group === undefined) {
+      const items = entries.map((entry) => ({ ...entry, priority: 0, drain: false }))
+      group = this.#deps.balancing.openGroup({ items, forwarder: 'aries', panicBelow: 0 })
+      this.#groups.set(entries, group)
+    }
+    return group
   }
 
   #splice(client: Connection, server: Connection): void {
@@ -232,6 +254,15 @@ export class TcpProxy {
     pass(client, server)
     pass(server, client)
   }
+}
+
+/** A server that has not said that it is the right one, such as a replica, is not even the last resort. */
+function excludedSlots({ members }: UpstreamGroup, tried: ReadonlySet<number>): Set<number> {
+  const slots = new Set(tried)
+  for (const { upstream, slot } of members) {
+    if (!upstream.healthy && isAsked(upstream.address)) slots.add(slot)
+  }
+  return slots
 }
 
 /** Passes the data and the end of `from` to `to`. Pauses `from` while `to` does not keep up. */
