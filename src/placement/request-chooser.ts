@@ -80,6 +80,7 @@ interface RequestChooserLimits {
 }
 
 interface TargetMax {
+  readonly capacity?: number | undefined
   readonly inFlightMax?: number | undefined
   /** Set if each request needs a connection of its own. */
   readonly connectionsMax?: number | undefined
@@ -92,6 +93,8 @@ interface RequestChooserDeps {
   readonly prices?: RequestPrices
   /** Undefined: the front has only this shard. */
   readonly counts?: FrontCounts | undefined
+  /** Says whether a target that has a capacity is full for the request that is choosing. */
+  readonly capacities?: { isFull(slot: number): boolean }
 }
 
 /** What a shard has learned about the requests of one route. Routes may share targets, and differ in all of this. */
@@ -144,6 +147,7 @@ export class RequestChooser {
   readonly loads: TargetLoads
   readonly #speeds: TargetSpeeds
   readonly #random: Random
+  readonly #capacities: RequestChooserDeps['capacities']
   readonly #prices: RequestPrices | undefined
   #limits: RequestChooserLimits
   /** The parts of the cost that do not depend on the route. */
@@ -193,6 +197,7 @@ export class RequestChooser {
     this.loads = new TargetLoads(capacity, deps.counts)
     this.#speeds = new TargetSpeeds(capacity)
     this.#random = deps.random
+    this.#capacities = deps.capacities
     this.#prices = deps.prices
     this.#limits = limits
     this.#slownesses = new Float64Array(capacity).fill(1)
@@ -225,7 +230,9 @@ export class RequestChooser {
   }
 
   /** Sets the limits of one target. Undefined: the general limit for requests, no limit for tunnels. */
-  setMax(slot: number, { inFlightMax, connectionsMax, tunnelsMax }: TargetMax): void {
+  setMax(slot: number, { capacity, inFlightMax, connectionsMax, tunnelsMax }: TargetMax): void {
+    this.loads.capacities[slot] = capacity ?? 0
+    this.#costRequests[slot] = -1
     this.#inFlightMax[slot] = inFlightMax ?? 0
     this.#connectionsMax[slot] = connectionsMax ?? UNLIMITED
     this.#tunnelsMax[slot] = tunnelsMax ?? UNLIMITED
@@ -325,7 +332,8 @@ export class RequestChooser {
   sent(slot: number, request: BalancedRequest, nowMs: number): void {
     const { loads } = this
     request.sentMs = nowMs
-    request.queueFactor = queueFactor(loads.requests(slot, nowMs) + 1)
+    request.queueFactor =
+      loads.capacities[slot]! > 0 ? 1 : queueFactor(loads.requests(slot, nowMs) + 1)
     loads.add(slot, 1)
     this.#costRequests[slot] = -1
     this.#turns[slot] = ++this.#turn
@@ -438,6 +446,7 @@ export class RequestChooser {
 
   /** Whether the target is full, so that its next request should wait. */
   #isFull(slot: number, nowMs: number): boolean {
+    if (this.loads.capacities[slot]! > 0 && this.#capacities!.isFull(slot)) return true
     const inFlight = this.loads.inFlight[slot]!
     if (inFlight === 0) return false
     const inFlightMax = this.#inFlightMax[slot]! || this.#limits.inFlightMax
@@ -467,7 +476,8 @@ export class RequestChooser {
     const shortCost = work + (risk * failureMs * history.cost) / latency.meanMs
     const hangs = this.loads.inFlight[slot]! > 0 && nowMs - this.#handshakeMs[slot]! > failureMs
     const connections = this.loads.ofFront(slot) + this.tunnels[slot]! + this.#streams[slot]!
-    const lastingCost = connections + 1 + FAILURE_CONNECTIONS * (hangs ? 1 : risk)
+    const size = this.loads.capacities[slot]! || 1
+    const lastingCost = (connections + 1) / size + FAILURE_CONNECTIONS * (hangs ? 1 : risk)
     return lasting === 1 ? lastingCost : (1 - lasting) * shortCost + lasting * lastingCost
   }
 
@@ -549,7 +559,8 @@ export class RequestChooser {
   }
 
   #recompute(slot: number, nowMs: number): void {
-    this.#costRequests[slot] = this.loads.ofFront(slot)
+    // Whether a capacity leaves room depends on the request.
+    this.#costRequests[slot] = this.loads.capacities[slot]! > 0 ? -1 : this.loads.ofFront(slot)
     this.#slownesses[slot] = this.#speeds.slowness(slot, nowMs)
     this.#queueCosts[slot] = this.#isFull(slot, nowMs) ? FULL_COST : this.#queueCost(slot, nowMs)
   }

@@ -20,6 +20,8 @@ export class TargetLoads {
   readonly inFlight: Int32Array
   /** Reported number of requests that the target serves at a time; 0: not reported. */
   readonly threads: Int32Array
+  /** The configured `capacity`; 0: none. Requests do not queue at such a target, and its cost is how full it is. */
+  readonly capacities: Int32Array
   readonly #front: FrontCounts | undefined
   /** Requests of all shards in flight, by cell. */
   readonly totals: Int32Array
@@ -34,6 +36,7 @@ export class TargetLoads {
   constructor(capacity: number, front?: FrontCounts) {
     this.inFlight = new Int32Array(capacity)
     this.threads = new Int32Array(capacity)
+    this.capacities = new Int32Array(capacity)
     this.#front = front
     this.totals = front?.totals ?? this.inFlight
     this.cells = Int32Array.from(this.inFlight.keys())
@@ -89,6 +92,7 @@ export class TargetLoads {
 
   /** The cost of a request if the target then has `requests`. Beyond its reported threads, it grows with the square. */
   queueCost(slot: number, requests: number): number {
+    if (this.capacities[slot]! > 0) return requests / this.capacities[slot]!
     const threads = this.threads[slot]!
     return threads === 0 || requests <= threads ? requests : (requests * requests) / threads
   }

@@ -86,6 +86,7 @@ export interface Terms {
   /** For requests that wait while every upstream is full. */
   readonly queue?: Limits<'max' | 'timeoutMs'>
   readonly attemptsMax?: number
+  readonly statusRetriesMax?: number
   /** Response statuses after which another upstream is tried. */
   readonly retriedStatuses?: readonly number[]
   /** Bytes of a request body to buffer before a target is chosen. */

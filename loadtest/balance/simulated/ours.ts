@@ -7,6 +7,7 @@ import { Balancing } from '../../../src/front/balance/balancing.ts'
 import { Board } from '../../../src/front/balance/board.ts'
 import { Nodes } from '../../../src/front/balance/nodes.ts'
 import { UpstreamPicker } from '../../../src/front/balance/upstreams.ts'
+import { retriedStatusesOf } from '../../../src/front/forward/retries.ts'
 import { REFUSED_INTERVAL_MS } from '../../../src/front/health/health.ts'
 import { Meters } from '../../../src/front/metrics/meters.ts'
 import { emptyStats } from '../../../src/front/metrics/metrics.ts'
@@ -20,7 +21,6 @@ const log = createLogger({ role: 'front', id: 'simulated' }, 'error')
 const OUTLIERS = outliersSchema.parse({})
 /** The queue of a front waits in real time, so here no server is full. */
 const LIMITS = balanceSchema.parse({ queueMax: 0, inFlightMax: 1_000_000 })
-const RETRIED = new Set([502, 503, 504])
 const REFUSED = new AriesError('ARIES_E_BAD_GATEWAY', 'the connection was refused')
 /** Shards report their results this often. */
 const REPORT_MS = 500
@@ -56,7 +56,12 @@ export const ours: Policy = (init) => {
   )
   const item = { upstreams: addresses, weight: undefined, priority: 0, drain: false }
   const group = balancing.openGroup({ items: [item], forwarder: 'aries' })
-  const bound = { group, affinity: undefined, retried: RETRIED, meter: meters.route('/*') }
+  const bound = {
+    group,
+    affinity: undefined,
+    retried: retriedStatusesOf({}),
+    meter: meters.route('/*'),
+  }
   return (path) => {
     const head = { method: 'GET', path } as RequestHead
     return callOf(new UpstreamPicker(balancing.upstreamBalance, bound, head))

@@ -58,6 +58,11 @@ export const upstreamSchema = z.union([
       .describe(
         'Drains the upstream: it receives no new clients, and clients that a cookie binds to it stay.',
       ),
+    capacity: integer(1, 1_000_000)
+      .optional()
+      .describe(
+        'Maximum requests in flight at each server of the entry, from all shards and routes of a front. Further requests wait at the front, and the oldest gets the next free slot. Larger servers get larger shares. A response counts until it ends, and a WebSocket until it is open. If several routes share an upstream, the lowest capacity applies.',
+      ),
     inFlightMax: integer(1, 1_000_000)
       .optional()
       .describe(

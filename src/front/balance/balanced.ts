@@ -1,6 +1,6 @@
 import type { RouteKind, TargetCost } from '../../admin/request-detail.ts'
 import { AriesError } from '../../base/errors.ts'
-import { limitError } from '../../base/limits.ts'
+import { limitError, limitReached } from '../../base/limits.ts'
 import { cachedNowMs } from '../../net/time.ts'
 import {
   type BalancedRequest,
@@ -16,6 +16,7 @@ import type { ShardStats } from '../metrics/metrics.ts'
 import type { AttemptFailure, AttemptOutcome, Picker, Refusal } from '../plan/plan.ts'
 import type { Recording } from '../plan/recording.ts'
 import type { Target } from '../plan/target.ts'
+import { type Capacities, Turn } from './capacities.ts'
 import type { RetryBudget } from './retry-budget.ts'
 import type { Waiting, WaitQueue, WaitQueues } from './wait-queues.ts'
 
@@ -23,6 +24,8 @@ import type { Waiting, WaitQueue, WaitQueues } from './wait-queues.ts'
 export interface Balance {
   readonly chooser: RequestChooser
   readonly queues: WaitQueues
+  /** Only upstreams have them. */
+  readonly capacities?: Capacities
   readonly retries: RetryBudget
   /** Requests that were not added to `retries` yet. */
   undeposited: number
@@ -80,10 +83,11 @@ export abstract class BalancedPicker implements Picker, BalancedRequest {
   /** The response is a long-lived stream, so the request no longer counts as in flight. */
   #isStream = false
   #tried: Set<number> | undefined
-  /** The slot of the next attempt, if it is chosen already and counted in the retry budget. */
+  /** The slot of the next attempt, if it is chosen already and counted in the retry budget. `FULL`: it is only counted. */
   #reserved = NO_SLOT
   /** Set while the request is in the queue. */
   #waiting: Waiting | undefined
+  #turn: Turn | undefined
   protected recording: Recording | undefined
 
   /** `isSecond`: another picker already serves the same request: see `Picker.second`. */
@@ -131,14 +135,18 @@ export abstract class BalancedPicker implements Picker, BalancedRequest {
 
   pick(failure?: AttemptFailure): Target | Promise<Target> {
     if (failure !== undefined) this.#endFailedAttempt(failure)
-    if (this.#reserved !== NO_SLOT) return this.#send(this.#reserved)
+    if (this.#reserved >= 0) return this.#send(this.#reserved)
     const slot = this.#choose()
     if (slot < 0 && slot !== FULL) return this.noTarget(slot, failure)
-    if (failure !== undefined && failure.phase !== 'connect') {
+    if (failure !== undefined && failure.phase !== 'connect' && this.#reserved !== FULL) {
       if (!this.#balance.retries.withdraw(cachedNowMs())) throw failure.error
     }
     if (slot >= 0) return this.#send(slot)
-    this.#waiting = this.#queue.wait(() => this.#takeFromQueue(failure))
+    this.#waiting = this.#queue.wait(
+      () => this.#takeFromQueue(failure),
+      () => this.#refusedByQueue(),
+    )
+    this.#awaitCapacity()
     this.#balance.stats.queued++
     this.#meter.queued()
     this.recording?.waits()
@@ -152,7 +160,7 @@ export abstract class BalancedPicker implements Picker, BalancedRequest {
 
   refused(answer: AttemptOutcome, mayRepeat: boolean): Refusal | undefined {
     const refusal = this.refusal(answer, mayRepeat)
-    if (refusal === undefined || !this.reserveOtherThan(this)) return undefined
+    if (refusal === undefined || !this.reserveOtherThan(this, true)) return undefined
     this.#report(answer)
     return refusal
   }
@@ -161,6 +169,7 @@ export abstract class BalancedPicker implements Picker, BalancedRequest {
     this.#report(outcome)
     if (outcome.status !== 101) return
     this.#isTunnel = true
+    this.#balance.capacities?.release(this.#slot)
     this.#balance.chooser.tunnelBegan(this.#slot)
     this.#balance.queues.advance()
   }
@@ -188,21 +197,32 @@ export abstract class BalancedPicker implements Picker, BalancedRequest {
   }
 
   resign(failure?: AttemptFailure): void {
+    if (this.#reserved >= 0) this.#balance.capacities?.release(this.#reserved)
+    this.#reserved = NO_SLOT
     if (this.#waiting !== undefined) this.#leaveQueue(this.#waiting)
     if (failure !== undefined) this.#endFailedAttempt(failure)
     else this.#endAttempt()
   }
 
-  /** Reserves another target than the last one of `picker`. False if there is none, or no retry budget for it. */
-  protected reserveOtherThan(picker: BalancedPicker): boolean {
+  /**
+   * Reserves another target than the last one of `picker`. False if there is none, or no retry budget for it.
+   * `mayWait`: one that is at its capacity will do.
+   */
+  protected reserveOtherThan(picker: BalancedPicker, mayWait = false): boolean {
     this.#avoid(picker.#slot)
     const slot = this.#choose()
-    if (slot < 0 || !this.#balance.retries.withdraw(cachedNowMs())) return false
+    if (slot < 0 && !(mayWait && slot === FULL && this.#lacksCapacity)) return false
+    if (!this.#balance.retries.withdraw(cachedNowMs())) {
+      if (slot >= 0) this.#balance.capacities?.release(slot)
+      return false
+    }
     this.#reserved = slot
     return true
   }
 
   #send(slot: number): Target {
+    // If this throws, `resign` releases the slot.
+    this.#reserved = slot
     const target = this.target(slot)
     if (target === undefined) throw this.#noTargetError(NO_TARGET)
     if (this.#waiting !== undefined) this.#leaveQueue(this.#waiting)
@@ -213,7 +233,36 @@ export abstract class BalancedPicker implements Picker, BalancedRequest {
     return target
   }
 
+  /** Chooses a target, and takes a part of its capacity. */
   #choose(): number {
+    const { capacities } = this.#balance
+    for (;;) {
+      const slot = capacities?.isUsed === true ? this.#chooseInTurn(capacities) : this.#chooseOnce()
+      if (slot < 0 || capacities === undefined || capacities.take(slot)) return slot
+    }
+  }
+
+  #chooseInTurn(capacities: Capacities): number {
+    this.#turn ??= new Turn(this.#queue.priority)
+    return capacities.chooseFor(this.#turn, () => this.#chooseOnce())
+  }
+
+  /** Whether the last choice that found no target met one at its capacity. */
+  get #lacksCapacity(): boolean {
+    return this.#turn !== undefined && this.#turn.wanted.length > 0
+  }
+
+  #awaitCapacity(): void {
+    if (!this.#lacksCapacity || this.#turn!.offer !== undefined) return
+    this.#balance.capacities!.join(this.#turn!, () => this.#queue.offer(this.#waiting!))
+  }
+
+  #refusedByQueue(): void {
+    if (this.#turn !== undefined) this.#balance.capacities!.leave(this.#turn)
+    if (this.#lacksCapacity) limitReached('upstreams[].capacity', 'a request got no free slot')
+  }
+
+  #chooseOnce(): number {
     if (this.recording?.explains === true) return this.#chooseRecorded(this.recording)
     return this.choose(cachedNowMs())
   }
@@ -256,7 +305,11 @@ export abstract class BalancedPicker implements Picker, BalancedRequest {
   #takeFromQueue(failure: AttemptFailure | undefined): Target | undefined {
     const slot = this.#choose()
     if (slot >= 0) return this.#send(slot)
-    if (slot !== FULL) throw this.#noTargetError(slot, failure)
+    if (slot !== FULL) {
+      this.#leaveQueue(this.#waiting!)
+      throw this.#noTargetError(slot, failure)
+    }
+    this.#awaitCapacity()
     return undefined
   }
 
@@ -318,6 +371,7 @@ export abstract class BalancedPicker implements Picker, BalancedRequest {
   #leaveQueue(waiting: Waiting): void {
     this.#waiting = undefined
     this.#queue.leave(waiting)
+    if (this.#turn !== undefined) this.#balance.capacities!.leave(this.#turn)
     this.#balance.stats.queued--
     this.#meter.unqueued(performance.now() - waiting.sinceMs)
   }
@@ -338,6 +392,7 @@ export abstract class BalancedPicker implements Picker, BalancedRequest {
       chooser.done(this.#slot)
       if (this.#hasSucceeded) this.history.countResponse(this.path, false)
     }
+    if (!this.#isTunnel) this.#balance.capacities?.release(this.#slot)
     this.#slot = NO_SLOT
     if (stats.queued > 0) queues.advance()
   }

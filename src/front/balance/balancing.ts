@@ -8,9 +8,11 @@ import type { ShardStats } from '../metrics/metrics.ts'
 import type { FailureRule } from '../upstreams/outliers.ts'
 import { UPSTREAM_SLOTS, Upstreams } from '../upstreams/upstreams.ts'
 import { type Board, SLOTS_MAX } from './board.ts'
+import { Capacities } from './capacities.ts'
 import type { Nodes } from './nodes.ts'
 import { RetryBudget } from './retry-budget.ts'
 import type { SharedCounts } from './shared-counts.ts'
+import { SharedSlots } from './shared-slots.ts'
 import { PoolWait, type TaskBalance } from './task.ts'
 import { UpstreamGroup, type UpstreamGroupInit } from './upstream-group.ts'
 import type { UpstreamBalance } from './upstreams.ts'
@@ -55,9 +57,17 @@ export class Balancing {
       { capacity: SLOTS_MAX },
       limits,
     )
-    const perUpstream = new RequestChooser({ random, counts }, { capacity: UPSTREAM_SLOTS }, limits)
+    const capacities = new Capacities(
+      UPSTREAM_SLOTS,
+      counts?.slots ?? new SharedSlots(UPSTREAM_SLOTS),
+    )
+    const perUpstream = new RequestChooser(
+      { random, counts, capacities },
+      { capacity: UPSTREAM_SLOTS },
+      limits,
+    )
     this.#choosers = [perNode, perUpstream]
-    this.#queues = new WaitQueues(limits)
+    this.#queues = new WaitQueues(limits, capacities)
     this.taskQueues = {
       high: this.#queues.open('high'),
       normal: this.#queues.open('normal'),
@@ -68,6 +78,7 @@ export class Balancing {
       log,
       chooser: perUpstream,
       meters,
+      capacities,
       counts,
       onInRow: deps.onUpstreamInRow ?? (() => {}),
       onRecovered: deps.onUpstreamRecovered ?? (() => {}),
@@ -86,6 +97,7 @@ export class Balancing {
       ...shared,
       reportedLoads: [],
       chooser: perUpstream,
+      capacities,
       upstreams: this.upstreams,
       onFailed: ({ id }, why) => {
         this.upstreams.setHealth(id, 'unhealthy')

@@ -1,6 +1,7 @@
 import { hashText } from '../../base/rendezvous.ts'
 import type { FrontCounts } from '../../placement/target-loads.ts'
 import { SLOTS_MAX } from './board.ts'
+import { SharedSlots } from './shared-slots.ts'
 
 /** Cells for the servers of upstreams. Before them, each slot of a node has one. */
 const SERVER_CELLS = 16_384
@@ -10,6 +11,11 @@ const WAYS = 16
 /** Rows before those of the shards: totals, fingerprints, and the times of the last lookup. */
 const COMMON_ROWS = 3
 
+export interface CountBuffers {
+  readonly requests: SharedArrayBuffer
+  readonly slots: SharedArrayBuffer
+}
+
 /**
  * The requests in flight at each target, in memory that all shards of a front share. Shards that saw only their own
  * would queue at one server while another is idle. Each shard also keeps a row with its part, so that the successor
@@ -17,17 +23,20 @@ const COMMON_ROWS = 3
  */
 export class SharedCounts implements FrontCounts {
   readonly totals: Int32Array
+  readonly slots: SharedSlots
   readonly #fingerprints: Int32Array
   readonly #lookedUpSeconds: Int32Array
   readonly #own: Int32Array
 
-  static buffer(shards: number): SharedArrayBuffer {
-    return new SharedArrayBuffer((COMMON_ROWS + shards) * CELLS * Int32Array.BYTES_PER_ELEMENT)
+  static buffer(shards: number): CountBuffers {
+    const bytes = (COMMON_ROWS + shards) * CELLS * Int32Array.BYTES_PER_ELEMENT
+    return { requests: new SharedArrayBuffer(bytes), slots: SharedSlots.buffer(CELLS, shards) }
   }
 
-  constructor(buffer: SharedArrayBuffer, shard: number) {
+  constructor({ requests, slots }: CountBuffers, shard: number) {
+    this.slots = new SharedSlots(CELLS, slots, shard)
     const row = (index: number): Int32Array =>
-      new Int32Array(buffer, index * CELLS * Int32Array.BYTES_PER_ELEMENT, CELLS)
+      new Int32Array(requests, index * CELLS * Int32Array.BYTES_PER_ELEMENT, CELLS)
     this.totals = row(0)
     this.#fingerprints = row(1)
     this.#lookedUpSeconds = row(2)

@@ -92,6 +92,7 @@ export class UpstreamGroup {
   /** The ailing upstreams of the first priority. A draw does not reach them. */
   #ailing: readonly number[] = []
   #healthEpoch = -1
+  #hasCapacity = false
 
   constructor(deps: UpstreamGroupDeps, init: UpstreamGroupInit) {
     this.chooser = deps.chooser
@@ -109,8 +110,17 @@ export class UpstreamGroup {
     return this.#members
   }
 
+  /**
+   * A `draw` for all choices of a request, if servers have a capacity. The request then waits for the entry that it has
+   * drawn, so the weights hold, and no free slot is missed by chance.
+   */
+  lastingDraw(): number | undefined {
+    if (this.#membersEpoch !== this.#upstreams.epoch) this.#refreshMembers()
+    return this.#hasCapacity ? this.#random.next() : undefined
+  }
+
   /** Returns the slot for the next attempt, `NO_TARGET`, `FULL` or `TUNNELS_FULL`. */
-  choose(request: BalancedRequest, nowMs: number): number {
+  choose(request: BalancedRequest, nowMs: number, draw?: number): number {
     this.#refreshLevels()
     const only = this.#onlyLevel
     if (only !== undefined) {
@@ -128,7 +138,7 @@ export class UpstreamGroup {
     const first = this.#drawLevel()
     for (let i = -1; i < levels.length; i++) {
       if (i === first) continue
-      const slot = this.#chooseIn(levels[i < 0 ? first : i]!, request, nowMs)
+      const slot = this.#chooseIn(levels[i < 0 ? first : i]!, request, nowMs, draw)
       if (slot !== NO_TARGET) return slot
     }
     return this.chooser.choose(this.#all, this.#all.length, request, nowMs)
@@ -182,6 +192,7 @@ export class UpstreamGroup {
       return members.some(isWeighed) ? members.map((member) => [member]) : [members]
     })
     const all = entries.flat()
+    this.#hasCapacity = all.some(({ upstream }) => upstream.address.capacity !== undefined)
     const hasWeights = this.#items.some(({ weight }) => weight !== undefined) || all.some(isWeighed)
     this.#members = hasWeights ? all : all.map((member) => ({ ...member, weight: 1 }))
     this.#entries = hasWeights ? entries : [this.#members]
@@ -215,10 +226,10 @@ export class UpstreamGroup {
     return this.chooser.awaitsTrial(slot, this.history, nowMs)
   }
 
-  #chooseIn(level: Level, request: BalancedRequest, nowMs: number): number {
+  #chooseIn(level: Level, request: BalancedRequest, nowMs: number, draw?: number): number {
     const { entries, panics } = level
     const unhealthyPolicy = panics ? UNHEALTHY_EQUAL : UNHEALTHY_NEVER
-    const first = entries.length === 1 ? 0 : this.#drawEntry(level)
+    const first = entries.length === 1 ? 0 : this.#drawEntry(level, draw)
     let found = NO_TARGET
     for (let i = 0; i < entries.length; i++) {
       const { slots } = entries[(first + i) % entries.length]!
@@ -229,8 +240,8 @@ export class UpstreamGroup {
     return found
   }
 
-  #drawEntry({ entries, totalWeight }: Level): number {
-    let at = this.#random.next() * totalWeight
+  #drawEntry({ entries, totalWeight }: Level, draw = this.#random.next()): number {
+    let at = draw * totalWeight
     for (let i = 0; i < entries.length; i++) {
       at -= entries[i]!.weight
       if (at < 0) return i

@@ -5,7 +5,7 @@ import type { HeaderFields } from '../../route/headers.ts'
 import type { RequestHead } from '../../route/request.ts'
 import type { Affinity } from '../../route/step.ts'
 import type { RouteMeter } from '../metrics/meters.ts'
-import type { AttemptFailure, AttemptOutcome, Refusal } from '../plan/plan.ts'
+import type { AttemptFailure, AttemptOutcome, Refusal, RetriedStatuses } from '../plan/plan.ts'
 import type { Target } from '../plan/target.ts'
 import type { Upstream, Upstreams } from '../upstreams/upstreams.ts'
 import { type Balance, BalancedPicker, type Candidate } from './balanced.ts'
@@ -20,8 +20,7 @@ export interface UpstreamBalance extends Balance {
 interface BoundGroup {
   readonly group: UpstreamGroup
   readonly affinity: Affinity | undefined
-  /** Response statuses after which another upstream is tried. */
-  readonly retried: ReadonlySet<number>
+  readonly retried: RetriedStatuses
   readonly meter: RouteMeter
 }
 
@@ -32,6 +31,7 @@ export class UpstreamPicker extends BalancedPicker {
   readonly #head: RequestHead
   /** What binds the request to an upstream; undefined: nothing. */
   readonly #key: string | undefined
+  #draw: number | undefined
   #slot = NO_TARGET
   #upstream: Upstream | undefined
 
@@ -48,6 +48,10 @@ export class UpstreamPicker extends BalancedPicker {
     this.#key = bound.affinity?.keyOf(head)
   }
 
+  get retried(): RetriedStatuses {
+    return this.#bound.retried
+  }
+
   get path(): string {
     return this.#head.path
   }
@@ -62,7 +66,8 @@ export class UpstreamPicker extends BalancedPicker {
     const login = this.#head.connectionLogin
     const known = login && this.#serverOf(login, nowMs, tried)
     if (known !== undefined) return group.chooser.admit(known, nowMs, tunnel)
-    return group.choose(this, nowMs)
+    this.#draw ??= group.lastingDraw()
+    return group.choose(this, nowMs, this.#draw)
   }
 
   /** The slot of the server at which the client has logged in, or is doing so. */
@@ -128,7 +133,7 @@ export class UpstreamPicker extends BalancedPicker {
   }
 
   protected refusal({ status }: AttemptOutcome, mayRepeat: boolean): Refusal | undefined {
-    return mayRepeat && this.#bound.retried.has(status) ? 'failed' : undefined
+    return mayRepeat && this.#bound.retried.statuses.has(status) ? 'failed' : undefined
   }
 
   second(): UpstreamPicker | undefined {

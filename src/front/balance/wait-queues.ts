@@ -5,6 +5,7 @@ import { limitReached } from '../../base/limits.ts'
 import type { ConfigFile } from '../../config/schema.ts'
 import { PRIORITIES, type Priority } from '../../route/step.ts'
 import type { Target } from '../plan/target.ts'
+import type { Capacities } from './capacities.ts'
 
 type RequestQueueLimits = Pick<ConfigFile['balance'], 'queueMax' | 'queueTimeoutMs'> & {
   /** What the route sets itself. */
@@ -85,12 +86,14 @@ export class RequestQueue<T> {
 const POLL_MS = 50
 
 const TARGETS_FULL =
-  'every target was full (by inFlightMax, connectionsMax or the load that it reports)'
+  'every target was full (by capacity, inFlightMax, connectionsMax or the load that it reports)'
 
 /** A request in a queue. */
 export interface Waiting extends PromiseWithResolvers<Target> {
   /** Takes a target if one has room, else returns undefined. Throws when waiting is useless. */
   readonly take: () => Target | undefined
+  /** Called when the queue is full, or the request has timed out. */
+  readonly onRefused: (() => void) | undefined
   readonly sinceMs: number
 }
 
@@ -109,12 +112,13 @@ export class WaitQueue extends RequestQueue<Waiting> {
    * Waits until `take` finds a target: see `promise` of the result. Throws `ARIES_E_OVERLOADED` when the queue is
    * full, and rejects with it when the request times out.
    */
-  wait(take: Waiting['take']): Waiting {
+  wait(take: Waiting['take'], onRefused?: () => void): Waiting {
     const sinceMs = performance.now()
-    const waiting = { take, sinceMs, ...Promise.withResolvers<Target>() }
+    const waiting = { take, onRefused, sinceMs, ...Promise.withResolvers<Target>() }
     if (!this.join(waiting, sinceMs)) {
       const limit = this.own?.max === undefined ? 'balance.queueMax' : 'routes[].queue.max'
       limitReached(limit, `${TARGETS_FULL}, and so was the queue`)
+      onRefused?.()
       throw overloaded('the queue of waiting requests is full (balance.queueMax)')
     }
     this.#queues.joined(this)
@@ -125,23 +129,29 @@ export class WaitQueue extends RequestQueue<Waiting> {
   advance(): void {
     for (;;) {
       const waiting = this.next(performance.now())
-      if (waiting === undefined) return
-      try {
-        const target = waiting.take()
-        if (target === undefined) return
-        waiting.resolve(target)
-      } catch (thrown) {
-        waiting.reject(thrown)
-      }
-      this.leave(waiting)
+      if (waiting === undefined || !this.offer(waiting)) return
     }
   }
 
+  /** Lets the request choose again. Returns whether its wait is over. */
+  offer(waiting: Waiting): boolean {
+    try {
+      const target = waiting.take()
+      if (target === undefined) return false
+      waiting.resolve(target)
+    } catch (thrown) {
+      waiting.reject(thrown)
+    }
+    this.leave(waiting)
+    return true
+  }
+
   rejectExpired(): void {
-    for (const { reject } of this.expire(performance.now())) {
+    for (const { reject, onRefused } of this.expire(performance.now())) {
       const limit =
         this.own?.timeoutMs === undefined ? 'balance.queueTimeoutMs' : 'routes[].queue.timeoutMs'
       limitReached(limit, `${TARGETS_FULL} for ${this.timeoutMs} ms`)
+      onRefused?.()
       reject(overloaded('every target was full for too long (balance.queueTimeoutMs)'))
     }
   }
@@ -152,8 +162,10 @@ export class WaitQueues {
   /** The queues that had requests at the last poll, or since. */
   readonly #busy = new Set<WaitQueue>()
   #polling: NodeJS.Timeout | undefined
+  readonly #capacities: Capacities | undefined
 
-  constructor(limits: RequestQueueLimits) {
+  constructor(limits: RequestQueueLimits, capacities?: Capacities) {
+    this.#capacities = capacities
     this.#limits = limits
   }
 
@@ -174,6 +186,7 @@ export class WaitQueues {
 
   /** Call when a request has ended: its target may have room for another one. */
   advance(): void {
+    this.#capacities?.serve()
     for (const priority of PRIORITIES) {
       for (const queue of this.#busy) if (queue.priority === priority) queue.advance()
     }

@@ -34,10 +34,10 @@ import {
 import { FileAttempt, type FileHandler } from './file-attempt.ts'
 import { ATTEMPTS_MAX, GIVES_UP_MS } from './limits.ts'
 import type { Peer } from './peer.ts'
-import { isGatewayError, Race } from './race.ts'
+import { Race } from './race.ts'
 import { errorReply, finalRecipientReply, withRequestId } from './replies.ts'
 import { RequestBody } from './request-body.ts'
-import { Retries } from './retries.ts'
+import { losesRace, mayBeRetried, Retries } from './retries.ts'
 import type { UpstreamLink } from './upstream-connection.ts'
 
 /**
@@ -346,7 +346,9 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
   responded(attempt: Attempt, outcome: AttemptOutcome): Refusal | 'unknown' | undefined {
     const { status, fault } = outcome
     if (fault !== undefined && this.#isOutcomeUnknown(fault)) return 'unknown'
-    const refusal = status >= 500 ? this.#refusal(attempt, outcome) : undefined
+    const refusal = mayBeRetried(status, attempt.picker)
+      ? this.#refusal(attempt, outcome)
+      : undefined
     if (refusal !== undefined) return refusal
     this.#race?.answered(attempt)
     this.accept(outcome)
@@ -370,13 +372,11 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
   /** Whether to drop the response and send the request elsewhere. */
   #refusal(attempt: Attempt, outcome: AttemptOutcome): Refusal | undefined {
     if (this.#race?.hasOther(attempt) === true)
-      return isGatewayError(outcome) ? 'failed' : undefined
+      return losesRace(outcome.status, attempt.picker) ? 'failed' : undefined
     this.#race?.choose(attempt)
     if (!this.mayRetry || this.isOverloaded) return undefined
-    const picker = this.#picker!
-    const mayRepeat =
-      isRepeatable(this.head.method, picker.repeatable) && this.#retries?.hasLost !== true
-    return picker.refused?.(outcome, mayRepeat)
+    this.#retries ??= new Retries()
+    return this.#retries.refusal(outcome, this.head.method, this.#picker!)
   }
 
   failed(attempt: Attempt, failure: AttemptFailure, how: AttemptEnd): void {

@@ -1,5 +1,5 @@
 import type { LateListener, RaceRule } from '../../route/step.ts'
-import type { AttemptFailure, AttemptOutcome, Picker } from '../plan/plan.ts'
+import type { AttemptFailure, Picker } from '../plan/plan.ts'
 import { Attempt, type AttemptHandler } from './attempt.ts'
 
 interface RacedExchange extends AttemptHandler {
@@ -88,9 +88,4 @@ export class Race implements LateListener {
     attempt.drop()
     attempt.picker.resign?.()
   }
-}
-
-/** Whether a gateway reports that its server did not answer. The other attempt may still succeed. */
-export function isGatewayError({ status }: AttemptOutcome): boolean {
-  return status >= 502 && status <= 504
 }

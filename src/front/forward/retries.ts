@@ -1,7 +1,14 @@
 /** Decides whether another attempt follows a failed one, or which error the client gets. */
 import type { AriesError } from '../../base/errors.ts'
-import { isMisleadingAfterRetry, LostAttempts } from '../../wire/repeating.ts'
-import type { AttemptFailure } from '../plan/plan.ts'
+import type { Terms } from '../../route/step.ts'
+import { isMisleadingAfterRetry, isRepeatable, LostAttempts } from '../../wire/repeating.ts'
+import type {
+  AttemptFailure,
+  AttemptOutcome,
+  Picker,
+  Refusal,
+  RetriedStatuses,
+} from '../plan/plan.ts'
 import {
   type AttemptEnd,
   bodyDropped,
@@ -21,15 +28,40 @@ interface RetriedRequest {
   readonly areAttemptsUsedUp: boolean
 }
 
+const GATEWAY_ERRORS = [502, 503, 504]
+
+export function retriedStatusesOf(terms: Terms): RetriedStatuses {
+  const { retriedStatuses = GATEWAY_ERRORS, statusRetriesMax = 1 } = terms
+  return { statuses: new Set(retriedStatuses), retriesMax: statusRetriesMax }
+}
+
+/** Whether a response with this status may be dropped for another attempt. */
+export function mayBeRetried(status: number, picker: Picker): boolean {
+  return status >= 500 || (status >= 400 && picker.retried?.statuses.has(status) === true)
+}
+
+/** Whether a response with this status is dropped while another attempt runs, which may still succeed. */
+export function losesRace(status: number, picker: Picker): boolean {
+  return GATEWAY_ERRORS.includes(status) || picker.retried?.statuses.has(status) === true
+}
+
 export class Retries {
   /** Attempts whose target was lost while it had the request. */
   #lost: LostAttempts | undefined
   /** Error of the first attempt that may have been applied. */
   #doubt: AriesError | undefined
   #hadStale = false
+  /** Failed attempts that their target is to blame for. */
+  #blamed = 0
+  #isRetriedStatus = false
 
-  get hasLost(): boolean {
-    return this.#lost !== undefined
+  /** Whether to drop the response and send the request elsewhere. If so, `after` is called next. */
+  refusal(outcome: AttemptOutcome, method: string, picker: Picker): Refusal | undefined {
+    const mayRepeat =
+      isRepeatable(method, picker.repeatable) && this.#blamed < (picker.retried?.retriesMax ?? 1)
+    const refusal = picker.refused?.(outcome, mayRepeat)
+    this.#isRetriedStatus = refusal === 'failed'
+    return refusal
   }
 
   /** Whether the error code claims that nothing was applied, although an earlier attempt may have been. */
@@ -53,9 +85,12 @@ export class Retries {
       this.#doubt ??= error
       if (failure.blameless !== true) {
         this.#lost ??= new LostAttempts()
-        this.#lost.add(failure.target.poolKey)
+        // Further retries after a status have a limit of their own.
+        if (this.#blamed === 0 || !this.#isRetriedStatus) this.#lost.add(failure.target.poolKey)
+        this.#blamed++
       }
     }
+    this.#isRetriedStatus = false
     const isClear = failure.byClient === true || error.code === 'ARIES_E_TIMEOUT'
     if (how === 'final' && isClear) return error
     if (isApplied && !request.isRepeatable) return outcomeUnknown(failure, request.method)

@@ -67,11 +67,12 @@ export interface Picker {
   /** See `PoolWaiter`. */
   readonly queueTimeoutMs?: number
   /**
-   * Whether to drop the response with that head (502 to 504) and send the request elsewhere; then
+   * Whether to drop the response with that head and send the request elsewhere; then
    * `pick` is called next. Not called when the body is no longer available. `mayRepeat`: it is safe
    * to send the request again even if it was applied.
    */
   refused?(answer: AttemptOutcome, mayRepeat: boolean): Refusal | undefined
+  readonly retried?: RetriedStatuses
   /** A response head arrived. Called once per answered request, before the body is passed on. */
   answered(outcome: AttemptOutcome): void
   /** The response has no known end, so it is no longer in flight. Called at most once, after `answered`. */
@@ -155,4 +156,10 @@ export type UpgradedSocket = Duplex & Pick<Connection, 'bytesRead' | 'bytesWritt
 
 export interface Planner {
   plan(head: RequestHead): Plan
+}
+
+/** The responses after which another upstream is tried, and how often for one request. */
+export interface RetriedStatuses {
+  readonly statuses: ReadonlySet<number>
+  readonly retriesMax: number
 }

@@ -43,6 +43,7 @@ export function namesOf(
 function withLeast(a: UpstreamAddress, b: UpstreamAddress): UpstreamAddress {
   return {
     ...a,
+    capacity: least(a.capacity, b.capacity),
     inFlightMax: least(a.inFlightMax, b.inFlightMax),
     tunnelsMax: least(a.tunnelsMax, b.tunnelsMax),
     connectionsMax: least(a.connectionsMax, b.connectionsMax),

@@ -18,6 +18,7 @@ import { TaskPicker, TaskTargets } from '../balance/task.ts'
 import { UpstreamPicker } from '../balance/upstreams.ts'
 import { type WorkerBalance, WorkerPicker } from '../balance/worker.ts'
 import { filesTarget } from '../files/file-server.ts'
+import { retriedStatusesOf } from '../forward/retries.ts'
 import { countAnswer, type Meters } from '../metrics/meters.ts'
 import { LatencyTargets } from '../overload/latency-targets.ts'
 import type { HandOn, Plan, Planner } from '../plan/plan.ts'
@@ -46,9 +47,6 @@ interface PlannerDeps extends CompilerDeps {
 const KNOWN_METHODS: ReadonlySet<string> = new Set(METHODS)
 
 const COMMON_METHODS = 'GET, HEAD, POST, PUT, PATCH, DELETE, OPTIONS'
-
-/** The default of `Terms.retriedStatuses`. */
-const RETRIED = [502, 503, 504]
 
 const NO_HEADERS: HeaderPairs = []
 
@@ -417,10 +415,10 @@ export class RoutePlanner implements Planner {
   ): Serve {
     const { balancing } = this.#deps
     const { rewrite, upstreamHost } = route
-    const { queue, retriedStatuses = RETRIED } = steps.terms
+    const { queue } = steps.terms
     const group = balancing.openGroup(route, { ...queue, priority: steps.priority })
     const affinity = phaseOf(list, 'affinity')[0]?.(group)
-    const bound = { group, affinity, retried: new Set(retriedStatuses), meter: steps.meter! }
+    const bound = { group, affinity, retried: retriedStatusesOf(steps.terms), meter: steps.meter! }
     const tickets = this.latencyTargets.open(route.name, steps)
     const host = upstreamHost === 'upstream' ? '' : upstreamHost
     return (head, { taken }, answerHeaders) => {

@@ -9,6 +9,7 @@ import type { LimitCount } from '../../base/limits.ts'
 import type { ConfigFile } from '../../config/schema.ts'
 import type { Challenge } from '../acme/challenge.ts'
 import type { NodeView } from '../balance/board.ts'
+import type { CountBuffers } from '../balance/shared-counts.ts'
 import type { Inheritance } from '../handover/handover.ts'
 import type { ListeningSocket } from '../listeners/inherited.ts'
 import type { ListenerAddress } from '../listeners/listen.ts'
@@ -49,8 +50,8 @@ export interface ShardSetup extends Pick<Inheritance, 'unhealthy' | 'draining'> 
   readonly boot: number
   /** Buffer of the `Board`. */
   readonly board: SharedArrayBuffer
-  /** Buffer of the `SharedCounts`. Undefined: the front has one shard. */
-  readonly counts: SharedArrayBuffer | undefined
+  /** Memory of the `SharedCounts`. Undefined: the front has one shard. */
+  readonly counts: CountBuffers | undefined
   /** Buffer of the `RateTable`. */
   readonly rates: SharedArrayBuffer
   /** Buffer of the `Estate` of a thread. */

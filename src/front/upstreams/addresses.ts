@@ -24,6 +24,8 @@ export interface UpstreamAddress extends UpstreamUrl {
   readonly inFlightMax?: number | undefined
   readonly tunnelsMax?: number | undefined
   readonly connectionsMax?: number | undefined
+  /** Most requests at each server from all shards; undefined: no limit. */
+  readonly capacity?: number | undefined
   /** Version of the PROXY header that connections begin with; undefined: none. */
   readonly sendProxy?: ProxyVersion | undefined
   /** Settings of its route or listener that override the general ones. */
@@ -54,7 +56,13 @@ export function compileItems({ upstreams, health, outliers }: UpstreamsRoute): U
     const { weight, priority = 0, drain = false, inFlightMax, tunnelsMax, connectionsMax } = own
     const limits = { inFlightMax, tunnelsMax, connectionsMax, sendProxy: own.sendProxyProtocol }
     const servers = urlsOf(entry).map((url) => {
-      return { ...upstreamAddress(url, 'http'), ...limits, health, outliers }
+      return {
+        ...upstreamAddress(url, 'http'),
+        ...limits,
+        capacity: own.capacity,
+        health,
+        outliers,
+      }
     })
     return { upstreams: servers, weight, priority, drain }
   })

@@ -161,6 +161,7 @@ interface UpstreamsDeps {
   readonly meters: Meters
   /** Where all shards count their requests. Undefined: the front has only this shard. */
   readonly counts?: { cellOf(id: string): number } | undefined
+  readonly capacities?: { set(slot: number, cell: number, capacity?: number): void }
   /** Called when too many consecutive requests to the upstream failed. */
   readonly onInRow: (url: string, rule: FailureRule, count: number) => void
   /** Called when an ailing upstream serves requests again. */
@@ -173,6 +174,7 @@ export class Upstreams {
   readonly #chooser: RequestChooser
   readonly #meters: Meters
   readonly #counts: UpstreamsDeps['counts']
+  readonly #capacities: UpstreamsDeps['capacities']
   readonly counted: Outcomes
   #rules: InRowLimits = { consecutive5xx: 0, consecutiveGateway: 0 }
   #addresses: readonly UpstreamAddress[] = []
@@ -192,6 +194,7 @@ export class Upstreams {
     this.#chooser = deps.chooser
     this.#meters = deps.meters
     this.#counts = deps.counts
+    this.#capacities = deps.capacities
     this.counted = new Outcomes(UPSTREAM_SLOTS, {
       tooMany: (slot, rule, count) => {
         const upstream = this.#bySlot[slot]
@@ -261,6 +264,8 @@ export class Upstreams {
     for (const [id, address] of wanted) {
       const upstream = this.#servers.get(id)!
       if (this.#counts) this.#chooser.loads.setCell(upstream.slot, this.#counts.cellOf(id))
+      const cell = this.#chooser.loads.cells[upstream.slot]!
+      this.#capacities?.set(upstream.slot, cell, address.capacity)
       upstream.setAddress(address, this.#tls.get(address.url))
       const connectionsMax = hasConnectionPerRequest(address) ? address.connectionsMax : undefined
       this.#chooser.setMax(upstream.slot, { ...address, connectionsMax })

@@ -9,11 +9,16 @@ export const retry = routeOption({
           .default(32)
           .describe('Maximum attempts per request, including the first. 1: no retries.'),
         statuses: z
-          .array(integer(500, 599))
+          .array(z.union([z.literal(429), integer(500, 599)]))
           .max(100)
           .optional()
           .describe(
-            'Response statuses that are retried once on another upstream, if the request is safe to repeat. Default: 502, 503 and 504, but none with session affinity by hash or by header, because other upstreams would not know what the request belongs to.',
+            'Response statuses (429, or 500 to 599) that are retried on another upstream, if the request is safe to repeat. Default: 502, 503 and 504, but none with session affinity by hash or by header, because other upstreams would not know what the request belongs to.',
+          ),
+        statusRetriesMax: integer(1, 31)
+          .optional()
+          .describe(
+            'Maximum retries of a request because of `statuses`, each on another upstream. Default: 1, so that a request which breaks servers does not reach them all.',
           ),
       })
       .describe(
@@ -23,7 +28,13 @@ export const retry = routeOption({
   }),
   step({ retry }) {
     if (retry === undefined) return undefined
-    const { attemptsMax, statuses } = retry
-    return { terms: { attemptsMax, ...(statuses && { retriedStatuses: statuses }) } }
+    const { attemptsMax, statuses, statusRetriesMax } = retry
+    return {
+      terms: {
+        attemptsMax,
+        ...(statuses && { retriedStatuses: statuses }),
+        ...(statusRetriesMax && { statusRetriesMax }),
+      },
+    }
   },
 })
