@@ -6,6 +6,7 @@
 
 import { runJoins } from './balance/joins.ts'
 import { pickTimeUs } from './balance/pick-time.ts'
+import { CLUSTER } from './balance/real/cluster.ts'
 import { type Contender, findContenders } from './balance/real/contenders.ts'
 import {
   isJoins,
@@ -17,6 +18,7 @@ import {
 } from './balance/real/joins-row.ts'
 import { LATE_MS_MAX, type Result, resultOf, tableOf, verdictOf } from './balance/real/results.ts'
 import { ALL, run } from './balance/real/run.ts'
+import { tunedContenders } from './balance/real/tuned.ts'
 import type { Situation } from './balance/situation.ts'
 import { type Outcome, type RunOptions, runBenchmark } from './benchmark.ts'
 import { besideOption } from './beside.ts'
@@ -33,14 +35,14 @@ interface Options extends RunOptions {
 
 const NAMES = [...ALL.map(({ name }) => name), JOINS]
 
-function resultParagraphs(results: readonly Result[]): string[] {
+function resultParagraphs(heading: string, results: readonly Result[]): string[] {
   if (results.length === 0) return []
   const scores = results.flatMap(({ name, scores }) =>
     scores.map((one) => ({ ...one, situation: name })),
   )
   const isLate = results.some(({ lateMs }) => lateMs > LATE_MS_MAX)
   return [
-    'rivals: leastconn, random and roundrobin of HAProxy; nginx with least_conn\na failed request counts with the deadline as its latency',
+    `${heading}\na failed request counts with the deadline as its latency`,
     formatTable<(typeof scores)[number]>(scores, [
       { key: 'situation', title: 'situation' },
       { key: 'name', title: 'contender' },
@@ -59,15 +61,29 @@ function resultParagraphs(results: readonly Result[]): string[] {
 async function measure(
   situation: Situation,
   contenders: readonly Contender[],
-  { rounds, seed, shards }: Options,
+  options: Options,
 ): Promise<Result> {
+  const { rounds, seed } = options
+  const { shards = options.shards } = situation
+  // Tasks have no settings for sizes and retries.
+  const tuned = situation.name === CLUSTER.name ? [] : tunedContenders(situation)
   const runs = await repeat(rounds, (round) =>
-    run(situation, contenders, { seed: seed + round, shards }),
+    run(situation, [...contenders, ...tuned], { seed: seed + round, shards }),
   )
   const names = contenders.map(({ name }) => name)
   const result = resultOf(situation, names, runs, { seed, shards })
   progress(`  ${verdictOf(result)}`)
-  return result
+  if (tuned.length === 0) return result
+  const from = contenders.length
+  const tunedRuns = runs.map((one) => ({
+    ...one,
+    samples: one.samples.slice(from),
+    cpu: one.cpu.slice(from),
+  }))
+  const tunedNames = tuned.map(({ name }) => name)
+  const tunedResult = resultOf(situation, tunedNames, tunedRuns, { seed, shards })
+  progress(`  tuned: ${verdictOf(tunedResult)}`)
+  return { ...result, tuned: tunedResult }
 }
 
 async function measureJoins({ rounds, seed, quick = false }: Options): Promise<JoinsRow> {
@@ -97,7 +113,14 @@ async function measureAll(options: Options): Promise<Outcome> {
     if (json) writeJson(json, rows, { rounds, faults })
   }
   const paragraphs = [
-    ...resultParagraphs(rows.filter(isResult)),
+    ...resultParagraphs(
+      'defaults: leastconn, random and roundrobin of HAProxy; nginx with least_conn',
+      rows.filter(isResult),
+    ),
+    ...resultParagraphs(
+      'tuned: all know the sizes of the servers, and retry',
+      rows.filter(isResult).flatMap(({ tuned }) => tuned ?? []),
+    ),
     ...rows
       .filter(isJoins)
       .flatMap((joins) => [`${JOINS}: ${joins.rounds[0]!.about}`, formatCells(joinsTable(joins))]),
@@ -115,7 +138,7 @@ await runBenchmark<Options>({
   ],
   rounds: 1,
   quick: { only: ['long-tail', 'slow', 'blip', 'refuses', JOINS] },
-  help: `A round of a situation takes about 30 s. --quick also shortens the phases of ${JOINS}. Exits with 1
+  help: `A round of a situation takes about 25 s. --quick also shortens the phases of ${JOINS}. Exits with 1
 when Aries itself answered with an error or closed a connection although the servers were not
 overloaded. Latencies never decide the exit code.`,
   run: measureAll,

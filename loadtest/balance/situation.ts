@@ -74,6 +74,8 @@ export interface Situation {
   readonly deadlineMs: number
   /** Balancers that share the servers and know nothing of each other. Default: 1. */
   readonly fronts?: number
+  /** Threads of each balancer, with real sockets. Default: what `--shards` says. */
+  readonly shards?: number
   /** The servers report their load with each response (`aries-load`), as the pools of tasks do. */
   readonly reportsLoad?: boolean
 }

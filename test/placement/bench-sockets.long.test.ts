@@ -2,6 +2,7 @@ import t from 'tap'
 import { findContenders } from '../../loadtest/balance/real/contenders.ts'
 import { resultOf } from '../../loadtest/balance/real/results.ts'
 import { run } from '../../loadtest/balance/real/run.ts'
+import { tunedContenders } from '../../loadtest/balance/real/tuned.ts'
 import { counts, planRequests, type Situation } from '../../loadtest/balance/situation.ts'
 
 const SETTINGS = { seed: 1, shards: 1 }
@@ -29,7 +30,7 @@ const TINY: Situation = {
 }
 
 async function scoresOf(situation: Situation) {
-  const contenders = findContenders()
+  const contenders = [...findContenders(), ...tunedContenders(situation)]
   const runs = [await run(situation, contenders, SETTINGS)]
   const names = contenders.map(({ name }) => name)
   const planned = planRequests(situation, SETTINGS.seed).filter((request) =>

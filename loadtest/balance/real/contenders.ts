@@ -1,4 +1,4 @@
-/** The balancers of `bench:balance`. Each has its defaults and a plain list of servers. */
+/** The balancers of `bench:balance`. Each has its defaults and a plain list of servers, unless it is tuned. */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { mkdtempSync } from 'node:fs'
 import { join } from 'node:path'
@@ -29,6 +29,14 @@ interface Setup {
   readonly shards: number
 }
 
+/** Settings beyond the defaults: for all servers together, and for the one with that index. */
+interface Tuning<Settings> {
+  readonly common: Settings
+  server(index: number): Settings
+}
+
+const UNTUNED: Tuning<string> = { common: '', server: () => '' }
+
 /** What a run uses, and the functions that end it. */
 export interface Stage {
   readonly folder: string
@@ -41,6 +49,7 @@ export interface Stage {
 export function aries(
   name = ARIES,
   checkout = fileURLToPath(new URL('../../../', import.meta.url)),
+  tuning?: Tuning<object>,
 ): Contender {
   return {
     name,
@@ -51,9 +60,11 @@ export function aries(
         join(folder, 'cluster.yaml'),
         stringify({ cluster: 'bench', epoch: 1, nodes: [], fronts }),
       )
+      const urls = servers.map((port) => `http://127.0.0.1:${port}`)
+      const upstreams = tuning ? urls.map((url, i) => ({ url, ...tuning.server(i) })) : urls
       const config = stringify({
         listeners: [{ http: `127.0.0.1:${http}` }],
-        routes: [{ path: '/*', upstreams: servers.map((port) => `http://127.0.0.1:${port}`) }],
+        routes: [{ path: '/*', upstreams, ...tuning?.common }],
         front: { shards },
         log: { level: 'error' },
       })
@@ -63,7 +74,7 @@ export function aries(
   }
 }
 
-function haproxy(balance: string): Contender {
+export function haproxy(balance: string, tuning = UNTUNED): Contender {
   return {
     name: balance,
     command({ folder, ports, servers, shards }) {
@@ -79,7 +90,8 @@ defaults
 listen http
   bind 127.0.0.1:${ports[0]}
   balance ${balance}
-${servers.map((port, i) => `  server s${i} 127.0.0.1:${port} check`).join('\n')}
+  ${tuning.common}
+${servers.map((port, i) => `  server s${i} 127.0.0.1:${port} check ${tuning.server(i)}`).join('\n')}
 `
       // Quiet: it would report each server that goes down.
       return ['haproxy', '-db', '-q', '-f', write(join(folder, 'haproxy.cfg'), config)]
@@ -87,28 +99,33 @@ ${servers.map((port, i) => `  server s${i} 127.0.0.1:${port} check`).join('\n')}
   }
 }
 
-const NGINX: Contender = {
-  name: 'nginx',
-  command({ folder, ports, servers, shards }) {
-    const config = `${nginxOpening(folder, `${shards}`)}
+export function nginx(tuning = UNTUNED): Contender {
+  return {
+    name: 'nginx',
+    command({ folder, ports, servers, shards }) {
+      const config = `${nginxOpening(folder, `${shards}`)}
   upstream servers {
     zone servers 1m; least_conn; keepalive 256;
-    ${servers.map((port) => `server 127.0.0.1:${port};`).join(' ')}
+    ${servers.map((port, i) => `server 127.0.0.1:${port} ${tuning.server(i)};`).join(' ')}
   }
   server {
     listen 127.0.0.1:${ports[0]} reuseport;
     location / {
       proxy_pass http://servers; proxy_http_version 1.1; proxy_set_header Connection '';
-      proxy_buffering off;
+      proxy_buffering off; ${tuning.common}
     }
   }
 }
 `
-    return ['nginx', '-p', folder, '-c', write(join(folder, 'nginx.conf'), config)]
-  },
+      return ['nginx', '-p', folder, '-c', write(join(folder, 'nginx.conf'), config)]
+    },
+  }
 }
 
-const RIVALS = { haproxy: ['leastconn', 'random', 'roundrobin'].map(haproxy), nginx: [NGINX] }
+const RIVALS = {
+  haproxy: ['leastconn', 'random', 'roundrobin'].map((balance) => haproxy(balance)),
+  nginx: [nginx()],
+}
 
 /** Aries first, and the rivals that are installed. Prints how to install the others. */
 export function findContenders(beside?: string): Contender[] {

@@ -42,6 +42,8 @@ export interface Result {
   readonly scores: readonly Summary<Score>[]
   /** Aries beside the best rival in each round. Empty without a rival. */
   readonly rounds: readonly Comparison[]
+  /** The same for the tuned contenders, which got the same requests at the same time. */
+  readonly tuned?: Result
 }
 
 export function resultOf(

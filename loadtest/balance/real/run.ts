@@ -15,7 +15,22 @@ import { CLUSTER, startCluster } from './cluster.ts'
 import { type Contender, type Stage, startBalancer } from './contenders.ts'
 import { Listener } from './listener.ts'
 
-export const ALL: readonly Situation[] = [...SITUATIONS, CLUSTER]
+/** Shorter than in the simulator, so that all situations take about ten minutes. */
+const END_MS = 20_000
+
+const SHARDS: Situation = {
+  ...SITUATIONS.find(({ name }) => name === 'one-slot')!,
+  name: 'shards',
+  title: '8 servers of one slot at 80 %; heavy tail, σ = 1.3; 4 shards',
+  kinds: [{ path: '/items/', weight: 1, workMs: 30, sigma: 1.3 }],
+  load: 0.8,
+  shards: 4,
+}
+
+export const ALL: readonly Situation[] = [...SITUATIONS, SHARDS, CLUSTER].map((situation) => ({
+  ...situation,
+  endMs: END_MS,
+}))
 
 /** A request that counts, as its client saw it. */
 export interface Sample {
@@ -46,7 +61,7 @@ export async function run(
   { seed, shards }: Settings,
 ): Promise<Run> {
   const requests = planRequests(situation, seed)
-  const start = situation === CLUSTER ? startCluster : startBalancer
+  const start = situation.name === CLUSTER.name ? startCluster : startBalancer
   const clock = new PacedClock()
   const stops: (() => unknown)[] = []
   const stage: Stage = {

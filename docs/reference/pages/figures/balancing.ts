@@ -1,4 +1,6 @@
 /** The figures and the plot of the benchmark `balance`. */
+
+import { compare } from '../../../../loadtest/balance/figures.ts'
 import {
   isJoins,
   JOINS,
@@ -9,17 +11,18 @@ import {
 import { type Result, rivalsOf, tableOf } from '../../../../loadtest/balance/real/results.ts'
 import { ALL } from '../../../../loadtest/balance/real/run.ts'
 import { BESIDE } from '../../../../loadtest/beside.ts'
+import { quantile } from '../../../../test/helpers/load.ts'
 import { figuresTable } from '../markdown.ts'
 import { type Curve, type Panel, plot } from './plot.ts'
-import { originsOf, Results, rangeOf, whole } from './published.ts'
+import { originsOf, Results, rangeOf } from './published.ts'
 
 const PLOTTED = ['blip', 'refuses', 'slow', 'restart', 'cluster']
-const UNEQUAL = ['unequal', 'sizes', 'slow', 'neighbours', 'tasks']
 
 export function balancingParts(folder: string) {
   const published = new Results<Row>(folder, 'balance')
-  const found = ALL.map(({ name }) =>
-    published.newest(`the situation ${name}`, (row) => row.name === name),
+  const measured = new Set(published.reports.flatMap(({ rows }) => rows.map(({ name }) => name)))
+  const found = ALL.filter(({ name }) => measured.has(name) || PLOTTED.includes(name)).map(
+    ({ name }) => published.newest(`the situation ${name}`, (row) => row.name === name),
   )
   const results = found
     .map(({ row }) => row as Result)
@@ -27,38 +30,49 @@ export function balancingParts(folder: string) {
   const { row, report } = published.newest(`the situation ${JOINS}`, isJoins)
   const joins = row as JoinsRow
   const result = (name: string): Result => results.find((one) => one.name === name)!
-  const titles = results.map(({ name, title }) => [name, title])
+  const tuned = results.flatMap((one) => one.tuned ?? [])
+  const titles = ALL.map(({ name, title }) => [name, title])
   return {
     figures: [figuresTable(tableOf(results)), originsOf(found.map((one) => one.report))],
+    tuned: [tuned.length > 0 ? figuresTable(tableOf(tuned)) : 'No run is published.'],
     joins: [`${joins.rounds[0]!.about}.`, figuresTable(joinsTable(joins)), originsOf([report])],
     situations: [figuresTable([['situation', 'servers, load and trouble'], ...titles])],
-    headline: [headlineOf(result)],
+    headline: [headlineOf(results, tuned)],
     svg: plot([...PLOTTED.map((name) => panelOf(result(name))), joinsPanel(joins)]),
   }
 }
 
-function headlineOf(result: (name: string) => Result): string {
-  const beside = (name: string, key: 'failed' | 'p99Ms' | 'answeredP99Ms'): [number, number] => {
-    const { scores } = result(name)
-    const rivals = rivalsOf(scores).map((rival) => rival[key])
+/** How Aries compares with the best rival of each situation. */
+function summaryOf(results: readonly Result[]): string {
+  const rows = results.map(({ name, scores, deadlineMs }) => {
+    const rivals = rivalsOf(scores)
     if (rivals.length === 0) throw new Error(`docs/figures: ${name} was measured without rivals`)
-    return [scores[0]![key], Math.min(...rivals)]
+    const ours = scores[0]!
+    const bestMs = Math.min(...rivals.map(({ p99Ms }) => p99Ms))
+    return { ...compare(ours, rivals), hasRatio: Math.max(ours.p99Ms, bestMs) < deadlineMs }
+  })
+  const fewer = rows.filter(({ moreFailed }) => moreFailed < 0).length
+  const more = rows.filter(({ moreFailed }) => moreFailed > 0).length
+  const ratios = rows.filter(({ hasRatio }) => hasRatio).map(({ p99 }) => p99)
+  return `fails fewer requests than the best of them in ${fewer} of ${rows.length} situations and more in ${more || 'none'}.
+Where both answer 99 %, its p99 is ${rangeOf(ratios, 2)} times the best (median ${quantile(ratios, 0.5).toFixed(2)})`
+}
+
+function headlineOf(results: readonly Result[], tuned: readonly Result[]): string {
+  const sentences = [
+    `Beside HAProxy and nginx, all with default retries and limits, Aries ${summaryOf(results)}`,
+  ]
+  if (tuned.length > 0) {
+    sentences.push(`With all tuned to the servers (weights, \`maxconn\`, \`retry-on\` and \`proxy_next_upstream\` for them; \`capacity\` and \`retry\` for Aries),
+it ${summaryOf(tuned)}`)
   }
-  const ratio = ([ours, best]: [number, number]): number => ours / best
-  const broken = beside('broken', 'failed').map(whole)
-  const blip = beside('blip', 'failed').map(whole)
-  const unequal = rangeOf(
-    UNEQUAL.map((name) => ratio(beside(name, 'p99Ms'))),
-    2,
-  )
-  const rest = ratio(beside('blip', 'answeredP99Ms')).toFixed(1)
-  return `Beside HAProxy and nginx with their default retries and limits, in ${ALL.length} situations, Aries does best when a server breaks: it fails ${broken[0]} requests
-where they fail ${broken[1]}; with \`proxy_next_upstream\`, nginx fails none there. With unequal servers, its p99 is ${unequal} of theirs. It does worst when a server fails and the others
-are too few: it fails ${blip[0]} requests instead of ${blip[1]}, but the rest have ${rest} times the p99 ([balancing](docs/reference/balancing.md)).`
+  return `${sentences.join('.\n')}. See [balancing](docs/reference/balancing.md).`
 }
 
 function panelOf({ name, title, scores }: Result): Panel {
-  const { warmUpMs, endMs, troubles } = ALL.find((situation) => situation.name === name)!
+  const { warmUpMs, troubles } = ALL.find((situation) => situation.name === name)!
+  const { series } = scores[0]!
+  const endMs = series.fromMs + series.stepMs * series.p95Ms.length
   const curves = (key: 'p95Ms' | 'failedPercent'): Curve[] =>
     scores.map(({ name: style, series: { fromMs, stepMs, [key]: values } }) => ({
       style,
@@ -69,7 +83,10 @@ function panelOf({ name, title, scores }: Result): Panel {
     subtitle: title,
     fromSeconds: warmUpMs / 1_000,
     toSeconds: endMs / 1_000,
-    shades: troubles.map(({ fromMs, forMs }) => [fromMs / 1_000, (fromMs + forMs) / 1_000]),
+    shades: troubles.map(({ fromMs, forMs }) => [
+      fromMs / 1_000,
+      Math.min(endMs, fromMs + forMs) / 1_000,
+    ]),
     latenciesMs: curves('p95Ms'),
     shares: { label: 'failed', height: 38, percent: curves('failedPercent') },
   }
