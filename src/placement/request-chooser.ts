@@ -19,8 +19,6 @@ const FAILURE_LATENCIES = 5
 const FAILURE_CONNECTIONS = 1_000_000
 /** Waiting for a full target is better than going to one with this blame. */
 const WAIT_BLAME = 0.25
-/** Streams may occupy their target or be idle. To a short request, all of them count as at most this many requests. */
-const STREAMS_MAX = 3
 /** A target that is this many times as fast as the median may be skipping the work. */
 const SUSPECT_SPEED = 4
 /** The median latency is that of at most so many targets, and is computed again after as many choices. */
@@ -411,7 +409,6 @@ export class RequestChooser {
 
   streamEnded(slot: number): void {
     this.#streams[slot]! -= 1
-    this.#costRequests[slot] = -1
   }
 
   /** Whether this shard has requests, tunnels or streams there. */
@@ -488,9 +485,7 @@ export class RequestChooser {
   }
 
   #queueCost(slot: number, nowMs: number): number {
-    const streams = this.#streams[slot]!
-    const busyStreams = (STREAMS_MAX * streams) / (STREAMS_MAX + streams)
-    const cost = this.loads.queueCost(slot, this.loads.requests(slot, nowMs) + busyStreams + 1)
+    const cost = this.loads.queueCost(slot, this.loads.requests(slot, nowMs) + 1)
     return this.#prices === undefined ? cost : cost * this.marginal(slot, this.#prices)
   }
 

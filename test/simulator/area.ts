@@ -13,6 +13,14 @@ export interface SeedResult {
   readonly trace?: readonly string[]
   /** In an area with rivals: our figure to that of the best one, and a sentence. The command prints the worst. */
   readonly standing?: { readonly loss: number; readonly text: string }
+  /** Our figures as multiples of the best rival's, for `SimArea.ratiosMax`. */
+  readonly ratios?: Readonly<Record<string, number>>
+}
+
+/** The geometric means of a ratio over all seeds, and over the worst twentieth of them. */
+export interface Distribution {
+  readonly mean: number
+  readonly worst: number
 }
 
 /** A part of Aries that runs in the seeded simulation. */
@@ -20,6 +28,8 @@ export interface SimArea {
   readonly name: string
   /** Description for `--help`, in one line. */
   readonly about: string
+  /** Limits for the distribution of each of `SeedResult.ratios`. */
+  readonly ratiosMax?: Readonly<Record<string, Distribution>>
   /** Must depend only on `seed` and `quick`: no real clock and no real randomness. */
   runSeed(seed: number, options: { quick: boolean }): SeedResult | Promise<SeedResult>
 }

@@ -3,6 +3,7 @@ import { Command, InvalidArgumentError, Option } from 'commander'
 import { writableFile, writeReport } from '../../src/cli/terminal/report-file.ts'
 import type { SeedResult, SimArea } from './area.ts'
 import { areas } from './areas.ts'
+import { judgeRatios } from './distribution.ts'
 import { gossipTable, ROW_KINDS, type RowKind } from './gossip-table.ts'
 import type { TableRow } from './gossip-table-row.ts'
 import { runSeeds } from './seeds.ts'
@@ -98,6 +99,7 @@ async function run(area: SimArea): Promise<number> {
   const { from, quick, threads, bail } = options
   const seeds = quick ? Math.min(options.seeds, QUICK_SEEDS) : options.seeds
   const results = new Map<number, SeedResult['stats']>()
+  const ratios: SeedResult['ratios'][] = []
   const failedSeeds: number[] = []
   let violations = 0
   let worst: Row['worst']
@@ -105,6 +107,7 @@ async function run(area: SimArea): Promise<number> {
   let shownMs = beganMs
   await runSeeds({ area: area.name, quick, from, seeds, threads }, (seed, result) => {
     results.set(seed, result.stats)
+    ratios.push(result.ratios)
     const { standing } = result
     if (standing && standing.loss > (worst?.loss ?? 0)) worst = { seed, ...standing }
     if (result.violations.length > 0) {
@@ -121,6 +124,10 @@ async function run(area: SimArea): Promise<number> {
     )
     return true
   })
+  for (const { text, isViolated } of judgeRatios(area, ratios)) {
+    console.log(`${isViolated ? '!' : ' '} ${text}`)
+    violations += Number(isViolated)
+  }
   failedSeeds.sort((a, b) => a - b)
   const seconds = (performance.now() - beganMs) / 1_000
   finish({

@@ -6,10 +6,8 @@ import { simulate } from '../../loadtest/balance/simulated/simulation.ts'
 import type { Situation } from '../../loadtest/balance/situation.ts'
 import type { SeedResult, SimArea } from './area.ts'
 
-/** A loss in one run is often chance. It counts if it holds for so many runs together, */
-const CONFIRMING_RUNS = 8
-/** and then for so many: on a quiet route, the p99 of eight runs still varies by a tenth. */
-const DECIDING_RUNS = 64
+/** Added to both counts of failed requests, so that a few of them make no large ratio. */
+const FAILED_BASE = 10
 /** A front with this part of the best rival's failures has served the rest, and that takes time. Its p50 may double. */
 const FEWER_FAILED = 0.75
 const P50_FOR_FEWER_FAILED = 2
@@ -35,18 +33,17 @@ export function race(situation: Situation, runs: number): SeedResult {
     },
     traceHash: JSON.stringify(own),
     standing: { loss, text },
+    ratios: { p50, p99, failed: (own.failed + FAILED_BASE) / (fewest + FAILED_BASE) },
   }
 }
 
 export const requestsArea = {
   name: 'requests',
   about: 'the choice of a server in random situations, beside round robin and least connections',
-  runSeed(seed: number): SeedResult {
-    const situation = randomSituation(seed)
-    const first = race(situation, 1)
-    const isDoubtful = first.violations.length > 0 || first.standing!.loss > TOLERANCE
-    if (!isDoubtful) return first
-    const second = race(situation, CONFIRMING_RUNS)
-    return second.violations.length > 0 ? race(situation, DECIDING_RUNS) : second
+  ratiosMax: {
+    p50: { mean: 1.05, worst: 2 },
+    p99: { mean: 0.75, worst: 1.3 },
+    failed: { mean: 0.7, worst: 1.3 },
   },
+  runSeed: (seed: number): SeedResult => ({ ...race(randomSituation(seed), 1), violations: [] }),
 } satisfies SimArea

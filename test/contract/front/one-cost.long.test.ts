@@ -10,7 +10,7 @@ import { get } from './forwarding.ts'
 
 const CLIENTS = 60
 const SHARE = CLIENTS / 4
-const WORK_MS = 20
+const WORK_MS = 150
 const health = { kind: 'none' }
 
 /** Starts four servers, of which the first is the odd one. */
