@@ -8,7 +8,12 @@ import {
   joinsTable,
   type Row,
 } from '../../../../loadtest/balance/real/joins-row.ts'
-import { type Result, rivalsOf, tableOf } from '../../../../loadtest/balance/real/results.ts'
+import {
+  LATE_MS_MAX,
+  type Result,
+  rivalsOf,
+  tableOf,
+} from '../../../../loadtest/balance/real/results.ts'
 import { ALL } from '../../../../loadtest/balance/real/run.ts'
 import { BESIDE } from '../../../../loadtest/beside.ts'
 import { quantile } from '../../../../test/helpers/load.ts'
@@ -42,9 +47,10 @@ export function balancingParts(folder: string) {
   }
 }
 
-/** How Aries compares with the best rival of each situation. */
+/** How Aries compares with the best rival of each situation whose run is valid. */
 function summaryOf(results: readonly Result[]): string {
-  const rows = results.map(({ name, scores, deadlineMs }) => {
+  const valid = results.filter(({ lateMs }) => lateMs <= LATE_MS_MAX)
+  const rows = valid.map(({ name, scores, deadlineMs }) => {
     const rivals = rivalsOf(scores)
     if (rivals.length === 0) throw new Error(`docs/figures: ${name} was measured without rivals`)
     const ours = scores[0]!
