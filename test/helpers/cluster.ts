@@ -59,6 +59,8 @@ export interface ClusterOptions {
   readonly nodes?: number
   /** Each with a listener of its own; `url` is that of the first. */
   readonly fronts?: number
+  /** Further listeners, for a cluster with one front. */
+  readonly listeners?: readonly object[]
   /** Of the fronts' listeners. */
   readonly tls?: Record<string, unknown>
   /** Nodes that stand in the map but are not started. */
@@ -257,7 +259,7 @@ export class TestCluster {
   }
 
   #config(httpPort: number): Record<string, unknown> {
-    const { spareHosts = false, routes = [], tls, times } = this.#options
+    const { spareHosts = false, routes = [], listeners = [], tls, times } = this.#options
     const config = withDefaults(times === 'production' ? {} : PATIENT, this.#options.config)
     const worker = (name: string): string => join(this.#root, `workers/${name}.ts`)
     const upstreams = this.#legacy.map((port) => `http://127.0.0.1:${port}`)
@@ -265,7 +267,7 @@ export class TestCluster {
       map: './cluster.yaml',
       key: this.#options.key ?? '',
       store: this.#options.store ?? 'sqlite:./aries.db',
-      listeners: [{ http: `127.0.0.1:${httpPort}`, ...(tls && { tls }) }],
+      listeners: [{ http: `127.0.0.1:${httpPort}`, ...(tls && { tls }) }, ...listeners],
       routes: [
         { path: '/hello', task: worker('hello') },
         { path: '/primes', task: worker('primes') },

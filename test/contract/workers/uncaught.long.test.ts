@@ -2,8 +2,10 @@
 import { once } from 'node:events'
 import { rmSync } from 'node:fs'
 import { get } from 'node:http'
+import { connect } from 'node:net'
 import t from 'tap'
 import { WebSocket } from 'ws'
+import { freePort } from '../../helpers/ports.ts'
 import { objects, writeProject } from '../../helpers/project-cluster.ts'
 import { Scripted } from '../../helpers/scripted.ts'
 import { ScriptedCluster } from '../../helpers/scripted-cluster.ts'
@@ -39,6 +41,7 @@ const workers = {
   plain: worker(`
     async *values() { try { stray('next'); for (;;) yield 1 } finally { stray('return') } }`),
   interleaving: worker('static interleaving = true'),
+  sql: worker('static schema = []; static sqlFunctions = { stray: (what) => stray(what) ?? 1 }'),
   life: worker(`
     static { stray('import') }
     static version = isOpen('newer') ? 2 : 1
@@ -57,6 +60,7 @@ const workers = {
 const project = writeProject({
   wrangler: {
     ...objects('Thing'),
+    triggers: { crons: ['* * * * *'] },
     queues: {
       producers: [{ binding: 'QUEUE', queue: 'q' }],
       consumers: [{ queue: 'q', max_batch_size: 1 }],
@@ -64,6 +68,16 @@ const project = writeProject({
   },
   files: {
     'task.mjs': `${SHARED} export default respond`,
+    'raw.mjs': `${SHARED}
+      import { Worker } from 'aries'
+      export default class extends Worker {
+        fetch(request) { return respond(request) }
+        tcpOpen() { stray('tcpOpen') }
+        tcpData(socket) { stray('tcpData'); socket.write(new Uint8Array(300_000)) }
+        tcpDrain() { stray('tcpDrain') }
+        tcpEnd(socket) { stray('tcpEnd'); socket.end() }
+        tcpClose() { stray('tcpClose') }
+      }`,
     'index.ts': `${SHARED}
       import { DurableObject, RpcTarget } from 'cloudflare:workers'
       class Lent extends RpcTarget { [Symbol.dispose]() { stray('dispose') } }
@@ -72,6 +86,7 @@ const project = writeProject({
         lend() { return new Lent() }
       }
       export default {
+        scheduled() { stray('scheduled') },
         queue() { stray('queue') },
         async fetch(request, { THING, QUEUE }) {
           if (request.url.includes('/object/')) return THING.getByName('a').fetch(request)
@@ -87,7 +102,14 @@ const project = writeProject({
   },
 })
 const routes = [{ path: '/task/*', task: `${project}/task.mjs` }]
-const app = await ScriptedCluster.start(t, { workers, routes, config: { cloudflare: project } })
+const tcpPort = await freePort()
+const listeners = [{ tcp: `127.0.0.1:${tcpPort}`, worker: `${project}/raw.mjs`, key: 'a' }]
+const app = await ScriptedCluster.start(t, {
+  workers,
+  routes,
+  listeners,
+  config: { cloudflare: project },
+})
 t.teardown(() => rmSync(project, { recursive: true }))
 
 const neighbour = app.worker('neighbour')
@@ -95,13 +117,13 @@ const pids = async () => [await neighbour.run(() => process.pid), (await app.pro
 const before = await pids()
 
 /** Waits for the error in the log, and returns its entry. */
-async function logged(what: string): Promise<string> {
+async function logged(what: string, timeoutMs?: number): Promise<string> {
   const find = () =>
     app.cluster
       .logs(10_000)
       .split('\n')
       .findLast((line) => line.includes(`<${what}>`))
-  await until(`<${what}> is logged`, () => find() !== undefined)
+  await until(`<${what}> is logged`, () => find() !== undefined, timeoutMs)
   return find()!
 }
 
@@ -158,6 +180,30 @@ t.test('errors in the other handlers of a project are logged', async (t) => {
   await once(socket, 'open')
   socket.close()
   for (const place of ['queue', 'dispose', 'listener']) t.match(await logged(place), '"worker":')
+  t.same(await pids(), before)
+})
+
+t.test('errors in TCP handlers are logged', async (t) => {
+  const socket = connect(tcpPort, '127.0.0.1').resume()
+  t.teardown(() => void socket.destroy())
+  socket.write('a')
+  await logged('tcpDrain')
+  socket.end()
+  for (const place of ['tcpOpen', 'tcpData', 'tcpDrain', 'tcpEnd', 'tcpClose']) {
+    t.match(await logged(place), '"worker":"raw/a"', place)
+  }
+  t.same(await pids(), before)
+})
+
+t.test('an error beside an SQL function is logged', async (t) => {
+  await app.worker('sql', 'a').run((self) => self.sql`SELECT stray('function')`)
+  t.match(await logged('function'), '"worker":"sql/a"')
+  t.same(await pids(), before)
+})
+
+t.test('an error beside a cron trigger is logged', async (t) => {
+  // It fires at the next full minute.
+  t.match(await logged('scheduled', 120_000), '"worker":')
   t.same(await pids(), before)
 })
 
