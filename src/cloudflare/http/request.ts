@@ -1,4 +1,5 @@
 /** The project's `Request`, and `fetch` for objects and entrypoints. */
+import { limitReached } from '../../base/limits.ts'
 import { isReceived, returnRedirects } from '../../worker/request.ts'
 import { optional, toOptions, toText } from './arguments.ts'
 import { announce } from './body-length.ts'
@@ -105,7 +106,10 @@ export async function fetchFrom(send: Send, input: Input, init?: Init): Promise<
     const response = await send(request, !streams(request) && !hasMore(request))
     const location = REDIRECTS.has(response.status) ? response.headers.get('location') : null
     if (location === null || request.redirect !== 'follow') return response
-    if (redirects === REDIRECTS_MAX) throw new TypeError('Too many redirects.')
+    if (redirects === REDIRECTS_MAX) {
+      limitReached('fixed.redirects', 'a fetch was redirected too often')
+      throw new TypeError('Too many redirects.')
+    }
     await response.body?.cancel()
     request = redirected(request, response.status, new URL(location, request.url), init?.body)
   }

@@ -1,5 +1,6 @@
 /** The project's `WebSocket`. Its peer is the other half of a pair, a client, an object or another server. */
 import { deserialize, serialize } from 'node:v8'
+import { limitReached } from '../../base/limits.ts'
 import type { SessionPlace } from '../../wire/sessions/session-frames.ts'
 import { copyBytes } from '../../worker/bytes.ts'
 import type {
@@ -285,6 +286,7 @@ export class ProjectWebSocket extends EventTarget implements MessageReceiver {
   serializeAttachment(attachment: unknown): void {
     const bytes = encode(attachment)
     if (bytes.length > ATTACHMENT_BYTES_MAX) {
+      limitReached('fixed.attachmentBytes', 'the attachment of a WebSocket was too large')
       throw new Error(
         `A WebSocket 'attachment' cannot be larger than ${ATTACHMENT_BYTES_MAX} bytes. 'attachment' was ${bytes.length} bytes.`,
       )

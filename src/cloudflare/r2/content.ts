@@ -1,5 +1,6 @@
 /** The content of an upload. S3 needs its length first. */
 import { createHash, type Hash } from 'node:crypto'
+import { limitReached } from '../../base/limits.ts'
 import { lengthOf } from '../http/body-length.ts'
 import { type BytesLike, bytesOf } from '../stores/bytes.ts'
 import type { Body } from './store.ts'
@@ -36,6 +37,7 @@ async function streamContent(stream: ReadableStream<BytesLike>): Promise<Content
     received.push(chunk)
     bytes += chunk.length
     if (bytes > HELD_BYTES_MAX) {
+      limitReached('fixed.r2StreamBytes', 'a stream of unknown length was too large for R2')
       throw new TypeError(
         'Provided readable stream must have a known length (request/response body or readable half of FixedLengthStream)',
       )

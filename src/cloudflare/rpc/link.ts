@@ -5,6 +5,7 @@
  * The caller sends its messages as calls to the object's worker. The object sends its messages over a stream that the
  * caller keeps open, the result of `listen`. The link ends with that stream.
  */
+import { limitReached } from '../../base/limits.ts'
 import { answer, type Outcome } from './call.ts'
 import type { CallPlace } from './call-order.ts'
 import type { ReachableObject } from './members.ts'
@@ -53,6 +54,7 @@ const REFERENCES_MAX = 10_000
 
 export function checkCount(count: number): void {
   if (count < REFERENCES_MAX) return
+  limitReached('fixed.rpcReferences', 'a caller and an object held too many stubs and calls')
   throw new Error(`a caller and an object can hold ${REFERENCES_MAX} stubs and calls of each other`)
 }
 

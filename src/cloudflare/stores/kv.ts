@@ -1,5 +1,6 @@
 /** KV: each namespace is a worker with a database. */
 
+import { limitReached } from '../../base/limits.ts'
 import { toInteger, toOptions, toText } from '../http/arguments.ts'
 import { currentContext } from '../http/event-context.ts'
 import { STORE_CLASSES } from '../wrangler/stores.ts'
@@ -133,6 +134,7 @@ export class KvNamespace {
     const type = typeOf(options)
     const keys = Array.isArray(key) ? key.map(toText) : [toText(key)]
     if (keys.length > KEYS_AT_ONCE_MAX) {
+      limitReached('fixed.kvKeys', 'a KV read had too many keys')
       throw new Error(
         `KV GET_BULK failed: 400 You can request a maximum of ${KEYS_AT_ONCE_MAX} keys`,
       )
@@ -155,6 +157,7 @@ export class KvNamespace {
     const { metadata } = options
     const text = metadata === null ? null : (JSON.stringify(metadata) ?? null)
     if (text && Buffer.byteLength(text) > METADATA_BYTES_MAX) {
+      limitReached('fixed.kvBytes', 'the metadata of a KV value was too large')
       throw failure(
         'PUT',
         413,
@@ -209,6 +212,7 @@ function checkKey(method: string, key: string): void {
   if (key === '.' || key === '..') throw new TypeError(`"${key}" is not allowed as a key name.`)
   const length = Buffer.byteLength(key)
   if (length <= KEY_BYTES_MAX) return
+  limitReached('fixed.kvBytes', 'a KV key was too long')
   throw failure(
     method,
     414,
@@ -250,6 +254,7 @@ async function contentOf(value: unknown): Promise<Uint8Array> {
     const bytes = bytesOf(piece)
     length += bytes.length
     if (length > VALUE_BYTES_MAX) {
+      limitReached('fixed.kvBytes', 'a KV value was too large')
       throw failure('PUT', 413, `Value length of ${length} exceeds limit of ${VALUE_BYTES_MAX}.`)
     }
     pieces.push(bytes)

@@ -1,5 +1,6 @@
 /** Rate limits: a worker counts the requests of the whole cluster in its memory. */
 import { hash } from 'node:crypto'
+import { limitReached } from '../../base/limits.ts'
 import { toOptions, toText } from '../http/arguments.ts'
 import { currentContext } from '../http/event-context.ts'
 import { type LimitSettings, STORE_CLASSES } from '../wrangler/stores.ts'
@@ -44,6 +45,9 @@ export class RateLimit {
     const counter = workers.get<CountingWorker>(STORE_CLASSES.limit, this.#settings.counter)
     const text = toText(key)
     const own = text.length > KEY_LENGTH_MAX ? hash('sha256', text) : text
-    return { success: await counter.call.take(own, this.#settings) }
+    const success = await counter.call.take(own, this.#settings)
+    if (!success)
+      limitReached('ratelimits[].simple.limit', 'a rate limit of the project was exceeded')
+    return { success }
   }
 }

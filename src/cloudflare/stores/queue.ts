@@ -1,5 +1,6 @@
 /** Queues: a worker stores the messages and passes them to the project's `queue` handler in batches. */
 import { setImmediate, setTimeout as sleep } from 'node:timers/promises'
+import { limitReached } from '../../base/limits.ts'
 import { decodeValue, encodeValue } from '../../worker/section.ts'
 import type { Worker, WorkerClass } from '../../worker/worker.ts'
 import { toInt32, toOptions, toText } from '../http/arguments.ts'
@@ -139,6 +140,9 @@ export function queueWorker({ settingsOf, run }: Consumer): WorkerClass {
           ))
         const { done, again, dead: failed } = MessageBatch.settle(batch, hasFailed)
         const dead = [...spent, ...failed]
+        if (dead.length > 0) {
+          limitReached('queues.consumers[].max_retries', `queue ${this.key} gave up messages`)
+        }
         if (dead.length > 0 && settings.deadLetters) {
           const letters = this.workers.get<QueueCalls>(this.className, settings.deadLetters)
           await letters.call.add(dead.map(({ type, body }) => ({ type, body, delayMs: 0 })))
@@ -271,6 +275,7 @@ export class Queue {
     if (sent.length === 0) throw new TypeError('sendBatch() requires at least one message')
     const bytes = sent.reduce((sum, { body }) => sum + body.length, 0)
     if (sent.length > BATCH_MAX || bytes > BATCH_BYTES_MAX) {
+      limitReached('fixed.queueBatch', 'a batch for a queue was too large')
       throw new Error(
         `Queue sendBatch failed: at most ${BATCH_MAX} messages and ${BATCH_BYTES_MAX} bytes`,
       )
@@ -290,6 +295,7 @@ function sentOf(body: unknown, options: SendOptions, delayMs: number): SentMessa
   const type = toText(options.contentType ?? 'json').toLowerCase() as ContentType
   const bytes = encoded(type, body)
   if (bytes.length > BODY_BYTES_MAX) {
+    limitReached('fixed.queueMessageBytes', 'a message for a queue was too large')
     throw new Error(
       `Queue send failed: message length of ${bytes.length} bytes exceeds limit of ${BODY_BYTES_MAX}`,
     )

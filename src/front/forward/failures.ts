@@ -218,6 +218,10 @@ export function stillUnknown(doubt: AriesError, last: AriesError): AriesError {
 }
 
 export function bodyDropped(failure: AttemptFailure): AriesError {
+  limitReached(
+    'front.replayBytesMax',
+    'a failed request was not retried, because its body was not kept',
+  )
   if (failure.phase !== 'not-owner') return failure.error
   return new AriesError(
     'ARIES_E_NO_TARGET',
@@ -226,7 +230,10 @@ export function bodyDropped(failure: AttemptFailure): AriesError {
 }
 
 export function tooManyAttempts(failure: AttemptFailure): AriesError {
-  if (failure.phase !== 'not-owner') return failure.error
+  if (failure.phase !== 'not-owner') {
+    limitReached('routes[].retry.attemptsMax', 'a request failed in its last attempt')
+    return failure.error
+  }
   return limitError(
     'fixed.attempts',
     'ARIES_E_NO_TARGET',

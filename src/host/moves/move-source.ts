@@ -2,6 +2,7 @@
 
 import { AriesError, toAriesError } from '../../base/errors.ts'
 import type { WorkerId } from '../../base/identity.ts'
+import { limitReached } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
 import { type Clock, sleep, type TimerHandle } from '../../base/world.ts'
 import type { Store } from '../../store/store.ts'
@@ -198,7 +199,10 @@ export class MoveSource {
     timer: ({ name, delayMs }) => {
       this.#timers.get(name)?.cancel()
       if (delayMs === undefined) return
-      const ring = (): void => this.#handle({ type: 'timer', name })
+      const ring = (): void => {
+        if (name === 'phase') limitReached(this.#core.phaseLimit, 'a move took too long')
+        this.#handle({ type: 'timer', name })
+      }
       this.#timers.set(name, this.#deps.clock.after(delayMs, ring))
     },
     end: ({ result }) => this.#end(result),

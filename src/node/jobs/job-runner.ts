@@ -1,4 +1,5 @@
 import { entryUrl } from '../../base/child-process.ts'
+import { addLimitCount } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
 import { machineMs } from '../../base/machine-clock.ts'
 import type { TimerHandle, World } from '../../base/world.ts'
@@ -148,6 +149,7 @@ export class JobRunner {
           if (job) job.usage = each
         }
       },
+      limit: addLimitCount,
       ended: ({ id, end, fenced }) => this.#ended(id, end, !fenced),
     })
     this.#keeper = keeper

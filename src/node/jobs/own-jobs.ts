@@ -1,6 +1,7 @@
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { toAriesError } from '../../base/errors.ts'
+import { limitReached } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
 import { sleep, type TimerHandle, type World } from '../../base/world.ts'
 import type { Config } from '../../config/schema.ts'
@@ -225,6 +226,9 @@ export class OwnJobs {
     for (const [id, job] of this.#running) if (job.info.restart) this.#endByNode(id, 'drained')
     while (this.#running.size > 0 && stillWanted() && this.#deps.world.clock.nowMs() < untilMs) {
       await sleep(this.#deps.world.clock, POLL_MS)
+    }
+    if (this.#running.size > 0 && stillWanted()) {
+      limitReached('jobs.drainMs', 'a drain stopped waiting for jobs that still run')
     }
     return this.ids
   }

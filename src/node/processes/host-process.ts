@@ -3,7 +3,7 @@ import { availableParallelism } from 'node:os'
 import { entryUrl, SEMI_SPACE_MB } from '../../base/child-process.ts'
 import { AriesError } from '../../base/errors.ts'
 import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
-import { addLimitCount } from '../../base/limits.ts'
+import { addLimitCount, limitReached } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
 import type { Config } from '../../config/schema.ts'
 import type { ResolveOwner } from '../../host/calls/caller.ts'
@@ -334,6 +334,10 @@ export class HostProcess extends ServerProcess<HostMethods> {
 
   #down(how: string, ranMs: number, signal: NodeJS.Signals | null): void {
     this.crashed ||= CRASHES.has(signal)
+    // V8 aborts when the heap is full. Only its output tells that from an abort of native code.
+    if (signal === 'SIGABRT') {
+      limitReached('host.memoryMb', 'a host aborted: its heap was full, or native code failed')
+    }
     this.stats = NO_TOTALS
     this.running = this.#readRecord() ?? this.blocker
     this.#log.debug({ host: this.id, how }, 'host down')

@@ -71,6 +71,7 @@ t.test('during a long turn, a full mailbox refuses requests and a move is aborte
   t.match(await cluster.post('/api/workers/limited/busy/move', { to }), {
     body: { error: { code: 'ARIES_E_MOVE_ABORTED' } },
   })
+  await until('the limit is logged', () => cluster.logs(10_000).includes('a move took too long'))
   const others = [1, 2, 3].map(() => post('/limited/busy/'))
   t.match(await Promise.race(others), { status: 503, text: 'ARIES_E_OVERLOADED' })
   open()

@@ -80,6 +80,24 @@ t.test('names the setting of each size, rate and time that was exceeded', async 
   }
 })
 
+t.test('names the setting that prevented a retry', async (t) => {
+  const { url } = await serve(t, (req) => void req.resume().on('end', () => req.socket.destroy()))
+  const front = await sharedFront({
+    health,
+    front: { replayBytesMax: 1 },
+    routes: [
+      { path: '/once', upstreams: [url], retry: { attemptsMax: 1 } },
+      { path: '/*', upstreams: [url] },
+    ],
+  })
+  t.equal((await front.ask('/once')).status, 502)
+  t.equal((await front.ask('/', { method: 'PUT', body: 'abc' })).status, 502)
+  await front.counts({
+    [reached('routes[].retry.attemptsMax')]: 1,
+    [reached('front.replayBytesMax')]: 1,
+  })
+})
+
 t.test('counts connections that it closes without a response', async (t) => {
   const { host } = new URL((await serve(t, () => {})).url)
   const front = await sharedFront({

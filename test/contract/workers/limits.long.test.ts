@@ -6,9 +6,12 @@ import { ScriptedCluster } from '../../helpers/scripted-cluster.ts'
 import { until } from '../../helpers/until.ts'
 
 const app = await ScriptedCluster.start(t, {
-  workers: { small: Scripted },
+  workers: { small: Scripted, hungry: Scripted },
   tasks: ['waits'],
-  config: { classes: { small: { stateBytesMax: 2_000 } }, pool: { taskTimeoutMs: 500 } },
+  config: {
+    classes: { small: { stateBytesMax: 2_000 }, hungry: { isolation: 'process', memoryMb: 64 } },
+    pool: { taskTimeoutMs: 500 },
+  },
 })
 
 t.test('counts, logs and shows a limit of a worker', async (t) => {
@@ -17,6 +20,13 @@ t.test('counts, logs and shows a limit of a worker', async (t) => {
   await app.logged(/host\.stateBytesMax.*limit reached/)
   const { stdout } = await aries(['status', '--admin', app.cluster.adminAddress])
   t.match(stdout, /n1: limit host.stateBytesMax was reached 1 time,/)
+})
+
+t.test('counts a host that a full heap has ended', async () => {
+  await app.worker('hungry').ask(() => {
+    for (const kept = []; ; ) kept.push(Array.from({ length: 1_000_000 }))
+  })
+  await app.measures('aries_limit_reached_total', 'host.memoryMb', 1)
 })
 
 t.test('shows a limit of a task', async (t) => {

@@ -115,6 +115,15 @@ export class Source {
     return this.#phase === 'commit' || this.#phase === 'reclaim' || this.#phase === 'over'
   }
 
+  /** The setting that limits the time of this phase. */
+  get phaseLimit(): string {
+    if (this.#phase === 'prepare') return 'fixed.movePrepare'
+    if (this.#phase === 'copy') return 'move.copyTimeoutMs'
+    if (this.#phase === 'fence') return 'move.turnBudgetMs'
+    const { name } = this.#commitLimit
+    return name === 'requestTimeoutMs' ? `host.${name}` : name
+  }
+
   handle(event: SourceEvent, nowMs: number): SourceEffect[] {
     if (this.#phase === 'over') return []
     switch (event.type) {

@@ -2,6 +2,7 @@
  * What a node and the keeper of its jobs know of each other. A node of release 0.3.0 starts its keeper from the
  * installed files, so the names and fields of the messages must stay as that release has them, and none is a call.
  */
+import type { LimitCount } from '../../../base/limits.ts'
 import type { JobUsage } from '../../../wire/job.ts'
 
 export interface KeeperSetup {
@@ -39,6 +40,7 @@ export interface ServedToKeeper {
   started(params: { readonly id: string; readonly pid: number }): void
   /** The job has taken a piece of `input`. `open`: more may come. */
   taken(params: { readonly id: string; readonly open: boolean }): void
+  limit(counted: LimitCount): void
   usage(params: { readonly usage: readonly JobUsage[] }): void
   /** `fenced`: the job did not end by itself, but because the lease expired. */
   ended(params: { readonly id: string; readonly end: JobEnd; readonly fenced: boolean }): void

@@ -5,6 +5,7 @@
 
 import { readdirSync, readFileSync } from 'node:fs'
 import { PARENT } from '../../../base/child-process.ts'
+import { reportLimitsTo } from '../../../base/limits.ts'
 import { createLogger, type Logger } from '../../../base/log.ts'
 import { Port } from '../../../base/port.ts'
 import { pageBytes } from '../../../base/resources.ts'
@@ -171,6 +172,7 @@ const methods = {
 export type KeeperMethods = typeof methods
 
 node.serve(methods)
+reportLimitsTo((counted) => node.tell('limit', counted))
 process.on('message', node.receive)
 process.once('disconnect', () => process.exit(0))
 // Runs at every kind of exit.

@@ -1,4 +1,5 @@
 import { type FileHandle, mkdir, open, rm } from 'node:fs/promises'
+import { limitReached } from '../../../base/limits.ts'
 import { encodeOutput, FRAME_BYTES_MAX, type Stream, segmentFile } from './output.ts'
 
 /** A log consists of this many files. A full log drops the oldest one. */
@@ -95,6 +96,9 @@ export class OutputLog {
       await new Promise<void>((resolve) => {
         this.#continueWriting = resolve
       })
+    }
+    if (this.#readUntil === Number.POSITIVE_INFINITY) {
+      limitReached('jobs.outputBytesMax', 'the oldest output of a job was deleted')
     }
     if (this.#readUntil >= readTo) await rm(this.#segments.shift()!.file, { force: true })
   }
