@@ -3,7 +3,7 @@ import { rmSync } from 'node:fs'
 import { connect } from 'aries/client'
 import t from 'tap'
 import { writeProject } from '../../helpers/project-cluster.ts'
-import { note, Scripted } from '../../helpers/scripted.ts'
+import { isOpen, note, Scripted } from '../../helpers/scripted.ts'
 import { ScriptedCluster } from '../../helpers/scripted-cluster.ts'
 import { until } from '../../helpers/until.ts'
 
@@ -68,10 +68,36 @@ t.test('an alarm is given up', async (t) => {
   t.equal(await worker.run((self) => self.getAlarm()), null)
 })
 
+t.test('an alarm outlasts a start that crashes, which leaves the shared host', async (t) => {
+  class Unstartable extends Scripted {
+    override start(): void {
+      if (!isOpen('broken') || isOpen('fixed')) return
+      note('start')
+      process.kill(process.pid, 'SIGABRT')
+    }
+    override alarm(): void {
+      if (isOpen('fixed')) note('fired')
+      else this.setAlarm(Date.now() + 500)
+    }
+  }
+  const own = await ScriptedCluster.start(t, { workers: { unstartable: Unstartable } })
+  await own.worker('unstartable').run((self) => self.setAlarm(1))
+  own.open('broken')
+  await own.crash()
+  await own.logged(/worker in quarantine/)
+  await own.noted('start', own.notes('start').length + 1)
+  const { pid } = await own.process('host')
+  await own.noted('start', own.notes('start').length + 1)
+  own.open('fixed')
+  await own.noted('fired')
+  t.equal((await own.process('host')).pid, pid)
+})
+
 t.test('a queue message goes to the dead letters', async (t) => {
   await fetch(`${app.cluster.url}/send`, { method: 'POST', body: `${app.folder}/notes` })
   await until('it is delivered again', () => app.notes('queue').length > 1, PATIENCE_MS)
   t.same(app.notes('queue'), ['queue work', 'queue dead'])
+  await app.logged(/limit reached: queues.consumers\[\].max_retries/)
 })
 
 t.test('a client that resumes its session is closed for good', async (t) => {
