@@ -13,6 +13,8 @@ export interface Program {
 export const BENCHMARKS: readonly (Program & { readonly minutes: number })[] = [
   bench('front', 25, 'CPU for forwarding, beside HAProxy, nginx and Node proxies'),
   bench('balance', 15, 'unequal, slow and failing servers, beside HAProxy and nginx'),
+  bench('overload', 5, 'responses in time at up to ten times the capacity, and beside HAProxy'),
+  bench('surge', 1, 'a surge of autocannon on the demo, with a latency target and without'),
   bench('connections', 3, 'memory of a front for idle connections and WebSockets'),
   bench('reload', 3, 'lost requests while a front is reloaded and replaced'),
   bench(

@@ -28,6 +28,8 @@ export interface RequestKind {
   readonly sigma: number
   /** Requests of this kind arrive so many at a time. */
   readonly burst?: number
+  /** They arrive only in this period. */
+  readonly duringMs?: readonly [from: number, to: number]
   /** Every server answers it at once with this status, so it does not count in the figures. */
   readonly refusedWith?: number
   /**
@@ -103,9 +105,10 @@ export function planRequests(situation: Situation, seed: number): PlannedRequest
   const random = seededRandom(seed)
   const perWeightMs = requestsPerSecond(situation) / 1_000 / sum(kinds.map(({ weight }) => weight))
   const requests: PlannedRequest[] = []
-  for (const [kind, { weight, workMs, sigma, burst = 1 }] of kinds.entries()) {
+  for (const [kind, { weight, workMs, sigma, burst = 1, duringMs }] of kinds.entries()) {
+    const [fromMs, toMs] = duringMs ?? [0, endMs]
     const gapMs = (): number => (-Math.log(1 - random.next()) * burst) / (perWeightMs * weight)
-    for (let atMs = gapMs(); atMs < endMs; atMs += gapMs()) {
+    for (let atMs = fromMs + gapMs(); atMs < toMs; atMs += gapMs()) {
       for (let i = 0; i < burst; i++) {
         requests.push({
           atMs: atMs + i / 10,

@@ -60,8 +60,9 @@ export class GateTicket implements Ticket, GatedRequest {
   }
 
   onResponse({ status, waitedMs }: AttemptOutcome): void {
-    // An error may be quick however long the queue is.
-    if (status >= 500 || status === 429) this.#gate.leave(this, false)
+    const isBeforeBodyEnd = this.#head.hasBody && waitedMs === 0
+    // Such responses may be quick however long the queue is.
+    if (status >= 500 || status === 429 || isBeforeBodyEnd) this.#gate.leave(this, false)
     else {
       // The time of an upload is the client's.
       const endMs = this.#head.hasBody ? this.#attemptMs + waitedMs : performance.now()

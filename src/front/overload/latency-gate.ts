@@ -109,6 +109,10 @@ export class LatencyGate {
     const nowMs = this.#clock.nowMs()
     request.sinceMs = nowMs
     if (this.#isLongPoll(request)) return true
+    if (!this.isOverloaded && this.isIdleFor(2 * this.#deadlineMs)) {
+      this.#desertions = 0
+      this.model.onIdle()
+    }
     this.model.onArrival(nowMs)
     const ahead = this.#waiting.size
     if (ahead === 0 && this.#isOpen(nowMs)) return this.#send(request, nowMs)
@@ -208,13 +212,10 @@ export class LatencyGate {
     const deadlineMs = this.#deadlineMs
     if (this.#clock.nowMs() - this.#heardMs > deadlineMs / 2) return false
     if (showsQueue && latencyMs > baseMs + QUEUE_PARTS.low * deadlineMs) return true
-    if (
-      this.#isOutranked &&
-      latencyMs > deadlineMs / 2 &&
-      this.init.higher().some(({ model }) => model.showsQueue)
-    )
-      return true
-    return this.#desertions >= DESERTIONS
+    if (this.#desertions >= DESERTIONS) return true
+    // A route that begins with a surge has no base of its own to compare with.
+    if (!this.#isOutranked || latencyMs <= deadlineMs / 2) return false
+    return this.init.higher().some(({ model }) => model.showsQueue)
   }
 
   /** How long a request may wait here. */

@@ -85,6 +85,12 @@ export class LatencyModel {
     this.#queued = other.#queued
   }
 
+  /** No request was in flight for a while, so any queue has gone. */
+  onIdle(): void {
+    this.#queued = 0
+    this.#weight = 0
+  }
+
   onArrival(nowMs: number): void {
     this.#arrivals.add(nowMs)
     this.#usualArrivals.add(nowMs)

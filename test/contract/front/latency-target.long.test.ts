@@ -57,6 +57,23 @@ t.test('refuses a part of a surge before it begins, shows that, and recovers', a
   await until('it serves again', async () => (await front.ask('/surge')).status === 200)
 })
 
+t.test('makes no hedges during an overload', async (t) => {
+  const received: string[] = []
+  const upstreams = [await narrowServer(t, received), await narrowServer(t, received)]
+  const front = await frontOf([
+    { path: '/hedged', upstreams, latencyTargetMs: '1s', hedge: { afterMs: 1 } },
+  ])
+  for (let i = 0; i < 10; i++) await front.ask('/hedged')
+  const surge = new Surge(front.url, (n) => `/hedged?n=${n}`, 'GET')
+  await surge.refusal()
+  const isSingle = (n: number): boolean =>
+    received.filter((each) => each === String(n)).length === 1
+  await t.resolves(
+    until('requests have one attempt', () => surge.numbersWith(200).filter(isSingle).length >= 20),
+  )
+  await surge.stop()
+})
+
 t.test('passes a burst of long polls on', async (t) => {
   const held: ServerResponse[] = []
   const { url } = await serve(

@@ -7,6 +7,7 @@ import { figuresTable } from '../markdown.ts'
 import { balancingParts } from './balancing.ts'
 import { frontParts, killedParts, otherParts, peersParts } from './comparison.ts'
 import { handoverParts } from './handover.ts'
+import { overloadParts } from './overload.ts'
 
 /** The paragraphs of each part, by its name. */
 type Parts = Readonly<Record<string, readonly string[]>>
@@ -17,6 +18,7 @@ export function figureFiles(folder = join(ROOT, 'docs/figures')): GeneratedFile[
   const peers = peersParts(folder)
   const front = frontParts(folder)
   const { headline, svg, ...balancing } = balancingParts(folder)
+  const overload = overloadParts(folder)
   const benchmarks = BENCHMARKS.map(({ name, about, minutes }) => [
     `\`${name}\``,
     about,
@@ -34,6 +36,8 @@ export function figureFiles(folder = join(ROOT, 'docs/figures')): GeneratedFile[
     filled('docs/guides/virtual-addresses.md', { handover: handoverParts(folder) }),
     filled('docs/reference/balancing.md', balancing),
     { file: join(ROOT, 'docs/reference/balancing.svg'), text: svg },
+    filled('docs/guides/overload.md', { results: overload.results }),
+    { file: join(ROOT, 'docs/guides/overload.svg'), text: overload.svg },
     filled('docs/reference/benchmarks.md', {
       list: [
         figuresTable([['benchmark', 'measures', 'minutes'], ...benchmarks]),

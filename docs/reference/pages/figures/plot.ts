@@ -27,7 +27,7 @@ export interface Panel {
   }
 }
 
-const INK = '#7d8590'
+export const INK = '#7d8590'
 /** By the names of the contenders. Dashes tell the rivals apart for those who do not see colours. */
 const STYLES: Readonly<Record<string, { label: string; stroke: string }>> = {
   aries: { label: 'Aries', stroke: 'stroke="#e8590c" stroke-width="2.4"' },
@@ -59,9 +59,18 @@ export function plot(panels: readonly Panel[]): string {
     const y = LEGEND_HEIGHT + Math.floor(i / COLUMNS) * PANEL.height
     return [`<g transform="translate(${x} ${y})">`, ...draw(panel), '</g>']
   })
+  return svgOf('Latency and failed requests over time', width, height, [...legend, ...placed])
+}
+
+export function svgOf(
+  title: string,
+  width: number,
+  height: number,
+  parts: readonly string[],
+): string {
   return `<svg xmlns="http://www.w3.org/2000/svg" width="${width}" height="${height}" viewBox="0 0 ${width} ${height}" font-family="system-ui, sans-serif" font-size="12" stroke-width="1.3" stroke-linejoin="round" fill="${INK}">
-<title>Latency and failed requests over time</title>
-${[...legend, ...placed].join('\n')}
+<title>${title}</title>
+${parts.join('\n')}
 </svg>
 `
 }
@@ -119,11 +128,11 @@ function path({ style, points }: Curve, x: Scale, y: Scale): string {
 
 type Scale = (value: number) => number
 
-function scale(low: number, high: number, from: number, to: number): Scale {
+export function scale(low: number, high: number, from: number, to: number): Scale {
   return (value) => Math.round(10 * (from + ((value - low) / (high - low)) * (to - from))) / 10
 }
 
-function text(x: number, y: number, content: string, attributes = ''): string {
+export function text(x: number, y: number, content: string, attributes = ''): string {
   const escaped = content.replaceAll('&', '&amp;').replaceAll('<', '&lt;')
   return `<text x="${x}" y="${y}"${attributes && ` ${attributes}`}>${escaped}</text>`
 }
