@@ -50,16 +50,14 @@ export async function sweep(
       { path: '/upstream/:key', upstreams: [url] },
       { path: '/task/:key', task: join(import.meta.dirname, 'computing-task.ts') },
       { path: '/worker/:key', worker: join(import.meta.dirname, 'waiting-worker.ts') },
-    ].map((route) => ({
-      ...route,
-      ...(setting.target === 'with' && { latencyTargetMs: TARGET_MS }),
-    }))
+    ]
+    const target = setting.target === 'with' && { latencyTargetMs: TARGET_MS }
     // The routes for measuring the capacity have no target, so that it learns nothing from that.
-    const plain = routes.map(({ latencyTargetMs: _, ...route }) => ({
-      ...route,
-      path: `/plain${route.path}`,
-    }))
-    const config = { routes: [...routes, ...plain], pool: { threads: 1 }, front: { shards } }
+    const both = routes.flatMap((route) => [
+      { ...route, ...target },
+      { ...route, path: `/plain${route.path}` },
+    ])
+    const config = { routes: both, pool: { threads: 1 }, front: { shards } }
     const cluster = await TestCluster.start({ nodes: 1, fronts, config })
     stops.push(() => cluster.stop())
     const capacities = await Promise.all(
