@@ -7,6 +7,7 @@ t.setTimeout(180_000)
 const MEDIANS: Readonly<Record<string, number>> = { 'of capacity': 0.9, accepted: 1, afterwards: 1 }
 /** The limits that docs/internals/latency-target.md names. */
 const LOWER: Readonly<Record<string, number>> = {
+  'surge in waves': 0.85,
   'surge at 0.6 of the target': 0.8,
   'large server becomes slow': 0.9,
 }

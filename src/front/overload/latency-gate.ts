@@ -63,6 +63,9 @@ export class LatencyGate {
   #sentMs = Number.NEGATIVE_INFINITY
   #heardMs = Number.NEGATIVE_INFINITY
   #refusedMs = Number.NEGATIVE_INFINITY
+  /** The last arrival, and the last one after a gap. */
+  #arrivedMs = Number.NEGATIVE_INFINITY
+  #waveMs = Number.NEGATIVE_INFINITY
   #desertions = 0
   /** Whether a route of a higher priority is about as slow, and so may wait in the same queue. */
   #isOutranked = false
@@ -113,6 +116,9 @@ export class LatencyGate {
       this.#desertions = 0
       this.model.onIdle()
     }
+    const isGap = nowMs - this.#arrivedMs > this.init.targetMs / 2
+    if (isGap) this.#waveMs = nowMs
+    this.#arrivedMs = nowMs
     this.model.onArrival(nowMs)
     const ahead = this.#waiting.size
     if (ahead === 0 && this.#isOpen(nowMs)) return this.#send(request, nowMs)
@@ -221,7 +227,13 @@ export class LatencyGate {
   /** How long a request may wait here. */
   get #waitMs(): number {
     const { baseMs, latencyMs } = this.model
-    if (this.isOverloaded) return WAIT_PART * (this.#deadlineMs - baseMs)
+    if (this.isOverloaded) {
+      // If requests come in waves, those that wait have to keep the servers busy until the next.
+      const isWave = this.#clock.nowMs() - this.#waveMs < this.#deadlineMs
+      return isWave
+        ? this.#deadlineMs - Math.max(latencyMs, this.#goalMs)
+        : WAIT_PART * (this.#deadlineMs - baseMs)
+    }
     if (this.#isSaturated) return this.#deadlineMs - latencyMs
     return (this.init.targetMs - baseMs) / 2
   }

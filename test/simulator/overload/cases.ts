@@ -124,6 +124,13 @@ const CASES: Readonly<Record<string, (draw: Draw) => Scores>> = {
   surge: (d) => d.holds(d.run(d.surge)),
   'surge from the start': (d) =>
     d.holds(d.run([d.flow(0.7), d.flow(d.overload - 0.7, 0, TO_MS)]), 0),
+  'surge in waves'(d) {
+    // As autocannon sends a fixed rate: all requests of a second at once.
+    const waves = Array.from({ length: (TO_MS - FROM_MS) / 1_000 }, (_, i) =>
+      d.burst(1_000 * d.overload, FROM_MS + 1_000 * i),
+    )
+    return d.holds(d.run([d.flow(0.7, 0, FROM_MS), ...waves, d.flow(0.7, TO_MS)]))
+  },
   'slight overload': (d) => d.holds(d.run([d.flow(0.7), d.flow(0.4, FROM_MS, TO_MS)])),
   'capacity falls': (d) => d.holds(d.run([d.flow(0.8)], d.slowed(0.5)), FROM_MS, 0.5),
   'capacity falls in a surge': (d) => d.holds(d.run(d.surge, d.slowed(0.5, 10_000)), 10_000, 0.5),
