@@ -123,6 +123,10 @@ export class Reader {
     return this.#text(this.#take(bytes), bytes, 'hex')
   }
 
+  skip(bytes: number): void {
+    this.#take(bytes)
+  }
+
   atMost(value: number, max: number): number {
     this.ensure(value <= max)
     return value

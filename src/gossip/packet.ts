@@ -71,6 +71,11 @@ const PROBES = FLAG.ping | FLAG.ask
 const ANSWERS = FLAG.ack | FLAG.nack
 const SYNCS = FLAG.syncAsk | FLAG.syncAnswer
 const ITEM = { padding: 0, claim: 1, load: 2, rows: 3 }
+/**
+ * From this type on, an item begins with the number of its further bytes, and members skip types that they do not know.
+ * Members of 0.4.0 and earlier reject the whole packet, so only 0.6.0 and later may send such items.
+ */
+const SKIPPABLE_ITEM_MIN = 128
 /** Most rows in one section. The count is one byte. */
 const ROWS_MAX = 255
 
@@ -154,6 +159,7 @@ function readPacket(reader: Reader): Packet {
     if (item === ITEM.padding) continue
     if (item === ITEM.claim) claims.push(readClaim(reader))
     else if (item === ITEM.load) loads.push(readLoad(reader))
+    else if (item >= SKIPPABLE_ITEM_MIN) reader.skip(reader.varint())
     else {
       reader.ensure(item === ITEM.rows)
       for (let left = reader.u8(); left > 0; left--) rows.push(readRow(reader))

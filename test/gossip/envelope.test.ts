@@ -278,6 +278,17 @@ t.test('random and damaged bytes never throw, and never pass the limits', async 
   t.ok(read > 100, `${read} of the damaged ones are packets still`)
 })
 
+t.test('items of later releases are skipped', async (t) => {
+  const writer = new PacketWriter(300)
+  writer.begin(HEAD, 300)
+  writer.claim(claim('n1'))
+  const whole = writer.finish()
+  const withItem = (...item: number[]) =>
+    decodePacket(Buffer.concat([whole.subarray(0, 2), Buffer.from(item), whole.subarray(2)]))
+  t.strictSame(withItem(200, 3, 1, 2, 9), decodePacket(whole))
+  t.equal(withItem(200, 127), undefined, 'unless they are longer than the packet')
+})
+
 t.test('hostile fields are refused', async (t) => {
   const writer = new PacketWriter(300)
   writer.begin(HEAD, 300)
