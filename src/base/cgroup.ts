@@ -68,6 +68,16 @@ export class Cgroup {
     return [...unified.map(memory2), ...(v1.get('memory') ?? []).map(memory1)]
   }
 
+  /** Processes of this group that the kernel has killed for lack of memory. */
+  get oomKills(): number {
+    const { unified, v1 } = this.#hierarchies
+    const [group, file] = v1.has('memory')
+      ? [v1.get('memory')?.[0], 'memory.oom_control']
+      : [unified?.[0], 'memory.events']
+    const events = group && text(join(group, file))
+    return sumOf((events ?? '').matchAll(/^oom_kill (\d+)$/gm))
+  }
+
   /** Bytes that this group has read from and written to disks since its creation. Undefined: not counted. */
   get diskBytes(): number | undefined {
     const { unified, v1 } = this.#hierarchies
@@ -110,26 +120,27 @@ function usedMs1(group: string | undefined): number | undefined {
 /** `memory.high` counts as a limit, too: above it, the kernel slows the whole group down. */
 function memory2(group: string): MemoryShare | undefined {
   const limits = ['memory.max', 'memory.high']
-  return memory(group, limits, 'memory.current', /^inactive_file (\d+)$/m)
+  return memory(group, limits, 'memory.current', /^(?:in)?active_file (\d+)$/gm)
 }
 
 function memory1(group: string): MemoryShare | undefined {
   const limits = ['memory.limit_in_bytes']
-  return memory(group, limits, 'memory.usage_in_bytes', /^total_inactive_file (\d+)$/m)
+  return memory(group, limits, 'memory.usage_in_bytes', /^total_(?:in)?active_file (\d+)$/gm)
 }
 
 function memory(
   group: string,
   limits: readonly string[],
   usage: string,
-  inactive: RegExp,
+  fileCache: RegExp,
 ): MemoryShare | undefined {
   const bytesMax = Math.min(...limits.map((file) => number(join(group, file)) ?? NO_LIMIT))
   if (bytesMax >= NO_LIMIT) return undefined
   const used = number(join(group, usage))
   if (used === undefined) return undefined
-  const [, file] = inactive.exec(text(join(group, 'memory.stat')) ?? '') ?? []
-  return { bytesMax, bytes: Math.max(0, used - Number(file ?? 0)) }
+  // Also the active part: a large store file fills all free memory with it.
+  const cached = sumOf((text(join(group, 'memory.stat')) ?? '').matchAll(fileCache))
+  return { bytesMax, bytes: Math.max(0, used - cached) }
 }
 
 function hierarchiesOf(root: string): Hierarchies {

@@ -424,8 +424,8 @@ const rows = {
   },
   ARIES_E_NO_NODE: {
     status: 503,
-    means: 'Every node is drained or cordoned, so no node can open another worker.',
-    todo: 'Return a node to service with `aries undrain ID`, or start another node.',
+    means: 'Every node is drained, cordoned or out of memory, so no node can open another worker.',
+    todo: 'Return a node to service with `aries undrain ID`, or start another node. `aries status` shows which memory is full.',
   },
   ARIES_E_NODE_UNREACHABLE: {
     status: 503,

@@ -7,7 +7,7 @@ import { print, printJson } from './terminal/output.ts'
 
 const COLUMNS: readonly Column<StoredWorker>[] = [
   { title: 'WORKER', widthMax: 60, cell: formatWorkerId },
-  { title: 'OWNER', cell: ({ node, ownerActive }) => (ownerActive ? node : `was ${node}`) },
+  { title: 'OWNER', cell: ownerText },
   { title: 'EPOCH', right: true, cell: ({ epoch }) => epoch },
   { title: 'TURNS', right: true, cell: ({ seq }) => seq },
   { title: 'STATE', right: true, cell: ({ stateBytes }) => bytes(stateBytes) },
@@ -37,6 +37,11 @@ export async function listStored(options: StoredOptions): Promise<void> {
   if (workers.some(({ changedMs }) => changedMs === null)) {
     print('CHANGED needs PostgreSQL with `track_commit_timestamp = on`')
   }
+}
+
+function ownerText({ node, ownerActive }: StoredWorker): string {
+  if (node === '') return '-'
+  return ownerActive ? node : `was ${node}`
 }
 
 function changedText({ changedMs }: StoredWorker): string {

@@ -28,7 +28,7 @@ export interface LoadVector {
   readonly cpuCapacity: number
   /** Utilisation of the event loop that its workers run on, 0 to 1. */
   readonly loop: number
-  /** Memory in use, and its limit (cgroup-aware). */
+  /** Memory in use and its limit: of the machine or cgroup, or of the workers' heap if that is fuller. */
   readonly memoryBytes: number
   readonly memoryBytesMax: number
   /** Requests in flight or queued (tasks and turns), and their limit. */

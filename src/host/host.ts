@@ -20,6 +20,7 @@ import { HostCalls } from './calls/host-calls.ts'
 import { listKeys } from './calls/key-lists.ts'
 import type { HostSetup } from './control/child-ipc.ts'
 import type { GoneReason, OwnedWorker, Reserve, ServedToHost } from './control/control-loop.ts'
+import type { LiveHeap } from './control/live-heap.ts'
 import { HeapUse, type MemoryReclaimer } from './control/memory.ts'
 import { Forwarder } from './forwarder.ts'
 import { HostServer } from './host-server.ts'
@@ -40,7 +41,7 @@ import type { DropReason, OpenWorker } from './worker/open-worker.ts'
 import type { LastTurn } from './worker/state-reader.ts'
 import { Committer } from './worker/turns/committer.ts'
 import type { Turn } from './worker/turns/turn.ts'
-import { WorkerTable } from './worker/worker-table.ts'
+import { type ForgetOrder, WorkerTable } from './worker/worker-table.ts'
 
 const STATS_INTERVAL_MS = 500
 const SWEEP_INTERVAL_MS_MIN = 10
@@ -52,6 +53,16 @@ const COMMANDS: Record<CommandCall, (worker: OpenWorker, params: CommandParams) 
   delete: ({ state }) => deleteWorker(state),
 }
 
+export interface WorkerToOpen extends OwnedWorker {
+  /**
+   * The last committed turn of the dead owner; a local standby with this turn makes loading unnecessary. Its epoch is 0
+   * if the worker is new and has nothing to load.
+   */
+  readonly from?: LastTurn | undefined
+  /** See `OpenOrder`. */
+  readonly startsLazily?: boolean | undefined
+}
+
 export interface HostDeps {
   readonly store: Store
   readonly clock: Clock
@@ -61,6 +72,7 @@ export interface HostDeps {
   readonly memoryReclaimer?: MemoryReclaimer
   /** Undefined: heap use is not measured. */
   readonly heapBytes?: () => number
+  readonly liveHeap?: LiveHeap
 }
 
 export class Host {
@@ -111,7 +123,10 @@ export class Host {
         },
         onAsleep: (worker) => this.#sessions.onAsleep(worker),
         onForgotten: (name) => this.#sessions.redirectAsleep(name),
-        onRemoved: (worker) => this.#feeds.closed(worker),
+        onRemoved: (worker) => {
+          this.#feeds.closed(worker)
+          deps.memoryReclaimer?.onWorkerLeft()
+        },
         standbyState: (name, from) => this.#standbys.take(name, from),
         onLost: (id) => this.#gone(id, 'fenced'),
       },
@@ -179,11 +194,13 @@ export class Host {
         },
       },
     )
-    const { heapBytes } = deps
+    const { heapBytes, liveHeap } = deps
     table.work.heapBytes = heapBytes
     const heap = heapBytes && new HeapUse({ clock, heapBytes })
+    if (liveHeap) liveHeap.onCollected = () => heap?.onCollected()
     this.#stats = new StatsSampler({
       heap,
+      liveHeap,
       table,
       sessions: this.#sessions,
       server: this.#server,
@@ -276,12 +293,13 @@ export class Host {
     expect: ({ id }: { id: WorkerId }) => {
       if (!this.#standbys.has(formatWorkerId(id))) this.#table.readAhead(id)
     },
-    /**
-     * The node owns the worker. `from`: the last committed turn of the dead owner; a local standby with this turn makes
-     * loading unnecessary. Its epoch is 0 if the worker is new and has nothing to load.
-     */
-    open: ({ id, epoch, from }: OwnedWorker & { from?: LastTurn | undefined }) =>
-      this.#open(id, epoch, from),
+    /** The node owns the worker. */
+    open: (worker: WorkerToOpen) => this.#open(worker),
+    /** The node releases the returned workers. */
+    'forget-sleepers': (order: ForgetOrder) => this.#table.forgetSleepers(order),
+    'sleep-early': () => this.#table.sleepEarly(),
+    collect: ({ growthBytes }: { growthBytes: number | undefined }) =>
+      this.#deps.memoryReclaimer?.relieve(this.#deps.clock, growthBytes),
     /** Another host owns the worker: drops an older instance. */
     forget: async ({ id, epoch }: OwnedWorker) => {
       await this.#newWorkers.settled(formatWorkerId(id))
@@ -353,11 +371,11 @@ export class Host {
     })
   }
 
-  async #open(id: WorkerId, epoch: number, from: LastTurn | undefined): Promise<void> {
+  async #open({ id, epoch, from, startsLazily }: WorkerToOpen): Promise<void> {
     await this.#moves.claimed(id)
     await this.#newWorkers.settled(formatWorkerId(id))
     try {
-      await this.#table.open(id, epoch, from)
+      await this.#table.open(id, epoch, from, startsLazily)
     } catch (error) {
       if ((error as AriesError).code === 'ARIES_E_DATABASE_FILE') {
         this.#deps.log.warn(

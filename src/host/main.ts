@@ -7,6 +7,7 @@ import { dieWithParent, entryUrl, PARENT } from '../base/child-process.ts'
 import { collectAtRest } from '../base/garbage.ts'
 import { reportLimitsTo } from '../base/limits.ts'
 import type { Logger } from '../base/log.ts'
+import { beKilledFirst } from '../base/oom-killer.ts'
 import type { Message } from '../base/port.ts'
 import { realWorld } from '../base/world.ts'
 import { moduleName } from '../config/module-name.ts'
@@ -21,6 +22,7 @@ import { copyPrinted } from './authors/printed.ts'
 import { type HostSetup, RECORD_FILE, RUNNING_WORKER } from './control/child-ipc.ts'
 import { childLog } from './control/child-log.ts'
 import { controlLoopPort, type ServedToHost } from './control/control-loop.ts'
+import { LiveHeap } from './control/live-heap.ts'
 import { collector, heapBytes, MemoryReclaimer } from './control/memory.ts'
 import { Host } from './host.ts'
 import { rehearse } from './rehearsal.ts'
@@ -62,7 +64,15 @@ async function start(setup: HostSetup): Promise<void> {
     store.onTrouble?.((trouble) => controlLoop.tell('store-trouble', { trouble }))
     const memoryReclaimer = new MemoryReclaimer(collector())
     host = new Host(
-      { store, clock: realWorld.clock, log, controlLoop, memoryReclaimer, heapBytes },
+      {
+        store,
+        clock: realWorld.clock,
+        log,
+        controlLoop,
+        memoryReclaimer,
+        heapBytes,
+        liveHeap: new LiveHeap(),
+      },
       setup,
     )
     for (const message of queuedMessages.splice(0)) controlLoop.receive(message)
@@ -109,6 +119,8 @@ const processMethods = {
   },
   /** Records for `forMs` which author code is running; see `worker/turns/flight-recorder.ts`. */
   record: ({ forMs }: { forMs: number }) => record(realWorld.clock, RECORD_FILE, forMs),
+  /** For the process of a worker in quarantine. */
+  'kill-first': beKilledFirst,
   /** For a spare host: practises the steps of a failover. */
   rehearse: () => rehearsal?.(),
   /** See `Host.stop`. */

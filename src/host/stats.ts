@@ -2,6 +2,7 @@ import { performance } from 'node:perf_hooks'
 import { parseWorkerId } from '../base/identity.ts'
 import type { Clock } from '../base/world.ts'
 import type { HostStats, WorkerFigures } from './control/child-ipc.ts'
+import type { LiveHeap } from './control/live-heap.ts'
 import type { HeapUse } from './control/memory.ts'
 import type { HostServer } from './host-server.ts'
 import type { Moves } from './moves/moves.ts'
@@ -20,6 +21,7 @@ const SETTLED_MS = 3_000
 interface StatsDeps {
   /** Undefined: heap use is not measured. */
   readonly heap: HeapUse | undefined
+  readonly liveHeap: LiveHeap | undefined
   readonly table: WorkerTable
   readonly sessions: HostSessions
   readonly server: HostServer
@@ -61,6 +63,8 @@ export class StatsSampler {
       loop,
       memoryBytes: process.memoryUsage.rss(),
       heapBytes: this.#deps.heap?.sample() ?? 0,
+      liveHeapBytes: this.#deps.liveHeap?.bytes ?? 0,
+      collections: this.#deps.liveHeap?.collections ?? 0,
       requests: this.#load(),
       connections: sessions.connections,
       ioBytesPerSecond,

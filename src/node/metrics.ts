@@ -41,6 +41,11 @@ export const NODE_METRICS: MetricTable<NodeFigures> = [
     (f) => f.host.wakes,
   ),
   counter(
+    'aries_node_releases_total',
+    'Sleeping workers that this node has released.',
+    (f) => f.releases,
+  ),
+  counter(
     'aries_node_moves_total',
     'Moves away from this node, by result.',
     (f) => by('result', f.moves),

@@ -78,7 +78,7 @@ export class Node {
     load.start()
     parts.leaseHeartbeat.start()
     parts.balancer.start()
-    parts.alarms.start()
+    for (const scan of parts.alarmScans) scan.start()
     parts.scheduled.set(this.#config.classes)
     parts.jobs.start()
   }
@@ -99,7 +99,7 @@ export class Node {
     const parts = this.#parts
     parts.admission.stop()
     parts.balancer.stop()
-    parts.alarms.stop()
+    for (const scan of parts.alarmScans) scan.stop()
     parts.scheduled.stop()
     parts.leaseHeartbeat.stop()
     parts.writeTest.stop()
@@ -157,6 +157,7 @@ export class Node {
     const { admission, children, drain } = this.#parts
     admission.set({ draining: true })
     await children.hosts.claimNone()
+    await this.#parts.releases.finish()
     return drain.run(() => admission.draining)
   }
 
@@ -184,6 +185,7 @@ export class Node {
         ...children.notes,
         ...children.unloaded,
         watch.note,
+        this.#parts.memory.note,
         deploy.note,
         admission.draining && 'draining',
         admission.cordoned && 'cordoned',
@@ -208,6 +210,7 @@ export class Node {
       workers: open.count,
       moves: mover.counts,
       takeovers: takeover.count,
+      releases: this.#parts.releases.count,
       failovers: ownership.times,
       pool: children.pools.stats,
       host: children.hosts.stats,

@@ -8,11 +8,13 @@ import { Drain } from './drain.ts'
 import type { NodeDeps, NodeInit } from './init.ts'
 import { Jobs } from './jobs/jobs.ts'
 import { LoadReporter } from './load/load-reporter.ts'
-import { AlarmScan } from './ownership/alarm-scan.ts'
+import { MemoryGuard } from './load/memory-guard.ts'
+import { AlarmScan, RELEASED } from './ownership/alarm-scan.ts'
 import { Lease } from './ownership/lease.ts'
 import { LeaseHeartbeat } from './ownership/lease-heartbeat.ts'
 import { Ownership } from './ownership/ownership.ts'
 import { Recovery } from './ownership/recovery.ts'
+import { MOVED_SLEEPERS_MAX, Releases } from './ownership/releases.ts'
 import { ScheduledWorkers } from './ownership/scheduled-workers.ts'
 import { Takeover } from './ownership/takeover.ts'
 import { WriteTest } from './ownership/write-test.ts'
@@ -111,10 +113,12 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
     {
       speed: entry.speed,
       isDev: init.isDev,
+      guardMemory: (machine) => memory.round(machine),
       beforeReport: (intervalMs) => {
         watch.round(intervalMs)
         refreshStandbyHosts()
         hosts.closeSleepers()
+        releases.round()
       },
     },
   )
@@ -154,6 +158,7 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
       hostsStartOnDemand: init.isDev,
     },
   )
+  const memory: MemoryGuard = new MemoryGuard({ hosts, mover, log, clock: world.clock })
   const ownership: Ownership = new Ownership(
     {
       store,
@@ -184,14 +189,37 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
     ownership,
     log,
   })
-  const takeover = new Takeover({ store, ownership, placer, log, world })
-  const alarms = new AlarmScan(
-    { store, ownership, open, log: log.child({ component: 'alarms' }), world },
+  const staysAwake = (name: string): boolean => {
+    const options = classes().get(name)
+    return options !== undefined && (options.sleepAfterMs === 0 || hasStandby(options))
+  }
+  const takeover = new Takeover({ store, ownership, placer, log, world, staysAwake })
+  const releases: Releases = new Releases(
+    { store, hosts, open, log },
     {
-      classes: () => classes().keys(),
-      mayScan: () => lease.incarnation !== 0 && lease.trouble === undefined,
+      node,
+      incarnation,
+      sleepersMax: (host) => {
+        if (memory.isShort(host)) return 0
+        const { sleepersMax } = started.host
+        // The last node goes on serving its workers while it drains.
+        const isDrained = admission.draining && placer.standbyHosts().length > 0
+        const isEmptied = isDrained || (deploy.running && host !== hosts.current)
+        return isEmptied ? Math.min(sleepersMax, MOVED_SLEEPERS_MAX) : sleepersMax
+      },
+      moving: () => mover.movingWorkers(),
+      isOpening: (id) => ownership.isOpening(id),
     },
   )
+  const scanDeps = { store, ownership, open, log: log.child({ component: 'alarms' }), world }
+  const scanInit = {
+    classes: () => classes().keys(),
+    mayScan: () => lease.incarnation !== 0 && lease.trouble === undefined,
+  }
+  const alarmScans = [
+    new AlarmScan(scanDeps, scanInit),
+    new AlarmScan(scanDeps, scanInit, RELEASED),
+  ]
   const scheduled = new ScheduledWorkers({ ownership, log, world })
 
   const jobs = new Jobs(
@@ -207,7 +235,7 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
   const concurrency = (): number => config().move.concurrency
   const drain = new Drain({ open, placer, mover, jobs, log, world }, { node, concurrency })
   const deploy = new Deploy(
-    { hosts, pools, images, open, mover, store, log, world },
+    { hosts, pools, images, open, mover, releases, store, log, world },
     {
       node,
       project: () => config().project,
@@ -266,7 +294,9 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
     drain,
     deploy,
     balancer,
-    alarms,
+    alarmScans,
+    releases,
+    memory,
     scheduled,
     jobs,
     load,

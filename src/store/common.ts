@@ -1,5 +1,6 @@
 /** What the drivers have in common. */
 import { AriesError } from '../base/errors.ts'
+import { isReleased } from './released.ts'
 import type {
   ClaimRefusal,
   ClaimRequest,
@@ -59,10 +60,11 @@ export function refusedClaim(reason: ClaimRefusal, owner: OwnerRecord | undefine
 type Row = Readonly<Record<string, unknown>>
 
 export function toOwner(row: Row): OwnerRecord {
+  const incarnation = Number(row['incarnation'])
   return {
     id: { class: String(row['class']), key: String(row['key']) },
-    node: String(row['node']),
-    incarnation: Number(row['incarnation']),
+    node: isReleased({ incarnation }) ? '' : String(row['node']),
+    incarnation,
     host: Number(row['host']),
     epoch: Number(row['epoch']),
     seq: Number(row['seq']),

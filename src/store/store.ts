@@ -14,6 +14,7 @@
  * - A claim that names the version of its class is refused if a newer version wrote the state. Only
  *   the owner under the current epoch can write, so the state cannot become newer between claim and
  *   load.
+ * - A release raises the epoch like a claim, and leaves the worker without an owner.
  * - The record names the host process of the claim, so that two hosts of one node can tell which of
  *   them won.
  *
@@ -54,6 +55,7 @@ export interface NodeIncarnation {
 
 export interface OwnerRecord {
   readonly id: WorkerId
+  /** Empty, with incarnation 0, when the worker was released. */
   readonly node: string
   readonly incarnation: Incarnation
   /** The host process that may open the worker under this epoch, as its claimer named it. */
@@ -122,6 +124,14 @@ export type ClaimResult =
       /** The current record, if one exists. */
       readonly owner?: OwnerRecord
     }
+
+/** Ends the ownership of a worker that is open nowhere. */
+export interface Release extends NodeIncarnation {
+  readonly id: WorkerId
+  readonly epoch: Epoch
+  /** When a node must have opened it again, by the wall clock. Undefined: at its next event. */
+  readonly wakeMs?: number | undefined
+}
 
 /** Changes of one turn of one worker, applied atomically. */
 export interface CommitRecord {
@@ -278,6 +288,15 @@ export interface Store extends JobStore {
   workers(page: WorkerPage): Promise<ListedWorker[]>
   /** Valid for all nodes at once. The first commit under it makes it durable. */
   claim(request: ClaimRequest): Promise<ClaimResult>
+  /** Skips the workers that have another owner or epoch by now, so it may be repeated. */
+  release(releases: readonly Release[]): Promise<void>
+  /** Like `dueAlarms`, for the `wakeMs` of released workers. */
+  dueReleases(
+    afterMs: number,
+    beforeMs: number,
+    limit: number,
+    classes: readonly string[],
+  ): Promise<DueAlarm[]>
   /**
    * One transaction, with one result for each record, in order. Durable when it resolves. Calls may
    * overtake each other, so the next turns of a worker must wait for it. Without records it tests

@@ -179,6 +179,8 @@ export interface OpenOrder {
   readonly fromEpoch?: number
   /** The epoch of a live owner that cannot open the worker and hands it over. */
   readonly handOver?: number
+  /** No event waits for the worker, so its `start` runs only with the first one. */
+  readonly startsLazily?: boolean
 }
 
 export const OWNERS_PATH = '/owners'

@@ -13,9 +13,9 @@ export interface StoredQuery {
 }
 
 export interface StoredWorker extends WorkerId {
-  /** The node that owns it, or owned it last. */
+  /** The node that owns it, or owned it last. Empty: the worker was released in its sleep. */
   readonly node: string
-  /** False: that node is gone. The next request gives the worker a new owner. */
+  /** False: that node is gone, or there is none. The next request gives the worker a new owner. */
   readonly ownerActive: boolean
   readonly epoch: number
   /** Number of the last committed turn. */

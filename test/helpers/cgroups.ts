@@ -60,8 +60,9 @@ export class Cgroup {
   /** Without what the kernel only keeps for later. */
   get memoryBytes(): number {
     const used = Number(this.#read(USAGE))
-    const [, file] = /^(?:total_)?inactive_file (\d+)$/m.exec(this.#read('memory.stat')) ?? []
-    return used - Number(file ?? 0)
+    const stat = this.#read('memory.stat')
+    const cached = [...stat.matchAll(/^(?:in)?active_file (\d+)$/gm)]
+    return cached.reduce((rest, [, bytes]) => rest - Number(bytes), used)
   }
 
   /** Processes that the kernel killed because memory ran out. */

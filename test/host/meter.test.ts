@@ -60,7 +60,7 @@ t.test('estimates allocations from a sample of turns', async (t) => {
   for (let turn = 0; turn < 3_200; turn++) {
     // Not in step with the turns that are looked at.
     const [meter, bytes] = turn % 3 === 0 ? [little, 100] : [much, 1_000]
-    meter.begins()
+    meter.begins(0)
     heap += bytes
     // Sometimes the heap is collected in the middle of a turn.
     if (turn % 50 === 49) heap = 1_000_000

@@ -226,6 +226,7 @@ t.test('a node that stops before the takeover begins asks its store no more', as
   const begins = Promise.withResolvers<void>()
   const asked: string[] = []
   const takeover = new Takeover({
+    staysAwake: () => false,
     world: { clock: { after: (_delayMs: number, run: () => void) => begins.promise.then(run) } },
     store: {
       ownedBy: async (node: string) => {

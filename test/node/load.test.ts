@@ -89,7 +89,7 @@ t.test('cgroup v2: uses the tightest limit of all parent groups', async (t) => {
     'sys/fs/cgroup/web/n1/cpu.max': 'max 100000\n',
     'sys/fs/cgroup/web/n1/memory.max': `${2 * GB}\n`,
     'sys/fs/cgroup/web/n1/memory.current': `${GB}\n`,
-    'sys/fs/cgroup/web/n1/memory.stat': `anon 5\ninactive_file ${GB / 4}\nactive_file 7\n`,
+    'sys/fs/cgroup/web/n1/memory.stat': `anon 5\ninactive_file ${GB / 8}\nactive_file ${GB / 8}\n`,
     'sys/fs/cgroup/web/cpu.max': '150000 100000\n',
     'sys/fs/cgroup/web/memory.max': 'max\n',
     'sys/fs/cgroup/web/memory.current': `${3 * GB}\n`,

@@ -27,6 +27,19 @@ t.test(`${SEEDS} seeds of moves and failovers keep every invariant`, async (t) =
   t.ok(sums.alarms > SEEDS, 'alarms ring')
 })
 
+t.test('releases keep every invariant among requests, alarms, moves and crashes', async (t) => {
+  let releases = 0
+  await runSeeds(
+    { area: 'release', quick: false, from: 1, seeds: 9, threads: 1 },
+    (seed, { violations, stats }) => {
+      t.same(violations, [], `npm run sim -- --area release --seeds 1 --from ${seed}`)
+      releases += stats['releases'] ?? 0
+      return true
+    },
+  )
+  t.ok(releases > 100, `${releases} workers were released`)
+})
+
 t.test('a run depends only on its seed', async (t) => {
   const [alone, after] = [await run(8, 1), await run(7, 2, 1)]
   t.equal(after.get(8)!.traceHash, alone.get(8)!.traceHash)

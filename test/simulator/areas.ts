@@ -1,7 +1,7 @@
 import { addressesArea } from './addresses-area.ts'
 import type { SimArea } from './area.ts'
 import { gossipArea } from './gossip-area.ts'
-import { moveArea } from './move-area.ts'
+import { moveArea, releaseArea } from './move-area.ts'
 import { placementArea } from './placement-area.ts'
 import { rebalanceArea } from './rebalance-area.ts'
 import { requestsArea } from './requests-area.ts'
@@ -13,5 +13,6 @@ export const areas: readonly SimArea[] = [
   rebalanceArea,
   requestsArea,
   moveArea,
+  releaseArea,
   addressesArea,
 ]

@@ -7,6 +7,7 @@
 
 import { VirtualClock } from '../../src/base/virtual-clock.ts'
 import { type Random, randomInt, seededRandom } from '../../src/base/world.ts'
+import { WAKE_AHEAD_MS } from '../../src/store/released.ts'
 import type { SeedResult, SimArea } from './area.ts'
 import { Checks, type Invariant } from './cluster/checks.ts'
 import { CLASS, Cluster } from './cluster/cluster.ts'
@@ -31,6 +32,8 @@ const BOOT_MS = 60
 const LOAD_MS = 600
 const LOAD_MS_QUICK = 600
 /** Everything must have settled this long after the last fault. */
+/** Long enough for several rounds of releases, and for alarms of released workers. */
+const RELEASE_LOAD_MS = 2_000
 const REST_MS_MAX = 16_000
 const LOOK_MS = 100
 const LOOK_MS_MAX = 3_000
@@ -58,7 +61,20 @@ export const moveArea: SimArea = {
   },
 }
 
+export const releaseArea: SimArea = {
+  name: 'release',
+  about:
+    'the same with workers that sleep and are released between requests, alarms, moves and crashes',
+  async runSeed(seed): Promise<SeedResult> {
+    installRuntime()
+    return new MoveRun(seed, RELEASE_LOAD_MS, true).run()
+  },
+}
+
 class MoveRun {
+  /** Whether workers sleep and are released. */
+  readonly #sleeps: boolean
+  #releases = 0
   readonly #clock = new VirtualClock()
   readonly #trace: Trace
   readonly #random: Random
@@ -82,7 +98,8 @@ class MoveRun {
   #unrest: readonly string[] = ['nothing came to rest']
   #aim: { kind: FaultKind; at: string; other: string } | undefined
 
-  constructor(seed: number, loadMs: number) {
+  constructor(seed: number, loadMs: number, sleeps = false) {
+    this.#sleeps = sleeps
     const clock = this.#clock
     const random = seededRandom(seed)
     this.#random = random
@@ -116,15 +133,26 @@ class MoveRun {
             say(`store: ${record.id.key} is no more, after epoch ${record.epoch}`)
             checks.ended(node, record, sections)
           },
+          released: (id, epoch) => {
+            say(`store: ${id.key} is released, epoch ${epoch}`)
+            this.#releases++
+            checks.released(id, epoch)
+          },
           registered: (node, incarnation) => say(`store: ${node} has incarnation ${incarnation}`),
           evicted: (node, incarnation) => say(`store: ${node}/${incarnation} is over`),
           step: (what) => {
             if (/\/host asks claim \(takeover\)/.test(what)) this.#claims++
-            this.#step(what, what.includes('claim'), !/renew|dueAlarms/.test(what))
+            if (what.endsWith('asks release')) this.#raceRelease(what.split(' ')[0]!)
+            this.#step(what, what.includes('claim'), !/renew|due/.test(what))
           },
         },
       },
-      { nodes: NODES, fronts: FRONTS, standby: random.next() < 0.4 ? 1 : 0 },
+      {
+        nodes: NODES,
+        fronts: FRONTS,
+        standby: random.next() < 0.4 && !sleeps ? 1 : 0,
+        sleepAfterMs: sleeps ? 5 + randomInt(random, 60) : undefined,
+      },
     )
     this.#cluster = cluster
     cluster.tcp.onPiece = (from, to, bytes) => {
@@ -191,6 +219,22 @@ class MoveRun {
     this.#clock.after(0, () => this.#faults.strike(kind, at, other))
   }
 
+  /** Requests, a move and perhaps a fault meet the release that the node has just sent to the store. */
+  #raceRelease(node: string): void {
+    if (this.#clock.nowMs() >= BOOT_MS + this.#loadMs) return
+    const random = this.#random
+    const { store, nodes } = this.#cluster
+    const soon = (run: () => void): void => void this.#clock.after(random.next() * 4, run)
+    for (const { id } of store.ownedBy(node, this.#keys.length, undefined)) {
+      const what = random.next()
+      if (what < 0.4) soon(() => this.#request(id.key))
+      else if (what < 0.5) soon(() => this.#move(id.key))
+    }
+    if (this.#weather !== 'aimed' || random.next() < 0.8) return
+    const kind = FAULT_KINDS[randomInt(random, FAULT_KINDS.length)]!
+    soon(() => this.#faults.strike(kind, node, nodes.find((other) => other !== node)!))
+  }
+
   #storm(): void {
     const kind = FAULT_KINDS[randomInt(this.#random, FAULT_KINDS.length)]!
     const { nodes } = this.#cluster
@@ -215,7 +259,9 @@ class MoveRun {
     else if (what < 0.4) this.#requests.change(key, keyed, { throws: true })
     else if (what < 0.46) this.#requests.change(key, keyed, { slowMs: random.next() * 90 })
     else if (what < 0.56) {
-      const alarmMs = Math.floor(random.next() * 300)
+      // Workers with earlier alarms are not released.
+      const afterMs = this.#sleeps && random.next() < 0.5 ? WAKE_AHEAD_MS : 0
+      const alarmMs = afterMs + Math.floor(random.next() * 300)
       const alarm = ALARMS[randomInt(random, ALARMS.length)]
       this.#requests.change(key, keyed, { alarm, alarmMs })
       if (random.next() < 0.3) {
@@ -252,12 +298,11 @@ class MoveRun {
   }
 
   /** An operator moves a worker, or drains a node. */
-  #move(): void {
+  #move(key = this.#anyKey()): void {
     const random = this.#random
     const { nodes, store } = this.#cluster
-    const key = this.#anyKey()
     const owner = store.owner({ class: CLASS, key })?.node
-    if (owner === undefined || [...this.#moving.values()].some((move) => move.key === key)) return
+    if (!owner || [...this.#moving.values()].some((move) => move.key === key)) return
     const others = nodes.filter((node) => node !== owner)
     const to = others[randomInt(random, others.length)]!
     const by = nodes[randomInt(random, nodes.length)]!
@@ -333,10 +378,13 @@ class MoveRun {
     const faults = this.#cluster.starting.map((id) => `${id} has not started`)
     for (const [i, key] of this.#keys.entries()) {
       const owner = store.owner({ class: CLASS, key })
-      if (!owner?.ownerActive) faults.push(`${key} has no living owner`)
+      // It may have been released since its responses, or deleted for having no state.
+      const isUnowned = this.#sleeps && !owner?.node
+      if (!owner?.ownerActive && !isUnowned) faults.push(`${key} has no living owner`)
       for (const [front, id] of fronts.entries()) {
         const node = answered[i * fronts.length + front]
-        if (node !== owner?.node) faults.push(`${key} was answered by ${node} over ${id}`)
+        if (isUnowned ? node === undefined : node !== owner?.node)
+          faults.push(`${key} was answered by ${node} over ${id}`)
       }
       for (const id of nodes) {
         const { epoch, cannotMove } = open.get(id)?.get(key) ?? {}
@@ -379,6 +427,7 @@ class MoveRun {
       sessions: this.#sessions.lives,
       closes: this.#sessions.closes,
       claims: this.#claims,
+      ...(this.#sleeps && { releases: this.#releases }),
       moves: this.#moves,
       moved: this.#moved,
       faults: this.#faults.count,

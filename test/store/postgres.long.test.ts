@@ -8,6 +8,7 @@ import { administer, adminOf, startPostgres } from '../helpers/postgres.ts'
 import { until } from '../helpers/until.ts'
 import { storeContract } from './contract.ts'
 import { deletionRules } from './contract-deletions.ts'
+import { releaseRules } from './contract-releases.ts'
 import { claimOf, LEASE_MS, ownedWorker, stateOf, turn, worker } from './helpers.ts'
 
 const postgres = await startPostgres()
@@ -220,6 +221,8 @@ t.test('PostgreSQL can keep the time of changes', async (t) => {
   t.ok(Math.abs(Date.now() - (await changed(id))!) < 60_000)
   t.equal(await changed(old.id), undefined, 'it was not kept before')
 })
+
+t.test('PostgreSQL releases workers', async (t) => releaseRules(t, await open()))
 
 t.test('PostgreSQL deletes workers', async (t) => deletionRules(t, await open(), await open()))
 

@@ -18,6 +18,7 @@ import { log } from '../helpers/log.ts'
 import { storeOf } from '../helpers/store.ts'
 import { storeContract } from './contract.ts'
 import { deletionRules } from './contract-deletions.ts'
+import { releaseRules } from './contract-releases.ts'
 import { LEASE_MS } from './helpers.ts'
 
 const open = (path: string): Promise<Store> => openStore({ log }, `sqlite:${path}`)
@@ -26,6 +27,10 @@ t.test('SQLite keeps the contract', async (t) => {
   const path = join(t.testdir(), 'made', 'when missing', 'aries.db')
   await storeContract(t, { open: () => open(path) })
 })
+
+t.test('SQLite releases workers', async (t) =>
+  releaseRules(t, await open(join(t.testdir(), 'aries.db'))),
+)
 
 t.test('SQLite deletes workers', async (t) => {
   const path = join(t.testdir(), 'aries.db')

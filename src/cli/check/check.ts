@@ -16,6 +16,7 @@ import { nodeWarnings } from '../../front/listeners/node-holes.ts'
 import { type ConfigOptions, configFileOf, mapFileOf } from '../terminal/options.ts'
 import { print, printJson, remark } from '../terminal/output.ts'
 import { gapWarnings } from './gaps.ts'
+import { heapLines } from './heap.ts'
 import { loadModules } from './modules.ts'
 import { routeWarnings } from './routes.ts'
 import { virtualAddressLines, virtualAddressWarnings } from './virtual-addresses.ts'
@@ -152,7 +153,7 @@ export async function check(options: ConfigOptions & { readonly json?: boolean }
   print(
     `${formatFile(mapFile)} is valid: cluster ${map.cluster}, epoch ${map.epoch}, ${count(map.nodes.length, 'node')}, ${count(map.fronts.length, 'front')}${map.join ? `, up to ${map.join.max} more may join` : ''}`,
   )
-  for (const line of virtualAddressLines(config)) print(line)
+  for (const line of [...virtualAddressLines(config), ...heapLines(config)]) print(line)
   if (config.routes.length > 0) print(`\n${routesTable(config.routes)}`)
 }
 

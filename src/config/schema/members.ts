@@ -156,6 +156,11 @@ export const hostSchema = z
       .describe(
         'Idle time in milliseconds after which a worker is unloaded from memory; 0: never. The default is longer than the usual pauses of an active user, and far longer than it takes to load the worker again.',
       ),
+    sleepersMax: integer(0)
+      .default(10_000)
+      .describe(
+        'Most sleeping workers that a node keeps, at about 3 KB each. It releases those that have slept longest: they stay in the store, and are placed anew at their next event. Sleepers with WebSockets do not count.',
+      ),
     queueMax: integer(1)
       .default(1_000)
       .describe('Maximum events in the mailbox of one worker. Further events get 503 at once.'),

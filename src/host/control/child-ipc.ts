@@ -81,6 +81,9 @@ export interface HostStats {
   readonly memoryBytes: number
   /** Heap that the workers use; see `HeapUse`. */
   readonly heapBytes: number
+  /** See `LiveHeap`. */
+  readonly liveHeapBytes: number
+  readonly collections: number
   /** Requests that are running or waiting. */
   readonly requests: number
   /** Sessions and the links that carry them. */

@@ -1,11 +1,32 @@
 import { getHeapStatistics } from 'node:v8'
 import { garbageCollector } from '../../base/garbage.ts'
 import type { Clock } from '../../base/world.ts'
+import { loadFfi } from '../../net/ring/native.ts'
 import type { HostStats } from './child-ipc.ts'
 
+let mallocTrim: ((padBytes: bigint) => number) | undefined
+
+/** glibc keeps the memory of freed buffers that lie between others, and the machine would still count it as used. */
+function returnFreedBuffers(): void {
+  try {
+    const signature = { arguments: ['int64'], return: 'int32' }
+    mallocTrim ??= new (loadFfi()!.DynamicLibrary)(null).getFunction(
+      'malloc_trim',
+      signature,
+    ) as typeof mallocTrim
+    mallocTrim!(0n)
+  } catch {
+    // Other C libraries lack the function, and older versions of Node cannot call it.
+  }
+}
+
 export function collector(): MemoryReclaimerDeps {
+  const collect = garbageCollector()
   return {
-    collect: garbageCollector(),
+    collect: () => {
+      collect()
+      returnFreedBuffers()
+    },
     heapBytes: () => getHeapStatistics().used_heap_size,
     allBytes: heapBytes,
   }
@@ -20,6 +41,9 @@ const CPU_MAX = 0.05
 const IDLE_REPORTS_MIN = 4
 /** Marking takes about a millisecond per megabyte. Larger heaps are left to V8. */
 const HEAP_BYTES_MAX = 256 * 1024 * 1024
+
+/** After a collection for lack of memory, the host serves for this many times as long. */
+const PAUSES_PER_COLLECTION = 9
 
 interface MemoryReclaimerDeps {
   /** Runs a full collection and returns free memory to the system. Blocks the process. */
@@ -40,10 +64,29 @@ export class MemoryReclaimer {
   #fellAsleep = 0
   #asleep = 0
   #bytesAfterCollection: number
+  #hasWorkerLeft = false
+  #nextMs = 0
 
   constructor(deps: MemoryReclaimerDeps) {
     this.#deps = deps
     this.#bytesAfterCollection = deps.allBytes()
+  }
+
+  /** A worker has fallen asleep, moved or ended. */
+  onWorkerLeft(): void {
+    this.#hasWorkerLeft = true
+  }
+
+  /** Memory is nearly full. Collects also in a busy host, if a worker has left or the host has grown by `growthBytes`. */
+  relieve(clock: Clock, growthBytes = Number.POSITIVE_INFINITY): void {
+    const { allBytes, collect } = this.#deps
+    const startedMs = clock.nowMs()
+    const hasGarbage = this.#hasWorkerLeft || allBytes() - this.#bytesAfterCollection >= growthBytes
+    if (!hasGarbage || startedMs < this.#nextMs) return
+    collect()
+    this.#hasWorkerLeft = false
+    this.#bytesAfterCollection = allBytes()
+    this.#nextMs = clock.nowMs() + PAUSES_PER_COLLECTION * (clock.nowMs() - startedMs)
   }
 
   /** Call it with every report of the host. */
@@ -90,6 +133,13 @@ export class HeapUse {
     this.#clock = deps.clock
     this.#heapBytes = deps.heapBytes
     this.#emptyBytes = this.#heapBytes()
+    this.#sinceMs = this.#clock.nowMs()
+  }
+
+  /** A full collection has just run, so earlier sizes are out of date. */
+  onCollected(): void {
+    this.#lowestBefore = Number.POSITIVE_INFINITY
+    this.#lowest = this.#heapBytes()
     this.#sinceMs = this.#clock.nowMs()
   }
 

@@ -38,6 +38,11 @@ export class Erasures {
     if (dueMs !== undefined) this.#schedule(name, dueMs)
   }
 
+  /** When the worker has something to erase, by the wall clock. */
+  dueMs(name: string): number | undefined {
+    return this.#dueMs.get(name)
+  }
+
   /** The worker is no longer here. */
   forget(name: string): void {
     if (!this.#dueMs.delete(name) || this.#queue.size <= 2 * this.#dueMs.size + STALE_MIN) return

@@ -339,7 +339,7 @@ export class OpenWorker {
     if (kind === 'exclusive') this.running.exclusive = turn
     else this.running.concurrent.push(turn)
     if (kind === 'event') turn.seq = this.commits.seq
-    this.meter.begins()
+    this.meter.begins(turn.startedMs)
     try {
       const result = currentTurn.run(turn, this.instance.run, turn)
       if (isPromise(result)) {

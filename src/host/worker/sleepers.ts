@@ -6,6 +6,22 @@ import { wakeMs } from './alarms/alarm-book.ts'
 import { DueQueue } from './alarms/due-queue.ts'
 import type { LoadedState, OpenWorker } from './open-worker.ts'
 
+/** Obsolete checks and alarms are removed when they outnumber the valid ones by this many. */
+const STALE_MIN = 64
+/** Bounds of the pause after which a worker sleeps while memory is short. */
+const EARLY_SLEEP_MS = { min: 2_000, max: 10_000 }
+
+/**
+ * Whether the worker may sleep before its time to free memory. Its pause must be longer than it was in use before, so
+ * that a worker with regular events does not start again and again.
+ */
+export function maySleepEarly(worker: OpenWorker, nowMs: number): boolean {
+  const { turnEndedMs, meter, sleepAfterMs } = worker
+  const { min, max } = EARLY_SLEEP_MS
+  const pauseMs = Math.min(max, Math.max(min, turnEndedMs - meter.openedMs))
+  return sleepAfterMs > 0 && nowMs - turnEndedMs >= pauseMs && worker.isIdle
+}
+
 interface SleepWatchDeps {
   readonly clock: Clock
   /** The worker with this name, if it is awake. */
@@ -32,6 +48,14 @@ export class SleepWatch {
   /** The worker is awake now, or its options have changed. */
   watch({ name, sleepAfterMs }: OpenWorker): void {
     if (sleepAfterMs > 0) this.#schedule(name, this.#deps.clock.nowMs() + sleepAfterMs)
+  }
+
+  /** The worker is not awake here any more. */
+  forget(name: string): void {
+    this.#dueMs.delete(name)
+    if (this.#checks.size > 2 * this.#dueMs.size + STALE_MIN) {
+      this.#checks.prune((each, dueMs) => this.#dueMs.get(each) === dueMs)
+    }
   }
 
   stop(): void {
@@ -62,8 +86,6 @@ export class SleepWatch {
 
 /** Larger states are dropped. Waking such a worker reads the state from the store again. */
 const PACKED_BYTES_MAX = 1_024
-/** Alarms of workers that woke up are removed when they outnumber the valid ones by this many. */
-const STALE_MIN = 64
 
 const packr = new Packr({ useRecords: false })
 
@@ -73,6 +95,8 @@ export interface Sleeper extends Pick<LoadedState, 'epoch' | 'seq' | 'version'> 
   readonly sections: number
   readonly openedMs: number
   readonly isVacant: boolean
+  /** False: it needs its host for its clients, or holds one of the places of `perNodeMax`. */
+  readonly isReleasable: boolean
   /** Its packed sections, one character per byte: a string takes half the memory of a buffer. */
   readonly packed: string | undefined
   /** When its alarm is due, wall clock. Undefined: it has none. */
@@ -94,6 +118,7 @@ export function sleeperOf(worker: OpenWorker): Sleeper {
     sections: sections.size,
     openedMs: meter.openedMs,
     isVacant,
+    isReleasable: worker.sessions.size === 0 && worker.config.perNodeMax === undefined,
     packed: isSmall ? packr.pack([...sections]).toString('latin1') : undefined,
     dueMs: wakeMs((section) => sections.get(section)),
   }
@@ -115,6 +140,7 @@ export function stateOf(sleeper: Sleeper): LoadedState | undefined {
 
 export class Sleepers {
   readonly #asleep = new Map<string, Sleeper>()
+  readonly #releasable = new Set<Sleeper>()
   readonly #alarms: DueQueue<Sleeper>
   #alarmCount = 0
 
@@ -132,6 +158,11 @@ export class Sleepers {
     return this.#asleep.size
   }
 
+  /** Those that have slept longest come first. */
+  get releasable(): ReadonlySet<Sleeper> {
+    return this.#releasable
+  }
+
   get(name: string): Sleeper | undefined {
     return this.#asleep.get(name)
   }
@@ -139,6 +170,7 @@ export class Sleepers {
   add(sleeper: Sleeper): void {
     this.delete(sleeper.name)
     this.#asleep.set(sleeper.name, sleeper)
+    if (sleeper.isReleasable) this.#releasable.add(sleeper)
     if (sleeper.dueMs === undefined) return
     this.#alarmCount++
     this.#alarms.add(sleeper.dueMs, sleeper)
@@ -148,7 +180,10 @@ export class Sleepers {
   }
 
   delete(name: string): boolean {
-    if (this.#asleep.get(name)?.dueMs !== undefined) this.#alarmCount--
+    const sleeper = this.#asleep.get(name)
+    if (!sleeper) return false
+    if (sleeper.dueMs !== undefined) this.#alarmCount--
+    this.#releasable.delete(sleeper)
     return this.#asleep.delete(name)
   }
 

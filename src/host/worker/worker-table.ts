@@ -2,7 +2,8 @@ import { AriesError, toAriesError } from '../../base/errors.ts'
 import { formatWorkerId, parseWorkerId, type WorkerId } from '../../base/identity.ts'
 import type { Clock } from '../../base/world.ts'
 import { rescheduled } from '../../config/classes.ts'
-import type { Store } from '../../store/store.ts'
+import { WAKE_AHEAD_MS } from '../../store/released.ts'
+import type { Release, Store } from '../../store/store.ts'
 import type { OwnerAddress } from '../../wire/headers.ts'
 import type { WorkerClass } from '../../worker/worker.ts'
 import type { StandbyState } from '../moves/protocol/standby.ts'
@@ -12,7 +13,14 @@ import { Erasures } from './erasures.ts'
 import { fallAsleep, startMail } from './lifecycle-mail.ts'
 import { checkClassVersion } from './migrate.ts'
 import { type LoadedState, OpenWorker, type OpenWorkerDeps } from './open-worker.ts'
-import { type Sleeper, Sleepers, SleepWatch, sleeperOf, stateOf } from './sleepers.ts'
+import {
+  maySleepEarly,
+  type Sleeper,
+  Sleepers,
+  SleepWatch,
+  sleeperOf,
+  stateOf,
+} from './sleepers.ts'
 import { type LastTurn, StateReader } from './state-reader.ts'
 import { ActiveWorkers, HostWork } from './turns/meter.ts'
 
@@ -56,6 +64,19 @@ function endIfDeleted(worker: OpenWorker): void {
 
 /** Interval between attempts to wake a worker for its alarm. */
 const RING_RETRY_MS = 5_000
+
+/** Workers that fall asleep early in one go, so that requests do not wait for long. */
+const EARLY_SLEEPERS_MAX = 2_000
+
+/** Which sleepers a host forgets: at most `limit` of the oldest ones, until `keep` are left. */
+export interface ForgetOrder {
+  readonly keep: number
+  readonly limit: number
+  /** Names of workers that stay. */
+  readonly except: readonly string[]
+}
+
+export type ForgottenSleeper = Pick<Release, 'id' | 'epoch' | 'wakeMs'>
 
 interface WorkerTableDeps
   extends Pick<
@@ -172,14 +193,14 @@ export class WorkerTable {
    * Opens a worker that the node owns under `epoch`, if it is not open. Throws `ARIES_E_FENCED` when the store has
    * another epoch, and `ARIES_E_CLASS_OLDER` when the state is newer than the class.
    */
-  async open(id: WorkerId, epoch: number, from?: LastTurn): Promise<void> {
+  async open(id: WorkerId, epoch: number, from?: LastTurn, startsLazily = false): Promise<void> {
     const name = formatWorkerId(id)
     const existing = this.awake.get(name) ?? this.#sleepers.get(name)
     if (existing && existing.epoch >= epoch) return
     // `start` may block the process, so the node is informed first that the worker is open.
     const begin = (worker: OpenWorker): void => {
       setImmediate(() => {
-        if (!worker.dropped) this.begin(worker)
+        if (!worker.dropped && !startsLazily) this.begin(worker)
       })
     }
     return this.#openOnce(id, epoch, begin, from)
@@ -284,7 +305,10 @@ export class WorkerTable {
 
   /** Removes a worker. `owner` is its new host, if there is one. */
   remove(worker: OpenWorker, owner?: OwnerAddress): void {
-    if (this.awake.get(worker.name) === worker) this.awake.delete(worker.name)
+    if (this.awake.get(worker.name) === worker) {
+      this.awake.delete(worker.name)
+      this.#watch.forget(worker.name)
+    }
     if (!this.has(worker.name)) this.#erasures.forget(worker.name)
     if (owner) this.#departedWorkers.set(worker.name, owner)
     this.#deps.onRemoved(worker)
@@ -309,8 +333,36 @@ export class WorkerTable {
   forgetSleeper(name: string): boolean {
     if (!this.#sleepers.delete(name)) return false
     this.#erasures.forget(name)
+    this.active.delete(name)
     this.#deps.onForgotten(name)
     return true
+  }
+
+  /** Forgets sleepers for their release. Those that are waking, or would be opened again at once, stay. */
+  forgetSleepers({ keep, limit, except }: ForgetOrder): ForgottenSleeper[] {
+    const { releasable } = this.#sleepers
+    const soonMs = this.#deps.clock.wallMs() + WAKE_AHEAD_MS
+    const never = Number.MAX_SAFE_INTEGER
+    const forgotten: ForgottenSleeper[] = []
+    for (const { name, epoch, dueMs = never } of releasable) {
+      if (releasable.size <= keep || forgotten.length >= limit) break
+      const wakeMs = Math.ceil(Math.min(dueMs, this.#erasures.dueMs(name) ?? never))
+      if (wakeMs <= soonMs || this.#opening.has(name) || except.includes(name)) continue
+      this.forgetSleeper(name)
+      forgotten.push({ id: parseWorkerId(name), epoch, ...(wakeMs < never && { wakeMs }) })
+    }
+    return forgotten
+  }
+
+  /** Memory is short, so idle workers fall asleep before their time. */
+  sleepEarly(): void {
+    const nowMs = this.#deps.clock.nowMs()
+    let left = EARLY_SLEEPERS_MAX
+    for (const worker of this.awake.values()) {
+      if (!maySleepEarly(worker, nowMs)) continue
+      this.#fallAsleep(worker)
+      if (--left === 0) return
+    }
   }
 
   /** The node's incarnation is void. Drops every worker and opens no more. */

@@ -3,6 +3,7 @@ import type { Logger } from '../../base/log.ts'
 import { sleep } from '../../base/world.ts'
 import type { Project } from '../../config/project.ts'
 import { DEPLOYING, type DeployReport } from '../../wire/rpc.ts'
+import type { Releases } from '../ownership/releases.ts'
 import type { CodeImages } from '../processes/code-images.ts'
 import type { HostProcess } from '../processes/host-process.ts'
 import type { PoolProcess } from '../processes/pool-process.ts'
@@ -17,6 +18,7 @@ const GRACE_MS = 30_000
 
 interface DeployDeps extends DeployMovesDeps, RollbackDeps {
   readonly pools: Pools
+  readonly releases: Pick<Releases, 'finish'>
   readonly images: CodeImages
   readonly log: Logger
 }
@@ -94,6 +96,7 @@ export class Deploy {
       moved = await this.#moves.canaries(started.host, stop)
       if (stop.why === undefined) {
         hosts.promote(started.host)
+        await this.#deps.releases.finish()
         moved += await this.#moves.all(started.host, stop)
       }
       if (stop.why === undefined) await sleep(world.clock, PROBATION_MS)

@@ -8,6 +8,7 @@ import {
 } from '../../gossip/types.ts'
 import { REQUESTS_PER_CORE } from '../../placement/limits.ts'
 import { LoadSmoother, type MeasuredLoad } from '../../placement/load-smoother.ts'
+import type { MemoryUse } from '../../placement/memory-limits.ts'
 import type { Hosts } from '../processes/hosts.ts'
 import type { OpenWorkers } from '../processes/open-workers.ts'
 import type { Pools } from '../processes/pools.ts'
@@ -40,6 +41,8 @@ interface LoadReporterInit {
   readonly isDev: boolean
   /** Called before each report. `intervalMs`: time since the last one. */
   readonly beforeReport: (intervalMs: number) => void
+  /** Called for each report with the memory of the machine. Returns the memory to report. */
+  readonly guardMemory: (machine: MemoryUse) => MemoryUse
 }
 
 /** Measures the load of this node, and reports it to all members four times a second (`aries dev`: once). */
@@ -151,9 +154,11 @@ export class LoadReporter {
     const { stats: host } = this.#deps.hosts
     return {
       cpuCapacity: machine.cores * this.speed,
-      memoryBytes:
-        machine.memoryBytes ?? process.memoryUsage.rss() + pool.memoryBytes + host.memoryBytes,
-      memoryBytesMax: machine.memoryBytesMax,
+      ...this.#init.guardMemory({
+        memoryBytes:
+          machine.memoryBytes ?? process.memoryUsage.rss() + pool.memoryBytes + host.memoryBytes,
+        memoryBytesMax: machine.memoryBytesMax,
+      }),
       requestsMax: machine.cores * REQUESTS_PER_CORE,
       connections: pool.connections + host.connections,
       connectionsMax: CONNECTIONS_MAX,

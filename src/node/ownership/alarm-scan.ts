@@ -2,6 +2,7 @@ import { workConcurrently } from '../../base/concurrency.ts'
 import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
 import type { Logger } from '../../base/log.ts'
 import type { TimerHandle, World } from '../../base/world.ts'
+import { WAKE_AHEAD_MS } from '../../store/released.ts'
 import type { DueAlarm, Store } from '../../store/store.ts'
 import type { OpenWorkers } from '../processes/open-workers.ts'
 import type { Ownership } from './ownership.ts'
@@ -21,10 +22,31 @@ export interface AlarmScanDeps {
   readonly world: World
 }
 
-/**
- * Opens workers that are open nowhere although their alarm is due: their node died, or all were down. Every node
- * scans, and the store lets only one of them claim a worker.
- */
+/** Which workers a scan looks for, and how it opens them. */
+interface DueWorkers {
+  find(
+    deps: AlarmScanDeps,
+    afterMs: number,
+    limit: number,
+    classes: readonly string[],
+  ): Promise<DueAlarm[]>
+  open(deps: AlarmScanDeps, id: WorkerId): Promise<unknown>
+}
+
+/** Workers whose alarm has not fired: their node died, or all were down. */
+const OVERDUE: DueWorkers = {
+  find: ({ store, world }, afterMs, limit, classes) =>
+    store.dueAlarms(afterMs, world.clock.wallMs() - OVERDUE_MS, limit, classes),
+  open: ({ ownership }, id) => ownership.resolve(id),
+}
+
+export const RELEASED: DueWorkers = {
+  find: ({ store, world }, afterMs, limit, classes) =>
+    store.dueReleases(afterMs, world.clock.wallMs() + WAKE_AHEAD_MS, limit, classes),
+  open: ({ ownership }, id) => ownership.wake(id),
+}
+
+/** Opens workers that are open nowhere although they are due. Every node scans, and the store lets only one claim a worker. */
 export class AlarmScan {
   readonly #cursor: Cursor
   readonly #stuckCursor: Cursor
@@ -32,6 +54,7 @@ export class AlarmScan {
   constructor(
     deps: AlarmScanDeps,
     init: { mayScan: () => boolean; classes: () => Iterable<string> },
+    due = OVERDUE,
   ) {
     // Classes whose alarms stay overdue have a cursor of their own, so that they do not delay the others.
     const stuck = new Set<string>()
@@ -42,8 +65,8 @@ export class AlarmScan {
       stuck.add(name)
       if (!this.#stuckCursor.isStarted) this.#stuckCursor.start()
     }
-    this.#cursor = new Cursor(deps, { classes: () => classes(false), onStuck })
-    this.#stuckCursor = new Cursor(deps, { classes: () => classes(true), onCaughtUp })
+    this.#cursor = new Cursor(deps, { due, classes: () => classes(false), onStuck })
+    this.#stuckCursor = new Cursor(deps, { due, classes: () => classes(true), onCaughtUp })
   }
 
   start(): void {
@@ -57,6 +80,7 @@ export class AlarmScan {
 }
 
 interface CursorInit {
+  readonly due: DueWorkers
   /** The classes to scan now. */
   readonly classes: () => readonly string[]
   /** Called for the classes of a full page that brought no progress. */
@@ -119,13 +143,12 @@ class Cursor {
 
   /** Returns whether more workers can be opened at once. */
   async #scan(): Promise<boolean> {
-    const { onStuck, onCaughtUp } = this.#init
+    const { due, onStuck, onCaughtUp } = this.#init
     const classes = this.#init.classes()
     if (classes.length === 0) return false
-    const { store, ownership, open, log, world } = this.#deps
+    const { open, log } = this.#deps
     try {
-      const beforeMs = world.clock.wallMs() - OVERDUE_MS
-      const page = await store.dueAlarms(this.#afterMs, beforeMs, this.#pageMax, classes)
+      const page = await due.find(this.#deps, this.#afterMs, this.#pageMax, classes)
       const isFull = page.length === this.#pageMax
       this.#turnPage(page)
       const queue = page.map(({ id }) => id).filter((id) => !open.has(id))
@@ -133,7 +156,7 @@ class Cursor {
       const next = (): WorkerId | undefined => (this.#stopped ? undefined : queue.shift())
       await workConcurrently(CONCURRENCY, next, async (id) => {
         try {
-          await ownership.resolve(id)
+          await due.open(this.#deps, id)
           opened += 1
         } catch (error) {
           const worker = formatWorkerId(id)

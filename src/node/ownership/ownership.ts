@@ -7,6 +7,7 @@ import type { Config } from '../../config/schema.ts'
 import type { Membership } from '../../gossip/types.ts'
 import type { LastTurn } from '../../host/worker/state-reader.ts'
 import type { Decision } from '../../placement/types.ts'
+import { isReleased } from '../../store/released.ts'
 import type { ClaimRequest, OwnerRecord, Store } from '../../store/store.ts'
 import type { OwnerAddress } from '../../wire/headers.ts'
 import type { OpenOrder } from '../../wire/owner-questions.ts'
@@ -15,6 +16,7 @@ import {
   awaitsHost,
   isAtPerNodeMax,
   isExcludedByOperator,
+  lacksMemory,
   type Placer,
   whyNone,
 } from '../placement/placer.ts'
@@ -25,6 +27,7 @@ import { EVICTION_PING_MS } from './eviction-ping.ts'
 import { Evictions, type EvictionsInit } from './evictions.ts'
 import { FailoverTimes } from './failover-times.ts'
 import type { Lease } from './lease.ts'
+import { MemoryWait } from './memory-wait.ts'
 import {
   classOlder,
   isClassOlder,
@@ -78,6 +81,7 @@ export class Ownership {
   readonly #init: OwnershipInit
   readonly times = new FailoverTimes()
   readonly evictions: Evictions
+  readonly #memoryWait = new MemoryWait()
   readonly #opening = new Map<string, Promise<OwnerAddress>>()
   readonly #resolving = new Map<string, Promise<OwnerAddress>>()
   /** Callers that wait for the store. Each function ends the wait of one. */
@@ -105,6 +109,16 @@ export class Ownership {
       return Promise.resolve(this.#address(local))
     }
     return this.#resolving.get(name) ?? this.#share(name, this.#resolve(id, suspect))
+  }
+
+  /** Opens a released worker that will soon have an alarm or something to erase. */
+  wake(id: WorkerId): Promise<OwnerAddress> {
+    const name = formatWorkerId(id)
+    return this.#resolving.get(name) ?? this.#share(name, this.#resolve(id, undefined, true))
+  }
+
+  isOpening(id: WorkerId): boolean {
+    return this.#opening.has(formatWorkerId(id))
   }
 
   /** Gives the result of `search` to all callers that look for the worker meanwhile. */
@@ -150,11 +164,20 @@ export class Ownership {
     return new AriesError('ARIES_E_STORE', `${node} is not registered in the store: ${trouble}`)
   }
 
-  async #resolve(id: WorkerId, suspect: Suspect | undefined): Promise<OwnerAddress> {
+  async #resolve(
+    id: WorkerId,
+    suspect: Suspect | undefined,
+    startsLazily = false,
+  ): Promise<OwnerAddress> {
     if (this.#init.lease.incarnation === 0) throw this.#cannotSearch()
     const { clock } = this.#deps.world
     const untilMs = clock.nowMs() + RESOLVE_TIMEOUT_MS
-    const search: Search = { refused: new Map(), tooOld: new Map(), unregisteredSinceMs: new Map() }
+    const search: Search = {
+      refused: new Map(),
+      tooOld: new Map(),
+      unregisteredSinceMs: new Map(),
+      startsLazily,
+    }
     let last: unknown
     let presumed = this.#presumed(suspect)
     while (clock.nowMs() < untilMs) {
@@ -237,12 +260,13 @@ export class Ownership {
     search: Search,
     handOver?: number,
   ): Promise<OwnerAddress> {
-    const { refused } = search
+    const { refused, startsLazily } = search
     await this.#deps.placer.prepare(id)
+    const isFailover = record !== undefined && !isReleased(record)
     const decision =
-      record && handOver === undefined
+      isFailover && handOver === undefined
         ? this.#deps.placer.failover(id, record.node, refused)
-        : this.#deps.placer.place(id, record ? 'failover' : 'create', refused)
+        : this.#deps.placer.place(id, isFailover ? 'failover' : 'create', refused)
     if (decision.chosen === undefined) {
       if (isExcludedByOperator(decision)) {
         if (isAtPerNodeMax(decision))
@@ -251,6 +275,10 @@ export class Ownership {
           'ARIES_E_NO_NODE',
           `no node takes ${formatWorkerId(id)} (${whyNone(decision)})`,
         )
+      }
+      if (lacksMemory(decision) && !this.#memoryWait.onRefused(this.#deps.world.clock.nowMs())) {
+        const message = `no node has memory for ${formatWorkerId(id)} (${whyNone(decision)})`
+        throw limitError('fixed.memory', 'ARIES_E_NO_NODE', message)
       }
       const [older] = search.tooOld.values()
       const areAllOlder = search.tooOld.size === refused.size && !awaitsHost(decision)
@@ -264,7 +292,9 @@ export class Ownership {
     }
     const order = handOver === undefined ? { fromEpoch: record?.epoch ?? 0 } : { handOver }
     try {
-      return await this.activateAt(id, decision, order, refused)
+      const owner = await this.activateAt(id, decision, { ...order, startsLazily }, refused)
+      this.#memoryWait.onPlaced()
+      return owner
     } catch (error) {
       if (isClassOlder(error)) search.tooOld.set(decision.chosen, error)
       throw error
@@ -333,7 +363,7 @@ export class Ownership {
     const { isFull, count } = this.#deps.open
     if (isFull)
       throw limitError('fixed.openWorkers', 'ARIES_E_NO_TARGET', `this node has ${count} workers`)
-    const { decision } = order
+    const { decision, startsLazily } = order
     // The caller has just read the record. If it is out of date, the claim fails.
     const record = order.fromEpoch === undefined ? await this.#deps.store.owner(id) : undefined
     const fromEpoch = order.fromEpoch ?? record?.epoch ?? 0
@@ -351,7 +381,7 @@ export class Ownership {
     const { epoch, from } = await this.#epochToOpen(id, owned, host, by)
     const claimedMs = nowMs()
     try {
-      await host.open(id, epoch, from)
+      await host.open({ id, epoch, from, startsLazily })
     } catch (error) {
       // Others may claim the worker from this epoch, so it is not opened under it here again.
       if (isClassOlder(error) || isSilent(error)) this.#deps.open.retireEpoch(id, epoch)
@@ -364,7 +394,7 @@ export class Ownership {
       { worker: formatWorkerId(id), epoch, host: host.id, claimMs, openMs },
       'opened',
     )
-    if (fromEpoch > 0 && mode === 'takeover' && epoch > fromEpoch) {
+    if (fromEpoch > 0 && mode === 'takeover' && epoch > fromEpoch && decision?.why !== 'create') {
       this.times.add('claim', claimMs)
       this.times.add('open', openMs)
     }

@@ -9,6 +9,8 @@ export interface Search {
   readonly tooOld: Map<string, AriesError>
   /** Since when the owner reports that it is not registered, by incarnation. */
   readonly unregisteredSinceMs: Map<number, number>
+  /** See `OpenOrder`. */
+  readonly startsLazily: boolean
 }
 
 /** No node has a class that could open the worker, so a retry does not help. */

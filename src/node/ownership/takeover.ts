@@ -10,6 +10,10 @@ import type { Ownership } from './ownership.ts'
 const DELAY_MS = 1_000
 const PAGE = 200
 const CONCURRENCY = 4
+/** Most workers that are opened although they may have been asleep. The store does not know which were. */
+const OPENED_MAX = 500
+/** The others are released, and opened this far apart, because they may have data to erase or sessions to close. */
+const WAKE_INTERVAL_MS = 20
 
 export interface TakeoverDeps {
   readonly store: Store
@@ -17,6 +21,8 @@ export interface TakeoverDeps {
   readonly placer: Placer
   readonly log: Logger
   readonly world: World
+  /** Whether the workers of the class run, or have a standby, also without events. */
+  readonly staysAwake: (className: string) => boolean
 }
 
 /** Gives the workers of a dead node new owners in the background, spread by cost, before requests need them. */
@@ -48,11 +54,23 @@ export class Takeover {
   }
 
   async #takeAll(node: string): Promise<void> {
+    const { store, staysAwake, world } = this.#deps
+    const startedMs = Math.floor(world.clock.wallMs())
     let taken = 0
+    let maybeAsleep = 0
+    let released = 0
     let after: WorkerId | undefined
     for (;;) {
-      const page = await this.#deps.store.ownedBy(node, PAGE, after)
-      const queue = page.filter((record) => !record.ownerActive)
+      const page = await store.ownedBy(node, PAGE, after)
+      const { queue = [], rest = [] } = Object.groupBy(
+        page.filter((record) => !record.ownerActive),
+        ({ id }) => (staysAwake(id.class) || ++maybeAsleep <= OPENED_MAX ? 'queue' : 'rest'),
+      )
+      const releases = rest.map((record) => ({
+        ...record,
+        wakeMs: startedMs + ++released * WAKE_INTERVAL_MS,
+      }))
+      if (releases.length > 0) await store.release(releases)
       const next = (): OwnerRecord | undefined => (this.#stopped ? undefined : queue.shift())
       await workConcurrently(CONCURRENCY, next, async (record) => {
         if (await this.#take(record)) taken++
@@ -60,7 +78,7 @@ export class Takeover {
       after = page.at(-1)?.id
       if (page.length < PAGE || this.#stopped) break
     }
-    this.#deps.log.info({ node, taken }, 'took over the workers of an evicted node')
+    this.#deps.log.info({ node, taken, released }, 'took over the workers of an evicted node')
   }
 
   async #take({ id, epoch, node }: OwnerRecord): Promise<boolean> {

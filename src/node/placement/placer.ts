@@ -39,6 +39,10 @@ export function isExcludedByOperator({ candidates }: Decision): boolean {
   return counted.length > 0 && counted.every((reason) => BY_OPERATOR.test(reason))
 }
 
+export function lacksMemory({ candidates }: Decision): boolean {
+  return candidates.some(({ excluded }) => excluded?.includes('no memory'))
+}
+
 export function isAtPerNodeMax({ candidates }: Decision): boolean {
   return candidates.some(({ excluded }) => excluded?.includes(' of at most '))
 }

@@ -5,12 +5,14 @@ import { AriesError } from '../../base/errors.ts'
 import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
 import { addLimitCount, limitReached } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
+import { oomKills } from '../../base/oom-killer.ts'
 import type { Config } from '../../config/schema.ts'
 import type { ResolveOwner } from '../../host/calls/caller.ts'
 import type { HostSetup, HostStats } from '../../host/control/child-ipc.ts'
 import type { GoneReason, OwnedWorker, ServedToHost } from '../../host/control/control-loop.ts'
+import type { WorkerToOpen } from '../../host/host.ts'
 import type { HostMethods } from '../../host/main.ts'
-import type { LastTurn } from '../../host/worker/state-reader.ts'
+import { HEAP_USABLE, type MemoryUse } from '../../placement/memory-limits.ts'
 import type { StoreTrouble } from '../../store/store.ts'
 import type { OwnerAddress } from '../../wire/headers.ts'
 import type { PrintedLine } from '../../wire/printed.ts'
@@ -36,6 +38,8 @@ const NO_TOTALS: HostTotals = {
   loop: 0,
   memoryBytes: 0,
   heapBytes: 0,
+  liveHeapBytes: 0,
+  collections: 0,
   requests: 0,
   connections: 0,
   ioBytesPerSecond: 0,
@@ -144,6 +148,10 @@ export class HostProcess extends ServerProcess<HostMethods> {
   #readLeaseMs: number | undefined
   readonly #versions = new Map<string, Promise<number>>()
   #classes: readonly string[]
+  readonly #heapBytesMax: number
+  /** The memory of the workers that have left since the last full collection. It is garbage. */
+  #departedBytes = 0
+  readonly #oomKillsBefore = oomKills()
   stats: HostTotals = NO_TOTALS
   /** What the host has reported about each worker. */
   readonly workers: WorkerView
@@ -163,10 +171,11 @@ export class HostProcess extends ServerProcess<HostMethods> {
     this.id = init.setup.host
     this.onlyWorker = init.onlyWorker
     this.#classes = init.setup.classes.map(([name]) => name)
+    this.#heapBytesMax = Math.round(HEAP_USABLE * init.memoryMb * 2 ** 20)
     this.#log = deps.log
     this.#events = events
     this.workers = new WorkerView(deps.world.clock.nowMs, () => ({
-      heapBytes: this.stats.heapBytes,
+      heapBytes: Math.max(0, this.stats.heapBytes - this.#departedBytes),
       ...(init.onlyWorker && { ownBytes: this.stats.memoryBytes }),
     }))
     this.#recordFile = recordFile
@@ -179,10 +188,12 @@ export class HostProcess extends ServerProcess<HostMethods> {
       arrived: ({ id, epoch }) => events.arrived(this, id, epoch),
       claimed: ({ workers }) => events.claimed(this, workers),
       gone: ({ id, owner, why }) => {
+        this.#departedBytes += this.workers.get(formatWorkerId(id))?.memoryBytes ?? 0
         this.workers.gone(id)
         events.gone(this, id, owner, why)
       },
       stats: ({ stats, unloaded }) => {
+        if (stats.collections !== this.stats.collections) this.#departedBytes = 0
         this.stats = stats
         this.unloaded = unloaded
         this.workers.update(stats.changed)
@@ -191,6 +202,11 @@ export class HostProcess extends ServerProcess<HostMethods> {
       limit: addLimitCount,
       printed: ({ lines }) => events.printed(lines),
     })
+  }
+
+  get heap(): MemoryUse {
+    const memoryBytes = Math.max(0, this.stats.liveHeapBytes - this.#departedBytes)
+    return { memoryBytes, memoryBytesMax: this.#heapBytesMax }
   }
 
   get isSilent(): boolean {
@@ -235,11 +251,12 @@ export class HostProcess extends ServerProcess<HostMethods> {
     this.tell('expect', { id })
   }
 
-  /** `from`: the last turn of a previous owner. Throws `ARIES_E_HOST_SILENT`: then the worker must be claimed again. */
-  async open(id: WorkerId, epoch: number, from?: LastTurn): Promise<void> {
+  /** Throws `ARIES_E_HOST_SILENT`: then the worker must be claimed again. */
+  async open(worker: WorkerToOpen): Promise<void> {
+    const { id, epoch } = worker
     this.#markUsed()
     try {
-      await this.call('open', { id, epoch, from })
+      await this.call('open', worker)
     } catch (error) {
       // If the process resumes, it finds this message behind the request to open the worker.
       if (isSilent(error)) void this.call('forget', { id, epoch: epoch + 1 }).catch(() => undefined)
@@ -337,6 +354,10 @@ export class HostProcess extends ServerProcess<HostMethods> {
     // V8 aborts when the heap is full. Only its output tells that from an abort of native code.
     if (signal === 'SIGABRT') {
       limitReached('host.memoryMb', 'a host aborted: its heap was full, or native code failed')
+    }
+    if (signal === 'SIGKILL' && !this.retiring && oomKills() > this.#oomKillsBefore) {
+      this.crashed = true
+      limitReached('fixed.memory', 'the kernel killed a host for lack of memory')
     }
     this.stats = NO_TOTALS
     this.running = this.#readRecord() ?? this.blocker

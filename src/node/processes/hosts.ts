@@ -72,6 +72,7 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
       start: async (id, generation) => {
         const host = this.create(generation, id)
         await this.launch(host)
+        if (this.quarantine.has(id)) host.tell('kill-first')
         return host
       },
       retire: (host) => void this.retire(host, RETIRE_GRACE_MS),

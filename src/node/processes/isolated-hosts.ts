@@ -11,7 +11,7 @@ const ARRIVAL_TIMEOUT_MS = 80_000
 const CRASH_KEPT_MS = 60_000
 
 /** Memory that a process for a single worker needs, with a negligible state. */
-const PROCESS_BYTES = 64 * 1024 * 1024
+export const PROCESS_BYTES = 64 * 1024 * 1024
 /** The number of such processes that even the smallest machine may start. */
 const PROCESSES_MIN = 4
 

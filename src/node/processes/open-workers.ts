@@ -83,6 +83,12 @@ export class OpenWorkers {
     this.#retiredEpochs.set(formatWorkerId(id), epoch)
   }
 
+  /** The store has a later epoch of the worker. */
+  epochEnded(id: WorkerId, epoch: number): void {
+    const name = formatWorkerId(id)
+    if (this.#retiredEpochs.get(name) === epoch) this.#retiredEpochs.delete(name)
+  }
+
   /** The process has ended: its workers must be claimed again before another process opens them. */
   down(host: HostProcess): void {
     for (const { id } of this.openIn(host)) this.#close(id)

@@ -94,7 +94,7 @@ export class WorkerView {
     const report = this.#reports.get(name)
     if (!report) return undefined
     const { allocatedBytes, ...figures } = report.figures
-    const memoryBytes = this.#memoryOf(heldBytes(figures), allocatedBytes)
+    const memoryBytes = figures.asleep ? 0 : this.#memoryOf(heldBytes(figures), allocatedBytes)
     const ageMs = figures.ageMs + Math.round(this.#nowMs() - report.atMs)
     return { ...figures, ageMs, memoryBytes }
   }
@@ -199,8 +199,12 @@ export class KnownWorkers {
 }
 
 /** The part of the state that is in memory. */
-function heldBytes({ stateBytes, diskBytes = 0 }: Omit<WorkerFigures, 'allocatedBytes'>): number {
-  return stateBytes - diskBytes
+function heldBytes({
+  stateBytes,
+  diskBytes = 0,
+  asleep,
+}: Omit<WorkerFigures, 'allocatedBytes'>): number {
+  return asleep ? 0 : stateBytes - diskBytes
 }
 
 function isBusy(figures: WorkerFigures): boolean {

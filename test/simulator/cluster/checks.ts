@@ -118,9 +118,21 @@ export class Checks {
     if (!before) past.seq = 0
     past.epoch = epoch
     past.owner = node
-    if (mode === 'takeover' && before && before.node !== node && !this.#disturbed(before.node)) {
+    if (
+      mode === 'takeover' &&
+      before?.node &&
+      before.node !== node &&
+      !this.#disturbed(before.node)
+    ) {
       this.fail('I15', `${node} took ${id.key} from ${before.node}, to which nothing had happened`)
     }
+  }
+
+  released(id: WorkerId, epoch: number): void {
+    const past = this.#past(formatWorkerId(id))
+    if (epoch !== past.epoch + 1) this.fail('I2', `${id.key}: epoch ${epoch} after ${past.epoch}`)
+    past.epoch = epoch
+    past.owner = ''
   }
 
   committed(node: string, record: CommitRecord, sections: ReadonlyMap<string, Uint8Array>): void {

@@ -47,6 +47,14 @@ export interface ClusterDeps {
   readonly say: (text: string) => void
 }
 
+interface ClusterInit {
+  readonly nodes: number
+  readonly fronts: number
+  readonly standby: 0 | 1
+  /** Workers fall asleep after this time, and nodes keep no sleepers. Undefined: they stay awake. */
+  readonly sleepAfterMs?: number | undefined
+}
+
 interface Machine {
   process: VirtualProcess
   isUp: boolean
@@ -67,7 +75,7 @@ export class Cluster {
   readonly #members = new Map<string, Machine>()
   readonly #children = new Map<VirtualProcess, VirtualProcess>()
 
-  constructor(deps: ClusterDeps, init: { nodes: number; fronts: number; standby: 0 | 1 }) {
+  constructor(deps: ClusterDeps, init: ClusterInit) {
     const { clock, random, watcher } = deps
     this.#deps = deps
     useWorld({ clock, random })
@@ -86,7 +94,7 @@ export class Cluster {
     this.store = new VirtualStore({ clock, random, tcp, watcher }, lossless)
     this.nodes = Array.from({ length: init.nodes }, (_, i) => `n${i + 1}`)
     this.fronts = Array.from({ length: init.fronts }, (_, i) => `f${i + 1}`)
-    this.#config = configOf(this.nodes, this.fronts, init.standby)
+    this.#config = configOf(this.nodes, this.fronts, init)
     const { map } = this.#config
     this.gossip = new VirtualGossip({ clock, random, tcp }, [
       ...map.nodes.map(({ id, data }) => ({ id, role: 'node' as const, dataPort: data })),
@@ -242,7 +250,11 @@ function shown(fields: unknown): string {
   })
 }
 
-function configOf(nodes: readonly string[], fronts: readonly string[], standby: 0 | 1): Config {
+function configOf(
+  nodes: readonly string[],
+  fronts: readonly string[],
+  { standby, sleepAfterMs }: ClusterInit,
+): Config {
   const host = '127.0.0.1'
   const parsed = configSchema.parse({
     listeners: fronts.map((_, i) => ({ http: `${host}:${FRONT_PORT + i}` })),
@@ -253,7 +265,7 @@ function configOf(nodes: readonly string[], fronts: readonly string[], standby: 
       responseTimeoutMs: RESPONSE_TIMEOUT_MS,
       connectTimeoutMs: 300,
     },
-    host: { leaseMs: LEASE_MS, requestTimeoutMs: TURN_TIMEOUT_MS },
+    host: { leaseMs: LEASE_MS, requestTimeoutMs: TURN_TIMEOUT_MS, sleepAfterMs, sleepersMax: 0 },
     move: {
       fenceTimeoutMs: FENCE_TIMEOUT_MS,
       copyTimeoutMs: COPY_TIMEOUT_MS,

@@ -22,6 +22,7 @@ import type {
   NodeRecord,
   NodeStatus,
   OwnerRecord,
+  Release,
   Store,
 } from '../../../src/store/store.ts'
 import type { VirtualProcess } from '../runtime/process.ts'
@@ -37,6 +38,8 @@ interface WorkerRow {
   epoch: number
   seq: number
   version: number
+  /** Only while it is released. */
+  wakeMs?: number | undefined
   readonly sections: Map<string, Uint8Array>
 }
 
@@ -52,6 +55,7 @@ export interface StoreWatcher {
   committed(node: string, record: CommitRecord, sections: ReadonlyMap<string, Uint8Array>): void
   /** The worker is about to be removed from the store with these sections. */
   ended(node: string, record: CommitRecord, sections: ReadonlyMap<string, Uint8Array>): void
+  released(id: WorkerId, epoch: number): void
   registered(node: string, incarnation: number): void
   evicted(node: string, incarnation: number): void
   /** A call arrived, was applied, or its response was sent. Aimed crashes happen at these steps. */
@@ -65,7 +69,7 @@ export interface StoreFaults {
    */
   lostCalls: number
   lostAnswers: number
-  /** Machines whose next claim gets no response, whether or not it is applied. */
+  /** Machines whose next claim or release gets no response, whether or not it is applied. */
   readonly unheardClaims: Set<string>
   /** The same for commits. */
   readonly unheardCommits: Set<string>
@@ -145,7 +149,7 @@ export class VirtualStore {
       const { unheardClaims, unheardCommits, fatalCommits } = this.faults
       const isUnheard =
         (isCommit && unheardCommits.delete(by.machine)) ||
-        (what.startsWith('claim') && unheardClaims.delete(by.machine))
+        (/^(?:claim|release)/.test(what) && unheardClaims.delete(by.machine))
       if (isCommit && fatalCommits.delete(by.machine)) {
         clock.after(2 * this.#delayMs(), () => by.kill())
       }
@@ -226,7 +230,7 @@ export class VirtualStore {
     if (why !== undefined) return refusedClaim(why, before)
     const row = this.workers.get(formatWorkerId(id))
     const epoch = (row?.epoch ?? this.#lastEpoch) + 1
-    if (row) Object.assign(row, { node, incarnation, host, epoch })
+    if (row) Object.assign(row, { node, incarnation, host, epoch, wakeMs: undefined })
     else {
       const sections = new Map<string, Uint8Array>()
       const row = { id, node, incarnation, host, epoch, seq: 0, version: 0, sections }
@@ -234,6 +238,22 @@ export class VirtualStore {
     }
     this.#deps.watcher.claimed(request, before, epoch)
     return { ok: true, epoch, seq: before?.seq ?? 0 }
+  }
+
+  release(releases: readonly Release[]): void {
+    for (const { id, epoch, node, incarnation, wakeMs } of releases) {
+      const row = this.workers.get(formatWorkerId(id))
+      if (row?.epoch !== epoch || row.node !== node || row.incarnation !== incarnation) continue
+      Object.assign(row, { node: '', incarnation: 0, host: 0, epoch: epoch + 1, wakeMs })
+      this.#deps.watcher.released(id, row.epoch)
+    }
+  }
+
+  dueReleases(afterMs: number, beforeMs: number, limit: number): DueAlarm[] {
+    return Array.from(this.workers.values(), ({ id, wakeMs = 0 }) => ({ id, dueMs: wakeMs }))
+      .filter(({ dueMs }) => dueMs > afterMs && dueMs <= beforeMs)
+      .toSorted((a, b) => a.dueMs - b.dueMs)
+      .slice(0, limit)
   }
 
   commit(node: string, incarnation: number, records: readonly CommitRecord[]): CommitResult[] {
@@ -368,6 +388,14 @@ class StoreConnection implements Store {
     records: readonly CommitRecord[],
   ): Promise<CommitResult[]> {
     return this.#call('commit', () => this.#store.commit(node, incarnation, records))
+  }
+
+  release(releases: readonly Release[]): Promise<void> {
+    return this.#call('release', () => this.#store.release(releases))
+  }
+
+  dueReleases(afterMs: number, beforeMs: number, limit: number): Promise<DueAlarm[]> {
+    return this.#call('dueReleases', () => this.#store.dueReleases(afterMs, beforeMs, limit))
   }
 
   load(id: WorkerId): Promise<LoadedWorker | undefined> {

@@ -40,8 +40,8 @@ export class DueQueue<T> {
     if (!this.#firing) this.#arm(0)
   }
 
-  prune(isValid: (item: T) => boolean): void {
-    const left = this.#heap.filter(({ item }) => isValid(item))
+  prune(isValid: (item: T, dueMs: number) => boolean): void {
+    const left = this.#heap.filter(({ item, dueMs }) => isValid(item, dueMs))
     this.#heap = []
     for (const entry of left) this.#push(entry)
   }

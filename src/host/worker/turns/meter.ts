@@ -86,6 +86,8 @@ const FIRST_MS = 1_000
 const ALLOCATED_MS = 300_000
 /** The heap is measured for one in this many turns. One measurement takes a microsecond. */
 const MEASURED_EVERY = 32
+/** It is also measured after this time, so that few turns give exact shares. */
+const MEASURED_AFTER_MS = 2
 
 /** The turns of all workers of a host, and the event loop time of their synchronous parts. */
 export class HostWork {
@@ -95,6 +97,7 @@ export class HostWork {
   heapBytes: (() => number) | undefined
   /** Turns since the heap was measured for one. */
   notMeasured = 0
+  measuredMs = 0
   readonly round = new LoopRound()
   #lastTurns = 0
   #lastBusyMs = 0
@@ -143,6 +146,8 @@ export class WorkerMeter {
   /** Bytes that its turns allocated in the last minutes. An estimate from a sample of the turns. */
   allocatedBytes = 0
   #heapBefore: number | undefined
+  /** The number of turns that the running measurement stands for. */
+  #measuredTurns = 0
   readonly openedMs: number
   readonly #clock: Clock
   readonly #work: HostWork
@@ -160,10 +165,13 @@ export class WorkerMeter {
   }
 
   /** Call it when a turn begins. */
-  begins(): void {
+  begins(nowMs: number): void {
     const work = this.#work
-    if (work.heapBytes === undefined || ++work.notMeasured < MEASURED_EVERY) return
+    if (work.heapBytes === undefined) return
+    if (++work.notMeasured < MEASURED_EVERY && nowMs - work.measuredMs < MEASURED_AFTER_MS) return
+    this.#measuredTurns = work.notMeasured
     work.notMeasured = 0
+    work.measuredMs = nowMs
     this.#heapBefore = work.heapBytes()
   }
 
@@ -177,7 +185,7 @@ export class WorkerMeter {
     if (this.#heapBefore === undefined) return
     // A negative difference means that the garbage collector ran during the turn.
     const grown = this.#work.heapBytes!() - this.#heapBefore
-    this.allocatedBytes += MEASURED_EVERY * Math.max(0, grown)
+    this.allocatedBytes += this.#measuredTurns * Math.max(0, grown)
     this.#heapBefore = undefined
   }
 

@@ -12,6 +12,7 @@ import {
 import { Batcher } from '../../batcher.ts'
 import { toListed, toNode, toOwner } from '../../common.ts'
 import { StoreMonitor } from '../../monitor.ts'
+import { checkRelease, toDueRelease, wakeText } from '../../released.ts'
 import { ALARM_SECTION, alarmBound, decodeAlarm } from '../../sections.ts'
 import type {
   BeginLoad,
@@ -31,6 +32,7 @@ import type {
   NodeIncarnation,
   NodeRecord,
   OwnerRecord,
+  Release,
   Store,
   StoreTrouble,
   WorkerPage,
@@ -42,6 +44,7 @@ import { forgetJobs, listJobs, listQueuedJobs, readJob, writeJob } from './jobs.
 import { Loads, prepareLoad } from './loads.ts'
 import { identify, migrate } from './migrate.ts'
 import { LISTED, OWNER } from './records.ts'
+import { releaseAll } from './release.ts'
 import { DURABLE, type Row, Session, type Statement } from './session.ts'
 import { CONNECTIONS_KEPT } from './url.ts'
 
@@ -188,6 +191,10 @@ const DUE_ALARMS = {
   text: `SELECT w.class, w.key, s.value FROM aries_sections s JOIN aries_workers w ON w.id = s.worker
     WHERE s.name = '${ALARM_SECTION}' AND s.value >= $1 AND s.value < $2
       AND ($4::jsonb IS NULL OR $4::jsonb ? w.class) ORDER BY s.value LIMIT $3`,
+}
+const DUE_RELEASES = {
+  text: `SELECT class, key, node FROM aries_workers
+    WHERE node > $1 AND node <= $2 AND $3::jsonb ? class ORDER BY node LIMIT $4`,
 }
 
 /** The store for clusters of several machines. Needs PostgreSQL 15 or newer. */
@@ -364,6 +371,22 @@ export class PostgresStore implements Store {
   async claim(request: ClaimRequest): Promise<ClaimResult> {
     checkClaim(request)
     return this.#monitor.claimed(request.id, this.#claims.add(request))
+  }
+
+  async release(releases: readonly Release[]): Promise<void> {
+    for (const release of releases) checkRelease(release)
+    await releaseAll(this.#session, releases)
+  }
+
+  async dueReleases(
+    afterMs: number,
+    beforeMs: number,
+    limit: number,
+    classes: readonly string[],
+  ): Promise<DueAlarm[]> {
+    checkAlarmRange(afterMs, beforeMs, limit)
+    const values = [wakeText(afterMs), wakeText(beforeMs), JSON.stringify(classes), limit]
+    return (await this.#session.query(DUE_RELEASES, values)).map(toDueRelease)
   }
 
   async commit(

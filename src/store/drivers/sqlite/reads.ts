@@ -1,6 +1,7 @@
 import type { DatabaseSync, SQLOutputValue, StatementSync } from 'node:sqlite'
 import type { WorkerId } from '../../../base/identity.ts'
 import { toListed, toNode, toOwner } from '../../common.ts'
+import { toDueRelease, wakeText } from '../../released.ts'
 import { ALARM_SECTION, alarmBound, decodeAlarm } from '../../sections.ts'
 import type {
   DueAlarm,
@@ -48,6 +49,7 @@ export class Reads {
   readonly #ownedBy: StatementSync
   readonly #workers: StatementSync
   readonly #alarms: StatementSync
+  readonly #releases: StatementSync
   readonly #job: StatementSync
   readonly #jobs: Readonly<Record<JobList, StatementSync>>
   readonly #queuedJobs: StatementSync
@@ -72,6 +74,10 @@ export class Reads {
       `SELECT w.class, w.key, s.value FROM aries_sections s JOIN aries_workers w ON w.id = s.worker
        WHERE s.name = '${ALARM_SECTION}' AND s.value >= ? AND s.value < ?
          AND (? IS NULL OR w.class IN (SELECT value FROM json_each(?))) ORDER BY s.value LIMIT ?`,
+    )
+    this.#releases = db.prepare(
+      `SELECT class, key, node FROM aries_workers INDEXED BY aries_workers_node
+       WHERE node > ? AND node <= ? AND class IN (SELECT value FROM json_each(?)) ORDER BY node LIMIT ?`,
     )
     this.#job = db.prepare(`${JOB} WHERE j.id = ?`)
     const list = (states: string, order: string): StatementSync =>
@@ -143,6 +149,17 @@ export class Reads {
       id: { class: row['class'] as string, key: row['key'] as string },
       dueMs: decodeAlarm(row['value'] as Uint8Array).dueMs,
     }))
+  }
+
+  dueReleases(
+    afterMs: number,
+    beforeMs: number,
+    limit: number,
+    classes: readonly string[],
+  ): DueAlarm[] {
+    return this.#releases
+      .all(wakeText(afterMs), wakeText(beforeMs), JSON.stringify(classes), limit)
+      .map(toDueRelease)
   }
 
   job(id: string): JobRecord | undefined {

@@ -17,6 +17,7 @@ import {
 import { Batcher } from '../../batcher.ts'
 import { StoreRefusal } from '../../common.ts'
 import { StoreMonitor } from '../../monitor.ts'
+import { checkRelease } from '../../released.ts'
 import type {
   BeginLoad,
   ClaimRequest,
@@ -35,6 +36,7 @@ import type {
   NodeIncarnation,
   NodeRecord,
   OwnerRecord,
+  Release,
   Section,
   Store,
   StoreTrouble,
@@ -185,6 +187,21 @@ export class SqliteStore implements Store {
   async claim(request: ClaimRequest): Promise<ClaimResult> {
     checkClaim(request)
     return this.#monitor.claimed(request.id, this.#write('claim', request))
+  }
+
+  async release(releases: readonly Release[]): Promise<void> {
+    for (const release of releases) checkRelease(release)
+    await this.#write('release', releases)
+  }
+
+  async dueReleases(
+    afterMs: number,
+    beforeMs: number,
+    limit: number,
+    classes: readonly string[],
+  ): Promise<DueAlarm[]> {
+    checkAlarmRange(afterMs, beforeMs, limit)
+    return this.#read('dueReleases', afterMs, beforeMs, limit, classes)
   }
 
   async commit(

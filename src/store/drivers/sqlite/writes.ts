@@ -1,5 +1,6 @@
 import type { DatabaseSync, StatementSync } from 'node:sqlite'
 import { claimRefusal, LAST_EPOCH, refusedClaim, TEST_SECTION_BYTES } from '../../common.ts'
+import { wakeText } from '../../released.ts'
 import type {
   ClaimRequest,
   ClaimResult,
@@ -8,6 +9,7 @@ import type {
   JobWriteResult,
   NodeIncarnation,
   NodeRecord,
+  Release,
 } from '../../store.ts'
 import { inTransaction, type OpenFile } from './database.ts'
 import type { Eraser } from './eraser.ts'
@@ -28,6 +30,7 @@ export class Writes {
   readonly #touch: StatementSync
   readonly #create: StatementSync
   readonly #raiseEpoch: StatementSync
+  readonly #release: StatementSync
   readonly #turns: StatementSync
   readonly #set: StatementSync
   readonly #remove: StatementSync
@@ -65,6 +68,10 @@ export class Writes {
     this.#raiseEpoch = db.prepare(
       `UPDATE aries_workers SET epoch = epoch + 1, node = ?, incarnation = ?, host = ?
        WHERE class = ? AND key = ?`,
+    )
+    this.#release = db.prepare(
+      `UPDATE aries_workers SET epoch = epoch + 1, node = ?, incarnation = 0, host = 0
+       WHERE class = ? AND key = ? AND epoch = ? AND node = ? AND incarnation = ?`,
     )
     this.#turns = db.prepare(
       `UPDATE aries_workers SET seq = ?, version = coalesce(?, version)
@@ -179,6 +186,12 @@ export class Writes {
     }
     this.#raiseEpoch.run(node, incarnation, host, id.class, id.key)
     return { ok: true, epoch: owner.epoch + 1, seq: owner.seq }
+  }
+
+  release(releases: readonly Release[]): void {
+    for (const { id, epoch, node, incarnation, wakeMs } of releases) {
+      this.#release.run(wakeText(wakeMs), id.class, id.key, epoch, node, incarnation)
+    }
   }
 
   /** No worker has the id 0. The pages go to the log although they are free again. */

@@ -1,0 +1,39 @@
+/**
+ * Two limits can end a host: that of its heap, and the memory of its machine or cgroup. A node reports the fuller one as
+ * its memory, so cost, ushering and admission treat both alike, also in members of older releases.
+ */
+import type { LoadVector } from '../gossip/types.ts'
+
+export type MemoryUse = Pick<LoadVector, 'memoryBytes' | 'memoryBytesMax'>
+export type MemoryLimit = 'heap' | 'machine'
+
+/** The part of a heap that workers may fill. Beyond it, V8 does little else than collect garbage. */
+export const HEAP_USABLE = 0.9
+/** An emptier heap is not reported, because operators and jobs then need to know the memory of the machine. */
+const HEAP_REPORTED_MIN = 0.5
+/** The heap stays reported until it is emptier by this much, because each change is announced to all members. */
+const HYSTERESIS = 0.03
+/** Above this fraction idle workers sleep. It is below the marks of `USHER`, because sleep costs less than a move. */
+const MEMORY_SHORT = 0.7
+
+export function fullness({ memoryBytes, memoryBytesMax }: MemoryUse): number {
+  return memoryBytes / memoryBytesMax
+}
+
+export function freeBytes({ memoryBytes, memoryBytesMax }: MemoryUse): number {
+  return memoryBytesMax - memoryBytes
+}
+
+export function tightestLimit(
+  machine: MemoryUse,
+  heap: MemoryUse,
+  before: MemoryLimit,
+): MemoryLimit {
+  const mark = Math.max(HEAP_REPORTED_MIN, fullness(machine))
+  return fullness(heap) > mark - (before === 'heap' ? HYSTERESIS : 0) ? 'heap' : 'machine'
+}
+
+/** Whether a host that holds `heldBytes` should free memory. It need not while others use that, and it could still double. */
+export function isShort(use: MemoryUse, heldBytes: number): boolean {
+  return fullness(use) > MEMORY_SHORT && freeBytes(use) < heldBytes
+}

@@ -1,0 +1,106 @@
+/** Workers that fill the heap of their host. */
+import t, { type Test } from 'tap'
+import type { WorkerDetail } from '../../helpers/admin.ts'
+import { Scripted } from '../../helpers/scripted.ts'
+import { eventually, type RemoteWorker, ScriptedCluster } from '../../helpers/scripted-cluster.ts'
+import { until } from '../../helpers/until.ts'
+
+const HEAP_MB = 128
+
+function start(t: Test, nodes: number): Promise<ScriptedCluster> {
+  return ScriptedCluster.start(t, {
+    nodes,
+    workers: { awake: Scripted, drowsy: Scripted },
+    config: {
+      host: { memoryMb: HEAP_MB, sleepAfterMs: 3_600_000 },
+      classes: { awake: { sleepAfterMs: 0, stay: true } },
+      placement: { rebalanceIntervalMs: 200 },
+    },
+  })
+}
+
+/** Each worker takes an equal part of the objects that fill the heap to this fraction. */
+async function fill(workers: readonly RemoteWorker[], fraction: number): Promise<void> {
+  // V8 would choose the moment of its next collection itself.
+  const collect = () =>
+    workers[0]!.run(() => {
+      process.getBuiltinModule('v8').setFlagsFromString('--expose-gc')
+      process.getBuiltinModule('vm').runInNewContext('gc()')
+      return process.memoryUsage().heapUsed
+    })
+  for (const worker of workers) await worker.add()
+  const bytes = (fraction * HEAP_MB * 2 ** 20 - Number(await collect())) / workers.length
+  for (const worker of workers) {
+    await worker.run(
+      (self, bytes) => void Object.assign(self, { kept: Array(Math.floor(bytes / 8)).fill(0) }),
+      bytes,
+    )
+  }
+  await collect()
+}
+
+t.test('a node alone', async (t) => {
+  const app = await start(t, 1)
+  const { pid } = await app.process('host')
+
+  await t.test('lets idle workers sleep long before their time', async (t) => {
+    const workers = Array.from({ length: 8 }, () => app.worker('drowsy'))
+    await fill(workers, 0.75)
+    await until('one is released', async () => (await app.cluster.get('/api/workers')).length < 8)
+    for (const worker of workers) {
+      t.equal(await worker.add(), 2)
+      await worker.command('delete')
+    }
+  })
+
+  await t.test(
+    'names a worker that holds most of the heap, and gives it its own process',
+    async (t) => {
+      const leaking = app.worker('awake')
+      await fill([leaking], 0.8)
+      await leaking.shows('quarantined', true)
+      await app.logged(new RegExp(`${leaking.path}.*holds most of the memory of its host`))
+      t.not(await leaking.run(() => process.pid), pid)
+      t.equal(await leaking.add(), 2)
+    },
+  )
+
+  t.equal((await app.process('host')).pid, pid, 'the host has survived')
+})
+
+t.test(
+  'a full cluster refuses new workers and serves the others, until a node has room',
+  async (t) => {
+    const app = await start(t, 2)
+    const { cluster } = app
+    await cluster.post('/api/nodes/n2/cordon')
+    const { pid } = await app.process('host')
+    const workers = Array.from({ length: 16 }, () => app.worker('awake'))
+    await fill(workers, 0.88)
+    const refused = await eventually('a new worker is refused', async () => {
+      const response = await app.worker('drowsy').ask(() => 0)
+      return response.status === 200 ? undefined : response
+    })
+    t.match(refused, { status: 503, code: 'ARIES_E_NO_NODE', body: /no node has memory/ })
+    t.match(
+      JSON.stringify(await cluster.get('/api/status')),
+      /heap of its workers is nearly full.*raise host\.memoryMb, or add a node/,
+    )
+    for (const worker of workers) t.equal(await worker.add(), 2)
+
+    await cluster.post('/api/nodes/n2/undrain')
+    await until(
+      'the heap has room',
+      async () => !JSON.stringify(await cluster.get('/api/status')).includes('nearly full'),
+    )
+    const details = await Promise.all(
+      workers.map(({ path }) => cluster.get(`/api/workers/${path}`)),
+    )
+    t.ok(
+      (details as WorkerDetail[]).some(({ node }) => node === 'n2'),
+      'workers have moved',
+    )
+    t.equal(await app.worker('drowsy').add(), 1)
+    t.equal((await app.process('host')).pid, pid, 'the host has survived')
+  },
+)
