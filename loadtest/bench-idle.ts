@@ -272,6 +272,7 @@ async function measureRound(options: Options) {
         idle: { sleepAfterMs: SLEEP_AFTER_MS },
         room: { sleepAfterMs: SLEEP_AFTER_MS },
       },
+      host: { sleepersMax: options.workers },
       front: { connectionsMax: 2 * options.sockets + 1_000 },
     },
   })
