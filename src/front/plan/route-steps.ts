@@ -3,6 +3,7 @@ import type { Reply } from '../../route/reply.ts'
 import type { RequestHead } from '../../route/request.ts'
 import type { Priority, Step, Terms } from '../../route/step.ts'
 import type { RouteMeter } from '../metrics/meters.ts'
+import { chainFilters } from './filter-chain.ts'
 import type { BodyLimit } from './target.ts'
 import { type ForwardTimes, timesOf } from './time-limits.ts'
 
@@ -50,7 +51,7 @@ export class RouteSteps {
     this.forward = inTurn(phaseOf(steps, 'forward'))
     this.response = inTurn(phaseOf(steps, 'response'))
     this.review = untilResult(phaseOf(steps, 'review'))
-    this.body = untilResult(phaseOf(steps, 'body'))
+    this.body = chainFilters(phaseOf(steps, 'body'))
     this.editReply = chained([...phaseOf(steps, 'page'), ...phaseOf(steps, 'reply')])
   }
 }
