@@ -1,5 +1,5 @@
 import { moduleName } from '../config/module-name.ts'
-import { urlsOf } from '../config/routes.ts'
+import { listOf, urlsOf } from '../config/routes.ts'
 import type { Config, Route } from '../config/schema.ts'
 import type { RouteInfo } from './api.ts'
 
@@ -13,6 +13,8 @@ function matchOf(route: Route): Pick<RouteInfo, 'path' | 'host' | 'conditions'> 
   const conditions = [
     ...(scheme ? [scheme] : []),
     ...methods,
+    ...listOf(route.listener).map((name) => `listener ${name}`),
+    ...Object.keys(route.cookies ?? {}).map((name) => `cookie ${name}`),
     ...Object.keys(headers).map((name) => `header ${name}`),
     ...Object.keys(query).map((name) => `parameter ${name}`),
   ]

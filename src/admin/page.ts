@@ -37,6 +37,7 @@ import {
   workerNotes,
 } from './text.ts'
 import type { UpstreamInfo } from './upstream-info.ts'
+import { byBackend } from './upstream-info.ts'
 
 export interface PageData {
   /** The member that was asked. */
@@ -198,31 +199,49 @@ function routeTable({ routes, fronts }: PageData): Html {
   return html`<h2>Routes</h2>${table(['requests', 'go to', ...TREND_TITLES], rows)}`
 }
 
-/** Nodes that receive requests of fronts, and upstreams. */
+/** Nodes that receive requests of fronts, and upstreams by backend. */
 function targetTable({ cluster, fronts }: PageData): Html | undefined {
   const trendsOf = (target: string): (Html | string)[] =>
     trends(sumOf(fronts.flatMap(({ traffic }) => traffic.targets[target] ?? [])))
   const nodes = cluster.members
     .filter(({ id }) => fronts.some(({ traffic }) => traffic.targets[id] !== undefined))
     .toSorted(byRoleAndId)
-    .map((node) => [pageOf(node), stateOf(node), '', '', ...trendsOf(node.id), ''])
+    .map((node) => ['', '', pageOf(node), stateOf(node), '', '', ...trendsOf(node.id), ''])
   const reported = fronts.flatMap(({ status, upstreams }) =>
     upstreams.map((upstream) => ({ front: status.id, ...upstream })),
   )
-  const upstreams = Array.from(
-    Map.groupBy(reported, ({ url }) => url),
-    ([url, infos]) => [
-      url,
-      upstreamState(infos),
-      right(age(Math.min(...infos.map(({ forMs }) => forMs)))),
-      right(String(infos.reduce((sum, { inFlight }) => sum + inFlight, 0))),
-      ...trendsOf(url),
-      infos.find(({ why }) => why !== undefined)?.why ?? '',
-    ],
+  const upstreams = [...byBackend(reported)].flatMap(([name, members]) =>
+    Array.from(
+      Map.groupBy(members, ({ url }) => url),
+      ([url, infos], i) => {
+        const sum = (field: 'queued' | 'inFlight') =>
+          right(String(infos.reduce((total, info) => total + info[field], 0)))
+        const roles = [...new Set(infos.flatMap(({ role }) => role ?? []))].join(', ')
+        return [
+          ...(i === 0 ? [html`<b>${name}</b>`, sum('queued')] : ['', '']),
+          roles === '' ? url : html`${url} <small>${roles}</small>`,
+          upstreamState(infos),
+          right(age(Math.min(...infos.map(({ forMs }) => forMs)))),
+          sum('inFlight'),
+
+          ...trendsOf(url),
+          infos.find(({ why }) => why !== undefined)?.why ?? '',
+        ]
+      },
+    ),
   )
   const rows = [...nodes, ...upstreams]
   if (rows.length === 0) return undefined
-  const titles = ['target', 'state', 'for', 'in flight', ...TREND_TITLES, 'reason']
+  const titles = [
+    'backend',
+    'queued',
+    'target',
+    'state',
+    'for',
+    'in flight',
+    ...TREND_TITLES,
+    'reason',
+  ]
   return html`<h2>Targets</h2>${table(titles, rows)}`
 }
 

@@ -3,8 +3,10 @@ import { formatAddress } from '../base/address.ts'
 import type { AlarmRule } from '../base/alarm-rule.ts'
 import { formatWorkerId } from '../base/identity.ts'
 import { moduleName } from '../config/module-name.ts'
-import { urlsOf } from '../config/routes.ts'
+import { listOf, positionOf, urlsOf } from '../config/routes.ts'
+import type { WantedValue } from '../config/schema/routes.ts'
 import type { Route } from '../config/schema.ts'
+import { isRegexPath } from '../config/text/key-parts.ts'
 import { formatQuantity } from '../config/text/units.ts'
 import type { CandidateCost, Caution, Decision } from '../placement/types.ts'
 import { exitCodeOfJob, type JobInfo } from '../wire/job.ts'
@@ -269,7 +271,7 @@ function exitText({ state, exitCode, signal }: JobInfo): string {
 /** One line for each route. The first route that matches a request handles it. */
 export function routesTable(routes: readonly Route[]): string {
   const columns: readonly Column<Route>[] = [
-    { title: '', right: true, cell: (_, i) => i },
+    { title: '', right: true, cell: positionOf },
     { title: 'REQUESTS', widthMax: 90, cell: requestsText },
     { title: 'GO TO', widthMax: 50, cell: targetText },
   ]
@@ -277,17 +279,30 @@ export function routesTable(routes: readonly Route[]): string {
 }
 
 /** `all below /api/ at shop.example, by GET, HEAD or POST` */
-export function requestsText({ path, host, scheme, methods, headers, query }: Route): string {
+export function requestsText({
+  path,
+  host,
+  scheme,
+  methods,
+  listener,
+  headers,
+  cookies,
+  query,
+}: Route): string {
+  const text = (value: WantedValue): string =>
+    typeof value === 'string' ? value : `~${value.regex}`
   const conditions = [
     ...Object.entries(headers ?? {}).map(([name, value]) =>
-      value === '*' ? `a header ${name}` : `${name}: ${value}`,
+      value === '*' ? `a header ${name}` : `${name}: ${text(value)}`,
     ),
+    ...Object.keys(cookies ?? {}).map((name) => `a cookie ${name}`),
     ...Object.entries(query ?? {}).map(([name, value]) =>
-      value === '*' ? `a parameter ${name}` : `?${name}=${value}`,
+      value === '*' ? `a parameter ${name}` : `?${name}=${text(value)}`,
     ),
   ]
   return [
     host === undefined ? pathText(path) : `${pathText(path)} at ${hostText(host)}`,
+    ...(listener === undefined ? [] : [`on ${orList(listOf(listener))}`]),
     ...(methods === undefined ? [] : [`by ${orList(withHead(methods))}`]),
     ...(scheme === undefined ? [] : [`over ${scheme}`]),
     ...(conditions.length === 0 ? [] : [`with ${conditions.join(' and ')}`]),
@@ -301,6 +316,7 @@ function withHead(methods: readonly string[]): readonly string[] {
 }
 
 function pathText(path: string): string {
+  if (isRegexPath(path)) return path
   if (path === '/*') return 'every path'
   return path.endsWith('/*') ? `all below ${path.slice(0, -1)}` : path
 }
@@ -320,6 +336,7 @@ export function targetText(route: Route): string {
   if ('files' in route) return `files in ${route.files}`
   if ('redirect' in route) return `${route.status} to ${route.redirect}`
   if ('respond' in route) return `answer ${route.respond.status}`
+  if (route.backend !== undefined) return `backend ${route.backend}`
   const [first = '', ...others] = route.upstreams.flatMap(urlsOf)
   return others.length === 0 ? first : `${first} and ${others.length} more`
 }

@@ -16,6 +16,10 @@ export interface UpstreamInfo {
   /** How often it was unhealthy, and for how long in total. */
   readonly outs: number
   readonly outMs: number
+  /** Time that 99% of its recent responses took at most. For the server of a TCP listener: the time to connect. */
+  readonly p99Ms?: number | undefined
+  /** A front of release 0.4.0 sends none. */
+  readonly backends?: readonly BackendUse[]
   readonly servers?: readonly ServerInfo[]
   /** Why the host name no longer resolves. `servers` are then those of the last successful lookup. */
   readonly nameFault?: string
@@ -27,4 +31,23 @@ export interface ServerInfo {
   readonly state: 'in' | 'out'
   readonly why?: string
   readonly inFlight: number
+}
+
+/** A backend that has the upstream. */
+export interface BackendUse {
+  /** Its name in `backends`, or else that of its route or listener. */
+  readonly name: string
+  /** Requests or connections that wait for any of its servers. */
+  readonly queued: number
+  readonly role?: 'backup' | 'active' | 'standby'
+}
+
+/** Groups upstreams by the names of their backends. One may be in several. */
+export function byBackend<Info extends UpstreamInfo>(
+  infos: readonly Info[],
+): Map<string, (Info & BackendUse)[]> {
+  const rows = infos.flatMap((info) =>
+    (info.backends ?? [{ name: '', queued: 0 }]).map((use) => ({ ...info, ...use })),
+  )
+  return Map.groupBy(rows, ({ name }) => name)
 }

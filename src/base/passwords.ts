@@ -1,9 +1,11 @@
-/** Password hashes in the PHC string format: `$scrypt$ln=14,r=8,p=5$<salt>$<hash>`. */
+/** Password hashes in the PHC string format: `$scrypt$ln=14,r=8,p=5$<salt>$<hash>`. Those of bcrypt can be checked, too. */
 import { randomBytes, scrypt, timingSafeEqual } from 'node:crypto'
 import { promisify } from 'node:util'
 
 const HASH =
   /^\$scrypt\$ln=(?<ln>[1-9]|1\d),r=(?<r>\d{1,2}),p=(?<p>\d{1,2})\$(?<salt>[A-Za-z0-9+/]{11,86})\$(?<key>[A-Za-z0-9+/]{22,86})$/
+/** With the costs that `htpasswd -B` allows. */
+const BCRYPT = /^\$2[aby]\$(?:0[4-9]|1[0-7])\$[./A-Za-z0-9]{53}$/
 /** One of the minimum settings of OWASP: 16 MB for each check. */
 const COST = { ln: 14, r: 8, p: 5 }
 const SALT_BYTES = 16
@@ -32,7 +34,7 @@ function memoryOf({ ln, r, p }: Parsed['cost']): number {
 }
 
 export function isPasswordHash(text: string): boolean {
-  return parse(text) !== undefined
+  return BCRYPT.test(text) || parse(text) !== undefined
 }
 
 export async function hashPassword(password: string, cost = COST): Promise<string> {
@@ -44,6 +46,7 @@ export async function hashPassword(password: string, cost = COST): Promise<strin
 
 /** Checks a password, which takes a while on purpose. `hash`: a valid one. */
 export async function isPassword(password: string, hash: string): Promise<boolean> {
+  if (BCRYPT.test(hash)) return (await import('./bcrypt.ts')).isBcryptPassword(password, hash)
   const parsed = parse(hash)
   if (!parsed) return false
   return timingSafeEqual(await deriveKey(password, parsed, parsed.key.length), parsed.key)

@@ -1,7 +1,8 @@
 /** `aries upstreams`, `drain-upstream`, `undrain-upstream`. Each front has its own state of an upstream. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { age, count, harmless, table } from '../admin/text.ts'
+import { age, count, harmless, milliseconds, table } from '../admin/text.ts'
 import type { UpstreamInfo } from '../admin/upstream-info.ts'
+import { byBackend } from '../admin/upstream-info.ts'
 import { AriesError } from '../base/errors.ts'
 import { changing, eachFront } from './admin/client.ts'
 import type { ReadOptions } from './terminal/options.ts'
@@ -22,7 +23,7 @@ interface UpstreamAtFront extends UpstreamInfo {
 export async function upstreams(options: ReadOptions): Promise<void> {
   const infos = await listUpstreams(options)
   if (options.json) printJson(infos)
-  else print(listText(infos))
+  else print(infos.length === 0 ? listText(infos) : `${listText(infos)}\n\n${backendsText(infos)}`)
 }
 
 /** `aries drain-upstream <url>`: resolves with the exit code when no request is in flight there. */
@@ -102,6 +103,20 @@ function listText(infos: readonly UpstreamAtFront[]): string {
       { title: 'NOTE', cell: noteOf },
     ],
     infos,
+  )
+}
+
+function backendsText(infos: readonly UpstreamAtFront[]): string {
+  return table(
+    [
+      { title: 'BACKEND', cell: ({ name }) => name },
+      { title: 'FRONT', cell: ({ front }) => front },
+      { title: 'QUEUED', cell: ({ queued }) => queued },
+      { title: 'SERVER', cell: ({ url }) => url },
+      { title: 'STATE', cell: ({ state, role }) => (role ? `${state}, ${role}` : state) },
+      { title: 'P99', cell: ({ p99Ms }) => (p99Ms === undefined ? '' : milliseconds(p99Ms)) },
+    ],
+    [...byBackend(infos).values()].flat(),
   )
 }
 

@@ -5,7 +5,7 @@ import { namedProjectFile, PROJECT_SETTING } from './project.ts'
 import { loadPlatform, type ProjectParts } from './project-platform.ts'
 import type { CheckedRoutes } from './route-checks.ts'
 import { routeSchema } from './schema/routes.ts'
-import type { ConfigFile } from './schema.ts'
+import type { ConfigFile, Route } from './schema.ts'
 import type { Environment } from './text/interpolate.ts'
 
 /** Resolves with undefined if the document names no project, or one that cannot be read. */
@@ -27,7 +27,7 @@ export async function addProject(
   const module = parts.project.file
   for (const name of parts.classes) classes.set(name, module)
   tasks.set(moduleName(module), module)
-  routes.push(routeSchema.parse({ path: '/*', task: module }))
+  routes.push(routeSchema.parse({ path: '/*', task: module }) as Route)
   return parts
 }
 

@@ -1,6 +1,7 @@
 import { dirname, resolve } from 'node:path'
 import { formatAddress, parseAddress } from '../base/address.ts'
 import { ConfigDocument } from './document.ts'
+import { isAbsent, standaloneMap } from './standalone.ts'
 import { type Environment, interpolate } from './text/interpolate.ts'
 import { adminHostOf } from './text/places.ts'
 import { type KeyPath, Problems } from './text/problems.ts'
@@ -23,7 +24,7 @@ export async function adminsOf({
 }: AdminSource): Promise<[string, ...string[]]> {
   const { env = process.env } = options
   const problems = new Problems(configFile)
-  const read = async (file: string, only: readonly string[]): Promise<ConfigDocument> => {
+  const read = async (file: string, only?: readonly string[]): Promise<ConfigDocument> => {
     const document = await ConfigDocument.read(file, undefined, problems, only)
     if (document === undefined) throw problems.toError()
     return document
@@ -34,7 +35,9 @@ export async function adminsOf({
     const named = textOf(document, ['map'], document.setting('map'), env) ?? './cluster.yaml'
     mapFile = resolve(dirname(configFile), named)
   }
-  const map = await read(mapFile, ['fronts', 'nodes'])
+  const mayStandAlone = options.mapFile === undefined && isAbsent(mapFile)
+  const standalone = mayStandAlone ? standaloneMap(await read(configFile), mapFile) : undefined
+  const map = standalone ?? (await read(mapFile, ['fronts', 'nodes']))
   const addressOf = ([path, member]: readonly [KeyPath, unknown]): string | undefined => {
     const before = problems.count
     const at = (key: string): string | undefined =>

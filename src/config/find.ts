@@ -3,16 +3,19 @@ import { dirname, join, resolve } from 'node:path'
 import { projectFileIn } from './project.ts'
 
 /**
- * Finds the nearest `config/aries.yaml` or project file in `folder` or its parents. Returns undefined if there is
- * none. An unreadable file also counts, because a file further up belongs to something else.
+ * Finds the nearest `config/aries.yaml` or project file in `folder` or its parents. Without one, it takes
+ * `aries.yaml` in `folder` itself, if that exists. An unreadable file also counts, because a file further up
+ * belongs to something else.
  */
 export function findConfig(folder: string): string | undefined {
   for (let at = resolve(folder); ; at = dirname(at)) {
     const own = join(at, 'config/aries.yaml')
     const file = exists(own) ? own : projectFileIn(at)
     if (file !== undefined) return file
-    if (at === dirname(at)) return undefined
+    if (at === dirname(at)) break
   }
+  const single = resolve(folder, 'aries.yaml')
+  return exists(single) ? single : undefined
 }
 
 function exists(file: string): boolean {

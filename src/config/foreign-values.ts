@@ -3,13 +3,16 @@
  * warning does not quote the value, which may be a secret.
  */
 import type { ConfigDocument } from './document.ts'
+import { positionOf } from './routes.ts'
 import type { Route } from './schema.ts'
+import { hasRest, isRegexPath } from './text/key-parts.ts'
 import { formatPath, type KeyPath } from './text/problems.ts'
 
 /** The sections that have counterparts in other proxies. */
 const SECTIONS = [
   'listeners',
   'routes',
+  'backends',
   'front',
   'balance',
   'health',
@@ -41,17 +44,24 @@ const WILDCARD_OR_MODIFIER = /^(?!\*\/\*$)(?:.+\*|\*.)|^[~!]|^(?:=|-[imf]) /
 
 /** The settings with which requests or responses are compared. */
 const COMPARED =
-  /^routes\.\d+\.(?:host$|(?:headers|query|methods)\.)|\.(?:remove|exposeHeaders)\.\d+$|\.(?:forward|cors)\.headers\.|\.claims\.|\.expectText$/
+  /^routes\.\d+\.(?:host$|(?:host|headers|cookies|query|methods)\.)|\.(?:remove|exposeHeaders)\.\d+$|\.(?:forward|cors)\.headers\.|\.claims\.|\.expectText$/
+const TAKES_REGEX = /^routes\.\d+\.(?:headers|cookies|query|\w+\.remove)\./
 /** Any characters are usual in secrets, and `$` is in the names of modules. */
-const OPAQUE = /\.users\.|\.(?:secret|task|worker)$|\.externalAccount\.|\.export\.headers\./
+const OPAQUE = /\.users\.|\.(?:secret|task|worker|regex)$|\.externalAccount\.|\.export\.headers\./
 
 export function foreignValueWarnings(document: ConfigDocument, routes: readonly Route[]): string[] {
   const withUnit = new Set(document.conversions.map((line) => line.split(': ')[0]))
   const warnings: string[] = []
+  const withPlainPath = new Set(
+    routes.flatMap((route, i) => (isRegexPath(route.path) ? [] : positionOf(route, i))),
+  )
   const visit = (value: unknown, path: KeyPath): void => {
     let warning: string | undefined
-    if (typeof value === 'string') warning = textWarning(value, path)
-    else if (typeof value === 'number') {
+    if (typeof value === 'string') {
+      const hasGroups =
+        /^(?:rewrite|redirect)$/.test(String(path[2])) && !withPlainPath.has(Number(path[1]))
+      warning = textWarning(hasGroups ? value.replace(/\$[1-9]/g, '') : value, path)
+    } else if (typeof value === 'number') {
       if (!withUnit.has(formatPath(path))) warning = numberWarning(value, path.join('.'))
     } else {
       for (const [key, each] of Object.entries(value ?? {})) {
@@ -63,7 +73,8 @@ export function foreignValueWarnings(document: ConfigDocument, routes: readonly 
   for (const name of SECTIONS) visit(document.setting(name), [name])
   const paths = new Set(routes.map(({ path }) => path))
   for (const [i, route] of routes.entries()) {
-    for (const warning of routeWarnings(route, paths)) warnings.push(`routes[${i}].${warning}`)
+    for (const warning of routeWarnings(route, paths))
+      warnings.push(`routes[${positionOf(route, i)}].${warning}`)
   }
   return warnings
 }
@@ -71,12 +82,12 @@ export function foreignValueWarnings(document: ConfigDocument, routes: readonly 
 function textWarning(text: string, path: KeyPath): string | undefined {
   const setting = path.join('.')
   if (OPAQUE.test(setting)) return undefined
-  if (/^routes\.\d+\.path$/.test(setting)) {
+  if (/^routes\.\d+\.path(?:\.\d+)?$/.test(setting)) {
     return EXPRESSION.test(text)
-      ? 'looks like a regular expression, but is compared as plain text; use `:name`, a final `*`, or a route for each path'
+      ? 'looks like a regular expression, but is compared as plain text; use `:name`, a final `*`, a list of paths, or `{ regex: … }`'
       : undefined
   }
-  if (/^routes\.\d+\.host$|\.names\.\d+$/.test(setting)) {
+  if (/^routes\.\d+\.host(?:\.\d+)?$|\.names\.\d+$/.test(setting)) {
     if (text === '_')
       return 'matches only the name `_`; to match every host, leave the condition out'
     if (text.startsWith('*.')) return undefined
@@ -88,7 +99,7 @@ function textWarning(text: string, path: KeyPath): string | undefined {
       String(path.at(-1)).includes('*') ||
       (text === '*' && path.at(-2) === 'remove')
     ) {
-      return 'looks like a pattern, but is compared as plain text; name each value in full'
+      return `looks like a pattern, but is compared as plain text; name each value in full${TAKES_REGEX.test(setting) ? ', or write `{ regex: … }`' : ''}`
     }
   }
   if (/\.(?:index|fallback)$/.test(setting) && /\.\w+ \S|^[@=]/.test(text)) {
@@ -135,10 +146,15 @@ function numberWarning(value: number, setting: string): string | undefined {
 function* routeWarnings(route: Route, paths: ReadonlySet<string>): Generator<string> {
   const { path, allow, deny } = route
   const isRefusal = 'respond' in route && route.respond.status >= 400
-  if (path.endsWith('/') && ('upstreams' in route || isRefusal) && !paths.has(`${path}*`)) {
+  if (
+    !isRegexPath(path) &&
+    path.endsWith('/') &&
+    ('upstreams' in route || isRefusal) &&
+    !paths.has(`${path}*`)
+  ) {
     yield `path: matches only this path, where nginx also matches those below it; for them, write \`${path}*\``
   }
-  if ('upstreams' in route && path.endsWith('*') && route.rewrite?.endsWith('/')) {
+  if ('upstreams' in route && hasRest(path) && route.rewrite?.endsWith('/')) {
     yield 'rewrite: replaces the whole path, where nginx replaces its prefix; to keep the rest, append `*`'
   }
   if (allow && deny?.some((subnet) => subnet.endsWith('/0'))) {

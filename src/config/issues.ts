@@ -167,6 +167,10 @@ class IssueReader {
   /** Reports the issues of the intended alternative: the one whose distinctive key is present. */
   #readUnion(issue: Extract<Issue, { code: 'invalid_union' }>, path: KeyPath): void {
     const value = valueAt(this.#document.data, path)
+    if (value === undefined) {
+      this.#document.add(path, 'is missing')
+      return
+    }
     if (typeof value !== 'object' || value === null || Array.isArray(value)) {
       // Only one alternative accepts this type, so its issues apply.
       const candidates = issue.errors.filter((branch) => !branch.some(isOfAnotherKind))
@@ -183,6 +187,12 @@ class IssueReader {
       return
     }
     const branches = shapeAt(this.#shape, path)?.anyOf ?? []
+    const forObjects = issue.errors.filter((branch) => !branch.some(isOfAnotherKind))
+    if (!branches.some(({ required }) => required !== undefined)) {
+      // No key tells the alternatives apart, so their types do.
+      for (const inner of forObjects[0] ?? issue.errors[0]!) this.read(inner, path)
+      return
+    }
     const known = new Set(branches.flatMap((branch) => Object.keys(branch.properties ?? {})))
     const unknown = Object.keys(value).filter((key) => !known.has(key))
     for (const key of unknown) this.#unknownKey(path, key)
@@ -206,7 +216,10 @@ class IssueReader {
       const both = meant.map((index) => names[index]).join(' and ')
       this.#document.add(path, `has ${both}; only one of them is allowed`)
     } else if (!unknown.some((key) => suggest(key, known))) {
-      this.#document.add(path, `needs one of ${names.join(', ')}`)
+      this.#document.add(
+        path,
+        `needs one of ${names.filter((_, i) => marks[i]!.length > 0).join(', ')}`,
+      )
     }
   }
 

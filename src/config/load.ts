@@ -4,35 +4,38 @@ import { parseAddress, UNIX_PREFIX, unixPath } from '../base/address.ts'
 import type { CertificateFiles } from '../base/certificate.ts'
 import { fileFingerprint } from '../base/files.ts'
 import { addProject, withProjectDefaults } from './add-project.ts'
+import { Backends } from './backend-checks.ts'
 import { checkClasses } from './class-checks.ts'
 import { ConfigDocument } from './document.ts'
 import { currentEnvironment, environmentFile } from './environment.ts'
 import { foreignValueWarnings } from './foreign-values.ts'
-import { healthKind } from './health-kind.ts'
 import { validate } from './issues.ts'
 import { memberFiles, resolveKeys } from './keys.ts'
 import { checkDoubles, type Listen, listenerListens } from './listens.ts'
 import { checkMap } from './map.ts'
 import { foreignPathHint } from './paths.ts'
 import { PROJECT_SETTING } from './project.ts'
-import { checkRoutes, checkUpstreams } from './route-checks.ts'
+import { checkRoutes } from './route-checks.ts'
 import { nodeKeyOf } from './routes.ts'
 import { DEV, STDOUT } from './running.ts'
 import { checkSchedules, schedulesByClass, schedulesIn } from './schedules.ts'
 import { resolveClasses } from './schema/classes.ts'
-import type { ListenerHealth } from './schema/health.ts'
 import { listenerSchema } from './schema/listeners.ts'
 import { mapSchema } from './schema/map.ts'
 import { type Config, type ConfigFile, configSchema, type Listener } from './schema.ts'
+import { isAbsent, refuseStandalonePorts, standaloneMap } from './standalone.ts'
 import { resolveStore, sqliteFile, storeProblem } from './store.ts'
 import { listenWords } from './text/address-words.ts'
 import type { Environment } from './text/interpolate.ts'
 import { formatFile, type KeyPath, Problems } from './text/problems.ts'
 import { withUpstreamNames } from './upstream-names.ts'
+import { UserFiles } from './user-files.ts'
 
 interface LoadOptions {
   /** Overrides the map file that the configuration names. */
   readonly mapFile?: string
+  /** A running member of a cluster does not become a standalone front when its cluster file is removed. */
+  readonly needsMap?: boolean
   /** The values for `${VAR}`. Default: `currentEnvironment`. */
   readonly env?: Environment
   /** Receives a line for each converted value, such as `30s` to `30000`. */
@@ -68,9 +71,15 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
     folder,
     options.mapFile ?? (typeof named === 'string' ? named : './cluster.yaml'),
   )
-  const mapDocument = await read(mapFile)
+  const mayStandAlone = options.mapFile === undefined && !options.needsMap && isAbsent(mapFile)
+  const standalone = mayStandAlone ? standaloneMap(document, mapFile, valid ?? {}) : undefined
+  if (standalone === undefined) refuseStandalonePorts(document)
+  const mapDocument = standalone ?? (await read(mapFile))
   const map = mapDocument && validate(mapSchema, mapDocument)
-  const routes = await checkRoutes(document)
+  const backends = new Backends(document)
+  const userFiles = new UserFiles(document)
+  const routes = await checkRoutes(document, backends, userFiles)
+  for (const each of userFiles.fingerprints) options.fingerprints?.set(...each)
   const added = await addProject(document, env, routes)
   const project = added?.project
   for (const each of project?.files ?? []) {
@@ -84,7 +93,7 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
     nodes: map?.nodes.map((node) => node.id),
   })
   await checkSchedules(document)
-  const listens = checkListeners(document)
+  const { listeners, listens } = checkListeners(document, backends)
   if (parsed) checkCreatedPaths(document, parsed)
   const store = document.setting('store')
   const storeWords = typeof store === 'string' ? storeProblem(store) : undefined
@@ -103,7 +112,11 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
     if (exposed && !keys.keyFile && keys.keys.length === 0 && !parsed?.certificate) {
       document.add(['key'], exposedWords(exposed))
     }
-    checkDoubles([...listens, ...others], [document, mapDocument])
+    // The later address gets the error, which has to name a file that exists.
+    checkDoubles(standalone ? [...others, ...listens] : [...listens, ...others], [
+      document,
+      mapDocument,
+    ])
   }
   if (
     problems.count > 0 ||
@@ -114,13 +127,15 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
     throw problems.toError()
   }
   options.conversions?.push(...document.conversions, ...mapDocument.conversions)
-  options.warnings?.push(...foreignValueWarnings(document, routes.routes))
+  options.warnings?.push(...foreignValueWarnings(document, routes.routes), ...backends.warnings)
   const { key: _key, keyFile: _keyFile, ...settings } = parsed
   return {
     ...settings,
     ...keys,
     file: configFile,
     mapFile,
+    ...(standalone && { isStandalone: true }),
+    userFiles: [...userFiles.fingerprints.keys()],
     map,
     host: { ...parsed.host, freezeState: parsed.host.freezeState ?? env[DEV] === '1' },
     store: storeOf(document, parsed.store),
@@ -129,7 +144,7 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
       file: parsed.accessLog.file === STDOUT ? STDOUT : resolve(folder, parsed.accessLog.file),
     },
     ...withUpstreamNames({
-      listeners: parsed.listeners.map((listener) => withFiles(listener, folder)),
+      listeners: listeners.map((listener) => withFiles(listener, folder)),
       routes: [...routes.routes],
     }),
     ...(parsed.certificate && {
@@ -211,11 +226,17 @@ function resolveSchedules(schedules: Config['schedules'], folder: string): Confi
   )
 }
 
-function checkListeners(document: ConfigDocument): Listen[] {
+function checkListeners(
+  document: ConfigDocument,
+  backends: Backends,
+): { listeners: Listener[]; listens: Listen[] } {
+  const listeners: Listener[] = []
   const listens: Listen[] = []
   for (const [path, value] of document.list('listeners')) {
-    const listener = listenerSchema.safeParse(value).data
-    if (listener === undefined) continue
+    const written = listenerSchema.safeParse(value).data
+    if (written === undefined) continue
+    const listener = backends.addTo(written, path)
+    listeners.push(listener)
     const scheme = 'http' in listener ? 'http' : 'tcp'
     const text = 'http' in listener ? listener.http : listener.tcp
     const isUnix = unixPath(text) !== undefined
@@ -224,18 +245,9 @@ function checkListeners(document: ConfigDocument): Listen[] {
     if (!isUnix && parseAddress(text) === undefined) {
       document.add([...path, scheme], listenWords(text))
     }
-    if ('upstreams' in listener) {
-      checkUpstreams(document, listener.upstreams, 'tcp', [...path, 'upstreams'])
-      checkHealth(document, listener.health ?? {}, [...path, 'health'])
-    }
-    if ('sni' in listener) {
-      for (const [i, { upstreams }] of listener.sni.entries()) {
-        checkUpstreams(document, upstreams, 'tcp', [...path, 'sni', i, 'upstreams'])
-      }
-    }
     listens.push(...listenerListens(listener, document.file, path))
   }
-  return listens
+  return { listeners, listens }
 }
 
 /** The system limit is 107 bytes, and the socket has a longer temporary name until it listens. */
@@ -245,20 +257,6 @@ function checkUnixPath(document: ConfigDocument, text: string, at: KeyPath): voi
   const path = resolve(dirname(document.file), unixPath(text)!)
   if (Buffer.byteLength(path) > UNIX_PATH_BYTES_MAX) {
     document.add(at, `its path ${path} is longer than ${UNIX_PATH_BYTES_MAX} bytes`)
-  }
-}
-
-/** A listener's check that leaves out one of its settings would send clients to the wrong server. */
-function checkHealth(document: ConfigDocument, health: ListenerHealth, path: KeyPath): void {
-  const kind = healthKind(health)
-  const settings = { http: ['path', 'host', 'expect'], tcp: ['send', 'expectText'] }
-  for (const [ofKind, names] of Object.entries(settings)) {
-    for (const name of names.filter((each) => ofKind !== kind && each in health)) {
-      document.add(
-        [...path, name],
-        `is for checks of the kind \`${ofKind}\`, and this one is \`${kind}\``,
-      )
-    }
   }
 }
 

@@ -3,8 +3,9 @@
 import { suggest } from '../base/suggest.ts'
 import type { ConfigDocument } from './document.ts'
 import type { Route } from './schema.ts'
-import { keyParts, namesIn } from './text/key-parts.ts'
+import { hasRest, isRegexPath, keyParts, namesIn } from './text/key-parts.ts'
 import { unknownNames } from './text/path-pattern.ts'
+import { PathRegex } from './text/path-regex.ts'
 import type { KeyPath } from './text/problems.ts'
 
 /** Checks the texts of the route at `at`. Its path may be invalid. */
@@ -15,7 +16,7 @@ export function checkPlaces(document: ConfigDocument, route: Route, at: KeyPath)
   const { path } = route
   if ('worker' in route && route.key !== undefined) add(['key'], keyProblems(route.key, path))
   if ('redirect' in route) add(['redirect'], templateProblems(route.redirect, path))
-  if ('upstreams' in route) add(['rewrite'], templateProblems(route.rewrite ?? '', path))
+  if ('rewrite' in route) add(['rewrite'], templateProblems(route.rewrite ?? '', path))
   for (const [keys, text] of plainTexts(route))
     checkPlainText(document, route, [...at, ...keys], text)
 }
@@ -38,6 +39,8 @@ export function hasPlaceholder(key: string, place: string, path: string): boolea
 
 function* keyProblems(key: string, path: string): Generator<string> {
   yield* foreignProblems(key, path)
+  if (isRegexPath(path) && /\$[1-9]/.test(key))
+    yield 'takes only named groups; write `(?<id>…)` and `:id`'
   const known = placesIn(path)
   let before = ''
   for (const part of keyParts(key, path)) {
@@ -53,7 +56,16 @@ function* keyProblems(key: string, path: string): Generator<string> {
 }
 
 function* templateProblems(template: string, path: string): Generator<string> {
-  yield* foreignProblems(template.replace('//{host}', '//'), path)
+  let text = template.replace('//{host}', '//')
+  if (isRegexPath(path)) {
+    const { groups } = new PathRegex(path)
+    for (const [group] of template.matchAll(/\$[1-9]/g)) {
+      if (!groups.has(group))
+        yield `has \`${group}\`, which the path does not have; put that part of it in parentheses`
+    }
+    text = text.replace(/\$[1-9]/g, '')
+  }
+  yield* foreignProblems(text, path)
   for (const place of unknownNames(template, path)) yield unknown(place, placesIn(path))
 }
 
@@ -64,7 +76,7 @@ function unknown(place: string, known: readonly string[]): string {
 
 /** The placeholders of the path: every `:name`, and the final `*`. */
 function placesIn(path: string): string[] {
-  return [...namesIn(path), ...(path.endsWith('*') ? ['*'] : [])]
+  return [...namesIn(path), ...(hasRest(path) ? ['*'] : [])]
 }
 
 /** Placeholders in the syntax of other products: `{id}`, `${id}`, `<id>`, `[id]`, `$id`, `$1`. */

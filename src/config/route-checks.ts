@@ -1,10 +1,11 @@
 /** Validation of routes, the modules of routes, listeners and schedules, and the names of tasks and worker classes. */
 import { stat } from 'node:fs/promises'
 import { dirname, resolve } from 'node:path'
-import { parseUpstream } from '../base/address.ts'
 import { isClassName } from '../base/identity.ts'
 import type { RouteProblems } from '../route/option.ts'
 import { mapOptions, OPTIONS } from '../route/options/list.ts'
+import { type Backends, checkUpstreams, urlsAt } from './backend-checks.ts'
+import { entriesOf } from './backends.ts'
 import type { ConfigDocument } from './document.ts'
 import { moduleName } from './module-name.ts'
 import { pathHint } from './paths.ts'
@@ -15,15 +16,16 @@ import {
   listenerKeyProblems,
   rightSegment,
 } from './placeholder-checks.ts'
-import { type UpstreamsRoute, urlsOf, type WeighedEntry } from './routes.ts'
+import type { UpstreamsRoute } from './routes.ts'
 import { schedulesIn } from './schedules.ts'
 import { classSchema } from './schema/classes.ts'
 import { listenerSchema } from './schema/listeners.ts'
-import { routeSchema } from './schema/routes.ts'
 import type { ModuleName, Route } from './schema.ts'
-import { upstreamWords } from './text/address-words.ts'
+import { singleRoutes } from './single-routes.ts'
+import { isRegexPath, namesIn } from './text/key-parts.ts'
 import { formatFile, type KeyPath } from './text/problems.ts'
 import { normalUpstream } from './upstream-names.ts'
+import type { UserFiles } from './user-files.ts'
 
 export interface CheckedRoutes {
   readonly routes: Route[]
@@ -31,34 +33,28 @@ export interface CheckedRoutes {
   readonly classes: Map<ModuleName, string>
 }
 
-/** Yields each URL of the list of upstreams at `path`, with its position. */
-function* urlsAt(entries: readonly WeighedEntry[], path: KeyPath): Generator<[string, KeyPath]> {
-  for (const [index, entry] of entries.entries()) {
-    const at: KeyPath = isText(entry) ? [...path, index] : [...path, index, 'url']
-    const isList = !isText(entry) && typeof entry.url !== 'string'
-    for (const [i, url] of urlsOf(entry).entries()) yield [url, isList ? [...at, i] : at]
-  }
-}
-
 /** The settings of an upstream by its name, and the first route that has them. */
 type UpstreamRules = Map<string, { readonly at: KeyPath; readonly text: string }>
 
 /** Checks the routes that match the schema, and makes their paths of files absolute. */
-export async function checkRoutes(document: ConfigDocument): Promise<CheckedRoutes> {
+export async function checkRoutes(
+  document: ConfigDocument,
+  backends: Backends,
+  userFiles: UserFiles,
+): Promise<CheckedRoutes> {
   const routes: Route[] = []
   const modules = new Modules(document)
   const seen = new Map<string, KeyPath>()
   const rules: UpstreamRules = new Map()
   const folder = dirname(document.file)
-  for (const [path, value] of document.list('routes')) {
-    const route = routeSchema.safeParse(value).data
-    if (route === undefined) continue
-    const at: KeyPath = [...path, 'path']
+  for (const { route, path, at } of singleRoutes(document, backends)) {
     for (const words of patternProblems(route)) document.add(at, words)
     checkPlaces(document, route, path)
     const urlRules = checkOptions(document, route, path)
     const same = seen.get(conditionsOf(route))
-    if (same) document.add(at, `is never reached: routes[${same[1]}] matches the same requests`)
+    if (same === path) document.add(at, 'has a path or host twice; remove one')
+    else if (same)
+      document.add(at, `is never reached: routes[${same[1]}] matches the same requests`)
     else seen.set(conditionsOf(route), path)
 
     let checked: Route = route
@@ -67,19 +63,28 @@ export async function checkRoutes(document: ConfigDocument): Promise<CheckedRout
     } else if ('worker' in route) {
       checked = { ...route, worker: await modules.add('worker', route.worker, path) }
     } else if ('files' in route) {
-      if (!route.path.endsWith('/*')) {
-        document.add(at, 'must end with `/*`, which is the name of the file')
+      if (!route.path.endsWith('/*') && !isRegexPath(route.path) && route.rewrite === undefined) {
+        document.add(
+          at,
+          'must end with `/*`, which is the name of the file; for one file, write `file`',
+        )
       }
       checked = { ...route, files: resolve(folder, route.files) }
     } else if ('upstreams' in route) {
       checkEntries(document, route, path, urlRules)
-      checkRules(document, route, path, rules)
-      checked = withTlsFiles(route, folder)
-    } else if ('redirect' in route && route.redirect.includes('//{host}') && !route.host) {
+      if (route.backend === undefined) checkRules(document, route, path, rules)
+      if (route.tryFiles) checked = { ...route, tryFiles: resolve(folder, route.tryFiles) }
+    } else if (
+      'redirect' in route &&
+      route.redirect.includes('//{host}') &&
+      !route.host &&
+      !route.anyHost
+    ) {
       const words =
-        'has `{host}`, which requires `host` on the route; otherwise clients could choose the target'
+        'has `{host}`, which requires `host` on the route; otherwise clients could choose the target; to allow that, set `anyHost: true`'
       document.add([...path, 'redirect'], words)
     }
+    checked = await userFiles.addTo(checked, path)
     routes.push(mapOptions(checked, 'mapFiles', (file) => resolve(folder, file)))
   }
   for (const [path, value] of document.list('listeners')) {
@@ -99,50 +104,28 @@ export async function checkRoutes(document: ConfigDocument): Promise<CheckedRout
   return { routes, tasks: modules.tasks, classes: modules.classes }
 }
 
-export function checkUpstreams(
-  document: ConfigDocument,
-  upstreams: readonly WeighedEntry[],
-  scheme: 'http' | 'tcp',
-  path: KeyPath,
-): void {
-  for (const [url, at] of urlsAt(upstreams, path)) {
-    if (parseUpstream(url, scheme) === undefined) document.add(at, upstreamWords(url, scheme))
-  }
-  const isNone = (entry: WeighedEntry): boolean => !isText(entry) && entry.weight === 0
-  if (upstreams.length > 0 && upstreams.every(isNone)) {
-    document.add(path, 'needs an entry whose weight is not 0')
-  }
-}
-
+/** Checks what the route at `path` requires of its upstreams. */
 function checkEntries(
   document: ConfigDocument,
-  { upstreams, forwarder }: UpstreamsRoute,
+  route: UpstreamsRoute,
   path: KeyPath,
   urlRules: readonly UrlRule[],
 ): void {
-  checkUpstreams(document, upstreams, 'http', [...path, 'upstreams'])
-  const seen = new Set<string>()
-  for (const [url, at] of urlsAt(upstreams, [...path, 'upstreams'])) {
+  const { upstreams, forwarder, backend } = route
+  const base = backend === undefined ? path : ['backends', backend]
+  for (const [url, at] of urlsAt(upstreams, [...base, 'upstreams'])) {
     const normal = normalUpstream(url)
     const broken = urlRules.find(([pattern]) => !pattern.test(normal))
     if (forwarder === 'http-proxy' && !normal.startsWith('http://')) {
       document.add(at, 'must be `http://…` with `forwarder: http-proxy`')
     } else if (broken) document.add(at, broken[1])
-    else if (seen.has(normal)) document.add(at, 'is in the list twice')
-    seen.add(normal)
   }
-  for (const [index, entry] of upstreams.entries()) {
-    if (isText(entry)) continue
-    const at: KeyPath = [...path, 'upstreams', index]
+  for (const [index, entry] of entriesOf(route).entries()) {
     if (entry.sendProxyProtocol && forwarder === 'http-proxy') {
-      document.add([...at, 'sendProxyProtocol'], 'cannot be used with `forwarder: http-proxy`')
-    }
-    if (!entry.tls) continue
-    if (urlsOf(entry).some((url) => !/^(https|h2):/.test(normalUpstream(url)))) {
-      document.add([...at, 'tls'], 'is only allowed for `https://` and `h2://`')
-    }
-    if ((entry.tls.cert === undefined) !== (entry.tls.key === undefined)) {
-      document.add([...at, 'tls'], 'needs both `cert` and `key`, or neither')
+      document.add(
+        [...base, 'upstreams', index, 'sendProxyProtocol'],
+        'cannot be used with `forwarder: http-proxy`',
+      )
     }
   }
 }
@@ -165,27 +148,15 @@ function checkOptions(document: ConfigDocument, route: Route, path: KeyPath): Ur
   return urlRules
 }
 
-function withTlsFiles(route: UpstreamsRoute, folder: string): UpstreamsRoute {
-  const absolute = (file: string | undefined) => file && resolve(folder, file)
-  const upstreams = route.upstreams.map((entry) => {
-    if (isText(entry) || !entry.tls) return entry
-    const { ca, cert, key } = entry.tls
-    const files = { ca: absolute(ca), cert: absolute(cert), key: absolute(key) }
-    return { ...entry, tls: { ...entry.tls, ...files } }
-  })
-  return { ...route, upstreams }
-}
-
 /** Routes can share an upstream, which has only one set of health, outlier and TLS settings. */
 function checkRules(
   document: ConfigDocument,
-  { upstreams, health, outliers }: UpstreamsRoute,
+  route: UpstreamsRoute,
   path: KeyPath,
   rules: UpstreamRules,
 ): void {
-  for (const entry of upstreams) {
-    const { tls, sendProxyProtocol } = isText(entry) ? {} : entry
-    for (const url of urlsOf(entry)) {
+  for (const { urls, health, outliers, tls, sendProxyProtocol } of entriesOf(route)) {
+    for (const url of urls) {
       for (const [name, value] of Object.entries({ health, outliers, tls, sendProxyProtocol })) {
         if (value === undefined) continue
         const text = JSON.stringify(value)
@@ -202,15 +173,13 @@ function checkRules(
   }
 }
 
-function isText(entry: WeighedEntry): entry is string {
-  return typeof entry === 'string'
-}
-
 const SEGMENT = /^(?::[A-Za-z_][A-Za-z0-9_]*|[^:*?#\s\\]+)$/
 
 function patternProblems(route: Route): string[] {
   const problems: string[] = []
-  const segments = route.path.slice(1).split('/')
+  const segments = isRegexPath(route.path)
+    ? [...namesIn(route.path)]
+    : route.path.slice(1).split('/')
   const names = segments.filter((segment) => segment.startsWith(':'))
   for (const [index, segment] of segments.entries()) {
     const last = index === segments.length - 1
@@ -238,8 +207,18 @@ function patternProblems(route: Route): string[] {
 }
 
 /** The conditions of a route as text. The names of its segments do not matter. */
-function conditionsOf({ path, host, scheme, methods, headers, query }: Route): string {
-  return JSON.stringify([path.replace(/:[^/]+/g, ':'), host, scheme, methods, headers, query])
+function conditionsOf({
+  path,
+  host,
+  listener,
+  scheme,
+  methods,
+  headers,
+  cookies,
+  query,
+}: Route): string {
+  const pattern = isRegexPath(path) ? path : path.replace(/:[^/]+/g, ':')
+  return JSON.stringify([pattern, host, listener, scheme, methods, headers, cookies, query])
 }
 
 class Modules {

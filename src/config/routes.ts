@@ -25,25 +25,31 @@ export function nodeKeyOf(each: object): 'task' | 'worker' | undefined {
 }
 
 /** Identifies a route in metrics, also after a reload. Routes that differ in other terms share it. */
-export function nameOfRoute({ host, path }: Pick<Route, 'host' | 'path'>): string {
-  return `${host ?? ''}${path}`
+export function nameOfRoute({
+  name,
+  listener,
+  host,
+  path,
+}: Pick<Route, 'name' | 'listener' | 'host' | 'path'>): string {
+  return name ?? `${listener === undefined ? '' : `${listOf(listener)[0]} `}${host ?? ''}${path}`
+}
+
+/** The position of a route in the file. `order`: that in `Config.routes`. */
+export function positionOf({ position }: Pick<Route, 'position'>, order: number): number {
+  return position ?? order
+}
+
+/** `routes[2] (/api/*)`, for messages. */
+export function routeLabel(route: Route, order: number): string {
+  return `routes[${positionOf(route, order)}] (${route.path})`
+}
+
+/** The values of a setting that takes one or a list. */
+export function listOf<T>(value: T | readonly T[] | undefined): readonly T[] {
+  return value === undefined ? [] : ([value].flat() as T[])
 }
 
 export type UpstreamsRoute = Extract<Route, { upstreams: unknown }>
-
-export type UpstreamEntry = UpstreamsRoute['upstreams'][number]
-
-export function upstreamTlsOf(routes: readonly Route[]) {
-  const found = new Map<string, NonNullable<Exclude<UpstreamEntry, string>['tls']>>()
-  for (const route of routes) {
-    if (!('upstreams' in route)) continue
-    for (const entry of route.upstreams) {
-      if (typeof entry === 'string' || !entry.tls) continue
-      for (const url of urlsOf(entry)) found.set(url, entry.tls)
-    }
-  }
-  return found
-}
 
 /** An entry of any list of upstreams. */
 export type WeighedEntry =

@@ -25,13 +25,17 @@ import {
 } from './schema/members.ts'
 import { routeSchema } from './schema/routes.ts'
 import { schedulesSchema } from './schema/schedules.ts'
+import { type BackendSettings, backendsSchema } from './schema/upstreams.ts'
+import { port } from './schema/values.ts'
 
 export const configSchema = z
   .strictObject({
     map: z
       .string()
       .default('./cluster.yaml')
-      .describe('File of the cluster map, relative to this file.'),
+      .describe(
+        'The cluster file, relative to this file. If none is named, the default does not exist and nothing needs a node, the cluster is one front, `f1`.',
+      ),
     key: z
       .union([z.string(), z.array(z.string()).min(1).max(KEYS_MAX)])
       .default('')
@@ -67,6 +71,7 @@ export const configSchema = z
       .describe(
         'Routes for HTTP requests. The first route that matches is used. Required if a listener accepts HTTP.',
       ),
+    backends: backendsSchema,
     cloudflare: z
       .string()
       .optional()
@@ -87,6 +92,9 @@ export const configSchema = z
           .describe(
             'Timing of failure detection. `local`: detects a failed member in half a second; for one machine or one switch. `quick`: in a quarter of a second; for a quiet network and CPUs that are never busy. `lan`: slower; for a busy network or many members. `wan`: for members in distant locations.',
           ),
+        port: port
+          .optional()
+          .describe('Without a cluster file: port of gossip, at 127.0.0.1. Default: 7100.'),
       })
       .prefault({})
       .describe('Failure detection between members.'),
@@ -121,9 +129,46 @@ export const configSchema = z
 export type NodeEntry = z.output<typeof nodeEntrySchema>
 export type FrontEntry = z.output<typeof frontEntrySchema>
 export type ClusterMap = z.output<typeof mapSchema>
-export type Listener = z.output<typeof listenerSchema>
-export type Route = z.output<typeof routeSchema>
+export type WrittenListener = z.output<typeof listenerSchema>
+export type WrittenRoute = z.output<typeof routeSchema>
 export type ConfigFile = z.output<typeof configSchema>
+
+/** A group of servers. The loader copies a named one into each route and listener that uses it. */
+export type Backend = BackendSettings & {
+  /** Its name in `backends`. */
+  readonly backend?: string | undefined
+  /** By URL: the names of the servers that other backends check differently. */
+  readonly serverNames?: Readonly<Record<string, string>>
+}
+
+type WithBackend<T> = T extends { upstreams: unknown } ? Omit<T, keyof Backend> & Backend : T
+
+export type SniRule = Pick<
+  Extract<WrittenListener, { sni: unknown }>['sni'][number],
+  'names' | 'alpn'
+> &
+  Backend
+
+type WithRules<T> = T extends { sni: unknown } ? Omit<T, 'sni'> & { sni: SniRule[] } : T
+
+export type Listener = WithRules<WithBackend<Exclude<WrittenListener, { backend: string }>>>
+
+/** A route with lists becomes one route for each path and host. */
+type WithOnePath<T> = T extends unknown
+  ? Omit<T, 'path' | 'host'> & {
+      /** A regular expression has a `~` before it. */
+      path: string
+      host?: string | undefined
+      /** The position in the file, which the routes of a list share. See `positionOf`. */
+      position?: number
+      /** See `nameOfRoute`. */
+      name?: string
+    }
+  : never
+
+export type Route = WithOnePath<
+  WithBackend<Exclude<WrittenRoute, { backend: string } | { file: string }>>
+>
 
 export type { ClassConfig, ClassOptions, Near } from './schema/classes.ts'
 export type { Schedule } from './schema/schedules.ts'
@@ -132,10 +177,17 @@ export type { Schedule } from './schema/schedules.ts'
 export type ModuleName = string
 
 /** A validated configuration as the processes use it. All paths are absolute. */
-export interface Config extends Omit<ConfigFile, 'map' | 'classes' | 'key' | 'keyFile'> {
+export interface Config
+  extends Omit<ConfigFile, 'map' | 'classes' | 'key' | 'keyFile' | 'routes' | 'listeners'> {
+  routes: Route[]
+  listeners: Listener[]
+  /** The files of users that `routes` contain. */
+  readonly userFiles?: readonly string[]
   /** Absolute path of the configuration file. */
   readonly file: string
   readonly mapFile: string
+  /** `mapFile` does not exist, and the cluster is one front. */
+  readonly isStandalone?: boolean
   readonly map: ClusterMap
   /** The cluster keys. The first is used, all are accepted. Empty: messages are not encrypted. */
   readonly keys: readonly string[]

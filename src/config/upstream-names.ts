@@ -3,10 +3,12 @@
  * drains, counters and session affinity all use the name from the configuration.
  */
 import { posix } from 'node:path'
+import { isDeepStrictEqual } from 'node:util'
 import { formatAddress, parseUpstream, plainHost } from '../base/address.ts'
 import { mapOptions, optionServers } from '../route/options/list.ts'
+import { backendsOf, entriesOf } from './backends.ts'
 import { urlsOf, type WeighedEntry } from './routes.ts'
-import type { Config, Listener, Route } from './schema.ts'
+import type { Backend, Config, Listener, Route } from './schema.ts'
 
 /** Returns the same text for all spellings of an upstream. */
 export function normalUpstream(url: string): string {
@@ -42,27 +44,65 @@ export function withUpstreamNames({ routes, listeners }: Served): Served {
       const { url } = entry
       return Object.assign({}, entry, { url: typeof url === 'string' ? name(url) : url.map(name) })
     })
+  const spelled = {
+    routes: routes.map((route) => mapOptions(route, 'mapServers', name)),
+    listeners,
+  }
+  return withServerNames(
+    mapBackends(spelled, ({ upstreams }) => ({ upstreams: renamed(upstreams) })),
+  )
+}
+
+/**
+ * A server that backends check differently, as the primary and as a replica, has one health for each of them. So it
+ * is one upstream for each, with the backend or listener in its name. Unnamed backends of routes have to agree.
+ */
+function withServerNames(served: Served): Served {
+  const usesOf = (backend: Backend) =>
+    entriesOf(backend).flatMap(({ urls, health, outliers, tls, sendProxyProtocol }) =>
+      urls.map((url) => ({ url, health, all: [health, outliers, tls, sendProxyProtocol] })),
+    )
+  const uses = Map.groupBy(
+    [...served.routes, ...served.listeners].flatMap(backendsOf).flatMap(usesOf),
+    ({ url }) => url,
+  )
+  const differing = (what: 'health' | 'all'): Set<string> =>
+    new Set(
+      [...uses.keys()].filter((url) =>
+        uses.get(url)!.some((use, _, [first]) => !isDeepStrictEqual(use[what], first![what])),
+      ),
+    )
+  const [inHealth, inAny] = [differing('health'), differing('all')]
+  return mapBackends(served, (backend, address) => {
+    const suffix = backend.backend ?? address
+    if (suffix === undefined) return {}
+    const own = usesOf(backend).filter(({ url, health }) =>
+      backend.backend === undefined ? health !== undefined && inHealth.has(url) : inAny.has(url),
+    )
+    return { serverNames: Object.fromEntries(own.map(({ url }) => [url, `${url}#${suffix}`])) }
+  })
+}
+
+/** Changes keys of each backend. `address`: that of its listener. */
+function mapBackends(
+  { routes, listeners }: Served,
+  change: (backend: Backend, address?: string) => Partial<Backend>,
+): Served {
   return {
-    routes: routes.map((route) => {
-      const named = mapOptions(route, 'mapServers', name)
-      return 'upstreams' in named ? { ...named, upstreams: renamed(named.upstreams) } : named
-    }),
+    routes: routes.map((route) => ('upstreams' in route ? { ...route, ...change(route) } : route)),
     listeners: listeners.map((listener) => {
       if (!('upstreams' in listener)) return listener
-      const upstreams = renamed(listener.upstreams)
-      if (!('sni' in listener)) return { ...listener, upstreams }
-      const sni = listener.sni.map((rule) => ({ ...rule, upstreams: renamed(rule.upstreams) }))
-      return { ...listener, upstreams, sni }
+      const changed = <B extends Backend>(one: B): B => ({ ...one, ...change(one, listener.tcp) })
+      return changed('sni' in listener ? { ...listener, sni: listener.sni.map(changed) } : listener)
     }),
   }
 }
 
 /** All servers that a route or listener names. */
-export function upstreamUrls(owner: Route | Listener): string[] {
+function upstreamUrls(owner: Route | Listener): string[] {
   return [
-    ...('upstreams' in owner ? owner.upstreams.flatMap(urlsOf) : []),
+    ...backendsOf(owner).flatMap(({ upstreams }) => upstreams.flatMap(urlsOf)),
     ...('path' in owner ? optionServers(owner) : []),
-    ...('sni' in owner ? owner.sni : []).flatMap(({ upstreams }) => upstreams.flatMap(urlsOf)),
   ]
 }
 

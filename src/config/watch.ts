@@ -115,7 +115,10 @@ export class ConfigWatch {
       // Loaded on demand: the parser and the schema are large, and most members never see a change.
       const { loadConfig } = await import('./load.ts')
       const { mapFile } = this.#options
-      config = await loadConfig(this.#current.file, mapFile === undefined ? {} : { mapFile })
+      config = await loadConfig(this.#current.file, {
+        ...(mapFile && { mapFile }),
+        needsMap: !this.#current.isStandalone,
+      })
       await refuseMap(this.#current, config)
     } catch (thrown) {
       this.#refuse(toAriesError(thrown, 'ARIES_E_CONFIG'))
@@ -136,9 +139,9 @@ export class ConfigWatch {
   }
 }
 
-function filesOf({ file, mapFile, keyFile, project }: Config): string[] {
+function filesOf({ file, mapFile, keyFile, project, userFiles = [] }: Config): string[] {
   const own = [file, mapFile, keyFile, environmentFile()].filter((each) => each !== undefined)
-  return [...own, ...(project?.files ?? [])]
+  return [...own, ...userFiles, ...(project?.files ?? [])]
 }
 
 async function refuseMap(before: Config, after: Config): Promise<void> {
@@ -146,7 +149,13 @@ async function refuseMap(before: Config, after: Config): Promise<void> {
   const words = mapRefusal(before.map, after.map)
   if (words === undefined) return
   const problems = new Problems(after.mapFile)
-  problems.addAt(after.mapFile, undefined, words)
+  if (after.isStandalone)
+    problems.addAt(
+      after.file,
+      undefined,
+      'to change `admin.port` or `gossip.port`, stop the front and start it again',
+    )
+  else problems.addAt(after.mapFile, undefined, words)
   throw problems.toError()
 }
 

@@ -7,6 +7,7 @@
 import { closeSync } from 'node:fs'
 import { RecordedRequests } from '../admin/recorded-requests.ts'
 import type { TrafficInfo } from '../admin/traffic-info.ts'
+import type { UpstreamInfo } from '../admin/upstream-info.ts'
 import { parseAddress } from '../base/address.ts'
 import type { Certificate } from '../base/certificate.ts'
 import { Tokens } from '../base/keys.ts'
@@ -31,7 +32,7 @@ import type { Inheritance } from './handover/handover.ts'
 import { UpstreamStates } from './health/upstream-states.ts'
 import { Certificates } from './listeners/certificates.ts'
 import type { ListeningSocket } from './listeners/inherited.ts'
-import { type ListenerAddress, listenerKey, parseListeners, probe } from './listeners/listen.ts'
+import { type ListenerAddress, listenerKey, parseListener, probe } from './listeners/listen.ts'
 import { nodeWarnings } from './listeners/node-holes.ts'
 import type { FrontStats, TrafficSum } from './metrics/metrics.ts'
 import { INTERVAL_MS, TrafficHistory } from './metrics/traffic-history.ts'
@@ -141,6 +142,7 @@ export class Front {
           rates: this.#rates.buffer,
           nodes: this.#writer.views(deps.membership.members()),
           names: this.states.names,
+          down: this.states.down(),
           unhealthy: this.states.unhealthy(),
           draining: this.states.draining(),
           challenges: this.#challenges,
@@ -162,7 +164,7 @@ export class Front {
     await this.certificates.load(this.#config)
     const inherited = this.#inheritance
     const ports = new Map(inherited?.sockets.map(({ listener, port }) => [listener, port]))
-    this.#listeners = await probeNew(parseListeners(listeners), ports)
+    this.#listeners = await probeNew(listeners.map(parseListener), ports)
     closeUnused(inherited?.sockets ?? [], this.#listeners)
     await this.states.lookUp(table, this.#listeners)
     await this.#setAcme(this.#config)
@@ -282,6 +284,14 @@ export class Front {
     return this.#overload.report(this.#config.routes, this.traffic())
   }
 
+  /** The state of each upstream, with its latency. */
+  upstreams(): UpstreamInfo[] {
+    const traffic = this.traffic()
+    return this.states
+      .list()
+      .map((info) => ({ ...info, p99Ms: this.#history.p99MsOf(info.url, traffic) }))
+  }
+
   /** Traffic of the last 15 minutes. */
   recentTraffic(): TrafficInfo {
     return this.#history.info(this.traffic(), performance.now())
@@ -291,7 +301,7 @@ export class Front {
     const table = new RouteTable(config.routes)
     if (config.accessLog) await checkAccessFile(config.accessLog.file)
     const open = new Map(this.#listeners.map((each) => [listenerKey(each), each.port]))
-    const listeners = await probeNew(parseListeners(config.listeners), open)
+    const listeners = await probeNew(config.listeners.map(parseListener), open)
     const before = this.#shardConfig(this.#config, this.#listeners)
     await this.certificates.load(config)
     await this.states.lookUp(table, listeners)

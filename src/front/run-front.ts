@@ -80,7 +80,10 @@ class RunningFront implements Running {
       metrics: FRONT_METRICS,
       figures: () => ({ front: this.#front, addresses: this.#addresses }),
       addresses: () => this.#addresses,
-      upstreams: this.#front.states,
+      upstreams: {
+        list: () => this.#front.upstreams(),
+        drain: (url, boundMs) => this.#front.states.drain(url, boundMs),
+      },
       requests: this.#front.requests,
       traffic: () => this.#front.recentTraffic(),
       replace: () => this.#replace('admin API'),

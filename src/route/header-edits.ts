@@ -1,6 +1,8 @@
 /** What `requestHeaders` and `responseHeaders` share: headers to remove, set and add, with variables of the request. */
 import type { z } from 'zod'
+import type { HeaderFields } from './headers.ts'
 import type { RouteProblems, Values } from './option.ts'
+import { Regex, renewRegexSteps } from './regex.ts'
 import type { RequestHead } from './request.ts'
 import { cookieOf } from './request-key.ts'
 
@@ -9,7 +11,10 @@ const VARIABLE =
   /\{\{|\{(client|scheme|host|method|path|query|(?:header|cookie):[!#$%&'*+.^_`|~0-9A-Za-z-]+)\}/g
 
 /** `isOwn`: whether only the front may write that header. */
-export function editSchema({ z, fieldName, fieldValue }: Values, isOwn: (name: string) => boolean) {
+export function editSchema(
+  { z, fieldName, fieldValue, regex }: Values,
+  isOwn: (name: string) => boolean,
+) {
   const fieldTemplate = fieldValue.refine(
     (text) => !text.replace(VARIABLE, '').includes('{'),
     'has a `{` that does not start a variable; write `{{` for a literal brace',
@@ -26,10 +31,12 @@ export function editSchema({ z, fieldName, fieldValue }: Values, isOwn: (name: s
     set: lines('Headers to set. They replace headers of the same name.'),
     add: lines('Headers to add. Existing headers of the same name are kept.'),
     remove: z
-      .array(name)
+      .array(z.union([name, regex]))
       .max(100)
       .optional()
-      .describe('Headers to remove, before `set` and `add` apply.'),
+      .describe(
+        'Headers to remove, before `set` and `add` apply. `{ regex: ^x-debug- }` removes all whose name matches in any case, except those that only the front may set.',
+      ),
   })
 }
 
@@ -45,6 +52,52 @@ export function checkEdits(
     for (const [name, text] of Object.entries(config?.[action] ?? {})) {
       // A header may contain the whole pattern as the name of the route.
       problems.checkPlainText([key, action, name], text.replaceAll(problems.path, ''))
+    }
+  }
+}
+
+/** The list `remove` of an option. */
+export class Removals {
+  readonly #names: readonly string[]
+  readonly #patterns: readonly Regex[]
+  readonly #isOwn: (name: string) => boolean
+
+  constructor({ remove = [] }: EditConfig, isOwn: (name: string) => boolean) {
+    this.#names = remove.flatMap((each) => (typeof each === 'string' ? each.toLowerCase() : []))
+    this.#patterns = remove.flatMap((each) =>
+      typeof each === 'string' ? [] : new Regex(each.regex, true),
+    )
+    this.#isOwn = isOwn
+  }
+
+  /** Returns a test for the names of one head, in lower case. */
+  newTest(): (name: string) => boolean {
+    renewRegexSteps()
+    return (name) => this.#names.includes(name) || this.#matches(name)
+  }
+
+  #matches(name: string): boolean {
+    // Some servers read `_` as `-`.
+    const dashed = name.replaceAll('_', '-')
+    if (this.#isOwn(dashed)) return false
+    try {
+      return this.#patterns.some(
+        (each) => each.find(name) ?? (dashed !== name && each.find(dashed)),
+      )
+    } catch {
+      // Long names must not let a header slip through.
+      return true
+    }
+  }
+
+  /** Patterns leave the `guarded` headers, which the front has set itself. */
+  applyTo(fields: HeaderFields, guarded?: readonly string[]): void {
+    for (const name of this.#names) fields.remove(name)
+    if (this.#patterns.length === 0) return
+    const isRemoved = this.newTest()
+    for (const [name] of fields.pairs()) {
+      const lower = name.toLowerCase()
+      if (isRemoved(lower) && !guarded?.includes(lower)) fields.remove(lower)
     }
   }
 }

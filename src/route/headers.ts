@@ -10,6 +10,7 @@ export interface HeaderFields {
   get(name: string): string | undefined
   /** All values, joined. */
   list(name: string): string | undefined
+  pairs(): HeaderPairs
   add(name: string, value: string): void
   remove(name: string): void
 }
@@ -18,6 +19,8 @@ export interface HeaderFields {
 export const TOKEN = /^[!#$%&'*+.^_`|~0-9A-Za-z-]+$/
 /** Also a token (RFC 6265 §4.1.1). */
 export const COOKIE_NAME = TOKEN
+
+export const SAME_SITE = { strict: 'Strict', lax: 'Lax', none: 'None' } as const
 
 /** Headers that frame a message or belong to the connection. Only the front writes them. */
 export const OWN_HEADERS =

@@ -10,8 +10,11 @@ import type { HeaderPairs } from './headers.ts'
 import type { RateTable } from './rate-table.ts'
 import type { Server, Step } from './step.ts'
 
-/** The routes that may have an option. `forwarding`: those with a task, a worker, upstreams or files. */
-export type Scope = 'all' | 'forwarding' | 'upstreams'
+/**
+ * The routes that may have an option. `forwarding`: those with a task, a worker, upstreams or files. An option of the
+ * scope `backend` is written beside the list of upstreams.
+ */
+export type Scope = 'all' | 'forwarding' | 'upstreams' | 'backend'
 
 export interface RouteOption<
   On extends Scope,
@@ -65,6 +68,7 @@ export interface Values {
   readonly text: z.ZodString
   readonly fieldName: z.ZodString
   readonly fieldValue: z.ZodString
+  readonly regex: z.ZodType<{ regex: string }>
   /** An address, a subnet or `unix`. */
   readonly trustable: z.ZodString
 }

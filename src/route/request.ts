@@ -7,8 +7,8 @@ import type { Spelling } from './path-spelling.ts'
 export interface ClientIdentity {
   /** Set if the certificate is valid. */
   readonly login?: Login
-  /** The name and the value of `subjectHeader`. */
-  readonly header?: readonly [name: string, subject: string]
+  /** The headers that tell targets about the certificate, if the listener has any. */
+  readonly headers?: HeaderPairs
   /** Why the client may not send requests. */
   readonly fault?: string
   /** The time at which the check may have another result, by `Date.now()`. Undefined: never. */
@@ -31,6 +31,8 @@ export interface GrpcTranslation {
   decoded(piece: Buffer): Buffer
 }
 
+export type ValueTest = (value: string) => boolean
+
 /** A parsed and validated request head. Header names are as sent; look-ups ignore case. */
 export interface RequestHead {
   readonly method: string
@@ -47,7 +49,7 @@ export interface RequestHead {
   /** First value of a header; undefined when absent. `name` in lower case. */
   header(name: string): string | undefined
   /** Whether one of the lines of a header has that value. `name` in lower case. */
-  hasHeader(name: string, value: string): boolean
+  hasHeader(name: string, value: string | ValueTest): boolean
   /** Name and value pairs in order, as sent. */
   readonly headers: HeaderPairs
   /** Replaces all lines of a header. Undefined: removes them. `value`: valid, as on the wire. */
@@ -65,6 +67,8 @@ export interface RequestHead {
   /** The protocol that the client offers in `Upgrade`. The planner removes an offer that its route cannot take. */
   upgrade: string | undefined
   readonly remoteAddress: string
+  /** The `name` of the listener that has accepted the client. */
+  readonly listener?: string | undefined
   /** Undefined if the listener requests no certificates. */
   readonly identity?: ClientIdentity | undefined
   /** The headers by which the client may identify itself, as one text. Read it before a login changes them. */

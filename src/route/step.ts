@@ -41,7 +41,7 @@ export interface Step {
   response?(response: ResponseHead, request: RequestHead): void
   /** May drop the response. `reply`: one of the front takes its status and headers. `repeat`: asks the target again. */
   review?(response: ResponseHead, request: RequestHead): 'reply' | 'repeat' | undefined
-  /** May convert the body, and edits the head for that. The first filter counts. `sink`: undefined without a body. */
+  /** May convert the body, and edits the head for that. Filters form a chain. `sink`: undefined without a body. */
   body?(
     response: ResponseHead,
     request: RequestHead,
@@ -103,6 +103,8 @@ export interface ResponseHead {
   readonly contentLength: number
   /** HTTP/2: the response ends with this head. */
   readonly ended: boolean
+  /** The code of the error, if Aries has made the response in place of an application. */
+  readonly fault?: string | undefined
   /** Call it when a filter changes the length of the body. */
   recode(): void
 }

@@ -89,7 +89,7 @@ t.test('checks many routes in little time that differ only in a header', (t) => 
   routes.push({ ...rest, headers: { a: '1', 'x-tenant': 'new' } })
   const listeners = [{ http: '127.0.0.1:1' }]
   const config = configSchema.parse({ listeners, routes: [rest] })
-  t.strictSame(routeWarnings({ ...config, routes }), [
+  t.strictSame(routeWarnings({ ...config, listeners, routes }), [
     `routes[${count}] (/*) is never reached: routes[7] (/*) takes its requests`,
     `routes[${count + 2}] (/*) is never reached: routes[${count + 1}] (/*) takes its requests`,
   ])

@@ -36,7 +36,7 @@ export function testConfig(parts: Record<string, unknown>): Config {
   })
   const { key, keyFile: _keyFile, ...settings } = file
   return {
-    ...settings,
+    ...(settings as typeof settings & Pick<Config, 'routes' | 'listeners'>),
     keys: [key].flat().filter((each) => each !== ''),
     keyFile: undefined,
     file: '/aries.yaml',
@@ -59,7 +59,7 @@ export function requestHead(
 
 /** A client that is not trusted, of a front with the defaults. */
 export function senderOf(address: string): Sender {
-  const init = { connectTo: [], forwarded: false, via: undefined }
+  const init = { connectTo: [], uriBytesMax: 8_192, forwarded: false, via: undefined }
   return { address, scheme: 'http', trust: undefined, lines: '', init }
 }
 

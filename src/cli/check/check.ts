@@ -5,7 +5,7 @@ import { count, requestsText, routesTable } from '../../admin/text.ts'
 import { folderProblem, reasonOf } from '../../base/files.ts'
 import { loadConfig } from '../../config/load.ts'
 import { loadPlatform } from '../../config/project-platform.ts'
-import { usesAcme } from '../../config/routes.ts'
+import { positionOf, usesAcme } from '../../config/routes.ts'
 import type { Config } from '../../config/schema.ts'
 import { sqliteFile, storeWarnings } from '../../config/store.ts'
 import { formatFile, Problems } from '../../config/text/problems.ts'
@@ -119,22 +119,24 @@ export async function check(options: ConfigOptions & { readonly json?: boolean }
   const certificateWarnings = await checkCertificates(config)
   const moduleWarnings = await checkFiles(config)
   const warnings = [
-    ...(await projectWarnings(config)),
-    ...localeWarnings(config),
-    ...moduleWarnings,
-    ...routeWarnings(config),
-    ...valueWarnings,
-    ...gapWarnings(config),
-    ...virtualAddressWarnings(config),
-    ...missingFiles(config),
-    ...keyWarnings(config),
-    ...jobFolderWarnings(config),
-    ...storeWarnings(config.store),
-    ...openStoreWarnings(config),
-    ...ownStoreWarnings(config),
-    ...certificateWarnings,
-    ...nodeWarnings(config),
-    ...(await memberCertificateWarnings(config)),
+    ...new Set([
+      ...(await projectWarnings(config)),
+      ...localeWarnings(config),
+      ...moduleWarnings,
+      ...routeWarnings(config),
+      ...valueWarnings,
+      ...gapWarnings(config),
+      ...virtualAddressWarnings(config),
+      ...missingFiles(config),
+      ...keyWarnings(config),
+      ...jobFolderWarnings(config),
+      ...storeWarnings(config.store),
+      ...openStoreWarnings(config),
+      ...ownStoreWarnings(config),
+      ...certificateWarnings,
+      ...nodeWarnings(config),
+      ...(await memberCertificateWarnings(config)),
+    ]),
   ]
   for (const warning of options.json ? [] : warnings) remark(`warning: ${warning}`)
   const { file, mapFile, map } = config
@@ -148,10 +150,14 @@ export async function check(options: ConfigOptions & { readonly json?: boolean }
     printJson({ file, mapFile, cluster, epoch, members, ...addresses, routes, warnings, readings })
     return
   }
-  print(`${formatFile(file)} is valid: ${count(config.routes.length, 'route')}`)
+  print(
+    `${formatFile(file)} is valid: ${count(new Set(config.routes.map(positionOf)).size, 'route')}`,
+  )
   for (const reading of readings) print(`  ${reading}`)
   print(
-    `${formatFile(mapFile)} is valid: cluster ${map.cluster}, epoch ${map.epoch}, ${count(map.nodes.length, 'node')}, ${count(map.fronts.length, 'front')}${map.join ? `, up to ${map.join.max} more may join` : ''}`,
+    config.isStandalone
+      ? `there is no cluster file: one front, with its admin API at 127.0.0.1:${map.fronts[0]!.admin}`
+      : `${formatFile(mapFile)} is valid: cluster ${map.cluster}, epoch ${map.epoch}, ${count(map.nodes.length, 'node')}, ${count(map.fronts.length, 'front')}${map.join ? `, up to ${map.join.max} more may join` : ''}`,
   )
   for (const line of [...virtualAddressLines(config), ...heapLines(config)]) print(line)
   if (config.routes.length > 0) print(`\n${routesTable(config.routes)}`)

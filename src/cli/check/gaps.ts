@@ -1,12 +1,15 @@
 /** Finds requests that bypass the login or address rules of a route by another route to the same target. */
 
-import { urlsOf } from '../../config/routes.ts'
+import { listOf, routeLabel, urlsOf } from '../../config/routes.ts'
+import type { WantedValue } from '../../config/schema/routes.ts'
 import type { Config, Route } from '../../config/schema.ts'
+import { isRegexPath } from '../../config/text/key-parts.ts'
 import { fillTemplate, PathPattern } from '../../config/text/path-pattern.ts'
 import { normalUpstream } from '../../config/upstream-names.ts'
 import { RouteIndex } from '../../front/routes/route-index.ts'
 import { RouteTable } from '../../front/routes/routes.ts'
 import { encodePath, spellingOf } from '../../route/path-spelling.ts'
+import type { ValueTest } from '../../route/request.ts'
 
 /** A route, indexed by the path that it requests from its target. */
 interface ServingRoute {
@@ -43,7 +46,7 @@ export function gapWarnings({ routes }: Pick<Config, 'routes'>): string[] {
       const gap = missing && gapBetween(order, route, otherRoute, matches)
       if (gap === undefined) continue
       warnings.push(
-        `routes[${order}] (${route.path}) ${missing}, but routes[${otherRoute.order}] (${otherRoute.route.path}) leads to the same place without that, for requests ${gap}`,
+        `${routeLabel(route, order)} ${missing}, but ${routeLabel(otherRoute.route, otherRoute.order)} leads to the same place without that, for requests ${gap}`,
       )
       break
     }
@@ -70,9 +73,11 @@ function guardsOf({ auth, allow, deny, satisfy }: Route): string[] {
 
 /** The targets of a route, each with the pattern of the paths requested from it. */
 function targetsOf(route: Route): [target: string, path: string][] {
+  // No sample path can be made from a regular expression.
+  if (isRegexPath(route.path)) return []
   if ('task' in route) return [[route.task, route.path]]
   if ('worker' in route) return [[route.worker, route.path]]
-  if ('files' in route) return [['files', `${route.files}/*`]]
+  if ('files' in route) return [['files', `${route.files}${route.rewrite ?? '/*'}`]]
   if (!('upstreams' in route)) return []
   const path = route.rewrite ?? route.path
   return route.upstreams.flatMap(urlsOf).map((url) => [normalUpstream(url), path])
@@ -138,6 +143,8 @@ function gapBetween(
     method: method ?? methods[0]!,
     scheme: other.scheme ?? route.scheme ?? 'https',
     host: exampleHost(route.host, other.host),
+    listener: listOf(route.listener ?? other.listener)[0],
+    cookies: { ...route.cookies, ...other.cookies },
     headers: { ...route.headers, ...other.headers },
     query: { ...route.query, ...other.query },
   }
@@ -150,8 +157,10 @@ function gapBetween(
   const otherScheme = both.scheme === 'https' ? 'http' : 'https'
   if (route.scheme && isMatched({ ...both, scheme: otherScheme })) return `over ${otherScheme}`
   if (route.host && isMatched({ ...both, host: exampleHost(other.host) })) return 'to other hosts'
-  const { headers = {}, query = {} } = other
-  return !isSame && isMatched({ ...both, headers, query })
+  if (route.listener && !isSame && isMatched({ ...both, listener: undefined }))
+    return 'at other listeners'
+  const { headers = {}, cookies = {}, query = {} } = other
+  return !isSame && isMatched({ ...both, headers, cookies, query })
     ? 'without its headers or parameters'
     : undefined
 }
@@ -176,23 +185,39 @@ interface SampleRequest {
   readonly method: string
   readonly scheme: 'http' | 'https'
   readonly host: string
-  readonly headers: Readonly<Record<string, string>>
-  readonly query: Readonly<Record<string, string>>
+  readonly listener: string | undefined
+  readonly cookies: Readonly<Record<string, WantedValue>>
+  readonly headers: Readonly<Record<string, WantedValue>>
+  readonly query: Readonly<Record<string, WantedValue>>
 }
 
-function headOf(path: string, { method, scheme, host, headers, query }: SampleRequest) {
+function headOf(
+  path: string,
+  { method, scheme, host, listener, headers, cookies, query }: SampleRequest,
+) {
+  const samples = (wanted: SampleRequest['headers']): [string, string][] =>
+    Object.entries(wanted).map(([name, value]) => [
+      name,
+      typeof value === 'string' && value !== '*' ? value : ANY,
+    ])
   const values = new Map([['host', host]])
-  for (const [name, value] of Object.entries(headers)) {
-    values.set(name.toLowerCase(), value === '*' ? ANY : value)
-  }
-  const search = new URLSearchParams(query)
+  const cookie = samples(cookies)
+    .map((pair) => pair.join('='))
+    .join('; ')
+  if (cookie !== '') values.set('cookie', cookie)
+  for (const [name, value] of samples(headers)) values.set(name.toLowerCase(), value)
+  const search = new URLSearchParams(samples(query))
   return {
     method,
     scheme,
+    listener,
     path,
     target: `${path}?${search}`,
     spelling: spellingOf(path),
     header: (name: string) => values.get(name),
-    hasHeader: (name: string, value: string) => values.get(name) === value,
+    hasHeader: (name: string, value: string | ValueTest) =>
+      typeof value === 'string'
+        ? values.get(name) === value
+        : values.has(name) && value(values.get(name)!),
   }
 }

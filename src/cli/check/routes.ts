@@ -1,8 +1,13 @@
 /** Warnings about routes that can never match. They are allowed, but rarely intended. */
 
+import { isDeepStrictEqual } from 'node:util'
 import { METHODS } from '../../base/node-http.ts'
+import { listOf, routeLabel } from '../../config/routes.ts'
+import type { WantedValue } from '../../config/schema/routes.ts'
 import type { Config, Route } from '../../config/schema.ts'
-import { PathPattern } from '../../config/text/path-pattern.ts'
+import { isRegexPath } from '../../config/text/key-parts.ts'
+import type { PathMatcher } from '../../config/text/path-pattern.ts'
+import { compilePath } from '../../config/text/path-regex.ts'
 import { RouteIndex } from '../../front/routes/route-index.ts'
 import { userHeaders } from '../../route/options/access.ts'
 import { encodePath, spellingOf } from '../../route/path-spelling.ts'
@@ -10,7 +15,7 @@ import { encodePath, spellingOf } from '../../route/path-spelling.ts'
 interface Entry {
   readonly order: number
   readonly route: Route
-  readonly pattern: PathPattern
+  readonly pattern: PathMatcher
   readonly host: string | undefined
 }
 
@@ -18,17 +23,17 @@ interface Entry {
 export function routeWarnings(config: Pick<Config, 'routes' | 'listeners' | 'front'>): string[] {
   const entries = config.routes.map((route, order): Entry => {
     const host = route.host?.toLowerCase().replace(/\.$/, '')
-    return { order, route, pattern: new PathPattern(route.path), host }
+    return { order, route, pattern: compilePath(route.path), host }
   })
   const byNeed = Map.groupBy(entries, ({ route }) => needsOf(route)[0]?.join('=') ?? '')
   const indexes = new Map(Array.from(byNeed, ([need, some]) => [need, new RouteIndex(some)]))
   const users = new Set(userHeaders(config.routes.map(({ auth }) => auth)))
   return entries.flatMap((entry) => {
     const { order, route } = entry
-    const name = `routes[${order}] (${route.path})`
+    const name = routeLabel(route, order)
     const covering = coveringRoute(entry, indexes)
     if (covering !== undefined) {
-      const other = `routes[${covering.order}] (${covering.route.path})`
+      const other = routeLabel(covering.route, covering.order)
       return [`${name} is never reached: ${other} takes its requests`]
     }
     const why = impossible(route, config, users)
@@ -42,7 +47,7 @@ function impossible(
   { listeners, front }: Pick<Config, 'listeners' | 'front'>,
   users: ReadonlySet<string>,
 ): string | undefined {
-  const path = encodePath(route.path)
+  const path = isRegexPath(route.path) ? '/' : encodePath(route.path)
   const spelling = spellingOf(path)
   if (spelling?.fault !== undefined) return 'requests with that path get 400'
   if (spelling !== undefined && spelling.path !== path) {
@@ -61,7 +66,7 @@ function impossible(
     return `a login sets the header ${user}, but only when the route is known`
   }
   const schemes = listeners.flatMap((one) => {
-    if (!('http' in one)) return []
+    if (!('http' in one) || !coversListeners(route.listener, one.name)) return []
     if (one.tls || one.scheme) return ['https']
     return one.proxyProtocol ? ['http', 'https'] : ['http']
   })
@@ -89,7 +94,10 @@ function coveringRoute(
 }
 
 function needsOf({ headers = {}, query = {} }: Route): [name: string, value: string][] {
-  return [...Object.entries(lowerNames(headers)), ...Object.entries(query)]
+  return [...Object.entries(lowerNames(headers)), ...Object.entries(query)].map(([name, value]) => [
+    name,
+    typeof value === 'string' ? value : value.regex,
+  ])
 }
 
 /** A text that no path contains. */
@@ -97,10 +105,14 @@ const ANY = '\0'
 
 function covers(other: Entry, entry: Entry): boolean {
   const { route } = entry
-  const { scheme, methods, headers = {}, query = {} } = other.route
+  const { scheme, methods, headers = {}, cookies = {}, query = {} } = other.route
   return (
     coversHost(other.host, entry.host) &&
-    coversPath(other.pattern, entry.pattern) &&
+    coversListeners(other.route.listener, route.listener) &&
+    (isRegexPath(other.route.path)
+      ? other.route.path === route.path
+      : coversPath(other.pattern, entry.pattern)) &&
+    isPartOf(cookies, route.cookies ?? {}) &&
     (scheme === undefined || scheme === route.scheme) &&
     (methods === undefined ||
       (route.methods?.every((method) => methods.includes(method)) ?? false)) &&
@@ -109,12 +121,16 @@ function covers(other: Entry, entry: Entry): boolean {
   )
 }
 
+function coversListeners(other: Route['listener'], own: Route['listener']): boolean {
+  return other === undefined || listOf(own ?? '').every((name) => listOf(other).includes(name))
+}
+
 function coversHost(other: string | undefined, host: string | undefined): boolean {
   if (other === undefined || other === host) return true
   return other.startsWith('*.') && host?.endsWith(other.slice(1)) === true
 }
 
-function coversPath(other: PathPattern, pattern: PathPattern): boolean {
+function coversPath(other: PathMatcher, pattern: PathMatcher): boolean {
   const { length } = other.segments
   const isLonger = pattern.segments.length > length
   const fits = other.isOpen
@@ -128,12 +144,13 @@ function coversPath(other: PathPattern, pattern: PathPattern): boolean {
   )
 }
 
-type ConditionValues = Readonly<Record<string, string>>
+type ConditionValues = Readonly<Record<string, WantedValue>>
 
 /** Whether every request that meets `wanted` also meets `conditions`. */
 function isPartOf(conditions: ConditionValues, wanted: ConditionValues): boolean {
   return Object.entries(conditions).every(
-    ([name, value]) => wanted[name] === value || (value === '*' && wanted[name] !== undefined),
+    ([name, value]) =>
+      isDeepStrictEqual(wanted[name], value) || (value === '*' && wanted[name] !== undefined),
   )
 }
 

@@ -4,6 +4,7 @@ import { bold, columnsOf, table } from '../../admin/text.ts'
 import { type Address, formatAddress, isWildcard, parseAddress } from '../../base/address.ts'
 import { findConfig } from '../../config/find.ts'
 import type { Config } from '../../config/schema.ts'
+import { isRegexPath } from '../../config/text/key-parts.ts'
 import { formatFile } from '../../config/text/problems.ts'
 import { ADMIN_DEFAULT } from '../terminal/options.ts'
 
@@ -101,6 +102,7 @@ function examplesTable(config: Config, url: string): string {
   // The certificate may be for another name.
   const insecure = url.startsWith('https:') ? '-k ' : ''
   const rows = describeRoutes(config).map(({ path, kind, targets }, i) => {
+    if (isRegexPath(path)) return [`  ${path}`, '']
     const host = config.routes[i]!.host?.replace('*', 'a')
     const header = host === undefined ? '' : `-H 'Host: ${host}' `
     const name = kind === 'upstreams' ? '' : (targets[0] ?? '')

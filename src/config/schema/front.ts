@@ -1,8 +1,7 @@
 /** Configuration of the fronts: limits and the access log. */
 import { z } from 'zod'
 import { isConnectPlace } from '../../base/address.ts'
-import { trustable } from './listeners.ts'
-import { fraction, integer, ms, quantity, text } from './values.ts'
+import { fraction, integer, ms, quantity, text, trustable } from './values.ts'
 
 export const frontSchema = z
   .strictObject({
@@ -22,6 +21,9 @@ export const frontSchema = z
       .describe(
         'Maximum size of a request head, in bytes. The default is twice what browsers send at most.',
       ),
+    uriBytesMax: quantity('B', 1_024, 65_536)
+      .default(8_192)
+      .describe('Maximum length of path and query, in bytes. They also count for `headBytesMax`.'),
     mixedLineEnds: z
       .boolean()
       .default(false)
@@ -255,6 +257,12 @@ export const accessLogSchema = z
       .boolean()
       .default(false)
       .describe('Includes the query in logged paths and referers. Queries may hold secrets.'),
+    tcp: z
+      .boolean()
+      .optional()
+      .describe(
+        'Also logs each connection of a TCP listener, when it ends. Absent: only HTTP requests.',
+      ),
   })
   .optional()
   .describe('Access log: one line for each HTTP request. Absent: no access log.')

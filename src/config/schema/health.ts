@@ -1,12 +1,12 @@
 /** Active and passive health checks of upstreams. */
 import { z } from 'zod'
-import { fraction, integer, ms, port, text } from './values.ts'
+import { fraction, integer, ms, port, text, upstreamTls } from './values.ts'
 
 const check = {
   kind: z
     .enum(['http', 'tcp', 'grpc', 'none'])
     .describe(
-      '`http`: sends a request for `path`. `tcp`: only opens a connection. `grpc`: calls `grpc.health.v1.Health/Check` of `h2://` and `h2c://` upstreams, and opens a connection to others. `none`: no checks; an upstream that cannot be reached is out for `intervalMs`. Default: `http` if `path`, `host` or `expect` is set, else `tcp`. The servers of TCP listeners get requests only by the `health` of their listener.',
+      '`http`: sends a request for `path`. `tcp`: only opens a connection. `grpc`: calls `grpc.health.v1.Health/Check` of `h2://` and `h2c://` upstreams, and opens a connection to others. `none`: no checks; an upstream that cannot be reached is out for `intervalMs`. Default: `http` if `path`, `host` or `expect` is set, else `tcp`. The servers of TCP listeners get requests only by the `health` of their listener or backend.',
     ),
   service: z
     .string()
@@ -56,25 +56,22 @@ export const healthSchema = z
     fall: check.fall.default(2),
   })
   .prefault({})
-  .describe('Health checks of the upstreams. A route or a TCP listener can override them.')
+  .describe('Health checks of the upstreams. A backend, route or TCP listener can override them.')
 
-export const routeHealthSchema = z
-  .strictObject(check)
-  .partial()
-  .describe('Overrides `health` for the upstreams of this route.')
-
-const { service: _service, ...ofListeners } = check
-
-export const listenerHealthSchema = z
+/** The check of a backend or of one of its entries. */
+export const ownHealthSchema = z
   .strictObject({
-    ...ofListeners,
-    kind: z
-      .enum(['tcp', 'http', 'none'])
+    ...check,
+    kind: check.kind.describe(
+      '`http`: sends a request for `path`. `tcp`: opens a connection, with `send` and `expectText` if they are set. `grpc`: calls `grpc.health.v1.Health/Check`; for `http://` and `https://` only with `port`. `none`: no checks; a server that cannot be reached is out for `intervalMs`. Default: `http` if `path`, `host` or `expect` is set, else `tcp`.',
+    ),
+    tls: z
+      .union([z.boolean(), upstreamTls])
       .describe(
-        '`tcp`: opens a connection, with `send` and `expectText` if they are set. `http`: sends a request for `path`. `none`: no checks; a server that cannot be reached is out for `intervalMs`. Default: `http` if `path`, `host` or `expect` is set, else `tcp`.',
+        'Whether the check uses TLS, or its own TLS options, such as `{ verify: false }`. Absent: as requests to the server do.',
       ),
     port: port.describe(
-      'Port of the check, which then has no PROXY header. Absent: that of the server.',
+      'Port of the check, which then has no PROXY header, and uses HTTP/1.1 for the kind `http`. Absent: that of the server.',
     ),
     send: text.describe('Text that a `tcp` check sends, such as `"PING\\r\\n"`.'),
     expectText: text.describe(
@@ -82,11 +79,8 @@ export const listenerHealthSchema = z
     ),
   })
   .partial()
-  .describe(
-    'Overrides `health` for the servers of this listener. If the check expects a text or a status, servers that fail it get no clients, even when all fail.',
-  )
 
-export type ListenerHealth = z.infer<typeof listenerHealthSchema>
+export type OwnHealth = z.infer<typeof ownHealthSchema>
 
 const rules = {
   consecutive5xx: integer(0).describe(
@@ -148,4 +142,4 @@ export const outliersSchema = z
 export const routeOutliersSchema = z
   .strictObject(rules)
   .partial()
-  .describe('Overrides `outliers` for the upstreams of this route.')
+  .describe('Overrides `outliers` for these servers. Only for HTTP.')

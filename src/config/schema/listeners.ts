@@ -1,17 +1,10 @@
 /** Listeners: the addresses where the fronts accept clients. */
 import { z } from 'zod'
-import { isSubnet, UNIX_PEER } from '../../base/address.ts'
 import { KEY_BYTES_MAX } from '../../base/identity.ts'
 import { passedName } from '../../route/logins/login.ts'
-import { listenerHealthSchema } from './health.ts'
-import { asciiHost, certificateFiles, fieldName, ms, proxyVersion, text, weight } from './values.ts'
-
-export const trustable = z.string().refine((text) => text === UNIX_PEER || isSubnet(text), {
-  error: ({ input }) =>
-    input === 'localhost'
-      ? 'is a host name; write `127.0.0.1` and `::1`'
-      : 'must be an address or a subnet, as in 10.0.0.0/8, or `unix`',
-})
+import { optionKeys } from './option-keys.ts'
+import { backendName, tcpBackendKeys, tcpUpstreams } from './upstreams.ts'
+import { asciiHost, certificateFiles, fieldName, label, ms, text, trustable } from './values.ts'
 
 /** A host name without a port, in lower case, as clients send it. */
 const hostName = z
@@ -70,15 +63,40 @@ const clientAuthSchema = z
       .enum(['required', 'optional'])
       .default('required')
       .describe(
-        '`required`: requests of clients without a valid certificate get 403. `optional`: they are served, without `subjectHeader`.',
+        '`required`: requests of clients without a valid certificate get 403. `optional`: they are served, without the headers below.',
       ),
     subjectHeader: passedName(fieldName)
       .optional()
       .describe(
         'Request header that tells the target the subject of the certificate: `CN=ann,O=Shop`. Clients cannot set it.',
       ),
+    certificateHeader: passedName(fieldName)
+      .optional()
+      .describe(
+        'Request header that tells the target the whole certificate, such as `Client-Cert`. Clients cannot set it.',
+      ),
+    chainHeader: passedName(fieldName)
+      .optional()
+      .describe(
+        'Request header with the further certificates that the client has sent, such as `Client-Cert-Chain`. Clients cannot set it. With it, TLS sessions are not resumed.',
+      ),
+    certificateFormat: z
+      .enum(['rfc9440', 'pem'])
+      .optional()
+      .describe(
+        'Format of these two headers. `rfc9440` (default): DER in Base64 between colons. `pem`: percent-encoded PEM, as nginx sends it.',
+      ),
   })
   .describe('Asks clients for certificates (mutual TLS). Absent: clients need none.')
+
+function hasCipher(ciphers: string): boolean {
+  try {
+    process.getBuiltinModule('node:tls').createSecureContext({ ciphers })
+    return true
+  } catch {
+    return false
+  }
+}
 
 const tlsSchema = z
   .strictObject({
@@ -92,6 +110,15 @@ const tlsSchema = z
     acme: acmeSchema.optional(),
     clientAuth: clientAuthSchema.optional(),
     minVersion: z.enum(['TLSv1.2', 'TLSv1.3']).default('TLSv1.2').describe('Minimum TLS version.'),
+    ciphers: text
+      .refine(
+        hasCipher,
+        'names no cipher that Node.js has; write names of `openssl ciphers`, with `:` between them',
+      )
+      .optional()
+      .describe(
+        'Cipher list in the format of OpenSSL. Names that begin with `TLS_` choose those of TLS 1.3. Absent: those of Node.js.',
+      ),
     redirectHttp: z
       .boolean()
       .default(false)
@@ -106,6 +133,11 @@ const tlsSchema = z
 
 /** Options of every listener. */
 const base = {
+  name: label
+    .optional()
+    .describe(
+      'Name for the `listener` of routes, and for the access log of TCP connections. Several listeners may share one.',
+    ),
   proxyProtocol: z
     .strictObject({
       from: z
@@ -129,31 +161,15 @@ const base = {
 
 const tcp = z.string().describe('Address to accept raw TCP: `host:port`, or `unix:PATH`.')
 
-const tcpUrl = z
-  .string()
-  .describe(
-    '`tcp://host:port`, `tcp://_service._tcp.domain` for the servers of SRV records, or `unix:/path`.',
-  )
+const { allow, deny } = optionKeys('all')
 
-const tcpUpstreams = z.array(
-  z.union([
-    tcpUrl,
-    z.strictObject({
-      url: z
-        .union([tcpUrl, z.array(tcpUrl).min(1)])
-        .describe(
-          'A server, or a list of servers; a new connection goes to the one with the fewest connections.',
-        ),
-      weight: weight.describe(
-        'Relative share of new connections. Default: 1 when another entry has a weight. 0: none. When no entry has a weight, each connection goes to the server with the fewest.',
-      ),
-    }),
-  ]),
-)
-
-const sendProxyProtocol = proxyVersion.describe(
-  'Sends the client address to the servers in a PROXY header of this version. Absent: no header.',
-)
+const tcpBase = {
+  allow: allow.describe(
+    'Addresses and subnets of the clients that may connect; `unix`: every client on a Unix socket. Others are reset. With `proxyProtocol`, the address in the header counts.',
+  ),
+  deny: deny.describe('Addresses and subnets that are reset, even if `allow` contains them.'),
+  ...base,
+}
 
 export const listenerSchema = z.union([
   z
@@ -182,10 +198,8 @@ export const listenerSchema = z.union([
   z
     .strictObject({
       tcp,
-      upstreams: tcpUpstreams.min(1).describe('The servers that receive the connections.'),
-      sendProxyProtocol,
-      health: listenerHealthSchema.optional(),
-      ...base,
+      ...tcpBackendKeys,
+      ...tcpBase,
     })
     .describe('Forwards each TCP connection to one of its upstreams.'),
   z
@@ -212,8 +226,18 @@ export const listenerSchema = z.union([
                 .describe(
                   'Matches only clients that offer one of these ALPN protocols, such as `h2`.',
                 ),
-              upstreams: tcpUpstreams.min(1).describe('The servers for these names.'),
+              upstreams: tcpUpstreams
+                .min(1)
+                .optional()
+                .describe(
+                  'The servers for these names, with the `health` and other settings of the listener.',
+                ),
+              backend: backendName.optional(),
             })
+            .refine(
+              ({ upstreams, backend }) => (upstreams ?? backend) !== undefined,
+              'needs `upstreams` or `backend`',
+            )
             .describe('Upstreams for some server names. The first entry that matches is used.'),
         )
         .min(1)
@@ -221,6 +245,8 @@ export const listenerSchema = z.union([
         .describe(
           'Routes TLS connections by server name (SNI) without decrypting them. The upstream servers hold the certificates.',
         ),
+      ...tcpBackendKeys,
+      backend: backendName.optional(),
       upstreams: tcpUpstreams
         .default([])
         .describe(
@@ -231,9 +257,7 @@ export const listenerSchema = z.union([
         .describe(
           'Time in milliseconds after which a client that has sent nothing goes to `upstreams`. Clients of servers that speak first, such as SMTP and MySQL, wait that long. At most `front.headTimeoutMs` applies.',
         ),
-      sendProxyProtocol,
-      health: listenerHealthSchema.optional(),
-      ...base,
+      ...tcpBase,
     })
     .describe('Forwards TLS connections by server name.'),
   z
@@ -251,7 +275,10 @@ export const listenerSchema = z.union([
         .describe(
           'Key of the worker. `:address` stands for the client address and `:port` for the port of the listener.',
         ),
-      ...base,
+      ...tcpBase,
     })
     .describe('Forwards each connection to a worker, on whichever node it runs.'),
+  z
+    .strictObject({ tcp, backend: backendName, ...tcpBase })
+    .describe('Forwards each TCP connection to a named group of servers.'),
 ])

@@ -2,7 +2,7 @@
 import { z } from 'zod'
 import { isLoopback, parseUpstream } from '../../base/address.ts'
 import { sleepAfterMs } from './classes.ts'
-import { certificateFiles, integer, ms, quantity, stateBytes, text } from './values.ts'
+import { certificateFiles, integer, ms, port, quantity, stateBytes, text } from './values.ts'
 
 /** Section of the jobs: `aries run`. */
 export const jobsSchema = z
@@ -65,6 +65,9 @@ const OPEN_PATHS = ['/healthz', '/readyz', '/metrics'] as const
 
 export const adminSchema = z
   .strictObject({
+    port: port
+      .optional()
+      .describe('Without a cluster file: port of the admin API, at 127.0.0.1. Default: 7300.'),
     password: z
       .string()
       .regex(/^(?:|.{8,200})$/, 'has 8 to 200 characters')

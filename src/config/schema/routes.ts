@@ -5,29 +5,19 @@ import { parseAddress } from '../../base/address.ts'
 import { isWorkerKey, KEY_BYTES_MAX } from '../../base/identity.ts'
 import { METHODS } from '../../base/node-http.ts'
 import { OWN_HEADERS, TOKEN } from '../../route/headers.ts'
-import type { Scope } from '../../route/option.ts'
-import { OPTIONS, type OptionKeys } from '../../route/options/list.ts'
 import { filesTerms } from './files.ts'
-import { routeHealthSchema, routeOutliersSchema } from './health.ts'
-import { trustable } from './listeners.ts'
-import { upstreamSchema } from './upstreams.ts'
+import { optionKeys } from './option-keys.ts'
+import { backendKeys, backendName } from './upstreams.ts'
 import {
   asciiHost,
   fieldName,
   fieldValue,
-  fraction,
   integer,
-  ms,
-  quantity,
+  label,
+  oneOrMore,
+  regex,
   text,
 } from './values.ts'
-
-/** The keys that options add to the routes of a scope. */
-function optionKeys<On extends Scope>(scope: On): OptionKeys<On> {
-  const values = { z, fieldName, fieldValue, fraction, integer, ms, quantity, text, trustable }
-  const options = OPTIONS.filter(({ on }) => on === scope)
-  return Object.assign({}, ...options.map(({ schema }) => schema(values)))
-}
 
 /** The forms of `host` in a route. */
 const HOST = /^(?:(?:\*\.)?[a-z0-9_-]+(?:\.[a-z0-9_-]+)*\.?|\[[0-9a-f:.]+\])$/i
@@ -52,7 +42,7 @@ function nearHost(text: string): string | undefined {
   return ascii !== '' && isRouteHost(right) ? right : undefined
 }
 
-/** The target of a redirect. A client must not choose its host, so `{host}` needs `host`. */
+/** The target of a redirect. A client must not choose its host, so `{host}` needs `host` or `anyHost`. */
 const REDIRECT = /^(\/|https?:\/\/(\{host\}|[a-z0-9.-]+|\[[0-9a-f:.]+\])(:\d+)?(\/|$))[!-~]*$/i
 
 /** Methods are case-sensitive (RFC 9110 §9.1), and registered methods are in capitals. */
@@ -61,21 +51,46 @@ function normalMethod(text: string): string {
   return METHODS.includes(capitals) ? capitals : text
 }
 
+const plainPath = z
+  .string()
+  .refine((path) => path.startsWith('/'), {
+    error: ({ input }) =>
+      `must begin with \`/\`${/^[~^]/.test(String(input)) ? "; write a regular expression as `{ regex: '…' }`" : ''}`,
+  })
+  .meta({ pattern: '^/' })
+
+const host = z
+  .string()
+  .overwrite(asciiHost)
+  .refine(isRouteHost, { error: ({ input }) => routeHostWords(String(input)) })
+
+const wantedValue = z.union([z.string(), regex])
+
+export type WantedValue = z.output<typeof wantedValue>
+
 const routeBase = {
   ...optionKeys('all'),
   path: z
-    .string()
-    .startsWith('/')
+    .union([
+      plainPath,
+      regex,
+      z
+        .array(z.union([plainPath, regex]))
+        .min(1)
+        .max(100),
+    ])
     .describe(
-      'Path pattern. `:name` matches one non-empty segment; a final `*` matches the rest of the path.',
+      'Path pattern, or a list of alternatives. `:name` matches one non-empty segment; a final `*` matches the rest of the path. `{ regex: … }` matches the decoded path; its groups are `$1` to `$9`, and `:name` for `(?<name>…)`.',
     ),
-  host: z
-    .string()
-    .overwrite(asciiHost)
-    .refine(isRouteHost, { error: ({ input }) => routeHostWords(String(input)) })
+  host: oneOrMore(host, 100)
     .optional()
     .describe(
-      'Matches only requests for this host. `*.example.com` matches every name below `example.com`.',
+      'Matches only requests for this host, or for one of a list. `*.example.com` matches every name below `example.com`.',
+    ),
+  listener: oneOrMore(label, 100)
+    .optional()
+    .describe(
+      'Matches only requests at the listeners with this `name`, or with one of a list. Absent: at all.',
     ),
   scheme: z
     .enum(['http', 'https'])
@@ -89,25 +104,52 @@ const routeBase = {
     .optional()
     .describe('Matches only requests with one of these methods.'),
   headers: z
-    .record(fieldName, z.string())
+    .record(fieldName, wantedValue)
     .optional()
     .describe(
-      'Matches only requests that have these headers with these values; `*` matches any value.',
+      'Matches only requests that have these headers with these values; `*` matches any value, and `{ regex: … }` is a regular expression.',
     ),
+  cookies: z.record(fieldName, wantedValue).optional().describe('The same for cookies.'),
   query: z
-    .record(text, z.string())
+    .record(text, wantedValue)
     .optional()
     .describe(
-      'Matches only requests that have these query parameters with these values; `*` matches any value.',
+      'Matches only requests that have these query parameters with these values; `*` matches any value, and `{ regex: … }` is a regular expression.',
     ),
 }
 
 const forwarding = optionKeys('forwarding')
 
-export type RouteConditions = {
-  readonly [K in 'host' | 'scheme' | 'methods' | 'headers' | 'query']?: z.output<
-    (typeof routeBase)[K]
-  >
+const rewrite = z
+  .string()
+  .regex(/^\/[!-"$-~]*$/, 'must begin with / and be printable ASCII without # or ?')
+  .refine((text) => !text.includes('?'), 'must not have a query: the original query is kept')
+  .optional()
+
+const proxying = {
+  rewrite: rewrite.describe(
+    'Path to request from the upstreams. It can contain the `:name` segments and the final `*` of the matched path, or the groups of a regular expression. Absent: the original path. `/api/*` with the rewrite `/*` strips the prefix. The query is kept.',
+  ),
+  upstreamHost: z
+    .string()
+    .regex(/^(upstream|[a-z0-9_.-]+(:\d+)?|\[[0-9a-f:.]+\](:\d+)?)$/i, 'is not a valid host')
+    .optional()
+    .describe(
+      '`Host` header for the upstreams: a host, or `upstream` for the address of the upstream itself. Absent: the host that the client requested.',
+    ),
+  ...forwarding,
+  ...optionKeys('upstreams'),
+  tryFiles: text
+    .optional()
+    .describe(
+      'Folder, relative to this file. If it has a file at the whole path that the upstreams would get, the front serves that for GET and HEAD. Folders and hidden files are left to the upstreams.',
+    ),
+  forwarder: z
+    .enum(['aries', 'http-proxy'])
+    .default('aries')
+    .describe(
+      '`aries`: the built-in proxy engine. `http-proxy`: the http-proxy library, several times slower, for applications that depend on its exact behaviour.',
+    ),
 }
 
 export const routeSchema = z.union([
@@ -145,41 +187,19 @@ export const routeSchema = z.union([
   z
     .strictObject({
       ...routeBase,
-      upstreams: z
-        .array(upstreamSchema)
-        .min(1)
-        .describe(
-          'The upstream servers. Each request goes to the healthy one that is expected to respond first (`balance`). An entry is a URL, or an object with the keys below.',
-        ),
-      rewrite: z
-        .string()
-        .regex(/^\/[!-"$-~]*$/, 'must begin with / and be printable ASCII without # or ?')
-        .refine((text) => !text.includes('?'), 'must not have a query: the original query is kept')
-        .optional()
-        .describe(
-          'Path to request from the upstreams. It can contain the `:name` segments and the final `*` of the matched path. Absent: the original path. `/api/*` with the rewrite `/*` strips the prefix. The query is kept.',
-        ),
-      upstreamHost: z
-        .string()
-        .regex(/^(upstream|[a-z0-9_.-]+(:\d+)?|\[[0-9a-f:.]+\](:\d+)?)$/i, 'is not a valid host')
-        .optional()
-        .describe(
-          '`Host` header for the upstreams: a host, or `upstream` for the address of the upstream itself. Absent: the host that the client requested.',
-        ),
-      ...forwarding,
-      ...optionKeys('upstreams'),
-      health: routeHealthSchema.optional(),
-      outliers: routeOutliersSchema.optional(),
-      forwarder: z
-        .enum(['aries', 'http-proxy'])
-        .default('aries')
-        .describe(
-          '`aries`: the built-in proxy engine. `http-proxy`: the http-proxy library, several times slower, for applications that depend on its exact behaviour.',
-        ),
+      ...backendKeys,
+      ...proxying,
     })
     .describe('Forwards requests to servers that Aries does not manage.'),
   z
-    .strictObject({ ...routeBase, ...filesTerms, ...forwarding })
+    .strictObject({
+      ...routeBase,
+      ...filesTerms,
+      rewrite: rewrite.describe(
+        'Path of the file in the folder, with the placeholders of `path`. Absent: what `*` matches, or the whole path for a regular expression.',
+      ),
+      ...forwarding,
+    })
     .describe('Serves the files of a folder, with types, ranges and ETags.'),
   z
     .strictObject({
@@ -188,7 +208,13 @@ export const routeSchema = z.union([
         .string()
         .regex(REDIRECT, 'must be a path, or an http or https URL with a literal host')
         .describe(
-          'Target of the redirect: a path or a URL. It can contain the `:name` segments and the final `*` of the path. The query is kept. `https://{host}/*` redirects to the requested host; the route must then set `host`.',
+          'Target of the redirect: a path or a URL. It can contain the `:name` segments and the final `*` of the path, or the groups of a regular expression. The query is kept. `https://{host}/*` redirects to the requested host; the route must then set `host` or `anyHost`.',
+        ),
+      anyHost: z
+        .boolean()
+        .optional()
+        .describe(
+          'Allows `{host}` to be whatever host the client names, as for a redirect of all sites to HTTPS.',
         ),
       status: z
         .union([z.literal(301), z.literal(302), z.literal(303), z.literal(307), z.literal(308)])
@@ -216,4 +242,22 @@ export const routeSchema = z.union([
         .describe('The response.'),
     })
     .describe('Returns a fixed response.'),
+  z
+    .strictObject({ ...routeBase, backend: backendName, ...proxying })
+    .describe('Forwards requests to a named group of servers.'),
+  z
+    .strictObject({
+      ...routeBase,
+      file: z
+        .string()
+        .regex(
+          /(?:^|\/)[^./][^/]*$/,
+          'must be a file that is not hidden; for a folder, write `files`',
+        )
+        .describe(
+          'The file, relative to this one. If it is a link, it must stay within its folder.',
+        ),
+      ...forwarding,
+    })
+    .describe('Serves one file for all paths of the route.'),
 ])

@@ -1,85 +1,141 @@
-/** The upstreams of a route: addresses and weights. */
+/** A backend: a group of servers for routes or TCP listeners. */
 import { z } from 'zod'
-import { integer, proxyVersion, text, weight } from './values.ts'
+import { ownHealthSchema, routeOutliersSchema } from './health.ts'
+import { optionKeys } from './option-keys.ts'
+import { fraction, integer, label, proxyVersion, upstreamTls, weight } from './values.ts'
 
 const url = z
   .string()
   .describe(
-    '`http://host:port`, `https://` for TLS, `h2://` for HTTP/2 over TLS, `h2c://` for HTTP/2 without TLS, or `unix:/path`. With `_service._tcp.domain` in place of `host:port`, SRV records name the servers.',
+    '`http://host:port`, `https://` for TLS, `h2://` for HTTP/2 over TLS, `h2c://` for HTTP/2 without TLS, `tcp://` for TCP listeners, or `unix:/path`. With `_service._tcp.domain` in place of `host:port`, SRV records name the servers.',
   )
 
-const tlsSchema = z
-  .strictObject({
-    ca: text
-      .optional()
-      .describe(
-        'File of the certificate authorities (PEM) that are trusted. Absent: those of Node.js.',
-      ),
-    serverName: z
-      .string()
-      .min(1)
-      .max(253)
-      .optional()
-      .describe(
-        'Server name to request (SNI) and to verify in the certificate. Absent: the host of the URL.',
-      ),
-    cert: text
-      .optional()
-      .describe('Client certificate file with its chain (PEM). Absent: no client certificate.'),
-    key: text.optional().describe('Private key file of the client certificate (PEM).'),
-    verify: z
-      .boolean()
-      .default(true)
-      .describe('`false`: does not verify the server certificate. For tests only.'),
-  })
-  .optional()
-  .describe('TLS options for `https://` and `h2://`. Files that change are reloaded.')
+const entrySchema = z.strictObject({
+  url: z
+    .union([url, z.array(url).min(1)])
+    .describe(
+      'An upstream, or a list of upstreams; each request goes to the one with the lowest cost.',
+    ),
+  tls: upstreamTls
+    .optional()
+    .describe('TLS options for `https://` and `h2://`. Files that change are reloaded.'),
+  health: ownHealthSchema
+    .optional()
+    .describe('Overrides settings of the check for these servers, such as its `port`.'),
+  weight: weight.describe(
+    'Relative share of requests or TCP connections; 0: none. Default: 1 when another entry has a weight. When no entry has a weight, each request goes to the upstream that is expected to respond first, and each connection to the one with the fewest.',
+  ),
+  priority: integer(0, 15)
+    .default(0)
+    .describe(
+      'Upstreams with priority 0 are used first. Higher numbers are backups: they receive the requests that the healthy upstreams before them cannot carry (when fewer than 72% of those are healthy), or all requests when none of those is healthy.',
+    ),
+  backup: z
+    .boolean()
+    .optional()
+    .describe(
+      'Uses these servers only when no other is healthy, or all others have failed the request.',
+    ),
+  drain: z
+    .boolean()
+    .default(false)
+    .describe(
+      'Drains the upstream: it receives no new clients, and clients that a cookie binds to it stay.',
+    ),
+  capacity: integer(1, 1_000_000)
+    .optional()
+    .describe(
+      'Maximum requests in flight, or TCP connections, at each server of the entry, from all shards and routes of a front. Further requests wait at the front, and the oldest gets the next free slot. Larger servers get larger shares. A response counts until it ends, and a WebSocket until it is open. If several routes share an upstream, the lowest capacity applies.',
+    ),
+  inFlightMax: integer(1, 1_000_000)
+    .optional()
+    .describe(
+      'Maximum requests in flight from one shard to each upstream; at this number it is full. Default: `balance.inFlightMax`. The limit counts requests of all routes. If several routes share an upstream, the lowest of their limits applies. The same is true of `tunnelsMax` and `connectionsMax`.',
+    ),
+  tunnelsMax: integer(1, 1_000_000)
+    .optional()
+    .describe(
+      'Maximum WebSockets from one shard to each upstream. When all upstreams are at the limit, a new WebSocket gets 503 at once. Absent: limited only by `front.connectionsMax`.',
+    ),
+  sendProxyProtocol: proxyVersion.describe(
+    'Sends the client address to the upstream in a PROXY header of this version, before TLS. Each upstream connection then serves one client connection and closes with it. Absent: no header.',
+  ),
+  connectionsMax: integer(1, 65_535)
+    .optional()
+    .describe(
+      'Maximum connections from one shard to each upstream, without tunnels. Default: 1024, or `inFlightMax` of this entry if that is higher. With `sendProxyProtocol` the limit is per client.',
+    ),
+})
 
-export const upstreamSchema = z.union([
-  url,
-  z.strictObject({
-    url: z
-      .union([url, z.array(url).min(1)])
-      .describe(
-        'An upstream, or a list of upstreams; each request goes to the one with the lowest cost.',
-      ),
-    tls: tlsSchema,
-    weight: weight.describe(
-      'Relative share of requests. Default: 1 when another entry has a weight. When no entry has a weight, each request goes to the upstream that is expected to respond first.',
+/** A route or listener has these keys itself, or names an entry of `backends` that has them. */
+export const backendKeys = {
+  upstreams: z
+    .array(z.union([url, entrySchema]))
+    .min(1)
+    .describe(
+      'The servers. A request goes to the healthy one that is expected to respond first (`balance`), and a TCP connection to the one with the fewest. An entry is a URL, or an object with the keys below.',
     ),
-    priority: integer(0, 15)
-      .default(0)
-      .describe(
-        'Upstreams with priority 0 are used first. Higher numbers are backups: they receive the requests that the healthy upstreams before them cannot carry (when fewer than 72% of those are healthy), or all requests when none of those is healthy.',
-      ),
-    drain: z
-      .boolean()
-      .default(false)
-      .describe(
-        'Drains the upstream: it receives no new clients, and clients that a cookie binds to it stay.',
-      ),
-    capacity: integer(1, 1_000_000)
-      .optional()
-      .describe(
-        'Maximum requests in flight at each server of the entry, from all shards and routes of a front. Further requests wait at the front, and the oldest gets the next free slot. Larger servers get larger shares. A response counts until it ends, and a WebSocket until it is open. If several routes share an upstream, the lowest capacity applies.',
-      ),
-    inFlightMax: integer(1, 1_000_000)
-      .optional()
-      .describe(
-        'Maximum requests in flight from one shard to each upstream; at this number it is full. Default: `balance.inFlightMax`. The limit counts requests of all routes. If several routes share an upstream, the lowest of their limits applies. The same is true of `tunnelsMax` and `connectionsMax`.',
-      ),
-    tunnelsMax: integer(1, 1_000_000)
-      .optional()
-      .describe(
-        'Maximum WebSockets from one shard to each upstream. When all upstreams are at the limit, a new WebSocket gets 503 at once. Absent: limited only by `front.connectionsMax`.',
-      ),
-    sendProxyProtocol: proxyVersion.describe(
-      'Sends the client address to the upstream in a PROXY header of this version, before TLS. Each upstream connection then serves one client connection and closes with it. Absent: no header.',
+  health: ownHealthSchema
+    .optional()
+    .describe(
+      'Overrides `health` for these servers. Those of a TCP listener that do not give an expected text or status get no clients, even when all fail.',
     ),
-    connectionsMax: integer(1, 65_535)
-      .optional()
-      .describe(
-        'Maximum connections from one shard to each upstream, without tunnels. Default: 1024, or `inFlightMax` of this entry if that is higher. With `sendProxyProtocol` the limit is per client.',
-      ),
-  }),
-])
+  outliers: routeOutliersSchema.optional(),
+  ...optionKeys('backend'),
+  closeWhenDown: z
+    .boolean()
+    .optional()
+    .describe(
+      'Closes the TCP connections, WebSockets and requests of a server that its checks find down, and sends it no clients even when all are down. With `activeStandby`, also closes those of a standby when an earlier server is back. Absent: they stay.',
+    ),
+  activeStandby: z
+    .boolean()
+    .optional()
+    .describe(
+      'Uses one server at a time, the same on all shards: the first of the list that neither is down by its checks nor drains. Absent: balances.',
+    ),
+  panicBelow: fraction
+    .optional()
+    .describe(
+      'Overrides `balance.panicBelow`. Write 0 if servers fail their check on purpose. Default for TCP: 0.',
+    ),
+  sendProxyProtocol: proxyVersion.describe(
+    'Sends the client address to the servers in a PROXY header of this version. Absent: as each entry says.',
+  ),
+}
+
+export const backendSchema = z.strictObject(backendKeys)
+
+export type BackendSettings = z.output<typeof backendSchema>
+
+export const backendsSchema = z
+  .record(label, backendSchema)
+  .optional()
+  .describe(
+    'Groups of servers by name, for the `backend` of routes and TCP listeners. A server that backends check differently has a health, a capacity and a name for each of them: `tcp://10.0.0.5:5432#primary`.',
+  )
+
+export const backendName = label.describe(
+  'Name of an entry of `backends`, in place of `upstreams` and their settings.',
+)
+
+/** The entries and keys without those that only HTTP has. */
+export const tcpUpstreams = z.array(
+  z.union([
+    url,
+    entrySchema.omit({ tls: true, inFlightMax: true, tunnelsMax: true, connectionsMax: true }),
+  ]),
+)
+
+export const tcpBackendKeys = {
+  ...backendSchema.omit({ outliers: true }).shape,
+  upstreams: tcpUpstreams.min(1).describe('The servers that receive the connections.'),
+  sticky: z
+    .strictObject({
+      by: z.enum(['address']).describe('Hashes the address of the client; for IPv6, its /64.'),
+    })
+    .optional()
+    .describe(
+      'Sends the connections of a client to the same server. Absent: to the one with the fewest.',
+    ),
+}

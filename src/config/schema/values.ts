@@ -1,7 +1,9 @@
 /** Value types that several sections use. */
 import { domainToASCII } from 'node:url'
 import { z } from 'zod'
+import { isSubnet, UNIX_PEER } from '../../base/address.ts'
 import { TOKEN } from '../../route/headers.ts'
+import { regexProblem } from '../../route/regex.ts'
 import { hostWords } from '../text/address-words.ts'
 import { QUANTITY, type Unit } from '../text/units.ts'
 
@@ -79,3 +81,56 @@ export const fieldValue = z
 export function asciiHost(name: string): string {
   return /^[!-~]*$/.test(name) ? name : domainToASCII(name) || name
 }
+
+export const regex = z.strictObject({
+  regex: text
+    .max(4_096)
+    .refine((source) => regexProblem(source) === undefined, {
+      error: ({ input }) => regexProblem(String(input)) ?? '',
+    })
+    .describe(
+      'Regular expression in the syntax of RE2, which has no lookaround and no backreferences. It matches anywhere in the text unless it has `^` and `$`. `(?i)` ignores case.',
+    ),
+})
+
+/** The name of a listener or a backend. */
+export const label = z
+  .string()
+  .regex(/^\w[\w.-]{0,63}$/, 'must be a name of up to 64 letters, digits, `_`, `.` or `-`')
+
+/** One value, or a list of up to `max` alternatives. */
+export function oneOrMore<T extends z.ZodType>(one: T, max: number) {
+  return z.union([one, z.array(one).min(1).max(max)])
+}
+
+export const trustable = z.string().refine((text) => text === UNIX_PEER || isSubnet(text), {
+  error: ({ input }) =>
+    input === 'localhost'
+      ? 'is a host name; write `127.0.0.1` and `::1`'
+      : 'must be an address or a subnet, as in 10.0.0.0/8, or `unix`',
+})
+
+/** How the front verifies a server, and authenticates to it. */
+export const upstreamTls = z.strictObject({
+  ca: text
+    .optional()
+    .describe(
+      'File of the certificate authorities (PEM) that are trusted. Absent: those of Node.js.',
+    ),
+  serverName: z
+    .string()
+    .min(1)
+    .max(253)
+    .optional()
+    .describe(
+      'Server name to request (SNI) and to verify in the certificate. Absent: the host of the URL.',
+    ),
+  cert: text
+    .optional()
+    .describe('Client certificate file with its chain (PEM). Absent: no client certificate.'),
+  key: text.optional().describe('Private key file of the client certificate (PEM).'),
+  verify: z
+    .boolean()
+    .default(true)
+    .describe('`false`: does not verify the server certificate. For tests only.'),
+})

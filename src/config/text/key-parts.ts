@@ -5,8 +5,22 @@ type KeyPart = string | { readonly place: string }
 
 const PLACEHOLDER = /\\([:*{])|:[A-Za-z_]\w*|\*$/g
 
-/** The named segments of `path`, each with its colon. */
+/** Stands before a regular expression in the `path` of a loaded route. Other paths begin with a slash. */
+export const REGEX_MARK = '~'
+
+export function isRegexPath(path: string): boolean {
+  return path.startsWith(REGEX_MARK)
+}
+
+/** Whether `path` ends with the placeholder `*`. */
+export function hasRest(path: string): boolean {
+  return path.endsWith('*') && !isRegexPath(path)
+}
+
+/** The named segments or groups of `path`, each with its colon. */
 export function namesIn(path: string): ReadonlySet<string> {
+  if (isRegexPath(path))
+    return new Set(path.match(/(?<=\(\?P?<)\w+(?=>)/g)?.map((name) => `:${name}`))
   return new Set(path.match(/(?<=\/):[A-Za-z_]\w*/g))
 }
 

@@ -10,6 +10,7 @@ import {
   mergeSlashes,
   type Spelling,
 } from '../../route/path-spelling.ts'
+import { hasRest, isRegexPath, namesIn } from './key-parts.ts'
 
 /** The parts of a path that a pattern matched, by name; the rest is under `REST`. */
 export type PathParts = Readonly<Record<string, string>>
@@ -19,6 +20,9 @@ export const NO_PARTS: PathParts = {}
 
 /** Characters that have only one spelling once unreserved characters are decoded. */
 const PLAIN = /^[\w.~/-]*/
+
+/** The path of a route: a `PathPattern`, which describes these members, or a `PathRegex`. */
+export type PathMatcher = Pick<PathPattern, keyof PathPattern>
 
 export class PathPattern {
   /** The canonical text of each segment; undefined for a name. The last one is left out if it ends with `*`. */
@@ -95,7 +99,8 @@ export class PathPattern {
    * Whether this pattern is at least as specific as `other`: it has as many segments, and is literal wherever `other`
    * is. `/admin` is as exact as `/admin/*`, and `/:page` is not.
    */
-  isAsExactAs(other: PathPattern): boolean {
+  isAsExactAs(other: PathMatcher): boolean {
+    if (!(other instanceof PathPattern)) return !this.isOpen && !this.#hasNames
     const { segments } = this
     const isPartial = other.isOpen && !other.#written.endsWith('/*')
     const wanted = isPartial ? [...other.segments, ''] : withoutLastSlash(other.segments)
@@ -143,8 +148,8 @@ function anyCase(encoded: string): string {
 /** The key for the match of the final `*`. Names of segments never begin with a dollar. */
 export const REST = '$rest'
 
-/** The placeholders in a template: `:name`, and the `*` at the end of its path. */
-const PLACES = /:([A-Za-z_]\w*)|\*(?=\?|$)/g
+/** The placeholders in a template: `:name`, the `*` at the end of its path, and `$1` to `$9`. */
+const PLACES = /:([A-Za-z_]\w*)|\*(?=\?|$)|\$[1-9]/g
 
 /**
  * Replaces the placeholders in `template` with the matched parts, and appends the query of
@@ -153,7 +158,7 @@ const PLACES = /:([A-Za-z_]\w*)|\*(?=\?|$)/g
  */
 export function fillTemplate(template: string, parts: PathParts, target: string): string {
   const filled = template.replace(PLACES, (text, name?: string) =>
-    name === undefined ? (parts[REST] ?? '') : (parts[name] ?? text),
+    text === '*' ? (parts[REST] ?? '') : (parts[name ?? text] ?? text),
   )
   const own = filled.startsWith('/') ? filled.replace(/^[/\\]+/, '/') : filled
   const at = target.indexOf('?')
@@ -161,11 +166,13 @@ export function fillTemplate(template: string, parts: PathParts, target: string)
   return `${own}${own.includes('?') ? '&' : '?'}${target.slice(at + 1)}`
 }
 
-/** The placeholders in `template` that `pattern` does not have, including `*`. */
+/** The placeholders in `template` that `pattern` does not have, including `*`, but not `$1`. */
 export function unknownNames(template: string, pattern: string): string[] {
-  const known = new Set<string>(pattern.match(/:[A-Za-z_]\w*/g))
-  if (pattern.endsWith('*')) known.add('*')
-  return (template.match(PLACES) ?? []).filter((name) => !known.has(name))
+  const known = new Set<string>(
+    isRegexPath(pattern) ? namesIn(pattern) : pattern.match(/:[A-Za-z_]\w*/g),
+  )
+  if (hasRest(pattern)) known.add('*')
+  return (template.match(PLACES) ?? []).filter((name) => !known.has(name) && !name.startsWith('$'))
 }
 
 function escapeRegExp(text: string): string {

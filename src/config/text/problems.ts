@@ -53,7 +53,8 @@ export class Problems {
 
   /** One line for each problem, sorted by file and position. */
   get lines(): string[] {
-    return this.#inOrder().map(formatProblem)
+    // The paths of a list, and the users of a backend, may report the same problem.
+    return [...new Set(this.#inOrder().map(formatProblem))]
   }
 
   /** Returns one `ARIES_E_CONFIG` with all problems. */

@@ -142,8 +142,8 @@ export function oddities(doc: Document.Parsed, text: string): Mistake[] {
         add(key.range?.[0], 'put a text that begins with `{` or `[` in quotes')
         return visit.SKIP
       }
-      // The body of a response may contain any characters.
-      if (isScalar(key) && key.value === 'body') return visit.SKIP
+      // The body of a response and a regular expression may contain any characters.
+      if (isScalar(key) && (key.value === 'body' || key.value === 'regex')) return visit.SKIP
       if (!isScalar(key) || key.type !== Scalar.PLAIN || !key.range) return undefined
       const [start, end] = key.range
       const source = text.slice(start, end)

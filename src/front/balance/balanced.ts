@@ -80,6 +80,8 @@ export abstract class BalancedPicker implements Picker, BalancedRequest {
   #hasSucceeded = false
   /** The request has become a tunnel to the target in `#slot`. */
   #isTunnel = false
+  /** The tunnel has given back its part of the capacity. */
+  #hasReleased = false
   /** The response is a long-lived stream, so the request no longer counts as in flight. */
   #isStream = false
   #tried: Set<number> | undefined
@@ -90,7 +92,7 @@ export abstract class BalancedPicker implements Picker, BalancedRequest {
   #turn: Turn | undefined
   protected recording: Recording | undefined
 
-  /** `isSecond`: another picker already serves the same request: see `Picker.second`. */
+  /** `isSecond`: it adds nothing to the retry budget, as for `Picker.second`. */
   constructor(
     balance: Balance,
     { queue, meter, history }: Place,
@@ -167,9 +169,15 @@ export abstract class BalancedPicker implements Picker, BalancedRequest {
 
   answered(outcome: AttemptOutcome): void {
     this.#report(outcome)
-    if (outcome.status !== 101) return
+    if (outcome.status === 101) this.beginTunnel(false)
+  }
+
+  /** The attempt has succeeded, and stays open. `keepsCapacity`: it still counts for the `capacity` of its server. */
+  protected beginTunnel(keepsCapacity: boolean): void {
+    if (!this.#isReported) this.#reportStatus(101)
     this.#isTunnel = true
-    this.#balance.capacities?.release(this.#slot)
+    this.#hasReleased = !keepsCapacity
+    if (this.#hasReleased) this.#balance.capacities?.release(this.#slot)
     this.#balance.chooser.tunnelBegan(this.#slot)
     this.#balance.queues.advance()
   }
@@ -392,7 +400,7 @@ export abstract class BalancedPicker implements Picker, BalancedRequest {
       chooser.done(this.#slot)
       if (this.#hasSucceeded) this.history.countResponse(this.path, false)
     }
-    if (!this.#isTunnel) this.#balance.capacities?.release(this.#slot)
+    if (!this.#hasReleased) this.#balance.capacities?.release(this.#slot)
     this.#slot = NO_SLOT
     if (stats.queued > 0) queues.advance()
   }

@@ -5,8 +5,10 @@ import { RequestChooser } from '../../placement/request-chooser.ts'
 import type { Priority } from '../../route/step.ts'
 import type { Meters } from '../metrics/meters.ts'
 import type { ShardStats } from '../metrics/metrics.ts'
+import type { CompiledBackend } from '../upstreams/addresses.ts'
 import type { FailureRule } from '../upstreams/outliers.ts'
 import { UPSTREAM_SLOTS, Upstreams } from '../upstreams/upstreams.ts'
+import type { UpstreamBalance } from './backend-picker.ts'
 import { type Board, SLOTS_MAX } from './board.ts'
 import { Capacities } from './capacities.ts'
 import type { Nodes } from './nodes.ts'
@@ -15,7 +17,6 @@ import type { SharedCounts } from './shared-counts.ts'
 import { SharedSlots } from './shared-slots.ts'
 import { PoolWait, type TaskBalance } from './task.ts'
 import { UpstreamGroup, type UpstreamGroupInit } from './upstream-group.ts'
-import type { UpstreamBalance } from './upstreams.ts'
 import { type WaitQueue, WaitQueues } from './wait-queues.ts'
 
 interface BalancingDeps {
@@ -44,6 +45,9 @@ export class Balancing {
   readonly #random: Random
   #limits: ConfigFile['balance']
   readonly #retries: RetryBudget
+  /** By priority and name, because the users of a named backend share them. */
+  readonly #backendQueues = new Map<string, WaitQueue>()
+  #closingGroups: UpstreamGroup[] = []
   readonly #choosers: readonly RequestChooser[]
   /** Where tasks wait while every pool is full. */
   readonly taskQueues: Readonly<Record<Priority, WaitQueue>>
@@ -106,29 +110,50 @@ export class Balancing {
     }
   }
 
-  /** The group of one route, until the routes change. `Upstreams` must already know its upstreams. */
+  /** The group of one route or listener, until `forgetGroups`. `Upstreams` must already know its upstreams. */
   openGroup(
-    route: Pick<UpstreamGroupInit, 'items' | 'forwarder'> & { readonly panicBelow?: number },
-    queue?: {
+    backend: Pick<UpstreamGroupInit, 'items' | 'forwarder'> & Partial<CompiledBackend>,
+    own: {
       readonly max?: number | undefined
       readonly timeoutMs?: number | undefined
       readonly priority?: Priority
-    },
+      readonly section?: string
+    } = {},
   ): UpstreamGroup {
-    const { queueMax, queueTimeoutMs } = this.#limits
-    return new UpstreamGroup(
+    const { queueMax, queueTimeoutMs, panicBelow } = this.#limits
+    const key = backend.backend && `${own.priority} ${backend.backend}`
+    const queue =
+      this.#backendQueues.get(key ?? '') ??
+      this.#queues.open(own.priority, {
+        queueMax: own.max ?? queueMax,
+        queueTimeoutMs: own.timeoutMs ?? queueTimeoutMs,
+        name: backend.backendName,
+        section: key ? 'backends.*' : own.section,
+        own,
+      })
+    if (key) this.#backendQueues.set(key, queue)
+    const group = new UpstreamGroup(
       {
         chooser: this.upstreamBalance.chooser,
         random: this.#random,
         upstreams: this.upstreams,
-        queue: this.#queues.open(queue?.priority, {
-          queueMax: queue?.max ?? queueMax,
-          queueTimeoutMs: queue?.timeoutMs ?? queueTimeoutMs,
-          own: queue,
-        }),
+        queue,
       },
-      { panicBelow: this.#limits.panicBelow, ...route },
+      { ...backend, panicBelow: backend.panicBelow ?? panicBelow },
     )
+    if (group.closesWhenDown) this.#closingGroups.push(group)
+    return group
+  }
+
+  /** Call it before the groups of a new configuration are opened. */
+  forgetGroups(): void {
+    this.#backendQueues.clear()
+    this.#closingGroups = []
+  }
+
+  /** Applies `closeWhenDown`. Call it when the servers or their states have changed. */
+  cutClients(): void {
+    for (const group of this.#closingGroups) group.cutClients()
   }
 
   /** Forgets the measurements of a node that joined or left. */

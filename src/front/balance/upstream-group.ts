@@ -11,6 +11,7 @@ import {
   UNHEALTHY_NEVER,
 } from '../../placement/request-chooser.ts'
 import type { UpstreamItem } from '../upstreams/addresses.ts'
+import { BACKUP_PRIORITY, type CompiledBackend, isAsked } from '../upstreams/addresses.ts'
 import type { ServiceRank } from '../upstreams/services.ts'
 import type { Upstream, Upstreams } from '../upstreams/upstreams.ts'
 import type { Candidate } from './balanced.ts'
@@ -58,7 +59,8 @@ interface UpstreamGroupDeps {
   readonly queue: WaitQueue
 }
 
-export interface UpstreamGroupInit {
+export interface UpstreamGroupInit
+  extends Partial<Pick<CompiledBackend, 'backendName' | 'closeWhenDown' | 'activeStandby'>> {
   readonly items: readonly UpstreamItem[]
   readonly forwarder: 'aries' | 'http-proxy'
   /** When the healthy fraction falls below this, requests go to all upstreams. */
@@ -66,10 +68,15 @@ export interface UpstreamGroupInit {
 }
 
 /**
- * The upstreams of a route, shared by all its requests. A request draws a priority by health, then an
+ * The backend of a route or listener, shared by all its clients. A request draws a priority by health, then an
  * entry of it by weight, then takes the cheapest upstream of the entry.
  */
 export class UpstreamGroup {
+  readonly name: string | undefined
+  readonly closesWhenDown: boolean
+  readonly #hasStandbys: boolean
+  /** With `activeStandby`: the server that gets all clients. */
+  #active: GroupMember | undefined
   readonly queue: WaitQueue
   readonly forwarder: 'aries' | 'http-proxy'
   readonly chooser: RequestChooser
@@ -102,6 +109,9 @@ export class UpstreamGroup {
     this.forwarder = init.forwarder
     this.#panicBelow = init.panicBelow
     this.#items = init.items
+    this.name = init.backendName
+    this.closesWhenDown = init.closeWhenDown === true
+    this.#hasStandbys = init.activeStandby === true
   }
 
   /** A new array whenever the names of the upstreams resolve to other servers. */
@@ -122,6 +132,7 @@ export class UpstreamGroup {
   /** Returns the slot for the next attempt, `NO_TARGET`, `FULL` or `TUNNELS_FULL`. */
   choose(request: BalancedRequest, nowMs: number, draw?: number): number {
     this.#refreshLevels()
+    if (this.#active !== undefined) return this.#admitToActive(this.#active, request, nowMs)
     const only = this.#onlyLevel
     if (only !== undefined) {
       const { slots } = only.entries[0]!
@@ -150,7 +161,7 @@ export class UpstreamGroup {
    */
   eligible(tried: ReadonlySet<number> | undefined, nowMs: number): readonly GroupMember[] {
     const open = this.#withoutBackups(
-      this.members.filter((member) => isOpen(member) && tried?.has(member.slot) !== true),
+      this.members.filter((member) => this.#isUsable(member) && tried?.has(member.slot) !== true),
     )
     const healthy = open.filter(
       ({ slot }) => this.chooser.isHealthy(slot) || this.#awaitsTrial(slot, nowMs),
@@ -162,8 +173,10 @@ export class UpstreamGroup {
   /** Whether an untried member is as likely to accept a connection as the one in `slot`. */
   hasOther(slot: number, tried: ReadonlySet<number> | undefined): boolean {
     const { chooser } = this
+    if (this.#hasStandbys) return false
     return this.members.some((other) => {
-      if (other.slot === slot || !isOpen(other) || tried?.has(other.slot) === true) return false
+      if (other.slot === slot || !this.#isUsable(other) || tried?.has(other.slot) === true)
+        return false
       return chooser.isHealthy(other.slot) || !chooser.isHealthy(slot)
     })
   }
@@ -175,6 +188,37 @@ export class UpstreamGroup {
       id: member.upstream.id,
       drains: !isOpen(member),
     }))
+  }
+
+  /** Ends the clients of the servers that are down, and of the standbys behind the active one. */
+  cutClients(): void {
+    this.#refreshLevels()
+    const active = this.#active?.upstream
+    let isStandby = false
+    for (const { upstream } of this.members.toSorted(byPriority)) {
+      if (upstream === active) isStandby = true
+      else if (upstream.isDown || isStandby) {
+        for (const client of Array.from(upstream.clients))
+          if (client.backendName === this.name) client.cut()
+      }
+    }
+  }
+
+  /** A client that could not reach the active server waits until a check says whether it is down. */
+  #admitToActive(
+    { slot, upstream }: GroupMember,
+    { tried, tunnel }: BalancedRequest,
+    nowMs: number,
+  ): number {
+    if (tried?.has(slot) !== true) return this.chooser.admit(slot, nowMs, tunnel)
+    return upstream.health === 'unhealthy' ? FULL : NO_TARGET
+  }
+
+  /** Whether it may get new clients, at least as the last resort. One that may be a replica must not. */
+  #isUsable(member: GroupMember): boolean {
+    const { isDown, healthy, address } = member.upstream
+    if (!isOpen(member) || (isDown && (this.closesWhenDown || this.#hasStandbys))) return false
+    return healthy || this.#hasStandbys || !isAsked(address)
   }
 
   /** No server is known yet, but one may be soon. */
@@ -253,9 +297,13 @@ export class UpstreamGroup {
   #refreshLevels(): void {
     if (this.#healthEpoch === this.chooser.healthEpoch) return
     this.#healthEpoch = this.chooser.healthEpoch
-    const all = this.members.filter(isOpen)
+    const all = this.members.filter((member) => this.#isUsable(member))
+    if (this.#hasStandbys) this.#active = all.toSorted(byPriority)[0]
     this.#all = slotsOf(all)
-    const open = this.#withoutBackups(all)
+    const needsBackups = all.every(
+      (member) => isBackup(member) || !this.chooser.isHealthy(member.slot),
+    )
+    const open = this.#withoutBackups(all.filter((member) => needsBackups || !isBackup(member)))
     const priorities = [...Map.groupBy(open, ({ priority }) => priority)]
       .sort(([a], [b]) => a - b)
       .map(([, members]) => members)
@@ -338,4 +386,13 @@ function isOpen({ weight, drain, upstream }: GroupMember): boolean {
 /** Whether an SRV record gives the server a weight of its own. */
 function isWeighed({ upstream }: GroupMember): boolean {
   return (upstream.address.rank?.weight ?? 1) !== 1
+}
+
+function isBackup({ priority }: GroupMember): boolean {
+  return priority >= BACKUP_PRIORITY
+}
+
+function byPriority(a: GroupMember, b: GroupMember): number {
+  const rankOf = ({ upstream }: GroupMember): number => upstream.address.rank?.priority ?? 0
+  return a.priority - b.priority || rankOf(a) - rankOf(b)
 }

@@ -8,6 +8,10 @@ import type { Target } from '../plan/target.ts'
 import type { Capacities } from './capacities.ts'
 
 type RequestQueueLimits = Pick<ConfigFile['balance'], 'queueMax' | 'queueTimeoutMs'> & {
+  /** The name of its backend. */
+  readonly name?: string | undefined
+  /** Where `own` is set. Default: `routes[]`. */
+  readonly section?: string | undefined
   /** What the route sets itself. */
   readonly own?:
     | { readonly max?: number | undefined; readonly timeoutMs?: number | undefined }
@@ -43,8 +47,14 @@ export class RequestQueue<T> {
     return this.#limits.queueTimeoutMs
   }
 
-  protected get own(): RequestQueueLimits['own'] {
-    return this.#limits.own
+  get name(): string | undefined {
+    return this.#limits.name
+  }
+
+  /** The name of the queue's own setting, if it has one. */
+  protected settingOf(key: 'max' | 'timeoutMs'): string | undefined {
+    const { own, section = 'routes[]' } = this.#limits
+    return own?.[key] === undefined ? undefined : `${section}.queue.${key}`
   }
 
   setLimits(limits: RequestQueueLimits): void {
@@ -116,7 +126,7 @@ export class WaitQueue extends RequestQueue<Waiting> {
     const sinceMs = performance.now()
     const waiting = { take, onRefused, sinceMs, ...Promise.withResolvers<Target>() }
     if (!this.join(waiting, sinceMs)) {
-      const limit = this.own?.max === undefined ? 'balance.queueMax' : 'routes[].queue.max'
+      const limit = this.settingOf('max') ?? 'balance.queueMax'
       limitReached(limit, `${TARGETS_FULL}, and so was the queue`)
       onRefused?.()
       throw overloaded('the queue of waiting requests is full (balance.queueMax)')
@@ -148,8 +158,7 @@ export class WaitQueue extends RequestQueue<Waiting> {
 
   rejectExpired(): void {
     for (const { reject, onRefused } of this.expire(performance.now())) {
-      const limit =
-        this.own?.timeoutMs === undefined ? 'balance.queueTimeoutMs' : 'routes[].queue.timeoutMs'
+      const limit = this.settingOf('timeoutMs') ?? 'balance.queueTimeoutMs'
       limitReached(limit, `${TARGETS_FULL} for ${this.timeoutMs} ms`)
       onRefused?.()
       reject(overloaded('every target was full for too long (balance.queueTimeoutMs)'))
@@ -177,6 +186,15 @@ export class WaitQueues {
   /** Applies to queues opened from now on. */
   setLimits(limits: RequestQueueLimits): void {
     this.#limits = limits
+  }
+
+  /** The number of waiting requests, by backend. */
+  lengths(): Map<string, number> {
+    const lengths = new Map<string, number>()
+    for (const { name, length } of this.#busy) {
+      if (name !== undefined) lengths.set(name, length + (lengths.get(name) ?? 0))
+    }
+    return lengths
   }
 
   joined(queue: WaitQueue): void {

@@ -12,7 +12,7 @@ import { fieldLines } from '../plan/field-lines.ts'
 import type { FileAnswer, FileRequest, ServedFolder } from '../plan/file-answer.ts'
 import type { Target } from '../plan/target.ts'
 import { FileCache } from './file-cache.ts'
-import { FileFinder, type FoundFile } from './file-finder.ts'
+import { FileFinder, type Found, type FoundFile } from './file-finder.ts'
 import { type Entry, FolderListings, listingPage } from './folder-listing.ts'
 import { isLocal } from './local-disks.ts'
 import { headOf, ServedFile } from './served-file.ts'
@@ -37,6 +37,14 @@ export class FileServer implements ServedFolder {
     this.#finder = new FileFinder(config)
     // Load the table of types only when a route uses it.
     this.#mime = (require('mime') as { default: typeof Mime }).default
+  }
+
+  /** Whether `path` names a file, and not a folder. */
+  has(path: string): boolean | Promise<boolean> {
+    if (path.endsWith('/')) return false
+    const isFile = (found: Found): boolean => found?.kind === 'file'
+    const found = this.#finder.find(path)
+    return found instanceof Promise ? found.then(isFile) : isFile(found)
   }
 
   answer(request: FileRequest, hasEdits: boolean): FileAnswer | Promise<FileAnswer> {
@@ -198,12 +206,12 @@ function encodePath(path: string): string {
 }
 
 /** Wraps the folder as a target for the engine. */
-export function filesTarget(config: FilesConfig): Target {
+export function filesTarget(folder: FileServer): Target {
   return {
     id: 'files',
     poolKey: 'files',
     host: 'localhost',
     port: 80,
-    folder: new FileServer(config),
+    folder,
   }
 }

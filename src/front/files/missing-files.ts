@@ -2,6 +2,7 @@ import { accessSync, constants, statSync } from 'node:fs'
 import { join } from 'node:path'
 import { EncodingError, readTextSync } from '../../base/text.ts'
 import { pathHint } from '../../config/paths.ts'
+import { routeLabel } from '../../config/routes.ts'
 import type { Config } from '../../config/schema.ts'
 
 /** Lists the folders and files of routes that are missing on this machine or not readable. Only fronts need them. */
@@ -28,6 +29,14 @@ export function missingFiles({ routes, file: source }: Pick<Config, 'routes' | '
     if ('files' in route && route.fallback !== undefined && folder === undefined) {
       faults.push(faultOf(join(route.files, route.fallback), 'file'))
     }
-    return faults.flatMap((each) => (each ? [`routes[${i}] (${route.path}): ${each}`] : []))
+    if ('tryFiles' in route && route.tryFiles) faults.push(faultOf(route.tryFiles, 'folder'))
+    if (
+      'files' in route &&
+      route.rewrite === `/${encodeURIComponent(route.index)}` &&
+      folder === undefined
+    ) {
+      faults.push(faultOf(join(route.files, route.index), 'file'))
+    }
+    return faults.flatMap((each) => (each ? [`${routeLabel(route, i)}: ${each}`] : []))
   })
 }

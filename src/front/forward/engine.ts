@@ -44,6 +44,7 @@ function settingsOf(init: ConfigFile['front']) {
   return {
     init,
     limits: {
+      uriBytesMax: init.uriBytesMax,
       headBytesMax: init.headBytesMax,
       headBytesLimit: 'front.headBytesMax',
       headTimeoutMs: init.headTimeoutMs,

@@ -30,6 +30,7 @@ import {
   bodyTooSlow,
   internal,
   responseNotRead,
+  serverDown,
 } from './failures.ts'
 import { FileAttempt, type FileHandler } from './file-attempt.ts'
 import { ATTEMPTS_MAX, GIVES_UP_MS } from './limits.ts'
@@ -83,6 +84,8 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
   /** Message of the error, or the reason why the response was cut. */
   #why: string | undefined
   #isOver = false
+  /** The target's end of the tunnel that the exchange has become. */
+  #tunnelEnd: UpstreamLink['stream'] | undefined
 
   constructor(engine: EngineContext, client: ExchangeClient, head: ClientRequest) {
     this.engine = engine
@@ -191,6 +194,7 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
     const steps = this.#steps
     this.#plan = plan
     this.#picker = plan.picker
+    plan.picker.setOwner?.(this)
     if (head.recording !== undefined) plan.picker.record?.(head.recording)
     if (steps.bodyLimit !== undefined) this.#bodyLimit = steps.bodyLimit
     if (steps.times !== undefined) this.#setTimes(steps.times)
@@ -374,9 +378,9 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
     if (this.#race?.hasOther(attempt) === true)
       return losesRace(outcome.status, attempt.picker) ? 'failed' : undefined
     this.#race?.choose(attempt)
-    if (!this.mayRetry || this.isOverloaded) return undefined
+    if (!this.mayRetry) return undefined
     this.#retries ??= new Retries()
-    return this.#retries.refusal(outcome, this.head.method, this.#picker!)
+    return this.#retries.refusal(outcome, this.head.method, this.#picker!, this.isOverloaded)
   }
 
   failed(attempt: Attempt, failure: AttemptFailure, how: AttemptEnd): void {
@@ -397,6 +401,18 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
     this.#steps.meter?.retried()
     if (this.#retries.isStale(how)) this.#send(failure.target, true)
     else this.#choose(failure)
+  }
+
+  onServerDown(picker: Picker, target: Target): void {
+    if (picker !== this.#picker) return
+    const failure = serverDown(target)
+    const attempt = this.#attempt
+    if (this.#tunnelEnd !== undefined) this.#tunnelEnd.destroy(failure.error)
+    else if (this.isResponding || !(attempt instanceof Attempt)) this.fail(failure.error)
+    else {
+      attempt.drop()
+      this.failed(attempt, failure, 'again')
+    }
   }
 
   // The response of the target.
@@ -487,6 +503,7 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
   tunnel(response: ParsedResponse, link: UpstreamLink, { meter }: Target): void {
     this.#edit(response)
     const { status } = response
+    this.#tunnelEnd = link.stream
     this.#client.tunnel(response, link, (bytesIn, bytesOut) => {
       meter?.attemptEnded()
       this.#close(status, undefined, bytesIn, bytesOut)

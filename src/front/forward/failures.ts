@@ -62,6 +62,11 @@ export function nodeDead(target: Target, phase: SentPhase): Verdict {
   return { phase, error, how: 'again', blameless: true }
 }
 
+export function serverDown(target: Target): AttemptFailure {
+  const error = badGateway(target, 'was taken out of use (closeWhenDown)')
+  return { target, phase: 'waiting', error, blameless: true }
+}
+
 export function bodyTooSlow(times: ForwardTimes, limit: TimeLimit): AriesError {
   const message = reportTimeout(times, limit, 'the request body did not arrive')
   return new AriesError('ARIES_E_REQUEST_TIMEOUT', message)

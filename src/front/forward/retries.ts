@@ -55,10 +55,20 @@ export class Retries {
   #blamed = 0
   #isRetriedStatus = false
 
-  /** Whether to drop the response and send the request elsewhere. If so, `after` is called next. */
-  refusal(outcome: AttemptOutcome, method: string, picker: Picker): Refusal | undefined {
+  /**
+   * Whether to drop the response and send the request elsewhere. If so, `after` is called next. Under overload, only
+   * a request that never began is sent again, because that adds no work.
+   */
+  refusal(
+    outcome: AttemptOutcome,
+    method: string,
+    picker: Picker,
+    isOverloaded: boolean,
+  ): Refusal | undefined {
     const mayRepeat =
-      isRepeatable(method, picker.repeatable) && this.#blamed < (picker.retried?.retriesMax ?? 1)
+      !isOverloaded &&
+      isRepeatable(method, picker.repeatable) &&
+      this.#blamed < (picker.retried?.retriesMax ?? 1)
     const refusal = picker.refused?.(outcome, mayRepeat)
     this.#isRetriedStatus = refusal === 'failed'
     return refusal

@@ -8,8 +8,9 @@ import type { buildConnector, Dispatcher } from 'undici'
 import { formatAddress } from '../../base/address.ts'
 import { Agent } from '../../base/undici.ts'
 import type { TimerHandle, World } from '../../base/world.ts'
+import { checkTlsKey } from '../../config/backends.ts'
 import { healthKind } from '../../config/health-kind.ts'
-import type { ListenerHealth } from '../../config/schema/health.ts'
+import type { OwnHealth } from '../../config/schema/health.ts'
 import type { ConfigFile } from '../../config/schema.ts'
 import { peerOf, proxyHeader } from '../../net/proxy-protocol.ts'
 import { isAsked, serverId, type UpstreamAddress } from '../upstreams/addresses.ts'
@@ -22,7 +23,7 @@ import {
 import { HEALTH_HEADERS, HEALTH_PATH, healthFault, healthQuestion } from './grpc-health.ts'
 import { tcpFault } from './tcp-check.ts'
 
-type HealthSettings = ConfigFile['health'] & Pick<ListenerHealth, 'send' | 'expectText'>
+type HealthSettings = ConfigFile['health'] & Pick<OwnHealth, 'send' | 'expectText'>
 
 /** Statuses that count as healthy if the configuration names none. */
 const EXPECTED = ['100-499']
@@ -46,6 +47,8 @@ interface HealthDeps {
   readonly world: World
   /** Called when the health changed. `why`: the reason in words if the server is unhealthy. */
   readonly onChange: (id: string, healthy: boolean, why: string) => void
+  /** Called when a check confirms that the server is unhealthy, or at once if it has no checks. */
+  readonly onDown?: (id: string) => void
   readonly onPassed: (id: string) => void
   /** Whether the server had requests since the last call. */
   readonly hadTraffic: (id: string) => boolean
@@ -58,6 +61,8 @@ interface CheckedServer {
   readonly tls: UpstreamTls | undefined
   /** Undefined: the shared agent. */
   readonly dispatcher: Dispatcher | undefined
+  /** For checks of the kind `tcp` with TLS. */
+  connector?: TlsConnector
   settings: HealthSettings
   healthy: boolean
   /** Consecutive checks that contradict `healthy`. */
@@ -91,22 +96,24 @@ export class HealthChecks {
     const failedServers = new Set<string>()
     for (const [id, checked] of this.#checked) {
       const now = wanted.get(id)
-      const isAlike = now !== undefined && connectsAlike(checkAddress(now), checked.address)
-      if (isAlike && isDeepStrictEqual(checked.tls, tls.get(now.url))) continue
+      const isAlike =
+        now !== undefined &&
+        connectsAlike(checkAddress(now, settingsOf(now, settings)), checked.address)
+      if (isAlike && isDeepStrictEqual(checked.tls, tlsOf(now, tls))) continue
       // The connection settings have changed: restart the checks, but keep the health until they have a result.
       if (!checked.healthy) failedServers.add(id)
       this.#forget(id, checked)
     }
     for (const [id, server] of wanted) {
-      const address = checkAddress(server)
-      const own = settingsOf(address, settings)
+      const own = settingsOf(server, settings)
+      const address = checkAddress(server, own)
       const known = this.#checked.get(id)
       if (known !== undefined) {
         known.address = address
         known.settings = own
         continue
       }
-      const terms = tls.get(address.url)
+      const terms = tlsOf(server, tls)
       const healthy = !failedServers.has(id) && !unhealthy.includes(id)
       const checked: CheckedServer = {
         id,
@@ -116,7 +123,7 @@ export class HealthChecks {
         settings: own,
         healthy,
         // A server that may be a replica has to pass its first check.
-        contradictions: isAsked(address) && healthy ? own.fall - 1 : 0,
+        contradictions: isAsked(server) && healthy ? own.fall - 1 : 0,
         failures: 0,
         refusals: 0,
         idleIntervals: 0,
@@ -136,9 +143,13 @@ export class HealthChecks {
     const isChecked = checked.settings.kind !== 'none'
     const isRestarting = checked.healthy && isChecked && isRefusal(why)
     if (isRestarting) checked.refusals = 1
+    const needsVerdict = checked.healthy && isChecked && checked.address.failsOver
     if (checked.healthy) this.#decide(checked, false, why)
+    if (!isChecked) this.#deps.onDown?.(id)
     // Without checks, the server is out for one whole interval.
     if (!isChecked || isRestarting) this.#pause(checked)
+    // Clients may be waiting for the standby.
+    if (needsVerdict) void this.#check(checked)
   }
 
   async stop(): Promise<void> {
@@ -158,6 +169,7 @@ export class HealthChecks {
     if (this.#checked.get(id) !== checked) return
     checked.refusals = isRefusal(fault) ? checked.refusals + 1 : 0
     if (checked.failures === failures) this.#count(checked, fault)
+    if (fault !== undefined && !checked.healthy) this.#deps.onDown?.(id)
     this.#pause(checked)
   }
 
@@ -181,7 +193,10 @@ export class HealthChecks {
     const { address, settings } = checked
     if (settings.kind === 'none') return undefined
     if (settings.kind !== 'tcp') return this.#answerFault(checked)
-    return tcpFault(connectClear(address, proxyHeaderOf(address)), settings)
+    const first = proxyHeaderOf(address)
+    if (!isSecure(address)) return tcpFault(connectClear(address, first), settings)
+    checked.connector ??= new TlsConnector(address, checked.tls)
+    return tcpFault(checked.connector.connect(undefined, first), settings)
   }
 
   /** Returns undefined when the response has an expected status. */
@@ -253,14 +268,33 @@ function isSpared({ address, settings, healthy, idleIntervals }: CheckedServer):
   return idleIntervals > 0 && Math.log2(idleIntervals) % 2 !== 0
 }
 
-/** Another port belongs to another program, which expects no PROXY header. */
-function checkAddress(server: UpstreamAddress): UpstreamAddress {
-  const port = server.health?.port
-  return port === undefined ? server : { ...server, port, sendProxy: undefined }
+/** Another port belongs to another program, which expects no PROXY header, and need not speak HTTP/2. */
+function checkAddress(
+  server: UpstreamAddress,
+  { kind, send, expectText }: HealthSettings,
+): UpstreamAddress {
+  const { port, tls } = server.health ?? {}
+  const onlyConnects = kind === 'tcp' && (send ?? expectText) === undefined
+  const usesTls = tls === undefined ? isSecure(server) && !onlyConnects : tls !== false
+  const usesHttp2 = kind === 'grpc' || (port === undefined && isHttp2(server))
+  const plain = usesHttp2 ? 'h2c' : server.scheme === 'tcp' ? 'tcp' : 'http'
+  const scheme = usesTls ? (usesHttp2 ? 'h2' : 'https') : plain
+  return { ...server, scheme, ...(port !== undefined && { port, sendProxy: undefined }) }
+}
+
+function tlsOf(
+  { url }: UpstreamAddress,
+  all: ReadonlyMap<string, UpstreamTls>,
+): UpstreamTls | undefined {
+  return all.get(checkTlsKey(url)) ?? all.get(url)
 }
 
 function connectsAlike(a: UpstreamAddress, b: UpstreamAddress): boolean {
-  return a.sendProxy === b.sendProxy && a.port === b.port
+  return a.sendProxy === b.sendProxy && a.port === b.port && a.scheme === b.scheme
+}
+
+function isHttp2({ scheme }: UpstreamAddress): boolean {
+  return scheme === 'h2' || scheme === 'h2c'
 }
 
 /** Version 2 has a command for the proxy's own connections. Varnish refuses `UNKNOWN` of version 1. */
@@ -292,12 +326,12 @@ function isSecure({ scheme }: UpstreamAddress): boolean {
 function dispatcherOf(address: UpstreamAddress, tls?: UpstreamTls): Dispatcher | undefined {
   const { scheme, socketPath, ips, sendProxy } = address
   if (scheme === 'http' && !socketPath && !ips && !sendProxy) return undefined
-  const isHttp2 = scheme === 'h2' || scheme === 'h2c'
+  const allowH2 = isHttp2(address)
   const first = proxyHeaderOf(address)
   const secure = isSecure(address) ? new TlsConnector(address, tls) : undefined
   const connect: Connector = (_, done) => {
     const socket =
-      secure?.connect(isHttp2 ? 'h2' : 'http/1.1', first) ?? connectClear(address, first)
+      secure?.connect(allowH2 ? 'h2' : 'http/1.1', first) ?? connectClear(address, first)
     // undici chooses the protocol by this property.
     if (scheme === 'h2c') Object.assign(socket, { alpnProtocol: 'h2' })
     const failed = (error: Error): void => done(error, null)
@@ -308,16 +342,18 @@ function dispatcherOf(address: UpstreamAddress, tls?: UpstreamTls): Dispatcher |
       done(null, socket)
     })
   }
-  return new Agent({ ...(isHttp2 ? undefined : { pipelining: 0 }), allowH2: isHttp2, connect })
+  return new Agent({ ...(allowH2 ? undefined : { pipelining: 0 }), allowH2, connect })
 }
 
 /** Settings of the route or listener override the general ones, whose request is not meant for raw TCP. */
-function settingsOf({ scheme, health }: UpstreamAddress, general: HealthSettings): HealthSettings {
+function settingsOf(server: UpstreamAddress, general: HealthSettings): HealthSettings {
+  const { scheme, health } = server
+  const isRaw = scheme === 'tcp' || (health?.send ?? health?.expectText) !== undefined
   const { kind: generalKind, path: _path, host: _host, expect: _expect, ...times } = general
   const isOff = generalKind === 'none' && health === undefined
-  const own = { ...(scheme === 'tcp' && !isOff ? times : general), ...health } as HealthSettings
+  const own = { ...(isRaw && !isOff ? times : general), ...health } as HealthSettings
   const kind = healthKind(own)
-  const isPossible = kind !== 'grpc' || scheme === 'h2' || scheme === 'h2c'
+  const isPossible = kind !== 'grpc' || isHttp2(server) || isRaw || health?.port !== undefined
   return { ...own, kind: isPossible ? kind : 'tcp' }
 }
 

@@ -27,7 +27,7 @@ export function tcpFault(
     let failure = 'no connection'
     const timer = setTimeout(() => end(`${failure} within ${timeoutMs} ms`), timeoutMs)
     socket.on('error', ({ code }: NodeJS.ErrnoException) => end(`${failure} (${code})`))
-    socket.once('connect', () => {
+    socket.once('encrypted' in socket ? 'secureConnect' : 'connect', () => {
       if (send !== undefined) socket.write(send)
       if (expectText === undefined) return end()
       failure = `health check did not get ${JSON.stringify(expectText)}`

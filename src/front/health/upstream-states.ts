@@ -3,11 +3,12 @@ import { AriesError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import type { Port } from '../../base/port.ts'
 import type { TimerHandle, World } from '../../base/world.ts'
+import { positionOf } from '../../config/routes.ts'
 import type { Config } from '../../config/schema.ts'
 import type { TargetHealth } from '../../placement/request-chooser.ts'
 import type { Inheritance } from '../handover/handover.ts'
 import type { ListenerAddress } from '../listeners/listen.ts'
-import { namesOf, upstreamsOf } from '../routes/configured-upstreams.ts'
+import { backendsIn, namesOf, upstreamsOf } from '../routes/configured-upstreams.ts'
 import type { RouteTable } from '../routes/routes.ts'
 import type { ShardMethods } from '../shards/serve-shard.ts'
 import type { UpstreamReports } from '../shards/shard-ipc.ts'
@@ -21,12 +22,15 @@ import {
 import { type Ejection, Outliers } from '../upstreams/outliers.ts'
 import { type Dns, systemDns, UpstreamNames } from '../upstreams/upstream-names.ts'
 import type { UpstreamTls } from '../upstreams/upstream-tls.ts'
+import { BackendUses } from './backend-uses.ts'
 import { HealthChecks } from './health.ts'
 
 /** One server of an upstream. Most upstreams have one. */
 interface ServerState {
-  readonly address: UpstreamAddress
+  address: UpstreamAddress
   checkedWell: boolean
+  /** See `Upstream.isDown`. */
+  isDown: boolean
   why: string
   /** The health that was last sent to the shards. */
   health: TargetHealth
@@ -54,6 +58,12 @@ class UpstreamState {
 
   constructor(nowMs: number) {
     this.#sinceMs = nowMs
+  }
+
+  get canBeActive(): boolean {
+    return (
+      this.boundUntilMs === undefined && [...this.servers.values()].some(({ isDown }) => !isDown)
+    )
   }
 
   /** Starts a drain. `boundUntilMs`: when bound clients must leave; undefined ends the drain. */
@@ -158,6 +168,7 @@ export class UpstreamStates {
   readonly #names: UpstreamNames
   readonly #health: HealthChecks
   readonly #outliers = new Outliers()
+  readonly #uses = new BackendUses()
   #terms: Terms | undefined
   #states = new Map<string, UpstreamState>()
   #servers = new Map<string, ServerState>()
@@ -177,6 +188,7 @@ export class UpstreamStates {
     this.#health = new HealthChecks({
       world,
       onChange: (id, healthy, why) => this.#checked(id, healthy, why),
+      onDown: (id) => this.#setDown(id, true),
       onPassed: (id) => {
         if (this.#outliers.checked(id)) this.#settle(id)
       },
@@ -208,7 +220,7 @@ export class UpstreamStates {
   ): void {
     const groups = new Map<string, string[]>()
     for (const [index, route] of table.routes.entries()) {
-      if (route.kind !== 'upstreams') continue
+      if (route.kind !== 'upstreams' || route.activeStandby) continue
       for (const { url } of route.items.flatMap((item) => item.upstreams)) {
         groups.set(url, [...(groups.get(url) ?? []), String(index)])
       }
@@ -216,6 +228,7 @@ export class UpstreamStates {
     const addresses = upstreamsOf(table, listeners)
     this.#terms = { addresses, groups, health, outliers, tls }
     this.#weights = weightsOf(table)
+    this.#uses.set(backendsIn(table, listeners))
     this.#names.keep(namesOf(table, listeners))
     this.#apply(this.#terms)
     this.#inherited = undefined
@@ -237,6 +250,7 @@ export class UpstreamStates {
       this.#outliers.recovered(url, this.#nowMs)
       this.#settle(url)
     },
+    queued: ({ shard, queued }) => this.#uses.setQueued(shard, queued),
     outcomes: ({ shard, outcomes }) => {
       for (const { url: id, requests, failed, inFlight } of outcomes) {
         const server = this.#servers.get(id)
@@ -254,6 +268,7 @@ export class UpstreamStates {
   /** Call when a shard has ended, so that its requests no longer count as in flight. */
   shardEnded(shard: number): void {
     for (const { inFlight } of this.#servers.values()) inFlight.delete(shard)
+    this.#uses.setQueued(shard, new Map())
   }
 
   /**
@@ -295,6 +310,14 @@ export class UpstreamStates {
     return [...this.#servers].filter(([, { health }]) => health !== 'healthy').map(([id]) => id)
   }
 
+  /** Ids of the servers that their checks have found down. */
+  down(): readonly string[] {
+    return (
+      this.#inherited?.unhealthy ??
+      [...this.#servers].flatMap(([id, { isDown }]) => (isDown ? id : []))
+    )
+  }
+
   draining(): InheritedStates['draining'] {
     if (this.#inherited) return this.#inherited.draining
     return [...this.#states].flatMap(([url, { boundUntilMs }]) =>
@@ -324,7 +347,7 @@ export class UpstreamStates {
     this.#servers = new Map(
       Array.from(servers, ([id, address]) => [
         id,
-        before.get(id) ?? this.#firstServer(id, address),
+        Object.assign(before.get(id) ?? this.#firstServer(id, address), { address }),
       ]),
     )
     const ofUrls = Map.groupBy(this.#servers, ([, { address }]) => address.url)
@@ -364,6 +387,7 @@ export class UpstreamStates {
     return {
       address,
       checkedWell: healthy,
+      isDown: !healthy,
       health: healthy ? 'healthy' : 'unhealthy',
       why,
       ...counts,
@@ -373,7 +397,10 @@ export class UpstreamStates {
   #info(url: string, state: UpstreamState): UpstreamInfo {
     const nowMs = this.#nowMs
     const outMs = [...state.servers.keys()].map((id) => this.#outliers.leftMs(id, nowMs))
-    const info = state.info(url, nowMs, outMs.length === 0 ? 0 : Math.min(...outMs))
+    const info = {
+      ...state.info(url, nowMs, outMs.length === 0 ? 0 : Math.min(...outMs)),
+      backends: this.#uses.of(url, (other) => this.#states.get(other)!.canBeActive),
+    }
     const nameFault = this.#names.faultOf(state.name ?? '')
     if (nameFault === undefined) return info
     const why = state.servers.size === 0 ? notFound(nameFault) : info.why
@@ -385,7 +412,8 @@ export class UpstreamStates {
     if (server === undefined) return false
     const had = server.requests !== server.lastRequests
     server.lastRequests = server.requests
-    return had
+    // Open connections have to be closed in time.
+    return had || (inFlightOf(server) > 0 && this.#uses.closesWhenDown(server.address.url))
   }
 
   #checked(id: string, healthy: boolean, why: string): void {
@@ -394,6 +422,14 @@ export class UpstreamStates {
     server.checkedWell = healthy
     if (!healthy) server.why = why
     this.#settle(id)
+    if (healthy) this.#setDown(id, false)
+  }
+
+  #setDown(id: string, isDown: boolean): void {
+    const server = this.#servers.get(id)
+    if (server === undefined || server.isDown === isDown) return
+    server.isDown = isDown
+    this.#deps.tellShards('server-down', { url: id, isDown })
   }
 
   #ejected(ejection: Ejection | undefined): void {
@@ -455,7 +491,8 @@ function notFound(fault: string): string {
 }
 
 function weightsOf({ routes }: RouteTable): UpstreamWeight[] {
-  return routes.flatMap((route) =>
+  const written = Array.from(Map.groupBy(routes, positionOf).values(), ([first]) => first!)
+  return written.flatMap((route) =>
     route.kind !== 'upstreams'
       ? []
       : route.items.flatMap(({ upstreams, weight, priority, drain }) =>

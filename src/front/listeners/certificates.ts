@@ -13,7 +13,7 @@ import {
 import { AriesError } from '../../base/errors.ts'
 import { fileFingerprint } from '../../base/files.ts'
 import type { Logger } from '../../base/log.ts'
-import { upstreamTlsOf } from '../../config/routes.ts'
+import { upstreamTlsOf } from '../../config/backends.ts'
 import type { Listener, Route } from '../../config/schema.ts'
 import type { UpstreamTls } from '../upstreams/upstream-tls.ts'
 import type { ClientAuth } from './client-auth.ts'
@@ -25,6 +25,7 @@ export interface TlsTerms {
    */
   readonly certificates: readonly Pick<Certificate, 'cert' | 'key' | 'names'>[]
   readonly minVersion: 'TLSv1.2' | 'TLSv1.3'
+  readonly ciphers?: string | undefined
   /** Requests without TLS are redirected to https. */
   readonly redirectHttp: boolean
   /** Undefined: clients need no certificates. */
@@ -315,7 +316,7 @@ async function readAll(
 ): Promise<Omit<Read, 'held'>> {
   const [terms, upstreams] = await Promise.all([
     readListeners(listeners, read),
-    readUpstreams(routes, read),
+    readUpstreams({ listeners, routes }, read),
   ])
   return { terms, upstreams }
 }
@@ -324,11 +325,12 @@ async function readListeners(listeners: readonly Listener[], read: Load): Promis
   const terms: Read['terms'] = new Map()
   for (const listener of listeners) {
     if (!('http' in listener) || !listener.tls) continue
-    const { certificates, minVersion, redirectHttp, clientAuth } = listener.tls
+    const { certificates, minVersion, ciphers, redirectHttp, clientAuth } = listener.tls
     const loaded = await Promise.all(certificates.map((files) => read(files, true)))
     terms.set(listener.http, {
       certificates: loaded.map(served),
       minVersion,
+      ciphers,
       redirectHttp,
       clientAuth: clientAuth && { ...clientAuth, ca: await readCaCertificates(clientAuth.ca) },
     })
@@ -346,11 +348,11 @@ function served({ cert, key, names }: Certificate): TlsTerms['certificates'][num
 }
 
 async function readUpstreams(
-  routes: readonly Route[],
+  users: CertificateUsers,
   read: Load,
 ): Promise<Map<string, UpstreamTls>> {
   const all = new Map<string, UpstreamTls>()
-  for (const [url, { ca, cert, key, serverName, verify }] of upstreamTlsOf(routes)) {
+  for (const [url, { ca, cert, key, serverName, verify }] of upstreamTlsOf(users)) {
     const own = cert && key ? await read({ cert, key }, false) : undefined
     const authorities = ca && (await readCaCertificates(ca))
     all.set(url, { ca: authorities, cert: own?.cert, key: own?.key, serverName, verify })
@@ -379,7 +381,7 @@ function endOf({ file, certificate: it }: InUse, nowMs: number): [string] | unde
 async function fingerprintsOf({ listeners, routes }: CertificateUsers): Promise<string> {
   const terms = listeners.flatMap((listener) => ('http' in listener && listener.tls) || [])
   const pairs = terms.flatMap(({ certificates }) => certificates)
-  const upstreams = [...upstreamTlsOf(routes).values()]
+  const upstreams = [...upstreamTlsOf({ listeners, routes }).values()]
   const files = [
     ...pairs.flatMap(({ cert, key }) => [cert, key]),
     ...terms.map(({ clientAuth }) => clientAuth?.ca),

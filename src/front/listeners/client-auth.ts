@@ -3,6 +3,7 @@ import { X509Certificate } from 'node:crypto'
 import type { Socket } from 'node:net'
 import type { TLSSocket } from 'node:tls'
 import type { Connection } from '../../net/connection.ts'
+import type { HeaderPairs } from '../../route/headers.ts'
 import type { ClientIdentity } from '../../route/request.ts'
 import { subjectOf } from './subject.ts'
 
@@ -11,6 +12,16 @@ export interface ClientAuth {
   readonly ca: string
   readonly verify: 'required' | 'optional'
   readonly subjectHeader?: string | undefined
+  readonly certificateHeader?: string | undefined
+  readonly chainHeader?: string | undefined
+  readonly certificateFormat?: 'rfc9440' | 'pem' | undefined
+}
+
+/** The names of the request headers that describe a client's certificate. */
+export function identityHeaders(terms: ClientAuth | undefined): string[] {
+  return [terms?.subjectHeader, terms?.certificateHeader, terms?.chainHeader].filter(
+    (name) => name !== undefined,
+  )
 }
 
 /** Most certificates whose sessions can be resumed. */
@@ -46,7 +57,7 @@ export class ClientChecks {
     const nowMs = Date.now()
     this.#acceptedMs.set(raw, nowMs)
     if (this.#checked.size >= CHECKED_MAX) this.#checked.clear()
-    else if (nowMs < this.#ticketsUntilMs) return false
+    else if (nowMs < this.#ticketsUntilMs && this.#terms.chainHeader === undefined) return false
     this.#ticketsUntilMs = Number.POSITIVE_INFINITY
     return true
   }
@@ -72,10 +83,25 @@ export class ClientChecks {
       this.#checked.set(fingerprint256, this.#chainEndMs(certificate, acceptedMs))
     }
     const untilMs = this.#checked.get(fingerprint256) ?? 0
-    const { subjectHeader } = this.#terms
     const subject = subjectOf(certificate)
     const login = { user: subject || subjectAltName, credentials: `${issuer}\n${subjectAltName}` }
-    return { untilMs, login, ...(subjectHeader && { header: [subjectHeader, subject] }) }
+    const headers = this.#headersOf(certificate, subject)
+    return { untilMs, login, ...(headers.length > 0 && { headers }) }
+  }
+
+  #headersOf(certificate: X509Certificate, subject: string): HeaderPairs {
+    const { subjectHeader, certificateHeader, chainHeader, certificateFormat } = this.#terms
+    const encode = (all: readonly X509Certificate[]): string =>
+      certificateFormat === 'pem'
+        ? encodeURIComponent(all.join(''))
+        : all.map(({ raw }) => `:${raw.toString('base64')}:`).join(', ')
+    const sent = new Set([certificate])
+    for (const { issuerCertificate } of sent) if (issuerCertificate) sent.add(issuerCertificate)
+    const headers: [string, string][] = []
+    if (subjectHeader) headers.push([subjectHeader, subject])
+    if (certificateHeader) headers.push([certificateHeader, encode([certificate])])
+    if (chainHeader && sent.size > 1) headers.push([chainHeader, encode([...sent].slice(1))])
+    return headers
   }
 
   #refused(why: string): ClientIdentity {

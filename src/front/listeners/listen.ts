@@ -1,16 +1,12 @@
 /** Parses the addresses of listeners, and checks whether they are free. */
 import { createServer, isIPv4, type Server } from 'node:net'
-import { isDeepStrictEqual } from 'node:util'
 import { type Address, plainHost, unixPath } from '../../base/address.ts'
 import { AriesError } from '../../base/errors.ts'
 import { listenOn } from '../../base/listen.ts'
 import { randomInt, realWorld } from '../../base/world.ts'
 import { moduleName } from '../../config/module-name.ts'
-import { urlsOf, type WeighedEntry } from '../../config/routes.ts'
 import type { Listener } from '../../config/schema.ts'
-import { upstreamUrls } from '../../config/upstream-names.ts'
-import type { ProxyVersion } from '../../net/proxy-protocol.ts'
-import { type UpstreamAddress, upstreamAddress } from '../upstreams/addresses.ts'
+import { type CompiledBackend, compileBackend } from '../upstreams/addresses.ts'
 import type { TlsTerms } from './certificates.ts'
 import { checkPath, listenAtPath } from './unix-socket.ts'
 
@@ -28,10 +24,13 @@ export interface ListenerAddress {
   readonly sni: readonly SniRule[] | undefined
   /** With `sni`: time after which a silent client goes to `upstreams`. */
   readonly helloWaitMs?: number | undefined
-  /** Version of the PROXY header that the servers behind a TCP listener get. */
-  readonly sendProxy: ProxyVersion | undefined
-  /** Servers behind a TCP listener; undefined: there are none. */
-  readonly upstreams: readonly WeightedUpstreams<UpstreamAddress>[] | undefined
+  /** Its `name` in the configuration. */
+  readonly label?: string | undefined
+  /** The clients that a TCP listener accepts. */
+  readonly allow?: string[] | undefined
+  readonly deny?: string[] | undefined
+  /** Servers behind a TCP listener; undefined: it is another kind of listener. */
+  readonly upstreams: CompiledBackend | undefined
   /** The worker behind a TCP listener. */
   readonly worker: WorkerListener | undefined
   /** Undefined: connections are not encrypted. */
@@ -49,13 +48,7 @@ export interface SniRule {
   readonly names: readonly string[]
   /** The client must offer one of these. Undefined: any. */
   readonly alpn: readonly string[] | undefined
-  readonly upstreams: readonly WeightedUpstreams<UpstreamAddress>[]
-}
-
-/** Servers that share one part of the connections. */
-export interface WeightedUpstreams<U> {
-  readonly upstreams: readonly U[]
-  readonly weight: number
+  readonly upstreams: CompiledBackend
 }
 
 /** The worker for raw connections. */
@@ -82,9 +75,9 @@ export function listenerKey(
 
 /**
  * Throws `ARIES_E_CONFIG` unless the address is a Unix socket or `host:port` (port 0: any free
- * port). `Certificates` adds the TLS terms. `all`: the listeners of the configuration.
+ * port). `Certificates` adds the TLS terms.
  */
-export function parseListener(listener: Listener, all: readonly Listener[] = []): ListenerAddress {
+export function parseListener(listener: Listener): ListenerAddress {
   const name = 'http' in listener ? listener.http : listener.tcp
   const path = unixPath(name)
   const match = /^(?:\[([0-9a-fA-F:.]+)\]|([^:[\]]+)):(\d{1,5})$/.exec(name)
@@ -92,18 +85,16 @@ export function parseListener(listener: Listener, all: readonly Listener[] = [])
   if (path === undefined && (match === null || port > 65_535)) {
     throw new AriesError('ARIES_E_CONFIG', `listener "${name}" is not host:port`)
   }
-  const serverOf = (url: string): UpstreamAddress => tcpServer(url, listener as TcpListener, all)
-  const upstreams =
-    'upstreams' in listener ? compileEntries(listener.upstreams, serverOf) : undefined
+  const upstreams = 'upstreams' in listener ? compileBackend(listener, 'tcp', name) : undefined
   const worker =
     'worker' in listener ? { class: moduleName(listener.worker), key: listener.key } : undefined
   const http2 = 'http' in listener && (listener.http2 ?? listener.tls !== undefined)
   const sni =
     'sni' in listener
-      ? listener.sni.map(({ names, alpn, upstreams: entries }) => ({
-          names,
-          alpn,
-          upstreams: compileEntries(entries, serverOf),
+      ? listener.sni.map((rule) => ({
+          names: rule.names,
+          alpn: rule.alpn,
+          upstreams: compileBackend(rule, 'tcp', `${name} ${rule.names[0]}`),
         }))
       : undefined
   return {
@@ -114,7 +105,8 @@ export function parseListener(listener: Listener, all: readonly Listener[] = [])
     proxies: listener.proxyProtocol,
     sni,
     helloWaitMs: 'sni' in listener ? listener.helloWaitMs : undefined,
-    sendProxy: 'sendProxyProtocol' in listener ? listener.sendProxyProtocol : undefined,
+    label: listener.name,
+    ...('tcp' in listener && { allow: listener.allow, deny: listener.deny }),
     upstreams,
     worker,
     tls: undefined,
@@ -123,40 +115,8 @@ export function parseListener(listener: Listener, all: readonly Listener[] = [])
   }
 }
 
-export function parseListeners(all: readonly Listener[]): ListenerAddress[] {
-  return all.map((listener) => parseListener(listener, all))
-}
-
-type TcpListener = Extract<Listener, { upstreams: unknown }>
-
-/**
- * A server that listeners check differently, as the primary and as a replica, has one health for each of them. So it
- * is one upstream for each, with the listener in its name.
- */
-function tcpServer(url: string, listener: TcpListener, all: readonly Listener[]): UpstreamAddress {
-  const { tcp, health, sendProxyProtocol: sendProxy } = listener
-  const differs = (other: Listener): boolean =>
-    'upstreams' in other &&
-    !isDeepStrictEqual(other.health, health) &&
-    upstreamUrls(other).includes(url)
-  const name = health !== undefined && all.some(differs) ? `${url}#${tcp}` : url
-  return { ...upstreamAddress(url, 'tcp'), url: name, health, sendProxy }
-}
-
-/** Without weights, all servers form one entry. */
-function compileEntries(
-  entries: readonly WeighedEntry[],
-  serverOf: (url: string) => UpstreamAddress,
-): WeightedUpstreams<UpstreamAddress>[] {
-  const compiled = entries.map((entry) => ({
-    upstreams: urlsOf(entry).map(serverOf),
-    weight: typeof entry === 'string' ? undefined : entry.weight,
-  }))
-  if (compiled.some(({ weight }) => weight !== undefined)) {
-    return compiled.map(({ upstreams, weight = 1 }) => ({ upstreams, weight }))
-  }
-  const upstreams = compiled.flatMap((entry) => entry.upstreams)
-  return upstreams.length === 0 ? [] : [{ upstreams, weight: 1 }]
+export function backendsOfListener({ upstreams, sni = [] }: ListenerAddress): CompiledBackend[] {
+  return upstreams === undefined ? [] : [upstreams, ...sni.map((rule) => rule.upstreams)]
 }
 
 /** Listens, or throws `ARIES_E_PORT_IN_USE` or `ARIES_E_CONFIG` with the listener's name. */

@@ -19,6 +19,8 @@ export interface Admission {
   isOver: boolean
   /** See `ListenerAddress`. */
   readonly isHttps?: boolean
+  /** The current `name` of the listener. */
+  listener?: string | undefined
 }
 
 /** Time in which the clients of a removed listener may send a last request. */
@@ -227,13 +229,14 @@ const SERVER = { allowHalfOpen: true, noDelay: true, keepAlive: true }
 
 function configure(entrance: Entrance, address: ListenerAddress): void {
   entrance.address = address
+  entrance.admission.listener = address.label
   entrance.intake.set(address.proxies)
   if (address.tls) entrance.tls.set(address.tls, address.http2)
 }
 
 /** The rules that are checked once for each connection, when it begins. */
 function rulesOf({ proxies, tls, isHttps, unixMode }: ListenerAddress): unknown {
-  return [proxies?.from, tls?.minVersion, tls?.clientAuth, isHttps, unixMode]
+  return [proxies?.from, tls?.minVersion, tls?.ciphers, tls?.clientAuth, isHttps, unixMode]
 }
 
 async function close({ sockets }: Open): Promise<void> {

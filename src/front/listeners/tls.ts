@@ -140,7 +140,7 @@ export class TlsTerminator {
     this.#terms = terms
     this.#contexts = new Map()
     this.#hasServers = false
-    const { minVersion, certificates, clientAuth } = terms
+    const { minVersion, ciphers, certificates, clientAuth } = terms
     this.#clientChecks ??= clientAuth && new ClientChecks(clientAuth)
     // Only the shard that has checked a client's certificate can tell whether its session is still valid.
     const ticketKeys = Buffer.from(clientAuth ? newTicketKeys() : terms.ticketKeys)
@@ -148,6 +148,7 @@ export class TlsTerminator {
       ...groupOptions(),
       minVersion,
       ticketKeys,
+      ...(ciphers && { ciphers }),
       ...(clientAuth && { ca: clientAuth.ca }),
     }
     askForCertificates(this.#server, clientAuth !== undefined)

@@ -64,6 +64,17 @@ export class TrafficHistory {
     return { all, routes: others, targets: Object.fromEntries(targets.slice(0, TARGETS_MAX)) }
   }
 
+  /** The 99th percentile of a target in the last interval in which it had responses. */
+  p99MsOf(target: string, sum: TrafficSum): number | undefined {
+    const row = sum.targets.get(target)
+    if (row === undefined) return undefined
+    const { before = NOTHING, values = NO_VALUES } = this.#targets.get(target) ?? {}
+    const ms = [...values, ...pointOf(targetRates(row), before, 1)].findLast(
+      (value, i) => i % FIELDS === 2 && value > 0,
+    )
+    return ms && rounded(ms)
+  }
+
   /** Sorted by requests, most first. `seconds`: length of the current interval; undefined to leave it out. */
   #series(
     known: ReadonlyMap<string, Series>,
@@ -129,10 +140,15 @@ function routeRates(row: Float64Array): Rates {
 }
 
 function targetRates(row: Float64Array): Rates {
+  const { counts } = histogramOf(row, TARGET.responseTime)
   return {
     requests: row[TARGET.attempts]!,
     errors: row[TARGET['5xx']]! + row[TARGET.connectErrors]! + row[TARGET.responseErrors]!,
-    buckets: histogramOf(row, TARGET.responseTime).counts.slice(),
+    // The server of a TCP listener has no responses, so its time to connect counts.
+    buckets: (counts.some((count) => count > 0)
+      ? counts
+      : histogramOf(row, TARGET.connectTime).counts
+    ).slice(),
   }
 }
 

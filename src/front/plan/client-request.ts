@@ -5,7 +5,7 @@ import { type ConnectionLogin, logsConnectionIn } from '../../route/connection-l
 import { grpcTimeoutMs, webTypeFor } from '../../route/grpc.ts'
 import type { HeaderPairs } from '../../route/headers.ts'
 import { RESPELLED, Spelling } from '../../route/path-spelling.ts'
-import type { ClientIdentity, RequestHead } from '../../route/request.ts'
+import type { ClientIdentity, RequestHead, ValueTest } from '../../route/request.ts'
 import type { TimeLimit } from '../../route/step.ts'
 import { HEADER } from '../../wire/headers.ts'
 import { Fields } from '../../wire/http1/fields.ts'
@@ -35,7 +35,8 @@ export interface Sender {
   readonly lines: string
   /** Undefined: the listener asks for no certificates. */
   readonly identity?: ClientIdentity | undefined
-  readonly init: Pick<ConfigFile['front'], 'connectTo' | 'forwarded' | 'via'>
+  readonly init: Pick<ConfigFile['front'], 'connectTo' | 'forwarded' | 'via' | 'uriBytesMax'>
+  readonly admission?: { readonly listener?: string | undefined }
   /** The login of the client at `address`. `begins`: creates it if there is none. */
   loginOf?(address: string, begins: boolean): ConnectionLogin | undefined
 }
@@ -108,7 +109,7 @@ export class ClientRequest extends ParsedRequest implements RequestHead {
 
   /** `http2`: `text` was made from an HTTP/2 request. Throws the `AriesError` to answer with. */
   constructor(text: string, sender: Sender, http2 = false) {
-    super(text, undefined, sender.init.connectTo.length > 0)
+    super(text, undefined, sender.init.connectTo.length > 0, sender.init.uriBytesMax)
     const { address, scheme, trust } = sender
     this.sender = sender
     if (this.upgrade !== undefined && NEVER_OFFERED.test(this.upgrade)) this.upgrade = undefined
@@ -146,6 +147,10 @@ export class ClientRequest extends ParsedRequest implements RequestHead {
     return this.sender.identity
   }
 
+  get listener(): string | undefined {
+    return this.sender.admission?.listener
+  }
+
   get credentials(): string {
     const list = (name: string): string | undefined =>
       this.headers
@@ -174,7 +179,10 @@ export class ClientRequest extends ParsedRequest implements RequestHead {
     return name === 'host' && this.host !== '' ? this.host : this.fields.get(name)
   }
 
-  hasHeader(name: string, value: string): boolean {
+  hasHeader(name: string, value: string | ValueTest): boolean {
+    if (typeof value !== 'string') {
+      return name === 'host' ? value(this.host) : this.fields.some(name, value)
+    }
     return name === 'host' ? this.header(name) === value : this.fields.has(name, value)
   }
 

@@ -49,7 +49,13 @@ export interface AttemptOutcome {
 /** Why to drop a response and try another target: the request was not begun, or it failed. */
 export type Refusal = 'not-begun' | 'failed'
 
+export interface PickerOwner {
+  /** The backend closes the connections to the last target of `picker`: see `closeWhenDown`. */
+  onServerDown(picker: Picker, target: Target): void
+}
+
 export interface Picker {
+  setOwner?(owner: PickerOwner): void
   /** Called before `pick` if the request is recorded. The picker then records its choices. */
   record?(recording: Recording): void
   /**

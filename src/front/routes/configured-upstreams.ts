@@ -1,25 +1,34 @@
 /** The upstreams of a whole configuration. */
 import { optionServers } from '../../route/options/list.ts'
 import type { ListenerAddress } from '../listeners/listen.ts'
-import { nameOf, type UpstreamAddress, upstreamAddress } from '../upstreams/addresses.ts'
+import { backendsOfListener } from '../listeners/listen.ts'
+import {
+  type CompiledBackend,
+  nameOf,
+  type UpstreamAddress,
+  upstreamAddress,
+} from '../upstreams/addresses.ts'
 import type { RouteTable } from './routes.ts'
+
+/** The backend of each route and TCP listener. */
+export function backendsIn(
+  table: RouteTable,
+  listeners: readonly ListenerAddress[],
+): CompiledBackend[] {
+  return [
+    ...table.routes.filter((route) => route.kind === 'upstreams'),
+    ...listeners.flatMap(backendsOfListener),
+  ]
+}
 
 /** Returns each upstream of the routes and TCP listeners once, with the lowest of its limits. */
 export function upstreamsOf(
   table: RouteTable,
   listeners: readonly ListenerAddress[],
 ): UpstreamAddress[] {
-  const all = [
-    ...table.routes.flatMap((route) =>
-      route.kind === 'upstreams' ? route.items.flatMap((item) => item.upstreams) : [],
-    ),
-    ...listeners
-      .flatMap(({ upstreams = [], sni = [] }) => [
-        ...upstreams,
-        ...sni.flatMap((rule) => rule.upstreams),
-      ])
-      .flatMap((entry) => entry.upstreams),
-  ]
+  const all = backendsIn(table, listeners).flatMap(({ items }) =>
+    items.flatMap((item) => item.upstreams),
+  )
   const byUrl = new Map<string, UpstreamAddress>()
   for (const address of all) {
     const other = byUrl.get(address.url)
@@ -48,6 +57,7 @@ function withLeast(a: UpstreamAddress, b: UpstreamAddress): UpstreamAddress {
     tunnelsMax: least(a.tunnelsMax, b.tunnelsMax),
     connectionsMax: least(a.connectionsMax, b.connectionsMax),
     sendProxy: a.sendProxy ?? b.sendProxy,
+    failsOver: a.failsOver || b.failsOver,
     health: a.health ?? b.health,
     outliers: a.outliers ?? b.outliers,
   }

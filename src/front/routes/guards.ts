@@ -2,7 +2,7 @@
  * Finds a protected route whose path a server may take for that of the request, although another route matches the
  * exact spelling: some servers treat `/admin` and `/Admin/x` as paths below `/admin/`. Pure.
  */
-import type { PathParts, PathPattern } from '../../config/text/path-pattern.ts'
+import type { PathMatcher, PathParts } from '../../config/text/path-pattern.ts'
 import { canonicalPath } from '../../route/path-spelling.ts'
 import type { RequestHead } from '../../route/request.ts'
 import { hostOf, type IndexedRoute, RouteIndex } from './route-index.ts'
@@ -11,7 +11,7 @@ import { hostOf, type IndexedRoute, RouteIndex } from './route-index.ts'
 export interface Guarding {
   /** Position in the configuration file. */
   readonly order: number
-  readonly pattern: PathPattern
+  readonly pattern: PathMatcher
   readonly host: string | undefined
   readonly methods: ReadonlySet<string> | undefined
   readonly matches: ((head: RequestParts) => boolean) | undefined
@@ -19,7 +19,7 @@ export interface Guarding {
 
 type RequestParts = Pick<
   RequestHead,
-  'method' | 'target' | 'path' | 'spelling' | 'scheme' | 'header' | 'hasHeader'
+  'method' | 'target' | 'path' | 'spelling' | 'scheme' | 'listener' | 'header' | 'hasHeader'
 >
 
 interface Lowered<E> extends IndexedRoute {
@@ -55,7 +55,7 @@ export class Guards<E extends Guarding> {
     let first: { entry: E; taken: PathParts } | undefined
     for (const reading of spelling === undefined
       ? [path]
-      : [spelling.path, ...spelling.suspected]) {
+      : new Set([spelling.path, ...spelling.suspected])) {
       const lists: (readonly Lowered<E>[])[] = []
       const lower = canonicalPath(reading).toLowerCase()
       const bare = lower.endsWith('/') ? lower.slice(0, -1) : lower

@@ -2,7 +2,9 @@ import { AriesError, toAriesError } from '../../base/errors.ts'
 import { formatWorkerId, parseWorkerId, type WorkerId } from '../../base/identity.ts'
 import { limitError } from '../../base/limits.ts'
 import { METHODS } from '../../base/node-http.ts'
+import { positionOf } from '../../config/routes.ts'
 import type { ConfigFile } from '../../config/schema.ts'
+import { isRegexPath } from '../../config/text/key-parts.ts'
 import { fillTemplate, REST } from '../../config/text/path-pattern.ts'
 import { RouteHistory } from '../../placement/request-chooser.ts'
 import type { HeaderPairs } from '../../route/headers.ts'
@@ -17,7 +19,7 @@ import { CalledWorkerPicker, CalledWorkers } from '../balance/called-workers.ts'
 import { TaskPicker, TaskTargets } from '../balance/task.ts'
 import { UpstreamPicker } from '../balance/upstreams.ts'
 import { type WorkerBalance, WorkerPicker } from '../balance/worker.ts'
-import { filesTarget } from '../files/file-server.ts'
+import { FileServer, filesTarget } from '../files/file-server.ts'
 import { retriedStatusesOf } from '../forward/retries.ts'
 import { countAnswer, type Meters } from '../metrics/meters.ts'
 import { LatencyTargets } from '../overload/latency-targets.ts'
@@ -26,7 +28,7 @@ import { chained, phaseOf, RouteSteps } from '../plan/route-steps.ts'
 import type { BodyLimit } from '../plan/target.ts'
 import type { SessionAnswers, WebSocketClients } from '../sessions/websocket-clients.ts'
 import { ConnectRules, OnlyPicker } from './connect.ts'
-import { type PublicUrls, UrlTable } from './public-urls.ts'
+import { UrlTable } from './public-urls.ts'
 import {
   type CompilerDeps,
   inheritedSteps,
@@ -34,6 +36,7 @@ import {
   type StepsByOption,
 } from './route-compiler.ts'
 import type { CompiledRoute, Match, RouteOf, RouteTable } from './routes.ts'
+import { pathOf } from './routes.ts'
 import type { Shedder } from './shedder.ts'
 
 interface PlannerDeps extends CompilerDeps {
@@ -60,7 +63,7 @@ export interface PlannerInit {
   readonly bodyLimits: BodyLimits
   /** Defaults for settings that a route does not have. */
   readonly front: ConfigFile['front']
-  /** Request headers with the subjects of client certificates. */
+  /** Request headers that describe client certificates. */
   readonly subjectHeaders: readonly string[]
 }
 
@@ -124,9 +127,12 @@ export class RoutePlanner implements Planner {
     const urls = new UrlTable(table)
     this.latencyTargets.reset()
     this.#deps.meters.keepRoutes(new Set(table.routes.map(({ name }) => name)))
-    const routes = new Map(
-      table.routes.map((route) => [route, this.#compileRoute(route, init, urls)]),
-    )
+    const routes = new Map<CompiledRoute, PlannedRoute>()
+    // The paths and hosts of one route of the file share its queue, limits and caches.
+    for (const all of Map.groupBy(table.routes, positionOf).values()) {
+      const planned = this.#compileRoute(all[0]!, init, urls)
+      for (const route of all) routes.set(route, planned)
+    }
     const steps = [...routes.values()].flatMap(({ byOption }) => byOption)
     const ofSteps = new Set(steps.flatMap((step) => step?.guardedHeaders ?? []))
     return {
@@ -155,7 +161,7 @@ export class RoutePlanner implements Planner {
         case 'worker':
           return this.#toWorker(route, steps)
         case 'upstreams':
-          return this.#toUpstreams(route, steps, list, urls.of(route))
+          return this.#tryFiles(route, steps, this.#toUpstreams(route, steps, list, urls))
         case 'files':
           return this.#toFiles(route, steps)
         case 'redirect':
@@ -187,7 +193,8 @@ export class RoutePlanner implements Planner {
     if (identity?.fault !== undefined) {
       return this.#fail(new AriesError('ARIES_E_CERTIFICATE_REQUIRED', identity.fault))
     }
-    if (identity?.header !== undefined) head.setHeader(...identity.header)
+    if (identity?.headers !== undefined)
+      for (const line of identity.headers) head.setHeader(...line)
     let match: Match | undefined
     try {
       if (head.method === 'CONNECT') return connects.plan(head)
@@ -411,7 +418,7 @@ export class RoutePlanner implements Planner {
     route: RouteOf<'upstreams'>,
     steps: RouteSteps,
     list: readonly Step[],
-    urls: PublicUrls,
+    table: UrlTable,
   ): Serve {
     const { balancing } = this.#deps
     const { rewrite, upstreamHost } = route
@@ -421,7 +428,9 @@ export class RoutePlanner implements Planner {
     const bound = { group, affinity, retried: retriedStatusesOf(steps.terms), meter: steps.meter! }
     const tickets = this.latencyTargets.open(route.name, steps)
     const host = upstreamHost === 'upstream' ? '' : upstreamHost
-    return (head, { taken }, answerHeaders) => {
+    const ownUrls = table.of(route)
+    return (head, { taken, route: matched }, answerHeaders) => {
+      const urls = matched === route ? ownUrls : table.of(matched as typeof route)
       const rewritten =
         rewrite === undefined ? undefined : fillTemplate(rewrite, taken, head.target)
       // `/img*` matches `/img../x`, which `/images/*` would rewrite to `/images/../x`.
@@ -432,17 +441,46 @@ export class RoutePlanner implements Planner {
       } catch (thrown) {
         return this.#fail(toAriesError(thrown), steps)
       }
-      if ((head.login ?? head.identity?.header) !== undefined) showLogin(head)
+      if ((head.login ?? head.identity?.headers) !== undefined) showLogin(head)
       const picker = new UpstreamPicker(balancing.upstreamBalance, bound, head)
       const ticket = tickets?.(head, affinity?.keyOf(head))
       return { kind: 'forward', steps, picker, ticket, answerHeaders, rewritten, host, urls }
     }
   }
 
+  /** Serves the file of a request if `tryFiles` has it. */
+  #tryFiles(
+    { tryFiles, rewrite }: RouteOf<'upstreams'>,
+    steps: RouteSteps,
+    otherwise: Serve,
+  ): Serve {
+    if (tryFiles === undefined) return otherwise
+    const files = new FileServer({ files: tryFiles, index: 'index.html' })
+    const picker = new OnlyPicker(filesTarget(files), this.#deps.stats)
+    return (head, match, answerHeaders) => {
+      const { method, upgrade, target } = head
+      const rewritten = rewrite === undefined ? target : fillTemplate(rewrite, match.taken, target)
+      const isRead = (method === 'GET' || method === 'HEAD') && upgrade === undefined
+      const found = isRead && files.has(pathOf(rewritten))
+      const planFor = (isFile: boolean): Plan =>
+        isFile
+          ? { kind: 'forward', steps, picker, answerHeaders, rewritten }
+          : otherwise(head, match, answerHeaders)
+      if (typeof found === 'boolean') return planFor(found)
+      return { kind: 'wait', steps, ready: found.then((isFile) => () => planFor(isFile)) }
+    }
+  }
+
   #toFiles(route: RouteOf<'files'>, steps: RouteSteps): Serve {
-    const picker = new OnlyPicker(filesTarget(route), this.#deps.stats)
-    return (head, { taken }, answerHeaders = NO_HEADERS) => {
+    const { rewrite } = route
+    const picker = new OnlyPicker(filesTarget(new FileServer(route)), this.#deps.stats)
+    return (head, { taken, route: matched }, answerHeaders = NO_HEADERS) => {
       const { path, target } = head
+      if (rewrite !== undefined || isRegexPath(matched.path)) {
+        // The folder serves no name with a segment that begins with a dot.
+        const rewritten = rewrite === undefined ? target : fillTemplate(rewrite, taken, target)
+        return { kind: 'forward', steps, picker, answerHeaders, rewritten }
+      }
       const rest = taken[REST] ?? ''
       const name =
         rest.startsWith('/') || rest.startsWith('\\') ? rest.replace(/^[/\\]+/, '') : rest
@@ -464,8 +502,10 @@ export class RoutePlanner implements Planner {
     }
   }
 
-  #redirect({ status, redirect }: RouteOf<'redirect'>, steps: RouteSteps): Serve {
+  #redirect({ status, redirect, anyHost }: RouteOf<'redirect'>, steps: RouteSteps): Serve {
     return (head, { taken }, answerHeaders = NO_HEADERS) => {
+      if (anyHost && head.publicHost === '')
+        return this.#fail(new AriesError('ARIES_E_BAD_REQUEST', 'the request names no host'), steps)
       const location = fillTemplate(redirect, taken, head.target).replace(
         /(?<=^https?:\/\/)\{host\}/,
         () => bareHost(head.publicHost),

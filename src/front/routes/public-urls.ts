@@ -7,7 +7,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { formatAddress } from '../../base/address.ts'
 import { AriesError } from '../../base/errors.ts'
-import { namesIn } from '../../config/text/key-parts.ts'
+import { isRegexPath, namesIn } from '../../config/text/key-parts.ts'
 import { fillTemplate, type PathParts, PathPattern } from '../../config/text/path-pattern.ts'
 import { accessRulesOf } from '../../route/options/access.ts'
 import { encodePath, pathFault } from '../../route/path-spelling.ts'
@@ -248,7 +248,7 @@ export class PublicUrls {
     // Many upstreams use public paths themselves, or link to other parts of the site. So `target` counts as a path of
     // the upstream only if the upstream's pattern has more segments than the public route that also matches.
     if (serving !== undefined && this.#sharesServer(serving)) return url
-    const segments = serving && new PathPattern(serving.path).segments.length
+    const segments = serving && new PathPattern(plainPath(serving)).segments.length
     const publicUrl =
       this.#toPublicTarget(target, head, segments) ??
       this.#table.find(this.upstream.origins, target, head, segments)?.url
@@ -316,8 +316,14 @@ function serversOf({ items }: RouteOf<'upstreams'>) {
   return items.flatMap((item) => item.upstreams)
 }
 
+/** A regular expression cannot be run backwards. It counts as any path, which its `rewrite` loses. */
+function plainPath({ path }: CompiledRoute): string {
+  return isRegexPath(path) ? '/*' : path
+}
+
 function upstreamUrlsOf(route: RouteOf<'upstreams'>): UpstreamUrls {
-  const { path, rewrite, upstreamHost } = route
+  const { rewrite, upstreamHost } = route
+  const path = plainPath(route)
   const servers = serversOf(route)
   const isSecure = servers.some(({ scheme }) => scheme === 'https' || scheme === 'h2')
   const scheme = isSecure ? 'https' : 'http'

@@ -9,15 +9,17 @@ import { KEY_BYTES_MAX, type WorkerId } from '../../base/identity.ts'
 import { moduleName } from '../../config/module-name.ts'
 import { isProjectFile } from '../../config/project.ts'
 import { nameOfRoute } from '../../config/routes.ts'
-import type { RouteConditions } from '../../config/schema/routes.ts'
 import type { Route } from '../../config/schema.ts'
-import { keyParts } from '../../config/text/key-parts.ts'
-import { NO_PARTS, type PathParts, PathPattern, REST } from '../../config/text/path-pattern.ts'
+import { hasRest, keyParts, namesIn } from '../../config/text/key-parts.ts'
+import { NO_PARTS, type PathMatcher, type PathParts, REST } from '../../config/text/path-pattern.ts'
+import { compilePath } from '../../config/text/path-regex.ts'
 import { accessRulesOf } from '../../route/options/access.ts'
 import { canonicalPath, spellingOf } from '../../route/path-spelling.ts'
+import { renewRegexSteps } from '../../route/regex.ts'
 import type { Reply } from '../../route/reply.ts'
 import type { RequestHead } from '../../route/request.ts'
-import { compileItems, type UpstreamItem } from '../upstreams/addresses.ts'
+import { type CompiledBackend, compileBackend } from '../upstreams/addresses.ts'
+import { type Conditioned, compileConditions } from './conditions.ts'
 import { Guards } from './guards.ts'
 import { hostOf, RouteIndex } from './route-index.ts'
 
@@ -82,44 +84,8 @@ function checkKey(key: string): string {
   return key
 }
 
-// Conditions of a route besides host, path and method.
-
-/** The parts of a request that conditions check. */
-type Conditioned = Pick<RequestHead, 'method' | 'target' | 'scheme' | 'header' | 'hasHeader'>
-
-type Condition = (head: Conditioned) => boolean
-
-/** Matches any value that is present. */
-const ANY = '*'
-
-/** Returns one function for all conditions of a route; undefined when it has none. */
-function compileConditions(conditions: RouteConditions): Condition | undefined {
-  const { scheme, headers = {}, query = {} } = conditions
-  const all: Condition[] = []
-  if (scheme !== undefined) all.push((head) => head.scheme === scheme)
-  for (const [name, wanted] of Object.entries(headers)) {
-    const lower = name.toLowerCase()
-    all.push((head) =>
-      wanted === ANY ? head.header(lower) !== undefined : head.hasHeader(lower, wanted),
-    )
-  }
-  for (const [name, wanted] of Object.entries(query)) {
-    all.push(({ target }) => hasParameter(target, name, wanted))
-  }
-  if (all.length === 0) return undefined
-  return (head) => all.every((matches) => matches(head))
-}
-
 export function pathOf(target: string): string {
   return /^[^?#]*/.exec(target)![0]
-}
-
-/** Any of several values may match, because it is unknown which one the target reads. */
-function hasParameter(target: string, name: string, wanted: string): boolean {
-  const at = target.indexOf('?')
-  if (at < 0) return false
-  const parameters = new URLSearchParams(target.slice(at + 1))
-  return wanted === ANY ? parameters.has(name) : parameters.has(name, wanted)
 }
 
 /** What is added to the configuration of each kind of route. */
@@ -130,7 +96,7 @@ interface Compiled {
     readonly isProject: boolean
   }
   worker: { readonly class: string; readonly keyOf: KeyOf }
-  upstreams: { readonly items: readonly UpstreamItem[] }
+  upstreams: Pick<CompiledBackend, 'backendName' | 'items'>
   files: unknown
   redirect: unknown
   respond: { readonly reply: Reply }
@@ -161,7 +127,7 @@ interface Entry {
   /** Position in the configuration file. */
   readonly order: number
   readonly route: CompiledRoute
-  readonly pattern: PathPattern
+  readonly pattern: PathMatcher
   readonly host: string | undefined
   readonly methods: ReadonlySet<string> | undefined
   /** See `protects`. */
@@ -200,7 +166,7 @@ export class RouteTable {
     this.#entries = routes.map((route, order) => ({
       order,
       route: compileRoute(route),
-      pattern: new PathPattern(route.path),
+      pattern: compilePath(route.path),
       host: route.host,
       methods: methodsOf(route),
       protects: protects(route),
@@ -233,6 +199,7 @@ export class RouteTable {
    */
   match(head: Routed): Match | undefined {
     if (head.spelling?.fault !== undefined) throw head.spelling.fault
+    renewRegexSteps()
     const found = this.#find(head, head, head.method) ?? this.#nearest(head)
     if (found === undefined) return undefined
     const { entry } = found
@@ -263,6 +230,7 @@ export class RouteTable {
       path,
       spelling: spellingOf(path),
       scheme: head.scheme,
+      listener: head.listener,
       header: (name) => (name === 'host' && host !== undefined ? host : head.header(name)),
       hasHeader: (name, value) => head.hasHeader(name, value),
     })
@@ -281,13 +249,14 @@ export class RouteTable {
 
   /** The methods that would match a request whose own method does not. */
   methodsFor(head: Routed): string[] {
+    renewRegexSteps()
     const methods = new Set<string>()
     for (const path of [head, folderOf(head)]) {
       const index = this.#index
       const entries = index === undefined ? this.#all : this.#candidates(index, head, path)
       for (const entry of entries.flat()) {
         if (entry.methods === undefined || takenBy(entry, path) === undefined) continue
-        if (path !== head && !entry.pattern.isOpen) continue
+        if (path !== head && !hasRest(entry.route.path)) continue
         if (entry.matches?.(head) !== false) for (const method of entry.methods) methods.add(method)
       }
     }
@@ -303,7 +272,7 @@ export class RouteTable {
     for (const entries of index === undefined ? this.#all : this.#candidates(index, head, path)) {
       for (const entry of entries) {
         if (first !== undefined && entry.order >= first.order) break
-        if (entry.methods?.has(method) === false || (isOpen && !entry.pattern.isOpen)) continue
+        if (entry.methods?.has(method) === false || (isOpen && !hasRest(entry.route.path))) continue
         const matched = takenBy(entry, path)
         if (matched === undefined || entry.matches?.(head) === false) continue
         first = entry
@@ -380,7 +349,7 @@ function compileRoute(route: Route): CompiledRoute {
     return { ...route, kind: 'task', name, task: moduleName(task), isProject }
   }
   if ('upstreams' in route) {
-    return { ...route, kind: 'upstreams', name, items: compileItems(route) }
+    return { ...route, kind: 'upstreams', name, ...compileBackend(route, 'http', name) }
   }
   if ('files' in route) return { ...route, kind: 'files', name }
   if ('redirect' in route) return { ...route, kind: 'redirect', name }
@@ -390,7 +359,7 @@ function compileRoute(route: Route): CompiledRoute {
     return { ...route, kind: 'respond', name, reply }
   }
   const { path, key } = route
-  if (key === undefined && !path.split('/').includes(':key')) {
+  if (key === undefined && !namesIn(path).has(':key')) {
     throw new AriesError('ARIES_E_CONFIG', `route ${path}: a worker's path needs a segment ":key"`)
   }
   const keyOf = compileKey(key ?? ':key', path)

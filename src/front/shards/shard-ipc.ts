@@ -6,7 +6,7 @@
 import type { ErrorBody } from '../../base/errors.ts'
 import type { MemberCredentials } from '../../base/keys.ts'
 import type { LimitCount } from '../../base/limits.ts'
-import type { ConfigFile } from '../../config/schema.ts'
+import type { ConfigFile, Route } from '../../config/schema.ts'
 import type { Challenge } from '../acme/challenge.ts'
 import type { NodeView } from '../balance/board.ts'
 import type { CountBuffers } from '../balance/shared-counts.ts'
@@ -23,7 +23,7 @@ import type { UpstreamTls } from '../upstreams/upstream-tls.ts'
 /** The part of the configuration that a shard needs. */
 export interface ShardConfig {
   readonly listeners: readonly ListenerAddress[]
-  readonly routes: ConfigFile['routes']
+  readonly routes: readonly Route[]
   /** By URL. */
   readonly upstreamTls: ReadonlyMap<string, UpstreamTls>
   readonly front: ConfigFile['front']
@@ -45,6 +45,8 @@ export interface ShardConfig {
 
 export interface ShardSetup extends Pick<Inheritance, 'unhealthy' | 'draining'> {
   readonly front: string
+  /** The servers that their checks have found down. */
+  readonly down?: readonly string[]
   readonly shard: number
   /** Wall clock at the start of the thread. Together with front and shard, it identifies a session. */
   readonly boot: number
@@ -98,6 +100,8 @@ export interface UpstreamReports {
     readonly rule: FailureRule
     readonly count: number
   }): void
+  /** Told once a second while requests or connections wait, and once after that: their number by backend. */
+  queued(params: { readonly shard: number; readonly queued: ReadonlyMap<string, number> }): void
   /** Told once a second: upstreams that have or had requests. */
   outcomes(params: { readonly shard: number; readonly outcomes: readonly UpstreamOutcome[] }): void
 }

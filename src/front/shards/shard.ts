@@ -4,12 +4,15 @@
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
+import { plainAddress } from '../../base/address.ts'
 import { Tokens } from '../../base/keys.ts'
 import type { Logger } from '../../base/log.ts'
 import type { Port } from '../../base/port.ts'
 import { realWorld } from '../../base/world.ts'
-import type { Transport } from '../../net/connection.ts'
+import type { Connection, Transport } from '../../net/connection.ts'
+import { reset } from '../../net/reset.ts'
 import type { TargetHealth } from '../../placement/request-chooser.ts'
+import { type AddressCheck, compileAddressCheck } from '../../route/options/access.ts'
 import { RateTable } from '../../route/rate-table.ts'
 import { Links } from '../../wire/links.ts'
 import { Owners, type OwnersInit } from '../../wire/owners.ts'
@@ -23,7 +26,9 @@ import { Nodes } from '../balance/nodes.ts'
 import { SharedCounts } from '../balance/shared-counts.ts'
 import type { WorkerBalance } from '../balance/worker.ts'
 import { Engine, LASTING_GRACE_MS } from '../forward/engine.ts'
+import { identityHeaders } from '../listeners/client-auth.ts'
 import type { ListenerAddress } from '../listeners/listen.ts'
+import { protocolOf } from '../listeners/listen.ts'
 import { Listeners } from '../listeners/listeners.ts'
 import { Meters } from '../metrics/meters.ts'
 import { emptyStats, type ShardStats } from '../metrics/metrics.ts'
@@ -71,6 +76,8 @@ export class Shard {
   readonly #engine: Engine
   readonly #tcpProxy: TcpProxy
   readonly #listeners: Listeners
+  readonly #addressChecks = new WeakMap<ListenerAddress, AddressCheck | undefined>()
+  #hadQueued = false
   /** Undefined while the map has had no virtual address. */
   #addressConnections: AddressConnections | undefined
   #reporting: NodeJS.Timeout | undefined
@@ -139,6 +146,7 @@ export class Shard {
     this.#balancing.upstreams.setNames(setup.names)
     this.#balancing.upstreams.set(upstreamsOf(table, config.listeners), config.upstreamTls)
     for (const url of setup.unhealthy) this.#balancing.upstreams.setHealth(url, 'unhealthy')
+    for (const url of setup.down ?? []) this.#balancing.upstreams.setDown(url, true)
     for (const { url, boundMs } of setup.draining) this.#balancing.upstreams.setDrain(url, boundMs)
     this.#workerBalance = {
       owners: this.#owners,
@@ -172,11 +180,12 @@ export class Shard {
       setup,
       config.front,
     )
-    const { upstreams, onFailed } = this.#balancing.upstreamBalance
+
     this.#tcpProxy = new TcpProxy(
-      { transport, log, balancing: this.#balancing, stats, upstreams, onFailed },
+      { transport, log, balancing: this.#balancing, stats },
       config.front,
     )
+    this.#tcpProxy.setListeners(config.listeners)
     this.#listeners = new Listeners(
       {
         transport,
@@ -185,16 +194,25 @@ export class Shard {
         handshakeTimeoutMs: () => this.#config.front.headTimeoutMs,
         onGone: (admission) => this.#engine.dismiss(admission),
         onClient: (socket, address, admission) => {
-          const { upstreams, worker, tls, http2 } = address
-          if (worker !== undefined) this.#tcpClients.accept(socket, worker)
-          else if (upstreams === undefined)
-            this.#engine.accept(socket, http2 && tls === undefined, admission)
-          else this.#tcpProxy.accept(socket, { ...address, upstreams })
+          if (protocolOf(address) === 'tcp') this.#acceptTcp(socket, address)
+          else this.#engine.accept(socket, address.http2 && address.tls === undefined, admission)
         },
       },
       { inherited: setup.inherited },
     )
     this.#setChallenges(setup.challenges)
+  }
+
+  #acceptTcp(client: Connection, listener: ListenerAddress): void {
+    const { name, label = name, upstreams, worker } = listener
+    const checks = this.#addressChecks
+    if (!checks.has(listener)) checks.set(listener, compileAddressCheck(listener, 'listener'))
+    const error = checks.get(listener)?.(plainAddress(client.remoteAddress ?? ''))
+    const outcome = { target: worker?.class ?? '', attempts: 0, ...(error && { error }) }
+    this.#accessLog.follow(client, label, outcome)
+    if (error !== undefined) reset(client.on('error', () => {}))
+    else if (worker !== undefined) this.#tcpClients.accept(client, worker)
+    else this.#tcpProxy.accept(client, { ...listener, upstreams: upstreams! }, outcome)
   }
 
   /** Resolves when the shard serves; throws `ARIES_E_PORT_IN_USE`. */
@@ -231,7 +249,10 @@ export class Shard {
       this.#links.renew()
       this.#prepareLinks(this.#nodes.bySlot)
     },
-    names: ({ names }: Pick<ShardSetup, 'names'>) => this.#balancing.upstreams.setNames(names),
+    names: ({ names }: Pick<ShardSetup, 'names'>) => {
+      this.#balancing.upstreams.setNames(names)
+      this.#balancing.cutClients()
+    },
     /** All running ACME challenges. */
     challenges: ({ challenges }: Pick<ShardSetup, 'challenges'>) => this.#setChallenges(challenges),
     /** `url`: of one server, see `serverId`. A front of release 0.3.0 sends `healthy` instead of `health`. */
@@ -240,8 +261,15 @@ export class Shard {
       this.#balancing.upstreams.setHealth(url, health)
     },
     /** `boundMs`: how long bound clients may stay. Undefined: the drain has ended. */
-    drain: ({ url, boundMs }: { url: string; boundMs: number | undefined }) =>
-      this.#balancing.upstreams.setDrain(url, boundMs),
+    drain: ({ url, boundMs }: { url: string; boundMs: number | undefined }) => {
+      this.#balancing.upstreams.setDrain(url, boundMs)
+      this.#balancing.cutClients()
+    },
+    /** See `Upstream.isDown`. */
+    'server-down': ({ url, isDown }: { url: string; isDown: boolean }) => {
+      this.#balancing.upstreams.setDown(url, isDown)
+      this.#balancing.cutClients()
+    },
     /** Not a call, because a front of release 0.3.0 waits for this message before it hands over. */
     sockets: () => this.#deps.mainThread.tell('sockets', { sockets: this.#listeners.sockets() }),
   }
@@ -341,6 +369,10 @@ export class Shard {
     if (recorded !== undefined) {
       this.#deps.mainThread.tell('requests', { shard: this.#index, recorded })
     }
+    const queued = this.#balancing.upstreamBalance.queues.lengths()
+    if (queued.size > 0 || this.#hadQueued)
+      this.#deps.mainThread.tell('queued', { shard: this.#index, queued })
+    this.#hadQueued = queued.size > 0
     const outcomes = this.#balancing.upstreams.outcomes()
     if (outcomes.length > 0) {
       this.#deps.mainThread.tell('outcomes', { shard: this.#index, outcomes })
@@ -366,7 +398,10 @@ export class Shard {
       this.#workerBalance.token = token
       this.#workerBalance.timeoutMs = config.front.ownerTimeoutMs
       this.#workerBalance.newWorkers.candidates = config.placementCandidates
+      this.#balancing.forgetGroups()
       this.#planner.setRoutes(routesOf(config, table, token))
+      this.#tcpProxy.setListeners(config.listeners)
+      this.#balancing.cutClients()
       this.#accessLog.set(config.accessLog)
       this.#recorder.set(config.front)
       this.#engine.setLimits(config.front)
@@ -394,7 +429,7 @@ function ownersLimits({ front }: ShardConfig): OwnersInit {
 
 function routesOf(config: ShardConfig, table: RouteTable, token: string): PlannerInit {
   const { bodyLimits, front, listeners } = config
-  const subjectHeaders = listeners.flatMap(({ tls }) => tls?.clientAuth?.subjectHeader ?? [])
+  const subjectHeaders = listeners.flatMap(({ tls }) => identityHeaders(tls?.clientAuth))
   return { table, token, bodyLimits, front, subjectHeaders }
 }
 

@@ -1,9 +1,10 @@
 /** Raw TCP: connects a client to an upstream and passes the bytes in both directions. */
 
+import { plainAddress } from '../../base/address.ts'
 import { ArraySet } from '../../base/array-set.ts'
-import { AriesError } from '../../base/errors.ts'
+import { AriesError, toAriesError } from '../../base/errors.ts'
 import { dropped } from '../../base/garbage.ts'
-import { limitReached } from '../../base/limits.ts'
+import { limitError, limitReached } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
 import type { ConfigFile } from '../../config/schema.ts'
 import type { Connection, Transport } from '../../net/connection.ts'
@@ -12,28 +13,32 @@ import { type ProxyVersion, peerOf, proxyHeader } from '../../net/proxy-protocol
 import { reset } from '../../net/reset.ts'
 import { attachReader, DirectWriter } from '../../net/sockets.ts'
 import { afterRunning } from '../../net/time.ts'
-import { balancedRequest, FULL } from '../../placement/request-chooser.ts'
+import { compileStickiness } from '../../route/options/sticky.ts'
+import type { BoundGroup } from '../balance/backend-picker.ts'
 import type { Balancing } from '../balance/balancing.ts'
-import type { UpstreamGroup } from '../balance/upstream-group.ts'
+import { ConnectionPicker } from '../balance/connections.ts'
+import { serverDown } from '../forward/failures.ts'
 import {
   CLIENT_HELLO_BYTES_MAX,
   type ClientHello,
   parseClientHello,
 } from '../listeners/client-hello.ts'
 import { readFirst } from '../listeners/first-bytes.ts'
-import type { ListenerAddress, SniRule, WeightedUpstreams } from '../listeners/listen.ts'
+import type { ListenerAddress, SniRule } from '../listeners/listen.ts'
+import { backendsOfListener } from '../listeners/listen.ts'
+import { RouteMeter } from '../metrics/meters.ts'
 import type { ShardStats } from '../metrics/metrics.ts'
+import type { AttemptFailure } from '../plan/plan.ts'
+import type { Target } from '../plan/target.ts'
 import { connectTimeoutOf } from '../plan/time-limits.ts'
-import { isAsked, lookupOf, type UpstreamAddress } from '../upstreams/addresses.ts'
-import type { Upstream, Upstreams } from '../upstreams/upstreams.ts'
+import type { ConnectionOutcome } from '../telemetry/access-log.ts'
+import type { CompiledBackend } from '../upstreams/addresses.ts'
 
 interface TcpDeps {
   readonly transport: Transport
   readonly log: Logger
-  readonly balancing: Pick<Balancing, 'openGroup'>
+  readonly balancing: Pick<Balancing, 'openGroup' | 'upstreamBalance'>
   readonly stats: ShardStats
-  readonly upstreams: Pick<Upstreams, 'bySlot' | 'isLookedUp' | 'counted'>
-  readonly onFailed: (upstream: Upstream) => void
 }
 
 type TcpLimits = Pick<
@@ -42,12 +47,27 @@ type TcpLimits = Pick<
 >
 
 /** With `sni`, `upstreams` are for the clients that match none of its rules. */
-interface TcpListener extends Pick<ListenerAddress, 'sni' | 'helloWaitMs' | 'sendProxy'> {
-  readonly upstreams: readonly WeightedUpstreams<UpstreamAddress>[]
+interface TcpListener extends Pick<ListenerAddress, 'sni' | 'helloWaitMs'> {
+  readonly upstreams: CompiledBackend
 }
 
-/** Pause between checks whether the names of the upstreams are resolved, or a full one has room. */
-const RETRY_MS = 50
+interface OpenBackend extends BoundGroup {
+  /** By upstream. Another listener may send another header to the same server. */
+  readonly proxyVersions: ReadonlyMap<string, ProxyVersion | undefined>
+}
+
+/** A client on its way to a server. */
+interface Forwarding {
+  readonly client: Connection
+  readonly outcome: ConnectionOutcome
+  readonly backend: OpenBackend
+  readonly picker: ConnectionPicker
+  /** Set while a connection to a server is open or being opened. */
+  server?: Connection | undefined
+}
+
+/** Without a capacity, clients only wait for a name to be resolved, or for others to connect. */
+const ENDLESS_QUEUE = { max: Number.POSITIVE_INFINITY, timeoutMs: Number.POSITIVE_INFINITY }
 
 /** A fatal alert, unrecognized_name (RFC 6066 §3). */
 const UNRECOGNIZED_NAME = Buffer.from([21, 3, 1, 0, 2, 2, 112])
@@ -61,7 +81,7 @@ export class TcpProxy {
   readonly #deps: TcpDeps
   #limits: TcpLimits
   readonly #clients = new ArraySet<Connection>()
-  readonly #groups = new WeakMap<TcpListener['upstreams'], UpstreamGroup>()
+  readonly #backends = new WeakMap<CompiledBackend, OpenBackend>()
 
   constructor(deps: TcpDeps, limits: TcpLimits) {
     this.#deps = deps
@@ -72,11 +92,20 @@ export class TcpProxy {
     this.#limits = limits
   }
 
-  /** `client`: a fresh connection with `allowHalfOpen`. */
-  accept(client: Connection, listener: TcpListener): void {
+  /** Opens their backends before they have new clients, so that `closeWhenDown` applies to the present ones. */
+  setListeners(listeners: readonly ListenerAddress[]): void {
+    for (const backend of listeners.flatMap(backendsOfListener)) this.#open(backend)
+  }
+
+  /** `client`: a fresh connection with `allowHalfOpen`. `outcome` is filled in for the access log. */
+  accept(client: Connection, listener: TcpListener, outcome: ConnectionOutcome): void {
     const { stats } = this.#deps
     if (this.#clients.size >= this.#limits.connectionsMax) {
-      limitReached('front.connectionsMax', 'a TCP connection was refused')
+      outcome.error = limitError(
+        'front.connectionsMax',
+        'ARIES_E_OVERLOADED',
+        'a TCP connection was refused',
+      )
       reset(client)
       return
     }
@@ -91,18 +120,23 @@ export class TcpProxy {
       stats.bytesOut += client.bytesWritten
     })
     client.pause()
-    const { sni, upstreams, sendProxy } = listener
-    if (sni === undefined) this.#connect(client, upstreams, sendProxy, new Set())
-    else this.#route(client, sni, listener)
+    const { sni, upstreams } = listener
+    if (sni === undefined) this.#forward(client, upstreams, outcome)
+    else this.#route(client, sni, listener, outcome)
   }
 
   /** Chooses the upstreams by the server name that the client sends. */
-  #route(client: Connection, sni: readonly SniRule[], listener: TcpListener): void {
+  #route(
+    client: Connection,
+    sni: readonly SniRule[],
+    listener: TcpListener,
+    outcome: ConnectionOutcome,
+  ): void {
     const { headTimeoutMs } = this.#limits
     const { helloWaitMs = headTimeoutMs, upstreams: others } = listener
     const limits = {
       bytesMax: CLIENT_HELLO_BYTES_MAX,
-      idleTimeoutMs: others.length > 0 ? Math.min(helloWaitMs, headTimeoutMs) : headTimeoutMs,
+      idleTimeoutMs: others.items.length > 0 ? Math.min(helloWaitMs, headTimeoutMs) : headTimeoutMs,
       timeoutMs: headTimeoutMs,
       setting: 'front.headTimeoutMs',
       what: 'the ClientHello',
@@ -113,11 +147,14 @@ export class TcpProxy {
       const rule = hasHello ? sni.find((each) => fits(each, hello)) : undefined
       const upstreams = rule?.upstreams ?? others
       // A silent client may be waiting for a server that speaks first.
-      if (upstreams.length > 0 && (hasHello || isSilent)) {
-        this.#connect(client, upstreams, listener.sendProxy, new Set())
+      if (upstreams.items.length > 0 && (hasHello || isSilent)) {
+        this.#forward(client, upstreams, outcome)
         return
       }
       this.#deps.stats.sniFailures += 1
+      outcome.error = hasHello
+        ? new AriesError('ARIES_E_NO_ROUTE', 'no entry of sni matches')
+        : hello
       if (hasHello && hello.isTls) client.end(UNRECOGNIZED_NAME, () => client.destroySoon())
       else reset(client)
     })
@@ -136,106 +173,116 @@ export class TcpProxy {
     clearTimeout(timer)
   }
 
-  #connect(
-    client: Connection,
-    upstreams: readonly WeightedUpstreams<UpstreamAddress>[],
-    sendProxy: ProxyVersion | undefined,
-    tried: Set<number>,
-  ): void {
-    const { log, onFailed } = this.#deps
-    const group = this.#groupOf(upstreams)
-    const { chooser } = group
-    const request = {
-      ...balancedRequest(group.history),
-      tunnel: true,
-      tried: excludedSlots(group, tried),
-    }
-    const startedMs = performance.now()
-    const slot = group.choose(request, startedMs)
-    const upstream = this.#deps.upstreams.bySlot(slot)
-    if (upstream === undefined) {
-      const areResolved = upstreams.some((entry) =>
-        entry.upstreams.some((address) => this.#deps.upstreams.isLookedUp(address)),
-      )
-      if (areResolved || slot === FULL) {
-        const cancel = (): void => clearTimeout(retry)
-        const retry = setTimeout(() => {
-          client.off('close', cancel)
-          this.#connect(client, upstreams, sendProxy, tried)
-        }, RETRY_MS)
-        client.once('close', cancel)
-        return
+  #forward(client: Connection, compiled: CompiledBackend, outcome: ConnectionOutcome): void {
+    const backend = this.#backends.get(compiled) ?? this.#open(compiled)
+    const address = plainAddress(client.remoteAddress ?? '')
+    const picker = new ConnectionPicker(this.#deps.balancing.upstreamBalance, backend, address)
+    const forwarding: Forwarding = { client, outcome, backend, picker }
+    picker.setOwner({
+      onServerDown(_, target) {
+        outcome.error = serverDown(target).error
+        reset(client)
+        // After a half-close of the client, the server would still get time to read.
+        forwarding.server?.destroy()
+      },
+    })
+    client.once('close', () => {
+      if (forwarding.server === undefined) picker.resign()
+    })
+    void this.#choose(forwarding)
+  }
+
+  async #choose(forwarding: Forwarding, failure?: AttemptFailure): Promise<void> {
+    const { client, outcome, picker } = forwarding
+    try {
+      const target = await picker.pick(failure)
+      if (!client.destroyed) this.#connect(forwarding, target)
+    } catch (thrown) {
+      outcome.error = toAriesError(thrown)
+      // A limit has reported itself.
+      if (outcome.error.code !== 'ARIES_E_OVERLOADED') {
+        this.#deps.log.warn(
+          { client: client.remoteAddress },
+          'no upstream accepted the TCP connection',
+        )
       }
-      log.warn({ client: client.remoteAddress }, 'no upstream accepted the TCP connection')
       reset(client)
-      return
     }
-    const { ips, ...address } = upstream.address
-    const server = this.#deps.transport.connect({ ...address, lookup: lookupOf(ips) })
-    const { meter } = upstream
-    upstream.begin()
+  }
+
+  #connect(forwarding: Forwarding, target: Target): void {
+    const { client, outcome, backend, picker } = forwarding
+    const { address, meter } = picker.upstream!
+    const server = this.#deps.transport.connect({ ...address, lookup: target.lookup })
+    const startedMs = performance.now()
+    forwarding.server = server
+    outcome.target = target.id
+    outcome.attempts += 1
     meter.attemptStarted()
     meter.opening()
-    chooser.sent(slot, request, startedMs)
     let connected = false
     const abandon = (): void => void server.destroy()
-    const isLast = !group.hasOther(slot, request.tried)
-    const timeoutMs = connectTimeoutOf(this.#limits.connectTimeoutMs, isLast)
+    const timeoutMs = connectTimeoutOf(this.#limits.connectTimeoutMs, !picker.hasOther())
     const stopWaiting = afterRunning(timeoutMs, () => {
       limitReached(
         'front.connectTimeoutMs',
-        `${upstream.address.url} gave no connection within ${timeoutMs} ms`,
+        `${target.id} gave no connection within ${timeoutMs} ms`,
       )
       abandon()
     })
     client.once('close', abandon)
     server.once('connect', () => {
       connected = true
-      chooser.answered(slot, request, performance.now())
-      chooser.tunnelBegan(slot)
-      this.#deps.upstreams.counted.connected(upstream.slot)
+      picker.onConnected()
       meter.opened(performance.now() - startedMs)
       stopWaiting()
       client.off('close', abandon)
-      if (sendProxy) server.write(proxyHeader(sendProxy, peerOf(client)))
+      const version = backend.proxyVersions.get(target.id)
+      if (version) server.write(proxyHeader(version, peerOf(client)))
       this.#splice(client, server)
     })
-    // A server that drops its clients without a byte has the fewest connections, and would get all new ones.
     const reportIfDropped = (): void => {
-      if (server.bytesRead > 0 || client.readableEnded || client.destroyed) return
-      chooser.failed(slot, request, performance.now())
+      if (server.bytesRead === 0 && !client.readableEnded && !client.destroyed) picker.onDropped()
     }
     server.once('end', reportIfDropped)
     server.on('error', abandon)
     server.once('close', () => {
       stopWaiting()
       client.off('close', abandon)
-      if (!server.readableEnded) reportIfDropped()
-      if (connected) chooser.tunnelEnded(slot)
-      else chooser.done(slot)
-      upstream.end()
+      forwarding.server = undefined
+      if (connected && !server.readableEnded) reportIfDropped()
       meter.attemptEnded()
       meter.closed()
       meter.sent(server.bytesWritten)
       meter.received(server.bytesRead)
       if (connected || client.destroyed) {
+        picker.resign()
         closeWith(client, server)
         return
       }
       meter.connectFailed()
-      onFailed(upstream)
-      this.#connect(client, upstreams, sendProxy, tried.add(slot))
+      const error = new AriesError('ARIES_E_BAD_GATEWAY', 'no connection could be made')
+      void this.#choose(forwarding, { target, phase: 'connect', error })
     })
   }
 
-  #groupOf(entries: TcpListener['upstreams']): UpstreamGroup {
-    let group = this.#groups.get(entries)
-    if (group === undefined) {
-      const items = entries.map((entry) => ({ ...entry, priority: 0, drain: false }))
-      group = this.#deps.balancing.openGroup({ items, forwarder: 'aries', panicBelow: 0 })
-      this.#groups.set(entries, group)
+  #open(compiled: CompiledBackend): OpenBackend {
+    const { items, sticky, queue, panicBelow = 0 } = compiled
+    const servers = items.flatMap((item) => item.upstreams)
+    const hasCapacity = servers.some(({ capacity }) => capacity !== undefined)
+    const group = this.#deps.balancing.openGroup(
+      { ...compiled, forwarder: 'aries', panicBelow },
+      { ...(queue ?? (hasCapacity ? {} : ENDLESS_QUEUE)), section: 'listeners[]' },
+    )
+    const backend = {
+      group,
+      affinity: sticky && compileStickiness(sticky, group),
+      // The metrics of routes leave listeners out.
+      meter: new RouteMeter(),
+      proxyVersions: new Map(servers.map(({ url, sendProxy }) => [url, sendProxy])),
     }
-    return group
+    this.#backends.set(compiled, backend)
+    return backend
   }
 
   #splice(client: Connection, server: Connection): void {
@@ -254,15 +301,6 @@ export class TcpProxy {
     pass(client, server)
     pass(server, client)
   }
-}
-
-/** A server that has not said that it is the right one, such as a replica, is not even the last resort. */
-function excludedSlots({ members }: UpstreamGroup, tried: ReadonlySet<number>): Set<number> {
-  const slots = new Set(tried)
-  for (const { upstream, slot } of members) {
-    if (!upstream.healthy && isAsked(upstream.address)) slots.add(slot)
-  }
-  return slots
 }
 
 /** Passes the data and the end of `from` to `to`. Pauses `from` while `to` does not keep up. */

@@ -1,11 +1,13 @@
 import { open, stat } from 'node:fs/promises'
 import { type Logger as PinoLogger, pino, stdTimeFunctions } from 'pino'
+import { plainAddress } from '../../base/address.ts'
 import { AriesError } from '../../base/errors.ts'
 import { limitReached } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
 import type { Random } from '../../base/world.ts'
 import { STDOUT } from '../../config/running.ts'
 import type { ConfigFile } from '../../config/schema.ts'
+import type { Connection } from '../../net/connection.ts'
 import type { EngineHooks, ExchangeRecord } from '../plan/exchange-record.ts'
 
 const MONTHS = 'Jan Feb Mar Apr May Jun Jul Aug Sep Oct Nov Dec'.split(' ')
@@ -153,6 +155,15 @@ type AccessLogSettings = NonNullable<ConfigFile['accessLog']>
 /** Exchanges with this status or above are always logged, whatever `sample` is. */
 const STATUS_FAILED = 400
 
+/** What has become of a TCP connection so far. */
+export interface ConnectionOutcome {
+  /** The upstream of the last attempt, or the class of the worker. */
+  target: string
+  attempts: number
+  /** Why the front has refused or closed it. */
+  error?: AriesError
+}
+
 /** Writes a line for each exchange of a shard. Lines that the disk cannot take in time are lost. */
 export class AccessLog {
   /** Hooks for the engines. Empty while there is no log, so that exchanges need no record. */
@@ -161,6 +172,8 @@ export class AccessLog {
   readonly #base: { readonly front: string; readonly shard: number }
   #settings: AccessLogSettings | undefined
   #file: AccessFile | undefined
+  /** Undefined for the formats of text. */
+  #json: PinoLogger | undefined
 
   /** `base`: fields of every JSON line. */
   constructor(
@@ -181,7 +194,18 @@ export class AccessLog {
     if (!settings) return
     const file = new AccessFile(this.#deps, settings.file)
     this.#file = file
-    const write = settings.format === 'json' ? this.#jsonWriter(file) : textWriter(file, settings)
+    this.#json =
+      settings.format === 'json'
+        ? pino(
+            {
+              base: this.#base,
+              timestamp: stdTimeFunctions.isoTime,
+              formatters: { level: (level) => ({ level }) },
+            },
+            file,
+          )
+        : undefined
+    const write = this.#json ? this.#jsonWriter(this.#json) : textWriter(file, settings)
     const { random } = this.#deps
     this.hooks.exchangeDone = (record) => {
       const failed = record.status < 100 || record.status >= STATUS_FAILED
@@ -190,20 +214,48 @@ export class AccessLog {
     }
   }
 
+  /** Writes a line when the client of a TCP listener closes, if `tcp` is set. */
+  follow(client: Connection, listener: string, outcome: ConnectionOutcome): void {
+    if (this.#settings?.tcp !== true) return
+    const remote = plainAddress(client.remoteAddress ?? '')
+    const startedMs = performance.now()
+    client.once('close', () => {
+      const { tcp, sample = 1, format } = this.#settings ?? {}
+      const { target, attempts, error } = outcome
+      if (!tcp || (error === undefined && this.#deps.random.next() >= sample)) return
+      const { bytesRead: bytesIn, bytesWritten: bytesOut } = client
+      const ms = Math.round(performance.now() - startedMs)
+      const status = error?.status ?? 200
+      if (this.#json) {
+        const failure = error && { error: error.code, why: error.message }
+        this.#json.info({
+          remote,
+          tcp: listener,
+          status,
+          ms,
+          bytesIn,
+          bytesOut,
+          target,
+          attempts,
+          ...failure,
+        })
+        return
+      }
+      const request = `TCP ${listener} ${target || '-'}`.replace(UNSAFE, escaped)
+      const rest = format === 'combined' ? ' "-" "-"' : ''
+      this.#file!.write(
+        `${remote} - - [${timeOf(new Date(Date.now() - ms))}] "${request}" ${status} ${bytesOut || '-'}${rest}\n`,
+      )
+    })
+  }
+
   /** Writes the buffered lines. */
   async close(): Promise<void> {
+    this.#settings = undefined
     await this.#file?.close()
   }
 
-  #jsonWriter(file: AccessFile): (record: ExchangeRecord) => void {
-    const lines: PinoLogger = pino(
-      {
-        base: this.#base,
-        timestamp: stdTimeFunctions.isoTime,
-        formatters: { level: (level) => ({ level }) },
-      },
-      file,
-    )
+  #jsonWriter(lines: PinoLogger): (record: ExchangeRecord) => void {
     return ({ remoteAddress, targetId, ...record }) => {
       const { method, target, version, status, ms, bytesIn, bytesOut, attempts, error } = record
       const { said, why, requestId, traceId } = record

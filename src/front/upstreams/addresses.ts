@@ -2,9 +2,9 @@
 import { isIP, type LookupFunction } from 'node:net'
 import { formatAddress, parseUpstream, type UpstreamUrl } from '../../base/address.ts'
 import { AriesError } from '../../base/errors.ts'
+import { entriesOf, serverName } from '../../config/backends.ts'
 import { healthKind } from '../../config/health-kind.ts'
-import { type UpstreamEntry, type UpstreamsRoute, urlsOf } from '../../config/routes.ts'
-import type { ListenerHealth } from '../../config/schema/health.ts'
+import type { Backend } from '../../config/schema.ts'
 import { upstreamWords } from '../../config/text/address-words.ts'
 import type { ProxyVersion } from '../../net/proxy-protocol.ts'
 import type { ServiceRank, ServiceServer } from './services.ts'
@@ -29,11 +29,26 @@ export interface UpstreamAddress extends UpstreamUrl {
   /** Version of the PROXY header that connections begin with; undefined: none. */
   readonly sendProxy?: ProxyVersion | undefined
   /** Settings of its route or listener that override the general ones. */
-  readonly health?: (UpstreamsRoute['health'] & Omit<ListenerHealth, 'kind'>) | undefined
-  readonly outliers?: UpstreamsRoute['outliers']
+  readonly health?: Backend['health']
+  readonly outliers?: Backend['outliers']
+  /** A backend closes connections or switches to a standby when its checks find the server down. */
+  readonly failsOver?: boolean | undefined
 }
 
-/** An entry of a route's upstreams. */
+/** Added to the priority of entries with `backup`. It is more than any that can be configured. */
+export const BACKUP_PRIORITY = 16
+
+export interface CompiledBackend
+  extends Pick<
+    Backend,
+    'backend' | 'sticky' | 'queue' | 'closeWhenDown' | 'activeStandby' | 'panicBelow'
+  > {
+  /** Its name in `backends`, or else that of its route or listener. */
+  readonly backendName: string
+  readonly items: readonly UpstreamItem[]
+}
+
+/** An entry of a backend's upstreams. */
 export interface UpstreamItem {
   readonly upstreams: readonly UpstreamAddress[]
   readonly weight: number | undefined
@@ -50,22 +65,49 @@ export function upstreamAddress(url: string, scheme: 'http' | 'tcp'): UpstreamAd
   return { url, ...address }
 }
 
-export function compileItems({ upstreams, health, outliers }: UpstreamsRoute): UpstreamItem[] {
-  return upstreams.map((entry) => {
-    const own: Partial<Exclude<UpstreamEntry, string>> = typeof entry === 'string' ? {} : entry
-    const { weight, priority = 0, drain = false, inFlightMax, tunnelsMax, connectionsMax } = own
-    const limits = { inFlightMax, tunnelsMax, connectionsMax, sendProxy: own.sendProxyProtocol }
-    const servers = urlsOf(entry).map((url) => {
-      return {
-        ...upstreamAddress(url, 'http'),
-        ...limits,
-        capacity: own.capacity,
-        health,
-        outliers,
-      }
-    })
-    return { upstreams: servers, weight, priority, drain }
+/** `ownerName`: that of the route or listener. */
+export function compileBackend(
+  settings: Backend,
+  scheme: 'http' | 'tcp',
+  ownerName: string,
+): CompiledBackend {
+  const { backend, sticky, queue, closeWhenDown, activeStandby, panicBelow } = settings
+  const items = entriesOf(settings).map((entry): UpstreamItem => {
+    const {
+      weight,
+      priority = 0,
+      drain = false,
+      capacity,
+      inFlightMax,
+      tunnelsMax,
+      connectionsMax,
+      health,
+      outliers,
+    } = entry
+    const upstreams = entry.urls.map((url) => ({
+      ...upstreamAddress(url, scheme),
+      url: serverName(settings, url),
+      capacity,
+      inFlightMax,
+      tunnelsMax,
+      connectionsMax,
+      health,
+      outliers,
+      sendProxy: entry.sendProxyProtocol,
+      failsOver: closeWhenDown || activeStandby,
+    }))
+    return { upstreams, weight, priority: priority + (entry.backup ? BACKUP_PRIORITY : 0), drain }
   })
+  return {
+    backendName: backend ?? ownerName,
+    items,
+    backend,
+    sticky,
+    queue,
+    closeWhenDown,
+    activeStandby,
+    panicBelow,
+  }
 }
 
 /**
@@ -123,7 +165,10 @@ export function placeOf({ ips, port, rank }: UpstreamAddress): string | undefine
 
 /** Whether the check of a listener's server asks for more than a connection, such as whether it is the primary. */
 export function isAsked({ scheme, health = {} }: UpstreamAddress): boolean {
-  return scheme === 'tcp' && (health.expectText !== undefined || healthKind(health) === 'http')
+  return (
+    scheme === 'tcp' &&
+    (health.expectText !== undefined || ['http', 'grpc'].includes(healthKind(health)))
+  )
 }
 
 /** A `lookup` function for `connect` that returns these addresses. */

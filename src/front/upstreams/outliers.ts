@@ -86,11 +86,6 @@ export class Outcomes {
     this.#listener.recovered(slot)
   }
 
-  /** The server of a TCP listener has got a client. */
-  connected(slot: number): void {
-    this.#requests[slot]! += 1
-  }
-
   /** The server did not respond: no connection, a lost connection or a timeout. */
   unanswered(slot: number): void {
     this.#requests[slot]! += 1

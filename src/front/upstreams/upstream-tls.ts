@@ -53,7 +53,7 @@ export class TlsConnector {
   readonly #address: Endpoint
   readonly #terms: UpstreamTls
   readonly #context: SecureContext
-  readonly #sessions = new Map<string, TlsSession>()
+  readonly #sessions = new Map<string | undefined, TlsSession>()
 
   constructor(address: Endpoint, terms: UpstreamTls = DEFAULT_TLS) {
     const { ca, cert, key } = terms
@@ -63,7 +63,7 @@ export class TlsConnector {
   }
 
   /** Fails if the upstream does not agree to `h2`. `first`: bytes to send before the handshake. */
-  connect(protocol: 'http/1.1' | 'h2', first?: First): TLSSocket {
+  connect(protocol: 'http/1.1' | 'h2' | undefined, first?: First): TLSSocket {
     const { host, port, ips } = this.#address
     const lookup = lookupOf(ips)
     const { serverName, verify } = this.#terms
@@ -77,7 +77,7 @@ export class TlsConnector {
       servername: serverName ?? (isIP(host) === 0 ? host : ''),
       secureContext: this.#context,
       rejectUnauthorized: verify,
-      ALPNProtocols: [protocol],
+      ...(protocol && { ALPNProtocols: [protocol] }),
       ...(session && { session }),
       ...(clear && { socket: clear }),
     })

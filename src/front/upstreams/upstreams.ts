@@ -24,12 +24,21 @@ export const UPSTREAM_SLOTS = 4 * UPSTREAMS_MAX
 /** Least time between two reports that a server has recovered. */
 const RECOVERY_REPORT_MS = 250
 
+/** A request, tunnel or TCP connection that `closeWhenDown` can end. */
+export interface ServerClient {
+  readonly backendName: string | undefined
+  cut(): void
+}
+
 /** One server of an upstream. Most upstreams have one. */
 export class Upstream {
   address: UpstreamAddress
   readonly slot: number
   readonly meter: TargetMeter
   health: TargetHealth = 'healthy'
+  /** Its checks have confirmed that it is unhealthy. Unlike `health`, this is the same on all shards. */
+  isDown = false
+  readonly clients = new Set<ServerClient>()
   /** When its recovery was last reported. */
   recoveredMs = Number.NEGATIVE_INFINITY
   /** `inFlight` at the last report. */
@@ -326,6 +335,13 @@ export class Upstreams {
     if (health !== 'healthy') return
     this.#chooser.renew(upstream.slot)
     this.counted.forgive(upstream.slot)
+  }
+
+  setDown(id: string, isDown: boolean): void {
+    const upstream = this.#servers.get(id)
+    if (upstream === undefined || upstream.isDown === isDown) return
+    upstream.isDown = isDown
+    this.#chooser.healthEpoch += 1
   }
 
   close(): void {

@@ -8,34 +8,42 @@ import { type Auth, headerText, loginRequired, loginValues, PASSED } from './log
 import type { PasswordChecks } from './password-checks.ts'
 
 export function basicSchema(values: Values) {
-  const { z } = values
+  const { z, text } = values
   const { passedName } = loginValues(values)
-  return z.strictObject({
-    users: z
-      .record(
-        z
-          .string()
-          .regex(/^[^:\p{Cc}]{1,255}$/u, 'is not a valid user name: it must not contain `:`'),
-        z
-          .string()
-          .refine(
-            isPasswordHash,
-            'must be a hash from `aries hash-password`; other kinds are not supported',
-          ),
-      )
-      .refine((users) => Object.keys(users).length > 0, 'needs a user')
-      .describe(
-        'Names of the users, and the hashes of their passwords from `aries hash-password`.',
-      ),
-    realm: z
-      .string()
-      .regex(/^[ !#-[\]-~]{1,100}$/, 'must be printable ASCII without `"` and `\\`')
-      .default('Login')
-      .describe('Text that browsers may show when they ask for the password.'),
-    userHeader: passedName
-      .optional()
-      .describe('Request header that tells the target the name of the user, such as `X-User`.'),
-  })
+  return z
+    .strictObject({
+      users: z
+        .record(
+          z
+            .string()
+            .regex(/^[^:\p{Cc}]{1,255}$/u, 'is not a valid user name: it must not contain `:`'),
+          z
+            .string()
+            .refine(
+              isPasswordHash,
+              'must be a hash from `aries hash-password`; other kinds are not supported, except bcrypt (`htpasswd -B`)',
+            ),
+        )
+        .refine((users) => Object.keys(users).length > 0, 'needs a user')
+        .optional()
+        .describe(
+          'Names of the users, and the hashes of their passwords from `aries hash-password` or `htpasswd -B`.',
+        ),
+      file: text
+        .optional()
+        .describe(
+          'File with further users, relative to this file, as `htpasswd -B` writes it. Like this file, it is read by every member, and reloaded when it changes.',
+        ),
+      realm: z
+        .string()
+        .regex(/^[ !#-[\]-~]{1,100}$/, 'must be printable ASCII without `"` and `\\`')
+        .default('Login')
+        .describe('Text that browsers may show when they ask for the password.'),
+      userHeader: passedName
+        .optional()
+        .describe('Request header that tells the target the name of the user, such as `X-User`.'),
+    })
+    .refine(({ users, file }) => (users ?? file) !== undefined, 'needs `users` or `file`')
 }
 
 type BasicConfig = z.output<ReturnType<typeof basicSchema>>
@@ -56,8 +64,8 @@ export class BasicAuth implements Auth {
   constructor(passwords: PasswordChecks, config: BasicConfig) {
     this.#passwords = passwords
     this.#config = config
-    this.#hashes = new Map(Object.entries(config.users))
-    this.#anyHash = Object.values(config.users)[0]!
+    this.#hashes = new Map(Object.entries(config.users ?? {}))
+    this.#anyHash = this.#hashes.values().next().value ?? ''
   }
 
   check(head: RequestHead): Verdict | Promise<Verdict> {

@@ -125,10 +125,13 @@ class Access implements Step {
   }
 }
 
-type AddressCheck = (address: string) => AriesError | undefined
+export type AddressCheck = (address: string) => AriesError | undefined
 
 /** Returns undefined when the route accepts all addresses. */
-export function compileAddressCheck({ allow, deny }: AccessConfig): AddressCheck | undefined {
+export function compileAddressCheck(
+  { allow, deny }: AccessConfig,
+  owner = 'route',
+): AddressCheck | undefined {
   if (allow === undefined && deny === undefined) return undefined
   const allowed = allow && new AddressList(allow)
   const denied = deny && new AddressList(deny)
@@ -137,7 +140,7 @@ export function compileAddressCheck({ allow, deny }: AccessConfig): AddressCheck
     const isDenied = address === '' || denied?.has(address) === true
     if (!isDenied && allowed?.has(address) !== false) return undefined
     const who = address || 'a client without an address'
-    return new AriesError('ARIES_E_ADDRESS_REFUSED', `the route does not accept ${who}`)
+    return new AriesError('ARIES_E_ADDRESS_REFUSED', `the ${owner} does not accept ${who}`)
   }
 }
 

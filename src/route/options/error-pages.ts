@@ -21,14 +21,24 @@ export const errorPages = routeOption({
         'HTML files, relative to this file, for errors that browsers show: `404: ./missing.html`, `5xx: ./down.html`. They replace errors of the front and of the target. Other clients get the error itself.',
       )
       .optional(),
+    interceptErrors: z
+      .boolean()
+      .optional()
+      .describe(
+        '`false`: `errorPages` only replace the errors of Aries, such as that no upstream can be reached, and an application keeps its own pages. Default: `true`.',
+      ),
   }),
+  check({ errorPages, interceptErrors }, problems) {
+    if (interceptErrors !== undefined && !errorPages)
+      problems.add(['interceptErrors'], 'needs `errorPages`')
+  },
   mapFiles({ errorPages }, change) {
     if (errorPages === undefined) return undefined
     const pages = Object.entries(errorPages).map(([on, file]) => [on, change(file)] as const)
     return { errorPages: Object.fromEntries(pages) }
   },
-  step: ({ errorPages }, { log }): Step | undefined =>
-    errorPages && new ErrorPages(log, errorPages),
+  step: ({ errorPages, interceptErrors = true }, { log }): Step | undefined =>
+    errorPages && new ErrorPages(log, errorPages, interceptErrors),
 })
 
 /** How long a page is cached before its file is read again. */
@@ -76,14 +86,16 @@ class Page {
 class ErrorPages implements Step {
   /** By `404` or `4xx`. */
   readonly #pages: ReadonlyMap<string, Page>
+  readonly #intercepts: boolean
 
-  constructor(log: Logger, files: Readonly<Record<string, string>>) {
+  constructor(log: Logger, files: Readonly<Record<string, string>>, intercepts: boolean) {
+    this.#intercepts = intercepts
     this.#pages = new Map(Object.entries(files).map(([on, file]) => [on, new Page(log, file)]))
   }
 
   /** Tells caches that other clients get another response to an error of a target. */
-  response({ fields, status }: ResponseHead): void {
-    if (this.#pageOf(status)?.text !== undefined) fields.add('Vary', 'Accept')
+  response(response: ResponseHead): void {
+    if (this.#hasPageFor(response)) response.fields.add('Vary', 'Accept')
   }
 
   page(reply: Reply, head: RequestHead): Reply {
@@ -105,9 +117,12 @@ class ErrorPages implements Step {
     }
   }
 
-  review({ status }: ResponseHead, head: RequestHead): 'reply' | undefined {
-    const isReplaced = status >= 400 && takesPages(head) && this.#pageOf(status)?.text !== undefined
-    return isReplaced ? 'reply' : undefined
+  review(response: ResponseHead, head: RequestHead): 'reply' | undefined {
+    return this.#hasPageFor(response) && takesPages(head) ? 'reply' : undefined
+  }
+
+  #hasPageFor({ status, fault }: ResponseHead): boolean {
+    return (this.#intercepts || fault !== undefined) && this.#pageOf(status)?.text !== undefined
   }
 
   #pageOf(status: number): Page | undefined {

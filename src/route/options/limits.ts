@@ -12,9 +12,11 @@ export const limits = routeOption({
         headBytesMax: quantity('B', 64, 1_048_576)
           .optional()
           .describe('Maximum request head, in bytes; cannot exceed `front.headBytesMax`.'),
-        uriBytesMax: quantity('B', 1, 8_192)
+        uriBytesMax: quantity('B', 1, 65_536)
           .optional()
-          .describe('Maximum length of path and query, in bytes. Default: 8192.'),
+          .describe(
+            'Maximum length of path and query, in bytes; cannot exceed `front.uriBytesMax`.',
+          ),
         bodyBytesMax: quantity('B', 0)
           .optional()
           .describe('Maximum request body, in bytes. Default: `front.bodyBytesMax`.'),

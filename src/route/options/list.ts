@@ -3,6 +3,7 @@ import type { RouteOption, Schema, Scope } from '../option.ts'
 import type { Step } from '../step.ts'
 import { access } from './access.ts'
 import { compress } from './compress.ts'
+import { cookieFlags } from './cookie-flags.ts'
 import { cors } from './cors.ts'
 import { encodedSlashes } from './encoded-slashes.ts'
 import { errorPages } from './error-pages.ts'
@@ -32,7 +33,7 @@ const LIST = [
   encodedSlashes,
   limits,
   requestHeaders,
-  compress,
+  cookieFlags,
   idempotency,
   queue,
   sticky,
@@ -41,6 +42,8 @@ const LIST = [
   mirror,
   requestBuffers,
   grpcWeb,
+  // Other filters need the plain body.
+  compress,
 ] as const
 
 type Listed = (typeof LIST)[number]

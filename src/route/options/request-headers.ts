@@ -3,6 +3,7 @@ import {
   compileValue,
   type EditConfig,
   editSchema,
+  Removals,
   type Value,
 } from '../header-edits.ts'
 import { OWN_HEADERS } from '../headers.ts'
@@ -13,13 +14,12 @@ import type { Step } from '../step.ts'
 const OWN_OF_REQUESTS =
   /^(host|expect|max-forwards|proxy-.*|forwarded|x-forwarded-(for|host|proto))$/i
 
+const isOwn = (name: string): boolean => OWN_HEADERS.test(name) || OWN_OF_REQUESTS.test(name)
+
 export const requestHeaders = routeOption({
   on: 'forwarding',
   schema: (values) => ({
-    requestHeaders: editSchema(
-      values,
-      (name) => OWN_HEADERS.test(name) || OWN_OF_REQUESTS.test(name),
-    )
+    requestHeaders: editSchema(values, isOwn)
       .optional()
       .describe('Changes to the request headers before the request is forwarded.'),
   }),
@@ -29,9 +29,8 @@ export const requestHeaders = routeOption({
 
 function editStep(config: EditConfig): Step {
   const set = Object.entries(config.set ?? {})
-  const removed = [...(config.remove ?? []), ...set.map(([name]) => name)].map((name) =>
-    name.toLowerCase(),
-  )
+  const remove = [...(config.remove ?? []), ...set.map(([name]) => name)]
+  const removed = new Removals({ remove }, isOwn)
   const added = [...set, ...Object.entries(config.add ?? {})].map(
     ([name, text]): [string, Value] => [name, compileValue(text)],
   )
@@ -40,7 +39,7 @@ function editStep(config: EditConfig): Step {
       const { fields } = request
       // Compute the values first: they may use headers that are removed below.
       const values = added.map(([, value]) => value(request))
-      for (const name of removed) fields.remove(name)
+      removed.applyTo(fields, request.guarded)
       for (const [i, [name]] of added.entries()) fields.add(name, values[i]!)
     },
   }

@@ -3,6 +3,7 @@ import {
   compileValue,
   type EditConfig,
   editSchema,
+  Removals,
   type Value,
 } from '../header-edits.ts'
 import { OWN_HEADERS, withLine } from '../headers.ts'
@@ -11,10 +12,12 @@ import type { Reply } from '../reply.ts'
 import type { RequestHead } from '../request.ts'
 import type { ResponseHead, Step } from '../step.ts'
 
+const isOwn = (name: string): boolean => OWN_HEADERS.test(name)
+
 export const responseHeaders = routeOption({
   on: 'all',
   schema: (values) => ({
-    responseHeaders: editSchema(values, (name) => OWN_HEADERS.test(name))
+    responseHeaders: editSchema(values, isOwn)
       .optional()
       .describe(
         'Changes to the headers of every response, including errors, redirects and refusals of the front. Headers that let caches keep a response, such as `Cache-Control: max-age=3600`, are only set when it is successful (2xx, 304).',
@@ -45,7 +48,7 @@ const NEEDED = /^(?:content-.*|location|allow|set-cookie|www-authenticate|sec-we
  * error.
  */
 class ResponseHeaders implements Step {
-  readonly #removed: readonly string[]
+  readonly #removed: Removals
   readonly #lines: readonly Line[]
 
   constructor({ remove = [], set = {}, add = {} }: EditConfig) {
@@ -53,7 +56,7 @@ class ResponseHeaders implements Step {
       Object.entries(texts).map(([name, text]) => {
         return { name, lower: name.toLowerCase(), value: compileValue(text), replaces }
       })
-    this.#removed = remove.map((name) => name.toLowerCase())
+    this.#removed = new Removals({ remove }, isOwn)
     this.#lines = [...linesOf(set, true), ...linesOf(add, false)]
   }
 
@@ -62,7 +65,7 @@ class ResponseHeaders implements Step {
     const added: [string, string][] = []
     // The type of a response with several ranges has the boundary, without which it cannot be read.
     const isMultipart = status === 206 && request.header('range')?.includes(',') === true
-    for (const name of this.#removed) fields.remove(name)
+    this.#removed.applyTo(fields)
     for (const { name, lower, value, replaces } of this.#lines) {
       const text = value(request)
       if (!isSuccess && letsCachesKeep(lower, text)) continue
@@ -74,7 +77,7 @@ class ResponseHeaders implements Step {
   }
 
   reply(reply: Reply, request: RequestHead): Reply {
-    let headers = without(reply.headers, (name) => this.#removed.includes(name))
+    let headers = without(reply.headers, this.#removed.newTest())
     for (const { name, lower, value, replaces } of this.#lines) {
       const text = value(request)
       if (OF_BODY.test(lower) || (!reply.isIntended && letsCachesKeep(lower, text))) continue

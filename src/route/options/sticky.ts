@@ -1,7 +1,7 @@
 /** Binds requests to an upstream: by a cookie, a session that the server names, or a key of the request. */
 import { createHash, createHmac } from 'node:crypto'
 import { combineHashes, hashText, rendezvousScore } from '../../base/rendezvous.ts'
-import { COOKIE_NAME, COOKIE_OF_ONE, type HeaderFields } from '../headers.ts'
+import { COOKIE_NAME, COOKIE_OF_ONE, type HeaderFields, SAME_SITE } from '../headers.ts'
 import { routeOption, type Settings, type Values } from '../option.ts'
 import type { RequestHead } from '../request.ts'
 import { compileRequestKey, cookiesOf, REQUEST_KEY, type RequestKey } from '../request-key.ts'
@@ -89,7 +89,7 @@ export type StickyConfig = NonNullable<Settings<typeof schema>['sticky']>
 type ConfigOf<K extends string> = Extract<StickyConfig, { [key in K]: unknown }>
 
 export const sticky = routeOption({
-  on: 'upstreams',
+  on: 'backend',
   schema,
   check({ sticky }, problems) {
     if (sticky === undefined) return
@@ -224,8 +224,6 @@ class CookieStickiness extends TagStickiness {
     answer.add(...COOKIE_OF_ONE)
   }
 }
-
-const SAME_SITE = { strict: 'Strict', lax: 'Lax', none: 'None' } as const
 
 /** Adds the tag of the server to the session id in its responses, and removes it from the requests. */
 class SessionStickiness extends TagStickiness {

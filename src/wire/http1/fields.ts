@@ -114,6 +114,13 @@ export class Fields {
     return false
   }
 
+  /** Whether the value of a line with `name` (lowercase) passes the test. */
+  some(name: string, test: (value: string) => boolean): boolean {
+    for (let i = 0; i < this.count; i++)
+      if (this.#isNamed(i, name) && test(this.value(i))) return true
+    return false
+  }
+
   /** First value of `name` (lowercase). */
   get(name: string): string | undefined {
     for (let i = 0; i < this.count; i++) if (this.#isNamed(i, name)) return this.value(i)

@@ -1,7 +1,7 @@
 /** HTTP/1 limits that are not configurable. */
 
-/** Longest request target, in bytes. nginx and Apache also use 8 KiB. */
-export const TARGET_BYTES_MAX = 8_192
+/** Longest request target, in bytes: the largest value of `front.uriBytesMax`. */
+export const TARGET_BYTES_MAX = 65_536
 /** Most header lines in one head or trailer section of a request. Same as Envoy's default. */
 export const FIELDS_MAX = 100
 /** Most empty lines before one request. */

@@ -115,7 +115,12 @@ export class ParsedRequest {
   /**
    * `text`: the whole head in latin1, including its empty line. Throws the error to respond with.
    */
-  constructor(text: string, fieldsMax = FIELDS_MAX, acceptsConnect = false) {
+  constructor(
+    text: string,
+    fieldsMax = FIELDS_MAX,
+    acceptsConnect = false,
+    targetBytesMax = TARGET_BYTES_MAX,
+  ) {
     let at = 0
     while (TOKEN[text.charCodeAt(at)] === 1) at++
     if (at === 0 || at > METHOD_BYTES_MAX || text.charCodeAt(at) !== SP) throw bad('bad method')
@@ -126,7 +131,7 @@ export class ParsedRequest {
     if (!isAscii) while (TARGET[text.charCodeAt(at)] === 1 || text.charCodeAt(at) >= 0x80) at++
     const target = text.slice(targetStart, at)
     this.target = isAscii ? target : target.replace(/[\x80-\xff]/g, percentEncoded)
-    if (this.target.length > TARGET_BYTES_MAX) throw targetTooLong()
+    if (this.target.length > targetBytesMax) throw targetTooLong(targetBytesMax)
     if (at === targetStart || text.charCodeAt(at) !== SP) throw bad('bad request target')
     if (text.startsWith('HTTP/1.1\r\n', at + 1)) this.minorVersion = 1
     else if (text.startsWith('HTTP/1.0\r\n', at + 1)) this.minorVersion = 0
@@ -165,17 +170,17 @@ function percentEncoded(byte: string): string {
   return `%${byte.charCodeAt(0).toString(16).toUpperCase()}`
 }
 
-function targetTooLong(): AriesError {
+function targetTooLong(bytesMax: number): AriesError {
   return limitError(
-    'fixed.uriBytes',
+    'front.uriBytesMax',
     'ARIES_E_URI_TOO_LONG',
-    `the request target is longer than ${TARGET_BYTES_MAX} bytes`,
+    `the request target is longer than ${bytesMax} bytes (front.uriBytesMax)`,
   )
 }
 
 /** Throws the error to respond with when the first `bytes` of a request hold no complete line. */
-export function checkFirstLine(bytes: number): void {
-  if (bytes > TARGET_BYTES_MAX + METHOD_BYTES_MAX + 16) throw targetTooLong()
+export function checkFirstLine(bytes: number, targetBytesMax = TARGET_BYTES_MAX): void {
+  if (bytes > targetBytesMax + METHOD_BYTES_MAX + 16) throw targetTooLong(targetBytesMax)
 }
 
 /** `limit`: the name of the setting of `bytesMax`. */

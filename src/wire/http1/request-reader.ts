@@ -16,6 +16,7 @@ import {
 
 /** Limits of the connections of one server. */
 export interface ReaderLimits {
+  readonly uriBytesMax?: number
   readonly headBytesMax: number
   /** Name of the setting of `headBytesMax`, for the error message. */
   readonly headBytesLimit: string
@@ -353,7 +354,7 @@ export abstract class RequestReader<Head extends ParsedRequest> implements Strea
     let head: Head
     try {
       const end = this.#finder.find(buffer)
-      if (end < 0 && !this.#finder.hasLine) checkFirstLine(buffer.length)
+      if (end < 0 && !this.#finder.hasLine) checkFirstLine(buffer.length, limits.uriBytesMax)
       const bytes = end < 0 ? buffer.length : end
       if (bytes > headBytesMax) throw headTooLarge(headBytesMax, headBytesLimit)
       if (end < 0) return false

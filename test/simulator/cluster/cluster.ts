@@ -274,7 +274,7 @@ function configOf(
     log: { level: 'silent' },
   })
   return {
-    ...parsed,
+    ...(parsed as typeof parsed & Pick<Config, 'routes' | 'listeners'>),
     keys: [],
     keyFile: undefined,
     file: '/aries.yaml',

@@ -1,0 +1,127 @@
+import type { AriesError } from '../../base/errors.ts'
+import { NO_TARGET } from '../../placement/request-chooser.ts'
+import type { Affinity } from '../../route/step.ts'
+import type { RouteMeter } from '../metrics/meters.ts'
+import type { AttemptFailure, PickerOwner } from '../plan/plan.ts'
+import type { Target } from '../plan/target.ts'
+import type { ServerClient, Upstream, Upstreams } from '../upstreams/upstreams.ts'
+import { type Balance, BalancedPicker, type Candidate } from './balanced.ts'
+import type { UpstreamGroup } from './upstream-group.ts'
+
+export interface UpstreamBalance extends Balance {
+  readonly upstreams: Upstreams
+  readonly onFailed: (upstream: Upstream, why?: string) => void
+}
+
+/** A backend with its affinity, shared by all clients of a route or listener. */
+export interface BoundGroup {
+  readonly group: UpstreamGroup
+  readonly affinity: Affinity | undefined
+  readonly meter: RouteMeter
+}
+
+/** Chooses the server of a backend for a request or a TCP connection. */
+export abstract class BackendPicker<Bound extends BoundGroup>
+  extends BalancedPicker
+  implements ServerClient
+{
+  protected readonly balance: UpstreamBalance
+  protected readonly bound: Bound
+  /** What binds the client to an upstream; undefined: nothing. */
+  protected readonly key: string | undefined
+  protected slot = NO_TARGET
+  protected owner: PickerOwner | undefined
+  /** The server of the last attempt. */
+  upstream: Upstream | undefined
+  /** The clients of that server, while this is one of them. */
+  #clients: Set<ServerClient> | undefined
+  #draw: number | undefined
+
+  constructor(balance: UpstreamBalance, bound: Bound, key: string | undefined, isSecond: boolean) {
+    super(
+      balance,
+      { queue: bound.group.queue, meter: bound.meter, history: bound.group.history },
+      'upstreams',
+      isSecond,
+    )
+    this.balance = balance
+    this.bound = bound
+    this.key = key
+  }
+
+  get backendName(): string | undefined {
+    return this.bound.group.name
+  }
+
+  setOwner(owner: PickerOwner): void {
+    this.owner = owner
+  }
+
+  cut(): void {
+    this.owner?.onServerDown(this, this.upstream!.target('aries'))
+  }
+
+  override pick(failure?: AttemptFailure): Target | Promise<Target> {
+    this.#clients?.delete(this)
+    return super.pick(failure)
+  }
+
+  protected choose(nowMs: number): number {
+    const { key } = this
+    const bound =
+      key === undefined
+        ? undefined
+        : this.bound.affinity!.choose(key, nowMs, this.tried, this.tunnel)
+    return bound ?? this.chooseUnbound(nowMs)
+  }
+
+  protected chooseUnbound(nowMs: number): number {
+    const { group } = this.bound
+    this.#draw ??= group.lastingDraw()
+    return group.choose(this, nowMs, this.#draw)
+  }
+
+  protected candidates(): readonly Candidate[] {
+    return this.bound.group.candidates()
+  }
+
+  hasOther(): boolean {
+    return this.bound.group.hasOther(this.slot, this.tried)
+  }
+
+  protected target(slot: number): Target | undefined {
+    const { closesWhenDown, forwarder } = this.bound.group
+    this.upstream?.end()
+    this.slot = slot
+    this.upstream = this.balance.upstreams.bySlot(slot)
+    this.upstream?.begin()
+    // A tunnel may outlive the reload that sets `closeWhenDown`.
+    if (closesWhenDown || this.tunnel) this.#clients = this.upstream?.clients.add(this)
+    return this.upstream?.target(forwarder)
+  }
+
+  protected override onStatus(slot: number, status: number): void {
+    const { counted } = this.balance.upstreams
+    if (status === 0) counted.unanswered(slot)
+    else counted.answered(slot, status)
+  }
+
+  protected unreachable(_: number, error: AriesError): void {
+    if (this.upstream === undefined) return
+    const { message } = error.cause instanceof Error ? error.cause : error
+    this.balance.onFailed(this.upstream, message)
+  }
+
+  protected get noneMessage(): string {
+    return this.bound.group.members.length === 0
+      ? 'the names of the upstreams do not resolve'
+      : 'the route has no upstream that takes new clients'
+  }
+
+  override resign(failure?: AttemptFailure): void {
+    super.resign(failure)
+    this.#clients?.delete(this)
+    this.upstream?.end()
+    this.upstream = undefined
+  }
+}
