@@ -3,7 +3,7 @@
  * loopback port.
  */
 
-import { type ChildProcess, spawn } from 'node:child_process'
+import { type ChildProcess, execFile, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import {
   appendFileSync,
@@ -12,10 +12,12 @@ import {
   globSync,
   mkdtempSync,
   readFileSync,
+  realpathSync,
   rmSync,
   writeFileSync,
 } from 'node:fs'
 import { delimiter, join } from 'node:path'
+import { promisify } from 'node:util'
 import pg from 'pg'
 import { cleanEnv } from './aries.ts'
 import { reachableTmp } from './other-user.ts'
@@ -46,6 +48,8 @@ interface User {
 }
 
 export interface PostgresOptions {
+  /** It begins as a streaming standby of this server. */
+  readonly standbyOf?: Postgres
   /** Where it listens, for the addresses of the network `from`. Default: loopback. */
   readonly at?: { readonly host: string; readonly from: string }
   /** PEM of the server's certificate and of its key: it takes TLS too. */
@@ -56,14 +60,38 @@ export interface PostgresOptions {
 export type Ending = 'fast' | 'immediate'
 
 /** Starts an empty PostgreSQL; the caller stops it. It also ends, whatever happens, when this process does. */
-export async function startPostgres({ at, tls }: PostgresOptions = {}): Promise<Postgres> {
+export async function startPostgres({
+  at,
+  tls,
+  standbyOf,
+}: PostgresOptions = {}): Promise<Postgres> {
   const programs = folderOfPrograms()
   const host = at?.host ?? '127.0.0.1'
   const user = process.getuid?.() === 0 ? unprivilegedUser() : undefined
   const dir = mkdtempSync(join(reachableTmp(), 'aries-postgres-'))
   if (user !== undefined) chownSync(dir, user.uid, user.gid)
   try {
-    await initialise(dir, programs, user)
+    if (standbyOf === undefined) await initialise(dir, programs, user)
+    else {
+      const args = [
+        '-d',
+        standbyOf.url,
+        '-D',
+        join(dir, 'data'),
+        '--write-recovery-conf',
+        '--checkpoint=fast',
+        '--no-sync',
+      ]
+      await promisify(execFile)(
+        join(realpathSync(join(programs, 'initdb')), '../pg_basebackup'),
+        args,
+        {
+          cwd: dir,
+          env: cleanEnv(LOCALE),
+          ...user,
+        },
+      )
+    }
     if (at) {
       appendFileSync(join(dir, 'data', 'pg_hba.conf'), `host all all ${at.from} scram-sha-256\n`)
     }

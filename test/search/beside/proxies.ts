@@ -87,12 +87,29 @@ export const ROUTES = {
       '\n http-request redirect code 308 location https://%[req.hdr(host),host_only,lower]/new',
     aries: { host: '*.example', redirect: 'https://{host}/new' },
   },
+  /** The folder has none of its paths. */
+  tried: {
+    nginx: PASS,
+    haproxy: '',
+    aries: { tryFiles: 'files', cookieFlags: { unsent: { secure: true } } },
+  },
+  standby: {
+    nginx: PASS,
+    haproxy: '',
+    aries: { activeStandby: true, closeWhenDown: true },
+    upstream: { backup: true },
+  },
   raw: { tcp: true, nginx: '', haproxy: '' },
   announced: {
     tcp: true,
     nginx: 'proxy_protocol on;',
     haproxy: 'send-proxy',
-    aries: { sendProxyProtocol: 'v1' },
+    aries: {
+      sendProxyProtocol: 'v1',
+      sticky: { by: 'address' },
+      closeWhenDown: true,
+      deny: ['198.18.0.0/15'],
+    },
   },
   byName: {
     tcp: true,
@@ -119,7 +136,7 @@ const DOORS = [...HTTP_DOORS, 'raw', 'announced', 'byName'].flatMap((door) => [
 const [GOSSIP, ADMIN, DEAD, HOP, ...PORTS] = await freePorts(DOORS.length + 4)
 /** Hundreds of listeners need no free port each if they have loopback addresses of their own. */
 const NETWORK = `127.${randomInt(1, 255)}`
-const ENV = { ...process.env, PATH: `${process.env['PATH']}:/usr/sbin`, ARIES_LOG: 'error' }
+export const ENV = { ...process.env, PATH: `${process.env['PATH']}:/usr/sbin`, ARIES_LOG: 'error' }
 const STREAM_MODULE = '/usr/lib/nginx/modules/ngx_stream_module.so'
 
 /** What to do first, if the search cannot run here. */

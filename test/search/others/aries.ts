@@ -10,6 +10,7 @@ import {
 } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
+import { hashSync } from 'bcryptjs'
 import { parse } from 'yaml'
 import { TestCluster } from '../../helpers/cluster.ts'
 import { freePorts } from '../../helpers/ports.ts'
@@ -22,6 +23,17 @@ import { filled, markOf } from './marks.ts'
 const CRASH =
   /.*"level":"(?:error|fatal)".*"msg":".*(?:shard|process|thread|uncaught|in the front).*/
 const own = (file: string): string => join(import.meta.dirname, file)
+
+const BCRYPT_SALT = `$2y$04$${'.'.repeat(22)}`
+
+function pathOf(i: string, { target, pattern }: Route): unknown {
+  const rest = target === 'worker' ? ':key/*' : '*'
+  // Files and redirects need the `*`.
+  if (pattern === 'regex' && target !== 'files' && target !== 'redirect') {
+    return { regex: `^/r${i}/${target === 'worker' ? '(?<key>[^/]+)/' : ''}` }
+  }
+  return pattern === undefined ? `/r${i}/${rest}` : [`/never${i}/${rest}`, `/r${i}/${rest}`]
+}
 
 export class Aries {
   readonly ports = { plain: 0, tls: 0, mtls: 0, tcp: 0 }
@@ -124,26 +136,50 @@ export class Aries {
       `ca-${rules.authorities.join('')}.pem`,
       rules.authorities.map(authorityOf).join(''),
     )
-    const clientAuth = { ca, verify: rules.verify, subjectHeader: 'X-Subject' }
+    const clientAuth = {
+      ca,
+      verify: rules.verify,
+      subjectHeader: 'X-Subject',
+      certificateHeader: 'Client-Cert',
+    }
     const listeners = [
       { http: `${FRONT}:${ports.plain}`, http2: true },
       { http: `${FRONT}:${ports.tls}`, tls: { certificates } },
       { http: `${FRONT}:${ports.mtls}`, tls: { certificates, clientAuth } },
       {
         tcp: `${FRONT}:${ports.tcp}`,
-        upstreams: [this.#urls['tcp']],
+        upstreams: [{ url: this.#urls['tcp'], capacity: 1_000 }],
+        sticky: { by: 'address' },
+        closeWhenDown: true,
         sendProxyProtocol: tcpHeader,
       },
     ]
+    const backends: Record<string, object> = {}
     const routes = Object.entries(this.#case.routes).flatMap(([i, route]) => {
       const lock = rules.locks[Number(i)]
-      const path = route.target === 'worker' ? `/r${i}/:key/*` : `/r${i}/*`
+      const path = pathOf(i, route)
       const closed = lock?.login === 'certificate' ? [{ path, respond: { status: 403 } }] : []
-      return [{ path, ...this.#target(route), ...(lock && this.#lock(lock, rules)) }, ...closed]
+      const { upstreams, sticky, ...target } = this.#target(route)
+      const isNamed = upstreams !== undefined && route.backend !== undefined
+      if (isNamed)
+        backends[`b${i}`] = {
+          upstreams,
+          closeWhenDown: true,
+          ...(route.backend === 'standby' ? { activeStandby: true } : { sticky }),
+        }
+      const own = {
+        path,
+        listener: route.onListeners && 'all',
+        ...target,
+        ...(isNamed ? { backend: `b${i}` } : { upstreams, sticky }),
+      }
+      return [{ ...own, ...(lock && this.#lock(lock, rules, route.bcrypt)) }, ...closed]
     })
     return {
+      backends,
       listeners: listeners.map((each) => ({
         ...each,
+        name: 'all',
         proxyProtocol: { from: [BALANCER], timeoutMs: 60_000 },
       })),
       routes: [
@@ -172,7 +208,7 @@ export class Aries {
     }
   }
 
-  #target(route: Route): object {
+  #target(route: Route): Record<string, unknown> {
     const { target, forwarder, connectionsMax } = route
     const compress = route.compress && { bytesMin: 0 }
     if (target === 'task') return { task: own('reception.ts'), compress }
@@ -180,8 +216,9 @@ export class Aries {
     if (target === 'files') return { files: join(this.#folder, 'files'), compress }
     if (target === 'redirect') return { host: '*.shop.test', redirect: 'https://{host}/new/*' }
     if (forwarder) return { forwarder, upstreams: serversOf(route).map((name) => this.#urls[name]) }
-    const upstreams = serversOf(route).map((name) => ({
+    const upstreams = serversOf(route).map((name, i) => ({
       url: this.#urls[name],
+      backup: route.backend === 'backup' && i > 0,
       connectionsMax,
       ...(name === 'tls' && { tls: { verify: false, serverName: HOST } }),
       ...(name.startsWith('proxy') && { sendProxyProtocol: name.slice(-2) }),
@@ -192,17 +229,24 @@ export class Aries {
       hedge: route.hedge && { afterMs: 5 },
       mirror: route.mirror && { upstreams: [this.#urls['mirror']] },
       requestBuffers: route.buffers,
+      ...(route.edits && {
+        tryFiles: join(this.#folder, 'files'),
+        cookieFlags: { '*': { httpOnly: true } },
+        requestHeaders: { remove: [{ regex: '^x-(user|subject)' }] },
+      }),
       sticky: route.sticky && !route.hedge ? { cookie: 'server' } : undefined,
     }
   }
 
-  #lock({ login, addresses, users, near }: Lock, { secrets }: Rules): object {
+  #lock({ login, addresses, users, near }: Lock, { secrets }: Rules, usesBcrypt = false): object {
     // No list may be empty.
     const nobody = USERS.length
     const names = [...users, nobody].map((user) => `user${user}`)
     const hashes = [...users, nobody].map((user) => [
       `user${user}`,
-      hashOf(passwordOf(user, secrets)),
+      usesBcrypt
+        ? hashSync(passwordOf(user, secrets), BCRYPT_SALT)
+        : hashOf(passwordOf(user, secrets)),
     ])
     const url = this.#urls['login']
     const auth = {

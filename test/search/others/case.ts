@@ -40,6 +40,14 @@ const ROUTE = {
   sticky: [true],
   connectionsMax: [1, 2],
 } as const
+/** Other ways to write a route, and options that must not change who gets what. */
+const FORM = {
+  pattern: ['list', 'regex', 'regex'],
+  backend: ['named', 'standby', 'backup'],
+  onListeners: [true],
+  edits: [true],
+  bcrypt: [true],
+} as const
 const LOCK = {
   login: ['basic', 'jwt', 'forward', 'certificate'],
   addresses: ['allow', 'deny', 'allow or login'],
@@ -66,7 +74,7 @@ export type Client = Choice<typeof CLIENT> & { readonly user: number }
 export type Request = Choice<typeof REQUEST> & { readonly client: Client; readonly route: number }
 /** `users` may log in. `near` have addresses that the route accepts. */
 export type Lock = Choice<typeof LOCK> & { readonly users: number[]; readonly near: number[] }
-export type Route = Choice<typeof ROUTE> & { readonly lock?: Lock }
+export type Route = Choice<typeof ROUTE> & Choice<typeof FORM> & { readonly lock?: Lock }
 
 /** What a reload can change. A user's certificate is from authority `user % 2`. */
 export interface Rules {
@@ -135,13 +143,18 @@ export function draw(dice: Dice): Case {
   }
   if (dice.chance(0.2)) steps.splice(dice.below(steps.length), 0, { crowd: 400 })
   const front = chooser(dice, FRONT, [0.4])()
-  return { front, routes: Object.fromEntries(routes.entries()), steps }
+  const drawForm = chooser(dice, FORM, [0.3, 0.6])
+  return {
+    front,
+    routes: Object.fromEntries(routes.map((route, i) => [i, { ...route, ...drawForm() }])),
+    steps,
+  }
 }
 
 /** `thing` without one of its choices, for each of them, also of the objects in it. */
 export function* plainer<T extends object>(thing: T): Generator<T> {
   for (const [name, value] of Object.entries(thing)) {
-    if ([CLIENT, REQUEST, ROUTE, LOCK, FRONT, { lock: [] }].some((table) => name in table)) {
+    if ([CLIENT, REQUEST, ROUTE, FORM, LOCK, FRONT, { lock: [] }].some((table) => name in table)) {
       yield Object.fromEntries(Object.entries(thing).filter(([other]) => other !== name)) as T
     }
     if (typeof value !== 'object') continue
