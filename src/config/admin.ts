@@ -24,7 +24,7 @@ export async function adminsOf({
 }: AdminSource): Promise<[string, ...string[]]> {
   const { env = process.env } = options
   const problems = new Problems(configFile)
-  const read = async (file: string, only?: readonly string[]): Promise<ConfigDocument> => {
+  const read = async (file: string, only: readonly string[]): Promise<ConfigDocument> => {
     const document = await ConfigDocument.read(file, undefined, problems, only)
     if (document === undefined) throw problems.toError()
     return document
@@ -35,8 +35,16 @@ export async function adminsOf({
     const named = textOf(document, ['map'], document.setting('map'), env) ?? './cluster.yaml'
     mapFile = resolve(dirname(configFile), named)
   }
-  const mayStandAlone = options.mapFile === undefined && isAbsent(mapFile)
-  const standalone = mayStandAlone ? standaloneMap(await read(configFile), mapFile) : undefined
+  let standalone: ConfigDocument | undefined
+  if (options.mapFile === undefined && isAbsent(mapFile)) {
+    // A front keeps running while its routes are not valid YAML.
+    const whole = await ConfigDocument.read(configFile, undefined, new Problems(configFile))
+    standalone = standaloneMap(
+      whole ?? (await read(configFile, ['map', 'admin'])),
+      mapFile,
+      problems,
+    )
+  }
   const map = standalone ?? (await read(mapFile, ['fronts', 'nodes']))
   const addressOf = ([path, member]: readonly [KeyPath, unknown]): string | undefined => {
     const before = problems.count

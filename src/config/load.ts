@@ -72,7 +72,9 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
     options.mapFile ?? (typeof named === 'string' ? named : './cluster.yaml'),
   )
   const mayStandAlone = options.mapFile === undefined && !options.needsMap && isAbsent(mapFile)
-  const standalone = mayStandAlone ? standaloneMap(document, mapFile, valid ?? {}) : undefined
+  const standalone = mayStandAlone
+    ? standaloneMap(document, mapFile, problems, valid ?? {})
+    : undefined
   if (standalone === undefined) refuseStandalonePorts(document)
   const mapDocument = standalone ?? (await read(mapFile))
   const map = mapDocument && validate(mapSchema, mapDocument)

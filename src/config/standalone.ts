@@ -3,6 +3,7 @@ import { lstatSync } from 'node:fs'
 import { ConfigDocument } from './document.ts'
 import { PROJECT_SETTING } from './project.ts'
 import { nodeKeyOf } from './routes.ts'
+import type { Problems } from './text/problems.ts'
 
 const PORTS = { gossip: 7100, admin: 7300 }
 
@@ -19,6 +20,7 @@ export function isAbsent(file: string): boolean {
 export function standaloneMap(
   config: ConfigDocument,
   mapFile: string,
+  problems: Problems,
   settings: unknown = config.data,
 ): ConfigDocument | undefined {
   const isCluster =
@@ -32,7 +34,7 @@ export function standaloneMap(
   const portOf = (name: keyof typeof PORTS): unknown => Object(settings)[name]?.port ?? PORTS[name]
   const front = { id: 'f1', host: '127.0.0.1', gossip: portOf('gossip'), admin: portOf('admin') }
   const text = JSON.stringify({ cluster: 'aries', epoch: 1, fronts: [front] })
-  return ConfigDocument.parse(mapFile, text, undefined, config.problems)
+  return ConfigDocument.parse(mapFile, text, undefined, problems)
 }
 
 /** Reports the ports that the cluster file sets instead. */

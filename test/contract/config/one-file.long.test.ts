@@ -59,7 +59,6 @@ t.test(
       await front.ended
     })
     await serves('first')
-    t.match(await aries(['status'], { cwd }), { code: 0, stdout: 'f1' })
     const good = '{ path: /, respond: { body: second } }'
     write(good)
     await serves('second')
@@ -145,6 +144,8 @@ t.test(
       t.match(front.stderr().slice(from), says)
     }
     await serves('second')
+    write('{ path: *broken')
+    t.match(await aries(['status'], { cwd }), { code: 0, stdout: 'f1' })
   },
 )
 
