@@ -62,6 +62,7 @@ async function bundleClient() {
 const ALONE = [
   'src/cli/dev/member-main.ts',
   'src/front/shards/shard-thread.ts',
+  'src/front/shards/warm-up-traffic.ts',
   'src/gossip/thread/entry.ts',
   'src/store/drivers/sqlite/thread.ts',
 ]

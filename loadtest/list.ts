@@ -23,6 +23,7 @@ export const BENCHMARKS: readonly (Program & { readonly minutes: number })[] = [
     'what clients notice when their front is drained or dies, beside HAProxy with keepalived',
   ),
   bench('tasks', 4, 'tasks and uploads, beside two Node processes behind nginx'),
+  bench('first-tasks', 1, 'the first tasks on a node that has just restarted'),
   bench('workers', 8, 'durable counters, beside workerd and Express on PostgreSQL'),
   {
     ...bench('workers', 8, 'inserts into databases, beside workerd and Express on PostgreSQL'),

@@ -78,7 +78,7 @@ const AFTER = `
 Commands use the cluster of \`config/aries.yaml\` or a wrangler file in this folder or
 above, at its first member that answers. Without one, they use ${ADMIN_DEFAULT}. Commands that change a cluster print its name first.
 Exit codes: 0 success, 1 refused or failed, 2 wrong usage, 78 invalid configuration.
-Environment: ARIES_ADMIN, ARIES_CLUSTER_KEY (default: the key of the configuration), ARIES_CONFIG, ARIES_ENVIRONMENT_FILE (values for the variables of the configuration, read again when they change), ARIES_LOG (a log level; debug also prints stack traces), NO_COLOR.`
+Environment: ARIES_ADMIN, ARIES_CLUSTER_KEY (default: the key of the configuration), ARIES_CONFIG, ARIES_ENVIRONMENT_FILE (values for the variables of the configuration, read again when they change), ARIES_WARM_UP (off: members skip their warm-up), ARIES_LOG (a log level; debug also prints stack traces), NO_COLOR.`
 
 const CONFIG = new Option(
   '--config <file>',

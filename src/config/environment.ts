@@ -12,7 +12,7 @@ const LINE = /^[ \t]*([A-Za-z_]\w*)=[ \t]*(?:"((?:\\[\s\S]|[^"\\])*)"|'([^']*)'|
 
 /** Variables that Aries and its driver for PostgreSQL read by name. The cluster key stays as it is. */
 const OWN =
-  /^(?:ARIES_(?:ADMIN|CONFIG|ENVIRONMENT_FILE|LOG|RESTART_CODE|SOCKETS)|CLOUDFLARE_ENV|NODE_ENV|PG[A-Z]+)$/
+  /^(?:ARIES_(?:ADMIN|CONFIG|ENVIRONMENT_FILE|LOG|RESTART_CODE|SOCKETS|WARM_UP)|CLOUDFLARE_ENV|NODE_ENV|PG[A-Z]+)$/
 
 /** Removes what a file from Windows has left in these variables, also for the processes that this one starts. */
 export function cleanOwnVariables(): void {

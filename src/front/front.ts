@@ -63,6 +63,7 @@ interface FrontInit {
   readonly inheritance?: Inheritance | undefined
   /** Started by `aries dev`. */
   readonly isDev?: boolean
+  readonly warmsUp?: boolean
 }
 
 /** The board is written this often, because its prices change with the age of the load reports. */
@@ -133,6 +134,7 @@ export class Front {
       },
       {
         count: shards,
+        warmsUp: init.warmsUp === true,
         withoutThreads: init.isDev === true && shards === 1,
         inherited: init.inheritance?.sockets ?? [],
         setup: () => ({
@@ -264,6 +266,10 @@ export class Front {
   /** The addresses of the listeners, in the order of the configuration, with the chosen ports. */
   addresses(): readonly ListenerAddress[] {
     return this.#listeners
+  }
+
+  get isWarmingUp(): boolean {
+    return this.#shards.isWarmingUp
   }
 
   shards(): ReturnType<Shards['running']> {

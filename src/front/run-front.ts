@@ -2,6 +2,7 @@ import type { AdminServer } from '../admin/server.ts'
 import type { AriesError } from '../base/errors.ts'
 import type { Logger } from '../base/log.ts'
 import { VERSION } from '../base/version.ts'
+import { warmsUp } from '../base/warm-up.ts'
 import { realWorld } from '../base/world.ts'
 import { ownEntry } from '../config/own-entry.ts'
 import { needsNodes, worksWithoutNodes } from '../config/routes.ts'
@@ -73,7 +74,7 @@ class RunningFront implements Running {
     this.#successor = successor
     this.#front = new Front(
       { log, world: realWorld, membership: gossip, peers },
-      { config, id, inheritance, isDev },
+      { config, id, inheritance, isDev, warmsUp: warmsUp() && !isDev },
     )
     this.#admin = createAdminServer(member, log, {
       status: () => this.#status(),
@@ -207,7 +208,7 @@ class RunningFront implements Running {
           log: this.#log,
           tokens,
           shards: () => this.#front.shards(),
-          impairment: () => (this.#lacksNodes ? 'it reaches no node' : undefined),
+          impairment: () => (this.#lacksNodes ? 'it reaches no node' : this.#warmUpNote),
           isAlive: (id: string) => gossip.member(id)?.state === 'alive',
         }
         const addresses = new Loaded(deps, entry, config)
@@ -218,6 +219,10 @@ class RunningFront implements Running {
     const followed = this.#addressChange.then(follow)
     this.#addressChange = followed.catch(() => {})
     return followed
+  }
+
+  get #warmUpNote(): string | undefined {
+    return this.#front.isWarmingUp ? 'it is warming up' : undefined
   }
 
   get #lacksNodes(): boolean {
@@ -245,13 +250,14 @@ class RunningFront implements Running {
     const servesOthers = uptimeMs > NODES_WAIT_MS && worksWithoutNodes(config)
     const { latencyTargets, notes: overloadNotes } = this.#front.overload()
     return this.#member.status({
-      ready: this.#isServing && (!lacksNodes || servesOthers),
+      ready: this.#isServing && !this.#front.isWarmingUp && (!lacksNodes || servesOthers),
       notes: [
         this.#failure,
         config.front.sockets === 'io_uring' && sockets.why
           ? `Node's sockets carry the connections, because io_uring is not available: ${sockets.why}`
           : undefined,
         !this.#isServing && 'not serving',
+        this.#warmUpNote,
         lacksNodes && 'no node is alive',
       ],
       lastNotes: [

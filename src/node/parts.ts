@@ -1,3 +1,4 @@
+import { warmsUp } from '../base/warm-up.ts'
 import { hasStandby, longestTurnMs, mayStandBy } from '../config/classes.ts'
 import type { Config } from '../config/schema.ts'
 import { listKeys } from '../host/calls/key-lists.ts'
@@ -68,6 +69,10 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
   }
   store.onTrouble?.(onStoreTrouble)
   const printed = new PrintedLines(world.clock.wallMs())
+  const othersRunTasks = (): boolean =>
+    gossip
+      .members()
+      .some(({ id, state, meta }) => id !== node && state === 'alive' && meta.poolPort > 0)
   const children: Children = new Children(
     { images, log, world },
     {
@@ -76,6 +81,7 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
       config,
       incarnation,
       tokens,
+      poolWarmsUp: () => warmsUp() && !init.isDev && config().tasks.size > 0 && othersRunTasks(),
       mayClaim: () => admission.acceptsAll,
       isDev: init.isDev,
     },

@@ -17,8 +17,8 @@ export interface RunOptions {
 
 /** The environment without what tap passes on to children. */
 export function cleanEnv(env: Record<string, string> = {}): NodeJS.ProcessEnv {
-  const { PATH, HOME } = process.env
-  return { PATH, HOME, ...env }
+  const { PATH, HOME, ARIES_WARM_UP } = process.env
+  return { PATH, HOME, ARIES_WARM_UP, ...env }
 }
 
 /** The environment of the test for a member, which heeds `ARIES_SOCKETS`, but gets no hooks of tap and no key. */

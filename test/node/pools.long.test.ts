@@ -26,6 +26,7 @@ function poolsOf(
     { images: new CodeImages(() => undefined), log, world: { ...realWorld, clock } },
     {
       mayRest,
+      warmsUp: () => false,
       classes: () => [],
       setup: () => ({
         node: 'n1',

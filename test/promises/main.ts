@@ -48,6 +48,8 @@ if (missing.length > 0) {
 }
 
 Object.assign(process.env, temporary())
+// As in `test/all.ts`.
+process.env['ARIES_WARM_UP'] ??= 'off'
 const work = realpathSync(mkdtempSync(join(tmpdir(), 'aries-promises-')))
 process.on('exit', () => rmSync(work, { recursive: true, force: true, maxRetries: 5 }))
 for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => process.exit(1))

@@ -5,7 +5,11 @@ import type { Logger } from '../../base/log.ts'
 import { Port } from '../../base/port.ts'
 import { openTransport } from '../../net/ring/transport.ts'
 import { Shard } from './shard.ts'
-import type { ServedToShard, ShardSetup, StopTerms } from './shard-ipc.ts'
+import type { ServedToShard, ShardSetup, StopTerms, WarmUpOrder } from './shard-ipc.ts'
+import { warmUp } from './warm-up.ts'
+
+/** So many real requests end a warm-up, which would only delay them. Health checks are fewer. */
+const BUSY_REQUESTS = 100
 
 export type ShardMethods = Shard['methods'] & { stop(terms: StopTerms): void }
 
@@ -21,11 +25,28 @@ export async function serveShard(
   try {
     const transport = await openTransport(setup.config.front.sockets, setup.resources)
     const shard = new Shard({ log, mainThread, transport }, setup)
-    const stop = (terms: StopTerms): void => void shard.stop(terms).finally(() => port.close())
+    let isStopping = false
+    let warming: Promise<void> | undefined
+    const warm = async (order: WarmUpOrder): Promise<void> => {
+      warming = warmUp(
+        { log, transport, isOver: () => isStopping || shard.requests > BUSY_REQUESTS },
+        setup,
+        order,
+      )
+      await warming
+      mainThread.tell('warm')
+    }
+    const stop = (terms: StopTerms): void => {
+      isStopping = true
+      void Promise.all([shard.stop(terms), warming]).finally(() => port.close())
+    }
     mainThread.serve<ShardMethods>({ ...shard.methods, stop })
     port.on('message', mainThread.receive)
+    if (setup.warmUp?.isFirst) await warm(setup.warmUp)
+    if (isStopping) return
     await shard.start()
     mainThread.tell('started')
+    if (setup.warmUp?.isFirst === false) await warm(setup.warmUp)
   } catch (thrown) {
     mainThread.tell('failed', { error: toAriesError(thrown).toBody() })
     port.close()

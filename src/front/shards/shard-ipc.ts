@@ -65,6 +65,16 @@ export interface ShardSetup extends Pick<Inheritance, 'unhealthy' | 'draining'> 
   readonly config: ShardConfig
   /** Listening sockets of the previous process, for this shard. */
   readonly inherited: readonly ListeningSocket[]
+  readonly warmUp?: WarmUpOrder | undefined
+}
+
+export interface WarmUpOrder {
+  /** The URL of `warm-up-traffic.ts`, which the bundle of a shard cannot locate. */
+  readonly entry: string
+  /** See `standInConfig`. */
+  readonly config: ShardConfig
+  /** Another process or shard serves the listeners meanwhile, so this one listens only afterwards. */
+  readonly isFirst: boolean
 }
 
 /** The shard lets running requests finish for at most `graceMs`. */
@@ -81,6 +91,8 @@ export interface StopTerms {
 export interface ShardReports {
   /** The shard listens. */
   started(): void
+  /** Its warm-up has ended. */
+  warm(): void
   /** The shard cannot start, and ends. */
   failed(params: { readonly error: ErrorBody }): void
   stats(params: { readonly stats: ShardStats; readonly traffic: Traffic }): void

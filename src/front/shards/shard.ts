@@ -215,6 +215,14 @@ export class Shard {
     else this.#tcpProxy.accept(client, { ...listener, upstreams: upstreams! }, outcome)
   }
 
+  /** Requests that have ended since the start. */
+  get requests(): number {
+    const counts = Object.values(this.#stats.requests).flatMap((byStatus) =>
+      Object.values(byStatus),
+    )
+    return counts.reduce((sum, count) => sum + count)
+  }
+
   /** Resolves when the shard serves; throws `ARIES_E_PORT_IN_USE`. */
   async start(): Promise<void> {
     await this.#watchAddresses(this.#config)

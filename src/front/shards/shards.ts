@@ -1,4 +1,6 @@
+import { setFlagsFromString } from 'node:v8'
 import { Backoff } from '../../base/backoff.ts'
+import { entryUrl } from '../../base/child-process.ts'
 import { AriesError } from '../../base/errors.ts'
 import { addLimitCount } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
@@ -24,9 +26,11 @@ import type {
   StopTerms,
   TrafficReports,
 } from './shard-ipc.ts'
+import { standInConfig } from './warm-up-config.ts'
 
 /** Added to the grace period that a shard gives its clients. */
 const STOP_SLACK_MS = 1_000
+const WARM_UP_ENTRY = entryUrl('front/shards/warm-up-traffic.ts').href
 
 interface ShardHandleDeps {
   readonly log: Logger
@@ -42,6 +46,8 @@ class ShardHandle {
   stats: ShardStats = emptyStats()
   traffic: Traffic | undefined
   serves = false
+  /** It serves while its warm-up runs. */
+  isCold: boolean
   readonly port: Port<ShardMethods>
   readonly #thread: ReturnType<typeof startThread> | SameThreadWorker
   readonly #exited: Promise<void>
@@ -52,6 +58,7 @@ class ShardHandle {
   constructor(deps: ShardHandleDeps, setup: ShardSetup) {
     const ready = Promise.withResolvers<void>()
     this.ready = ready.promise
+    this.isCold = setup.warmUp?.isFirst === false
     // `Shards.start` waits for this. A later crash must not be an unhandled rejection.
     this.ready.catch(() => {})
     this.#thread = setup.resources
@@ -69,6 +76,9 @@ class ShardHandle {
       started: () => {
         this.serves = true
         ready.resolve()
+      },
+      warm: () => {
+        this.isCold = false
       },
       failed: ({ error }) => ready.reject(errorOf(error)),
       stats: ({ stats, traffic }) => {
@@ -124,6 +134,7 @@ interface ShardsInit {
   /** Saves the memory of threads. A shard that crashes then ends the process. */
   readonly withoutThreads?: boolean
   readonly inherited: readonly ListeningSocket[]
+  readonly warmsUp?: boolean
   /** The current setup for a shard. Called again at each restart. */
   readonly setup: () => Omit<ShardSetup, 'shard' | 'boot' | 'inherited' | 'resources'>
 }
@@ -149,13 +160,19 @@ export class Shards {
   /** Resolves when all shards serve. When one cannot, all are stopped and its error is thrown. */
   async start(): Promise<void> {
     const { count, inherited } = this.#init
+    if (this.#init.warmsUp) limitCompilerThreads(count)
     const shares = sharesOf(inherited, count)
-    for (let shard = 0; shard < count; shard++) this.#spawn(shard, shares[shard]!)
+    for (let shard = 0; shard < count; shard++)
+      this.#spawn(shard, shares[shard]!, inherited.length > 0 ? 'first' : 'meanwhile')
     const started = await Promise.allSettled([...this.#handles.values()].map(({ ready }) => ready))
     const failed = started.find((result) => result.status === 'rejected')
     if (failed === undefined) return
     await this.stop(0)
     throw failed.reason
+  }
+
+  get isWarmingUp(): boolean {
+    return [...this.#handles.values()].some(({ isCold }) => isCold)
   }
 
   readonly tellAll: Port<ShardMethods>['tell'] = (name, ...args) => {
@@ -214,10 +231,18 @@ export class Shards {
     return sum
   }
 
-  #spawn(shard: number, inherited: readonly ListeningSocket[]): void {
+  #spawn(
+    shard: number,
+    inherited: readonly ListeningSocket[],
+    warmsUp: 'first' | 'meanwhile' | 'never',
+  ): void {
     const resources = this.#init.withoutThreads ? undefined : new RingResources()
+    const common = this.#init.setup()
+    const config =
+      this.#init.warmsUp && warmsUp !== 'never' ? standInConfig(common.config) : undefined
     const setup: ShardSetup = {
-      ...this.#init.setup(),
+      ...common,
+      warmUp: config && { entry: WARM_UP_ENTRY, config, isFirst: warmsUp === 'first' },
       shard,
       resources: resources?.buffer,
       boot: this.#deps.world.clock.wallMs(),
@@ -249,12 +274,20 @@ export class Shards {
     log.error({ shard, livedMs: Math.round(livedMs), delayMs }, 'shard ended, starting it again')
     const timer = world.clock.after(delayMs, () => {
       this.#restarts += 1
+      // Only the first shard has all listeners.
+      const othersServe = this.#handles.get(0)?.serves === true
       // The inherited sockets were closed with the old thread.
-      this.#spawn(shard, [])
+      this.#spawn(shard, [], othersServe ? 'first' : 'never')
       onRestart(shard)
     })
     this.#restartTimers.set(shard, timer)
   }
+}
+
+/** With more threads, V8's optimizing compilers take the core of a shard for tens of milliseconds at a time. */
+function limitCompilerThreads(shards: number): void {
+  setFlagsFromString(`--concurrent-turbofan-max-threads=${shards}`)
+  setFlagsFromString(`--concurrent-maglev-max-threads=${shards}`)
 }
 
 /** Distributes the sockets of each listener among the shards in turn. A shard may get several. */

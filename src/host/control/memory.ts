@@ -1,24 +1,8 @@
 import { getHeapStatistics } from 'node:v8'
 import { garbageCollector } from '../../base/garbage.ts'
 import type { Clock } from '../../base/world.ts'
-import { loadFfi } from '../../net/ring/native.ts'
+import { returnFreedBuffers } from '../../net/ring/malloc-trim.ts'
 import type { HostStats } from './child-ipc.ts'
-
-let mallocTrim: ((padBytes: bigint) => number) | undefined
-
-/** glibc keeps the memory of freed buffers that lie between others, and the machine would still count it as used. */
-function returnFreedBuffers(): void {
-  try {
-    const signature = { arguments: ['int64'], return: 'int32' }
-    mallocTrim ??= new (loadFfi()!.DynamicLibrary)(null).getFunction(
-      'malloc_trim',
-      signature,
-    ) as typeof mallocTrim
-    mallocTrim!(0n)
-  } catch {
-    // Other C libraries lack the function, and older versions of Node cannot call it.
-  }
-}
 
 export function collector(): MemoryReclaimerDeps {
   const collect = garbageCollector()

@@ -25,6 +25,7 @@ import type {
 } from './task-thread-ipc.ts'
 import { newBoard, PoolBoard } from './thread-board.ts'
 import { ThreadQuestions } from './thread-questions.ts'
+import { sendWarmUpRequests, WARM_UP_TASK } from './warm-up.ts'
 
 /** How often threads are checked and the capacity of the pool is estimated. */
 const CHECK_INTERVAL_MS = 250
@@ -97,6 +98,7 @@ export class Pool {
       {
         ended: (run, error) => this.#ended(run, error),
         measured: ({ task }, usage) => {
+          if (task.name === WARM_UP_TASK[0]) return
           if (this.#profiles.ranExclusively(task.name, usage)) this.#startSharing(task)
         },
         message: exclusiveThreads.receive,
@@ -128,6 +130,8 @@ export class Pool {
      */
     load: ({ classes, everywhere }: { classes: PoolSetup['tasks']; everywhere: boolean }) =>
       this.#load(classes, everywhere),
+    /** After `load`, and before the first request of a front. */
+    'warm-up': () => this.#warmUp(),
     /** The routes changed. These tasks replace the previous ones. */
     declare: ({ tasks }: Pick<PoolSetup, 'tasks'>) => this.#declare(tasks),
     tokens: ({ tokens }: Pick<PoolSetup, 'tokens'>) => {
@@ -165,6 +169,20 @@ export class Pool {
       if (why !== undefined) this.#unloaded.add(file, `class ${name} does not load: ${why}`)
     }
     if (failure !== undefined) throw new AriesError('ARIES_E_TASK_FAILED', failure)
+  }
+
+  async #warmUp(): Promise<void> {
+    if (this.#tasks.length === 0) return
+    const [name, file] = WARM_UP_TASK
+    this.#shared.tellAll('tasks', {
+      tasks: [...this.#tasks, { name, file, number: this.#nextNumber++ }],
+    })
+    await sendWarmUpRequests({
+      accept: (socket) => this.#shared.accept(socket),
+      connections: this.#threads,
+      token: this.#tokens.tokens[0],
+    })
+    this.#shared.tellAll('tasks', { tasks: this.#tasks })
   }
 
   #report(): void {
@@ -239,7 +257,8 @@ export class Pool {
   }
 
   #ended({ from, request }: ExclusiveRun, error: AriesError | undefined): void {
-    this.#exclusiveDone[error === undefined ? 'completed' : 'failed']++
+    if (request.task.name !== WARM_UP_TASK[0])
+      this.#exclusiveDone[error === undefined ? 'completed' : 'failed']++
     from.tell('ended', { run: request.run, error: error?.toBody() })
   }
 

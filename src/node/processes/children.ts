@@ -37,6 +37,8 @@ interface ChildrenInit {
   readonly tokens: Tokens
   /** See `Hosts`. */
   readonly mayClaim: () => boolean
+  /** See `Pools`. */
+  readonly poolWarmsUp: () => boolean
   /** Started by `aries dev`. */
   readonly isDev: boolean
 }
@@ -88,6 +90,7 @@ export class Children {
       { images, log: log.child({ component: 'pool' }), world, environment },
       {
         mayRest: init.isDev,
+        warmsUp: init.poolWarmsUp,
         classes: () =>
           init.isDev ? Array.from(config().classes, ([name, { file }]) => [name, file]) : [],
         setup: () => ({

@@ -239,7 +239,7 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
   }
 
   /** A broken module is reported when a request needs it. */
-  protected preload(host: HostProcess): void {
+  protected preload(host: HostProcess): undefined {
     void host.load().catch(() => undefined)
   }
 

@@ -1,3 +1,4 @@
+import { WARM_UP_MS_MAX, warmsUp } from '../../base/warm-up.ts'
 import type { TimerHandle } from '../../base/world.ts'
 import type { PoolSetup, PoolStats } from '../../host/control/child-ipc.ts'
 import type { PoolMethods } from '../../host/tasks/main.ts'
@@ -24,6 +25,8 @@ interface PoolsInit {
   readonly classes: () => PoolSetup['tasks']
   /** Whether the process may rest while no front is connected. The first request waits for its start. */
   readonly mayRest: boolean
+  /** Whether a new process starts its threads before it gets requests, because other nodes serve meanwhile. */
+  readonly warmsUp: () => boolean
 }
 
 /** The pool process of a node. One that may rest also starts once unasked, to keep the code of the tasks (ADR 33). */
@@ -71,9 +74,10 @@ export class Pools extends Supervisor<PoolMethods, PoolProcess> {
   /** Starts a process with all tasks of the new code, for `replace`. Rejects when one does not load. */
   begin(generation: number): Promise<PoolProcess> {
     // In all threads, so that the first requests after `replace` do not wait.
-    return this.startNext(generation, (pool) =>
-      pool.call('load', { classes: [], everywhere: true }),
-    )
+    return this.startNext(generation, async (pool) => {
+      await pool.call('load', { classes: [], everywhere: true })
+      if (warmsUp() && !this.#init.mayRest) await pool.call('warm-up')
+    })
   }
 
   /** The old process ends when fronts know the new one and the old one has answered its requests. */
@@ -96,11 +100,18 @@ export class Pools extends Supervisor<PoolMethods, PoolProcess> {
   }
 
   /** The code on disk may have changed by the first request. */
-  protected preload(pool: PoolProcess): void {
-    void pool
-      .call('load', { classes: this.#init.classes(), everywhere: false })
+  protected preload(pool: PoolProcess): Promise<void> | undefined {
+    const everywhere = this.#init.warmsUp()
+    const loading = pool
+      .call('load', { classes: this.#init.classes(), everywhere })
+      .then(() => (everywhere ? pool.call('warm-up') : undefined))
       .catch(() => undefined)
       .then(() => this.#restWhenIdle(pool))
+    if (!everywhere) return undefined
+    return new Promise((resolve) => {
+      const limit = this.deps.world.clock.after(WARM_UP_MS_MAX, resolve)
+      void loading.then(() => resolve(limit.cancel()))
+    })
   }
 
   protected onCurrent(): void {

@@ -59,8 +59,8 @@ export abstract class Supervisor<Methods extends ChildMethods, P extends ServerP
   /** A process that is not started yet. Its end must be reported to `exited`. */
   protected abstract create(generation: number): P
 
-  /** Has a process that is about to become current or spare load its modules, and ignores their errors. */
-  protected abstract preload(process: P): void
+  /** Has a process that is about to become current or spare load its modules, and ignores their errors. It waits for a returned promise. */
+  protected abstract preload(process: P): Promise<void> | undefined
 
   /** The process has become the current one. Nobody else knows that yet. */
   protected abstract onCurrent(process: P, before: P | undefined): void
@@ -265,7 +265,8 @@ export abstract class Supervisor<Methods extends ChildMethods, P extends ServerP
     const process = this.create(this.generation)
     try {
       await this.launch(process)
-      this.preload(process)
+      const loading = this.preload(process)
+      if (loading) await loading
       this.#assign(process)
     } catch (error) {
       const isMeant = this.isStopping || process.retiring
