@@ -261,6 +261,7 @@ export class GossipCore {
     else if (event.type === 'meta') this.#setMeta(event.meta)
     else if (event.type === 'map') this.#setMap(event, nowMs)
     else if (event.type === 'refused') this.#members.refuse(event, nowMs)
+    else if (event.type === 'connected') this.#detector.handleConnected(event.id)
     else if (event.type === 'join')
       this.#members.handleClaim(firstClaim(event.node), event.node.id, nowMs)
     else if (event.type === 'start') this.#start(nowMs)

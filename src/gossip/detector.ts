@@ -1,6 +1,7 @@
 import { type Random, randomInt, sample } from '../base/world.ts'
 import type { Awareness } from './awareness.ts'
 import type { SendPacket } from './composer.ts'
+import { MachineWatch } from './machine-watch.ts'
 import type { Entry, MemberTable } from './member-table.ts'
 import type { Members } from './members.ts'
 import type { Answer, Probe } from './packet.ts'
@@ -62,6 +63,7 @@ export class Detector {
   nextRoundMs = 0
   readonly #parts: Parts
   readonly #times: GossipTimes
+  readonly #machines: MachineWatch
   /** By sequence number, like the proxy pings. */
   readonly #running = new Map<number, RunningProbe>()
   readonly #proxyPings = new Map<number, ProxyPing>()
@@ -72,6 +74,14 @@ export class Detector {
   constructor(deps: Parts, init: { times: GossipTimes }) {
     this.#parts = deps
     this.#times = init.times
+    this.#machines = new MachineWatch(
+      {
+        members: deps.members,
+        connect: this.probeOverTcp.bind(this),
+        probe: this.#probe.bind(this),
+      },
+      init.times,
+    )
     this.#seq = randomInt(deps.random, 2 ** 31)
   }
 
@@ -97,7 +107,7 @@ export class Detector {
   }
 
   nextDeadlineMs(): number {
-    let nextMs = this.nextRoundMs
+    let nextMs = Math.min(this.nextRoundMs, this.#machines.nextDeadlineMs())
     for (const { indirectAtMs, failAtMs } of this.#running.values()) {
       nextMs = Math.min(nextMs, indirectAtMs, failAtMs)
     }
@@ -112,6 +122,7 @@ export class Detector {
       if (probe.indirectAtMs <= nowMs) this.#requestIndirectProbes(probe, nowMs)
     }
     this.#endFailed(nowMs)
+    this.#machines.tick(nowMs)
     this.#sendNacks(nowMs)
     if (this.nextRoundMs <= nowMs) this.#round(nowMs)
   }
@@ -128,6 +139,12 @@ export class Detector {
     this.#parts.send(entry, nowMs, { probe }, { stream: true })
   }
 
+  /** The machine of the member has accepted a connection. */
+  handleConnected(id: string): void {
+    const entry = this.#parts.table.get(id)
+    if (entry) this.#machines.onConnected(entry)
+  }
+
   handleAnswer({ type, seq }: Answer, entry: Entry, boot: number, nowMs: number): void {
     const { awareness, reach, table, send } = this.#parts
     const { id } = entry.place
@@ -141,6 +158,7 @@ export class Detector {
     }
     if (isHelper || (probe?.target === id && probe.boot === boot)) {
       this.#running.delete(seq)
+      this.#machines.onResponse(table.get(probe.target) ?? entry)
       awareness.add(-1)
       reach.answered(id)
       return
@@ -174,32 +192,38 @@ export class Detector {
   }
 
   #round(nowMs: number): void {
-    const { table, members, awareness, reach, send } = this.#parts
-    const { probeIntervalMs, probeTimeoutMs } = this.#times
+    const { table, members, awareness, reach } = this.#parts
+    const { probeIntervalMs } = this.#times
     // An isolated member accuses no others, and should detect quickly when the isolation ends.
     const score = reach.isolated ? 1 : awareness.score + 1
     this.nextRoundMs = nowMs + score * probeIntervalMs
-    const patienceMs = PATIENCE_PART * members.self.lateness.patienceMs(nowMs)
-    const failMs = Math.max(awareness.scale(probeIntervalMs), patienceMs)
     const recentMs = nowMs - RECENT_PART * probeIntervalMs
     // While isolated, probe everyone: receiving packets does not prove that ours arrive.
     const silent = members
       .present()
       .filter((entry) => reach.isolated || entry.lastPacketMs <= recentMs)
     for (const id of this.#takeTargets(silent.map(({ place }) => place.id))) {
-      const entry = table.get(id)!
-      const seq = this.#nextSeq()
-      this.#running.set(seq, {
-        seq,
-        target: id,
-        boot: entry.boot,
-        indirectAtMs: nowMs + (failMs * probeTimeoutMs) / probeIntervalMs,
-        failAtMs: nowMs + failMs,
-        helpers: [],
-        nacks: new Set(),
-      })
-      send(entry, nowMs, { probe: { type: 'ping', seq } })
+      this.#probe(table.get(id)!, nowMs)
     }
+    if (this.#times.lifeguard) this.#machines.explore(nowMs)
+  }
+
+  #probe(entry: Entry, nowMs: number): void {
+    const { members, awareness, send } = this.#parts
+    const { probeIntervalMs, probeTimeoutMs } = this.#times
+    const patienceMs = PATIENCE_PART * members.self.lateness.patienceMs(nowMs)
+    const failMs = Math.max(awareness.scale(probeIntervalMs), patienceMs)
+    const seq = this.#nextSeq()
+    this.#running.set(seq, {
+      seq,
+      target: entry.place.id,
+      boot: entry.boot,
+      indirectAtMs: nowMs + (failMs * probeTimeoutMs) / probeIntervalMs,
+      failAtMs: nowMs + failMs,
+      helpers: [],
+      nacks: new Set(),
+    })
+    send(entry, nowMs, { probe: { type: 'ping', seq } })
   }
 
   #takeTargets(candidates: readonly string[]): string[] {
@@ -232,6 +256,7 @@ export class Detector {
     const entry = table.get(target)
     if (!entry) return
     entry.muteSinceMs ??= nowMs
+    this.#machines.onMissed(entry, nowMs)
     send(entry, nowMs, { probe: { type: 'ping', seq } }, { stream: true })
   }
 

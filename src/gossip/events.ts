@@ -50,6 +50,8 @@ export type GossipEvent =
   | { readonly type: 'meta'; readonly meta: Partial<MemberMeta> }
   | ({ readonly type: 'map'; readonly mapHash: string } & HeldMap)
   | ({ readonly type: 'refused' } & Refusal)
+  /** The kernel of the member has accepted a TCP connection. */
+  | { readonly type: 'connected'; readonly id: string }
   /** A node that is not in the map wants to join; see `GossipDriver.join`. */
   | { readonly type: 'join'; readonly node: JoinedNode }
   | { readonly type: 'leave' }

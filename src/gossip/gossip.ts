@@ -115,6 +115,7 @@ export class Gossip implements GossipDriver {
       },
       onFrame: (bytes, address, reply) => this.#receiveStream(bytes, address, reply),
       onAnswer: (bytes, member) => this.#open(bytes, member, { stream: true }),
+      onConnected: (id) => this.#isSilent || this.#handle({ type: 'connected', id }),
       onRefused: (refusal) => this.#handle({ type: 'refused', ...refusal }),
     })
     this.#world = deps.world

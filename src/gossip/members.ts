@@ -229,6 +229,15 @@ export class Members {
     this.#notifyNow.add(entry)
   }
 
+  /** The machine of a suspect has been silent since `sinceMs`. Only recent delays still earn it time. */
+  shortenSuspicion(entry: Entry, sinceMs: number, nowMs: number): void {
+    const atMs = Math.max(nowMs, sinceMs + this.#patienceMs(entry, nowMs))
+    entry.suspicion?.endBy(atMs)
+    // The member on one of two machines is isolated by the death of the other, but still hears its neighbour.
+    const isHearing = this.present().some(({ lastPacketMs }) => lastPacketMs > sinceMs)
+    if (entry.doubt && isHearing) entry.doubt.untilMs = Math.min(entry.doubt.untilMs, atMs)
+  }
+
   /**
    * One of the member's ports refused a connection. Its process is gone, so there is no suspicion.
    */
@@ -362,10 +371,14 @@ export class Members {
   }
 
   /** Our own delays count too: the suspect may share our machine, and its refutation may wait in our socket. */
+  #patienceMs(entry: Entry, nowMs: number): number {
+    return Math.max(entry.lateness.patienceMs(nowMs), this.self.lateness.patienceMs(nowMs))
+  }
+
   #suspicionTimes(entry: Entry, nowMs: number): SuspicionTimes {
     const times = suspicionTimes(this.#times, this.present().length + 1)
     if (!this.#times.lifeguard) return times
-    const leastMs = Math.max(entry.lateness.patienceMs(nowMs), this.self.lateness.patienceMs(nowMs))
+    const leastMs = this.#patienceMs(entry, nowMs)
     return {
       ...times,
       minMs: Math.max(leastMs, times.minMs),

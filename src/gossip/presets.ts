@@ -14,6 +14,8 @@ export interface GossipTimes {
   readonly suspicionMaxMult: number
   /** Number of accusations beyond the first after which a suspicion has its shortest duration. */
   readonly confirmations: number
+  /** The suspicion of a member ends when its machine has accepted no connection for this long. */
+  readonly machineSilenceMs: number
   /** A claim is sent `retransmitMult × ceil(log10(n + 1))` times. */
   readonly retransmitMult: number
   /** Suspicions that expire within this time of each other take effect together. */
@@ -66,6 +68,7 @@ const LOCAL: GossipTimes = {
   suspicionMult: 2,
   suspicionMaxMult: 4,
   confirmations: 1,
+  machineSilenceMs: 500,
   retransmitMult: 6,
   cutMs: 20,
   newsIntervalMs: 20,
@@ -88,6 +91,7 @@ const DEV: GossipTimes = {
   ...LOCAL,
   probeIntervalMs: 1_000,
   probeTimeoutMs: 200,
+  machineSilenceMs: 2_000,
   gossipIntervalMs: 3_000,
   pushIntervalMs: 2_000,
 }
@@ -102,6 +106,7 @@ export const PRESETS: Readonly<Record<PresetName, GossipTimes>> = {
     suspicionMult: 4,
     suspicionMaxMult: 6,
     confirmations: 2,
+    machineSilenceMs: 2_000,
     retransmitMult: 4,
     cutMs: 500,
     newsIntervalMs: 50,
@@ -126,6 +131,7 @@ export const PRESETS: Readonly<Record<PresetName, GossipTimes>> = {
     suspicionMult: 6,
     suspicionMaxMult: 6,
     confirmations: 4,
+    machineSilenceMs: 12_000,
     retransmitMult: 4,
     cutMs: 1_000,
     newsIntervalMs: 200,

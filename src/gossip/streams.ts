@@ -16,6 +16,7 @@ interface StreamsInit {
   readonly mayConnect: (address: string) => boolean
   readonly onFrame: (bytes: Buffer, address: string, reply: (bytes: Buffer) => void) => void
   readonly onAnswer: (bytes: Buffer, id: string) => void
+  readonly onConnected: (id: string) => void
   readonly onRefused: (refusal: Refusal) => void
 }
 
@@ -61,7 +62,7 @@ export class Streams {
     // choose.
     const { address: own } = this.#server.address() as AddressInfo
     const from = isWildcard(own) ? {} : { localAddress: own }
-    const socket = connect({ port, host: address, ...from })
+    const socket = connect({ port, host: address, ...from }, () => this.#init.onConnected(to.id))
     this.#track(socket, this.#outgoing)
     socket.on('error', (error: NodeJS.ErrnoException) => {
       if (error.code === 'ECONNREFUSED' && this.#server) this.#init.onRefused(to)

@@ -44,6 +44,7 @@ export class Suspicion {
   readonly #times: SuspicionTimes
   readonly #accusers = new Set<string>()
   #startMs: number
+  #longestMs = Number.POSITIVE_INFINITY
 
   constructor(times: SuspicionTimes, startMs: number, accuser: string) {
     this.#times = times
@@ -63,7 +64,14 @@ export class Suspicion {
   }
 
   get deadlineMs(): number {
-    return this.#startMs + remainingMs(this.#times, this.#accusers.size - 1, 0)
+    return (
+      this.#startMs +
+      Math.min(this.#longestMs, remainingMs(this.#times, this.#accusers.size - 1, 0))
+    )
+  }
+
+  endBy(atMs: number): void {
+    this.#longestMs = Math.min(this.#longestMs, atMs - this.#startMs)
   }
 
   /** Extends the suspicion by a pause of this process. */

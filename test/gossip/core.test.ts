@@ -43,7 +43,8 @@ t.test('members that a new map adds are asked whether they run', async (t) => {
   const map = { ...mapOf(100), epoch: 2 }
   const added = map.nodes.slice(3).map(({ id }) => id)
   refuse(made, made.handle({ type: 'map', map, mapHash: '00112233aabbccdd' }))
-  for (let i = 0; i < 100; i++) refuse(made, made.passAnswered(20, added))
+  const isAdded = ({ to }: TurnOutput): boolean => added.includes(to)
+  for (let i = 0; i < 100; i++) refuse(made, made.passAnswered(20, added).filter(isAdded))
   t.same(quorumOf(made.core.members(made.nowMs)), { seen: 3, of: 3 })
 })
 

@@ -246,6 +246,7 @@ async function streams(t: Test, port: number): Promise<{ made: Streams; onMessag
       if (bytes.length < 100) reply(Buffer.from(`re ${bytes}`))
     },
     onAnswer: (bytes, id) => onMessage.answers.push(`${bytes} of ${id}`),
+    onConnected: () => {},
     onRefused: ({ id }) => onMessage.refused.push(id),
   })
   await made.listen('127.0.0.1', port)

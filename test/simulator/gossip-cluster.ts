@@ -239,10 +239,14 @@ export class GossipCluster {
       this.stats.bytes += wire.bytes.length + PACKET_BYTES
       this.network.send(member.id, to, wire)
     } else if (to === asker) this.network.reply(member.id, to, wire)
-    else if (!this.network.exchange(member.id, to, wire) && this.members.get(to)?.refuses) {
+    else {
+      const outcome = this.network.exchange(member.id, to, wire)
+      const isRefused = outcome === 'closed' && this.members.get(to)?.refuses
+      if (!isRefused && outcome !== 'accepted') return
       this.#parts.clock.after(1, () => {
-        if (member.endpoint === endpoint && !member.paused)
-          this.handle(member, { type: 'refused', id: to, boot: wire.toBoot })
+        if (member.endpoint !== endpoint || member.paused) return
+        if (isRefused) this.handle(member, { type: 'refused', id: to, boot: wire.toBoot })
+        else this.handle(member, { type: 'connected', id: to })
       })
     }
   }

@@ -135,20 +135,19 @@ export class VirtualNetwork<P> {
 
   /**
    * Sends a message on its own connection, within the time of a probe. Both directions must work,
-   * because TCP would retransmit lost packets too late. Returns false when the machine of `to` is
-   * up but nothing listens there.
+   * because TCP would retransmit lost packets too late. `closed`: nothing listens at `to`.
    */
-  exchange(from: string, to: string, message: P): boolean {
+  exchange(from: string, to: string, message: P): 'lost' | 'closed' | 'accepted' {
     this.stats.sent++
     const cut = this.#isBlocked(from, to) || this.#isBlocked(to, from)
     const passes = (this.#lossOf(from) - 1) ** 2 * (this.#lossOf(to) - 1) ** 2
     if (cut || this.#random.next() >= passes) {
       this.stats.lost++
-      return true
+      return 'lost'
     }
-    if (!this.#endpoints.has(to)) return false
+    if (!this.#endpoints.has(to)) return 'closed'
     this.#deliver(from, to, message, 3 * this.#delayMs())
-    return true
+    return 'accepted'
   }
 
   #isBlocked(from: string, to: string): boolean {
