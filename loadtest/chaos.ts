@@ -8,7 +8,7 @@ import { writeFileSync } from 'node:fs'
 import { Command, InvalidArgumentError, Option } from 'commander'
 import { writableFile } from '../src/cli/terminal/report-file.ts'
 import { PRESETS, type PresetName } from '../src/gossip/presets.ts'
-import { addressChaos } from '../test/addresses/chaos.ts'
+import { addressChaos, networkOf } from '../test/addresses/chaos.ts'
 import { FAILOVERS } from '../test/chaos/failover.ts'
 import { type ChaosResult, chaos } from '../test/chaos/run.ts'
 import { quantile } from '../test/helpers/load.ts'
@@ -60,8 +60,12 @@ function print(result: Omit<ChaosResult, 'history'>): void {
 }
 
 async function main(options: Options): Promise<number> {
-  if (options.addresses) await enterOwnNetwork()
-  else if (options.store === 'postgres') {
+  const seed = options.seed ?? Math.floor(Math.random() * 2 ** 31)
+  if (options.addresses) {
+    // The program runs again in that network, and has to draw the same.
+    if (options.seed === undefined) process.argv.push('--seed', String(seed))
+    await enterOwnNetwork({}, { isContainer: networkOf(seed).includes('unprivileged containers') })
+  } else if (options.store === 'postgres') {
     const code = await inOwnNetwork()
     if (code !== undefined) return code
     if (!canMakeMachines())
@@ -69,7 +73,6 @@ async function main(options: Options): Promise<number> {
   }
   const stop = new AbortController()
   for (const signal of ['SIGINT', 'SIGTERM'] as const) process.on(signal, () => stop.abort())
-  const seed = options.seed ?? Math.floor(Math.random() * 2 ** 31)
   const ms = options.quick ? QUICK_MS : options.minutes * 60_000
   progress(`seed ${seed}, store ${options.store}`)
   if (options.addresses) {

@@ -15,13 +15,16 @@ import { progress } from './report.ts'
  * Runs this program again in a network that has only loopback, and exits with its code. So it returns only there.
  * `modules` are installed first, because the registry cannot be reached from there.
  */
-export async function enterOwnNetwork(modules: Record<string, string> = {}): Promise<void> {
+export async function enterOwnNetwork(
+  modules: Record<string, string> = {},
+  options: Parameters<typeof inOwnNetwork>[0] = {},
+): Promise<void> {
   if (canMakeMachines()) {
     execFileSync('ip', ['link', 'set', 'lo', 'up'])
     return
   }
   for (const [name, version] of Object.entries(modules)) installModules({ [name]: version })
-  const code = await inOwnNetwork()
+  const code = await inOwnNetwork(options)
   if (code === undefined) progress('needs Linux, and the right to create a network namespace')
   process.exit(code ?? 1)
 }

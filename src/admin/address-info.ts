@@ -17,8 +17,8 @@ const ENDED = {
     'TLS connection',
     'closed after a response or with code 1012; `front.moveTls` moves TLS 1.3',
   ],
-  stream: ['event stream', 'reset'],
-  tunnel: ['tunnel', 'reset'],
+  stream: ['event stream', 'ended; other endless responses are reset'],
+  tunnel: ['tunnel', 'closed with code 1012, or reset if it is no WebSocket'],
   response: ['running response', 'reset after `front.moveTimeoutMs`'],
   other: ['other connection', 'closed'],
 } as const
@@ -87,7 +87,7 @@ export interface AddressRow {
   readonly others: string
 }
 
-/** `statuses`: of the fronts that answered. A holder is believed before what others have heard. */
+/** `statuses`: of the fronts that answered. What others have heard of a front counts only if it did not. */
 export function addressRows(statuses: readonly NodeStatusInfo[]): AddressRow[] {
   const infos = statuses
     .toSorted((a, b) => a.id.localeCompare(b.id, 'en', { numeric: true }))
@@ -95,11 +95,14 @@ export function addressRows(statuses: readonly NodeStatusInfo[]): AddressRow[] {
   const byAddress = Map.groupBy(infos, ({ address }) => address)
   return Array.from(byAddress, ([address, all]) => {
     const holders = all.filter(({ id, holder }) => holder === id)
-    const known = holders[0] ?? all.find(({ holder }) => holder !== null) ?? all[0]!
+    const hearsay = all.find(
+      ({ holder }) => holder !== null && !all.some(({ id }) => id === holder),
+    )
+    const known = holders[0] ?? hearsay ?? all[0]!
     const others = all.filter((each) => !holders.includes(each))
     return {
       address,
-      holder: holders.map(({ id }) => id).join(' and ') || (known.holder ?? 'none'),
+      holder: holders.map(({ id }) => id).join(' and ') || (hearsay?.holder ?? 'none'),
       heldFor: ageSince(known.sinceMs),
       connections: String(holders[0]?.connections ?? '-'),
       others:

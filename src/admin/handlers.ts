@@ -47,7 +47,9 @@ export interface HandlerDeps {
   /** Only on a front: replaces it with a new process and resolves with that process's pid. */
   readonly replace?: () => Promise<number>
   /** Only on a front. Undefined: it shares no virtual addresses. */
-  readonly addresses?: () => { drain(): Promise<FrontDrainReport>; undrain(): void } | undefined
+  readonly addresses?: () =>
+    | { drain(options: { isOptional?: boolean }): Promise<FrontDrainReport>; undrain(): void }
+    | undefined
 }
 
 interface HandlerInit {
@@ -131,7 +133,7 @@ export function handlersOf(
       return ofFront().drain(knownUpstream(url), wholeNumberOf(boundMs, refusal, BOUND_MS_MAX))
     },
     undrainUpstream: ({ url }) => ofFront().drain(knownUpstream(url), undefined),
-    drainFront: ({ id }) => addressesOf(id).drain(),
+    drainFront: ({ id, optional }) => addressesOf(id).drain({ isOptional: optional }),
     undrainFront: ({ id }) => {
       addressesOf(id).undrain()
       return {}

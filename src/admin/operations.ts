@@ -518,11 +518,13 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   drainFront: operation({
     http: 'POST /api/fronts/{id}/drain',
     place: 'member',
-    does: 'Hands the virtual addresses of this front to other fronts, with their connections. It takes none until it is undrained or started again. Available only on the admin port of that front.',
+    does: 'Hands the virtual addresses of this front to other fronts, with their connections. It takes none until it is undrained or started again. With `optional`, an address stays if its move would cut slow responses. Available only on the admin port of that front.',
     answers: answer<FrontDrainReport>(
       'For each address its new holder, and the numbers of the connections that moved and that ended, by kind. If one has a `failure`, the front stays in use.',
     ),
     errors: ['ARIES_E_BAD_REQUEST'],
+    body: '{"optional":false}',
+    params: ({ body: { optional } }) => ({ optional: optional === true }),
   }),
   undrainFront: operation({
     http: 'POST /api/fronts/{id}/undrain',

@@ -11,7 +11,10 @@ export function sharingFronts(cluster: ClusterInfo | undefined): ClusterMember[]
   return cluster.members.filter(({ role, joined }) => role === 'front' && !joined)
 }
 
-export function drainFront(front: ClusterMember): Promise<FrontDrainReport> {
+export function drainFront(
+  front: ClusterMember,
+  options: { optional?: true } = {},
+): Promise<FrontDrainReport> {
   const { id } = front
   return withMember(front, (client) => {
     const progress = async (): Promise<string> => {
@@ -20,7 +23,7 @@ export function drainFront(front: ClusterMember): Promise<FrontDrainReport> {
       const connections = held.reduce((sum, each) => sum + each.connections, 0)
       return `${id} waits for running responses, and then hands over ${count(connections, 'connection')}`
     }
-    return withProgress(progress, () => client.call('drainFront', { id }))
+    return withProgress(progress, () => client.call('drainFront', { id, ...options }))
   })
 }
 

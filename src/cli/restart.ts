@@ -133,12 +133,12 @@ async function replaceFront(
   }
 }
 
-/** An address that no other front can take stays, and goes to the new process. */
+/** An address that no other front can take, or that has slow responses, stays and goes to the new process. */
 async function drainAndRestart(
   front: ClusterMember,
 ): Promise<Pick<RestartReport, 'pid' | 'addresses'>> {
   const { status } = await withMember(front, (client) => client.call('front'))
-  const { addresses } = await drainFront(front)
+  const { addresses } = await drainFront(front, { optional: true })
   try {
     const failed = addresses.find(({ to, failure }) => to !== null && failure !== null)
     if (failed) throw new AriesError('ARIES_E_MOVE_ABORTED', `${failed.address}: ${failed.failure}`)

@@ -5,6 +5,7 @@
  */
 
 import { closeSync } from 'node:fs'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { RecordedRequests } from '../admin/recorded-requests.ts'
 import type { TrafficInfo } from '../admin/traffic-info.ts'
 import type { UpstreamInfo } from '../admin/upstream-info.ts'
@@ -17,7 +18,9 @@ import type { World } from '../base/world.ts'
 import { usesAcme } from '../config/routes.ts'
 import type { Config } from '../config/schema.ts'
 import { virtualAddressesOf } from '../config/virtual-addresses.ts'
-import type { MemberChange, Membership } from '../gossip/types.ts'
+import { PRESETS } from '../gossip/presets.ts'
+import type { KnownMember, MemberChange, Membership } from '../gossip/types.ts'
+import { isMachineUp } from '../net/machine-probe.ts'
 import { type ServingSockets, servingSockets } from '../net/ring/transport.ts'
 import { RateTable } from '../route/rate-table.ts'
 import { credentialsFor } from '../wire/keys/encryption.ts'
@@ -25,7 +28,7 @@ import type { Peers } from '../wire/peers.ts'
 import { DATA_BYTES_MAX } from '../wire/sessions/message-data.ts'
 import type { Acme, AcmeFailures } from './acme/acme.ts'
 import type { Challenge } from './acme/challenge.ts'
-import { Board, BoardWriter } from './balance/board.ts'
+import { Board, BoardWriter, takesTasks } from './balance/board.ts'
 import { SharedCounts } from './balance/shared-counts.ts'
 import { missingFiles } from './files/missing-files.ts'
 import type { Inheritance } from './handover/handover.ts'
@@ -72,6 +75,8 @@ const BOARD_INTERVAL_MS = 100
 const DEV_BOARD_INTERVAL_MS = 500
 /** Longest time for requests in flight when the whole cluster stops. It is short, because the operator waits. */
 const HURRIED_GRACE_MS = 3_000
+/** A node that runs has refuted a suspicion after this. */
+const REFUTATION_MS = 300
 
 export class Front {
   readonly #deps: FrontDeps
@@ -405,14 +410,30 @@ export class Front {
     this.#writer.refresh(this.#deps.membership.members(), performance.now(), ownerTimeoutMs)
   }
 
-  #memberChanged({ member }: MemberChange): void {
+  #memberChanged({ member, before }: MemberChange): void {
     this.#refreshBoard()
     const nodes = this.#writer.views([member])
     if (nodes.length > 0) this.#shards.tellAll('nodes', { nodes })
     this.#tellTokens()
     const { role, state, id } = member
+    if (role === 'node' && before !== undefined && state !== before) void this.#tellSilence(member)
     if (role !== 'node' || (state !== 'unreachable' && state !== 'left')) return
     this.#shards.tellAll('down', { node: id, dead: state === 'unreachable' })
+  }
+
+  /** Frees the requests that wait for a silent node, if another one can take its place. New ones avoid it by the board. */
+  async #tellSilence({ id, state, version, host, gossipPort: port }: KnownMember): Promise<void> {
+    const { membership } = this.#deps
+    const probeMs = 2 * PRESETS[this.#config.gossip.preset].probeTimeoutMs
+    if (state === 'suspect') await sleep(REFUTATION_MS, undefined, { ref: false })
+    else if (state !== 'unreachable' || (await isMachineUp({ host, port }, probeMs))) return
+    const now = membership.member(id)
+    if (now?.state !== state || now.version !== version || !membership.members().some(takesTasks))
+      return
+    this.#shards.tellAll('silent', {
+      node: id,
+      silence: state === 'suspect' ? state : 'machine-dead',
+    })
   }
 
   #tellTokens(): void {

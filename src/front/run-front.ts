@@ -209,6 +209,7 @@ class RunningFront implements Running {
           tokens,
           shards: () => this.#front.shards(),
           impairment: () => (this.#lacksNodes ? 'it reaches no node' : this.#warmUpNote),
+          backends: () => this.#backends(),
           isAlive: (id: string) => gossip.member(id)?.state === 'alive',
         }
         const addresses = new Loaded(deps, entry, config)
@@ -223,6 +224,16 @@ class RunningFront implements Running {
 
   get #warmUpNote(): string | undefined {
     return this.#front.isWarmingUp ? 'it is warming up' : undefined
+  }
+
+  #backends(): { host: string; port: number }[] {
+    const nodes = this.#member.gossip
+      .members()
+      .filter((m) => m.role === 'node' && m.state !== 'left')
+    return [
+      ...this.#front.states.servers(),
+      ...nodes.map(({ host, gossipPort: port }) => ({ host, port })),
+    ]
   }
 
   get #lacksNodes(): boolean {

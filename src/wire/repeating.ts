@@ -24,6 +24,12 @@ export function isRepeatable(method: string, hasKey = false): boolean {
  */
 export const DOWN_GRACE_MS = 2_000
 
+/**
+ * `suspect`: safe requests do not wait for the node's tasks. `machine-dead`: gossip has found it dead, and its kernel is
+ * silent, too. Its workers fail over, so their requests get no `DOWN_GRACE_MS`.
+ */
+export type Silence = 'suspect' | 'machine-dead'
+
 /** Whether the error code means that the host does not own the worker. Nothing was applied. */
 export function isNotOwner(code: string): boolean {
   return code === 'ARIES_E_NOT_OWNER' || code === 'ARIES_E_FENCED'

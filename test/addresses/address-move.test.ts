@@ -3,7 +3,11 @@ import { setImmediate as nextTurn } from 'node:timers/promises'
 import t from 'tap'
 import { moveAddress } from '../../src/front/addresses/address-move.ts'
 
-const RESULTS: Record<string, unknown> = { park: { ended: [], left: [] }, commit: null }
+const RESULTS: Record<string, unknown> = {
+  awaitResponses: 0,
+  park: { ended: [], left: [] },
+  commit: null,
+}
 
 /** Runs a move in which the shard stops answering at that call. Resolves with the calls, and why it has failed. */
 async function blockedAt(method: string): Promise<{ calls: string[]; why: string }> {
@@ -34,7 +38,7 @@ async function blockedAt(method: string): Promise<{ calls: string[]; why: string
   return { calls, why }
 }
 
-for (const method of ['awaitResponses', 'shed', 'settle', 'park', 'freeze']) {
+for (const method of ['awaitResponses', 'shed', 'settle', 'park', 'cut', 'freeze']) {
   await t.test(
     `a move ends, and the address stays, when a shard blocks in ${method}`,
     async (t) => {

@@ -21,6 +21,7 @@ function target(failure?: Error) {
     shards: () => [...shards],
     holder: () => port,
     refusal: () => undefined,
+    queueBytesMax: () => undefined,
     onArrived: () => {},
   })
   return { arrivals, calls, shards }

@@ -1,10 +1,37 @@
 /** Drains, restarts, kills and cuts off fronts that share addresses, while clients check every byte. */
 import { setTimeout as sleep } from 'node:timers/promises'
+import { formatAddress } from '../../src/base/address.ts'
 import type { PresetName } from '../../src/gossip/presets.ts'
+import { until } from '../helpers/until.ts'
 import { allAnswered, Chance, type CheckedClient, everyClient, failuresOf } from './clients.ts'
-import { ADDRESS, ADDRESS6, Rig } from './rig.ts'
+import {
+  addFirewalls,
+  addOuter,
+  OUTER_ADDRESS,
+  OUTER_ADDRESS6,
+  type Repair,
+  type Side,
+  silence,
+  translateClients,
+  unplug,
+} from './network.ts'
+import { ADDRESS, ADDRESS6, PORTS, Rig } from './rig.ts'
 
-const ADDRESSES = [ADDRESS, '10.77.0.101', ADDRESS6]
+const FEATURES = ['NAT', 'firewalls', 'second network', 'unprivileged containers'] as const
+
+/** What the network of a run has. */
+export function networkOf(seed: number): (typeof FEATURES)[number][] {
+  const chance = new Chance(`network ${seed}`)
+  return FEATURES.filter(() => chance.below(2) === 0)
+}
+
+interface Site {
+  readonly rig: Rig
+  readonly addresses: readonly string[]
+  /** The network of the addresses. */
+  readonly side: Side
+  readonly chance: Chance
+}
 
 export interface AddressChaosOptions {
   readonly seed: number
@@ -28,64 +55,84 @@ export interface AddressChaosResult {
 interface Fault {
   /** The clients of the addresses that the front holds may lose their connections. */
   readonly isCrash?: true
-  run(rig: Rig, id: string, chance: Chance): Promise<unknown>
+  run(site: Site, id: string): Promise<unknown>
 }
 
 async function kill(rig: Rig, id: string): Promise<void> {
   await rig.end(id, 'SIGKILL', (await rig.status(id)).pid)
 }
 
-async function succeed(rig: Rig, at: string, ...args: string[]): Promise<void> {
-  const { code, stdout, stderr } = await rig.aries(at, ...args)
-  if (code !== 0) throw new Error(`aries ${args.join(' ')}: ${stdout}${stderr}`)
+/** Resolves when other fronts serve all addresses. */
+async function takenFrom({ addresses }: Site, id: string): Promise<void> {
+  for (const address of addresses) {
+    const url = `http://${formatAddress(address, PORTS.http)}/front`
+    await until(`${address} has left ${id}`, async () => {
+      const { headers } = await fetch(url, { method: 'HEAD', signal: AbortSignal.timeout(1_000) })
+      return headers.get('aries-node') !== id
+    })
+  }
 }
 
-async function takenFrom(rig: Rig, id: string): Promise<void> {
-  for (const address of ADDRESSES) await rig.holder(address, (holder) => holder !== id)
+function outage(begin: (site: Site, id: string) => Repair): Fault {
+  return {
+    isCrash: true,
+    async run(site, id) {
+      const repair = begin(site, id)
+      await takenFrom(site, id)
+      repair()
+      await until(`${id} is back`, async () => {
+        const { addresses, notes } = await site.rig.status(id)
+        return (
+          addresses!.every(({ whyNot }) => whyNot === null) && !/silent|cut off/.test(String(notes))
+        )
+      })
+    },
+  }
 }
 
 const FAULTS: Readonly<Record<string, Fault>> = {
   drain: {
-    async run(rig, id) {
-      await succeed(rig, id, 'drain', id)
-      await succeed(rig, id, 'undrain', id)
+    async run({ rig }, id) {
+      await rig.succeed(id, 'drain', id)
+      await rig.succeed(id, 'undrain', id)
     },
   },
-  restart: { run: (rig, id) => succeed(rig, 'n1', 'restart', id) },
+  restart: { run: ({ rig }, id) => rig.succeed('n1', 'restart', id) },
   stop: {
-    async run(rig, id) {
+    async run({ rig }, id) {
       await rig.end(id, 'SIGTERM')
       await rig.start(id)
     },
   },
   kill: {
     isCrash: true,
-    async run(rig, id) {
+    async run(site, id) {
+      const { rig } = site
       await kill(rig, id)
-      await takenFrom(rig, id)
+      await takenFrom(site, id)
       await rig.start(id)
     },
   },
-  'cut off': {
-    isCrash: true,
-    async run(rig, id) {
-      rig.machines.cut(rig.indexOf(id))
-      await takenFrom(rig, id)
-      rig.machines.mend(rig.indexOf(id))
-    },
-  },
+  'cut off': outage(({ rig, side, chance }, id) => unplug(rig, id, chance.pick([side, 'inner']))),
+  'silent switch port': outage(({ rig, side, chance }, id) =>
+    silence(rig, id, chance.pick([side, 'inner'])),
+  ),
+  'loss in one direction': outage(({ rig, side, chance }, id) =>
+    silence(rig, id, side, [chance.pick(['from', 'to'])]),
+  ),
   'kill during a drain': {
     isCrash: true,
-    async run(rig, id, chance) {
+    async run(site, id) {
+      const { rig, chance } = site
       const draining = rig.aries(id, 'drain', id)
       // The command starts, and the move takes about as long again.
       await sleep(chance.below(1_500))
       const victim = chance.pick(rig.ids)
       await kill(rig, victim)
       await draining
-      await takenFrom(rig, victim)
+      await takenFrom(site, victim)
       await rig.start(victim)
-      await succeed(rig, id, 'undrain', id)
+      await rig.succeed(id, 'undrain', id)
     },
   },
 }
@@ -94,11 +141,18 @@ const FAULTS: Readonly<Record<string, Fault>> = {
 export async function addressChaos(options: AddressChaosOptions): Promise<AddressChaosResult> {
   const { seed, preset = 'lan', progress } = options
   const chance = new Chance(`chaos ${seed}`)
+  const network = networkOf(seed)
+  const side = network.includes('second network') ? 'outer' : 'inner'
+  const addresses =
+    side === 'outer'
+      ? [OUTER_ADDRESS, '10.76.0.101', OUTER_ADDRESS6]
+      : [ADDRESS, '10.77.0.101', ADDRESS6]
+  progress(`the network has: ${network.join(', ') || 'one switch'}`)
   const rig = await Rig.create({
     fronts: 3,
     hasNode: true,
     // Otherwise an address might move to a front just before that is killed, and no loss could be told from another.
-    virtualAddresses: ADDRESSES.map((address) => ({ address, failback: false })),
+    virtualAddresses: addresses.map((address) => ({ address, failback: false })),
     config: { gossip: { preset }, front: { moveTls: true, moveTimeoutMs: 20_000 } },
   })
   const names = Object.keys(FAULTS).filter((name) => name.includes(options.only))
@@ -123,8 +177,12 @@ export async function addressChaos(options: AddressChaosOptions): Promise<Addres
   try {
     if (names.length === 0) throw new Error(`the faults are: ${Object.keys(FAULTS).join(', ')}`)
     rig.shrinkBuffers()
+    if (side === 'outer') addOuter(rig)
+    if (network.includes('firewalls')) addFirewalls(rig)
+    if (network.includes('NAT'))
+      for (const address of addresses.slice(0, 2)) translateClients(address)
     await rig.startAll()
-    for (const address of ADDRESSES) await open(address)
+    for (const address of addresses) await open(address)
     const untilMs = performance.now() + options.ms
     while (
       performance.now() < untilMs &&
@@ -132,19 +190,20 @@ export async function addressChaos(options: AddressChaosOptions): Promise<Addres
       !options.signal.aborted
     ) {
       const name = chance.pick(names)
-      const id = await rig.holder(chance.pick(ADDRESSES))
-      const held = ADDRESSES.filter((address) => rig.machinesWith(address).includes(id))
+      const id = await rig.holder(chance.pick(addresses))
+      const held = addresses.filter((address) => rig.machinesWith(address).includes(id))
       progress(`${name}: ${id} with ${held.join(', ')}`)
       result.faults++
-      await FAULTS[name]!.run(rig, id, chance)
-      const hit = FAULTS[name]!.isCrash ? (name.includes('drain') ? ADDRESSES : held) : []
+      await FAULTS[name]!.run({ rig, addresses, side, chance }, id)
+      // A front that receives nothing announces all addresses, which draws their clients for a moment.
+      const hit = FAULTS[name]!.isCrash ? (/drain|direction/.test(name) ? addresses : held) : []
       for (const address of hit) await finish(address, true).then(() => open(address))
       const all = [...clients.values()].flat()
       await allAnswered(all)
       result.violations.push(...failuresOf(all).map((failure) => `after "${name}": ${failure}`))
     }
     if (result.violations.length === 0)
-      for (const address of ADDRESSES) await finish(address, false)
+      for (const address of addresses) await finish(address, false)
   } catch (error) {
     result.violations.push((error as Error).message)
   } finally {

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { aries, inheritedEnv, MAIN, type Outcome } from '../helpers/aries.ts'
 import { PATIENT } from '../helpers/cluster.ts'
-import { exitOf } from '../helpers/exit.ts'
+import { exitOf, signalTree } from '../helpers/exit.ts'
 import { leash } from '../helpers/leash.ts'
 import { Machines, SWITCH_ADDRESS } from '../helpers/machines.ts'
 import { pairFiles } from '../helpers/tls.ts'
@@ -28,6 +28,12 @@ export interface RigInit {
   readonly virtualAddresses: readonly unknown[]
   /** Without one, the fronts answer `/front` only. */
   readonly hasNode?: boolean
+  /** In place of that one, each machine has a node: `n2` is beside `f2`. */
+  readonly hasNodes?: boolean
+  /** The program of the members, if not that of this checkout. */
+  readonly main?: string
+  /** False: the time limits are those of production. */
+  readonly isPatient?: boolean
   /** Settings besides those of the rig. `front` is merged. */
   readonly config?: { readonly front?: object; readonly [key: string]: unknown }
 }
@@ -56,10 +62,19 @@ export interface Move {
   readonly failure: string | null
 }
 
+export function nodeBeside(front: string): string {
+  return front.replace('f', 'n')
+}
+
+function adminPortOf(id: string): number {
+  return id.startsWith('n') ? 7301 : 7300
+}
+
 export class Rig {
   readonly folder = mkdtempSync(join(tmpdir(), 'aries-addresses-'))
   readonly machines: Machines
   readonly ids: readonly string[]
+  readonly nodes: readonly string[]
   readonly #init: RigInit
   readonly #processes = new Map<string, ChildProcess>()
   #epoch = 0
@@ -74,7 +89,7 @@ export class Rig {
       rig.run(id, 'ip', 'address', 'add', `fd77::${i + 1}/64`, 'dev', 'eth0', 'nodad')
     }
     rig.setAddresses(init.virtualAddresses)
-    rig.#writeConfig()
+    rig.configure()
     return rig
   }
 
@@ -82,6 +97,7 @@ export class Rig {
     this.machines = machines
     this.#init = init
     this.ids = Array.from({ length: init.fronts }, (_, i) => `f${i + 1}`)
+    this.nodes = init.hasNodes ? this.ids.map(nodeBeside) : init.hasNode ? ['n1'] : []
   }
 
   setAddresses(virtualAddresses: readonly unknown[]): void {
@@ -92,14 +108,18 @@ export class Rig {
       admin: 7300,
       addressPort: PORTS.fronts,
     }))
-    const node = { id: 'n1', host: SWITCH_ADDRESS, gossip: 7100, data: 7200, admin: 7300 }
-    const nodes = this.#init.hasNode ? [node] : []
+    const nodes = this.nodes.map((id) => {
+      return { id, host: this.hostOf(id), gossip: 7101, data: 7200, admin: adminPortOf(id) }
+    })
     const map = { cluster: 'shared', epoch: ++this.#epoch, fronts, nodes, virtualAddresses }
     writeFileSync(join(this.folder, 'cluster.yaml'), JSON.stringify(map))
   }
 
-  #writeConfig(): void {
-    const { hasNode, config } = this.#init
+  /** Writes the configuration, with `changes` to that of `create`. */
+  configure(changes: RigInit['config'] = {}): void {
+    const { hasNode, isPatient = true } = this.#init
+    const config = { ...this.#init.config, ...changes }
+    const times: Partial<typeof PATIENT> = isPatient ? PATIENT : {}
     const worker = (name: string): string => join(import.meta.dirname, `fixtures/${name}.ts`)
     const ofNode = {
       listeners: [PORTS.tcp, PORTS.sink].map((port) => {
@@ -111,14 +131,14 @@ export class Rig {
       })),
     }
     const settings = {
-      ...PATIENT,
+      ...times,
       key: 'the key of the fronts that share',
       store: `sqlite:${join(this.folder, 'aries.db')}`,
       admin: { password: PASSWORD },
-      host: { ...PATIENT.host, spare: false, sleepAfterMs: 500 },
+      host: { ...times.host, spare: false, sleepAfterMs: 500 },
       pool: { threads: 1 },
       ...config,
-      front: { ...PATIENT.front, shards: 2, ...config?.front },
+      front: { ...times.front, shards: 2, ...config.front },
       listeners: [
         { http: `[::]:${PORTS.http}` },
         { http: `[::]:${PORTS.https}`, tls: { certificates: [pairFiles('shop')] } },
@@ -127,18 +147,22 @@ export class Rig {
       routes: [
         { path: '/front', respond: { status: 200, body: 'ok' } },
         ...(hasNode ? ofNode.routes : []),
-        ...((config?.['routes'] ?? []) as object[]),
+        ...((config['routes'] ?? []) as object[]),
       ],
     }
     writeFileSync(join(this.folder, 'aries.yaml'), JSON.stringify(settings))
   }
 
   indexOf(id: string): number {
-    return this.ids.indexOf(id)
+    return Number(id.slice(1)) - 1
+  }
+
+  #isAtSwitch(id: string): boolean {
+    return id === 'n1' && !this.#init.hasNodes
   }
 
   hostOf(id: string): string {
-    return id === 'n1' ? SWITCH_ADDRESS : this.machines.address(this.indexOf(id))
+    return this.#isAtSwitch(id) ? SWITCH_ADDRESS : this.machines.address(this.indexOf(id))
   }
 
   /** Runs a command on the machine of a front, and returns its output. */
@@ -149,22 +173,23 @@ export class Rig {
 
   /** Resolves when all are ready. */
   async startAll(): Promise<void> {
-    await Promise.all(
-      [...(this.#init.hasNode ? ['n1'] : []), ...this.ids].map((id) => this.start(id)),
-    )
+    await Promise.all([...this.nodes, ...this.ids].map((id) => this.start(id)))
   }
 
   /** `before`: what to put before the command. */
   async start(id: string, before: readonly string[] = []): Promise<void> {
-    const [role, on] = id === 'n1' ? ['node', []] : ['front', this.machines.on(this.indexOf(id))]
-    const [program, ...args] = [...on, ...before, process.execPath, MAIN, role, '--id', id]
+    const role = this.nodes.includes(id) ? 'node' : 'front'
+    const on = this.#isAtSwitch(id) ? [] : this.machines.on(this.indexOf(id))
+    const { main = MAIN } = this.#init
+    const [program, ...args] = [...on, ...before, process.execPath, main, role, '--id', id]
     const log = openSync(join(this.folder, `${id}.log`), 'a')
     const env = { ...inheritedEnv(), ARIES_CONFIG: join(this.folder, 'aries.yaml') }
     const child = spawn(program!, args, { cwd: this.folder, env, stdio: ['ignore', log, log] })
     closeSync(log)
     leash(child)
     this.#processes.set(id, child)
-    const isReady = async () => (await fetch(`http://${this.hostOf(id)}:7300/readyz`)).ok
+    const isReady = async () =>
+      (await fetch(`http://${this.hostOf(id)}:${adminPortOf(id)}/readyz`)).ok
     await until(`${id} is ready`, async () => child.exitCode !== null || isReady(), 120_000)
     if (child.exitCode !== null) throw new Error(`${id} has ended:\n${this.log(id)}`)
   }
@@ -177,6 +202,11 @@ export class Rig {
     return exitOf(child)
   }
 
+  /** Sends the signal to a member with all its processes. */
+  signalAll(id: string, signal: NodeJS.Signals): void {
+    signalTree(this.pidOf(id), signal)
+  }
+
   /** Of the first process. */
   pidOf(id: string): number {
     return this.#processes.get(id)!.pid!
@@ -186,7 +216,13 @@ export class Rig {
   aries(at: string, ...args: string[]): Promise<Outcome> {
     const { NODE_COMPILE_CACHE = '' } = process.env
     const env = { ARIES_CONFIG: join(this.folder, 'aries.yaml'), NODE_COMPILE_CACHE }
-    return aries(args, { env: { ...env, ARIES_ADMIN: `${this.hostOf(at)}:7300` } })
+    return aries(args, { env: { ...env, ARIES_ADMIN: `${this.hostOf(at)}:${adminPortOf(at)}` } })
+  }
+
+  /** The same, and rejects if it fails. */
+  async succeed(at: string, ...args: string[]): Promise<void> {
+    const { code, stdout, stderr } = await this.aries(at, ...args)
+    if (code !== 0) throw new Error(`aries ${args.join(' ')}: ${stdout}${stderr}`)
   }
 
   /** Drains the front and puts it back into use. */
@@ -198,7 +234,7 @@ export class Rig {
   }
 
   async read(id: string, path: string): Promise<string> {
-    const response = await fetch(`http://${this.hostOf(id)}:7300${path}`, {
+    const response = await fetch(`http://${this.hostOf(id)}:${adminPortOf(id)}${path}`, {
       headers: { authorization: `Basic ${btoa(`:${PASSWORD}`)}` },
       signal: AbortSignal.timeout(10_000),
     })
@@ -266,7 +302,9 @@ export class Rig {
   }
 
   async stop(): Promise<void> {
-    const running = [...this.#processes].filter(([, child]) => child.exitCode === null)
+    const running = [...this.#processes].filter(
+      ([, child]) => (child.exitCode ?? child.signalCode) === null,
+    )
     await Promise.all(running.map(([id]) => this.end(id, 'SIGKILL')))
     await this.machines.stop()
     rmSync(this.folder, { recursive: true, force: true, maxRetries: 5 })

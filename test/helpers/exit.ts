@@ -1,4 +1,4 @@
-import type { ChildProcess } from 'node:child_process'
+import { type ChildProcess, spawnSync } from 'node:child_process'
 import { existsSync, readFileSync } from 'node:fs'
 
 /** The exit code of a process that ends, or has ended; null: a signal ended it. */
@@ -15,5 +15,23 @@ export function isAlive(pid: number): boolean {
     return !/^State:\s+[ZX].*^Threads:\s+[01]$/ms.test(readFileSync(`/proc/${pid}/status`, 'utf8'))
   } catch {
     return false
+  }
+}
+
+/** Sends the signal to a process and all that descend from it. */
+export function signalTree(pid: number, signal: NodeJS.Signals): void {
+  const { stdout } = spawnSync('ps', ['-eo', 'pid=,ppid='], { encoding: 'utf8' })
+  const pairs = stdout
+    .trim()
+    .split('\n')
+    .map((line) => line.trim().split(/ +/).map(Number))
+  const tree = [pid]
+  for (const parent of tree) for (const [child, of] of pairs) if (of === parent) tree.push(child!)
+  for (const each of tree) {
+    try {
+      process.kill(each, signal)
+    } catch {
+      // It has ended with its parent.
+    }
   }
 }

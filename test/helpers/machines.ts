@@ -28,11 +28,10 @@ interface Machine {
 }
 
 /** The command that gives its arguments a network namespace; undefined when this user may not. */
-function ownNetwork(): string[] | undefined {
-  const tries =
-    process.getuid?.() === 0
-      ? [['unshare', '--net']]
-      : [['unshare', '--user', '--map-current-user', '--keep-caps', '--net']]
+function ownNetwork(isContainer = false): string[] | undefined {
+  const ofUser = ['unshare', '--user', '--map-current-user', '--keep-caps', '--net']
+  const ofRoot = [...(isContainer ? [ofUser] : []), ['unshare', '--net']]
+  const tries = process.getuid?.() === 0 ? ofRoot : [ofUser]
   // What a switch with machines needs of the system.
   const needed =
     'ip link add name sw type bridge && ip link add name va type veth peer name vb && nsenter -V'
@@ -55,10 +54,11 @@ export function canMakeMachines(): boolean {
 /**
  * Runs this program again, in a network namespace of its own, and resolves with its exit code;
  * undefined when this user may not, or when this is already the one that was run again.
+ * `isContainer`: root gets only the privileges of an unprivileged container, where the system allows that.
  */
-export async function inOwnNetwork(): Promise<number | undefined> {
+export async function inOwnNetwork({ isContainer = false } = {}): Promise<number | undefined> {
   if (process.platform !== 'linux' || canMakeMachines()) return undefined
-  const [command, ...args] = ownNetwork() ?? []
+  const [command, ...args] = ownNetwork(isContainer) ?? []
   if (command === undefined) return undefined
   const child = spawn(
     command,
@@ -103,6 +103,11 @@ export class Machines {
   /** What to put before a command so that it runs on machine `i`. */
   on(i: number): string[] {
     return ['nsenter', `--net=/proc/${this.#machines[i]!.holder.pid}/ns/net`, '--']
+  }
+
+  /** Names its namespace. */
+  pidOf(i: number): number {
+    return this.#machines[i]!.holder.pid!
   }
 
   /** Pulls the cable: from now on nothing comes to the machine and nothing leaves it. */

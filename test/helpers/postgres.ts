@@ -39,7 +39,7 @@ export interface Postgres {
   /** Ends the server (as an administrator would), and starts it again on the same port and data. */
   restart(ending?: Ending): Promise<void>
   /** Ends the server but keeps its files; `restart` brings it back. */
-  halt(): Promise<void>
+  halt(ending?: Ending): Promise<void>
 }
 
 interface User {
@@ -93,13 +93,16 @@ export async function startPostgres({
       )
     }
     if (at) {
-      appendFileSync(join(dir, 'data', 'pg_hba.conf'), `host all all ${at.from} scram-sha-256\n`)
+      appendFileSync(
+        join(dir, 'data', 'pg_hba.conf'),
+        `host all,replication all ${at.from} scram-sha-256\n`,
+      )
     }
     if (tls) enableTls(join(dir, 'data'), tls, user)
     const port = await freePort()
     const url = `postgres://aries:${PASSWORD}@${host}:${port}/postgres`
     let server = await startServer(dir, programs, url, user)
-    const halt = (): Promise<void> => endServer(server)
+    const halt = (ending?: Ending): Promise<void> => endServer(server, ending)
     return {
       url,
       data: join(dir, 'data'),

@@ -119,6 +119,10 @@ export const DIFFERENCES: readonly Difference[] = [
     },
   },
   {
+    why: 'A drain reset event streams and WebSockets of upstreams, which left clients behind NAT waiting. 0.5.0 ends them in order.',
+    where: { '0.4.0 test/contract/front/address-moves.sockets.long.test.ts': [154, 155, 159] },
+  },
+  {
     why: '0.2.0 starts the upstreams of the demo only if `dev.upstreams` lists them.',
     where: { '0.1.0 test/cli/dev.test.ts': [49, 60, 120, 123, 126] },
   },

@@ -1,11 +1,19 @@
 /**
- * Fronts that share addresses on one switch, with the real core. Processes are killed and paused, cables pulled, adverts
+ * Fronts that share addresses on one switch, or with a second one for their own traffic, with the real core. Processes are killed and paused, cables pulled, adverts
  * lost and blocked, and a stranger takes an address. After each fault and its time, each address has one holder, and the
  * clients point to it.
  */
 import { VirtualClock } from '../../src/base/virtual-clock.ts'
 import { randomInt, sample, seededRandom } from '../../src/base/world.ts'
-import { type Effect, FIT, Holding, IMPAIRED, UNABLE } from '../../src/front/addresses/holding.ts'
+import {
+  type Advert,
+  CUT_OFF,
+  type Effect,
+  FIT,
+  Holding,
+  IMPAIRED,
+  UNABLE,
+} from '../../src/front/addresses/holding.ts'
 import { betterPlace, movesAway, type PlannedMove } from '../../src/front/addresses/sharing.ts'
 import { type AddressTimes, TIMES } from '../../src/front/addresses/times.ts'
 import type { SeedResult, SimArea } from './area.ts'
@@ -14,6 +22,8 @@ import { Trace } from './trace.ts'
 /** Long enough for a conflict that only probes can find, and for the addresses to be shared out again. */
 const SETTLE_MS = 45_000
 const ANNOUNCE_AFTER_MS = [0, 200, 1_000, 2_000, 4_000]
+/** A front takes this long to find that it reaches no backend. */
+const CUT_OFF_AFTER_MS = 3_000
 
 class Machine {
   readonly id: string
@@ -23,6 +33,15 @@ class Machine {
   /** It reaches nothing, though its cable is in. */
   isIsolated = false
   isImpaired = false
+  /** It lacks the privileges. */
+  isForbidden = false
+  /** In the network of the addresses, it receives nothing, or nothing that it sends arrives. */
+  isDeaf = false
+  isMute = false
+  /** With two networks: it has lost the one of the fronts and their backends. */
+  hasLostInner = false
+  /** Since when it reaches no backend. */
+  cutOffSinceMs: number | undefined
   /** The addresses on its interface, and when they expire. */
   readonly expiryMs = new Map<string, number>()
 
@@ -35,7 +54,8 @@ class Machine {
   }
 
   get serves(): boolean {
-    return this.isOnline && this.core !== undefined && !this.isPaused
+    const isConnected = this.isOnline && !this.isDeaf && !this.isMute && !this.hasLostInner
+    return isConnected && this.core !== undefined && !this.isPaused
   }
 }
 
@@ -55,6 +75,7 @@ class AddressesRun {
   readonly #hadClients = new Set<string>()
   readonly #violations: string[] = []
   readonly #stats = { faults: 0, takes: 0, moves: 0 }
+  readonly #hasTwoNetworks: boolean
   #loss = 0
 
   constructor(seed: number) {
@@ -66,6 +87,7 @@ class AddressesRun {
       (_, i) => new Machine(`f${i + 1}`),
     )
     this.#addresses = Array.from({ length: 1 + randomInt(random, 5) }, (_, i) => `10.0.0.${i}`)
+    this.#hasTwoNetworks = random.next() < 0.5
   }
 
   run(faults: number): SeedResult {
@@ -108,6 +130,21 @@ class AddressesRun {
     pause: (front) => this.#away(front, { isPaused: true }),
     unplug: (front) => this.#away(front, { isPlugged: false }),
     isolate: (front) => this.#away(front, { isIsolated: true }),
+    'lose the inner network': (front) => {
+      if (this.#hasTwoNetworks) this.#cripple(front, { hasLostInner: true })
+    },
+    'lose the inner switch': () => {
+      if (!this.#hasTwoNetworks) return
+      this.#undisturbed('the loss of the inner switch', () => {
+        for (const each of this.#fronts) each.hasLostInner = true
+        this.#wait(randomInt(this.#random, 20_000))
+        for (const each of this.#fronts) each.hasLostInner = false
+        this.#wait(2_000)
+      })
+    },
+    'send nothing': (front) => this.#cripple(front, { isMute: true }),
+    'receive nothing': (front) => this.#cripple(front, { isDeaf: true }),
+    'lose the privileges': (front) => this.#cripple(front, { isForbidden: true }),
     'pause of all': () => {
       this.#undisturbed('a pause of all fronts', () => {
         for (const each of this.#fronts) each.isPaused = true
@@ -151,11 +188,17 @@ class AddressesRun {
     },
   }
 
+  /** The front lives on, but cannot serve. Its addresses go to others. */
+  #cripple(front: Machine, how: Partial<Machine>): void {
+    const what = `${Object.keys(how)} at ${front.id}`
+    const before = change(front, how)
+    this.#wait(SETTLE_MS)
+    this.#checkServed(what)
+    change(front, before)
+  }
+
   #away(front: Machine, how: Partial<Machine>): void {
-    const before = Object.fromEntries(
-      Object.keys(how).map((key) => [key, front[key as keyof Machine]]),
-    )
-    Object.assign(front, how)
+    const before = change(front, how)
     this.#takeover(front)
     this.#undisturbed(`the return of ${front.id}`, () => {
       Object.assign(front, before)
@@ -223,10 +266,16 @@ class AddressesRun {
     this.#clock.after(tickMs + this.#random.next() * 5, () => this.#tick(front))
     const { core } = front
     if (core === undefined || front.isPaused) return
+    front.cutOffSinceMs = this.#passes(front, front)
+      ? undefined
+      : (front.cutOffSinceMs ?? this.#nowMs)
+    const isCutOff = this.#nowMs - (front.cutOffSinceMs ?? this.#nowMs) > CUT_OFF_AFTER_MS
     for (const address of this.#addresses) {
       const isLeftover = !core.holds(address) && this.#has(front, address)
-      const fitness = front.isImpaired ? IMPAIRED : FIT
-      core.setFitness(address, front.isPlugged && !isLeftover ? fitness : UNABLE, this.#nowMs)
+      const isAble = front.isPlugged && !front.isForbidden && !isLeftover
+      const fitness = isCutOff ? CUT_OFF : front.isImpaired ? IMPAIRED : FIT
+      core.setFitness(address, isAble ? fitness : UNABLE, this.#nowMs)
+      core.setOnLink(address, this.#hasTwoNetworks && isAble)
       if (core.holds(address)) front.expiryMs.set(address, this.#nowMs + this.#times.lifetimeMs)
     }
     // A front that was away still has the connections that it had.
@@ -244,16 +293,14 @@ class AddressesRun {
 
   #carryOut(front: Machine, effect: Effect): void {
     if (effect.type === 'advert') {
-      for (const to of this.#fronts) {
-        if (to === front || this.#blocked.has(`${front.id} ${to.id}`)) continue
-        if (this.#random.next() < this.#loss) continue
-        this.#send(front, to, (core) => core.heard(front.id, effect.advert, this.#nowMs))
-      }
+      for (const to of this.#fronts) if (to !== front) this.#advertise(front, to, effect.advert)
       return
     }
     const { address } = effect
     if (effect.type === 'probe') {
-      for (const other of this.#machinesWith(address)) this.#answer(other, front, address)
+      for (const other of this.#machinesWith(address)) {
+        if (passesOutside(front, other)) this.#answer(other, front, address)
+      }
       return
     }
     this.#note(`${front.id} ${effect.type} ${address} ${'why' in effect ? effect.why : ''}`)
@@ -265,26 +312,43 @@ class AddressesRun {
     }
   }
 
+  #advertise(from: Machine, to: Machine, advert: Advert): void {
+    const isKept = (): boolean => this.#random.next() >= this.#loss
+    const byUdp = this.#passes(from, to) && !this.#blocked.has(`${from.id} ${to.id}`) && isKept()
+    const onLink = advert.rows.filter(({ isOnLink }) => isOnLink)
+    const byLink = onLink.length > 0 && passesOutside(from, to) && !to.isForbidden && isKept()
+    if (!byUdp && !byLink) return
+    this.#send(to, (core) => {
+      core.heard(from.id, advert, this.#nowMs)
+      for (const { address } of byLink ? onLink : []) core.heardOnLink(from.id, address)
+    })
+  }
+
+  /** Whether the network of the fronts' own traffic carries a packet. */
+  #passes(from: Machine, to: Machine): boolean {
+    return this.#hasTwoNetworks ? !from.hasLostInner && !to.hasLostInner : passesOutside(from, to)
+  }
+
   #take(front: Machine, address: string): void {
     const { core } = front
     front.expiryMs.set(address, this.#nowMs + this.#times.lifetimeMs)
     for (const afterMs of ANNOUNCE_AFTER_MS) {
       this.#clock.after(afterMs, () => {
-        if (front.core !== core || !front.serves || !core!.holds(address)) return
+        if (front.core !== core || front.isPaused || !core!.holds(address)) return
+        if (!front.isOnline || front.isMute) return
         this.#pointedTo.set(address, front)
-        this.#hadClients.add(`${front.id} ${address}`)
+        if (!front.isDeaf) this.#hadClients.add(`${front.id} ${address}`)
         for (const other of this.#fronts) this.#answer(front, other, address)
       })
     }
   }
 
   #answer(from: Machine, to: Machine, address: string): void {
-    if (from === to) return
-    this.#send(from, to, (core) => core.answered(address, from.id, from.id < to.id, this.#nowMs))
+    if (from === to || !passesOutside(from, to)) return
+    this.#send(to, (core) => core.answered(address, from.id, from.id < to.id, this.#nowMs))
   }
 
-  #send(from: Machine, to: Machine, deliver: (core: Holding) => void): void {
-    if (!from.isOnline || !to.isOnline) return
+  #send(to: Machine, deliver: (core: Holding) => void): void {
     this.#clock.after(this.#random.next() * 2, () => {
       if (to.core === undefined || to.isPaused) return
       deliver(to.core)
@@ -298,12 +362,14 @@ class AddressesRun {
     const isBlocked = [`${front.id} ${to}`, `${to} ${front.id}`].some((way) =>
       this.#blocked.has(way),
     )
-    if (!front.serves || !target.serves || isBlocked || target.core!.holds(address)) return
+    const isLinked = this.#passes(front, target) && this.#passes(target, front)
+    if (!isLinked || !target.core || target.isPaused || isBlocked || target.core.holds(address))
+      return
     const { term } = front.core!.view(this.#nowMs).find((each) => each.address === address)!
     this.#note(`${front.id} hands ${address} to ${to}`)
     this.#stats.moves++
     front.core!.handedAway(address, this.#nowMs)
-    target.core!.handedHere(address, term + 1, this.#nowMs)
+    target.core.handedHere(address, term + 1, this.#nowMs)
     this.#take(target, address)
     this.#step(target)
   }
@@ -340,6 +406,17 @@ class AddressesRun {
     if (this.#violations.length === 0) this.#trace.keep()
     this.#violations.push(`${text}, at ${this.#nowMs.toFixed(0)} ms`)
   }
+}
+
+function passesOutside(from: Machine, to: Machine): boolean {
+  return from.isOnline && to.isOnline && !from.isMute && !to.isDeaf
+}
+
+/** Returns the values from before. */
+function change(machine: Machine, how: Partial<Machine>): Partial<Machine> {
+  const before = Object.keys(how).map((key) => [key, machine[key as keyof Machine]])
+  Object.assign(machine, how)
+  return Object.fromEntries(before)
 }
 
 type Fault = (front: Machine, other: Machine) => void

@@ -227,7 +227,7 @@ export const frontSchema = z
     moveTimeoutMs: ms
       .default(3_000)
       .describe(
-        'Maximum time in milliseconds for which new clients wait before a virtual address moves, so that running responses and HTTP/2 connections can end.',
+        'Maximum time in milliseconds for which new clients wait before a virtual address moves, so that running responses and HTTP/2 connections can end. If responses have been seen to take longer, the unused part of `drainTimeoutMs` is added.',
       ),
     moveTls: z
       .boolean()

@@ -28,6 +28,8 @@ interface SourceDeps {
   readonly shards: readonly ShardPort[]
   /** The keys of the connections of shards that do not answer. */
   readonly abandoned: readonly string[]
+  /** The keys of the connections that replaced processes may still have. */
+  readonly inherited: readonly string[]
   readonly holder: Port<Holder['methods']>
   /** The target may have failed with these connections. */
   readonly onDoubt: () => void
@@ -39,47 +41,81 @@ interface SourceInit extends At {
   readonly term: number
   /** Connections do not follow an address that a command moves. */
   readonly canMove: boolean
+  readonly isOptional?: boolean | undefined
   readonly times: Pick<ConfigFile['front'], 'drainTimeoutMs' | 'moveTimeoutMs'>
 }
 
-/** Rejects with the reason. Its message says what has become of the connections. */
-export async function moveAddress(deps: SourceDeps, init: SourceInit): Promise<AddressMove> {
+/**
+ * Rejects with the reason. Its message says what has become of the connections. Undefined: the move is optional, and would
+ * have cut slow responses.
+ */
+export async function moveAddress(
+  deps: SourceDeps,
+  init: SourceInit,
+): Promise<AddressMove | undefined> {
   const { link, shards, holder, abandoned } = deps
   const { address, to, canMove, times } = init
   const at = { address }
   const all = callAll(shards)
-  const offer = (waitMs: number): Promise<void> => link.port.call('offer', { address, waitMs })
+  const offer = (waitMs: number) => link.port.call('offer', { address, waitMs })
   const failed = new AbortController()
-  const stay = async (thrown: unknown): Promise<never> => {
+  const withdraw = async (): Promise<undefined> => {
     failed.abort()
     link.port.tell('withdraw', at)
     await holder.call('reclaim', at).catch(() => {})
     await all('stay', at).catch(() => {})
+  }
+  const stay = async (thrown: unknown): Promise<never> => {
+    await withdraw()
     const { message } = toAriesError(thrown)
     throw new AriesError('ARIES_E_MOVE_ABORTED', `${to} did not take it: ${message}`)
   }
   const prepare = async () => {
     await holder.call('awaitCommands', at)
-    await offer(times.drainTimeoutMs)
-    await all('awaitResponses', { address, canMove, timeoutMs: times.drainTimeoutMs })
-    await offer(times.moveTimeoutMs)
-    const untilMs = performance.now() + times.moveTimeoutMs
-    await all('shed', { address, timeoutMs: times.moveTimeoutMs / 2 })
-    await all('settle', { address, timeoutMs: untilMs - performance.now() })
+    const { drainTimeoutMs, moveTimeoutMs } = times
+    const room = (await offer(drainTimeoutMs)) ?? { queueBytesMax: Number.POSITIVE_INFINITY }
+    const queueBytesMax = canMove ? room.queueBytesMax : undefined
+    const startMs = performance.now()
+    const waited = await all('awaitResponses', {
+      address,
+      queueBytesMax,
+      timeoutMs: drainTimeoutMs,
+      slowMs: moveTimeoutMs,
+    })
+    const slowestMs = Math.max(0, ...waited)
+    const isSlow =
+      slowestMs === Number.POSITIVE_INFINITY ||
+      (slowestMs > 0 && (await all('isBusy', at)).includes(true))
+    if (init.isOptional && isSlow) return undefined
+    // New clients wait for slow responses only if these can be expected to end in time.
+    const unusedMs = Math.max(0, startMs + drainTimeoutMs - performance.now())
+    const overtimeMs =
+      isSlow && slowestMs <= unusedMs + moveTimeoutMs ? Math.min(unusedMs, 2 * slowestMs) : 0
+    await offer(moveTimeoutMs + overtimeMs)
+    const untilMs = performance.now() + moveTimeoutMs + overtimeMs
+    await all('shed', { address, timeoutMs: moveTimeoutMs / 2, dropsSyns: canMove })
+    await all('settle', { address, timeoutMs: untilMs - performance.now(), overtimeMs })
     const parkedMs = performance.now()
     const parked = await all('park', at)
+    // Afterwards, the network may not pass a reset from this machine.
+    await all('cut', at)
     await holder.call('vacate', at)
-    // No reset would reach these clients afterwards.
-    if (!canMove) await all('cut', at)
     const late = `the connections did not get there within ${TRANSFER_TIMEOUT_MS} ms`
     const sent = transfer(deps, address, failed.signal)
     const { kinds, lost } = await within(TRANSFER_TIMEOUT_MS, late, sent)
     if (!link.isOpen) throw new Error('the connection to it has closed')
     const others = Array<EndedKind>(lost + abandoned.length).fill('other')
     const ended = [...parked.flatMap((each) => each.ended), ...others]
-    return { parkedMs, kinds, ended, left: [...parked.flatMap((each) => each.left), ...abandoned] }
+    return {
+      parkedMs,
+      kinds,
+      ended,
+      left: [...parked.flatMap((each) => each.left), ...abandoned, ...deps.inherited],
+    }
   }
-  const { parkedMs, kinds, ended, left } = await prepare().catch(stay)
+  const prepared = await prepare().catch(stay)
+  if (prepared === undefined) return withdraw()
+  const { parkedMs, kinds, ended, left } = prepared
   const depart = async (): Promise<void> => {
     holder.tell('handedAway', at)
     await Promise.allSettled([all('departed', at), all('cut', at)])

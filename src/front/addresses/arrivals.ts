@@ -14,12 +14,18 @@ interface ArrivalsDeps {
   readonly holder: () => Port<Holder['methods']>
   /** Why this front takes the address from nobody now. */
   readonly refusal: (address: string) => string | undefined
+  readonly queueBytesMax: () => Room['queueBytesMax']
   /** The address is here. `left`: the keys of the connections that have not moved. */
   readonly onArrived: (address: string, left: readonly string[]) => void
 }
 
 interface At {
   readonly address: string
+}
+
+export interface Room {
+  /** The longest send queue of a connection that can work at the target. Undefined: no connection can. */
+  readonly queueBytesMax: number | undefined
 }
 
 interface Offer {
@@ -51,12 +57,14 @@ export class Arrivals {
       return offer?.link === link ? offer : undefined
     }
     return {
-      offer: ({ address, waitMs }: At & { waitMs: number }): void => {
+      /** Fronts of 0.4.0 return nothing. */
+      offer: ({ address, waitMs }: At & { waitMs: number }): Room | undefined => {
         this.discard(address)
         const why = this.#deps.refusal(address)
         if (why !== undefined) throw new AriesError('ARIES_E_MOVE_REFUSED', why)
         const expiry = setTimeout(() => this.discard(address), waitMs + SLACK_MS).unref()
         this.#offers.set(address, { link, shards: this.#deps.shards(), next: 0, expiry })
+        return { queueBytesMax: this.#deps.queueBytesMax() }
       },
       restore: ({ address, packed }: At & { packed: Uint8Array }): Promise<number> => {
         const offer = offerOf(address)

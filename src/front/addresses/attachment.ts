@@ -1,7 +1,16 @@
-import type { Interfaces } from './system/interfaces.ts'
+import type { VirtualAddress } from '../../config/virtual-addresses.ts'
+import type { Interface, Interfaces } from './system/interfaces.ts'
 
 /** The way in which an address gets to this machine. */
 export interface Attachment {
+  /** The interface that announces it, if one does. */
+  readonly interface?: Interface | undefined
+  /** A command that takes it has failed, or the first one still runs. So its clients may be sent elsewhere. */
+  readonly isUnconfirmed?: boolean
+  /** It was here, and taking it again has failed. */
+  readonly isInDoubt?: boolean
+  /** Applies a changed entry of the same kind. The address stays where it is. */
+  setEntry(entry: VirtualAddress): void
   /** Call it several times a second. Returns why this front cannot hold the address. */
   check(all: Interfaces, nowMs: number): string | undefined
   /** Makes it this machine's, and tells the network. Also for an address that is here already. */

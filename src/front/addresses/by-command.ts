@@ -1,10 +1,19 @@
 import { spawn } from 'node:child_process'
+import type { VirtualAddress } from '../../config/virtual-addresses.ts'
 import type { Attachment } from './attachment.ts'
 
 /** After a failure, the other fronts get their turn. */
 const PAUSE_MS = 10_000
 /** The end of the command's error output that the status shows. */
 const OUTPUT_LENGTH_MAX = 300
+
+/** The next state when a `take` ends. `away`: the address was released meanwhile. */
+const AFTER_TAKE = {
+  away: { success: 'away', failure: 'away' },
+  taking: { success: 'here', failure: 'taking' },
+  here: { success: 'here', failure: 'doubtful' },
+  doubtful: { success: 'here', failure: 'doubtful' },
+} as const
 
 interface ByCommandInit {
   readonly address: string
@@ -20,29 +29,53 @@ const lastCommands = new Map<string, Promise<unknown>>()
 
 /** An address that a command of the operator moves, by the API of a cloud. */
 export class ByCommand implements Attachment {
-  readonly #init: ByCommandInit
+  #init: ByCommandInit
   /** Whether it is known what an earlier process has left on this machine. */
   #isKnown = false
+  /** `doubtful`: it was taken, and a repetition of that has failed. It may well still be here, so it is kept. */
+  #state: keyof typeof AFTER_TAKE = 'away'
   #failure: { readonly why: string; readonly untilMs: number } | undefined
 
   constructor(init: ByCommandInit) {
     this.#init = init
   }
 
+  get isUnconfirmed(): boolean {
+    return this.#state === 'taking' || this.isInDoubt
+  }
+
+  get isInDoubt(): boolean {
+    return this.#state === 'doubtful'
+  }
+
+  setEntry({ command, timeoutMs }: VirtualAddress): void {
+    this.#init = { ...this.#init, command: command!, timeoutMs }
+  }
+
   check(_: unknown, nowMs: number): string | undefined {
     // That process may have crashed with the address. If not, the command may well fail.
     if (!this.#isKnown) void this.#run('release')
     this.#isKnown = true
-    return this.#failure && nowMs < this.#failure.untilMs ? this.#failure.why : undefined
+    const failure = this.#failure
+    if (failure === undefined) return undefined
+    if (!this.isInDoubt) return nowMs < failure.untilMs ? failure.why : undefined
+    if (nowMs >= failure.untilMs) {
+      this.#failure = { ...failure, untilMs: Number.POSITIVE_INFINITY }
+      void this.take().catch(() => {})
+    }
+    return undefined
   }
 
   async take(): Promise<void> {
+    if (this.#state === 'away') this.#state = 'taking'
     const why = await this.#run('take')
     this.#failure = why === undefined ? undefined : { why, untilMs: performance.now() + PAUSE_MS }
+    this.#state = AFTER_TAKE[this.#state][why === undefined ? 'success' : 'failure']
     if (why !== undefined) throw new Error(why)
   }
 
   async release(): Promise<void> {
+    this.#state = 'away'
     const why = await this.#run('release')
     if (why !== undefined) this.#failure ??= { why, untilMs: 0 }
   }
@@ -53,6 +86,7 @@ export class ByCommand implements Attachment {
   }
 
   inherit(): void {
+    this.#state = 'here'
     this.#isKnown = true
   }
 

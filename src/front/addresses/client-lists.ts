@@ -1,5 +1,4 @@
-import type { Endpoints } from './system/tickle.ts'
-import { type Changes, endpointsOf } from './tracker.ts'
+import type { Changes } from './tracker.ts'
 
 /** Of one front. The clients beyond notice a lost front when they send. */
 const CONNECTIONS_MAX = 1_000_000
@@ -32,13 +31,6 @@ export class ClientList {
 
   keys(): string[] {
     return [...this.#byAddress.keys()].flatMap((address) => this.keysAt(address))
-  }
-
-  /** Removes them. */
-  takeAt(address: string): Endpoints[] {
-    const removed = this.keysAt(address)
-    this.apply({ added: [], removed })
-    return removed.map(endpointsOf)
   }
 }
 

@@ -58,6 +58,12 @@ export class ClosingSockets {
     }
   }
 
+  filesAt(address: string): number[] {
+    return [...this.#kept].flatMap(([fd, { origin }]) =>
+      origin.ends.address === address ? [fd] : [],
+    )
+  }
+
   take(address: string): Parked[] {
     const taken = [...this.#kept].filter(([, { origin }]) => origin.ends.address === address)
     return taken.map(([fd, { origin }]) => {

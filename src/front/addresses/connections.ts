@@ -1,7 +1,7 @@
 /** A shard's part in virtual addresses. The main thread calls `methods`: `address-move.ts` has their order. */
 import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
-import { setImmediate as nextTurn } from 'node:timers/promises'
+import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises'
 import { Packr } from 'msgpackr'
 import type { EndedKind, MovedKind } from '../../admin/address-info.ts'
 import { AriesError } from '../../base/errors.ts'
@@ -9,15 +9,18 @@ import type { Logger } from '../../base/log.ts'
 import type { Port } from '../../base/port.ts'
 import type { Connection } from '../../net/connection.ts'
 import { reset } from '../../net/reset.ts'
+import { handleOf } from '../../net/send-progress.ts'
 import { type ListenerAddress, listenerKey } from '../listeners/listen.ts'
 import type { ClientWatcher } from '../listeners/listeners.ts'
 import type { MovableHandshake } from '../listeners/tls.ts'
+import type { Room } from './arrivals.ts'
 import { ClosingSockets } from './closing.ts'
 import { Departure, type ParkedHere } from './departure.ts'
 import { type Carried, type Owners, resume } from './parked.ts'
+import { admit } from './system/conntrack.ts'
 import { libc } from './system/libc.ts'
 import { dropSyns } from './system/syn-filter.ts'
-import { forget, freeze, restore, thaw } from './system/tcp-repair.ts'
+import { abort, forget, freeze, keepSending, restore, thaw } from './system/tcp-repair.ts'
 import { movableHandshake } from './tls/handshake.ts'
 import { Tracker } from './tracker.ts'
 
@@ -25,6 +28,11 @@ import { Tracker } from './tracker.ts'
 const BATCH = { connections: 250, bytes: 4 * 1024 * 1024 }
 /** Between two turns of the event loop, so that the first clients are served while the others are resumed. */
 const RESUMED_AT_ONCE = 100
+/** How long the firewall knows a moved connection that stays silent: more than the default of TCP keep-alive. */
+const ADMITTED_SECONDS = 3 * 3_600
+/** With io_uring, a reset leaves a moment after the call. */
+const RESET_MS_MAX = 500
+const END_STREAMS_MS = 20
 
 const packr = new Packr({ useRecords: true })
 
@@ -49,9 +57,10 @@ interface Outgoing {
   readonly departure: Departure
   /** Those that are in repair mode. */
   readonly frozen: ParkedHere[]
-  readonly canMove: boolean
   /** The last step. A main thread that has given up on it may say `stay` before it is over. */
   step: Promise<unknown>
+  /** While a command moves the address, new clients are served. Their streams must not be open when it goes. */
+  ending?: NodeJS.Timeout
 }
 
 export class AddressConnections implements ClientWatcher {
@@ -95,33 +104,47 @@ export class AddressConnections implements ClientWatcher {
 
   readonly methods = {
     connectionChanges: () => this.#tracker.changes(),
-    /** Another front has the address, so the connections that are still here are dead. */
-    cut: ({ address }: At): void => {
-      for (const { stream } of this.#tracker.at(address)) reset(stream!)
+    /** Resets the connections that are still here. */
+    cut: async ({ address }: At): Promise<void> => {
+      const streams = this.#tracker.at(address).map(({ stream }) => stream!)
+      const closed = streams.map((stream) => new Promise((done) => stream.once('close', done)))
+      for (const stream of streams) {
+        keepSending(handleOf(stream).fd ?? -1)
+        reset(stream)
+      }
+      await Promise.race([Promise.all(closed), sleep(RESET_MS_MAX, undefined, { ref: false })])
     },
 
     // At the front that gives the address away.
 
-    awaitResponses: ({ address, timeoutMs, canMove }: Step & { canMove: boolean }) => {
-      const departure = new Departure({ ...this.#deps, tracker: this.#tracker }, address, canMove)
-      const step = departure.awaitResponses(timeoutMs)
-      this.#outgoing.set(address, { departure, frozen: [], canMove, step })
+    awaitResponses: ({
+      address,
+      timeoutMs,
+      slowMs,
+      queueBytesMax,
+    }: Step & Room & { slowMs: number }) => {
+      const deps = { ...this.#deps, tracker: this.#tracker, closing: this.#closing }
+      const departure = new Departure(deps, address, queueBytesMax)
+      const step = departure.awaitResponses(timeoutMs, slowMs)
+      this.#outgoing.set(address, { departure, frozen: [], step })
       return step
     },
-    shed: ({ address, timeoutMs }: Step) =>
-      this.#step(address, ({ departure, canMove }) => {
-        if (canMove) this.#setDropping(address, true)
+    isBusy: ({ address }: At): boolean => this.#outgoing.get(address)!.departure.isBusy,
+    shed: ({ address, timeoutMs, dropsSyns }: Step & { dropsSyns: boolean }) =>
+      this.#step(address, ({ departure }) => {
+        if (dropsSyns) this.#setDropping(address, true)
         return departure.shed(timeoutMs)
       }),
-    settle: ({ address, timeoutMs }: Step) =>
-      this.#step(address, ({ departure }) => departure.settle(timeoutMs)),
+    settle: ({ address, timeoutMs, overtimeMs }: Step & { overtimeMs: number }) =>
+      this.#step(address, ({ departure }) => departure.settle(timeoutMs, overtimeMs)),
     park: ({ address }: At): Promise<{ ended: EndedKind[]; left: string[] }> =>
-      this.#step(address, async ({ departure, canMove }) => {
+      this.#step(address, async (outgoing) => {
+        const { departure } = outgoing
         await departure.park()
-        for (const parked of canMove ? this.#closing.take(address) : []) {
-          departure.parked.push({ ...parked, tracked: this.#tracker.add(parked.carried) })
+        if (!this.#dropping.has(address) && this.#outgoing.get(address) === outgoing) {
+          outgoing.ending = setInterval(() => departure.endStreams(), END_STREAMS_MS).unref()
         }
-        return { ended: departure.ended(), left: this.#tracker.at(address).map(({ key }) => key) }
+        return departure.outcome()
       }),
     /** The address is gone. Undefined: all are frozen. */
     freeze: ({ address }: At): Batch | undefined => this.#freezeBatch(this.#outgoing.get(address)!),
@@ -146,6 +169,10 @@ export class AddressConnections implements ClientWatcher {
       const bytes = Buffer.from(packed.buffer, packed.byteOffset, packed.length)
       const batch = packr.unpack(bytes) as Carried[]
       this.#checkRoom(batch, incoming.length)
+      admit(
+        batch.map(({ ends }) => ends),
+        ADMITTED_SECONDS,
+      )
       return batch.filter((carried) => !this.#restore(carried, incoming)).length
     },
     arrive: ({ address }: At): Promise<void> =>
@@ -168,7 +195,8 @@ export class AddressConnections implements ClientWatcher {
   #endDeparture(address: string): Outgoing | undefined {
     const outgoing = this.#outgoing.get(address)
     this.#outgoing.delete(address)
-    if (outgoing?.canMove) this.#setDropping(address, false)
+    clearInterval(outgoing?.ending)
+    if (this.#dropping.has(address)) this.#setDropping(address, false)
     return outgoing
   }
 
@@ -254,8 +282,10 @@ export class AddressConnections implements ClientWatcher {
     } catch (err) {
       // Most often the client has reset it. Its stream must not go on with a hole.
       this.#deps.log.debug({ err }, 'a connection has ended during its move')
-      const stream = this.#resume(parked)
-      if (stream) reset(stream)
+      if (parked.carried.content.kind === 'closing') {
+        abort(parked.fd)
+        this.#tracker.remove(parked.tracked)
+      } else reset(this.#resume(parked)!)
       return
     }
     this.#resume(parked)

@@ -4,12 +4,17 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { TLSSocket } from 'node:tls'
 import type { EndedKind } from '../../admin/address-info.ts'
 import type { Logger } from '../../base/log.ts'
+import { handleOf } from '../../net/send-progress.ts'
 import { handlerOf } from '../../net/sockets.ts'
 import type { ClientSession } from '../../wire/sessions/client-session.ts'
+import type { Exchange } from '../forward/exchange.ts'
 import { Http1Connection } from '../forward/http1-client.ts'
 import { Http2Connection } from '../forward/http2-client.ts'
 import { TunnelEnd } from '../forward/http2-tunnel-end.ts'
+import type { ClosingSockets } from './closing.ts'
 import { type Content, isSettled, type Owners, type Parked, park, takeSession } from './parked.ts'
+import { isTracking, isTranslated } from './system/conntrack.ts'
+import { abort, owedBytes } from './system/tcp-repair.ts'
 import type { Tracked, Tracker } from './tracker.ts'
 
 const POLL_MS = 10
@@ -27,6 +32,7 @@ export interface ParkedHere extends Parked {
 
 interface DepartureDeps extends Owners {
   readonly tracker: Tracker
+  readonly closing: ClosingSockets
   readonly log: Logger
 }
 
@@ -34,28 +40,63 @@ export class Departure {
   readonly parked: ParkedHere[] = []
   readonly #deps: DepartureDeps
   readonly #address: string
-  readonly #canMove: boolean
+  readonly #queueBytesMax: number | undefined
+  /** Whether a NAT rule of this machine applies to a connection. Undefined: it has no such rules. */
+  readonly #translated = isTracking() ? new WeakMap<Tracked, boolean>() : undefined
+  /** Connections whose event stream or WebSocket was ended, and until when their clients are waited for. */
+  readonly #told = new Map<Tracked, { readonly kind: EndedKind; readonly untilMs: number }>()
   /** Connections that were told to end. */
   readonly #shed = new Map<Tracked, EndedKind>()
   /** Connections that are parked after their running request. */
   readonly #leaving = new Map<Tracked, Http1Connection>()
   readonly #parking: Promise<void>[] = []
-  #failed = 0
+  /** Connections that were reset in place of being parked. */
+  readonly #failed: Tracked[] = []
 
-  /** `canMove`: connections can follow the address. */
-  constructor(deps: DepartureDeps, address: string, canMove: boolean) {
+  /** `queueBytesMax`: see `Room`. */
+  constructor(deps: DepartureDeps, address: string, queueBytesMax: number | undefined) {
     this.#deps = deps
     this.#address = address
-    this.#canMove = canMove
+    this.#queueBytesMax = queueBytesMax
   }
 
-  /** Waits for the responses that are running now, while all clients are served as usual. */
-  async awaitResponses(timeoutMs: number): Promise<void> {
-    let running = this.#open().flatMap((tracked) => httpOf(tracked)?.exchanges ?? [])
+  /**
+   * Waits for the responses that are running now, while clients are served as usual. A connection whose response takes
+   * more than `slowMs` is parked after it, because its next one would not end in time either. Returns how long the
+   * slowest of these took: 0 if there was none, and Infinity if one has not ended.
+   */
+  async awaitResponses(timeoutMs: number, slowMs: number): Promise<number> {
+    let running = this.#running()
+    let longestMs = 0
+    const startMs = performance.now()
+    // A second look finds the slow clients that are between two requests now.
+    let hasLookedAgain = running.length === 0
     await poll(timeoutMs, () => {
-      running = running.filter(({ isOver, isStream }) => !isOver && !isStream)
+      const all = this.#running()
+      for (const [tracked, { ageMs }] of all) {
+        if (ageMs < slowMs) continue
+        longestMs = Math.max(longestMs, ageMs)
+        if (this.#mayMove(tracked)) this.#leave(tracked)
+      }
+      if (!hasLookedAgain && performance.now() - startMs > slowMs) {
+        hasLookedAgain = true
+        running = all
+      }
+      running = running.filter(([, exchange]) => isAwaited(exchange))
       return running.length === 0
     })
+    let owing = this.#owing()
+    await poll(startMs + timeoutMs - performance.now(), () => {
+      const now = new Set(owing.length > 0 ? this.#owing() : [])
+      owing = owing.filter((fd) => now.has(fd))
+      return owing.length === 0
+    })
+    return running.length + owing.length > 0 ? Number.POSITIVE_INFINITY : longestMs
+  }
+
+  /** Whether a response is under way that is not over within a moment. */
+  get isBusy(): boolean {
+    return this.#running().some(([, { ageMs }]) => ageMs > ROUND_TRIP_MS)
   }
 
   /** Tells the clients that cannot move to connect again. New clients wait by now. The others notice nothing. */
@@ -68,14 +109,39 @@ export class Departure {
     })
   }
 
-  /** Parks each HTTP/1 connection when its response is sent, and waits for all that is about to begin or to end. */
-  async settle(timeoutMs: number): Promise<void> {
+  /**
+   * Parks each HTTP/1 connection when its response is sent, and waits for all that is about to begin or to end. The first
+   * `overtimeMs` are only for running responses.
+   */
+  async settle(timeoutMs: number, overtimeMs: number): Promise<void> {
     let waiting = this.#open()
-    await poll(timeoutMs, () => {
+    const isSettledNow = (): boolean => {
       const sessions = this.#shedNew()
       waiting = waiting.filter((tracked) => this.#isUnsettled(tracked, sessions))
       return waiting.length === 0
+    }
+    if (overtimeMs > 0) await poll(overtimeMs, () => isSettledNow() || this.#running().length === 0)
+    waiting = this.#open()
+    await poll(timeoutMs - overtimeMs, () => {
+      this.endStreams()
+      return isSettledNow()
     })
+  }
+
+  /** Ends event streams, and WebSockets of upstreams, in the way that makes their clients connect again. */
+  endStreams(): void {
+    const { engine, tracker } = this.#deps
+    const untilMs = performance.now() + LAST_RESPONSE_MS
+    for (const tracked of this.#open()) {
+      for (const exchange of httpOf(tracked)?.exchanges ?? []) {
+        if (exchange.endEventStream()) this.#told.set(tracked, { kind: 'stream', untilMs })
+      }
+    }
+    for (const tunnel of engine.tunnels) {
+      const tracked = tracker.of(connectionOf(tunnel.client))
+      if (tracked?.ends.address !== this.#address || !tunnel.dismiss()) continue
+      this.#told.set(tracked, { kind: 'tunnel', untilMs })
+    }
   }
 
   /** Parks the sessions. Afterwards, no connection is parked any more. */
@@ -89,6 +155,20 @@ export class Departure {
       if (tracked.stream && isSettled(session)) this.#park(tracked, takeSession(sessions, session))
     }
     await this.stop()
+    const { closing, tracker } = this.#deps
+    const closed = closing
+      .take(this.#address)
+      .map((each) => ({ ...each, tracked: tracker.add(each.carried) }))
+    for (const each of [...this.parked.splice(0), ...closed]) {
+      const mayMove =
+        this.#queueBytesMax !== undefined && !this.#isTranslated(each.tracked, each.fd)
+      if (mayMove && this.#fits(each.fd)) this.parked.push(each)
+      else {
+        abort(each.fd)
+        tracker.remove(each.tracked)
+        this.#failed.push(each.tracked)
+      }
+    }
   }
 
   /** Resolves when `parked` is complete. */
@@ -97,10 +177,52 @@ export class Departure {
     await Promise.all(this.#parking)
   }
 
-  /** The connections that were shed or lost, and those that are still here and end with the move. */
-  ended(): EndedKind[] {
-    const left = this.#open().flatMap((each) => (this.#shed.has(each) ? [] : [kindOfLeft(each)]))
-    return [...this.#shed.values(), ...left, ...Array<EndedKind>(this.#failed).fill('other')]
+  /** What has ended or ends with the move, and the keys of the connections that do not move. */
+  outcome(): { ended: EndedKind[]; left: string[] } {
+    const kinds = new Map(this.#open().map((each) => [each, kindOfLeft(each)]))
+    for (const each of this.#failed) kinds.set(each, 'other')
+    for (const [each, kind] of this.#shed) kinds.set(each, kind)
+    for (const [each, { kind }] of this.#told)
+      if (kinds.get(each) !== 'http2') kinds.set(each, kind)
+    // The packet that has ended one may be lost, so the next front tells them all.
+    const left = new Set(Array.from(kinds.keys(), ({ key }) => key))
+    for (const { tracked } of this.parked) left.delete(tracked.key)
+    return { ended: [...kinds.values()], left: [...left] }
+  }
+
+  #running(): [Tracked, Exchange][] {
+    return this.#open().flatMap((tracked) =>
+      (httpOf(tracked)?.exchanges ?? [])
+        .filter(isAwaited)
+        .map((each): [Tracked, Exchange] => [tracked, each]),
+    )
+  }
+
+  /** The files of finished responses whose rest the kernel still has, and that cannot move with it. */
+  #owing(): number[] {
+    const owing = this.#deps.closing.filesAt(this.#address).filter((fd) => !this.#fits(fd))
+    for (const tracked of this.#open()) {
+      const { fd = -1 } = httpOf(tracked)?.exchanges.length === 0 ? handleOf(tracked.stream!) : {}
+      if (fd >= 0 && !this.#fits(fd)) owing.push(fd)
+    }
+    return owing
+  }
+
+  /** Whether the target can restore the send queue of the socket. */
+  #fits(fd: number): boolean {
+    try {
+      return owedBytes(fd) <= (this.#queueBytesMax ?? 0)
+    } catch {
+      // It has just closed, or this Node cannot make such calls.
+      return true
+    }
+  }
+
+  #isTranslated(tracked: Tracked, fd = handleOf(tracked.stream!).fd ?? -1): boolean {
+    if (this.#translated === undefined) return false
+    const is = this.#translated.get(tracked) ?? isTranslated(fd, tracked.ends)
+    this.#translated.set(tracked, is)
+    return is
   }
 
   #open(): Tracked[] {
@@ -119,7 +241,8 @@ export class Departure {
   }
 
   #mayMove(tracked: Tracked): boolean {
-    if (!this.#canMove || tracked.stream instanceof TLSSocket) return false
+    if (this.#queueBytesMax === undefined || tracked.stream instanceof TLSSocket) return false
+    if (this.#isTranslated(tracked)) return false
     const http = httpOf(tracked)
     return http === undefined || (http instanceof Http1Connection && !http.peer.hasLogins)
   }
@@ -144,21 +267,29 @@ export class Departure {
   #isUnsettled(tracked: Tracked, sessions: Map<Tracked, ClientSession>): boolean {
     if (tracked.stream === undefined) return false
     const http = httpOf(tracked)
-    if (http !== undefined && isStream(http)) return false
+    const isToldLately = performance.now() < (this.#told.get(tracked)?.untilMs ?? 0)
+    if (http !== undefined && isStream(http)) return isToldLately
     if (this.#shed.has(tracked)) {
       if (http instanceof Http1Connection) http.dismiss(false)
       return true
     }
-    if (http instanceof Http1Connection && !this.#leaving.has(tracked)) {
-      this.#leaving.set(tracked, http)
-      http.leave((unread) => {
-        this.#leaving.delete(tracked)
-        this.#park(tracked, [{ kind: 'http1' }, unread ? [unread] : []])
-      })
+    if (http instanceof Http1Connection) {
+      this.#leave(tracked)
       return tracked.stream !== undefined
     }
     const session = sessions.get(tracked)
-    return session ? !isSettled(session) : !isTunnel(tracked)
+    return session ? !isSettled(session) : isToldLately || !isTunnel(tracked)
+  }
+
+  /** Parks an HTTP/1 connection before its next request. */
+  #leave(tracked: Tracked): void {
+    const http = httpOf(tracked)
+    if (!(http instanceof Http1Connection) || this.#leaving.has(tracked)) return
+    this.#leaving.set(tracked, http)
+    http.leave((unread) => {
+      this.#leaving.delete(tracked)
+      this.#park(tracked, [{ kind: 'http1' }, unread ? [unread] : []])
+    })
   }
 
   #stay(): void {
@@ -176,7 +307,7 @@ export class Departure {
     }
     const failed = (err: unknown): void => {
       log.warn({ err, client: tracked.ends.client }, 'a connection could not be moved')
-      this.#failed++
+      this.#failed.push(tracked)
       stream.destroy()
       tracker.remove(tracked)
     }
@@ -196,7 +327,17 @@ function connectionOf(socket: Duplex): Duplex {
 
 /** Its response may never end. */
 function isStream(http: Http1Connection | Http2Connection): boolean {
-  return http instanceof Http1Connection && http.exchanges[0]?.isStream === true
+  return http instanceof Http1Connection && http.exchanges.some(isEndless)
+}
+
+/** A streamed response to a POST, such as that of a language model, has an end, and its client cannot ask again. */
+function isEndless(exchange: Exchange): boolean {
+  const { head } = exchange
+  return exchange.isStream && (head.method === 'GET' || head.carriesMessages)
+}
+
+function isAwaited(exchange: Exchange): boolean {
+  return !exchange.isOver && !isEndless(exchange)
 }
 
 /** An upgraded connection to an upstream, or one of a TCP listener. Raw connections to workers have a session. */

@@ -12,7 +12,7 @@ import {
   type AddressView,
   type Advert,
   type Effect,
-  FIT,
+  type Fitness,
   type Held,
   Holding,
   IMPAIRED,
@@ -50,7 +50,7 @@ export interface HolderConfig {
 
 /** What the main thread knows, and tells several times a second. */
 export interface Condition {
-  readonly isImpaired: boolean
+  readonly fitness: Fitness
   readonly isDraining: boolean
   /** The addresses at which this front has connections. */
   readonly withClients: readonly string[]
@@ -61,6 +61,7 @@ export interface HolderView {
   readonly addresses: readonly (AddressView & {
     readonly unable: string | undefined
     readonly note: string | undefined
+    readonly isUnconfirmed: boolean
   })[]
   /** The fronts that are heard. */
   readonly peers: readonly string[]
@@ -73,7 +74,7 @@ export interface ServedToHolder {
 }
 
 interface Attached {
-  readonly entry: VirtualAddress
+  entry: VirtualAddress
   readonly attachment: Attachment
   unable: string | undefined
   /** Set while it is being moved: the time at which this front gives it up anyway. */
@@ -91,7 +92,7 @@ export class Holder {
   /** Releases that a command has not finished. */
   readonly #releasing = new Set<Promise<void>>()
   #interfaces: Interfaces = {}
-  #isImpaired = true
+  #fitness: Fitness = IMPAIRED
   #toldMs = performance.now()
   #checkedMs = 0
   #timer: NodeJS.Timeout | undefined
@@ -104,10 +105,8 @@ export class Holder {
     this.#setup = setup
     this.#core = core
     const events = {
-      onAdvert: (from: string, advert: Advert) => {
-        core.heard(from, advert, performance.now())
-        this.#step()
-      },
+      onAdvert: (from: string, advert: Advert) => core.heard(from, advert, performance.now()),
+      onDatagram: () => this.#step(),
       onNew: (from: string) => void this.#adverts.send(core.advert(), from),
       isHeard: (id: string) => core.peers.includes(id),
     }
@@ -117,10 +116,10 @@ export class Holder {
   readonly methods = {
     start: async ({ config, held }: { config: HolderConfig; held: Held }): Promise<HolderView> => {
       this.#configure(config)
-      await this.#adverts.start()
-      const nowMs = performance.now()
-      this.#core.inherit(held, nowMs)
+      // The very first advert has to claim them, or else another front takes them.
+      this.#core.inherit(held, performance.now())
       for (const { address } of held) this.#attached.get(address)?.attachment.inherit()
+      await this.#adverts.start()
       const tickMs = Math.min(TICK_MS_MAX, this.#setup.times.advertMs / 2)
       this.#timer = setInterval(() => this.#step(), tickMs)
       this.#step(true)
@@ -130,9 +129,9 @@ export class Holder {
       this.#configure(config)
       this.#step(true)
     },
-    condition: ({ isImpaired, isDraining, withClients }: Condition): void => {
+    condition: ({ fitness, isDraining, withClients }: Condition): void => {
       this.#toldMs = performance.now()
-      this.#isImpaired = isImpaired
+      this.#fitness = fitness
       this.#core.isDraining = isDraining
       this.#core.setClients(withClients)
       this.#step()
@@ -191,21 +190,21 @@ export class Holder {
   #configure({ addresses, others, keys, folder }: HolderConfig): void {
     const { self, times } = this.#setup
     const nowMs = performance.now()
-    const way = ({ interface: name, command, timeoutMs }: VirtualAddress) => [
-      name,
-      command,
-      timeoutMs,
-    ]
     this.#adverts.set(others, keys)
-    for (const [address, { entry, attachment }] of this.#attached) {
+    for (const [address, attached] of this.#attached) {
+      const { entry, attachment } = attached
       const next = addresses.find((each) => each.address === address)
-      if (next && isDeepStrictEqual(way(next), way(entry))) continue
+      if (next && Boolean(next.command) === Boolean(entry.command)) {
+        attached.entry = next
+        attachment.setEntry(next)
+        continue
+      }
       if (this.#core.holds(address))
         this.#release(address, next ? 'its entry in the map has changed' : 'it has left the map')
       attachment.close()
       this.#attached.delete(address)
     }
-    // An entry that has changed begins anew.
+    // An entry that has changed its kind begins anew.
     this.#core.setAddresses([...this.#attached.keys()], nowMs)
     for (const entry of addresses) {
       const { address, command, timeoutMs } = entry
@@ -227,12 +226,16 @@ export class Holder {
     if (this.#timer === undefined) return
     const nowMs = performance.now()
     if (mustCheck || nowMs - this.#checkedMs >= CHECK_MS) this.#check(nowMs)
+    const heard = this.#adverts.readLinks()
     for (const [address, { attachment }] of this.#attached) {
+      for (const { from, name } of heard) {
+        if (name === attachment.interface?.name) this.#core.heardOnLink(from, address)
+      }
       for (const { mac, isLower } of attachment.strangers()) {
         this.#core.answered(address, mac, isLower, nowMs)
       }
     }
-    for (const effect of this.#core.step(nowMs)) this.#carryOut(effect)
+    for (const effect of this.#core.step(performance.now())) this.#carryOut(effect)
     this.#pacer.send(nowMs)
     this.#report(nowMs)
   }
@@ -247,14 +250,25 @@ export class Holder {
       // No file descriptor is free. The last list serves until one is.
     }
     const isBlocked = nowMs - this.#toldMs > MAIN_LOOP_BLOCKED_MS_MAX
-    const fitness = this.#isImpaired || isBlocked ? IMPAIRED : FIT
     for (const [address, attached] of this.#attached) {
       if (nowMs > (attached.vacatedUntilMs ?? nowMs)) {
         attached.vacatedUntilMs = Number.POSITIVE_INFINITY
         this.#core.handedAway(address, nowMs)
       }
       attached.unable = attached.attachment.check(this.#interfaces, nowMs)
+      const isImpaired = isBlocked || attached.attachment.isInDoubt === true
+      const fitness = isImpaired && this.#fitness > IMPAIRED ? IMPAIRED : this.#fitness
       this.#core.setFitness(address, attached.unable === undefined ? fitness : UNABLE, nowMs)
+    }
+    this.#setLinks()
+  }
+
+  #setLinks(): void {
+    const able = [...this.#attached.values()].filter(({ unable }) => unable === undefined)
+    const used = able.flatMap(({ attachment }) => attachment.interface ?? [])
+    this.#adverts.setLinks(used, this.#interfaces)
+    for (const [address, { attachment }] of this.#attached) {
+      this.#core.setOnLink(address, this.#adverts.hasLink(attachment.interface))
     }
   }
 
@@ -274,8 +288,12 @@ export class Holder {
       this.#mainThread.tell('taken', { address, isNew })
     } catch (thrown) {
       this.#log.error({ address, why: (thrown as Error).message }, 'address could not be taken')
-      this.#core.setFitness(address, UNABLE, performance.now())
+      if (!attachment.isInDoubt) this.#core.setFitness(address, UNABLE, performance.now())
     }
+    // A failure ends the claim first, because a command that fails may have had its effect.
+    await Promise.resolve()
+    this.#step()
+    this.#core.takeEnded(address)
   }
 
   #release(address: string, reason: string): void {
@@ -292,8 +310,9 @@ export class Holder {
   #report(nowMs: number): void {
     const addresses = this.#core.view(nowMs).map((view) => {
       const { attachment, unable } = this.#attached.get(view.address)!
+      const { isUnconfirmed = false } = attachment
       const sinceMs = Math.round(performance.timeOrigin + view.sinceMs)
-      return { ...view, sinceMs, unable, note: attachment.note(nowMs) }
+      return { ...view, sinceMs, unable, note: attachment.note(nowMs), isUnconfirmed }
     })
     const view = { addresses, peers: this.#core.peers }
     if (isDeepStrictEqual(view, this.#lastView)) return

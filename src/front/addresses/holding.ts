@@ -4,14 +4,19 @@
  * There is no leader. Each front tells the others in adverts what it holds, and how fit it is for each address. All
  * give an address without a holder to the same front. Two holders that hear each other compare their claims. Two that do
  * not find each other by probes on the network, which also find machines that are no fronts.
+ *
+ * Where an address is in another network than the hosts of the fronts, adverts travel on both. Either shows that a front
+ * lives, but only those on the *link* of the address show that it is where the clients are.
  */
 import type { AddressTimes } from './times.ts'
 
 export const UNABLE = 0
+/** It has lost the way to its upstreams or nodes. A fraction, because fronts of 0.4.0 compare these numbers, too. */
+export const CUT_OFF = 0.5
 /** It can hold the address, but a fit front would serve clients better. */
 export const IMPAIRED = 1
 export const FIT = 2
-export type Fitness = typeof UNABLE | typeof IMPAIRED | typeof FIT
+export type Fitness = typeof UNABLE | typeof CUT_OFF | typeof IMPAIRED | typeof FIT
 
 export interface Claim {
   /** Each new holder has a higher one than all that it knows of. */
@@ -31,11 +36,13 @@ export interface AdvertRow {
   readonly seesHolder: boolean
   /** The sender has given it up to a stranger. */
   readonly hasYielded: boolean
+  /** The sender also sends its adverts on the link of the address. */
+  readonly isOnLink: boolean
 }
 
 export interface Advert {
   readonly rows: readonly AdvertRow[]
-  /** The sender may be silent for this long, because its process is being replaced. */
+  /** The sender may be silent for this long. Fronts of 0.4.0 say so only while their process is being replaced. */
   readonly pauseMs?: number
 }
 
@@ -55,6 +62,8 @@ export interface AddressView {
   readonly term: number
   /** Hardware address of a machine that answers for it, and is no front that this one hears. */
   readonly stranger: string | undefined
+  /** The fronts that live, but have fallen silent on the link of the address. */
+  readonly apart: readonly string[]
   /** This front and those that it hears. `isSteady`: its fitness has not changed lately. */
   readonly fronts: readonly { id: string; fitness: Fitness; isSteady: boolean }[]
 }
@@ -72,12 +81,20 @@ const PROBES_MISSED = 3
 /** The kernel removes an address up to a second after its lifetime. */
 const EXPIRY_SLACK_MS = 2_000
 const STEADY_MS_MIN = 3_000
+/** Fronts that lose a network together have all noticed it after this. */
+const CUT_OFF_MS = 750
 
 interface Peer {
   heardMs: number
   advert: Advert
   /** By address. */
   readonly fitSinceMs: Map<string, number>
+}
+
+interface Standing {
+  readonly id: string
+  readonly fitness: Fitness
+  readonly fitSinceMs: number
 }
 
 interface OwnClaim {
@@ -90,6 +107,9 @@ interface OwnClaim {
   rivalSinceMs: number | undefined
   /** A rival has announced it, so clients may point to that one. */
   isDisputed: boolean
+  /** The highest term that was known at the last announcement. A higher one shows a rival that was never heard. */
+  announcedTerm: number
+  announcedMs: number
 }
 
 class Address {
@@ -109,6 +129,9 @@ class Address {
   hasYielded = false
   stranger: { mac: string; isLower: boolean; sinceMs: number; lastMs: number } | undefined
   probedMs = -NEVER
+  isOnLink = false
+  /** For each front that was ever heard on the link: how long its adverts have come only by the other network. */
+  readonly linkSilenceMs = new Map<string, number>()
 
   constructor(address: string, nowMs: number) {
     this.address = address
@@ -162,6 +185,11 @@ export class Holding {
     state.fitSinceMs = nowMs
   }
 
+  setOnLink(address: string, isOnLink: boolean): void {
+    const state = this.#addresses.get(address)
+    if (state !== undefined) state.isOnLink = isOnLink
+  }
+
   setClients(addresses: readonly string[]): void {
     for (const state of this.#addresses.values()) {
       state.hasClients = addresses.includes(state.address)
@@ -176,6 +204,24 @@ export class Holding {
       return [address, isSame ? before.fitSinceMs.get(address)! : nowMs]
     })
     this.#peers.set(from, { heardMs: nowMs, advert, fitSinceMs: new Map(fitSinceMs) })
+    const gapMs = Math.min(nowMs - (known?.heardMs ?? nowMs), this.#allowedMs(advert) / 4)
+    for (const { address, isOnLink } of advert.rows) {
+      const state = this.#addresses.get(address)
+      const silenceMs = state?.linkSilenceMs.get(from)
+      if (state === undefined || silenceMs === undefined) continue
+      state.linkSilenceMs.set(from, isOnLink && state.isOnLink ? silenceMs + gapMs : 0)
+    }
+  }
+
+  /** An advert of that front has arrived on the link of the address. */
+  heardOnLink(from: string, address: string): void {
+    this.#addresses.get(address)?.linkSilenceMs.set(from, 0)
+  }
+
+  /** An attempt to take the address has ended. Without a claim, a new term makes the holder take it back. */
+  takeEnded(address: string): void {
+    const state = this.#addresses.get(address)
+    if (state !== undefined && state.claim === undefined) state.term++
   }
 
   /** Another machine has answered for the address. `isLower`: its hardware address is lower than ours. */
@@ -226,14 +272,16 @@ export class Holding {
       const { address, term, claim, hasClients } = state
       return {
         address,
-        fitness: this.#toldFitness(state),
+        // Whoever hears this on the link knows that this front can send there, but not receive.
+        fitness: this.#isAloneOnLink(state) ? CUT_OFF : this.#toldFitness(state),
         term,
         claim: claim && { term: claim.term, isHandedOver: claim.isHandedOver, hasClients },
-        seesHolder: this.#claims(state).length > 0,
+        seesHolder: this.#validClaims(state).length > 0,
         hasYielded: state.hasYielded,
+        isOnLink: state.isOnLink,
       }
     })
-    return { rows }
+    return { rows, pauseMs: this.#times.deadMs }
   }
 
   holds(address: string): boolean {
@@ -256,11 +304,13 @@ export class Holding {
     return Array.from(this.#addresses.values(), (state) => {
       const { address, holder, holderSinceMs: sinceMs } = state
       const { term } = state.claim ?? state
-      const fronts = this.#fronts(state).map(({ id, fitness }) => {
-        const fitSinceMs = this.#peers.get(id)?.fitSinceMs.get(address) ?? state.fitSinceMs
-        return { id, fitness, isSteady: nowMs - fitSinceMs >= steadyMs }
-      })
-      return { address, holder, sinceMs, term, stranger: state.stranger?.mac, fronts }
+      const fronts = this.#fronts(state).map(({ id, fitness, fitSinceMs }) => ({
+        id,
+        fitness,
+        isSteady: nowMs - fitSinceMs >= steadyMs,
+      }))
+      const apart = this.peers.filter((id) => this.#isApart(state, id))
+      return { address, holder, sinceMs, term, stranger: state.stranger?.mac, apart, fronts }
     })
   }
 
@@ -291,18 +341,20 @@ export class Holding {
       claim.rivalSinceMs ??= nowMs
       // The front that has handed it over announces nothing any more.
       claim.isDisputed ||= rivals.some(([, { term }]) => !claim.isHandedOver || term >= claim.term)
+      // A rival that does not hear this front may stay for long, and draws the clients with each announcement.
+      const isDrawn = state.stranger !== undefined && claim.expiresMs === NEVER
+      if (isDrawn && nowMs - claim.announcedMs < PROBE_MS_MIN) return
+      if (isDrawn && claim.isDisputed) this.#announce(state, claim)
       state.stranger = undefined
       return
     }
     const probeMs = Math.max(HOLDER_PROBE_MS_MIN, this.#probeMs)
     const hasStrangerGone = nowMs - (state.stranger?.lastMs ?? NEVER) > PROBES_MISSED * probeMs
-    const hasRivalGone = claim.isDisputed
+    const hasRivalGone = claim.isDisputed || state.term > claim.announcedTerm
     claim.isDisputed = false
     claim.rivalSinceMs = undefined
     if (hasStrangerGone) state.stranger = undefined
-    if (hasStrangerGone || hasRivalGone) {
-      this.#effects.push({ type: 'announce', address: state.address })
-    }
+    if (hasStrangerGone || hasRivalGone) this.#announce(state, claim)
     this.#probe(state, probeMs, nowMs)
   }
 
@@ -311,9 +363,13 @@ export class Holding {
     if (state.fitness === UNABLE) return 'this front is unable to hold it'
     const own = { ...claim, hasClients: state.hasClients }
     const isStubborn = nowMs - (claim.rivalSinceMs ?? nowMs) > 2 * deadMs
-    for (const [id, rival] of this.#claims(state)) {
-      if (beats(rival, own) ?? id < this.#self) return `${id} holds it`
-      if (isStubborn) return `${id} holds it, too, and does not hear this front`
+    for (const [id, rival] of this.#validClaims(state)) {
+      if (this.#isOverruled(state, this.#self)) return `${id} holds it, and is not cut off`
+      // A rival that hears no holder may receive nothing at all, unless clients have reached it.
+      const isHearing = this.#rows(state).get(id)!.seesHolder || rival.isHandedOver
+      if (isHearing && (beats(rival, own) ?? id < this.#self)) return `${id} holds it`
+      if (isStubborn && rival.hasClients && rival.term >= claim.term)
+        return `${id} holds it, too, and does not hear this front`
     }
     if (nowMs >= claim.expiresMs) return 'it was handed over, and its new holder is silent'
     const { stranger } = state
@@ -327,7 +383,7 @@ export class Holding {
 
   #watch(state: Address, nowMs: number): void {
     const rows = [...this.#rows(state).values()]
-    const isClaimed = rows.some(({ claim }) => claim !== undefined)
+    const isClaimed = this.#validClaims(state).length > 0
     const hasStrangerGone = nowMs - (state.stranger?.lastMs ?? NEVER) > this.#quietMs
     if (isClaimed || hasStrangerGone) {
       state.stranger = undefined
@@ -340,7 +396,9 @@ export class Holding {
       return
     }
     state.orphanSinceMs ??= nowMs
-    if (nowMs - state.orphanSinceMs > this.#quietMs) state.wasHeld = false
+    // What answers for an overruled holder is no stranger.
+    if (this.#claims(state).length > 0) state.wasHeld = true
+    else if (nowMs - state.orphanSinceMs > this.#quietMs) state.wasHeld = false
     if (state.fitness !== UNABLE) this.#probe(state, this.#probeMs, nowMs)
   }
 
@@ -367,10 +425,10 @@ export class Holding {
     }
   }
 
-  /** A front that has just become able listens first, and so does one that knows no last holder. */
-  #freeSinceMs({ ableSinceMs, orphanSinceMs, wasHeld, stranger }: Address): number {
+  /** A front that has just become able listens first, and so does one that knows no last holder or is cut off. */
+  #freeSinceMs({ ableSinceMs, orphanSinceMs, wasHeld, stranger, fitness }: Address): number {
     const listenedMs = ableSinceMs + this.#quietMs
-    if (wasHeld) return Math.max(listenedMs, orphanSinceMs!)
+    if (wasHeld && fitness !== CUT_OFF) return Math.max(listenedMs, orphanSinceMs!)
     return stranger ? NEVER : Math.max(listenedMs, orphanSinceMs! + this.#quietMs)
   }
 
@@ -382,11 +440,19 @@ export class Holding {
       expiresMs: NEVER,
       rivalSinceMs: undefined,
       isDisputed: false,
+      announcedTerm: Math.max(state.term, term),
+      announcedMs: -NEVER,
     }
     state.term = Math.max(state.term, term)
     state.orphanSinceMs = state.stranger = undefined
     state.wasHeld = true
     state.hasYielded = false
+  }
+
+  #announce({ address, term }: Address, claim: OwnClaim): void {
+    claim.announcedTerm = term
+    claim.announcedMs = this.#steppedMs
+    this.#effects.push({ type: 'announce', address })
   }
 
   #release(state: Address, why: string): void {
@@ -401,7 +467,8 @@ export class Holding {
   }
 
   #noteHolder(state: Address, nowMs: number): void {
-    const holder = state.claim ? this.#self : this.#claims(state)[0]?.[0]
+    const [best] = this.#validClaims(state).sort(([, a], [, b]) => (beats(a, b) ? -1 : 1))
+    const holder = state.claim ? this.#self : best?.[0]
     if (holder === state.holder) return
     state.holder = holder
     state.holderSinceMs = nowMs
@@ -417,19 +484,43 @@ export class Holding {
   }
 
   #isAlive({ heardMs, advert }: Peer, nowMs: number): boolean {
-    return nowMs - heardMs < (advert.pauseMs ?? this.#times.deadMs)
+    return nowMs - heardMs < this.#allowedMs(advert)
+  }
+
+  #allowedMs({ pauseMs }: Advert): number {
+    return pauseMs ?? this.#times.deadMs
+  }
+
+  #isApart({ linkSilenceMs }: Address, id: string): boolean {
+    return (linkSilenceMs.get(id) ?? 0) >= this.#allowedMs(this.#peers.get(id)!.advert)
+  }
+
+  #isAloneOnLink(state: Address): boolean {
+    const isAble = this.#toldFitness(state) !== UNABLE
+    return isAble && this.#peers.size > 0 && this.peers.every((id) => this.#isApart(state, id))
+  }
+
+  /** Whether that front is cut off while another one is not. No move may reach it, so its claim does not count. */
+  #isOverruled(state: Address, id: string): boolean {
+    const fronts = this.#fronts(state)
+    const lasts = ({ fitSinceMs }: Standing, ms: number) => this.#steppedMs - fitSinceMs >= ms
+    return (
+      fronts.some(
+        (each) => each.id === id && each.fitness === CUT_OFF && lasts(each, CUT_OFF_MS),
+      ) && fronts.some((each) => each.fitness > CUT_OFF && lasts(each, STEADY_MS_MIN))
+    )
   }
 
   #toldFitness({ fitness }: Address): Fitness {
     return this.isDraining ? UNABLE : fitness
   }
 
-  /** What the fronts that are heard say of the address. */
-  #rows({ address }: Address): Map<string, AdvertRow> {
+  /** What the fronts that are heard in its network say of the address. */
+  #rows(state: Address): Map<string, AdvertRow> {
     const rows = new Map<string, AdvertRow>()
     for (const [id, peer] of this.#peers) {
-      const row = rowOf(peer, address)
-      if (row !== undefined) rows.set(id, row)
+      const row = rowOf(peer, state.address)
+      if (row !== undefined && !this.#isApart(state, id)) rows.set(id, row)
     }
     return rows
   }
@@ -438,10 +529,16 @@ export class Holding {
     return [...this.#rows(state)].flatMap(([id, { claim }]) => (claim ? [[id, claim]] : []))
   }
 
+  #validClaims(state: Address): [id: string, claim: Claim][] {
+    return this.#claims(state).filter(([id]) => !this.#isOverruled(state, id))
+  }
+
   /** In the order of their ids. */
-  #fronts(state: Address): { id: string; fitness: Fitness }[] {
-    const others = Array.from(this.#rows(state), ([id, { fitness }]) => ({ id, fitness }))
-    const self = { id: this.#self, fitness: this.#toldFitness(state) }
+  #fronts(state: Address): Standing[] {
+    const others = Array.from(this.#rows(state), ([id, { fitness }]) => {
+      return { id, fitness, fitSinceMs: this.#peers.get(id)!.fitSinceMs.get(state.address)! }
+    })
+    const self = { id: this.#self, fitness: this.#toldFitness(state), fitSinceMs: state.fitSinceMs }
     return [self, ...others].sort((a, b) => (a.id < b.id ? -1 : 1))
   }
 }

@@ -1,6 +1,8 @@
+import type { VirtualAddress } from '../../config/virtual-addresses.ts'
 import type { Attachment } from './attachment.ts'
 import {
   addAddress,
+  type Interface,
   type Interfaces,
   interfaceFor,
   interfaceNamed,
@@ -66,7 +68,7 @@ interface OnInterfaceInit {
 /** An address that the front puts on an interface. It has a short lifetime, so that it does not outlive the front. */
 export class OnInterface implements Attachment {
   readonly #pacer: FramePacer
-  readonly #init: OnInterfaceInit
+  #init: OnInterfaceInit
   #neighbours: Neighbours | undefined
   #ownMacs = new Set<string>()
   #isHere = false
@@ -77,6 +79,14 @@ export class OnInterface implements Attachment {
   constructor(pacer: FramePacer, init: OnInterfaceInit) {
     this.#pacer = pacer
     this.#init = init
+  }
+
+  get interface(): Interface | undefined {
+    return this.#neighbours?.interface
+  }
+
+  setEntry(entry: VirtualAddress): void {
+    this.#init = { ...this.#init, interface: entry.interface }
   }
 
   check(all: Interfaces, nowMs: number): string | undefined {

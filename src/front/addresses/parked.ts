@@ -125,7 +125,9 @@ export async function park(
   const untilMs = shrink ? performance.now() + FLUSH_TIMEOUT_MS : 0
   while (!isFlushed() && !below.destroyed && performance.now() < untilMs) await sleep(FLUSH_POLL_MS)
   if (below.destroyed || !isFlushed()) {
+    const isCut = !below.destroyed
     reset(stream)
+    if (isCut) throw new Error('the kernel does not take all that its client has yet to read')
     return undefined
   }
   const tls =

@@ -1,9 +1,11 @@
 /** Chooses the planned moves of addresses. Only the holder of an address moves it. */
-import { type AddressView, UNABLE } from './holding.ts'
+import { type AddressView, CUT_OFF } from './holding.ts'
 
 export interface PlannedMove {
   readonly address: string
   readonly to: string
+  /** The address stays rather than cut a slow response. */
+  readonly isOptional?: boolean
 }
 
 /** The moves that take all addresses off this front. An address that no other front can hold has none. */
@@ -50,7 +52,7 @@ function bestOf(
 ): Fronts[number] | undefined {
   const countOf = (id: string): number => counts.get(id) ?? 0
   return fronts
-    .filter(({ id, fitness }) => id !== self && fitness !== UNABLE)
+    .filter(({ id, fitness }) => id !== self && fitness > CUT_OFF)
     .sort((a, b) => b.fitness - a.fitness || countOf(a.id) - countOf(b.id))[0]
 }
 

@@ -3,6 +3,7 @@ import { dirname } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Worker } from 'node:worker_threads'
 import type { AddressCounts, AddressMove, FrontDrainReport } from '../../admin/address-info.ts'
+import type { Address } from '../../base/address.ts'
 import { Backoff } from '../../base/backoff.ts'
 import { entryUrl } from '../../base/child-process.ts'
 import { AriesError, toAriesError } from '../../base/errors.ts'
@@ -21,11 +22,15 @@ import type { InheritedAddresses } from '../handover/handover.ts'
 import { moveAddress } from './address-move.ts'
 import type { FrontPlace } from './adverts.ts'
 import { Arrivals, type TargetMethods } from './arrivals.ts'
+import { BackendReach } from './backend-reach.ts'
 import { ClientList } from './client-lists.ts'
 import { type FrontLink, FrontLinks } from './front-links.ts'
 import type { Holder, HolderConfig, HolderSetup, HolderView, ServedToHolder } from './holder.ts'
+import { CUT_OFF, FIT, IMPAIRED } from './holding.ts'
 import { callAll, SHARD_SILENT_MS, type ShardPort } from './shard-calls.ts'
 import { betterPlace, movesAway, type PlannedMove } from './sharing.ts'
+import { canAdmit } from './system/conntrack.ts'
+import { restorableBytes } from './system/tcp-repair.ts'
 import { type Endpoints, tickle } from './system/tickle.ts'
 import { TIMES } from './times.ts'
 import { type Changes, endpointsOf } from './tracker.ts'
@@ -39,6 +44,7 @@ const UNSENT_BYTES_MAX = 256 * 1024 * 1024
 /** A front that has just started is heard and connected after this. */
 const TARGET_WAIT_MS = 3_000
 const POLL_MS = 20
+const STAYS = 'it stays with its slow responses, which a move would cut'
 
 export interface AddressesDeps {
   readonly log: Logger
@@ -46,6 +52,8 @@ export interface AddressesDeps {
   readonly shards: () => { readonly ports: readonly Port<unknown>[]; readonly areAll: boolean }
   /** Why clients would be better off at another front. */
   readonly impairment: () => string | undefined
+  /** The servers of the upstreams, and the nodes. */
+  readonly backends: () => readonly Address[]
   /** Whether gossip hears that front. */
   readonly isAlive: (id: string) => boolean
 }
@@ -64,6 +72,7 @@ export class VirtualAddresses {
     shards: () => this.#servingShards(),
     holder: () => this.#holder,
     refusal: (address) => this.#refusal(address),
+    queueBytesMax,
     onArrived: (address, left) => void this.#tickle(address, left.map(endpointsOf)),
   })
   readonly #moves = new Map<string, Promise<AddressMove>>()
@@ -71,6 +80,10 @@ export class VirtualAddresses {
   readonly #own = new Map<ShardPort, { list: ClientList; askedMs: number | undefined }>()
   /** Those of the other fronts. Under this one's id: those of moves whose outcome is not known. */
   readonly #others = new Map<string, ClientList>()
+  /** Those that stay with replaced processes. They cannot move, but their clients can be told. */
+  readonly #inherited = new ClientList()
+  readonly #startedMs = performance.now()
+  readonly #reach = new BackendReach(() => this.#deps.backends())
   #thread: Worker | undefined
   #holder!: Port<Holder['methods']>
   #view: HolderView = { addresses: [], peers: [] }
@@ -89,7 +102,7 @@ export class VirtualAddresses {
       tokens: deps.tokens,
       onIncoming: (link) => this.#serve(link),
       onConnected: ({ port }) => {
-        const added = [...this.#own.values()].flatMap(({ list }) => list.keys())
+        const added = this.#keys()
         port.tell('clients', { from: entry.id, added, removed: [], isWhole: true })
       },
     })
@@ -98,6 +111,7 @@ export class VirtualAddresses {
   /** Rejects if its port is in use. Then nothing is left running. */
   async start(inherited?: InheritedAddresses): Promise<void> {
     this.#isDraining = inherited?.isDraining ?? false
+    this.#inherited.apply({ added: inherited?.clients ?? [], removed: [] })
     await this.#links.listen(this.#self)
     try {
       await this.#startHolder(inherited?.held ?? [])
@@ -147,7 +161,7 @@ export class VirtualAddresses {
     await this.#finishMoves()
     const held = await this.#holder.call('pause').catch(() => [])
     await this.#end()
-    return { held, isDraining }
+    return { held, isDraining, clients: this.#keys() }
   }
 
   /** Releases what this front still holds. */
@@ -174,8 +188,14 @@ export class VirtualAddresses {
 
   // Drains.
 
-  /** Hands all addresses over, and takes none from now on. If one stays, this front stays in use. */
-  async drain(targetWaitMs = TARGET_WAIT_MS): Promise<FrontDrainReport> {
+  /**
+   * Hands all addresses over, and takes none from now on. If one stays, this front stays in use. `isOptional`: an address
+   * with slow responses stays.
+   */
+  async drain({
+    isOptional = false,
+    targetWaitMs = TARGET_WAIT_MS,
+  } = {}): Promise<FrontDrainReport> {
     const startMs = performance.now()
     const wasDraining = this.#isDraining
     this.#setDraining(true)
@@ -187,7 +207,9 @@ export class VirtualAddresses {
     const moves = await Promise.all(
       this.#held().map(async (address) => {
         const move = planned.find((each) => each.address === address)
-        return move ? this.#moveToAny(move) : failedMove(address, null, this.#whyNoTarget())
+        return move
+          ? this.#moveToAny({ ...move, isOptional })
+          : failedMove(address, null, this.#whyNoTarget())
       }),
     )
     if (moves.some(({ failure }) => failure !== null)) this.#setDraining(wasDraining)
@@ -200,12 +222,13 @@ export class VirtualAddresses {
     const outcome = await this.#move(move)
     const without = [...tried, move.to]
     const next = this.#movesAway(without).find(({ address }) => address === move.address)
-    return outcome.failure === null || next === undefined ? outcome : this.#moveToAny(next, without)
+    const isFinal = outcome.failure === null || outcome.to === null || next === undefined
+    return isFinal ? outcome : this.#moveToAny({ ...move, ...next }, without)
   }
 
   /** Before the front stops. An address that no other front can hold stays until `stop`. */
   async handOver(): Promise<void> {
-    await this.drain(0)
+    await this.drain({ targetWaitMs: 0 })
     this.#setDraining(true)
     // Another front stands by, but no move has reached it. It must not wait while this one refuses new clients.
     const wanted = movesAway(this.#view.addresses, this.#self.id)
@@ -213,8 +236,14 @@ export class VirtualAddresses {
     const all = callAll(this.#servingShards())
     const timeoutMs = this.#config.front.moveTimeoutMs
     const leave = async (address: string): Promise<void> => {
-      await all('awaitResponses', { address, canMove: false, timeoutMs })
-      await all('shed', { address, timeoutMs: timeoutMs / 2 })
+      await all('awaitResponses', {
+        address,
+        queueBytesMax: undefined,
+        timeoutMs,
+        slowMs: timeoutMs,
+      })
+      await all('shed', { address, timeoutMs: timeoutMs / 2, dropsSyns: false })
+      await all('settle', { address, timeoutMs: timeoutMs / 2, overtimeMs: 0 })
       await all('cut', { address })
     }
     await Promise.allSettled(wanted.map(({ address }) => leave(address)))
@@ -241,13 +270,14 @@ export class VirtualAddresses {
       : this.#unreachedNote(unreached)
   }
 
-  #move({ address, to }: PlannedMove): Promise<AddressMove> {
-    const move = this.#moves.get(address) ?? this.#runMove(address, to)
+  #move(planned: PlannedMove): Promise<AddressMove> {
+    const { address } = planned
+    const move = this.#moves.get(address) ?? this.#runMove(planned)
     this.#moves.set(address, move)
     return move.finally(() => this.#moves.delete(address))
   }
 
-  async #runMove(address: string, to: string): Promise<AddressMove> {
+  async #runMove({ address, to, isOptional }: PlannedMove): Promise<AddressMove> {
     const { log } = this.#deps
     const entry = virtualAddressesOf(this.#config.map).find((each) => each.address === address)
     const { term } = this.#view.addresses.find((each) => each.address === address)!
@@ -261,9 +291,24 @@ export class VirtualAddresses {
     log.info({ address, to }, 'moving the address')
     try {
       const move = await moveAddress(
-        { link: this.#links.to(to)!, shards, abandoned, holder: this.#holder, onDoubt },
-        { address, to, term, canMove: entry?.command === undefined, times: this.#config.front },
+        {
+          link: this.#links.to(to)!,
+          shards,
+          abandoned,
+          inherited: this.#inherited.keysAt(address),
+          holder: this.#holder,
+          onDoubt,
+        },
+        {
+          address,
+          to,
+          term,
+          isOptional,
+          canMove: entry?.command === undefined,
+          times: this.#config.front,
+        },
       )
+      if (move === undefined) return failedMove(address, null, STAYS)
       const { deadMs } = TIMES[this.#config.gossip.preset]
       await this.#when(() => !this.#held().includes(address), 2 * deadMs)
       add(this.counts.moved, move.moved)
@@ -340,10 +385,13 @@ export class VirtualAddresses {
   #taken(address: string, isNew: boolean): void {
     if (isNew) this.counts.takeovers++
     this.#arrivals.discard(address)
-    void this.#tickle(
-      address,
-      [...this.#others.values()].flatMap((list) => list.takeAt(address)),
-    )
+    const lost = [...this.#others].flatMap(([id, list]) => {
+      const keys = list.keysAt(address)
+      // A front that lives may win the address back, and reports by itself which connections have ended.
+      if (!this.#view.peers.includes(id)) list.apply({ added: [], removed: keys })
+      return keys
+    })
+    void this.#tickle(address, lost.map(endpointsOf))
   }
 
   async #tickle(address: string, connections: readonly Endpoints[]): Promise<void> {
@@ -370,13 +418,15 @@ export class VirtualAddresses {
     }
     this.#askShards()
     this.#keepLinks()
+    this.#reach.check(this.#otherFronts().length > 0 && this.#links.connected().length === 0)
     this.#tellCondition()
     this.#noteUnreached()
     const failure = this.#failure
     if (this.#moves.size > 0 || (failure && performance.now() < failure.atMs + failure.retryMs))
       return
     const staying = virtualAddressesOf(this.#config.map).filter(({ failback }) => !failback)
-    const mayShare = (address: string): boolean => !staying.some((each) => each.address === address)
+    const mayShare = (address: string): boolean =>
+      !staying.some((each) => each.address === address) && this.#inherited.countAt(address) === 0
     const move = betterPlace(this.#reachedViews(), this.#self.id, mayShare)
     if (move) void this.#move(move)
   }
@@ -389,6 +439,11 @@ export class VirtualAddresses {
         if (link.unsentBytes > UNSENT_BYTES_MAX) link.close('it does not read')
         else link.port.tell('clients', { from: this.#self.id, ...changes })
       }
+    }
+    if (performance.now() - this.#startedMs > this.#config.front.handoverTimeoutMs) {
+      const over = { added: [], removed: this.#inherited.keys() }
+      this.#inherited.apply(over)
+      spread(over)
     }
     for (const [shard, { list }] of this.#own) {
       if (shards.includes(shard)) continue
@@ -419,14 +474,14 @@ export class VirtualAddresses {
     const withClients = this.#view.addresses.flatMap(({ address }) =>
       this.#countAt(address) > 0 ? [address] : [],
     )
-    const isImpaired = this.#impairment() !== undefined
-    this.#holder.tell('condition', { isImpaired, isDraining: this.#isDraining, withClients })
+    const fitness = this.#reach.whyCutOff ? CUT_OFF : this.#impairment() ? IMPAIRED : FIT
+    this.#holder.tell('condition', { fitness, isDraining: this.#isDraining, withClients })
   }
 
   #impairment(): string | undefined {
     const isStuck = this.#servingShards().length < this.#shards().length
     if (isStuck || !this.#deps.shards().areAll) return 'one of its shards does not serve'
-    return this.#deps.impairment()
+    return this.#reach.whyCutOff ?? this.#deps.impairment()
   }
 
   #noteUnreached(): void {
@@ -440,10 +495,14 @@ export class VirtualAddresses {
 
   info(): AddressInfo[] {
     const impairment = this.#impairment()
-    return this.#view.addresses.map(({ address, holder, sinceMs, stranger, unable }) => {
+    return this.#view.addresses.map((view) => {
+      const { address, sinceMs, stranger, unable } = view
+      const isPending = view.holder === this.#self.id && view.isUnconfirmed
+      const holder = isPending ? undefined : view.holder
       const isHeld = holder === this.#self.id
       const whyNot =
         unable ??
+        (isPending ? (view.note ?? 'its command is taking it') : undefined) ??
         (this.#isDraining ? 'it is drained' : undefined) ??
         (stranger && `the machine ${stranger} has it`) ??
         impairment
@@ -479,6 +538,13 @@ export class VirtualAddresses {
           `${address} is in use by the machine ${stranger}, which is no front that this one hears`,
         ]
       }),
+      ...this.#view.addresses.flatMap(({ address, apart }) =>
+        apart.map(
+          (id) =>
+            `${id} is alive, but silent in the network of ${address}; see the cables and switches`,
+        ),
+      ),
+      ...(this.#reach.whyCutOff ? [`this front is cut off: ${this.#reach.whyCutOff}`] : []),
       ...virtualAddressesOf(this.#config.map).flatMap(
         (each) => listenerWarning(each, this.#config) ?? [],
       ),
@@ -506,6 +572,11 @@ export class VirtualAddresses {
     const isReached = ({ id }: { id: string }) =>
       id === this.#self.id || (this.#links.to(id) && !without.includes(id))
     return this.#view.addresses.map((view) => ({ ...view, fronts: view.fronts.filter(isReached) }))
+  }
+
+  #keys(): string[] {
+    const lists = [this.#inherited, ...Array.from(this.#own.values(), ({ list }) => list)]
+    return lists.flatMap((list) => list.keys())
   }
 
   #countAt(address: string): number {
@@ -546,6 +617,15 @@ export class VirtualAddresses {
   async #when(holds: () => boolean, timeoutMs: number): Promise<void> {
     const untilMs = performance.now() + timeoutMs
     while (!holds() && performance.now() < untilMs) await sleep(POLL_MS)
+  }
+}
+
+function queueBytesMax(): number | undefined {
+  try {
+    return canAdmit() ? restorableBytes() : undefined
+  } catch {
+    // This Node cannot make such calls, and needs none for an address that a command moves.
+    return undefined
   }
 }
 

@@ -126,15 +126,17 @@ export class BoardWriter {
   }
 }
 
+export function takesTasks({ state, meta }: KnownMember): boolean {
+  return meta.poolPort > 0 && state === 'alive' && !meta.cordoned && !meta.draining
+}
+
 /**
  * Nodes with a pool that may get requests: alive ones that accept new work and whose load is known.
  * When there are none, any that may be alive, because a refusal would not help.
  */
 function openNodes(nodes: readonly KnownMember[]): KnownMember[] {
   const pools = nodes.filter((member) => member.meta.poolPort > 0)
-  const wanted = pools.filter(
-    ({ state, meta }) => state === 'alive' && !meta.cordoned && !meta.draining,
-  )
+  const wanted = pools.filter(takesTasks)
   const priced = wanted.filter((member) => member.load !== undefined)
   if (priced.length > 0) return priced
   if (wanted.length > 0) return wanted

@@ -3,7 +3,13 @@ import { limitReached } from '../../base/limits.ts'
 import { cachedNowMs, NEVER } from '../../net/time.ts'
 import type { TimeLimit } from '../../route/step.ts'
 import { HEADER } from '../../wire/headers.ts'
-import { DOWN_GRACE_MS, isNotOwner, isRepeatable } from '../../wire/repeating.ts'
+import {
+  DOWN_GRACE_MS,
+  isNotOwner,
+  isRepeatable,
+  SAFE_METHODS,
+  type Silence,
+} from '../../wire/repeating.ts'
 import { SENT_HEAD_BYTES_MAX } from '../http2/limits.ts'
 import type { ClientRequest } from '../plan/client-request.ts'
 import type { AttemptFailure, AttemptOutcome, HandedOn, Picker, Refusal } from '../plan/plan.ts'
@@ -105,6 +111,7 @@ export class Attempt implements UpstreamUser, PoolWaiter {
   #interimsUntilMs = 0
   #sentMs = 0
   #isTargetDown = false
+  #isOfEvents = false
   #idleLimit: TimeLimit = 'bodyIdleTimeoutMs'
   /** Time from which a response that is still running counts as a stream. */
   #streamAtMs = NEVER
@@ -122,6 +129,11 @@ export class Attempt implements UpstreamUser, PoolWaiter {
   }
 
   // Calls from the exchange.
+
+  /** Whether it is passing on an event stream. */
+  get sendsEvents(): boolean {
+    return this.#isOfEvents && this.#state === RESPONDING
+  }
 
   /** `isNew`: use a new connection, not a pooled one. */
   begin(isNew: boolean): void {
@@ -282,6 +294,7 @@ export class Attempt implements UpstreamUser, PoolWaiter {
       return
     }
     this.#state = RESPONDING
+    this.#isTargetDown = false
     this.#idleLimit = this.#head.idleLimit
     if (response.contentLength < 0 && !isBodiless && !response.ended)
       this.#prepareForStream(response)
@@ -327,19 +340,31 @@ export class Attempt implements UpstreamUser, PoolWaiter {
     else this.#countFailure(linkLost(this.target, error, how, { phase, isReused }))
   }
 
+  upstreamSilent(silence: Silence): void {
+    const isTask = this.target.process === 'pool'
+    const isGivenUp =
+      silence === 'suspect'
+        ? isTask && SAFE_METHODS.has(this.#head.method) && this.#exchange.mayRetry
+        : !isTask && this.#isTargetDown
+    if (isGivenUp && this.#state === SENDING) this.#failAsDead()
+  }
+
   upstreamDown(): void {
     const link = this.#link!
-    if (this.#state !== SENDING) return
-    if (isRepeatable(this.#head.method, this.picker.repeatable) || !link.sentAll) {
+    if (this.#state !== SENDING && this.#state !== RESPONDING) return
+    const mayRepeat = isRepeatable(this.#head.method, this.picker.repeatable)
+    if (this.#state === SENDING ? mayRepeat || !link.sentAll : mayRepeat && this.#isOfEvents) {
       this.#failAsDead()
       return
     }
     this.#isTargetDown = true
-    link.deadlineMs = Math.min(link.deadlineMs, this.#engine.deadlines.after(DOWN_GRACE_MS))
+    if (this.#state === SENDING) {
+      link.deadlineMs = Math.min(link.deadlineMs, this.#engine.deadlines.after(DOWN_GRACE_MS))
+    } else if (!link.stream.isPaused()) this.#awaitChunk(link)
   }
 
   upstreamExpired(): void {
-    if (this.#isTargetDown && this.#state === SENDING) {
+    if (this.#isTargetDown) {
       this.#failAsDead()
       return
     }
@@ -380,8 +405,10 @@ export class Attempt implements UpstreamUser, PoolWaiter {
 
   #failAsDead(): void {
     const verdict = nodeDead(this.target, this.#phase)
+    const wasResponding = this.#state === RESPONDING
     this.drop()
-    this.#countFailure(verdict)
+    if (wasResponding) this.#abortResponse(verdict.error.message)
+    else this.#countFailure(verdict)
   }
 
   #interim(response: ParsedResponse): 'none' {
@@ -475,6 +502,11 @@ export class Attempt implements UpstreamUser, PoolWaiter {
       link.markStreaming()
       this.#exchange.markStreaming()
     }
+    // If gossip is wrong about the node, the response goes on for as long as its data flows.
+    if (this.#isTargetDown) {
+      this.#setDeadline(link, DOWN_GRACE_MS)
+      return
+    }
     this.#setDeadline(link, this.#head.times[this.#idleLimit])
     link.deadlineMs = Math.min(link.deadlineMs, this.#streamAtMs)
   }
@@ -483,7 +515,8 @@ export class Attempt implements UpstreamUser, PoolWaiter {
   #prepareForStream({ fields }: ParsedResponse): void {
     if (!this.#head.carriesMessages) this.#idleLimit = 'streamIdleTimeoutMs'
     const isOfEvents = fields.get('content-type')?.toLowerCase().startsWith('text/event-stream')
-    this.#streamAtMs = isOfEvents === true ? 0 : this.#engine.deadlines.after(STREAM_AFTER_MS)
+    this.#isOfEvents = isOfEvents === true
+    this.#streamAtMs = this.#isOfEvents ? 0 : this.#engine.deadlines.after(STREAM_AFTER_MS)
   }
 
   /** Sets the deadline in `ms`, or at the end of the whole exchange if that is earlier. */

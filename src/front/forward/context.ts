@@ -1,3 +1,4 @@
+import type { Duplex } from 'node:stream'
 import type { Logger } from '../../base/log.ts'
 import type { ConfigFile } from '../../config/schema.ts'
 import type { HeaderPairs } from '../../route/headers.ts'
@@ -26,6 +27,9 @@ export interface ClientConnection {
 }
 
 export interface OpenTunnel {
+  readonly client: Duplex
+  /** Closes a WebSocket with code 1012. Returns false if it is none, or was dismissed before. */
+  dismiss(): boolean
   destroy(): void
 }
 

@@ -10,6 +10,7 @@ import { Deadlines } from '../../net/time.ts'
 import { HEADER } from '../../wire/headers.ts'
 import { PREFACE } from '../../wire/http2/frames.ts'
 import type { Links } from '../../wire/links.ts'
+import type { Silence } from '../../wire/repeating.ts'
 import { readFirst } from '../listeners/first-bytes.ts'
 import type { Admission } from '../listeners/listeners.ts'
 import { RequestIds } from '../plan/client-request.ts'
@@ -188,6 +189,15 @@ export class Engine implements ClientTracker {
   /** Gossip found the target dead. */
   targetDown(id: string): void {
     this.#context.pools.targetDown(id)
+  }
+
+  /** That node is silent, and others can take its place. */
+  targetSilent(id: string, silence: Silence): void {
+    this.#context.pools.targetSilent(id, silence)
+  }
+
+  get tunnels(): OpenTunnel[] {
+    return [...this.#tunnels]
   }
 
   get #isEmpty(): boolean {

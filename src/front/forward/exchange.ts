@@ -110,6 +110,10 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
     return this.#isOver
   }
 
+  get ageMs(): number {
+    return cachedNowMs() - this.#startedMs
+  }
+
   /** Whether the response of a target has begun. */
   get isResponding(): boolean {
     return this.#status !== 0
@@ -610,6 +614,16 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
     const reply = errorReply(forClient(error, this.head.requestId))
     const headers = [...reply.headers, ...(this.#plan?.answerHeaders ?? [])]
     this.#reply({ ...reply, headers }, failure)
+  }
+
+  /** Ends the response in order if it is an event stream that its client can ask for again. Returns whether it was. */
+  endEventStream(): boolean {
+    const attempt = this.#attempt
+    if (this.head.method !== 'GET' || !(attempt instanceof Attempt) || !attempt.sendsEvents)
+      return false
+    this.#stop()
+    this.endResponse('')
+    return true
   }
 
   /** Cuts the connection, whether the response has begun or not. */

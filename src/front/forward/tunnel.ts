@@ -7,6 +7,10 @@ import type { Timed } from '../../net/time.ts'
 import { LINGER_MS } from '../../wire/http1/grammar.ts'
 import { type ForwardTimes, reportTimeout } from '../plan/time-limits.ts'
 import type { EngineContext } from './context.ts'
+import { FrameEnds } from './frame-ends.ts'
+
+/** A Close frame with code 1012, Service Restart. */
+const RESTART_FRAME = [0x88, 2, 0x03, 0xf4]
 
 /** Reports the end of a tunnel. `bytesIn`: from the client. `bytesOut`: to the client. */
 export type TunnelEnded = (bytesIn: number, bytesOut: number) => void
@@ -33,6 +37,7 @@ export class Tunnel implements Timed {
   readonly #times: ForwardTimes
   /** The protocol has its own end marker, so a normal TCP close does not look like a complete message. */
   readonly #hasEndMarker: boolean
+  #toClient: TunnelSide | undefined
   #open = true
   #bytesIn = 0
   #bytesOut = 0
@@ -56,7 +61,9 @@ export class Tunnel implements Timed {
     keepAlive(client)
     keepAlive(target)
     setHandler(client, new TunnelSide(this, client, target))
-    setHandler(target, new TunnelSide(this, target, client))
+    const frames = this.#hasEndMarker ? new FrameEnds() : undefined
+    this.#toClient = new TunnelSide(this, target, client, frames)
+    setHandler(target, this.#toClient)
     if (fromClient !== undefined && fromClient.length > 0) {
       // These bytes arrived with the request, so the engine has counted them already.
       this.#bytesIn += fromClient.length
@@ -64,10 +71,19 @@ export class Tunnel implements Timed {
     }
     if (fromTarget !== undefined && fromTarget.length > 0) {
       this.countBytes(target, fromTarget.length)
+      frames?.pass(fromTarget, false)
       client.write(fromTarget)
     }
     client.resume()
     target.resume()
+  }
+
+  get client(): Duplex {
+    return this.#client
+  }
+
+  dismiss(): boolean {
+    return this.#toClient!.dismiss()
   }
 
   expired(): void {
@@ -127,24 +143,47 @@ class TunnelSide implements StreamHandler {
   readonly #from: Duplex
   readonly #to: Duplex
   readonly #writer: DirectWriter
+  /** Set for the data of a WebSocket's server. */
+  readonly #frames: FrameEnds | undefined
+  #state: 'open' | 'dismissed' | 'ended' = 'open'
 
-  constructor(tunnel: Tunnel, from: Duplex, to: Duplex) {
+  constructor(tunnel: Tunnel, from: Duplex, to: Duplex, frames?: FrameEnds) {
     this.#tunnel = tunnel
     this.#from = from
     this.#to = to
     this.#writer = new DirectWriter(to)
+    this.#frames = frames
+  }
+
+  /** Sends a Close frame after the current frame. The client's response tells the server. */
+  dismiss(): boolean {
+    if (this.#frames === undefined || this.#state !== 'open') return false
+    this.#state = 'dismissed'
+    this.#closeBetweenFrames()
+    return true
+  }
+
+  #closeBetweenFrames(): void {
+    const { isBetween, hasClosed } = this.#frames!
+    if (!isBetween || !this.#to.writable) return
+    if (!hasClosed) this.#writer.write(Buffer.from(RESTART_FRAME))
+    this.ended()
   }
 
   data(chunk: Buffer): void {
-    if (this.#to.destroyed) return
-    this.#tunnel.countBytes(this.#from, chunk.length)
+    if (this.#to.destroyed || this.#state === 'ended') return
+    const isDismissed = this.#state === 'dismissed'
+    const bytes = this.#frames?.pass(chunk, isDismissed) ?? chunk.length
+    this.#tunnel.countBytes(this.#from, bytes)
     dropped(chunk.length)
-    this.#writer.write(chunk)
+    this.#writer.write(isDismissed ? chunk.subarray(0, bytes) : chunk)
+    if (isDismissed) this.#closeBetweenFrames()
     if (this.#writer.needsDrain) this.#from.pause()
   }
 
   ended(): void {
-    this.#writer.end()
+    if (this.#state !== 'ended') this.#writer.end()
+    this.#state = 'ended'
   }
 
   drained(): void {

@@ -9,6 +9,7 @@ import { LOGIN_IDLE_MS } from '../../route/connection-login.ts'
 import { BodyReader } from '../../wire/http1/body-reader.ts'
 import { HeadFinder } from '../../wire/http1/request-head.ts'
 import { MuxStream } from '../../wire/link.ts'
+import type { Silence } from '../../wire/repeating.ts'
 import type { ClientRequest } from '../plan/client-request.ts'
 import { type ParsedResponse, readResponse } from '../plan/response-head.ts'
 import type { Target } from '../plan/target.ts'
@@ -31,6 +32,8 @@ export interface UpstreamUser {
   upstreamExpired(): void
   /** Gossip found the target dead. */
   upstreamDown(): void
+  /** The node is silent, and others can take its place. */
+  upstreamSilent?(silence: Silence): void
 }
 
 /** The path of one attempt to its target: an HTTP/1 connection or an HTTP/2 stream. */
@@ -258,6 +261,10 @@ export class UpstreamConnection implements StreamHandler, Timed, UpstreamLink {
   targetDown(): void {
     if (this.#user !== undefined) this.#user.upstreamDown()
     else this.#notifyLost(new Error('gossip found its node dead'))
+  }
+
+  targetSilent(silence: Silence): void {
+    this.#user?.upstreamSilent?.(silence)
   }
 
   // Events of the stream.

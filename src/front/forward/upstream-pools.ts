@@ -7,6 +7,7 @@ import { type ProxiedPeer, proxyHeader } from '../../net/proxy-protocol.ts'
 import type { Deadlines } from '../../net/time.ts'
 import type { HostAddress } from '../../wire/headers.ts'
 import type { Links } from '../../wire/links.ts'
+import type { Silence } from '../../wire/repeating.ts'
 import type { Target } from '../plan/target.ts'
 import { ConnectionQueue, type PoolWaiter } from './connection-queue.ts'
 import { Http2Pool } from './http2-upstreams.ts'
@@ -38,6 +39,7 @@ interface TargetPool {
   acquire(target: Target, waiter: PoolWaiter, isNew: boolean): void
   cancel(waiter: PoolWaiter): void
   targetDown(id: string): void
+  targetSilent?(id: string, silence: Silence): void
   closeIdle(): void
   destroy(): void
 }
@@ -90,6 +92,10 @@ export class UpstreamPools {
   /** Gossip found the target dead. Requests that wait for it, or are safe to repeat, go elsewhere. */
   targetDown(id: string): void {
     for (const pool of this.#all()) pool.targetDown(id)
+  }
+
+  targetSilent(id: string, silence: Silence): void {
+    for (const pool of this.#all()) pool.targetSilent?.(id, silence)
   }
 
   #all(): TargetPool[] {
@@ -274,6 +280,11 @@ class Http1Pool implements UpstreamPool, TargetPool {
   targetDown(id: string): void {
     const connections = Array.from(this.#open).filter((connection) => connection.target.id === id)
     for (const connection of connections) connection.targetDown()
+  }
+
+  targetSilent(id: string, silence: Silence): void {
+    const connections = Array.from(this.#open).filter((connection) => connection.target.id === id)
+    for (const connection of connections) connection.targetSilent(silence)
   }
 
   destroy(): void {

@@ -29,6 +29,8 @@ export interface Inheritance {
 export interface InheritedAddresses {
   readonly held: readonly { address: string; term: number; heldMs: number }[]
   readonly isDraining: boolean
+  /** The keys of the connections that stay with replaced processes. Absent before 0.5.0. */
+  readonly clients?: readonly string[]
 }
 
 export type FromPredecessor =

@@ -292,6 +292,13 @@ export class UpstreamStates {
     return [...this.#states].map(([url, state]) => this.#info(url, state))
   }
 
+  /** Where the servers of all upstreams listen, except for Unix sockets. */
+  servers(): { host: string; port: number }[] {
+    return [...this.#servers.values()].flatMap(({ address: { host, ips, port } }) =>
+      port > 0 ? [{ host: ips?.[0] ?? host, port }] : [],
+    )
+  }
+
   weights(): readonly UpstreamWeight[] {
     return this.#weights
   }

@@ -12,6 +12,8 @@ export interface ClientHello {
   readonly alpn: readonly string[]
   /** Absent: it does not. */
   readonly offersTls13?: true
+  /** It asks for small records by `max_fragment_length`. */
+  readonly limitsRecords?: true
 }
 
 const HANDSHAKE = 22
@@ -19,6 +21,7 @@ const CLIENT_HELLO = 1
 const RECORD_HEAD_BYTES = 5
 const RECORD_BYTES_MAX = 16_384
 const EXTENSION_SERVER_NAME = 0
+const EXTENSION_FRAGMENT_LENGTH = 1
 const EXTENSION_ALPN = 16
 const EXTENSION_VERSIONS = 43
 const TLS_1_3 = 0x0304
@@ -95,7 +98,13 @@ function parseMessage(message: Buffer): ClientHello {
     else if (type === EXTENSION_ALPN) alpn = protocolsOf(body)
     else if (type === EXTENSION_VERSIONS) offersTls13 = hasVersion(body, TLS_1_3)
   }
-  return { serverName, alpn, ...(offersTls13 && { offersTls13 }) }
+  const limitsRecords = seen.has(EXTENSION_FRAGMENT_LENGTH)
+  return {
+    serverName,
+    alpn,
+    ...(offersTls13 && { offersTls13 }),
+    ...(limitsRecords && { limitsRecords }),
+  }
 }
 
 function hasVersion(body: Buffer, version: number): boolean {

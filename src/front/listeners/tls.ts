@@ -233,7 +233,7 @@ export class TlsTerminator {
         else refusePlain(socket)
         return
       }
-      const { alpn = [], serverName = '', offersTls13 } = read.hello ?? {}
+      const { alpn = [], serverName = '', offersTls13, limitsRecords } = read.hello ?? {}
       const secureContext = alpn.includes(CHALLENGE_PROTOCOL)
         ? this.#challenges.get(serverName)
         : undefined
@@ -241,7 +241,7 @@ export class TlsTerminator {
       const protocol = this.#protocolFor(alpn)
       const isHttp1 = alpn.length === 0 || (protocol !== undefined && protocol !== 'h2')
       if (secureContext !== undefined) this.#answer(socket, secureContext)
-      else if (movable && offersTls13 && isHttp1) {
+      else if (movable && offersTls13 && !limitsRecords && isHttp1) {
         movable(this.#movableContext(named), protocol).then(
           (secured) => this.#secured(secured, socket),
           (error: Error) => this.#failed(error),

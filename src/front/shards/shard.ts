@@ -16,6 +16,7 @@ import { type AddressCheck, compileAddressCheck } from '../../route/options/acce
 import { RateTable } from '../../route/rate-table.ts'
 import { Links } from '../../wire/links.ts'
 import { Owners, type OwnersInit } from '../../wire/owners.ts'
+import type { Silence } from '../../wire/repeating.ts'
 import { ClientSessions, type SessionsLimits } from '../../wire/sessions/client-sessions.ts'
 import type { Challenge } from '../acme/challenge.ts'
 import type { AddressConnections } from '../addresses/connections.ts'
@@ -251,6 +252,8 @@ export class Shard {
      * Gossip found the node dead or gone: links to it are over. A node that has left (`dead` is
      * false) still answers the requests that it has; a dead one does not.
      */
+    silent: ({ node, silence }: { node: string; silence: Silence }) =>
+      this.#engine.targetSilent(node, silence),
     down: ({ node, dead }: { node: string; dead: boolean }) => this.#nodeDown(node, dead),
     tokens: ({ tokens }: Pick<ShardConfig, 'tokens'>) => {
       this.#tokens.set(tokens)

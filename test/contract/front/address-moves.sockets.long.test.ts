@@ -151,12 +151,12 @@ t.test('connections move with their address', { skip }, async (t) => {
     t.equal(code, 0)
     t.match(stdout, '1 HTTP/2 connection did not move: told to connect again by GOAWAY')
     t.match(stdout, '1 TLS connection did not move')
-    t.match(stdout, '1 event stream did not move: reset')
-    t.match(stdout, '1 tunnel did not move: reset')
+    t.match(stdout, '1 event stream did not move: ended')
+    t.match(stdout, '1 tunnel did not move: closed with code 1012')
     t.equal(await running, 'first\nlast\n', 'a running response ends')
     t.strictSame(goaways, [2 ** 31 - 1, 1])
     t.equal(await streamed, 'first\nlast\n')
-    t.strictSame([await tls12.code, await tunnel.code, await events], [1012, 1006, 'ECONNRESET'])
+    t.strictSame([await tls12.code, await tunnel.code, await events], [1012, 1012, 'first\n'])
   })
 
   await t.test(

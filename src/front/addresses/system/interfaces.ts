@@ -4,6 +4,7 @@ import type { networkInterfaces } from 'node:os'
 import { subnetsOf } from '../../../base/address.ts'
 import { systemError } from '../../../net/connection.ts'
 import { DATAGRAM, familyOf, INET, ipBytes, libc, RAW } from './libc.ts'
+import { attribute, NETLINK, netlinkRequest } from './netlink.ts'
 
 export type Interfaces = ReturnType<typeof networkInterfaces>
 
@@ -81,15 +82,12 @@ export function interfaceWith(address: string, all: Interfaces): string | undefi
 }
 
 // rtnetlink(7)
-const NETLINK = 16
 const NEW_ADDRESS = 20
 const DELETE_ADDRESS = 21
-const REQUEST_WITH_ANSWER = 0x5
 const CREATE_OR_REPLACE = 0x500
 const [LOCAL, LIFETIMES, FLAGS] = [2, 6, 8]
 const NO_DUPLICATE_CHECK = 0x2
 const NO_PREFIX_ROUTE = 0x200
-const HEAD_BYTES = 16
 
 /**
  * Adds the address, or renews its lifetime. It is a network of its own, because the removal of a network's first address
@@ -116,24 +114,14 @@ export function removeAddress(address: string, index: number): void {
 
 function request(type: number, flags: number, address: string, index: number, more: Buffer[]) {
   const ip = ipBytes(address)
-  const head = Buffer.alloc(HEAD_BYTES + 8)
-  const message = Buffer.concat([head, attribute(LOCAL, ip), ...more])
-  message.writeUInt32LE(message.length, 0)
-  message.writeUInt16LE(type, 4)
-  message.writeUInt16LE(REQUEST_WITH_ANSWER | flags, 6)
-  message.set([familyOf(ip), 8 * ip.length], HEAD_BYTES)
-  message.writeUInt32LE(index, HEAD_BYTES + 4)
-  const answer = Buffer.alloc(HEAD_BYTES + 4)
-  // The kernel has answered when `send` returns.
-  const fd = socketOf(NETLINK, RAW)
-  libc().send(fd, message)
-  libc().receive(fd, answer)
-  const status = answer.readInt32LE(HEAD_BYTES)
+  const head = Buffer.of(familyOf(ip), 8 * ip.length, 0, 0, 0, 0, 0, 0)
+  head.writeUInt32LE(index, 4)
+  const status = netlinkRequest(socketOf(NETLINK, RAW), type, flags, [
+    head,
+    attribute(LOCAL, ip),
+    ...more,
+  ])
   if (status < 0) throw systemError('rtnetlink', status)
-}
-
-function attribute(type: number, value: Uint8Array): Buffer {
-  return Buffer.concat([new Uint8Array(Uint16Array.of(4 + value.length, type).buffer), value])
 }
 
 function words(type: number, ...values: number[]): Buffer {

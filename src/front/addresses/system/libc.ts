@@ -5,6 +5,7 @@ import { DONT_WAIT, loadFfi } from '../../../net/ring/native.ts'
 
 export const INET = 2
 export const INET6 = 10
+export const PACKET = 17
 export const SOCKET_LEVEL = 1
 export const STREAM = 1
 export const DATAGRAM = 2
@@ -164,6 +165,24 @@ export function socketAddress(ip: Uint8Array, port = 0, index = 0): Buffer {
   bytes.set(ip, ip.length === 4 ? 4 : 8)
   if (ip.length === 16) bytes.writeUInt32LE(index, 24)
   return bytes
+}
+
+/** A `sockaddr_ll`. `type`: the two bytes of the EtherType. */
+export function linkAddress(type: readonly number[], index: number, mac: Buffer): Buffer {
+  const bytes = Buffer.of(PACKET, 0, ...type, 0, 0, 0, 0, 0, 0, 0, 6, ...mac, 0, 0)
+  bytes.writeInt32LE(index, 4)
+  return bytes
+}
+
+/** Returns the socket, or closes it if `configure` throws. */
+export function configured(fd: number, configure: (fd: number) => void): number {
+  try {
+    configure(fd)
+    return fd
+  } catch (error) {
+    libc().close(fd)
+    throw error
+  }
 }
 
 /** Calls `use` with a new socket, and closes it. */

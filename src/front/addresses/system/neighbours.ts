@@ -1,6 +1,17 @@
 /** Announces an address to the machines of its network, and asks whether one of them has it. */
 import type { Interface } from './interfaces.ts'
-import { DATAGRAM, INET6, ipBytes, libc, RAW, SOCKET_LEVEL, socketAddress } from './libc.ts'
+import {
+  configured,
+  DATAGRAM,
+  INET6,
+  ipBytes,
+  libc,
+  linkAddress,
+  PACKET,
+  RAW,
+  SOCKET_LEVEL,
+  socketAddress,
+} from './libc.ts'
 
 /** A network full of ARP must not keep the thread from its adverts. */
 const READ_FRAMES_MAX = 256
@@ -65,22 +76,16 @@ export class Neighbours {
   }
 }
 
-const PACKET = 17
 const ARP_TYPE = [8, 6]
 const ARP_BYTES = 28
 const [LOAD_WORD, JUMP_IF_EQUAL, RETURN] = [0x20, 0x15, 0x06]
 
 /** RFC 826 and 5227. Some devices heed only requests and some only replies, so both announce. */
 function arp(ip: Buffer, { index, mac }: Interface): Protocol {
-  const link = (to: readonly number[]): Buffer => {
-    const bytes = Buffer.from([PACKET, 0, ...ARP_TYPE, 0, 0, 0, 0, 0, 0, 0, 6, ...to, 0, 0])
-    bytes.writeInt32LE(index, 4)
-    return bytes
-  }
   const none = Buffer.alloc(6)
   const frame = (operation: 1 | 2, from: Buffer, toMac: Buffer): Frame => ({
     data: Buffer.concat([Buffer.from([0, 1, 8, 0, 6, 4, 0, operation]), mac, from, toMac, ip]),
-    to: link(Array(6).fill(0xff)),
+    to: linkAddress(ARP_TYPE, index, Buffer.alloc(6, 0xff)),
   })
   return {
     open: () =>
@@ -91,7 +96,7 @@ function arp(ip: Buffer, { index, mac }: Interface): Protocol {
           [RETURN, 0, 0, ARP_BYTES],
           [RETURN, 0, 0, 0],
         ])
-        libc().bind(fd, link([...none]))
+        libc().bind(fd, linkAddress(ARP_TYPE, index, none))
       }),
     // Linux takes a reply for an announcement only if it goes to the sender's own hardware address.
     announcements: [frame(1, ip, none), frame(2, ip, mac)],
@@ -136,15 +141,5 @@ function neighbourDiscovery(ip: Buffer, { name, index, mac }: Interface): Protoc
       bytes.length >= 32 && bytes[24] === TARGET_MAC && ip.equals(bytes.subarray(8, 24))
         ? bytes.subarray(26, 32)
         : undefined,
-  }
-}
-
-function configured(fd: number, configure: (fd: number) => void): number {
-  try {
-    configure(fd)
-    return fd
-  } catch (error) {
-    libc().close(fd)
-    throw error
   }
 }

@@ -180,6 +180,26 @@ export function hasUnsent(fd: number): boolean {
   return libc().ioctl(fd, UNSENT_BYTES).readInt32LE(0) > 1
 }
 
+/** The bytes that the peer has not acknowledged. */
+export function owedBytes(fd: number): number {
+  return libc().ioctl(fd, UNACKNOWLEDGED_BYTES).readInt32LE(0)
+}
+
+/** Lets the socket send although the machine has lost its address, if the process has the privileges. */
+export function keepSending(fd: number): void {
+  try {
+    libc().set(fd, TRANSPARENT[4], 1)
+  } catch {
+    // Its client is told by the next holder, or when it sends.
+  }
+}
+
+/** Closes the socket with a reset. */
+export function abort(fd: number): void {
+  libc().setBytes(fd, LINGER, new Uint8Array(Int32Array.of(1, 0).buffer))
+  libc().close(fd)
+}
+
 /** Does what closing would do, but keeps the socket. Returns false if closing is to reset it, or it is over. */
 export function endSending(fd: number): boolean {
   if (libc().getBytes(fd, LINGER, 8).readInt32LE(0) !== 0) return false
@@ -211,14 +231,31 @@ function sendAll(fd: number, data: Buffer): void {
   shrink()
 }
 
+/** The longest send queue that this machine can restore. Half of a buffer is for the kernel's own data. */
+export function restorableBytes(): number {
+  return withSocket([INET, STREAM], (fd) => {
+    setSendBuffer(fd, LARGE_BUFFER_BYTES)
+    return libc().get(fd, SEND_BUFFER) >>> 1
+  })
+}
+
+function setSendBuffer(fd: number, bytes: number): void {
+  try {
+    libc().set(fd, FORCED_SEND_BUFFER, bytes)
+  } catch {
+    // In an unprivileged container, `net.core.wmem_max` is the limit.
+    libc().set(fd, SEND_BUFFER, bytes)
+  }
+}
+
 /** Lets the kernel take all that is written, however slowly the peer reads. Returns the function that ends this. */
 export function enlargeSendBuffer(fd: number): (nowAt?: number) => void {
   const c = libc()
   // The kernel doubles what is set.
   const before = c.get(fd, SEND_BUFFER) >>> 1
-  c.set(fd, FORCED_SEND_BUFFER, LARGE_BUFFER_BYTES)
+  setSendBuffer(fd, LARGE_BUFFER_BYTES)
   return (nowAt = fd) => {
-    c.set(nowAt, FORCED_SEND_BUFFER, before)
+    setSendBuffer(nowAt, before)
     try {
       c.set(nowAt, BUFFER_LOCK, 0)
     } catch {

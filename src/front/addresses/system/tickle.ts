@@ -1,15 +1,21 @@
 /**
- * Tells the clients of a lost front that their connections are gone, as CTDB does. Each gets an acknowledgement with
- * wrong numbers and answers with the right ones (RFC 9293 §3.10.7.4). This machine does not know the connection, so its
- * kernel sends a reset that the client accepts. A connection that exists here is not harmed.
+ * Tells the clients of a lost front that their connections are gone. Each gets a SYN-ACK with wrong numbers, and responds
+ * with the right ones (RFC 5961 §4.2). This machine does not know the connection, so its kernel sends a reset that the
+ * client accepts. A connection that exists here is not harmed.
+ *
+ * A plain ACK, as CTDB sends it, would not pass a NAT router of Linux, which checks its numbers. It lets a SYN-ACK pass,
+ * in case its own state is out of date.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
+import { admit } from './conntrack.ts'
 import { familyOf, ipBytes, libc, RAW, socketAddress } from './libc.ts'
 
 const TCP = 6
-const ACK = 0x10
+const SYN_ACK = 0x12
 /** A pause follows this many, so that no queue on the way overflows. */
 const BURST = 200
+/** How long the firewall of this machine lets the response of a client pass. */
+const ADMITTED_SECONDS = 300
 
 export interface Endpoints {
   readonly address: string
@@ -27,6 +33,7 @@ export async function tickle(address: string, connections: readonly Endpoints[])
     libc().attachFilter(fd, [[0x06, 0, 0, 0]])
     libc().bind(fd, socketAddress(from))
     for (const [i, { port, client, clientPort }] of connections.entries()) {
+      if (i % BURST === 0) tryToAdmit(connections.slice(i, i + BURST))
       const to = ipBytes(client)
       try {
         libc().send(fd, segment(from, port, to, clientPort), socketAddress(to))
@@ -40,11 +47,19 @@ export async function tickle(address: string, connections: readonly Endpoints[])
   }
 }
 
+function tryToAdmit(connections: readonly Endpoints[]): void {
+  try {
+    admit(connections, ADMITTED_SECONDS)
+  } catch {
+    // Most firewalls let the responses pass anyway.
+  }
+}
+
 function segment(from: Buffer, fromPort: number, to: Buffer, toPort: number): Buffer {
   const bytes = Buffer.alloc(20)
   bytes.writeUInt16BE(fromPort, 0)
   bytes.writeUInt16BE(toPort, 2)
-  bytes.set([(bytes.length / 4) << 4, ACK, 4, 0], 12)
+  bytes.set([(bytes.length / 4) << 4, SYN_ACK, 4, 0], 12)
   let sum = TCP + bytes.length
   for (const part of [from, to, bytes]) {
     for (let at = 0; at < part.length; at += 2) sum += part.readUInt16BE(at)
