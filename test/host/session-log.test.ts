@@ -79,6 +79,8 @@ t.test('the log describes the sessions after each turn', async (t) => {
       const guest = pick(guests)
       const what = random()
       const fails = random() < 0.1
+      // A session has moved to another front.
+      if (seed % 2 === 0 && step % 25 === 0) room.log.outdate()
       if (guests.length < 3 || what < 0.05) {
         const opened = new Guest(`${count++}`)
         const open = (events: TurnEvents): void => {

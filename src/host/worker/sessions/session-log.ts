@@ -84,6 +84,8 @@ export class SessionLog {
   #isReleasing = false
   /** Sessions have changed without an entry in the log. The next turn renews it. */
   #isOutdated = false
+  /** The next turn renews the log, too, but its entries stay valid: those of unreleased turns have to be kept. */
+  #hasOldFront = false
 
   /** Whether the session is open according to the log. */
   has(session: LoggedSession): boolean {
@@ -145,10 +147,10 @@ export class SessionLog {
     return true
   }
 
-  /** Returns false if it was outdated already. */
+  /** A session has moved to another front. Returns false if a renewal is due for that already. */
   outdate(): boolean {
-    const wasCurrent = !this.#isOutdated
-    this.#isOutdated = true
+    const wasCurrent = !this.#hasOldFront
+    this.#hasOldFront = true
     return wasCurrent
   }
 
@@ -170,7 +172,7 @@ export class SessionLog {
     }
     const gone = events.gone.filter((session) => this.has(session))
     const entries = eventsOf(events, this.#numbers)
-    const renews = (this.#isOutdated || this.#hasGrown) && !this.#isReleasing
+    const renews = (this.#isOutdated || this.#hasOldFront || this.#hasGrown) && !this.#isReleasing
     if (entries.length === 0 && !renews) return nothing
     if ((gone.length > 0 || this.#isOutdated) && state.reserved(CLOSE_ATTEMPTS_SECTION)) {
       state.setReserved(CLOSE_ATTEMPTS_SECTION, undefined)
@@ -191,7 +193,7 @@ export class SessionLog {
       this.#pages = pages.all
       this.#renewedBytes = renewedBytes
       this.#entry = entry
-      if (renews) this.#isOutdated = false
+      if (renews) this.#isOutdated = this.#hasOldFront = false
       for (const session of gone) this.#remove(session)
       const onStart = (): void => {
         this.#isReleasing = true
@@ -219,7 +221,7 @@ export class SessionLog {
     this.#sessionsBytes = 0
     this.#pages = []
     this.#renewedBytes = 0
-    this.#isOutdated = false
+    this.#isOutdated = this.#hasOldFront = false
   }
 }
 
