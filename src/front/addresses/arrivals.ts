@@ -1,6 +1,7 @@
 /** The target's side of planned moves. `address-move.ts` is the other, and has the rule that both keep. */
 import { AriesError, toAriesError } from '../../base/errors.ts'
 import type { Port } from '../../base/port.ts'
+import type { Room } from './departure.ts'
 import type { Holder } from './holder.ts'
 import { callAll, type ShardPort } from './shard-calls.ts'
 
@@ -21,11 +22,6 @@ interface ArrivalsDeps {
 
 interface At {
   readonly address: string
-}
-
-export interface Room {
-  /** The longest send queue of a connection that can work at the target. Undefined: no connection can. */
-  readonly queueBytesMax: number | undefined
 }
 
 interface Offer {

@@ -26,6 +26,11 @@ const LAST_RESPONSE_MS = 500
 const HOSTS_TIMEOUT_MS = 2_000
 const REASON = 'the address moves to another front'
 
+export interface Room {
+  /** The longest send queue of a connection that can work at the target. Undefined: no connection can. */
+  readonly queueBytesMax: number | undefined
+}
+
 export interface ParkedHere extends Parked {
   readonly tracked: Tracked
 }

@@ -3,7 +3,7 @@ import { plainAddress } from '../../base/address.ts'
 import type { Connection } from '../../net/connection.ts'
 import { belowTls } from '../../net/reset.ts'
 import type { Origin } from './parked.ts'
-import type { Endpoints } from './system/tickle.ts'
+import type { Endpoints } from './system/libc.ts'
 
 export interface Tracked extends Origin {
   readonly key: string

@@ -5,9 +5,8 @@
 import { readFileSync } from 'node:fs'
 import { isIPv6 } from 'node:net'
 import { systemError } from '../../../net/connection.ts'
-import { familyOf, ipBytes, libc, RAW, withSocket } from './libc.ts'
+import { type Endpoints, familyOf, ipBytes, libc, RAW, withSocket } from './libc.ts'
 import { attribute, NETLINK, netlinkRequest } from './netlink.ts'
-import type { Endpoints } from './tickle.ts'
 
 // linux/netfilter/nfnetlink_conntrack.h
 const SOCKET: [number, number, number] = [NETLINK, RAW, 12]

@@ -25,6 +25,13 @@ export type SocketOption = readonly [level: number, number: number]
 /** An instruction of a classic packet filter (Linux, Documentation/networking/filter.rst). */
 export type Instruction = readonly [code: number, ifTrue: number, ifFalse: number, value: number]
 
+export interface Endpoints {
+  readonly address: string
+  readonly port: number
+  readonly client: string
+  readonly clientPort: number
+}
+
 export type Libc = ReturnType<typeof bind>
 
 let bound: Libc | undefined

@@ -3,6 +3,7 @@
  * socket in repair mode closes without a packet.
  */
 import {
+  type Endpoints,
   familyOf,
   INET,
   ipBytes,
@@ -12,7 +13,6 @@ import {
   socketAddress,
   withSocket,
 } from './libc.ts'
-import type { Endpoints } from './tickle.ts'
 
 const TCP = 6
 const NO_DELAY = [TCP, 1] as const

@@ -8,7 +8,7 @@
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { admit } from './conntrack.ts'
-import { familyOf, ipBytes, libc, RAW, socketAddress } from './libc.ts'
+import { type Endpoints, familyOf, ipBytes, libc, RAW, socketAddress } from './libc.ts'
 
 const TCP = 6
 const SYN_ACK = 0x12
@@ -16,13 +16,6 @@ const SYN_ACK = 0x12
 const BURST = 200
 /** How long the firewall of this machine lets the response of a client pass. */
 const ADMITTED_SECONDS = 300
-
-export interface Endpoints {
-  readonly address: string
-  readonly port: number
-  readonly client: string
-  readonly clientPort: number
-}
 
 /** This machine must have the address. */
 export async function tickle(address: string, connections: readonly Endpoints[]): Promise<void> {
