@@ -81,7 +81,10 @@ export class Plan {
 
   /** Whether the worker would make the peer's event loop the fuller one, and full. Its price says too little of that. */
   fillsLoop({ demand }: Movable, peer: Peer): boolean {
-    return this.#loadWith(peer, demand).loop > Math.max(LOOP_FULL, this.#load(this.self).loop)
+    // A worker holds the event loop while it waits for the CPU, so it needs less of it on a less overloaded node.
+    const relief = Math.max(1, overloadOf(this.self) / overloadOf(peer))
+    const there = this.#loadWith(peer, { ...demand, loop: (demand.loop ?? 0) / relief })
+    return there.loop > Math.max(LOOP_FULL, this.#load(this.self).loop)
   }
 
   add(worker: Movable, peer: Peer): void {
@@ -170,6 +173,11 @@ export class Plan {
       }
     })
   }
+}
+
+/** How many times more work wants the CPU than it can do, and at least 1. */
+function overloadOf({ load }: Peer): number {
+  return Math.max(1, load.cpu / load.cpuCapacity)
 }
 
 function classOf({ id }: Movable): string {

@@ -152,6 +152,14 @@ t.test('takes a node for equally fast until it can have measured its speed', asy
   t.ok(node.run(loads, 6).length > 0)
 })
 
+t.test('a worker that waits for the CPU leaves a starved node', async (t) => {
+  const node = new Rounds()
+  node.workers = movables(1, { cpu: 1, loop: 1 })
+  const self = { cpu: 2, cpuCapacity: 0.5, loop: 1, workers: 1 }
+  const other = { cpu: 0.15, cpuCapacity: 0.5, loop: 0.15, workers: 4 }
+  t.ok(node.run({ self, other }, 15).length > 0)
+})
+
 t.test('takes no burst for a lasting load', async (t) => {
   const node = new Rounds()
   node.run({ self: busy(0.3), other: busy(0.3) }, 10)
