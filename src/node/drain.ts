@@ -3,6 +3,7 @@ import { AriesError } from '../base/errors.ts'
 import { formatWorkerId, parseWorkerId, type WorkerId } from '../base/identity.ts'
 import type { Logger } from '../base/log.ts'
 import { sleep, type World } from '../base/world.ts'
+import { SentWork, type Work } from '../placement/sent-work.ts'
 import type { DrainReport, StayedWorker } from '../wire/rpc.ts'
 import type { Jobs } from './jobs/jobs.ts'
 import type { Mover } from './placement/mover.ts'
@@ -30,6 +31,7 @@ type StayReason = Omit<StayedWorker, 'worker'>
 interface DrainInit {
   readonly node: string
   readonly concurrency: () => number
+  readonly workOf: (id: WorkerId) => Work
 }
 
 /** Moves everything off this node, several workers at a time, each to the cheapest node. */
@@ -57,13 +59,19 @@ export class Drain {
     const stuck = new Map<string, StayReason>()
     /** Workers that are being moved off. Their moves may not have begun yet. */
     const taken = new Set<string>()
+    const sent = new SentWork()
     let moved = 0
     let queue: WorkerId[] = []
     const next = (): WorkerId | undefined => {
       if (!stillWanted()) return undefined
       // Lists the workers once a pass, because there may be many. The next pass finds new arrivals.
       if (queue.length === 0) {
-        queue = this.#toMove(stuck).filter((id) => !taken.has(formatWorkerId(id)))
+        queue = this.#toMove(stuck)
+          .filter((id) => !taken.has(formatWorkerId(id)))
+          // The busiest go first, so that the others can fill the gaps.
+          .map((id) => ({ id, cpu: this.#init.workOf(id).cpu }))
+          .sort((a, b) => a.cpu - b.cpu)
+          .map(({ id }) => id)
       }
       return queue.pop()
     }
@@ -73,7 +81,7 @@ export class Drain {
       taken.add(name)
       const isClosed = await this.#deps.mover.closeUndeclared(id)
       const tries = stuck.size < STUCK_MAX ? TRIES_MAX : 1
-      const why = isClosed ? undefined : await this.#moveOff(id, tries, stillWanted)
+      const why = isClosed ? undefined : await this.#moveOff(id, sent, tries, stillWanted)
       taken.delete(name)
       if (why !== undefined) stuck.set(name, why)
       else if (!isClosed) moved++
@@ -110,20 +118,23 @@ export class Drain {
   /** Undefined when the worker has left, otherwise why it is still here. */
   async #moveOff(
     id: WorkerId,
+    sent: SentWork,
     triesMax: number,
     stillWanted: () => boolean,
   ): Promise<StayReason | undefined> {
     const refused = new Map<string, string>()
     let stuck: StayReason = { why: 'the drain was cancelled' }
+    const work = this.#init.workOf(id)
     await this.#deps.placer.prepare(id)
     for (let tries = 0; tries < triesMax && stillWanted(); tries++) {
-      const decision = this.#deps.placer.place(id, 'drain', refused, this.#init.node)
+      const decision = this.#deps.placer.place(id, 'drain', refused, { work, sent })
       if (decision.chosen === undefined) {
         // The nodes that refused it may accept it at the next try.
         const isOnlyHere = refused.size === 0
         stuck = { why: `no other node takes it (${whyNone(decision)})`, isOnlyHere }
         refused.clear()
       } else {
+        sent.add(decision.chosen, work)
         try {
           await this.#deps.mover.move(id, decision.chosen, decision)
           return undefined
@@ -131,6 +142,7 @@ export class Drain {
           if (!this.#deps.open.has(id)) return undefined
           const why = error instanceof AriesError ? error.message : String(error)
           stuck = { why }
+          sent.add(decision.chosen, work, -1)
           refused.set(decision.chosen, why)
         }
       }

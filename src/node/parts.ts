@@ -239,7 +239,10 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
     },
   )
   const concurrency = (): number => config().move.concurrency
-  const drain = new Drain({ open, placer, mover, jobs, log, world }, { node, concurrency })
+  const drain = new Drain(
+    { open, placer, mover, jobs, log, world },
+    { node, concurrency, workOf: (id) => balancer.workOf(id) },
+  )
   const deploy = new Deploy(
     { hosts, pools, images, open, mover, releases, store, log, world },
     {

@@ -181,7 +181,7 @@ function drained(): {
     log,
     world: realWorld,
   } as unknown as DrainDeps
-  const drain = new Drain(deps, { node: 'n1', concurrency: () => 2 })
+  const drain = new Drain(deps, { node: 'n1', concurrency: () => 2, workOf: () => ({ cpu: 0 }) })
   let isOver = false
   const report = drain.run(() => true)
   void report.then(() => {

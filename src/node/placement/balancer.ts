@@ -4,6 +4,7 @@ import type { ConfigFile } from '../../config/schema.ts'
 import type { LoadVector } from '../../gossip/types.ts'
 import { withDemand } from '../../placement/cost.ts'
 import { type Batch, demandOf, Rebalancer } from '../../placement/rebalancer.ts'
+import type { Work } from '../../placement/sent-work.ts'
 import type { Caution, Decision, Movable, MoveProposal } from '../../placement/types.ts'
 import type { Hosts } from '../processes/hosts.ts'
 import type { KnownWorker } from '../processes/worker-view.ts'
@@ -71,6 +72,12 @@ export class Balancer {
   /** Another node is about to move the worker here. */
   coming(id: WorkerId, from: string): void {
     this.#rebalancer.coming(formatWorkerId(id), from, this.#deps.world.clock.nowMs())
+  }
+
+  /** The measured work of a worker of this node. */
+  workOf(id: WorkerId): Work {
+    const loop = this.#deps.hosts.workers.get(formatWorkerId(id))?.cpuShare ?? 0
+    return { cpu: loop * this.#init.speed(), loop }
   }
 
   #round(): void {

@@ -3,7 +3,8 @@ import { rendezvous } from '../../base/rendezvous.ts'
 import type { World } from '../../base/world.ts'
 import type { LoadVector, Membership } from '../../gossip/types.ts'
 import { choose } from '../../placement/choose.ts'
-import { WORKER_DEMAND } from '../../placement/cost.ts'
+import { WORKER_DEMAND, withDemand } from '../../placement/cost.ts'
+import type { SentWork, Work } from '../../placement/sent-work.ts'
 import type { Candidate, Decision, Demand } from '../../placement/types.ts'
 import type { HostAddress } from '../../wire/headers.ts'
 import type { MoveReport } from '../../wire/rpc.ts'
@@ -109,6 +110,12 @@ interface PlacerDeps {
 /** Nodes that refused a worker, and why. */
 type Refusals = ReadonlyMap<string, string>
 
+/** A worker that a drain moves off this node: its measured work, and that of the workers before it. */
+interface Leaving {
+  readonly work: Work
+  readonly sent: SentWork
+}
+
 interface PlacerInit {
   readonly node: string
   /** How many random nodes a decision compares. */
@@ -166,9 +173,9 @@ export class Placer {
     id: WorkerId,
     why: Decision['why'],
     refused: Refusals = new Map(),
-    except?: string,
+    leaving?: Leaving,
   ): Decision {
-    return this.#countSent(id, this.#decide(id, why, refused, except))
+    return this.#countSent(id, this.#decide(id, why, refused, leaving))
   }
 
   /** Why no node would accept the worker now. Undefined when one would. */
@@ -211,19 +218,28 @@ export class Placer {
     return affinity?.whyNot?.(standby) === undefined ? standby : undefined
   }
 
-  #decide(id: WorkerId, why: Decision['why'], refused: Refusals, except?: string): Decision {
-    const candidates = this.candidates()
-    const demand = demandOfClass(
+  #decide(id: WorkerId, why: Decision['why'], refused: Refusals, leaving?: Leaving): Decision {
+    let candidates = this.candidates()
+    let demand = demandOfClass(
       id.class,
       candidates.map(({ load }) => load),
     )
+    if (leaving) {
+      const idle = { ...demand, cpu: 0, loop: 0 }
+      candidates = candidates.map((node) => {
+        const load = withDemand(leaving.sent.expected(node.id, node.load), idle, node.sentSince)
+        return { ...node, load, sentSince: 0 }
+      })
+      demand = { ...idle, ...leaving.work }
+    }
     const choice = choose(candidates, demand, {
       random: this.#deps.world.random,
       sample: this.#init.candidates(),
       nMachines: Math.max(2, candidates.length),
       local: this.#init.node,
       refused,
-      excluded: (node) => (node === except ? 'moves off' : this.exclusion(node)),
+      excluded: (node) =>
+        leaving && node === this.#init.node ? 'moves off' : this.exclusion(node),
       affinity: this.#deps.affinities.of(id),
     })
     return {
