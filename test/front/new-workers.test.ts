@@ -12,9 +12,13 @@ const MACHINE = { cpuCapacity: 2, memoryBytes: 1e9, memoryBytesMax: 4e9, request
 
 /** A front that knows nodes with these loads: n0, n1, … */
 function start(...cpu: number[]) {
+  return startWith(cpu.map((used) => ({ cpu: used })))
+}
+
+function startWith(machines: readonly Partial<typeof IDLE>[]) {
   const board = new Board()
   const nodes = new Nodes({ board, random: { next: () => 0.5 } })
-  const loads = cpu.map((used) => ({ ...IDLE, ...MACHINE, cpu: used }))
+  const loads = machines.map((machine) => ({ ...IDLE, ...MACHINE, ...machine }))
   const mean = meanLoad(loads)!
   nodes.set(
     loads.map((_, slot) => {
@@ -44,6 +48,21 @@ t.test('new workers are spread, and idle nodes get more of them', async (t) => {
   const [n0 = 0, n1 = 0, n2 = 0] = ['n0', 'n1', 'n2'].map((id) => counts.get(id) ?? 0)
   t.ok(Math.abs(n0 - n1) < 30, `${n0} and ${n1}`)
   t.ok(n2 > 0 && n2 < n0 - 10, `${n2} on the busy one`)
+})
+
+t.test('unequal nodes get new workers by their size, one by one and in a burst', async (t) => {
+  const sizes = [4, 2, 1]
+  for (const perReport of [1, 1_000]) {
+    const { newWorkers, report } = startWith(sizes.map((cpuCapacity) => ({ cpu: 0, cpuCapacity })))
+    const chosen = Array.from({ length: 1_000 }, (_, i) => {
+      if (i % perReport === 0) report(i + 2)
+      return newWorkers.begin('c', `c/${i}`)!.node
+    })
+    for (const [i, size] of sizes.entries()) {
+      const count = chosen.filter((node) => node === `n${i}`).length
+      t.ok(Math.abs(count - (1_000 * size) / 7) < 50, `${count} on ${size} of 7 cores`)
+    }
+  }
 })
 
 t.test('sends all requests of a new worker to the same host', async (t) => {

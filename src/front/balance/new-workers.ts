@@ -3,7 +3,7 @@
  * serves the request at once. Asking the nodes first would take several times as long as the request itself. When the
  * guess is wrong, the host refuses the request or sends it on, and the nodes are asked after all.
  */
-import { hashText } from '../../base/rendezvous.ts'
+import { hashText, rendezvousScore } from '../../base/rendezvous.ts'
 import type { RequestHead } from '../../route/request.ts'
 import type { HostAddress } from '../../wire/headers.ts'
 import { ENCRYPTION_MARK } from '../../wire/keys/encryption.ts'
@@ -12,11 +12,6 @@ import type { Nodes } from './nodes.ts'
 
 /** Larger bodies go to a known owner only, because the host sends them on if it was guessed wrong. */
 const BODY_BYTES_MAX = 16_384
-/**
- * A new worker counts as this part of a request in flight until its node reports its load. With a larger part, many new
- * workers at once would be spread evenly, however busy the nodes are.
- */
-const REQUEST_PART = 1 / 16
 /** Most requests in a row that ask the nodes before another one is a guess. */
 const SKIPPED_MAX = 31
 
@@ -26,12 +21,6 @@ interface GuessBackoff {
   skipped: number
   /** How many of them are still to come. */
   remaining: number
-}
-
-/** New workers that were sent to a node since its load report with this number. */
-interface SentWorkers {
-  readonly reportNumber: number
-  count: number
 }
 
 /** A new worker whose first requests are under way. */
@@ -55,8 +44,6 @@ export class NewWorkers {
   readonly #opening = new Map<string, OpeningWorker>()
   /** By class. */
   readonly #backoffs = new Map<string, GuessBackoff>()
-  /** By the slot of the node on the board. */
-  readonly #sent = new Map<number, SentWorkers>()
 
   constructor(deps: { readonly board: Board; readonly nodes: Nodes }, candidates: number) {
     this.candidates = candidates
@@ -93,37 +80,34 @@ export class NewWorkers {
     this.#backoffs.set(className, { skipped, remaining: skipped })
   }
 
-  /** The cheapest of a few nodes. They depend on the name, so that other shards and fronts compare the same ones. */
+  /**
+   * Draws one of a few nodes by their weights. The cheapest would get all workers, because they cost little until they
+   * are used. The draw depends on the name, so that other shards and fronts mostly agree.
+   */
   #choose(worker: string): HostAddress | undefined {
     const { open, openCount } = this.#board.prices
     const count = openCount[0]!
     let best: HostAddress | undefined
-    let bestSlot = -1
-    let least = Number.POSITIVE_INFINITY
-    const first = count > 1 ? hashText(worker) % count : 0
+    let highest = -1
+    const hash = hashText(worker)
     for (let i = 0; i < Math.min(this.candidates, count); i++) {
-      const slot = open[(first + i) % count]!
+      const slot = open[(hash + i) % count]!
       const node = this.#nodes.bySlot[slot]
       const port = node?.hostPorts[0]
       // Hosts of 0.2.0 would send the request on to the owner, and the front might send it there again.
       if (port === undefined || !node!.hostPorts.includes(ENCRYPTION_MARK)) continue
-      const cost = this.#board.prices.marginalCost(slot, this.#sentTo(slot).count * REQUEST_PART)
-      if (cost >= least) continue
+      const score = rendezvousScore(hashText(node!.id, hash), this.#weightOf(slot))
+      if (score <= highest) continue
       best = { node: node!.id, host: node!.host, port }
-      bestSlot = slot
-      least = cost
+      highest = score
     }
-    if (best !== undefined) this.#sentTo(bestSlot).count++
     return best
   }
 
-  #sentTo(slot: number): SentWorkers {
-    const reportNumber = this.#board.prices.reportNumber[slot]!
-    let sent = this.#sent.get(slot)
-    if (sent?.reportNumber !== reportNumber) {
-      sent = { reportNumber, count: 0 }
-      this.#sent.set(slot, sent)
-    }
-    return sent
+  /** The weights of equally busy nodes are in proportion to their sizes, and fall steeply with the price of the CPU. */
+  #weightOf(slot: number): number {
+    const { prices } = this.#board
+    const cpuPrice = prices.cpuSlope[slot]! / prices.cpuGrowth[slot]!
+    return 1 / (prices.marginalCost(slot, 0) * cpuPrice ** 2)
   }
 }
