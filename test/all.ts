@@ -55,7 +55,7 @@ const node = ['-u', 'NODE_OPTIONS', process.execPath]
 // So it stays in `.tap/` until its test runs again.
 const tap = { TAP_TIMEOUT: `${FILE_TIMEOUT_S}`, TAP_SAVE_FIXTURE: '1' }
 // A warm-up takes three seconds of CPU for each member. Its own tests switch it on.
-const env = { ARIES_WARM_UP: 'off', ...process.env, ...temporary(), ...tap }
+const env = { ARIES_WARM_UP: 'off', ARIES_POISON: '1', ...process.env, ...temporary(), ...tap }
 const options = { buffered: true, timeout: (FILE_TIMEOUT_S + 10) * 1_000, at: null, stack: '' }
 const hasRing = process.env['ARIES_SOCKETS'] === undefined && whyNoRing() === undefined
 

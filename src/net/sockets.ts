@@ -5,10 +5,13 @@
  */
 import { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
+import type { TLSSocket } from 'node:tls'
 import { release } from '../base/garbage.ts'
+import { isLent, LENT_BYTES_MIN, lend, owned } from '../base/lent-bytes.ts'
 import { type DirectStream, type FileData, isDirect, systemError } from './connection.ts'
 import { SendProgress } from './send-progress.ts'
 import { withCachedTime } from './time.ts'
+import { WriteBlock } from './write-block.ts'
 
 type Callback = (error?: Error | null) => void
 
@@ -45,7 +48,7 @@ export class ReadAfterErrorSocket extends Socket {
 // little arrives, and passes the data through the stream machinery. The option `onread` avoids
 // both, but only for outgoing sockets. For accepted ones, this code sets the same internal fields.
 
-/** One per thread. Received data is copied out of it at once. */
+/** One per thread. Received data is copied out of it at once, or lent. */
 const BUFFER = Buffer.allocUnsafeSlow(65_536)
 
 /** Returns `true` if it keeps nothing of the chunk. Its memory is then freed at once. */
@@ -134,6 +137,10 @@ export function removeReader(socket: Socket): void {
 
 function deliver(socket: Socket, bytes: number): boolean {
   const reader = (socket as Read)[READER]
+  if (mayLend(socket, reader, bytes)) {
+    lend(BUFFER.subarray(0, bytes), (lent) => withCachedTime(reader!, socket, lent))
+    return true
+  }
   const chunk = Buffer.allocUnsafe(bytes)
   BUFFER.copy(chunk, 0, 0, bytes)
   if (reader === undefined) return socket.push(chunk)
@@ -263,6 +270,8 @@ function isPlainSocket(stream: Duplex): stream is Socket {
  * connections. So every stream has one fixed set of listeners, which call the current handler.
  */
 export interface StreamHandler {
+  /** Whether `data` may get lent bytes: see `lend`. */
+  readonly borrows?: boolean
   /** Returns `true` if it keeps nothing of the chunk: its memory may then be freed. */
   data(chunk: Buffer): unknown
   /** The peer has ended its side. */
@@ -281,6 +290,11 @@ type HandledStream = Duplex & { [HANDLER]?: StreamHandler | undefined }
 
 function data(this: HandledStream, chunk: Buffer): unknown {
   return this[HANDLER]!.data(chunk)
+}
+
+/** Whether a read of this size is lent to the reader of the stream. */
+export function mayLend(stream: Duplex, reader: unknown, bytes: number): boolean {
+  return bytes >= LENT_BYTES_MIN && reader === data && handlerOf(stream)?.borrows === true
 }
 
 const METHODS = {
@@ -343,6 +357,8 @@ export class Outbox {
   readonly #stream: Duplex
   readonly #writer: DirectWriter
   #text = ''
+  /** It comes before `#text`. */
+  #block: WriteBlock | undefined
   #corked = false
   #progress: SendProgress | undefined
   bytes = 0
@@ -358,18 +374,31 @@ export class Outbox {
     this.#text += text
   }
 
+  /** The piece may be lent. */
   piece(piece: Buffer): void {
     if (piece.length <= COPY_BYTES_MAX) {
       this.text(piece.toString('latin1'))
       return
     }
     this.bytes += piece.length
+    if (isLent(piece) && this.#gather(piece)) return
     if (!this.#corked) {
       this.#corked = true
       this.#stream.cork()
     }
     this.#flushText()
-    this.#writer.write(piece)
+    this.#writer.write(owned(piece))
+  }
+
+  #gather(piece: Buffer): boolean {
+    if (!(this.#stream instanceof Socket && 'encrypted' in this.#stream)) return false
+    if (this.#block?.add(this.#text, piece) !== true) {
+      if (this.#block) this.#flushText()
+      this.#block = WriteBlock.take()
+      if (this.#block?.add(this.#text, piece) !== true) return false
+    }
+    this.#text = ''
+    return true
   }
 
   /** See `DirectStream`. */
@@ -396,7 +425,7 @@ export class Outbox {
   }
 
   get isDone(): boolean {
-    return this.#text === '' && this.#writer.isDone
+    return this.#text === '' && this.#block === undefined && this.#writer.isDone
   }
 
   /** See `SendProgress.hasProgressed`. */
@@ -412,6 +441,12 @@ export class Outbox {
   }
 
   #flushText(): void {
+    const block = this.#block
+    if (block) {
+      this.#block = undefined
+      if (block.add(this.#text)) this.#text = ''
+      block.writeTo(this.#stream as TLSSocket)
+    }
     if (this.#text === '') return
     const text = this.#text
     this.#text = ''

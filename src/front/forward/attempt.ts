@@ -49,6 +49,7 @@ export interface ResponseHandler {
   readonly head: ClientRequest
   /** Returns false when a reply of the front or another attempt replaces the response. */
   beginResponse(response: ParsedResponse, isBodiless: boolean): boolean
+  readonly borrows: boolean
   responseData(piece: Buffer): void
   /** All data of one read has been passed on. Returns false when the client must read first; then `resume` follows. */
   flushResponse(): boolean
@@ -298,6 +299,10 @@ export class Attempt implements UpstreamUser, PoolWaiter {
     this.#idleLimit = this.#head.idleLimit
     if (response.contentLength < 0 && !isBodiless && !response.ended)
       this.#prepareForStream(response)
+  }
+
+  get borrows(): boolean {
+    return this.#exchange.borrows
   }
 
   upstreamData(piece: Buffer): void {

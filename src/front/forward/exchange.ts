@@ -1,5 +1,6 @@
 import { type AriesError, type ErrorCode, forClient, isErrorCode } from '../../base/errors.ts'
 import { dropped } from '../../base/garbage.ts'
+import { isLent } from '../../base/lent-bytes.ts'
 import type { FileData } from '../../net/connection.ts'
 import { cachedNowMs } from '../../net/time.ts'
 import type { Reply } from '../../route/reply.ts'
@@ -474,8 +475,13 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
     fields.add('X-Request-Id', requestId)
   }
 
+  /** Whether `responseData` may get lent bytes. Filters keep theirs. */
+  get borrows(): boolean {
+    return this.#filter === undefined
+  }
+
   responseData(piece: Buffer): void {
-    dropped(piece.length)
+    if (!isLent(piece)) dropped(piece.length)
     if (this.#filter === undefined) this.filteredData(piece)
     else this.#filter.write(piece)
   }

@@ -82,6 +82,7 @@ export interface ResponseWriter {
   interim(response: ParsedResponse): void
   /** Writes the head of the target's response. `bodiless`: no body follows. */
   begin(request: ClientRequest, response: ParsedResponse, bodiless: boolean): void
+  /** The piece may be lent: see `lend`. */
   piece(piece: Buffer): void
   /** See `DirectStream`. Absent: not possible. */
   file?(data: FileData): boolean

@@ -1,5 +1,6 @@
 import type { Duplex } from 'node:stream'
 import { AriesError, toAriesError } from '../../base/errors.ts'
+import { owned } from '../../base/lent-bytes.ts'
 import { limitReached } from '../../base/limits.ts'
 import type { Connection } from '../../net/connection.ts'
 import { keepAlive } from '../../net/keep-alive.ts'
@@ -21,6 +22,8 @@ import { CLOSES_WITHIN_MS, DISCARD_BYTES_MAX, POOL_IDLE_MS, POOL_IDLE_MS_MAX } f
 export interface UpstreamUser {
   /** A response head arrived. The body follows unless this returns `none`. */
   upstreamHead(response: ParsedResponse): 'none' | 'body' | 'tunnel'
+  /** Whether `upstreamData` may get lent bytes now: see `lend`. */
+  readonly borrows?: boolean
   upstreamData(piece: Buffer): void
   /** Request and response are complete. The link no longer belongs to the user. */
   upstreamEnd(trailers: string): void
@@ -94,6 +97,7 @@ export const RESPONSE_HEAD_BYTES_MAX = 262_144
 
 /** One HTTP/1 connection to a target, with its response parser. */
 export class UpstreamConnection implements StreamHandler, Timed, UpstreamLink {
+  readonly borrows = true
   readonly target: Target
   readonly stream: Duplex
   readonly startedMs = performance.now()
@@ -110,7 +114,8 @@ export class UpstreamConnection implements StreamHandler, Timed, UpstreamLink {
   readonly #finder = new HeadFinder(true)
   readonly #body = new BodyReader(true)
   readonly #onPiece = (piece: Buffer): void => {
-    if (this.#user !== undefined) this.#user.upstreamData(piece)
+    const user = this.#user
+    if (user !== undefined) user.upstreamData(user.borrows ? piece : owned(piece))
     else if (this.#discarded >= 0) {
       this.#discarded += piece.length
       if (this.#discarded > DISCARD_BYTES_MAX) this.stream.destroy()
@@ -229,7 +234,7 @@ export class UpstreamConnection implements StreamHandler, Timed, UpstreamLink {
   }
 
   detach(): Buffer | undefined {
-    const rest = this.#pending
+    const rest = this.#pending && owned(this.#pending)
     this.#pending = undefined
     this.#state = CLOSED
     this.#user = undefined
@@ -282,6 +287,7 @@ export class UpstreamConnection implements StreamHandler, Timed, UpstreamLink {
       const why = toAriesError(thrown).message
       this.#notifyLost(new Error(`its response is not strict HTTP: ${why}`), 'invalid')
     }
+    this.#pending &&= owned(this.#pending)
     user?.upstreamFlush()
   }
 

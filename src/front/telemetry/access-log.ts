@@ -32,7 +32,15 @@ function combinedLine(record: ExchangeRecord, at: Date): string {
   return `${commonLine(record, at).slice(0, -1)} ${words.join(' ')}\n`
 }
 
+let last = { second: Number.NaN, text: '' }
+
 function timeOf(at: Date): string {
+  const second = Math.floor(at.getTime() / 1_000)
+  if (second !== last.second) last = { second, text: formatTime(at) }
+  return last.text
+}
+
+function formatTime(at: Date): string {
   const two = (n: number): string => String(n).padStart(2, '0')
   const day = `${two(at.getUTCDate())}/${MONTHS[at.getUTCMonth()]}/${at.getUTCFullYear()}`
   return `${day}:${two(at.getUTCHours())}:${two(at.getUTCMinutes())}:${two(at.getUTCSeconds())} +0000`

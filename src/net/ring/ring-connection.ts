@@ -1,6 +1,7 @@
 import { AsyncResource } from 'node:async_hooks'
 import { Socket } from 'node:net'
 import { Duplex } from 'node:stream'
+import { lend, owned } from '../../base/lent-bytes.ts'
 import {
   type Connection,
   type DirectStream,
@@ -8,6 +9,7 @@ import {
   systemError,
   takeQueued,
 } from '../connection.ts'
+import { mayLend } from '../sockets.ts'
 import { withCachedTime } from '../time.ts'
 import {
   type Data,
@@ -183,11 +185,12 @@ export class RingConnection extends Duplex implements Connection, DirectStream, 
   #received(result: number, flags: number): void {
     this.#isReceiving = false
     if (result > 0) {
-      const data = this.#ring.copyReceived(result, flags)
       this.bytesRead += result
       this.#timer?.refresh()
       try {
-        this.#pass(data)
+        if (mayLend(this, this.#reader, result)) {
+          this.#ring.useReceived(result, flags, (data) => lend(data, () => this.#pass(data)))
+        } else this.#pass(this.#ring.copyReceived(result, flags))
       } finally {
         this.#receive((flags & NOT_EMPTY) !== 0)
       }
@@ -202,7 +205,7 @@ export class RingConnection extends Duplex implements Connection, DirectStream, 
     const buffered = this.#buffered
     const mustWait = this.#reader !== undefined && this.isPaused()
     if (buffered !== undefined) this.#buffered = Buffer.concat([buffered, data])
-    else if (this.#releaseCallback !== undefined || mustWait) this.#buffered = data
+    else if (this.#releaseCallback !== undefined || mustWait) this.#buffered = owned(data)
     else if (this.#reader !== undefined) withCachedTime(this.#reader, this, data)
     else {
       this.#wantsData = false

@@ -1,3 +1,4 @@
+import { isLent, owned, untilLoanEnds } from '../../base/lent-bytes.ts'
 import { ChunkList } from '../http1/body-reader.ts'
 import type { FrameWriter } from './frame-writer.ts'
 import {
@@ -253,6 +254,11 @@ export class Stream implements Sender {
     else this.#queue.push(piece)
     this.queuedBytes += piece.length
     this.#session.sendWindow.queuedBytes += piece.length
+    if (isLent(piece)) untilLoanEnds(this)
+  }
+
+  onLoanEnds(): void {
+    this.#queue = this.#queue?.map(owned)
   }
 
   /** Queues the end, like `write`. `trailers`: encoded by HPACK. */
