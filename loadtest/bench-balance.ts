@@ -1,5 +1,5 @@
 /**
- * `npm run bench:balance`: Aries beside HAProxy and nginx (`apt-get install haproxy nginx`; a missing
+ * `npm run bench -- balance`: Aries beside HAProxy and nginx (`apt-get install haproxy nginx`; a missing
  * one is skipped) in the situations that operators meet, with real sockets and the same requests.
  * docs/reference/balancing.md has the method.
  */

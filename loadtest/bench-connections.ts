@@ -1,5 +1,5 @@
 /**
- * `npm run bench:connections`: the memory that idle clients cost a front with one shard. The
+ * `npm run bench -- connections`: the memory that idle clients cost a front with one shard. The
  * clients are connections that stay open after one request, and open WebSockets. Compares the
  * memory of the whole process before and with them. Exits with 1 when a client was disconnected, or
  * gets no answer afterwards.

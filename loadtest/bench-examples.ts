@@ -1,5 +1,5 @@
 /**
- * `npm run bench:examples`: how much code the examples of `workers/` need, beside the same as Durable Objects. Those
+ * `npm run bench -- examples`: how much code the examples of `workers/` need, beside the same as Durable Objects. Those
  * run in workerd, which is killed in the middle, so that both do the same: every message comes once and in order.
  * For the workers, `test/contract` shows it. Runs in a network namespace that has only loopback. Linux only.
  */

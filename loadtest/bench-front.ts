@@ -1,5 +1,5 @@
 /**
- * `npm run bench:front`: the cost of forwarding, compared in one run with the usual proxies:
+ * `npm run bench -- front`: the cost of forwarding, compared in one run with the usual proxies:
  * HAProxy and nginx (`apt-get install nginx libnginx-mod-stream haproxy wrk nghttp2-client`; missing ones are
  * skipped), @fastify/http-proxy, and http-proxy with and without an agent. Every proxy is a process
  * with one thread for clients on one core, and has one configuration for all cases. Load and origin

@@ -1,5 +1,5 @@
 /**
- * `npm run bench:idle`: the cost of many idle workers, with a front and three nodes as real
+ * `npm run bench -- idle`: the cost of many idle workers, with a front and three nodes as real
  * processes. Measures the time to create the workers with one request each, and their memory and
  * CPU while idle. Then measures, in an open loop, the latency of the first request to sleeping
  * workers and of requests to awake ones. At last opens many WebSockets in rooms that sleep. Exits with 1 when a

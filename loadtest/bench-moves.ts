@@ -1,5 +1,5 @@
 /**
- * `npm run bench:moves`: the cost of a live move for the moving worker and its neighbours, by size
+ * `npm run bench -- moves`: the cost of a live move for the moving worker and its neighbours, by size
  * of state. Each size gets a new cluster with a front and two nodes as real processes. An open loop
  * sends requests to the worker, one in twenty of which writes one section. A lighter loop sends
  * requests to eight counters in the same two hosts. Exits with 1 when a request failed or a write

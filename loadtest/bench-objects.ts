@@ -1,5 +1,5 @@
 /**
- * `npm run bench:objects`: a project with Durable Objects (`loadtest/project`) in Aries and in workerd, which bundle
+ * `npm run bench -- objects`: a project with Durable Objects (`loadtest/project`) in Aries and in workerd, which bundle
  * and run the same module. One object and a thousand get durable writes by `storage.put` and by `sql.exec`. Then a
  * hundred clients chat in one object of Aries, which moves to the other node every second. Exits with 1 when a request
  * failed, or a client was disconnected or missed, doubled or mixed up a message.

@@ -1,5 +1,5 @@
 /**
- * `npm run bench:peers`: Aries beside other systems that keep objects, Rivet and workerd: start, memory, durable
+ * `npm run bench -- peers`: Aries beside other systems that keep objects, Rivet and workerd: start, memory, durable
  * writes, a killed process, and objects that move while they are used. All store on the local disk. They run in
  * turn, in a network namespace that has only loopback, so none of them can reach other machines. Linux only.
  */

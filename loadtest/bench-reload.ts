@@ -1,5 +1,5 @@
 /**
- * `npm run bench:reload`: changes a front under load. Reloads its configuration, then replaces its
+ * `npm run bench -- reload`: changes a front under load. Reloads its configuration, then replaces its
  * process. The load is a steady open loop of requests over kept connections, and of connections for
  * a single request each. WebSockets stay open meanwhile. Exits with 1 if a connection was refused,
  * a request failed or was reset, or a WebSocket did not survive the reloads.

@@ -1,5 +1,5 @@
 /**
- * `npm run bench:rooms`: what durable sessions cost. Clients in rooms wait for their own message before they send
+ * `npm run bench -- rooms`: what durable sessions cost. Clients in rooms wait for their own message before they send
  * the next one, so each message is handled, committed and sent to everybody in its room. Compares the example room
  * with the same room without durable sessions, and with a server of `ws` that has no proxy and keeps nothing, in
  * turn. Exits with 1 when a client was disconnected.

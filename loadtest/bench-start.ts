@@ -1,5 +1,5 @@
 /**
- * `npm run bench:start`: how long a cluster takes to start, and what it uses at rest: the demo of `npm start`,
+ * `npm run bench -- start`: how long a cluster takes to start, and what it uses at rest: the demo of `npm start`,
  * a small project, a front alone. The ports of the demo must be free. Linux only.
  */
 import { type ChildProcess, spawn } from 'node:child_process'

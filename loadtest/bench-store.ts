@@ -1,5 +1,5 @@
 /**
- * `npm run bench:store`: the cost of a commit in each store, alone and with several
+ * `npm run bench -- store`: the cost of a commit in each store, alone and with several
  * processes on the same store. Every figure comes from separate processes, like the hosts of a
  * node.
  */

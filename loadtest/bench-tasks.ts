@@ -1,5 +1,5 @@
 /**
- * `npm run bench:tasks`: compares stateless handlers in Aries (a front and a node) with a usual
+ * `npm run bench -- tasks`: compares stateless handlers in Aries (a front and a node) with a usual
  * Node setup: the same answers from two plain Node processes behind nginx. Both run all the time.
  * Rounds are interleaved, and load and servers share the machine. Needs nginx and wrk (`apt-get
  * install nginx-light wrk`).

@@ -1,10 +1,10 @@
 /**
- * `npm run bench:workers`: durable increments, `POST /counter/:key`, of one key, of a thousand
+ * `npm run bench -- workers`: durable increments, `POST /counter/:key`, of one key, of a thousand
  * keys, and of a thousand keys without earlier requests (Express already has their rows, the others
  * create them). Compares Aries on SQLite and on PostgreSQL, a Durable Object in workerd with its
  * storage on the local disk, and Express with `UPDATE … RETURNING` on PostgreSQL. Each increment is
  * acknowledged after an fsync. All run on this machine, in turn, and are restarted for each round.
- * `--sql` (`npm run bench:sql`) inserts a row with an index instead, into a database for each key.
+ * `--sql` (`npm run bench -- sql`) inserts a row with an index instead, into a database for each key.
  *
  * `--beside <folder>` compares Aries only with the Aries of another checkout. Exits with 1 when a
  * request to Aries failed.

@@ -1,5 +1,5 @@
 /**
- * `npm run chaos`: runs a cluster of real processes under load while nodes, hosts, pools and the
+ * `npm run bench -- chaos`: runs a cluster of real processes under load while nodes, hosts, pools and the
  * front are killed, paused, drained, moved and restarted. Checks the answers: no acknowledged write
  * is lost, nothing is applied twice, every worker's history is linearizable, and no request fails
  * while nothing is broken. Exits with 1 when a check fails.

@@ -1,5 +1,5 @@
 /**
- * `npm run compare:objects`: runs random programs of Durable Objects in workerd and in Aries, and prints the first
+ * `npm run bench -- compare-objects`: runs random programs of Durable Objects in workerd and in Aries, and prints the first
  * difference of each. Runs in a network namespace that has only loopback. Linux only.
  */
 import { once } from 'node:events'

@@ -1,5 +1,5 @@
 /**
- * `npm run fuzz`: runs the fuzz tests with one seed after another for the given time. Stops at the
+ * `npm run bench -- fuzz`: runs the fuzz tests with one seed after another for the given time. Stops at the
  * first failure and prints how to reproduce it. Add the failing input to the corpus.
  */
 import { spawn } from 'node:child_process'

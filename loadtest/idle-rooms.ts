@@ -1,4 +1,4 @@
-/** Rooms with many open WebSockets in which nobody speaks, for `npm run bench:idle`. */
+/** Rooms with many open WebSockets in which nobody speaks, for `npm run bench -- idle`. */
 import { connect, type Socket } from 'node:net'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { TestCluster } from '../test/helpers/cluster.ts'

@@ -1,5 +1,5 @@
 /**
- * `npm run soak`: runs a mixed load on a real cluster for any length of time while workers move.
+ * `npm run bench -- soak`: runs a mixed load on a real cluster for any length of time while workers move.
  * Samples the memory and open files of every process, which must not grow: the last third of the
  * run is compared with the first one after a warm-up. Exits with 1 when a request failed or, in a
  * run of ten minutes or more, when something grew.

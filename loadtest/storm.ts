@@ -1,5 +1,5 @@
 /**
- * `npm run storm`: opens 100,000 connections a minute to a front with one shard, most of them
+ * `npm run bench -- storm`: opens 100,000 connections a minute to a front with one shard, most of them
  * faulty: they reset at once, send half a request head, send invalid data, or disconnect before the
  * answer. One in five is a normal client that waits for its answer. Exits with 1 when such a client
  * got no answer, or when files stay open afterwards.

@@ -1,5 +1,5 @@
 /**
- * `npm run upgrade -- --beside FOLDER`: upgrades a cluster under load from the release in FOLDER (a checkout after
+ * `npm run bench -- upgrade --beside FOLDER`: upgrades a cluster under load from the release in FOLDER (a checkout after
  * `npm ci`) to this one, back, and here again, as operators do it: the installed files or the link to them change, then
  * `aries restart` runs. No request may fail and no write may be lost. A WebSocket may only close when its front is
  * replaced, with 1012. Then it uses what the earlier release does not know. If this user may make a network, the members

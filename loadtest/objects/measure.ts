@@ -1,4 +1,4 @@
-/** The measurements of `npm run bench:peers`. Each starts a system without earlier state. */
+/** The measurements of `npm run bench -- peers`. Each starts a system without earlier state. */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'

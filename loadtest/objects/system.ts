@@ -1,4 +1,4 @@
-/** What `npm run bench:peers` needs of a system that keeps objects: something with a key, a state and WebSockets. */
+/** What `npm run bench -- peers` needs of a system that keeps objects: something with a key, a state and WebSockets. */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { closeSync, openSync } from 'node:fs'
 import { join } from 'node:path'

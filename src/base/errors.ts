@@ -420,7 +420,7 @@ const rows = {
   ARIES_E_JOIN_REFUSED: {
     status: 403,
     means: 'A member that is not in the map tried to join, and a node refused it.',
-    todo: 'The message gives the reason; see docs/guides/joining.md.',
+    todo: 'The message gives the reason; see docs/reference/joining.md.',
   },
   ARIES_E_NO_NODE: {
     status: 503,
@@ -452,7 +452,7 @@ const rows = {
     status: 401,
     means:
       'The caller is not authorized: it did not send the cluster key or the password, or the request came from a web page.',
-    todo: 'Use the same `key` on every front and node; see docs/guides/admin.md for the admin API.',
+    todo: 'Use the same `key` on every front and node; see docs/reference/admin.md for the admin API.',
   },
   ARIES_E_KEYS: {
     status: 409,

@@ -50,7 +50,7 @@ export async function keysRotate(options: RotateOptions): Promise<void> {
   if (own === undefined || (keyFile === undefined && !isByCertificate)) {
     throw new AriesError(
       'ARIES_E_KEYS',
-      'this command rotates only keys in a key file; move the key to a file and set `keyFile: <file>` instead of `key`, or change a list of keys by hand (docs/guides/keys.md)',
+      'this command rotates only keys in a key file; move the key to a file and set `keyFile: <file>` instead of `key`, or change a list of keys by hand (docs/reference/keys.md)',
     )
   }
   const infos = await changing(options, () => rotate(own, options))

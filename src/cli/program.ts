@@ -153,7 +153,7 @@ a folder with a wrangler file, creates only the configuration that runs its proj
     .option('--key <file>', 'private key of the certificate (PEM)')
     .notes(`
 Runs one front in the foreground. It prints the address of its admin API, for \`aries upstreams\` and
-the other commands. For more than one route, use a configuration: docs/guides/upstreams.md.`)
+the other commands. For more than one route, use a configuration: docs/reference/upstreams.md.`)
     .example('aries proxy :8080 http://127.0.0.1:3000 http://127.0.0.1:3001')
     .runs(async () => (await frontCode(() => import('./members/proxy.ts'))).proxy)
 }
@@ -311,7 +311,7 @@ For a new version of Aries or Node.js, or settings that need a restart. Each nod
 must be ready again before the next one restarts. Ctrl-C cancels and leaves the current node in use.
 Workers that no other node can take stay: their clients stay connected and wait until the node is back.
 A front hands its listening sockets to a new process, and its clients move to that process: see
-docs/guides/front-restart.md. One with virtual addresses is drained first, if another can take them.`)
+docs/reference/front-restart.md. One with virtual addresses is drained first, if another can take them.`)
     .example('aries restart n1 f1')
     .runs(async () => (await import('./restart.ts')).restart)
   command(program, 'adopt-store', 'assign the configured store to the configured cluster')
@@ -341,7 +341,7 @@ interrupted, run it again.`)
     .argument('<node>', 'id of the node or front')
     .notes(`
 Nothing new is placed there until \`aries undrain\`. The connections of a front move with its addresses
-as far as they can: see docs/guides/virtual-addresses.md.`)
+as far as they can: see docs/reference/high-availability.md.`)
     .example('aries drain n2', 'aries drain f1')
     .runs(async () => (await import('./node-commands.ts')).drain)
   reading(program, 'undrain', 'put a drained or cordoned node, or a drained front, back into use')
@@ -416,7 +416,7 @@ function addJobs(program: AriesCommand): void {
     .notes(`
 Prints the output of the job and exits with its exit code, or with 128 + the number of the signal that
 ended it. Ctrl-C ends the job; a second Ctrl-C detaches from it. The job continues when the terminal is
-closed. Standard input is passed on when it is a pipe or a file. See docs/guides/jobs.md.`)
+closed. Standard input is passed on when it is a pipe or a file. See docs/reference/jobs.md.`)
     .example('aries run --priority 5 primes.ts 1000000')
     .runs(async () => (await import('./job-commands.ts')).run)
   addPlain(program, 'jobs')

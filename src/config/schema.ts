@@ -59,7 +59,7 @@ export const configSchema = z
       .string()
       .default('sqlite:../data/aries.db')
       .describe(
-        'Database for owner records and worker state. `sqlite:<file>`, relative to this file, for one machine; `postgres://user:password@host/db` for several (TLS and limits: docs/guides/postgresql.md).',
+        'Database for owner records and worker state. `sqlite:<file>`, relative to this file, for one machine; `postgres://user:password@host/db` for several (TLS and limits: docs/reference/postgresql.md).',
       ),
     listeners: z
       .array(listenerSchema)
@@ -76,7 +76,7 @@ export const configSchema = z
       .string()
       .optional()
       .describe(
-        'A project for Cloudflare Workers: its folder or its wrangler file, relative to this file. It gets the requests that no route takes, and its Durable Objects are workers. With it, limits default to those of Cloudflare, and local time is UTC (docs/guides/durable-objects.md).',
+        'A project for Cloudflare Workers: its folder or its wrangler file, relative to this file. It gets the requests that no route takes, and its Durable Objects are workers. With it, limits default to those of Cloudflare, and local time is UTC (docs/reference/durable-objects.md).',
       ),
     locale: z
       .enum(['cloudflare', 'system'])

@@ -1,6 +1,6 @@
 /**
  * A history as lines of JSON, one for each operation, for outside checkers; see
- * docs/reference/chaos.md.
+ * docs/internals/chaos.md.
  */
 import { type FinalState, keepsList, type Operation } from './history.ts'
 

@@ -13,7 +13,7 @@ export default class extends Worker {
 }
 `
 
-/** A project with the files of docs/guides/project.md that matter here. */
+/** A project with the files of docs/guides/workers.md that matter here. */
 function project(t: Test): string {
   const folder = t.testdir({
     'package.json': '{}',

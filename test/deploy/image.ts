@@ -1,5 +1,5 @@
 /**
- * The image of a project, built by the Dockerfile without a container engine: `npm run test:image`.
+ * The image of a project, built by the Dockerfile without a container engine: `node test/deploy/image.ts`.
  * It takes a few minutes, because it installs Debian and packages from their servers.
  */
 import { execFileSync, spawnSync } from 'node:child_process'
@@ -20,7 +20,7 @@ function reasonToSkip(): string | false {
   return !mayMakeMachines() && 'no network namespace may be made here'
 }
 
-/** A project with Aries as a package, as docs/guides/deploy.md says. */
+/** A project with Aries as a package, as docs/guides/production.md says. */
 function project(folder: string): string {
   const context = join(folder, 'project')
   execFileSync(process.execPath, [join(ROOT, 'src/cli/bin.js'), 'init', context])

@@ -1,5 +1,5 @@
 /**
- * Plays Kubernetes with network namespaces: `npm run test:pods`. It takes a minute and needs the whole machine, so it
+ * Plays Kubernetes with network namespaces: `node test/deploy/pods.ts`. It takes a minute and needs the whole machine, so it
  * does not run beside other tests.
  */
 import { spawn } from 'node:child_process'

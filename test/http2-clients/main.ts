@@ -1,5 +1,5 @@
 /**
- * `npm run test:clients`: real HTTP/2 clients work in parallel on one connection to a front. Each program gets the URL,
+ * `node test/http2-clients/main.ts`: real HTTP/2 clients work in parallel on one connection to a front. Each program gets the URL,
  * the certificate authority and a file to upload, and prints a line for each request.
  */
 import { execFile, spawnSync } from 'node:child_process'

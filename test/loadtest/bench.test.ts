@@ -79,7 +79,6 @@ t.test('a new file of --json changes the README and the pages', async (t) => {
   add('front', [small], { setup: { sockets: 'io_uring' } })
   const row = '1,000 objects | 5,400 (4,300–6,500) | – | – |'
   t.match(page('README.md'), row)
-  t.match(page('README.md'), 'to 77.0 times without')
   const comparison = page('comparison.md')
   t.match(comparison, row)
   t.match(comparison, '| HTTP/1.1 without TLS | 3.0 + 4.0 | – |')

@@ -1,4 +1,4 @@
-/** `npm run test:promises`: tries what each release promised on today's code. See docs/reference/promises.md. */
+/** `npm run test:promises`: tries what each release promised on today's code. See docs/internals/compatibility.md. */
 import { mkdtempSync, realpathSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'

@@ -1,4 +1,4 @@
-/** `npm run search`: see docs/reference/searches.md. */
+/** `npm run search`: see docs/internals/searches.md. */
 import { existsSync, writeFileSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { Argument, Command, InvalidArgumentError, Option } from 'commander'

@@ -1,9 +1,9 @@
-/** `npm run unused`: the settings, commands, error codes and exported names that no test of the contract uses. */
+/** `node test/unused/main.ts`: the settings, commands, error codes and exported names that no test of the contract uses. */
 import { Command } from 'commander'
 import { EXCUSED } from './excused.ts'
 import { gaps } from './uses.ts'
 
-const { json } = new Command('npm run unused --')
+const { json } = new Command('node test/unused/main.ts --')
   .description(
     'Names the settings, commands, error codes and exported names that test/contract/ does not use.\n' +
       'Fails unless test/unused/excused.ts lists exactly these.',

@@ -1,5 +1,5 @@
 # Two fronts, three nodes and PostgreSQL on one machine. `.env` has ARIES_CLUSTER_KEY and PGPASSWORD.
-# See docs/guides/deploy.md.
+# See docs/guides/production.md.
 x-member: &member
   build: .
   image: aries-project

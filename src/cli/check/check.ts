@@ -63,7 +63,7 @@ function ownStoreWarnings(config: Pick<Config, 'store' | 'listeners' | 'map'>): 
 function keyWarnings({ keys }: Pick<Config, 'keys'>): string[] {
   return keys.some((key) => /^[\s"']|[\s"']$/.test(key))
     ? [
-        'key: has a carriage return, a byte-order mark, a space or a quote at one end; see docs/guides/keys.md',
+        'key: has a carriage return, a byte-order mark, a space or a quote at one end; see docs/reference/keys.md',
       ]
     : []
 }

@@ -1,4 +1,4 @@
-/** All keys of a wrangler file, and how Aries supports them. docs/guides/durable-objects.md has a summary. */
+/** All keys of a wrangler file, and how Aries supports them. docs/reference/durable-objects.md has a summary. */
 
 /**
  * `idle`: the key has a meaning only at Cloudflare. `missing`: the key is not supported; the text has the reason or
@@ -37,7 +37,7 @@ const TOP_LEVEL: KeySupports = {
 const INHERITED: KeySupports = {
   name: 'used',
   access: missing(
-    'Cloudflare Access does not protect it here; a route can do that: docs/guides/access.md',
+    'Cloudflare Access does not protect it here; a route can do that: docs/reference/access.md',
   ),
   account_id: 'used',
   assets: 'used',

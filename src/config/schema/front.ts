@@ -233,7 +233,7 @@ export const frontSchema = z
       .boolean()
       .default(false)
       .describe(
-        'Connections with TLS 1.3 and HTTP/1.1 move with their virtual address. Aries then encrypts their records itself, and sends their secrets to the next front. See docs/guides/virtual-addresses.md.',
+        'Connections with TLS 1.3 and HTTP/1.1 move with their virtual address. Aries then encrypts their records itself, and sends their secrets to the next front. See docs/reference/high-availability.md.',
       ),
   })
   .prefault({})

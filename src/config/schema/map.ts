@@ -135,7 +135,7 @@ export const mapSchema = z
       .max(16)
       .optional()
       .describe(
-        'Addresses that the declared fronts share out among themselves, and take over from each other. See docs/guides/virtual-addresses.md.',
+        'Addresses that the declared fronts share out among themselves, and take over from each other. See docs/reference/high-availability.md.',
       ),
   })
   .refine(({ nodes, fronts }) => nodes.length + fronts.length > 0, 'must have a node or a front')

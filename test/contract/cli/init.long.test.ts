@@ -127,7 +127,7 @@ t.test('without a configuration, `aries dev` names `aries init`', async (t) => {
 t.test('the guide shows the files that `aries init` writes', async (t) => {
   const folder = t.testdir({})
   t.match(await aries(['init', 'visits'], { cwd: folder }), { code: 0 })
-  const page = read(ROOT, 'docs/guides/project.md')
+  const page = read(ROOT, 'docs/guides/workers.md')
   const shown = [...page.matchAll(/^```\w+\n(?:\/\/|#) (\w\S+\.\w+)\n(.*?)^```/gms)]
   t.strictSame(
     shown.map(([, name]) => name!).toSorted(),

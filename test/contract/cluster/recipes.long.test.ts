@@ -10,7 +10,7 @@ import { until } from '../../helpers/until.ts'
 import { moveToOther } from './moving.ts'
 
 t.test('a recipe of the guide', async (t) => {
-  const [settings] = manualProject(t, 'docs/guides/recipes.md')
+  const [settings] = manualProject(t, 'docs/reference/recipes.md')
   const { routes, classes } = settings!
   const config = { classes, move: PATIENT_MOVES }
   const cluster = await TestCluster.start({ nodes: 2, routes, config })

@@ -5,7 +5,7 @@ import { text } from 'node:stream/consumers'
 import t from 'tap'
 import { PATIENT, TestCluster } from '../../helpers/cluster.ts'
 
-const page = readFileSync(new URL('../../../docs/guides/tasks.md', import.meta.url), 'utf8')
+const page = readFileSync(new URL('../../../docs/reference/tasks.md', import.meta.url), 'utf8')
 const modules = Array.from(page.matchAll(/^```ts\n(.*?)^```/gms), ([, code]) => code!)
 const NAMES = ['hono', 'express', 'fastify', 'chat', 'events']
 // In the repository, whose packages they import.

@@ -20,7 +20,7 @@ const sources = Object.entries(manifest.exports).map(([name, { types }]) => [
 
 /** Writes the files that the page shows: each names itself in its first line. */
 function writeFiles(folder: string): void {
-  const page = readFileSync(join(ROOT, 'docs/guides/project.md'), 'utf8')
+  const page = readFileSync(join(ROOT, 'docs/guides/workers.md'), 'utf8')
   for (const [, text, name] of page.matchAll(/^```\w+\n((?:\/\/|#) (\S+\.\w+)\n.*?)^```/gms)) {
     mkdirSync(dirname(join(folder, name!)), { recursive: true })
     writeFileSync(join(folder, name!), text!)

@@ -1,7 +1,7 @@
 /**
  * Other parsers behind the engine: what the origin understood must be what the engine meant, or the
  * engine refused. Streams of the corpus, odd ones and damaged ones. Node's own parser, strict and
- * lenient, and in `npm run fuzz` those of nginx and HAProxy.
+ * lenient, and in `npm run bench -- fuzz` those of nginx and HAProxy.
  */
 
 import t, { type Test } from 'tap'

@@ -9,11 +9,11 @@ export type When = (context: Case & Exchange & { readonly ours: Facts }) => unkn
 /** `difference` matches `fact: what the peers do → what Aries does`. */
 type Choice = readonly [page: string, says: string, difference: RegExp, when?: When]
 
-const HEADERS = 'guides/request-headers.md'
-const UPSTREAMS = 'guides/upstreams.md'
+const HEADERS = 'reference/request-headers.md'
+const UPSTREAMS = 'reference/upstreams.md'
 const FAILURES = 'reference/failures.md'
-const FILES = 'guides/files.md'
-const ACCESS = 'guides/access.md'
+const FILES = 'reference/files.md'
+const ACCESS = 'reference/access.md'
 
 const sends =
   (text: string): When =>
@@ -80,9 +80,9 @@ export const CHOICES: readonly Choice[] = [
   [FILES, 'parts of it with `Range`', /^client accept-ranges: none → bytes$/, isFile],
   [FILES, 'The `ETag` is made from the content', /^client etag: ".* → "/, isFile],
   [FILES, 'have `Cache-Control: no-cache`', /^client cache-control: none → no-cache$/, isFile],
-  ['guides/listeners.md', 'percent-encodes them', /^request: (.*)\xc3\xbc(.*) → \1%C3%BC\2$/],
-  ['guides/tls.md', 'A status above 599 becomes 500', /^status: 999 → 500$/, ({ h2 }) => h2],
-  ['guides/tls.md', 'names another host gets 400', /^status: \d+ → 400$/, hasTwoHosts],
+  ['reference/listeners.md', 'percent-encodes them', /^request: (.*)\xc3\xbc(.*) → \1%C3%BC\2$/],
+  ['reference/tls.md', 'A status above 599 becomes 500', /^status: 999 → 500$/, ({ h2 }) => h2],
+  ['reference/tls.md', 'names another host gets 400', /^status: \d+ → 400$/, hasTwoHosts],
   [FAILURES, 'not safe to repeat is never sent twice', /^status: \d+ → 502$/, isWebDav],
   [UPSTREAMS, 'the request is cancelled, also at the upstream', /^attempts: 0 → 1$/, leavesQueue],
   [

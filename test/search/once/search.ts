@@ -1,4 +1,4 @@
-/** The search "once": see docs/reference/searches.md. */
+/** The search "once": see docs/internals/searches.md. */
 import type { Search } from '../search.ts'
 import { type Case, draw, smaller } from './cases.ts'
 import { Play } from './play.ts'

@@ -1,4 +1,4 @@
-/** "Nobody gets what is another's": see docs/reference/searches.md. */
+/** "Nobody gets what is another's": see docs/internals/searches.md. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Outcome, Search, Setting } from '../search.ts'
 import { shorter } from '../shrink.ts'

@@ -1,4 +1,4 @@
-/** `npm run sim:overload`: prints how well a latency target holds in each simulated situation. */
+/** `node test/simulator/overload/main.ts`: prints how well a latency target holds in each simulated situation. */
 import { Command } from 'commander'
 import { countOption } from '../../../loadtest/options.ts'
 import { CASE_NAMES, distributionsOf } from './cases.ts'

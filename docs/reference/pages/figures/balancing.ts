@@ -61,7 +61,7 @@ function summaryOf(results: readonly Result[]): string {
   const more = rows.filter(({ moreFailed }) => moreFailed > 0).length
   const ratios = rows.filter(({ hasRatio }) => hasRatio).map(({ p99 }) => p99)
   return `fails fewer requests than the best of them in ${fewer} of ${rows.length} situations and more in ${more || 'none'}.
-Where both answer 99 %, its p99 is ${rangeOf(ratios, 2)} times the best (median ${quantile(ratios, 0.5).toFixed(2)})`
+Where both serve 99 %, its p99 is ${rangeOf(ratios, 2)} times the best (median ${quantile(ratios, 0.5).toFixed(2)})`
 }
 
 function headlineOf(results: readonly Result[], tuned: readonly Result[]): string {
@@ -72,7 +72,7 @@ function headlineOf(results: readonly Result[], tuned: readonly Result[]): strin
     sentences.push(`With all tuned to the servers (weights, \`maxconn\`, \`retry-on\` and \`proxy_next_upstream\` for them; \`capacity\` and \`retry\` for Aries),
 it ${summaryOf(tuned)}`)
   }
-  return `${sentences.join('.\n')}. See [balancing](docs/reference/balancing.md).`
+  return `${sentences.join('.\n')}.`
 }
 
 function panelOf({ name, title, scores }: Result): Panel {

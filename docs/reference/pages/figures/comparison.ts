@@ -141,7 +141,7 @@ export function otherParts(folder: string): string[] {
     figuresTable([
       ['', 'Aries', 'others'],
       [
-        'durable inserts a second into 1,000 [databases](../guides/sql.md)',
+        'durable inserts a second into 1,000 [databases](../reference/sql.md)',
         cellOf(sql.row, 'perSecond', rough),
         `workerd: ${cellOf(workerd, 'perSecond', rough)}`,
       ],

@@ -17,7 +17,7 @@ const ROOT = join(import.meta.dirname, '../../../..')
 export function figureFiles(folder = join(ROOT, 'docs/figures')): GeneratedFile[] {
   const peers = peersParts(folder)
   const front = frontParts(folder)
-  const { headline, svg, ...balancing } = balancingParts(folder)
+  const { svg, ...balancing } = balancingParts(folder)
   const overload = overloadParts(folder)
   const benchmarks = BENCHMARKS.map(({ name, about, minutes }) => [
     `\`${name}\``,
@@ -26,19 +26,19 @@ export function figureFiles(folder = join(ROOT, 'docs/figures')): GeneratedFile[
   ])
   const checks = CHECKS.map(({ name, about }) => [`\`${name}\``, about])
   return [
-    filled('README.md', { headlines: [...front.headline, ...headline], peers: peers.headline }),
+    filled('README.md', { results: peers.headline }),
     filled('docs/reference/comparison.md', {
       peers: peers.table,
       front: front.table,
       others: otherParts(folder),
     }),
-    filled('docs/reference/chaos.md', { killed: killedParts(folder) }),
-    filled('docs/guides/virtual-addresses.md', { handover: handoverParts(folder) }),
+    filled('docs/internals/chaos.md', { killed: killedParts(folder) }),
+    filled('docs/reference/high-availability.md', { handover: handoverParts(folder) }),
     filled('docs/reference/balancing.md', balancing),
     { file: join(ROOT, 'docs/reference/balancing.svg'), text: svg },
-    filled('docs/guides/overload.md', { results: overload.results }),
-    { file: join(ROOT, 'docs/guides/overload.svg'), text: overload.svg },
-    filled('docs/reference/benchmarks.md', {
+    filled('docs/reference/overload.md', { results: overload.results }),
+    { file: join(ROOT, 'docs/reference/overload.svg'), text: overload.svg },
+    filled('docs/internals/benchmarks.md', {
       list: [
         figuresTable([['benchmark', 'measures', 'minutes'], ...benchmarks]),
         figuresTable([['check', 'what it does'], ...checks]),

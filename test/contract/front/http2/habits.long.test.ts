@@ -1,4 +1,4 @@
-/** What clients of HTTP/2 expect of a server beyond the RFC. `npm run test:clients` tries the clients themselves. */
+/** What clients of HTTP/2 expect of a server beyond the RFC. `node test/http2-clients/main.ts` tries the clients themselves. */
 
 import { once } from 'node:events'
 import { createServer } from 'node:http'
