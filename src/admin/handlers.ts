@@ -3,7 +3,7 @@ import type { IncomingMessage } from 'node:http'
 import type { Readable } from 'node:stream'
 import { formatWorkerId } from '../base/identity.ts'
 import type { KeyRing } from '../config/key-ring.ts'
-import { upstreamNamed } from '../config/upstream-names.ts'
+import { upstreamsNamed } from '../config/upstream-names.ts'
 import type { AdminTerms } from '../wire/admin-connector.ts'
 import type { StreamAnswer } from '../wire/peers.ts'
 import type { FrontDrainReport } from './address-info.ts'
@@ -71,14 +71,16 @@ export function handlersOf(
   { terms, canReadState }: HandlerInit,
 ): Handlers {
   const ofFront = () => upstreams ?? refuse('a node has no upstreams: ask a front')
-  /** The upstream's URL as the configuration spells it. */
-  const knownUpstream = (url: unknown): string =>
-    upstreamNamed(
-      textOf(url, 'the body must name an upstream: {"url":"http://…"}'),
-      ofFront()
-        .list()
-        .map((info) => info.url),
-    )
+  /** Applies to each name that the configuration has for the server. */
+  const drainUpstream = (given: unknown, boundMs: () => number | undefined): UpstreamInfo => {
+    const names = ofFront()
+      .list()
+      .map((info) => info.url)
+    const url = textOf(given, 'the body must name an upstream: {"url":"http://…"}')
+    const [first = url, ...others] = upstreamsNamed(url, names)
+    const infos = [first, ...others].map((name) => ofFront().drain(name, boundMs()))
+    return { ...infos[0]!, inFlight: infos.reduce((sum, { inFlight }) => sum + inFlight, 0) }
+  }
   const addressesOf = (id: string) => {
     if (!addresses || id !== view.self.id) {
       refuse(`"${id}" is not this front: each front is drained through its own admin port`)
@@ -130,9 +132,9 @@ export function handlersOf(
     requests: ({ id }) => requests?.list(id) ?? refuse('a node records no requests: ask a front'),
     drainUpstream: ({ url, boundMs }) => {
       const refusal = `boundMs must be a whole number from 0 to ${BOUND_MS_MAX}`
-      return ofFront().drain(knownUpstream(url), wholeNumberOf(boundMs, refusal, BOUND_MS_MAX))
+      return drainUpstream(url, () => wholeNumberOf(boundMs, refusal, BOUND_MS_MAX))
     },
-    undrainUpstream: ({ url }) => ofFront().drain(knownUpstream(url), undefined),
+    undrainUpstream: ({ url }) => drainUpstream(url, () => undefined),
     drainFront: ({ id, optional }) => addressesOf(id).drain({ isOptional: optional }),
     undrainFront: ({ id }) => {
       addressesOf(id).undrain()

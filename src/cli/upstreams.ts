@@ -4,6 +4,7 @@ import { age, count, harmless, milliseconds, table } from '../admin/text.ts'
 import type { UpstreamInfo } from '../admin/upstream-info.ts'
 import { byBackend } from '../admin/upstream-info.ts'
 import { AriesError } from '../base/errors.ts'
+import { upstreamsNamed } from '../config/upstream-names.ts'
 import { changing, eachFront } from './admin/client.ts'
 import type { ReadOptions } from './terminal/options.ts'
 import { EXIT, print, printJson, remark } from './terminal/output.ts'
@@ -60,8 +61,6 @@ async function untilIdle(
   options: ReadOptions,
   drained: readonly UpstreamAtFront[],
 ): Promise<readonly UpstreamAtFront[]> {
-  // The configuration may spell the URL differently.
-  const names = new Set(drained.map((info) => info.url))
   let infos = drained
   let reported = ''
   while (infos.some(({ inFlight }) => inFlight > 0)) {
@@ -69,7 +68,12 @@ async function untilIdle(
     if (line !== reported) remark(line)
     reported = line
     await sleep(POLL_MS)
-    infos = (await listUpstreams(options)).filter((info) => names.has(info.url))
+    const all = await listUpstreams(options)
+    const names = upstreamsNamed(
+      url,
+      all.map((info) => info.url),
+    )
+    infos = all.filter((info) => names.includes(info.url))
     if (infos.some(({ state }) => state !== 'draining')) {
       throw new AriesError('ARIES_E_UPSTREAM_UNKNOWN', `${url} is no longer draining`)
     }

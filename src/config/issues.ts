@@ -200,14 +200,26 @@ class IssueReader {
     const marks = branches.map((branch) => distinctiveKeys(branch, branches))
     const meant = marks.flatMap((mark, index) => (mark.some((key) => key in value) ? [index] : []))
     const isOneKind = new Set(meant.map((index) => marks[index]![0])).size === 1
-    // Several alternatives may have the same required key. The intended one knows most of the keys.
+    // Several alternatives may have the same required key. The intended one lacks the fewest keys, and knows the most.
     const unfit = (index: number): number =>
       Object.keys(value).filter((key) => !(key in (branches[index]!.properties ?? {}))).length
-    const chosen = isOneKind ? meant.toSorted((a, b) => unfit(a) - unfit(b))[0] : undefined
+    const missing = (index: number): number => marks[index]!.filter((key) => !(key in value)).length
+    const chosen = isOneKind
+      ? meant.toSorted((a, b) => missing(a) - missing(b) || unfit(a) - unfit(b))[0]
+      : undefined
     if (chosen !== undefined) {
-      for (const inner of issue.errors[chosen] ?? []) {
+      const issues = issue.errors[chosen] ?? []
+      // The misspelling of a required key is one mistake, which the missing key reports.
+      const lacksKey = (at: readonly PropertyKey[]): boolean =>
+        issues.some(
+          (each) =>
+            each.path.slice(0, -1).join() === at.join() && valueAt(value, each.path) === undefined,
+        )
+      for (const inner of issues) {
         if (inner.code !== 'unrecognized_keys') this.read(inner, path)
-        else for (const key of inner.keys) if (known.has(key)) this.#wrongKey(path, key)
+        else if (inner.path.length === 0) {
+          for (const key of inner.keys) if (known.has(key)) this.#wrongKey(path, key)
+        } else if (!lacksKey(inner.path)) this.read(inner, path)
       }
       return
     }
@@ -230,8 +242,13 @@ class IssueReader {
       return
     }
     const value = valueAt(this.#document.data, path) as object
-    const marks = branches.flatMap((branch) => distinctiveKeys(branch, branches).slice(0, 1))
-    const mark = marks.find((name) => name in value)
+    const marks = branches.flatMap((branch) => distinctiveKeys(branch, branches))
+    const excludes = (name: string): boolean =>
+      !branches.some(
+        ({ required, properties = {} }) => required?.includes(name) && key in properties,
+      )
+    const present = marks.filter((name) => name in value)
+    const mark = present.find(excludes) ?? present[0]
     this.#document.add([...path, key], `cannot be used with \`${mark}\``, 'key')
   }
 

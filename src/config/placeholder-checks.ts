@@ -8,15 +8,20 @@ import { unknownNames } from './text/path-pattern.ts'
 import { PathRegex } from './text/path-regex.ts'
 import type { KeyPath } from './text/problems.ts'
 
-/** Checks the texts of the route at `at`. Its path may be invalid. */
-export function checkPlaces(document: ConfigDocument, route: Route, at: KeyPath): void {
+/** Checks the texts of the route at `at`. Its path may be invalid. `listHasRest`: another one has a `*`, which is empty here. */
+export function checkPlaces(
+  document: ConfigDocument,
+  route: Route,
+  at: KeyPath,
+  listHasRest: boolean,
+): void {
   const add = (keys: KeyPath, words: Iterable<string>): void => {
     for (const each of words) document.add([...at, ...keys], each)
   }
   const { path } = route
   if ('worker' in route && route.key !== undefined) add(['key'], keyProblems(route.key, path))
-  if ('redirect' in route) add(['redirect'], templateProblems(route.redirect, path))
-  if ('rewrite' in route) add(['rewrite'], templateProblems(route.rewrite ?? '', path))
+  if ('redirect' in route) add(['redirect'], templateProblems(route.redirect, path, listHasRest))
+  if ('rewrite' in route) add(['rewrite'], templateProblems(route.rewrite ?? '', path, listHasRest))
   for (const [keys, text] of plainTexts(route))
     checkPlainText(document, route, [...at, ...keys], text)
 }
@@ -55,7 +60,11 @@ function* keyProblems(key: string, path: string): Generator<string> {
   if (known.includes('*') && /(?<!\\)\*./.test(key)) yield 'has a `*` that is not at the end'
 }
 
-function* templateProblems(template: string, path: string): Generator<string> {
+function* templateProblems(
+  template: string,
+  path: string,
+  listHasRest: boolean,
+): Generator<string> {
   let text = template.replace('//{host}', '//')
   if (isRegexPath(path)) {
     const { groups } = new PathRegex(path)
@@ -66,7 +75,9 @@ function* templateProblems(template: string, path: string): Generator<string> {
     text = text.replace(/\$[1-9]/g, '')
   }
   yield* foreignProblems(text, path)
-  for (const place of unknownNames(template, path)) yield unknown(place, placesIn(path))
+  for (const place of unknownNames(template, path)) {
+    if (place !== '*' || !listHasRest) yield unknown(place, placesIn(path))
+  }
 }
 
 function unknown(place: string, known: readonly string[]): string {

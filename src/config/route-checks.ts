@@ -47,9 +47,9 @@ export async function checkRoutes(
   const seen = new Map<string, KeyPath>()
   const rules: UpstreamRules = new Map()
   const folder = dirname(document.file)
-  for (const { route, path, at } of singleRoutes(document, backends)) {
+  for (const { route, path, at, listHasRest } of singleRoutes(document, backends)) {
     for (const words of patternProblems(route)) document.add(at, words)
-    checkPlaces(document, route, path)
+    checkPlaces(document, route, path, listHasRest)
     const urlRules = checkOptions(document, route, path)
     const same = seen.get(conditionsOf(route))
     if (same === path) document.add(at, 'has a path or host twice; remove one')

@@ -6,19 +6,22 @@ import type { ConfigDocument } from './document.ts'
 import { listOf, nameOfRoute } from './routes.ts'
 import { routeSchema } from './schema/routes.ts'
 import type { Route, WrittenRoute } from './schema.ts'
-import { REGEX_MARK } from './text/key-parts.ts'
+import { hasRest, REGEX_MARK } from './text/key-parts.ts'
 import type { KeyPath } from './text/problems.ts'
 
 /** Leaves out the routes that do not match the schema. `path` leads to the route in the file, and `at` to its path. */
 export function* singleRoutes(
   document: ConfigDocument,
   backends: Backends,
-): Generator<{ route: Route; path: KeyPath; at: KeyPath }> {
+): Generator<{ route: Route; path: KeyPath; at: KeyPath; listHasRest: boolean }> {
   for (const [position, [path, value]] of document.list('routes').entries()) {
     const written = routeSchema.safeParse(value).data
     if (written === undefined) continue
     for (const name of listOf(written.listener)) checkListenerName(document, name, path)
     const resolved = withTarget(written, path, backends)
+    const listHasRest = listOf(written.path).some(
+      (each) => typeof each === 'string' && hasRest(each),
+    )
     let name: string | undefined
     for (const host of [written.host].flat()) {
       for (const [i, pattern] of listOf(written.path).entries()) {
@@ -26,7 +29,7 @@ export function* singleRoutes(
         const route = { ...resolved, path: text, host, position }
         name ??= nameOfRoute(route)
         const at = Array.isArray(written.path) ? [...path, 'path', i] : [...path, 'path']
-        yield { route: { ...route, name }, path, at }
+        yield { route: { ...route, name }, path, at, listHasRest }
       }
     }
   }

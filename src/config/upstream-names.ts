@@ -20,11 +20,13 @@ export function normalUpstream(url: string): string {
   return `${scheme}://${formatAddress(plainHost(host), port)}`
 }
 
-/** Returns the entry of `names` that denotes the upstream `url`, or `url` if there is none. */
-export function upstreamNamed(url: string, names: Iterable<string>): string {
+/** The entry of `names` that denotes the upstream `url`, or else those that its backends have for it: `url#primary`. */
+export function upstreamsNamed(url: string, names: readonly string[]): string[] {
   const normal = normalUpstream(url)
-  for (const name of names) if (name === url || normalUpstream(name) === normal) return name
-  return url
+  const exact = names.filter((name) => normalUpstream(name) === normal)
+  return exact.length > 0
+    ? exact
+    : names.filter((name) => normalUpstream(name.split('#')[0]!) === normal)
 }
 
 type Served = Pick<Config, 'routes' | 'listeners'>

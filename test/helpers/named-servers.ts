@@ -18,6 +18,7 @@ export async function namedServer(t: Teardown, name: string) {
       else {
         response.setHeader('X-Seen', JSON.stringify({ ...headers, url: url!.slice(0, 200) }))
         response.setHeader('Set-Cookie', ['session=1; Path=/; SameSite=None', 'other=2; HttpOnly'])
+        if (url === '/?login') response.setHeader('Location', '/login')
         response.statusCode = Number(headers['x-status'] ?? 200)
         response.end(name)
       }

@@ -1,32 +1,10 @@
 import { z } from 'zod'
 import type { Scope } from '../../route/option.ts'
 import { OPTIONS, type OptionKeys } from '../../route/options/list.ts'
-import {
-  fieldName,
-  fieldValue,
-  fraction,
-  integer,
-  ms,
-  quantity,
-  regex,
-  text,
-  trustable,
-} from './values.ts'
+import * as values from './values.ts'
 
 /** The keys that options add to the routes of a scope. */
 export function optionKeys<On extends Scope>(scope: On): OptionKeys<On> {
-  const values = {
-    z,
-    fieldName,
-    fieldValue,
-    fraction,
-    integer,
-    ms,
-    quantity,
-    regex,
-    text,
-    trustable,
-  }
   const options = OPTIONS.filter(({ on }) => on === scope)
-  return Object.assign({}, ...options.map(({ schema }) => schema(values)))
+  return Object.assign({}, ...options.map(({ schema }) => schema({ z, ...values })))
 }

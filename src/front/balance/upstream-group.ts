@@ -197,7 +197,7 @@ export class UpstreamGroup {
     let isStandby = false
     for (const { upstream } of this.members.toSorted(byPriority)) {
       if (upstream === active) isStandby = true
-      else if (upstream.isDown || isStandby) {
+      else if ((upstream.isDown || isStandby) && upstream.clients !== active?.clients) {
         for (const client of Array.from(upstream.clients))
           if (client.backendName === this.name) client.cut()
       }

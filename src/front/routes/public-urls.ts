@@ -7,6 +7,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { formatAddress } from '../../base/address.ts'
 import { AriesError } from '../../base/errors.ts'
+import { positionOf } from '../../config/routes.ts'
 import { isRegexPath, namesIn } from '../../config/text/key-parts.ts'
 import { fillTemplate, type PathParts, PathPattern } from '../../config/text/path-pattern.ts'
 import { accessRulesOf } from '../../route/options/access.ts'
@@ -107,8 +108,11 @@ export class UrlTable {
     this.#index ??= this.#indexByOrigin()
     const found: (readonly UpstreamRoute[])[] = []
     for (const origin of origins) this.#index.get(origin)?.candidates('', pathOf(target), found)
+    // Of the hosts of one list, that of the request comes first.
+    const rank = ({ urls: { route }, order }: UpstreamRoute): number =>
+      2 * positionOf(route, order) + Number(route.host?.toLowerCase() !== hostOf(head))
     // An earlier route may take the public URL.
-    for (const { urls } of found.flat().sort((a, b) => a.order - b.order)) {
+    for (const { urls } of found.flat().sort((a, b) => rank(a) - rank(b))) {
       const { route } = urls
       const { host, methods = ['GET'] } = route
       const url = host?.startsWith('*') ? undefined : urls.targetFor(target, {}, segments)
@@ -323,7 +327,10 @@ function plainPath({ path }: CompiledRoute): string {
 
 function upstreamUrlsOf(route: RouteOf<'upstreams'>): UpstreamUrls {
   const { rewrite, upstreamHost } = route
-  const path = plainPath(route)
+  // In the list `[/app, /app/*]`, the `*` of a rewrite also belongs to `/app`.
+  const path = rewrite?.endsWith('*')
+    ? plainPath(route).replace(/(?<!\*)\/?$/, '/*')
+    : plainPath(route)
   const servers = serversOf(route)
   const isSecure = servers.some(({ scheme }) => scheme === 'https' || scheme === 'h2')
   const scheme = isSecure ? 'https' : 'http'

@@ -38,7 +38,8 @@ export class Upstream {
   health: TargetHealth = 'healthy'
   /** Its checks have confirmed that it is unhealthy. Unlike `health`, this is the same on all shards. */
   isDown = false
-  readonly clients = new Set<ServerClient>()
+  /** Shared by all names of the server, because a reload may give it another. */
+  clients = new Set<ServerClient>()
   /** When its recovery was last reported. */
   recoveredMs = Number.NEGATIVE_INFINITY
   /** `inFlight` at the last report. */
@@ -63,6 +64,12 @@ export class Upstream {
 
   get id(): string {
     return serverId(this.address)
+  }
+
+  /** The same for all names of the server. */
+  get endpoint(): string {
+    const { socketPath, ips, host, port } = this.address
+    return socketPath ?? `${ips?.[0] ?? host} ${port}`
   }
 
   get healthy(): boolean {
@@ -283,6 +290,12 @@ export class Upstreams {
         consecutive5xx: address.outliers?.consecutive5xx ?? consecutive5xx,
         consecutiveGateway: address.outliers?.consecutiveGateway ?? consecutiveGateway,
       })
+    }
+    for (const same of Map.groupBy(
+      [...before.values(), ...this.#servers.values()],
+      ({ endpoint }) => endpoint,
+    ).values()) {
+      for (const upstream of same) upstream.clients = same[0]!.clients
     }
     const found = Map.groupBy(this.#servers.values(), ({ address }) => address.url)
     const urls = new Map(this.#addresses.map(({ url }) => [url, found.get(url) ?? []]))

@@ -69,6 +69,16 @@ t.test(
     const mistakes: [RegExp, ...Parameters<typeof write>][] = [
       [/none\.yaml: there is no such file/, good, 'map: none.yaml'],
       [
+        /:4:\d+: listeners\[1\]\.health: cannot be used with `backend`/,
+        good,
+        db(''),
+        tcp.replace(' }', ', health: {} }'),
+      ],
+      [
+        /health\.prot: is not a known key; did you mean `port`/,
+        '{ path: /, upstreams: [http://127.0.0.1:1], health: { prot: 1, rise: a } }',
+      ],
+      [
         /:5:\d+: routes\[0\]\.backend: there is no backend ap; did you mean `app`/,
         '{ path: /, backend: ap }',
         app,

@@ -169,6 +169,34 @@ t.test('reloads under load lose nothing, and apply to open connections', async (
   await servedBy(raw, 'a')
 })
 
+t.test('a server that a reload gives a second check is still drained and closed', async (t) => {
+  const a = await namedServer(t, 'a')
+  const primary = {
+    upstreams: [a.tcpUrl],
+    health: { port: a.checkPort, path: '/' },
+    closeWhenDown: true,
+  }
+  const settings = (...names: string[]) => ({
+    ...COMMON,
+    backends: { primary, any: { upstreams: [a.tcpUrl] } },
+    listeners: names.map((backend) => ({ tcp: TCP, backend })),
+  })
+  const front = await sharedFront(settings('primary'))
+  const early = await dial(t, front.port)
+  await early.get('/')
+  await front.reload(settings('primary', 'any'))
+  const other = await dial(t, front.listeners[1]!)
+  await other.get('/')
+  t.equal((await aries(['drain-upstream', a.tcpUrl, '--no-wait', '--admin', front.admin])).code, 0)
+  t.match(await front.upstreams(), [
+    { url: '#primary', state: 'draining' },
+    { url: '#any', state: 'draining' },
+  ])
+  a.isUp = false
+  await early.gone()
+  t.equal((await other.get('/')).body, 'a')
+})
+
 t.test('TCP connections wait for the capacity of a server, and operators see them', async (t) => {
   const a = await namedServer(t, 'a')
   const { front, raw } = await start(both([a], {}, [{ capacity: 2 }]))

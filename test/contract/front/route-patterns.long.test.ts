@@ -74,6 +74,12 @@ t.test('the paths and hosts of lists are one route, with one rate limit', async 
   t.match(await at('x.b.test', '/ws'), 'ARIES_E_RATE_LIMITED')
 })
 
+t.test('a list strips a prefix with and without its slash', async (t) => {
+  await front.renew({ routes: [{ path: ['/app', '/app/*'], rewrite: '/*', upstreams }] })
+  for (const path of ['/app?login', '/app/?login'])
+    t.equal((await front.ask(path)).headers['location'], '/app/login')
+})
+
 t.test('groups of an expression keep their encoding in rewrites and redirects', async (t) => {
   await front.renew({
     routes: [
