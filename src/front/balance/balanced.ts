@@ -391,7 +391,7 @@ export abstract class BalancedPicker implements Picker, BalancedRequest {
 
   #endAttempt(): void {
     if (this.#slot === NO_SLOT) return
-    const { chooser, queues, stats } = this.#balance
+    const { chooser, queues } = this.#balance
     this.ended('')
     if (!this.#isReported) chooser.clientDisconnected(this.#slot, this, cachedNowMs())
     if (this.#isTunnel) chooser.tunnelEnded(this.#slot)
@@ -402,7 +402,7 @@ export abstract class BalancedPicker implements Picker, BalancedRequest {
     }
     if (!this.#hasReleased) this.#balance.capacities?.release(this.#slot)
     this.#slot = NO_SLOT
-    if (stats.queued > 0) queues.advance()
+    if (queues.areInUse) queues.advance()
   }
 }
 

@@ -188,6 +188,10 @@ export class WaitQueues {
     this.#limits = limits
   }
 
+  get areInUse(): boolean {
+    return this.#busy.size > 0
+  }
+
   /** The number of waiting requests, by backend. */
   lengths(): Map<string, number> {
     const lengths = new Map<string, number>()

@@ -14,7 +14,7 @@ import { reset } from '../../net/reset.ts'
 import { attachReader, DirectWriter } from '../../net/sockets.ts'
 import { afterRunning } from '../../net/time.ts'
 import { compileStickiness } from '../../route/options/sticky.ts'
-import type { BoundGroup } from '../balance/backend-picker.ts'
+import type { BoundGroup, UpstreamBalance } from '../balance/backend-picker.ts'
 import type { Balancing } from '../balance/balancing.ts'
 import { ConnectionPicker } from '../balance/connections.ts'
 import { serverDown } from '../forward/failures.ts'
@@ -28,6 +28,7 @@ import type { ListenerAddress, SniRule } from '../listeners/listen.ts'
 import { backendsOfListener } from '../listeners/listen.ts'
 import { RouteMeter } from '../metrics/meters.ts'
 import type { ShardStats } from '../metrics/metrics.ts'
+import { emptyStats } from '../metrics/metrics.ts'
 import type { AttemptFailure } from '../plan/plan.ts'
 import type { Target } from '../plan/target.ts'
 import { connectTimeoutOf } from '../plan/time-limits.ts'
@@ -79,12 +80,15 @@ const UNRECOGNIZED_NAME = Buffer.from([21, 3, 1, 0, 2, 2, 112])
  */
 export class TcpProxy {
   readonly #deps: TcpDeps
+  readonly #balance: UpstreamBalance
   #limits: TcpLimits
   readonly #clients = new ArraySet<Connection>()
   readonly #backends = new WeakMap<CompiledBackend, OpenBackend>()
 
   constructor(deps: TcpDeps, limits: TcpLimits) {
     this.#deps = deps
+    // The metrics of requests leave connections out.
+    this.#balance = { ...deps.balancing.upstreamBalance, stats: emptyStats() }
     this.#limits = limits
   }
 
@@ -176,7 +180,7 @@ export class TcpProxy {
   #forward(client: Connection, compiled: CompiledBackend, outcome: ConnectionOutcome): void {
     const backend = this.#backends.get(compiled) ?? this.#open(compiled)
     const address = plainAddress(client.remoteAddress ?? '')
-    const picker = new ConnectionPicker(this.#deps.balancing.upstreamBalance, backend, address)
+    const picker = new ConnectionPicker(this.#balance, backend, address)
     const forwarding: Forwarding = { client, outcome, backend, picker }
     picker.setOwner({
       onServerDown(_, target) {
