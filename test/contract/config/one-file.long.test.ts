@@ -150,8 +150,7 @@ t.test(
       const from = front.stderr().length
       write(...parts)
       front.kill('SIGHUP')
-      await until('the refusal', () => front.stderr().includes('old one stays', from))
-      t.match(front.stderr().slice(from), says)
+      await t.resolves(until(`a refusal says ${says}`, () => says.test(front.stderr().slice(from))))
     }
     await serves('second')
     write('{ path: *broken')
