@@ -1,6 +1,6 @@
 # yaml-language-server: $schema=./cluster.schema.json
 #
-# The cluster map: the members and their addresses. Every front and node reads and watches this file.
+# The cluster file: the members and their addresses. Every front and node reads and watches this file.
 # To add a node, add a line, increase `epoch`, and start the node with `aries node --id n4`.
 # A node whose line is removed moves its workers to the other nodes and leaves the cluster.
 # `aries check` validates the file.

@@ -75,10 +75,10 @@ groups:
         annotations:
           summary: "Members of {{ $labels.job }} cannot reach {{ $value }} of the {{ $labels.role }}s"
           description: >-
-            A machine or a network has failed, or the map has a member that nobody started.
+            A machine or a network has failed, or the cluster file has a member that nobody started.
             `aries nodes` shows which.
 
-      # Virtual addresses
+      # Virtual IPs
       - alert: AriesAddressNotHeld
         expr: max by (job, address) (aries_front_address_held) == 0
         for: 30s

@@ -94,7 +94,7 @@ export class ClusterView {
     const isFront = this.#membership.members().some((m) => m.id === id)
     throw new AriesError(
       'ARIES_E_NODE_UNKNOWN',
-      `there is no node "${id}"${isFront ? ', only such a front' : ''}; the map has ${nodes.join(', ') || 'no node'}`,
+      `there is no node "${id}"${isFront ? ': it is a front, which has no workers, and can be drained only if it shares a virtual IP' : ''}; the cluster has ${nodes.join(', ') || 'no node'}`,
     )
   }
 

@@ -118,7 +118,7 @@ const PASSWORD_CHALLENGE = 'Basic realm="Aries", charset="UTF-8"'
 /** Why a request is refused: it comes from a web page, or has neither credentials nor a trusted `Host`. */
 function refusalOfPage({ headers }: GuardedRequest, isAuthenticated: boolean): string | undefined {
   if (isAuthenticated && headers.origin === undefined) return undefined
-  return 'the admin API accepts only an IP address, localhost or a host of the map as `Host`, and no web pages'
+  return 'the admin API accepts only an IP address, localhost or a host of the cluster file as `Host`, and no web pages'
 }
 
 function wordsFor(operation: Operation): string {

@@ -85,7 +85,7 @@ export function handlersOf(
     if (!addresses || id !== view.self.id) {
       refuse(`"${id}" is not this front: each front is drained through its own admin port`)
     }
-    return addresses() ?? refuse(`${id} shares no virtual addresses, so there is nothing to drain`)
+    return addresses() ?? refuse(`${id} shares no virtual IPs, so there is nothing to drain`)
   }
   /** Undefined on a node. */
   const front = (): FrontInfo | undefined =>

@@ -57,7 +57,7 @@ export const MEMBER_METRICS: MetricTable<GossipDriver> = [
   [
     {
       name: 'aries_gossip_datagrams_total',
-      help: 'Gossip datagrams: sent and received. Of those received: strange (not from an address of the map) and limited (too many from one member) were not decrypted, refused were decrypted but not used.',
+      help: 'Gossip datagrams: sent and received. Of those received: strange (not from an address of the cluster file) and limited (too many from one member) were not decrypted, refused were decrypted but not used.',
       kind: 'counter',
       labels: ['what'],
     },

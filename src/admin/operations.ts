@@ -120,7 +120,9 @@ export const OPERATIONS = {
     http: 'GET /api/cluster',
     place: 'member',
     does: 'Returns the members with their loads and costs, the routes and notes, as seen by this process.',
-    answers: answer<ClusterInfo>('All members in the map, and all others known from gossip.'),
+    answers: answer<ClusterInfo>(
+      'All members in the cluster file, and all others known from gossip.',
+    ),
     errors: [],
   }),
   status: operation({
@@ -211,7 +213,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
     place: 'member',
     does: 'Returns what workers and tasks printed with `console`. Each node keeps the last 50,000 texts, up to 4 million characters.',
     query:
-      '`worker=<class>/<key>`, `class` or `task`: only what these printed. `limit`: maximum number for each node, 1,000 by default, up to 10,000. `after`: the `next` of an earlier answer; returns the lines that follow it. Without it, returns the newest lines.',
+      '`worker=<class>/<key>`, `class` or `task`: only what these printed. `limit`: maximum number for each node, 1,000 by default, up to 10,000. `after`: the `next` of an earlier response; returns the lines that follow it. Without it, returns the newest lines.',
     answers: answer<LogLines>(
       'The lines of all nodes, oldest first, with the request that was being handled.',
     ),
@@ -518,7 +520,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   drainFront: operation({
     http: 'POST /api/fronts/{id}/drain',
     place: 'member',
-    does: 'Hands the virtual addresses of this front to other fronts, with their connections. It takes none until it is undrained or started again. With `optional`, an address stays if its move would cut slow responses. Available only on the admin port of that front.',
+    does: 'Hands the virtual IPs of this front to other fronts, with their connections. It takes none until it is undrained or started again. With `optional`, an address stays if its move would cut slow responses. Available only on the admin port of that front.',
     answers: answer<FrontDrainReport>(
       'For each address its new holder, and the numbers of the connections that moved and that ended, by kind. If one has a `failure`, the front stays in use.',
     ),
@@ -529,7 +531,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   undrainFront: operation({
     http: 'POST /api/fronts/{id}/undrain',
     place: 'member',
-    does: 'Lets a drained front take virtual addresses again. Available only on the admin port of that front.',
+    does: 'Lets a drained front take virtual IPs again. Available only on the admin port of that front.',
     answers: answer<Empty>('An empty object.'),
     errors: ['ARIES_E_BAD_REQUEST'],
   }),

@@ -14,7 +14,7 @@ const look = async () => {
     else take()
     delete document.body.dataset.away
   } catch {
-    document.body.dataset.away ??= 'no answer since ' + new Date().toLocaleTimeString()
+    document.body.dataset.away ??= 'no response since ' + new Date().toLocaleTimeString()
   }
 }
 const turn = () => look().finally(() => setTimeout(turn, 1000))

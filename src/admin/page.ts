@@ -185,7 +185,7 @@ function addressTable({ fronts }: PageData): Html | undefined {
   })
   if (rows.length === 0) return undefined
   const titles = ['address', 'holder', 'for', 'connections', 'other fronts']
-  return html`<h2>Virtual addresses</h2>${table(titles, rows)}`
+  return html`<h2>Virtual IPs</h2>${table(titles, rows)}`
 }
 
 function routeTable({ routes, fronts }: PageData): Html {
@@ -347,7 +347,7 @@ export function pageText(data: PageData): string {
 <style>${new Html(STYLE)}</style>
 <header>
 <h1>${cluster.cluster}</h1>
-<small>map epoch ${cluster.mapEpoch}, as ${self} sees it</small>
+<small>epoch ${cluster.mapEpoch}, as ${self} sees it</small>
 <form>
 <label><input type="checkbox" id="live" checked> live</label>
 <input type="search" name="contains" placeholder="find workers" aria-label="find workers" value="${query.contains ?? ''}">

@@ -108,7 +108,7 @@ export function wholeNumberOf(
 function cursorOf(text: string): ReadonlyMap<string, number> {
   const entries = [...new URLSearchParams(text)].map(([node, n]) => [node, Number(n)] as const)
   if (entries.every(([, n]) => Number.isSafeInteger(n) && n >= 0)) return new Map(entries)
-  refuse('after must be the `next` of an earlier answer')
+  refuse('after must be the `next` of an earlier response')
 }
 
 function classIn(query: URLSearchParams): string | undefined {

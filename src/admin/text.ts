@@ -335,7 +335,7 @@ export function targetText(route: Route): string {
   if ('worker' in route) return `worker ${moduleName(route.worker)}`
   if ('files' in route) return `files in ${route.files}`
   if ('redirect' in route) return `${route.status} to ${route.redirect}`
-  if ('respond' in route) return `answer ${route.respond.status}`
+  if ('respond' in route) return `respond ${route.respond.status}`
   if (route.backend !== undefined) return `backend ${route.backend}`
   const [first = '', ...others] = route.upstreams.flatMap(urlsOf)
   return others.length === 0 ? first : `${first} and ${others.length} more`

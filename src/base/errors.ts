@@ -14,7 +14,7 @@ const CLIENT_MESSAGES: Partial<Record<ErrorCode, string>> = {
   ARIES_E_MIGRATE_FAILED: 'the state of the worker could not be migrated',
   ARIES_E_DATABASE_FILE: 'the database of the worker cannot be used at the moment',
   ARIES_E_STORE: 'the store is not available; no change was acknowledged',
-  ARIES_E_AUTH_UNAVAILABLE: 'the login cannot be checked at the moment',
+  ARIES_E_AUTH_UNAVAILABLE: 'the credentials cannot be checked at the moment',
   ARIES_E_LATENCY_TARGET: 'the route is overloaded, so the request was not started',
   ARIES_E_INTERNAL: 'internal error in Aries',
 }
@@ -53,13 +53,13 @@ const rows = {
   // Configuration and start-up (exit code 78).
   ARIES_E_CONFIG: {
     status: 500,
-    means: 'The configuration or the map is not valid. No part of it was applied.',
+    means: 'The configuration or the cluster file is not valid. No part of it was applied.',
     todo: 'Correct what the message names, then run `aries check`.',
   },
   ARIES_E_PORT_IN_USE: {
     status: 500,
     means: 'Another process already listens on an address from the configuration.',
-    todo: 'Stop the other process, or use another port.',
+    todo: 'Stop the other process, or use another port. If that process is Aries, `aries status` shows it. A second front without a cluster file needs its own `admin.port` and `gossip.port`.',
   },
   // The command line (exit code 2).
   ARIES_E_USAGE: {
@@ -81,7 +81,7 @@ const rows = {
   ARIES_E_NO_ROUTE: {
     status: 404,
     means: 'No route of the configuration matches the request.',
-    todo: 'Check the path, or add a route to config/aries.yaml.',
+    todo: 'Check the path, or add a route to the configuration. `aries check` lists the routes.',
   },
   ARIES_E_NO_FILE: {
     status: 404,
@@ -148,18 +148,18 @@ const rows = {
   ARIES_E_NO_TARGET: {
     status: 503,
     means: 'No target of the route can accept the request at the moment.',
-    todo: 'Retry after `Retry-After`. `aries status` shows the state of the targets.',
+    todo: 'Retry after `Retry-After`. `aries upstreams` shows why servers are out, and `aries status` why nodes are.',
   },
   ARIES_E_BAD_GATEWAY: {
     status: 502,
     means:
       'The target closed the connection or sent an invalid HTTP response. The request was not applied twice.',
-    todo: 'Retry, and check the log of the target.',
+    todo: 'Check the target and its log. `aries explain --request ID` names it.',
   },
   ARIES_E_DESTINATION: {
     status: 502,
     means:
-      'A `MOVE` or `COPY` of WebDAV names a `Destination` whose route leads to another server, or requires another login. Nothing was sent.',
+      'A `MOVE` or `COPY` of WebDAV names a `Destination` whose route leads to another server, or requires other authentication. Nothing was sent.',
     todo: 'Download the resource and upload it there, as most clients do by themselves.',
   },
   ARIES_E_PROCESS_DIED: {
@@ -192,7 +192,8 @@ const rows = {
   },
   ARIES_E_LOGIN_REQUIRED: {
     status: 401,
-    means: 'The route requires a login (`auth`), and the request has no valid password or token.',
+    means:
+      'The route requires authentication (`auth`), and the request has no valid password or token.',
     todo: 'Send a user name and a password, or a valid token, in `Authorization`. The message gives the reason.',
   },
   ARIES_E_CLAIM_MISSING: {
@@ -398,7 +399,7 @@ const rows = {
   // Cluster operations.
   ARIES_E_NODE_UNKNOWN: {
     status: 404,
-    means: 'The map has no node with this id.',
+    means: 'The cluster file has no node with this id.',
     todo: 'List the nodes with `aries nodes`.',
   },
   ARIES_E_REQUEST_UNKNOWN: {
@@ -419,7 +420,7 @@ const rows = {
   },
   ARIES_E_JOIN_REFUSED: {
     status: 403,
-    means: 'A member that is not in the map tried to join, and a node refused it.',
+    means: 'A member that is not in the cluster file tried to join, and a node refused it.',
     todo: 'The message gives the reason; see docs/reference/joining.md.',
   },
   ARIES_E_NO_NODE: {
@@ -467,7 +468,7 @@ const rows = {
   ARIES_E_ADMIN_UNREACHABLE: {
     status: 503,
     means: 'No front or node responds at the admin address.',
-    todo: 'Start the cluster with `aries dev`, or set another address with `--admin`.',
+    todo: 'Start the cluster with `aries dev`, or a load balancer with `aries front`. If it runs elsewhere, name its admin port with `--admin host:port`.',
   },
   ARIES_E_INTERNAL: {
     status: 500,

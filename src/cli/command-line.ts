@@ -5,6 +5,7 @@ import { findConfig } from '../config/find.ts'
 import { buildProgram } from './program.ts'
 import { type ConfigOptions, mapFileOf } from './terminal/options.ts'
 import { EXIT, fail } from './terminal/output.ts'
+import { usageMessage } from './terminal/usage.ts'
 
 const ANOTHER_WAY = '`--admin host:port` or ARIES_ADMIN selects a cluster without these files'
 
@@ -31,8 +32,7 @@ export async function commandLine(args: readonly string[]): Promise<number> {
     if (thrown.exitCode === 0) return EXIT.ok
     // Commander has printed the help.
     if (thrown.code === 'commander.help') return EXIT.usage
-    const message = thrown.message.replace(/^error: /, '').replace('\n', ' ')
-    return fail(new AriesError('ARIES_E_USAGE', message), json)
+    return fail(new AriesError('ARIES_E_USAGE', usageMessage(thrown, args)), json)
   }
 }
 

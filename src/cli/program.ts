@@ -50,7 +50,7 @@ class AriesCommand extends Command {
 export function buildProgram(exit: (code: number) => void = () => {}): Command {
   const program = new AriesCommand('aries', exit)
     .description(
-      'A clustered internet server: sends every request to the node where it costs least.',
+      'A reverse proxy and load balancer, and a cluster that runs tasks and stateful workers.',
     )
     .version(VERSION, '-V, --version', 'print the version')
     .helpOption('-h, --help', 'print this help')
@@ -75,27 +75,30 @@ export function buildProgram(exit: (code: number) => void = () => {}): Command {
 }
 
 const AFTER = `
-Commands use the cluster of \`config/aries.yaml\` or a wrangler file in this folder or
-above, at its first member that answers. Without one, they use ${ADMIN_DEFAULT}. Commands that change a cluster print its name first.
+To begin: \`aries proxy\` for a load balancer, \`aries init\` for workers (docs/guides/quick-start.md).
+
+Commands use the cluster of the nearest \`config/aries.yaml\` or wrangler file, or of \`./aries.yaml\`,
+at its first member that responds. Without one, they use ${ADMIN_DEFAULT}.
+Commands that change a cluster print its name first.
 Exit codes: 0 success, 1 refused or failed, 2 wrong usage, 78 invalid configuration.
 Environment: ARIES_ADMIN, ARIES_CLUSTER_KEY (default: the key of the configuration), ARIES_CONFIG, ARIES_ENVIRONMENT_FILE (values for the variables of the configuration, read again when they change), ARIES_WARM_UP (off: members skip their warm-up), ARIES_LOG (a log level; debug also prints stack traces), NO_COLOR.`
 
 const CONFIG = new Option(
   '--config <file>',
-  'configuration file (default: config/aries.yaml or a wrangler file in this folder or above)',
+  'configuration file (default: the nearest config/aries.yaml or wrangler file, or ./aries.yaml)',
 ).env('ARIES_CONFIG')
-const MAP = new Option('--map <file>', 'map file, in place of the one in the configuration')
+const MAP = new Option('--map <file>', 'cluster file, in place of the one in the configuration')
 const ENVIRONMENT = new Option(
   '-e, --env <name>',
   'environment of the project in the wrangler file',
 ).env('CLOUDFLARE_ENV')
 const BIND = new Option(
   '--bind <address>',
-  'IP address to listen on, in place of the one in the map',
+  'IP address to listen on, in place of the one in the cluster file',
 ).env('ARIES_BIND')
 const ADVERTISE = new Option(
   '--advertise <address>',
-  'IP address at which other members reach this one, in place of the host in the map',
+  'IP address at which other members reach this one, in place of the host in the cluster file',
 ).env('ARIES_ADVERTISE')
 const JSON_OPTION = new Option('--json', 'print JSON, including errors')
 
@@ -110,18 +113,25 @@ a folder with a wrangler file, creates only the configuration that runs its proj
   command(program, 'dev', 'start the whole configured cluster on this machine')
     .addOption(CONFIG)
     .addOption(ENVIRONMENT)
-    .option('--nodes <n>', 'number of nodes, in place of those in the map', countOption(100))
+    .option(
+      '--nodes <n>',
+      'number of nodes, in place of those in the cluster file',
+      countOption(100),
+    )
     .option('--no-restart', 'do not restart processes that crashed')
     .example('aries dev --nodes 5')
     .runs(async () => (await import('./dev/dev.ts')).dev)
-  command(program, 'front', 'run one front in the foreground')
+  command(program, 'front', 'run one front (reverse proxy) in the foreground')
     .addOption(CONFIG)
     .addOption(MAP)
     .addOption(ENVIRONMENT)
     .option('--id <id>', 'id of the front', 'f1')
     .addOption(BIND)
     .addOption(ADVERTISE)
-    .option('--ports <gossip,admin>', 'with --advertise: join if the map does not have the front')
+    .option(
+      '--ports <gossip,admin>',
+      'with --advertise: join if the cluster file does not have the front',
+    )
     .example('aries front --id f1')
     .runs(async () => (await frontCode(() => import('./members/front.ts'))).front)
   command(program, 'node', 'run one node in the foreground')
@@ -133,27 +143,27 @@ a folder with a wrangler file, creates only the configuration that runs its proj
     .addOption(ADVERTISE)
     .option(
       '--ports <gossip,data,admin>',
-      'with --advertise: join if the map does not have the node',
+      'with --advertise: join if the cluster file does not have the node',
     )
-    .option('--speed <factor>', 'with --ports: speed of its cores, as in the map')
-    .option('--join <address>', '--advertise for a node that is not in the map')
+    .option('--speed <factor>', 'with --ports: speed of its cores, as in the cluster file')
+    .option('--join <address>', '--advertise for a node that is not in the cluster file')
     .example('aries node --id n4')
     .runs(async () => (await memberCode(() => import('./members/node.ts'))).node)
   command(program, 'proxy', 'balance HTTP requests over upstreams, without a configuration file')
     .argument('<listen>', 'address for clients: host:port, or :port for this machine only')
     .argument('<upstream...>', 'URLs of the upstreams')
-    .option('--health <path>', 'check upstreams at this path, which must answer with 200 to 399')
+    .option('--health <path>', 'check upstreams at this path, which must respond with 200 to 399')
     .option(
       '--latency-target <time>',
       'under overload, refuse what would take longer, such as 500ms',
     )
-    .option('--sticky', 'keep each client at one upstream, by a cookie')
+    .option('--sticky', 'sticky sessions: keep each client at one upstream, by a cookie')
     .option('--upstream-host <host>', 'Host header for the upstreams, or `upstream` for their own')
     .option('--cert <file>', 'accept HTTPS with this certificate and its chain (PEM)')
     .option('--key <file>', 'private key of the certificate (PEM)')
     .notes(`
 Runs one front in the foreground. It prints the address of its admin API, for \`aries upstreams\` and
-the other commands. For more than one route, use a configuration: docs/reference/upstreams.md.`)
+the other commands. For more than one route, use a configuration: docs/guides/load-balancing.md.`)
     .example('aries proxy :8080 http://127.0.0.1:3000 http://127.0.0.1:3001')
     .runs(async () => (await frontCode(() => import('./members/proxy.ts'))).proxy)
 }
@@ -174,7 +184,7 @@ async function memberCode<T>(load: () => Promise<T>): Promise<T> {
 }
 
 function addReading(program: AriesCommand): void {
-  command(program, 'check', 'check the configuration and the map')
+  command(program, 'check', 'check the configuration and the cluster file')
     .addOption(CONFIG)
     .addOption(MAP)
     .addOption(ENVIRONMENT)
@@ -279,7 +289,7 @@ Closes the connections of its clients. Replies by Idempotency-Key are kept until
 request begins a new worker. \`aries checkpoint\` saves the state first.`)
     .example('aries delete counter/a --yes')
     .runs(async () => (await import('./worker-commands.ts')).deleteWorker)
-  reading(program, 'checkpoint', 'save the committed state of a worker to a file while it serves')
+  reading(program, 'checkpoint', 'back up the state of workers while they serve')
     .addArgument(workerArgument().argOptional())
     .option('--output <file>', 'write to this file, not to standard output')
     .option('--all', 'save all workers, each to a file in the folder of --output')
@@ -301,7 +311,7 @@ stops at the first failure, and workers that have not moved stay on the old code
 running, it waits for it.`)
     .example('aries deploy')
     .runs(async () => (await import('./deploy/deploy.ts')).deploy)
-  reading(program, 'restart', 'restart nodes and fronts without losing requests')
+  reading(program, 'restart', 'restart members without losing requests (rolling upgrade)')
     .argument(
       '[member...]',
       'ids of nodes and fronts (default: all live nodes, and fronts that share addresses)',
@@ -311,7 +321,7 @@ For a new version of Aries or Node.js, or settings that need a restart. Each nod
 must be ready again before the next one restarts. Ctrl-C cancels and leaves the current node in use.
 Workers that no other node can take stay: their clients stay connected and wait until the node is back.
 A front hands its listening sockets to a new process, and its clients move to that process: see
-docs/reference/front-restart.md. One with virtual addresses is drained first, if another can take them.`)
+docs/reference/front-restart.md. One with virtual IPs is drained first, if another can take them.`)
     .example('aries restart n1 f1')
     .runs(async () => (await import('./restart.ts')).restart)
   command(program, 'adopt-store', 'assign the configured store to the configured cluster')
@@ -337,7 +347,7 @@ member needs its key in a key file (\`keyFile:\` in the configuration). If the c
 interrupted, run it again.`)
     .example('aries keys rotate')
     .runs(async () => (await import('./keys.ts')).keysRotate)
-  reading(program, 'drain', 'move all workers off a node, or all virtual addresses off a front')
+  reading(program, 'drain', 'move all workers off a node, or all virtual IPs off a front')
     .argument('<node>', 'id of the node or front')
     .notes(`
 Nothing new is placed there until \`aries undrain\`. The connections of a front move with its addresses
@@ -493,7 +503,7 @@ function reading(program: AriesCommand, name: string, description: string): Arie
     .addOption(
       new Option('--admin <host:port>', 'admin API of any front or node')
         .env('ARIES_ADMIN')
-        .default(ADMIN_DEFAULT, 'from config/aries.yaml')
+        .default(ADMIN_DEFAULT, 'from the configuration')
         .argParser(address),
     )
     .addOption(JSON_OPTION)

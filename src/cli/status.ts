@@ -80,14 +80,14 @@ function statusText(cluster: ClusterInfo, members: readonly NodeStatusInfo[]): s
   const addresses = addressRows(members)
   const latencyTargets = latencyTargetRows(members)
   return [
-    `cluster ${cluster.cluster}, map epoch ${mapEpoch}: ${total}, ${ready} ready`,
+    `cluster ${cluster.cluster}, epoch ${mapEpoch}: ${total}, ${ready} ready`,
     '',
     membersTable(cluster.members, members),
     ...(addresses.length === 0 ? [] : ['', table(ADDRESSES, addresses)]),
     '',
     table(ROUTES, cluster.routes),
     ...(latencyTargets.length === 0 ? [] : ['', table(LATENCY_TARGETS, latencyTargets)]),
-    ...(notes.length === 0 ? [] : ['', bold('NOTES'), ...new Set(notes.map(noteLine))]),
+    ...(notes.length === 0 ? [] : ['', bold('WARNINGS'), ...new Set(notes.map(noteLine))]),
   ].join('\n')
 }
 

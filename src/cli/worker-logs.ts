@@ -51,7 +51,11 @@ export async function workerLogs(options: WorkerLogsOptions): Promise<void> {
       }
       for (const node of missed) remark(`… ${node} no longer keeps some of the lines in between`)
       for (const node of silent) printOnce(`${node} did not answer; its lines are missing`)
-      if (isFirst && lines.length === 0 && !follow) remark('nothing was printed')
+      if (isFirst && lines.length === 0 && !follow) {
+        remark(
+          'nothing was printed by workers or tasks; fronts and nodes log to their standard error',
+        )
+      }
       after = next
     } while (follow)
   })

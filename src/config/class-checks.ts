@@ -86,7 +86,7 @@ function checkNode(
   { nodes }: KnownNames,
 ): void {
   if (nodes === undefined || nodes.includes(node)) return
-  document.add(path, `${node} is not a node of the map; ${hint(node, nodes, 'node')}`)
+  document.add(path, `${node} is not a node of the cluster file; ${hint(node, nodes, 'node')}`)
 }
 
 function hint(name: string, known: Iterable<string>, what: string): string {

@@ -2,11 +2,19 @@
 import { z } from 'zod'
 import { suggest } from '../base/suggest.ts'
 import type { ConfigDocument } from './document.ts'
+import { adviceForKey } from './misplaced-keys.ts'
 import { units } from './schema/values.ts'
 import type { KeyPath } from './text/problems.ts'
 import { formatQuantity, quantityForms, type Unit } from './text/units.ts'
 
 // Hints for values of the wrong type that come from a common mistake.
+
+/** Sections that people try to switch on with `true` or a path. */
+const EXAMPLES = new Map<unknown, string>([
+  ['health', '{ path: /ready }'],
+  ['sticky', '{ cookie: srv }'],
+  ['accessLog', '{ file: stdout }'],
+])
 
 /** The hint, with `; ` before it. `wanted`: the types that zod expects. */
 function hintFor(
@@ -26,6 +34,8 @@ function hintFor(
   }
   if (expected === 'array') return '; write it between `[` and `]`'
   const isYes = value === true || (typeof value === 'string' && /^(?:yes|on|y)$/i.test(value))
+  const example = isKeys ? EXAMPLES.get(path.at(-1)) : undefined
+  if (example && (isYes || String(value).includes('/'))) return `; write it like \`${example}\``
   if (isKeys && isYes) return '; write its keys, or `{}` if it needs none'
   if (typeof value !== 'string') return ''
   if (expected === 'boolean' && (isYes || /^(?:no|off|n)$/i.test(value))) {
@@ -270,7 +280,8 @@ class IssueReader {
       : meant
         ? `did you mean \`${meant}\`?`
         : `known are ${[...new Set(known)].map((name) => `\`${name}\``).join(', ')}`
-    this.#document.add([...path, key], `is not a known key; ${hint}`, 'key')
+    const advice = section ? undefined : adviceForKey([...path, key])
+    this.#document.add([...path, key], `is not a known key; ${advice ?? hint}`, 'key')
   }
 }
 

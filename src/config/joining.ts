@@ -13,9 +13,10 @@ export function joinProblem(
 ): string | undefined {
   const { id, host } = node
   if (!map.join)
-    return `the map (epoch ${map.epoch}) does not allow members to join; it has no \`join\` section`
+    return `the cluster file (epoch ${map.epoch}) does not allow members to join; it has no \`join\` section`
   const members = [...map.nodes, ...map.fronts]
-  if (members.some((member) => member.id === id)) return `the map already has a member "${id}"`
+  if (members.some((member) => member.id === id))
+    return `the cluster file already has a member "${id}"`
   if (isIP(host) === 0 || isWildcard(host)) {
     return `"${host}" is not the IP address of a machine, which all members need to reach the node`
   }

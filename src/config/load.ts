@@ -31,6 +31,9 @@ import { formatFile, type KeyPath, Problems } from './text/problems.ts'
 import { withUpstreamNames } from './upstream-names.ts'
 import { UserFiles } from './user-files.ts'
 
+const NO_CLUSTER_FILE =
+  'there is no such file; tasks and workers run on nodes, which this cluster file has to list; see docs/guides/workers.md'
+
 interface LoadOptions {
   /** Overrides the map file that the configuration names. */
   readonly mapFile?: string
@@ -57,11 +60,13 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
   const problems = new Problems(configFile)
   const folder = dirname(configFile)
 
-  const read = async (path: string): Promise<ConfigDocument | undefined> => {
+  const read = async (path: string, absence?: string): Promise<ConfigDocument | undefined> => {
     options.fingerprints?.set(path, await fileFingerprint(path))
     const text = options.texts?.get(path)
-    if (text === undefined) return ConfigDocument.read(path, env, problems)
-    return ConfigDocument.parse(path, text, undefined, problems)
+    if (text !== undefined) return ConfigDocument.parse(path, text, undefined, problems)
+    if (absence === undefined) return ConfigDocument.read(path, env, problems)
+    problems.addAt(path, undefined, absence)
+    return undefined
   }
   const document = await read(configFile)
   if (document === undefined) throw problems.toError()
@@ -76,7 +81,8 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
     ? standaloneMap(document, mapFile, problems, valid ?? {})
     : undefined
   if (standalone === undefined) refuseStandalonePorts(document)
-  const mapDocument = standalone ?? (await read(mapFile))
+  const isNeeded = mayStandAlone && standalone === undefined && named === undefined
+  const mapDocument = standalone ?? (await read(mapFile, isNeeded ? NO_CLUSTER_FILE : undefined))
   const map = mapDocument && validate(mapSchema, mapDocument)
   const backends = new Backends(document)
   const userFiles = new UserFiles(document)
@@ -288,9 +294,9 @@ function checkNodeless(document: ConfigDocument, mapFile: string): void {
 }
 
 function machinesWords(machines: readonly string[]): string {
-  return `SQLite works on one machine only, and the nodes of the map are on several (${machines.join(', ')}); use PostgreSQL: \`store: postgres://user:password@host/db\``
+  return `SQLite works on one machine only, and the nodes of the cluster file are on several (${machines.join(', ')}); use PostgreSQL: \`store: postgres://user:password@host/db\``
 }
 
 function exposedWords(host: string): string {
-  return `the map binds ${host}, which other machines can reach, but no key is set; set one (\`key: \${ARIES_CLUSTER_KEY}\`, made with \`openssl rand -base64 32\`) or use only 127.0.0.1`
+  return `the cluster file binds ${host}, which other machines can reach, but no key is set; set one (\`key: \${ARIES_CLUSTER_KEY}\`, made with \`openssl rand -base64 32\`) or use only 127.0.0.1`
 }

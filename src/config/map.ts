@@ -92,7 +92,10 @@ function checkVirtualAddresses(
   }
   if (list.length === 0) return false
   if (document.list('fronts').length === 0) {
-    document.add(['virtualAddresses'], 'needs fronts in the map: those that join hold none')
+    document.add(
+      ['virtualAddresses'],
+      'needs fronts in the cluster file: those that join hold none',
+    )
   }
   for (const { host, path } of fronts) {
     const first = fronts.find((each) => plainHost(each.host) === plainHost(host))!
@@ -132,7 +135,7 @@ export function mapRefusal(before: ClusterMap, after: ClusterMap): string | unde
     return `epoch ${after.epoch} is older than the active epoch ${before.epoch}; raise it to ${before.epoch + 1}`
   }
   if (after.epoch === before.epoch && JSON.stringify(after) !== JSON.stringify(before)) {
-    return `the map has changed but its epoch is still ${before.epoch}; raise it to ${before.epoch + 1}`
+    return `the cluster file has changed but its epoch is still ${before.epoch}; raise it to ${before.epoch + 1}`
   }
   return undefined
 }

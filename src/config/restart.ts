@@ -30,7 +30,7 @@ export function restartNote(
   // A member that is removed from the map stops by itself.
   const own = entry(current)
   if (own !== undefined && !isDeepStrictEqual(entry(started), own))
-    changed.push('its entry in the map')
+    changed.push('its entry in the cluster file')
   if (changed.length === 0) return undefined
   return `changed in the configuration, takes effect after a restart of this ${role}: ${changed.join(', ')}`
 }

@@ -71,7 +71,7 @@ const SERVING_METRICS: Table = [
 ]
 
 const ADDRESS_METRICS: MetricTable<VirtualAddresses> = [
-  ofAddresses('held', '1 while this front holds the virtual address.', ({ holder }, self) =>
+  ofAddresses('held', '1 while this front holds the virtual IP.', ({ holder }, self) =>
     Number(holder === self),
   ),
   ofAddresses(
@@ -92,7 +92,7 @@ const ADDRESS_METRICS: MetricTable<VirtualAddresses> = [
   [
     {
       name: 'aries_front_address_takeovers_total',
-      help: 'Virtual addresses that this front has taken because they had no holder.',
+      help: 'Virtual IPs that this front has taken because they had no holder.',
       kind: 'counter',
     },
     ({ counts }) => counts.takeovers,

@@ -391,7 +391,7 @@ export class Gossip implements GossipDriver {
 /** Throws `ARIES_E_CONFIG` if a member of `cluster` cannot use the map. */
 export function checkCluster(map: ClusterMap, cluster: string): void {
   if (map.cluster === cluster) return
-  const message = `the map is of cluster "${map.cluster}", this member is of "${cluster}"`
+  const message = `the cluster file is of cluster "${map.cluster}", this member is of "${cluster}"`
   throw new AriesError('ARIES_E_CONFIG', message)
 }
 

@@ -308,7 +308,7 @@ export function ownPlace(
   const { map, joining, own } = init
   const places = [...placesOf(map), ...(joining ? [joinedPlace(joining)] : [])]
   const place = places.find((each) => each.id === id && each.role === role)
-  if (!place) throw new AriesError('ARIES_E_CONFIG', `the map has no ${role} "${id}"`)
+  if (!place) throw new AriesError('ARIES_E_CONFIG', `the cluster file has no ${role} "${id}"`)
   return withOwnAddress(place, own ?? {})
 }
 

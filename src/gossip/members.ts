@@ -125,7 +125,7 @@ export class Members {
     this.joined = new JoinedMembers(deps, init)
     if (init.joining) this.#table.join(init.joining, init.nowMs, true)
     const self = this.#table.get(init.selfId)
-    if (!self) throw new RangeError(`the map has no member "${init.selfId}"`)
+    if (!self) throw new RangeError(`the cluster file has no member "${init.selfId}"`)
     this.#own = init.own
     if (!self.joined) self.address = init.own?.advertise
     this.self = self

@@ -7,7 +7,7 @@ export function gossipNotes(
   { epoch }: ClusterMap,
 ): string[] {
   const { others } = mapCensus
-  const otherMap = `${others.join(', ')}: different map with the same epoch ${epoch}; give all members the same map file, with a higher epoch`
+  const otherMap = `${others.join(', ')}: different cluster file with the same epoch ${epoch}; give all members the same cluster file, with a higher epoch`
   return [
     ...(others.length > 0 ? [otherMap] : []),
     ...unreadable.map(

@@ -81,9 +81,12 @@ export class Joiner {
     const isKnown = this.#seeds().some(isSeen)
     try {
       if (!isKnown && (await this.#join()))
-        this.#log.warn('no node of the map was reachable: joined again')
+        this.#log.warn('no node of the cluster file was reachable: joined again')
     } catch (error) {
-      this.#log.warn({ err: error }, 'no node of the map is reachable, and joining again failed')
+      this.#log.warn(
+        { err: error },
+        'no node of the cluster file is reachable, and joining again failed',
+      )
     }
     this.watch()
   }

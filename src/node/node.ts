@@ -192,7 +192,7 @@ export class Node {
         minority && `${minority}: it accepts no new workers and keeps serving its own`,
       ],
       // The notes about the cluster name the members.
-      lastNotes: [hasOtherMap && 'it accepts no new workers until the maps are the same'],
+      lastNotes: [hasOtherMap && 'it accepts no new workers until the cluster files are the same'],
       requestsPerSecond: children.requestsPerSecond,
       runningJobs: jobs.counts.running,
       processes: [...children.infos, ...jobs.infos],

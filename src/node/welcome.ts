@@ -66,7 +66,8 @@ function refusal(
   const neighbour = others.find((member) => sharesPort(member, node))
   if (neighbour) return `${neighbour.id} uses one of its ports on ${node.host}`
   const joined = others.filter((member) => member.joined).length
-  if (joined >= map.join!.max) return `${joined} joined already, and the map allows no more`
+  if (joined >= map.join!.max)
+    return `${joined} joined already, and the cluster file allows no more`
   return undefined
 }
 

@@ -166,7 +166,7 @@ export class Peers<Calls extends Record<keyof Calls, { params: unknown; result: 
   #memberOf(node: string): KnownMember {
     const member = this.#membership.member(node)
     if (member?.role === 'node') return node === this.#membership.selfId ? asLocal(member) : member
-    throw new AriesError('ARIES_E_NODE_UNKNOWN', `there is no node "${node}" in the map`)
+    throw new AriesError('ARIES_E_NODE_UNKNOWN', `there is no node "${node}" in the cluster file`)
   }
 
   #failure({ id, host, dataPort }: AskedNode, thrown: unknown, timeoutMs: number): AriesError {

@@ -50,7 +50,7 @@ const closed: readonly Route[][] = [
 
 t.test('names requests that get past a login by another route', async (t) => {
   for (const [route, way, requests] of gaps) {
-    const words = `routes[0] (${route.path}) requires a login, but routes[1] (${way.path}) leads to the same place without that, for requests ${requests}`
+    const words = `routes[0] (${route.path}) requires authentication, but routes[1] (${way.path}) leads to the same place without that, for requests ${requests}`
     t.strictSame(gapWarnings({ routes: [route, way] }), [words])
   }
   const before = { ...rest, headers: { beta: '1' } }
@@ -61,7 +61,7 @@ t.test('names requests that get past a login by another route', async (t) => {
   ])
   const either = { ...admin, allow: ['10.0.0.0/8'], satisfy: 'any' as const }
   t.match(gapWarnings({ routes: [{ ...either, methods: ['GET'] }, rest] }), [
-    /requires a login or an address.* by POST$/,
+    /requires authentication or an address.* by POST$/,
   ])
   t.same(
     gapWarnings({

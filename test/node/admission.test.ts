@@ -118,7 +118,7 @@ t.test('refuses members that conflict with the map or each other', async (t) => 
   await t.rejects(ask([], { cluster: 'prod' }), refused(/this is cluster test, not prod/))
   await t.rejects(ask([], { id: 'n1' }), refused(/already has a member "n1"/))
   const two = [joined('x2', 21), joined('x3', 31)]
-  await t.rejects(ask(two), refused(/2 joined already, and the map allows no more/))
+  await t.rejects(ask(two), refused(/2 joined already, and the cluster file allows no more/))
   t.match(await ask([two[0]!, joined('x3', 31, { state: 'left' })]), { id: 'x1' })
   await t.rejects(ask([joined('x2', 13)]), refused(/x2 uses one of its ports/))
   await t.rejects(ask([joined('x1', 51, { boot: 200 })]), refused(/x1 already runs at 10.0.0.9:52/))

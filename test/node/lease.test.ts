@@ -80,7 +80,7 @@ t.test('a large commit of another process does not end the lease', async (t) => 
     await store.holds!('n1', 1)
   }
   t.strictSame(events, ['granted 1'])
-  t.match(lease.trouble, /no answer/, 'it is told all the same')
+  t.match(lease.trouble, /no response/, 'it is told all the same')
   db.exec('ROLLBACK')
   await until('it is renewed', () => lease.trouble === undefined)
   t.equal(lease.incarnation, 1)
@@ -103,7 +103,7 @@ t.test('a missing answer does not extend the lease', async (t) => {
   const lease = leaseOf(slow, told)
   await lease.start()
   await until('the store is seen to be late', () => lease.trouble !== undefined)
-  t.match(lease.trouble, /no answer for \d+ ms/)
+  t.match(lease.trouble, /no response for \d+ ms/)
   await until('the lease is lost', () => told.includes('lost'))
   answer(true)
   await until('it registers anew', () => told.length >= 3)

@@ -1,4 +1,4 @@
-/** All that `npm run test:promises` excuses. An entry that is not needed fails, too. */
+/** All that `npm run test:promises` excuses. A difference that is not found fails, too. */
 
 interface Difference {
   readonly why: string
@@ -126,6 +126,29 @@ export const DIFFERENCES: readonly Difference[] = [
     why: '0.2.0 starts the upstreams of the demo only if `dev.upstreams` lists them.',
     where: { '0.1.0 test/cli/dev.test.ts': [49, 60, 120, 123, 126] },
   },
+]
+
+/**
+ * Wording for people that 0.5.0 has changed, as old tests quote it. They run with the new wording, so the rest of each
+ * assertion still counts.
+ */
+export const REWORDED: readonly (readonly [before: string, now: string])[] = [
+  [', map epoch ', ', epoch '],
+  ['\nNOTES\n', '\nWARNINGS\n'],
+  ['\\nNOTES\\n', '\\nWARNINGS\\n'],
+  ['+answer 403', '+respond 403'],
+  ['published holes', 'published vulnerabilities'],
+  ['requires a login', 'requires authentication'],
+  ['/Virtual addresses', '/Virtual IPs'],
+  ['the map allows no more', 'the cluster file allows no more'],
+  ['the maps are the same', 'the cluster files are the same'],
+  ['different map with', 'different cluster file with'],
+  ['another map under', 'another cluster file under'],
+  ['the map has one front', 'the cluster file has one front'],
+  ['is not a node of the map', 'is not a node of the cluster file'],
+  ['the map binds', 'the cluster file binds'],
+  ['needs a node in the map', 'needs a node in the cluster file'],
+  ['its entry in the map', 'its entry in the cluster file'],
 ]
 
 /** Short tests that `--quick` leaves out. They cannot be mended in git. */

@@ -4,6 +4,7 @@ import fs from 'node:fs'
 import { dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
+import { REWORDED } from './exceptions.ts'
 
 /** The newest comes first. */
 export const RELEASES = [
@@ -60,6 +61,11 @@ export async function checkOut(commit: string, folder: string): Promise<void> {
   fs.mkdirSync(folder)
   const script = 'git archive --output "$2.tar" "$1" && tar -xf "$2.tar" -C "$2" && rm "$2.tar"'
   await run('sh', ['-c', script, 'sh', commit, folder], { cwd: ROOT })
+  for (const file of fs.globSync('test/**/*.ts', { cwd: folder })) {
+    const text = read(folder, file)
+    const reworded = REWORDED.reduce((all, [before, now]) => all.replaceAll(before, now), text)
+    if (reworded !== text) write(join(folder, file), reworded)
+  }
   fs.symlinkSync('../node_modules', join(folder, 'node_modules'))
 }
 

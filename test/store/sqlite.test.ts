@@ -51,7 +51,7 @@ t.test('refuses unusable files with the reason', async (t) => {
   const dir = t.testdir({ 'text.db': 'not a database, but long enough to be one'.repeat(100) })
   await t.rejects(open(join(dir, 'text.db')), {
     code: 'ARIES_E_STORE',
-    message: /text\.db: file is not a database; stop all nodes.* docs\/guides\/sqlite\.md$/,
+    message: /text\.db: file is not a database; stop all nodes.* docs\/guides\/storage\.md$/,
   })
   await t.rejects(open(dir), {
     code: 'ARIES_E_STORE',

@@ -14,7 +14,7 @@ metadata: { name: aries-node }
 spec:
   serviceName: aries-nodes
   replicas: 3
-  # All start at once, because a node is ready only when most nodes of the map are there.
+  # All start at once, because a node is ready only when most nodes of the cluster file are there.
   podManagementPolicy: Parallel
   selector: { matchLabels: { app: aries-node } }
   template:

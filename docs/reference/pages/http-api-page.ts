@@ -54,7 +54,7 @@ export function httpApiPage(): string {
     '\n',
   )
   return page('Admin API', [
-    'Every front and node serves the admin API on its `admin` port from the cluster map. Any member can answer for the whole cluster. If nodes do not respond to it, the response header `aries-partial` lists them, and the result lacks their part. Requests and responses are JSON. Requests that change something must have the header `content-type: application/json`, which prevents other web pages from sending them. For access control see [the admin port](../reference/admin.md), for errors [errors.md](errors.md).',
+    'Every front and node serves the admin API on its `admin` port from the cluster file. Any member can answer for the whole cluster. If nodes do not respond to it, the response header `aries-partial` lists them, and the result lacks their part. Requests and responses are JSON. Requests that change something must have the header `content-type: application/json`, which prevents other web pages from sending them. For access control see [the admin port](../reference/admin.md), for errors [errors.md](errors.md).',
     markdownTable(
       ['endpoint', 'does'],
       OPERATION_ROWS.map(([, { http, does }]) => [`\`${http}\``, does]),

@@ -28,6 +28,14 @@ export function figuresTable([titles = [], ...rows]: readonly (readonly string[]
   )
 }
 
+/** The fragment that GitHub gives a heading. */
+export function anchorOf(heading: string): string {
+  return heading
+    .toLowerCase()
+    .replaceAll(/[^\p{L}\d _-]/gu, '')
+    .replaceAll(' ', '-')
+}
+
 export function code(text: string, language = ''): string {
   return `\`\`\`${language}\n${text}\n\`\`\``
 }

@@ -54,7 +54,7 @@ export function gapWarnings({ routes }: Pick<Config, 'routes'>): string[] {
   return warnings
 }
 
-const EITHER = 'requires a login or an address'
+const EITHER = 'requires authentication or an address'
 
 function missingGuard(route: Route, other: Route): string | undefined {
   const others = guardsOf(other)
@@ -66,7 +66,7 @@ function missingGuard(route: Route, other: Route): string | undefined {
 function guardsOf({ auth, allow, deny, satisfy }: Route): string[] {
   if (satisfy === 'any') return [EITHER]
   return [
-    ...(auth ? ['requires a login'] : []),
+    ...(auth ? ['requires authentication'] : []),
     ...(allow || deny ? ['refuses some addresses'] : []),
   ]
 }

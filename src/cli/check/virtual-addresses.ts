@@ -15,10 +15,10 @@ export function virtualAddressWarnings(config: Config): string[] {
   const entries = virtualAddressesOf(map)
   if (entries.length === 0) {
     return front.moveTls
-      ? ['front.moveTls: nothing moves, because the map has no virtualAddresses']
+      ? ['front.moveTls: nothing moves, because the cluster file has no virtualAddresses']
       : []
   }
-  const alone = 'virtualAddresses: the map has one front, so no other can take over'
+  const alone = 'virtualAddresses: the cluster file has one front, so no other can take over'
   return [
     ...(map.fronts.length === 1 ? [alone] : []),
     ...entries.flatMap((entry) => {

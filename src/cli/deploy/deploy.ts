@@ -4,6 +4,7 @@ import type { AdminClient } from '../admin/client.ts'
 import { nodesInOrder } from '../admin/node-order.ts'
 import { printReports } from '../admin/reports.ts'
 import type { ReadOptions } from '../terminal/options.ts'
+import { remark } from '../terminal/output.ts'
 import { withProgress } from '../terminal/progress.ts'
 import { runCancellable } from '../terminal/signals.ts'
 import { buildHere } from './build-project.ts'
@@ -29,6 +30,11 @@ export async function* rollOut(
   cancelSignal?: AbortSignal,
 ): AsyncGenerator<DeployReport> {
   const nodes = await nodesInOrder(client, wanted)
+  if (nodes.length === 0) {
+    remark(
+      'nothing to deploy: the cluster has no nodes, and fronts reload a saved configuration by themselves',
+    )
+  }
   const statuses = await client.call('status')
   const processes = statuses.flatMap((status) => status.processes)
   const generation = Math.max(1, ...processes.map((each) => each.generation)) + 1

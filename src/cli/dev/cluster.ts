@@ -124,7 +124,7 @@ export class DevCluster {
     this.#current = { config, fingerprints: new Map() }
     for (const { id } of config.map.nodes) {
       if (!before.has(id))
-        this.#print(`${id} is in the map now; start it with: npx aries node --id ${id}`)
+        this.#print(`${id} is in the cluster file now; start it with: npx aries node --id ${id}`)
     }
   }
 

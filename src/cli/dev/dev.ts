@@ -208,7 +208,7 @@ async function watchUntil(
     {
       onChange: (changed) => {
         remark(
-          `${formatFile(changed.file)} and its map were reloaded, map epoch ${changed.map.epoch}`,
+          `${formatFile(changed.file)} and its cluster file were reloaded, epoch ${changed.map.epoch}`,
         )
         cluster.setConfig(changed)
         cluster.reloadFiles()

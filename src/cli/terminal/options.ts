@@ -22,7 +22,7 @@ export function configFileOf(options: ConfigOptions): string {
   if (file !== undefined) return file
   throw new AriesError(
     'ARIES_E_CONFIG',
-    `there is neither config/aries.yaml nor a wrangler file in ${process.cwd()} or above it; name one with --config, or create a project with \`aries init\``,
+    `there is neither config/aries.yaml nor a wrangler file in ${process.cwd()} or above it; name one with --config, write an aries.yaml for a load balancer (docs/guides/quick-start.md), or create a project with \`aries init\``,
   )
 }
 

@@ -21,7 +21,7 @@ const nearSchema = z
 
 const pinSchema = z
   .union([id, z.array(id).min(1).max(1_000)])
-  .describe('The only nodes that workers of the class may run on: one id, or a list.')
+  .describe('The only nodes that workers of the class may run on: one id, or a list. Default: all.')
 
 /** Placement of the workers of a class. */
 const placeShape = {
@@ -52,11 +52,7 @@ export const classSchema = z
       .describe(
         'Module of the class, for one that only tasks and other workers use: no route leads to it.',
       ),
-    queueMax: integer(1)
-      .optional()
-      .describe(
-        'Maximum events in the mailbox of one worker. Further events get 503 at once. Default: `host.queueMax`.',
-      ),
+    queueMax: integer(1).optional().describe('Overrides `host.queueMax`.'),
     requestTimeoutMs: ms
       .optional()
       .describe(

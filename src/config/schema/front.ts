@@ -88,7 +88,7 @@ export const frontSchema = z
     requestTimeoutMs: ms
       .default(21_600_000)
       .describe(
-        'Maximum total time of a request in milliseconds, including both bodies. The default leaves time for large downloads. Does not apply to tunnels, or to the wait for a login.',
+        'Maximum total time of a request in milliseconds, including both bodies. The default leaves time for large downloads. Does not apply to tunnels, or to the wait for authentication.',
       ),
     ownerTimeoutMs: ms
       .default(10_000)
@@ -227,13 +227,13 @@ export const frontSchema = z
     moveTimeoutMs: ms
       .default(3_000)
       .describe(
-        'Maximum time in milliseconds for which new clients wait before a virtual address moves, so that running responses and HTTP/2 connections can end. If responses have been seen to take longer, the unused part of `drainTimeoutMs` is added.',
+        'Maximum time in milliseconds for which new clients wait before a virtual IP moves, so that running responses and HTTP/2 connections can end. If responses have been seen to take longer, the unused part of `drainTimeoutMs` is added.',
       ),
     moveTls: z
       .boolean()
       .default(false)
       .describe(
-        'Connections with TLS 1.3 and HTTP/1.1 move with their virtual address. Aries then encrypts their records itself, and sends their secrets to the next front. See docs/reference/high-availability.md.',
+        'Connections with TLS 1.3 and HTTP/1.1 move with their virtual IP. Aries then encrypts their records itself, and sends their secrets to the next front. See docs/reference/high-availability.md.',
       ),
   })
   .prefault({})

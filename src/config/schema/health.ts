@@ -75,7 +75,7 @@ export const ownHealthSchema = z
     ),
     send: text.describe('Text that a `tcp` check sends, such as `"PING\\r\\n"`.'),
     expectText: text.describe(
-      'Text that the answer to a `tcp` check must contain, such as `+PONG`.',
+      'Text that the response to a `tcp` check must contain, such as `+PONG`.',
     ),
   })
   .partial()

@@ -165,7 +165,7 @@ const { allow, deny } = optionKeys('all')
 
 const tcpBase = {
   allow: allow.describe(
-    'Addresses and subnets of the clients that may connect; `unix`: every client on a Unix socket. Others are reset. With `proxyProtocol`, the address in the header counts.',
+    'Addresses and subnets of the clients that may connect; `unix`: every client on a Unix socket. Others are reset. With `proxyProtocol`, the address in the header counts. Default: all.',
   ),
   deny: deny.describe('Addresses and subnets that are reset, even if `allow` contains them.'),
   ...base,
@@ -190,7 +190,7 @@ export const listenerSchema = z.union([
         .boolean()
         .optional()
         .describe(
-          'Enables HTTP/2 in addition to HTTP/1.1. With `tls` the client chooses by ALPN, and the default is `true`. Without `tls` the default is `false`, and `true` accepts h2c with prior knowledge.',
+          'Enables HTTP/2 in addition to HTTP/1.1. With `tls` the client chooses by ALPN. Without `tls`, it accepts h2c with prior knowledge. Default: `true` with `tls`, else `false`.',
         ),
       ...base,
     })

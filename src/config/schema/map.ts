@@ -8,12 +8,12 @@ import { host, id, integer, ms, port, text } from './values.ts'
 const bind = host
   .optional()
   .describe(
-    'Address to listen on, if it differs from `host`: behind NAT, or with published container ports. `0.0.0.0` or `::` listens on all addresses.',
+    'Address to listen on, if it differs from `host`: behind NAT, or with published container ports. `0.0.0.0` or `::` listens on all addresses. Default: `host`.',
   )
 const adminHost = host
   .optional()
   .describe(
-    'Address for the admin API only. `127.0.0.1` restricts it to this machine; another address can restrict it to an operator network.',
+    'Address for the admin API only. `127.0.0.1` restricts it to this machine; another address can restrict it to an operator network. Default: the address of the other ports.',
   )
 
 export const nodeEntrySchema = z.strictObject({
@@ -85,7 +85,7 @@ export const virtualAddressSchema = z.union([
       .min(1)
       .optional()
       .describe(
-        'A program with its arguments that moves the address, where an API does that. It runs in the folder of the map, and also gets `take` or `release`, the address, and the id of the front.',
+        'A program with its arguments that moves the address, where an API does that. It runs in the folder of the cluster file, and also gets `take` or `release`, the address, and the id of the front.',
       ),
     timeoutMs: ms
       .optional()
@@ -109,7 +109,7 @@ const joinSchema = z.strictObject({
     .max(16)
     .optional()
     .describe(
-      'Data ports of nodes that can admit others, in addition to the nodes in the map, such as `aries-nodes:7200`. All addresses of a name are tried.',
+      'Data ports of nodes that can admit others, in addition to the nodes in the cluster file, such as `aries-nodes:7200`. All addresses of a name are tried.',
     ),
 })
 
@@ -119,7 +119,7 @@ export const mapSchema = z
       'Name of the cluster. Messages from members of other clusters are ignored.',
     ),
     epoch: integer(1).describe(
-      'Version of the map. Increase it with every change: a changed map with the same epoch is refused.',
+      'Version of the cluster file. Increase it with every change: a changed cluster file with the same epoch is refused.',
     ),
     nodes: z
       .array(nodeEntrySchema)
@@ -128,7 +128,9 @@ export const mapSchema = z
       .describe('The declared nodes. Not needed if no route has a task or a worker.'),
     join: joinSchema
       .optional()
-      .describe('Allows members that are not in the map to join. Absent: only members in the map.'),
+      .describe(
+        'Allows members that are not in the cluster file to join. Absent: only members in the cluster file.',
+      ),
     fronts: z.array(frontEntrySchema).max(100).default([]).describe('The declared fronts.'),
     virtualAddresses: z
       .array(virtualAddressSchema)
@@ -141,6 +143,6 @@ export const mapSchema = z
   .refine(({ nodes, fronts }) => nodes.length + fronts.length > 0, 'must have a node or a front')
   .refine(({ nodes, join }) => nodes.length > 0 || !join, {
     path: ['join'],
-    message: 'needs a node in the map, which admits the others',
+    message: 'needs a node in the cluster file, which admits the others',
   })
-  .describe('The map: the declared membership of the cluster.')
+  .describe('The cluster file: the declared membership of the cluster.')

@@ -214,7 +214,7 @@ export const routeSchema = z.union([
         .boolean()
         .optional()
         .describe(
-          'Allows `{host}` to be whatever host the client names, as for a redirect of all sites to HTTPS.',
+          'Allows `{host}` to be whatever host the client names, as for a redirect of all sites to HTTPS. Default: `false`.',
         ),
       status: z
         .union([z.literal(301), z.literal(302), z.literal(303), z.literal(307), z.literal(308)])

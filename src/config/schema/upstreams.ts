@@ -34,7 +34,7 @@ const entrySchema = z.strictObject({
     .boolean()
     .optional()
     .describe(
-      'Uses these servers only when no other is healthy, or all others have failed the request.',
+      'Uses these servers only when no other is healthy, or all others have failed the request. Default: `false`.',
     ),
   drain: z
     .boolean()
@@ -45,7 +45,7 @@ const entrySchema = z.strictObject({
   capacity: integer(1, 1_000_000)
     .optional()
     .describe(
-      'Maximum requests in flight, or TCP connections, at each server of the entry, from all shards and routes of a front. Further requests wait at the front, and the oldest gets the next free slot. Larger servers get larger shares. A response counts until it ends, and a WebSocket until it is open. If several routes share an upstream, the lowest capacity applies.',
+      'Maximum requests in flight, or TCP connections, at each server of the entry, from all shards and routes of a front. Further requests wait at the front, and the oldest gets the next free slot. Larger servers get larger shares. A response counts until it ends, and a WebSocket until it is open. If several routes share an upstream, the lowest capacity applies. Default: no limit.',
     ),
   inFlightMax: integer(1, 1_000_000)
     .optional()

@@ -158,7 +158,9 @@ export class Holder {
       this.#core.handedAway(address, performance.now()),
     /** If it rejects, this front does not have the address. */
     handedHere: async ({ address, term }: { address: string; term: number }): Promise<void> => {
-      const { attachment, unable } = this.#attached.get(address) ?? { unable: 'not in the map' }
+      const { attachment, unable } = this.#attached.get(address) ?? {
+        unable: 'not in the cluster file',
+      }
       if (attachment === undefined || unable !== undefined) throw refused(unable!)
       await attachment.take()
       this.#core.handedHere(address, term, performance.now())
@@ -172,7 +174,7 @@ export class Holder {
     },
     stop: async (): Promise<void> => {
       for (const { address } of this.#core.held(0))
-        this.#release(address, 'this front stops, or its map has none')
+        this.#release(address, 'this front stops, or its cluster file has none')
       await this.#end({ rows: [] })
       await Promise.all(this.#releasing)
     },
@@ -200,7 +202,10 @@ export class Holder {
         continue
       }
       if (this.#core.holds(address))
-        this.#release(address, next ? 'its entry in the map has changed' : 'it has left the map')
+        this.#release(
+          address,
+          next ? 'its entry in the cluster file has changed' : 'it has left the cluster file',
+        )
       attachment.close()
       this.#attached.delete(address)
     }

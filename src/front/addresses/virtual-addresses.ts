@@ -355,7 +355,7 @@ export class VirtualAddresses {
   #refusal(address: string): string | undefined {
     const view = this.#view.addresses.find((each) => each.address === address)
     if (this.#isDraining || this.#timer === undefined) return 'it is drained or stops'
-    if (view === undefined) return 'its map does not have the address'
+    if (view === undefined) return 'its cluster file does not have the address'
     if (this.#moves.has(address) || view.holder === this.#self.id)
       return 'it holds the address, too'
     return this.#servingShards().length === 0 ? 'none of its shards serves' : view.unable

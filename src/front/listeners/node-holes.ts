@@ -15,6 +15,6 @@ export function nodeWarnings(
   if (fixed === undefined || version.localeCompare(fixed, 'en', { numeric: true }) >= 0) return []
   if (!listeners.some((each) => 'http' in each && (each.tls !== undefined || each.http2))) return []
   return [
-    `Node ${version} has published holes in TLS and HTTP/2; serve the public with Node ${FIXED[26]} or newer, or with ${FIXED[24]} or a newer Node 24 (see SECURITY.md)`,
+    `Node ${version} has published vulnerabilities in TLS and HTTP/2; serve the public with Node ${FIXED[26]} or newer, or with ${FIXED[24]} or a newer Node 24 (see SECURITY.md)`,
   ]
 }

@@ -286,7 +286,7 @@ export class PublicUrls {
     if (route === undefined) return url
     if (!this.#isEquivalent(route)) {
       if (!mustShare) return url
-      const why = `${route.path} leads to another server, or requires another login`
+      const why = `${route.path} leads to another server, or requires other authentication`
       throw new AriesError('ARIES_E_DESTINATION', `the Destination cannot be reached: ${why}`)
     }
     if (!isOwnHost || match === undefined) return url

@@ -15,8 +15,8 @@ const COUNTS_INTERVAL_MS = 1_000
 const WARNINGS = {
   conflict: {
     level: 'error',
-    begins: 'these members hold another map under the same epoch',
-    ends: 'no member holds another map under the same epoch any more',
+    begins: 'these members hold another cluster file under the same epoch',
+    ends: 'no member holds another cluster file under the same epoch any more',
   },
   mute: {
     level: 'warn',

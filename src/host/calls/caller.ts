@@ -94,7 +94,7 @@ export function tooLarge(bytesMax: number): AriesError {
   return limitError(
     'host.bodyBytesMax',
     'ARIES_E_ANSWER_TOO_LARGE',
-    `the answer has more than ${bytesMax} bytes (host.bodyBytesMax)`,
+    `the response has more than ${bytesMax} bytes (host.bodyBytesMax)`,
   )
 }
 

@@ -65,7 +65,7 @@ export class Lease {
   get trouble(): string | undefined {
     if (this.#trouble !== undefined || this.#askedMs === 0) return this.#trouble
     const waitedMs = Math.round(machineMs() - this.#askedMs)
-    return waitedMs > this.#init.leaseMs / 3 ? `no answer for ${waitedMs} ms` : undefined
+    return waitedMs > this.#init.leaseMs / 3 ? `no response for ${waitedMs} ms` : undefined
   }
 
   async start(): Promise<void> {
@@ -223,7 +223,7 @@ export class Lease {
       this.#readTimer = this.#deps.world.clock.after(leftMs / 2, () => void this.#extendByReading())
     }
     this.#expiryTimer = this.#deps.world.clock.after(leftMs, () => {
-      this.#lose('the lease expired without an answer from the store')
+      this.#lose('the lease expired without a response from the store')
     })
   }
 

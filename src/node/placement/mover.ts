@@ -153,7 +153,7 @@ export class Mover {
       const nodes = this.#deps.membership.members().filter((m) => m.role === 'node')
       throw new AriesError(
         'ARIES_E_NODE_UNKNOWN',
-        `there is no node "${to}"; the map has ${nodes.map((m) => m.id).join(', ')}`,
+        `there is no node "${to}"; the cluster file has ${nodes.map((m) => m.id).join(', ')}`,
       )
     }
     if (member.state !== 'alive') throw refused(`node ${to} is ${member.state}`)

@@ -78,6 +78,6 @@ export function headerText(text: string): string {
 /** The client learns only that its login cannot be checked. */
 export function unavailable(where: string, cause: unknown): AriesError {
   const { code, message } = cause as NodeJS.ErrnoException
-  const words = `${where} cannot be asked about the login: ${code ?? message}`
+  const words = `${where} cannot be asked to authenticate the request: ${code ?? message}`
   return new AriesError('ARIES_E_AUTH_UNAVAILABLE', words, { cause })
 }

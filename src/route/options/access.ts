@@ -25,7 +25,7 @@ const schema = (values: Values) => {
       .max(ADDRESSES_MAX)
       .optional()
       .describe(
-        'Addresses and subnets of the clients that may use the route (IPv4 and IPv6); `unix`: every client on a Unix socket. All others get 403. Behind a proxy of `front.trustedProxies`, the address that it reports counts.',
+        'Addresses and subnets of the clients that may use the route (IPv4 and IPv6); `unix`: every client on a Unix socket. All others get 403. Behind a proxy of `front.trustedProxies`, the address that it reports counts. Default: all.',
       ),
     deny: z
       .array(trustable)
@@ -37,7 +37,7 @@ const schema = (values: Values) => {
       .enum(['all', 'any'])
       .optional()
       .describe(
-        'With `any`, a login is only required from addresses that `allow` and `deny` refuse. `all` (default): the address must be accepted, and a login is required.',
+        'With `any`, authentication is only required from addresses that `allow` and `deny` refuse. `all` (default): the address must be accepted, and authentication is required.',
       ),
     auth: z
       .union([

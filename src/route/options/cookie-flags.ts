@@ -8,9 +8,12 @@ const schema = ({ z, fieldName }: Values) => ({
     .record(
       fieldName,
       z.strictObject({
-        secure: z.boolean().optional().describe('Adds or removes `Secure`.'),
-        httpOnly: z.boolean().optional().describe('Adds or removes `HttpOnly`.'),
-        sameSite: z.enum(['strict', 'lax', 'none']).optional().describe('Sets `SameSite`.'),
+        secure: z.boolean().optional().describe('Adds or removes `Secure`. Absent: unchanged.'),
+        httpOnly: z.boolean().optional().describe('Adds or removes `HttpOnly`. Absent: unchanged.'),
+        sameSite: z
+          .enum(['strict', 'lax', 'none'])
+          .optional()
+          .describe('Sets `SameSite`. Absent: unchanged.'),
       }),
     )
     .optional()

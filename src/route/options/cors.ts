@@ -61,7 +61,7 @@ const schema = ({ z, fieldName, quantity }: Values) => ({
         ),
       maxAgeMs: quantity('ms', 0, 86_400_000)
         .default(600_000)
-        .describe('How long browsers may remember the answer to a preflight request.'),
+        .describe('How long browsers may remember the response to a preflight request.'),
     })
     .refine(({ origins, credentials }) => !credentials || !origins.includes(ANY_ORIGIN), {
       path: ['credentials'],

@@ -11,11 +11,13 @@ export const limits = routeOption({
       .strictObject({
         headBytesMax: quantity('B', 64, 1_048_576)
           .optional()
-          .describe('Maximum request head, in bytes; cannot exceed `front.headBytesMax`.'),
+          .describe(
+            'Maximum request head, in bytes; cannot exceed its default. Default: `front.headBytesMax`.',
+          ),
         uriBytesMax: quantity('B', 1, 65_536)
           .optional()
           .describe(
-            'Maximum length of path and query, in bytes; cannot exceed `front.uriBytesMax`.',
+            'Maximum length of path and query, in bytes; cannot exceed its default. Default: `front.uriBytesMax`.',
           ),
         bodyBytesMax: quantity('B', 0)
           .optional()

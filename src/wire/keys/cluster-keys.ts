@@ -314,7 +314,7 @@ export class ClusterKeys {
     })
     if (waiting === undefined) return
     if (joins) {
-      const message = 'no member of the map answers that has the cluster key'
+      const message = 'no member of the cluster file answers that has the cluster key'
       throw new AriesError('ARIES_E_NO_NODE', message)
     }
     this.#keys = [makeKey(clock.wallMs())]

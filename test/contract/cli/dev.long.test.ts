@@ -49,7 +49,7 @@ t.test('starts all members, restarts dead ones, reports changes, stops in order'
   const legacy = await fetch(`${base}/legacy/x?y`)
   t.match(await legacy.json(), { upstream: `127.0.0.1:${ports.upstream}`, path: '/legacy/x?y' })
   const status = await aries(['status', '--admin', `127.0.0.1:${ports.frontAdmin}`])
-  t.match(status.stdout, /cluster dev-test, map epoch 1: 2 members, 2 ready/)
+  t.match(status.stdout, /cluster dev-test, epoch 1: 2 members, 2 ready/)
 
   const node = Number(/^n1 +node +(\d+)/m.exec(dev.stdout)?.[1])
   process.kill(node, 'SIGKILL')

@@ -127,8 +127,12 @@ t.test('check and a front warn of a Node with holes in TLS and HTTP/2', async (t
   ] as const
   for (const [name, version, warns] of cases) {
     const { code, stderr } = await aries(['check'], { env: envOf(name, version) })
-    t.strictSame([code, stderr.includes('published holes')], [0, warns], `${name} ${version}`)
+    t.strictSame(
+      [code, stderr.includes('published vulnerabilities')],
+      [0, warns],
+      `${name} ${version}`,
+    )
   }
   const front = await startMember(t, ['front'], envOf('tls', '26.9.0'))
-  t.match(front.stderr(), /"level":"warn".*Node 26\.9\.0 has published holes/)
+  t.match(front.stderr(), /"level":"warn".*Node 26\.9\.0 has published vulnerabilities/)
 })

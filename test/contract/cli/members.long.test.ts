@@ -81,7 +81,7 @@ t.test('members listen where the map and their options say', async (t) => {
   })
   t.match(await aries(['node', '--id', 'x2', ...files, '--join', host, '--ports', joining(x2)]), {
     code: 1,
-    stderr: /1 joined already, and the map allows no more.*ARIES_E_JOIN_REFUSED/s,
+    stderr: /1 joined already, and the cluster file allows no more.*ARIES_E_JOIN_REFUSED/s,
   })
 })
 

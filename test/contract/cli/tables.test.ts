@@ -17,7 +17,7 @@ t.test(
     t.strictSame([code, stderr], [0, ''])
     t.equal(
       stdout,
-      `cluster demo, map epoch 7: 4 members, 1 ready
+      `cluster demo, epoch 7: 4 members, 1 ready
 
 MEMBER  ROLE   STATE            READY  VERSION  UP     PROCESSES
 f1      front  alive            yes    0.1.0    2h 5m  front 100
@@ -29,7 +29,7 @@ ROUTE      KIND       TARGETS
 /hello     task       hello
 /legacy/*  upstreams  http://127.0.0.1:9001
 
-NOTES
+WARNINGS
   the store cannot be reached
   n1: draining?[31m
 `,
@@ -50,7 +50,7 @@ t.test('status asks the other fronts themselves, and shows links and each note o
     stdout,
     /\nf2 +front +alive +yes +0\.1\.0 +2h 5m +encrypted +front 100\nf3 +front +alive +- /,
   )
-  t.match(stdout, /\nNOTES\n {2}f1: the store cannot be reached\n$/)
+  t.match(stdout, /\nWARNINGS\n {2}f1: the store cannot be reached\n$/)
 })
 
 t.test('nodes shows loads and costs', async (t) => {

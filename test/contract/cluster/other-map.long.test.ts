@@ -32,17 +32,21 @@ t.test(
     await until('it says what is wrong', async () => {
       const { notes = [], ready } = (await statusOf('n3')) ?? {}
       return (
-        ready === false && notes.includes('it accepts no new workers until the maps are the same')
+        ready === false &&
+        notes.includes('it accepts no new workers until the cluster files are the same')
       )
     })
     await until('and so do the others', async () => {
       const notes = await Promise.all(['n1', 'n2'].map(async (id) => (await statusOf(id))?.notes))
       return notes.every((own) =>
-        own?.some((note) => note.startsWith('n3: different map with the same epoch')),
+        own?.some((note) => note.startsWith('n3: different cluster file with the same epoch')),
       )
     })
     t.equal((await statusOf('n1'))?.ready, true, 'one wrong file does not stop the cluster')
-    t.match(cluster.logs(100_000), /"level":"error".*"members":"n3".*another map under the same/)
+    t.match(
+      cluster.logs(100_000),
+      /"level":"error".*"members":"n3".*another cluster file under the same/,
+    )
 
     for (let i = 0; i < COUNTERS; i++) {
       const counted = await fetch(`${cluster.url}/counter/k${i}`, { method: 'POST' })

@@ -43,7 +43,7 @@ t.test('check says what virtual addresses need, and which serve nobody', async (
   t.equal(code, 0)
   t.match(stdout, '10.0.0.100 goes to one of f1, on eth1')
   t.match(stdout, 'need CAP_NET_ADMIN, CAP_NET_RAW, and UDP and TCP to each other at port 7500')
-  t.match(stderr, 'the map has one front, so no other can take over')
+  t.match(stderr, 'the cluster file has one front, so no other can take over')
   t.match(stderr, 'no listener takes the clients of fd00::100; listen at [::]')
   t.notMatch(stderr, 'clients of 10.0.0.100')
 })
@@ -227,7 +227,7 @@ routes:
     'warning: routes[10] (/d) is never reached: routes[9] (/*) takes its requests',
     '',
   ])
-  t.match(stdout, /^ 0 {2}all below \/privé\/ +answer 403$/m)
+  t.match(stdout, /^ 0 {2}all below \/privé\/ +respond 403$/m)
   t.match(
     stdout,
     'all below /api/ at shop.test, by GET, HEAD or POST, with a header X-A  http://10',

@@ -232,13 +232,15 @@ export const REFUSED: readonly {
   {
     name: 'a class pinned to a node that the map does not have',
     config: `${CONFIG}classes: { counter: { pin: n9 } }\n`,
-    says: [/aries\.yaml:8:\d+: classes\.counter\.pin: n9 is not a node of the map; .*`n1`/],
+    says: [
+      /aries\.yaml:8:\d+: classes\.counter\.pin: n9 is not a node of the cluster file; .*`n1`/,
+    ],
   },
   {
     name: 'near what is not there',
     config: `${CONFIG}resources: { disk: [n1, n8] }\nclasses: { counter: { near: { resource: dsik } } }\n`,
     says: [
-      /resources\.disk\[1\]: n8 is not a node of the map/,
+      /resources\.disk\[1\]: n8 is not a node of the cluster file/,
       /classes\.counter\.near\.resource: is not under `resources`; did you mean `disk`\?/,
     ],
   },
@@ -550,7 +552,9 @@ front: { trustedProxies: [localhost] }
   {
     name: 'an address of others without a key, with the way out',
     map: MAP.replaceAll('127.0.0.1', '10.0.0.1'),
-    says: [/aries\.yaml:\d+:\d+: key: the map binds 10\.0\.0\.1, .* no key is set; set one/],
+    says: [
+      /aries\.yaml:\d+:\d+: key: the cluster file binds 10\.0\.0\.1, .* no key is set; set one/,
+    ],
   },
   {
     name: 'loopback among other machines',

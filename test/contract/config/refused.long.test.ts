@@ -21,7 +21,7 @@ t.test('refuses members that may not join, or are none', async (t) => {
   const fronts = MAP.replace(/nodes:.*(?=fronts:)/s, '')
   const config = CONFIG.replace(/.*(task|worker): .*\n/g, '')
   for (const [map, says] of [
-    [`${fronts}join: {}\n`, /cluster\.yaml:5:\d+: join: needs a node in the map/],
+    [`${fronts}join: {}\n`, /cluster\.yaml:5:\d+: join: needs a node in the cluster file/],
     ['cluster: none\nepoch: 1\n', /must have a node or a front/],
     [`${MAP}join: { max: 201 }\n`, /join\.max: expected at most 200/],
   ] as const) {

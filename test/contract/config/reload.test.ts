@@ -81,6 +81,6 @@ t.test('names missing folders, and changes that need a restart', async (t) => {
   writeFileSync(join(folder, 'v4/map.yaml'), mapOf(5).replace('f1,', 'f1, bind: 127.0.0.1,'))
   const others = `${route}pool: { threads: 3 }\ngossip: { preset: lan }\n`
   writeFileSync(files.config, answering('six').replace('shards: 1', 'shards: 2') + others)
-  const note = 'after a restart of this front: gossip, front.shards, its entry in the map"'
+  const note = 'after a restart of this front: gossip, front.shards, its entry in the cluster file"'
   await t.resolves(until('it logs the note', () => front.stderr().includes(note)))
 })

@@ -80,7 +80,7 @@ t.test('fronts share addresses', { skip }, async (t) => {
       await rig.read('f1', '/metrics'),
       /^aries_front_address_held\{address="fd77::100".*\} 1$/m,
     )
-    t.match(await rig.read('f1', '/'), /Virtual addresses.*fd77::100.*f1.*f2: the process lacks/s)
+    t.match(await rig.read('f1', '/'), /Virtual IPs.*fd77::100.*f1.*f2: the process lacks/s)
     t.match(await rig.aries('f1', 'drain', 'f1'), { code: 1, stdout: /no other front can take it/ })
   })
 

@@ -1,0 +1,15 @@
+import { formatPath, type KeyPath } from './text/problems.ts'
+
+const CERTIFICATE = '`tls: { certificates: [{ cert: …, key: … }] }`'
+
+const ADVICE: readonly (readonly [path: RegExp, advice: string])[] = [
+  [/^listeners\[\d+\]\.(https|ssl)$/, `for HTTPS, write \`http\` with ${CERTIFICATE}`],
+  [/^listeners\[\d+\]\.(tls\.)?(cert|key)$/, `write ${CERTIFICATE}`],
+  [/^(nodes|fronts|join|virtualAddresses)$/, 'it belongs in the cluster file, cluster.yaml'],
+  [/^(listeners|routes|backends|store|key)$/, 'it belongs in the configuration, aries.yaml'],
+]
+
+/** Advice for an unknown key that is no typing error, where the most similar key would mislead. */
+export function adviceForKey(path: KeyPath): string | undefined {
+  return ADVICE.find(([pattern]) => pattern.test(formatPath(path)))?.[1]
+}
