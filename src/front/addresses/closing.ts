@@ -7,6 +7,7 @@ import { handleOf } from '../../net/send-progress.ts'
 import type { Origin, Parked } from './parked.ts'
 import { libc } from './system/libc.ts'
 import { endSending, hasUnsent } from './system/tcp-repair.ts'
+import type { Tracked, Tracker } from './tracker.ts'
 
 const KEPT_MAX = 1_000
 /** After this, the kernel goes on alone. */
@@ -14,7 +15,7 @@ const KEPT_MS_MAX = 600_000
 const POLL_MS = 250
 
 interface Kept {
-  readonly origin: Origin
+  readonly tracked: Tracked
   readonly untilMs: number
 }
 
@@ -23,6 +24,12 @@ export class ClosingSockets {
   readonly #kept = new Map<number, Kept>()
   readonly #timer = setInterval(() => this.#closeSent(performance.now()), POLL_MS).unref()
   #isClosed = false
+  readonly #tracker: Tracker
+
+  /** They stay in the tracker's list, so that the next holder tells their clients after a failure. */
+  constructor(tracker: Tracker) {
+    this.#tracker = tracker
+  }
 
   /** Call it just before the socket closes its file. */
   closing(socket: Connection, { ends, listener }: Origin): void {
@@ -39,7 +46,10 @@ export class ClosingSockets {
 
   keep(fd: number, origin: Origin): void {
     if (!this.#isClosed && endSending(fd))
-      this.#kept.set(fd, { origin, untilMs: performance.now() + KEPT_MS_MAX })
+      this.#kept.set(fd, {
+        tracked: this.#tracker.add(origin),
+        untilMs: performance.now() + KEPT_MS_MAX,
+      })
     else libc().close(fd)
   }
 
@@ -51,24 +61,26 @@ export class ClosingSockets {
   }
 
   #closeSent(nowMs: number): void {
-    for (const [fd, { untilMs }] of this.#kept) {
+    for (const [fd, { tracked, untilMs }] of this.#kept) {
       if (nowMs < untilMs && hasUnsent(fd)) continue
       this.#kept.delete(fd)
+      this.#tracker.remove(tracked)
       libc().close(fd)
     }
   }
 
   filesAt(address: string): number[] {
-    return [...this.#kept].flatMap(([fd, { origin }]) =>
-      origin.ends.address === address ? [fd] : [],
+    return [...this.#kept].flatMap(([fd, { tracked }]) =>
+      tracked.ends.address === address ? [fd] : [],
     )
   }
 
-  take(address: string): Parked[] {
-    const taken = [...this.#kept].filter(([, { origin }]) => origin.ends.address === address)
-    return taken.map(([fd, { origin }]) => {
+  take(address: string): (Parked & Pick<Kept, 'tracked'>)[] {
+    return this.filesAt(address).map((fd) => {
+      const { tracked } = this.#kept.get(fd)!
+      const { ends, listener } = tracked
       this.#kept.delete(fd)
-      return { fd, carried: { ...origin, content: { kind: 'closing' }, unread: [] } }
+      return { fd, tracked, carried: { ends, listener, content: { kind: 'closing' }, unread: [] } }
     })
   }
 }

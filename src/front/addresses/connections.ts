@@ -64,8 +64,10 @@ interface Outgoing {
 
 export class AddressConnections implements ClientWatcher {
   readonly #deps: ConnectionsDeps
-  readonly #closing = new ClosingSockets()
-  readonly #tracker = new Tracker((socket, tracked) => this.#closing.closing(socket, tracked))
+  readonly #tracker: Tracker = new Tracker((socket, tracked) =>
+    this.#closing.closing(socket, tracked),
+  )
+  readonly #closing = new ClosingSockets(this.#tracker)
   readonly #outgoing = new Map<string, Outgoing>()
   /** Restored sockets, which send nothing before `arrive`. */
   readonly #incoming = new Map<string, ParkedHere[]>()
@@ -105,6 +107,11 @@ export class AddressConnections implements ClientWatcher {
     connectionChanges: () => this.#tracker.changes(),
     /** Resets the connections that are still here. */
     cut: async ({ address }: At): Promise<void> => {
+      for (const { fd, tracked } of this.#closing.take(address)) {
+        keepSending(fd)
+        abort(fd)
+        this.#tracker.remove(tracked)
+      }
       const streams = this.#tracker.at(address).map(({ stream }) => stream!)
       const closed = streams.map((stream) => new Promise((done) => stream.once('close', done)))
       for (const stream of streams) {

@@ -161,10 +161,7 @@ export class Departure {
     }
     await this.stop()
     const { closing, tracker } = this.#deps
-    const closed = closing
-      .take(this.#address)
-      .map((each) => ({ ...each, tracked: tracker.add(each.carried) }))
-    for (const each of [...this.parked.splice(0), ...closed]) {
+    for (const each of [...this.parked.splice(0), ...closing.take(this.#address)]) {
       const mayMove =
         this.#queueBytesMax !== undefined && !this.#isTranslated(each.tracked, each.fd)
       if (mayMove && this.#fits(each.fd)) this.parked.push(each)

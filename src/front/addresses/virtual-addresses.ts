@@ -396,8 +396,7 @@ export class VirtualAddresses {
   }
 
   async #tickle(address: string, connections: readonly Endpoints[]): Promise<void> {
-    const entry = virtualAddressesOf(this.#config.map).find((each) => each.address === address)
-    if (connections.length === 0 || entry?.command) return
+    if (connections.length === 0) return
     const startMs = performance.now()
     try {
       for (const afterMs of TICKLE_AFTER_MS) {
@@ -405,7 +404,7 @@ export class VirtualAddresses {
         await tickle(address, connections)
       }
     } catch (err) {
-      // The address has moved on.
+      // The address has moved on, or a command moves it and this process has no privileges.
       this.#deps.log.debug({ address, err }, 'clients could not be told of their lost connections')
     }
   }
