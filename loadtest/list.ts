@@ -23,6 +23,11 @@ export const BENCHMARKS: readonly (Program & { readonly minutes: number })[] = [
     12,
     'what clients notice when their front is drained or dies, beside HAProxy with keepalived',
   ),
+  bench(
+    'availability',
+    18,
+    'outages by upgrades, power cuts, cables and commands, beside HAProxy with keepalived',
+  ),
   bench('tasks', 4, 'tasks and uploads, beside two Node processes behind nginx'),
   bench('first-tasks', 1, 'the first tasks on a node that has just restarted'),
   bench('workers', 8, 'durable counters, beside workerd and Express on PostgreSQL'),

@@ -1,10 +1,10 @@
 /** Two machines that share an address: with Aries, and with HAProxy and keepalived. */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { writeFileSync } from 'node:fs'
+import { rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { ADDRESS, PORTS, Rig } from '../../test/addresses/rig.ts'
-import { exitOf } from '../../test/helpers/exit.ts'
+import { exitOf, signalTree } from '../../test/helpers/exit.ts'
 import { leash } from '../../test/helpers/leash.ts'
 import { SWITCH_ADDRESS } from '../../test/helpers/machines.ts'
 import { until } from '../../test/helpers/until.ts'
@@ -71,7 +71,7 @@ listen front
 `
 
 /** Its defaults, and the script by which it gives up when HAProxy has gone. */
-const keepalived = (priority: number): string => `
+const keepalived = (priority: number, placing: string): string => `
 global_defs {
   script_user root
 }
@@ -81,20 +81,31 @@ vrrp_script haproxy {
 vrrp_instance front {
   state BACKUP
   nopreempt
-  interface eth0
   virtual_router_id 51
   priority ${priority}
-  virtual_ipaddress {
-    ${ADDRESS}
-  }
+  ${placing}
   track_script {
     haproxy
   }
 }
 `
 
+/** The lines of keepalived that put an address on an interface. */
+export function onInterface(name: string, address: string): string {
+  return `interface ${name}\nvirtual_ipaddress {\n${address}\n}`
+}
+
 export async function startHaproxy(): Promise<System> {
   const rig = await Rig.create({ fronts: 2, virtualAddresses: [] })
+  return runHaproxy(rig, ADDRESS, () => onInterface('eth0', ADDRESS))
+}
+
+/** `placing`: the lines of keepalived that say how that machine gets the address. */
+export async function runHaproxy(
+  rig: Rig,
+  address: string,
+  placing: (id: string) => string,
+): Promise<System & { crash(id: string): void }> {
   const running = new Map<string, { proxies: ChildProcess[]; keepalived: ChildProcess }>()
   const run = (id: string, ...command: string[]): ChildProcess => {
     const [program, ...args] = [...rig.machines.on(rig.indexOf(id)), ...command]
@@ -114,13 +125,13 @@ export async function startHaproxy(): Promise<System> {
     const { proxies, keepalived: vrrp } = running.get(id)!
     // It tells the other one, which takes over after less than a second.
     await end([vrrp], 'SIGTERM')
-    await until('the address has gone', () => !rig.machinesWith(ADDRESS).includes(id))
+    await until('the address has gone', () => !rig.machinesWith(address).includes(id))
     await end(proxies, 'SIGTERM')
   }
   const start = async (id: string): Promise<void> => {
     // Two, as a front of Aries has two shards.
     const proxies = [1, 2].map(() => run(id, 'haproxy', '-db', '-f', file('haproxy.cfg', HAPROXY)))
-    const config = file(`${id}.conf`, keepalived(100 + rig.indexOf(id)))
+    const config = file(`${id}.conf`, keepalived(100 + rig.indexOf(id), placing(id)))
     const pids = ['-p', file(`${id}.pid`), '-r', file(`${id}-vrrp.pid`)]
     running.set(id, { proxies, keepalived: run(id, 'keepalived', '-nP', '-f', config, ...pids) })
     await until('HAProxy', async () => (await fetch(`http://${rig.hostOf(id)}:${PORTS.http}`)).ok)
@@ -130,6 +141,12 @@ export async function startHaproxy(): Promise<System> {
     rig,
     handOver: (id) => stop(id).then(() => start(id)),
     kill: (id) => end(running.get(id)!.proxies, 'SIGKILL'),
+    crash(id) {
+      const { proxies, keepalived: vrrp } = running.get(id)!
+      for (const { pid } of [vrrp, ...proxies]) signalTree(pid!, 'SIGKILL')
+      rig.run(id, 'ip', 'address', 'flush', 'to', address)
+      for (const name of [id, `${id}-vrrp`]) rmSync(file(`${name}.pid`), { force: true })
+    },
     start: (id) => stop(id).then(() => start(id)),
     async stop() {
       await Promise.all(rig.ids.map(stop))

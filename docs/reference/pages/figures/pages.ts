@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { BENCHMARKS, CHECKS } from '../../../../loadtest/list.ts'
 import type { GeneratedFile } from '../../../generated.ts'
 import { figuresTable } from '../markdown.ts'
+import { availabilityParts } from './availability.ts'
 import { balancingParts } from './balancing.ts'
 import { frontParts, killedParts, otherParts, peersParts } from './comparison.ts'
 import { handoverParts } from './handover.ts'
@@ -33,7 +34,10 @@ export function figureFiles(folder = join(ROOT, 'docs/figures')): GeneratedFile[
       others: otherParts(folder),
     }),
     filled('docs/internals/chaos.md', { killed: killedParts(folder) }),
-    filled('docs/reference/high-availability.md', { handover: handoverParts(folder) }),
+    filled('docs/reference/high-availability.md', {
+      ...availabilityParts(folder),
+      handover: handoverParts(folder),
+    }),
     filled('docs/reference/balancing.md', balancing),
     { file: join(ROOT, 'docs/reference/balancing.svg'), text: svg },
     filled('docs/reference/overload.md', { results: overload.results }),
