@@ -94,8 +94,9 @@ export function ariesSource(folder = dirname(findPackageJSON(import.meta.url)!))
   const lock = readJson(join(modules, '.package-lock.json')) as {
     packages?: Record<string, { resolved?: string; version?: string }>
   }
-  const { resolved, version = '*' } = lock.packages?.['node_modules/aries'] ?? {}
-  if (resolved === undefined) return version
+  const { resolved, version } = lock.packages?.['node_modules/aries'] ?? {}
+  // A global installation has no lock file, and the name alone would fetch another package from the registry.
+  if (resolved === undefined) return version ?? `file:${folder}`
   const file = /^file:(.*)/.exec(resolved)?.[1]
   return file === undefined ? resolved : `file:${resolve(dirname(modules), file)}`
 }

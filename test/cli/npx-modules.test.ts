@@ -52,5 +52,7 @@ t.test('the project gets Aries from where npm got it', (t) => {
     `file:${join(t.testdirName, '../aries.tgz')}`,
   )
   t.equal(sourceWith({ version: '0.2.0' }), '0.2.0')
+  const global = join(t.testdir({}), 'lib/node_modules/aries')
+  t.equal(ariesSource(global), `file:${global}`, 'a global installation')
   t.end()
 })
