@@ -1,5 +1,5 @@
 # Alerts for Prometheus. They expect that all fronts and nodes of a cluster are scraped by one job whose name
-# begins with `aries` (docs/guides/production.md). `critical`: clients are affected, or soon will be.
+# begins with `aries` (docs/guides/observability.md). `critical`: clients are affected, or soon will be.
 groups:
   - name: aries
     rules:

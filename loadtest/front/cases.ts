@@ -1,4 +1,4 @@
-/** The kinds of traffic that `bench:front` measures. */
+/** The kinds of traffic that the benchmark `front` measures. */
 
 export const SMALL_BYTES = 100
 

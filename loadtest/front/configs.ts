@@ -1,5 +1,5 @@
 /**
- * The configurations of the proxies in `bench:front`. Each follows its authors' advice for one
+ * The configurations of the proxies in the benchmark `front`. Each follows its authors' advice for one
  * core, keeps connections to the upstreams, and forwards the client's address. There is no access
  * log.
  */

@@ -1,4 +1,4 @@
-/** The proxies of `bench:front`, each in its own process on the same core. */
+/** The proxies of the benchmark `front`, each in its own process on the same core. */
 import type { ChildProcess } from 'node:child_process'
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'

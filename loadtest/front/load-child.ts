@@ -1,5 +1,5 @@
 /**
- * The load of `bench:front` in its own process: a closed loop over raw sockets, which costs a
+ * The load of the benchmark `front` in its own process: a closed loop over raw sockets, which costs a
  * fraction of an HTTP client. It receives a case by IPC and answers with the results.
  */
 import { connect as connectH2 } from 'node:http2'

@@ -1,4 +1,4 @@
-/** The load of `bench:front`: wrk or h2load if it is installed and supports the case, otherwise a generator of its own. */
+/** The load of the benchmark `front`: wrk or h2load if it is installed and supports the case, otherwise a generator of its own. */
 import { execFile } from 'node:child_process'
 import { mkdtempDisposableSync, readFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'

@@ -1,5 +1,5 @@
 /**
- * Proxies in Node for `bench:front`: http-proxy with and without an agent, @fastify/http-proxy, and
+ * Proxies in Node for the benchmark `front`: http-proxy with and without an agent, @fastify/http-proxy, and
  * one that forwards bytes without parsing them. The last one measures the cost of Node's sockets,
  * which is the minimum for any proxy in Node.
  */

@@ -1,5 +1,5 @@
 /**
- * The server behind the proxies of `bench:front`. It is as cheap as possible, because it shares a
+ * The server behind the proxies of the benchmark `front`. It is as cheap as possible, because it shares a
  * core with the load: io_uring carries its connections where it can. It serves HTTP with prepared
  * bodies, WebSocket echo, and a byte echo on another port.
  */

@@ -1,5 +1,5 @@
 /**
- * Child process of `bench:moves` that generates load. It receives a plan and returns the results.
+ * Child process of the benchmark `moves` that generates load. It receives a plan and returns the results.
  */
 import { LeanClient } from '../../test/helpers/lean-client.ts'
 import { OpenLoop } from '../../test/helpers/load.ts'

@@ -1,4 +1,4 @@
-/** The messages between the processes of `bench:moves`. */
+/** The messages between the processes of the benchmark `moves`. */
 
 /** A time on the clock that all processes of the machine share. */
 export interface Span {

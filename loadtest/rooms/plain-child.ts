@@ -1,4 +1,4 @@
-/** The room of `bench:rooms` as a program of its own with `ws`: one process, no proxy, and nothing is kept. */
+/** The room of the benchmark `rooms` as a program of its own with `ws`: one process, no proxy, and nothing is kept. */
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { type WebSocket, WebSocketServer } from 'ws'

@@ -1,6 +1,6 @@
 # The image of a project: its code, its packages and Aries. The configuration is mounted, because members
 # apply its changes while they run. See docs/guides/production.md.
-# Build with --pull: an image of Node that was fetched earlier may have holes (SECURITY.md).
+# Build with --pull: an image of Node that was fetched earlier may have vulnerabilities (SECURITY.md).
 FROM node:26-bookworm AS packages
 WORKDIR /app
 # *.tgz: Aries as a package that `npm pack` made, if the project installs it from there.

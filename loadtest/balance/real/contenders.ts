@@ -1,4 +1,4 @@
-/** The balancers of `bench:balance`. Each has its defaults and a plain list of servers, unless it is tuned. */
+/** The balancers of the benchmark `balance`. Each has its defaults and a plain list of servers, unless it is tuned. */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { mkdtempSync } from 'node:fs'
 import { join } from 'node:path'

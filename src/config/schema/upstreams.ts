@@ -18,7 +18,9 @@ const entrySchema = z.strictObject({
     ),
   tls: upstreamTls
     .optional()
-    .describe('TLS options for `https://` and `h2://`. Files that change are reloaded.'),
+    .describe(
+      'TLS options for `https://` and `h2://`. Files that change are reloaded. Default: those of its keys.',
+    ),
   health: ownHealthSchema
     .optional()
     .describe('Overrides settings of the check for these servers, such as its `port`.'),

@@ -29,7 +29,7 @@ export const limits = routeOption({
         requestTimeoutMs: ms.optional().describe('Overrides `front.requestTimeoutMs`.'),
         tunnelIdleTimeoutMs: ms.optional().describe('Overrides `front.tunnelIdleTimeoutMs`.'),
       })
-      .describe('Limits of this route.')
+      .describe('Limits of this route. Default: those of its keys.')
       .optional(),
   }),
   step({ limits }): Step | undefined {

@@ -8,7 +8,9 @@ export const queue = routeOption({
         max: integer(0).optional().describe('Overrides `balance.queueMax`.'),
         timeoutMs: ms.optional().describe('Overrides `balance.queueTimeoutMs`.'),
       })
-      .describe('Queue of the requests or TCP connections that wait while every upstream is full.')
+      .describe(
+        'Queue of the requests or TCP connections that wait while every upstream is full. Default: those of its keys.',
+      )
       .optional(),
   }),
   step: ({ queue }) => queue && { terms: { queue } },

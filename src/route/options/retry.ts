@@ -22,7 +22,7 @@ export const retry = routeOption({
           ),
       })
       .describe(
-        'Retries. A retry always goes to another upstream, only if the request is safe to repeat, and only within the retry budget (`balance.retryRatio`).',
+        'Retries. A retry always goes to another upstream, only if the request is safe to repeat, and only within the retry budget (`balance.retryRatio`). Default: those of its keys.',
       )
       .optional(),
   }),

@@ -3,7 +3,7 @@ import { Command } from 'commander'
 import { countOption } from '../../../loadtest/options.ts'
 import { CASE_NAMES, distributionsOf } from './cases.ts'
 
-const program = new Command('sim:overload')
+const program = new Command('node test/simulator/overload/main.ts')
   .description('Simulate a latency target, and print the distribution of each score in percent.')
   .argument('[text]', 'run only the situations whose names contain it')
   .addOption(countOption('--seeds <n>', 'how many seeds to run', 100))
