@@ -16,7 +16,10 @@ function cellOf(rows: readonly AvailabilityRow[]): string {
     const sum = rows.reduce((total, row) => total + row[key], 0)
     return sum > 0 ? [`${sum} ${key}`] : []
   })
-  const ms = Math.max(...rows.map(({ outageMs }) => outageMs))
+  // The outage of a client that hangs is only its own time limit.
+  const told = rows.filter(({ hung }) => hung === 0)
+  if (told.length === 0) return counts.join(', ')
+  const ms = Math.max(...told.map(({ outageMs }) => outageMs))
   const outage = `${(ms / 1_000).toFixed(1)} s (${whole(Math.floor(BUDGET_MS / ms))}×)`
   return [...counts, ms < NOTICED_MS ? 'no outage' : outage].join(', ')
 }
@@ -49,6 +52,6 @@ export function availabilityParts(folder: string): Record<string, string[]> {
   return {
     availability: [machinesTable('lan'), machinesTable('haproxy')],
     networks: [markdownTable(['failure', ...Object.values(SYSTEMS)], networks)],
-    local: [machinesTable('local'), originsOf(reports)],
+    origins: [originsOf(reports)],
   }
 }
