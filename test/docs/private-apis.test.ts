@@ -18,5 +18,5 @@ t.test('the page names each file that uses a private API', async (t) => {
 t.test('V8 knows the flags', async (t) => {
   const known = execFileSync(process.execPath, ['--v8-options'], { encoding: 'utf8' })
   for (const [, flag] of page.matchAll(/`--(?:no-)?([\w-]+)`/g))
-    t.ok(known.includes(`--${flag} (`), flag)
+    t.ok(known.includes(`--${flag} (`), flag!)
 })

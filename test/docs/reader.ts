@@ -56,7 +56,7 @@ export class Reader {
         const [command = '', ...shown] = step.trim().split('\n')
         if (command.endsWith('# keeps running')) await this.#start(command)
         else await this.#run(command, shown)
-        t.pass(command.split('#')[0])
+        t.pass(command.split('#')[0]!)
       }
     }
   }
