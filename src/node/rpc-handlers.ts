@@ -69,6 +69,5 @@ function recall(deps: CallDeps, id: WorkerId): Rpc['recall']['result'] {
   const entry = deps.open.get(id)
   const recalled = deps.placer.recall(id)
   if (!entry) return recalled
-  const { caution } = deps.balancer
-  return { ...recalled, info: workerInfo(deps, entry), ...(caution && { caution }) }
+  return { ...recalled, info: workerInfo(deps, entry) }
 }

@@ -84,11 +84,8 @@ export class Outlook {
       const mayLackWork = !areSaturated && load.loop < own.loop
       const isNew = isStarting || (mayLackWork && newForMs < NEW_PEER.forMs)
       const doubt = this.#doubt(reported.id, isNew ? NEW_PEER.doubted : doubted)
-      // Its first report has no CPU load yet. A machine of the same size may be this one, which its start fills.
-      const mayBeFull = newForMs === 0 || (isOverloaded(load) && !isOverloaded(own))
-      const isUnproven = isStarting && load.cpuCapacity !== own.cpuCapacity && mayBeFull
       const slowness = this.#slowness(reported.id)
-      const peer = { ...reported, load, doubt, isNew, isStarting, isUnproven, slowness }
+      const peer = { ...reported, load, doubt, isNew, isStarting, slowness }
       if (!areSaturated) return peer
       const { cpu, cpuCapacity } = own
       const alike = { load: { ...load, cpu, cpuCapacity }, doubt: { ...doubt, cpu: 0 } }

@@ -3,7 +3,7 @@ import type { Random } from '../base/world.ts'
 import type { LoadVector } from '../gossip/types.ts'
 import { placeCost } from './affinity.ts'
 import { costBase, demandOn, machineCost, type Resource, scaleOf, withDemand } from './cost.ts'
-import { LOOP_FULL, USHER } from './limits.ts'
+import { USHER } from './limits.ts'
 import { type Level, levelOf, type Pricing } from './shares.ts'
 import type { CandidateCost, Demand, Movable, MoveProposal, Peer } from './types.ts'
 
@@ -11,7 +11,7 @@ import type { CandidateCost, Demand, Movable, MoveProposal, Peer } from './types
 const MOVE_MS_MIN = 20
 const MOVE_BYTES_PER_MS = 100_000
 /** A move must have paid for itself within this time. */
-export const PAYBACK_MS = 30_000
+const PAYBACK_MS = 30_000
 /** Most nodes that the record of a decision lists besides this one. */
 const LISTED_PEERS_MAX = 8
 
@@ -77,14 +77,6 @@ export class Plan {
     const added = this.#added(worker, peer, demand, saving === undefined ? undefined : peer.doubt)
     const moveShare = expectedMoveMs(worker.stateBytes) / PAYBACK_MS
     return removed - added > removed * ((saving ?? 0) + moveShare)
-  }
-
-  /** Whether the worker would make the peer's event loop the fuller one, and full. Its price says too little of that. */
-  fillsLoop({ demand }: Movable, peer: Peer): boolean {
-    // A worker holds the event loop while it waits for the CPU, so it needs less of it on a less overloaded node.
-    const relief = Math.max(1, overloadOf(this.self) / overloadOf(peer))
-    const there = this.#loadWith(peer, { ...demand, loop: (demand.loop ?? 0) / relief })
-    return there.loop > Math.max(LOOP_FULL, this.#load(this.self).loop)
   }
 
   add(worker: Movable, peer: Peer): void {
@@ -173,11 +165,6 @@ export class Plan {
       }
     })
   }
-}
-
-/** How many times more work wants the CPU than it can do, and at least 1. */
-function overloadOf({ load }: Peer): number {
-  return Math.max(1, load.cpu / load.cpuCapacity)
 }
 
 function classOf({ id }: Movable): string {

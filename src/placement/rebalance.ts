@@ -11,6 +11,7 @@
  *    busier node.
  *
  * The hysteresis decides whether a peer gets its share. Then it gets all of it, which leaves the two far from the next move.
+ * One rule damps: a worker that has just moved stays (`rests`).
  */
 
 import { type Random, sample } from '../base/world.ts'
@@ -23,13 +24,12 @@ import {
   meanLoad,
   NO_DEMAND,
   type Resource,
-  speedOf,
   totalDemand,
   usageOf,
 } from './cost.ts'
 import { ALIKE_TIMES, COMPARED_MAX, LOOP_FULL } from './limits.ts'
-import { expectedMoveMs, isMisplaced, PAYBACK_MS, Plan } from './plan.ts'
-import { evenHeight, type Level, sharesOf } from './shares.ts'
+import { expectedMoveMs, isMisplaced, Plan } from './plan.ts'
+import { sharesOf } from './shares.ts'
 import type { Demand, Movable, MoveProposal, Peer } from './types.ts'
 
 /** Most workers to consider in one round, to limit the computation. */
@@ -40,24 +40,16 @@ const PRICED_MAX = 8_192
 const ROUNDS_UNSEEN = 2
 /** Times the usual difference (`leastGap`) that is needed between saturated nodes, */
 const SATURATED_TIMES = 6
-/** in the number of workers, which matters only when idle ones wake up, */
+/** and in the number of workers, which matters only when idle ones wake up. */
 const NUMBER_TIMES = 2
-/** to send work to a node that has just sent some, */
-const REVERSED_TIMES = 2
-/** and to send a worker back to where it has just come from. */
-const RETURN_TIMES = 8
+/** The difference between two event loops for which a worker moves again at once. */
+const FAR_LESS_BUSY = 0.5
 /** Most moves of a round from one saturated node to another, except to a new one. Each costs CPU that is short. */
 const SATURATED_MOVES_MAX = 3
 /** A worker counts as idle if it does less than this part of the mean work of the node's workers. */
 const IDLE_PART = 0.2
-/** A worker up to this many times a slight one may be measured as slight on the next node, and come back for the number. */
-const NEARLY_SLIGHT_TIMES = 2
-/** A worker without work may only be waiting for its next request, until it has been here for so long. */
-const IDLE_KNOWN_MS = 15_000
 /** A slower or smaller node keeps work up to this utilisation. Emptying it would take many moves of small workers, for little gain. */
 const EASY_LOOP = 0.25
-/** See `isDeserted`. */
-const DESERTED = 0.7
 const USED: readonly Resource[] = ['work', 'memory', 'connections', 'io']
 
 export interface RebalanceOptions {
@@ -65,8 +57,6 @@ export interface RebalanceOptions {
   readonly nMachines: number
   /** Least fraction of the removed cost that a move must save between two machines, see `leastGap`. */
   readonly hysteresis: number
-  /** How many times the usual difference in work a move needs, see `Promises`. Default 1. */
-  readonly caution?: number
   /** Most moves proposed in a round, over all peers. */
   readonly movesMax: number
   /** Least time that a worker stays after it was opened here. */
@@ -95,12 +85,11 @@ export function proposeMoves(
   const round = { plan, options, part: compared.length < peers.length ? 1 / ROUNDS_UNSEEN : 1 }
   followPreferences(round, considered)
   const users = Map.groupBy(considered, ({ demand }) => dearestOf(plan, demand))
-  const lightest = lightestFirst(plan, considered)
-  evenOutWork(round, users.get('work') ?? [], lightest)
+  evenOutWork(round, users.get('work') ?? [])
   for (const resource of USED) {
     if (resource !== 'work') evenOutUse(round, resource, users.get(resource) ?? [])
   }
-  evenOutNumber(round, lightest)
+  evenOutNumber(round, considered)
   return plan.proposals
 }
 
@@ -150,54 +139,35 @@ function followPreferences({ plan, options }: RoundContext, workers: readonly Mo
   }
 }
 
-/** `users`: the workers whose dearest resource is work. `lightest`: all, as `evenOutNumber` will take them. */
-function evenOutWork(
-  round: RoundContext,
-  users: readonly Movable[],
-  lightest: readonly Movable[],
-): void {
+/** `users`: the workers whose dearest resource is work. */
+function evenOutWork(round: RoundContext, users: readonly Movable[]): void {
   const { plan, options } = round
   const offer = offerOf(round, 'work', users)
-  const { owed, size } = offer
-  if (plan.self.load.loop < EASY_LOOP && !isCrowded(plan.self)) {
-    for (const peer of owed.keys()) {
-      if ((peer.slowness ?? 1) < 1 || isSmaller(plan.self, peer)) owed.delete(peer)
-    }
-  }
-  if (owed.size === 0) return
-  // The workers that will leave for their number take some work along.
-  const owedNumbers = numberOffer(round, lightest).owed
-  for (const peer of satedPeers(round)) owedNumbers.delete(peer)
-  const leaving = sum(owedNumbers.values()) * plan.self.load.workers
-  const along = sum(lightest.slice(0, leaving).map(size))
-  const kept = Math.max(0, 1 - along / sum(owed.values()))
-  for (const [peer, share] of owed) owed.set(peer, share * kept)
+  for (const peer of offer.owed.keys()) if (copesBeside(plan.self, peer)) offer.owed.delete(peer)
   handOver(round, offer, (worker, peer, fits) => {
     if (peer.isSaturated && !peer.isNew && plan.movesTo(peer) >= SATURATED_MOVES_MAX) return false
-    // While a node starts, demands have no CPU. A machine that another program fills would look idle by its event loop.
-    if (worker.demand.cpu === 0 && isCrowded(peer) && !isCrowded(plan.self)) return false
-    if (isHastyReturn(round, worker, peer) || plan.fillsLoop(worker, peer)) return false
-    // A small share of work holds dozens of slight workers, so they go by the share of the number.
-    if (owedNumbers.has(peer) && isSlight(round, worker, peer) && isWelcome(worker, peer))
-      return false
     const saving = leastSaving(neededLead('work', peer, options), options)
-    if (!plan.pays(worker, peer, fits ? undefined : saving, uncounted(worker))) return false
-    return !isSlight(round, worker, peer, NEARLY_SLIGHT_TIMES) || plan.pays(worker, peer, saving)
+    return plan.pays(worker, peer, fits ? undefined : saving, uncounted(worker))
   })
+}
+
+/** Whether this node is the slower or smaller one, but has an easy time with its work. */
+function copesBeside({ load }: Peer, peer: Peer): boolean {
+  const isWeaker =
+    (peer.slowness ?? 1) < 1 || load.cpuCapacity * ALIKE_TIMES < peer.load.cpuCapacity
+  return isWeaker && load.loop < EASY_LOOP && !isOverloaded(load)
 }
 
 /** A difference in memory, connections or I/O slows nothing down yet, so each move must save the hysteresis. */
 function evenOutUse(round: RoundContext, resource: Resource, users: readonly Movable[]): void {
   const { plan, options } = round
   const saving = leastSaving(leastGap(options), options)
-  handOver(
-    round,
-    offerOf(round, resource, users),
-    (worker, peer) => isWelcome(worker, peer) && savesEitherWay(plan, worker, peer, saving),
+  handOver(round, offerOf(round, resource, users), (worker, peer) =>
+    savesEitherWay(plan, worker, peer, saving),
   )
 }
 
-function evenOutNumber(round: RoundContext, lightest: readonly Movable[]): void {
+function evenOutNumber(round: RoundContext, workers: readonly Movable[]): void {
   const { plan, options } = round
   const saving = leastSaving(leastGap(options), options)
   const staysLessBusy = ({ demand }: Movable, peer: Peer): boolean => {
@@ -205,61 +175,11 @@ function evenOutNumber(round: RoundContext, lightest: readonly Movable[]): void 
     const added = totalDemand([demandOn(peer, demand), peer.doubt ?? NO_DEMAND])
     return plan.level('work', peer, demand, added).height <= height - rise
   }
-  const hasSpareCpu = plan.peers.some((peer) => !peer.isStarting && !isCrowded(peer))
-  const sated = satedPeers(round)
-  const isRefill = (worker: Movable, peer: Peer): boolean => {
-    // It has given its workers to a node with CPU to spare, and would do so again.
-    if (hasSpareCpu && isCrowded(peer)) return false
-    const height = (node: Peer): number =>
-      plan.level('work', node, worker.demand, node.doubt).height
-    const isFree = worker.cameFrom !== peer.id && isDeserted(peer, plan.self)
-    return isFree && height(peer) <= height(plan.self) + leastGap(options)
-  }
+  const lightest = sortedBy(workers, ({ demand }) => sizeOf(plan, 'work', demand))
   handOver(round, numberOffer(round, lightest), (worker, peer, fits) => {
-    if (plan.fillsLoop(worker, peer)) return false
     if (!plan.pays(worker, peer, fits ? undefined : saving)) return false
-    if (sated.has(peer) && mayWork(worker)) return false
-    if (isRefill(worker, peer)) return true
-    return isWelcome(worker, peer) && (isSlight(round, worker, peer) || staysLessBusy(worker, peer))
+    return isSlight(round, worker, peer) || staysLessBusy(worker, peer)
   })
-}
-
-/** The peers that are weaker than this node and already have their share of the work. They would pass on more. */
-function satedPeers({ plan, options }: RoundContext): Set<Peer> {
-  const { self, peers } = plan
-  const work = { ...NO_DEMAND, cpu: speedOf(self.load), loop: 1 }
-  const level = (node: Peer): Level => plan.level('work', node, work)
-  const isWeaker = (peer: Peer): boolean =>
-    (peer.slowness ?? 1) > 1 || isSmaller(peer, self) || (isCrowded(peer) && !isCrowded(self))
-  const even = Math.min(level(self).height, evenHeight([self, ...peers].map(level)))
-  const lackMin = NUMBER_TIMES * leastGap(options)
-  return new Set(peers.filter((peer) => isWeaker(peer) && level(peer).height > even - lackMin))
-}
-
-function isSmaller(one: Peer, other: Peer): boolean {
-  return one.load.cpuCapacity * ALIKE_TIMES < other.load.cpuCapacity
-}
-
-function doesWork({ demand }: Movable): boolean {
-  return (demand.loop ?? 0) > 0
-}
-
-function mayWork(worker: Movable): boolean {
-  return doesWork(worker) || worker.ageMs < IDLE_KNOWN_MS
-}
-
-/** Whether the peer has far fewer workers, which also do less. That shows even where noise hides the difference in work. */
-function isDeserted({ load, isNew, slowness = 1 }: Peer, { load: own }: Peer): boolean {
-  // Another program still fills its machine. Gossip forwards too little of such a load for the price to show it.
-  if (isOverloaded(load) && !isOverloaded(own)) return false
-  // A smaller or slower machine is meant to have fewer. It would pass them on for their work, and they would come round again.
-  const size = Math.min(1, load.cpuCapacity / own.cpuCapacity, 1 / slowness)
-  return !isNew && load.workers < DESERTED * size * own.workers && load.loop < DESERTED * own.loop
-}
-
-/** Whether more work wants the CPU than it can do, and the node's own start is not the reason. */
-function isCrowded({ load, isStarting }: Peer): boolean {
-  return !isStarting && isOverloaded(load)
 }
 
 /** Whether the move pays with and without the price of the number of workers. */
@@ -267,39 +187,24 @@ function savesEitherWay(plan: Plan, worker: Movable, peer: Peer, saving: number)
   return plan.pays(worker, peer, saving) && plan.pays(worker, peer, 0, uncounted(worker))
 }
 
-/** Whether even the peer, full of such workers, would not be busier than an empty one by `times` the hysteresis. */
-function isSlight(
-  { plan, options }: RoundContext,
-  { demand }: Movable,
-  peer: Peer,
-  times = 1,
-): boolean {
+/** Whether even the peer, full of such workers, would not be busier than an empty one by the hysteresis. */
+function isSlight({ plan, options }: RoundContext, { demand }: Movable, peer: Peer): boolean {
   const size = sizeOf(plan, 'work', demandOn(peer, demand), peer)
-  return size * plan.pricing.scale.workers <= times * leastGap(options)
+  return size * plan.pricing.scale.workers <= leastGap(options)
 }
 
-/** A peer that has just given work away would do so again, so it gets work only for the sake of work. */
-function isWelcome(worker: Movable, peer: Peer): boolean {
-  // A peer with time to spare can risk a worker whose work is not known yet.
-  const works = peer.load.loop < EASY_LOOP ? doesWork(worker) : mayWork(worker)
-  return worker.cameFrom !== peer.id && !(peer.hasSent && works)
-}
-
-/** Whether the worker would go back to where it has just come from, although that node is not far less busy. */
-function isHastyReturn({ plan, options }: RoundContext, worker: Movable, peer: Peer): boolean {
-  if (worker.cameFrom !== peer.id) return false
-  const height = (node: Peer): number => plan.level('work', node, worker.demand).height
-  return height(plan.self) - height(peer) <= RETURN_TIMES * leastGap(options)
+/** A worker that has just moved stays, unless the peer has just joined or its event loop is far less busy. */
+function rests({ self }: Plan, worker: Movable, peer: Peer): boolean {
+  if (!worker.hasJustMoved || peer.isNew) return false
+  return self.load.loop - peer.load.loop <= FAR_LESS_BUSY
 }
 
 /** By how much less the resource must cost on the peer, as a fraction of a node. */
 function neededLead(resource: Resource, peer: Peer, options: RebalanceOptions): number {
   const gap = leastGap(options)
   if (resource === 'workers') return gap * NUMBER_TIMES
-  // A new node gets its share in any case: it is still busy with its start, and has disappointed nobody.
-  if (peer.isNew) return gap
-  const reversed = peer.hasSent ? REVERSED_TIMES : 1
-  return gap * Math.max(options.caution ?? 1, peer.isSaturated ? SATURATED_TIMES : reversed)
+  // A new node is still busy with its start.
+  return peer.isSaturated && !peer.isNew ? gap * SATURATED_TIMES : gap
 }
 
 /** What this node owes of a resource, and the workers to pay with. */
@@ -316,8 +221,7 @@ function offerOf(round: RoundContext, resource: Resource, users: readonly Movabl
   const whole = sizeOf(round.plan, resource, total)
   const size = ({ demand }: Movable): number => sizeOf(round.plan, resource, demand) / whole
   const owed = whole > 0 ? owedShares(round, resource, total) : new Map()
-  // A worker counts fully after `PAYBACK_MS`: otherwise the same few large workers would keep moving around.
-  return { owed, size, workers: sortedBy(users, (worker) => -size(worker) * maturity(worker)) }
+  return { owed, size, workers: sortedBy(users, (worker) => -size(worker)) }
 }
 
 function numberOffer(round: RoundContext, lightest: readonly Movable[]): Offer {
@@ -344,7 +248,7 @@ function owedShares(
   const owed = new Map<Peer, number>()
   for (const [i, share] of sharesOf(own, levels).entries()) {
     const peer = plan.peers[i]!
-    if (share === 0 || peer.isBusy || peer.isUnproven) continue
+    if (share === 0 || peer.isBusy) continue
     const lead = own.height - levels[i]!.height
     const sureLead = own.height - plan.level(resource, peer, total, peer.doubt).height
     const needed = neededLead(resource, peer, options)
@@ -366,7 +270,7 @@ function handOver(
     const least = fits ? size(worker) : 0
     const peers = [...owed.keys()].filter((peer) => owed.get(peer)! > least)
     priced += peers.length
-    return peers.filter((peer) => allows(worker, peer, fits))
+    return peers.filter((peer) => !rests(plan, worker, peer) && allows(worker, peer, fits))
   }
   const send = (worker: Movable, peers: readonly Peer[]): void => {
     // By chance, or all nodes would send their first worker to the same peer.
@@ -412,16 +316,6 @@ function dearestOf(plan: Plan, demand: Demand): Resource | undefined {
   const heights = USED.map((resource) => plan.level(resource, plan.self, demand).height)
   const most = Math.max(...heights)
   return Number.isFinite(most) ? USED[heights.indexOf(most)] : undefined
-}
-
-/** Among workers that do no work, those that have been here for a while come first. */
-function lightestFirst(plan: Plan, workers: readonly Movable[]): Movable[] {
-  const settled = sortedBy(workers, (worker) => -maturity(worker))
-  return sortedBy(settled, ({ demand }) => sizeOf(plan, 'work', demand))
-}
-
-function maturity({ ageMs }: Movable): number {
-  return Math.min(1, ageMs / PAYBACK_MS)
 }
 
 /** The demand of the worker if the number of workers had no price. */

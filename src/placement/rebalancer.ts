@@ -1,9 +1,8 @@
 /** The rebalancing of one node from round to round. A node and the simulators only carry out its moves. */
 
 import { Outlook } from './outlook.ts'
-import { Promises } from './promises.ts'
 import { type OwnWorkers, proposeRound, type Round, type RoundOptions } from './round.ts'
-import type { Caution, Demand, Movable, MoveProposal, Peer } from './types.ts'
+import type { Demand, Movable, MoveProposal, Peer } from './types.ts'
 import { WorkerMeans } from './worker-means.ts'
 
 /** For how long, and of how many workers, the node remembers where they came from. */
@@ -33,31 +32,23 @@ export interface RoundInput {
 
 export class Rebalancer {
   readonly #outlook = new Outlook()
-  readonly #promises = new Promises()
   readonly #means = new WorkerMeans()
   /** Those that have not ended, by target. */
   readonly #batches = new Map<string, Batch>()
   /** By worker, oldest first. */
   readonly #origins = new Map<string, { readonly node: string; readonly atMs: number }>()
 
-  /** Undefined: the node is as bold as usual. */
-  caution(nowMs: number): Caution | undefined {
-    return this.#promises.caution(nowMs)
-  }
-
   /** The names of the workers whose moves have not ended. */
   get leaving(): Set<string> {
     return new Set(this.#outlook.underWay.map(({ worker }) => worker))
   }
 
-  round(input: RoundInput, options: Omit<RoundOptions, 'caution'>): Batch[] {
+  round(input: RoundInput, options: RoundOptions): Batch[] {
     const { nowMs, workers } = input
     this.#forgetOrigins(input)
     this.#giveUpOverdue(nowMs)
     const { self, peers } = this.#outlook.update(input.self, this.#withDealings(input.peers), nowMs)
     if (peers.length === 0) return []
-    const loads = { self, peers, nMachines: options.nMachines }
-    if (this.#batches.size === 0) this.#promises.check(loads, nowMs)
     let usual: readonly Movable[] = []
     const own = {
       all: () => this.#staying(workers.all()),
@@ -66,10 +57,8 @@ export class Rebalancer {
         return isCpuTelling(peers) ? usual : usual.map(withoutCpu)
       },
     }
-    const caution = this.caution(nowMs)?.times ?? 1
-    const { why, proposals } = proposeRound(self, peers, own, { ...options, caution })
+    const { why, proposals } = proposeRound(self, peers, own, options)
     if (proposals.length === 0) return []
-    if (why === 'rebalance') this.#promises.made(proposals, loads, nowMs)
     // The workers take their CPU along, even if it was left out of the decision.
     const demands = new Map(usual.map(({ id, demand }) => [id, demand]))
     const moves = proposals.map((one) => ({
@@ -93,7 +82,7 @@ export class Rebalancer {
 
   /** The moves of the batch that have not arrived will not happen. */
   giveUp({ to }: Batch): void {
-    this.#withdraw(this.#underWayTo(to))
+    this.#outlook.givenUp(this.#underWayTo(to))
     this.#batches.delete(to)
   }
 
@@ -110,17 +99,12 @@ export class Rebalancer {
   /** One move can take very long. The workers that wait behind it are free for other nodes. */
   #giveUpOverdue(nowMs: number): void {
     for (const { to, untilMs } of this.#batches.values()) {
-      if (nowMs > untilMs) this.#withdraw(this.#underWayTo(to).slice(1))
+      if (nowMs > untilMs) this.#outlook.givenUp(this.#underWayTo(to).slice(1))
     }
   }
 
   #underWayTo(node: string): MoveProposal[] {
     return this.#outlook.underWay.filter(({ to }) => to === node)
-  }
-
-  #withdraw(moves: readonly MoveProposal[]): void {
-    this.#outlook.givenUp(moves)
-    this.#promises.withdraw(moves)
   }
 
   #withDealings(peers: readonly Peer[]): Peer[] {
@@ -136,7 +120,7 @@ export class Rebalancer {
     const { leaving } = this
     return workers
       .filter(({ id }) => !leaving.has(id))
-      .map((worker) => ({ ...worker, cameFrom: this.#origins.get(worker.id)?.node }))
+      .map((worker) => ({ ...worker, hasJustMoved: this.#origins.has(worker.id) }))
   }
 
   /** A node that was drained or restarted may have its workers back at once. */

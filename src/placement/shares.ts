@@ -63,7 +63,7 @@ export function sharesOf(self: Level, peers: readonly Level[]): number[] {
 }
 
 /** The height that all machines can reach. */
-export function evenHeight(levels: readonly Level[]): number {
+function evenHeight(levels: readonly Level[]): number {
   let weighted = 0
   let weights = 0
   for (const { height, rise } of levels) {

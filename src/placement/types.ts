@@ -22,8 +22,6 @@ export interface Peer extends Omit<Candidate, 'sentSince'> {
   readonly isNew?: boolean
   /** It is so new that its CPU figures say nothing. */
   readonly isStarting?: boolean
-  /** It is starting, and another program may fill its machine. It counts for the mean, but gets no share yet. */
-  readonly isUnproven?: boolean
   /** It has recently sent workers here. */
   readonly hasSent?: boolean
   /** Moves to it are under way. It counts for the mean, but gets no further workers. */
@@ -52,8 +50,8 @@ export interface Movable {
   readonly stateBytes: number
   /** Time since it was opened on this node. */
   readonly ageMs: number
-  /** The node that it has recently come from. */
-  readonly cameFrom?: string | undefined
+  /** It has come in the last minute, from a node that still accepts workers. */
+  readonly hasJustMoved?: boolean
   /** Why it cannot move now; undefined if it can. */
   readonly cannotMove?: string
   /** It is not moved for balance, see `stay` of a class. */

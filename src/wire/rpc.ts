@@ -180,7 +180,7 @@ export interface WorkerDetail extends WorkerInfo {
   /** Earlier decisions, newest first. */
   readonly earlier?: readonly Decision[]
   readonly lastMove?: MoveReport
-  /** Its node moves workers only for a larger gain than usual, because moves have not helped. */
+  /** Its node moves workers only for a larger gain than usual, because moves have not helped. Only nodes up to 0.4 report it. */
   readonly caution?: Caution
 }
 

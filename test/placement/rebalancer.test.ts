@@ -33,10 +33,6 @@ class Rounds {
       return moves
     }).flat()
   }
-
-  get times(): number {
-    return this.rebalancer.caution(this.nowMs)?.times ?? 1
-  }
 }
 
 const busy = (loop: number): Partial<LoadVector> => ({ cpu: loop, loop, workers: 100 })
@@ -177,35 +173,7 @@ t.test(
   },
 )
 
-t.test('grows careful when moves change nothing, and bold when things change', async (t) => {
-  const stubborn = { self: busy(0.6), other: busy(0.4) }
-  const careful = (): Rounds => {
-    const node = new Rounds()
-    node.run(stubborn, 30)
-    return node
-  }
-  const node = careful()
-  t.match(node.rebalancer.caution(node.nowMs), { times: 4, peers: ['other'] })
-  t.strictSame(node.run(stubborn, 60), [])
-  node.run({ self: busy(0.5), other: busy(0.5) }, 240)
-  t.equal(node.times, 1, 'after some minutes')
-
-  const joined = careful()
-  joined.run({ ...stubborn, fresh: busy(0.5) })
-  t.equal(joined.times, 1, 'when a node joins')
-  const relieved = careful()
-  relieved.run({ self: busy(0.1), other: busy(0.1) }, 2)
-  t.equal(relieved.times, 1, 'under a very different load')
-})
-
-t.test('stays bold when moves bring what they promised', async (t) => {
-  const node = new Rounds()
-  node.run({ self: busy(0.6), other: busy(0.2) })
-  node.run({ self: busy(0.4), other: busy(0.4) }, 10)
-  t.equal(node.times, 1)
-})
-
-t.test('sends no worker back, unless its node is far ahead or was away', async (t) => {
+t.test('a worker that has moved stays, unless a node is far ahead, new or was away', async (t) => {
   const received = (): Rounds => {
     const node = new Rounds()
     for (const { id } of node.workers) node.rebalancer.coming(id, 'other', 0)
@@ -216,6 +184,10 @@ t.test('sends no worker back, unless its node is far ahead or was away', async (
   t.strictSame(node.run(loads, 50), [])
   t.ok(node.run(loads, 15).length > 0, 'after a minute')
   t.ok(received().run({ self: busy(0.9), other: busy(0) }).length > 0)
+  t.strictSame(received().run({ ...loads, third: busy(0.3) }, 10), [], 'nor does it move on')
+  const joined = received()
+  joined.run(loads)
+  t.ok(joined.run({ ...loads, fresh: { cpu: 0.3, loop: 0.3, workers: 10 } }).length > 0)
   const drained = received()
   drained.run({ self: loads.self })
   t.ok(drained.run(loads).length > 0)

@@ -29,8 +29,6 @@ export interface Phase {
   readonly late: number
   /** How many times longer a request takes than alone on a core of speed 1, in the mean. */
   readonly slowdown: number
-  /** The nodes that are careful at the end. */
-  readonly careful: number
 }
 
 export class SituationRun {
@@ -96,7 +94,6 @@ export class SituationRun {
       back: back.length,
       late: moves.filter(({ atMs }) => atMs > beganMs + PHASE_MS / 2).length,
       slowdown,
-      careful: this.#serving.filter(({ rebalancer }) => rebalancer.caution(clock.nowMs())).length,
     }
   }
 

@@ -5,7 +5,7 @@ import type { LoadVector } from '../../gossip/types.ts'
 import { withDemand } from '../../placement/cost.ts'
 import { type Batch, demandOf, Rebalancer } from '../../placement/rebalancer.ts'
 import type { Work } from '../../placement/sent-work.ts'
-import type { Caution, Decision, Movable, MoveProposal } from '../../placement/types.ts'
+import type { Decision, Movable, MoveProposal } from '../../placement/types.ts'
 import type { Hosts } from '../processes/hosts.ts'
 import type { KnownWorker } from '../processes/worker-view.ts'
 import type { Affinities } from './affinities.ts'
@@ -62,11 +62,6 @@ export class Balancer {
 
   stop(): void {
     this.#timer?.cancel()
-  }
-
-  /** Why this node moves workers only for a larger gain than usual. Undefined: it does not. */
-  get caution(): Caution | undefined {
-    return this.#rebalancer.caution(this.#deps.world.clock.nowMs())
   }
 
   /** Another node is about to move the worker here. */

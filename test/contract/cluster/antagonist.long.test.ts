@@ -112,7 +112,8 @@ t.test(
 
     const endedMs = performance.now()
     await end(spinners)
-    await until('n1 fills again', async () => (await has('n1')) >= FAIR * 0.6)
+    // A worker that has moved stays for a minute.
+    await until('n1 fills again', async () => (await has('n1')) >= FAIR * 0.6, 120_000)
     const backMs = performance.now() - endedMs
     const movesBack = (await moves()) - movesBefore - movesAway
     t.comment(
