@@ -40,6 +40,7 @@ export const BENCHMARKS: readonly (Program & { readonly minutes: number })[] = [
   bench('rooms', 1, 'messages between WebSocket clients, beside a plain server of ws'),
   bench('store', 3, 'commits to SQLite and PostgreSQL, alone and contended'),
   bench('moves', 25, 'live moves, their neighbours, and workers whose process is killed'),
+  bench('unequal', 3, 'throughput of unequal nodes without moves, with them, and placed by hand'),
   bench('scaling', 10, 'throughput of 1, 2, 4 and 8 equal nodes, for tasks and workers'),
   bench('idle', 5, 'memory and CPU of idle workers, and the latency of waking one'),
   bench('keys', 10, 'memory and speed while a million keys are used once'),

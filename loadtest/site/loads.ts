@@ -39,13 +39,16 @@ export async function runLoad(
   writeFileSync(log, '')
   const cpu = meterCpu([pid])
   const h2load = spawnPinned(LOAD_CORE, [
-    ...['timeout', `${seconds + 10}`, 'h2load', `-D${seconds}`, `-c${CLIENTS}`, ...flags],
+    'timeout',
+    `${seconds + 10}`,
+    'h2load',
+    `-D${seconds}`,
+    `-c${CLIENTS}`,
+    ...flags,
     ...Object.entries(HEADERS).map(([name, value]) => `--header=${name}: ${value}`),
-    ...[
-      '--tls13-ciphers=TLS_AES_128_GCM_SHA256',
-      `--log-file=${log}`,
-      `https://127.0.0.1:${port}${path}`,
-    ],
+    '--tls13-ciphers=TLS_AES_128_GCM_SHA256',
+    `--log-file=${log}`,
+    `https://127.0.0.1:${port}${path}`,
   ])
   await once(h2load, 'exit')
   const lines = readFileSync(log, 'utf8')
