@@ -1,5 +1,6 @@
 // What npm runs (`prepare`) after `npm ci` in this folder, and before others use it: for a package, an install from
 // git, and one from the folder itself, which npm makes a link to. Any Node can read it.
+// A package lacks this file, so package.json checks for it: npm also prepares a global package that a project links to.
 import { execFileSync } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
 import { createRequire } from 'node:module'

@@ -44,7 +44,7 @@ export async function explainRequests(options: ExplainRequestsOptions): Promise<
   if (request !== undefined && details.length === 0) {
     throw new AriesError(
       'ARIES_E_REQUEST_UNKNOWN',
-      `no front has a record of request ${request}; fronts record failed requests for a while, and those that front.explain selects`,
+      `no front has a record of request ${request}; a record can take a second to appear, and fronts keep only some recent failures and the requests that front.explain selects`,
     )
   }
   if (json) printJson(details)

@@ -66,5 +66,6 @@ t.test('a project has it from the folder, as a package, from git', async (t) => 
   await installs('folder', '../source')
   const file = await run(source, 'npm', 'pack', '--silent')
   await installs('package', join(source, file.trim()))
+  await installs('link to an installed package', '../package/node_modules/aries')
   await installs('git', `git+file://${source}`)
 })
