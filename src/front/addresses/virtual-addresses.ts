@@ -347,6 +347,7 @@ export class VirtualAddresses {
       clients: ({ from, isWhole, ...changes }) => {
         if (isWhole) this.#others.delete(from)
         if (this.#otherFronts().some(({ id }) => id === from)) this.#listOf(from).apply(changes)
+        if (isWhole) this.#tellLate(from)
       },
     })
     link.onClose(() => this.#arrivals.linkClosed(link))
@@ -393,6 +394,14 @@ export class VirtualAddresses {
       return keys
     })
     void this.#tickle(address, lost.map(endpointsOf))
+  }
+
+  /** The list of a front has arrived only after this one has taken addresses from it. */
+  #tellLate(from: string): void {
+    for (const { address, holder, apart } of this.#view.addresses) {
+      if (holder !== this.#self.id || !apart.includes(from)) continue
+      void this.#tickle(address, this.#listOf(from).keysAt(address).map(endpointsOf))
+    }
   }
 
   async #tickle(address: string, connections: readonly Endpoints[]): Promise<void> {
