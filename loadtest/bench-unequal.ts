@@ -1,4 +1,5 @@
 /** `npm run bench -- unequal`: workers with Zipf popularity on three nodes in cgroups of unequal size. */
+import { setTimeout as sleep } from 'node:timers/promises'
 import { seededRandom } from '../src/base/world.ts'
 import type { TestCluster } from '../test/helpers/cluster.ts'
 import { type Outcome, type RunOptions, runBenchmark } from './benchmark.ts'
@@ -15,6 +16,8 @@ const NODES = [
 const POPULARITY = Array.from({ length: 60 }, (_, rank) => Math.round(1_000 / (rank + 1)))
 /** Each key as often as it is popular. */
 const KEYS = POPULARITY.flatMap((times, key) => Array<number>(times).fill(key))
+/** For so long, a worker stays where it was moved. */
+const STAYS_MS = 60_000
 
 interface Options extends RunOptions {
   readonly seconds: number
@@ -40,6 +43,7 @@ function measure(places: readonly number[], stay: boolean, seconds: number): Pro
     const workers = await cluster.get('/api/workers')
     if (workers.some(({ key, node }) => cluster.machineOf(node) !== places[Number(key)]))
       throw new Error('a worker is not on the node that it was moved to')
+    if (!stay) await sleep(STAYS_MS)
     cluster.setClasses({ 'joins-worker': { stay } })
   }
   const random = seededRandom(1)
