@@ -52,6 +52,8 @@ function segment(from: Buffer, fromPort: number, to: Buffer, toPort: number): Bu
   const bytes = Buffer.alloc(20)
   bytes.writeUInt16BE(fromPort, 0)
   bytes.writeUInt16BE(toPort, 2)
+  // With 0, a new entry of conntrack would take this for the response to a SYN, and believe its numbers.
+  bytes.writeUInt32BE(1, 8)
   bytes.set([(bytes.length / 4) << 4, SYN_ACK, 4, 0], 12)
   let sum = TCP + bytes.length
   for (const part of [from, to, bytes]) {
