@@ -63,7 +63,9 @@ function fingerprint(folder: string, file: string): string {
     .filter((each) => !isSource(each))
     .map((each) => read(folder, each))
     .filter((text, i) => i === 0 || ASSERTION.test(text))
-    .map((text) => text.replace(IMPORT, '').replace(/^ *(\/\/|\/\*|\*).*|\.\.?\/[\w./-]*|\s/gm, ''))
+    .map((text) =>
+      text.replace(IMPORT, '').replace(/^ *(\/\/|\/\*|\*).*|(\.\.?|docs)\/[\w./-]*|\s/gm, ''),
+    )
     .toSorted()
     .join()
 }
