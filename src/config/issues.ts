@@ -35,7 +35,8 @@ function hintFor(
   if (expected === 'array') return '; write it between `[` and `]`'
   const isYes = value === true || (typeof value === 'string' && /^(?:yes|on|y)$/i.test(value))
   const example = isKeys ? EXAMPLES.get(path.at(-1)) : undefined
-  if (example && (isYes || String(value).includes('/'))) return `; write it like \`${example}\``
+  const isPath = typeof value === 'string' && value.includes('/')
+  if (example && (isYes || isPath)) return `; write it like \`${example}\``
   if (isKeys && isYes) return '; write its keys, or `{}` if it needs none'
   if (typeof value !== 'string') return ''
   if (expected === 'boolean' && (isYes || /^(?:no|off|n)$/i.test(value))) {
