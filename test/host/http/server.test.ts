@@ -167,7 +167,6 @@ t.test('refuses ambiguous requests and closes the connection', async (t) => {
     t.match(wire.text, /^HTTP\/1\.1 400 Bad Request\r\n[\s\S]*connection: close\r\n/, head)
   }
   for (const [head, status] of [
-    [get(`/${'x'.repeat(9_000)}`), 414],
     [get('/', 'Transfer-Encoding: gzip, chunked\r\n'), 501],
     [get('/', 'a: b\r\n'.repeat(121)), 431],
     [`GET / HTTP/1.1\r\nHost: a\r\nx: ${'y'.repeat(30_000)}`, 431],
@@ -178,6 +177,19 @@ t.test('refuses ambiguous requests and closes the connection', async (t) => {
     t.match(wire.text, `HTTP/1.1 ${status} `)
   }
   t.notOk(over.some(({ target }) => target === '/smuggled'))
+})
+
+t.test('takes the longest target that a front may allow, and no longer one', async (t) => {
+  const { port } = await start(t, (http) => http.send(204, ''), { headBytesMax: 100_000 })
+  for (const [bytes, status] of [
+    [65_536, 204],
+    [65_537, 414],
+  ] as const) {
+    const wire = await dial(t, port)
+    wire.write(get('/'.padEnd(bytes, 'x')))
+    await wire.has('\r\n')
+    t.match(wire.text, `HTTP/1.1 ${status} `)
+  }
 })
 
 t.test('answers HEAD, HTTP/1.0 and requests without a body', async (t) => {
