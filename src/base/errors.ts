@@ -59,7 +59,7 @@ const rows = {
   ARIES_E_PORT_IN_USE: {
     status: 500,
     means: 'Another process already listens on an address from the configuration.',
-    todo: 'Stop the other process, or use another port. If that process is Aries, `aries status` shows it. A second front without a cluster file needs its own `admin.port` and `gossip.port`.',
+    todo: 'Stop the other process, or use another port. If that process is Aries, `aries status` shows it. A second standalone front needs its own `admin.port` and `gossip.port`.',
   },
   // The command line (exit code 2).
   ARIES_E_USAGE: {
