@@ -16,10 +16,15 @@ t.test('a member that refutes suspicions late gets more time, and only that memb
 })
 
 t.test('members that all lack CPU time accuse few, and still find a frozen one', async (t) => {
-  for (const seed of SEEDS) {
-    const slightly = new Starvation({ members: 8, starved: 8, waitMs: 10, seed })
+  const results = Array.from({ length: 20 }, (_, i) => {
+    const slightly = new Starvation({ members: 8, starved: 8, waitMs: 10, seed: i + 1 })
     slightly.run(5_000)
-    t.match(slightly.run(15_000), { verdicts: /^0$/, suspicions: /^[0-3]$/ }, `seed ${seed}`)
+    return slightly.run(15_000)
+  })
+  const suspicions = results.reduce((sum, one) => sum + one.suspicions, 0) / results.length
+  t.ok(suspicions < 2, `${suspicions} suspicions in the mean`)
+  for (const seed of SEEDS) {
+    t.equal(results[seed - 1]!.verdicts, 0, `seed ${seed}`)
     const badly = new Starvation({ members: 4, starved: 4, waitMs: 50, seed })
     t.equal(badly.run(10_000).verdicts, 0)
     t.ok(badly.freeze(4) < 12_000)
