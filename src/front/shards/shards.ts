@@ -26,7 +26,7 @@ import type {
   StopTerms,
   TrafficReports,
 } from './shard-ipc.ts'
-import { standInConfig } from './warm-up-config.ts'
+import type { standInConfig } from './warm-up-config.ts'
 
 /** Added to the grace period that a shard gives its clients. */
 const STOP_SLACK_MS = 1_000
@@ -151,6 +151,8 @@ export class Shards {
   #restarts = 0
   readonly #backoff = new Backoff({ firstMs: 100, maxMs: 5_000, stableMs: 10_000 })
   #stopping = false
+  /** Loaded only for a warm-up, because it brings the schema along. */
+  #standInConfig: typeof standInConfig | undefined
 
   constructor(deps: ShardsDeps, init: ShardsInit) {
     this.#deps = deps
@@ -160,7 +162,11 @@ export class Shards {
   /** Resolves when all shards serve. When one cannot, all are stopped and its error is thrown. */
   async start(): Promise<void> {
     const { count, inherited } = this.#init
-    if (this.#init.warmsUp) limitCompilerThreads(count)
+    if (this.#init.warmsUp) {
+      limitCompilerThreads(count)
+      this.#standInConfig = (await import('./warm-up-config.ts')).standInConfig
+      if (this.#stopping) return
+    }
     const shares = sharesOf(inherited, count)
     for (let shard = 0; shard < count; shard++)
       this.#spawn(shard, shares[shard]!, inherited.length > 0 ? 'first' : 'meanwhile')
@@ -238,8 +244,7 @@ export class Shards {
   ): void {
     const resources = this.#init.withoutThreads ? undefined : new RingResources()
     const common = this.#init.setup()
-    const config =
-      this.#init.warmsUp && warmsUp !== 'never' ? standInConfig(common.config) : undefined
+    const config = warmsUp === 'never' ? undefined : this.#standInConfig?.(common.config)
     const setup: ShardSetup = {
       ...common,
       warmUp: config && { entry: WARM_UP_ENTRY, config, isFirst: warmsUp === 'first' },
