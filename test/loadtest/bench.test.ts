@@ -78,7 +78,8 @@ t.test('a new file of --json changes the README and the pages', async (t) => {
   const small = { case: 'small', proxy: 'aries', timesHaproxy: 77, userUs: 3, kernelUs: 4 }
   add('front', [small], { setup: { sockets: 'io_uring' } })
   const row = '1,000 objects | 5,400 (4,300–6,500) | – | – |'
-  t.match(page('README.md'), row)
+  add('site', [{ proxy: 'Aries', memoryMb: 1_234 }])
+  t.match(page('README.md'), 'MiB | 1,234 |')
   const comparison = page('comparison.md')
   t.match(comparison, row)
   t.match(comparison, '| HTTP/1.1 without TLS | 3.0 + 4.0 | – |')

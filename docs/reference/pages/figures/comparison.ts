@@ -8,7 +8,7 @@ import type { Row as Writes } from '../../../../loadtest/keyed-writes.ts'
 import type { Killed } from '../../../../loadtest/moves/killed.ts'
 import type { Summary } from '../../../../loadtest/rounds.ts'
 import { figuresTable } from '../markdown.ts'
-import { cellOf, originsOf, type Published, Results, rangeOf, whole } from './published.ts'
+import { cellOf, originsOf, type Published, Results, whole } from './published.ts'
 
 const seconds = (ms: number): string => (ms / 1_000).toFixed(ms < 10_000 ? 1 : 0)
 const tenths = (value: number): string => value.toFixed(1)
@@ -30,7 +30,7 @@ const PEERS: Record<Peers['key'], readonly [string, (value: number) => string, s
 }
 
 /** All of one run, because only that compares. */
-export function peersParts(folder: string) {
+export function peersParts(folder: string): string[] {
   const { report } = new Results<Peers>(folder, 'peers').newest('rows', () => true)
   const line = (key: Peers['key']): string[] => {
     const [title, text, unit] = PEERS[key]
@@ -40,14 +40,7 @@ export function peersParts(folder: string) {
   }
   const { aries, setup: { rivet = '', workerd = '' } = {} } = report
   const titles = ['', `Aries ${aries}`, `Rivet ${rivet}`, `workerd ${workerd}`]
-  const headline = ['manyPerSecond', 'gapMs', 'againMs', 'killedSockets'] as const
-  return {
-    table: [
-      figuresTable([titles, ...report.rows.map(({ key }) => line(key))]),
-      originsOf([report]),
-    ],
-    headline: [figuresTable([['', 'Aries', 'Rivet', 'workerd'], ...headline.map(line)])],
-  }
+  return [figuresTable([titles, ...report.rows.map(({ key }) => line(key))]), originsOf([report])]
 }
 
 const CASES = {
@@ -64,7 +57,7 @@ const CASES = {
 } as const
 
 /** Each file is a machine. */
-export function frontParts(folder: string) {
+export function frontParts(folder: string): string[] {
   const results = new Results<Forwarding>(folder, 'front')
   const reports = results.reports.toReversed()
   const find = ({ rows }: Published<Forwarding>, name: string, proxy: string) =>
@@ -86,33 +79,21 @@ export function frontParts(folder: string) {
   const withoutRing = reports.map((report) =>
     ratio(find(report, 'small', hasRing(report) ? "aries on Node's sockets" : 'aries')),
   )
-  const range = (name: keyof typeof CASES): string => {
-    results.newest(`the case ${name}`, (row) => row.case === name && row.proxy === 'aries')
-    const rows = reports.map((report) => onRing(report, name))
-    return rangeOf(
-      rows.flatMap((row) => row?.spread?.timesHaproxy ?? row?.timesHaproxy ?? []),
-      1,
-    )
-  }
-  return {
-    table: [
-      figuresTable([
-        ['', ...reports.map(({ file }) => file)],
-        ...ratios,
-        ['HTTP/1.1 without TLS and io_uring', ...withoutRing],
-      ]),
-      `CPU in µs, in user space + in the kernel, from ${reports[0]!.file}:`,
-      figuresTable([
-        ['', 'Aries', 'HAProxy'],
-        ...cases.map(([name, title]) => [title, split(name, 'aries'), split(name, 'haproxy')]),
-      ]),
-      originsOf(reports),
-    ],
-    headline: [
-      `For HTTPS as browsers send it, with HTTP/2, a front on Linux needs ${range('h2, browser')} times the CPU of HAProxy. For HTTP/1.1 it
-needs ${range('TLS')} times as much with TLS, and ${range('small')} times without ([figures](docs/reference/comparison.md#a-front-beside-haproxy)).`,
-    ],
-  }
+  const title = ({ aries, machine }: Published<Forwarding>): string =>
+    `${aries}, system call of ${machine.systemCallUs?.toPrecision(2)} µs`
+  return [
+    figuresTable([
+      ['', ...reports.map(title)],
+      ...ratios,
+      ['HTTP/1.1 without TLS and io_uring', ...withoutRing],
+    ]),
+    'CPU in µs, in user space + in the kernel, for the first column:',
+    figuresTable([
+      ['', 'Aries', 'HAProxy'],
+      ...cases.map(([name, title]) => [title, split(name, 'aries'), split(name, 'haproxy')]),
+    ]),
+    originsOf(reports),
+  ]
 }
 
 export function otherParts(folder: string): string[] {

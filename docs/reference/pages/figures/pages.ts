@@ -9,6 +9,8 @@ import { balancingParts } from './balancing.ts'
 import { frontParts, killedParts, otherParts, peersParts } from './comparison.ts'
 import { handoverParts } from './handover.ts'
 import { overloadParts } from './overload.ts'
+import { plainTables } from './plain-tables.ts'
+import { siteParts } from './site.ts'
 
 /** The paragraphs of each part, by its name. */
 type Parts = Readonly<Record<string, readonly string[]>>
@@ -16,8 +18,7 @@ type Parts = Readonly<Record<string, readonly string[]>>
 const ROOT = join(import.meta.dirname, '../../../..')
 
 export function figureFiles(folder = join(ROOT, 'docs/figures')): GeneratedFile[] {
-  const peers = peersParts(folder)
-  const front = frontParts(folder)
+  const site = siteParts(folder)
   const { svg, ...balancing } = balancingParts(folder)
   const overload = overloadParts(folder)
   const benchmarks = BENCHMARKS.map(({ name, about, minutes }) => [
@@ -27,11 +28,23 @@ export function figureFiles(folder = join(ROOT, 'docs/figures')): GeneratedFile[
   ])
   const checks = CHECKS.map(({ name, about }) => [`\`${name}\``, about])
   return [
-    filled('README.md', { results: peers.headline }),
+    filled('README.md', { results: site.headline }),
     filled('docs/reference/comparison.md', {
-      peers: peers.table,
-      front: front.table,
+      site: site.table,
+      peers: peersParts(folder),
+      front: frontParts(folder),
       others: otherParts(folder),
+    }),
+    { file: join(ROOT, 'docs/reference/restart.svg'), text: site.svg },
+    filled('docs/reference/front-restart.md', { tasks: plainTables(folder, 'first-tasks') }),
+    filled('docs/reference/memory.md', {
+      keys: plainTables(folder, 'keys'),
+      sleepers: plainTables(folder, 'sleepers'),
+      growth: plainTables(folder, 'growth'),
+    }),
+    filled('docs/reference/rebalancing.md', {
+      unequal: plainTables(folder, 'unequal'),
+      scaling: plainTables(folder, 'scaling'),
     }),
     filled('docs/internals/chaos.md', { killed: killedParts(folder) }),
     filled('docs/reference/high-availability.md', {

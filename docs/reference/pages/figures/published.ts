@@ -47,7 +47,7 @@ function read<Row>(folder: string, file: string, name: string): Published<Row> {
     const report = JSON.parse(readFileSync(join(folder, file), 'utf8')) as Published<Row>
     const missing = (['command', 'date', 'machine', 'rows'] as const).find((key) => !report[key])
     if (missing) throw new Error(`it has no ${missing}`)
-    if (!new RegExp(`bench(:| -- )${name}( |$)`).test(report.command)) {
+    if (!new RegExp(`bench -- ${name}( |$)`).test(report.command)) {
       throw new Error(`it is from \`${report.command}\`, not from ${name}`)
     }
     if (report.faults?.length) throw new Error(`its run failed: ${report.faults.join('; ')}`)

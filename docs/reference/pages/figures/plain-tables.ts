@@ -1,0 +1,52 @@
+/** Benchmarks whose rows are published as they are. */
+import { figuresTable } from '../markdown.ts'
+import { cellOf, originsOf, Results, whole } from './published.ts'
+
+/** The titles of the columns, by benchmark and key. */
+const COLUMNS = {
+  keys: {
+    keys: 'keys',
+    perSecond: 'new keys a second',
+    frontMb: 'front, MiB',
+    n1Mb: 'node 1, MiB',
+    n2Mb: 'node 2, MiB',
+    failed: 'failed',
+  },
+  sleepers: {
+    sleepers: 'sleepers',
+    deployS: 'deploy, s',
+    drainS: 'drain, s',
+    failoverS: 'failover, s',
+  },
+  growth: {
+    kind: 'workers hold',
+    totalMb: 'MiB',
+    moves: 'moves',
+    deaths: 'hosts that died',
+    failed: 'failed',
+  },
+  unequal: { placement: 'placement', perSecond: 'requests a second', percent: '% of the last' },
+  scaling: { kind: 'route', nodes: 'nodes', perSecond: 'requests a second', times: '× one node' },
+  'first-tasks': {
+    warmUp: 'warm-up',
+    firstMaxMs: 'slowest of the first 100 tasks, ms',
+    laterMaxMs: 'of the next 100',
+  },
+}
+
+const figure = (value: number): string =>
+  value >= 100 || Number.isInteger(value) ? whole(value) : value.toFixed(1)
+
+/** A table for each file of the benchmark, and its origin. */
+export function plainTables(folder: string, name: keyof typeof COLUMNS): string[] {
+  const results = new Results<Record<string, number>>(folder, name)
+  results.newest('rows', () => true)
+  const keys = Object.keys(COLUMNS[name])
+  return results.reports.flatMap((report) => [
+    figuresTable([
+      Object.values(COLUMNS[name]),
+      ...report.rows.map((row) => keys.map((key) => cellOf(row, key, figure))),
+    ]),
+    originsOf([report]),
+  ])
+}
