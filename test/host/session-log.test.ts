@@ -80,7 +80,7 @@ t.test('the log describes the sessions after each turn', async (t) => {
       const what = random()
       const fails = random() < 0.1
       // A session has moved to another front.
-      if (seed % 2 === 0 && step % 25 === 0) room.log.outdate()
+      if (seed % 2 === 0 && random() < 0.2) room.log.outdate()
       if (guests.length < 3 || what < 0.05) {
         const opened = new Guest(`${count++}`)
         const open = (events: TurnEvents): void => {
@@ -102,6 +102,14 @@ t.test('the log describes the sessions after each turn', async (t) => {
           fails,
         )
         if (!fails) committed.delete(guest)
+      } else if (what < 0.11) {
+        // Its close handler has failed, so it ends without a turn. An empty one follows.
+        room.log.drop(guest)
+        committed.delete(guest)
+        room.turn(
+          () => undefined,
+          () => undefined,
+        )
       } else if (what < 0.8) {
         const known = committed.get(guest)!
         const to = random() < 0.7 ? guests : guests.filter(() => random() < 0.3)

@@ -84,8 +84,8 @@ export class SessionLog {
   #isReleasing = false
   /** Sessions have changed without an entry in the log. The next turn renews it. */
   #isOutdated = false
-  /** The next turn renews the log, too, but its entries stay valid: those of unreleased turns have to be kept. */
-  #hasOldFront = false
+  /** The numbers of the sessions that ended without a turn. The next turn logs that. */
+  #dropped: number[] = []
 
   /** Whether the session is open according to the log. */
   has(session: LoggedSession): boolean {
@@ -141,7 +141,9 @@ export class SessionLog {
 
   /** The session ended without a turn. Returns false if the log knows already that it has ended. */
   drop(session: LoggedSession): boolean {
-    if (!this.has(session)) return false
+    const no = this.#numbers.get(session)
+    if (no === undefined) return false
+    this.#dropped.push(no)
     this.#remove(session)
     this.#isOutdated = true
     return true
@@ -149,8 +151,8 @@ export class SessionLog {
 
   /** A session has moved to another front. Returns false if a renewal is due for that already. */
   outdate(): boolean {
-    const wasCurrent = !this.#hasOldFront
-    this.#hasOldFront = true
+    const wasCurrent = !this.#isOutdated
+    this.#isOutdated = true
     return wasCurrent
   }
 
@@ -172,9 +174,10 @@ export class SessionLog {
     }
     const gone = events.gone.filter((session) => this.has(session))
     const entries = eventsOf(events, this.#numbers)
-    const renews = (this.#isOutdated || this.#hasOldFront || this.#hasGrown) && !this.#isReleasing
+    for (const no of this.#dropped) entries.push(['gone', no])
+    const renews = (this.#isOutdated || this.#hasGrown) && !this.#isReleasing
     if (entries.length === 0 && !renews) return nothing
-    if ((gone.length > 0 || this.#isOutdated) && state.reserved(CLOSE_ATTEMPTS_SECTION)) {
+    if (gone.length + this.#dropped.length > 0 && state.reserved(CLOSE_ATTEMPTS_SECTION)) {
       state.setReserved(CLOSE_ATTEMPTS_SECTION, undefined)
     }
     if (this.#numbers.size === gone.length) {
@@ -183,7 +186,8 @@ export class SessionLog {
     }
     const pages = new PageWriter(state, this.#pages)
     if (renews) {
-      pages.removeUpTo(this.#isOutdated ? this.#entry : this.#released)
+      // The sessions do not show the unreleased turns yet, so their entries stay.
+      pages.removeUpTo(this.#released)
       pages.add(this.#released, statesOf(this.#numbers), STATE_PAGE_BYTES_MAX)
     }
     const renewedBytes = renews ? bytesIn(pages.all) : this.#renewedBytes
@@ -193,7 +197,8 @@ export class SessionLog {
       this.#pages = pages.all
       this.#renewedBytes = renewedBytes
       this.#entry = entry
-      if (renews) this.#isOutdated = this.#hasOldFront = false
+      this.#dropped = []
+      if (renews) this.#isOutdated = false
       for (const session of gone) this.#remove(session)
       const onStart = (): void => {
         this.#isReleasing = true
@@ -221,7 +226,8 @@ export class SessionLog {
     this.#sessionsBytes = 0
     this.#pages = []
     this.#renewedBytes = 0
-    this.#isOutdated = this.#hasOldFront = false
+    this.#dropped = []
+    this.#isOutdated = false
   }
 }
 
@@ -259,7 +265,7 @@ class PageWriter {
         at += piece.length
       }
       this.#state.setReserved(PREFIX + page.no, value)
-      this.all[this.all.length - 1] = { no: page.no, last: entry, bytes }
+      this.all[this.all.length - 1] = { no: page.no, last: Math.max(page.last, entry), bytes }
     }
     for (const event of events) {
       const packed = Uint8Array.from(packr.pack([entry, event] satisfies Entry))
