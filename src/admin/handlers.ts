@@ -104,7 +104,8 @@ export function handlersOf(
     },
     health: () => ({ status: 'ok' }),
     ready: () => {
-      const { ready, notes } = view.self
+      const { ready, notes: problems, isWarmingUp } = view.self
+      const notes = isWarmingUp ? [...problems, 'it is warming up'] : problems
       return jsonAnswer({ ready, notes }, ready ? 200 : 503)
     },
     metrics: async () =>

@@ -208,7 +208,7 @@ class RunningFront implements Running {
           log: this.#log,
           tokens,
           shards: () => this.#front.shards(),
-          impairment: () => (this.#lacksNodes ? 'it reaches no node' : this.#warmUpNote),
+          impairment: () => this.#impairment,
           backends: () => this.#backends(),
           isAlive: (id: string) => gossip.member(id)?.state === 'alive',
         }
@@ -222,7 +222,8 @@ class RunningFront implements Running {
     return followed
   }
 
-  get #warmUpNote(): string | undefined {
+  get #impairment(): string | undefined {
+    if (this.#lacksNodes) return 'it reaches no node'
     return this.#front.isWarmingUp ? 'it is warming up' : undefined
   }
 
@@ -268,7 +269,6 @@ class RunningFront implements Running {
           ? `Node's sockets carry the connections, because io_uring is not available: ${sockets.why}`
           : undefined,
         !this.#isServing && 'not serving',
-        this.#warmUpNote,
         lacksNodes && 'no node is alive',
       ],
       lastNotes: [
@@ -280,6 +280,7 @@ class RunningFront implements Running {
       ],
       processes: [],
       sockets: sockets.name,
+      ...(this.#front.isWarmingUp && { isWarmingUp: true }),
       ...(latencyTargets.length > 0 && { latencyTargets }),
       ...(addresses && { addresses: addresses.info(), isDrained: addresses.isDrained }),
     })

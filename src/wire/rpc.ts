@@ -304,6 +304,8 @@ export interface NodeStatusInfo {
   readonly ready: boolean
   /** Why it is not ready, and other problems: a rejected configuration, a lost store. */
   readonly notes: readonly string[]
+  /** A front that has just started: it serves, but is not ready yet. That is no problem, so it has no note. */
+  readonly isWarmingUp?: boolean
   readonly mapEpoch: number
   /** Recent rate of task requests and worker turns; absent for a front. */
   readonly requestsPerSecond?: number

@@ -62,8 +62,9 @@ t.test('the warm-up of a front reaches no upstream, log or metric', async (t) =>
   t.equal(readFileSync(join(front.dir, 'access.log'), 'utf8').trim().split('\n').length, 2)
 })
 
-t.test('a front stops in order during its warm-up', async (t) => {
+t.test('during its warm-up, a front has no warning and stops in order', async (t) => {
   const front = await startFront(t, { routes: [{ path: '/*', respond: {} }] }, { env: ON })
+  t.same((await front.status()).notes, [])
   t.equal(await front.stop(), 0)
 })
 
