@@ -77,6 +77,7 @@ class AddressesRun {
   readonly #stats = { faults: 0, takes: 0, moves: 0 }
   readonly #hasTwoNetworks: boolean
   #loss = 0
+  #dropsFrames = false
 
   constructor(seed: number) {
     const random = seededRandom(seed)
@@ -92,7 +93,7 @@ class AddressesRun {
 
   run(faults: number): SeedResult {
     for (const front of this.#fronts) {
-      this.#clock.after(randomInt(this.#random, 3_000), () => this.#start(front))
+      this.#startSoon(front)
       this.#tick(front)
     }
     this.#settle('the start')
@@ -106,6 +107,7 @@ class AddressesRun {
       fault(front, other)
       this.#settle(`the end of "${name}" at ${front.id}`)
     }
+    if (this.#hasTwoNetworks && this.#violations.length === 0) this.#restartOnBadSwitch()
     const { kept: trace } = this.#trace
     return {
       violations: this.#violations,
@@ -188,6 +190,24 @@ class AddressesRun {
     },
   }
 
+  /** All fronts start anew, on a switch that has a dead port, or passes only IP and ARP. */
+  #restartOnBadSwitch(): void {
+    const [front] = sample(this.#random, this.#fronts, 1) as [Machine]
+    this.#dropsFrames = this.#random.next() < 0.5
+    this.#note(this.#dropsFrames ? 'start without frames' : `start with a dead port at ${front.id}`)
+    for (const each of this.#fronts) each.core = undefined
+    this.#wait(this.#times.lifetimeMs)
+    for (const each of this.#fronts) this.#startSoon(each)
+    if (!this.#dropsFrames) this.#cripple(front, { isIsolated: true })
+    this.#settle('a start on a bad switch')
+    this.#faults['drain']!(front, front)
+    this.#undisturbed(`the restart of ${front.id}`, () => {
+      this.#start(front)
+      front.isImpaired = true
+      this.#wait(10_000)
+    })
+  }
+
   /** The front lives on, but cannot serve. Its addresses go to others. */
   #cripple(front: Machine, how: Partial<Machine>): void {
     const what = `${Object.keys(how)} at ${front.id}`
@@ -255,6 +275,10 @@ class AddressesRun {
 
   // What the driver does.
 
+  #startSoon(front: Machine): void {
+    this.#clock.after(randomInt(this.#random, 3_000), () => this.#start(front))
+  }
+
   #start(front: Machine): void {
     front.core = new Holding(front.id, this.#times, this.#nowMs)
     for (const address of this.#addresses) this.#hadClients.delete(`${front.id} ${address}`)
@@ -271,8 +295,7 @@ class AddressesRun {
       : (front.cutOffSinceMs ?? this.#nowMs)
     const isCutOff = this.#nowMs - (front.cutOffSinceMs ?? this.#nowMs) > CUT_OFF_AFTER_MS
     for (const address of this.#addresses) {
-      const isLeftover = !core.holds(address) && this.#has(front, address)
-      const isAble = front.isPlugged && !front.isForbidden && !isLeftover
+      const isAble = this.#isAble(front, address)
       const fitness = isCutOff ? CUT_OFF : front.isImpaired ? IMPAIRED : FIT
       core.setFitness(address, isAble ? fitness : UNABLE, this.#nowMs)
       core.setOnLink(address, this.#hasTwoNetworks && isAble)
@@ -285,6 +308,11 @@ class AddressesRun {
     const move =
       this.#random.next() < 0.1 && betterPlace(core.view(this.#nowMs), front.id, () => true)
     if (move) this.#move(front, move)
+  }
+
+  #isAble(front: Machine, address: string): boolean {
+    const isLeftover = !front.core!.holds(address) && this.#has(front, address)
+    return front.isPlugged && !front.isForbidden && !isLeftover
   }
 
   #step(front: Machine): void {
@@ -315,7 +343,9 @@ class AddressesRun {
   #advertise(from: Machine, to: Machine, advert: Advert): void {
     const isKept = (): boolean => this.#random.next() >= this.#loss
     const byUdp = this.#passes(from, to) && !this.#blocked.has(`${from.id} ${to.id}`) && isKept()
-    const onLink = advert.rows.filter(({ isOnLink }) => isOnLink)
+    const onLink = advert.rows.filter(
+      ({ address }) => this.#hasTwoNetworks && !this.#dropsFrames && this.#isAble(from, address),
+    )
     const byLink = onLink.length > 0 && passesOutside(from, to) && !to.isForbidden && isKept()
     if (!byUdp && !byLink) return
     this.#send(to, (core) => {

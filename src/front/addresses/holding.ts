@@ -36,7 +36,7 @@ export interface AdvertRow {
   readonly seesHolder: boolean
   /** The sender has given it up to a stranger. */
   readonly hasYielded: boolean
-  /** The sender also sends its adverts on the link of the address. */
+  /** The sender also sends its adverts on the link of the address, and expects the link to carry them. */
   readonly isOnLink: boolean
 }
 
@@ -62,7 +62,7 @@ export interface AddressView {
   readonly term: number
   /** Hardware address of a machine that answers for it, and is no front that this one hears. */
   readonly stranger: string | undefined
-  /** The fronts that live, but have fallen silent on the link of the address. */
+  /** The fronts that live, but are silent on the link of the address. */
   readonly apart: readonly string[]
   /** This front and those that it hears. `isSteady`: its fitness has not changed lately. */
   readonly fronts: readonly { id: string; fitness: Fitness; isSteady: boolean }[]
@@ -129,13 +129,19 @@ class Address {
   hasYielded = false
   stranger: { mac: string; isLower: boolean; sinceMs: number; lastMs: number } | undefined
   probedMs = -NEVER
-  isOnLink = false
-  /** For each front that was ever heard on the link: how long its adverts have come only by the other network. */
+  hasLink = false
+  /** What has arrived on the link so far. Some virtual switches pass the responses to probes, but no adverts. */
+  linkCarries: 'nothing' | 'probes' | 'adverts' = 'nothing'
+  /** For each front that should be heard on the link: how long its adverts have come only by the other network. */
   readonly linkSilenceMs = new Map<string, number>()
 
   constructor(address: string, nowMs: number) {
     this.address = address
     this.fitSinceMs = this.holderSinceMs = nowMs
+  }
+
+  get isOnLink(): boolean {
+    return this.hasLink && this.linkCarries !== 'probes'
   }
 }
 
@@ -187,7 +193,7 @@ export class Holding {
 
   setOnLink(address: string, isOnLink: boolean): void {
     const state = this.#addresses.get(address)
-    if (state !== undefined) state.isOnLink = isOnLink
+    if (state !== undefined) state.hasLink = isOnLink
   }
 
   setClients(addresses: readonly string[]): void {
@@ -207,15 +213,19 @@ export class Holding {
     const gapMs = Math.min(nowMs - (known?.heardMs ?? nowMs), this.#allowedMs(advert) / 4)
     for (const { address, isOnLink } of advert.rows) {
       const state = this.#addresses.get(address)
-      const silenceMs = state?.linkSilenceMs.get(from)
-      if (state === undefined || silenceMs === undefined) continue
-      state.linkSilenceMs.set(from, isOnLink && state.isOnLink ? silenceMs + gapMs : 0)
+      // A front that is new on the link first gets the time to probe it.
+      const silenceMs = state?.linkSilenceMs.get(from) ?? -PROBES_MISSED * this.#probeMs
+      if (isOnLink && state?.isOnLink) state.linkSilenceMs.set(from, silenceMs + gapMs)
+      else state?.linkSilenceMs.delete(from)
     }
   }
 
   /** An advert of that front has arrived on the link of the address. */
   heardOnLink(from: string, address: string): void {
-    this.#addresses.get(address)?.linkSilenceMs.set(from, 0)
+    const state = this.#addresses.get(address)
+    if (state === undefined) return
+    state.linkCarries = 'adverts'
+    state.linkSilenceMs.set(from, 0)
   }
 
   /** An attempt to take the address has ended. Without a claim, a new term makes the holder take it back. */
@@ -228,6 +238,7 @@ export class Holding {
   answered(address: string, mac: string, isLower: boolean, nowMs: number): void {
     const state = this.#addresses.get(address)
     if (state === undefined) return
+    if (state.linkCarries === 'nothing') state.linkCarries = 'probes'
     state.stranger = { mac, isLower, sinceMs: state.stranger?.sinceMs ?? nowMs, lastMs: nowMs }
   }
 
@@ -393,6 +404,7 @@ export class Holding {
     else if (state.hasYielded || rows.some(({ hasYielded }) => hasYielded)) state.wasHeld = false
     if (isClaimed || rows.some(({ seesHolder }) => seesHolder)) {
       state.orphanSinceMs = undefined
+      if (state.hasLink && state.linkCarries === 'nothing') this.#probe(state, this.#probeMs, nowMs)
       return
     }
     state.orphanSinceMs ??= nowMs

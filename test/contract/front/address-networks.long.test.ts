@@ -255,4 +255,14 @@ t.test('virtual addresses on real networks', { skip }, async (t) => {
       client.destroy()
     },
   )
+
+  await t.test('the standby takes over if a switch port was dead before both started', async () => {
+    for (const id of rig.ids) await rig.end(id, 'SIGKILL', (await rig.status(id)).pid)
+    rig.setAddresses([ADDRESS])
+    silence(rig, 'f1', 'outer')
+    await rig.start('f1')
+    await rig.holder(ADDRESS, (id) => id === 'f1')
+    await rig.start('f2')
+    await servedBy('f2')
+  })
 })
