@@ -59,6 +59,8 @@ export class Forwarder {
    */
   async forwardToOwner(request: RequestForMovedWorker, refuse: () => void): Promise<void> {
     this.inFlight++
+    // A worker fails its mail just before the node is told that it is gone. Until then, the node would name this host.
+    await Promise.resolve()
     const id = parseWorkerId(request.http.head.fields.get(HEADER.worker) ?? '')
     const suspect = request.owner ?? this.#owners.get(formatWorkerId(id))
     const owner = await this.#owners.resolve(id, suspect).catch(() => undefined)

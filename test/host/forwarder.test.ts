@@ -1,5 +1,6 @@
 import { once } from 'node:events'
-import type { RequestListener, ServerResponse } from 'node:http'
+import { type RequestListener, request, type ServerResponse } from 'node:http'
+import { text } from 'node:stream/consumers'
 import t, { type Test } from 'tap'
 import { Tokens } from '../../src/base/keys.ts'
 import { Forwarder } from '../../src/host/forwarder.ts'
@@ -8,6 +9,7 @@ import { Links } from '../../src/wire/links.ts'
 import { OwnerClient } from '../../src/wire/owner-client.ts'
 import type { Owners } from '../../src/wire/owners.ts'
 import { serveMember } from '../front/stubs.ts'
+import { SpoiledHost, setupOf } from '../helpers/host-in-process.ts'
 import { log } from '../helpers/log.ts'
 import { serveProcess } from '../helpers/member-ports.ts'
 import { until } from '../helpers/until.ts'
@@ -55,3 +57,34 @@ t.test('when either side leaves, the other one notices it', async (t) => {
   await Promise.all([once(responses[1]!, 'close'), unread.body!.cancel()])
   await until('nothing is in flight', () => forwarder.inFlight === 0)
 })
+
+t.test(
+  'a body that arrives while its worker without state ends goes to the next one',
+  async (t) => {
+    const host = await SpoiledHost.start(t)
+    const id = { class: 'mortal', key: 'a' }
+    const { port } = await serveMember(t, (body, response) => void body.pipe(response))
+    let owner = { node: 'n1', host: '127.0.0.1', port: host.port, epoch: 1 }
+    host.ipc.serve({
+      resolve: () => owner,
+      gone: () => {
+        owner = { ...owner, node: 'n2', port, epoch: 2 }
+      },
+    })
+    const { classes } = setupOf('n1', 1)
+    host.ipc.tell('declare', {
+      classes: classes.map(([name, config]) => [name, { ...config, sleepAfterMs: 1 }] as const),
+    })
+    const commit = host.holdCommits()
+    await host.open(id)
+    await until('it ends', () => host.records > 0)
+    // Not `fetch`, which repeats a request after a 421.
+    const headers = { 'aries-worker': 'mortal/a', 'aries-epoch': '1' }
+    const post = request(`http://127.0.0.1:${host.port}`, { method: 'POST', headers, agent: false })
+    const responded = once(post.end('once'), 'response')
+    // These round trips let the request arrive first.
+    for (let i = 0; i < 5; i++) await host.request({ ...id, key: 'elsewhere' })
+    commit()
+    t.equal(await text((await responded)[0]), 'once')
+  },
+)
