@@ -3,6 +3,8 @@ import { setImmediate as nextTurn } from 'node:timers/promises'
 import t from 'tap'
 import { moveAddress } from '../../src/front/addresses/address-move.ts'
 
+const TIMES = { drainTimeoutMs: 25_000, moveTimeoutMs: 3_000 }
+const INIT = { address: '10.0.0.100', to: 'f2', term: 1, canMove: true, times: TIMES }
 const RESULTS: Record<string, unknown> = {
   awaitResponses: 0,
   park: { ended: [], left: [] },
@@ -23,11 +25,9 @@ async function blockedAt(method: string): Promise<{ calls: string[]; why: string
     },
   }
   const deps = { link: { port, isOpen: true }, shards: [shard], abandoned: [], holder: port }
-  const times = { drainTimeoutMs: 25_000, moveTimeoutMs: 3_000 }
-  const init = { address: '10.0.0.100', to: 'f2', term: 1, canMove: true, times }
   let why = 'it still waits'
   mock.timers.enable({ apis: ['setTimeout'] })
-  moveAddress(deps as never, init).catch((error: Error) => {
+  moveAddress(deps as never, INIT).catch((error: Error) => {
     why = error.message
   })
   for (let second = 0; second < 60; second++) {
@@ -49,3 +49,23 @@ for (const method of ['awaitResponses', 'shed', 'settle', 'park', 'cut', 'freeze
     },
   )
 }
+
+t.test('slow clients that are all between two requests are not taken for gone', async (t) => {
+  /** Resolves with the overtime of an optional move. Undefined: the address stays. */
+  const overtimeAfter = async (slowestMs: number): Promise<number | undefined> => {
+    const results: typeof RESULTS = { ...RESULTS, awaitResponses: slowestMs, isBusy: false }
+    let overtimeMs: number | undefined
+    const call = async (name: string, params: { overtimeMs?: number }): Promise<unknown> => {
+      overtimeMs ??= params.overtimeMs
+      return results[name]
+    }
+    const port = { call, tell: call }
+    const link = { port, isOpen: true }
+    const deps = { link, shards: [port], abandoned: [], inherited: [], holder: port }
+    await moveAddress(deps as never, { ...INIT, isOptional: true })
+    return overtimeMs
+  }
+  t.equal(await overtimeAfter(0), 0)
+  t.equal(await overtimeAfter(4_000), 8_000)
+  t.equal(await overtimeAfter(40_000), undefined)
+})

@@ -83,14 +83,13 @@ export async function moveAddress(
       slowMs: moveTimeoutMs,
     })
     const slowestMs = Math.max(0, ...waited)
-    const isSlow =
-      slowestMs === Number.POSITIVE_INFINITY ||
-      (slowestMs > 0 && (await all('isBusy', at)).includes(true))
-    if (init.isOptional && isSlow) return undefined
     // New clients wait for slow responses only if these can be expected to end in time.
     const unusedMs = Math.max(0, startMs + drainTimeoutMs - performance.now())
-    const overtimeMs =
-      isSlow && slowestMs <= unusedMs + moveTimeoutMs ? Math.min(unusedMs, 2 * slowestMs) : 0
+    const endsInTime = slowestMs <= unusedMs + moveTimeoutMs
+    const mayStay = init.isOptional && slowestMs > 0
+    if (mayStay && (!endsInTime || (await all('isBusy', at)).includes(true))) return undefined
+    // Also if none runs now, because slow clients may all be between two requests.
+    const overtimeMs = endsInTime ? Math.min(unusedMs, 2 * slowestMs) : 0
     await offer(moveTimeoutMs + overtimeMs)
     const untilMs = performance.now() + moveTimeoutMs + overtimeMs
     await all('shed', { address, timeoutMs: moveTimeoutMs / 2, dropsSyns: canMove })
