@@ -83,6 +83,10 @@ async function main(options: Options): Promise<number> {
       progress,
       signal: stop.signal,
     })
+    if (stop.signal.aborted) {
+      progress(`interrupted after ${row.faults} faults`)
+      process.exit(130)
+    }
     const { faults, answers, lostConnections, violations } = row
     console.log(
       `faults ${faults}, answers ${answers}, connections lost with their front ${lostConnections}`,

@@ -1,4 +1,5 @@
 /** Drains, restarts, kills and cuts off fronts that share addresses, while clients check every byte. */
+import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { formatAddress } from '../../src/base/address.ts'
 import type { PresetName } from '../../src/gossip/presets.ts'
@@ -137,9 +138,10 @@ const FAULTS: Readonly<Record<string, Fault>> = {
   },
 }
 
-/** Needs `inOwnNetwork`. */
+/** Needs `inOwnNetwork`. After an abort the caller has to exit, because a fault may still wait for its fronts. */
 export async function addressChaos(options: AddressChaosOptions): Promise<AddressChaosResult> {
-  const { seed, preset = 'lan', progress } = options
+  const { seed, preset = 'lan', progress, signal } = options
+  const aborted = once(signal, 'abort')
   const chance = new Chance(`chaos ${seed}`)
   const network = networkOf(seed)
   const side = network.includes('second network') ? 'outer' : 'inner'
@@ -174,7 +176,7 @@ export async function addressChaos(options: AddressChaosOptions): Promise<Addres
     result.lostConnections += all.filter(isExcused).length
     result.violations.push(...failuresOf(all.filter((client) => !isExcused(client))))
   }
-  try {
+  const play = async (): Promise<void> => {
     if (names.length === 0) throw new Error(`the faults are: ${Object.keys(FAULTS).join(', ')}`)
     rig.shrinkBuffers()
     if (side === 'outer') addOuter(rig)
@@ -184,11 +186,7 @@ export async function addressChaos(options: AddressChaosOptions): Promise<Addres
     await rig.startAll()
     for (const address of addresses) await open(address)
     const untilMs = performance.now() + options.ms
-    while (
-      performance.now() < untilMs &&
-      result.violations.length === 0 &&
-      !options.signal.aborted
-    ) {
+    while (performance.now() < untilMs && result.violations.length === 0 && !signal.aborted) {
       const name = chance.pick(names)
       const id = await rig.holder(chance.pick(addresses))
       const held = addresses.filter((address) => rig.machinesWith(address).includes(id))
@@ -204,6 +202,10 @@ export async function addressChaos(options: AddressChaosOptions): Promise<Addres
     }
     if (result.violations.length === 0)
       for (const address of addresses) await finish(address, false)
+  }
+  try {
+    // The signal may have reached the members, too, so what follows it is not judged.
+    await Promise.race([play(), aborted])
   } catch (error) {
     result.violations.push((error as Error).message)
   } finally {
