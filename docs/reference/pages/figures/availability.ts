@@ -30,8 +30,10 @@ function valuesOf(rows: readonly AvailabilityRow[], key: 'event' | 'traffic'): s
 
 export function availabilityParts(folder: string): Record<string, string[]> {
   const { reports } = new Results<AvailabilityRow>(folder, 'availability')
-  const all = reports.flatMap(({ rows }) => rows)
-  const machinesTable = (system: keyof typeof SYSTEMS): string => {
+  const newestWith = ({ part, system }: AvailabilityRow) =>
+    reports.findLast(({ rows }) => rows.some((row) => row.part === part && row.system === system))
+  const all = reports.flatMap((report) => report.rows.filter((row) => newestWith(row) === report))
+  const machines = Object.entries(SYSTEMS).flatMap(([system, title]) => {
     const rows = all.filter((row) => row.part === 'machines' && row.system === system)
     const events = valuesOf(rows, 'event')
     const lines = valuesOf(rows, 'traffic').map((traffic) => [
@@ -40,8 +42,8 @@ export function availabilityParts(folder: string): Record<string, string[]> {
         cellOf(rows.filter((row) => row.traffic === traffic && row.event === event)),
       ),
     ])
-    return markdownTable([SYSTEMS[system], ...events], lines)
-  }
+    return rows.length === 0 ? [] : markdownTable([title, ...events], lines)
+  })
   const others = all.filter(({ part }) => part !== 'machines')
   const networks = valuesOf(others, 'event').map((event) => [
     event,
@@ -50,7 +52,7 @@ export function availabilityParts(folder: string): Record<string, string[]> {
     ),
   ])
   return {
-    availability: [machinesTable('lan'), machinesTable('haproxy')],
+    availability: machines,
     networks: [markdownTable(['failure', ...Object.values(SYSTEMS)], networks)],
     origins: [originsOf(reports)],
   }
