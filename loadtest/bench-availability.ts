@@ -58,8 +58,7 @@ async function measure({ rig, address }: Scene, traffic: Traffic, event: Event) 
 
 function faultOf({ isPlanned }: Event, row: AvailabilityRow): string | undefined {
   if (row.endedBy === 'repair') return 'not served before the repair'
-  // A command that has failed is repeated at about the time when clients give up.
-  if (row.hung > 0 && row.part !== 'commands') return 'clients hang'
+  if (row.hung > 0) return 'clients hang'
   if (isPlanned && row.failed > 0) return 'requests fail'
   return isPlanned && row.traffic === 'worker WebSocket' && row.closed > 0 ? 'closed' : undefined
 }

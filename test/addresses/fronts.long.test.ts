@@ -121,6 +121,17 @@ t.test(
   },
 )
 
+t.test('a front whose command has failed may soon try again, but after the others', async (t) => {
+  const command = new ByCommand({ ...entry, command: ['false'], folder: '.', front: 'f1' })
+  for (const pauseMs of [500, 1_000, 2_000]) {
+    const beforeMs = performance.now()
+    await t.rejects(command.take())
+    const overMs = performance.now() + pauseMs
+    t.match(command.check({}, beforeMs + pauseMs), '`false take` ended with 1')
+    t.strictSame([command.check({}, overMs), command.hasFailedLately(overMs)], [undefined, true])
+  }
+})
+
 t.test('a front with a quicker preset waits for the adverts of the holder', async (t) => {
   const [slow, quick] = [new Holding('f1', TIMES.lan, 0), new Holding('f2', TIMES.quick, 0)]
   for (const core of [slow, quick]) {

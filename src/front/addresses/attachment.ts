@@ -9,6 +9,8 @@ export interface Attachment {
   readonly isUnconfirmed?: boolean
   /** It was here, and taking it again has failed. */
   readonly isInDoubt?: boolean
+  /** If so, the other fronts come first. */
+  hasFailedLately?(nowMs: number): boolean
   /** Applies a changed entry of the same kind. The address stays where it is. */
   setEntry(entry: VirtualAddress): void
   /** Call it several times a second. Returns why this front cannot hold the address. */

@@ -1,9 +1,10 @@
 import { spawn } from 'node:child_process'
+import { Backoff } from '../../base/backoff.ts'
 import type { VirtualAddress } from '../../config/virtual-addresses.ts'
 import type { Attachment } from './attachment.ts'
 
-/** After a failure, the other fronts get their turn. */
-const PAUSE_MS = 10_000
+/** The pause after a failed `take`, in which another front gets its turn. It grows until one succeeds. */
+const PAUSES = { firstMs: 500, maxMs: 10_000, stableMs: Number.POSITIVE_INFINITY }
 /** The end of the command's error output that the status shows. */
 const OUTPUT_LENGTH_MAX = 300
 
@@ -35,6 +36,8 @@ export class ByCommand implements Attachment {
   /** `doubtful`: it was taken, and a repetition of that has failed. It may well still be here, so it is kept. */
   #state: keyof typeof AFTER_TAKE = 'away'
   #failure: { readonly why: string; readonly untilMs: number } | undefined
+  #pauses = new Backoff(PAUSES)
+  #failedMs = Number.NEGATIVE_INFINITY
 
   constructor(init: ByCommandInit) {
     this.#init = init
@@ -46,6 +49,11 @@ export class ByCommand implements Attachment {
 
   get isInDoubt(): boolean {
     return this.#state === 'doubtful'
+  }
+
+  /** Long enough for the command of the next front to fail, too, so that a third one is tried. */
+  hasFailedLately(nowMs: number): boolean {
+    return nowMs - this.#failedMs < PAUSES.maxMs + this.#init.timeoutMs
   }
 
   setEntry({ command, timeoutMs }: VirtualAddress): void {
@@ -69,9 +77,15 @@ export class ByCommand implements Attachment {
   async take(): Promise<void> {
     if (this.#state === 'away') this.#state = 'taking'
     const why = await this.#run('take')
-    this.#failure = why === undefined ? undefined : { why, untilMs: performance.now() + PAUSE_MS }
     this.#state = AFTER_TAKE[this.#state][why === undefined ? 'success' : 'failure']
-    if (why !== undefined) throw new Error(why)
+    if (why !== undefined) {
+      this.#failedMs = performance.now()
+      this.#failure = { why, untilMs: this.#failedMs + this.#pauses.delayMs(0) }
+      throw new Error(why)
+    }
+    this.#failure = undefined
+    this.#failedMs = Number.NEGATIVE_INFINITY
+    this.#pauses = new Backoff(PAUSES)
   }
 
   async release(): Promise<void> {

@@ -261,7 +261,7 @@ export class Holder {
         this.#core.handedAway(address, nowMs)
       }
       attached.unable = attached.attachment.check(this.#interfaces, nowMs)
-      const isImpaired = isBlocked || attached.attachment.isInDoubt === true
+      const isImpaired = isBlocked || attached.attachment.hasFailedLately?.(nowMs) === true
       const fitness = isImpaired && this.#fitness > IMPAIRED ? IMPAIRED : this.#fitness
       this.#core.setFitness(address, attached.unable === undefined ? fitness : UNABLE, nowMs)
     }
