@@ -16,6 +16,8 @@ const NODES = [
 const POPULARITY = Array.from({ length: 60 }, (_, rank) => Math.round(1_000 / (rank + 1)))
 /** Each key as often as it is popular. */
 const KEYS = POPULARITY.flatMap((times, key) => Array<number>(times).fill(key))
+/** About what a node needs besides the work of its workers. */
+const OVERHEAD_CORES = 0.04
 /** For so long, a worker stays where it was moved. */
 const STAYS_MS = 60_000
 
@@ -27,7 +29,7 @@ interface Options extends RunOptions {
 function bestPlaces(): number[] {
   const works = NODES.map(() => 0)
   return POPULARITY.map((work) => {
-    const used = NODES.map(({ cores }, i) => (works[i]! + work) / cores)
+    const used = NODES.map(({ cores }, i) => (works[i]! + work) / (cores - OVERHEAD_CORES))
     const node = used.indexOf(Math.min(...used))
     works[node]! += work
     return node
@@ -73,4 +75,4 @@ async function run({ rounds, seconds }: Options): Promise<Outcome> {
   return { rows, paragraphs: [table], faults: faultsOf(rows) }
 }
 
-await runBenchmark<Options>({ options: [secondsOption(20)], rounds: 1, quick: { seconds: 3 }, run })
+await runBenchmark<Options>({ options: [secondsOption(30)], rounds: 1, quick: { seconds: 3 }, run })

@@ -89,7 +89,8 @@ export class Outlook {
       if (!areSaturated) return peer
       const { cpu, cpuCapacity } = own
       const alike = { load: { ...load, cpu, cpuCapacity }, doubt: { ...doubt, cpu: 0 } }
-      return { ...peer, ...alike, isSaturated: true }
+      const throttling = loopQuotaOf(own) / loopQuotaOf(load)
+      return { ...peer, ...alike, isSaturated: true, throttling }
     })
     return { self: { ...self, load: own, isSaturated: ownIsSaturated }, peers: expected }
   }
@@ -249,4 +250,9 @@ function capacityOf(figure: Figure, load: LoadVector): number {
 
 function isSaturated({ cpu, cpuCapacity }: LoadVector): boolean {
   return cpu > SATURATED * cpuCapacity
+}
+
+/** The part of a core that the event loop can get. */
+function loopQuotaOf(load: LoadVector): number {
+  return Math.min(1, load.cpuCapacity / speedOf(load))
 }

@@ -53,7 +53,8 @@ export class Plan {
 
   /** The level of the node after the moves so far, and with `added`. */
   level(resource: Resource, node: Peer, demand: Demand, added?: Demand): Level {
-    return levelOf(resource, this.#load(node, added), demandOn(node, demand), this.pricing)
+    const level = levelOf(resource, this.#load(node, added), demandOn(node, demand), this.pricing)
+    return resource === 'work' ? { ...level, rise: level.rise * (node.throttling ?? 1) } : level
   }
 
   movesTo(peer: Peer): number {
@@ -108,10 +109,8 @@ export class Plan {
   }
 
   #added(worker: Movable, peer: Peer, demand: Demand, doubt?: Demand): number {
-    return (
-      this.#change(this.#load(peer, doubt), demandOn(peer, demand), 1) +
-      this.placeCost(worker, peer)
-    )
+    const load = withWaiting(this.#load(peer, doubt), peer, demand)
+    return this.#change(load, demandOn(peer, demand), 1) + this.placeCost(worker, peer)
   }
 
   #change(load: LoadVector, demand: Demand, times: 1 | -1): number {
@@ -128,7 +127,7 @@ export class Plan {
   }
 
   #loadWith(peer: Peer, demand: Demand): LoadVector {
-    return this.#load(peer, demandOn(peer, demand))
+    return withWaiting(this.#load(peer, demandOn(peer, demand)), peer, demand)
   }
 
   #whyNot({ affinity, demand }: Movable, peer: Peer): string | undefined {
@@ -165,6 +164,16 @@ export class Plan {
       }
     })
   }
+}
+
+/**
+ * Adds the time for which the demand would wait longer for the peer's quota than for this node's. It fills the event loop,
+ * but has no price of its own: otherwise a small node would stay idle beside a full one.
+ */
+function withWaiting(load: LoadVector, { throttling = 1 }: Peer, { loop = 0 }: Demand): LoadVector {
+  return throttling === 1
+    ? load
+    : { ...load, loop: Math.max(0, load.loop + loop * (throttling - 1)) }
 }
 
 function classOf({ id }: Movable): string {

@@ -16,6 +16,8 @@ export interface Peer extends Omit<Candidate, 'sentSince'> {
   readonly doubt?: Demand
   /** How many times longer work takes on a core there than here. Absent: about as long. */
   readonly slowness?: number
+  /** How many times more of its event loop work fills than here, because both use up CPU quotas of less than a core. */
+  readonly throttling?: number
   /** It has more work than its CPU can do, and so has this node. It then has the CPU figures of this node. */
   readonly isSaturated?: boolean
   /** It has come in the last seconds, with few workers. */

@@ -192,3 +192,20 @@ t.test('a worker that has moved stays, unless a node is far ahead, new or was aw
   drained.run({ self: loads.self })
   t.ok(drained.run(loads).length > 0)
 })
+
+t.test('a saturated node with a small quota gets work, but no more than it can do', async (t) => {
+  const throttled = (cores: number, loop: number): Partial<LoadVector> => ({
+    ...busy(loop),
+    cpu: 2 * cores,
+    cpuCapacity: cores,
+    requestsMax: cores * REQUESTS_PER_CORE,
+  })
+  const given = (workers: number, rounds: number): number => {
+    const node = new Rounds()
+    node.workers = movables(workers, { cpu: 0.6 / workers, loop: 1 / workers })
+    return workOf(node.run({ self: throttled(0.6, 1), other: throttled(0.15, 0.2) }, rounds))
+  }
+  t.equal(given(3, 20), 0, 'one of three workers would need more than its quota')
+  const work = given(10, 1)
+  t.ok(work > 0 && work < 0.21, `${work} of the work, where a fifth fills it`)
+})
