@@ -40,6 +40,17 @@ t.test('releases keep every invariant among requests, alarms, moves and crashes'
   t.ok(releases > 100, `${releases} workers were released`)
 })
 
+for (const [from, what] of [
+  [22, 'a session outlives a wake that fails for the store'],
+  [1078, 'a late move leaves a worker alone that already sleeps at its target'],
+] as const) {
+  t.test(what, async (t) => {
+    await runSeeds({ area: 'release', quick: false, from, seeds: 1, threads: 1 }, (_, result) =>
+      t.same(result.violations, []),
+    )
+  })
+}
+
 t.test('a run depends only on its seed', async (t) => {
   const [alone, after] = [await run(8, 1), await run(7, 2, 1)]
   t.equal(after.get(8)!.traceHash, alone.get(8)!.traceHash)

@@ -9,13 +9,14 @@ t.test('the simulation finds every bug', async (t) => {
   await findAll(t, BUGS, { area: 'move', report: /^I\d+ / })
 })
 
-t.test('the simulation finds a release that a request overtakes', async (t) => {
+t.test('the simulation finds a wrong release', async (t) => {
   const bug = {
-    name: 'a node opens a worker under the epoch that it is releasing',
-    file: 'node/processes/open-workers.ts',
-    in: 'OpenWorkers.retireEpoch',
-    instead: '() => undefined',
+    name: 'nothing wakes a released worker for its alarm',
+    file: 'node/ownership/releases.ts',
+    in: 'Releases.#forget',
+    instead: `async (original, host) =>
+      (await original(host)).map((release) => ({ ...release, wakeMs: undefined }))`,
     seeds: 60,
   }
-  await findAll(t, [bug], { area: 'release', report: /^I\d+ / })
+  await findAll(t, [bug], { area: 'release', report: /^I8 / })
 })

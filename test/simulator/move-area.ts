@@ -34,6 +34,8 @@ const LOAD_MS_QUICK = 600
 /** Everything must have settled this long after the last fault. */
 /** Long enough for several rounds of releases, and for alarms of released workers. */
 const RELEASE_LOAD_MS = 2_000
+/** After this time, the scan for overdue alarms steps in. Without a fault it is not needed. */
+const ALARM_DELAY_MS_MAX = 1_000
 const REST_MS_MAX = 16_000
 const LOOK_MS = 100
 const LOOK_MS_MAX = 3_000
@@ -75,6 +77,7 @@ class MoveRun {
   /** Whether workers sleep and are released. */
   readonly #sleeps: boolean
   #releases = 0
+  #drains = 0
   readonly #clock = new VirtualClock()
   readonly #trace: Trace
   readonly #random: Random
@@ -113,7 +116,8 @@ class MoveRun {
     this.#checks = new Checks(
       { clock },
       {
-        disturbed: (node) => this.#faults.disturbed(node),
+        // The idle workers of a crashed node are taken over by the last reads, which wait for all alarms.
+        disturbed: (node) => this.#faults.disturbed(node, sleeps ? WAKE_AHEAD_MS + loadMs : 0),
         onViolation: () => this.#trace.keep(),
       },
     )
@@ -260,7 +264,8 @@ class MoveRun {
     else if (what < 0.46) this.#requests.change(key, keyed, { slowMs: random.next() * 90 })
     else if (what < 0.56) {
       // Workers with earlier alarms are not released.
-      const afterMs = this.#sleeps && random.next() < 0.5 ? WAKE_AHEAD_MS : 0
+      const isLate = this.#sleeps && random.next() < 0.5
+      const afterMs = isLate ? WAKE_AHEAD_MS + randomInt(random, RELEASE_LOAD_MS) : 0
       const alarmMs = afterMs + Math.floor(random.next() * 300)
       const alarm = ALARMS[randomInt(random, ALARMS.length)]
       this.#requests.change(key, keyed, { alarm, alarmMs })
@@ -310,7 +315,9 @@ class MoveRun {
     if (move % 3 === 2 && this.#weather === 'aimed') this.#takeAim(owner, to)
     this.#moving.set(move, { key, beganMs: this.#clock.nowMs() })
     this.#trace.add(`${this.#clock.nowMs().toFixed(2)} move ${move}: ${key} from ${owner} to ${to}`)
-    const drains = random.next() < 0.15
+    // A released worker needs a node that takes workers.
+    const drains = random.next() < 0.15 && (!this.#sleeps || this.#drains < NODES - 1)
+    if (drains) this.#drains++
     void this.#cluster
       .call(by, (node) =>
         drains
@@ -319,7 +326,10 @@ class MoveRun {
               this.#moved++
             }),
       )
-      .finally(() => this.#moveEnded(move))
+      .finally(() => {
+        if (drains) this.#drains--
+        this.#moveEnded(move)
+      })
   }
 
   #takeAim(source: string, target: string): void {
@@ -414,6 +424,8 @@ class MoveRun {
     }
     if (this.#weather !== 'quiet') return
     if (this.#requests.counts.failed > 0) checks.fail('I6', 'a request failed, nothing happened')
+    const { alarmDelayMsMax: delayMs } = checks
+    if (delayMs >= ALARM_DELAY_MS_MAX) checks.fail('I8', `an alarm was ${delayMs} ms late`)
     if (closes > 0) checks.fail('I9', 'a session was closed, nothing happened')
   }
 

@@ -231,7 +231,8 @@ export class MoveTarget {
     const { epoch, seq, sections, version, migrated } = effect
     try {
       const carried = unpackSessions(effect.sessions)
-      const existing = table.get(formatWorkerId(id))
+      const name = formatWorkerId(id)
+      const existing = table.get(name) ?? table.asleep(name)
       // The worker was opened from the store before the move completed. The carried sessions have
       // missed its messages since then, so their fronts are informed that the sessions are lost.
       if (existing && existing.epoch >= epoch) return

@@ -20,7 +20,7 @@ export class AsleepSessions {
     return this.#sessions.size
   }
 
-  add(worker: string, sessions: Iterable<WorkerSession>): void {
+  add(worker: string, sessions: Iterable<Pick<WorkerSession, 'id' | 'link'>>): void {
     const sids: SessionId[] = []
     for (const { id, link } of sessions) {
       sids.push(id)
@@ -42,6 +42,16 @@ export class AsleepSessions {
       this.#sessions.delete(sid)
     }
     this.#byWorker.delete(worker)
+    return links
+  }
+
+  /** Returns the links of the worker's sessions, which stay without them. */
+  unlink(worker: string): ReadonlyMap<SessionId, Link | undefined> {
+    const links = this.take(worker)
+    this.add(
+      worker,
+      Array.from(links.keys(), (id) => ({ id, link: undefined })),
+    )
     return links
   }
 

@@ -160,9 +160,7 @@ export class HostSessions {
 
   /** A sleeping worker is no longer here. Its fronts have to search for it. */
   redirectAsleep(worker: string): void {
-    for (const [sid, link] of this.#asleep.take(worker)) {
-      if (link) refuse(link, sid, 421, 'the worker is elsewhere', { again: true })
-    }
+    redirect(this.#asleep.take(worker))
   }
 
   /** The worker has moved. Informs its fronts after the last message from this host. */
@@ -242,21 +240,27 @@ export class HostSessions {
     }
     const frames: [link: SessionLink, frame: Frame][] = [[link, frame]]
     this.#queuedFrames.set(worker, frames)
-    void this.#wake(worker).then(() => {
+    void this.#wake(worker).then((isOver) => {
       this.#queuedFrames.delete(worker)
-      for (const [from, next] of frames) if (this.#links.has(from)) this.#frame(from, next)
+      for (const [from, next] of frames) {
+        if (!this.#links.has(from)) continue
+        if (isOver) this.#frame(from, next)
+        else if (next.type === 'attach') redirect([[next.sid, from]])
+      }
     })
   }
 
-  /** If the worker cannot be woken, its fronts have to try again. */
-  async #wake(worker: string): Promise<void> {
+  /** Returns whether the sleep is over. If not, the sessions stay, and their fronts have to attach again. */
+  async #wake(worker: string): Promise<boolean> {
     try {
       await this.#deps.table.loadIfAsleep(worker)
       this.#deps.table.get(worker)
     } catch (error) {
       this.#deps.log.warn({ err: error, worker }, 'failed to wake the worker for a client')
     }
-    this.redirectAsleep(worker)
+    const isOver = this.#deps.table.asleep(worker) === undefined
+    redirect(isOver ? this.#asleep.take(worker) : this.#asleep.unlink(worker))
+    return isOver
   }
 
   #hello(link: SessionLink, { front, shard, boot }: FrameOf<'hello'>): void {
@@ -464,6 +468,13 @@ export function missingMethod(worker: OpenWorker, kind: 'tcp' | 'webSocket'): st
   if (worker.instance.accepts(kind)) return undefined
   const method = kind === 'tcp' ? 'tcpData' : 'webSocketMessage'
   return `class ${worker.id.class} has no method \`${method}\``
+}
+
+/** Has the fronts search for the worker of these sessions. */
+function redirect(links: Iterable<readonly [SessionId, Link | undefined]>): void {
+  for (const [sid, link] of links) {
+    if (link) refuse(link, sid, 421, 'the worker is elsewhere', { again: true })
+  }
 }
 
 function refuse(

@@ -12,7 +12,7 @@
  * | I5 | NoDuplicateEffect | a request is applied at most once, however often it is sent |
  * | I6 | NoLostRequest | every request is answered, and an error that reports "not applied" is correct |
  * | I7 | SessionFIFO | the messages of a session are applied in order, without gaps or duplicates |
- * | I8 | TickOnce | an alarm rings exactly once, and not early; one that was removed, replaced or deleted does not ring |
+ * | I8 | TickOnce | an alarm rings exactly once, not early, and without a fault not late; one that was removed, replaced or deleted does not ring |
  * | I9 | FrameContinuity | a client receives the worker's messages in order, without gaps or duplicates |
  * | I10 | NoZombieOutput | a read is not older than anything a client had been told when the read was sent, deletions included |
  * | I11 | DigestEqual | a turn runs on the same state as the store has, and its database is of the same turn |
@@ -85,6 +85,7 @@ function isBefore(a: Point, b: Point): boolean {
 
 export class Checks {
   readonly violations: string[] = []
+  alarmDelayMsMax = 0
   readonly #clock: Clock
   readonly #workers = new Map<string, Past>()
   readonly #requests = new Map<number, string>()
@@ -209,7 +210,9 @@ export class Checks {
     const wanted = past.alarms.get(name)
     const alarm = `${key}: alarm ${name ?? ''} of ${at}`
     if (at !== wanted) this.fail('I8', `${alarm} rang, ${wanted} is set`)
-    if (this.#clock.wallMs() < Number(at)) this.fail('I8', `${alarm} rang early`)
+    const delayMs = this.#clock.wallMs() - Number(at)
+    if (delayMs < 0) this.fail('I8', `${alarm} rang early`)
+    this.alarmDelayMsMax = Math.max(this.alarmDelayMsMax, delayMs)
     past.alarms.delete(name)
     past.rings++
   }

@@ -57,11 +57,11 @@ export class Faults {
     this.#deps = deps
   }
 
-  /** Whether the machine had a fault recently. */
-  disturbed(machine: string): boolean {
+  /** Whether the machine had a fault recently, or up to `earlierMs` before that. */
+  disturbed(machine: string, earlierMs: number): boolean {
     if (this.#always) return true
     const atMs = this.#disturbedMs.get(machine)
-    return atMs !== undefined && this.#deps.clock.nowMs() - atMs < DISTURBED_MS
+    return atMs !== undefined && this.#deps.clock.nowMs() - atMs < DISTURBED_MS + earlierMs
   }
 
   /** Marks all machines as permanently disturbed, because small faults occur everywhere. */
