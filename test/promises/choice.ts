@@ -11,6 +11,8 @@ const VOCABULARY = /^src\/(base|config|wire)\/|^src\/[^/]+$|\/(checkpoint|client
 const PASSWORDS = 'src/base/passwords.ts'
 /** A test that builds a package of its own runs none of today's code. */
 const BUILD = '.ci/build.js'
+/** Nor does that of the release's own benchmark command. */
+const BENCH_TEST = 'test/loadtest/bench.test.ts'
 const IMPORT = /^import (?:[^'\n]|\n(?=[ }]))*'[^']+'$/gm
 const TYPE_IMPORT = /^(?:import|export) type (?:[^'\n=]|\n(?=[ }]))* from '[^']+'$/gm
 const ASSERTION = /\bt\.(equal|same|strictSame|ok|match|rejects)\(/
@@ -64,7 +66,9 @@ function fingerprint(folder: string, file: string): string {
     .map((each) => read(folder, each))
     .filter((text, i) => i === 0 || ASSERTION.test(text))
     .map((text) =>
-      text.replace(IMPORT, '').replace(/^ *(\/\/|\/\*|\*).*|(\.\.?|docs)\/[\w./-]*|\s/gm, ''),
+      text
+        .replace(IMPORT, '')
+        .replace(/^ *(\/\/|\/\*|\*).*|(\.\.?|docs)\/[\w./-]*|,(?=\s*\))|\s/gm, ''),
     )
     .toSorted()
     .join()
@@ -86,7 +90,7 @@ export function chooseTests(releases: readonly Release[]): OldTest[] {
     const isPrivate = (file: string): boolean => isSource(file) && !isPublic(file)
     return filesOf(folder).flatMap((file) => {
       if (pathsIn(folder, file).some((each) => isPrivate(each) && each !== PASSWORDS)) return []
-      if (read(folder, file).includes(BUILD)) return []
+      if (file === BENCH_TEST || read(folder, file).includes(BUILD)) return []
       const used = outsideSources(folder, file)
       const borrowed = used.filter(isPrivate)
       const usesAries = (each: string): boolean =>

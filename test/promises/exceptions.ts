@@ -151,6 +151,11 @@ export const REWORDED: readonly (readonly [before: string, now: string])[] = [
   ['its entry in the map', 'its entry in the cluster file'],
 ]
 
+/** Waits of old tests that have become too short. Since 0.5.0, a worker that has moved stays for a minute. */
+export const LONGER_WAITS: typeof REWORDED = [
+  ["(await has('n1')) >= FAIR * 0.6)", "(await has('n1')) >= FAIR * 0.6, 120_000)"],
+]
+
 /** Short tests that `--quick` leaves out. They cannot be mended in git. */
 export const NOT_QUICK: Readonly<Record<string, string>> = {
   '0.3.0 test/cloudflare/packages.test.ts':

@@ -4,7 +4,7 @@ import fs from 'node:fs'
 import { dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
-import { REWORDED } from './exceptions.ts'
+import { LONGER_WAITS, REWORDED } from './exceptions.ts'
 
 /** The newest comes first. */
 export const RELEASES = [
@@ -63,7 +63,10 @@ export async function checkOut(commit: string, folder: string): Promise<void> {
   await run('sh', ['-c', script, 'sh', commit, folder], { cwd: ROOT })
   for (const file of fs.globSync('test/**/*.ts', { cwd: folder })) {
     const text = read(folder, file)
-    const reworded = REWORDED.reduce((all, [before, now]) => all.replaceAll(before, now), text)
+    const reworded = [...REWORDED, ...LONGER_WAITS].reduce(
+      (all, [before, now]) => all.replaceAll(before, now),
+      text,
+    )
     if (reworded !== text) write(join(folder, file), reworded)
   }
   fs.symlinkSync('../node_modules', join(folder, 'node_modules'))

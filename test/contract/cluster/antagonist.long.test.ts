@@ -82,7 +82,7 @@ t.test(
     const taskPart = async (): Promise<number> => {
       tasks.clear()
       const total = (): number => [...tasks.values()].reduce((sum, count) => sum + count, 0)
-      await until('tasks are answered', () => total() >= 20)
+      await until('tasks are answered', () => total() >= 60)
       return (tasks.get('n1') ?? 0) / total()
     }
     await until('each node has its share', async () => {
