@@ -115,6 +115,11 @@ const tlsSchema = z
         hasCipher,
         'names no cipher that Node.js has; write names of `openssl ciphers`, with `:` between them',
       )
+      // Node takes these names for those of TLS 1.3, and then every handshake fails.
+      .refine(
+        (ciphers) => !ciphers.includes('_WITH_'),
+        'has an IANA name; write that of OpenSSL, such as `ECDHE-RSA-AES128-GCM-SHA256`; `openssl ciphers -stdname` lists both',
+      )
       .optional()
       .describe(
         'Cipher list in the format of OpenSSL. Names that begin with `TLS_` choose those of TLS 1.3. Absent: those of Node.js.',
