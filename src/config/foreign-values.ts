@@ -52,12 +52,15 @@ const OPAQUE = /\.users\.|\.(?:secret|task|worker|regex)$|\.externalAccount\.|\.
 export function foreignValueWarnings(document: ConfigDocument, routes: readonly Route[]): string[] {
   const withUnit = new Set(document.conversions.map((line) => line.split(': ')[0]))
   const warnings: string[] = []
+  const certificateHeaders = new Set<string>()
   const withPlainPath = new Set(
     routes.flatMap((route, i) => (isRegexPath(route.path) ? [] : positionOf(route, i))),
   )
   const visit = (value: unknown, path: KeyPath): void => {
     let warning: string | undefined
     if (typeof value === 'string') {
+      if (/\.clientAuth\.\w+Header$/.test(path.join('.')))
+        certificateHeaders.add(value.toLowerCase())
       const hasGroups =
         /^(?:rewrite|redirect)$/.test(String(path[2])) && !withPlainPath.has(Number(path[1]))
       warning = textWarning(hasGroups ? value.replace(/\$[1-9]/g, '') : value, path)
@@ -73,7 +76,7 @@ export function foreignValueWarnings(document: ConfigDocument, routes: readonly 
   for (const name of SECTIONS) visit(document.setting(name), [name])
   const paths = new Set(routes.map(({ path }) => path))
   for (const [i, route] of routes.entries()) {
-    for (const warning of routeWarnings(route, paths))
+    for (const warning of routeWarnings(route, paths, certificateHeaders))
       warnings.push(`routes[${positionOf(route, i)}].${warning}`)
   }
   return warnings
@@ -143,7 +146,11 @@ function numberWarning(value: number, setting: string): string | undefined {
 }
 
 /** Each warning begins with the key of the route that it is about. `paths`: those of all routes. */
-function* routeWarnings(route: Route, paths: ReadonlySet<string>): Generator<string> {
+function* routeWarnings(
+  route: Route,
+  paths: ReadonlySet<string>,
+  certificateHeaders: ReadonlySet<string>,
+): Generator<string> {
   const { path, allow, deny } = route
   const isRefusal = 'respond' in route && route.respond.status >= 400
   if (
@@ -156,6 +163,12 @@ function* routeWarnings(route: Route, paths: ReadonlySet<string>): Generator<str
   }
   if ('upstreams' in route && hasRest(path) && route.rewrite?.endsWith('/')) {
     yield 'rewrite: replaces the whole path, where nginx replaces its prefix; to keep the rest, append `*`'
+  }
+  const removed = 'requestHeaders' in route ? route.requestHeaders?.remove : undefined
+  if (
+    removed?.some((name) => typeof name === 'string' && certificateHeaders.has(name.toLowerCase()))
+  ) {
+    yield 'requestHeaders.remove: also removes the header that `clientAuth` has set; clients cannot send it, so leave it out of the list'
   }
   if (allow && deny?.some((subnet) => subnet.endsWith('/0'))) {
     yield 'deny: also refuses the addresses in `allow`, unlike a final `deny all` of nginx; `allow` alone refuses all others'

@@ -10,16 +10,17 @@ import { cookieOf } from './request-key.ts'
 const VARIABLE =
   /\{\{|\{(client|scheme|host|method|path|query|(?:header|cookie):[!#$%&'*+.^_`|~0-9A-Za-z-]+)\}/g
 
-/** `isOwn`: whether only the front may write that header. */
+/** `isOwn`: whether only the front may write that header. `remedy` ends the message that says so. */
 export function editSchema(
   { z, fieldName, fieldValue, regex }: Values,
   isOwn: (name: string) => boolean,
+  remedy = 'leave it out',
 ) {
   const fieldTemplate = fieldValue.refine(
     (text) => !text.replace(VARIABLE, '').includes('{'),
     'has a `{` that does not start a variable; write `{{` for a literal brace',
   )
-  const name = fieldName.refine((text) => !isOwn(text), 'can only be set by the front')
+  const name = fieldName.refine((text) => !isOwn(text), `can only be set by the front; ${remedy}`)
   const lines = (what: string) =>
     z
       .record(name, fieldTemplate)

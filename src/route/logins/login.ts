@@ -19,7 +19,10 @@ function urlWords(text: string): string | undefined {
 
 /** The name of a request header that tells a target about the user. */
 export function passedName(fieldName: Values['fieldName']) {
-  return fieldName.refine((name) => !NOT_PASSED.test(name), 'can only be set by the front')
+  return fieldName.refine(
+    (name) => !NOT_PASSED.test(name),
+    'can only be set by the front; choose another name',
+  )
 }
 
 /** The types of values in their schemas. */

@@ -14,12 +14,15 @@ import type { Step } from '../step.ts'
 const OWN_OF_REQUESTS =
   /^(host|expect|max-forwards|proxy-.*|forwarded|x-forwarded-(for|host|proto))$/i
 
+const REMEDY =
+  'leave it out: upstreams get `Host` (see `upstreamHost`), `X-Forwarded-For`, `-Host`, `-Proto` and WebSocket upgrades without it'
+
 const isOwn = (name: string): boolean => OWN_HEADERS.test(name) || OWN_OF_REQUESTS.test(name)
 
 export const requestHeaders = routeOption({
   on: 'forwarding',
   schema: (values) => ({
-    requestHeaders: editSchema(values, isOwn)
+    requestHeaders: editSchema(values, isOwn, REMEDY)
       .optional()
       .describe('Changes to the request headers before the request is forwarded.'),
   }),

@@ -2,12 +2,17 @@
 import t, { type Test } from 'tap'
 import { aries } from '../../helpers/aries.ts'
 import { configFolder } from '../../helpers/config-folder.ts'
+import { pairFiles, tlsFile } from '../../helpers/tls.ts'
 
 const upstreams = ['http://127.0.0.1:19001']
+const tls = {
+  certificates: [pairFiles('shop')],
+  clientAuth: { ca: tlsFile('ca.pem'), certificateHeader: 'Client-Cert' },
+}
 
 async function warningsOf(t: Test, options: readonly object[], front = {}): Promise<string[]> {
   const routes = options.map((each, i) => ({ path: `/${i}/*`, upstreams, ...each }))
-  const text = JSON.stringify({ listeners: [{ http: '127.0.0.1:18080' }], routes, front })
+  const text = JSON.stringify({ listeners: [{ http: '127.0.0.1:18080', tls }], routes, front })
   const { config } = configFolder(t.testdir(), { config: text })
   const { code, stdout, stderr } = await aries(['check', '--json', '--config', config])
   t.equal(code, 0, stderr)
@@ -29,6 +34,7 @@ t.test('check warns of each value that means something else there', async (t) =>
     [{ requestHeaders: { add: { 'X-Port': '%[dst_port]' } } }, /variable/],
     [{ upstreams: undefined, redirect: 'https://a.example/$request_uri' }, /variable/],
     [{ requestHeaders: { set: { Proxy: '' } } }, /empty header/],
+    [{ requestHeaders: { remove: ['client-cert'] } }, /`clientAuth` has set/],
     [{ rewrite: '/' }, /whole path/],
     [{ allow: ['10.0.0.0/8'], deny: ['0.0.0.0/0'] }, /deny all/],
     [{ limits: { bodyBytesMax: 0 } }, /refuses every body/],
