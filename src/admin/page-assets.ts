@@ -71,6 +71,7 @@ th, td { padding: .3rem 1.2rem .3rem 0; border-bottom: 1px solid var(--line); te
 th { color: var(--faint); font-size: .8em; font-weight: 500 }
 .right { text-align: right }
 td:last-child { white-space: normal }
+@media (max-width: 92rem) { .trend { grid-template-columns: 3rem 3.6rem } }
 @media (max-width: 48rem) {
   body { padding: 1rem 1rem 2rem }
   table, tbody { display: block; min-width: 0 }

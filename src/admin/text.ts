@@ -333,7 +333,10 @@ function orList(words: readonly string[]): string {
 export function targetText(route: Route): string {
   if ('task' in route) return `task ${moduleName(route.task)}`
   if ('worker' in route) return `worker ${moduleName(route.worker)}`
-  if ('files' in route) return `files in ${route.files}`
+  if ('files' in route) {
+    const isOneFile = route.rewrite === `/${encodeURIComponent(route.index)}`
+    return isOneFile ? `file ${route.files}/${route.index}` : `files in ${route.files}`
+  }
   if ('redirect' in route) return `${route.status} to ${route.redirect}`
   if ('respond' in route) return `respond ${route.respond.status}`
   if (route.backend !== undefined) return `backend ${route.backend}`
