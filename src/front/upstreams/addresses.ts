@@ -73,26 +73,16 @@ export function compileBackend(
 ): CompiledBackend {
   const { backend, sticky, queue, closeWhenDown, activeStandby, panicBelow } = settings
   const items = entriesOf(settings).map((entry): UpstreamItem => {
-    const {
-      weight,
-      priority = 0,
-      drain = false,
-      capacity,
-      inFlightMax,
-      tunnelsMax,
-      connectionsMax,
-      health,
-      outliers,
-    } = entry
+    const { weight, priority = 0, drain = false } = entry
     const upstreams = entry.urls.map((url) => ({
       ...upstreamAddress(url, scheme),
       url: serverName(settings, url),
-      capacity,
-      inFlightMax,
-      tunnelsMax,
-      connectionsMax,
-      health,
-      outliers,
+      capacity: entry.capacity,
+      inFlightMax: entry.inFlightMax,
+      tunnelsMax: entry.tunnelsMax,
+      connectionsMax: entry.connectionsMax,
+      health: entry.health,
+      outliers: entry.outliers,
       sendProxy: entry.sendProxyProtocol,
       failsOver: closeWhenDown || activeStandby,
     }))
