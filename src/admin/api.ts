@@ -10,7 +10,7 @@ export interface ClusterMember {
   readonly id: string
   readonly role: MemberRole
   readonly state: MemberState
-  /** It is not in the map: it joined by itself and has no vote. */
+  /** It is not in the cluster file: it joined by itself and has no vote. */
   readonly joined: boolean
   readonly host: string
   /** 0 for a front. */
@@ -49,7 +49,7 @@ export interface ClusterInfo {
   readonly mapEpoch: number
   readonly members: readonly ClusterMember[]
   readonly routes: readonly RouteInfo[]
-  /** Absent: the map has none. */
+  /** Absent: the cluster file has none. */
   readonly virtualAddresses?: readonly string[]
   /** Problems that an operator should know about: a refused configuration, a lost store. */
   readonly notes: readonly string[]
