@@ -2,13 +2,13 @@
 import { createServer as createHttp, type RequestListener } from 'node:http'
 import { createServer } from 'node:https'
 import { ask, type Question } from './ask.ts'
-import { listen, serve } from './servers.ts'
+import { listen } from './servers.ts'
 import type { Teardown } from './teardown.ts'
 import { pair } from './tls.ts'
 import { until } from './until.ts'
 
 /** Its body is its name, and `X-Seen` has the request. `/hang` gets no response while `hangs`, `/stream` half of one. */
-export async function namedServer(t: Teardown, name: string) {
+export async function namedServer(t: Teardown, name: string, host = '127.0.0.1') {
   const state = { isUp: true, hangs: true, hung: 0 }
   const main = await listen(
     t,
@@ -23,14 +23,15 @@ export async function namedServer(t: Teardown, name: string) {
         response.end(name)
       }
     }),
+    { host },
   )
   main.server.on('upgrade', (_, socket) =>
     socket.write('HTTP/1.1 101 OK\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n'),
   )
   const check: RequestListener = (_, response) =>
     void response.writeHead(state.isUp ? 200 : 503).end()
-  const checkPort = (await serve(t, check)).port
-  const tlsCheckPort = (await listen(t, createServer(pair('shop'), check))).port
+  const checkPort = (await listen(t, createHttp({ keepAliveTimeout: 0 }, check), { host })).port
+  const tlsCheckPort = (await listen(t, createServer(pair('shop'), check), { host })).port
   return Object.assign(state, main, {
     name,
     tcpUrl: main.url.replace('http', 'tcp'),

@@ -1,12 +1,21 @@
 /** Servers of a test, on loopback. Each ends with the test, and cuts its connections then. */
 import { once } from 'node:events'
 import { createServer, type Server as HttpServer, type RequestListener } from 'node:http'
-import type { Server, Socket } from 'node:net'
+import { isIPv6, type Server, type Socket } from 'node:net'
+import { networkInterfaces } from 'node:os'
 import { freePort } from './ports.ts'
 import type { Teardown } from './teardown.ts'
 
 /** Nobody listens there, and no test gets the port. */
 export const CLOSED_URL = 'http://127.0.0.1:1'
+
+export const hasIpv6 = (): boolean =>
+  Object.values(networkInterfaces())
+    .flat()
+    .some((each) => each?.address === '::1')
+
+/** The host as it is written before a port. */
+export const bracketed = (host: string): string => (isIPv6(host) ? `[${host}]` : host)
 
 export interface Listening<S extends Server = Server> {
   readonly server: S
@@ -40,7 +49,7 @@ export async function listen<S extends Server>(
     await closed
   }
   t.teardown(kill)
-  return { server, port, url: `${scheme}://${host}:${port}`, sockets, kill }
+  return { server, port, url: `${scheme}://${bracketed(host)}:${port}`, sockets, kill }
 }
 
 /** A server of HTTP/1. It keeps idle connections, so that no request meets one as it closes. */

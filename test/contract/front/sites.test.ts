@@ -1,14 +1,10 @@
 /** One front for several sites and both address families. */
-import { networkInterfaces } from 'node:os'
 import t from 'tap'
 import { aries } from '../../helpers/aries.ts'
 import { ask } from '../../helpers/ask.ts'
 import { sharedFront } from '../../helpers/front.ts'
 import { freePort } from '../../helpers/ports.ts'
-
-const hasIpv6 = Object.values(networkInterfaces())
-  .flat()
-  .some((each) => each?.address === '::1')
+import { hasIpv6 } from '../../helpers/servers.ts'
 
 t.test('status tells routes with the same path apart', async (t) => {
   const route = { path: '/*', respond: {} }
@@ -23,7 +19,7 @@ t.test('status tells routes with the same path apart', async (t) => {
   t.match(stdout, /^b\.example\/\* \(POST, header x-key\) +respond/m)
 })
 
-t.test('IPv4 and IPv6 listeners share a port', { skip: !hasIpv6 && 'needs IPv6' }, async (t) => {
+t.test('IPv4 and IPv6 listeners share a port', { skip: !hasIpv6() && 'needs IPv6' }, async (t) => {
   const port = await freePort()
   const ipv4 = { http: `0.0.0.0:${port}` }
   const ipv6 = { http: `[::]:${port}`, scheme: 'https' }

@@ -134,6 +134,57 @@ t.test('backends choose the same servers as those of HAProxy', { skip }, async (
   }
 })
 
+t.test(
+  'text checks, standbys of routes and drained TCP servers work as in HAProxy',
+  { skip },
+  async (t) => {
+    const servers = await Promise.all([
+      namedServer(t, 'a'),
+      namedServer(t, 'b'),
+      namedServer(t, 'c'),
+    ])
+    const [a, b] = servers
+    const checked = {
+      upstreams: servers.map(({ url, checkPort }) => ({ url, health: { port: checkPort } })),
+      health: { send: 'GET / HTTP/1.0\r\n\r\n', expectText: '200 OK' },
+    }
+    const [few, standby, drained] = await beside(
+      t,
+      {
+        listeners: [
+          { name: 'few', http: ANY },
+          { http: ANY },
+          { tcp: ANY, upstreams: [{ url: a.tcpUrl, drain: true }, b.tcpUrl] },
+        ],
+        routes: [
+          {
+            listener: 'few',
+            path: '/*',
+            ...checked,
+            panicBelow: 0,
+            responseHeaders: { remove: [{ regex: '^x-se' }] },
+          },
+          { path: '/*', ...checked, activeStandby: true },
+        ],
+      },
+      'haproxy',
+      `${HAPROXY}
+    listen few\n bind $at\n mode http\n http-response del-header ^x-se -m reg
+      option tcp-check\n tcp-check send ${JSON.stringify(checked.health.send)}\n tcp-check expect string "200 OK"
+      ${servers.map(({ name, port, checkPort }) => `server ${name} 127.0.0.1:${port} check port ${checkPort} inter 500`).join('\n')}
+    listen standby\n bind $at\n mode http
+      ${servers.map(({ name, port }) => `server ${name} 127.0.0.1:${port} backup track few/${name}`).join('\n')}
+    listen drained\n bind $at\n server a 127.0.0.1:${a.port} weight 0\n server b 127.0.0.1:${b.port}`,
+    )
+    for (const at of drained!) await servedBy(at, 'b')
+    for (const at of standby!) await servedBy(at, 'a')
+    a.isUp = b.isUp = false
+    for (const at of [...few!, ...standby!]) await servedBy(at, 'c')
+    for (const { port } of few!)
+      t.equal((await ask(`http://127.0.0.1:${port}`, '/')).headers['x-seen'], undefined)
+  },
+)
+
 t.test('routes give the same results as those of nginx', { skip }, async (t) => {
   const [a, b] = await Promise.all([namedServer(t, 'a'), namedServer(t, 'b')])
   const dir = t.testdir({
@@ -177,6 +228,7 @@ t.test('routes give the same results as those of nginx', { skip }, async (t) => 
         { path: { regex: '(?i)^/old/(?<page>\\w+)\\.php$' }, redirect: '/new/:page' },
         { path: '/feed', headers: { accept: { regex: '\\+json' } }, backend: 'b' },
         { path: '/feed', cookies: { id: { regex: '\\.b$' } }, backend: 'b' },
+        { path: '/feed', query: { v: { regex: '^\\d$' } }, backend: 'b' },
         { path: '/one', file: `${dir}/sw.js` },
         { path: '/down', upstreams: [CLOSED_URL], ...pages },
         {
@@ -202,6 +254,7 @@ t.test('routes give the same results as those of nginx', { skip }, async (t) => 
         location ~* ^/old/(?<page>\w+)\.php$ { return 308 /new/$page; }
         location = /feed {
           if ($http_accept ~ \+json) { proxy_pass ${b.url}; }
+          if ($arg_v ~ ^\d$) { proxy_pass ${b.url}; }
           if ($cookie_id ~ \.b$) { proxy_pass ${b.url}; }
           proxy_pass ${a.url};
         }
@@ -241,7 +294,7 @@ t.test('routes give the same results as those of nginx', { skip }, async (t) => 
     t.strictSame(ours, theirs, `${path.slice(0, 30)}: ${theirs!.status} ${theirs!.from}`)
   }
   const paths =
-    '/ /ws /ws/1 /wsx /api/12/store /api/%31/x //api/1/ /api/0/x /api/embed/x /v2/a%20b?c=d /OLD/cart.PHP /old/a/b.php /one /sw.js /no.js /folder /folder/ /feed /down /login'
+    '/ /ws /ws/1 /wsx /api/12/store /api/%31/x //api/1/ /api/0/x /api/embed/x /v2/a%20b?c=d /OLD/cart.PHP /old/a/b.php /one /sw.js /no.js /folder /folder/ /feed /feed?v=1 /feed?v=12 /down /login'
   for (const path of [...paths.split(' '), '/?'.padEnd(9_000, 'x'), '/?'.padEnd(17_000, 'x')])
     await compare(outer!, path, { headers: { accept: 'text/html' } })
   for (const headers of [

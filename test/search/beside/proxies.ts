@@ -1,7 +1,8 @@
 /** nginx, HAProxy and Aries as processes, with routes that mean the same in each. */
 import { type ChildProcess, execFileSync, spawn, spawnSync } from 'node:child_process'
-import { randomInt, scryptSync } from 'node:crypto'
+import { randomInt } from 'node:crypto'
 import { existsSync, mkdirSync, utimesSync, writeFileSync } from 'node:fs'
+import { hashSync } from 'bcryptjs'
 import { leash } from '../../helpers/leash.ts'
 import { freePorts } from '../../helpers/ports.ts'
 
@@ -36,9 +37,6 @@ interface Route {
 }
 
 const PASS = 'proxy_pass http://$server;'
-const base64 = (bytes: Buffer): string => bytes.toString('base64').replaceAll('=', '')
-const SALT = Buffer.alloc(16)
-const HASH = `$scrypt$ln=1,r=8,p=1$${base64(SALT)}$${base64(scryptSync('secret', SALT, 32, { N: 2 }))}`
 export const ROUTES = {
   plain: { nginx: PASS, haproxy: '' },
   /** Its server closes each connection after the response, and does not say so. */
@@ -65,7 +63,7 @@ export const ROUTES = {
   login: {
     nginx: `${PASS} auth_basic Login; auth_basic_user_file users;`,
     haproxy: '\n http-request auth realm Login unless { http_auth(users) }',
-    aries: { auth: { basic: { users: { ann: HASH }, userHeader: 'X-User' } } },
+    aries: { auth: { basic: { file: 'htpasswd', userHeader: 'X-User' } } },
   },
   /** A further hop through HAProxy makes its server one of HTTP/2. */
   http2: { haproxy: 'proto h2', scheme: 'h2c' },
@@ -73,8 +71,10 @@ export const ROUTES = {
   queue: { haproxy: 'maxconn 1', upstream: { connectionsMax: 1 } },
   checked: {
     haproxy: 'send-proxy check inter 2s fall 1000\n option httpchk GET /health',
-    aries: { health: { path: '/health', intervalMs: 2_000, timeoutMs: 60_000 } },
-    upstream: { sendProxyProtocol: 'v1' },
+    aries: {
+      health: { path: '/health', intervalMs: 2_000, timeoutMs: 60_000 },
+      sendProxyProtocol: 'v1',
+    },
   },
   files: {
     nginx:
@@ -85,7 +85,7 @@ export const ROUTES = {
     nginx: 'return 308 https://$host/new;',
     haproxy:
       '\n http-request redirect code 308 location https://%[req.hdr(host),host_only,lower]/new',
-    aries: { host: '*.example', redirect: 'https://{host}/new' },
+    aries: { anyHost: true, redirect: 'https://{host}/new' },
   },
   /** The folder has none of its paths. */
   tried: {
@@ -97,7 +97,7 @@ export const ROUTES = {
     nginx: PASS,
     haproxy: '',
     aries: { activeStandby: true, closeWhenDown: true },
-    upstream: { backup: true },
+    upstream: { backup: true, capacity: 100, health: { tls: false } },
   },
   raw: { tcp: true, nginx: '', haproxy: '' },
   announced: {
@@ -115,7 +115,7 @@ export const ROUTES = {
     tcp: true,
     haproxy:
       '\n tcp-request inspect-delay 1s\n tcp-request content accept if { req.ssl_hello_type 1 }',
-    aries: { sni: [{ names: ['a.example'], upstreams: ['tcp://$server'] }] },
+    aries: { activeStandby: true, sni: [{ names: ['a.example'], upstreams: ['tcp://$server'] }] },
   },
 } satisfies Record<string, Route>
 export type RouteName = keyof typeof ROUTES
@@ -167,6 +167,7 @@ export function writeFiles(folder: string): void {
     utimesSync(`${folder}/files/${name}`, 0, new Date('2020-12-01T10:00Z'))
   }
   writeFileSync(`${folder}/users`, 'ann:{PLAIN}secret\n')
+  writeFileSync(`${folder}/htpasswd`, `ann:${hashSync('secret', 4)}\n`)
   const openssl = (line: string, ...more: string[]): Buffer =>
     execFileSync('openssl', [...line.split(' '), ...more], { cwd: folder, stdio: 'pipe' })
   const key = openssl('ecparam -name prime256v1 -genkey -noout')

@@ -24,6 +24,7 @@ const CRASH =
   /.*"level":"(?:error|fatal)".*"msg":".*(?:shard|process|thread|uncaught|in the front).*/
 const own = (file: string): string => join(import.meta.dirname, file)
 
+const NEVER = { regex: 'never \\d+$' }
 const BCRYPT_SALT = `$2y$04$${'.'.repeat(22)}`
 
 function pathOf(i: string, { target, pattern }: Route): unknown {
@@ -57,6 +58,7 @@ export class Aries {
     const [plain, tls, mtls, tcp] = await freePorts(4)
     Object.assign(this.ports, { plain, tls, mtls, tcp })
     mkdirSync(join(this.#folder, 'files/k'), { recursive: true })
+    this.#file('error.html', 'down')
     for (const user of USERS) {
       for (const bytes of [1, 2_000, 20_000, 300_000]) {
         this.#file(`files/k/${user}-${bytes}.txt`, filled(markOf(user), bytes))
@@ -141,14 +143,18 @@ export class Aries {
       verify: rules.verify,
       subjectHeader: 'X-Subject',
       certificateHeader: 'Client-Cert',
+      chainHeader: 'Client-Cert-Chain',
+      certificateFormat: 'pem',
     }
     const listeners = [
       { http: `${FRONT}:${ports.plain}`, http2: true },
-      { http: `${FRONT}:${ports.tls}`, tls: { certificates } },
+      { http: `${FRONT}:${ports.tls}`, tls: { certificates, ciphers: 'ECDHE+AESGCM' } },
       { http: `${FRONT}:${ports.mtls}`, tls: { certificates, clientAuth } },
       {
         tcp: `${FRONT}:${ports.tcp}`,
         upstreams: [{ url: this.#urls['tcp'], capacity: 1_000 }],
+        queue: { max: 1_000 },
+        allow: ['0.0.0.0/0', '::/0'],
         sticky: { by: 'address' },
         closeWhenDown: true,
         sendProxyProtocol: tcpHeader,
@@ -165,6 +171,7 @@ export class Aries {
         backends[`b${i}`] = {
           upstreams,
           closeWhenDown: true,
+          panicBelow: 0,
           ...(route.backend === 'standby' ? { activeStandby: true } : { sticky }),
         }
       const own = {
@@ -177,6 +184,7 @@ export class Aries {
     })
     return {
       backends,
+      accessLog: { file: join(this.#folder, 'access.log'), tcp: true },
       listeners: listeners.map((each) => ({
         ...each,
         name: 'all',
@@ -191,12 +199,19 @@ export class Aries {
           ...this.#lock({ login: 'basic', users: [], near: [] }, rules),
         },
         ...(this.#hasNode ? [{ path: '/unused/:key', worker: own('shop.ts') }] : []),
+        // Each request is searched by these expressions, and none matches.
+        ...[
+          { headers: { cookie: NEVER } },
+          { cookies: { token: NEVER } },
+          { query: { q: NEVER } },
+        ].map((condition) => ({ path: '/*', ...condition, respond: { status: 500 } })),
         ...routes,
         { path: '/*', upstreams: [this.#urls['rest']] },
       ],
       // No time limit may turn a busy machine into refusals.
       front: {
         shards,
+        uriBytesMax: 16_000,
         trustedProxies: rules.trustsProxy ? [PROXY] : [],
         shedLagMs: 60_000,
         connectTimeoutMs: 60_000,
@@ -233,6 +248,9 @@ export class Aries {
         tryFiles: join(this.#folder, 'files'),
         cookieFlags: { '*': { httpOnly: true } },
         requestHeaders: { remove: [{ regex: '^x-(user|subject)' }] },
+        responseHeaders: { remove: [NEVER] },
+        errorPages: { '5xx': join(this.#folder, 'error.html') },
+        interceptErrors: false,
       }),
       sticky: route.sticky && !route.hedge ? { cookie: 'server' } : undefined,
     }
