@@ -47,6 +47,18 @@ export const CHOICES: readonly Choice[] = [
     /^(server (te|proxy-connection)|client upgrade): .* → none$/,
   ],
   [HEADERS, '`Max-Forwards` is counted down', /^server max-f|^status.*204$/, sends('Max-Forwards')],
+  [
+    HEADERS,
+    '`Max-Forwards` is counted down',
+    /^attempts: 1 → 0$/,
+    (is) => sends('Max-Forwards: 0')(is) && is.ours['status'] === '204',
+  ],
+  [
+    HEADERS,
+    'get the host from `X-Forwarded-Host`',
+    /^location: .* → https:..other\.test/,
+    (is) => !is.balancer && sends('other.test')(is),
+  ],
   [HEADERS, 'without `Host` gets the address of the upstream', /^server host: none → 127/],
   [HEADERS, 'is served as an ordinary request', /^server upgrade.*none$|^status: 101/, isNoOffer],
   [ACCESS, 'the front sends `Aries-Login`', /^server authorization: (none|Basic.*) → Aries-Login/],
@@ -112,6 +124,16 @@ export const QUIRKS: readonly Quirk[] = [
     (is) => isOfNginx(is) && is.response.interim,
   ],
   ['nginx keeps only the last Content-Type', /^client content-type: (.*) → .*, \1$/, isOfNginx],
+  [
+    'nginx drops the Content-Type of a 204',
+    /^client content-type: none/,
+    (is) => isOfNginx(is) && is.ours['status'] === '204',
+  ],
+  [
+    'nginx heeds only the last Connection',
+    /^(connection: kept|close: none)/,
+    (is) => isOfNginx(is) && sends('Connection: close')(is),
+  ],
   ['nginx sends no 100 when the body has begun', /^interim: none → 100$/, isOfNginx],
   [
     'each proxy has its own boundary between ranges',
@@ -130,8 +152,8 @@ export const QUIRKS: readonly Quirk[] = [
     (is) => isOfHaproxy(is) && is.request.chunks,
   ],
   [
-    'HAProxy passes Expect on without a body',
+    'HAProxy passes Expect on for a client that does not wait',
     /^server expect: 100-continue → none$/,
-    (is) => isOfHaproxy(is) && !is.request.bytes,
+    (is) => isOfHaproxy(is) && (!is.request.bytes || needsNo100(is)),
   ],
 ]
