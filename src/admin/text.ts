@@ -5,7 +5,7 @@ import { formatWorkerId } from '../base/identity.ts'
 import { moduleName } from '../config/module-name.ts'
 import { listOf, positionOf, urlsOf } from '../config/routes.ts'
 import type { WantedValue } from '../config/schema/routes.ts'
-import type { Route } from '../config/schema.ts'
+import type { Backend, Route } from '../config/schema.ts'
 import { isRegexPath } from '../config/text/key-parts.ts'
 import { formatQuantity } from '../config/text/units.ts'
 import type { CandidateCost, Caution, Decision } from '../placement/types.ts'
@@ -339,8 +339,12 @@ export function targetText(route: Route): string {
   }
   if ('redirect' in route) return `${route.status} to ${route.redirect}`
   if ('respond' in route) return `respond ${route.respond.status}`
-  if (route.backend !== undefined) return `backend ${route.backend}`
-  const [first = '', ...others] = route.upstreams.flatMap(urlsOf)
+  return backendText(route)
+}
+
+export function backendText({ backend, upstreams }: Backend): string {
+  if (backend !== undefined) return `backend ${backend}`
+  const [first = '', ...others] = upstreams.flatMap(urlsOf)
   return others.length === 0 ? first : `${first} and ${others.length} more`
 }
 

@@ -1,8 +1,9 @@
 import { accessSync, constants, statSync } from 'node:fs'
 import { dirname } from 'node:path'
 import { describeRoutes } from '../../admin/describe-routes.ts'
-import { count, requestsText, routesTable } from '../../admin/text.ts'
+import { backendText, count, requestsText, routesTable } from '../../admin/text.ts'
 import { folderProblem, reasonOf } from '../../base/files.ts'
+import { backendsOf } from '../../config/backends.ts'
 import { loadConfig } from '../../config/load.ts'
 import { loadPlatform } from '../../config/project-platform.ts'
 import { positionOf, usesAcme } from '../../config/routes.ts'
@@ -108,6 +109,14 @@ function localeWarnings({ project, locale, tasks, classes }: Config): string[] {
   ]
 }
 
+/** Where the TCP listeners with servers lead. */
+function tcpLines({ listeners }: Pick<Config, 'listeners'>): string[] {
+  return listeners.flatMap((listener) => {
+    const targets = backendsOf(listener).map(backendText).filter(Boolean).join(', ')
+    return 'tcp' in listener && targets ? [`TCP at ${listener.tcp} goes to ${targets}`] : []
+  })
+}
+
 export async function check(options: ConfigOptions & { readonly json?: boolean }): Promise<void> {
   const readings: string[] = []
   const valueWarnings: string[] = []
@@ -159,7 +168,8 @@ export async function check(options: ConfigOptions & { readonly json?: boolean }
       ? `there is no cluster file: one front, with its admin API at 127.0.0.1:${map.fronts[0]!.admin}`
       : `${formatFile(mapFile)} is valid: cluster ${map.cluster}, epoch ${map.epoch}, ${count(map.nodes.length, 'node')}, ${count(map.fronts.length, 'front')}${map.join ? `, up to ${map.join.max} more may join` : ''}`,
   )
-  for (const line of [...virtualAddressLines(config), ...heapLines(config)]) print(line)
+  for (const line of [...virtualAddressLines(config), ...heapLines(config), ...tcpLines(config)])
+    print(line)
   if (config.routes.length > 0) print(`\n${routesTable(config.routes)}`)
 }
 

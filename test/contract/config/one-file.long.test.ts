@@ -36,6 +36,8 @@ t.test('each example is valid, without warnings', async (t) => {
       name,
     )
   }
+  const { stdout } = await aries(['check', '--config', 'postgresql.yaml'], { cwd })
+  t.match(stdout, 'TCP at [::]:5001 goes to backend replicas\n')
 })
 
 t.test(
