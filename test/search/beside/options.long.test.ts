@@ -143,7 +143,7 @@ t.test(
       namedServer(t, 'b'),
       namedServer(t, 'c'),
     ])
-    const [a, b] = servers
+    const [a, b, c] = servers
     const checked = {
       upstreams: servers.map(({ url, checkPort }) => ({ url, health: { port: checkPort } })),
       health: { send: 'GET / HTTP/1.0\r\n\r\n', expectText: '200 OK' },
@@ -154,7 +154,10 @@ t.test(
         listeners: [
           { name: 'few', http: ANY },
           { http: ANY },
-          { tcp: ANY, upstreams: [{ url: a.tcpUrl, drain: true }, b.tcpUrl] },
+          {
+            tcp: ANY,
+            upstreams: [{ url: a.tcpUrl, drain: true }, b.tcpUrl, { url: c.tcpUrl, priority: 1 }],
+          },
         ],
         routes: [
           {
@@ -174,7 +177,8 @@ t.test(
       ${servers.map(({ name, port, checkPort }) => `server ${name} 127.0.0.1:${port} check port ${checkPort} inter 500`).join('\n')}
     listen standby\n bind $at\n mode http
       ${servers.map(({ name, port }) => `server ${name} 127.0.0.1:${port} backup track few/${name}`).join('\n')}
-    listen drained\n bind $at\n server a 127.0.0.1:${a.port} weight 0\n server b 127.0.0.1:${b.port}`,
+    listen drained\n bind $at\n server a 127.0.0.1:${a.port} weight 0\n server b 127.0.0.1:${b.port}
+      server c 127.0.0.1:${c.port} backup`,
     )
     for (const at of drained!) await servedBy(at, 'b')
     for (const at of standby!) await servedBy(at, 'a')

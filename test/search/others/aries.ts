@@ -152,7 +152,11 @@ export class Aries {
       { http: `${FRONT}:${ports.mtls}`, tls: { certificates, clientAuth } },
       {
         tcp: `${FRONT}:${ports.tcp}`,
-        upstreams: [{ url: this.#urls['tcp'], capacity: 1_000 }],
+        upstreams: [
+          { url: this.#urls['rest']!.replace('http', 'tcp'), drain: true },
+          { url: this.#urls['tcp'], capacity: 1_000, priority: 1 },
+        ],
+        health: { port: Number(new URL(this.#urls['tls']!).port), tls: { verify: false } },
         queue: { max: 1_000 },
         allow: ['0.0.0.0/0', '::/0'],
         sticky: { by: 'address' },
@@ -180,7 +184,12 @@ export class Aries {
         ...target,
         ...(isNamed ? { backend: `b${i}` } : { upstreams, sticky }),
       }
-      return [{ ...own, ...(lock && this.#lock(lock, rules, route.bcrypt)) }, ...closed]
+      const singleFiles = (route.target === 'files' && route.edits ? USERS : []).map((user) => ({
+        path: `/r${i}/k/${user}-2000.txt`,
+        file: join(this.#folder, `files/k/${user}-2000.txt`),
+      }))
+      const guard = lock && this.#lock(lock, rules, route.bcrypt)
+      return [...[...singleFiles, own].map((each) => ({ ...each, ...guard })), ...closed]
     })
     return {
       backends,
