@@ -14,7 +14,7 @@ import { PORTS } from './rig.ts'
 
 const CIPHERS = ['TLS_AES_128_GCM_SHA256', 'TLS_AES_256_GCM_SHA384', 'TLS_CHACHA20_POLY1305_SHA256']
 /** More than the buffers of two sockets hold after `Rig.shrinkBuffers`. */
-const FLOOD_BYTES = 1_200_000
+export const FLOOD_BYTES = 1_200_000
 const WAIT_MS = 120_000
 
 /** Seeded numbers and bytes. */
@@ -245,9 +245,11 @@ export class TcpClient extends CheckedClient {
   #stream!: Duplex
   #owed: Buffer = Buffer.alloc(0)
   #hasEnded = false
+  readonly #floodBytes: number | undefined
 
-  constructor(host: string, seed: string, manner: 'busy' | 'half-closed') {
+  constructor(host: string, seed: string, manner: 'busy' | 'half-closed', floodBytes?: number) {
     super(`TCP ${manner} at ${host}`, host, seed)
+    this.#floodBytes = floodBytes
     this.isQuiet = manner !== 'busy'
   }
 
@@ -265,7 +267,7 @@ export class TcpClient extends CheckedClient {
     await once(stream, 'connect')
     if (!this.isQuiet) return
     // Sometimes all of it fits into the kernel, and the front's FIN follows it there.
-    this.#write(this.chance.pick([FLOOD_BYTES, 250_000]))
+    this.#write(this.#floodBytes ?? this.chance.pick([FLOOD_BYTES, 250_000]))
     await new Promise((ended) => stream.pause().end(ended))
   }
 

@@ -108,6 +108,27 @@ export function takeSession(sessions: ClientSessions, session: ClientSession): [
  */
 export async function park(
   stream: Connection,
+  { ends, listener }: Origin,
+  taken: [Content, Buffer[]],
+): Promise<Parked | undefined> {
+  const [content] = taken
+  const mayCloseItself = content.kind === 'tcp' && content.isEnded && !stream.destroyed
+  if (!mayCloseItself) return takeFile(stream, { ends, listener }, taken)
+  // When both sides have ended, the stream closes as soon as the kernel has its data, which the client has yet to read.
+  const fd = libc().duplicate(handleOf(stream).fd!)
+  const whole = { fd, carried: { ends, listener, content, unread: [], peer: knownPeer(stream) } }
+  let parked: Parked | undefined
+  try {
+    parked = await takeFile(stream, { ends, listener }, taken)
+    if (stream.readableEnded && stream.writableFinished) parked ??= whole
+    return parked
+  } finally {
+    if (parked !== whole) libc().close(fd)
+  }
+}
+
+async function takeFile(
+  stream: Connection,
   origin: Origin,
   [content, used]: [Content, Buffer[]],
 ): Promise<Parked | undefined> {
@@ -139,8 +160,7 @@ export async function park(
   if (file === undefined) return undefined
   shrink?.(file.fd)
   const unread = tls ? [...file.unread] : [...used, ...file.unread]
-  const { ends, listener } = origin
-  return { fd: file.fd, carried: { ends, listener, content, unread, tls, peer } }
+  return { fd: file.fd, carried: { ...origin, content, unread, tls, peer } }
 }
 
 interface TakenFile {

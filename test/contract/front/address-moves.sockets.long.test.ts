@@ -5,7 +5,13 @@ import { connect as connectHttp2 } from 'node:http2'
 import { text } from 'node:stream/consumers'
 import t from 'tap'
 import { WebSocket, WebSocketServer } from 'ws'
-import { allAnswered, everyClient, failuresOf } from '../../addresses/clients.ts'
+import {
+  allAnswered,
+  everyClient,
+  FLOOD_BYTES,
+  failuresOf,
+  TcpClient,
+} from '../../addresses/clients.ts'
 import { browserClient, curlClient, gnutlsClient, isInstalled } from '../../addresses/programs.ts'
 import { ADDRESS, ADDRESS6, PORTS, Rig } from '../../addresses/rig.ts'
 import { noBrowser } from '../../helpers/browser.ts'
@@ -200,4 +206,11 @@ t.test('connections move with their address', { skip }, async (t) => {
       t.notMatch(rig.logs(1_000), /"level":"error"|secret/i)
     },
   )
+
+  await t.test('a connection that both sides have ended moves with its unread data', async (t) => {
+    const client = await new TcpClient(ADDRESS, SEED, 'half-closed', FLOOD_BYTES).start()
+    t.equal((await move()).failure, null)
+    await client.finish()
+    t.strictSame(failuresOf([client]), [])
+  })
 })
