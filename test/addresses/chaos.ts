@@ -193,8 +193,12 @@ export async function addressChaos(options: AddressChaosOptions): Promise<Addres
       progress(`${name}: ${id} with ${held.join(', ')}`)
       result.faults++
       await FAULTS[name]!.run({ rig, addresses, side, chance }, id)
-      // A front that receives nothing announces all addresses, which draws their clients for a moment.
-      const hit = FAULTS[name]!.isCrash ? (/drain|direction/.test(name) ? addresses : held) : []
+      // A front that receives nothing announces all addresses, which draws their clients once its port sends.
+      const hit = FAULTS[name]!.isCrash
+        ? /drain|direction|port/.test(name)
+          ? addresses
+          : held
+        : []
       for (const address of hit) await finish(address, true).then(() => open(address))
       const all = [...clients.values()].flat()
       await allAnswered(all)
