@@ -77,3 +77,13 @@ export function silence(
   execFileSync('nft', [`table bridge ${cable} { ${chains.join(' ')} }`])
   return () => void execFileSync('nft', [`delete table bridge ${cable}`])
 }
+
+/** Makes the outer switch a private VLAN: it passes nothing between the fronts. */
+export function isolateOuter(rig: Rig): Repair {
+  const set = (how: string): void => {
+    for (const id of rig.ids)
+      ip(`link set ${cableOf(rig, id, 'outer')} type bridge_slave isolated ${how}`)
+  }
+  set('on')
+  return () => set('off')
+}

@@ -38,6 +38,8 @@ class Machine {
   /** In the network of the addresses, it receives nothing, or nothing that it sends arrives. */
   isDeaf = false
   isMute = false
+  /** Its port in the network of the addresses leads only to the router, as in a private VLAN. */
+  isPrivate = false
   /** With two networks: it has lost the one of the fronts and their backends. */
   hasLostInner = false
   /** Since when it reaches no backend. */
@@ -108,6 +110,7 @@ class AddressesRun {
       this.#settle(`the end of "${name}" at ${front.id}`)
     }
     if (this.#hasTwoNetworks && this.#violations.length === 0) this.#restartOnBadSwitch()
+    if (this.#hasTwoNetworks && this.#violations.length === 0) this.#restartInPrivateVlan()
     const { kept: trace } = this.#trace
     return {
       violations: this.#violations,
@@ -195,9 +198,7 @@ class AddressesRun {
     const [front] = sample(this.#random, this.#fronts, 1) as [Machine]
     this.#dropsFrames = this.#random.next() < 0.5
     this.#note(this.#dropsFrames ? 'start without frames' : `start with a dead port at ${front.id}`)
-    for (const each of this.#fronts) each.core = undefined
-    this.#wait(this.#times.lifetimeMs)
-    for (const each of this.#fronts) this.#startSoon(each)
+    this.#restartAll()
     if (!this.#dropsFrames) this.#cripple(front, { isIsolated: true })
     this.#settle('a start on a bad switch')
     this.#faults['drain']!(front, front)
@@ -206,6 +207,25 @@ class AddressesRun {
       front.isImpaired = true
       this.#wait(10_000)
     })
+  }
+
+  #restartInPrivateVlan(): void {
+    const [front] = sample(this.#random, this.#fronts, 1) as [Machine]
+    this.#note('start in a private VLAN')
+    for (const each of this.#fronts) change(each, { isPrivate: true, isImpaired: false })
+    this.#restartAll()
+    this.#wait(SETTLE_MS)
+    this.#faults['drain']!(front, front)
+    this.#start(front)
+    this.#wait(SETTLE_MS)
+    this.#checkServed('a start in a private VLAN')
+    this.#checkAlone('a start in a private VLAN')
+  }
+
+  #restartAll(): void {
+    for (const each of this.#fronts) each.core = undefined
+    this.#wait(this.#times.lifetimeMs)
+    for (const each of this.#fronts) this.#startSoon(each)
   }
 
   /** The front lives on, but cannot serve. Its addresses go to others. */
@@ -439,7 +459,7 @@ class AddressesRun {
 }
 
 function passesOutside(from: Machine, to: Machine): boolean {
-  return from.isOnline && to.isOnline && !from.isMute && !to.isDeaf
+  return from.isOnline && to.isOnline && !from.isMute && !to.isDeaf && !from.isPrivate
 }
 
 /** Returns the values from before. */

@@ -64,7 +64,7 @@ export interface AddressView {
   readonly stranger: string | undefined
   /** The fronts that live, but are silent on the link of the address. */
   readonly apart: readonly string[]
-  /** This front and those that it hears. `isSteady`: its fitness has not changed lately. */
+  /** This front and those that it hears. `isSteady`: its fitness has not changed lately, and is not in doubt. */
   readonly fronts: readonly { id: string; fitness: Fitness; isSteady: boolean }[]
 }
 
@@ -130,8 +130,11 @@ class Address {
   stranger: { mac: string; isLower: boolean; sinceMs: number; lastMs: number } | undefined
   probedMs = -NEVER
   hasLink = false
-  /** What has arrived on the link so far. Some virtual switches pass the responses to probes, but no adverts. */
-  linkCarries: 'nothing' | 'probes' | 'adverts' = 'nothing'
+  /**
+   * What has arrived on the link so far. `traffic`: responses to probes, or clients, but no adverts. Some virtual switches
+   * drop those, and a private VLAN passes nothing between fronts.
+   */
+  linkCarries: 'nothing' | 'traffic' | 'adverts' = 'nothing'
   /** For each front that should be heard on the link: how long its adverts have come only by the other network. */
   readonly linkSilenceMs = new Map<string, number>()
 
@@ -141,7 +144,7 @@ class Address {
   }
 
   get isOnLink(): boolean {
-    return this.hasLink && this.linkCarries !== 'probes'
+    return this.hasLink && this.linkCarries !== 'traffic'
   }
 }
 
@@ -199,6 +202,7 @@ export class Holding {
   setClients(addresses: readonly string[]): void {
     for (const state of this.#addresses.values()) {
       state.hasClients = addresses.includes(state.address)
+      if (state.hasClients && state.linkCarries === 'nothing') state.linkCarries = 'traffic'
     }
   }
 
@@ -238,7 +242,7 @@ export class Holding {
   answered(address: string, mac: string, isLower: boolean, nowMs: number): void {
     const state = this.#addresses.get(address)
     if (state === undefined) return
-    if (state.linkCarries === 'nothing') state.linkCarries = 'probes'
+    if (state.linkCarries === 'nothing') state.linkCarries = 'traffic'
     state.stranger = { mac, isLower, sinceMs: state.stranger?.sinceMs ?? nowMs, lastMs: nowMs }
   }
 
@@ -318,7 +322,7 @@ export class Holding {
       const fronts = this.#fronts(state).map(({ id, fitness, fitSinceMs }) => ({
         id,
         fitness,
-        isSteady: nowMs - fitSinceMs >= steadyMs,
+        isSteady: nowMs - fitSinceMs >= steadyMs && !this.#mayHaveDeadPort(state, id),
       }))
       const apart = this.peers.filter((id) => this.#isApart(state, id))
       return { address, holder, sinceMs, term, stranger: state.stranger?.mac, apart, fronts }
@@ -505,6 +509,12 @@ export class Holding {
 
   #isApart({ linkSilenceMs }: Address, id: string): boolean {
     return (linkSilenceMs.get(id) ?? 0) >= this.#allowedMs(this.#peers.get(id)!.advert)
+  }
+
+  /** Nothing shows that clients can reach that front, so a fit holder keeps the address. */
+  #mayHaveDeadPort(state: Address, id: string): boolean {
+    const isUnheard = state.hasLink && state.linkCarries !== 'adverts'
+    return isUnheard && state.fitness === FIT && this.#rows(state).get(id)?.isOnLink === true
   }
 
   #isAloneOnLink(state: Address): boolean {

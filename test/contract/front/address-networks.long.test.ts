@@ -13,6 +13,7 @@ import {
   OUTER_ADDRESS as ADDRESS,
   addFirewalls,
   addOuter,
+  isolateOuter,
   silence,
   translateClients,
   unplug,
@@ -256,9 +257,30 @@ t.test('virtual addresses on real networks', { skip }, async (t) => {
     },
   )
 
-  await t.test('the standby takes over if a switch port was dead before both started', async () => {
+  const killAll = async (): Promise<void> => {
     for (const id of rig.ids) await rig.end(id, 'SIGKILL', (await rig.status(id)).pid)
     rig.setAddresses([ADDRESS])
+  }
+
+  await t.test('connections move between fronts in a private VLAN', async (t) => {
+    await killAll()
+    t.teardown(isolateOuter(rig))
+    await rig.start('f1')
+    await servedBy('f1')
+    const client = keptClient()
+    t.equal(await client(), 'f1')
+    await until('f1 counts its client', async () => Boolean((await infoAt('f1')).connections))
+    await rig.start('f2')
+    // Time for a false takeover.
+    await sleep(6_000)
+    t.equal(await client(), 'f1')
+    await roles()
+    await rig.handOver('f1')
+    t.equal(await client(), 'f2')
+  })
+
+  await t.test('the standby takes over if a switch port was dead before both started', async () => {
+    await killAll()
     silence(rig, 'f1', 'outer')
     await rig.start('f1')
     await rig.holder(ADDRESS, (id) => id === 'f1')
