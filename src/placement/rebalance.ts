@@ -172,7 +172,10 @@ function evenOutNumber(round: RoundContext, workers: readonly Movable[]): void {
   const saving = leastSaving(leastGap(options), options)
   const staysLessBusy = ({ demand }: Movable, peer: Peer): boolean => {
     const { height, rise } = plan.level('work', plan.self, demand)
-    const added = totalDemand([demandOn(peer, demand), peer.doubt ?? NO_DEMAND])
+    // A peer with half as many workers is less busy for a reason. Noisy figures would leave it empty.
+    const hasFew = 2 * peer.load.workers <= plan.self.load.workers
+    const doubt = hasFew && !isOverloaded(peer.load) ? undefined : peer.doubt
+    const added = totalDemand([demandOn(peer, demand), doubt ?? NO_DEMAND])
     return plan.level('work', peer, demand, added).height <= height - rise
   }
   const lightest = sortedBy(workers, ({ demand }) => sizeOf(plan, 'work', demand))
