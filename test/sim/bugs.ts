@@ -136,7 +136,7 @@ export const BUGS: readonly MoveBug[] = [
       else original(effect)
     }`,
     seeds: 100,
-    from: 899,
+    from: 388,
   },
   {
     name: 'a worker that has moved is thought to be moving for ever',
