@@ -18,6 +18,7 @@ import {
 } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
+import { text } from 'node:stream/consumers'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 import { Command, Option } from 'commander'
@@ -223,6 +224,10 @@ class Traffic {
   async #connect(key: number): Promise<void> {
     const socket = new WebSocket(`ws://${this.#url}/counter/k${key}`)
     socket.on('message', () => this.#answered.add(key))
+    socket.on('unexpected-response', async (_, response) => {
+      const why = `${response.statusCode} ${await text(response)}`
+      socket.emit('error', new Error(`the WebSocket of k${key} was refused: ${why}`))
+    })
     socket.on('close', (code) => {
       this.#sockets.delete(socket)
       if (code === FRONT_REPLACED) void this.#connect(key)

@@ -1,7 +1,7 @@
 /** The rules that choose the black-box tests of a release. */
 import { existsSync, globSync } from 'node:fs'
 import { basename, dirname, join } from 'node:path'
-import { COMMAND, type Release, ROOT, read } from './releases.ts'
+import { COMMAND, isSince, type Release, ROOT, read } from './releases.ts'
 
 /** Tests run command lines in a thread by this module. */
 export const COMMAND_LINE = 'src/cli/command-line.ts'
@@ -23,8 +23,8 @@ export interface OldTest {
   /** The version and the file: `0.2.0 test/cli/run.test.ts`. */
   readonly name: string
   /**
-   * It is the oldest form of a test that no release calls long. The newest release's forms never count: they differ from
-   * today's as soon as one of their races is mended.
+   * It is the oldest form of a test that no release calls long. Forms since 0.4.0 never count: today's contract has
+   * them, and they differ from it as soon as one of their races is mended.
    */
   readonly isQuick: boolean
   /** The modules of the release's `src/` that it loads. */
@@ -108,6 +108,6 @@ export function chooseTests(releases: readonly Release[]): OldTest[] {
   return tests.map((test) => {
     const isLong = names.has(test.file.replace(/(\.long)?\.test\.ts$/, '.long.test.ts'))
     const oldest = tests.findLast(({ file }) => basename(file) === basename(test.file))
-    return { ...test, isQuick: !isLong && test === oldest && test.release !== releases[0] }
+    return { ...test, isQuick: !isLong && test === oldest && !isSince(test.release, '0.4.0') }
   })
 }

@@ -10,7 +10,15 @@ import { checkClients } from './client.ts'
 import { NOT_QUICK } from './exceptions.ts'
 import { checkNames } from './names.ts'
 import { checkGraft, graft, runOldTest } from './old-tests.ts'
-import { buildRelease, buildToday, linkPackages, missingReleases, RELEASES } from './releases.ts'
+import {
+  buildRelease,
+  buildToday,
+  isSince,
+  linkPackages,
+  missingReleases,
+  RELEASES,
+  type Release,
+} from './releases.ts'
 import { checkStoredData, STORES } from './stored-data.ts'
 import { checkTypes } from './types.ts'
 import { checkUpgrade } from './upgrade.ts'
@@ -63,25 +71,46 @@ const [today, ...releases] = await Promise.all([
   ...RELEASES.map((listed) => buildRelease(work, listed)),
 ])
 const tests = chooseTests(releases)
-await Promise.all(releases.map((release) => graft(release, today, tests)))
+/** A release is checked out for its tests only when one of them runs. */
+const grafts = new Map<Release, Promise<void>>()
+function grafted(release: Release): Promise<void> {
+  if (!grafts.has(release)) grafts.set(release, graft(release, today, tests))
+  return grafts.get(release)!
+}
+const isFirstOrLast = (release: Release): boolean =>
+  release === releases[0] || release === releases.at(-1)
+/** So that CI does not take longer with each release. */
+const isQuickRelease = (release: Release): boolean =>
+  release === releases[0] || !isSince(release, '0.4.0')
 
 const checks: Check[] = [
   { name: 'names', run: (t) => checkNames(t, releases, today) },
   { name: 'clients', run: (t) => checkClients(t, releases, today) },
-  { name: 'upgrade in place', run: (t) => checkUpgrade(t, releases[0]!, today) },
+  {
+    name: 'upgrade in place',
+    run: (t) => checkUpgrade(t, releases[0]!, today, { warmsUp: !options.quick }),
+  },
   ...releases.flatMap((release): Check[] => [
-    { name: `${release.version} types`, run: (t) => checkTypes(t, release, today) },
-    { name: `${release.version} runs today's code`, run: (t) => checkGraft(t, release, today) },
+    {
+      name: `${release.version} types`,
+      isQuick: isQuickRelease(release),
+      run: (t) => checkTypes(t, release, today),
+    },
+    {
+      name: `${release.version} runs today's code`,
+      isQuick: tests.some((test) => test.isQuick && test.release === release),
+      run: (t) => grafted(release).then(() => checkGraft(t, release, today)),
+    },
     ...STORES.map((store) => ({
       name: `${release.version} data in ${store}`,
-      isQuick: store === 'SQLite' || release === releases[0] || release === releases.at(-1),
+      isQuick: store === 'SQLite' ? isQuickRelease(release) : isFirstOrLast(release),
       run: (t: Test) => checkStoredData(t, release, today, store),
     })),
   ]),
   ...tests.map((test) => ({
     name: test.name,
     isQuick: test.isQuick && !(test.name in NOT_QUICK),
-    run: (t: Test) => runOldTest(t, test),
+    run: (t: Test) => grafted(test.release).then(() => runOldTest(t, test)),
   })),
 ]
 const chosen = checks

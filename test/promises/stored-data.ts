@@ -34,6 +34,12 @@ function writeProject(folder: string, consumers: readonly object[]): void {
   )
 }
 
+async function isReleased(cluster: TestCluster, name: string): Promise<boolean> {
+  const [className, key] = name.split('/')
+  const page = await cluster.get(`/api/stored-workers?class=${className}&prefix=${key}`)
+  return (page as { workers: { node: string }[] }).workers[0]?.node === ''
+}
+
 export async function checkStoredData(
   t: Test,
   release: Release,
@@ -43,6 +49,7 @@ export async function checkStoredData(
   const folder = `${release.folder}-${kind}`
   const at = (name: string): string => join(folder, name)
   const [since2, since3] = [isSince(release, '0.2.0'), isSince(release, '0.3.0')]
+  const since5 = isSince(release, '0.5.0')
   cpSync(new URL('fixtures', import.meta.url), folder, { recursive: true })
   write(at('package.json'), '{ "type": "module" }')
   write(at('jobs/job.js'), 'process.exitCode = 7')
@@ -72,6 +79,7 @@ export async function checkStoredData(
         pool: { threads: 1 },
         jobs: { folders: [at('jobs')], output: at('output') },
         ...(since3 && { cloudflare: folder, encryption: 'required' }),
+        ...(since5 && build === release && { host: { sleepAfterMs: 100, sleepersMax: 0 } }),
       },
     })
     t.teardown(() => cluster.stop())
@@ -122,6 +130,12 @@ export async function checkStoredData(
     await old.aries('checkpoint', name, '--output', `${i}.checkpoint`)
   if (since3) await old.aries('checkpoint', '--all', '--output', 'backup')
   const serial = since2 && (await old.serial())
+  if (since5) {
+    await old.ask('/keeper/released', 'POST')
+    for (const name of [...saved, 'keeper/keyed', 'keeper/released']) {
+      await until(`${name} is released`, () => isReleased(old.cluster, name))
+    }
+  }
   await Promise.all(['f1', 'n1'].map((id) => old.cluster.kill(id)))
 
   if (since3) writeProject(folder, [{ queue: 'jobs', max_batch_timeout: 0 }])
@@ -137,7 +151,7 @@ export async function checkStoredData(
     'a repeated request gets its stored reply',
   )
   await t.resolves(
-    until('it rings', () => existsSync(at('rang'))),
+    until('it rings', () => existsSync(at('rang-due'))),
     'an alarm opens its worker',
   )
   await t.rejects(now.ask('/keeper/frozen'), /ARIES_E_FROZEN/, 'a frozen worker stays frozen')
@@ -149,6 +163,10 @@ export async function checkStoredData(
   }
   for (const [path, text] of written)
     t.not(await now.ask(`/${path}`, 'POST'), text, `${path} takes a change`)
+  if (since5) {
+    const rang = until('it rings', () => existsSync(at('rang-released')))
+    await t.resolves(rang, 'an alarm opens a released worker')
+  }
   if (since3) {
     const heard = until('it arrives', async () => (await now.ask('/heard')) === '"yes"')
     await t.resolves(heard, 'a queue delivers the message that waited')

@@ -3,8 +3,17 @@ import { join } from 'node:path'
 import type { Test } from 'tap'
 import { type Build, type Release, ROOT, run } from './releases.ts'
 
-export async function checkUpgrade(t: Test, release: Release, today: Build): Promise<void> {
+export async function checkUpgrade(
+  t: Test,
+  release: Release,
+  today: Build,
+  { warmsUp }: { readonly warmsUp: boolean },
+): Promise<void> {
   const args = ['--beside', release.folder, '--to', today.folder, '--in-place', '--patient']
-  const { stdout } = await run(process.execPath, [join(ROOT, 'loadtest/upgrade.ts'), ...args])
+  // In production, the warm-up delays each handover, and sets flags of V8.
+  const env = { ...process.env, ARIES_WARM_UP: warmsUp ? undefined : 'off' }
+  const { stdout } = await run(process.execPath, [join(ROOT, 'loadtest/upgrade.ts'), ...args], {
+    env,
+  })
   t.match(stdout, /^[1-9]\d* requests, 0 faults$/m, `from ${release.version}, back, and again`)
 }
