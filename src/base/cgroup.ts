@@ -7,6 +7,7 @@
  */
 import { readFileSync } from 'node:fs'
 import { join, posix } from 'node:path'
+import { sizeIn } from './meminfo.ts'
 
 interface CpuShare {
   readonly cores: number
@@ -14,7 +15,7 @@ interface CpuShare {
 }
 
 /** The allowed memory and the memory in use, without caches that the kernel can drop. */
-interface MemoryShare {
+export interface MemoryShare {
   readonly bytesMax: number
   readonly bytes: number
 }
@@ -34,10 +35,12 @@ interface Hierarchies {
 
 export class Cgroup {
   readonly #hierarchies: Hierarchies
+  readonly #meminfoFile: string
 
   /** `root`: the root of the file system. */
   constructor(root = '/') {
     this.#hierarchies = hierarchiesOf(root)
+    this.#meminfoFile = join(root, 'proc/meminfo')
   }
 
   /** Undefined when the CPU is not limited. */
@@ -65,7 +68,10 @@ export class Cgroup {
 
   get #memories(): (MemoryShare | undefined)[] {
     const { unified = [], v1 } = this.#hierarchies
-    return [...unified.map(memory2), ...(v1.get('memory') ?? []).map(memory1)]
+    return [
+      ...unified.map((group) => memory2(group)),
+      ...(v1.get('memory') ?? []).map((group) => memory1(group, this.#meminfoFile)),
+    ]
   }
 
   /** Processes of this group that the kernel has killed for lack of memory. */
@@ -120,26 +126,38 @@ function usedMs1(group: string | undefined): number | undefined {
 /** `memory.high` counts as a limit, too: above it, the kernel slows the whole group down. */
 function memory2(group: string): MemoryShare | undefined {
   const limits = ['memory.max', 'memory.high']
-  return memory(group, limits, 'memory.current', /^(?:in)?active_file (\d+)$/gm)
+  return memory(
+    group,
+    limits,
+    'memory.current',
+    /^(?:(?:in)?active_file|slab_reclaimable) (\d+)$/gm,
+  )
 }
 
-function memory1(group: string): MemoryShare | undefined {
+function memory1(group: string, meminfoFile: string): MemoryShare | undefined {
   const limits = ['memory.limit_in_bytes']
-  return memory(group, limits, 'memory.usage_in_bytes', /^total_(?:in)?active_file (\d+)$/gm)
+  const found = memory(group, limits, 'memory.usage_in_bytes', /^total_(?:in)?active_file (\d+)$/gm)
+  if (!found) return undefined
+  // Version 1 does not say how much of its kernel memory is cache. What exceeds the machine's unreclaimable part is.
+  const meminfo = text(meminfoFile)
+  let cached = number(join(group, 'memory.kmem.usage_in_bytes')) ?? 0
+  for (const name of ['SUnreclaim', 'PageTables', 'KernelStack'])
+    cached -= sizeIn(meminfo, name) ?? 0
+  return { ...found, bytes: Math.max(0, found.bytes - Math.max(0, cached)) }
 }
 
 function memory(
   group: string,
   limits: readonly string[],
   usage: string,
-  fileCache: RegExp,
+  caches: RegExp,
 ): MemoryShare | undefined {
   const bytesMax = Math.min(...limits.map((file) => number(join(group, file)) ?? NO_LIMIT))
   if (bytesMax >= NO_LIMIT) return undefined
   const used = number(join(group, usage))
   if (used === undefined) return undefined
   // Also the active part: a large store file fills all free memory with it.
-  const cached = sumOf((text(join(group, 'memory.stat')) ?? '').matchAll(fileCache))
+  const cached = sumOf((text(join(group, 'memory.stat')) ?? '').matchAll(caches))
   return { bytesMax, bytes: Math.max(0, used - cached) }
 }
 

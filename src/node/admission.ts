@@ -4,6 +4,7 @@ import type { Config } from '../config/schema.ts'
 import { isMinority, quorumOf } from '../gossip/quorum.ts'
 import type { GossipDriver, LoadVector } from '../gossip/types.ts'
 import { MEMORY_FULL, USHER } from '../placement/limits.ts'
+import { isAbove, roomBelow } from '../placement/memory-limits.ts'
 import type { HostProcess } from './processes/host-process.ts'
 import type { OpenWorkers } from './processes/open-workers.ts'
 
@@ -75,7 +76,7 @@ export class Admission {
     if (refusal !== undefined) return refusal
     const { node } = this.#init
     const load = this.#deps.gossip.member(node)?.load
-    if (!load || load.memoryBytes <= load.memoryBytesMax * MEMORY_FULL) return undefined
+    if (!load || !isAbove(MEMORY_FULL, load)) return undefined
     return `node ${node} has no memory for another worker`
   }
 
@@ -83,7 +84,7 @@ export class Admission {
   get acceptsAll(): boolean {
     const load = this.#deps.gossip.member(this.#init.node)?.load
     if (this.#init.incarnation() === 0 || this.#deps.open.isFull || !load) return false
-    return load.memoryBytes <= load.memoryBytesMax * USHER.below && this.refusal() === undefined
+    return !isAbove(USHER.below, load) && this.refusal() === undefined
   }
 
   /** Why a move may not bring this worker into that process. Undefined: it may. */
@@ -103,7 +104,7 @@ export class Admission {
     const load = isHere ? undefined : this.#deps.gossip.member(node)?.load
     if (!load) return undefined
     const reserved = this.#reservedOn(load) + stateBytes
-    if (load.memoryBytes + reserved > load.memoryBytesMax * MEMORY_FULL) {
+    if (reserved > roomBelow(MEMORY_FULL, load)) {
       return `node ${node} has no memory for ${stateBytes} bytes`
     }
     this.#reserved = { load, bytes: reserved }

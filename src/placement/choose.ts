@@ -18,6 +18,7 @@ import {
   withDemand,
 } from './cost.ts'
 import { MEMORY_FULL, USHER } from './limits.ts'
+import { isAbove } from './memory-limits.ts'
 import type { Affinity, Candidate, CandidateCost, Demand } from './types.ts'
 
 interface ChooseOptions {
@@ -81,10 +82,9 @@ function whyExcluded({ id }: Candidate, options: ChooseOptions): string | undefi
 /** The candidates with memory to spare after the demand. If there is none, those where it just fits. */
 function withEnoughMemory(candidates: readonly Candidate[], demand: Demand): readonly Candidate[] {
   const filledUpTo = (fraction: number): Candidate[] =>
-    candidates.filter(({ load, sentSince }) => {
-      const { memoryBytes, memoryBytesMax } = withDemand(load, demand, sentSince + 1)
-      return memoryBytes <= fraction * memoryBytesMax
-    })
+    candidates.filter(
+      ({ load, sentSince }) => !isAbove(fraction, withDemand(load, demand, sentSince + 1)),
+    )
   const spacious = filledUpTo(USHER.below)
   return spacious.length > 0 ? spacious : filledUpTo(MEMORY_FULL)
 }

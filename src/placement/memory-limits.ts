@@ -15,6 +15,18 @@ const HEAP_REPORTED_MIN = 0.5
 const HYSTERESIS = 0.03
 /** Above this fraction idle workers sleep. It is below the marks of `USHER`, because sleep costs less than a move. */
 const MEMORY_SHORT = 0.7
+/** Larger machines keep as many bytes free as one of this size. Otherwise they would count as full with gigabytes left. */
+const SCALED_BYTES_MAX = 8 * 2 ** 30
+
+/** The bytes that are left below a mark of `limits.ts`. Negative above it. */
+export function roomBelow(mark: number, { memoryBytes, memoryBytesMax }: MemoryUse): number {
+  const scaled = Math.min(memoryBytesMax, SCALED_BYTES_MAX)
+  return memoryBytesMax - scaled + mark * scaled - memoryBytes
+}
+
+export function isAbove(mark: number, use: MemoryUse): boolean {
+  return roomBelow(mark, use) < 0
+}
 
 export function fullness({ memoryBytes, memoryBytesMax }: MemoryUse): number {
   return memoryBytes / memoryBytesMax
@@ -24,16 +36,22 @@ export function freeBytes({ memoryBytes, memoryBytesMax }: MemoryUse): number {
   return memoryBytesMax - memoryBytes
 }
 
+/** The mark that the use has reached. */
+function markOf(use: MemoryUse): number {
+  return 1 - freeBytes(use) / Math.min(use.memoryBytesMax, SCALED_BYTES_MAX)
+}
+
 export function tightestLimit(
   machine: MemoryUse,
   heap: MemoryUse,
   before: MemoryLimit,
 ): MemoryLimit {
-  const mark = Math.max(HEAP_REPORTED_MIN, fullness(machine))
-  return fullness(heap) > mark - (before === 'heap' ? HYSTERESIS : 0) ? 'heap' : 'machine'
+  const lead = before === 'heap' ? HYSTERESIS : 0
+  const isTighter = markOf(heap) + lead > markOf(machine)
+  return isTighter && fullness(heap) + lead > HEAP_REPORTED_MIN ? 'heap' : 'machine'
 }
 
 /** Whether a host that holds `heldBytes` should free memory. It need not while others use that, and it could still double. */
 export function isShort(use: MemoryUse, heldBytes: number): boolean {
-  return fullness(use) > MEMORY_SHORT && freeBytes(use) < heldBytes
+  return isAbove(MEMORY_SHORT, use) && freeBytes(use) < heldBytes
 }

@@ -4,6 +4,7 @@ import type { LoadVector } from '../gossip/types.ts'
 import { placeCost } from './affinity.ts'
 import { costBase, demandOn, machineCost, type Resource, scaleOf, withDemand } from './cost.ts'
 import { USHER } from './limits.ts'
+import { isAbove, roomBelow } from './memory-limits.ts'
 import { type Level, levelOf, type Pricing } from './shares.ts'
 import type { CandidateCost, Demand, Movable, MoveProposal, Peer } from './types.ts'
 
@@ -140,9 +141,8 @@ export class Plan {
    * larger than that goes by chance.
    */
   #hasUsedItsRoom({ demand }: Movable, peer: Peer): boolean {
-    const { memoryBytes, memoryBytesMax } = peer.load
-    const sentBytes = this.#load(peer).memoryBytes - memoryBytes
-    const part = (USHER.below * memoryBytesMax - memoryBytes) / (2 * this.peers.length)
+    const sentBytes = this.#load(peer).memoryBytes - peer.load.memoryBytes
+    const part = roomBelow(USHER.below, peer.load) / (2 * this.peers.length)
     return sentBytes + demand.memoryBytes * this.#chance > part
   }
 
@@ -182,5 +182,5 @@ function classOf({ id }: Movable): string {
 
 /** Whether its memory is below the mark that ushering aims at. With a higher one, workers would go back and forth. */
 function hasRoom(load: LoadVector): boolean {
-  return load.memoryBytes <= USHER.below * load.memoryBytesMax
+  return !isAbove(USHER.below, load)
 }

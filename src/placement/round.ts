@@ -1,5 +1,6 @@
 /** The moves that a node proposes in one round. */
 import { IDLE_MAX, MOVES_MAX, RESIDENCY_MS_MIN, USHER, USHERED_MAX } from './limits.ts'
+import { isAbove } from './memory-limits.ts'
 import { proposeMoves, type RebalanceOptions } from './rebalance.ts'
 import type { Movable, MoveProposal, Peer } from './types.ts'
 import { proposeUsher } from './usher.ts'
@@ -26,7 +27,7 @@ export function proposeRound(
   options: RoundOptions,
 ): Round {
   // A node may have a hundred thousand workers, so look at all of them only when necessary.
-  if (self.load.memoryBytes > USHER.above * self.load.memoryBytesMax) {
+  if (isAbove(USHER.above, self.load)) {
     const free = peers.filter(({ isBusy }) => !isBusy)
     const ushered = proposeUsher(self, free, workers.all(), { ...USHER, movesMax: USHERED_MAX })
     if (ushered.length > 0) return { why: 'usher', proposals: ushered }

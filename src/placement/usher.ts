@@ -6,6 +6,7 @@
  */
 import type { LoadVector } from '../gossip/types.ts'
 import { machineCost, scaleOf, withDemand } from './cost.ts'
+import { isAbove, roomBelow } from './memory-limits.ts'
 import type { CandidateCost, Movable, MoveProposal, Peer } from './types.ts'
 
 /** Most nodes that the record of a decision lists besides this one. */
@@ -26,10 +27,9 @@ export function proposeUsher(
   workers: readonly Movable[],
   options: UsherOptions,
 ): MoveProposal[] {
-  const { memoryBytes, memoryBytesMax } = self.load
-  if (memoryBytes <= options.above * memoryBytesMax) return []
-  let excess = memoryBytes - options.below * memoryBytesMax
-  const room = new Map(peers.map((peer) => [peer, roomOf(peer, options)]))
+  if (!isAbove(options.above, self.load)) return []
+  let excess = -roomBelow(options.below, self.load)
+  const room = new Map(peers.map((peer) => [peer, roomBelow(options.below, peer.load)]))
   const left = workers
     .filter((worker) => worker.cannotMove === undefined && worker.demand.memoryBytes > 0)
     .sort((a, b) => a.demand.memoryBytes - b.demand.memoryBytes)
@@ -77,10 +77,6 @@ function proposal(worker: Movable, self: Peer, to: Peer, room: Room): MovePropos
 function whyNot(worker: Movable, peer: Peer, free: number): string | undefined {
   const fits = free >= worker.demand.memoryBytes
   return worker.affinity?.whyNot?.(peer.id) ?? (fits ? undefined : 'no memory')
-}
-
-function roomOf(peer: Peer, options: UsherOptions): number {
-  return options.below * peer.load.memoryBytesMax - peer.load.memoryBytes
 }
 
 /** Returns the peer with the least free memory that is sufficient. */

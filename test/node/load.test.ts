@@ -148,6 +148,33 @@ t.test('cgroup v1, in a container: its own group is the root of each mount', asy
   })
 })
 
+t.test('goes by the memory that can be had', async (t) => {
+  const used = (files: Files) => figuresOf(t, { 'proc/meminfo': MEMINFO, ...files }).memoryBytes
+  const v2 = {
+    'proc/self/cgroup': '0::/\n',
+    'proc/self/mountinfo': '31 23 0:28 / /g rw - cgroup2 cgroup2 rw\n',
+    'g/memory.max': `${2 * GB}\n`,
+    'g/memory.current': `${GB}\n`,
+  }
+  const slab = `slab_reclaimable ${GB / 2}\nslab_unreclaimable 4096\n`
+  t.equal(used({ ...v2, 'g/memory.stat': slab }), GB / 2, 'reclaimable slab')
+  const v1 = {
+    'proc/meminfo': `${MEMINFO}SUnreclaim: ${GB / 4 / 1024} kB\n`,
+    'proc/self/cgroup': '4:memory:/\n',
+    'proc/self/mountinfo': '31 23 0:28 / /g rw - cgroup cgroup rw,memory\n',
+    'g/memory.limit_in_bytes': `${2 * GB}\n`,
+    'g/memory.usage_in_bytes': `${GB}\n`,
+    'g/memory.kmem.usage_in_bytes': `${0.75 * GB}\n`,
+  }
+  t.equal(used(v1), GB / 2, 'also in version 1')
+  const arc = `c_min    4    ${GB / 2}\nsize     4    ${1.5 * GB}\ndata_size 4 7\n`
+  t.equal(used({ 'proc/spl/kstat/zfs/arcstats': arc }), GB, 'the cache of ZFS')
+  const total = `MemTotal: ${(8 * GB) / 1024} kB\n`
+  const full = `${total}MemAvailable: ${GB / 4 / 1024} kB\n`
+  t.equal(used({ ...v2, 'proc/meminfo': full }), 1.75 * GB, 'a cgroup on a full machine')
+  t.equal(used({ 'proc/meminfo': total }), undefined, 'a system that does not tell')
+})
+
 t.test('ignores missing limits and malformed files', async (t) => {
   const files = {
     'proc/meminfo': MEMINFO,

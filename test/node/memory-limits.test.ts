@@ -1,8 +1,12 @@
 import t from 'tap'
+import { seededRandom } from '../../src/base/world.ts'
 import { heapLines } from '../../src/cli/check/heap.ts'
 import type { Config } from '../../src/config/schema.ts'
 import { MemoryWait } from '../../src/node/ownership/memory-wait.ts'
+import { choose } from '../../src/placement/choose.ts'
+import { WORKER_DEMAND } from '../../src/placement/cost.ts'
 import { isShort, tightestLimit } from '../../src/placement/memory-limits.ts'
+import { candidate } from '../placement/loads.ts'
 
 const of100 = (memoryBytes: number) => ({ memoryBytes, memoryBytesMax: 100 })
 
@@ -19,6 +23,16 @@ t.test('workers do not sleep early because other programs use the memory', async
   t.notOk(isShort(of100(85), 2))
   t.ok(isShort(of100(85), 40))
   t.notOk(isShort(of100(60), 50))
+})
+
+t.test('a large machine is full only when few bytes are left', async (t) => {
+  const chosen = (freeMib: number) => {
+    const load = { memoryBytesMax: 2 ** 36, memoryBytes: 2 ** 36 - freeMib * 2 ** 20 }
+    const options = { random: seededRandom(1), sample: 2, nMachines: 2 }
+    return choose([candidate('n1', load)], WORKER_DEMAND, options).chosen
+  }
+  t.equal(chosen(1_000), 'n1')
+  t.equal(chosen(300), undefined)
 })
 
 t.test('new workers wait only at the beginning of a shortage', async (t) => {

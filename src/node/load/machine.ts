@@ -1,7 +1,8 @@
 import { readFileSync } from 'node:fs'
 import { availableParallelism, totalmem } from 'node:os'
 import { join } from 'node:path'
-import { Cgroup } from '../../base/cgroup.ts'
+import { Cgroup, type MemoryShare } from '../../base/cgroup.ts'
+import { sizeIn } from '../../base/meminfo.ts'
 import type { Clock } from '../../base/world.ts'
 
 const SECTOR_BYTES = 512
@@ -59,7 +60,6 @@ export class Machine {
     const machine = cpuOf(this.#text('proc/stat') ?? '', this.#cores)
     const cores = machine?.cores ?? availableParallelism()
     const memory = this.#cgroup.memory
-    const { total, available } = meminfo(this.#text('proc/meminfo') ?? '')
     const isContained = quota !== undefined || memory !== undefined
     const now: Counters = {
       atMs: this.#clock.nowMs(),
@@ -80,11 +80,26 @@ export class Machine {
       cpu: now.usedMs === undefined ? undefined : grown(before?.usedMs, now.usedMs),
       cpuPressure:
         now.waitedMs === undefined ? undefined : Math.min(1, grown(before?.waitedMs, now.waitedMs)),
-      memoryBytesMax: Math.min(totalmem(), memory?.bytesMax ?? Number.POSITIVE_INFINITY),
-      memoryBytes: memory?.bytes ?? (total > 0 ? total - available : undefined),
+      ...this.#memory(memory),
       ioBytesPerSecond:
         1_000 *
         (grown(before?.networkBytes, now.networkBytes) + grown(before?.diskBytes, now.diskBytes)),
+    }
+  }
+
+  /** `os.freemem()` is no substitute for /proc: on macOS it leaves out all caches, so a healthy machine looks full. */
+  #memory(group: MemoryShare | undefined): Pick<MachineFigures, 'memoryBytes' | 'memoryBytesMax'> {
+    const limit = group?.bytesMax ?? Number.POSITIVE_INFINITY
+    const memoryBytesMax = Math.min(totalmem(), limit)
+    const meminfo = this.#text('proc/meminfo')
+    const total = sizeIn(meminfo, 'MemTotal')
+    const available = sizeIn(meminfo, 'MemAvailable')
+    if (!total || available === undefined) return { memoryBytesMax, memoryBytes: group?.bytes }
+    const free = available + zfsCacheBytes(this.#text('proc/spl/kstat/zfs/arcstats') ?? '')
+    // A cgroup cannot have the rest of its limit when the machine has less.
+    return {
+      memoryBytesMax,
+      memoryBytes: Math.max(group?.bytes ?? 0, Math.min(total, limit) - free),
     }
   }
 
@@ -135,10 +150,11 @@ function waitedMs(pressure: string): number | undefined {
   return total === undefined ? undefined : Number(total) / 1e3
 }
 
-function meminfo(text: string): { total: number; available: number } {
+/** What ZFS gives back of its cache when memory is needed. `MemAvailable` does not include it. */
+function zfsCacheBytes(arcstats: string): number {
   const bytes = (name: string): number =>
-    1_024 * Number(new RegExp(`^${name}:\\s+(\\d+) kB$`, 'm').exec(text)?.[1] ?? 0)
-  return { total: bytes('MemTotal'), available: bytes('MemAvailable') }
+    Number(new RegExp(`^${name} +\\d+ +(\\d+)$`, 'm').exec(arcstats)?.[1] ?? 0)
+  return Math.max(0, bytes('size') - bytes('c_min'))
 }
 
 /** Bytes received and sent by all interfaces except loopback, from /proc/net/dev. */

@@ -5,6 +5,7 @@ import { IDLE_MAX, USHER } from '../../placement/limits.ts'
 import {
   freeBytes,
   fullness,
+  isAbove,
   isShort,
   type MemoryLimit,
   type MemoryUse,
@@ -54,7 +55,7 @@ export class MemoryGuard {
   /** The warning for `aries status` while workers have to leave. */
   get note(): string | undefined {
     const use = this.#use
-    if (!use || fullness(use) <= USHER.above) return undefined
+    if (!use || !isAbove(USHER.above, use)) return undefined
     const what = this.#limit === 'heap' ? 'the heap of its workers' : 'its memory'
     return `${what} is nearly full, with ${mib(use.memoryBytes)} of ${mib(use.memoryBytesMax)} MiB: ${REMEDY[this.#limit]}`
   }
@@ -85,7 +86,7 @@ export class MemoryGuard {
     }
     this.#short.add(host)
     host.tell('sleep-early')
-    const tight = short.find((use) => fullness(use) > USHER.below)
+    const tight = short.find((use) => isAbove(USHER.below, use))
     if (!tight) return
     // V8 knows the limit of its heap, but not that of the machine.
     const growthBytes = tight === machine ? GARBAGE_PART * machine.memoryBytesMax : undefined
