@@ -74,6 +74,21 @@ export class Cgroup {
     ]
   }
 
+  /** Like `memory`, for the limit at which the kernel kills all processes together. Undefined: it kills single ones. */
+  get fatalMemory(): MemoryShare | undefined {
+    const { unified = [] } = this.#hierarchies
+    const first = unified.findIndex((group) => number(join(group, 'memory.oom.group')) === 1)
+    if (first < 0) return undefined
+    const shares = unified.slice(first).map((group) => memory2(group, ['memory.max']))
+    const tightest = least(shares, ({ bytesMax, bytes }) => bytesMax - bytes)
+    // The kernel swaps before it kills.
+    const swapBytes = Math.min(
+      sizeIn(text(this.#meminfoFile), 'SwapFree') ?? 0,
+      ...unified.map(swapLeft2),
+    )
+    return tightest && { ...tightest, bytesMax: tightest.bytesMax + swapBytes }
+  }
+
   /** Processes of this group that the kernel has killed for lack of memory. */
   get oomKills(): number {
     const { unified, v1 } = this.#hierarchies
@@ -124,14 +139,18 @@ function usedMs1(group: string | undefined): number | undefined {
 }
 
 /** `memory.high` counts as a limit, too: above it, the kernel slows the whole group down. */
-function memory2(group: string): MemoryShare | undefined {
-  const limits = ['memory.max', 'memory.high']
+function memory2(group: string, limits = ['memory.max', 'memory.high']): MemoryShare | undefined {
   return memory(
     group,
     limits,
     'memory.current',
     /^(?:(?:in)?active_file|slab_reclaimable) (\d+)$/gm,
   )
+}
+
+function swapLeft2(group: string): number {
+  const bytesMax = number(join(group, 'memory.swap.max')) ?? NO_LIMIT
+  return Math.max(0, bytesMax - (number(join(group, 'memory.swap.current')) ?? 0))
 }
 
 function memory1(group: string, meminfoFile: string): MemoryShare | undefined {

@@ -76,6 +76,7 @@ export class Node {
       throw error
     }
     load.start()
+    parts.memory.oom.start()
     parts.leaseHeartbeat.start()
     parts.balancer.start()
     for (const scan of parts.alarmScans) scan.start()
@@ -106,6 +107,7 @@ export class Node {
     parts.takeover.stop()
     this.#deps.member.stopFollowing()
     parts.load.stop()
+    parts.memory.oom.stop()
     // Every member learns of the stop before a port closes, so no request meets a closed port.
     // Fronts treat the workers of a node that has left as lost. So a planned stop leaves gossip
     // last, when nothing runs any more. When all members stop, the node leaves first.

@@ -1,4 +1,6 @@
+import { Cgroup } from '../../base/cgroup.ts'
 import { formatWorkerId } from '../../base/identity.ts'
+import { limitReached } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
 import type { Clock } from '../../base/world.ts'
 import { IDLE_MAX, USHER } from '../../placement/limits.ts'
@@ -16,8 +18,10 @@ import type { HostProcess } from '../processes/host-process.ts'
 import type { Hosts } from '../processes/hosts.ts'
 import { PROCESS_BYTES } from '../processes/isolated-hosts.ts'
 import type { KnownWorker } from '../processes/worker-view.ts'
+import { descendantSizes } from './descendants.ts'
+import { OomGuard } from './oom-guard.ts'
 
-/** On a nearly full machine, a host collects its garbage whenever it has grown by this part of the memory. */
+/** On a nearly full machine, the hosts collect their garbage whenever they have grown together by this part of the memory. */
 const GARBAGE_PART = 0.04
 /** A worker is isolated when it holds most of its host's memory, and at least this part of the limit. */
 const OVERSIZED_PART = 0.25
@@ -40,16 +44,23 @@ function mib(bytes: number): number {
   return Math.round(bytes / 2 ** 20)
 }
 
-/** Keeps the shared hosts of a node from running out of memory: see docs/reference/memory.md. */
+/** Keeps the processes of a node from running out of memory: see docs/reference/memory.md. */
 export class MemoryGuard {
   readonly #deps: MemoryGuardDeps
   readonly #short = new WeakSet<HostProcess>()
+  readonly oom: OomGuard
   #limit: MemoryLimit = 'machine'
   #use: MemoryUse | undefined
   #nextIsolationMs = 0
 
   constructor(deps: MemoryGuardDeps) {
     this.#deps = deps
+    this.oom = new OomGuard({
+      clock: deps.clock,
+      cgroup: new Cgroup(),
+      sizes: descendantSizes,
+      kill: (pid, bytes) => this.#kill(pid, bytes),
+    })
   }
 
   /** The warning for `aries status` while workers have to leave. */
@@ -66,18 +77,26 @@ export class MemoryGuard {
 
   /** Has the hosts free memory where it is short. Returns the memory that the node reports. */
   round(machine: MemoryUse): MemoryUse {
-    const shared = this.#deps.hosts.serving.filter(({ onlyWorker }) => !onlyWorker)
-    for (const host of shared) this.#guard(host, machine)
+    const { serving, stats } = this.#deps.hosts
+    const shared = serving.filter(({ onlyWorker }) => !onlyWorker)
+    // Each of many hosts may be small beside the free memory, although they fill the machine together.
+    const isMachineShort = isShort(machine, stats.memoryBytes)
+    for (const host of shared) this.#guard(host, machine, isMachineShort)
+    if (isMachineShort && isAbove(USHER.below, machine)) {
+      // V8 knows the limit of its heap, but not that of the machine.
+      const growthBytes = (GARBAGE_PART * machine.memoryBytesMax) / serving.length
+      for (const host of serving) if (!host.isSilent) host.tell('collect', { growthBytes })
+    }
     const [heap] = shared.map((host) => host.heap).sort((a, b) => fullness(b) - fullness(a))
     this.#limit = heap ? tightestLimit(machine, heap, this.#limit) : 'machine'
     this.#use = heap && this.#limit === 'heap' ? heap : machine
     return this.#use
   }
 
-  #guard(host: HostProcess, machine: MemoryUse): void {
+  #guard(host: HostProcess, machine: MemoryUse, isMachineShort: boolean): void {
     const { heap, stats } = host
     const short = [
-      ...(isShort(machine, stats.memoryBytes) ? [machine] : []),
+      ...(isMachineShort ? [machine] : []),
       ...(isShort(heap, heap.memoryBytes) ? [heap] : []),
     ]
     if (short.length === 0 || host.isSilent) {
@@ -88,15 +107,31 @@ export class MemoryGuard {
     host.tell('sleep-early')
     const tight = short.find((use) => isAbove(USHER.below, use))
     if (!tight) return
-    // V8 knows the limit of its heap, but not that of the machine.
-    const growthBytes = tight === machine ? GARBAGE_PART * machine.memoryBytesMax : undefined
-    host.tell('collect', { growthBytes })
+    if (tight === heap) host.tell('collect', { growthBytes: undefined })
     if (this.#deps.clock.nowMs() < this.#nextIsolationMs) return
     const bytesMin = Math.max(stats.heapBytes / 2, OVERSIZED_PART * tight.memoryBytesMax)
     const oversized = host.workers
       .sample(IDLE_MAX)
       .find(({ memoryBytes }) => memoryBytes > bytesMin)
     if (oversized) void this.#isolate(oversized, host, machine)
+  }
+
+  #kill(pid: number, memoryBytes: number): void {
+    const { hosts, log } = this.#deps
+    try {
+      process.kill(pid, 'SIGKILL')
+    } catch {
+      // It has just ended.
+      return
+    }
+    const host = hosts.all.find((one) => one.pid === pid)
+    if (host) host.crashed = true
+    const worker = host?.onlyWorker && formatWorkerId(host.onlyWorker)
+    log.error(
+      { host: host?.id, worker, memoryBytes },
+      `process ${pid} is killed: the container is out of memory, and it has grown most, to ${mib(memoryBytes)} MiB`,
+    )
+    limitReached('fixed.memory', 'the node killed a process for lack of memory')
   }
 
   /** Without room for another process, the worker gets one where it next opens or moves to. */
