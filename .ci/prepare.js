@@ -36,6 +36,10 @@ function isInstalled() {
 }
 
 const isForOthers = /^(pack|publish|run)/.test(command) || project !== process.cwd()
+// cmd.exe fails at these scripts before Aries could explain.
+if (!isForOthers && process.platform === 'win32') {
+  console.error('aries: `npm start` and `npm test` do not run on Windows; use WSL 2')
+}
 // npm installs what a package needs, but not what a folder needs that it links to.
 if (isForOthers && !isInstalled()) {
   showStep('installing what its build needs')

@@ -1,7 +1,7 @@
 /**
  * Runs the test files, each once and in plain Node processes: `npm test` runs the quick ones, `--long` those named
  * `*.long.test.ts`, and `--planted` those that try whether a check finds planted bugs. With other arguments it runs all
- * files whose path contains one of them.
+ * files whose path contains one of them. `--macos` runs them under `helpers/macos.cjs`.
  *
  * Tap's own runner adds hooks for coverage and mocks to every module of every process and thread. They cost half a
  * second of CPU in the smallest file, and half of the time of a large one.
@@ -10,6 +10,7 @@ import { globSync, readFileSync } from 'node:fs'
 import t, { type Test } from 'tap'
 import { whyNoRing } from '../src/net/ring/probe.ts'
 import { inProcesses } from './groups.ts'
+import { AS_MACOS } from './helpers/platform.ts'
 import { temporary } from './helpers/temporary.ts'
 
 /** Twice the cores of the CI machine, because a file waits for a third of its time. */
@@ -31,7 +32,8 @@ const FIRST = [
 
 const args = process.argv.slice(2)
 const tier = TIERS.find((name) => args.includes(`--${name}`))
-const parts = args.filter((arg) => arg !== `--${tier}`)
+const asMacos = args.includes('--macos')
+const parts = args.filter((arg) => arg !== `--${tier}` && arg !== '--macos')
 const isWanted = (file: string): boolean =>
   parts.length > 0
     ? parts.some((part) => file.includes(part))
@@ -50,14 +52,19 @@ t.jobs = tier === undefined ? JOBS : LONG_JOBS
 // Each file has its own time limit.
 t.setTimeout(0)
 // NODE_OPTIONS would bring the hooks, and tap sets it for each child.
-const node = ['-u', 'NODE_OPTIONS', process.execPath]
+const node = [
+  '-u',
+  'NODE_OPTIONS',
+  ...(asMacos ? [`NODE_OPTIONS=${AS_MACOS.NODE_OPTIONS}`] : []),
+  process.execPath,
+]
 // Tap would remove the folder of `t.testdir` before the teardowns that follow it, while their processes still write there.
 // So it stays in `.tap/` until its test runs again.
 const tap = { TAP_TIMEOUT: `${FILE_TIMEOUT_S}`, TAP_SAVE_FIXTURE: '1' }
 // A warm-up takes three seconds of CPU for each member. Its own tests switch it on.
 const env = { ARIES_WARM_UP: 'off', ARIES_POISON: '1', ...process.env, ...temporary(), ...tap }
 const options = { buffered: true, timeout: (FILE_TIMEOUT_S + 10) * 1_000, at: null, stack: '' }
-const hasRing = process.env['ARIES_SOCKETS'] === undefined && whyNoRing() === undefined
+const hasRing = !asMacos && process.env['ARIES_SOCKETS'] === undefined && whyNoRing() === undefined
 
 function run(parent: Test, name: string, own: readonly string[]): void {
   const command = [...node, ...(own.length > 1 ? ['test/together.ts'] : []), ...own]

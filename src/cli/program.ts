@@ -120,7 +120,10 @@ a folder with a wrangler file, creates only the configuration that runs its proj
     )
     .option('--no-restart', 'do not restart processes that crashed')
     .example('aries dev --nodes 5')
-    .runs(async () => (await import('./dev/dev.ts')).dev)
+    .runs(async () => {
+      refuseWindows()
+      return (await import('./dev/dev.ts')).dev
+    })
   command(program, 'front', 'run one front (reverse proxy) in the foreground')
     .addOption(CONFIG)
     .addOption(MAP)
@@ -178,9 +181,16 @@ async function frontCode<T>(load: () => Promise<T>): Promise<T> {
 }
 
 async function memberCode<T>(load: () => Promise<T>): Promise<T> {
+  refuseWindows()
   const { keepFiles } = await import('./members/keep-files.ts')
   keepFiles()
   return load()
+}
+
+/** Members need signals, process groups and inherited sockets. Without them they would fail late and obscurely. */
+function refuseWindows(): void {
+  if (process.platform !== 'win32') return
+  throw new AriesError('ARIES_E_USAGE', 'fronts and nodes do not run on Windows; use WSL 2')
 }
 
 function addReading(program: AriesCommand): void {

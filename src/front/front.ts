@@ -35,7 +35,13 @@ import type { Inheritance } from './handover/handover.ts'
 import { UpstreamStates } from './health/upstream-states.ts'
 import { Certificates } from './listeners/certificates.ts'
 import type { ListeningSocket } from './listeners/inherited.ts'
-import { type ListenerAddress, listenerKey, parseListener, probe } from './listeners/listen.ts'
+import {
+  HAS_REUSE_PORT,
+  type ListenerAddress,
+  listenerKey,
+  parseListener,
+  probe,
+} from './listeners/listen.ts'
 import { nodeWarnings } from './listeners/node-holes.ts'
 import type { FrontStats, TrafficSum } from './metrics/metrics.ts'
 import { INTERVAL_MS, TrafficHistory } from './metrics/traffic-history.ts'
@@ -126,6 +132,9 @@ export class Front {
     )
     this.#boardMs = init.isDev ? DEV_BOARD_INTERVAL_MS : BOARD_INTERVAL_MS
     const shards = shardsOf(init.config, init.isDev)
+    if (shards < (init.config.front.shards ?? 1)) {
+      deps.log.warn('front.shards is ignored: more than one shard needs Linux')
+    }
     const counts = shards > 1 ? SharedCounts.buffer(shards) : undefined
     this.#shards = new Shards(
       {
@@ -462,6 +471,7 @@ function recordedMax({ front }: Config): number {
 }
 
 function shardsOf({ front }: Config, isDev = false): number {
+  if (!HAS_REUSE_PORT) return 1
   // Each thread has 20 MB, and a developer's machine may have many cores.
   if (isDev) return front.shards ?? 1
   return front.shards ?? threadsByDefault(1 / 2)

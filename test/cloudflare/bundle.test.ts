@@ -19,7 +19,7 @@ interface Bundled {
 }
 
 async function bundled(t: Test, files: ProjectFiles): Promise<Bundled> {
-  const written = writeProject(files)
+  const written = realpathSync(writeProject(files))
   t.teardown(() => rmSync(written, { recursive: true }))
   // As releases are often deployed.
   const folder = join(t.testdir(), 'current')

@@ -10,7 +10,9 @@ import { MEMBER_METRICS } from '../../src/admin/member-metrics.ts'
 import type { MetricRow } from '../../src/admin/metrics.ts'
 import { FRONT_METRICS } from '../../src/front/metric-tables.ts'
 import { NODE_METRICS } from '../../src/node/metrics.ts'
+import { needsLinux } from '../helpers/platform.ts'
 
+const NEEDS_FD_METRICS = needsLinux('the metrics of open files')
 const DEPLOY = fileURLToPath(new URL('../../config/deploy/', import.meta.url))
 const ALERTS = join(DEPLOY, 'prometheus-alerts.yaml')
 
@@ -80,7 +82,7 @@ t.test('finds unknown metrics and labels', async (t) => {
   t.match(mistakes('sum by (id) (aries_node_ready)', '{{ $labels.job }}'), [/the text shows job/])
 })
 
-t.test('every alert uses metrics and labels that exist', async (t) => {
+t.test('every alert uses metrics and labels that exist', NEEDS_FD_METRICS, async (t) => {
   const { groups } = parse(readFileSync(ALERTS, 'utf8')) as { groups: { rules: Rule[] }[] }
   const rules = groups.flatMap((group) => group.rules)
   t.ok(rules.length > 10)
@@ -89,7 +91,7 @@ t.test('every alert uses metrics and labels that exist', async (t) => {
   }
 })
 
-t.test('every panel uses metrics and labels that exist', async (t) => {
+t.test('every panel uses metrics and labels that exist', NEEDS_FD_METRICS, async (t) => {
   const text = readFileSync(join(DEPLOY, 'grafana.json'), 'utf8')
   const panels = (JSON.parse(text) as { panels: Panel[] }).panels.filter((p) => p.type !== 'row')
   t.ok(panels.length > 10)

@@ -10,6 +10,7 @@ import type { Gossip } from '../../src/gossip/gossip.ts'
 import { placesOf } from '../../src/gossip/member-table.ts'
 import { Senders } from '../../src/gossip/senders.ts'
 import { MapHandover } from '../../src/member/map-handover.ts'
+import { NEEDS_LOOPBACK_RANGE } from '../helpers/platform.ts'
 import { freePorts } from '../helpers/ports.ts'
 import { until } from '../helpers/until.ts'
 import { BOOT, gossipOf, LOAD, mapOf } from './helpers.ts'
@@ -119,7 +120,7 @@ const sees = (one: Gossip, id: string, host: string): boolean => {
   return member?.state === 'alive' && member.host === host
 }
 
-t.test('finds a member at its new address', async (t) => {
+t.test('finds a member at its new address', NEEDS_LOOPBACK_RANGE, async (t) => {
   const map = await threeNodes()
   const n1 = await startAt(t, map, 'n1', at('127.0.0.2'))
   const n2 = await startAt(t, map, 'n2', at('127.0.0.3'))
@@ -140,7 +141,7 @@ t.test('finds a member at its new address', async (t) => {
   t.ok(sees(n1, 'n3', '127.0.0.9'), 'a new map does not forget the address')
 })
 
-t.test('finds two members that have swapped their addresses', async (t) => {
+t.test('finds two members that have swapped their addresses', NEEDS_LOOPBACK_RANGE, async (t) => {
   const map = await threeNodes()
   const n1 = await startAt(t, map, 'n1', at('127.0.0.2'))
   const before = [
@@ -159,17 +160,21 @@ t.test('finds two members that have swapped their addresses', async (t) => {
   t.match(n1.report().unreadable, [], 'nothing was taken for a message of the other')
 })
 
-t.test('a member without an address of its own is at the address of the map', async (t) => {
-  const map = await threeNodes()
-  const n1 = await startAt(t, map, 'n1', at('127.0.0.2'))
-  const n2 = await startAt(t, map, 'n2', at('127.0.0.9'))
-  await until('n1 sees it there', () => sees(n1, 'n2', '127.0.0.9'))
-  await n2.stop()
+t.test(
+  'a member without an address of its own is at the address of the map',
+  NEEDS_LOOPBACK_RANGE,
+  async (t) => {
+    const map = await threeNodes()
+    const n1 = await startAt(t, map, 'n1', at('127.0.0.2'))
+    const n2 = await startAt(t, map, 'n2', at('127.0.0.9'))
+    await until('n1 sees it there', () => sees(n1, 'n2', '127.0.0.9'))
+    await n2.stop()
 
-  await startAt(t, map, 'n2', { bind: '127.0.0.3' })
-  await until('n1 sees it at its place in the map', () => sees(n1, 'n2', '127.0.0.3'))
-  t.equal(n1.member('n2')?.announced, undefined)
-})
+    await startAt(t, map, 'n2', { bind: '127.0.0.3' })
+    await until('n1 sees it at its place in the map', () => sees(n1, 'n2', '127.0.0.3'))
+    t.equal(n1.member('n2')?.announced, undefined)
+  },
+)
 
 /** What n2 sends to n1. */
 function datagram(): Buffer {

@@ -3,6 +3,7 @@ import { realWorld } from '../../src/base/world.ts'
 import type { Gossip } from '../../src/gossip/gossip.ts'
 import { placesOf } from '../../src/gossip/member-table.ts'
 import { MapHandover } from '../../src/member/map-handover.ts'
+import { NEEDS_LOOPBACK_RANGE } from '../helpers/platform.ts'
 import { freePorts } from '../helpers/ports.ts'
 import { until } from '../helpers/until.ts'
 import { gossipOf, LOAD, mapOf, states } from './helpers.ts'
@@ -23,29 +24,33 @@ async function cluster(t: Test, map: Map, key = 'secret'): Promise<Gossip[]> {
 const allOf = (map: Map, state: string): string =>
   map.nodes.map(({ id }) => `${id} ${state}`).join()
 
-t.test('addresses in any spelling, and members that others know by another one', async (t) => {
-  const ports = await freePorts(4)
-  const at = (hosts: readonly { host: string; bind?: string }[]): Map => {
-    const map = mapOf(hosts.length, ports)
-    return { ...map, nodes: map.nodes.map((node, i) => ({ ...node, ...hosts[i] })) }
-  }
-  const six = await cluster(t, at([{ host: '0:0:0:0:0:0:0:1' }, { host: '::0001' }]))
-  await Promise.all(six.map((each) => each.stop()))
-  // What goes out from all addresses comes from 127.0.0.1, as by NAT from that of the machine.
-  const translated = [
-    { host: '127.0.0.2', bind: '0.0.0.0' },
-    { host: '127.0.0.3' },
-    { host: '127.0.0.4', bind: '::' },
-    { host: '127.0.0.5', bind: '0.0.0.0' },
-  ]
-  const [n1, n2, n3] = (await cluster(t, at(translated))) as [Gossip, Gossip, Gossip]
-  n1.setMeta({ cordoned: true })
-  await until('it is heard', () => [n2, n3].every((each) => each.member('n1')!.meta.cordoned))
-  n1.setSilent(true)
-  await until('it is missed', () => n2.member('n1')?.state === 'unreachable')
-  n1.setSilent(false)
-  await until('it is back', () => n2.member('n1')?.state === 'alive')
-})
+t.test(
+  'addresses in any spelling, and members that others know by another one',
+  NEEDS_LOOPBACK_RANGE,
+  async (t) => {
+    const ports = await freePorts(4)
+    const at = (hosts: readonly { host: string; bind?: string }[]): Map => {
+      const map = mapOf(hosts.length, ports)
+      return { ...map, nodes: map.nodes.map((node, i) => ({ ...node, ...hosts[i] })) }
+    }
+    const six = await cluster(t, at([{ host: '0:0:0:0:0:0:0:1' }, { host: '::0001' }]))
+    await Promise.all(six.map((each) => each.stop()))
+    // What goes out from all addresses comes from 127.0.0.1, as by NAT from that of the machine.
+    const translated = [
+      { host: '127.0.0.2', bind: '0.0.0.0' },
+      { host: '127.0.0.3' },
+      { host: '127.0.0.4', bind: '::' },
+      { host: '127.0.0.5', bind: '0.0.0.0' },
+    ]
+    const [n1, n2, n3] = (await cluster(t, at(translated))) as [Gossip, Gossip, Gossip]
+    n1.setMeta({ cordoned: true })
+    await until('it is heard', () => [n2, n3].every((each) => each.member('n1')!.meta.cordoned))
+    n1.setSilent(true)
+    await until('it is missed', () => n2.member('n1')?.state === 'unreachable')
+    n1.setSilent(false)
+    await until('it is back', () => n2.member('n1')?.state === 'alive')
+  },
+)
 
 t.test('a node that leaves with a change of the map is reached until it has left', async (t) => {
   const map = mapOf(3, await freePorts(3))

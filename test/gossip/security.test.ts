@@ -8,6 +8,7 @@ import type { Gossip } from '../../src/gossip/gossip.ts'
 import { BOOT_AHEAD_MS_MAX, type Claim, compareClaims } from '../../src/gossip/member-table.ts'
 import { decodePacket } from '../../src/gossip/packet.ts'
 import { Streams } from '../../src/gossip/streams.ts'
+import { NEEDS_LOOPBACK_RANGE } from '../helpers/platform.ts'
 import { freePorts } from '../helpers/ports.ts'
 import { until } from '../helpers/until.ts'
 import { claim as claimAt, gossipOf, LOAD, mapOf } from './helpers.ts'
@@ -174,7 +175,7 @@ t.test('an unproven member gets no more than it sent', async (t) => {
   }
 })
 
-t.test('disconnects strangers, which take no place of members', async (t) => {
+t.test('disconnects strangers, which take no place of members', NEEDS_LOOPBACK_RANGE, async (t) => {
   const { n1, ports } = await scene(t)
   const { strange } = n1.counts
   const strangers = Array.from({ length: 80 }, () =>

@@ -45,7 +45,8 @@ export class Authority {
 
   #newKey(name: string): string[] {
     const kind = ['-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:prime256v1', '-nodes']
-    return [...kind, '-keyout', this.#path(`${name}.key`)]
+    // LibreSSL, the `openssl` of macOS, may write the parameters of the curve, which TLS refuses.
+    return [...kind, '-pkeyopt', 'ec_param_enc:named_curve', '-keyout', this.#path(`${name}.key`)]
   }
 
   #path(name: string): string {

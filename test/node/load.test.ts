@@ -191,19 +191,23 @@ t.test('ignores missing limits and malformed files', async (t) => {
   t.ok(empty.cores >= 1)
 })
 
-t.test('this machine tells of itself', { skip: process.platform !== 'linux' }, async (t) => {
-  // The measured time begins before the first figures are read, so that it includes a pause after that.
-  const began = [performance.now()]
-  const nowMs = (): number => began.pop() ?? performance.now()
-  const machine = new Machine({ clock: { ...realWorld.clock, nowMs } })
-  machine.sample()
-  const before = process.cpuUsage()
-  while (process.cpuUsage(before).user < 100_000);
-  const { cores, cpu, memoryBytes, memoryBytesMax: bytesMax } = machine.sample()
-  t.ok(cores > 0 && cpu !== undefined && cpu > 0.3 && cpu < cores * 1.5, `${cpu} of ${cores}`)
-  t.ok(memoryBytes !== undefined && memoryBytes > 10e6 && memoryBytes < bytesMax)
-  t.equal(bytesMax, memoryBytesMax())
-})
+t.test(
+  'this machine tells of itself',
+  { skip: process.platform !== 'linux' && 'needs /proc' },
+  async (t) => {
+    // The measured time begins before the first figures are read, so that it includes a pause after that.
+    const began = [performance.now()]
+    const nowMs = (): number => began.pop() ?? performance.now()
+    const machine = new Machine({ clock: { ...realWorld.clock, nowMs } })
+    machine.sample()
+    const before = process.cpuUsage()
+    while (process.cpuUsage(before).user < 100_000);
+    const { cores, cpu, memoryBytes, memoryBytesMax: bytesMax } = machine.sample()
+    t.ok(cores > 0 && cpu !== undefined && cpu > 0.3 && cpu < cores * 1.5, `${cpu} of ${cores}`)
+    t.ok(memoryBytes !== undefined && memoryBytes > 10e6 && memoryBytes < bytesMax)
+    t.equal(bytesMax, memoryBytesMax())
+  },
+)
 
 t.test('measures how long processes wait for a core', async (t) => {
   const root = mkdtempSync(join(tmpdir(), 'aries-wait-'))

@@ -62,6 +62,8 @@ function linkedFolder(name: string, importer: string): string | undefined {
 
 /** Long enough for an editor to save several files. */
 const DEBOUNCE_MS = 200
+/** macOS may report no event for a folder that is replaced, nor for a file that is saved while a watcher starts. */
+const POLL_MS = 1_000
 const CODE = new Set(['.ts', '.mts', '.cts', '.js', '.mjs', '.cjs', '.sql'])
 /** Folders of installed packages, and hidden folders, where builds and tools put their output. */
 const SKIPPED = /^(?:node_modules$|\.)/
@@ -98,6 +100,7 @@ export class CodeWatch {
   readonly #watchers = new Map<string, FSWatcher>()
   #files: ReadonlyMap<string, SavedFile> = new Map()
   #debounce: NodeJS.Timeout | undefined
+  #poll: NodeJS.Timeout | undefined
   /** Serializes the checks of the files. */
   #checks: Promise<void> = Promise.resolve()
   #closed = false
@@ -130,6 +133,7 @@ export class CodeWatch {
   close(): void {
     this.#closed = true
     clearTimeout(this.#debounce)
+    clearTimeout(this.#poll)
     for (const watcher of this.#watchers.values()) watcher.close()
   }
 
@@ -156,6 +160,9 @@ export class CodeWatch {
     const existing = new Set(Array.from(this.#folders, nearestFolder))
     for (const folder of this.#watchers.keys()) if (!existing.has(folder)) this.#unwatch(folder)
     for (const folder of existing) if (!this.#watchers.has(folder)) this.#watch(folder)
+    if (process.platform === 'linux') return
+    clearTimeout(this.#poll)
+    this.#poll = setTimeout(() => this.#scheduleCheck(), POLL_MS).unref()
   }
 
   #watch(folder: string): void {

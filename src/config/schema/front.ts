@@ -8,7 +8,7 @@ export const frontSchema = z
     shards: integer(1, 64)
       .optional()
       .describe(
-        'Event loops per front. Default: half of the cores, but not more than one for 128 MiB of memory; the other half is for the nodes. With `aries dev`: one.',
+        'Event loops per front. More than one needs Linux. Default: half of the cores, but not more than one for 128 MiB of memory; the other half is for the nodes. With `aries dev`: one.',
       ),
     sockets: z
       .enum(['node', 'io_uring', 'auto'])

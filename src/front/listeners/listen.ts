@@ -10,12 +10,19 @@ import { type CompiledBackend, compileBackend } from '../upstreams/addresses.ts'
 import type { TlsTerms } from './certificates.ts'
 import { checkPath, listenAtPath } from './unix-socket.ts'
 
+/** Elsewhere, as on macOS, libuv refuses `reusePort`: the system would give all clients to one of the sockets. */
+export const HAS_REUSE_PORT = ['linux', 'android', 'freebsd', 'sunos', 'aix'].includes(
+  process.platform,
+)
+
 export interface ListenerAddress {
   /** As in the configuration, e.g. `127.0.0.1:8080`. Messages use it as the name. */
   readonly name: string
   /** For a Unix socket, its path. */
   readonly host: string
   readonly port: number
+  /** At `[::]`: it leaves the IPv4 clients to another listener. */
+  readonly ipv6Only?: boolean
   /** Permissions of a Unix socket. Undefined: it is not a Unix socket. */
   readonly unixMode: number | undefined
   /** Proxies whose PROXY header is trusted. */
@@ -138,6 +145,14 @@ export function isDualStack({ host }: Address): boolean {
 
 function covers(dual: Address, ipv4: Address): boolean {
   return dual.port === ipv4.port && isDualStack(dual) && isIPv4(plainHost(ipv4.host))
+}
+
+/** Without `SO_REUSEPORT`, a system may refuse a dual-stack socket beside an IPv4 socket of the same port. */
+export function withoutOverlap(addresses: readonly ListenerAddress[]): ListenerAddress[] {
+  return addresses.map((address) => ({
+    ...address,
+    ipv6Only: addresses.some((other) => covers(address, other)),
+  }))
 }
 
 /** Range for port 0, below the range for outgoing connections (RFC 6335; Linux: from 32768). */

@@ -9,7 +9,15 @@ import type { Challenge } from '../acme/challenge.ts'
 import type { TlsTerms } from './certificates.ts'
 import { type ListeningSocket, listenAt } from './inherited.ts'
 import { closeIfNameless, Intake, type IntakeDeps, withSocket } from './intake.ts'
-import { isDualStack, type ListenerAddress, listen, listenerKey, protocolOf } from './listen.ts'
+import {
+  HAS_REUSE_PORT,
+  isDualStack,
+  type ListenerAddress,
+  listen,
+  listenerKey,
+  protocolOf,
+  withoutOverlap,
+} from './listen.ts'
 import { type TlsDeps, TlsTerminator } from './tls.ts'
 import { inodeOf, removeSocket, setMode } from './unix-socket.ts'
 
@@ -89,8 +97,14 @@ export class Listeners {
       ?.entrance
   }
 
-  /** Listens at `addresses` and nowhere else. If one fails, throws its error and changes nothing. */
-  async set(addresses: readonly ListenerAddress[]): Promise<void> {
+  /**
+   * Listens at `given` and nowhere else. If one fails, throws its error. Then nothing has changed, except that
+   * listeners which had to free their ports stay closed until they are set again.
+   */
+  async set(given: readonly ListenerAddress[]): Promise<void> {
+    const addresses = HAS_REUSE_PORT ? given : withoutOverlap(given)
+    const wanted = new Map(addresses.map((address) => [keyOf(address), address]))
+    if (!HAS_REUSE_PORT) this.#freePorts(wanted)
     const added: Open[] = []
     // Until an IPv4 listener is open, `[::]` would get its clients.
     const ordered = addresses.toSorted((a, b) => Number(isDualStack(a)) - Number(isDualStack(b)))
@@ -102,20 +116,29 @@ export class Listeners {
       for (const open of added) void remove(open)
       throw thrown
     }
-    const wanted = new Map(addresses.map((address) => [keyOf(address), address]))
     for (const [key, open] of this.#open) {
       const address = wanted.get(key)
-      if (address !== undefined) {
-        this.#update(open, address)
-        continue
-      }
-      void remove(open)
-      this.#open.delete(key)
-      const { admission } = open.entrance
-      this.#deps.onGone(admission)
-      setTimeout(() => this.#end(admission), REMOVED_GRACE_MS).unref()
+      if (address === undefined) this.#remove(key, open)
+      else this.#update(open, address)
     }
     for (const open of added) this.#open.set(keyOf(open.entrance.address), open)
+  }
+
+  /** Removes the listeners whose ports go to others, which could not listen beside them. */
+  #freePorts(wanted: ReadonlyMap<string, ListenerAddress>): void {
+    const ports = new Set(Array.from(wanted.values(), ({ port }) => port))
+    for (const [key, open] of this.#open) {
+      const { port, unixMode } = open.entrance.address
+      if (unixMode === undefined && ports.has(port) && !wanted.has(key)) this.#remove(key, open)
+    }
+  }
+
+  #remove(key: string, open: Open): void {
+    void remove(open)
+    this.#open.delete(key)
+    const { admission } = open.entrance
+    this.#deps.onGone(admission)
+    setTimeout(() => this.#end(admission), REMOVED_GRACE_MS).unref()
   }
 
   #update(open: Open, address: ListenerAddress): void {
@@ -220,7 +243,7 @@ export class Listeners {
       return Promise.all(inherited.map(({ fd }) => listenAt(createServer(SERVER), fd)))
     }
     const server = createServer(SERVER)
-    await listen(server, address, true)
+    await listen(server, address, HAS_REUSE_PORT, address.ipv6Only)
     return [server]
   }
 }
@@ -259,5 +282,5 @@ function hasRemovedCertificate(before: TlsTerms | undefined, now: TlsTerms | und
 
 /** Identifies a listener in its shard. */
 function keyOf(address: ListenerAddress): string {
-  return `${protocolOf(address)} ${address.host} ${address.port}`
+  return `${protocolOf(address)} ${address.host} ${address.port} ${address.ipv6Only === true}`
 }

@@ -41,6 +41,11 @@ export class CodeImage {
     this.#file = file
   }
 
+  has(key: string): boolean {
+    this.#indexNewRecords()
+    return this.#records.has(key)
+  }
+
   get(key: string): unknown {
     this.#indexNewRecords()
     const range = this.#records.get(key)
@@ -140,7 +145,11 @@ class KeptCode {
     const { parentURL = '' } = context
     const isEntry = isOwnModule(parentURL) && specifier.startsWith('file:')
     if (!isEntry && !this.#authorModules.has(parentURL)) return next(specifier, context)
-    const search = (): ResolveFnOutput => next(specifier, context)
+    const search = (): ResolveFnOutput => {
+      const resolved = next(specifier, context)
+      // Node follows symbolic links, and would miss a bundle, which is kept under its configured path.
+      return isEntry && this.#image.has(specifier) ? { ...resolved, url: specifier } : resolved
+    }
     // For `require`, `find` keeps the result.
     const found = isRequire(context)
       ? search()

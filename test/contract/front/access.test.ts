@@ -2,6 +2,7 @@ import { text as readText } from 'node:stream/consumers'
 import t from 'tap'
 import { sharedFront } from '../../helpers/front.ts'
 import { askHttp2, session } from '../../helpers/http2.ts'
+import { NEEDS_LOOPBACK_RANGE } from '../../helpers/platform.ts'
 import { dial } from '../../helpers/raw-socket.ts'
 import { basic, frontWith, hash, userEcho } from './logins.ts'
 
@@ -151,36 +152,40 @@ t.test('a login or an address', async (t) => {
   t.match(await front.ask('/out/x', { method: 'OPTIONS', headers: preflight }), { status: 204 })
 })
 
-t.test('allows routes by the client address that the front trusts', async (t) => {
-  const upstreams = await userEcho(t)
-  const allow = ['127.0.0.0/29', '2001:db8::/32']
-  const { port, ask } = await sharedFront({
-    front: { trustedProxies: ['127.0.0.9'] },
-    routes: [
-      { path: '/inner/*', upstreams, allow, deny: ['127.0.0.2'] },
-      { path: '/old', redirect: '/new', deny: ['127.0.0.1'] },
-      { path: '/*', upstreams },
-    ],
-  })
-  for (const [path, localAddress, client, status] of [
-    ['/inner/x', '127.0.0.1', undefined, 200],
-    ['/inner/x', '127.0.0.8', undefined, 403],
-    ['/inner/x', '127.0.0.8', '127.0.0.1', 403],
-    ['/inner/x', '127.0.0.9', '127.0.0.1', 200],
-    ['/inner/x', '127.0.0.9', '8.8.8.8, 2001:db8::7', 200],
-    ['/inner/x', '127.0.0.9', '127.0.0.1, 8.8.8.8', 403],
-    ['/inner/x', '127.0.0.9', undefined, 403],
-    ['/old', '127.0.0.1', undefined, 403],
-    ['/x', '127.0.0.8', undefined, 200],
-  ] as const) {
-    const answer = await ask(path, { localAddress, headers: { 'x-forwarded-for': client } })
-    t.equal(answer.status, status, `${path} from ${localAddress} for ${client}`)
-  }
-  const denied = await ask('/inner/x', { localAddress: '127.0.0.2' })
-  t.match(denied, { status: 403, text: /ARIES_E_ADDRESS_REFUSED.*127\.0\.0\.2/ })
-  const http2 = session(t, port)
-  t.match(await askHttp2(http2, { ':path': '/old' }), { status: 403 })
-  t.match(await askHttp2(http2, { ':path': '/inner/x' }), { status: 200 })
-  const headers = { connection: 'upgrade', upgrade: 'websocket' }
-  t.match(await ask('/inner/x', { localAddress: '127.0.0.2', headers }), { status: 403 })
-})
+t.test(
+  'allows routes by the client address that the front trusts',
+  NEEDS_LOOPBACK_RANGE,
+  async (t) => {
+    const upstreams = await userEcho(t)
+    const allow = ['127.0.0.0/29', '2001:db8::/32']
+    const { port, ask } = await sharedFront({
+      front: { trustedProxies: ['127.0.0.9'] },
+      routes: [
+        { path: '/inner/*', upstreams, allow, deny: ['127.0.0.2'] },
+        { path: '/old', redirect: '/new', deny: ['127.0.0.1'] },
+        { path: '/*', upstreams },
+      ],
+    })
+    for (const [path, localAddress, client, status] of [
+      ['/inner/x', '127.0.0.1', undefined, 200],
+      ['/inner/x', '127.0.0.8', undefined, 403],
+      ['/inner/x', '127.0.0.8', '127.0.0.1', 403],
+      ['/inner/x', '127.0.0.9', '127.0.0.1', 200],
+      ['/inner/x', '127.0.0.9', '8.8.8.8, 2001:db8::7', 200],
+      ['/inner/x', '127.0.0.9', '127.0.0.1, 8.8.8.8', 403],
+      ['/inner/x', '127.0.0.9', undefined, 403],
+      ['/old', '127.0.0.1', undefined, 403],
+      ['/x', '127.0.0.8', undefined, 200],
+    ] as const) {
+      const answer = await ask(path, { localAddress, headers: { 'x-forwarded-for': client } })
+      t.equal(answer.status, status, `${path} from ${localAddress} for ${client}`)
+    }
+    const denied = await ask('/inner/x', { localAddress: '127.0.0.2' })
+    t.match(denied, { status: 403, text: /ARIES_E_ADDRESS_REFUSED.*127\.0\.0\.2/ })
+    const http2 = session(t, port)
+    t.match(await askHttp2(http2, { ':path': '/old' }), { status: 403 })
+    t.match(await askHttp2(http2, { ':path': '/inner/x' }), { status: 200 })
+    const headers = { connection: 'upgrade', upgrade: 'websocket' }
+    t.match(await ask('/inner/x', { localAddress: '127.0.0.2', headers }), { status: 403 })
+  },
+)

@@ -33,7 +33,7 @@ const front = await startFront(
     front: { shards: 1 },
     listeners: [
       { http: '127.0.0.1:0', http2: true },
-      { http: '127.0.0.2:0', tls: { certificates: [pairFiles('any')] } },
+      { http: '127.0.0.1:0', tls: { certificates: [pairFiles('any')] } },
     ],
     routes: [
       { path: '/gzip/*', upstreams: [upstream.url], compress: {} },

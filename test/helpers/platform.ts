@@ -1,0 +1,13 @@
+import { join } from 'node:path'
+
+/** The environment in which Node behaves as on macOS. */
+export const AS_MACOS = {
+  NODE_OPTIONS: `--require ${JSON.stringify(join(import.meta.dirname, 'macos.cjs'))}`,
+}
+
+/** The options of a test that other systems skip. */
+export function needsLinux(what: string): { readonly skip: string | false } {
+  return { skip: process.platform !== 'linux' && `needs Linux, for ${what}` }
+}
+
+export const NEEDS_LOOPBACK_RANGE = needsLinux('addresses such as 127.0.0.2')
