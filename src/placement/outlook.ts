@@ -15,7 +15,7 @@ import {
   withDemand,
 } from './cost.ts'
 import { Estimate } from './estimate.ts'
-import { ALIKE_TIMES, COMPARED_MAX } from './limits.ts'
+import { ALIKE_TIMES, COMPARED_MAX, CPU_STRETCH_MAX } from './limits.ts'
 import type { Demand, MoveProposal, Peer } from './types.ts'
 
 /** A host reports twice a second, and `LoadSmoother` follows it with about this time constant. */
@@ -33,6 +33,10 @@ const SPEED_UNKNOWN_MS = 7_000
 const SPEED_LEAD_MAX = 0.7
 /** Above this utilisation, CPU figures do not say which node is worse off: they count waiting in different ways. */
 const SATURATED = 1.1
+/** They do say so when one is above this utilisation, and this many times the other. */
+const STARVED = { above: CPU_STRETCH_MAX / 2, times: 2 }
+/** For so long, the last exact CPU load of a starved node stands in for those that gossip has cut off. */
+const EXACT_KEPT_MS = 15_000
 
 const FIGURES = ['cpu', 'loop', 'ioBytesPerSecond'] as const
 type Figure = (typeof FIGURES)[number]
@@ -51,6 +55,7 @@ export class Outlook {
   readonly #known = new Map<string, Known>()
   /** The moves of this node, with the time of their end. Infinity: under way. */
   readonly #moves = new Map<MoveProposal, number>()
+  readonly #exactCpu = new Map<string, { readonly cpu: number; readonly atMs: number }>()
   #self = ''
   /** Whether this node began without workers of its own. */
   #hasCome: boolean | undefined
@@ -68,24 +73,34 @@ export class Outlook {
     const all = [...this.#moves]
     const byTarget = Map.groupBy(all, ([move]) => move.to)
     // Nodes that go by more CPU load than gossip forwards disagree, and send work back and forth. That cannot happen with
-    // a peer that is as fast and has CPU to spare.
-    const hasTaker = peers.some(({ id, load }) => this.#slowness(id) <= 1 && !isOverloaded(load))
+    // a peer that is as fast and has CPU to spare, or that is far better off.
+    const uncapped = this.#expected(self, all, -1, nowMs)
+    const uncut = peers.map((peer) => this.#uncut(peer, nowMs))
+    const relieves = ({ load }: Peer): boolean => !isCut(load) && isStarvedBeside(uncapped, load)
+    const hasTaker = uncut.some(
+      (peer) => relieves(peer) || (this.#slowness(peer.id) <= 1 && !isOverloaded(peer.load)),
+    )
     const capped = (load: LoadVector): LoadVector =>
       hasTaker ? load : { ...load, cpu: Math.min(load.cpu, FRACTION_MAX * load.cpuCapacity) }
-    const own = capped(this.#expected(self, all, -1, nowMs))
+    const own = capped(uncapped)
     const doubted = doubtedAmong(Math.min(COMPARED_MAX, peers.length))
     const ownIsSaturated = isSaturated(own)
-    const expected = peers.map((reported): Peer => {
-      const load = capped(this.#expected(reported, byTarget.get(reported.id) ?? [], 1, nowMs))
-      const newForMs = this.#newForMs(reported.id, load, nowMs)
+    const expected = uncut.map((reported): Peer => {
+      const whole = this.#expected(reported, byTarget.get(reported.id) ?? [], 1, nowMs)
+      const newForMs = this.#newForMs(reported.id, whole, nowMs)
       const isStarting = newForMs < START_MS.cpu
-      const areSaturated = ownIsSaturated && (isStarting || isSaturated(load))
+      // The event loop of a starved node is idle once its workers have left, and would attract them again.
+      const isStarved = !isStarting && isStarvedBeside(whole, uncapped)
+      const isRelief = !isStarting && relieves(reported) && isStarvedBeside(uncapped, whole)
+      const load = isStarved ? whole : capped(whole)
+      const areSaturated =
+        ownIsSaturated && !isStarved && !isRelief && (isStarting || isSaturated(load))
       // A saturated event loop is too coarse a measure to improve on the first shares.
       const mayLackWork = !areSaturated && load.loop < own.loop
       const isNew = isStarting || (mayLackWork && newForMs < NEW_PEER.forMs)
       const doubt = this.#doubt(reported.id, isNew ? NEW_PEER.doubted : doubted)
       const slowness = this.#slowness(reported.id)
-      const peer = { ...reported, load, doubt, isNew, isStarting, slowness }
+      const peer = { ...reported, load, doubt, isNew, isStarting, isRelief, slowness }
       if (!areSaturated) return peer
       const { cpu, cpuCapacity } = own
       const alike = { load: { ...load, cpu, cpuCapacity }, doubt: { ...doubt, cpu: 0 } }
@@ -123,6 +138,16 @@ export class Outlook {
     }
     shift(this.#self, moves, -sign)
     for (const [to, some] of Map.groupBy(moves, (move) => move.to)) shift(to, some, sign)
+  }
+
+  /** Without this, a load of 800 % would seem to drop to 127 % with each forwarded report. */
+  #uncut(peer: Peer, nowMs: number): Peer {
+    const { id, load } = peer
+    if (!isCut(load)) this.#exactCpu.set(id, { cpu: load.cpu, atMs: nowMs })
+    const exact = this.#exactCpu.get(id)
+    if (!exact || nowMs - exact.atMs > EXACT_KEPT_MS) return peer
+    if (exact.cpu <= STARVED.above * load.cpuCapacity) return peer
+    return { ...peer, load: { ...load, cpu: exact.cpu } }
   }
 
   /** `sign`: whether the moves add to the load of the node, or take from it. */
@@ -226,6 +251,7 @@ export class Outlook {
   #forget(present: ReadonlySet<string>, beforeMs: number): void {
     for (const [move, endedMs] of this.#moves) if (endedMs < beforeMs) this.#moves.delete(move)
     for (const node of this.#known.keys()) if (!present.has(node)) this.#known.delete(node)
+    for (const node of this.#exactCpu.keys()) if (!present.has(node)) this.#exactCpu.delete(node)
   }
 }
 
@@ -250,6 +276,16 @@ function capacityOf(figure: Figure, load: LoadVector): number {
 
 function isSaturated({ cpu, cpuCapacity }: LoadVector): boolean {
   return cpu > SATURATED * cpuCapacity
+}
+
+/** Whether the CPU load is the highest that gossip forwards, so that the true one may be any higher. */
+function isCut({ cpu, cpuCapacity }: LoadVector): boolean {
+  return Math.abs(cpu / cpuCapacity - FRACTION_MAX) < 1e-6
+}
+
+function isStarvedBeside(load: LoadVector, other: LoadVector): boolean {
+  const least = Math.max(STARVED.above, (STARVED.times * other.cpu) / other.cpuCapacity)
+  return load.cpu / load.cpuCapacity > least
 }
 
 /** The part of a core that the event loop can get. */

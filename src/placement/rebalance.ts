@@ -38,6 +38,8 @@ const CONSIDERED_MAX = 4_096
 const PRICED_MAX = 8_192
 /** About this many rounds pass before the reports show a move. What would be repeated in each is divided by it. */
 const ROUNDS_UNSEEN = 2
+/** A starved node sends a worker for certain when it owes a third of it. */
+const URGENT_TIMES = 3
 /** Times the usual difference (`leastGap`) that is needed between saturated nodes, */
 const SATURATED_TIMES = 6
 /** and in the number of workers, which matters only when idle ones wake up. */
@@ -289,7 +291,10 @@ function handOver(
   for (const worker of sortedBy(workers, size)) {
     const peers = takers(worker, false)
     if (peers.length === 0) continue
-    if (!roundsUp(sum(owed.values()) / size(worker), random)) return
+    // By chance alone, the only worker of a starved node could wait for half a minute.
+    const isUrgent = plan.proposals.length === 0 && peers.every(({ isRelief }) => isRelief)
+    const owedWorkers = sum(owed.values()) / size(worker)
+    if (!roundsUp(isUrgent ? owedWorkers * URGENT_TIMES : owedWorkers, random)) return
     send(worker, peers)
   }
 }

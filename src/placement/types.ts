@@ -20,6 +20,8 @@ export interface Peer extends Omit<Candidate, 'sentSince'> {
   readonly throttling?: number
   /** It has more work than its CPU can do, and so has this node. It then has the CPU figures of this node. */
   readonly isSaturated?: boolean
+  /** This node is starved of CPU, and the peer is far better off. */
+  readonly isRelief?: boolean
   /** It has come in the last seconds, with few workers. */
   readonly isNew?: boolean
   /** It is so new that its CPU figures say nothing. */

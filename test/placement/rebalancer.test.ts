@@ -13,7 +13,7 @@ class Rounds {
   readonly rebalancer = new Rebalancer()
   nowMs = 0
   workers: readonly Movable[] = movables(100, { cpu: 0.006, loop: 0.006 })
-  readonly #random = seededRandom(1)
+  random = seededRandom(1)
 
   begin({ self, ...others }: Loads): Batch[] {
     this.nowMs += 1_000
@@ -21,7 +21,7 @@ class Rounds {
     const all = (): readonly Movable[] => this.workers
     return this.rebalancer.round(
       { nowMs: this.nowMs, self: candidate('self', self), peers, workers: { all, some: all } },
-      { random: this.#random, nMachines: peers.length + 1, hysteresis: 0.04 },
+      { random: this.random, nMachines: peers.length + 1, hysteresis: 0.04 },
     )
   }
 
@@ -154,6 +154,35 @@ t.test('a worker that waits for the CPU leaves a starved node', async (t) => {
   const self = { cpu: 2, cpuCapacity: 0.5, loop: 1, workers: 1 }
   const other = { cpu: 0.15, cpuCapacity: 0.5, loop: 0.15, workers: 4 }
   t.ok(node.run({ self, other }, 15).length > 0)
+})
+
+t.test('a starved node, whose figures gossip cuts now and then', async (t) => {
+  const half = (cpu: number, loop: number, workers: number) => ({
+    cpu,
+    cpuCapacity: 0.5,
+    loop,
+    workers,
+  })
+  const nodes = (workers: readonly Movable[]): Rounds[] =>
+    Array.from({ length: 50 }, (_, seed) =>
+      Object.assign(new Rounds(), { workers, random: seededRandom(seed) }),
+    )
+  for (const cpu of [0.3, 0.8]) {
+    const late = nodes(movables(1, { cpu: 1, loop: 0.15 })).filter((node) => {
+      const other = half(cpu, 0.4, 4)
+      node.run({ self: half(0.3, 0.25, 1), other }, 10)
+      return node.run({ self: half(4, 1, 1), other }, 10).length === 0
+    })
+    t.equal(late.length, 0, `gives its only worker to a node with a load of ${cpu}`)
+  }
+  const returned = nodes(movables(5, { cpu: 0.2, loop: 0.1 })).flatMap((node) => {
+    node.run({ self: half(0.3, 0.25, 4), other: half(4, 1, 4) }, 10)
+    return Array.from({ length: 30 }, () => {
+      const other = half(node.random.next() < 0.3 ? 1.275 / 2 : 4, 0, 0)
+      return node.run({ self: half(1.4, 1, 5), other })
+    }).flat()
+  })
+  t.equal(returned.length, 0, 'gets none from a node that works off the backlog')
 })
 
 t.test('takes no burst for a lasting load', async (t) => {
