@@ -21,7 +21,7 @@ import { listKeys } from './calls/key-lists.ts'
 import type { HostSetup } from './control/child-ipc.ts'
 import type { GoneReason, OwnedWorker, Reserve, ServedToHost } from './control/control-loop.ts'
 import type { LiveHeap } from './control/live-heap.ts'
-import { HeapUse, type MemoryReclaimer } from './control/memory.ts'
+import { HeapUse, type MemoryReclaimer, type Shortage } from './control/memory.ts'
 import { Forwarder } from './forwarder.ts'
 import { HostServer } from './host-server.ts'
 import { type MoveOrder, Moves } from './moves/moves.ts'
@@ -298,8 +298,8 @@ export class Host {
     /** The node releases the returned workers. */
     'forget-sleepers': (order: ForgetOrder) => this.#table.forgetSleepers(order),
     'sleep-early': () => this.#table.sleepEarly(),
-    collect: ({ growthBytes }: { growthBytes: number | undefined }) =>
-      this.#deps.memoryReclaimer?.relieve(this.#deps.clock, growthBytes),
+    collect: (shortage: Shortage) =>
+      this.#deps.memoryReclaimer?.relieve(this.#deps.clock, shortage),
     /** Another host owns the worker: drops an older instance. */
     forget: async ({ id, epoch }: OwnedWorker) => {
       await this.#newWorkers.settled(formatWorkerId(id))

@@ -164,7 +164,13 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
       hostsStartOnDemand: init.isDev,
     },
   )
-  const memory: MemoryGuard = new MemoryGuard({ hosts, mover, log, clock: world.clock })
+  const memory: MemoryGuard = new MemoryGuard({
+    hosts,
+    mover,
+    log,
+    clock: world.clock,
+    isAwaited: () => ownership.memoryWait.isAwaited(world.clock.nowMs()),
+  })
   const ownership: Ownership = new Ownership(
     {
       store,
@@ -207,7 +213,9 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
       incarnation,
       sleepersMax: (host) => {
         if (memory.isShort(host)) return 0
-        const { sleepersMax } = started.host
+        const fitting = memory.sleepersThatFit(host)
+        const spills = fitting < started.host.sleepersMax && placer.standbyHosts().length > 0
+        const sleepersMax = spills ? fitting : started.host.sleepersMax
         // The last node goes on serving its workers while it drains.
         const isDrained = admission.draining && placer.standbyHosts().length > 0
         const isEmptied = isDrained || (deploy.running && host !== hosts.current)

@@ -1,4 +1,5 @@
 import t from 'tap'
+import { VirtualClock } from '../../src/base/virtual-clock.ts'
 import { MemoryReclaimer } from '../../src/host/control/memory.ts'
 
 t.test('collects once, when many have fallen asleep and nothing happens any more', async (t) => {
@@ -38,4 +39,22 @@ t.test('collects once, when many have fallen asleep and nothing happens any more
   heapBytes = 1e9
   look(2_000, {}, 20)
   t.equal(collected, 2, 'a large heap is left alone')
+})
+
+t.test('a full host looks for dropped objects, in a small part of its time', async (t) => {
+  const collections = (isFull: boolean, isAwaited: boolean): number => {
+    const clock = new VirtualClock()
+    let count = 0
+    const collect = (): void => {
+      count++
+      clock.runUntil(clock.nowMs() + 250)
+    }
+    const tidy = new MemoryReclaimer({ collect, heapBytes: () => 1, allBytes: () => 1 })
+    for (; clock.nowMs() < 60_000; clock.runUntil(clock.nowMs() + 250))
+      tidy.relieve(clock, { isFull, isAwaited })
+    return count
+  }
+  t.equal(collections(false, true), 0)
+  t.equal(collections(true, false), 3)
+  t.equal(collections(true, true), 24, 'more often for a worker that waits')
 })

@@ -28,6 +28,17 @@ const HEAP_BYTES_MAX = 256 * 1024 * 1024
 
 /** After a collection for lack of memory, the host serves for this many times as long. */
 const PAUSES_PER_COLLECTION = 9
+/** The same before a collection that may find nothing, and that nobody waits for. */
+const PAUSES_PER_GUESS = 99
+
+export interface Shortage {
+  /** Growth since the last collection that is worth another. */
+  readonly growthBytes?: number
+  /** The node sends workers away, or refuses them. */
+  readonly isFull: boolean
+  /** A new worker has just found no node with memory. */
+  readonly isAwaited: boolean
+}
 
 interface MemoryReclaimerDeps {
   /** Runs a full collection and returns free memory to the system. Blocks the process. */
@@ -49,7 +60,8 @@ export class MemoryReclaimer {
   #asleep = 0
   #bytesAfterCollection: number
   #hasWorkerLeft = false
-  #nextMs = 0
+  /** The earliest time of a collection for each reason. */
+  readonly #nextMs = { garbage: 0, awaited: 0, full: 0 }
 
   constructor(deps: MemoryReclaimerDeps) {
     this.#deps = deps
@@ -61,16 +73,28 @@ export class MemoryReclaimer {
     this.#hasWorkerLeft = true
   }
 
-  /** Memory is nearly full. Collects also in a busy host, if a worker has left or the host has grown by `growthBytes`. */
-  relieve(clock: Clock, growthBytes = Number.POSITIVE_INFINITY): void {
+  /** Memory is nearly full. Collects also in a busy host, if a worker has left or the host has grown. */
+  relieve(
+    clock: Clock,
+    { growthBytes = Number.POSITIVE_INFINITY, isFull, isAwaited }: Shortage,
+  ): void {
     const { allBytes, collect } = this.#deps
     const startedMs = clock.nowMs()
     const hasGarbage = this.#hasWorkerLeft || allBytes() - this.#bytesAfterCollection >= growthBytes
-    if (!hasGarbage || startedMs < this.#nextMs) return
+    // Nothing shows that workers have dropped objects, and V8 collects only when more are allocated.
+    const next = this.#nextMs
+    const isDue =
+      (hasGarbage && startedMs >= next.garbage) ||
+      (isFull && startedMs >= (isAwaited ? next.awaited : next.full))
+    if (!isDue) return
     collect()
     this.#hasWorkerLeft = false
     this.#bytesAfterCollection = allBytes()
-    this.#nextMs = clock.nowMs() + PAUSES_PER_COLLECTION * (clock.nowMs() - startedMs)
+    const nowMs = clock.nowMs()
+    const pauseMs = nowMs - startedMs
+    next.garbage = nowMs + PAUSES_PER_COLLECTION * pauseMs
+    next.full = nowMs + PAUSES_PER_GUESS * pauseMs
+    if (isAwaited) next.awaited = next.garbage
   }
 
   /** Call it with every report of the host. */

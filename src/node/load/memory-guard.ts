@@ -3,6 +3,7 @@ import { formatWorkerId } from '../../base/identity.ts'
 import { limitReached } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
 import type { Clock } from '../../base/world.ts'
+import type { Shortage } from '../../host/control/memory.ts'
 import { IDLE_MAX, USHER } from '../../placement/limits.ts'
 import {
   freeBytes,
@@ -27,6 +28,8 @@ const GARBAGE_PART = 0.04
 const OVERSIZED_PART = 0.25
 /** The shares of the other workers are too high until the memory of an isolated one has been collected. */
 const ISOLATION_INTERVAL_MS = 30_000
+/** Sleepers may need this part of the free memory. Their needs are estimates, and other workers come, too. */
+const SLEEPERS_PART = 0.5
 
 const REMEDY: Readonly<Record<MemoryLimit, string>> = {
   heap: 'raise host.memoryMb, or add a node',
@@ -38,10 +41,16 @@ interface MemoryGuardDeps {
   readonly mover: Pick<Mover, 'moveInto'>
   readonly log: Logger
   readonly clock: Clock
+  /** See `Shortage`. */
+  readonly isAwaited: () => boolean
 }
 
 function mib(bytes: number): number {
   return Math.round(bytes / 2 ** 20)
+}
+
+function partThatFits(bytes: number, use: MemoryUse): number {
+  return bytes > 0 ? Math.max(0, SLEEPERS_PART * freeBytes(use)) / bytes : 1
 }
 
 /** Keeps the processes of a node from running out of memory: see docs/reference/memory.md. */
@@ -52,6 +61,8 @@ export class MemoryGuard {
   #limit: MemoryLimit = 'machine'
   #use: MemoryUse | undefined
   #nextIsolationMs = 0
+  /** The part of all sleepers that the machine has room for. */
+  #wakeablePart = 1
 
   constructor(deps: MemoryGuardDeps) {
     this.#deps = deps
@@ -75,17 +86,27 @@ export class MemoryGuard {
     return this.#short.has(host)
   }
 
+  /** How many sleepers of the host could wake at once. A sleeper wakes on its node, however full that is. */
+  sleepersThatFit({ heap, workers: { wakeNeeds } }: HostProcess): number {
+    const part = Math.min(this.#wakeablePart, partThatFits(wakeNeeds.heapBytes, heap))
+    return part < 1 ? Math.floor(part * wakeNeeds.workers) : Number.POSITIVE_INFINITY
+  }
+
   /** Has the hosts free memory where it is short. Returns the memory that the node reports. */
   round(machine: MemoryUse): MemoryUse {
     const { serving, stats } = this.#deps.hosts
     const shared = serving.filter(({ onlyWorker }) => !onlyWorker)
+    const needs = shared.map(({ workers }) => workers.wakeNeeds)
+    const neededBytes = needs.reduce((sum, one) => sum + one.stateBytes + one.heapBytes, 0)
+    this.#wakeablePart = partThatFits(neededBytes, machine)
     // Each of many hosts may be small beside the free memory, although they fill the machine together.
     const isMachineShort = isShort(machine, stats.memoryBytes)
     for (const host of shared) this.#guard(host, machine, isMachineShort)
     if (isMachineShort && isAbove(USHER.below, machine)) {
       // V8 knows the limit of its heap, but not that of the machine.
       const growthBytes = (GARBAGE_PART * machine.memoryBytesMax) / serving.length
-      for (const host of serving) if (!host.isSilent) host.tell('collect', { growthBytes })
+      const shortage = { ...this.#shortageOf(machine), growthBytes }
+      for (const host of serving) if (!host.isSilent) host.tell('collect', shortage)
     }
     const [heap] = shared.map((host) => host.heap).sort((a, b) => fullness(b) - fullness(a))
     this.#limit = heap ? tightestLimit(machine, heap, this.#limit) : 'machine'
@@ -107,13 +128,17 @@ export class MemoryGuard {
     host.tell('sleep-early')
     const tight = short.find((use) => isAbove(USHER.below, use))
     if (!tight) return
-    if (tight === heap) host.tell('collect', { growthBytes: undefined })
+    if (isAbove(USHER.below, heap)) host.tell('collect', this.#shortageOf(heap))
     if (this.#deps.clock.nowMs() < this.#nextIsolationMs) return
     const bytesMin = Math.max(stats.heapBytes / 2, OVERSIZED_PART * tight.memoryBytesMax)
     const oversized = host.workers
       .sample(IDLE_MAX)
       .find(({ memoryBytes }) => memoryBytes > bytesMin)
     if (oversized) void this.#isolate(oversized, host, machine)
+  }
+
+  #shortageOf(use: MemoryUse): Shortage {
+    return { isFull: isAbove(USHER.above, use), isAwaited: this.#deps.isAwaited() }
   }
 
   #kill(pid: number, memoryBytes: number): void {

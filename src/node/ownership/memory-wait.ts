@@ -16,6 +16,11 @@ export class MemoryWait {
     return nowMs - this.#shortage.sinceMs < WAIT_MS
   }
 
+  /** Whether a worker has just found no memory. */
+  isAwaited(nowMs: number): boolean {
+    return this.#shortage !== undefined && nowMs - this.#shortage.lastMs < WAIT_MS
+  }
+
   onPlaced(): void {
     this.#shortage = undefined
   }

@@ -81,7 +81,7 @@ export class Ownership {
   readonly #init: OwnershipInit
   readonly times = new FailoverTimes()
   readonly evictions: Evictions
-  readonly #memoryWait = new MemoryWait()
+  readonly memoryWait = new MemoryWait()
   readonly #opening = new Map<string, Promise<OwnerAddress>>()
   readonly #resolving = new Map<string, Promise<OwnerAddress>>()
   /** Callers that wait for the store. Each function ends the wait of one. */
@@ -276,7 +276,7 @@ export class Ownership {
           `no node takes ${formatWorkerId(id)} (${whyNone(decision)})`,
         )
       }
-      if (lacksMemory(decision) && !this.#memoryWait.onRefused(this.#deps.world.clock.nowMs())) {
+      if (lacksMemory(decision) && !this.memoryWait.onRefused(this.#deps.world.clock.nowMs())) {
         const message = `no node has memory for ${formatWorkerId(id)} (${whyNone(decision)})`
         throw limitError('fixed.memory', 'ARIES_E_NO_NODE', message)
       }
@@ -293,7 +293,7 @@ export class Ownership {
     const order = handOver === undefined ? { fromEpoch: record?.epoch ?? 0 } : { handOver }
     try {
       const owner = await this.activateAt(id, decision, { ...order, startsLazily }, refused)
-      this.#memoryWait.onPlaced()
+      this.memoryWait.onPlaced()
       return owner
     } catch (error) {
       if (isClassOlder(error)) search.tooOld.set(decision.chosen, error)

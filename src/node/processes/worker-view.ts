@@ -11,6 +11,7 @@ import type { WorkerInfo } from '../../wire/rpc.ts'
 interface HostReport {
   readonly figures: WorkerFigures
   readonly atMs: number
+  readonly needs: WakeNeeds | undefined
 }
 
 /** Like `ClassLoad`, but the total of all workers. */
@@ -27,6 +28,13 @@ export interface ProcessMemory {
   readonly ownBytes?: number
 }
 
+/** What sleepers held when they were last awake, and will probably need again. */
+interface WakeNeeds {
+  workers: number
+  stateBytes: number
+  heapBytes: number
+}
+
 /** The workers of one host process. */
 export class WorkerView {
   readonly #nowMs: () => number
@@ -38,6 +46,7 @@ export class WorkerView {
   /** Of all workers together. */
   #stateBytes = 0
   #allocatedBytes = 0
+  readonly wakeNeeds: WakeNeeds = { workers: 0, stateBytes: 0, heapBytes: 0 }
   /** The names from which the next sample of idle workers is taken. */
   #names: Iterator<string> | undefined
 
@@ -50,9 +59,11 @@ export class WorkerView {
     const atMs = this.#nowMs()
     for (const figures of changed) {
       const name = formatWorkerId(figures)
-      this.#addToTotals(this.#reports.get(name)?.figures, -1)
-      this.#addToTotals(figures, 1)
-      this.#reports.set(name, { figures, atMs })
+      const before = this.#reports.get(name)
+      const report = { figures, atMs, needs: figures.asleep ? this.#needsOf(before) : undefined }
+      this.#addToTotals(before, -1)
+      this.#addToTotals(report, 1)
+      this.#reports.set(name, report)
       if (isBusy(figures)) this.#busy.add(name)
       else this.#busy.delete(name)
     }
@@ -65,7 +76,7 @@ export class WorkerView {
 
   gone(id: WorkerId): void {
     const name = formatWorkerId(id)
-    this.#addToTotals(this.#reports.get(name)?.figures, -1)
+    this.#addToTotals(this.#reports.get(name), -1)
     this.#reports.delete(name)
     this.#busy.delete(name)
   }
@@ -76,6 +87,7 @@ export class WorkerView {
     this.#classes.clear()
     this.#stateBytes = 0
     this.#allocatedBytes = 0
+    Object.assign(this.wakeNeeds, { workers: 0, stateBytes: 0, heapBytes: 0 })
   }
 
   /** The total resource use of each class. */
@@ -130,8 +142,22 @@ export class WorkerView {
     return found
   }
 
-  #addToTotals(figures: WorkerFigures | undefined, sign: 1 | -1): void {
-    if (!figures) return
+  #needsOf(last: HostReport | undefined): WakeNeeds {
+    if (last?.needs) return last.needs
+    const allocatedBytes = last?.figures.allocatedBytes ?? 0
+    // The share of the last workers to fall asleep includes the garbage of the others.
+    const heapBytes = Math.min(allocatedBytes, this.#memoryOf(0, allocatedBytes))
+    return { workers: 1, stateBytes: last ? heldBytes(last.figures) : 0, heapBytes }
+  }
+
+  #addToTotals(report: HostReport | undefined, sign: 1 | -1): void {
+    if (!report) return
+    const { figures, needs } = report
+    if (needs) {
+      this.wakeNeeds.workers += sign * needs.workers
+      this.wakeNeeds.stateBytes += sign * needs.stateBytes
+      this.wakeNeeds.heapBytes += sign * needs.heapBytes
+    }
     const stateBytes = heldBytes(figures)
     this.#stateBytes += sign * stateBytes
     this.#allocatedBytes += sign * figures.allocatedBytes

@@ -10,10 +10,13 @@ const HEAP_MB = 128
 function start(t: Test, nodes: number): Promise<ScriptedCluster> {
   return ScriptedCluster.start(t, {
     nodes,
-    workers: { awake: Scripted, drowsy: Scripted },
+    workers: { awake: Scripted, drowsy: Scripted, brief: Scripted },
     config: {
       host: { memoryMb: HEAP_MB, sleepAfterMs: 3_600_000 },
-      classes: { awake: { sleepAfterMs: 0, stay: true } },
+      classes: {
+        awake: { sleepAfterMs: 0, stay: true },
+        brief: { sleepAfterMs: 1_500, stay: true },
+      },
       placement: { rebalanceIntervalMs: 200 },
     },
   })
@@ -104,3 +107,39 @@ t.test(
     t.equal((await app.process('host')).pid, pid, 'the host has survived')
   },
 )
+
+t.test('sleepers that would not fit on their node wake where there is room', async (t) => {
+  const app = await start(t, 3)
+  const { cluster } = app
+  const use = (worker: RemoteWorker) =>
+    worker.run((self) => {
+      Object.assign(self, { kept: Array((5 * 2 ** 20) / 8).fill(0) })
+      return self.add()
+    })
+  for (const node of ['n2', 'n3']) await cluster.post(`/api/nodes/${node}/cordon`)
+  const { pid } = await app.process('host')
+  const workers = Array.from({ length: 30 }, () => app.worker('brief'))
+  for (let i = 0; i < workers.length; i += 5) {
+    await Promise.all(workers.slice(i, i + 5).map(use))
+    await until('they sleep', async () =>
+      (await cluster.get('/api/workers')).every((one) => one['asleep']),
+    )
+  }
+  for (const node of ['n2', 'n3']) await cluster.post(`/api/nodes/${node}/undrain`)
+  await until(
+    'those that fit are left',
+    async () => (await cluster.get('/api/workers')).length <= 20,
+  )
+  t.comment(String((await cluster.get('/api/workers')).length))
+  t.same(
+    await Promise.all(workers.map(use)),
+    workers.map(() => 2),
+  )
+  t.comment(
+    (await cluster.get('/api/workers'))
+      .map((w) => w.node)
+      .sort()
+      .join(),
+  )
+  t.equal((await app.process('host')).pid, pid, 'the host has survived')
+})
