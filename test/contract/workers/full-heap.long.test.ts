@@ -130,16 +130,9 @@ t.test('sleepers that would not fit on their node wake where there is room', asy
     'those that fit are left',
     async () => (await cluster.get('/api/workers')).length <= 20,
   )
-  t.comment(String((await cluster.get('/api/workers')).length))
   t.same(
     await Promise.all(workers.map(use)),
     workers.map(() => 2),
-  )
-  t.comment(
-    (await cluster.get('/api/workers'))
-      .map((w) => w.node)
-      .sort()
-      .join(),
   )
   t.equal((await app.process('host')).pid, pid, 'the host has survived')
 })
