@@ -19,6 +19,8 @@ import {
 import { ADDRESS, ADDRESS6, PORTS, Rig } from './rig.ts'
 
 const FEATURES = ['NAT', 'firewalls', 'second network', 'unprivileged containers'] as const
+/** A front announces an address for 4 s after it has taken it, and looks at that timer five times a second. */
+const ANNOUNCING_MS = 4_300
 
 /** What the network of a run has. */
 export function networkOf(seed: number): (typeof FEATURES)[number][] {
@@ -32,6 +34,8 @@ interface Site {
   /** The network of the addresses. */
   readonly side: Side
   readonly chance: Chance
+  /** A fault adds the addresses of other fronts whose clients may lose their connections. */
+  readonly alsoHit: Set<string>
 }
 
 export interface AddressChaosOptions {
@@ -74,12 +78,29 @@ async function takenFrom({ addresses }: Site, id: string): Promise<void> {
   }
 }
 
+/** The addresses that the front has taken without a move since that time. */
+function takenSince(rig: Rig, id: string, sinceMs: number): string[] {
+  const lines = rig
+    .log(id)
+    .split('\n')
+    .filter((line) => line.includes('"address taken"'))
+  return lines
+    .map((line) => JSON.parse(line) as { time: string; address: string })
+    .flatMap(({ time, address }) => (Date.parse(time) >= sinceMs ? [address] : []))
+}
+
+/**
+ * A front that receives nothing cannot tell that from the death of the others, so it takes their addresses. If its port
+ * returns while it announces them, it draws their clients and resets them. At no other time may it do so.
+ */
 function outage(begin: (site: Site, id: string) => Repair): Fault {
   return {
     isCrash: true,
     async run(site, id) {
       const repair = begin(site, id)
       await takenFrom(site, id)
+      if (site.chance.below(2) === 0) await sleep(ANNOUNCING_MS + site.chance.below(ANNOUNCING_MS))
+      const excusedSinceMs = Date.now() - ANNOUNCING_MS
       repair()
       await until(`${id} is back`, async () => {
         const { addresses, notes } = await site.rig.status(id)
@@ -87,6 +108,7 @@ function outage(begin: (site: Site, id: string) => Repair): Fault {
           addresses!.every(({ whyNot }) => whyNot === null) && !/silent|cut off/.test(String(notes))
         )
       })
+      for (const address of takenSince(site.rig, id, excusedSinceMs)) site.alsoHit.add(address)
     },
   }
 }
@@ -129,6 +151,7 @@ const FAULTS: Readonly<Record<string, Fault>> = {
       // The command starts, and the move takes about as long again.
       await sleep(chance.below(1_500))
       const victim = chance.pick(rig.ids)
+      for (const address of site.addresses) site.alsoHit.add(address)
       await kill(rig, victim)
       await draining
       await takenFrom(site, victim)
@@ -192,13 +215,10 @@ export async function addressChaos(options: AddressChaosOptions): Promise<Addres
       const held = addresses.filter((address) => rig.machinesWith(address).includes(id))
       progress(`${name}: ${id} with ${held.join(', ')}`)
       result.faults++
-      await FAULTS[name]!.run({ rig, addresses, side, chance }, id)
-      // A front that receives nothing announces all addresses, which draws their clients once its port sends.
-      const hit = FAULTS[name]!.isCrash
-        ? /drain|direction|port/.test(name)
-          ? addresses
-          : held
-        : []
+      const fault = FAULTS[name]!
+      const alsoHit = new Set<string>()
+      await fault.run({ rig, addresses, side, chance, alsoHit }, id)
+      const hit = new Set([...(fault.isCrash ? held : []), ...alsoHit])
       for (const address of hit) await finish(address, true).then(() => open(address))
       const all = [...clients.values()].flat()
       await allAnswered(all)

@@ -243,7 +243,13 @@ class AddressesRun {
     this.#undisturbed(`the return of ${front.id}`, () => {
       Object.assign(front, before)
       // Later, it gets its share by planned moves.
-      this.#wait(2_000)
+      for (let ms = 0; ms < 2_000; ms++) {
+        this.#wait(1)
+        // Its kernel would reset them, even if the holder drew them back at once.
+        if (!how.isIsolated || ![...this.#pointedTo.values()].includes(front)) continue
+        this.#violate(`${front.id} has drawn clients when its port returned`)
+        break
+      }
     })
   }
 

@@ -162,8 +162,7 @@ export class Departure {
     await this.stop()
     const { closing, tracker } = this.#deps
     for (const each of [...this.parked.splice(0), ...closing.take(this.#address)]) {
-      const mayMove =
-        this.#queueBytesMax !== undefined && !this.#isTranslated(each.tracked, each.fd)
+      const mayMove = this.#queueBytesMax !== undefined && !this.#isTiedHere(each.tracked, each.fd)
       if (mayMove && this.#fits(each.fd)) this.parked.push(each)
       else {
         abort(each.fd)
@@ -220,7 +219,9 @@ export class Departure {
     }
   }
 
-  #isTranslated(tracked: Tracked, fd = handleOf(tracked.stream!).fd ?? -1): boolean {
+  /** It works on this machine only: its client has the address as its source, too, or a NAT rule applies to it. */
+  #isTiedHere(tracked: Tracked, fd = handleOf(tracked.stream!).fd ?? -1): boolean {
+    if (tracked.ends.client === this.#address) return true
     if (this.#translated === undefined) return false
     const is = this.#translated.get(tracked) ?? isTranslated(fd, tracked.ends)
     this.#translated.set(tracked, is)
@@ -244,7 +245,7 @@ export class Departure {
 
   #mayMove(tracked: Tracked): boolean {
     if (this.#queueBytesMax === undefined || tracked.stream instanceof TLSSocket) return false
-    if (this.#isTranslated(tracked)) return false
+    if (this.#isTiedHere(tracked)) return false
     const http = httpOf(tracked)
     return http === undefined || (http instanceof Http1Connection && !http.peer.hasLogins)
   }

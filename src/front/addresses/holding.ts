@@ -129,6 +129,8 @@ class Address {
   hasYielded = false
   stranger: { mac: string; isLower: boolean; sinceMs: number; lastMs: number } | undefined
   probedMs = -NEVER
+  /** When this front last heard no other one in the network of the address. */
+  aloneMs = -NEVER
   hasLink = false
   /**
    * What has arrived on the link so far. `traffic`: responses to probes, or clients, but no adverts. Some virtual switches
@@ -264,7 +266,9 @@ export class Holding {
     for (const [id, peer] of this.#peers) if (!this.#isAlive(peer, nowMs)) this.#peers.delete(id)
     const states = [...this.#addresses.values()]
     for (const state of states) {
-      for (const { term } of this.#rows(state).values()) state.term = Math.max(state.term, term)
+      const rows = this.#rows(state)
+      if (rows.size === 0) state.aloneMs = nowMs
+      for (const { term } of rows.values()) state.term = Math.max(state.term, term)
       if (state.claim) this.#defend(state, state.claim, nowMs)
       if (!state.claim) this.#watch(state, nowMs)
     }
@@ -352,6 +356,9 @@ export class Holding {
       return
     }
     const rivals = this.#claims(state)
+    // After a dead switch port, it takes a round of adverts to learn who has the address now. An announcement before that
+    // would draw the clients of that front here, where the kernel resets them.
+    const isJustBack = nowMs - state.aloneMs < 2 * this.#times.advertMs
     if (rivals.length > 0) {
       claim.rivalSinceMs ??= nowMs
       // The front that has handed it over announces nothing any more.
@@ -359,13 +366,15 @@ export class Holding {
       // A rival that does not hear this front may stay for long, and draws the clients with each announcement.
       const isDrawn = state.stranger !== undefined && claim.expiresMs === NEVER
       if (isDrawn && nowMs - claim.announcedMs < PROBE_MS_MIN) return
+      const own = { ...claim, hasClients: state.hasClients }
+      if (isDrawn && isJustBack && rivals.some(([, rival]) => beats(rival, own))) return
       if (isDrawn && claim.isDisputed) this.#announce(state, claim)
       state.stranger = undefined
       return
     }
     const probeMs = Math.max(HOLDER_PROBE_MS_MIN, this.#probeMs)
     const hasStrangerGone = nowMs - (state.stranger?.lastMs ?? NEVER) > PROBES_MISSED * probeMs
-    const hasRivalGone = claim.isDisputed || state.term > claim.announcedTerm
+    const hasRivalGone = claim.isDisputed || (state.term > claim.announcedTerm && !isJustBack)
     claim.isDisputed = false
     claim.rivalSinceMs = undefined
     if (hasStrangerGone) state.stranger = undefined

@@ -10,6 +10,7 @@ import {
   isEdgeOfNetwork,
   removeAddress,
 } from './system/interfaces.ts'
+import { abortLocalClients } from './system/local-clients.ts'
 import { type Frame, Neighbours } from './system/neighbours.ts'
 import { checkRepair } from './system/tcp-repair.ts'
 
@@ -160,6 +161,7 @@ export class OnInterface implements Attachment {
     if (this.#neighbours === undefined) return
     this.#pacer.drop(this.#neighbours)
     removeAddress(this.#init.address, this.#neighbours.interface.index)
+    abortLocalClients(this.#init.address)
   }
 
   awaitCommands(): void {}
