@@ -17,7 +17,6 @@ import { temporary } from './helpers/temporary.ts'
 const JOBS = 4
 /** Clusters keep the cores busy. With more at a time, members seem dead to each other. */
 const LONG_JOBS = 3
-const FILE_TIMEOUT_S = 600
 const TIERS = ['long', 'planted']
 /** These files run on Node's sockets, too, where io_uring is the default. */
 const ON_BOTH_TRANSPORTS = '.sockets.'
@@ -34,6 +33,8 @@ const args = process.argv.slice(2)
 const tier = TIERS.find((name) => args.includes(`--${name}`))
 const asMacos = args.includes('--macos')
 const parts = args.filter((arg) => arg !== `--${tier}` && arg !== '--macos')
+/** The search for a planted bug may need thousands of seeds. */
+const FILE_TIMEOUT_S = args.some((arg) => arg.includes('planted')) ? 3_600 : 600
 const isWanted = (file: string): boolean =>
   parts.length > 0
     ? parts.some((part) => file.includes(part))

@@ -33,7 +33,6 @@ export const BUGS: readonly MoveBug[] = [
       this.#deps = deps
       return claimed
     }`,
-    seeds: 60,
   },
   {
     name: 'a move that breaks before its fence has no end',
@@ -42,7 +41,7 @@ export const BUGS: readonly MoveBug[] = [
     in: 'Source.#fail',
     instead: `(original, ...args) =>
       this.#phase === 'prepare' || this.#phase === 'copy' ? [] : original(...args)`,
-    seeds: 'walk',
+    needsWalk: true,
   },
   {
     name: 'changes of turns during the copy are not sent',
@@ -50,8 +49,6 @@ export const BUGS: readonly MoveBug[] = [
     file: 'host/moves/copy.ts',
     in: 'Copy.onTurn',
     instead: '(original, ...args) => this.#worker.isPaused && original(...args)',
-    seeds: 60,
-    from: 98,
   },
   {
     name: 'the fence does not wait for the commits under way',
@@ -65,8 +62,6 @@ export const BUGS: readonly MoveBug[] = [
       this.#onQuiet = undefined
       onQuiet?.()
     }`,
-    seeds: 60,
-    from: 24,
   },
   {
     name: 'a source goes on under its old epoch when it hears nothing',
@@ -78,7 +73,7 @@ export const BUGS: readonly MoveBug[] = [
       const resume = { do: 'resume', epoch: this.init.epoch }
       return [resume, ...this.#end({ kind: 'aborted', ...failure }, nowMs)]
     }`,
-    seeds: 'walk',
+    needsWalk: true,
   },
   {
     name: 'a target whose claim has no answer takes it for granted',
@@ -89,8 +84,6 @@ export const BUGS: readonly MoveBug[] = [
       outcome.why === 'unknown'
         ? this.#open(this.#epoch + 1, true, nowMs)
         : original(outcome, nowMs)`,
-    seeds: 60,
-    from: 170,
   },
   {
     name: 'a source that lost the claim goes on all the same',
@@ -101,7 +94,7 @@ export const BUGS: readonly MoveBug[] = [
       outcome.why === 'conflict' && outcome.node === this.init.target
         ? this.#resume(outcome.epoch, nowMs)
         : original(outcome, nowMs)`,
-    seeds: 'walk',
+    needsWalk: true,
   },
   {
     name: 'requests that waited at the source are not passed on',
@@ -112,8 +105,6 @@ export const BUGS: readonly MoveBug[] = [
       original(worker, owner)
       return []
     }`,
-    seeds: 30,
-    from: 21,
   },
   {
     name: 'the fronts are not told where the sessions went',
@@ -124,7 +115,6 @@ export const BUGS: readonly MoveBug[] = [
       for (const session of worker.sessions.values()) session.link = undefined
       original(worker, owner)
     }`,
-    seeds: 30,
   },
   {
     name: 'the control loop does not hear that a source took its worker back',
@@ -135,8 +125,6 @@ export const BUGS: readonly MoveBug[] = [
       if (effect.do === 'resume') this.#deps.worker.resume(effect.epoch)
       else original(effect)
     }`,
-    seeds: 100,
-    from: 388,
   },
   {
     name: 'a worker that has moved is thought to be moving for ever',
@@ -148,7 +136,6 @@ export const BUGS: readonly MoveBug[] = [
       this.#leaving.set(formatWorkerId(order.id), order.to.node)
       return report
     }`,
-    seeds: 30,
   },
   {
     name: 'an answer leaves before its commit',
@@ -156,7 +143,6 @@ export const BUGS: readonly MoveBug[] = [
     file: 'host/worker/turns/turn-commits.ts',
     in: 'TurnCommits.releaseWhenDurable',
     instead: '(original, turn) => (this.#finished.length === 0 ? release(turn) : original(turn))',
-    seeds: 30,
   },
   {
     name: 'a failed commit is taken for one that was not sent',
@@ -164,8 +150,6 @@ export const BUGS: readonly MoveBug[] = [
     file: 'host/worker/turns/turn-commits.ts',
     in: 'TurnCommits.failAll',
     instead: '(original, error) => original(error, 0)',
-    seeds: 100,
-    from: 90,
   },
   {
     name: 'replies are forgotten when the worker opens',
@@ -173,7 +157,6 @@ export const BUGS: readonly MoveBug[] = [
     file: 'host/worker/turns/replies.ts',
     in: 'Replies.#read',
     instead: '() => new Map()',
-    seeds: 60,
   },
   {
     name: 'the log of durable sessions does not say which messages were handled',
@@ -181,8 +164,6 @@ export const BUGS: readonly MoveBug[] = [
     file: 'host/worker/sessions/session-events.ts',
     in: 'eventsOf',
     instead: '(original, turn, numbers) => original({ ...turn, received: [] }, numbers)',
-    seeds: 60,
-    from: 170,
   },
   {
     name: 'messages overtake one that the store did not take',
@@ -190,8 +171,6 @@ export const BUGS: readonly MoveBug[] = [
     file: 'host/worker/sessions/session-inbox.ts',
     in: 'MessageMail.undone',
     instead: '() => undefined',
-    seeds: 60,
-    from: 235,
   },
   {
     name: 'a deleted worker is removed although its next life has begun',
@@ -201,7 +180,6 @@ export const BUGS: readonly MoveBug[] = [
     instead: `(_original, worker) => {
       if (!worker.dropped) worker.end()
     }`,
-    seeds: 30,
   },
   {
     name: 'a deletion forgets the stored replies',
@@ -213,8 +191,6 @@ export const BUGS: readonly MoveBug[] = [
         reserved: (name) => state.reserved(name),
         deleteAll: (_survives, rest) => state.deleteAll(() => false, rest),
       })`,
-    seeds: 30,
-    from: 170,
   },
   {
     name: 'the epochs of a name begin again after its deletion',
@@ -225,7 +201,6 @@ export const BUGS: readonly MoveBug[] = [
       this.#lastEpoch = 0
       return original(request)
     }`,
-    seeds: 30,
   },
   {
     name: 'an alarm that rings takes the others with it',
@@ -236,7 +211,6 @@ export const BUGS: readonly MoveBug[] = [
       const stays = (one) => one.name === null && alarm.name !== null
       return original(alarms.filter((one) => isSameAlarm(one, alarm) || stays(one)), alarm, nowMs)
     }`,
-    seeds: 30,
   },
   {
     name: 'an alarm rings although it was removed',
@@ -247,7 +221,6 @@ export const BUGS: readonly MoveBug[] = [
       const setting = original(state, clock)
       return { ...setting, set: (at, ...args) => at === null || setting.set(at, ...args) }
     }`,
-    seeds: 30,
   },
   {
     name: 'some changed pages of a database are not committed',
@@ -255,7 +228,6 @@ export const BUGS: readonly MoveBug[] = [
     file: 'host/worker/sql/page-sections.ts',
     in: 'PageSections.#add',
     instead: '(original, group, ...args) => group === 1 || original(group, ...args)',
-    seeds: 30,
   },
   {
     name: 'a transaction that the state refused stays in the file',
@@ -266,7 +238,6 @@ export const BUGS: readonly MoveBug[] = [
       if (this.#sqlite?.paged.db.isOpen) this.#sqlite.isAhead = false
       original()
     }`,
-    seeds: 30,
   },
   {
     name: 'a failed turn leaves its transaction open',
@@ -278,7 +249,6 @@ export const BUGS: readonly MoveBug[] = [
       if (isAhead || isBlank || !paged?.db.isTransaction) original()
       else this.endStatements()
     }`,
-    seeds: 30,
   },
   {
     name: 'old pages are read after a checkpoint',
@@ -290,7 +260,6 @@ export const BUGS: readonly MoveBug[] = [
       original(bytesMax)
       this.#logPositions = positions
     }`,
-    seeds: 30,
   },
   {
     name: 'a large database arrives without the last changes',
@@ -301,8 +270,6 @@ export const BUGS: readonly MoveBug[] = [
       this.source instanceof DatabaseDraft && isOfDatabase(name) && this.has(name)
         ? this
         : original(name, value)`,
-    seeds: 30,
-    from: 100,
   },
   {
     name: 'messages that waited too long are handled again for each other',
@@ -315,8 +282,6 @@ export const BUGS: readonly MoveBug[] = [
       original(error)
       this.#round = round
     }`,
-    seeds: 30,
-    from: 520,
   },
   {
     name: 'the file of a database is shared without the pages in its log',
@@ -324,7 +289,5 @@ export const BUGS: readonly MoveBug[] = [
     file: 'host/worker/sql/file-database.ts',
     in: 'FileDatabase.completeFile',
     instead: '() => this.#file',
-    seeds: 30,
-    from: 70,
   },
 ]

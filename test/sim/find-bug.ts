@@ -6,6 +6,15 @@ import { pathToFileURL } from 'node:url'
 import type { Test } from 'tap'
 
 const REPO = join(import.meta.dirname, '../..')
+/** Each change of the sources draws all seeds anew. The rarest bugs show in one of several hundred. */
+const SEEDS_MAX = 5_000
+
+interface Search {
+  readonly area: string
+  /** Matches the violations that count. */
+  readonly report: RegExp
+  readonly seedsMax?: number
+}
 
 /** A function that does something else than it should. A simulation has to find it. */
 export interface Bug {
@@ -20,10 +29,8 @@ export interface Bug {
    * argument is the original function, the others are those of the call.
    */
   readonly instead: string
-  /** It is found within so many seeds; `walk`: by the exhaustive walk. */
-  readonly seeds: number | 'walk'
-  /** The first of them: where it was found last. Another change of the sources moves it. */
-  readonly from?: number
+  /** The exhaustive walk finds it, and random seeds do not. */
+  readonly needsWalk?: true
 }
 
 /** The file with the bug. Throws if the file in `folder` does not have the function exactly once. */
@@ -47,19 +54,14 @@ export function planted({ file, in: place, instead }: Bug, folder = REPO): strin
 }
 
 /** Tries the bugs, two at a time; each has to be reported by a violation that `report` matches. */
-export async function findAll(
-  t: Test,
-  bugs: readonly Bug[],
-  init: { readonly area: string; readonly report: RegExp },
-): Promise<void> {
+export async function findAll(t: Test, bugs: readonly Bug[], search: Search): Promise<void> {
   const queue = [...bugs]
   const folder = t.testdir({ a: {}, b: {} })
   const work = async (name: string): Promise<void> => {
     const copy = copySources(join(folder, name))
-    t.same(await simulate(copy, { seeds: 1 }, init.area), [], 'nothing is found without a bug')
     for (let bug = queue.shift(); bug; bug = queue.shift()) {
-      const violations = await spoilt(copy, bug, () => simulate(copy, bug, init.area))
-      const found = violations.find((violation) => init.report.test(violation))
+      const find = bug.needsWalk ? walkThrough : searchSeeds
+      const found = await spoilt(copy, bug, () => find(copy, search))
       t.ok(found, `${bug.file}: ${bug.name}`)
       if (found) t.comment(found)
     }
@@ -89,25 +91,35 @@ async function spoilt<T>(folder: string, bug: Bug, run: () => Promise<T>): Promi
   }
 }
 
-/** The violations of the first seed that has any; a thread of its own loads the spoilt sources. */
-async function simulate(
-  folder: string,
-  { seeds, from = 1 }: Pick<Bug, 'seeds' | 'from'>,
-  area: string,
-): Promise<readonly string[]> {
-  if (seeds === 'walk') return walkThrough(folder, area)
+/** The violation of the first seed that fails with the bug, and passes without it. */
+async function searchSeeds(folder: string, search: Search): Promise<string | undefined> {
+  const { seedsMax = SEEDS_MAX } = search
+  for (let from = 1; from <= seedsMax; ) {
+    const found = await firstFailure(folder, search, from, seedsMax)
+    if (found === undefined) break
+    const { seed, violation } = found
+    if (!(await firstFailure(REPO, search, seed, seed))) return `${violation} (seed ${seed})`
+    from = seed + 1
+  }
+  return undefined
+}
+
+/** A thread of its own loads the sources in `folder`. */
+async function firstFailure(folder: string, { area, report }: Search, from: number, to: number) {
   const file = pathToFileURL(join(folder, 'test/simulator/seeds.ts')).href
   const { runSeeds } = (await import(file)) as typeof import('../simulator/seeds.ts')
-  let found: readonly string[] = []
+  let found: { seed: number; violation: string } | undefined
+  const seeds = to - from + 1
   await runSeeds({ area, quick: false, from, seeds, threads: 1 }, (seed, { violations }) => {
-    found = violations.map((violation) => `${violation} (seed ${seed})`)
-    return found.length === 0
+    const violation = violations.find((each) => report.test(each))
+    if (violation !== undefined) found = { seed, violation }
+    return found === undefined
   })
   return found
 }
 
-/** What the walk through the spoilt sources prints. */
-async function walkThrough(folder: string, area: string): Promise<readonly string[]> {
+/** The violation that the walk through the spoilt sources prints. */
+async function walkThrough(folder: string, { area, report }: Search): Promise<string | undefined> {
   const args = ['test/simulator/main.ts', '--area', area, '--exhaustive']
   const env = { ...process.env, NODE_OPTIONS: '' }
   const child = spawn(process.execPath, args, { cwd: folder, env })
@@ -116,5 +128,8 @@ async function walkThrough(folder: string, area: string): Promise<readonly strin
     text += piece
   })
   await once(child, 'close')
-  return text.split('\n').map((line) => line.trim())
+  return text
+    .split('\n')
+    .map((line) => line.trim())
+    .find((line) => report.test(line))
 }

@@ -3,8 +3,6 @@ import type { SeedResult } from '../simulator/area.ts'
 import { runSeeds } from '../simulator/seeds.ts'
 
 const SEEDS = 40
-/** About one seed in nine closes sessions. */
-const FIRST_SEED = 79
 
 async function run(from: number, seeds: number, threads = 2): Promise<Map<number, SeedResult>> {
   const results = new Map<number, SeedResult>()
@@ -18,12 +16,12 @@ async function run(from: number, seeds: number, threads = 2): Promise<Map<number
 
 t.test(`${SEEDS} seeds of moves and failovers keep every invariant`, async (t) => {
   const sums = { moved: 0, faults: 0, closes: 0, alarms: 0, turns: 0 }
-  for (const [seed, { violations, stats }] of await run(FIRST_SEED, SEEDS)) {
+  for (const [seed, { violations, stats }] of await run(1, SEEDS)) {
     t.same(violations, [], `npm run sim -- --area move --seeds 1 --from ${seed}`)
     for (const name of Object.keys(sums) as (keyof typeof sums)[]) sums[name] += stats[name] ?? 0
   }
   t.ok(sums.moved > 3 * SEEDS && sums.turns > 30 * SEEDS, 'the workers work and move')
-  t.ok(sums.faults > SEEDS && sums.closes > 0, 'the faults happen')
+  t.ok(sums.faults > SEEDS && sums.closes > SEEDS / 4, 'the faults happen')
   t.ok(sums.alarms > SEEDS, 'alarms ring')
 })
 
@@ -40,12 +38,12 @@ t.test('releases keep every invariant among requests, alarms, moves and crashes'
   t.ok(releases > 100, `${releases} workers were released`)
 })
 
-for (const [from, what] of [
-  [22, 'a session outlives a wake that fails for the store'],
-  [1078, 'a late move leaves a worker alone that already sleeps at its target'],
+for (const [area, what] of [
+  ['failed-wake', 'a session outlives a wake that fails for the store'],
+  ['late-move', 'a late move leaves a worker alone that already sleeps at its target'],
 ] as const) {
   t.test(what, async (t) => {
-    await runSeeds({ area: 'release', quick: false, from, seeds: 1, threads: 1 }, (_, result) =>
+    await runSeeds({ area, quick: false, from: 1, seeds: 3, threads: 1 }, (_, result) =>
       t.same(result.violations, []),
     )
   })

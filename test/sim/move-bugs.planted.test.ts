@@ -2,21 +2,45 @@ import t from 'tap'
 import { BUGS } from './bugs.ts'
 import { findAll } from './find-bug.ts'
 
-// Some are found after a hundred seeds and more: seconds, minutes on a busy machine.
-t.setTimeout(900_000)
+// Some are found after a thousand seeds and more.
+const timeout = 3_600_000
+t.setTimeout(timeout)
 
-t.test('the simulation finds every bug', async (t) => {
+t.test('the simulation finds every bug', { timeout }, async (t) => {
   await findAll(t, BUGS, { area: 'move', report: /^I\d+ / })
 })
 
-t.test('the simulation finds a wrong release', async (t) => {
+t.test('the simulation finds a wrong release', { timeout }, async (t) => {
   const bug = {
     name: 'nothing wakes a released worker for its alarm',
     file: 'node/ownership/releases.ts',
     in: 'Releases.#forget',
     instead: `async (original, host) =>
       (await original(host)).map((release) => ({ ...release, wakeMs: undefined }))`,
-    seeds: 60,
   }
   await findAll(t, [bug], { area: 'release', report: /^I8 / })
 })
+
+const SCRIPTED_BUGS = {
+  'failed-wake': {
+    name: 'a wake that fails forgets the sessions',
+    file: 'host/sessions/asleep-sessions.ts',
+    in: 'AsleepSessions.unlink',
+    instead: '(original, worker) => this.take(worker)',
+  },
+  'late-move': {
+    name: 'a move overlooks that its worker sleeps at the target',
+    file: 'host/moves/move-target.ts',
+    in: 'MoveTarget.#open',
+    instead: `(original, effect) => {
+      this.#deps.table.asleep = () => undefined
+      original(effect)
+      delete this.#deps.table.asleep
+    }`,
+  },
+}
+for (const [area, bug] of Object.entries(SCRIPTED_BUGS)) {
+  t.test(`the script ${area} finds its bug at once`, (t) =>
+    findAll(t, [bug], { area, report: /^I\d+ /, seedsMax: 1 }),
+  )
+}

@@ -2,10 +2,11 @@ import t from 'tap'
 import { findAll } from './find-bug.ts'
 import { PLACEMENT_BUGS } from './placement-bugs.ts'
 
-// Seconds each, more on a busy machine.
-t.setTimeout(300_000)
+// Some are found after hundreds of seeds.
+const timeout = 3_600_000
+t.setTimeout(timeout)
 
-t.test('the simulation finds every bug', async (t) => {
+t.test('the simulation finds every bug', { timeout }, async (t) => {
   await findAll(t, PLACEMENT_BUGS, {
     area: 'placement',
     report: /^(?:join|skew|antagonist|hog|burst): /,

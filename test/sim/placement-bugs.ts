@@ -7,16 +7,12 @@ export const PLACEMENT_BUGS: readonly Bug[] = [
     file: 'placement/shares.ts',
     in: 'sharesOf',
     instead: '(original, self, peers) => peers.map((peer) => original(self, [peer])[0])',
-    seeds: 40,
-    from: 5,
   },
   {
     name: 'no hysteresis',
     file: 'placement/rebalance.ts',
     in: 'leastGap',
     instead: '() => 0',
-    seeds: 80,
-    from: 10,
   },
   {
     name: 'the same few peers are looked at again and again',
@@ -24,7 +20,6 @@ export const PLACEMENT_BUGS: readonly Bug[] = [
     in: 'choosePeers',
     instead: `(original, self, peers, workers, options) =>
       original(self, peers.slice(0, 3), workers, options)`,
-    seeds: 40,
   },
   {
     name: 'a node is filled with workers to the last byte',
@@ -35,8 +30,6 @@ export const PLACEMENT_BUGS: readonly Bug[] = [
       if (memoryBytes > USHER.below * memoryBytesMax) return memoryBytes < memoryBytesMax
       return original(worker, peer, ...args)
     }`,
-    seeds: 40,
-    from: 8,
   },
   {
     name: 'an old report of a full machine counts as free memory',
@@ -48,16 +41,12 @@ export const PLACEMENT_BUGS: readonly Bug[] = [
       const memoryBytes = meanBytes + share * (load.memoryBytes - meanBytes)
       return { ...original(load, ageMs, mean), memoryBytes }
     }`,
-    seeds: 80,
-    from: 8,
   },
   {
     name: 'the CPU has no price',
     file: 'placement/cost.ts',
     in: 'machineCost',
     instead: '(original, load, ...args) => original({ ...load, cpu: 0 }, ...args)',
-    seeds: 40,
-    from: 177,
   },
   {
     name: 'ushering waits until memory is used up',
@@ -65,8 +54,6 @@ export const PLACEMENT_BUGS: readonly Bug[] = [
     in: 'proposeUsher',
     instead: `(original, self, ...args) =>
       self.load.memoryBytes <= self.load.memoryBytesMax ? [] : original(self, ...args)`,
-    seeds: 20,
-    from: 3,
   },
   {
     name: 'a worker moves on before anyone has heard of its coming',
@@ -74,30 +61,24 @@ export const PLACEMENT_BUGS: readonly Bug[] = [
     in: 'isMovable',
     instead: `(original, worker, ...args) =>
       original({ ...worker, ageMs: Number.POSITIVE_INFINITY }, ...args)`,
-    seeds: 20,
   },
   {
     name: 'a node that places many workers forgets those that it has just sent',
     file: 'placement/cost.ts',
     in: 'marginalCost',
     instead: '(original, candidate, ...args) => original({ ...candidate, sentSince: 0 }, ...args)',
-    seeds: 20,
-    from: 4,
   },
   {
     name: 'ushering fills a node that has no room',
     file: 'placement/usher.ts',
     in: 'whyNot',
     instead: '(original, worker, peer) => original(worker, peer, Number.POSITIVE_INFINITY)',
-    seeds: 20,
-    from: 3,
   },
   {
     name: 'workers that are idle have no price',
     file: 'placement/cost.ts',
     in: 'machineCost',
     instead: '(original, load, ...args) => original({ ...load, workers: 0 }, ...args)',
-    seeds: 20,
   },
   {
     name: 'a new worker goes where it costs most',
@@ -107,7 +88,5 @@ export const PLACEMENT_BUGS: readonly Bug[] = [
       const { costs } = original(...args)
       return { costs, chosen: costs.findLast(({ excluded }) => excluded === undefined)?.id }
     }`,
-    seeds: 20,
-    from: 4,
   },
 ]

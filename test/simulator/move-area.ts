@@ -15,6 +15,7 @@ import { FAULT_KINDS, type FaultKind, Faults } from './cluster/faults.ts'
 import Ledger, { LARGE_KEY, MORTAL_KEY } from './cluster/ledger.ts'
 import { SCHEMA } from './cluster/ledger-tables.ts'
 import { Requests } from './cluster/requests.ts'
+import { SCRIPTS, type Script, type Stage } from './cluster/scripts.ts'
 import { Sessions } from './cluster/sessions.ts'
 import { useDisk } from './runtime/disk.ts'
 import { installRuntime } from './runtime/install.ts'
@@ -73,7 +74,21 @@ export const releaseArea: SimArea = {
   },
 }
 
+export const scriptedAreas = Object.entries(SCRIPTS).map(
+  ([name, script]): SimArea => ({
+    name,
+    about: 'the cluster of `release` in one scripted order of events',
+    async runSeed(seed): Promise<SeedResult> {
+      installRuntime()
+      return new MoveRun(seed, 0, true, script).run()
+    },
+  }),
+)
+
 class MoveRun {
+  /** It takes the place of the random load and faults. */
+  readonly #script: Script | undefined
+  #onTraced: ((line: string) => void) | undefined
   /** Whether workers sleep and are released. */
   readonly #sleeps: boolean
   #releases = 0
@@ -101,18 +116,19 @@ class MoveRun {
   #unrest: readonly string[] = ['nothing came to rest']
   #aim: { kind: FaultKind; at: string; other: string } | undefined
 
-  constructor(seed: number, loadMs: number, sleeps = false) {
+  constructor(seed: number, loadMs: number, sleeps = false, script?: Script) {
+    this.#script = script
     this.#sleeps = sleeps
     const clock = this.#clock
     const random = seededRandom(seed)
     this.#random = random
     this.#loadMs = loadMs
     this.#trace = new Trace(TRACE_LINES)
-    this.#weather = (['quiet', 'aimed', 'stormy'] as const)[seed % 3]!
-    Ledger.sessions = seed % 2 === 0 ? 'durable' : undefined
+    this.#weather = script ? 'aimed' : (['quiet', 'aimed', 'stormy'] as const)[seed % 3]!
+    Ledger.sessions = script || seed % 2 === 0 ? 'durable' : undefined
     Ledger.schema = seed % 4 < 2 ? SCHEMA : undefined
     useDisk({ isShared: seed % 8 < 4 })
-    const say = (text: string): void => this.#trace.add(`${clock.nowMs().toFixed(2)} ${text}`)
+    const say = (text: string): void => this.#step(text, false, true)
     this.#checks = new Checks(
       { clock },
       {
@@ -176,13 +192,7 @@ class MoveRun {
     for (const id of [...this.#cluster.nodes, ...this.#cluster.fronts]) this.#cluster.boot(id)
     await this.#until(BOOT_MS)
     this.#cloud()
-    const endMs = BOOT_MS + this.#loadMs
-    this.#every(REQUEST_EVERY_MS, endMs, () => this.#request())
-    this.#every(NEWCOMER_EVERY_MS, endMs, () => this.#newcomer())
-    this.#every(MESSAGE_EVERY_MS, endMs, () => this.#session())
-    this.#every(MOVE_EVERY_MS, endMs, () => this.#move())
-    if (this.#weather === 'stormy') this.#every(STORM_EVERY_MS, endMs, () => this.#storm())
-    await this.#until(endMs)
+    await (this.#script ? this.#play(this.#script) : this.#load())
     this.#faults.heal()
     await this.#rest()
     const result = {
@@ -194,6 +204,59 @@ class MoveRun {
     this.#cluster.destroy()
     await settle()
     return result
+  }
+
+  async #load(): Promise<void> {
+    const endMs = BOOT_MS + this.#loadMs
+    this.#every(REQUEST_EVERY_MS, endMs, () => this.#request())
+    this.#every(NEWCOMER_EVERY_MS, endMs, () => this.#newcomer())
+    this.#every(MESSAGE_EVERY_MS, endMs, () => this.#session())
+    this.#every(MOVE_EVERY_MS, endMs, () => this.#move())
+    if (this.#weather === 'stormy') this.#every(STORM_EVERY_MS, endMs, () => this.#storm())
+    if (this.#weather !== 'quiet') {
+      this.#clock.after(0.3 * this.#loadMs, () => this.#sessions.connectAll())
+      // Late, so that most moves meet only their own faults.
+      this.#clock.after(0.9 * this.#loadMs, () => this.#strikeSessions())
+    }
+    await this.#until(endMs)
+  }
+
+  async #play(script: Script): Promise<void> {
+    const until: Stage['until'] = async (what, holds) => {
+      const untilMs = this.#clock.nowMs() + REST_MS_MAX
+      for (await settle(); !holds(); await settle()) {
+        if (!this.#clock.step(untilMs)) throw new Error(`the script waited in vain: ${what}`)
+      }
+    }
+    const finish: Stage['finish'] = (what, promise) => {
+      let isOver = false
+      void promise.then(() => {
+        isOver = true
+      })
+      return until(what, () => isOver)
+    }
+    const untilTraced: Stage['untilTraced'] = (line) => {
+      let isTraced = false
+      this.#onTraced = (text) => {
+        isTraced ||= line.test(text)
+      }
+      return until(line.source, () => isTraced)
+    }
+    const [cluster, requests, sessions] = [this.#cluster, this.#requests, this.#sessions]
+    this.#faults.disturbAlways()
+    for (const key of SESSION_KEYS) requests.change(key, true, {})
+    sessions.connectAll()
+    await until('the sessions are open', () => this.#isQuiet())
+    await script({ cluster, requests, sessions, until, untilTraced, finish })
+  }
+
+  /** Crashes a host that has sessions, which faults at random places rarely do. Only durable sessions outlive that. */
+  #strikeSessions(): void {
+    // These seeds allow no close, and a second crash with the same message rightly closes a durable session.
+    if (Ledger.sessions && this.#weather === 'aimed') return
+    const [key] = this.#sessions.openKeys
+    const owner = key && this.#cluster.store.owner({ class: CLASS, key })?.node
+    if (owner) this.#faults.strike('crash of the host', owner, owner)
   }
 
   /** Chooses how unreliable the network and the store are in this seed. */
@@ -214,6 +277,7 @@ class MoveRun {
   /** Records a small event. `counts`: it is part of a move, so a fault can be aimed at it. */
   #step(what: string, counts: boolean, isShown: boolean): void {
     this.#trace.add(`${this.#clock.nowMs().toFixed(2)} ${what}`, isShown)
+    this.#onTraced?.(what)
     if (this.#moving.size === 0 || !counts) return
     this.#steps++
     if (this.#steps < this.#strikeAt) return

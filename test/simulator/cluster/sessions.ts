@@ -152,6 +152,11 @@ export class Sessions {
     return this.#clients.every((client) => client.isOpen && client.isSettled)
   }
 
+  /** The workers that have an open session, once for each. */
+  get openKeys(): string[] {
+    return this.#clients.filter(({ isOpen }) => isOpen).map(({ key }) => key)
+  }
+
   unsettled(): string[] {
     return this.#clients
       .filter((client) => !client.isOpen || !client.isSettled)

@@ -1,0 +1,80 @@
+/** Orders of events that have shown bugs, and that random faults meet too rarely. A seed draws only their delays. */
+import { CLASS, type Cluster } from './cluster.ts'
+import { LARGE_KEY } from './ledger.ts'
+import type { Requests } from './requests.ts'
+import type { Sessions } from './sessions.ts'
+import { STORE_MACHINE } from './store.ts'
+
+/** A cluster whose workers have durable sessions. A wait in vain throws, so no script passes by missing its aim. */
+export interface Stage {
+  readonly cluster: Cluster
+  readonly requests: Requests
+  readonly sessions: Sessions
+  until(what: string, holds: () => boolean): Promise<void>
+  /** Waits for the next such line of the trace. */
+  untilTraced(line: RegExp): Promise<void>
+  /** Advances the time until the promise is settled. */
+  finish(what: string, promise: Promise<void>): Promise<void>
+}
+
+export type Script = (stage: Stage) => Promise<void>
+
+async function untilAsleep(stage: Stage, key: string): Promise<void> {
+  const { cluster } = stage
+  const owner = cluster.store.owner({ class: CLASS, key })!.node
+  let isAsleep = false
+  const watching = cluster.call(owner, async ({ peers }) => {
+    while (!isAsleep) {
+      await new Promise((resolve) => setTimeout(resolve, 10))
+      const workers = await peers.call(owner, 'workers', { order: 'name', limit: 10 })
+      isAsleep = workers.some((worker) => worker.key === key && worker.asleep)
+    }
+  })
+  await stage.finish(`${key} sleeps`, watching)
+}
+
+/** The sessions of a sleeper outlive a wake that fails for the store. */
+async function failedWake(stage: Stage): Promise<void> {
+  const { cluster, sessions } = stage
+  // A host keeps the state of a small sleeper, and needs no store to wake it.
+  await untilAsleep(stage, LARGE_KEY)
+  cluster.store.crash()
+  sessions.sendAll()
+  await stage.untilTraced(/failed to wake the worker/)
+  cluster.store.up()
+}
+
+/** The last message of a move arrives when its target has taken the worker over, and it sleeps there. */
+async function lateMove(stage: Stage): Promise<void> {
+  const { cluster, requests } = stage
+  const { tcp, store, nodes, fronts } = cluster
+  const id = { class: CLASS, key: 'small' }
+  const source = store.owner(id)!.node
+  const [target, third] = nodes.filter((node) => node !== source) as [string, string]
+  const move = (to: string) =>
+    cluster.call(source, ({ peers }) => peers.call(source, 'move', { ...id, to }))
+  await stage.finish(
+    'the cordon',
+    cluster.call(third, ({ peers }) => peers.call(third, 'cordon', {})),
+  )
+  // Afterwards the hosts are connected, so the target's next bytes accept the next move.
+  for (const to of [target, source]) await stage.finish(`the move to ${to}`, move(to))
+  await untilAsleep(stage, id.key)
+  void move(target)
+  await stage.untilTraced(new RegExp(`${target}/host > ${source}/host`))
+  for (const other of [target, third, ...fronts, STORE_MACHINE]) tcp.cut(source, other)
+  await stage.until('the source is evicted', () => !store.owner(id)!.ownerActive)
+  requests.change(id.key, true, {})
+  await stage.until(
+    'the target has changed the worker',
+    () => requests.pending === 0 && store.owner(id)!.node === target,
+  )
+  await untilAsleep(stage, id.key)
+  tcp.heal()
+  await stage.untilTraced(new RegExp(`${target}/host asks claim \\(handover\\)`))
+}
+
+export const SCRIPTS = { 'failed-wake': failedWake, 'late-move': lateMove } satisfies Record<
+  string,
+  Script
+>
