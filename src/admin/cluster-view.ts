@@ -153,7 +153,11 @@ export class ClusterView {
 
   /** Throws `ARIES_E_WORKER_UNKNOWN` when no node has the worker open. */
   async worker(id: WorkerId, missing = new Set<string>()): Promise<WorkerDetail> {
-    const memories = await this.#gather('recall', id, missing)
+    let memories = await this.#gather('recall', id, missing)
+    if (!memories.some(([, memory]) => memory.info)) {
+      const responding = memories.map(([node]) => ({ id: node }))
+      memories = await this.#gather('recall', { ...id, released: true }, missing, responding)
+    }
     // Two nodes report the worker while it moves, or while one does not know yet that it is fenced.
     const infos = memories.flatMap(([, memory]) => memory.info ?? [])
     const info = infos.sort((a, b) => b.epoch - a.epoch)[0]

@@ -488,16 +488,18 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   deploy: operation({
     http: 'POST /api/nodes/{id}/deploy',
     place: 'named-node',
-    does: 'Deploys the code of workers and tasks that is on disk, in new processes. Responds when the deploy is complete.',
+    does: 'Deploys the code of workers and tasks that is on disk, in new processes. Responds when the deploy is complete. A new version of a class is first tried on its stored states; with `"ownStatesOnly":true`, only on those of this node.',
     answers: answer<DeployReport>(
       'The number of workers moved to the new process, and the reason if the deploy stopped.',
     ),
     body: '{"generation":2}',
     errors: onNode,
-    params: ({ body: { generation = 0 } }) => ({
+    params: ({ body: { generation = 0, ownStatesOnly } }) => ({
       generation: wholeNumberOf(generation, 'generation must be a whole number: {"generation":2}'),
+      ...(ownStatesOnly === true && { ownStatesOnly }),
     }),
-    timeoutMs: 600_000,
+    // A new version of a class is tried on all its stored states.
+    timeoutMs: 6 * 3_600_000,
   }),
   restart: operation({
     http: 'POST /api/nodes/{id}/restart',

@@ -158,6 +158,7 @@ export function workerNotes(worker: WorkerInfo): string[] {
   const { asleep, frozen, vacant, quarantined, cannotMove } = worker
   const notes = [
     asleep && 'asleep',
+    worker.released && 'released to the store',
     frozen && 'frozen',
     vacant && 'without state; its replies are kept',
     quarantined && 'quarantined: a host process crashed under it',

@@ -49,6 +49,15 @@ export function mayBeAnywhere(config: ClassConfig | undefined): boolean {
   return !near && !pin && !spread && perNodeMax === undefined
 }
 
+/** Whether a released worker of the class returns to its last node: it is to stay, or others are to be near it. */
+export function keepsNode(classes: Classes, className: string): boolean {
+  const attracts = ({ near }: ClassConfig): boolean => {
+    if (near && 'worker' in near) return parseWorkerId(near.worker).class === className
+    return near !== undefined && 'class' in near && near.class === className
+  }
+  return classes.get(className)?.stay === true || [...classes.values()].some(attracts)
+}
+
 export function hasStandby(config: ClassConfig | undefined): boolean {
   return config !== undefined && config.standby > 0
 }

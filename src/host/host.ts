@@ -40,7 +40,7 @@ import { versionOf } from './worker/migrate.ts'
 import type { DropReason, OpenWorker } from './worker/open-worker.ts'
 import type { LastTurn } from './worker/state-reader.ts'
 import { Committer } from './worker/turns/committer.ts'
-import type { Turn } from './worker/turns/turn.ts'
+import { runningWorker, type Turn } from './worker/turns/turn.ts'
 import { type ForgetOrder, WorkerTable } from './worker/worker-table.ts'
 
 const STATS_INTERVAL_MS = 500
@@ -266,6 +266,11 @@ export class Host {
       this.#deps.log.error({ err: thrown, worker: turn.worker }, 'uncaught exception after a turn')
   }
 
+  /** The worker whose code is running. */
+  get worker(): OpenWorker | undefined {
+    return this.#table.awake.get(runningWorker() ?? '')
+  }
+
   /** The task whose code is running. */
   get task(): Pick<TaskRun, 'task' | 'requestId'> | undefined {
     return this.#tasks.runs.current
@@ -281,6 +286,9 @@ export class Host {
     load: () => this.#classes.loadAll(),
     /** Runs the `BEFORE_DEPLOY` of each class. Rejects if one finds that its new code does not fit the stored data. */
     'check-deploy': () => this.#checkDeploy(),
+    'try-migration': ({ id }: { id: WorkerId }) => this.#table.tryMigration(id),
+    /** Whether the worker is here, and could try new code. */
+    'may-start': ({ id }: { id: WorkerId }) => this.#table.mayStart(formatWorkerId(id)),
     /** The routes changed. These classes replace the previous ones. */
     declare: ({ classes }: Pick<HostSetup, 'classes'>) => {
       const before = this.#classes.configs
@@ -297,7 +305,8 @@ export class Host {
     open: (worker: WorkerToOpen) => this.#open(worker),
     /** The node releases the returned workers. */
     'forget-sleepers': (order: ForgetOrder) => this.#table.forgetSleepers(order),
-    'sleep-early': () => this.#table.sleepEarly(),
+    'sleep-early': ({ classBytesMin }: { classBytesMin: number }) =>
+      this.#table.sleepEarly(classBytesMin),
     collect: (shortage: Shortage) =>
       this.#deps.memoryReclaimer?.relieve(this.#deps.clock, shortage),
     /** Another host owns the worker: drops an older instance. */

@@ -29,6 +29,7 @@ import { rehearse } from './rehearsal.ts'
 import { importedFile } from './worker/class-loader.ts'
 import { record } from './worker/turns/flight-recorder.ts'
 import { currentTurn, runningWorker } from './worker/turns/turn.ts'
+import { watchUnawaitedWork } from './worker/turns/unawaited.ts'
 
 /*
  * State sections are stored outside the V8 heap. By default V8 compares their size with the growth
@@ -89,6 +90,7 @@ async function start(setup: HostSetup): Promise<void> {
   }
 }
 
+watchUnawaitedWork(realWorld.clock, () => host?.worker?.unawaited)
 Object.defineProperty(globalThis, Symbol.for(RUNNING_WORKER), {
   value: runningWorker,
 })

@@ -48,11 +48,11 @@ export class Admission {
   }
 
   /** Why this node accepts no workers now, or not this one. Undefined: it accepts. */
-  refusal(id?: WorkerId): string | undefined {
+  refusal(id?: WorkerId, isReturning = false): string | undefined {
     const { node, classRefusal } = this.#init
     if (this.stopping) return `node ${node} is stopping`
-    if (this.draining) return `node ${node} is draining`
-    if (this.cordoned) return `node ${node} is cordoned`
+    if (this.draining && !isReturning) return `node ${node} is draining`
+    if (this.cordoned && !isReturning) return `node ${node} is cordoned`
     return this.minorityNote() ?? this.otherMapNote() ?? (id && classRefusal(id))
   }
 
@@ -71,8 +71,8 @@ export class Admission {
   }
 
   /** Like `refusal`, for a worker that is about to start here: also refuses when memory is nearly full. */
-  refusalOfNew(id: WorkerId): string | undefined {
-    const refusal = this.refusal(id)
+  refusalOfNew(id: WorkerId, isReturning = false): string | undefined {
+    const refusal = this.refusal(id, isReturning)
     if (refusal !== undefined) return refusal
     const { node } = this.#init
     const load = this.#deps.gossip.member(node)?.load

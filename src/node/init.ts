@@ -36,7 +36,7 @@ export interface NodeInit {
 export interface NodeControl {
   readonly id: string
   drain(): Promise<DrainReport>
-  deploy(generation: number): Promise<DeployReport>
+  deploy(generation: number, ownStatesOnly: boolean): Promise<DeployReport>
   setFlags(flags: { draining?: boolean; cordoned?: boolean }): void
   status(): NodeStatusInfo
 }

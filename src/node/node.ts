@@ -5,6 +5,7 @@ import { withFormerlyScheduled } from '../config/classes.ts'
 import type { Config } from '../config/schema.ts'
 import { storeAtStart } from '../config/store.ts'
 import { bindOf } from '../config/text/places.ts'
+import { wasReleasedBy } from '../store/released.ts'
 import type { Peers } from '../wire/peers.ts'
 import type { DeployReport, DrainReport, NodeStatusInfo } from '../wire/rpc.ts'
 import type { NodeDeps, NodeInit } from './init.ts'
@@ -15,6 +16,7 @@ import { RpcServer } from './rpc-server.ts'
 
 /** Long enough for gossip to reach every member. */
 const WITHDRAW_MS = 300
+const STRANDED_SEARCH_MAX = 100
 
 /** A node: its control loop and its child processes. It runs no user code and sees no client data. */
 export class Node {
@@ -145,14 +147,14 @@ export class Node {
   }
 
   /** Runs the code that is on disk now, in processes of at least this generation. */
-  async deploy(generation: number): Promise<DeployReport> {
+  async deploy(generation: number, ownStatesOnly: boolean): Promise<DeployReport> {
     if (this.#config.project) {
       // Its project file belongs to the code: it has the classes and bindings.
       await this.#init.refreshConfig()
       const { refusal } = this.#deps.member
       if (refusal) throw new AriesError('ARIES_E_CONFIG', refusal)
     }
-    return this.#parts.deploy.run(generation)
+    return this.#parts.deploy.run(generation, ownStatesOnly)
   }
 
   async drain(): Promise<DrainReport> {
@@ -160,7 +162,23 @@ export class Node {
     admission.set({ draining: true })
     await children.hosts.claimNone()
     await this.#parts.releases.finish()
+    // A drain needs no store if there is nothing to move.
+    if (this.#parts.releases.count > 0) await this.#openStranded().catch(() => undefined)
     return drain.run(() => admission.draining)
+  }
+
+  /** Opens a released worker of each class that no other node may take, so that a drain reports that it stays. */
+  async #openStranded(): Promise<void> {
+    const { open, placer, ownership } = this.#parts
+    const others = placer.standbyHosts()
+    for (const [name, { pin }] of this.#config.classes) {
+      if (open.classes.has(name) || others.some(({ node }) => pin?.includes(node) ?? true)) continue
+      const records = await this.#deps.store.workers({ class: name, limit: STRANDED_SEARCH_MAX })
+      const own = records.find((record) => wasReleasedBy(record, this.id))
+      if (!own) continue
+      this.#parts.releases.keep(own.id)
+      await ownership.activate(own.id, { startsLazily: true, isReturning: true })
+    }
   }
 
   /** Whether the node is ready, and notes for the operator. */

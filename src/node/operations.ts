@@ -10,6 +10,7 @@ import {
 import { AriesError, toAriesError } from '../base/errors.ts'
 import { formatWorkerId, isClassName, isWorkerKey, type WorkerId } from '../base/identity.ts'
 import type { Config } from '../config/schema.ts'
+import { isReleased, wasReleasedBy } from '../store/released.ts'
 import type { Store } from '../store/store.ts'
 import { jobId, jobSpec, signalOf } from '../wire/job.ts'
 import {
@@ -27,7 +28,7 @@ import type { NodeParts } from './parts.ts'
 import type { OpenEntry } from './processes/open-workers.ts'
 import type { RpcHandlers } from './rpc-server.ts'
 
-/** How often a turn of an operator follows a worker that moves away meanwhile. */
+/** How often a command follows a worker that moves away or is released meanwhile. */
 const FOLLOW_TRIES_MAX = 5
 
 export type CallDeps = NodeParts & {
@@ -53,9 +54,12 @@ const FUNCTIONS: NodeFunctions = {
   stored: async ({ store }, query) => (await import('./stored.ts')).storedWorkers(store, query),
   schedules: async ({ store, config }) =>
     (await import('./stored.ts')).storedSchedules(store, config().classes),
-  move: async ({ placer, mover }, params) => {
+  move: async ({ placer, mover, peers, open }, params) => {
     const [id, to] = [workerId(params), String(params.to)]
     await placer.prepare(id)
+    // A node of 0.5 lacks the call. The move reports all other trouble.
+    if (placer.exclusion(to) === undefined) await peers.call(to, 'keep', id).catch(() => undefined)
+    if (!open.has(id)) throw notOwner(id, undefined)
     return mover.move(id, to, placer.decided(id, to, 'operator'))
   },
   jobsubmit: async ({ jobs }, spec) => jobs.submit(jobSpec(spec)),
@@ -63,8 +67,8 @@ const FUNCTIONS: NodeFunctions = {
   jobkill: async ({ jobs }, { id, signal }) =>
     jobs.kill(jobId(id), signal === undefined ? undefined : signalOf(signal)),
   drain: async ({ node }) => node.drain(),
-  deploy: async ({ node }, { generation }) => {
-    if (Number.isSafeInteger(generation)) return node.deploy(generation)
+  deploy: async ({ node }, { generation, ownStatesOnly }) => {
+    if (Number.isSafeInteger(generation)) return node.deploy(generation, ownStatesOnly === true)
     throw new AriesError('ARIES_E_BAD_REQUEST', 'generation must be an integer')
   },
   restart: async ({ restart }) => {
@@ -97,13 +101,13 @@ async function run(
   triesLeft = FOLLOW_TRIES_MAX,
 ): Promise<unknown> {
   const { place, timeoutMs } = OPERATIONS[name]
-  if (place === 'owner' || place === 'turn') {
-    const owner = await ownerOf(deps, workerId(params))
-    if (owner !== deps.node.id) return deps.peers.call(owner, name, params, { timeoutMs })
-  }
-  if (place !== 'turn') return FUNCTIONS[name as keyof NodeFunctions](deps, params as never)
+  const runHere = FUNCTIONS[name as keyof NodeFunctions]
+  if (place !== 'owner' && place !== 'turn') return runHere(deps, params as never)
   const id = workerId(params)
+  const owner = await ownerOf(deps, id)
+  if (owner !== deps.node.id) return deps.peers.call(owner, name, params, { timeoutMs })
   try {
+    if (place === 'owner') return await runHere(deps, params as never)
     const entry = deps.open.get(id)
     if (!entry) throw notOwner(id, undefined)
     await entry.host.call('command', { name: name as CommandCall, params })
@@ -124,13 +128,15 @@ async function ownerOf(deps: CallDeps, id: WorkerId): Promise<string> {
       `no route declares the worker class "${id.class}"; known classes: ${known}`,
     )
   }
-  if (!(await deps.store.owner(id))) {
+  const record = await deps.store.owner(id)
+  if (!record) {
     throw new AriesError(
       'ARIES_E_WORKER_UNKNOWN',
       `there is no worker ${formatWorkerId(id)}; its first request creates it`,
     )
   }
-  return (await deps.ownership.resolve(id)).node
+  const { ownership } = deps
+  return (await (isReleased(record) ? ownership.wake(id, true) : ownership.resolve(id))).node
 }
 
 /** Validates the worker name that a peer sent, which may be anything. */
@@ -179,6 +185,19 @@ const JUST_OPENED = {
   sessions: 0,
   queued: 0,
   asleep: false,
+}
+
+/** The figures of a worker that this node has released. */
+export async function releasedInfo(
+  { store, node, children }: CallDeps,
+  id: WorkerId,
+): Promise<WorkerInfo | undefined> {
+  const [record] = await store.workers({ class: id.class, prefix: id.key, limit: 1, details: true })
+  if (record?.id.key !== id.key || !wasReleasedBy(record, node.id)) return undefined
+  const { epoch, seq, details } = record
+  const stored = { ...id, epoch, seq, stateBytes: details?.stateBytes ?? 0 }
+  const { generation } = children.hosts
+  return { ...JUST_OPENED, ...stored, node: node.id, generation, asleep: true, released: true }
 }
 
 export function workerInfo(deps: CallDeps, { id, epoch, host }: OpenEntry): WorkerInfo {

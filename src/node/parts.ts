@@ -186,7 +186,7 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
       node,
       address: entry.host,
       lease,
-      refusal: (id) => admission.refusalOfNew(id),
+      refusal: (id, isReturning) => admission.refusalOfNew(id, isReturning),
       classes,
       onNodeEvicted: (dead) => void takeover.run(dead),
     },
@@ -212,16 +212,19 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
       node,
       incarnation,
       sleepersMax: (host) => {
+        // If its deploy stops, no other process can open the states that it has migrated.
+        if (host.generation > hosts.generation) return Number.POSITIVE_INFINITY
         if (memory.isShort(host)) return 0
         const fitting = memory.sleepersThatFit(host)
         const spills = fitting < started.host.sleepersMax && placer.standbyHosts().length > 0
         const sleepersMax = spills ? fitting : started.host.sleepersMax
         // The last node goes on serving its workers while it drains.
         const isDrained = admission.draining && placer.standbyHosts().length > 0
-        const isEmptied = isDrained || (deploy.running && host !== hosts.current)
+        const isEmptied =
+          isDrained || (deploy.running && host.generation < (hosts.current?.generation ?? 0))
         return isEmptied ? Math.min(sleepersMax, MOVED_SLEEPERS_MAX) : sleepersMax
       },
-      moving: () => mover.movingWorkers(),
+      inUse: () => [...mover.movingWorkers(), ...ownership.openingWorkers(), ...deploy.held],
       isOpening: (id) => ownership.isOpening(id),
     },
   )
@@ -251,13 +254,14 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
     { open, placer, mover, jobs, log, world },
     { node, concurrency, workOf: (id) => balancer.workOf(id) },
   )
-  const deploy = new Deploy(
-    { hosts, pools, images, open, mover, releases, store, log, world },
+  const deploy: Deploy = new Deploy(
+    { hosts, pools, images, open, mover, ownership, releases, store, log, world },
     {
       node,
       project: () => config().project,
-      classes: () => config().classes.keys(),
+      classes,
       concurrency,
+      copyTimeoutMs: () => config().move.copyTimeoutMs,
       loadTimeoutMs: () => config().host.requestTimeoutMs,
     },
   )

@@ -2,7 +2,13 @@
 import type { WorkerId } from '../base/identity.ts'
 import { JOBS_LIMIT_MAX, jobId } from '../wire/job.ts'
 import type { Rpc } from '../wire/rpc.ts'
-import { type CallDeps, operationHandlers, workerId, workerInfo } from './operations.ts'
+import {
+  type CallDeps,
+  operationHandlers,
+  releasedInfo,
+  workerId,
+  workerInfo,
+} from './operations.ts'
 import { noTarget } from './ownership/search.ts'
 import type { NodeParts } from './parts.ts'
 import type { OwnerAnswers, RpcHandlers } from './rpc-server.ts'
@@ -28,7 +34,11 @@ export function rpcHandlers(deps: CallDeps): RpcHandlers {
       const { welcome } = await import('./welcome.ts')
       return welcome(deps, deps.config().map, params)
     },
-    recall: async (params) => recall(deps, workerId(params)),
+    recall: async (params) => recall(deps, workerId(params), params.released === true),
+    keep: async (params) => {
+      deps.releases.keep(workerId(params))
+      return {}
+    },
     printed: async (params) => deps.printed.find(params),
     frontnotes: async ({ known }) => {
       const { changedNotes } = await import('../wire/front-notes.ts')
@@ -65,9 +75,14 @@ export function rpcHandlers(deps: CallDeps): RpcHandlers {
   }
 }
 
-function recall(deps: CallDeps, id: WorkerId): Rpc['recall']['result'] {
+async function recall(
+  deps: CallDeps,
+  id: WorkerId,
+  asksStore: boolean,
+): Promise<Rpc['recall']['result']> {
+  const released =
+    asksStore && deps.lease.trouble === undefined ? await releasedInfo(deps, id) : undefined
   const entry = deps.open.get(id)
-  const recalled = deps.placer.recall(id)
-  if (!entry) return recalled
-  return { ...recalled, info: workerInfo(deps, entry) }
+  const info = entry ? workerInfo(deps, entry) : released
+  return { ...deps.placer.recall(id), ...(info && { info }) }
 }

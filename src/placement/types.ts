@@ -97,6 +97,8 @@ export interface Decision {
     | 'failover'
     /** A failover to the node that had a copy of the state, see `Standby`. */
     | 'standby'
+    /** A released worker opens on its last node, whatever that costs. */
+    | 'return'
     | 'drain'
     | 'rebalance'
     | 'usher'

@@ -1,8 +1,9 @@
 /**
  * The owner record of a released worker has incarnation 0, which is never active, so nodes of every release take it
  * over. In place of a node it has the time at which the worker must open again, or nothing. The index of the owners thus
- * also finds the workers that are due.
+ * also finds the workers that are due. In place of a host it has a hash of its last node, or 0.
  */
+import { hashText } from '../base/rendezvous.ts'
 import { checkCount, checkId } from './arguments.ts'
 import type { DueAlarm, OwnerRecord, Release } from './store.ts'
 
@@ -25,6 +26,18 @@ export function toDueRelease(row: Readonly<Record<string, unknown>>): DueAlarm {
 
 export function isReleased({ incarnation }: Pick<OwnerRecord, 'incarnation'>): boolean {
   return incarnation === 0
+}
+
+/** The number in the column `host`. */
+export function lastNodeHash(node: string): number {
+  return hashText(node) + 1
+}
+
+export function wasReleasedBy(
+  record: Pick<OwnerRecord, 'incarnation' | 'host'>,
+  node: string,
+): boolean {
+  return isReleased(record) && record.host === lastNodeHash(node)
 }
 
 export function checkRelease({ id, epoch, incarnation, wakeMs = 0 }: Release): void {

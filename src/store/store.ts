@@ -58,7 +58,7 @@ export interface OwnerRecord {
   /** Empty, with incarnation 0, when the worker was released. */
   readonly node: string
   readonly incarnation: Incarnation
-  /** The host process that may open the worker under this epoch, as its claimer named it. */
+  /** The host process that may open the worker under this epoch, as its claimer named it. See also `released.ts`. */
   readonly host: HostId
   readonly epoch: Epoch
   /** Number of the last committed turn. */

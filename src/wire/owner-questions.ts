@@ -181,6 +181,8 @@ export interface OpenOrder {
   readonly handOver?: number
   /** No event waits for the worker, so its `start` runs only with the first one. */
   readonly startsLazily?: boolean
+  /** The node has released the worker, and takes it back although it is cordoned or draining. */
+  readonly isReturning?: boolean
 }
 
 export const OWNERS_PATH = '/owners'

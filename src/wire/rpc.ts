@@ -103,6 +103,8 @@ export interface WorkerInfo extends WorkerId {
   readonly quarantined?: true
   /** It is idle and has no instance in memory. The next request or message wakes it. */
   readonly asleep: boolean
+  /** It sleeps only in the store. `node` is its last one. */
+  readonly released?: true
   /** Why it cannot move now; undefined when it can move. */
   readonly cannotMove?: string
   /** The peers it exchanges the most messages with: other workers, tasks and fronts. */
@@ -224,9 +226,9 @@ export interface DeployReport {
 export interface Rpc {
   /** This node's records of the worker. The newest record of all nodes counts. */
   recall: {
-    params: WorkerId
+    params: WorkerId & { readonly released?: boolean }
     result: {
-      /** Set only by the node that has it open. */
+      /** Set only by the node that has it open or, with `released`, has released it. */
       readonly info?: WorkerInfo
       readonly caution?: Caution
       readonly decision?: Decision
@@ -260,6 +262,8 @@ export interface Rpc {
   frontnotes: { params: { readonly known: KnownNotes }; result: { readonly changed: ChangedNotes } }
   /** Any node: change a note of the fronts. False: the store has another text than `before`. */
   frontnote: { params: NoteChange; result: { readonly written: boolean } }
+  /** An operator moves the worker to this node, which must not release it. */
+  keep: { params: WorkerId; result: Record<string, never> }
   /** Liveness check before a node is evicted. */
   ping: { params: Record<string, never>; result: { readonly incarnation: number } }
   /** Another node owns the worker under `epoch`: close any instance with an older epoch. */

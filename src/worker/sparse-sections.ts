@@ -10,7 +10,7 @@ export interface SectionProvider {
 }
 
 /** Call it when the sections are no longer needed. */
-export function closeSections(sections: ReadonlyMap<string, Uint8Array> | undefined): void {
+export function closeSections(sections: Iterable<readonly [string, Uint8Array]> | undefined): void {
   if (sections instanceof SparseSections) sections.source?.close()
 }
 

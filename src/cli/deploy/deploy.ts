@@ -42,7 +42,8 @@ export async function* rollOut(
     if (cancelSignal?.aborted) return
     const report = await withProgress(
       () => noteOf(client, id),
-      () => client.call('deploy', { id, generation }),
+      () =>
+        client.call('deploy', { id, generation, ...(id !== nodes[0] && { ownStatesOnly: true }) }),
     )
     yield report
     if (report.failure !== null) return

@@ -18,16 +18,29 @@ interface Count {
 
 export class CountingWorker extends StoreWorker {
   readonly #counts = new Map<string, Count>()
+  #expiry: NodeJS.Timeout | undefined
+  #expiryMs = 0
 
   /** Whether the limit allows one more. */
   take(key: string, { max, periodMs }: LimitSettings): boolean {
     const period = Math.floor(Date.now() / periodMs)
     const current = this.#counts.get(key)
     if (current?.period === period) return ++current.count <= max
+    this.#keepUntil((period + 1) * periodMs)
     this.#counts.delete(key)
     this.#counts.set(key, { period, count: 1 })
     if (this.#counts.size > KEYS_MAX) this.#counts.delete(this.#counts.keys().next().value!)
     return max >= 1
+  }
+
+  /** The timer also keeps the worker from sleeping early, which would forget the counts. */
+  #keepUntil(endMs: number): void {
+    if (endMs <= this.#expiryMs) return
+    this.#expiryMs = endMs
+    clearTimeout(this.#expiry)
+    this.#expiry = setTimeout(() => {
+      if (Date.now() >= endMs) this.#counts.clear()
+    }, endMs - Date.now()).unref()
   }
 }
 

@@ -162,7 +162,7 @@ export const hostSchema = z
     sleepersMax: integer(0)
       .default(10_000)
       .describe(
-        'Most sleeping workers that a node keeps, at about 3 KB each. It releases those that have slept longest: they stay in the store, and are placed anew at their next event. Sleepers with WebSockets do not count.',
+        'Most sleeping workers that a node keeps, at about 3 KB each. It releases those that have slept longest: they stay in the store, and open again at their next event. Sleepers with WebSockets do not count.',
       ),
     queueMax: integer(1)
       .default(1_000)

@@ -6,16 +6,15 @@ import type { Logger } from '../../base/log.ts'
 import type { Clock, TimerHandle } from '../../base/world.ts'
 import type { Store } from '../../store/store.ts'
 import { closeSections } from '../../worker/sparse-sections.ts'
-import { SectionState } from '../../worker/state.ts'
 import type { WorkerClass } from '../../worker/worker.ts'
 import type { Reserve } from '../control/control-loop.ts'
 import type { HostSessions } from '../sessions/sessions.ts'
 import type { ClassLoader } from '../worker/class-loader.ts'
-import { migrate, versionOf } from '../worker/migrate.ts'
+import { versionOf } from '../worker/migrate.ts'
+import { migrateCopy } from '../worker/migrate-copy.ts'
 import { unpackSessions } from '../worker/sessions/carried.ts'
 import type { ArrivingSections } from '../worker/sql/arriving-sections.ts'
 import type { FileProof } from '../worker/sql/shared-file.ts'
-import { runOutsideTurns } from '../worker/turns/turn.ts'
 import type { WorkerTable } from '../worker/worker-table.ts'
 import { claimHandover } from './claim.ts'
 import { copyLimitMs } from './copy.ts'
@@ -196,20 +195,10 @@ export class MoveTarget {
   }
 
   async #migrate({ from, sections }: Extract<TargetEffect, { do: 'migrate' }>): Promise<void> {
-    const workerClass = this.#class!
-    const state = new SectionState(sections)
-    const config = this.#deps.classes.configs.get(this.#id!.class)
-    const sqlBytesMax = (): number => config?.sqlBytesMax ?? Number.POSITIVE_INFINITY
-    const database = this.#deps.classes.sql?.openDatabase(state, workerClass, sqlBytesMax)
     try {
-      await database?.prepare()
-      state.beginTurn()
-      await runOutsideTurns(formatWorkerId(this.#id!), () =>
-        migrate(state, from, workerClass, database),
-      )
-      database?.commit()
-      const changes = state.endTurn(config?.stateBytesMax)
-      this.#handle({ type: 'migrated', migrated: { sections: state.sections, changes } })
+      const copy = { version: from, sections }
+      const migrated = await migrateCopy(this.#deps.classes, this.#id!, this.#class!, copy)
+      this.#handle({ type: 'migrated', migrated })
     } catch (thrown) {
       const { message } = toAriesError(thrown)
       this.#deps.log.warn(
@@ -220,8 +209,6 @@ export class MoveTarget {
         type: 'failed',
         failure: { why: message, code: 'ARIES_E_MIGRATE_FAILED' },
       })
-    } finally {
-      database?.close()
     }
   }
 

@@ -44,6 +44,7 @@ import {
   turnTimeout,
 } from './turns/turn.ts'
 import { type FinishedTurn, TurnCommits } from './turns/turn-commits.ts'
+import { UnawaitedWork } from './turns/unawaited.ts'
 
 /** How long the turns of one worker run before the event loop handles other events. */
 const SLICE_MS = 2
@@ -114,6 +115,7 @@ export class OpenWorker {
   readonly sessions: WorkerSessions
   readonly streams = new OpenStreams()
   readonly background: Background
+  readonly unawaited: UnawaitedWork
   config: ClassConfig
   turnEndedMs: number
   /** It refuses requests; alarms and messages wait. The flag is a hidden section, so it survives failovers. */
@@ -169,6 +171,7 @@ export class OpenWorker {
     this.hadTurns = init.seq > 0
     this.#schedules = schedulesFor(init.config, id.key)
     this.background = new Background(deps, name, () => this.config)
+    this.unawaited = new UnawaitedWork(deps.clock)
     const offer = (mail: Mail): void => void this.offer(mail, true)
     const log = hasDurableSessions(workerClass, init.config) ? new SessionLog() : undefined
     const sendBytesMax = (): number => this.config.sendBytesMax
@@ -186,7 +189,7 @@ export class OpenWorker {
       tcpSockets: this.sessions.tcpSockets,
       workers: setOutgoing(
         workersBy(
-          (...call) => deps.call(this, ...call),
+          (...call) => this.unawaited.addRequest(deps.call(this, ...call)),
           (page) => deps.list(this, page),
         ),
         {

@@ -8,19 +8,6 @@ import type { LoadedState, OpenWorker } from './open-worker.ts'
 
 /** Obsolete checks and alarms are removed when they outnumber the valid ones by this many. */
 const STALE_MIN = 64
-/** Bounds of the pause after which a worker sleeps while memory is short. */
-const EARLY_SLEEP_MS = { min: 2_000, max: 10_000 }
-
-/**
- * Whether the worker may sleep before its time to free memory. Its pause must be longer than it was in use before, so
- * that a worker with regular events does not start again and again.
- */
-export function maySleepEarly(worker: OpenWorker, nowMs: number): boolean {
-  const { turnEndedMs, meter, sleepAfterMs } = worker
-  const { min, max } = EARLY_SLEEP_MS
-  const pauseMs = Math.min(max, Math.max(min, turnEndedMs - meter.openedMs))
-  return sleepAfterMs > 0 && nowMs - turnEndedMs >= pauseMs && worker.isIdle
-}
 
 interface SleepWatchDeps {
   readonly clock: Clock
@@ -95,7 +82,7 @@ export interface Sleeper extends Pick<LoadedState, 'epoch' | 'seq' | 'version'> 
   readonly sections: number
   readonly openedMs: number
   readonly isVacant: boolean
-  /** False: it needs its host for its clients, or holds one of the places of `perNodeMax`. */
+  /** False: it needs its host for its clients, or counts on its node for `perNodeMax` or `spread`. */
   readonly isReleasable: boolean
   /** Its packed sections, one character per byte: a string takes half the memory of a buffer. */
   readonly packed: string | undefined
@@ -105,7 +92,7 @@ export interface Sleeper extends Pick<LoadedState, 'epoch' | 'seq' | 'version'> 
 
 /** The data to keep for a worker. Everything must be committed. */
 export function sleeperOf(worker: OpenWorker): Sleeper {
-  const { name, epoch, seq, version, state, meter, isVacant } = worker
+  const { name, epoch, seq, version, state, meter, isVacant, config } = worker
   const { sections } = state
   // Sections that are built from a file are larger than those in the store.
   const isSmall = state.bytes <= PACKED_BYTES_MAX && state.source === undefined
@@ -118,7 +105,7 @@ export function sleeperOf(worker: OpenWorker): Sleeper {
     sections: sections.size,
     openedMs: meter.openedMs,
     isVacant,
-    isReleasable: worker.sessions.size === 0 && worker.config.perNodeMax === undefined,
+    isReleasable: worker.sessions.size === 0 && config.perNodeMax === undefined && !config.spread,
     packed: isSmall ? packr.pack([...sections]).toString('latin1') : undefined,
     dueMs: wakeMs((section) => sections.get(section)),
   }

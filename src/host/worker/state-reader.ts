@@ -68,6 +68,12 @@ export class StateReader {
     )
   }
 
+  /** The state of a worker that this host does not own. */
+  async readCopy(id: WorkerId): Promise<LoadedState | undefined> {
+    const loaded = await this.#load(id)
+    return loaded && withEpoch(loaded, loaded.epoch)
+  }
+
   async #load(id: WorkerId): Promise<Read | undefined> {
     const { store, classes } = this.#deps
     let large: Map<string, Uint8Array> | undefined

@@ -9,18 +9,13 @@ import type { WorkerClass } from '../../worker/worker.ts'
 import type { StandbyState } from '../moves/protocol/standby.ts'
 import { hasLeftovers, leftoversMail } from './alarms/leftovers.ts'
 import type { ClassLoader } from './class-loader.ts'
+import { earlySleepers } from './early-sleep.ts'
 import { Erasures } from './erasures.ts'
 import { fallAsleep, startMail } from './lifecycle-mail.ts'
 import { checkClassVersion } from './migrate.ts'
+import { tryMigration } from './migrate-copy.ts'
 import { type LoadedState, OpenWorker, type OpenWorkerDeps } from './open-worker.ts'
-import {
-  maySleepEarly,
-  type Sleeper,
-  Sleepers,
-  SleepWatch,
-  sleeperOf,
-  stateOf,
-} from './sleepers.ts'
+import { type Sleeper, Sleepers, SleepWatch, sleeperOf, stateOf } from './sleepers.ts'
 import { type LastTurn, StateReader } from './state-reader.ts'
 import { ActiveWorkers, HostWork } from './turns/meter.ts'
 
@@ -297,6 +292,18 @@ export class WorkerTable {
     })
   }
 
+  /** Nothing runs in a frozen worker, not even `start`, and `start` could bring a deleted worker back. */
+  mayStart(name: string): boolean {
+    const awake = this.awake.get(name)
+    return !awake?.frozen && (awake ?? this.#sleepers.get(name))?.isVacant === false
+  }
+
+  /** Throws if the code here cannot migrate the stored state of the worker. */
+  async tryMigration(id: WorkerId): Promise<void> {
+    const stored = await this.#reader.readCopy(id)
+    if (stored) await tryMigration(this.#deps.classes, id, stored)
+  }
+
   /** The test of the worker is over. If the worker is here, it resumes. */
   release(name: string): void {
     this.#testStarts.get(name)?.(new AriesError('ARIES_E_NOT_OWNER', `${name} did not arrive`))
@@ -342,12 +349,13 @@ export class WorkerTable {
   forgetSleepers({ keep, limit, except }: ForgetOrder): ForgottenSleeper[] {
     const { releasable } = this.#sleepers
     const soonMs = this.#deps.clock.wallMs() + WAKE_AHEAD_MS
+    const staying = new Set(except)
     const never = Number.MAX_SAFE_INTEGER
     const forgotten: ForgottenSleeper[] = []
     for (const { name, epoch, dueMs = never } of releasable) {
       if (releasable.size <= keep || forgotten.length >= limit) break
       const wakeMs = Math.ceil(Math.min(dueMs, this.#erasures.dueMs(name) ?? never))
-      if (wakeMs <= soonMs || this.#opening.has(name) || except.includes(name)) continue
+      if (wakeMs <= soonMs || this.#opening.has(name) || staying.has(name)) continue
       this.forgetSleeper(name)
       forgotten.push({ id: parseWorkerId(name), epoch, ...(wakeMs < never && { wakeMs }) })
     }
@@ -355,14 +363,9 @@ export class WorkerTable {
   }
 
   /** Memory is short, so idle workers fall asleep before their time. */
-  sleepEarly(): void {
-    const nowMs = this.#deps.clock.nowMs()
-    let left = EARLY_SLEEPERS_MAX
-    for (const worker of this.awake.values()) {
-      if (!maySleepEarly(worker, nowMs)) continue
-      this.#fallAsleep(worker)
-      if (--left === 0) return
-    }
+  sleepEarly(classBytesMin: number): void {
+    const workers = earlySleepers(this.awake.values(), this.#deps.clock.nowMs(), classBytesMin)
+    for (const worker of workers.slice(0, EARLY_SLEEPERS_MAX)) this.#fallAsleep(worker)
   }
 
   /** The node's incarnation is void. Drops every worker and opens no more. */

@@ -1,6 +1,6 @@
 import { workConcurrently } from '../../base/concurrency.ts'
 import { AriesError, ERRORS, type ErrorCode, toAriesError } from '../../base/errors.ts'
-import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
+import { formatWorkerId } from '../../base/identity.ts'
 import { sleep, type World } from '../../base/world.ts'
 import type { Mover } from '../placement/mover.ts'
 import type { HostProcess } from '../processes/host-process.ts'
@@ -10,8 +10,6 @@ import type { OpenEntry, OpenWorkers } from '../processes/open-workers.ts'
 /** How often a failed move is tried before the worker stays. */
 const TRIES_MAX = 5
 const RETRY_MS = 100
-/** How many workers of a class try the new code before it is blamed: one may have a problem of its own. */
-const CANARIES_MAX = 2
 /** Failures of `start` that the new code may have caused. */
 const CODE_FAULTS = new Set(['ARIES_E_WORKER_FAILED', 'ARIES_E_TIMEOUT', 'ARIES_E_NO_TARGET'])
 
@@ -58,15 +56,8 @@ export class DeployMoves {
    * Moves one worker of each class first. One that does not start goes back, and a second one tries. If that
    * fails too, the deploy stops and all go back. Returns how many run the new code in the end.
    */
-  async canaries(host: HostProcess, stop: Stop): Promise<number> {
-    const { hosts, open, mover } = this.#deps
-    // Nothing runs in a frozen worker, not even `start`, and `start` could bring a deleted worker back.
-    const mayStart = (id: WorkerId): boolean => {
-      const { frozen, vacant } = hosts.workers.get(formatWorkerId(id)) ?? {}
-      return !frozen && !vacant
-    }
-    const able = this.old(host.generation).filter(({ id }) => mover.isDeclared(id) && mayStart(id))
-    const classes = [...Map.groupBy(able, ({ id }) => id.class).values()]
+  async canaries(classes: OpenEntry[][], host: HostProcess, stop: Stop): Promise<number> {
+    const { hosts, open } = this.#deps
     const tried: OpenEntry[] = []
     await this.#each(
       () => classes.pop(),
@@ -131,7 +122,7 @@ export class DeployMoves {
   ): Promise<void> {
     let fault: string | undefined
     // The oldest workers first: their states have the longest history.
-    for (const worker of workers.slice(0, CANARIES_MAX)) {
+    for (const worker of workers) {
       if (stop.why !== undefined) return
       worker.host.staysWhenEmpty = true
       tried.push(worker)

@@ -1,22 +1,26 @@
 import { toAriesError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import { sleep } from '../../base/world.ts'
+import { keepsNode } from '../../config/classes.ts'
 import type { Project } from '../../config/project.ts'
+import type { Config } from '../../config/schema.ts'
 import { DEPLOYING, type DeployReport } from '../../wire/rpc.ts'
 import type { Releases } from '../ownership/releases.ts'
 import type { CodeImages } from '../processes/code-images.ts'
 import type { HostProcess } from '../processes/host-process.ts'
+import type { OpenEntry } from '../processes/open-workers.ts'
 import type { PoolProcess } from '../processes/pool-process.ts'
 import type { Pools } from '../processes/pools.ts'
+import { type CanariesDeps, findCanaries } from './canaries.ts'
 import { DeployMoves, type DeployMovesDeps, Stop } from './deploy-moves.ts'
-import { checkRollback, type RollbackDeps } from './rollback.ts'
+import { checkStoredStates, type StoredStatesDeps } from './stored-states.ts'
 
 /** How long a new host must survive with all workers before the old ones are ended. */
 const PROBATION_MS = 1_000
 /** How long an old process may take to finish its running requests. */
 const GRACE_MS = 30_000
 
-interface DeployDeps extends DeployMovesDeps, RollbackDeps {
+interface DeployDeps extends DeployMovesDeps, StoredStatesDeps, Pick<CanariesDeps, 'ownership'> {
   readonly pools: Pools
   readonly releases: Pick<Releases, 'finish'>
   readonly images: CodeImages
@@ -26,8 +30,8 @@ interface DeployDeps extends DeployMovesDeps, RollbackDeps {
 interface DeployInit {
   readonly node: string
   readonly project: () => Project | undefined
-  /** Names of the declared classes. */
-  readonly classes: () => Iterable<string>
+  readonly classes: () => Config['classes']
+  readonly copyTimeoutMs: () => number
   readonly concurrency: () => number
   /** How long the modules of all classes may take to load, in milliseconds. */
   readonly loadTimeoutMs: () => number
@@ -46,6 +50,10 @@ export class Deploy {
   #next: Promise<DeployReport> | undefined
   /** The highest generation that was requested. */
   #requestedGeneration = 0
+  /** What the trial of stored states has done, while it runs. */
+  #trialProgress: string | undefined
+  /** Names of the workers that must not be released during this deploy. */
+  readonly held = new Set<string>()
 
   constructor(deps: DeployDeps, init: DeployInit) {
     this.#deps = deps
@@ -56,6 +64,7 @@ export class Deploy {
   /** The note for `aries status` while a deploy runs. */
   get note(): string | undefined {
     if (this.#running === undefined) return undefined
+    if (this.#trialProgress) return `${DEPLOYING}, ${this.#trialProgress}`
     const { current } = this.#deps.hosts
     const left = current ? this.#moves.old(current.generation).length : 0
     return left === 0 ? DEPLOYING : `${DEPLOYING}, workers left with the old: ${left}`
@@ -66,23 +75,25 @@ export class Deploy {
   }
 
   /** Runs one deploy at a time. A call meanwhile gets the next one, because the code may have changed. */
-  run(generation: number): Promise<DeployReport> {
+  run(generation: number, ownStatesOnly = false): Promise<DeployReport> {
     this.#requestedGeneration = Math.max(this.#requestedGeneration, generation)
-    if (this.#running === undefined) return this.#begin()
-    const begin = (): Promise<DeployReport> => this.#begin()
+    if (this.#running === undefined) return this.#begin(ownStatesOnly)
+    const begin = (): Promise<DeployReport> => this.#begin(false)
     this.#next ??= this.#running.then(begin, begin)
     return this.#next
   }
 
-  #begin(): Promise<DeployReport> {
+  #begin(ownStatesOnly: boolean): Promise<DeployReport> {
     this.#next = undefined
-    this.#running = this.#run().finally(() => {
+    this.#trialProgress = undefined
+    this.#running = this.#run(ownStatesOnly).finally(() => {
+      this.held.clear()
       if (this.#next === undefined) this.#running = undefined
     })
     return this.#running
   }
 
-  async #run(): Promise<DeployReport> {
+  async #run(ownStatesOnly: boolean): Promise<DeployReport> {
     const { hosts, pools, images, world, log } = this.#deps
     const beganMs = world.clock.nowMs()
     // Where processes start on demand, there may be none.
@@ -90,10 +101,10 @@ export class Deploy {
     const generation = Math.max(this.#requestedGeneration, ...known.map((each) => each + 1))
     const stop = new Stop()
     let moved = 0
-    const started = await this.#start(generation, stop)
+    const started = await this.#start(generation, ownStatesOnly, stop)
     if (started) {
       const before = hosts.current
-      moved = await this.#moves.canaries(started.host, stop)
+      moved = await this.#moves.canaries(started.canaries, started.host, stop)
       if (stop.why === undefined) {
         hosts.promote(started.host)
         await this.#deps.releases.finish()
@@ -117,21 +128,53 @@ export class Deploy {
   /** Starts both processes with everything loaded. Undefined when that fails. */
   async #start(
     generation: number,
+    ownStatesOnly: boolean,
     stop: Stop,
-  ): Promise<{ host: HostProcess; pool: PoolProcess } | undefined> {
+  ): Promise<{ host: HostProcess; pool: PoolProcess; canaries: OpenEntry[][] } | undefined> {
     const { hosts, pools, images } = this.#deps
     let host: HostProcess | undefined
+    let pool: PoolProcess | undefined
     try {
       await images.bundle(generation, this.#init.project(), { isDeploy: true })
       host = await hosts.begin(generation, this.#init.loadTimeoutMs())
-      await checkRollback(this.#deps, host, this.#init.classes())
+      await this.#checkStoredStates(host, ownStatesOnly)
       await host.call('check-deploy')
-      return { host, pool: await pools.begin(generation) }
+      pool = await pools.begin(generation)
+      return { host, pool, canaries: await this.#findCanaries(generation) }
     } catch (error) {
       if (host) hosts.discard(host)
+      if (pool) pools.discard(pool)
       stop.because(toAriesError(error).message)
       return undefined
     }
+  }
+
+  async #checkStoredStates(next: HostProcess, ownStatesOnly: boolean): Promise<void> {
+    const { node, classes, concurrency, copyTimeoutMs } = this.#init
+    const check = { node, next, ownStatesOnly, held: this.held, concurrency: concurrency() }
+    for (const [name, { requestTimeoutMs }] of classes()) {
+      const onProgress = (tried: number): void => {
+        this.#trialProgress = `stored states of ${name} tried: ${tried}`
+      }
+      const timeoutMs = copyTimeoutMs() + requestTimeoutMs
+      await checkStoredStates(this.#deps, { ...check, timeoutMs, onProgress }, name)
+    }
+    this.#trialProgress = undefined
+  }
+
+  #findCanaries(generation: number): Promise<OpenEntry[][]> {
+    const classes = this.#init.classes()
+    const old = Map.groupBy(this.#moves.old(generation), ({ id }) => id.class)
+    return Promise.all(
+      Array.from(classes.keys(), (name) => {
+        const search = {
+          node: this.#init.node,
+          held: this.held,
+          keepsNode: keepsNode(classes, name),
+        }
+        return findCanaries(this.#deps, search, name, old.get(name) ?? [])
+      }),
+    )
   }
 
   #settle({ host, pool }: { host: HostProcess; pool: PoolProcess }): void {

@@ -24,6 +24,7 @@ import { OomGuard } from './oom-guard.ts'
 
 /** On a nearly full machine, the hosts collect their garbage whenever they have grown together by this part of the memory. */
 const GARBAGE_PART = 0.04
+const SLEEPY_CLASS_PART = 0.05
 /** A worker is isolated when it holds most of its host's memory, and at least this part of the limit. */
 const OVERSIZED_PART = 0.25
 /** The shares of the other workers are too high until the memory of an isolated one has been collected. */
@@ -43,6 +44,11 @@ interface MemoryGuardDeps {
   readonly clock: Clock
   /** See `Shortage`. */
   readonly isAwaited: () => boolean
+}
+
+/** A class that takes this much sleeps early. Any class does when workers would have to leave, and lose their fields anyway. */
+function sleepyClassBytes(use: MemoryUse): number {
+  return isAbove(USHER.above, use) ? 0 : SLEEPY_CLASS_PART * use.memoryBytesMax
 }
 
 function mib(bytes: number): number {
@@ -125,7 +131,7 @@ export class MemoryGuard {
       return
     }
     this.#short.add(host)
-    host.tell('sleep-early')
+    host.tell('sleep-early', { classBytesMin: Math.min(...short.map(sleepyClassBytes)) })
     const tight = short.find((use) => isAbove(USHER.below, use))
     if (!tight) return
     if (isAbove(USHER.below, heap)) host.tell('collect', this.#shortageOf(heap))

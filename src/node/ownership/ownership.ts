@@ -3,6 +3,7 @@ import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
 import { limitError, limitReached } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
 import { sleep, type World } from '../../base/world.ts'
+import { keepsNode } from '../../config/classes.ts'
 import type { Config } from '../../config/schema.ts'
 import type { Membership } from '../../gossip/types.ts'
 import type { LastTurn } from '../../host/worker/state-reader.ts'
@@ -63,7 +64,7 @@ interface Suspect {
   readonly epoch: number
 }
 
-type LastOwner = Pick<OwnerRecord, 'node' | 'incarnation' | 'epoch' | 'ownerActive'>
+type LastOwner = Pick<OwnerRecord, 'node' | 'incarnation' | 'host' | 'epoch' | 'ownerActive'>
 
 interface OwnershipInit extends EvictionsInit {
   /** The address at which others reach the host process. */
@@ -71,7 +72,7 @@ interface OwnershipInit extends EvictionsInit {
   /** Holds the incarnation of this node, 0 while it may own no workers. */
   readonly lease: Pick<Lease, 'incarnation' | 'trouble'>
   /** Why this node does not accept the worker now. Undefined: it does. */
-  readonly refusal: (id: WorkerId) => string | undefined
+  readonly refusal: (id: WorkerId, isReturning: boolean) => string | undefined
   readonly classes: () => Config['classes']
 }
 
@@ -111,10 +112,16 @@ export class Ownership {
     return this.#resolving.get(name) ?? this.#share(name, this.#resolve(id, suspect))
   }
 
-  /** Opens a released worker that will soon have an alarm or something to erase. */
-  wake(id: WorkerId): Promise<OwnerAddress> {
+  /** Opens a released worker without starting it: for a coming alarm, an erasure, or the command of an operator. */
+  wake(id: WorkerId, isCommand = false): Promise<OwnerAddress> {
     const name = formatWorkerId(id)
-    return this.#resolving.get(name) ?? this.#share(name, this.#resolve(id, undefined, true))
+    const how = { startsLazily: true, isCommand }
+    return this.#resolving.get(name) ?? this.#share(name, this.#resolve(id, undefined, how))
+  }
+
+  /** The names of the workers that are being opened here. */
+  openingWorkers(): Iterable<string> {
+    return this.#opening.keys()
   }
 
   isOpening(id: WorkerId): boolean {
@@ -167,7 +174,7 @@ export class Ownership {
   async #resolve(
     id: WorkerId,
     suspect: Suspect | undefined,
-    startsLazily = false,
+    how = { startsLazily: false, isCommand: false },
   ): Promise<OwnerAddress> {
     if (this.#init.lease.incarnation === 0) throw this.#cannotSearch()
     const { clock } = this.#deps.world
@@ -176,7 +183,7 @@ export class Ownership {
       refused: new Map(),
       tooOld: new Map(),
       unregisteredSinceMs: new Map(),
-      startsLazily,
+      ...how,
     }
     let last: unknown
     let presumed = this.#presumed(suspect)
@@ -209,7 +216,7 @@ export class Ownership {
     if (member?.state !== 'unreachable' || member.meta.incarnation === 0) return undefined
     const { incarnation } = member.meta
     const ownerActive = !this.evictions.hasEvicted(member.id, incarnation)
-    return { ...suspect!, incarnation, ownerActive }
+    return { ...suspect!, incarnation, host: 0, ownerActive }
   }
 
   /** True while the record's owner may still be serving. Evicts the owner when it is dead. */
@@ -262,11 +269,7 @@ export class Ownership {
   ): Promise<OwnerAddress> {
     const { refused, startsLazily } = search
     await this.#deps.placer.prepare(id)
-    const isFailover = record !== undefined && !isReleased(record)
-    const decision =
-      isFailover && handOver === undefined
-        ? this.#deps.placer.failover(id, record.node, refused)
-        : this.#deps.placer.place(id, isFailover ? 'failover' : 'create', refused)
+    const decision = this.#decide(id, record, search, handOver !== undefined)
     if (decision.chosen === undefined) {
       if (isExcludedByOperator(decision)) {
         if (isAtPerNodeMax(decision))
@@ -292,13 +295,31 @@ export class Ownership {
     }
     const order = handOver === undefined ? { fromEpoch: record?.epoch ?? 0 } : { handOver }
     try {
-      const owner = await this.activateAt(id, decision, { ...order, startsLazily }, refused)
+      const how = { ...order, startsLazily, isReturning: decision.why === 'return' }
+      const owner = await this.activateAt(id, decision, how, refused)
       this.memoryWait.onPlaced()
       return owner
     } catch (error) {
       if (isClassOlder(error)) search.tooOld.set(decision.chosen, error)
       throw error
     }
+  }
+
+  #decide(
+    id: WorkerId,
+    record: LastOwner | undefined,
+    { refused, isCommand }: Search,
+    isHandedOver: boolean,
+  ): Decision {
+    const { placer } = this.#deps
+    if (!record) return placer.place(id, 'create', refused)
+    if (isReleased(record)) {
+      const returns = isCommand || keepsNode(this.#init.classes(), id.class)
+      return placer.placeReleased(id, record, returns, refused)
+    }
+    return isHandedOver
+      ? placer.place(id, 'failover', refused)
+      : placer.failover(id, record.node, refused)
   }
 
   /** Has the chosen node claim and open the worker. Adds the node to `refused` when it refuses. */
@@ -363,7 +384,7 @@ export class Ownership {
     const { isFull, count } = this.#deps.open
     if (isFull)
       throw limitError('fixed.openWorkers', 'ARIES_E_NO_TARGET', `this node has ${count} workers`)
-    const { decision, startsLazily } = order
+    const { decision, startsLazily, isReturning = false } = order
     // The caller has just read the record. If it is out of date, the claim fails.
     const record = order.fromEpoch === undefined ? await this.#deps.store.owner(id) : undefined
     const fromEpoch = order.fromEpoch ?? record?.epoch ?? 0
@@ -371,7 +392,7 @@ export class Ownership {
     const given = record !== undefined && record.epoch === order.handOver
     if (record?.ownerActive && !owned && !given) throw notOwner(id, record.node)
     // The workers that this incarnation already owns open here while it drains, too.
-    const refusal = owned ? undefined : this.#init.refusal(id)
+    const refusal = owned ? undefined : this.#init.refusal(id, isReturning)
     if (refusal) throw noTarget(refusal)
     const host = await this.#hostFor(id, owned)
     const mode = given ? 'handover' : 'takeover'
@@ -394,7 +415,8 @@ export class Ownership {
       { worker: formatWorkerId(id), epoch, host: host.id, claimMs, openMs },
       'opened',
     )
-    if (fromEpoch > 0 && mode === 'takeover' && epoch > fromEpoch && decision?.why !== 'create') {
+    const wasReleased = isReturning || startsLazily || decision?.why === 'create'
+    if (fromEpoch > 0 && mode === 'takeover' && epoch > fromEpoch && !wasReleased) {
       this.times.add('claim', claimMs)
       this.times.add('open', openMs)
     }

@@ -1,4 +1,4 @@
-import type { WorkerId } from '../../base/identity.ts'
+import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
 import type { Logger } from '../../base/log.ts'
 import type { Release, Store } from '../../store/store.ts'
 import type { HostProcess } from '../processes/host-process.ts'
@@ -9,6 +9,8 @@ import type { OpenWorkers } from '../processes/open-workers.ts'
 const BATCH_MAX = 500
 /** A drain or a deploy moves this many sleepers. The others are released, which is far quicker. */
 export const MOVED_SLEEPERS_MAX = 100
+/** Most workers that are kept because an operator has moved them here. */
+const KEPT_MAX = 1_000
 
 interface ReleasesDeps {
   readonly store: Pick<Store, 'release'>
@@ -23,8 +25,11 @@ interface ReleasesInit {
   readonly incarnation: () => number
   /** How many sleepers the process may keep now. */
   readonly sleepersMax: (host: HostProcess) => number
-  /** The names of the workers that are being moved. */
-  readonly moving: () => Iterable<string>
+  /**
+   * The names of the workers that are being moved, opened or tried. The news that one is open could otherwise be handled
+   * after the news of its release, and the node would send requests to a host that does not have it.
+   */
+  readonly inUse: () => Iterable<string>
   readonly isOpening: (id: WorkerId) => boolean
 }
 
@@ -39,12 +44,21 @@ export class Releases {
   readonly #running = new Map<HostProcess, Promise<void>>()
   /** Batches that the store may not have applied. No further worker is forgotten until it has. */
   readonly #unconfirmed: (readonly Release[])[] = []
+  readonly #kept = new Set<string>()
   /** Workers released since the start. */
   count = 0
 
   constructor(deps: ReleasesDeps, init: ReleasesInit) {
     this.#deps = deps
     this.#init = init
+  }
+
+  /** An operator moves the worker here. After a release, it would be placed by cost again. */
+  keep(id: WorkerId): void {
+    const name = formatWorkerId(id)
+    this.#kept.delete(name)
+    this.#kept.add(name)
+    if (this.#kept.size > KEPT_MAX) this.#kept.delete(this.#kept.values().next().value!)
   }
 
   /** Begins to release the sleepers that the processes may not keep. Cheap to call often. */
@@ -88,10 +102,10 @@ export class Releases {
 
   async #forget(host: HostProcess): Promise<Release[]> {
     const { open } = this.#deps
-    const { node, sleepersMax, moving, isOpening } = this.#init
+    const { node, sleepersMax, inUse, isOpening } = this.#init
     const incarnation = this.#init.incarnation()
     if (incarnation === 0) return []
-    const order = { keep: sleepersMax(host), limit: BATCH_MAX, except: [...moving()] }
+    const order = { keep: sleepersMax(host), limit: BATCH_MAX, except: [...inUse(), ...this.#kept] }
     const releases: Release[] = []
     for (const sleeper of await host.call('forget-sleepers', order)) {
       const { id, epoch } = sleeper

@@ -11,6 +11,8 @@ export interface Search {
   readonly unregisteredSinceMs: Map<number, number>
   /** See `OpenOrder`. */
   readonly startsLazily: boolean
+  /** An operator asks for the worker, and expects it on its last node. */
+  readonly isCommand: boolean
 }
 
 /** No node has a class that could open the worker, so a retry does not help. */

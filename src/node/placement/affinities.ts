@@ -4,7 +4,8 @@ import type { ClassConfig, Config, Near } from '../../config/schema.ts'
 import type { LoadVector, Membership } from '../../gossip/types.ts'
 import type { WorkerFigures } from '../../host/control/child-ipc.ts'
 import type { Affinity, Traffic } from '../../placement/types.ts'
-import type { Store } from '../../store/store.ts'
+import { wasReleasedBy } from '../../store/released.ts'
+import type { OwnerRecord, Store } from '../../store/store.ts'
 import type { OpenWorkers } from '../processes/open-workers.ts'
 
 /** For how long the owner of another worker is taken as known, and for how many workers. */
@@ -110,7 +111,7 @@ export class Affinities {
     const neighbour = this.#neighbourOf(id)!
     if (this.#deps.open.has(neighbour)) return [this.#init.node]
     const node = this.#owners.get(formatWorkerId(neighbour))?.node
-    return node === undefined || node === this.#init.node ? [] : [node]
+    return node === undefined ? [] : [node]
   }
 
   /** The worker that this one should be near. */
@@ -131,7 +132,12 @@ export class Affinities {
     // Prevents concurrent requests, and an immediate retry when the store does not answer.
     this.#setOwner(name, this.#owners.get(name)?.node)
     const record = await this.#deps.store.owner(neighbour).catch(() => undefined)
-    if (record) this.#setOwner(name, record.ownerActive ? record.node : undefined)
+    if (record) this.#setOwner(name, record.ownerActive ? record.node : this.lastNodeOf(record))
+  }
+
+  /** The node that has released the worker. */
+  lastNodeOf(record: Pick<OwnerRecord, 'incarnation' | 'host'>): string | undefined {
+    return this.#deps.membership.members().find(({ id }) => wasReleasedBy(record, id))?.id
   }
 
   #setOwner(name: string, node: string | undefined): void {

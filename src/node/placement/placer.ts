@@ -6,6 +6,7 @@ import { choose } from '../../placement/choose.ts'
 import { WORKER_DEMAND, withDemand } from '../../placement/cost.ts'
 import type { SentWork, Work } from '../../placement/sent-work.ts'
 import type { Candidate, Decision, Demand } from '../../placement/types.ts'
+import type { OwnerRecord } from '../../store/store.ts'
 import type { HostAddress } from '../../wire/headers.ts'
 import type { MoveReport } from '../../wire/rpc.ts'
 import type { Affinities, UnreportedWorkers } from './affinities.ts'
@@ -193,6 +194,30 @@ export class Placer {
       id,
       standby === undefined ? decision : { ...decision, why: 'standby', chosen: standby },
     )
+  }
+
+  /**
+   * Like `place`, for a released worker. It returns to its last node where a sleeper would have stayed: if `keepsNode`, on
+   * a cordoned node, and on a draining one if no other takes it.
+   */
+  placeReleased(
+    id: WorkerId,
+    record: Pick<OwnerRecord, 'incarnation' | 'host'>,
+    keepsNode: boolean,
+    refused: Refusals,
+  ): Decision {
+    const { affinities } = this.#deps
+    const decision = this.#decide(id, 'create', refused)
+    const last = affinities.lastNodeOf(record)
+    if (last === undefined || refused.has(last) || affinities.of(id)?.whyNot?.(last)) {
+      return this.#countSent(id, decision)
+    }
+    const exclusion = this.exclusion(last)
+    const returns =
+      (exclusion === undefined && keepsNode) ||
+      exclusion === 'cordoned' ||
+      (exclusion === 'draining' && isExcludedByOperator(decision))
+    return this.#countSent(id, returns ? { ...decision, why: 'return', chosen: last } : decision)
   }
 
   /** The hosts of other nodes that may accept workers now; see `rendezvous`. */

@@ -2,11 +2,13 @@
  * The store of the simulated cluster: an in-memory implementation of `src/store/store.ts`. Each
  * process has its own connection, on which calls and responses can be delayed, lost or reordered.
  */
+
 import { AriesError } from '../../../src/base/errors.ts'
 import { formatWorkerId, type WorkerId } from '../../../src/base/identity.ts'
 import type { VirtualClock } from '../../../src/base/virtual-clock.ts'
 import type { Random } from '../../../src/base/world.ts'
 import { claimRefusal, refusedClaim } from '../../../src/store/common.ts'
+import { lastNodeHash } from '../../../src/store/released.ts'
 import { ALARM_SECTION, decodeAlarm } from '../../../src/store/sections.ts'
 import type {
   ClaimRequest,
@@ -244,7 +246,13 @@ export class VirtualStore {
     for (const { id, epoch, node, incarnation, wakeMs } of releases) {
       const row = this.workers.get(formatWorkerId(id))
       if (row?.epoch !== epoch || row.node !== node || row.incarnation !== incarnation) continue
-      Object.assign(row, { node: '', incarnation: 0, host: 0, epoch: epoch + 1, wakeMs })
+      Object.assign(row, {
+        node: '',
+        incarnation: 0,
+        host: lastNodeHash(node),
+        epoch: epoch + 1,
+        wakeMs,
+      })
       this.#deps.watcher.released(id, row.epoch)
     }
   }

@@ -1,6 +1,6 @@
 import type { DatabaseSync, StatementSync } from 'node:sqlite'
 import { claimRefusal, LAST_EPOCH, refusedClaim, TEST_SECTION_BYTES } from '../../common.ts'
-import { wakeText } from '../../released.ts'
+import { lastNodeHash, wakeText } from '../../released.ts'
 import type {
   ClaimRequest,
   ClaimResult,
@@ -70,7 +70,7 @@ export class Writes {
        WHERE class = ? AND key = ?`,
     )
     this.#release = db.prepare(
-      `UPDATE aries_workers SET epoch = epoch + 1, node = ?, incarnation = 0, host = 0
+      `UPDATE aries_workers SET epoch = epoch + 1, node = ?, incarnation = 0, host = ?
        WHERE class = ? AND key = ? AND epoch = ? AND node = ? AND incarnation = ?`,
     )
     this.#turns = db.prepare(
@@ -190,7 +190,15 @@ export class Writes {
 
   release(releases: readonly Release[]): void {
     for (const { id, epoch, node, incarnation, wakeMs } of releases) {
-      this.#release.run(wakeText(wakeMs), id.class, id.key, epoch, node, incarnation)
+      this.#release.run(
+        wakeText(wakeMs),
+        lastNodeHash(node),
+        id.class,
+        id.key,
+        epoch,
+        node,
+        incarnation,
+      )
     }
   }
 

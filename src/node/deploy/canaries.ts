@@ -1,0 +1,59 @@
+/** Chooses the workers that try new code first. */
+import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
+import { isReleased, wasReleasedBy } from '../../store/released.ts'
+import type { Store } from '../../store/store.ts'
+import type { Ownership } from '../ownership/ownership.ts'
+import type { OpenEntry, OpenWorkers } from '../processes/open-workers.ts'
+
+/** How many workers of a class try the new code before it is blamed: one may have a problem of its own. */
+const CANARIES_MAX = 2
+/** Bounds of the search among released workers, which keep a deploy quick: records read, and workers opened. */
+const SEARCH_MAX = { records: 1_000, opened: 100 }
+
+export interface CanariesDeps {
+  readonly open: OpenWorkers
+  readonly store: Pick<Store, 'workers'>
+  readonly ownership: Pick<Ownership, 'activate'>
+}
+
+interface CanarySearch {
+  readonly node: string
+  /** Whether a released worker of the class opens only on its last node. */
+  readonly keepsNode: boolean
+  /** Collects the canaries, which must not be released before their trial. */
+  readonly held: Set<string>
+}
+
+/** `old`: the open workers of the class, oldest first. If they are too few, released ones are opened with the old code. */
+export async function findCanaries(
+  { open, store, ownership }: CanariesDeps,
+  { node, keepsNode, held }: CanarySearch,
+  className: string,
+  old: readonly OpenEntry[],
+): Promise<OpenEntry[]> {
+  const found: OpenEntry[] = []
+  const isEnoughWith = async (id: WorkerId): Promise<boolean> => {
+    held.add(formatWorkerId(id))
+    const entry = open.get(id)
+    if (entry && (await entry.host.call('may-start', { id }).catch(() => false))) found.push(entry)
+    return found.length === CANARIES_MAX
+  }
+  for (const { id } of old) if (await isEnoughWith(id)) return found
+  // Tasks can be deployed while the store is away.
+  const records = await store
+    .workers({ class: className, limit: SEARCH_MAX.records })
+    .catch(() => [])
+  const { own = [], others = [] } = Object.groupBy(records.filter(isReleased), (record) =>
+    wasReleasedBy(record, node) ? 'own' : 'others',
+  )
+  const released = keepsNode ? own : [...own, ...others]
+  for (const record of released.slice(0, SEARCH_MAX.opened)) {
+    const { id, epoch: fromEpoch } = record
+    const order = { fromEpoch, startsLazily: true, isReturning: wasReleasedBy(record, node) }
+    held.add(formatWorkerId(id))
+    // A request may have opened it elsewhere, or this node does not take it.
+    await ownership.activate(id, order).catch(() => undefined)
+    if (await isEnoughWith(id)) break
+  }
+  return found
+}
