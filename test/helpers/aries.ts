@@ -4,6 +4,13 @@ import { fileURLToPath } from 'node:url'
 
 export const MAIN = fileURLToPath(new URL('../../src/cli/bin.js', import.meta.url))
 
+const SHORT_MEMORY = fileURLToPath(new URL('./short-memory.cjs', import.meta.url))
+/** Whether all hosts seem short of memory, so that every sleeper is released. */
+export const IS_MEMORY_SHORT = process.env['ARIES_TEST_SHORT_MEMORY'] === '1'
+/** The options of a test that counts the sleepers of a node, or fills its heap by itself. */
+export const NEEDS_FREE_MEMORY = { skip: IS_MEMORY_SHORT && 'needs a node with free memory' }
+const PRELOAD = IS_MEMORY_SHORT && { NODE_OPTIONS: `--require ${JSON.stringify(SHORT_MEMORY)}` }
+
 export interface Outcome {
   readonly code: number | null
   readonly stdout: string
@@ -18,13 +25,13 @@ export interface RunOptions {
 /** The environment without what tap passes on to children. */
 export function cleanEnv(env: Record<string, string> = {}): NodeJS.ProcessEnv {
   const { PATH, HOME, ARIES_WARM_UP } = process.env
-  return { PATH, HOME, ARIES_WARM_UP, ...env }
+  return { PATH, HOME, ARIES_WARM_UP, ...PRELOAD, ...env }
 }
 
 /** The environment of the test for a member, which heeds `ARIES_SOCKETS`, but gets no hooks of tap and no key. */
 export function inheritedEnv(): NodeJS.ProcessEnv {
   const { NODE_OPTIONS: _hooks, ARIES_CLUSTER_KEY: _key, ...env } = process.env
-  return env
+  return { ...env, ...PRELOAD }
 }
 
 export interface RunningCommand {

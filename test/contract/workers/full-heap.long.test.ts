@@ -1,6 +1,7 @@
 /** Workers that fill the heap of their host. */
 import t, { type Test } from 'tap'
 import type { WorkerDetail } from '../../helpers/admin.ts'
+import { NEEDS_FREE_MEMORY } from '../../helpers/aries.ts'
 import { Scripted } from '../../helpers/scripted.ts'
 import { eventually, type RemoteWorker, ScriptedCluster } from '../../helpers/scripted-cluster.ts'
 import { until } from '../../helpers/until.ts'
@@ -73,6 +74,7 @@ t.test('a node alone', async (t) => {
 
 t.test(
   'a full cluster refuses new workers and serves the others, until a node has room',
+  NEEDS_FREE_MEMORY,
   async (t) => {
     const app = await start(t, 2)
     const { cluster } = app

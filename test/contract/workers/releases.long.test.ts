@@ -1,6 +1,7 @@
 /** Sleeping workers that their node releases. */
 import t from 'tap'
 import type { DrainReport } from '../../helpers/admin.ts'
+import { NEEDS_FREE_MEMORY } from '../../helpers/aries.ts'
 import { Scripted } from '../../helpers/scripted.ts'
 import { type RemoteWorker, ScriptedCluster } from '../../helpers/scripted-cluster.ts'
 import { until } from '../../helpers/until.ts'
@@ -105,6 +106,7 @@ t.test('a node that keeps no sleepers', async (t) => {
 
 t.test(
   'a deploy, a drain and a failover release sleepers instead of moving all of them',
+  NEEDS_FREE_MEMORY,
   async (t) => {
     const count = 600
     const app = await ScriptedCluster.start(t, {

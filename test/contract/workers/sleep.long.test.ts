@@ -2,6 +2,7 @@
 import { readFileSync, writeFileSync } from 'node:fs'
 import t from 'tap'
 import { parse, stringify } from 'yaml'
+import { IS_MEMORY_SHORT } from '../../helpers/aries.ts'
 import { note, Scripted, wait } from '../../helpers/scripted.ts'
 import { type RemoteWorker, ScriptedCluster } from '../../helpers/scripted-cluster.ts'
 import { until } from '../../helpers/until.ts'
@@ -78,6 +79,7 @@ for (const bytes of [0, 50_000]) {
     ])
     t.same([again.body, again.headers.get('idempotent-replayed')], ['1', 'true'])
     t.same(seen, { running: 1, isOld: false, rows: 1 })
+    if (IS_MEMORY_SHORT) return
     t.equal((await worker.info()).epoch, epoch, 'the node has owned it all the time')
   })
 
@@ -90,6 +92,7 @@ for (const bytes of [0, 50_000]) {
     await worker.stores('alarm', 1)
     await sleeps(worker)
     const guest = await worker.connect()
+    await worker.shows('sessions', 1)
     await another()
     t.equal((await worker.info()).asleep, false, 'it stays awake for its client')
     guest.say('hello')
