@@ -22,6 +22,9 @@ encryption: required
 # postgres://user:password@host/db
 store: ${ARIES_STORE:-sqlite:../data/aries.db}
 
+# Workers use as many cores as their load needs.
+host: { processes: auto }
+
 # Addresses where the fronts accept clients.
 listeners:
   - { http: 127.0.0.1:8080 }

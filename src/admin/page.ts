@@ -16,6 +16,7 @@ import type { StoredState } from '../wire/stored.ts'
 import { addressRows } from './address-info.ts'
 import type { ClusterInfo, ClusterMember, FrontInfo } from './api.ts'
 import type { ClusterView } from './cluster-view.ts'
+import { HOST_TITLES, hostRows } from './host-rows.ts'
 import { Html, html, right, table } from './html.ts'
 import { LATENCY_TARGET_TITLES, latencyTargetRows } from './latency-target-rows.ts'
 import { LIVE, STYLE } from './page-assets.ts'
@@ -150,6 +151,11 @@ function chip(worker: WorkerInfo): Html {
   const sign = createHash('sha256').update(name).digest('hex').slice(0, 16)
   const heat = Math.min(1, worker.cpuShare).toFixed(2)
   return html`<a class="worker" href="${linkTo(name)}" data-place="${name}@${worker.node}" style="--heat:${heat};view-transition-name:w${sign}">${name} <small>${worker.requestsPerSecond.toFixed(0)}/s</small></a>`
+}
+
+function hostTable({ statuses }: PageData): Html | undefined {
+  const rows = hostRows(statuses).map((row) => row.map((text, i) => (i > 0 ? right(text) : text)))
+  return rows.length === 0 ? undefined : html`<h2>Host processes</h2>${table(HOST_TITLES, rows)}`
 }
 
 function frontTable({ cluster, fronts }: PageData): Html {
@@ -333,6 +339,7 @@ const SECTIONS = [
   latencyTargetTable,
   routeTable,
   targetTable,
+  hostTable,
   workerTable,
 ]
 

@@ -143,15 +143,22 @@ export function moveText(report: MoveReport): string {
   const phases = report.phases.map(({ name: phase, ms }) => `${phase} ${milliseconds(ms)}`)
   const carried = `${count(report.sessions, 'session')}, ${count(report.carried, 'waiting request')}`
   return [
-    // A deploy moves workers within a node.
+    // A deploy or the balancing of hosts moves workers within a node.
     from === to
-      ? `${name} moved to a newer process of ${to}`
+      ? `${name} moved to ${report.isForBalance ? 'another' : 'a newer'} process of ${to}`
       : `${name} moved from ${from} to ${to}`,
     `  epoch    ${fromEpoch} to ${toEpoch}`,
     `  carried  ${bytes(report.bytes)}, ${carried}`,
     `  phases   ${phases.join(', ')}`,
     `  stall    ${milliseconds(report.stallMs)}, including ${milliseconds(report.commitMs)} for the store`,
   ].join('\n')
+}
+
+/** No column while the workers of each node share one host. */
+export function hostColumn(workers: readonly WorkerInfo[]): Column<WorkerInfo>[] {
+  const lastHosts = new Map(workers.map(({ node, host }) => [node, host]))
+  const isShown = workers.some(({ node, host }) => host !== lastHosts.get(node))
+  return isShown ? [{ title: 'HOST', right: true, cell: ({ host }) => host ?? '-' }] : []
 }
 
 export function workerNotes(worker: WorkerInfo): string[] {

@@ -38,6 +38,7 @@ export const SHARED_FILES: Readonly<Record<string, string>> = {
 export const PROJECT_FILES: Readonly<Record<string, string>> = {
   'config/aries.yaml': `store: sqlite:../data/aries.db
 encryption: required
+host: { processes: auto }
 listeners:
   - { http: 127.0.0.1:8080 }
 routes:
@@ -88,6 +89,7 @@ test('clients receive each visit', async () => {
 export const CLUSTER_FILES: Readonly<Record<string, string>> = {
   'config/aries.yaml': `${PROJECT_SETTING}: ..
 store: sqlite:../.aries/aries.db
+host: { processes: auto }
 listeners:
   - { http: 127.0.0.1:8080 }
 `,

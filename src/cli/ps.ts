@@ -1,4 +1,13 @@
-import { age, bytes, type Column, count, percent, table, workerNotes } from '../admin/text.ts'
+import {
+  age,
+  bytes,
+  type Column,
+  count,
+  hostColumn,
+  percent,
+  table,
+  workerNotes,
+} from '../admin/text.ts'
 import { formatWorkerId, type WorkerId } from '../base/identity.ts'
 import type { WorkerInfo, WorkerOrder } from '../wire/rpc.ts'
 import { gathering } from './admin/client.ts'
@@ -45,7 +54,8 @@ export async function ps(options: PsOptions): Promise<void> {
   const differ = new Set(workers.map(({ generation }) => generation)).size > 1
   const noteOf = (worker: WorkerInfo): string =>
     [...(differ ? [`generation ${worker.generation}`] : []), ...workerNotes(worker)].join('; ')
-  if (workers.length > 0) print(table([...COLUMNS, { title: 'NOTE', cell: noteOf }], workers))
+  if (workers.length > 0)
+    print(table([...COLUMNS, ...hostColumn(workers), { title: 'NOTE', cell: noteOf }], workers))
   // The counts in the member list may be slightly older than the list of workers.
   const more = members.reduce((sum, member) => sum + member.workers, 0) - workers.length
   if (workers.length === limit && more > 0) {

@@ -26,8 +26,10 @@ export interface LoadVector {
   readonly cpu: number
   /** Available cores (cgroup-aware), times `speed`. */
   readonly cpuCapacity: number
-  /** Utilisation of the event loop that its workers run on, 0 to 1. */
+  /** Utilisation of the event loops that its workers can run on, from 0 to `loops`. */
   readonly loop: number
+  /** Default 1, as gossip always has it: see `withLoops`. */
+  readonly loops?: number
   /** Memory in use and its limit: of the machine or cgroup, or of the workers' heap if that is fuller. */
   readonly memoryBytes: number
   readonly memoryBytesMax: number

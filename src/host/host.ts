@@ -206,6 +206,7 @@ export class Host {
       server: this.#server,
       moves: this.#moves,
       feeds: this.#feeds,
+      hasSiblings: limits.processes !== 1,
       clock,
     })
     controlLoop.serve(this.methods)

@@ -61,7 +61,11 @@ async function start(setup: HostSetup): Promise<void> {
   try {
     const beside = entryUrl('host/blocked-thread.ts')
     const refusal = async (): Promise<string> => 'the node already has it open'
-    const store = await openStore({ log, beside }, setup.store, refusal)
+    const store = await openStore(
+      { log, beside, connectionsMax: setup.storeConnections },
+      setup.store,
+      refusal,
+    )
     store.onTrouble?.((trouble) => controlLoop.tell('store-trouble', { trouble }))
     const memoryReclaimer = new MemoryReclaimer(collector())
     host = new Host(

@@ -28,6 +28,8 @@ interface StatsDeps {
   readonly moves: Moves
   readonly feeds: StandbyFeeds
   readonly clock: Clock
+  /** The node may run several shared hosts. */
+  readonly hasSiblings: boolean
 }
 
 /** Collects the statistics of the host. Rates cover the time since the last sample. */
@@ -57,7 +59,7 @@ export class StatsSampler {
     this.#lastLoop = performance.eventLoopUtilization()
     this.#lastBytes = bytes
     return {
-      changed: this.#changed(nowMs, this.#deps.table.work.rates(cpuMs)),
+      changed: this.#changed(nowMs, this.#deps.table.work.rates(cpuMs, loop * elapsedMs)),
       ...this.#deps.table.counts,
       cpu: cpuMs / elapsedMs,
       loop,
@@ -120,6 +122,7 @@ export class StatsSampler {
       sections: state.sections.size,
       requestsPerSecond: meter.requestsPerSecond,
       cpuShare: meter.cpuShare,
+      ...(this.#deps.hasSiblings ? { loopShare: meter.loopShare } : {}),
       ioBytesPerSecond: meter.ioBytesPerSecond,
       allocatedBytes: Math.round(meter.allocatedBytes),
       ageMs: Math.round(nowMs - meter.openedMs),

@@ -195,7 +195,7 @@ export class Node {
         lease.trouble === undefined &&
         writeTest.refusal === undefined &&
         children.notes.length === 0 &&
-        watch.note === undefined &&
+        (watch.note === undefined || children.hosts.hasRespondingSibling) &&
         minority === undefined &&
         !hasOtherMap,
       notes: [
@@ -206,6 +206,7 @@ export class Node {
         ...children.unloaded,
         watch.note,
         this.#parts.memory.note,
+        this.#parts.scaler.note,
         deploy.note,
         admission.draining && 'draining',
         admission.cordoned && 'cordoned',

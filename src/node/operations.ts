@@ -212,6 +212,7 @@ export function workerInfo(deps: CallDeps, { id, epoch, host }: OpenEntry): Work
     epoch,
     node: deps.node.id,
     generation,
+    ...(deps.children.hosts.max > 1 && { host: host.id }),
     ...held,
   }
 }

@@ -1,6 +1,7 @@
 import { warmsUp } from '../base/warm-up.ts'
 import { hasStandby, longestTurnMs, mayStandBy } from '../config/classes.ts'
 import type { Config } from '../config/schema.ts'
+import { portsOf } from '../config/text/places.ts'
 import { listKeys } from '../host/calls/key-lists.ts'
 import type { StoreTrouble } from '../store/store.ts'
 import { Admission } from './admission.ts'
@@ -21,10 +22,13 @@ import { Takeover } from './ownership/takeover.ts'
 import { WriteTest } from './ownership/write-test.ts'
 import { Affinities, UnreportedWorkers } from './placement/affinities.ts'
 import { Balancer } from './placement/balancer.ts'
+import { HostBalancer } from './placement/host-balancer.ts'
+import { HostScaler } from './placement/host-scaler.ts'
 import { Mover } from './placement/mover.ts'
 import { Placer } from './placement/placer.ts'
 import { PrintedLines } from './printed-lines.ts'
 import { Children } from './processes/children.ts'
+import { storeConnectionsOf } from './processes/host-room.ts'
 import { HostWatch } from './processes/host-watch.ts'
 import { OpenWorkers } from './processes/open-workers.ts'
 import { WorkerTracker } from './worker-tracker.ts'
@@ -114,17 +118,19 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
         (longestTurnMs(classes().values()) || started.host.requestTimeoutMs),
     },
   )
-  const load = new LoadReporter(
+  const load: LoadReporter = new LoadReporter(
     { pools, hosts, gossip, open, log, world },
     {
       speed: entry.speed,
       isDev: init.isDev,
+      loops: () => scaler.loops,
       guardMemory: (machine) => memory.round(machine),
       beforeReport: (intervalMs) => {
         watch.round(intervalMs)
         refreshStandbyHosts()
         hosts.closeSleepers()
         releases.round()
+        void scaler.fill()
       },
     },
   )
@@ -216,12 +222,15 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
         if (host.generation > hosts.generation) return Number.POSITIVE_INFINITY
         if (memory.isShort(host)) return 0
         const fitting = memory.sleepersThatFit(host)
-        const spills = fitting < started.host.sleepersMax && placer.standbyHosts().length > 0
-        const sleepersMax = spills ? fitting : started.host.sleepersMax
+        const share = Math.ceil(started.host.sleepersMax / Math.max(1, hosts.siblings().length))
+        const spills = fitting < share && placer.standbyHosts().length > 0
+        const sleepersMax = spills ? fitting : share
         // The last node goes on serving its workers while it drains.
         const isDrained = admission.draining && placer.standbyHosts().length > 0
         const isEmptied =
-          isDrained || (deploy.running && host.generation < (hosts.current?.generation ?? 0))
+          isDrained ||
+          host.isEmptying ||
+          (deploy.running && host.generation < (hosts.current?.generation ?? 0))
         return isEmptied ? Math.min(sleepersMax, MOVED_SLEEPERS_MAX) : sleepersMax
       },
       inUse: () => [...mover.movingWorkers(), ...ownership.openingWorkers(), ...deploy.held],
@@ -254,8 +263,33 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
     { open, placer, mover, jobs, log, world },
     { node, concurrency, workOf: (id) => balancer.workOf(id) },
   )
+  const moving = {
+    concurrency,
+    // No other node would open a worker whose class is no longer declared.
+    classStays: (name: string): boolean => classes().get(name)?.stay ?? true,
+    isPaused: (): boolean =>
+      admission.draining || admission.stopping || deploy.running || lease.incarnation === 0,
+  }
+  const hostBalancer = new HostBalancer(
+    { hosts, open, mover, world },
+    { ...moving, hysteresis: () => config().placement.hysteresis },
+  )
+  const scaler: HostScaler = new HostScaler(
+    { hosts, open, mover, releases, log, world },
+    {
+      ...moving,
+      isAuto: started.host.processes === 'auto',
+      load: () => load.own,
+      resources: async () => ({
+        connections: await store.connectionRoom?.(storeConnectionsOf(hosts.max)),
+        memory: memory.machine,
+        ports: portsOf(entry.ports),
+        listening: { all: children.infos.length, shared: hosts.ports.length },
+      }),
+    },
+  )
   const deploy: Deploy = new Deploy(
-    { hosts, pools, images, open, mover, ownership, releases, store, log, world },
+    { hosts, pools, images, open, mover, ownership, releases, scaler, store, log, world },
     {
       node,
       project: () => config().project,
@@ -273,10 +307,11 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
       limits: () => config().placement,
       load: () => load.own,
       stretch: () => load.stretch,
-      // No other node would open a worker whose class is no longer declared.
-      classStays: (name) => classes().get(name)?.stay ?? true,
-      isPaused: () =>
-        admission.draining || admission.stopping || deploy.running || lease.incarnation === 0,
+      ...moving,
+      beforeRound: () => {
+        scaler.round()
+        hostBalancer.round()
+      },
     },
   )
 
@@ -315,6 +350,7 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
     drain,
     deploy,
     balancer,
+    scaler,
     alarmScans,
     releases,
     memory,

@@ -6,7 +6,8 @@
  * Scalable Computing Cluster", IEEE TPDS 11(7), 2000.
  *
  * The event loop that the workers of a node share is a resource of its own. On a machine with many cores
- * it is full long before the CPU is.
+ * it is full long before the CPU is. A node with several loops counts as that many machines, each with its part of
+ * the work. Otherwise work would be cheaper on a large node even when that is full.
  *
  * Two resources are counts without a natural capacity. As the paper does for jobs, their capacity is the
  * largest count among the compared machines, with some headroom for workers:
@@ -16,7 +17,7 @@
  *   node until they all wake up.
  */
 import type { LoadVector } from '../gossip/types.ts'
-import { REQUESTS_PER_CORE } from './limits.ts'
+import { CONNECTIONS_PER_LOOP, REQUESTS_PER_CORE } from './limits.ts'
 import type { Candidate, Demand, Peer } from './types.ts'
 
 /** Assumed I/O capacity of a machine: a link of 1 Gbit/s. */
@@ -75,8 +76,11 @@ export function price(base: number, used: number, capacity: number): number {
 
 /** Capacities of the counted resources. They are the same for all compared machines. */
 export interface Scale {
+  /** For each event loop. */
   readonly workers: number
   readonly requestsPerCore: number
+  /** Some machines have several event loops, so each core has a price. */
+  readonly isPerCore?: boolean
 }
 
 const SCALE_MIN: Scale = { workers: WORKERS_SCALE_MIN, requestsPerCore: REQUESTS_SCALE_MIN }
@@ -84,11 +88,35 @@ const SCALE_MIN: Scale = { workers: WORKERS_SCALE_MIN, requestsPerCore: REQUESTS
 /** Returns the largest counts among the compared machines. */
 export function scaleOf(loads: Iterable<LoadVector>): Scale {
   let { workers, requestsPerCore } = SCALE_MIN
+  let isPerCore = false
   for (const load of loads) {
-    workers = Math.max(workers, load.workers)
+    workers = Math.max(workers, workersPerLoop(load))
+    isPerCore ||= loopsOf(load) > 1
     requestsPerCore = Math.max(requestsPerCore, load.requests / load.cpuCapacity)
   }
-  return { workers, requestsPerCore }
+  return { workers, requestsPerCore, ...(isPerCore && { isPerCore }) }
+}
+
+/** A load of gossip, with `loop` as the sum over the loops. Gossip has their mean, which members of 0.5 understand. */
+export function withLoops(load: LoadVector): LoadVector {
+  const loops = Math.round(load.connectionsMax / CONNECTIONS_PER_LOOP)
+  return loops > 1 ? { ...load, loops, loop: load.loop * loops } : load
+}
+
+export function loopsOf({ loops = 1 }: LoadVector): number {
+  return loops
+}
+
+export function meanLoop(load: LoadVector): number {
+  return load.loop / loopsOf(load)
+}
+
+export function workersPerLoop(load: LoadVector): number {
+  return load.workers / loopsOf(load)
+}
+
+function cpuWeight(load: LoadVector, scale: Scale): number {
+  return scale.isPerCore ? load.cpuCapacity : 1
 }
 
 /** Number of requests that fill the machine: by the scale, but at most `requestsMax`. */
@@ -99,14 +127,15 @@ export function requestsCapacity(load: LoadVector, scale: Scale): number {
 /** Cost of a machine under `load`. */
 export function machineCost(load: LoadVector, nMachines: number, scale = SCALE_MIN): number {
   const base = costBase(nMachines)
+  const loops = loopsOf(load)
   return (
-    price(base, load.cpu, load.cpuCapacity) +
-    price(base, load.loop, 1) +
+    cpuWeight(load, scale) * price(base, load.cpu, load.cpuCapacity) +
+    loops * price(base, load.loop, loops) +
     price(base, load.memoryBytes, load.memoryBytesMax) +
     price(base, load.requests, requestsCapacity(load, scale)) +
-    price(base, load.connections, load.connectionsMax) +
+    loops * price(base, load.connections, load.connectionsMax) +
     price(base, load.ioBytesPerSecond, IO_BYTES_PER_SECOND_MAX) +
-    price(base, load.workers, scale.workers / WORKERS_FULLEST)
+    loops * price(base, workersPerLoop(load), scale.workers / WORKERS_FULLEST)
   )
 }
 
@@ -119,21 +148,22 @@ export function usageOf(
   load: LoadVector,
   demand: Demand,
   scale: Scale,
-): (readonly [used: number, needed: number, capacity: number])[] {
+): (readonly [used: number, needed: number, capacity: number, weight?: number])[] {
+  const loops = loopsOf(load)
   switch (resource) {
     case 'work':
       return [
-        [load.cpu, demand.cpu, load.cpuCapacity],
-        [load.loop, demand.loop ?? 0, 1],
+        [load.cpu, demand.cpu, load.cpuCapacity, cpuWeight(load, scale)],
+        [load.loop, demand.loop ?? 0, loops, loops],
       ]
     case 'memory':
       return [[load.memoryBytes, demand.memoryBytes, load.memoryBytesMax]]
     case 'connections':
-      return [[load.connections, demand.connections, load.connectionsMax]]
+      return [[load.connections, demand.connections, load.connectionsMax, loops]]
     case 'io':
       return [[load.ioBytesPerSecond, demand.ioBytesPerSecond ?? 0, IO_BYTES_PER_SECOND_MAX]]
     case 'workers':
-      return [[load.workers, demand.workers, scale.workers / WORKERS_FULLEST]]
+      return [[load.workers, demand.workers, (loops * scale.workers) / WORKERS_FULLEST, loops]]
   }
 }
 
@@ -202,12 +232,12 @@ export function meanLoad(loads: readonly LoadVector[]) {
     loads.reduce((sum, load) => sum + usage(load) / loads.length, 0)
   return {
     cpu: mean((load) => load.cpu / load.cpuCapacity),
-    loop: mean((load) => load.loop),
+    loop: mean(meanLoop),
     memory: mean((load) => load.memoryBytes / load.memoryBytesMax),
     requests: mean((load) => load.requests / load.requestsMax),
     connections: mean((load) => load.connections / load.connectionsMax),
     ioBytesPerSecond: mean((load) => load.ioBytesPerSecond),
-    workers: mean((load) => load.workers),
+    workers: mean(workersPerLoop),
     scale: scaleOf(loads),
   }
 }
@@ -227,7 +257,7 @@ export function discounted(
   return {
     ...load,
     cpu: mix(load.cpu, mean.cpu * load.cpuCapacity),
-    loop: mix(load.loop, mean.loop),
+    loop: mix(load.loop, mean.loop * loopsOf(load)),
     // Never assume more free memory than reported: a full machine may still be full.
     memoryBytes: Math.max(
       load.memoryBytes,
@@ -236,6 +266,6 @@ export function discounted(
     requests: mix(load.requests, mean.requests * load.requestsMax),
     connections: mix(load.connections, mean.connections * load.connectionsMax),
     ioBytesPerSecond: mix(load.ioBytesPerSecond, mean.ioBytesPerSecond),
-    workers: mix(load.workers, mean.workers),
+    workers: mix(load.workers, mean.workers * loopsOf(load)),
   }
 }

@@ -5,6 +5,11 @@ export const REQUESTS_PER_CORE = 32
 /** Work that waits for a core counts as load, up to this many times the running work. */
 export const CPU_STRETCH_MAX = 8
 
+/** Connections for each event loop of workers. Their total tells other nodes the number of loops. */
+export const CONNECTIONS_PER_LOOP = 20_000
+/** Most shared hosts of a node. Gossip carries 64 ports, and a deploy needs some of them. */
+export const HOSTS_MAX = 40
+
 /** Above this utilisation, requests wait long for an event loop. */
 export const LOOP_FULL = 0.85
 

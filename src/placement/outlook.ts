@@ -9,10 +9,13 @@ import {
   demandOn,
   IO_BYTES_PER_SECOND_MAX,
   isOverloaded,
+  loopsOf,
+  meanLoop,
   NO_DEMAND,
   speedOf,
   totalDemand,
   withDemand,
+  workersPerLoop,
 } from './cost.ts'
 import { Estimate } from './estimate.ts'
 import { ALIKE_TIMES, COMPARED_MAX, CPU_STRETCH_MAX } from './limits.ts'
@@ -96,7 +99,7 @@ export class Outlook {
       const areSaturated =
         ownIsSaturated && !isStarved && !isRelief && (isStarting || isSaturated(load))
       // A saturated event loop is too coarse a measure to improve on the first shares.
-      const mayLackWork = !areSaturated && load.loop < own.loop
+      const mayLackWork = !areSaturated && meanLoop(load) < meanLoop(own)
       const isNew = isStarting || (mayLackWork && newForMs < NEW_PEER.forMs)
       const doubt = this.#doubt(reported.id, isNew ? NEW_PEER.doubted : doubted)
       const slowness = this.#slowness(reported.id)
@@ -233,7 +236,9 @@ export class Outlook {
     const own = this.#known.get(this.#self)!
     // For a node that has come itself, an empty peer that was there before is not new.
     const wasThere = this.#hasCome && sinceMs === own.sinceMs
-    return !wasThere && cameWith < own.load.workers / 2 ? nowMs - sinceMs : Number.POSITIVE_INFINITY
+    return !wasThere && cameWith / loopsOf(load) < workersPerLoop(own.load) / 2
+      ? nowMs - sinceMs
+      : Number.POSITIVE_INFINITY
   }
 
   /** `deviations`: how many standard deviations of the difference count as noise. */
@@ -271,7 +276,7 @@ function unseenOf(demand: Demand, afterMs: number): Demand {
 
 function capacityOf(figure: Figure, load: LoadVector): number {
   if (figure === 'cpu') return load.cpuCapacity
-  return figure === 'loop' ? 1 : IO_BYTES_PER_SECOND_MAX
+  return figure === 'loop' ? loopsOf(load) : IO_BYTES_PER_SECOND_MAX
 }
 
 function isSaturated({ cpu, cpuCapacity }: LoadVector): boolean {

@@ -21,11 +21,14 @@ import {
   demandOn,
   discounted,
   isOverloaded,
+  loopsOf,
   meanLoad,
+  meanLoop,
   NO_DEMAND,
   type Resource,
   totalDemand,
   usageOf,
+  workersPerLoop,
 } from './cost.ts'
 import { ALIKE_TIMES, COMPARED_MAX, LOOP_FULL } from './limits.ts'
 import { expectedMoveMs, isMisplaced, Plan } from './plan.ts'
@@ -157,7 +160,7 @@ function evenOutWork(round: RoundContext, users: readonly Movable[]): void {
 function copesBeside({ load }: Peer, peer: Peer): boolean {
   const isWeaker =
     (peer.slowness ?? 1) < 1 || load.cpuCapacity * ALIKE_TIMES < peer.load.cpuCapacity
-  return isWeaker && load.loop < EASY_LOOP && !isOverloaded(load)
+  return isWeaker && meanLoop(load) < EASY_LOOP && !isOverloaded(load)
 }
 
 /** A difference in memory, connections or I/O slows nothing down yet, so each move must save the hysteresis. */
@@ -175,7 +178,7 @@ function evenOutNumber(round: RoundContext, workers: readonly Movable[]): void {
   const staysLessBusy = ({ demand }: Movable, peer: Peer): boolean => {
     const { height, rise } = plan.level('work', plan.self, demand)
     // A peer with half as many workers is less busy for a reason. Noisy figures would leave it empty.
-    const hasFew = 2 * peer.load.workers <= plan.self.load.workers
+    const hasFew = 2 * workersPerLoop(peer.load) <= workersPerLoop(plan.self.load)
     const doubt = hasFew && !isOverloaded(peer.load) ? undefined : peer.doubt
     const added = totalDemand([demandOn(peer, demand), doubt ?? NO_DEMAND])
     return plan.level('work', peer, demand, added).height <= height - rise
@@ -195,13 +198,13 @@ function savesEitherWay(plan: Plan, worker: Movable, peer: Peer, saving: number)
 /** Whether even the peer, full of such workers, would not be busier than an empty one by the hysteresis. */
 function isSlight({ plan, options }: RoundContext, { demand }: Movable, peer: Peer): boolean {
   const size = sizeOf(plan, 'work', demandOn(peer, demand), peer)
-  return size * plan.pricing.scale.workers <= leastGap(options)
+  return size * plan.pricing.scale.workers * loopsOf(peer.load) <= leastGap(options)
 }
 
 /** A worker that has just moved stays, unless the peer has just joined or its event loop is far less busy. */
 function rests({ self }: Plan, worker: Movable, peer: Peer): boolean {
   if (!worker.hasJustMoved || peer.isNew) return false
-  return self.load.loop - peer.load.loop <= FAR_LESS_BUSY
+  return meanLoop(self.load) - meanLoop(peer.load) <= FAR_LESS_BUSY
 }
 
 /** By how much less the resource must cost on the peer, as a fraction of a node. */
@@ -233,10 +236,10 @@ function numberOffer(round: RoundContext, lightest: readonly Movable[]): Offer {
   const all = { ...NO_DEMAND, workers: Math.max(1, round.plan.self.load.workers) }
   const owed = owedShares(round, 'workers', all)
   // Idle workers would go first. Saturated nodes and full event loops have no time for moves that bring nothing now.
-  const meanLoop = round.plan.self.load.loop / all.workers
-  if ((lightest[0]?.demand.loop ?? 0) <= IDLE_PART * meanLoop) {
+  const loopPerWorker = round.plan.self.load.loop / all.workers
+  if ((lightest[0]?.demand.loop ?? 0) <= IDLE_PART * loopPerWorker) {
     for (const peer of owed.keys()) {
-      if (peer.isSaturated || peer.load.loop > LOOP_FULL) owed.delete(peer)
+      if (peer.isSaturated || meanLoop(peer.load) > LOOP_FULL) owed.delete(peer)
     }
   }
   return { owed, size: () => 1 / all.workers, workers: lightest }

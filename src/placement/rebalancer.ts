@@ -146,6 +146,7 @@ function withoutCpu(worker: Movable): Movable {
 /** What a host reports of a worker. */
 interface WorkerUse {
   readonly cpuShare: number
+  readonly loopShare?: number
   readonly memoryBytes: number
   readonly sessions: number
   readonly ioBytesPerSecond: number
@@ -159,7 +160,7 @@ export function demandOf(worker: WorkerUse, node: { speed: number; stretch: numb
   return {
     // Where cores are contended, a worker gets less CPU than it would use elsewhere.
     cpu: Math.min(1, worker.cpuShare * node.stretch) * node.speed,
-    loop: worker.cpuShare,
+    loop: worker.loopShare ?? worker.cpuShare,
     memoryBytes: worker.memoryBytes,
     requests: 0,
     connections: worker.sessions,

@@ -41,9 +41,9 @@ export function levelOf(
   const base = costBase(nMachines)
   let cost = 0
   let growth = 0
-  for (const [used, needed, capacity] of usageOf(resource, load, demand, scale)) {
+  for (const [used, needed, capacity, weight = 1] of usageOf(resource, load, demand, scale)) {
     const part = needed / capacity
-    const partCost = part * price(base, used, capacity)
+    const partCost = weight * part * price(base, used, capacity)
     cost += partCost
     growth += partCost * part
   }

@@ -235,7 +235,9 @@ export interface Store extends JobStore {
   /** A number that is the same for all processes, and another one for a copy of the store. 0: not connected yet. */
   readonly id: number
 
-  // The following four exist only for database servers.
+  // The following exist only for database servers.
+  /** The connections that the server has left, and those of a host that may have `connectionsMax` by default. */
+  connectionRoom?(connectionsMax: number): Promise<{ free: number; perHost: number }>
   /** Resolves when the server has answered. Rejects with `ARIES_E_STORE`. */
   connect?(): Promise<void>
   /** Uses the user, the password and the certificates of this URL for connections from now on. */

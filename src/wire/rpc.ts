@@ -85,6 +85,9 @@ export interface WorkerInfo extends WorkerId {
   readonly requestsPerSecond: number
   /** Fraction of one core: its turns, and its share of the work for all turns. */
   readonly cpuShare: number
+  /** Its host process, and the fraction of that event loop that it fills. Only with several `host.processes`. */
+  readonly host?: number
+  readonly loopShare?: number
   /** Requests, responses and messages, in both directions. */
   readonly ioBytesPerSecond: number
   /** Generation of the code that it runs. Each deploy increments it. */
@@ -157,6 +160,8 @@ export interface MoveReport extends WorkerId {
   readonly stallMs: number
   /** Part of the stall spent on the store: finishing the last turns, and the COMMIT. */
   readonly commitMs: number
+  /** It moved between two hosts of its node that run the same code. */
+  readonly isForBalance?: true
 }
 
 /** Content type of a worker's checkpoint. */
@@ -297,6 +302,19 @@ export interface ProcessInfo {
   readonly worker?: string
   /** A spare that has just started and is still warming up: a failover to it takes slightly longer. */
   readonly rehearsing?: true
+  /** Of a shared host, with several `host.processes`. */
+  readonly host?: HostInfo
+}
+
+export interface HostInfo {
+  /** Counted from 1 since the start of the node. */
+  readonly id: number
+  /** Utilisation of its event loop, 0 to 1. */
+  readonly loop: number
+  readonly heapBytes: number
+  readonly heapBytesMax: number
+  readonly memoryBytes: number
+  readonly workers: number
 }
 
 export interface NodeStatusInfo {

@@ -23,8 +23,9 @@ const GUESTS = 5
 const OPEN_MAX = { usual: 2_000, patient: 50 }
 /** Of a cluster on several machines, which must have one. */
 const CLUSTER_KEY = 'the key of a cluster that is not for long'
-/** Pool, host and spare. */
-const CHILDREN_MAX = 3
+/** The children of a node besides its hosts: the pool and the spare. */
+const OTHER_CHILDREN = 2
+const hostsOf = (seed: number): number => 1 + (seed % 3)
 /** What runs in processes of old code gets this long. */
 const OLD_CODE_MS = 40_000
 const CALM_MS = 1_000
@@ -118,6 +119,7 @@ async function onStore(
     config: {
       ...lists().config,
       ...(options.isPatient && PATIENT),
+      host: { ...(options.isPatient && PATIENT.host), processes: hostsOf(seed) },
       encryption: 'required',
       log: { level: 'info' },
       ...(options.preset && { gossip: { preset: options.preset } }),
@@ -316,7 +318,8 @@ class Run {
 
   /** Processes of the code before a deploy have ended. */
   async #settled(id: string, pid: number): Promise<void> {
-    const few = (): boolean => childrenOf(pid).length <= CHILDREN_MAX
+    const few = (): boolean =>
+      childrenOf(pid).length <= OTHER_CHILDREN + hostsOf(this.#options.seed)
     await until('the processes of old code end', few, OLD_CODE_MS).catch(() => {
       this.#report.violation(`${id} has ${childrenOf(pid).length} child processes`)
     })

@@ -22,6 +22,10 @@ import { until } from './until.ts'
 
 const ROOT = fileURLToPath(new URL('../../', import.meta.url))
 const READY_TIMEOUT_MS = 90_000
+/** `ARIES_TEST_HOSTS=3` runs a test with three hosts on each node. */
+const HOSTS = process.env['ARIES_TEST_HOSTS'] && {
+  processes: Number(process.env['ARIES_TEST_HOSTS']),
+}
 
 /** For `move:` of the configuration: none is given up because other tests slow the machine down. */
 export const PATIENT_MOVES = { fenceTimeoutMs: 10_000, turnBudgetMs: 10_000 } as const
@@ -277,7 +281,7 @@ export class TestCluster {
         { path: '/compat/*', upstreams, forwarder: 'http-proxy' },
         ...routes,
       ],
-      ...withDefaults({ host: { spare: spareHosts } }, config),
+      ...withDefaults({ host: { spare: spareHosts, ...HOSTS } }, config),
     }
   }
 

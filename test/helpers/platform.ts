@@ -11,3 +11,9 @@ export function needsLinux(what: string): { readonly skip: string | false } {
 }
 
 export const NEEDS_LOOPBACK_RANGE = needsLinux('addresses such as 127.0.0.2')
+
+/** The environment in which a member believes that it has so many cores. */
+export function withCores(cores: number): Record<string, string> {
+  const preload = JSON.stringify(join(import.meta.dirname, 'large-machine.cjs'))
+  return { NODE_OPTIONS: `--require ${preload}`, ARIES_TEST_CORES: String(cores) }
+}

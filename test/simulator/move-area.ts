@@ -170,6 +170,7 @@ class MoveRun {
       {
         nodes: NODES,
         fronts: FRONTS,
+        processes: script ? 1 : [1, 1, 1, 2, 3][seed % 5]!,
         standby: random.next() < 0.4 && !sleeps ? 1 : 0,
         sleepAfterMs: sleeps ? 5 + randomInt(random, 60) : undefined,
       },

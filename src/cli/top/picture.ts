@@ -1,6 +1,8 @@
 /** Renders the screen of `aries top` as lines. Pure functions. */
+
 import { styleText } from 'node:util'
-import { count, harmless, table } from '../../admin/text.ts'
+import { HOST_TITLES, hostRows } from '../../admin/host-rows.ts'
+import { count, harmless, hostColumn, table } from '../../admin/text.ts'
 import { HELP } from './keys.ts'
 import { NODE_COLUMNS, nodeRows, type TopColumn, WORKER_COLUMNS, workerRows } from './rows.ts'
 import type { Snapshot, TopView } from './view.ts'
@@ -61,8 +63,23 @@ function tableOf(snapshot: Snapshot, view: TopView): string[] {
   const text =
     view.table === 'nodes'
       ? sortedTable(NODE_COLUMNS, nodeRows(snapshot, view), view.nodeOrder, view.reversed)
-      : sortedTable(WORKER_COLUMNS, workerRows(snapshot, view), view.workerOrder, view.reversed)
-  return text.split('\n')
+      : sortedTable(
+          WORKER_COLUMNS.toSpliced(-1, 0, ...hostColumn(snapshot.workers)),
+          workerRows(snapshot, view),
+          view.workerOrder,
+          view.reversed,
+        )
+  return [...text.split('\n'), ...(view.table === 'nodes' ? hostLines(snapshot, view) : [])]
+}
+
+function hostLines(snapshot: Snapshot, view: TopView): string[] {
+  const rows = hostRows(nodeRows(snapshot, view).flatMap(({ status }) => status ?? []))
+  const columns = HOST_TITLES.map((title, i) => ({
+    title: title.toUpperCase(),
+    right: i > 0,
+    cell: (row: string[]) => row[i]!,
+  }))
+  return rows.length === 0 ? [] : ['', ...table(columns, rows, { plain: true }).split('\n')]
 }
 
 function sortedTable<Row>(

@@ -151,6 +151,18 @@ export const poolSchema = z
 
 export const hostSchema = z
   .strictObject({
+    processes: z
+      .union([
+        z
+          .string()
+          .regex(/^auto$/, 'must be `auto` or a number')
+          .pipe(z.literal('auto')),
+        integer(1, 40),
+      ])
+      .default(1)
+      .describe(
+        'Host processes that share the workers of a node; each uses one core. `auto`: as many as the load needs, up to one for each core and 256 MiB. Workers in different processes do not share module variables.',
+      ),
     requestTimeoutMs: ms
       .default(30_000)
       .describe("Maximum time of a worker's turn, in milliseconds."),

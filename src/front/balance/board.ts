@@ -8,6 +8,7 @@ import type { Logger } from '../../base/log.ts'
 import { isSeen } from '../../gossip/quorum.ts'
 import type { KnownMember, MemberState } from '../../gossip/types.ts'
 import { meanLoad } from '../../placement/cost.ts'
+import { CONNECTIONS_PER_LOOP } from '../../placement/limits.ts'
 import { RequestPrices } from '../../placement/request-prices.ts'
 
 /** After a failed connection, a node costs this many times as much. The factor decays with this time constant. */
@@ -93,7 +94,18 @@ export class BoardWriter {
       if (entry === undefined) return []
       const { id, host, dataPort, meta } = member
       const { poolPort, hostPorts } = meta
-      return [{ id, slot: entry.slot, host, dataPort, poolPort, hostPorts }]
+      const hasSiblings = (meta.capacity?.connections ?? 0) > CONNECTIONS_PER_LOOP
+      return [
+        {
+          id,
+          slot: entry.slot,
+          host,
+          dataPort,
+          poolPort,
+          hostPorts,
+          ...(hasSiblings && { hasSiblings }),
+        },
+      ]
     })
   }
 
@@ -202,4 +214,6 @@ export interface NodeView {
   readonly poolPort: number
   /** Ports of its host processes, except those that run a single dedicated worker. */
   readonly hostPorts: readonly number[]
+  /** All its hosts take new workers, not only the first. */
+  readonly hasSiblings?: boolean
 }

@@ -7,7 +7,7 @@ import { hashText, rendezvousScore } from '../../base/rendezvous.ts'
 import type { RequestHead } from '../../route/request.ts'
 import type { HostAddress } from '../../wire/headers.ts'
 import { ENCRYPTION_MARK } from '../../wire/keys/encryption.ts'
-import type { Board } from './board.ts'
+import type { Board, NodeView } from './board.ts'
 import type { Nodes } from './nodes.ts'
 
 /** Larger bodies go to a known owner only, because the host sends them on if it was guessed wrong. */
@@ -34,6 +34,11 @@ export function mayGuess(head: Pick<RequestHead, 'header'>): boolean {
   const length = head.header('content-length')
   if (length !== undefined) return Number(length) <= BODY_BYTES_MAX
   return head.header('transfer-encoding') === undefined
+}
+
+function hostPortOf({ hostPorts, hasSiblings }: NodeView, hash: number): number | undefined {
+  // The low bits of the hash have chosen the node, and the last port is `ENCRYPTION_MARK`.
+  return hostPorts[hasSiblings ? (hash >>> 16) % (hostPorts.length - 1) : 0]
 }
 
 export class NewWorkers {
@@ -93,7 +98,7 @@ export class NewWorkers {
     for (let i = 0; i < Math.min(this.candidates, count); i++) {
       const slot = open[(hash + i) % count]!
       const node = this.#nodes.bySlot[slot]
-      const port = node?.hostPorts[0]
+      const port = node && hostPortOf(node, hash)
       // Hosts of 0.2.0 would send the request on to the owner, and the front might send it there again.
       if (port === undefined || !node!.hostPorts.includes(ENCRYPTION_MARK)) continue
       const score = rendezvousScore(hashText(node!.id, hash), this.#weightOf(slot))

@@ -6,7 +6,7 @@ import type { DeadHosts } from '../../wire/owners.ts'
 import type { Board, NodeView } from './board.ts'
 
 /** Ports of former host processes that are remembered of each node. */
-const RETIRED_MAX = 16
+const RETIRED_MAX = 64
 
 export class Nodes {
   readonly #board: Board

@@ -46,6 +46,8 @@ export interface HostSetup extends ChildSetup {
   readonly host: number
   /** Absolute: `sqlite:/…/aries.db` or `postgres://…`. */
   readonly store: string
+  /** Most connections to a database server, unless its URL sets them. */
+  readonly storeConnections?: number
   readonly classes: readonly (readonly [name: string, config: ClassConfig])[]
   readonly limits: ConfigFile['host']
   /** For tasks that run beside workers. */

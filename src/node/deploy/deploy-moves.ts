@@ -77,7 +77,7 @@ export class DeployMoves {
 
   /** Moves every worker of an older generation, several at a time. Returns how many were moved. */
   async all(host: HostProcess, stop: Stop): Promise<number> {
-    const { hosts, mover } = this.#deps
+    const { mover } = this.#deps
     let moved = 0
     let queue: OpenEntry[] = []
     /** Names of the workers that are being moved. */
@@ -95,13 +95,23 @@ export class DeployMoves {
       busy.add(name)
       const stays = await this.#move(worker, host, async () => {
         if (await mover.closeUndeclared(id)) return
-        await mover.moveInto(await hosts.successor(id, host), id)
+        await mover.moveInto(await this.#successor(worker, host), id)
         moved++
       })
       if (stays !== undefined) stop.because(`${name} did not move: ${stays}`)
       busy.delete(name)
     })
     return moved
+  }
+
+  /** The workers of an old host stay together if there are enough new ones, which then are balanced from the start. */
+  #successor({ id, host: old }: OpenEntry, first: HostProcess): Promise<HostProcess> {
+    const { hosts } = this.#deps
+    const byAge = (one: HostProcess): HostProcess[] =>
+      hosts.siblings(one).sort((a, b) => a.id - b.id)
+    const [before, after] = [byAge(old), byAge(first)]
+    const host = after.length >= before.length ? after[before.indexOf(old)] : hosts.cheapest(first)
+    return hosts.successor(id, host!)
   }
 
   /** Works on several items at a time, until none is left or the deploy must stop. */
@@ -144,12 +154,12 @@ export class DeployMoves {
 
   /** Has the worker start with the new code. Resolves with the error if that fails. */
   async #try(worker: OpenEntry, host: HostProcess, stop: Stop): Promise<AriesError | undefined> {
-    const { hosts, mover } = this.#deps
+    const { mover } = this.#deps
     const { id } = worker
     const name = formatWorkerId(id)
     let failure: AriesError | undefined = new AriesError('ARIES_E_NOT_OWNER', `${name} has left`)
     const stays = await this.#move(worker, host, async () => {
-      failure = await mover.tryInto(await hosts.successor(id, host), id)
+      failure = await mover.tryInto(await this.#successor(worker, host), id)
     })
     if (stays !== undefined) stop.because(`${name} did not move: ${stays}`)
     return failure

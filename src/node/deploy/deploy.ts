@@ -4,8 +4,10 @@ import { sleep } from '../../base/world.ts'
 import { keepsNode } from '../../config/classes.ts'
 import type { Project } from '../../config/project.ts'
 import type { Config } from '../../config/schema.ts'
+import { fullness } from '../../placement/memory-limits.ts'
 import { DEPLOYING, type DeployReport } from '../../wire/rpc.ts'
 import type { Releases } from '../ownership/releases.ts'
+import type { HostScaler } from '../placement/host-scaler.ts'
 import type { CodeImages } from '../processes/code-images.ts'
 import type { HostProcess } from '../processes/host-process.ts'
 import type { OpenEntry } from '../processes/open-workers.ts'
@@ -22,6 +24,7 @@ const GRACE_MS = 30_000
 
 interface DeployDeps extends DeployMovesDeps, StoredStatesDeps, Pick<CanariesDeps, 'ownership'> {
   readonly pools: Pools
+  readonly scaler: Pick<HostScaler, 'roomForDeploy'>
   readonly releases: Pick<Releases, 'finish'>
   readonly images: CodeImages
   readonly log: Logger
@@ -104,6 +107,7 @@ export class Deploy {
     const started = await this.#start(generation, ownStatesOnly, stop)
     if (started) {
       const before = hosts.current
+      const next = hosts.siblings(started.host)
       moved = await this.#moves.canaries(started.canaries, started.host, stop)
       if (stop.why === undefined) {
         hosts.promote(started.host)
@@ -111,7 +115,7 @@ export class Deploy {
         moved += await this.#moves.all(started.host, stop)
       }
       if (stop.why === undefined) await sleep(world.clock, PROBATION_MS)
-      if (started.host.port === 0) stop.because('the new host process has ended')
+      if (next.some(({ port }) => port === 0)) stop.because('the new host process has ended')
       if (stop.why === undefined) this.#settle(started)
       else this.#giveUp(started, before)
     }
@@ -132,21 +136,39 @@ export class Deploy {
     stop: Stop,
   ): Promise<{ host: HostProcess; pool: PoolProcess; canaries: OpenEntry[][] } | undefined> {
     const { hosts, pools, images } = this.#deps
-    let host: HostProcess | undefined
     let pool: PoolProcess | undefined
     try {
       await images.bundle(generation, this.#init.project(), { isDeploy: true })
-      host = await hosts.begin(generation, this.#init.loadTimeoutMs())
+      const host = await hosts.begin(generation, this.#init.loadTimeoutMs())
       await this.#checkStoredStates(host, ownStatesOnly)
       await host.call('check-deploy')
       pool = await pools.begin(generation)
+      await this.#startSiblings(generation)
       return { host, pool, canaries: await this.#findCanaries(generation) }
     } catch (error) {
-      if (host) hosts.discard(host)
+      for (const each of hosts.all) if (each.generation === generation) hosts.discard(each)
       if (pool) pools.discard(pool)
       stop.because(toAriesError(error).message)
       return undefined
     }
+  }
+
+  /** Starts a new host for each further old one, as far as they fit. The rest follow when the old ones have ended. */
+  async #startSiblings(generation: number): Promise<void> {
+    const { hosts, scaler } = this.#deps
+    const old = hosts.siblings()
+    if (old.length < 2) return
+    const room = await scaler.roomForDeploy()
+    const length = Math.min(old.length - 1, room.hosts)
+    const heaps = old.reduce((sum, { heap }) => sum + fullness(heap), 0)
+    if (length < old.length - 1 && heaps > length + 1) {
+      throw new Error(
+        `the workers do not fit into ${length + 1} new host processes: ${room.remedy}`,
+      )
+    }
+    await Promise.all(
+      Array.from({ length }, () => hosts.begin(generation, this.#init.loadTimeoutMs())),
+    )
   }
 
   async #checkStoredStates(next: HostProcess, ownStatesOnly: boolean): Promise<void> {
@@ -203,7 +225,7 @@ export class Deploy {
     hosts.giveUp(host, before)
     // Includes processes that an earlier deploy left behind and that this one has emptied.
     for (const each of hosts.serving) {
-      if (each === hosts.current || each.onlyWorker || each.retiring) continue
+      if (hosts.siblings().includes(each) || each.onlyWorker || each.retiring) continue
       if (open.openIn(each).length === 0) void hosts.retire(each, GRACE_MS)
     }
   }

@@ -6,7 +6,8 @@ import {
   type LoadVector,
   type Membership,
 } from '../../gossip/types.ts'
-import { REQUESTS_PER_CORE } from '../../placement/limits.ts'
+import { withLoops } from '../../placement/cost.ts'
+import { CONNECTIONS_PER_LOOP, REQUESTS_PER_CORE } from '../../placement/limits.ts'
 import { LoadSmoother, type MeasuredLoad } from '../../placement/load-smoother.ts'
 import type { MemoryUse } from '../../placement/memory-limits.ts'
 import type { Hosts } from '../processes/hosts.ts'
@@ -23,7 +24,6 @@ const DEV_INTERVAL_MS = 1_000
 const LAGS_KEPT = 4
 /** The machine is idle while it uses less than this fraction of its CPU. */
 const IDLE_CPU_MAX = 0.25
-const CONNECTIONS_MAX = 20_000
 
 interface LoadReporterDeps {
   readonly pools: Pools
@@ -39,6 +39,8 @@ interface LoadReporterInit {
   readonly speed: number | undefined
   /** Started by `aries dev`. */
   readonly isDev: boolean
+  /** The event loops that the workers of this node can have. */
+  readonly loops: () => number
   /** Called before each report. `intervalMs`: time since the last one. */
   readonly beforeReport: (intervalMs: number) => void
   /** Called for each report with the memory of the machine. Returns the memory to report. */
@@ -122,7 +124,7 @@ export class LoadReporter {
     const machine = this.#machine.sample()
     const { reported, local } = this.#smoother.sample(this.#measure(machine, elapsedMs), elapsedMs)
     const rest = this.#unsmoothed(machine)
-    this.own = { ...local, ...rest }
+    this.own = withLoops({ ...local, ...rest })
     return { ...reported, ...rest }
   }
 
@@ -135,11 +137,21 @@ export class LoadReporter {
     this.stretch = this.#stretchOf(machine)
     return {
       cpu: (machine.cpu ?? cpuOfNode) * this.stretch * this.speed,
-      loop: host.loop,
+      loop: this.#meanLoop(),
       requests: pool.requests + host.requests,
       // Only the hosts see the traffic over loopback.
       ioBytesPerSecond: Math.max(machine.ioBytesPerSecond, host.ioBytesPerSecond),
     }
+  }
+
+  #meanLoop(): number {
+    const { hosts } = this.#deps
+    if (hosts.max === 1) return hosts.stats.loop
+    const used = hosts.serving.reduce(
+      (sum, { stats, unused }) => sum + (unused ? 0 : stats.loop),
+      0,
+    )
+    return Math.min(1, used / this.#init.loops())
   }
 
   #stretchOf({ cpuPressure }: MachineFigures): number {
@@ -161,7 +173,7 @@ export class LoadReporter {
       }),
       requestsMax: machine.cores * REQUESTS_PER_CORE,
       connections: pool.connections + host.connections,
-      connectionsMax: CONNECTIONS_MAX,
+      connectionsMax: CONNECTIONS_PER_LOOP * this.#init.loops(),
       workers: this.#deps.open.count,
       classes: this.#classes()
         .map((one) => ({ ...one, cpu: one.cpu * this.speed }))

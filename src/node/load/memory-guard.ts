@@ -51,6 +51,12 @@ function sleepyClassBytes(use: MemoryUse): number {
   return isAbove(USHER.above, use) ? 0 : SLEEPY_CLASS_PART * use.memoryBytesMax
 }
 
+/** Hosts with the same code even out their heaps, so a single full one is no reason to refuse workers. */
+function meanHeap(hosts: readonly HostProcess[]): MemoryUse {
+  const totalBytes = hosts.reduce((sum, { heap }) => sum + heap.memoryBytes, 0)
+  return { ...hosts[0]!.heap, memoryBytes: Math.round(totalBytes / hosts.length) }
+}
+
 function mib(bytes: number): number {
   return Math.round(bytes / 2 ** 20)
 }
@@ -66,6 +72,8 @@ export class MemoryGuard {
   readonly oom: OomGuard
   #limit: MemoryLimit = 'machine'
   #use: MemoryUse | undefined
+  /** Undefined before the first round. */
+  machine: MemoryUse | undefined
   #nextIsolationMs = 0
   /** The part of all sleepers that the machine has room for. */
   #wakeablePart = 1
@@ -114,7 +122,11 @@ export class MemoryGuard {
       const shortage = { ...this.#shortageOf(machine), growthBytes }
       for (const host of serving) if (!host.isSilent) host.tell('collect', shortage)
     }
-    const [heap] = shared.map((host) => host.heap).sort((a, b) => fullness(b) - fullness(a))
+    this.machine = machine
+    const generations = Map.groupBy(shared, ({ generation }) => generation)
+    const [heap] = Array.from(generations.values(), meanHeap).sort(
+      (a, b) => fullness(b) - fullness(a),
+    )
     this.#limit = heap ? tightestLimit(machine, heap, this.#limit) : 'machine'
     this.#use = heap && this.#limit === 'heap' ? heap : machine
     return this.#use

@@ -394,7 +394,7 @@ export class Ownership {
     // The workers that this incarnation already owns open here while it drains, too.
     const refusal = owned ? undefined : this.#init.refusal(id, isReturning)
     if (refusal) throw noTarget(refusal)
-    const host = await this.#hostFor(id, owned)
+    const host = await this.#hostFor(id, owned, decision)
     const mode = given ? 'handover' : 'takeover'
     const { nowMs } = this.#deps.world.clock
     const beganMs = nowMs()
@@ -455,10 +455,17 @@ export class Ownership {
   }
 
   /** The process to open the worker in: the one that it was claimed for, if that may still have it. */
-  async #hostFor(id: WorkerId, owned: OwnerRecord | undefined): Promise<HostProcess> {
+  async #hostFor(
+    id: WorkerId,
+    owned: OwnerRecord | undefined,
+    decision: Decision | undefined,
+  ): Promise<HostProcess> {
     const claimed = owned && this.#deps.hosts.byId(owned.host)
     const mayHaveIt = claimed && !claimed.retiring && this.#deps.open.mayOpen(claimed, owned)
-    const host = mayHaveIt ? claimed : await this.#deps.hosts.hostFor(id)
+    const { hosts } = this.#deps
+    // Standbys are kept in the current process.
+    const standby = decision?.why === 'standby' && !hosts.isIsolated(id) ? hosts.current : undefined
+    const host = mayHaveIt ? claimed : (standby ?? (await hosts.hostFor(id, owned?.host)))
     if (!host) throw noTarget('the host process is restarting')
     if (!host.isSilent) return host
     // A move may have brought the worker there, and then no other process may open it.

@@ -33,6 +33,8 @@ interface BalancerInit {
   readonly classStays: (className: string) => boolean
   /** True while this node should start no moves of its own. */
   readonly isPaused: () => boolean
+  /** Evens out the hosts of this node. Workers that it moves stay on the node in this round. */
+  readonly beforeRound: () => void
 }
 
 /**
@@ -71,12 +73,14 @@ export class Balancer {
 
   /** The measured work of a worker of this node. */
   workOf(id: WorkerId): Work {
-    const loop = this.#deps.hosts.workers.get(formatWorkerId(id))?.cpuShare ?? 0
-    return { cpu: loop * this.#init.speed(), loop }
+    const { cpuShare = 0, loopShare = cpuShare } =
+      this.#deps.hosts.workers.get(formatWorkerId(id)) ?? {}
+    return { cpu: cpuShare * this.#init.speed(), loop: loopShare }
   }
 
   #round(): void {
     const { placer, hosts, affinities, world } = this.#deps
+    this.#init.beforeRound()
     const candidates = placer.candidates()
     const reported = candidates.find((candidate) => candidate.id === this.#init.node)
     const load = this.#load()

@@ -2,6 +2,7 @@ import { AriesError, toAriesError } from '../../base/errors.ts'
 import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
 import type { Logger } from '../../base/log.ts'
 import type { Membership } from '../../gossip/types.ts'
+import { loopsOf, withLoops } from '../../placement/cost.ts'
 import type { Decision } from '../../placement/types.ts'
 import type { Peers } from '../../wire/peers.ts'
 import type { MoveReport } from '../../wire/rpc.ts'
@@ -11,6 +12,9 @@ import type { Affinities } from './affinities.ts'
 import type { Placer } from './placer.ts'
 
 type Target = { readonly node: string; readonly host: string; readonly port: number }
+
+/** Why a worker moves within its node. */
+type LocalReason = 'deploy' | 'rebalance' | 'retire'
 
 interface MoverDeps {
   readonly membership: Membership
@@ -83,15 +87,18 @@ export class Mover {
     const why = this.#deps.affinities.of(id)?.whyNot?.(to)
     if (why) throw refused(`node ${to} does not take ${id.class}: ${why}`)
     const shared = !this.#init.isIsolated(id)
-    if (shared && !this.#init.hostsStartOnDemand) return this.#run(id, target, decision)
+    const { load } = this.#deps.membership.member(to)!
+    const hasOneHost = !load || loopsOf(withLoops(load)) === 1
+    if (shared && hasOneHost && !this.#init.hostsStartOnDemand)
+      return this.#run(id, target, decision)
     const { port } = await this.#deps.peers.call(to, 'berth', shared ? { ...id, shared } : id)
     return this.#run(id, { ...target, port }, decision)
   }
 
-  /** Moves the worker into another process of this node, which runs newer code. */
-  moveInto(host: HostProcess, id: WorkerId): Promise<MoveReport> {
+  /** Moves the worker into another process of this node. */
+  moveInto(host: HostProcess, id: WorkerId, why: LocalReason = 'deploy'): Promise<MoveReport> {
     const { node, address } = this.#init
-    return this.#run(id, { node, host: address, port: host.port })
+    return this.#run(id, { node, host: address, port: host.port }, why)
   }
 
   /** Like `moveInto`, for a worker that tries the new code. Resolves when it has started, or with the error. */
@@ -109,7 +116,8 @@ export class Mover {
     return trial
   }
 
-  async #run(id: WorkerId, target: Target, decision?: Decision): Promise<MoveReport> {
+  async #run(id: WorkerId, target: Target, cause: Decision | LocalReason): Promise<MoveReport> {
+    const [decision, why] = typeof cause === 'string' ? [undefined, cause] : [cause, cause.why]
     const name = formatWorkerId(id)
     const to = target.node
     const source = this.#deps.open.get(id)?.host
@@ -119,17 +127,18 @@ export class Mover {
     }
     this.#moving.set(name, to)
     try {
-      // A deploy (which has no decision) and a drain would get stuck on a worker that stays.
-      const awaitsTurn = decision === undefined || decision.why === 'drain'
+      // A deploy and a drain would get stuck on a worker that stays.
+      const awaitsTurn = why === 'deploy' || why === 'drain'
       const report = await source.call('move', { id, to: target, awaitsTurn })
       this.#done++
       if (decision) this.#deps.placer.remember(id, decision)
-      this.#deps.placer.rememberMove(id, report)
+      const isForBalance = !decision && why !== 'deploy'
+      this.#deps.placer.rememberMove(id, { ...report, ...(isForBalance && { isForBalance }) })
       this.#deps.log.info(
         {
           worker: name,
           to,
-          why: decision?.why ?? 'deploy',
+          why,
           bytes: report.bytes,
           stallMs: report.stallMs,
         },

@@ -3,7 +3,7 @@ import { rendezvous } from '../../base/rendezvous.ts'
 import type { World } from '../../base/world.ts'
 import type { LoadVector, Membership } from '../../gossip/types.ts'
 import { choose } from '../../placement/choose.ts'
-import { WORKER_DEMAND, withDemand } from '../../placement/cost.ts'
+import { WORKER_DEMAND, withDemand, withLoops } from '../../placement/cost.ts'
 import type { SentWork, Work } from '../../placement/sent-work.ts'
 import type { Candidate, Decision, Demand } from '../../placement/types.ts'
 import type { OwnerRecord } from '../../store/store.ts'
@@ -144,7 +144,7 @@ export class Placer {
       if (member.role !== 'node' || !member.load) continue
       found.push({
         id: member.id,
-        load: member.load,
+        load: withLoops(member.load),
         loadAgeMs: member.loadAgeMs,
         sentSince: this.#deps.unreportedWorkers.count(member.id),
       })

@@ -10,6 +10,7 @@ import { ENCRYPTION_MARK } from '../../wire/keys/encryption.ts'
 import type { ProcessInfo } from '../../wire/rpc.ts'
 import { FIRST_GENERATION, type StartDeps } from './code-images.ts'
 import type { HostEvents } from './host-process.ts'
+import { hostsMaxOf, storeConnectionsOf } from './host-room.ts'
 import { Hosts } from './hosts.ts'
 import { Pools, type PoolsEvents } from './pools.ts'
 
@@ -102,10 +103,12 @@ export class Children {
       },
       events,
     )
+    const max = hostsMaxOf(started.host)
     this.hosts = new Hosts(
       { images, log: log.child({ component: 'host' }), world, environment },
       {
         memoryMb: heapMb(started, log),
+        max,
         classes: () => config().classes,
         mayClaim: init.mayClaim,
         // A process costs more memory there than its absence costs time.
@@ -117,6 +120,7 @@ export class Children {
           host,
           incarnation: incarnation(),
           store: this.#store,
+          storeConnections: storeConnectionsOf(max),
           classes: [...config().classes],
           limits: config().host,
           pool: config().pool,

@@ -18,6 +18,7 @@ import type { OwnerAddress } from '../../wire/headers.ts'
 import type { PrintedLine } from '../../wire/printed.ts'
 import { ServerProcess } from './child.ts'
 import type { StartDeps } from './code-images.ts'
+import { LoopMean } from './loop-mean.ts'
 import { WorkerView } from './worker-view.ts'
 
 /** A host that has not reported for this long gets no new work. It reports twice a second. */
@@ -130,6 +131,12 @@ export class HostProcess extends ServerProcess<HostMethods> {
   silentMs = 0
   /** The process does not end when its only worker leaves, because the worker may come back. */
   staysWhenEmpty = false
+  /** It gets no workers: it loads its modules, or its workers are leaving so that it can end. */
+  isLoading = false
+  isEmptying = false
+  /** Workers that were sent here since its last report. */
+  sentSince = 0
+  readonly loopMean = new LoopMean()
   rehearsing = false
   /** The process crashed because of the code in it, or had to be killed because of it. */
   crashed = false
@@ -195,6 +202,8 @@ export class HostProcess extends ServerProcess<HostMethods> {
       stats: ({ stats, unloaded }) => {
         if (stats.collections !== this.stats.collections) this.#departedBytes = 0
         this.stats = stats
+        this.sentSince = 0
+        this.loopMean.add(stats.loop, deps.world.clock.nowMs())
         this.unloaded = unloaded
         this.workers.update(stats.changed)
       },
@@ -207,6 +216,14 @@ export class HostProcess extends ServerProcess<HostMethods> {
   get heap(): MemoryUse {
     const memoryBytes = Math.max(0, this.stats.liveHeapBytes - this.#departedBytes)
     return { memoryBytes, memoryBytesMax: this.#heapBytesMax }
+  }
+
+  get loop(): number {
+    return this.isSilent ? 1 : this.loopMean.value
+  }
+
+  get awake(): number {
+    return this.stats.awake + this.sentSince
   }
 
   get isSilent(): boolean {
@@ -293,6 +310,7 @@ export class HostProcess extends ServerProcess<HostMethods> {
   /** Loads every class now. Rejects with the error of the first one that does not load. */
   async load(): Promise<void> {
     await this.call('load')
+    this.loopMean.restart()
     // Each claim names the version. After a failover nobody should wait for it.
     for (const name of this.#classes) this.classVersion(name).catch(() => undefined)
   }

@@ -4,10 +4,13 @@ import { memoryBytesMax } from '../../base/resources.ts'
 import { sleep } from '../../base/world.ts'
 import { isIsolated } from '../../config/classes.ts'
 import type { Config } from '../../config/schema.ts'
+import { HOST_PORTS_MAX } from '../../gossip/packet.ts'
 import type { HostSetup } from '../../host/control/child-ipc.ts'
 import type { HostMethods } from '../../host/main.ts'
+import { cheapestHost, isBusy } from '../../placement/host-balance.ts'
 import type { HostAddress } from '../../wire/headers.ts'
 import type { ProcessInfo } from '../../wire/rpc.ts'
+import { READY_TIMEOUT_MS } from './child.ts'
 import type { StartDeps } from './code-images.ts'
 import { type HostEvents, HostProcess, type HostTotals, totalOf } from './host-process.ts'
 import { IsolatedHosts, isolatedHostsMax } from './isolated-hosts.ts'
@@ -15,12 +18,16 @@ import { Quarantine } from './quarantine.ts'
 import { Supervisor } from './supervisor.ts'
 import { KnownWorkers } from './worker-view.ts'
 
-const RETIRE_GRACE_MS = 30_000
+export const RETIRE_GRACE_MS = 30_000
+/** For how many crashed processes the replacement is remembered. */
+const REPLACEMENTS_MAX = 64
 
 interface HostsInit {
   /** The setup of a process that is started now. */
   readonly setup: (host: number) => HostSetup
   readonly memoryMb: number
+  /** Most shared processes of one generation. Default 1. */
+  readonly max?: number
   readonly classes: () => Config['classes']
   /** Whether a process may claim new workers without asking the control loop. */
   readonly mayClaim: () => boolean
@@ -36,8 +43,9 @@ interface HostsEvents extends HostEvents {
 }
 
 /**
- * The host processes of a node. The current one gets new workers, and those that move here. The node keeps a spare from
- * its first worker on. Other processes hold workers of another code generation, which are moving away or were left there
+ * The host processes of a node. The current one and its *siblings*, which run the same code, get new workers and those
+ * that move here. The node keeps a spare from its first worker on.
+ * Other processes hold workers of another code generation, which are moving away or were left there
  * by a failed deploy, and isolated ones hold a single worker.
  */
 export class Hosts extends Supervisor<HostMethods, HostProcess> {
@@ -47,6 +55,10 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
   readonly quarantine: Quarantine
   readonly workers = new KnownWorkers(() => this.serving.map(({ workers }) => workers))
   #standbyHosts: readonly HostAddress[] = []
+  /** Most shared processes of one generation. */
+  readonly max: number
+  /** By the number of a crashed process. One of its workers may crash the next process, too, so that has no others. */
+  readonly #replacements = new Map<number, Promise<HostProcess | undefined>>()
   #hasHadWorker = false
   /** When the incarnation was last confirmed, by the machine's clock. */
   #readLeaseMs: number | undefined
@@ -67,6 +79,7 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
     })
     this.#init = init
     this.#events = events
+    this.max = init.max ?? 1
     this.quarantine = new Quarantine(deps)
     this.#isolated = new IsolatedHosts(deps, {
       start: async (id, generation) => {
@@ -97,6 +110,8 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
   /** Ports that fronts and other nodes may use. Arriving workers use the first. */
   get ports(): readonly number[] {
     const ports = this.shared.filter(({ retiring }) => !retiring).map(({ port }) => port)
+    // Gossip needs the last place for a mark.
+    ports.splice(HOST_PORTS_MAX - 1)
     return ports.length === 0 && this.#isDormant && this.waitingPort ? [this.waitingPort] : ports
   }
 
@@ -105,9 +120,69 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
     return totalOf(this.all.map(({ stats }) => stats))
   }
 
-  /** The process in which to open a worker that is not in one already. */
-  async hostFor(id: WorkerId): Promise<HostProcess | undefined> {
-    return this.isIsolated(id) ? this.#isolated.get(id, this.generation) : this.started()
+  /** The shared processes that run the code of `first` and take workers, with `first` itself. */
+  siblings(first = this.current): HostProcess[] {
+    if (!first) return []
+    if (this.max === 1) return [first]
+    const takesWorkers = (host: HostProcess): boolean =>
+      host.isUsable && !host.isLoading && !host.isEmptying
+    const others = this.shared.filter(
+      (host) => host !== first && host.generation === first.generation,
+    )
+    return [first, ...others.filter(takesWorkers)]
+  }
+
+  /** Whether workers can open here although another process is blocked. */
+  get hasRespondingSibling(): boolean {
+    return this.max > 1 && this.siblings().some(({ isSilent }) => !isSilent)
+  }
+
+  /** The number of siblings that are starting. */
+  get comingSiblings(): number {
+    return this.all.filter((host) => host.isLoading && host !== this.current).length
+  }
+
+  /** Adds a shared process with the accepted code: the spare, if there is one. Rejects if it does not start. */
+  async addSibling(): Promise<HostProcess> {
+    if (this.isStopping) throw new Error('the node is stopping')
+    const host = this.spare?.isUsable ? this.spare : this.create(this.generation)
+    if (host === this.spare) {
+      this.spare = undefined
+      this.startSpareSoon()
+      host.tell('standby-hosts', { hosts: this.#standbyHosts })
+    } else {
+      host.isLoading = true
+      await this.launch(host)
+      // A broken module is reported when a request needs it.
+      await Promise.race([
+        host.load().catch(() => undefined),
+        sleep(this.deps.world.clock, READY_TIMEOUT_MS),
+      ])
+      host.isLoading = false
+    }
+    // A deploy has ended meanwhile.
+    if (host.generation < this.generation && host.unused) this.discard(host)
+    this.#admit(host)
+    this.#events.changed()
+    return host
+  }
+
+  /** The sibling in which a worker costs least. Counts the worker as sent there. */
+  cheapest(first = this.current): HostProcess | undefined {
+    const responding = this.siblings(first).filter(({ isSilent }) => !isSilent)
+    const host = (responding.length > 1 ? cheapestHost(responding) : responding[0]) ?? first
+    if (host) host.sentSince++
+    return host
+  }
+
+  /** The process in which to open a worker that is not in one already. `lastHost`: the one here that has had it. */
+  async hostFor(id: WorkerId, lastHost = 0): Promise<HostProcess | undefined> {
+    if (this.isIsolated(id)) return this.#isolated.get(id, this.generation)
+    const replacement = await this.#replacements.get(lastHost)
+    if (replacement && this.siblings().includes(replacement) && !replacement.isSilent)
+      return replacement
+    if (replacement?.crashed) return this.hostFor(id, replacement.id)
+    return this.cheapest(await this.started())
   }
 
   /** The current process. Starts the first one if that starts on demand, and waits for it for a limited time. */
@@ -190,16 +265,19 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
   renewReadLease(atMs: number): void {
     this.#readLeaseMs = atMs
     const mayClaim = !this.quarantine.hasWorkers && this.#init.mayClaim()
+    // Fronts send a new worker to any host. A busy one leaves the choice to the control loop.
+    const siblings = this.siblings()
+    const claiming = siblings.every(isBusy) ? siblings : siblings.filter((host) => !isBusy(host))
     for (const host of this.all) {
       if (host !== this.spare || host.rehearsing) {
-        host.renewReadLease(atMs, mayClaim && host === this.current)
+        host.renewReadLease(atMs, mayClaim && claiming.includes(host))
       }
     }
   }
 
   /** No process claims new workers until the next `renewReadLease`. Resolves when those claimed before are known. */
   async claimNone(): Promise<void> {
-    await this.current?.claimNone()
+    await Promise.all(this.siblings().map((host) => host.claimNone()))
   }
 
   /** Starts a process with all classes of the new code, for `promote`. Rejects when one does not load. */
@@ -244,8 +322,14 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
   }
 
   protected onCurrent(host: HostProcess, before: HostProcess | undefined): void {
-    void before?.claimNone()
+    if (before) for (const old of this.siblings(before)) void old.claimNone()
     this.#isDormant = false
+    host.isEmptying = false
+    this.#admit(host)
+  }
+
+  /** Workers open in the process from now on. */
+  #admit(host: HostProcess): void {
     if (this.#readLeaseMs !== undefined) host.renewReadLease(this.#readLeaseMs)
     this.quarantine.recordRunning(host)
   }
@@ -263,8 +347,18 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
   }
 
   protected override infoOf(host: HostProcess): ProcessInfo {
+    const { id, loop, heap, stats } = host
+    const figures = {
+      id,
+      loop,
+      heapBytes: heap.memoryBytes,
+      heapBytesMax: heap.memoryBytesMax,
+      memoryBytes: stats.memoryBytes,
+      workers: stats.awake + stats.asleep,
+    }
     return {
       ...super.infoOf(host),
+      ...(this.max > 1 && this.shared.includes(host) && { host: figures }),
       ...(host.onlyWorker && { worker: formatWorkerId(host.onlyWorker) }),
       ...(host.rehearsing && { rehearsing: true }),
     }
@@ -274,7 +368,21 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
     if (host.crashed)
       this.quarantine.crashed(host, host === this.current ? undefined : this.current)
     if (host.onlyWorker) this.#isolated.down(host, ranMs)
+    const hasSiblings = this.max > 1 && this.shared.some(({ isUsable }) => isUsable)
+    const isReplaced =
+      hasSiblings && host.crashed && !host.unused && !host.onlyWorker && !host.retiring
     this.exited(host, host.onlyWorker ? undefined : { how, ranMs, fields: { host: host.id } })
+    if (isReplaced && host.generation === this.generation) this.#replace(host)
     this.#events.down(host, how, ranMs)
+  }
+
+  #replace({ id }: HostProcess): void {
+    const replacements = this.#replacements
+    replacements.set(
+      id,
+      this.addSibling().catch(() => undefined),
+    )
+    if (replacements.size > REPLACEMENTS_MAX) replacements.delete(replacements.keys().next().value!)
+    for (const host of this.siblings()) this.quarantine.recordRunning(host)
   }
 }

@@ -53,6 +53,10 @@ export class OpenWorkers {
     return this.#open.get(formatWorkerId(id))
   }
 
+  hostOf(name: string): HostProcess | undefined {
+    return this.#open.get(name)?.host
+  }
+
   has(id: WorkerId): boolean {
     return this.#open.has(formatWorkerId(id))
   }

@@ -14,6 +14,8 @@ interface OpenDeps {
   readonly pollMs?: number | undefined
   /** Resolves before a server is connected; `Store.connect` waits for that. */
   readonly connectsLater?: boolean
+  /** Lowers the default number of connections to a server. */
+  readonly connectionsMax?: number | undefined
   /** A module that runs in another thread of this process: in that of the store, if there is one. */
   readonly beside?: URL | undefined
 }

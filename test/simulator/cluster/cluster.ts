@@ -51,6 +51,8 @@ interface ClusterInit {
   readonly nodes: number
   readonly fronts: number
   readonly standby: 0 | 1
+  /** Of each node. Default 1. */
+  readonly processes?: number
   /** Workers fall asleep after this time, and nodes keep no sleepers. Undefined: they stay awake. */
   readonly sleepAfterMs?: number | undefined
 }
@@ -253,7 +255,7 @@ function shown(fields: unknown): string {
 function configOf(
   nodes: readonly string[],
   fronts: readonly string[],
-  { standby, sleepAfterMs }: ClusterInit,
+  { standby, sleepAfterMs, processes }: ClusterInit,
 ): Config {
   const host = '127.0.0.1'
   const parsed = configSchema.parse({
@@ -265,7 +267,13 @@ function configOf(
       responseTimeoutMs: RESPONSE_TIMEOUT_MS,
       connectTimeoutMs: 300,
     },
-    host: { leaseMs: LEASE_MS, requestTimeoutMs: TURN_TIMEOUT_MS, sleepAfterMs, sleepersMax: 0 },
+    host: {
+      processes,
+      leaseMs: LEASE_MS,
+      requestTimeoutMs: TURN_TIMEOUT_MS,
+      sleepAfterMs,
+      sleepersMax: 0,
+    },
     move: {
       fenceTimeoutMs: FENCE_TIMEOUT_MS,
       copyTimeoutMs: COPY_TIMEOUT_MS,

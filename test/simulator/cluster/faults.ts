@@ -1,7 +1,7 @@
 /** Faults of the simulated cluster: at random times, or aimed at a step of a move. */
 
 import type { VirtualClock } from '../../../src/base/virtual-clock.ts'
-import { type Random, randomInt } from '../../../src/base/world.ts'
+import { type Random, randomInt, sample } from '../../../src/base/world.ts'
 import type { VirtualProcess } from '../runtime/process.ts'
 import type { Cluster } from './cluster.ts'
 import { STORE_MACHINE } from './store.ts'
@@ -100,7 +100,7 @@ export class Faults {
 
   crashHost(node: string): void {
     this.#disturb(node)
-    for (const host of this.#deps.cluster.hostsOf(node)) host.kill()
+    for (const host of this.#someHosts(node)) host.kill()
   }
 
   crash(id: string): void {
@@ -113,7 +113,13 @@ export class Faults {
   }
 
   pauseHost(node: string): void {
-    this.#pause(node, this.#deps.cluster.hostsOf(node))
+    this.#pause(node, this.#someHosts(node))
+  }
+
+  #someHosts(node: string): VirtualProcess[] {
+    const { cluster, random } = this.#deps
+    const hosts = cluster.hostsOf(node)
+    return hosts.length < 2 ? hosts : sample(random, hosts, 1 + randomInt(random, hosts.length))
   }
 
   pauseNode(node: string): void {

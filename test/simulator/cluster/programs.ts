@@ -3,7 +3,7 @@
 import { toAriesError } from '../../../src/base/errors.ts'
 import type { Logger } from '../../../src/base/log.ts'
 import { Port } from '../../../src/base/port.ts'
-import { realWorld } from '../../../src/base/world.ts'
+import { randomInt, realWorld } from '../../../src/base/world.ts'
 import { Shard } from '../../../src/front/shards/shard.ts'
 import type { ServedToShard, ShardSetup, StopTerms } from '../../../src/front/shards/shard-ipc.ts'
 import type { HostSetup } from '../../../src/host/control/child-ipc.ts'
@@ -11,6 +11,8 @@ import { controlLoopPort, type ServedToHost } from '../../../src/host/control/co
 import { Host } from '../../../src/host/host.ts'
 import { WorkerTable } from '../../../src/host/worker/worker-table.ts'
 import { nodeTransport } from '../../../src/net/node-transport.ts'
+import { Mover } from '../../../src/node/placement/mover.ts'
+import { Hosts } from '../../../src/node/processes/hosts.ts'
 import type { Store } from '../../../src/store/store.ts'
 import type { Program } from '../runtime/children.ts'
 import { currentProcess, type VirtualProcess } from '../runtime/process.ts'
@@ -39,6 +41,23 @@ WorkerTable.prototype.add = function addUntilDeath(...worker) {
   const added = add.apply(this, worker)
   currentProcess()!.onDeath(() => void added.retire())
   return added
+}
+
+/** A run is too short for the balancing of hosts. So a worker often changes its host before it changes its node. */
+const hostsOfNodes = new WeakMap<VirtualProcess, Hosts>()
+const { start } = Hosts.prototype
+Hosts.prototype.start = function startKnown() {
+  hostsOfNodes.set(currentProcess()!, this)
+  return start.call(this)
+}
+const { move } = Mover.prototype
+Mover.prototype.move = async function moveTwice(id, ...rest) {
+  const siblings = hostsOfNodes.get(currentProcess()!)?.siblings() ?? []
+  if (siblings.length > 1) {
+    const sibling = siblings[randomInt(realWorld.random, siblings.length)]!
+    await this.moveInto(sibling, id, 'rebalance').catch(() => undefined)
+  }
+  return move.call(this, id, ...rest)
 }
 
 function hostProgram(c: ProgramDeps): Program {

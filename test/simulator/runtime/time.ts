@@ -133,6 +133,7 @@ export function installTime(): void {
   Object.assign(globalThis, own)
   Object.assign(timers, own)
   Object.defineProperty(performance, 'now', { value: now })
+  Object.defineProperty(performance, 'eventLoopUtilization', { value: () => ({ utilization: 0 }) })
   Date.now = () => world!.clock.wallMs()
   Math.random = () => world!.random.next()
   process.hrtime.bigint = () => BigInt(Math.round(now() * 1e6))

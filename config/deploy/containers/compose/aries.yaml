@@ -3,6 +3,7 @@ map: ./cluster.yaml
 key: ${ARIES_CLUSTER_KEY}
 encryption: required
 store: postgres://aries:${PGPASSWORD}@db/aries
+host: { processes: auto }
 listeners:
   - { http: 0.0.0.0:8080 }
 routes:

@@ -18,6 +18,13 @@ const COLUMNS = {
     drainS: 'drain, s',
     failoverS: 'failover, s',
   },
+  hosts: {
+    load: 'hosts and load',
+    perSecond: 'requests a second',
+    percent: '% of the ideal',
+    p99Ms: 'p99, ms',
+    failed: 'failed',
+  },
   growth: {
     kind: 'workers hold',
     totalMb: 'MiB',

@@ -106,14 +106,15 @@ export class HostWork {
    * Divides the process's CPU time since the last call among the workers. What the event loop did not spend in turns
    * (parsing, commits, garbage collection) is divided equally among these.
    */
-  rates(cpuMs: number): CpuRates {
+  rates(cpuMs: number, loopMs = 0): CpuRates {
     const turns = this.turns - this.#lastTurns
     const busyMs = this.busyMs - this.#lastBusyMs
     this.#lastTurns = this.turns
     this.#lastBusyMs = this.busyMs
     const perBusyMs = busyMs > 0 ? Math.min(1, cpuMs / busyMs) : 1
     const restMs = Math.max(0, cpuMs - busyMs)
-    return { perBusyMs, perTurnMs: turns > 0 ? restMs / turns : 0 }
+    const loopPerTurnMs = turns > 0 ? Math.max(0, loopMs - busyMs) / turns : 0
+    return { perBusyMs, perTurnMs: turns > 0 ? restMs / turns : 0, loopPerTurnMs }
   }
 }
 
@@ -132,6 +133,8 @@ export class ActiveWorkers extends Map<string, number> {
 export interface CpuRates {
   readonly perBusyMs: number
   readonly perTurnMs: number
+  /** The same addition in time of the event loop, which also passes while the thread is blocked. */
+  readonly loopPerTurnMs?: number
 }
 
 /** The resource use of one worker: turns, CPU, bytes in and out. */
@@ -143,6 +146,8 @@ export class WorkerMeter {
   ioBytesPerSecond = 0
   /** Share of one core. */
   cpuShare = 0
+  /** Share of the event loop. */
+  loopShare = 0
   /** Bytes that its turns allocated in the last minutes. An estimate from a sample of the turns. */
   allocatedBytes = 0
   #heapBefore: number | undefined
@@ -210,12 +215,15 @@ export class WorkerMeter {
     const weight = this.#sampled ? 1 - Math.exp(-elapsedMs / MEAN_MS) : 1
     this.#sampled = true
     const turns = this.turns - this.#last.turns
-    const cpuMs = (this.#busyMs - this.#last.busyMs) * rates.perBusyMs + turns * rates.perTurnMs
+    const busyMs = this.#busyMs - this.#last.busyMs
+    const loopMs = busyMs + turns * (rates.loopPerTurnMs ?? 0)
+    const cpuMs = busyMs * rates.perBusyMs + turns * rates.perTurnMs
     const ioBytes = this.ioBytes - this.#last.ioBytes
     this.#last = { turns: this.turns, ioBytes: this.ioBytes, busyMs: this.#busyMs }
     this.requestsPerSecond += ((turns * 1_000) / elapsedMs - this.requestsPerSecond) * weight
     this.ioBytesPerSecond += ((ioBytes * 1_000) / elapsedMs - this.ioBytesPerSecond) * weight
     this.cpuShare += (cpuMs / elapsedMs - this.cpuShare) * weight
+    this.loopShare += (loopMs / elapsedMs - this.loopShare) * weight
     this.#traffic?.sample(elapsedMs)
   }
 
@@ -225,6 +233,7 @@ export class WorkerMeter {
     this.requestsPerSecond = 0
     this.ioBytesPerSecond = 0
     this.cpuShare = 0
+    this.loopShare = 0
     this.#traffic = undefined
   }
 }

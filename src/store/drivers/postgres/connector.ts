@@ -44,6 +44,12 @@ export class Connector {
     if (hostIndex === this.hostIndex) this.hostIndex += 1
   }
 
+  /** The connections of a process that may have `max` by default. */
+  connections(max = Number.POSITIVE_INFINITY): number {
+    const { connections, hasConnections } = this.options
+    return hasConnections ? connections : Math.min(connections, max)
+  }
+
   /** Connections that are made from now on use this URL. */
   setUrl(url: string): void {
     this.#url = url

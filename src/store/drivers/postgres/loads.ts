@@ -78,7 +78,7 @@ export class Loads {
   async load(id: WorkerId, begin?: BeginLoad): Promise<LoadedWorker | undefined> {
     const loaded = await this.#batches.add(id)
     if (loaded !== 'large') return loaded
-    return this.#large.run(() => this.#session.use((client) => loadLarge(client, id, begin)))
+    return this.#large.run(() => this.#session.useLong((client) => loadLarge(client, id, begin)))
   }
 
   close(): Promise<void> {

@@ -82,6 +82,7 @@ interface SessionInit {
  * been done.
  */
 export class Session {
+  readonly connections: number
   readonly #pool: pg.Pool
   readonly #connector: Connector
   readonly #log: Logger
@@ -99,16 +100,20 @@ export class Session {
   /** Resolves the wait of `close` when no call is running. */
   #onIdle: (() => void) | undefined
 
-  constructor(deps: { log: Logger; connector: Connector }, init: SessionInit) {
+  constructor(
+    deps: { log: Logger; connector: Connector; connectionsMax?: number | undefined },
+    init: SessionInit,
+  ) {
     const { options, Client } = deps.connector
     this.#connector = deps.connector
     this.#log = deps.log
+    this.connections = deps.connector.connections(deps.connectionsMax)
     this.#description = init.description
     this.#pool = new pg.Pool({
       Client,
       application_name: 'aries',
-      max: options.connections,
-      min: Math.min(CONNECTIONS_KEPT, options.connections),
+      max: this.connections,
+      min: Math.min(CONNECTIONS_KEPT, this.connections),
       connectionTimeoutMillis: options.connectTimeoutMs,
       query_timeout: options.statementTimeoutMs + SILENCE_MS,
       onConnect: (client) => this.#accept(client as pg.Client, init),
@@ -154,6 +159,17 @@ export class Session {
     } finally {
       this.#running--
       if (this.#running === 0) this.#onIdle?.()
+    }
+  }
+
+  /** Like `use`, for long work. A pool that was made smaller grows for it, or commits would have to wait. */
+  async useLong<T>(work: (client: pg.PoolClient) => Promise<T>): Promise<T> {
+    const more = this.connections < this.#connector.options.connections ? 1 : 0
+    this.#pool.options.max += more
+    try {
+      return await this.use(work)
+    } finally {
+      this.#pool.options.max -= more
     }
   }
 

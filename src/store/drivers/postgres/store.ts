@@ -162,6 +162,16 @@ const EVICT_BY_FIRST = {
 const NODES = {
   text: `SELECT *, lease_until_ms - ${NOW_MS} AS lease_left_ms FROM aries_nodes ORDER BY id`,
 }
+/** The least of what the server, the user and the database allow. `least` ignores NULL. */
+const FREE_CONNECTIONS = {
+  text: `SELECT least(
+      current_setting('max_connections')::int - current_setting('superuser_reserved_connections')::int - count(datid),
+      (SELECT nullif(rolconnlimit, -1) FROM pg_roles WHERE rolname = session_user)
+        - count(*) FILTER (WHERE usename = session_user),
+      (SELECT nullif(datconnlimit, -1) FROM pg_database WHERE datname = current_database())
+        - count(*) FILTER (WHERE datname = current_database())
+    ) AS free FROM pg_stat_activity`,
+}
 const NOTES = { text: 'SELECT name, value FROM aries_meta' }
 const ADD_NOTE = {
   text: `INSERT INTO aries_meta SELECT $1, $2 WHERE ${DURABLE} ON CONFLICT DO NOTHING RETURNING name`,
@@ -215,7 +225,10 @@ export class PostgresStore implements Store {
   #closed: Promise<void> | undefined
 
   /** `description`: the URL without secrets. Calls connect when they need to. Throws an `Error` for an invalid URL. */
-  constructor(deps: { log: Logger }, init: { url: string; description: string }) {
+  constructor(
+    deps: { log: Logger; connectionsMax?: number | undefined },
+    init: { url: string; description: string },
+  ) {
     const { description } = init
     this.#log = deps.log
     this.description = description
@@ -238,9 +251,9 @@ export class PostgresStore implements Store {
   async connect(): Promise<void> {
     // A single connection first, which shows whether the server can be used at all.
     await this.#session.use(prepare)
-    const count = Math.min(CONNECTIONS_KEPT, this.#connector.options.connections)
+    const count = Math.min(CONNECTIONS_KEPT, this.#session.connections)
     await Promise.all(Array.from({ length: count }, () => this.#session.use(prepare)))
-    if (await this.#session.use((client) => this.#isShared(client))) {
+    if (count > 1 && (await this.#session.use((client) => this.#isShared(client)))) {
       this.#log.warn({ store: this.description }, SHARED_CONNECTIONS)
     }
     this.#log.debug({ store: this.description }, 'store open')
@@ -251,6 +264,11 @@ export class PostgresStore implements Store {
     const pid = async (of: pg.PoolClient): Promise<unknown> => (await of.query(PID)).rows[0]?.pid
     const pidOfClient = await pid(client)
     return this.#session.use(async (other) => pidOfClient === (await pid(other)))
+  }
+
+  async connectionRoom(connectionsMax: number): Promise<{ free: number; perHost: number }> {
+    const [row] = await this.#session.query(FREE_CONNECTIONS, [])
+    return { free: Number(row!['free']), perHost: this.#connector.connections(connectionsMax) }
   }
 
   setUrl(url: string): void {

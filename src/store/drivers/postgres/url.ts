@@ -144,6 +144,8 @@ export interface PostgresOptions {
   /** Idle time after which the system tests a connection. */
   readonly keepAliveMs: number
   readonly connections: number
+  /** The URL sets that number. */
+  readonly hasConnections: boolean
   readonly statementTimeoutMs: number
 }
 
@@ -205,6 +207,7 @@ function optionsOf(url: URL): PostgresOptions {
     needsReadWrite: take('target_session_attrs') === 'read-write',
     connectTimeoutMs: number('connect_timeout') * 1_000,
     keepAliveMs: number('keepalives_idle') * 1_000,
+    hasConnections: url.searchParams.has('connections'),
     connections: number('connections'),
     statementTimeoutMs: number('statementTimeoutMs'),
   } as const
