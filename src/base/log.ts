@@ -1,4 +1,6 @@
+import { openSync } from 'node:fs'
 import { type DestinationStream, type Logger, pino, stdSerializers, stdTimeFunctions } from 'pino'
+import { LogOutput, standardOutput } from './log-output.ts'
 
 export type { Logger }
 
@@ -50,10 +52,10 @@ export function createLogger(
       formatters: { level: (label) => ({ level: label }) },
       redact: { paths: REDACTED, censor: '[redacted]' },
     },
-    destination ?? pino.destination({ dest: 2, sync: true }),
+    destination ?? { write: (line) => standardOutput('stderr').write(line) },
   )
 }
 
 export function appendTo(file: string): DestinationStream {
-  return pino.destination({ dest: file, append: true, sync: true })
+  return new LogOutput(openSync(file, 'a'))
 }

@@ -282,6 +282,14 @@ export class Front {
     return this.#listeners
   }
 
+  get areShardsServing(): boolean {
+    return this.#shards.areServing
+  }
+
+  get lacksCertificates(): boolean {
+    return this.#acme?.lacksCertificates === true
+  }
+
   get isWarmingUp(): boolean {
     return this.#shards.isWarmingUp
   }
@@ -357,13 +365,17 @@ export class Front {
   async #setAcme(config: Config): Promise<void> {
     if (usesAcme(config) && this.#acme === undefined) {
       const { Acme: Loaded } = await import('./acme/acme.ts')
-      const onIssued = (issued: ReadonlyMap<string, Certificate>): void =>
+      const copies = (await import('./acme/local-copies.ts')).localCopiesOf(this.#deps.log, config)
+      const onIssued = (issued: ReadonlyMap<string, Certificate>): void => {
         this.certificates.setIssued(issued)
+        void copies?.save(new Map([...this.#acme!.texts].filter(([name]) => issued.has(name))))
+      }
       const onChallenges = (challenges: readonly Challenge[]): Promise<void> => {
         this.#challenges = challenges
         return this.#shards.setChallenges(challenges)
       }
-      const known = this.#inheritance?.acme
+      const copied = await copies?.read(config)
+      const known = this.#inheritance?.acme ?? copied
       this.#acme = new Loaded({ ...this.#deps, onIssued, onChallenges }, { config, known })
     }
     this.#acme?.set(config)

@@ -224,6 +224,7 @@ class RunningFront implements Running {
 
   get #impairment(): string | undefined {
     if (this.#lacksNodes) return 'it reaches no node'
+    if (this.#front.lacksCertificates) return 'it has no certificate'
     return this.#front.isWarmingUp ? 'it is warming up' : undefined
   }
 
@@ -261,14 +262,17 @@ class RunningFront implements Running {
     // be served.
     const servesOthers = uptimeMs > NODES_WAIT_MS && worksWithoutNodes(config)
     const { latencyTargets, notes: overloadNotes } = this.#front.overload()
+    const { areShardsServing, lacksCertificates } = this.#front
+    const canServe = this.#isServing && areShardsServing && !lacksCertificates
     return this.#member.status({
-      ready: this.#isServing && !this.#front.isWarmingUp && (!lacksNodes || servesOthers),
+      ready: canServe && !this.#front.isWarmingUp && (!lacksNodes || servesOthers),
       notes: [
         this.#failure,
         config.front.sockets === 'io_uring' && sockets.why
           ? `Node's sockets carry the connections, because io_uring is not available: ${sockets.why}`
           : undefined,
         !this.#isServing && 'not serving',
+        this.#isServing && !areShardsServing && 'a shard does not serve',
         lacksNodes && 'no node is alive',
       ],
       lastNotes: [

@@ -19,6 +19,7 @@ COPY --from=packages /app/node_modules node_modules
 COPY . ./
 ENV NODE_ENV=production \
     NODE_COMPILE_CACHE=/data/cache \
+    STATE_DIRECTORY=/data \
     PATH=$PATH:/app/node_modules/.bin
 USER node
 # The only folder that a member writes to, besides /tmp.

@@ -3,6 +3,7 @@
 import { toAriesError } from '../../base/errors.ts'
 import { collectAtRest } from '../../base/garbage.ts'
 import { createLogger, type Logger } from '../../base/log.ts'
+import { safeWrite } from '../../base/log-output.ts'
 import { environmentProblem } from '../../config/environment.ts'
 import { hideData } from '../../config/project.ts'
 import { restartNote } from '../../config/restart.ts'
@@ -67,6 +68,8 @@ async function runLoaded(
   const given = options.load === undefined ? takeConfig() : undefined
   const config = given?.config ?? (await read())
   hideData(config.file)
+  // Node prints its warnings there, and a closed pipe would end the command.
+  process.stderr.write = safeWrite('stderr')
   const log = createLogger({ role, id }, process.env['ARIES_LOG'] ?? config.log.level)
   const environmentFault = environmentProblem()
   if (environmentFault !== undefined) log.warn(environmentFault)

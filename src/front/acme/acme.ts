@@ -89,12 +89,14 @@ export class Acme {
   #answering: Promise<void> | undefined
   /** Why the notes could not be read. */
   #fault: string | undefined
+  #reading: Promise<boolean> | undefined
+  #hasRead = false
   #timer: TimerHandle | undefined
   /** Wall clock. */
   readonly #startedMs: number
   #state: 'new' | 'started' | 'stopped' = 'new'
 
-  /** `known`: from the previous process. */
+  /** `known`: from the previous process, or the local copies. */
   constructor(
     deps: AcmeDeps,
     init: { readonly config: AcmeConfig; readonly known?: AcmeTexts | undefined },
@@ -134,7 +136,9 @@ export class Acme {
     const { clock } = this.#deps.world
     const untilMs = clock.nowMs() + FIRST_READ_MS
     const isMissing = [...this.#domains.values()].some(({ issued }) => issued === undefined)
-    while (!(await this.#read()) && isMissing && clock.nowMs() < untilMs) {
+    // A store that hangs must not keep the front from starting.
+    const late = setTimeout(isMissing ? FIRST_READ_MS : FIRST_READ_PAUSE_MS, false, { ref: false })
+    while (!(await Promise.race([this.#read(), late])) && isMissing && clock.nowMs() < untilMs) {
       // Unlike a timer of the clock, this one keeps the process alive, which does not serve yet.
       await setTimeout(FIRST_READ_PAUSE_MS)
     }
@@ -151,6 +155,15 @@ export class Acme {
     this.#state = 'stopped'
     this.#timer?.cancel()
     void this.#notes.close()
+  }
+
+  /**
+   * It has no certificate, and cannot get one from the store. A front that waits for its first order does not count:
+   * if it were not ready, the challenge of the authority would never reach it.
+   */
+  get lacksCertificates(): boolean {
+    if (this.#domains.size === 0 || (this.#hasRead && this.#fault === undefined)) return false
+    return [...this.#domains.values()].every(({ issued }) => issued === undefined)
   }
 
   get texts(): AcmeTexts {
@@ -192,7 +205,14 @@ export class Acme {
   }
 
   /** Returns whether the notes could be read. */
-  async #read(): Promise<boolean> {
+  #read(): Promise<boolean> {
+    this.#reading ??= this.#readNotes().finally(() => {
+      this.#reading = undefined
+    })
+    return this.#reading
+  }
+
+  async #readNotes(): Promise<boolean> {
     // The note of this front's running order is only changed by the order.
     const domains = [...this.#domains.values()].filter((domain) => domain !== this.#ordering)
     try {
@@ -211,6 +231,7 @@ export class Acme {
       await this.reseal()
       if (isChanged) this.#publish()
       this.#fault = undefined
+      this.#hasRead = true
       return true
     } catch (thrown) {
       const { message } = thrown as Error

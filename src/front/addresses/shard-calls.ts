@@ -2,8 +2,8 @@
 import type { Arguments, MethodName, Port, Result } from '../../base/port.ts'
 import type { AddressConnections } from './connections.ts'
 
-/** A shard that has not answered for this long does not serve. */
-export const SHARD_SILENT_MS = 10_000
+/** A move fails when a shard is this late. */
+const SHARD_SILENT_MS = 10_000
 
 type ShardMethods = AddressConnections['methods']
 export type ShardPort = Port<ShardMethods>

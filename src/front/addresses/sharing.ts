@@ -21,19 +21,20 @@ export function movesAway(views: readonly AddressView[], self: string): PlannedM
 
 /**
  * A move to a front that is fitter, or that has at least two addresses fewer. `mayShare`: whether the address may move
- * for the second reason.
+ * for the second reason. `hangs`: clients get no response here, so it does not wait until its own fitness is steady.
  */
 export function betterPlace(
   views: readonly AddressView[],
   self: string,
   mayShare: (address: string) => boolean,
+  hangs = false,
 ): PlannedMove | undefined {
   const counts = countsOf(views)
   // The address that came last goes back first.
   const held = views.filter(({ holder }) => holder === self).sort((a, b) => b.sinceMs - a.sinceMs)
   for (const { address, fronts } of held) {
     const steady = fronts.filter(({ isSteady }) => isSteady)
-    const own = steady.find(({ id }) => id === self)
+    const own = (hangs ? fronts : steady).find(({ id }) => id === self)
     const best = bestOf(steady, self, counts)
     if (own === undefined || best === undefined || best.fitness < own.fitness) continue
     const isUneven = held.length >= (counts.get(best.id) ?? 0) + 2

@@ -27,7 +27,7 @@ import { ClientList } from './client-lists.ts'
 import { type FrontLink, FrontLinks } from './front-links.ts'
 import type { Holder, HolderConfig, HolderSetup, HolderView, ServedToHolder } from './holder.ts'
 import { CUT_OFF, FIT, IMPAIRED } from './holding.ts'
-import { callAll, SHARD_SILENT_MS, type ShardPort } from './shard-calls.ts'
+import { callAll, type ShardPort } from './shard-calls.ts'
 import { betterPlace, movesAway, type PlannedMove } from './sharing.ts'
 import { canAdmit } from './system/conntrack.ts'
 import type { Endpoints } from './system/libc.ts'
@@ -38,6 +38,8 @@ import { type Changes, endpointsOf } from './tracker.ts'
 
 const HOLDER_ENTRY = entryUrl('front/addresses/holder-thread.ts')
 const TICK_MS = 250
+/** A shard hangs when it has not answered for 3 s. Counted in ticks, so that a pause of the whole process is no hang. */
+const SILENT_TICKS_MAX = 3_000 / TICK_MS
 /** A client may have missed the first announcement, and Linux answers such a segment at most twice a second. */
 const TICKLE_AFTER_MS = [0, 600, 2_000]
 /** Lists for a front that does not read them. */
@@ -77,8 +79,8 @@ export class VirtualAddresses {
     onArrived: (address, left) => void this.#tickle(address, left.map(endpointsOf)),
   })
   readonly #moves = new Map<string, Promise<AddressMove>>()
-  /** The connections of each shard, and since when it owes an answer. */
-  readonly #own = new Map<ShardPort, { list: ClientList; askedMs: number | undefined }>()
+  /** The connections of each shard, and for how long it owes an answer. */
+  readonly #own = new Map<ShardPort, { list: ClientList; silentTicks: number }>()
   /** Those of the other fronts. Under this one's id: those of moves whose outcome is not known. */
   readonly #others = new Map<string, ClientList>()
   /** Those that stay with replaced processes. They cannot move, but their clients can be told. */
@@ -436,7 +438,7 @@ export class VirtualAddresses {
     const staying = virtualAddressesOf(this.#config.map).filter(({ failback }) => !failback)
     const mayShare = (address: string): boolean =>
       !staying.some((each) => each.address === address) && this.#inherited.countAt(address) === 0
-    const move = betterPlace(this.#reachedViews(), this.#self.id, mayShare)
+    const move = betterPlace(this.#reachedViews(), this.#self.id, mayShare, this.#hangs)
     if (move) void this.#move(move)
   }
 
@@ -460,12 +462,11 @@ export class VirtualAddresses {
       spread({ added: [], removed: list.keys() })
     }
     for (const shard of shards) {
-      const own = this.#own.get(shard) ?? { list: new ClientList(), askedMs: undefined }
+      const own = this.#own.get(shard) ?? { list: new ClientList(), silentTicks: 0 }
       this.#own.set(shard, own)
-      if (own.askedMs !== undefined) continue
-      own.askedMs = performance.now()
+      if (own.silentTicks++ > 0) continue
       const answered = (changes: Changes): void => {
-        own.askedMs = undefined
+        own.silentTicks = 0
         own.list.apply(changes)
         spread(changes)
       }
@@ -487,9 +488,12 @@ export class VirtualAddresses {
     this.#holder.tell('condition', { fitness, isDraining: this.#isDraining, withClients })
   }
 
+  get #hangs(): boolean {
+    return this.#servingShards().length < this.#shards().length
+  }
+
   #impairment(): string | undefined {
-    const isStuck = this.#servingShards().length < this.#shards().length
-    if (isStuck || !this.#deps.shards().areAll) return 'one of its shards does not serve'
+    if (this.#hangs || !this.#deps.shards().areAll) return 'one of its shards does not serve'
     return this.#reach.whyCutOff ?? this.#deps.impairment()
   }
 
@@ -604,9 +608,8 @@ export class VirtualAddresses {
   }
 
   #servingShards(): ShardPort[] {
-    const silentSinceMs = performance.now() - SHARD_SILENT_MS
     return this.#shards().filter(
-      (shard) => (this.#own.get(shard)?.askedMs ?? silentSinceMs) >= silentSinceMs,
+      (shard) => (this.#own.get(shard)?.silentTicks ?? 0) <= SILENT_TICKS_MAX,
     )
   }
 

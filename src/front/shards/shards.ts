@@ -30,6 +30,8 @@ import type { standInConfig } from './warm-up-config.ts'
 
 /** Added to the grace period that a shard gives its clients. */
 const STOP_SLACK_MS = 1_000
+/** Shards report every second. One whose report is 3 s late hangs. */
+const SILENT_MS_MAX = 4_000
 const WARM_UP_ENTRY = entryUrl('front/shards/warm-up-traffic.ts').href
 
 interface ShardHandleDeps {
@@ -46,6 +48,7 @@ class ShardHandle {
   stats: ShardStats = emptyStats()
   traffic: Traffic | undefined
   serves = false
+  reportedMs = 0
   /** It serves while its warm-up runs. */
   isCold: boolean
   readonly port: Port<ShardMethods>
@@ -75,6 +78,7 @@ class ShardHandle {
     this.port.serve<ShardReports>({
       started: () => {
         this.serves = true
+        this.reportedMs = performance.now()
         ready.resolve()
       },
       warm: () => {
@@ -83,6 +87,7 @@ class ShardHandle {
       failed: ({ error }) => ready.reject(errorOf(error)),
       stats: ({ stats, traffic }) => {
         this.stats = stats
+        this.reportedMs = performance.now()
         this.traffic = traffic
       },
       limit: addLimitCount,
@@ -175,6 +180,13 @@ export class Shards {
     if (failed === undefined) return
     await this.stop(0)
     throw failed.reason
+  }
+
+  /** False while a shard hangs, or is started again. */
+  get areServing(): boolean {
+    const sinceMs = performance.now() - SILENT_MS_MAX
+    const handles = [...this.#handles.values()]
+    return this.running().areAll && handles.every(({ reportedMs }) => reportedMs > sinceMs)
   }
 
   get isWarmingUp(): boolean {

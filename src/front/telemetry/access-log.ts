@@ -4,6 +4,7 @@ import { plainAddress } from '../../base/address.ts'
 import { AriesError } from '../../base/errors.ts'
 import { limitReached } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
+import { isPipe, standardOutput } from '../../base/log-output.ts'
 import type { Random } from '../../base/world.ts'
 import { STDOUT } from '../../config/running.ts'
 import type { ConfigFile } from '../../config/schema.ts'
@@ -59,6 +60,30 @@ const WAITING_BYTES_MAX = 8 * 1_024 * 1_024
 const ROTATION_CHECK_MS = 1_000
 /** Least time between two warnings about lost lines. */
 const WARNING_MS = 60_000
+
+type AccessOutput = Pick<AccessFile, 'write' | 'close'>
+
+/** Standard output as a pipe. A write in the background would wait for a stalled reader, and the front could not end. */
+class AccessPipe implements AccessOutput {
+  #lines = ''
+  readonly #timer = setInterval(() => this.#flush(), FLUSH.intervalMs).unref()
+
+  write(lines: string): void {
+    // Larger writes to a pipe may be mixed with those of other shards.
+    if (this.#lines.length + lines.length > FLUSH.bytes) this.#flush()
+    this.#lines += lines
+  }
+
+  async close(): Promise<void> {
+    clearInterval(this.#timer)
+    this.#flush()
+  }
+
+  #flush(): void {
+    if (this.#lines !== '') standardOutput('stdout').write(this.#lines)
+    this.#lines = ''
+  }
+}
 
 /** Writes lines to the log file in the background. Creates the file again when it was moved away. */
 class AccessFile {
@@ -179,7 +204,7 @@ export class AccessLog {
   readonly #deps: { log: Logger; random: Random }
   readonly #base: { readonly front: string; readonly shard: number }
   #settings: AccessLogSettings | undefined
-  #file: AccessFile | undefined
+  #file: AccessOutput | undefined
   /** Undefined for the formats of text. */
   #json: PinoLogger | undefined
 
@@ -200,7 +225,8 @@ export class AccessLog {
     this.#file = undefined
     delete this.hooks.exchangeDone
     if (!settings) return
-    const file = new AccessFile(this.#deps, settings.file)
+    const isPiped = [STDOUT, '/dev/stdout'].includes(settings.file) && isPipe(1)
+    const file = isPiped ? new AccessPipe() : new AccessFile(this.#deps, settings.file)
     this.#file = file
     this.#json =
       settings.format === 'json'
@@ -290,7 +316,7 @@ export class AccessLog {
 }
 
 function textWriter(
-  file: AccessFile,
+  file: AccessOutput,
   { format }: AccessLogSettings,
 ): (record: ExchangeRecord) => void {
   const lineOf = format === 'combined' ? combinedLine : commonLine

@@ -1,3 +1,4 @@
+import { safeWrite } from '../../base/log-output.ts'
 import type { PrintedLine } from '../../wire/printed.ts'
 
 /** Longer texts are cut. */
@@ -67,11 +68,11 @@ export function copyPrinted(source: () => Source, send: Send): void {
         const stream = property.get!.call(process) as NodeJS.WriteStream
         if (stream === copied) return stream
         copied = stream
-        const write = stream.write.bind(stream) as (...args: unknown[]) => boolean
-        stream.write = (...args: unknown[]) => {
-          const text = textOf(args[0])
+        const write = safeWrite(name)
+        stream.write = (chunk: unknown, ...rest: unknown[]) => {
+          const text = textOf(chunk)
           outbox.add({ atMs: Date.now(), stream: name, ...source(), text })
-          return write(...args)
+          return write(chunk, ...rest)
         }
         return stream
       },

@@ -75,6 +75,11 @@ t.test(
     await until('another process has the admin port', async () => (await pid()) !== before)
     const kept = await certificateOf(ports[0]!, 'new.example')
     t.equal(kept?.name, 'DNS:new.example', 'a new process has it without the store')
+    await cluster.kill('f2')
+    cluster.startFront('f2')
+    await until('a front that starts without the store has its local copy', async () => {
+      return (await certificateOf(ports[1]!, 'new.example'))?.name === 'DNS:new.example'
+    })
     const status = JSON.stringify([
       await cluster.get('/api/status'),
       await cluster.get('/api/cluster'),

@@ -1,0 +1,89 @@
+import { execFileSync } from 'node:child_process'
+import { closeSync, constants, openSync, rmSync, writeFileSync, writeSync } from 'node:fs'
+import { createServer, Socket } from 'node:net'
+import { join } from 'node:path'
+import t, { type Test } from 'tap'
+import { ask } from '../../helpers/ask.ts'
+import { startFront, TestFront } from '../../helpers/front.ts'
+import { needsLinux } from '../../helpers/platform.ts'
+import { CLOSED_URL, listen } from '../../helpers/servers.ts'
+import { until } from '../../helpers/until.ts'
+
+const routes = [
+  { path: '/broken', upstreams: [CLOSED_URL] },
+  { path: '/*', respond: { body: 'here' } },
+]
+const LOGGING = { routes, log: { level: 'info' }, accessLog: { file: 'stdout' } }
+const DROPPED = {
+  'aries_limit_reached_total{limit="fixed.logBytes"}': (count: number) => count > 0,
+}
+
+/** The shard hangs while the file `hang` exists. */
+const HANG = `
+if (require('node:worker_threads').threadName === 'shard 0') setInterval(() => {
+  while (require('node:fs').existsSync('hang')) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 20)
+}, 20).unref()`
+
+const readiness = async (front: TestFront) => (await ask(`http://${front.admin}`, '/readyz')).status
+
+/** Descriptor 9 keeps the pipe by which the helper sees that the front runs. */
+const loggingTo = (file: string) => ({ through: ['sh', '-c', 'exec "$@" 9>&2 >"$0" 2>&1', file] })
+
+async function withFullPipe(t: Test) {
+  const pipe = join(t.testdir(), 'pipe')
+  execFileSync('mkfifo', [pipe])
+  const fd = openSync(pipe, constants.O_RDWR | constants.O_NONBLOCK)
+  writeSync(fd, '\n'.repeat(2 ** 21))
+  return { fd, front: await startFront(t, LOGGING, loggingTo(pipe)) }
+}
+
+t.test('a front serves, counts dropped lines and stops while nobody reads its logs', async (t) => {
+  const { fd, front } = await withFullPipe(t)
+  t.teardown(() => closeSync(fd))
+  await front.ask('/broken')
+  for (let i = 0; i < 700; i++) await front.ask(`/${'a'.repeat(7_000)}`)
+  await front.counts(DROPPED)
+  t.equal(await front.stop(), 0)
+})
+
+t.test('waiting lines arrive when the reader returns, and its end harms nobody', async (t) => {
+  const { fd, front } = await withFullPipe(t)
+  let log = ''
+  const reader = new Socket({ fd }).on('data', (text) => (log += String(text)))
+  await until('the line arrives', () => log.includes('front is up'))
+  reader.destroy()
+  await front.ask('/broken')
+  await front.counts(DROPPED)
+  t.equal((await front.ask('/')).text, 'here')
+})
+
+t.test('a front serves while the disk of its logs is full', needsLinux('/dev/full'), async (t) => {
+  const front = await startFront(t, LOGGING, loggingTo('/dev/full'))
+  await front.ask('/broken')
+  await front.counts(DROPPED)
+  t.equal((await front.ask('/')).text, 'here')
+  t.equal(await front.stop(), 0)
+})
+
+t.test('a front is not ready while its shard hangs', async (t) => {
+  const front = new TestFront()
+  t.teardown(() => front.remove())
+  writeFileSync(join(front.dir, 'hang.cjs'), HANG)
+  await front.start({ routes }, { env: { NODE_OPTIONS: '--require ./hang.cjs' } })
+  writeFileSync(join(front.dir, 'hang'), '')
+  await until('it is not ready', async () => (await readiness(front)) === 503)
+  rmSync(join(front.dir, 'hang'))
+  await until('it is ready', async () => (await readiness(front)) === 200)
+})
+
+t.test('a front without certificates starts beside a silent store, and is not ready', async (t) => {
+  const store = await listen(t, createServer())
+  const acme = { domains: ['shop.example'], directory: 'https://127.0.0.1:1/dir' }
+  const front = await startFront(t, {
+    store: `postgres://aries@127.0.0.1:${store.port}/aries`,
+    listeners: [{ http: '127.0.0.1:0' }, { http: '127.0.0.1:0', tls: { acme } }],
+    routes,
+  })
+  t.equal((await front.ask('/')).text, 'here')
+  t.equal(await readiness(front), 503)
+})
