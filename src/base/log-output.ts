@@ -43,6 +43,10 @@ export class LogOutput {
     }
   }
 
+  get isFlushed(): boolean {
+    return this.#queue.length === 0
+  }
+
   /** Never throws. Text that cannot be written or queued is dropped and counted. */
   write(text: string | Uint8Array): void {
     if (this.#queuedBytes >= QUEUE_BYTES_MAX) this.#flush()
@@ -80,7 +84,7 @@ export class LogOutput {
         countDropped(message)
       }
     }
-    if (this.#queue.length === 0 || this.#isExiting || this.#retry) return
+    if (this.isFlushed || this.#isExiting || this.#retry) return
     this.#retry = setTimeout(() => {
       this.#retry = undefined
       this.#flush()

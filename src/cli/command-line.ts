@@ -1,15 +1,25 @@
 import { resolve } from 'node:path'
 import { type Command, CommanderError } from 'commander'
 import { AriesError, toAriesError } from '../base/errors.ts'
+import { cleanOwnVariables } from '../config/environment.ts'
 import { findConfig } from '../config/find.ts'
+import { useCloudflarePlatform } from './members/platform.ts'
 import { buildProgram } from './program.ts'
 import { type ConfigOptions, mapFileOf } from './terminal/options.ts'
-import { EXIT, fail } from './terminal/output.ts'
+import { EXIT, fail, handleOutputErrors } from './terminal/output.ts'
 import { usageMessage } from './terminal/usage.ts'
 
 const ANOTHER_WAY = '`--admin host:port` or ARIES_ADMIN selects a cluster without these files'
 
-export async function commandLine(args: readonly string[]): Promise<number> {
+/** Prepares this process, and runs the command in it. */
+export function runCommand(args: readonly string[]): Promise<number> {
+  useCloudflarePlatform()
+  cleanOwnVariables()
+  handleOutputErrors()
+  return commandLine(args)
+}
+
+async function commandLine(args: readonly string[]): Promise<number> {
   let code: number = EXIT.ok
   // Preliminary until the command is parsed: `--json` may be an argument of a job.
   let json = args.includes('--json')

@@ -1,10 +1,13 @@
 /** Entry point of the `aries` process. */
-import { cleanOwnVariables } from '../config/environment.ts'
-import { commandLine } from './command-line.ts'
-import { useCloudflarePlatform } from './members/platform.ts'
-import { handleOutputErrors } from './terminal/output.ts'
+const SUPERVISE = '--supervise'
+const args = process.argv.slice(2)
 
-useCloudflarePlatform()
-cleanOwnVariables()
-handleOutputErrors()
-process.exitCode = await commandLine(process.argv.slice(2))
+// The keeper lives as long as the front, so it does not even load the parser of commands. Its child checks the arguments.
+if (args[0] === 'front' && args.includes(SUPERVISE) && process.platform !== 'win32') {
+  const { Supervisor } = await import('../front/handover/supervisor.ts')
+  const others = process.argv.slice(1).filter((arg) => arg !== SUPERVISE)
+  process.exitCode = await new Supervisor([...process.execArgv, ...others]).run()
+} else {
+  const { runCommand } = await import('./command-line.ts')
+  process.exitCode = await runCommand(args)
+}

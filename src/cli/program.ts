@@ -135,6 +135,10 @@ a folder with a wrangler file, creates only the configuration that runs its proj
       '--ports <gossip,admin>',
       'with --advertise: join if the cluster file does not have the front',
     )
+    .option(
+      '--supervise',
+      'hold the listening sockets in a parent process, which replaces a front that dies or hangs',
+    )
     .example('aries front --id f1')
     .runs(async () => (await frontCode(() => import('./members/front.ts'))).front)
   command(program, 'node', 'run one node in the foreground')

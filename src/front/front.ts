@@ -70,6 +70,8 @@ interface FrontInit {
   readonly id: string
   /** From the process that this one replaces. The front then does not start gossip. */
   readonly inheritance?: Inheritance | undefined
+  /** The inheritance is from the keeper, and no other process serves or gossips. */
+  readonly isAlone?: boolean
   /** Started by `aries dev`. */
   readonly isDev?: boolean
   readonly warmsUp?: boolean
@@ -103,6 +105,7 @@ export class Front {
   sockets: ServingSockets = { name: 'node' }
   readonly #boardMs: number
   readonly #inheritance: Inheritance | undefined
+  readonly #hasPredecessor: boolean
   #refreshing: NodeJS.Timeout | undefined
   readonly #overload = new OverloadStatus()
   readonly #history = new TrafficHistory(performance.now())
@@ -119,6 +122,7 @@ export class Front {
     this.#config = init.config
     this.#writer = new BoardWriter({ board: this.#board, log })
     this.#inheritance = init.inheritance
+    this.#hasPredecessor = init.inheritance !== undefined && !init.isAlone
     this.requests.setKeep(recordedMax(init.config))
     this.spans = new SpanExporter({ log, world }, { front: init.id })
     this.spans.set(init.config.front.trace?.export)
@@ -149,6 +153,7 @@ export class Front {
       {
         count: shards,
         warmsUp: init.warmsUp === true,
+        hasPredecessor: this.#hasPredecessor,
         withoutThreads: init.isDev === true && shards === 1,
         inherited: init.inheritance?.sockets ?? [],
         setup: () => ({
@@ -189,13 +194,13 @@ export class Front {
     this.#unsubscribe = membership.onChange((change) => this.#memberChanged(change))
     // Both start threads, so they start at the same time.
     const [joined, listening] = await Promise.allSettled([
-      inherited ? undefined : membership.start(),
+      this.#hasPredecessor ? undefined : membership.start(),
       this.#shards.start(),
     ])
     if (joined.status === 'rejected' || listening.status === 'rejected') {
       this.#unsubscribe()
       this.#acme?.stop()
-      if (joined.status === 'fulfilled' && !inherited) await membership.leave()
+      if (joined.status === 'fulfilled' && !this.#hasPredecessor) await membership.leave()
       if (listening.status === 'fulfilled') await this.#shards.stop(0)
       throw joined.status === 'rejected'
         ? joined.reason
@@ -280,6 +285,10 @@ export class Front {
   /** The addresses of the listeners, in the order of the configuration, with the chosen ports. */
   addresses(): readonly ListenerAddress[] {
     return this.#listeners
+  }
+
+  listeningSockets(): Promise<ListeningSocket[]> {
+    return this.#shards.sockets()
   }
 
   get areShardsServing(): boolean {

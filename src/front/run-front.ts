@@ -18,6 +18,7 @@ import type { Inheritance, InheritedAddresses } from './handover/handover.ts'
 import { sendSignal } from './handover/keeper.ts'
 import { Predecessor, type ReplacedProcess } from './handover/predecessor.ts'
 import { isSuccessor, Successor } from './handover/successor.ts'
+import { Heartbeat, IS_SUPERVISED } from './handover/supervised.ts'
 import { FRONT_METRICS } from './metric-tables.ts'
 
 /** Nodes often start at the same time as the front, so it waits for them before it accepts clients. */
@@ -29,7 +30,7 @@ const ADMIN_GRACE_MS = 1_000
 const SUCCESSOR_ENDED = 'successor-gone'
 
 /** Builds and starts a front that the map declares or that joins: gossip, shards and admin API. */
-export async function runFront(options: RunOptions): Promise<Running> {
+export async function runFront(options: RunOptions, recovered?: Inheritance): Promise<Running> {
   let running: RunningFront | undefined
   let successor: Successor | undefined
   let inheritance: Inheritance | undefined
@@ -38,8 +39,8 @@ export async function runFront(options: RunOptions): Promise<Running> {
     inheritance = await successor?.inherit()
     return inheritance?.members
   })
-  running = new RunningFront(member, options, successor, inheritance)
-  await running.start()
+  running = new RunningFront(member, options, successor, inheritance ?? recovered)
+  await running.start(options.config)
   return running
 }
 
@@ -52,6 +53,12 @@ class RunningFront implements Running {
   readonly #front: Front
   readonly #admin: AdminServer
   readonly #predecessor: Predecessor
+  readonly #heartbeat = IS_SUPERVISED
+    ? new Heartbeat({
+        sockets: () => this.#front.listeningSockets(),
+        draining: () => this.#front.states.draining(),
+      })
+    : undefined
   readonly #stopped = Promise.withResolvers<number>()
   /** Undefined while the map has none, and in a front that has joined. */
   #addresses: VirtualAddresses | undefined
@@ -74,7 +81,7 @@ class RunningFront implements Running {
     this.#successor = successor
     this.#front = new Front(
       { log, world: realWorld, membership: gossip, peers },
-      { config, id, inheritance, isDev, warmsUp: warmsUp() && !isDev },
+      { config, id, inheritance, isAlone: !successor, isDev, warmsUp: warmsUp() && !isDev },
     )
     this.#admin = createAdminServer(member, log, {
       status: () => this.#status(),
@@ -93,13 +100,14 @@ class RunningFront implements Running {
     this.#predecessor = new Predecessor(
       {
         log,
+        shardCount: () => this.#front.stats().shards,
         bequeath: () => this.#front.handOver(),
         ports: { open: (addresses) => this.#openPorts(addresses), close: () => this.#closePorts() },
         onLost: (code) => {
-          void successor?.keeper.say({ type: 'ends', code })
+          void successor?.keeper?.say({ type: 'ends', code })
           void this.stop(SUCCESSOR_ENDED)
         },
-        onReplaced: () => successor?.keeper.leave(),
+        onReplaced: () => successor?.keeper?.leave(),
       },
       { hasKeeper: successor !== undefined, command },
     )
@@ -110,7 +118,7 @@ class RunningFront implements Running {
   }
 
   /** Resolves when the front serves. When it rejects, nothing is left running. */
-  async start(): Promise<void> {
+  async start(config: Config): Promise<void> {
     const { entry, gossip, clusterKeys, joiner, peers } = this.#member
     process.on('SIGUSR2', this.#onReplace)
     try {
@@ -131,6 +139,7 @@ class RunningFront implements Running {
       await peers.close()
       throw error
     }
+    if (this.#heartbeat) await this.#keep(config)
     this.#isServing = true
     clusterKeys.watch(gossip, (changed) => this.#apply(changed))
     this.#log.info(
@@ -157,13 +166,14 @@ class RunningFront implements Running {
       const { keeper, pid } = this.#replaced
       // The supervisor may signal an older process of this front, which forwards the signal to its successor.
       if (keeper) keeper.signal('SIGTERM')
-      else if (reason !== SUCCESSOR_ENDED) sendSignal(pid, 'SIGTERM')
+      else if (reason !== SUCCESSOR_ENDED && !IS_SUPERVISED) sendSignal(pid, 'SIGTERM')
       await this.#front.shortenDrain()
       return
     }
     if (!this.#isServing) return
     this.#isServing = false
     this.#log.info({ reason }, 'front stops')
+    this.#heartbeat?.stop(true)
     process.off('SIGUSR2', this.#onReplace)
     await this.#member.clusterKeys.stop()
     this.#member.stopFollowing()
@@ -177,8 +187,13 @@ class RunningFront implements Running {
     await this.#finish(0)
   }
 
-  setConfig(changed: Config): Promise<void> {
-    return this.#apply(this.#member.clusterKeys.setConfig(changed))
+  async setConfig(changed: Config): Promise<void> {
+    await this.#apply(this.#member.clusterKeys.setConfig(changed))
+    if (this.#isServing) await this.#keep(changed)
+  }
+
+  async #keep(config: Config): Promise<void> {
+    await this.#heartbeat?.keep({ config, certificates: this.#front.certificates.held })
   }
 
   async #apply(changed: Config): Promise<void> {
@@ -333,6 +348,7 @@ class RunningFront implements Running {
   /** Lets the clients move to the new process. Then this one ends, unless it is the keeper. */
   async #retire(by: ReplacedProcess): Promise<void> {
     this.#replaced = by
+    this.#heartbeat?.stop(false)
     this.#isServing = false
     await this.#member.clusterKeys.stop()
     this.#member.stopFollowing()

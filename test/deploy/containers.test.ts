@@ -41,7 +41,9 @@ t.test('the configuration is valid, and Compose has a service for each member', 
   for (const { volumes } of Object.values(members)) t.ok(volumes.includes('/tmp'), 'on a disk')
   const commands = Object.entries(members).map(([name, { command }]) => [name, command])
   t.strictSame(Object.fromEntries(commands), {
-    ...Object.fromEntries(map.fronts.map(({ host, id }) => [host, ['front', '--id', id]])),
+    ...Object.fromEntries(
+      map.fronts.map(({ host, id }) => [host, ['front', '--id', id, '--supervise']]),
+    ),
     ...Object.fromEntries(map.nodes.map(({ host, id }) => [host, ['node', '--id', id]])),
   })
   const ports = new Set([...map.fronts, ...map.nodes].map(({ admin }) => admin))

@@ -29,6 +29,7 @@ export interface Settings {
 }
 
 export interface FrontOptions {
+  readonly flags?: readonly string[]
   readonly env?: Readonly<Record<string, string>>
   /** A command that runs the command of the front, such as `prlimit --nofile=200`. */
   readonly through?: readonly string[]
@@ -102,7 +103,7 @@ export class TestFront {
     this.admin = `${HOST}:${admin}`
     this.listeners = await this.#write(settings)
     const [command, ...args] = [...(options.through ?? []), process.execPath, MAIN, 'front']
-    const child = spawn(command, [...args, '--config', this.configFile], {
+    const child = spawn(command, [...args, ...(options.flags ?? []), '--config', this.configFile], {
       cwd: this.dir,
       env: { ...inheritedEnv(), ARIES_LOG: undefined, NO_COLOR: '1', ...options.env },
       stdio: ['ignore', 'ignore', 'pipe'],

@@ -23,8 +23,8 @@ x-node: &node
   depends_on: { db: { condition: service_healthy } }
 
 services:
-  f1: { <<: *member, command: [front, --id, f1], ports: ["8080:8080"] }
-  f2: { <<: *member, command: [front, --id, f2], ports: ["8081:8080"] }
+  f1: { <<: *member, command: [front, --id, f1, --supervise], ports: ["8080:8080"] }
+  f2: { <<: *member, command: [front, --id, f2, --supervise], ports: ["8081:8080"] }
   n1: { <<: *node, command: [node, --id, n1] }
   n2: { <<: *node, command: [node, --id, n2] }
   n3: { <<: *node, command: [node, --id, n3] }

@@ -34,7 +34,7 @@ spec:
       containers:
         - name: front
           image: aries-project
-          args: [front, --id, $(POD_NAME), --ports, "7100,7300"]
+          args: [front, --id, $(POD_NAME), --supervise, --ports, "7100,7300"]
           env:
             - { name: POD_NAME, valueFrom: { fieldRef: { fieldPath: metadata.name } } }
             - { name: ARIES_ADVERTISE, valueFrom: { fieldRef: { fieldPath: status.podIP } } }

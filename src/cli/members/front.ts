@@ -1,3 +1,5 @@
+import { isSuccessor } from '../../front/handover/successor.ts'
+import { IS_SUPERVISED, recover } from '../../front/handover/supervised.ts'
 import { runFront } from '../../front/run-front.ts'
 import { type MemberOptions, runMember } from './member.ts'
 import { type AddressOptions, joiningEntry, ownAddressOf } from './own-address.ts'
@@ -10,5 +12,8 @@ export async function front(options: MemberOptions & AddressOptions): Promise<nu
     host === undefined || ports === undefined
       ? undefined
       : await joiningEntry({ id, host, ...(bind && { bind }) }, ports, ['gossip', 'admin'])
-  return runMember('front', options, (run) => runFront({ ...run, own, joining }))
+  const recovery = IS_SUPERVISED && !isSuccessor() ? await recover() : undefined
+  return runMember('front', { ...options, lastConfig: recovery?.config }, (run) =>
+    runFront({ ...run, own, joining }, recovery),
+  )
 }

@@ -11,6 +11,7 @@ import { DEV, RESTART, type Running, type RunOptions } from '../../config/runnin
 import type { Config } from '../../config/schema.ts'
 import { ConfigWatch } from '../../config/watch.ts'
 import { cannotSucceed, isSuccessor } from '../../front/handover/successor.ts'
+import { IS_SUPERVISED } from '../../front/handover/supervised.ts'
 import { type ConfigOptions, configFileOf, mapFileOf } from '../terminal/options.ts'
 import { EXIT } from '../terminal/output.ts'
 import { onStopSignals, type StopHandlers } from '../terminal/signals.ts'
@@ -41,6 +42,8 @@ export interface MemberOptions extends ConfigOptions {
   readonly id: string
   /** Returns the configuration of a member without configuration files. There is nothing to watch. */
   readonly load?: () => Promise<Config>
+  /** That of a process that has died. The files, which may be invalid by now, are then read as a change. */
+  readonly lastConfig?: Config | undefined
 }
 
 /** Runs until the member is stopped or ends by itself. Resolves with the exit code. */
@@ -66,7 +69,7 @@ async function runLoaded(
   const fingerprints = new Map<string, string>()
   const read = options.load ?? (() => load(options, fingerprints))
   const given = options.load === undefined ? takeConfig() : undefined
-  const config = given?.config ?? (await read())
+  const config = given?.config ?? options.lastConfig ?? (await read())
   hideData(config.file)
   // Node prints its warnings there, and a closed pipe would end the command.
   process.stderr.write = safeWrite('stderr')
@@ -183,7 +186,7 @@ async function stop(running: Running, reason: string, log: Logger): Promise<void
   }
 }
 
-/** The successor of a front ignores its parent, which ends first. */
+/** The successor of a front ignores its parent, which ends first, unless that is the keeper. */
 function handleStops(handlers: Pick<StopHandlers, 'onFirst' | 'onReload'>): () => void {
   const removeSignalHandlers = onStopSignals({
     ...handlers,
@@ -196,9 +199,11 @@ function handleStops(handlers: Pick<StopHandlers, 'onFirst' | 'onReload'>): () =
     handlers.onFirst(CLUSTER_STOPS)
     setTimeout(() => process.exit(EXIT.failed), ORPHAN_STOP_MS).unref()
   }
-  if (isSuccessor()) return removeSignalHandlers
+  if (isSuccessor() && !IS_SUPERVISED) return removeSignalHandlers
   process.on('message', onMessage)
   process.on('disconnect', onDisconnect)
+  // The keeper may have ended while the configuration was loaded.
+  if (IS_SUPERVISED && !process.connected) onDisconnect()
   process.channel?.unref()
   return () => {
     removeSignalHandlers()

@@ -1,4 +1,5 @@
 import type { AriesError } from '../../base/errors.ts'
+import { MEMORY_FOR, memoryShort } from '../../base/memory-budget.ts'
 import { ChunkList } from '../../wire/http1/body-reader.ts'
 import type { ClientRequest } from '../plan/client-request.ts'
 import { type ParsedResponse, readResponse } from '../plan/response-head.ts'
@@ -89,7 +90,7 @@ export class RequestBody {
   get #hasBufferedEnough(): boolean {
     const { engine, head, bufferBytes = Number.POSITIVE_INFINITY } = this.#exchange
     if (this.#isLarge || engine.bufferedBytes >= engine.init.keptBytesMax / 2) return true
-    return head.bytesIn >= bufferBytes
+    return head.bytesIn >= bufferBytes || !MEMORY_FOR.bufferedBytes.admits(engine.bufferedBytes)
   }
 
   /** Calls `begin` when the body is complete or enough of it is buffered, or else `late` after `ms`. */
@@ -191,7 +192,10 @@ export class RequestBody {
     const exchange = this.#exchange
     const { engine } = exchange
     const { keptBytesMax } = engine.init
-    if (engine.bufferedBytes + piece.length <= keptBytesMax) {
+    // Without a receiver there is no other place for the chunk, and `#hasBufferedEnough` ends the wait.
+    const hasMemory =
+      this.#receiver === undefined || MEMORY_FOR.bufferedBytes.admits(engine.bufferedBytes)
+    if (hasMemory && engine.bufferedBytes + piece.length <= keptBytesMax) {
       this.#buffered ??= new ChunkList()
       this.#buffered.add(piece)
       this.#bufferedBytes += piece.length
@@ -207,6 +211,10 @@ export class RequestBody {
   #mayAwaitLength(bytes: number): boolean {
     const { bufferedBytes, init } = this.#exchange.engine
     const bytesMax = Math.floor(init.keptBytesMax * LENGTH_MEMORY_PART)
+    if (!MEMORY_FOR.bufferedBytes.admits(bufferedBytes)) {
+      this.#exchange.fail(memoryShort())
+      return false
+    }
     if (bufferedBytes + bytes <= bytesMax) return true
     const isTooLarge = this.#exchange.head.bytesIn > bytesMax
     this.#exchange.fail(isTooLarge ? lengthRequired(bytesMax) : bodyMemoryFull(init.keptBytesMax))

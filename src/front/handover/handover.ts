@@ -62,7 +62,7 @@ const SOCKETS_FD = 5
 /** The `stdio` of a successor, and `sockets` with their file descriptors there. */
 export function successorStreams(
   sockets: readonly ListeningSocket[],
-  keeper: 'pipe' | number,
+  keeper: 'pipe' | 'ignore' | number,
 ): { stdio: ('inherit' | 'ignore' | 'ipc' | 'pipe' | number)[]; sockets: ListeningSocket[] } {
   const stdio: ReturnType<typeof successorStreams>['stdio'] = []
   stdio.push('inherit', 'inherit', 'inherit', keeper)

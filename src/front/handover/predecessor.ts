@@ -1,8 +1,9 @@
 import { type ChildProcess, spawn } from 'node:child_process'
-import { once } from 'node:events'
+import { type EventEmitter, once } from 'node:events'
 import { closeSync, openSync } from 'node:fs'
 import { AriesError, fromBody } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
+import { measureMemory } from '../../base/memory-budget.ts'
 import type { SuccessorCommand } from '../../config/running.ts'
 import type { Inheritance, InheritedAddresses } from './handover.ts'
 import {
@@ -13,14 +14,24 @@ import {
   successorStreams,
 } from './handover.ts'
 import { Keeper } from './keeper.ts'
+import { IS_SUPERVISED, SupervisedSuccessor } from './supervised.ts'
 
 /** Timeout of each step: the new process reads its configuration, then starts its threads and serves. */
 const START_TIMEOUT_MS = 60_000
 /** Timeout for opening the gossip and admin ports in the new process. */
 const PORTS_TIMEOUT_MS = 10_000
 
+/** What a new process takes until it has warmed up, in MiB. */
+const START_MB = { process: 64, shard: 40 }
+
+interface NewProcess extends EventEmitter, Pick<ChildProcess, 'pid' | 'exitCode' | 'signalCode'> {
+  send(message: FromPredecessor): void
+  kill(signal: 'SIGKILL'): void
+}
+
 interface PredecessorDeps {
   readonly log: Logger
+  readonly shardCount: () => number
   /** See `Front.bequeath`. */
   readonly bequeath: () => Promise<{ inheritance: Inheritance; unlock: () => void }>
   /** The ports that only one process can have: gossip, admin, and that of the virtual addresses. */
@@ -64,22 +75,14 @@ export class Predecessor {
    */
   async replace(onServing: (pid: number) => Promise<void>): Promise<ReplacedProcess> {
     if (this.#running) throw notReplaced('another new process is already being started')
+    this.#checkMemory()
     this.#running = true
     const { bequeath, ports, log } = this.#deps
-    const { hasKeeper, command } = this.#init
     const { inheritance, unlock } = await bequeath()
-    const { stdio, sockets } = successorStreams(inheritance.sockets, hasKeeper ? KEEPER_FD : 'pipe')
-    const { args = [...process.execArgv, ...process.argv.slice(1)], env = process.env } =
-      command ?? {}
-    const output = command && openSync(command.logFile, 'a')
-    if (output !== undefined) stdio.splice(0, 3, 'ignore', output, output)
-    const child = spawn(process.execPath, args, {
-      stdio,
-      serialization: 'advanced',
-      env: { ...env, [SUCCESSOR_ENV]: '1' },
-    })
-    if (output !== undefined) closeSync(output)
-    const sendToChild = (message: FromPredecessor): void => void child.send(message)
+    const spawned = IS_SUPERVISED ? undefined : this.#spawn(inheritance)
+    const child: NewProcess = spawned?.child ?? new SupervisedSuccessor()
+    const sockets = spawned?.sockets ?? []
+    const sendToChild = (message: FromPredecessor): void => child.send(message)
     let isClosed = false
     let addresses: InheritedAddresses | undefined
     try {
@@ -104,10 +107,41 @@ export class Predecessor {
       log.error({ err: thrown }, 'the new process did not take over; this one continues to serve')
       throw notReplaced((thrown as Error).message)
     }
-    this.#watch(child)
     const pid = child.pid!
-    const keeper = hasKeeper ? undefined : new Keeper(child.stdio[KEEPER_FD] as never, pid)
+    if (spawned === undefined) return { pid, keeper: undefined }
+    this.#watch(spawned.child)
+    const keeper = this.#init.hasKeeper
+      ? undefined
+      : new Keeper(spawned.child.stdio[KEEPER_FD] as never, pid)
     return { pid, keeper }
+  }
+
+  /** Both processes run for a while. If they do not fit, the kernel may kill the one that serves. */
+  #checkMemory(): void {
+    const neededMb = START_MB.process + START_MB.shard * this.#deps.shardCount()
+    const freeMb = Math.floor(measureMemory().freeBytes / 2 ** 20)
+    if (freeMb >= neededMb) return
+    const error = notReplaced(
+      `a new process needs ${neededMb} MiB of memory, and ${freeMb} are free; raise the limit`,
+    )
+    this.#deps.log.error(error.message)
+    throw error
+  }
+
+  #spawn(inheritance: Inheritance): Pick<Inheritance, 'sockets'> & { child: ChildProcess } {
+    const { hasKeeper, command } = this.#init
+    const { stdio, sockets } = successorStreams(inheritance.sockets, hasKeeper ? KEEPER_FD : 'pipe')
+    const { args = [...process.execArgv, ...process.argv.slice(1)], env = process.env } =
+      command ?? {}
+    const output = command && openSync(command.logFile, 'a')
+    if (output !== undefined) stdio.splice(0, 3, 'ignore', output, output)
+    const child = spawn(process.execPath, args, {
+      stdio,
+      serialization: 'advanced',
+      env: { ...env, [SUCCESSOR_ENV]: '1' },
+    })
+    if (output !== undefined) closeSync(output)
+    return { child, sockets }
   }
 
   /** The handover is complete: the new process may be replaced itself, or end. */
@@ -129,13 +163,13 @@ function notReplaced(why: string): AriesError {
   return new AriesError('ARIES_E_NOT_REPLACED', `the front was not replaced: ${why}`)
 }
 
-function hasExited({ exitCode, signalCode }: ChildProcess): boolean {
+function hasExited({ exitCode, signalCode }: NewProcess): boolean {
   return (exitCode ?? signalCode) !== null
 }
 
 /** Waits until the new process reports `type`. Rejects if it reports something else, is late, or ends. */
 async function reported(
-  child: ChildProcess,
+  child: NewProcess,
   type: FromSuccessor['type'],
   timeoutMs: number,
 ): Promise<void> {

@@ -8,14 +8,16 @@ import {
   SUCCESSOR_ENV,
 } from './handover.ts'
 import { KeeperPipe } from './keeper.ts'
+import { IS_SUPERVISED } from './supervised.ts'
 
 /** A process that replaces its parent. The parent's side is `Predecessor`. */
 export class Successor {
-  readonly keeper: KeeperPipe
+  /** Undefined under `--supervise`, where the keeper is the parent and relays the messages. */
+  readonly keeper: KeeperPipe | undefined
 
   /** `onKeeperGone`: the process that was started first has ended. */
   constructor(onKeeperGone: () => void) {
-    this.keeper = new KeeperPipe(onKeeperGone)
+    this.keeper = IS_SUPERVISED ? undefined : new KeeperPipe(onKeeperGone)
   }
 
   /** Gets the sockets and the state of the parent. */
@@ -33,7 +35,7 @@ export class Successor {
 
   /** Reports that the handover is complete. */
   async complete(): Promise<void> {
-    await this.keeper.say({ type: 'serves', pid: process.pid })
+    await this.keeper?.say({ type: 'serves', pid: process.pid })
     send({ type: 'complete' })
     process.channel?.unref()
   }
@@ -44,8 +46,8 @@ export class Successor {
   }
 
   async ends(code: number): Promise<void> {
-    await this.keeper.say({ type: 'ends', code })
-    if (process.connected) process.disconnect()
+    await this.keeper?.say({ type: 'ends', code })
+    if (this.keeper && process.connected) process.disconnect()
   }
 
   #request(message: FromSuccessor): Promise<FromPredecessor> {
@@ -53,6 +55,7 @@ export class Successor {
       const onDisconnect = (): void => {
         reject(new AriesError('ARIES_E_INTERNAL', 'the previous front process has ended'))
       }
+      process.channel?.ref()
       process.once('disconnect', onDisconnect)
       process.once('message', (answer) => {
         process.off('disconnect', onDisconnect)

@@ -43,6 +43,8 @@ export interface ClientWatcher extends Pick<TlsDeps, 'movableHandshake'> {
 
 interface ListenersDeps extends Pick<TlsDeps, 'handshakeTimeoutMs'> {
   readonly transport: Transport
+  /** Asked before any memory is spent on a new connection. */
+  readonly hasRoom?: () => boolean
   readonly log: Logger
   /** A client connected to `address`, which has the current configuration. */
   readonly onClient: (client: Connection, address: ListenerAddress, admission: Admission) => void
@@ -186,6 +188,10 @@ export class Listeners {
     // An inherited socket has the permissions of the earlier configuration.
     setMode(address.host, inode, address.unixMode)
     const accepted = (client: Connection): void => {
+      if (this.#deps.hasRoom?.() === false) {
+        client.destroy()
+        return
+      }
       this.watcher?.accepted(client, open.entrance.address)
       open.entrance.intake.accept(client, open.entrance.address)
     }

@@ -1,6 +1,7 @@
 import { AriesError, toAriesError } from '../../base/errors.ts'
 import { formatWorkerId, parseWorkerId, type WorkerId } from '../../base/identity.ts'
 import { limitError } from '../../base/limits.ts'
+import { MEMORY_FOR, memoryShort } from '../../base/memory-budget.ts'
 import { METHODS } from '../../base/node-http.ts'
 import { positionOf } from '../../config/routes.ts'
 import type { ConfigFile } from '../../config/schema.ts'
@@ -208,6 +209,8 @@ export class RoutePlanner implements Planner {
     const { route, exact, limiter } = match
     const planned = routes.get(route)!
     head.route = route
+    if (!MEMORY_FOR.requests.admits(this.#deps.stats.inFlight))
+      return this.#reply(replyError(memoryShort()), planned.steps)
     if (head.upgrade !== undefined && !mayUpgrade(route, head)) head.upgrade = undefined
     if ((exact ?? limiter) !== undefined) {
       const ofExact = exact && routes.get(exact)!.byOption

@@ -2,6 +2,7 @@ import { isMainThread, type MessagePort } from 'node:worker_threads'
 import { toAriesError } from '../../base/errors.ts'
 import { reportLimitsTo } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
+import { shareMemoryAmong } from '../../base/memory-budget.ts'
 import { Port } from '../../base/port.ts'
 import { openTransport } from '../../net/ring/transport.ts'
 import { Shard } from './shard.ts'
@@ -22,6 +23,7 @@ export async function serveShard(
   const log = deps.log.child({ shard: setup.shard })
   const mainThread = new Port<ServedToShard>(port)
   if (!isMainThread) reportLimitsTo((counted) => mainThread.tell('limit', counted))
+  shareMemoryAmong(setup.shardCount ?? 1)
   try {
     const transport = await openTransport(setup.config.front.sockets, setup.resources)
     const shard = new Shard({ log, mainThread, transport }, setup)

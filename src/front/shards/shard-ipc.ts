@@ -44,6 +44,7 @@ export interface ShardConfig {
 }
 
 export interface ShardSetup extends Pick<Inheritance, 'unhealthy' | 'draining'> {
+  readonly shardCount?: number
   readonly front: string
   /** The servers that their checks have found down. */
   readonly down?: readonly string[]

@@ -7,6 +7,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { plainAddress } from '../../base/address.ts'
 import { Tokens } from '../../base/keys.ts'
 import type { Logger } from '../../base/log.ts'
+import { MEMORY_FOR } from '../../base/memory-budget.ts'
 import type { Port } from '../../base/port.ts'
 import { realWorld } from '../../base/world.ts'
 import type { Connection, Transport } from '../../net/connection.ts'
@@ -192,6 +193,8 @@ export class Shard {
         transport,
         log,
         stats,
+        hasRoom: () =>
+          MEMORY_FOR.connections.admits(stats.connections + stats.tcpConnections + stats.sessions),
         handshakeTimeoutMs: () => this.#config.front.headTimeoutMs,
         onGone: (admission) => this.#engine.dismiss(admission),
         onClient: (socket, address, admission) => {

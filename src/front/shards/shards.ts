@@ -56,7 +56,7 @@ class ShardHandle {
   readonly #exited: Promise<void>
   /** Resolves when the shard serves. */
   readonly ready: Promise<void>
-  #whenSockets: (sockets: readonly ListeningSocket[]) => void = () => {}
+  readonly #awaitingSockets: ((sockets: readonly ListeningSocket[]) => void)[] = []
 
   constructor(deps: ShardHandleDeps, setup: ShardSetup) {
     const ready = Promise.withResolvers<void>()
@@ -91,7 +91,7 @@ class ShardHandle {
         this.traffic = traffic
       },
       limit: addLimitCount,
-      sockets: ({ sockets }) => this.#whenSockets(sockets),
+      sockets: ({ sockets }) => this.#awaitingSockets.shift()?.(sockets),
     })
     this.#thread.on('message', this.port.receive)
     this.#thread.on('error', (error) => {
@@ -102,6 +102,7 @@ class ShardHandle {
         const error = new AriesError('ARIES_E_INTERNAL', `shard ${setup.shard} ended`)
         ready.reject(error)
         this.port.close(error)
+        for (const awaiting of this.#awaitingSockets.splice(0)) awaiting([])
         deps.onExit()
         resolve()
       })
@@ -120,8 +121,7 @@ class ShardHandle {
   sockets(): Promise<readonly ListeningSocket[]> {
     this.port.tell('sockets')
     return new Promise((resolve) => {
-      this.#whenSockets = resolve
-      void this.#exited.then(() => resolve([]))
+      this.#awaitingSockets.push(resolve)
     })
   }
 }
@@ -140,6 +140,8 @@ interface ShardsInit {
   readonly withoutThreads?: boolean
   readonly inherited: readonly ListeningSocket[]
   readonly warmsUp?: boolean
+  /** Another process serves the inherited sockets during the warm-up. */
+  readonly hasPredecessor?: boolean
   /** The current setup for a shard. Called again at each restart. */
   readonly setup: () => Omit<ShardSetup, 'shard' | 'boot' | 'inherited' | 'resources'>
 }
@@ -174,7 +176,7 @@ export class Shards {
     }
     const shares = sharesOf(inherited, count)
     for (let shard = 0; shard < count; shard++)
-      this.#spawn(shard, shares[shard]!, inherited.length > 0 ? 'first' : 'meanwhile')
+      this.#spawn(shard, shares[shard]!, this.#init.hasPredecessor ? 'first' : 'meanwhile')
     const started = await Promise.allSettled([...this.#handles.values()].map(({ ready }) => ready))
     const failed = started.find((result) => result.status === 'rejected')
     if (failed === undefined) return
@@ -261,6 +263,7 @@ export class Shards {
       ...common,
       warmUp: config && { entry: WARM_UP_ENTRY, config, isFirst: warmsUp === 'first' },
       shard,
+      shardCount: this.#init.count,
       resources: resources?.buffer,
       boot: this.#deps.world.clock.wallMs(),
       inherited,

@@ -2,6 +2,7 @@
 
 import type { Transform } from 'node:stream'
 import { constants, createBrotliCompress, createGzip, createZstdCompress } from 'node:zlib'
+import { MEMORY_FOR } from '../../base/memory-budget.ts'
 import { acceptedCodings, type Coding } from '../codings.ts'
 import type { HeaderFields } from '../headers.ts'
 import { routeOption, type Settings, type Values } from '../option.ts'
@@ -40,6 +41,9 @@ const TYPES =
 /** Checksums of the uncompressed body. */
 const CHECKSUMS = ['content-md5', 'digest', 'content-digest', 'repr-digest']
 
+/** Of all routes of this thread. */
+let compressions = 0
+
 /** Decides which responses of a route are compressed. */
 class Compression implements Step {
   readonly #config: CompressConfig
@@ -72,8 +76,10 @@ class Compression implements Step {
     if (coding === undefined || sink === undefined) return undefined
     const isLive = response.contentLength < 0 && !response.ended
     this.#open += 1
+    compressions += 1
     return new CompressedBody(coding, isLive, sink).whenClosed(() => {
       this.#open -= 1
+      compressions -= 1
     })
   }
 
@@ -90,6 +96,7 @@ class Compression implements Step {
     addVary(response)
     const [coding] = acceptedCodings(head.header('accept-encoding'), OFFERED)
     if (coding === undefined || head.minorVersion === 0 || this.#open >= OPEN_MAX) return undefined
+    if (!MEMORY_FOR.compressions.admits(compressions)) return undefined
     fields.remove('accept-ranges')
     fields.remove('content-encoding')
     fields.add('Content-Encoding', coding)

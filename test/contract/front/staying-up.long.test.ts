@@ -4,7 +4,7 @@ import { createServer, Socket } from 'node:net'
 import { join } from 'node:path'
 import t, { type Test } from 'tap'
 import { ask } from '../../helpers/ask.ts'
-import { startFront, TestFront } from '../../helpers/front.ts'
+import { startFront, type TestFront } from '../../helpers/front.ts'
 import { needsLinux } from '../../helpers/platform.ts'
 import { CLOSED_URL, listen } from '../../helpers/servers.ts'
 import { until } from '../../helpers/until.ts'
@@ -17,12 +17,6 @@ const LOGGING = { routes, log: { level: 'info' }, accessLog: { file: 'stdout' } 
 const DROPPED = {
   'aries_limit_reached_total{limit="fixed.logBytes"}': (count: number) => count > 0,
 }
-
-/** The shard hangs while the file `hang` exists. */
-const HANG = `
-if (require('node:worker_threads').threadName === 'shard 0') setInterval(() => {
-  while (require('node:fs').existsSync('hang')) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 20)
-}, 20).unref()`
 
 const readiness = async (front: TestFront) => (await ask(`http://${front.admin}`, '/readyz')).status
 
@@ -66,13 +60,12 @@ t.test('a front serves while the disk of its logs is full', needsLinux('/dev/ful
 })
 
 t.test('a front is not ready while its shard hangs', async (t) => {
-  const front = new TestFront()
-  t.teardown(() => front.remove())
-  writeFileSync(join(front.dir, 'hang.cjs'), HANG)
-  await front.start({ routes }, { env: { NODE_OPTIONS: '--require ./hang.cjs' } })
-  writeFileSync(join(front.dir, 'hang'), '')
+  const fixture = join(import.meta.dirname, 'fixtures/hang.cjs')
+  const front = await startFront(t, { routes }, { env: { NODE_OPTIONS: `--require "${fixture}"` } })
+  const hang = join(front.dir, `hang-${front.pid}`)
+  writeFileSync(hang, '')
   await until('it is not ready', async () => (await readiness(front)) === 503)
-  rmSync(join(front.dir, 'hang'))
+  rmSync(hang)
   await until('it is ready', async () => (await readiness(front)) === 200)
 })
 

@@ -246,3 +246,18 @@ t.test('fronts share addresses', { skip }, async (t) => {
     await until('both commands have run', () => readFileSync(file('calls'), 'utf8').endsWith(calls))
   })
 })
+
+t.test('a front whose shard hangs hands its address over', { skip }, async (t) => {
+  const config = { front: { shards: 1 } }
+  const rig = await Rig.create({ fronts: 2, virtualAddresses: [ADDRESS], config })
+  t.teardown(() => rig.stop())
+  const fixture = join(import.meta.dirname, 'fixtures/hang.cjs')
+  await rig.start('f1', ['env', `NODE_OPTIONS=--require "${fixture}"`])
+  await rig.holder(ADDRESS, (id) => id === 'f1')
+  await rig.start('f2')
+  const hang = join(rig.folder, `hang-${rig.pidOf('f1')}`)
+  writeFileSync(hang, '')
+  const client = await servedBy(ADDRESS, 'f2')
+  client.destroy()
+  rmSync(hang)
+})

@@ -1,0 +1,131 @@
+/** The side of a process whose parent is the keeper of `aries front --supervise`. */
+import { EventEmitter, once } from 'node:events'
+import { fstatSync } from 'node:fs'
+import { Socket } from 'node:net'
+import { deserialize, serialize } from 'node:v8'
+import { VERSION } from '../../base/version.ts'
+import type { Config } from '../../config/schema.ts'
+import type { ListeningSocket } from '../listeners/inherited.ts'
+import type { FromPredecessor, Inheritance } from './handover.ts'
+import { BEAT_MS, type FromSupervisor, SUPERVISOR_ENV, type ToSupervisor } from './supervision.ts'
+
+export const IS_SUPERVISED = SUPERVISOR_ENV in process.env && process.send !== undefined
+/** More would make the keeper large. The others are read from their files after a crash. */
+const CERTIFICATES_MAX = 100
+
+interface State {
+  readonly config: Config
+  readonly certificates: NonNullable<Inheritance['certificates']>
+}
+
+/** What the keeper has of a process that has died. It is empty at the first start. */
+export type Recovery = Inheritance & { readonly config?: Config }
+
+export async function recover(): Promise<Recovery> {
+  void send({ type: 'recover' })
+  const [reply] = await once(process, 'message')
+  const { state, sockets, draining } = reply as Extract<FromSupervisor, { type: 'recovery' }>
+  const [version, kept] = state ? (deserialize(state) as [string, State]) : []
+  // Another release may have been installed meanwhile, whose configuration has another form.
+  return { sockets, draining, members: [], unhealthy: [], ...(version === VERSION && kept) }
+}
+
+interface HeartbeatDeps {
+  /** Stays pending while a shard hangs. */
+  readonly sockets: () => Promise<readonly ListeningSocket[]>
+  readonly draining: () => Inheritance['draining']
+}
+
+/** Tells the keeper that this process serves, and gives it what the next one needs. */
+export class Heartbeat {
+  readonly #deps: HeartbeatDeps
+  /** By descriptor. They are never closed, because the descriptors belong to the shards. */
+  readonly #handles = new Map<number, unknown>()
+  #sentSockets: string | undefined
+  #timer: NodeJS.Timeout | undefined
+  #isStopped = false
+
+  constructor(deps: HeartbeatDeps) {
+    this.#deps = deps
+  }
+
+  /** Call it whenever a configuration has taken effect. The first call starts the beats. */
+  async keep({ config, certificates }: State): Promise<void> {
+    const state: State = { config, certificates: certificates.slice(0, CERTIFICATES_MAX) }
+    this.#timer ??= setInterval(() => void this.#beat(), BEAT_MS).unref()
+    await this.#beat()
+    await send({ type: 'state', state: serialize([VERSION, state]) })
+  }
+
+  /** `isFinal`: the front ends, so the keeper closes its sockets and starts no other process. */
+  stop(isFinal: boolean): void {
+    this.#isStopped = true
+    clearInterval(this.#timer)
+    if (isFinal) void send({ type: 'stopping' })
+  }
+
+  async #beat(): Promise<void> {
+    const sockets = await this.#deps.sockets()
+    if (this.#isStopped) return
+    try {
+      this.#sendSockets(sockets)
+    } catch {
+      // A shard has just closed one of them. The next beat has the new list.
+    }
+    await send({ type: 'beat', draining: this.#deps.draining() })
+  }
+
+  #sendSockets(sockets: readonly ListeningSocket[]): void {
+    // The inode tells a new socket from a closed one with the same descriptor.
+    const key = JSON.stringify(sockets.map((socket) => [socket, fstatSync(socket.fd).ino]))
+    if (key === this.#sentSockets) return
+    for (const { fd } of sockets) {
+      if (this.#handles.has(fd)) continue
+      const socket = new Socket({ fd, readable: false, writable: false })
+      this.#handles.set(fd, (socket as unknown as { _handle: unknown })._handle)
+    }
+    for (const socket of sockets)
+      void send({ type: 'socket', socket }, this.#handles.get(socket.fd))
+    void send({ type: 'sockets' })
+    this.#sentSockets = key
+  }
+}
+
+/** A successor that the keeper starts, with the methods and events of a child process. */
+export class SupervisedSuccessor extends EventEmitter {
+  pid: number | undefined
+  exitCode: number | null = null
+  signalCode: NodeJS.Signals | null = null
+
+  constructor() {
+    super()
+    const onMessage = (told: FromSupervisor): void => {
+      if (told.type === 'from-successor') {
+        this.pid = told.pid
+        this.emit('message', told.message)
+      } else if (told.type === 'successor-ended') {
+        process.off('message', onMessage)
+        this.exitCode = told.code
+        this.signalCode = told.signal
+        this.emit('exit')
+      }
+    }
+    process.on('message', onMessage)
+    void send({ type: 'start-successor' })
+  }
+
+  send(message: FromPredecessor): void {
+    void send({ type: 'to-successor', message })
+  }
+
+  kill(): void {
+    void send({ type: 'kill-successor' })
+  }
+}
+
+/** Resolves also if the keeper has ended, which stops this process. */
+function send(message: ToSupervisor, handle?: unknown): Promise<void> {
+  return new Promise((resolve) => {
+    process.send!(message, handle as Socket | undefined, {}, () => resolve())
+  })
+}
