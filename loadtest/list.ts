@@ -17,6 +17,7 @@ export const BENCHMARKS: readonly (Program & { readonly minutes: number })[] = [
   bench('overload', 5, 'responses in time at up to ten times the capacity, and beside HAProxy'),
   bench('surge', 1, 'a surge of autocannon on the demo, with a latency target and without'),
   bench('connections', 3, 'memory of a front for idle connections and WebSockets'),
+  bench('troubles', 3, 'a stalled log, crashes, hangs and little memory, beside HAProxy (root)'),
   bench('reload', 3, 'lost requests while a front is reloaded and replaced'),
   bench(
     'handover',

@@ -73,7 +73,7 @@ export class Cgroup {
 
   /** Nothing may run in it any more. */
   remove(): void {
-    for (const folder of this.#folders) rmdirSync(folder)
+    for (const folder of this.#folders) if (existsSync(folder)) rmdirSync(folder)
   }
 
   #folder(controller: keyof typeof V1): string {

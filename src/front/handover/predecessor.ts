@@ -22,7 +22,7 @@ const START_TIMEOUT_MS = 60_000
 const PORTS_TIMEOUT_MS = 10_000
 
 /** What a new process takes until it has warmed up, in MiB. */
-const START_MB = { process: 64, shard: 40 }
+const START_MB = { process: 100, shard: 40 }
 
 interface NewProcess extends EventEmitter, Pick<ChildProcess, 'pid' | 'exitCode' | 'signalCode'> {
   send(message: FromPredecessor): void

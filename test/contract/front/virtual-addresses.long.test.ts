@@ -258,6 +258,7 @@ t.test('a front whose shard hangs hands its address over', { skip }, async (t) =
   const hang = join(rig.folder, `hang-${rig.pidOf('f1')}`)
   writeFileSync(hang, '')
   const client = await servedBy(ADDRESS, 'f2')
+  t.equal(client.remoteAddress, ADDRESS)
   client.destroy()
   rmSync(hang)
 })

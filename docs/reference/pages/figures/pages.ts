@@ -36,6 +36,7 @@ export function figureFiles(folder = join(ROOT, 'docs/figures')): GeneratedFile[
       others: otherParts(folder),
     }),
     { file: join(ROOT, 'docs/reference/restart.svg'), text: site.svg },
+    filled('docs/reference/staying-up.md', { troubles: plainTables(folder, 'troubles') }),
     filled('docs/reference/front-restart.md', { tasks: plainTables(folder, 'first-tasks') }),
     filled('docs/reference/memory.md', {
       keys: plainTables(folder, 'keys'),
