@@ -62,7 +62,9 @@ function signalServing({ parent }: Scene, signal: NodeJS.Signals): void {
 
 async function downloadSlowly({ sockets }: Scene, count: number): Promise<void> {
   while (sockets.length < count) {
-    const socket = connect(8080, '127.0.0.1').on('error', () => {}).pause()
+    const socket = connect(8080, '127.0.0.1')
+      .on('error', () => {})
+      .pause()
     socket.write('GET /large HTTP/1.1\r\nHost: a\r\nAccept-Encoding: gzip, zstd\r\n\r\n')
     sockets.push(socket)
     if (sockets.length % 20 === 0) await sleep(50)
@@ -121,7 +123,13 @@ async function measure(trouble: string, proxy: keyof typeof PROXIES) {
     const ready = proxy === 'Aries' ? 'http://127.0.0.1:7300' : SITE
     await until(`${proxy} is ready`, async () => (await ask(ready, '/readyz')).status === 200)
     await TROUBLES[trouble]!({ parent, file, sockets })
-    const row = { trouble, proxy, ...(await sendClients()), memoryMb: group.memoryBytes / 2 ** 20, killed: group.killed }
+    const row = {
+      trouble,
+      proxy,
+      ...(await sendClients()),
+      memoryMb: group.memoryBytes / 2 ** 20,
+      killed: group.killed,
+    }
     progress(JSON.stringify(row))
     return row
   } finally {
@@ -140,7 +148,8 @@ async function run({ rounds }: RunOptions): Promise<Outcome> {
   await enterOwnNetwork()
   // The buffers of slow links, in this network only. Those of loopback would take a whole response.
   execFileSync('ip', ['link', 'set', 'lo', 'mtu', '1500'])
-  for (const name of ['tcp_wmem', 'tcp_rmem']) writeFileSync(`/proc/sys/net/ipv4/${name}`, '4096 16384 65536')
+  for (const name of ['tcp_wmem', 'tcp_rmem'])
+    writeFileSync(`/proc/sys/net/ipv4/${name}`, '4096 16384 65536')
   const large = Buffer.from(randomBytes(1_000_000).toString('hex'))
   const origin = createServer({ keepAliveTimeout: 0 }, ({ url }, response) => {
     response.setHeader('content-type', 'text/plain').end(url === '/large' ? large : 'hello')

@@ -34,7 +34,13 @@ const COLUMNS = {
   },
   unequal: { placement: 'placement', perSecond: 'requests a second', percent: '% of the last' },
   scaling: { kind: 'route', nodes: 'nodes', perSecond: 'requests a second', times: '× one node' },
-  troubles: { trouble: 'trouble', proxy: 'proxy', failed: 'failed', slowestMs: 'slowest success, ms', memoryMb: 'MiB' },
+  troubles: {
+    trouble: 'trouble',
+    proxy: 'proxy',
+    failed: 'failed',
+    slowestMs: 'slowest success, ms',
+    memoryMb: 'MiB',
+  },
   'first-tasks': {
     warmUp: 'warm-up',
     firstMaxMs: 'slowest of the first 100 tasks, ms',
