@@ -374,7 +374,7 @@ export class Front {
   async #setAcme(config: Config): Promise<void> {
     if (usesAcme(config) && this.#acme === undefined) {
       const { Acme: Loaded } = await import('./acme/acme.ts')
-      const copies = (await import('./acme/local-copies.ts')).localCopiesOf(this.#deps.log, config)
+      const copies = (await import('./acme/local-copies.ts')).localCopiesOf(this.#deps, config)
       const onIssued = (issued: ReadonlyMap<string, Certificate>): void => {
         this.certificates.setIssued(issued)
         void copies?.save(new Map([...this.#acme!.texts].filter(([name]) => issued.has(name))))

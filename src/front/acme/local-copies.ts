@@ -5,10 +5,15 @@ import type { Logger } from '../../base/log.ts'
 import type { Config } from '../../config/schema.ts'
 import { sqliteFile } from '../../config/store.ts'
 import type { AcmeTexts } from './acme.ts'
+import type { FrontNotesDeps } from './notes.ts'
 
 /** Undefined for a front whose store is a file of its own, which needs no copy. */
-export function localCopiesOf(log: Logger, { store, map, file }: Config): LocalCopies | undefined {
-  if (sqliteFile(store) !== undefined && map.nodes.length === 0) return undefined
+export function localCopiesOf(
+  { log, peers }: FrontNotesDeps,
+  { store, map, file }: Config,
+): LocalCopies | undefined {
+  const opensStore = peers === undefined || map.nodes.length === 0
+  if (opensStore && sqliteFile(store) !== undefined) return undefined
   // systemd sets the variable, with colons between several folders.
   const state = process.env['STATE_DIRECTORY']?.split(':')[0] || join(dirname(file), '.aries')
   return new LocalCopies(log, join(state, `certificates-${encodeURIComponent(map.cluster)}`))
