@@ -115,13 +115,34 @@ export function stateOf(member: ClusterMember): string {
 /** All notes, each prefixed with the id of the member that reports it. The asked member may have notes of its own. */
 export function notesOf(
   cluster: Pick<ClusterInfo, 'notes'>,
-  statuses: readonly Pick<NodeStatusInfo, 'id' | 'notes' | 'limits'>[],
+  statuses: readonly Pick<NodeStatusInfo, 'id' | 'notes' | 'limits' | 'storeOutage'>[],
 ): string[] {
   const own = cluster.notes.filter((note) => !statuses.some(({ notes }) => notes.includes(note)))
   const ofMembers = statuses.flatMap(({ id, notes, limits = [] }) =>
     [...notes, ...limitWarnings(limits)].map((note) => `${id}: ${note}`),
   )
-  return [...own, ...ofMembers]
+  return [...outageWarnings(statuses), ...own, ...ofMembers]
+}
+
+const WORKERS_IN_OUTAGE = {
+  reading: 'answer only reads',
+  paused: 'are paused and keep their connections',
+  closed: 'are closed',
+}
+
+/** One line for all nodes in the same state. Their own warnings have the reasons. */
+function outageWarnings(statuses: readonly Pick<NodeStatusInfo, 'id' | 'storeOutage'>[]): string[] {
+  const outages = statuses.flatMap(({ id, storeOutage }) =>
+    storeOutage ? { id, ...storeOutage } : [],
+  )
+  return Array.from(
+    Map.groupBy(outages, ({ workers }) => workers),
+    ([workers, nodes]) => {
+      const ids = nodes.map(({ id }) => id).join(', ')
+      const time = age(Math.min(...nodes.map(({ ageMs }) => ageMs)))
+      return `the store has been away for ${time}: workers on ${ids} ${WORKERS_IN_OUTAGE[workers]}; tasks and upstreams are served`
+    },
+  )
 }
 
 /** A limit is shown for this long after it was last reached. */

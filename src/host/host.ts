@@ -355,6 +355,7 @@ export class Host {
     },
     /** The password or another part of the store's URL changed that new connections use. */
     store: ({ url }: { url: string }) => this.#deps.store.setUrl?.(url),
+    'store-failover': () => this.#deps.store.findPrimary?.(),
     /** Hosts on other nodes that can take workers now. Standbys are kept there. */
     'standby-hosts': ({ hosts }: { hosts: readonly HostAddress[] }) => this.#feeds.setHosts(hosts),
     node: ({ node, dead }: { node: string; dead: boolean }) =>

@@ -29,6 +29,7 @@ type OwnStatus = Pick<
   | 'sockets'
   | 'requestsPerSecond'
   | 'runningJobs'
+  | 'storeOutage'
   | 'addresses'
   | 'isDrained'
   | 'latencyTargets'

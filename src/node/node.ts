@@ -216,6 +216,7 @@ export class Node {
       lastNotes: [hasOtherMap && 'it accepts no new workers until the cluster files are the same'],
       requestsPerSecond: children.requestsPerSecond,
       runningJobs: jobs.counts.running,
+      ...(lease.trouble !== undefined && { storeOutage: this.#parts.outage.status }),
       processes: [...children.infos, ...jobs.infos],
     })
   }

@@ -18,6 +18,7 @@ import { Ownership } from './ownership/ownership.ts'
 import { Recovery } from './ownership/recovery.ts'
 import { MOVED_SLEEPERS_MAX, Releases } from './ownership/releases.ts'
 import { ScheduledWorkers } from './ownership/scheduled-workers.ts'
+import { StoreOutage } from './ownership/store-outage.ts'
 import { Takeover } from './ownership/takeover.ts'
 import { WriteTest } from './ownership/write-test.ts'
 import { Affinities, UnreportedWorkers } from './placement/affinities.ts'
@@ -83,7 +84,7 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
       entry,
       started,
       config,
-      incarnation,
+      incarnation: () => lease.keptIncarnation,
       tokens,
       poolWarmsUp: () => warmsUp() && !init.isDev && config().tasks.size > 0 && othersRunTasks(),
       mayClaim: () => admission.acceptsAll,
@@ -107,6 +108,7 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
   )
   member.onTokens = () => children.setTokens(tokens.current)
   const { hosts, pools } = children
+  store.onFailover?.(() => hosts.tellAll('store-failover'))
   const refreshStandbyHosts = (): void => {
     hosts.setStandbyHosts([...classes().values()].some(hasStandby) ? placer.standbyHosts() : [])
   }
@@ -135,7 +137,7 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
     },
   )
 
-  const lease = new Lease(
+  const lease: Lease = new Lease(
     { store, log: log.child({ component: 'lease' }), world },
     { node, leaseMs: started.host.leaseMs },
     {
@@ -145,8 +147,21 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
         // Workers that a host process holds under an older incarnation are void.
         open.clear()
         hosts.renew(newIncarnation)
+        outage.onLeaseGranted()
         jobs.onLeaseGranted()
         scheduled.openAll()
+      },
+      onLeasePaused: () => {
+        jobs.onLeaseLost()
+        ownership.onLeaseLost()
+        void outage.watch()
+      },
+      onLeaseResumed: () => {
+        leaseHeartbeat.onLeaseResumed()
+        // Nodes that died during the outage could not be evicted.
+        for (const { id, role, state } of gossip.members()) {
+          if (role === 'node' && state === 'unreachable') evictUnreachable(id)
+        }
       },
       onLeaseLost: () => {
         // The hosts must not acknowledge anything any more.
@@ -159,6 +174,8 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
       onNodeReplaced: init.onNodeReplaced,
     },
   )
+  const isStopping = (): boolean => admission.stopping
+  const outage = new StoreOutage({ lease, membership: gossip, peers, world, isStopping })
   const leaseHeartbeat = new LeaseHeartbeat({ lease, hosts, gossip, world })
   const mover = new Mover(
     { membership: gossip, open, peers, placer, affinities, log },
@@ -319,6 +336,11 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
     { store, ownership, open, hosts, peers, placer, scheduled },
     { node, incarnation, refusal: () => admission.refusal() },
   )
+  const evictUnreachable = (id: string): void => {
+    ownership.evictions.evictUnreachable(id).catch((error: unknown) => {
+      if (!admission.stopping) log.error({ err: error, node: id }, 'could not evict')
+    })
+  }
   gossip.onChange(({ member: other, before }) => {
     refreshStandbyHosts()
     const { evictions } = ownership
@@ -328,10 +350,7 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
     if (state === before) return
     children.setDead(id, state === 'unreachable')
     evictions.stateChanged(id, state)
-    if (state !== 'unreachable') return
-    evictions.evictUnreachable(id).catch((error: unknown) => {
-      if (!admission.stopping) log.error({ err: error, node: id }, 'could not evict')
-    })
+    if (state === 'unreachable') evictUnreachable(id)
   })
   return {
     gossip,
@@ -342,6 +361,7 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
     children,
     lease,
     leaseHeartbeat,
+    outage,
     writeTest,
     watch,
     mover,

@@ -28,7 +28,7 @@ export function ownerAnswers({ ownership, admission }: NodeParts): OwnerAnswers 
 export function rpcHandlers(deps: CallDeps): RpcHandlers {
   return {
     ...operationHandlers(deps),
-    ping: async () => ({ incarnation: deps.lease.incarnation }),
+    ping: async () => ({ incarnation: deps.lease.incarnation, isStoreUp: deps.outage.isStoreUp }),
     join: async (params) => {
       // Needs the schema of the map, which most nodes never use.
       const { welcome } = await import('./welcome.ts')

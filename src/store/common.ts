@@ -24,6 +24,9 @@ export class StoreRefusal extends AriesError {
   }
 }
 
+/** A refusal that is not about the call: no server takes writes now. */
+export class StoreAway extends StoreRefusal {}
+
 /** Sizes of the sections of `Store.testWrite`: small and large ones are kept in different places. */
 export const TEST_SECTION_BYTES: readonly number[] = [...Array<number>(64).fill(900), 128 * 1024]
 

@@ -246,6 +246,10 @@ export interface Store extends JobStore {
   onMoved?(moved: () => void): void
   /** Connects anew, to notice that the host name leads to another server. */
   checkMoved?(): Promise<void>
+  /** Calls `report` when this process has found that the server has restarted, or that another one is the primary. */
+  onFailover?(report: () => void): void
+  /** Looks for the primary now, so that the next call does not wait for a dead one. */
+  findPrimary?(): void
 
   // A store in memory lacks the following two.
   /** Watches the claims and commits of this process from now on. Those before a `register` do not count. */

@@ -6,6 +6,7 @@
 import { formatWorkerId, type WorkerId } from '../base/identity.ts'
 import type { OwnerAddress } from './headers.ts'
 import type { Owners } from './owners.ts'
+import { STORE_OUTAGE_MS_MAX } from './repeating.ts'
 
 export interface FailedAttempt {
   /** The owner that was tried. Undefined: the worker seemed to be in this process. */
@@ -37,6 +38,7 @@ export class OwnerSearch {
   #questions = 0
   /** Since when the request has had no owner. Undefined while an owner has it. */
   #sinceMs: number | undefined
+  #storeAwaySinceMs: number | undefined
 
   constructor(owners: SearchedOwners, id: WorkerId) {
     this.#owners = owners
@@ -60,6 +62,15 @@ export class OwnerSearch {
     const nowMs = this.#owners.clock.nowMs()
     if (how === 'lost' || this.#sinceMs === undefined) this.#sinceMs = nowMs
     return nowMs - this.#sinceMs > timeoutMs ? undefined : this.#ask(owner, isOpen)
+  }
+
+  /** No worker gets an owner without the store, so the time limit begins again. */
+  onStoreAway(): void {
+    const nowMs = this.#owners.clock.nowMs()
+    this.#storeAwaySinceMs ??= nowMs
+    if (nowMs - this.#storeAwaySinceMs > STORE_OUTAGE_MS_MAX) return
+    this.#sinceMs = nowMs
+    this.#questions = 1
   }
 
   #follow(owner: OwnerAddress, isOpen: boolean): Promise<OwnerAddress> {

@@ -24,6 +24,9 @@ export function isRepeatable(method: string, hasKey = false): boolean {
  */
 export const DOWN_GRACE_MS = 2_000
 
+/** How long paused workers, and open sessions without an owner, wait for the store. */
+export const STORE_OUTAGE_MS_MAX = 300_000
+
 /**
  * `suspect`: safe requests do not wait for the node's tasks. `machine-dead`: gossip has found it dead, and its kernel is
  * silent, too. Its workers fail over, so their requests get no `DOWN_GRACE_MS`.

@@ -270,7 +270,10 @@ export interface Rpc {
   /** An operator moves the worker to this node, which must not release it. */
   keep: { params: WorkerId; result: Record<string, never> }
   /** Liveness check before a node is evicted. */
-  ping: { params: Record<string, never>; result: { readonly incarnation: number } }
+  ping: {
+    params: Record<string, never>
+    result: { readonly incarnation: number; readonly isStoreUp?: boolean }
+  }
   /** Another node owns the worker under `epoch`: close any instance with an older epoch. */
   forget: { params: WorkerId & { readonly epoch: number }; result: Record<string, never> }
   /**
@@ -333,6 +336,11 @@ export interface NodeStatusInfo {
   readonly requestsPerSecond?: number
   /** Jobs that run there; absent for a front. */
   readonly runningJobs?: number
+  /** Of a node that the store does not answer: for how long, and whether its workers still answer reads. */
+  readonly storeOutage?: {
+    readonly ageMs: number
+    readonly workers: 'reading' | 'paused' | 'closed'
+  }
   readonly processes: readonly ProcessInfo[]
   /** What carries the connections of a front. */
   readonly sockets?: 'node' | 'io_uring'

@@ -34,6 +34,8 @@ t.test(
       {
         onLeaseGranted: nothing,
         onLeaseExtended: nothing,
+        onLeasePaused: nothing,
+        onLeaseResumed: nothing,
         onLeaseLost: nothing,
         onNodeReplaced: nothing,
       },

@@ -69,7 +69,7 @@ t.test('a piece of a body leaves when its changes are stored', async (t) => {
   t.equal(pieces.join(), 'begun,1')
 })
 
-t.test('a failed commit ends events that may have changed something', async (t) => {
+t.test('the loss of a worker in doubt ends events that may have changed something', async (t) => {
   const [host, outside] = [await SpoiledHost.start(t), await Outside.start(t)]
   await host.open(a!)
   const early = host.request(a!, { ...POST, ...path(`add:x,wait:${outside.at('early')}`) })
@@ -80,11 +80,12 @@ t.test('a failed commit ends events that may have changed something', async (t) 
   host.spoil = 'everything'
   const lost = await host.request(a!, { ...POST, ...path('add:x') })
   t.equal(lost.code, 'ARIES_E_OUTCOME_UNKNOWN')
+  await host.ipc.call('forget', { id: a!, epoch: 2 })
   t.equal((await early).code, 'ARIES_E_OUTCOME_UNKNOWN')
   t.equal((await late).code, 'ARIES_E_OUTCOME_UNKNOWN', 'the failed record may have its changes')
   t.match(
     host.sent.findLast((m) => m.type === 'gone'),
-    { id: a, why: 'store' },
+    { id: a, why: 'fenced' },
   )
   host.spoil = 'nothing'
   await host.open(a!, 1)

@@ -19,36 +19,32 @@ async function countWhenBack(host: SpoiledHost, id: typeof a): Promise<number> {
   return countOf(answer!.body)
 }
 
-t.test('a commit that was applied though its answer was lost: outcome unknown', async (t) => {
+for (const spoil of ['answers', 'everything'] as const) {
+  t.test(`a commit in doubt is looked up and counts once: the store loses ${spoil}`, async (t) => {
+    const host = await SpoiledHost.start(t)
+    await host.open(a)
+    t.equal((await host.request(a, POST)).status, 200)
+    host.spoil = spoil
+    t.match(await host.request(a, POST), { status: 502, code: 'ARIES_E_OUTCOME_UNKNOWN' })
+    t.equal((await host.request(a)).status, 421, 'no read sees what may not be in the store')
+    t.equal((await host.request(a, POST)).code, 'ARIES_E_STORE')
+
+    host.spoil = 'nothing'
+    t.equal(await countWhenBack(host, a), 3)
+    t.match(await host.store.owner(a), { epoch: 1, seq: 3 }, 'the worker has stayed open')
+  })
+}
+
+t.test('a worker with a commit in doubt is dropped if its node was evicted', async (t) => {
   const host = await SpoiledHost.start(t)
   await host.open(a)
-  t.equal((await host.request(a, POST)).status, 200)
-  host.spoil = 'answers'
-  const open = host.holdCommits()
-  const write = host.request(a, POST)
-  await until('the record is with the store', () => host.records === 2)
-  const read = host.request(a)
-  const second = host.request(a, POST)
-
-  open()
-  const answer = await write
-  t.equal(answer.status, 502)
-  t.equal(answer.code, 'ARIES_E_OUTCOME_UNKNOWN')
-  // They saw, or stood upon, what nobody knows to be there; they themselves changed nothing.
-  t.equal((await read).status, 421)
-  t.equal((await second).status, 421)
-  t.match(
-    host.sent.findLast((m) => m.type === 'gone'),
-    { id: a, why: 'store' },
-  )
-
+  host.spoil = 'everything'
+  t.equal((await host.request(a, POST)).code, 'ARIES_E_OUTCOME_UNKNOWN')
+  const { node, incarnation } = (await host.store.owner(a))!
+  await host.store.evict(node, incarnation)
   host.spoil = 'nothing'
-  t.equal((await host.request(a)).status, 421, 'it is not open any more')
-  await host.open(a, 1)
-  t.equal(countOf((await host.request(a)).body), 2, 'reopened from the store')
-  t.equal(host.records, 2, 'what stood upon it was not sent')
-  t.equal(await countWhenBack(host, a), 3)
-  t.match(await host.store.owner(a), { epoch: 2, seq: 3 })
+  await until('it is gone', () => host.sent.some(({ type }) => type === 'gone'))
+  t.match(await host.store.owner(a), { seq: 0 })
 })
 
 t.test('a lost store: reads go on, writes are refused before anything is sent', async (t) => {
@@ -76,7 +72,7 @@ t.test('a lost store: reads go on, writes are refused before anything is sent', 
   t.match(await host.store.owner(b), { epoch: 1, seq: 2 }, 'b was never dropped')
 })
 
-t.test('a request behind a failed commit was not applied', async (t) => {
+t.test('a request behind a failed commit is told the truth', async (t) => {
   const host = await SpoiledHost.start(t)
   await host.open(a)
   await host.open(b)
@@ -89,8 +85,10 @@ t.test('a request behind a failed commit was not applied', async (t) => {
   open()
   t.equal((await first).code, 'ARIES_E_OUTCOME_UNKNOWN')
   const answer = await second
-  t.ok(answer.code === 'ARIES_E_NOT_OWNER' || answer.code === 'ARIES_E_STORE', answer.code ?? '')
+  t.match(answer.code, /^ARIES_E_(OUTCOME_UNKNOWN|STORE)$/)
   t.equal(host.records, 1)
+  host.spoil = 'nothing'
+  t.equal(await countWhenBack(host, b), answer.code === 'ARIES_E_STORE' ? 1 : 2)
 })
 
 t.test(
@@ -138,7 +136,7 @@ t.test('an alarm rings once, whether the store is lost before its turn or in it'
   ]
   host.spoil = 'everything'
   host.passTime(3_600_000)
-  await until('the first is dropped', async () => (await host.request(first)).status === 421)
+  await until('the first is in doubt', async () => (await host.request(first)).status === 421)
   const { records } = host
   host.passTime(3_600_000)
   await until('the second is tried', async () => (await ask(second)).calls > 0)
@@ -149,7 +147,6 @@ t.test('an alarm rings once, whether the store is lost before its turn or in it'
   )
   t.equal(host.records, records)
   host.spoil = 'nothing'
-  await host.open(first, 1)
   for (const [i, id] of [first, second].entries()) {
     await until('it rings', async () => (await ask(id)).alarm === null)
     t.same((await ask(id)).rang, [times[i]])

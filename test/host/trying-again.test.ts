@@ -83,6 +83,11 @@ for (const name of ['diary', 'durable-diary']) {
   })
 }
 
+function untilInDoubt(host: SpoiledHost): Promise<void> {
+  const id = { class: 'lounge', key: 'k' }
+  return until('it refuses reads', async () => (await host.request(id)).status === 421)
+}
+
 t.test('messages count once although the store fails or its answer is lost', async (t) => {
   const { host, guest } = await open(t, 'lounge')
   const heard = (count: number): Promise<void> =>
@@ -93,23 +98,23 @@ t.test('messages count once although the store fails or its answer is lost', asy
     host.spoil = spoil
     guest.say(`b${i}`)
     guest.say(`c${i}`)
-    await until('its front has to find the owner', () => guest.faults.length === i + 1)
+    await untilInDoubt(host)
     host.spoil = 'nothing'
-    await host.open({ class: 'lounge', key: 'k' }, i + 1)
-    guest.attach()
     // While the store is not known to be back, messages wait in the host.
     guest.say(`d${i}`)
     await heard(4 + 3 * i)
   }
   const told = ['1:a', '2:b0', '3:c0', '4:d0', '5:b1', '6:c1', '7:d1']
   t.same(guest.received, ['welcome', ...told])
-  t.same(guest.faults, Array(2).fill('refuse the worker is restarted elsewhere'))
+  t.same(guest.faults, [])
 })
 
 t.test('messages that wait for the store are tried again in order', async (t) => {
   const { host, guest } = await open(t, 'lounge')
   host.spoil = 'everything'
   guest.say('a')
+  await untilInDoubt(host)
+  await host.ipc.call('forget', { id: { class: 'lounge', key: 'k' }, epoch: 2 })
   await until('its front has to find the owner', () => guest.faults.length === 1)
   await host.open({ class: 'lounge', key: 'k' }, 1)
   guest.attach()

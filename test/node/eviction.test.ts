@@ -29,7 +29,7 @@ interface Scene {
   readonly meta: { incarnation: number }
   readonly member: { state: MemberState }
   /** Of n1. */
-  readonly lease: { incarnation: number; trouble: string | undefined }
+  readonly lease: { incarnation: number; trouble: string | undefined; isPaused: boolean }
   /** Whether the store answers questions about owners. */
   readonly link: { isCut: boolean }
 }
@@ -60,6 +60,7 @@ async function ownershipOf(t: Test, answer = UNREGISTERED): Promise<Scene> {
   const lease: Scene['lease'] = {
     incarnation: await store.register('n1', 600_000),
     trouble: undefined,
+    isPaused: false,
   }
   const meta = { incarnation: 0 }
   const member = { id: 'n2', role: 'node', state: 'unreachable' as MemberState, meta }

@@ -24,6 +24,8 @@ function leaseOf(
     {
       onLeaseExtended: () => {},
       onLeaseGranted: (incarnation) => events.push(`granted ${incarnation}`),
+      onLeasePaused: () => events.push('paused'),
+      onLeaseResumed: () => events.push('resumed'),
       onLeaseLost: () => events.push('lost'),
       onNodeReplaced: ({ code, message }) => events.push(`${code} ${message}`),
     },
@@ -104,10 +106,12 @@ t.test('a missing answer does not extend the lease', async (t) => {
   await lease.start()
   await until('the store is seen to be late', () => lease.trouble !== undefined)
   t.match(lease.trouble, /no response for \d+ ms/)
-  await until('the lease is lost', () => told.includes('lost'))
+  await until('the lease expires', () => told.includes('paused'))
+  t.equal(lease.incarnation, 0)
+  lease.giveUp('other nodes have the store')
   answer(true)
-  await until('it registers anew', () => told.length >= 3)
-  const anew = ['granted 1', 'lost', 'granted 2']
-  t.strictSame(told.slice(0, 3), anew, 'the late answer does not bring the old incarnation back')
+  await until('it registers anew', () => told.length >= 4)
+  const anew = ['granted 1', 'paused', 'lost', 'granted 2']
+  t.strictSame(told.slice(0, 4), anew, 'the late answer does not bring the old incarnation back')
   await lease.stop()
 })

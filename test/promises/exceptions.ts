@@ -51,6 +51,15 @@ export const DIFFERENCES: readonly Difference[] = [
     },
   },
   {
+    why: 'An outage of the store closed all workers, and the spare host took over. Their host stays.',
+    where: {
+      '0.5.0 test/contract/cluster/store-trouble.long.test.ts': [110],
+      '0.4.0 test/contract/cluster/store-trouble.long.test.ts': [109],
+      '0.3.0 test/e2e/store-trouble.long.test.ts': [89],
+      '0.2.0 test/e2e/store-trouble.long.test.ts': [89],
+    },
+  },
+  {
     why: 'HTTP/2: one stream too many ended all requests of its connection. Only that stream is refused.',
     where: {
       '0.4.0 test/contract/front/http2/attacks.long.test.ts': [69],

@@ -38,6 +38,17 @@ t.test('releases keep every invariant among requests, alarms, moves and crashes'
   t.ok(releases > 100, `${releases} workers were released`)
 })
 
+t.test(
+  'outages of the store keep every invariant, and by themselves close no session',
+  async (t) => {
+    await runSeeds(
+      { area: 'outage', quick: false, from: 1, seeds: 6, threads: 1 },
+      (seed, result) =>
+        t.same(result.violations, [], `npm run sim -- --area outage --seeds 1 --from ${seed}`),
+    )
+  },
+)
+
 for (const [area, what] of [
   ['failed-wake', 'a session outlives a wake that fails for the store'],
   ['late-move', 'a late move leaves a worker alone that already sleeps at its target'],

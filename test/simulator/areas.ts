@@ -1,7 +1,7 @@
 import { addressesArea } from './addresses-area.ts'
 import type { SimArea } from './area.ts'
 import { gossipArea } from './gossip-area.ts'
-import { moveArea, releaseArea, scriptedAreas } from './move-area.ts'
+import { moveArea, outageArea, releaseArea, scriptedAreas } from './move-area.ts'
 import { placementArea } from './placement-area.ts'
 import { rebalanceArea } from './rebalance-area.ts'
 import { requestsArea } from './requests-area.ts'
@@ -14,6 +14,7 @@ export const areas: readonly SimArea[] = [
   requestsArea,
   moveArea,
   releaseArea,
+  outageArea,
   ...scriptedAreas,
   addressesArea,
 ]

@@ -10,7 +10,7 @@ import { type Random, randomInt, seededRandom } from '../../src/base/world.ts'
 import { WAKE_AHEAD_MS } from '../../src/store/released.ts'
 import type { SeedResult, SimArea } from './area.ts'
 import { Checks, type Invariant } from './cluster/checks.ts'
-import { CLASS, Cluster } from './cluster/cluster.ts'
+import { CLASS, Cluster, LEASE_MS } from './cluster/cluster.ts'
 import { FAULT_KINDS, type FaultKind, Faults } from './cluster/faults.ts'
 import Ledger, { LARGE_KEY, MORTAL_KEY } from './cluster/ledger.ts'
 import { SCHEMA } from './cluster/ledger-tables.ts'
@@ -35,6 +35,9 @@ const LOAD_MS_QUICK = 600
 /** Everything must have settled this long after the last fault. */
 /** Long enough for several rounds of releases, and for alarms of released workers. */
 const RELEASE_LOAD_MS = 2_000
+const OUTAGE_LOAD_MS = 4 * LEASE_MS
+/** Its seeds are long, so all events are this many times rarer. */
+const OUTAGE_PACE = 4
 /** After this time, the scan for overdue alarms steps in. Without a fault it is not needed. */
 const ALARM_DELAY_MS_MAX = 1_000
 const REST_MS_MAX = 16_000
@@ -74,6 +77,15 @@ export const releaseArea: SimArea = {
   },
 }
 
+export const outageArea: SimArea = {
+  name: 'outage',
+  about: 'the cluster of `move` without its store for longer than a lease, among all other faults',
+  async runSeed(seed): Promise<SeedResult> {
+    installRuntime()
+    return new MoveRun(seed, OUTAGE_LOAD_MS).withOutage().run()
+  },
+}
+
 export const scriptedAreas = Object.entries(SCRIPTS).map(
   ([name, script]): SimArea => ({
     name,
@@ -91,6 +103,7 @@ class MoveRun {
   #onTraced: ((line: string) => void) | undefined
   /** Whether workers sleep and are released. */
   readonly #sleeps: boolean
+  #hasOutage = false
   #releases = 0
   #drains = 0
   readonly #clock = new VirtualClock()
@@ -189,6 +202,21 @@ class MoveRun {
     )
   }
 
+  withOutage(): this {
+    this.#hasOutage = true
+    const { store } = this.#cluster
+    const random = this.#random
+    const fromMs = BOOT_MS + (0.2 + random.next() / 2) * LEASE_MS
+    const untilMs = fromMs + (1 + random.next()) * LEASE_MS
+    if (this.#weather !== 'quiet') this.#faults.disturbAlways()
+    this.#clock.after(fromMs, () => (random.next() < 0.5 ? store.crash() : store.stick()))
+    this.#clock.after(untilMs, () => store.up())
+    // Evictions and renewals race when the store returns.
+    if (this.#weather === 'aimed')
+      this.#clock.after(untilMs - random.next() * 800, () => this.#storm())
+    return this
+  }
+
   async run(): Promise<SeedResult> {
     for (const id of [...this.#cluster.nodes, ...this.#cluster.fronts]) this.#cluster.boot(id)
     await this.#until(BOOT_MS)
@@ -209,11 +237,12 @@ class MoveRun {
 
   async #load(): Promise<void> {
     const endMs = BOOT_MS + this.#loadMs
-    this.#every(REQUEST_EVERY_MS, endMs, () => this.#request())
-    this.#every(NEWCOMER_EVERY_MS, endMs, () => this.#newcomer())
-    this.#every(MESSAGE_EVERY_MS, endMs, () => this.#session())
-    this.#every(MOVE_EVERY_MS, endMs, () => this.#move())
-    if (this.#weather === 'stormy') this.#every(STORM_EVERY_MS, endMs, () => this.#storm())
+    const pace = this.#hasOutage ? OUTAGE_PACE : 1
+    this.#every(pace * REQUEST_EVERY_MS, endMs, () => this.#request())
+    this.#every(pace * NEWCOMER_EVERY_MS, endMs, () => this.#newcomer())
+    this.#every(pace * MESSAGE_EVERY_MS, endMs, () => this.#session())
+    this.#every(pace * MOVE_EVERY_MS, endMs, () => this.#move())
+    if (this.#weather === 'stormy') this.#every(pace * STORM_EVERY_MS, endMs, () => this.#storm())
     if (this.#weather !== 'quiet') {
       this.#clock.after(0.3 * this.#loadMs, () => this.#sessions.connectAll())
       // Late, so that most moves meet only their own faults.
@@ -488,6 +517,10 @@ class MoveRun {
       checks.fail('I9', 'a durable session was closed, and no front had failed')
     }
     if (this.#weather !== 'quiet') return
+    if (this.#hasOutage) {
+      if (closes > 0) checks.fail('I9', 'a session was closed, and only the store was away')
+      return
+    }
     if (this.#requests.counts.failed > 0) checks.fail('I6', 'a request failed, nothing happened')
     const { alarmDelayMsMax: delayMs } = checks
     if (delayMs >= ALARM_DELAY_MS_MAX) checks.fail('I8', `an alarm was ${delayMs} ms late`)

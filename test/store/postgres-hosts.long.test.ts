@@ -1,11 +1,14 @@
 import { execFileSync } from 'node:child_process'
+import { once } from 'node:events'
 import { rmSync } from 'node:fs'
+import { type AddressInfo, connect, createServer, type Socket } from 'node:net'
 import { join } from 'node:path'
 import t from 'tap'
 import { openStore } from '../../src/store/drivers/open.ts'
 import { log } from '../helpers/log.ts'
-import { startPostgres } from '../helpers/postgres.ts'
+import { administer, startPostgres } from '../helpers/postgres.ts'
 import { storeOf } from '../helpers/store.ts'
+import { until } from '../helpers/until.ts'
 import { ownedWorker, stateOf, turn } from './helpers.ts'
 
 t.test('finds the primary server among several hosts', async (t) => {
@@ -36,4 +39,43 @@ t.test('finds the primary server among several hosts', async (t) => {
   const there = await openStore({ log }, b.url)
   t.same(await stateOf(there, id), { v: 'at b' })
   await there.close()
+})
+
+t.test('calls leave a silent primary when its standby is promoted', async (t) => {
+  const primary = await startPostgres()
+  t.teardown(() => primary.stop())
+  const { host, hostname, port } = new URL(primary.url)
+  const sockets: Socket[] = []
+  let isSilent = false
+  const proxy = createServer((client) => {
+    const server = connect(Number(port), hostname)
+    for (const socket of [client, server]) sockets.push(socket.on('error', () => undefined))
+    client.on('data', (bytes) => isSilent || server.write(bytes))
+    server.on('data', (bytes) => isSilent || client.write(bytes))
+  }).listen(0, '127.0.0.1')
+  await once(proxy, 'listening')
+  t.teardown(() => {
+    for (const socket of sockets) socket.destroy()
+    proxy.close()
+  })
+  const standby = await startPostgres({ standbyOf: primary })
+  t.teardown(() => standby.stop())
+  const hosts = `127.0.0.1:${(proxy.address() as AddressInfo).port},${new URL(standby.url).host}`
+  // No timeout ends the calls.
+  const url = `${primary.url.replace(host, hosts)}?statementTimeoutMs=600000&connect_timeout=60`
+  const store = await storeOf(t, url)
+  const { node, id } = await ownedWorker(store)
+  await until(
+    'it is replicated',
+    async () => (await administer(standby, 'TABLE aries_workers')).length > 0,
+  )
+
+  isSilent = true
+  const commit = store.commit(node, 1, [turn(id, 1, 1, { v: 'once' })])
+  // More calls than connections.
+  const reads = Array.from({ length: 8 }, () => store.nodes())
+  await administer(standby, 'SELECT pg_promote()')
+  t.same(await commit, ['ok'])
+  await Promise.all(reads)
+  t.same(await stateOf(store, id), { v: 'once' })
 })

@@ -219,7 +219,7 @@ export const hostSchema = z
     leaseMs: ms
       .default(5_000)
       .describe(
-        'Lease time in milliseconds. A node that loses the store continues to serve reads for this time, and other nodes take over its workers after this time at the latest.',
+        'Lease time in milliseconds. A node that loses the store continues to serve reads for this time, and then other nodes take over its workers. If they have lost the store, too, the workers are paused until it is back.',
       ),
   })
   .prefault({})

@@ -25,6 +25,7 @@ import type { SessionLog } from './sessions/session-log.ts'
 import type { DatabaseOpener, WorkerDatabase } from './sql/worker-database.ts'
 import { isRecording, recordRunning } from './turns/flight-recorder.ts'
 import type { RunningEvents } from './turns/interleaving.ts'
+import { OutboundMessagesMail } from './turns/internal-mail.ts'
 import type { Mail } from './turns/mailbox.ts'
 import { Replies } from './turns/replies.ts'
 import {
@@ -198,7 +199,9 @@ export class LiveInstance {
     const fresh = !touched && commits.fresh
     const isStep = turn.kind === 'step'
     // A step cannot be undone because of the store, since other events have already read its changes.
-    if (!error && !fresh && !isStep) error = commits.storeError(touched)
+    // Nor can the messages of a timer: nobody would send them again, and their clients would not notice the gap.
+    if (!error && !fresh && !isStep && !(turn.mail instanceof OutboundMessagesMail))
+      error = commits.storeError(touched)
     if (!error) {
       try {
         // Freezing has no size limit, so it works with a full state. Interleaving workers check each value.

@@ -1,7 +1,7 @@
 /**
  * An open worker runs its mail as turns, until it pauses, leaves or ends; `turns/interleaving.ts` has the order. The
- * output of a turn leaves when everything before it is durable. The next turn may run meanwhile. When a commit fails,
- * the state in memory is invalid and the worker is dropped.
+ * output of a turn leaves when everything before it is durable. The next turn may run meanwhile. When a commit is
+ * refused, the state in memory is invalid and the worker is dropped.
  */
 import { AriesError } from '../../base/errors.ts'
 import { formatWorkerId, type WorkerId } from '../../base/identity.ts'

@@ -40,6 +40,11 @@ export class LeaseHeartbeat {
     void this.#beat()
   }
 
+  /** An eviction may have waited for the store, too, and arrive just after the renewal. */
+  onLeaseResumed(): void {
+    this.#doubtUntilMs = machineMs() + DOUBT_MS
+  }
+
   stop(): void {
     this.#stopped = true
     this.#timer?.cancel()
@@ -62,7 +67,7 @@ export class LeaseHeartbeat {
       this.#doubtUntilMs = nowMs + DOUBT_MS
     this.#lastMs = nowMs
     this.#lastWallMs = wallMs
-    if (nowMs < this.#doubtUntilMs) {
+    if (nowMs < this.#doubtUntilMs || this.#deps.lease.isPaused) {
       // The store reports an eviction early here. A positive answer does not end the doubt.
       await this.#deps.lease.confirm()
     } else if (this.#deps.lease.incarnation !== 0 && !isAlone(this.#deps.gossip, 'node')) {

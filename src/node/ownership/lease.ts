@@ -17,15 +17,19 @@ interface LeaseEvents {
   readonly onLeaseGranted: (incarnation: Incarnation) => void
   /** The lease was renewed or is new. It ends after `leftMs` without another renewal. */
   readonly onLeaseExtended: (leftMs: number) => void
-  /** The incarnation is void, or the lease expired while the store could not be reached. */
+  /** The lease expired without an answer of the store. `onLeaseResumed` or `onLeaseLost` follows. */
+  readonly onLeasePaused: () => void
+  /** The store has confirmed that the incarnation is still active, so no other node has taken its workers over. */
+  readonly onLeaseResumed: () => void
+  /** The incarnation is void, or was given up. */
   readonly onLeaseLost: (why: string) => void
   /** Another process with the id of this node started later: this one must end. */
   readonly onNodeReplaced: (error: AriesError) => void
 }
 
 /**
- * Keeps the node registered. A node that cannot renew stops serving when its lease expires. It registers again, under
- * a higher incarnation, when it was evicted or the store is back.
+ * Keeps the node registered. A node that cannot renew stops serving when its lease expires, and goes on after the
+ * next renewal. It registers again, under a higher incarnation, when it was evicted or has given up.
  */
 export class Lease {
   readonly #deps: { readonly store: Store; readonly log: Logger; readonly world: World }
@@ -45,6 +49,10 @@ export class Lease {
   #trouble: string | undefined
   #timesReplaced = 0
   #mustEvictAll = false
+  /** Since when no renewal has been late. */
+  #steadySinceMs = 0
+  /** When the lease expired. Undefined while it holds, and without an incarnation. */
+  pausedSinceMs: number | undefined
 
   constructor(
     deps: { store: Store; log: Logger; world: World },
@@ -58,7 +66,35 @@ export class Lease {
 
   /** 0 while there is none. Checks the clock, because after a suspend the timers fire too late. */
   get incarnation(): Incarnation {
-    return machineMs() < this.#sinceMs + this.#init.leaseMs ? this.#incarnation : 0
+    return this.pausedSinceMs === undefined && this.ageMs < this.#init.leaseMs
+      ? this.#incarnation
+      : 0
+  }
+
+  /** Like `incarnation`, but also while the lease has expired and may be resumed. */
+  get keptIncarnation(): Incarnation {
+    return this.#incarnation
+  }
+
+  get isPaused(): boolean {
+    return this.incarnation !== this.#incarnation
+  }
+
+  /** Time since the last confirmation by the store. */
+  get ageMs(): number {
+    return machineMs() - this.#sinceMs
+  }
+
+  /**
+   * Whether all renewals have been in time for a whole lease. Nodes lose and find a store at slightly different
+   * moments, so a valid lease alone does not show that another node's trouble is its own.
+   */
+  get isSteady(): boolean {
+    return !this.#isLate && machineMs() - this.#steadySinceMs >= this.#init.leaseMs
+  }
+
+  get #isLate(): boolean {
+    return this.ageMs > this.#init.leaseMs / 2
   }
 
   /** Why the store cannot be used now. Undefined when it can. */
@@ -78,6 +114,7 @@ export class Lease {
   /** A planned end: others may claim the workers that this node still owned. */
   async stop(): Promise<void> {
     this.#stopped = true
+    this.pausedSinceMs = undefined
     this.#unwatch?.()
     this.#renewalTimer?.cancel()
     this.#expiryTimer?.cancel()
@@ -108,7 +145,7 @@ export class Lease {
       'the store has lost changes that it had confirmed, by a restore or a failover; all workers open anew',
     )
     this.#mustEvictAll = true
-    this.#lose('the store went back')
+    this.giveUp('the store went back')
     // A renewal that is under way does not register.
     void Promise.resolve(this.#renewing).then(() => (this.#stopped ? undefined : this.#renew()))
   }
@@ -129,7 +166,8 @@ export class Lease {
   #scheduleRenewal(): void {
     if (this.#stopped) return
     const renewMs = this.#init.leaseMs / 3
-    const afterMs = this.#trouble === undefined ? renewMs : Math.min(RETRY_MS, renewMs)
+    const afterMs =
+      this.#trouble === undefined && this.ageMs < renewMs ? renewMs : Math.min(RETRY_MS, renewMs)
     this.#renewalTimer = this.#deps.world.clock.after(afterMs, () => {
       void this.#renew().finally(() => this.#scheduleRenewal())
     })
@@ -165,13 +203,13 @@ export class Lease {
         return
       }
       const held = await this.#deps.store.renew(this.#init.node, incarnation, this.#init.leaseMs)
-      // The lease may have expired meanwhile. A lost incarnation is not resumed.
+      // An incarnation that was given up meanwhile is not resumed: other nodes evict it without a ping.
       if (this.#stopped || this.#incarnation !== incarnation) return
       this.#trouble = undefined
       if (held) {
         this.#renewed(askedMs)
       } else {
-        this.#lose('this node was evicted')
+        this.giveUp('this node was evicted')
         if (await this.#isReplaced(incarnation)) return
         await this.#register()
       }
@@ -211,10 +249,11 @@ export class Lease {
     return Math.max(0, askedMs + this.#init.leaseMs - machineMs())
   }
 
-  /** The lease counts from its request. At its end it is lost, with or without an answer. */
+  /** The lease counts from its request. At its end it is paused, with or without an answer. */
   #extend(askedMs: number): void {
     // A late answer to a renewal must not shorten a lease that was read meanwhile.
     if (askedMs < this.#sinceMs) return
+    if (this.#isLate) this.#steadySinceMs = machineMs()
     this.#sinceMs = askedMs
     this.#expiryTimer?.cancel()
     this.#readTimer?.cancel()
@@ -222,9 +261,18 @@ export class Lease {
     if (this.#deps.store.holds) {
       this.#readTimer = this.#deps.world.clock.after(leftMs / 2, () => void this.#extendByReading())
     }
-    this.#expiryTimer = this.#deps.world.clock.after(leftMs, () => {
-      this.#lose('the lease expired without a response from the store')
-    })
+    this.#expiryTimer = this.#deps.world.clock.after(leftMs, () => this.#pause())
+    if (this.pausedSinceMs === undefined || leftMs === 0) return
+    this.pausedSinceMs = undefined
+    this.#deps.log.info({ incarnation: this.#incarnation }, 'the lease is renewed: workers go on')
+    this.#events.onLeaseResumed()
+  }
+
+  #pause(): void {
+    if (this.pausedSinceMs !== undefined) return
+    this.pausedSinceMs = this.#deps.world.clock.nowMs()
+    this.#deps.log.warn('the lease expired without a response from the store: workers are paused')
+    this.#events.onLeasePaused()
   }
 
   /**
@@ -240,7 +288,9 @@ export class Lease {
     if (holds && !this.#stopped && this.#incarnation === incarnation) this.#extend(askedMs)
   }
 
-  #lose(why: string): void {
+  /** Ends the incarnation for good, which closes all workers. */
+  giveUp(why: string): void {
+    this.pausedSinceMs = undefined
     this.#expiryTimer?.cancel()
     this.#readTimer?.cancel()
     this.#deps.log.warn({ incarnation: this.#incarnation, why }, 'lost the incarnation')

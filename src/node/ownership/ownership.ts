@@ -70,7 +70,7 @@ interface OwnershipInit extends EvictionsInit {
   /** The address at which others reach the host process. */
   readonly address: string
   /** Holds the incarnation of this node, 0 while it may own no workers. */
-  readonly lease: Pick<Lease, 'incarnation' | 'trouble'>
+  readonly lease: Pick<Lease, 'incarnation' | 'trouble' | 'isPaused'>
   /** Why this node does not accept the worker now. Undefined: it does. */
   readonly refusal: (id: WorkerId, isReturning: boolean) => string | undefined
   readonly classes: () => Config['classes']
@@ -105,6 +105,7 @@ export class Ownership {
         ),
       )
     }
+    if (this.#init.lease.isPaused) return Promise.reject(this.#cannotSearch())
     const local = this.#deps.open.get(id)
     if (local && local.host.port !== 0 && (!suspect || suspect.epoch < local.epoch)) {
       return Promise.resolve(this.#address(local))
@@ -149,7 +150,7 @@ export class Ownership {
     }
   }
 
-  /** The lease is lost: callers that wait for a store that does not answer this node ask other nodes. */
+  /** The lease is lost or paused: callers that wait for a store that does not answer this node ask other nodes. */
   onLeaseLost(): void {
     if (this.#init.lease.trouble === undefined) return
     for (const end of this.#waitingCallers) end()
@@ -167,6 +168,11 @@ export class Ownership {
   #cannotSearch(): AriesError {
     const { node, lease } = this.#init
     const { trouble } = lease
+    if (lease.isPaused)
+      return new AriesError(
+        'ARIES_E_STORE',
+        `${node} waits for the store: ${trouble ?? 'no response'}`,
+      )
     if (trouble === undefined) return noTarget(`${node} is about to register in the store`)
     return new AriesError('ARIES_E_STORE', `${node} is not registered in the store: ${trouble}`)
   }
@@ -358,6 +364,8 @@ export class Ownership {
 
   #cannotOpen(): AriesError {
     const { node, lease } = this.#init
+    // A node that says that it is not registered gets evicted.
+    if (lease.isPaused) return noTarget(`${node} waits for the store`)
     const why = lease.trouble === undefined ? '' : `: ${lease.trouble}`
     return new AriesError('ARIES_E_NOT_REGISTERED', `${node} is not registered in the store${why}`)
   }

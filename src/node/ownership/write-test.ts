@@ -18,6 +18,8 @@ interface WriteTestDeps {
 export class WriteTest {
   readonly #deps: WriteTestDeps
   #isRunning = false
+  /** A write was refused after the last test began, which may have passed. */
+  #isDue = false
   #isStopped = false
   /** Why the store takes no new data. Undefined when it does. */
   refusal: string | undefined
@@ -28,12 +30,14 @@ export class WriteTest {
 
   /** Tests the store until it takes data. */
   async run(): Promise<void> {
+    this.#isDue = true
     if (this.#isRunning) return
     this.#isRunning = true
     do {
+      this.#isDue = false
       await this.#test()
       await sleep(this.#deps.world.clock, PAUSE_MS)
-    } while (this.refusal !== undefined && !this.#isStopped)
+    } while ((this.#isDue || this.refusal !== undefined) && !this.#isStopped)
     this.#isRunning = false
   }
 

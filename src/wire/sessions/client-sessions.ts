@@ -257,6 +257,7 @@ export class ClientSessions {
     } catch (thrown) {
       if (session.hasEnded) return
       const error = toAriesError(thrown)
+      if (error.code === 'ARIES_E_STORE') session.search?.onStoreAway()
       // A connected client cannot receive an HTTP status that asks it to retry, so retry here.
       if (isOpen && error.status === 503) this.#retry(session, 'unsent')
       else this.#fail(session, error)

@@ -45,7 +45,6 @@ t.test('a PostgreSQL in trouble', async (t) => {
   const cluster = await TestCluster.start({
     times: 'production',
     nodes: 1,
-    spareHosts: true,
     store: postgres.url,
     config: { host: { leaseMs: 1_500 }, front: { ownerTimeoutMs: 1_000 } },
   })
@@ -94,11 +93,7 @@ t.test('a PostgreSQL in trouble', async (t) => {
   })
 
   await t.test('away for longer than the lease', async (t) => {
-    let spare: number | undefined
-    await until('there is a spare host', async () => {
-      ;[spare] = await pidsOf(cluster, 'n1', ['spare'])
-      return spare !== undefined
-    })
+    const hosts = await pidsOf(cluster, 'n1', ['host'])
     await postgres.halt()
     const haltedMs = performance.now()
     // For a while each call hopes that the server only restarts.
@@ -107,7 +102,7 @@ t.test('a PostgreSQL in trouble', async (t) => {
     t.equal(await counting.post(), 'ARIES_E_STORE')
     await postgres.restart()
     await counting.recovers(t)
-    t.same(await pidsOf(cluster, 'n1', ['host']), [spare], 'no process had to be started')
+    t.same(await pidsOf(cluster, 'n1', ['host']), hosts, 'no process had to be started')
   })
   if (!t.passing()) t.comment(cluster.logs())
 })

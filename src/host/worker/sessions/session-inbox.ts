@@ -96,10 +96,14 @@ class MessageMail extends SessionMail implements ChangesSessions, Output {
   }
 
   run(instance: Worker): unknown {
-    this.#ran = true
     const { session } = this
+    const { commits, running } = session.worker
+    // The turn would be undone, but not what the handler does to its instance, at each retry of a long outage.
+    const refusal = commits.storeError(true)
+    if (refusal && !commits.fresh && !running.interleaves) throw refusal
+    this.#ran = true
     const { data, answer: failed } = this.#message
-    if (session.worker.running.interleaves) this.#markReceived()
+    if (running.interleaves) this.#markReceived()
     if (session instanceof WebSocketSession) {
       if (failed !== undefined) return session.send(failed)
       this.#call = clientCallIn(instance, data)

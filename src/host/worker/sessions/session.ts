@@ -5,6 +5,7 @@ import type { Worker } from '../../../worker/worker.ts'
 import type { DeferredMail, Mail } from '../turns/mailbox.ts'
 import type { WorkerMeter } from '../turns/meter.ts'
 import type { Output, RunningTurns } from '../turns/turn.ts'
+import type { TurnCommits } from '../turns/turn-commits.ts'
 import type { Attached } from './attached.ts'
 import type { CarriedNumbers, CarriedSession, FrontIdentity } from './carried.ts'
 import { type Link, Outbox } from './outbox.ts'
@@ -24,6 +25,7 @@ export interface SessionWorker {
   readonly name: string
   readonly dropped: boolean
   readonly meter: WorkerMeter
+  readonly commits: Pick<TurnCommits, 'fresh' | 'storeError'>
   readonly running: Pick<RunningTurns, 'interleaves' | 'isBetweenTurns' | 'sendingTurn'>
   /** See `WorkerSessions`. */
   readonly sessions: {

@@ -1,7 +1,8 @@
 /**
  * The turns of a worker with `durability: 'relaxed'` that the store does not have yet. While they are few and recent,
  * responses do not wait for them. After a failed commit the worker stays, because clients have seen its responses: the
- * store is asked which records it has, and gets the others again.
+ * store is asked which records it has, and gets the others again. Other workers have a backlog only after a failed
+ * commit, and their output waits for it.
  */
 
 import type { Clock } from '../../../base/world.ts'
@@ -15,6 +16,10 @@ const BACKLOG_BYTES_MAX = 8 * 1024 * 1024
 export const BACKLOG_AGE_MS_MAX = 1_000
 /** Limit for all workers of a host together. */
 const HOST_BYTES_MAX = 64 * 1024 * 1024
+/** What timers send or write cannot be refused, and piles up in an outage. This limits that for a host. */
+const OUTAGE_BYTES_MAX = 2 * HOST_BYTES_MAX
+/** Roughly the memory of a waiting turn without its changes. */
+const TURN_BYTES = 1_024
 
 interface Entry {
   readonly record: CommitRecord
@@ -50,6 +55,11 @@ export class Backlog {
     return this.#entries.length
   }
 
+  /** Whether it waits for the store, and the host has no room for further turns. */
+  get isFull(): boolean {
+    return this.#isQuerying && this.#deps.committer.backlogBytes > OUTAGE_BYTES_MAX
+  }
+
   /**
    * Whether output may leave before the commit. A turn without changes has only read what clients know, or what is held
    * back together with its output.
@@ -67,7 +77,7 @@ export class Backlog {
 
   submit(record: CommitRecord): void {
     const { committer, clock } = this.#deps
-    let bytes = 0
+    let bytes = this.#isQuerying ? TURN_BYTES : 0
     for (const { name, value } of record.set) bytes += name.length + value.length
     this.#entries.push({ record, bytes, atMs: clock.nowMs() })
     this.#count(bytes)
@@ -115,10 +125,11 @@ export class Backlog {
       onFenced()
       return
     }
-    this.#isQuerying = false
     this.mayBeFenced = false
-    this.#submission = new Submission(owner)
+    // This may run further turns, whose records must not overtake the older ones.
     owner.committed(seq)
+    this.#isQuerying = false
+    this.#submission = new Submission(owner)
     for (const { record } of this.#entries) committer.submit(record, this.#submission)
   }
 

@@ -21,8 +21,11 @@ export interface CommitOwner {
   sentSeq: number
   /** Everything up to `seq` is durable. */
   committed(seq: number): void
-  /** The store refused the record, or does not say what it has up to `seq`. The owner must drop itself. */
-  commitFailed(seq: number, why: 'fenced' | Error): void
+  /**
+   * The store refused the record, or does not say what it has up to `seq`. After an error, `records` are all that the
+   * owner has submitted and that are not known to be committed. The committer has forgotten them.
+   */
+  commitFailed(seq: number, why: 'fenced' | Error, records?: readonly CommitRecord[]): void
 }
 
 interface Entry {
@@ -43,8 +46,10 @@ export class Committer {
   incarnation: number
   /** While it is fresh, turns without changes need no commit. */
   readonly readLease = new ReadLease()
-  /** Bytes that all relaxed workers together have not committed yet. */
+  /** Bytes that all backlogs together hold. */
   backlogBytes = 0
+  /** Resolves when the lost store answers again. */
+  #back: Promise<void> | undefined
   #waiting: Entry[] = []
   #busy = false
   #sentMs = 0
@@ -91,7 +96,7 @@ export class Committer {
       } catch (error) {
         this.#log.warn({ err: error, worker: formatWorkerId(id) }, 'failed to read the owner')
       }
-      await sleep(this.#clock, PROBE_MS)
+      await (this.#back ?? sleep(this.#clock, PROBE_MS))
     }
     return undefined
   }
@@ -125,7 +130,7 @@ export class Committer {
       const records: CommitRecord[] = []
       for (const { record, owner } of batch) {
         records.push(record)
-        owner.sentSeq = record.seq
+        owner.sentSeq = Math.max(owner.sentSeq, record.seq)
       }
       this.#sentMs = this.#clock.nowMs()
       if (!this.#isCounting) this.#countSilence()
@@ -161,32 +166,33 @@ export class Committer {
   #failed(batch: readonly Entry[], cause: Error): void {
     this.#log.error({ err: cause, records: batch.length }, 'commit failed')
     this.#lostWhy = cause.message
-    // In reverse order, because an owner must get the last of its records whose outcome is unknown.
-    for (const { record, owner } of batch.toReversed()) this.#fail(owner, record.seq, cause)
-    // These were never sent, but the memory of their workers already has the changes.
-    for (const { owner } of this.#waiting.splice(0)) this.#fail(owner, 0, cause)
-    this.#probe()
-  }
-
-  /** A bug that concerns one worker must not stop the commits of all. */
-  #fail(owner: CommitOwner, seq: number, cause: Error): void {
-    try {
-      if (!owner.dropped) owner.commitFailed(seq, cause)
-    } catch (error) {
-      this.#log.error({ err: error }, 'failed to drop a worker')
+    this.#back ??= this.#probe()
+    const lastSent = new Map(batch.map(({ owner, record }) => [owner, record.seq]))
+    // Those that wait were never sent, but the memory of their workers already has the changes.
+    const all = [...batch, ...this.#waiting.splice(0)]
+    for (const [owner, entries] of Map.groupBy(all, (entry) => entry.owner)) {
+      const records = entries.map(({ record }) => record)
+      try {
+        if (!owner.dropped) owner.commitFailed(lastSent.get(owner) ?? 0, cause, records)
+      } catch (error) {
+        // A bug that concerns one worker must not stop the commits of all.
+        this.#log.error({ err: error }, 'failed to drop a worker')
+      }
     }
   }
 
-  #probe(): void {
-    this.#clock.after(PROBE_MS, () => {
-      this.#store.commit(this.#node, this.incarnation, []).then(
-        () => {
-          this.#lostWhy = undefined
-          this.#log.info('the store answers again')
-        },
-        () => this.#probe(),
-      )
-    })
+  async #probe(): Promise<void> {
+    while (this.isStoreLost) {
+      await sleep(this.#clock, PROBE_MS)
+      try {
+        await this.#store.commit(this.#node, this.incarnation, [])
+        this.#lostWhy = undefined
+      } catch {
+        // The failed commit has logged the reason.
+      }
+    }
+    this.#back = undefined
+    this.#log.info('the store answers again')
   }
 
   #takeBatch(): Entry[] {

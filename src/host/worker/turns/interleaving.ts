@@ -266,7 +266,8 @@ export class RunningEvents extends RunningTurns {
     }
     mailbox.take(mail)
     if (mail.abandoned || mail.defer?.()) return true
-    const error = mail.isRead === true ? undefined : commits.storeError(true)
+    const isRead = mail.isRead === true
+    const error = isRead && commits.fresh ? undefined : commits.storeError(!isRead)
     if (error) mail.fail(error)
     else this.#deps.run(mail, 'event')
     return true

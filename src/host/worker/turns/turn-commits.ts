@@ -4,10 +4,12 @@
  */
 import { AriesError } from '../../../base/errors.ts'
 import type { WorkerId } from '../../../base/identity.ts'
+import { limitReached } from '../../../base/limits.ts'
 import type { Logger } from '../../../base/log.ts'
 import type { Clock } from '../../../base/world.ts'
-import { StoreRefusal } from '../../../store/common.ts'
+import { StoreAway, StoreRefusal } from '../../../store/common.ts'
 import type { CommitRecord } from '../../../store/store.ts'
+import { isTransient } from '../../../wire/repeating.ts'
 import { SECTION_BYTES_REPORTED, SECTION_BYTES_WARNED } from '../../../worker/section.ts'
 import type { Changes } from '../../../worker/state.ts'
 import type { Durability } from '../../../worker/worker.ts'
@@ -52,6 +54,8 @@ export interface Follower {
 }
 
 const NO_FOLLOWERS: readonly Follower[] = []
+/** A record that itself breaks the connection would otherwise hold up the commits of its host for ever. */
+const RESENDS_MAX = 3
 
 export class TurnCommits implements CommitOwner {
   /** Called when more turns have become durable. Set while the worker is paused. */
@@ -75,7 +79,8 @@ export class TurnCommits implements CommitOwner {
   readonly #finished: { readonly turn: FinishedTurn; readonly afterSeq: number }[] = []
   /** Only for relaxed workers. */
   readonly #backlog: Backlog | undefined
-  readonly #sink: Pick<Committer, 'submit'>
+  /** Only for other workers, from a failed commit until the store has all their turns. */
+  #doubt: { readonly backlog: Backlog; resends: number } | undefined
   readonly #classVersion: number
   /** Calls that are sent when the turns before them are durable. */
   readonly #waiters: { seq: number; resolve(): void; reject(error: AriesError): void }[] = []
@@ -92,7 +97,6 @@ export class TurnCommits implements CommitOwner {
       const onFenced = (): void => onFailed('fenced', 0)
       this.#backlog = new Backlog({ committer, clock, owner: this, onFenced })
     }
-    this.#sink = this.#backlog ?? committer
     this.seq = init.seq
     this.sentSeq = init.seq
     this.committedSeq = init.seq
@@ -126,7 +130,7 @@ export class TurnCommits implements CommitOwner {
 
   /** Number of finished turns that wait for their commit. */
   get size(): number {
-    return this.#finished.length + (this.#backlog?.size ?? 0)
+    return this.#finished.length + ((this.#backlog ?? this.#doubt?.backlog)?.size ?? 0)
   }
 
   /**
@@ -136,7 +140,7 @@ export class TurnCommits implements CommitOwner {
   get fresh(): boolean {
     const { committer } = this.#deps
     if (!committer.readLease.fresh) return false
-    if (!this.#backlog) return true
+    if (!this.#backlog) return this.#doubt === undefined || !committer.isStoreLost
     return !this.#backlog.mayBeFenced && !(committer.isStoreLost && this.#finished.length > 0)
   }
 
@@ -167,8 +171,8 @@ export class TurnCommits implements CommitOwner {
     const record: CommitRecord = { id: this.#id, epoch: this.epoch, seq, set, remove }
     if (migrated || this.version === 0) {
       this.version = this.#classVersion
-      this.#sink.submit({ ...record, version: this.version }, this)
-    } else this.#sink.submit(record, this)
+      this.#send({ ...record, version: this.version })
+    } else this.#send(record)
     for (const follower of this.#followers) follower.onTurn(seq, changes)
     return changed ? seq : 0
   }
@@ -177,7 +181,21 @@ export class TurnCommits implements CommitOwner {
   end(): void {
     this.seq++
     const record = { id: this.#id, epoch: this.epoch, seq: this.seq, set: [], remove: [] }
-    this.#sink.submit({ ...record, ends: true }, this)
+    this.#send({ ...record, ends: true })
+  }
+
+  #send(record: CommitRecord): void {
+    const { committer, onFailed } = this.#deps
+    const backlog = this.#backlog ?? this.#doubt?.backlog
+    if (!backlog) {
+      committer.submit(record, this)
+      return
+    }
+    backlog.submit(record)
+    if (!backlog.isFull || !committer.isStoreLost) return
+    limitReached('fixed.outageBacklog', `${this.#name} was closed while the store is away`)
+    // Not in the middle of its turn.
+    queueMicrotask(() => onFailed('store', this.sentSeq))
   }
 
   /** Sends the output of a turn when everything up to it is durable, or at once for a relaxed worker. */
@@ -185,7 +203,18 @@ export class TurnCommits implements CommitOwner {
     const isEarly = this.#backlog !== undefined && this.#maySendEarly(turn.ownSeq > 0)
     const afterSeq = isEarly ? 0 : this.seq
     if (this.#finished.length === 0 && afterSeq <= this.committedSeq) release(turn)
+    else if (this.#failsAtOnce(turn)) release(turn)
     else this.#finished.push({ turn, afterSeq })
+  }
+
+  /**
+   * Failed requests must not pile up behind a commit for a whole outage. Messages and alarms keep their place: an early
+   * retry would repeat those before them.
+   */
+  #failsAtOnce({ mail, error }: FinishedTurn): boolean {
+    if (!error || mail.whenFrozen !== undefined) return false
+    const { isStoreLost, outage } = this.#deps.committer
+    return isStoreLost || (outage !== undefined && isTransient(error))
   }
 
   /** Resolves when every turn so far is durable. Rejects when they will not be committed. */
@@ -197,6 +226,11 @@ export class TurnCommits implements CommitOwner {
 
   committed(seq: number): void {
     this.#backlog?.committed(seq)
+    if (this.#doubt) {
+      this.#doubt.backlog.committed(seq)
+      if (seq > this.committedSeq) this.#doubt.resends = 0
+      if (this.#doubt.backlog.size === 0) this.#doubt = undefined
+    }
     this.committedSeq = seq
     let count = 0
     while (count < this.#finished.length && this.#finished[count]!.afterSeq <= seq) count++
@@ -205,16 +239,42 @@ export class TurnCommits implements CommitOwner {
     this.onCommitted?.()
   }
 
-  commitFailed(seq: number, why: 'fenced' | Error): void {
+  commitFailed(seq: number, why: 'fenced' | Error, records: readonly CommitRecord[] = []): void {
     if (this.#backlog) {
       this.#backlog.failed(why === 'fenced' ? why : 'lost')
       // The turns will be committed later, but the time is unknown.
       if (why !== 'fenced') this.expire(Number.POSITIVE_INFINITY)
-    } else if (why === 'fenced') this.#deps.onFailed('fenced', 0)
-    else if (why instanceof StoreRefusal && seq > 0) {
-      this.#refusal = this.storeError(true)
+    } else if (this.#doubt) this.#resendFailed(why)
+    else if (why === 'fenced') this.#deps.onFailed('fenced', 0)
+    else if (why instanceof StoreRefusal && !(why instanceof StoreAway)) {
+      if (seq > 0) this.#refusal = this.storeError(true)
       this.#deps.onFailed('store', 0)
-    } else this.#deps.onFailed('store', seq)
+    } else if (records.some(({ ends }) => ends)) this.#deps.onFailed('store', seq)
+    else this.#keep(records)
+  }
+
+  /** The worker stays. When the store is back, it gets those of the records that it lacks. */
+  #keep(records: readonly CommitRecord[]): void {
+    const { committer, clock, onFailed } = this.#deps
+    const onFenced = (): void => onFailed('fenced', this.sentSeq)
+    const backlog = new Backlog({ committer, clock, owner: this, onFenced })
+    this.#doubt = { backlog, resends: 0 }
+    for (const record of records) {
+      if (record.seq > this.committedSeq) backlog.submit(record)
+    }
+    if (backlog.size === 0) this.#doubt = undefined
+    this.expire(Number.POSITIVE_INFINITY)
+  }
+
+  /** `fenced` proves nothing here: the first attempt may have arrived after the look-up. */
+  #resendFailed(why: 'fenced' | Error): void {
+    const doubt = this.#doubt!
+    if (!(why instanceof StoreAway) && ++doubt.resends >= RESENDS_MAX) {
+      this.#deps.onFailed('store', this.sentSeq)
+      return
+    }
+    doubt.backlog.failed('lost')
+    if (why !== 'fenced') this.expire(Number.POSITIVE_INFINITY)
   }
 
   /** Fails requests that arrived before `beforeMs`, because the store takes too long to answer. */
@@ -233,6 +293,7 @@ export class TurnCommits implements CommitOwner {
 
   /** Fails the turns that were not committed. `unknownSeq`: see `onFailed`. */
   failAll(error: AriesError, unknownSeq = this.sentSeq): void {
+    this.#doubt?.backlog.clear()
     const turns = this.#backlog?.clear() ?? 0
     if (turns > 0) {
       this.#deps.log.error(

@@ -52,8 +52,13 @@ const COMMIT = {
   SELECT item FROM done WHERE ${DURABLE}`,
 }
 
-/** A write without effect, which tests whether the server accepts writes. */
-const TOUCH = { text: 'UPDATE aries_nodes SET lease_until_ms = lease_until_ms WHERE id = $1' }
+/**
+ * A write without effect, which tests whether the server accepts writes. It waits for the disk and the standby, so the
+ * commits in doubt that are looked up after it are durable, too.
+ */
+const TOUCH = {
+  text: `UPDATE aries_nodes SET lease_until_ms = lease_until_ms WHERE id = $1 AND ${DURABLE}`,
+}
 
 /** No worker has the id 0. The names differ for each connection, so that nodes do not wait for each other. */
 const TEST_WRITE = `INSERT INTO aries_sections

@@ -15,8 +15,11 @@ export class Connector {
   /** The client for one connection. */
   readonly Client: new (
     config?: pg.ClientConfig,
+    hostIndex?: number,
   ) => pg.Client
   readonly #log: Logger
+  /** The index of the host of each connection that is open or being made. */
+  readonly #hosts = new Map<pg.Client, number>()
   #url: string
   /** The latest valid settings. */
   options: PostgresOptions
@@ -29,12 +32,16 @@ export class Connector {
     this.#log = deps.log
     this.#url = url
     this.options = parsePostgresUrl(url)
-    const settings = (): pg.ClientConfig => this.#settings()
-    const secure = (client: pg.Client): void => this.#secure(client as unknown as Internals)
+    const settings = (hostIndex = this.hostIndex): pg.ClientConfig => this.#settings(hostIndex)
+    const add = (client: pg.Client, hostIndex = this.hostIndex): void => {
+      this.#secure(client as unknown as Internals)
+      this.#hosts.set(client, hostIndex % this.options.urls.length)
+      client.once('end', () => this.#hosts.delete(client))
+    }
     this.Client = class extends pg.Client {
-      constructor(config?: pg.ClientConfig) {
-        super({ ...config, ...settings() })
-        secure(this)
+      constructor(config?: pg.ClientConfig, hostIndex?: number) {
+        super({ ...config, ...settings(hostIndex) })
+        add(this, hostIndex)
       }
     }
   }
@@ -50,16 +57,33 @@ export class Connector {
     return hasConnections ? connections : Math.min(connections, max)
   }
 
+  /** New connections go to this host. The index grows, so that the failure of an earlier attempt does not skip it. */
+  useHost(hostIndex: number): void {
+    const { length } = this.options.urls
+    this.hostIndex += length - (this.hostIndex % length) + hostIndex
+  }
+
+  hostOf(client: pg.Client): number {
+    return this.#hosts.get(client) ?? 0
+  }
+
+  /** Ends connections without waiting for their server, which fails their calls. */
+  destroyAll(except?: pg.Client): void {
+    for (const client of this.#hosts.keys()) {
+      if (client !== except) client.connection.stream.destroy()
+    }
+  }
+
   /** Connections that are made from now on use this URL. */
   setUrl(url: string): void {
     this.#url = url
   }
 
-  #settings(): pg.ClientConfig {
+  #settings(hostIndex: number): pg.ClientConfig {
     this.#reload()
     const { urls, ssl, sslnegotiation, channelBinding } = this.options
     return {
-      connectionString: urls[this.hostIndex % urls.length]!,
+      connectionString: urls[hostIndex % urls.length]!,
       ssl,
       sslnegotiation,
       enableChannelBinding: channelBinding !== 'disable',

@@ -2,9 +2,10 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import pg from 'pg'
 import { AriesError } from '../../../base/errors.ts'
 import type { Logger } from '../../../base/log.ts'
-import { StoreRefusal } from '../../common.ts'
+import { StoreAway, StoreRefusal } from '../../common.ts'
 import type { Connector } from './connector.ts'
 import { poolerAdvice } from './pooler.ts'
+import { PrimarySearch, SERVER_COLUMNS, type Server } from './primary-search.ts'
 import { CONNECTIONS_KEPT, type PostgresOptions } from './url.ts'
 
 /** Extra time after the statement timeout. A server that is silent for longer is gone. */
@@ -12,7 +13,7 @@ const SILENCE_MS = 2_000
 /** How long calls wait for an unreachable server. After that, each call tries once and fails. */
 const UNREACHABLE_MS_MAX = 5_000
 const BACKOFF_MIN_MS = 20
-const BACKOFF_MAX_MS = 500
+const BACKOFF_MAX_MS = 250
 
 const BIGINT_OID = 20
 /** The server reports a change of this setting with its next answer. */
@@ -44,9 +45,7 @@ function settings({ statementTimeoutMs }: PostgresOptions): string {
   const set = Object.entries(values).map(
     ([name, value]) => `set_config('${name}', '${value}', false)`,
   )
-  return `SELECT ${set.join(', ')}, pg_is_in_recovery() AS standby,
-    current_setting('transaction_read_only') = 'on' AS read_only,
-    extract(epoch FROM pg_postmaster_start_time())::text AS started`
+  return `SELECT ${set.join(', ')}, ${SERVER_COLUMNS}`
 }
 
 /**
@@ -90,8 +89,10 @@ export class Session {
   /** The generation in which each connection was made. */
   readonly #generations = new WeakMap<pg.ClientBase, number>()
   #generation = 0
-  /** When the server of the newest connection started. That tells it from others, also behind one address. */
-  #serverStarted: unknown
+  readonly #search: PrimarySearch
+  readonly #serverChanged: () => void
+  #server: Server | undefined
+  #formerServer: Server | undefined
   /** A connection has worked. */
   #hasWorked = false
   #lostAtMs: number | undefined
@@ -109,6 +110,18 @@ export class Session {
     this.#log = deps.log
     this.connections = deps.connector.connections(deps.connectionsMax)
     this.#description = init.description
+    this.#serverChanged = init.serverChanged
+    this.#search = new PrimarySearch({
+      connector: deps.connector,
+      current: () => this.#server,
+      isNeeded: () => this.#running > 0 || this.#lostAtMs !== undefined,
+      onPrimary: (server) => {
+        // A primary that was cut off and replaced may return before it has learned of that.
+        if (server.started === this.#formerServer?.started) return false
+        this.#useServer(server)
+        return true
+      },
+    })
     this.#pool = new pg.Pool({
       Client,
       application_name: 'aries',
@@ -125,7 +138,7 @@ export class Session {
     this.#pool.on('error', (error) => this.#log.debug({ reason: error.message }, 'store lost'))
   }
 
-  async #accept(client: pg.Client, { check, serverChanged }: SessionInit): Promise<void> {
+  async #accept(client: pg.Client, { check }: SessionInit): Promise<void> {
     const { options } = this.#connector
     const { standby, read_only, started } = (await client.query<Row>(settings(options))).rows[0]!
     // After a failover, the host name may lead to the old server for a while.
@@ -138,11 +151,25 @@ export class Session {
       })
     }
     await check(client)
-    const isOtherServer = this.#serverStarted !== undefined && started !== this.#serverStarted
-    this.#serverStarted = started
-    if (isOtherServer) this.renew()
+    this.#useServer({ hostIndex: this.#connector.hostOf(client), started }, client)
     this.#generations.set(client, this.#generation)
-    if (isOtherServer) serverChanged()
+  }
+
+  /** If it is another server, no call goes on waiting for the one before. `client` is connected to the new one. */
+  #useServer(server: Server, client?: pg.Client): void {
+    const before = this.#server
+    this.#server = server
+    this.#connector.useHost(server.hostIndex)
+    if (before === undefined || before.started === server.started) return
+    this.#formerServer = before
+    this.renew()
+    this.#connector.destroyAll(client)
+    this.#serverChanged()
+  }
+
+  /** See `Store.findPrimary`. */
+  findPrimary(): void {
+    if (!this.#closed) this.#search.checkAll()
   }
 
   /** Returns the rows of a statement that is safe to repeat. */
@@ -154,6 +181,7 @@ export class Session {
   async use<T>(work: (client: pg.PoolClient, repeated: boolean) => Promise<T>): Promise<T> {
     if (this.#closed) throw new AriesError('ARIES_E_STORE', 'the store is closed')
     this.#running++
+    this.#search.onCall()
     try {
       return await this.#repeat(work)
     } finally {
@@ -186,11 +214,14 @@ export class Session {
         this.#onIdle = resolve
       })
     }
+    this.#search.stop()
     await this.#pool.end()
   }
 
   async #repeat<T>(work: (client: pg.PoolClient, repeated: boolean) => Promise<T>): Promise<T> {
     const startMs = performance.now()
+    const formerServer = this.#formerServer
+    let hasFollowed = false
     let repeated = false
     for (let pauseMs = BACKOFF_MIN_MS; ; pauseMs = Math.min(pauseMs * 2, BACKOFF_MAX_MS)) {
       let client: pg.PoolClient | undefined
@@ -208,9 +239,15 @@ export class Session {
         // The state of the connection is unknown, so it is not reused.
         client?.release(true)
         repeated ||= !isUndone
-        if (failure === 'final') throw this.#error(error, repeated)
+        if (failure === 'final') throw this.#error(error, repeated, StoreRefusal)
+        if (!hasFollowed && formerServer !== this.#formerServer) {
+          // The new server gets its attempt at once, however long the old one was away.
+          hasFollowed = true
+          continue
+        }
         const sinceMs = failure === 'rolled-back' ? startMs : this.#markUnreachable(error)
-        if (performance.now() - sinceMs >= UNREACHABLE_MS_MAX) throw this.#error(error, repeated)
+        if (performance.now() - sinceMs >= UNREACHABLE_MS_MAX)
+          throw this.#error(error, repeated, StoreAway)
       }
       await sleep(pauseMs * (0.5 + Math.random() / 2))
     }
@@ -245,16 +282,17 @@ export class Session {
 
   #markReachable(): void {
     this.#hasWorked = true
+    this.#search.onAnswer()
     if (this.#lostAtMs === undefined) return
     const lostMs = Math.round(performance.now() - this.#lostAtMs)
     this.#lostAtMs = undefined
     this.#log.info({ store: this.#description, lostMs }, 'store back')
   }
 
-  #error(error: Error, mayBeDone: boolean): AriesError {
+  #error(error: Error, mayBeDone: boolean, Refusal: typeof StoreRefusal): AriesError {
     if (error instanceof AriesError) return error
     const text = `${this.#description}: ${reasonOf(error)}`
-    if (!mayBeDone) return new StoreRefusal(text, { cause: error })
+    if (!mayBeDone) return new Refusal(text, { cause: error })
     return new AriesError('ARIES_E_STORE', text, { cause: error })
   }
 }

@@ -78,9 +78,10 @@ class NodeWatch {
     await this.#client?.end().catch(() => undefined)
   }
 
-  /** Leaves the server, which may still run although another one has taken its place. */
+  /** The connection to the old server has been ended. The new one is up, so a long pause would only hide evictions. */
   reconnect(): void {
-    void this.#client?.end().catch(() => undefined)
+    this.#retryMs = RETRY_MS_MIN
+    this.#reconnectLater()
   }
 
   async #connect(): Promise<void> {
@@ -90,7 +91,10 @@ class NodeWatch {
       if (payload === this.#node && !this.#stopped) this.#onEvicted()
     })
     client.on('error', () => undefined)
-    client.once('end', () => this.#reconnectLater())
+    const retry = (): void => {
+      if (this.#client === client) this.#reconnectLater()
+    }
+    client.once('end', retry)
     try {
       await client.connect()
       await client.query(`LISTEN ${CHANNEL}`)
@@ -100,7 +104,7 @@ class NodeWatch {
       if (rowCount && !this.#stopped) this.#onEvicted()
     } catch {
       await client.end().catch(() => undefined)
-      this.#reconnectLater()
+      retry()
     }
   }
 
@@ -222,6 +226,7 @@ export class PostgresStore implements Store {
   /** 0 before the first connection. */
   id = 0
   #onMoved: () => void = () => undefined
+  #onFailover: () => void = () => undefined
   #closed: Promise<void> | undefined
 
   /** `description`: the URL without secrets. Calls connect when they need to. Throws an `Error` for an invalid URL. */
@@ -237,6 +242,7 @@ export class PostgresStore implements Store {
     const serverChanged = (): void => {
       this.#monitor.check()
       for (const watch of this.#watches) watch.reconnect()
+      this.#onFailover()
     }
     const session = new Session(
       { ...deps, connector: this.#connector },
@@ -277,6 +283,14 @@ export class PostgresStore implements Store {
 
   onMoved(moved: () => void): void {
     this.#onMoved = moved
+  }
+
+  onFailover(report: () => void): void {
+    this.#onFailover = report
+  }
+
+  findPrimary(): void {
+    this.#session.findPrimary()
   }
 
   async checkMoved(): Promise<void> {
