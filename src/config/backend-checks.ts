@@ -144,7 +144,7 @@ export class Backends {
     const at = [...path, 'health']
     const kind = healthKind({ ...inherited, ...health })
     const settings = {
-      http: protocol === 'tcp' ? ['path', 'host', 'expect'] : [],
+      http: protocol === 'tcp' ? ['path', 'host', 'expect', 'expectBody'] : ['expectBody'],
       tcp: ['send', 'expectText'],
     }
     for (const [ofKind, names] of Object.entries(settings)) {

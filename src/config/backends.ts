@@ -5,6 +5,8 @@ import type { Backend, Listener, Route } from './schema.ts'
 type Entry = Exclude<Backend['upstreams'][number], string>
 type TlsFiles = NonNullable<Entry['tls']>
 
+export const UPSTREAMS_MAX = 3_000
+
 export function backendsOf(owner: Route | Listener): Backend[] {
   return [...('upstreams' in owner ? [owner] : []), ...('sni' in owner ? owner.sni : [])]
 }

@@ -44,7 +44,7 @@ const WILDCARD_OR_MODIFIER = /^(?!\*\/\*$)(?:.+\*|\*.)|^[~!]|^(?:=|-[imf]) /
 
 /** The settings with which requests or responses are compared. */
 const COMPARED =
-  /^routes\.\d+\.(?:host$|(?:host|headers|cookies|query|methods)\.)|\.(?:remove|exposeHeaders)\.\d+$|\.(?:forward|cors)\.headers\.|\.claims\.|\.expectText$/
+  /^routes\.\d+\.(?:host$|(?:host|headers|cookies|query|methods)\.)|\.(?:remove|exposeHeaders)\.\d+$|\.(?:forward|cors)\.headers\.|\.claims\.|\.expect(?:Text|Body)$/
 const TAKES_REGEX = /^routes\.\d+\.(?:headers|cookies|query|\w+\.remove)\./
 /** Any characters are usual in secrets, and `$` is in the names of modules. */
 const OPAQUE = /\.users\.|\.(?:secret|task|worker|regex)$|\.externalAccount\.|\.export\.headers\./

@@ -5,6 +5,7 @@ import type { CertificateFiles } from '../base/certificate.ts'
 import { fileFingerprint } from '../base/files.ts'
 import { addProject, withProjectDefaults } from './add-project.ts'
 import { Backends } from './backend-checks.ts'
+import { UPSTREAMS_MAX } from './backends.ts'
 import { checkClasses } from './class-checks.ts'
 import { ConfigDocument } from './document.ts'
 import { currentEnvironment, environmentFile } from './environment.ts'
@@ -28,7 +29,7 @@ import { resolveStore, sqliteFile, storeProblem } from './store.ts'
 import { listenWords } from './text/address-words.ts'
 import type { Environment } from './text/interpolate.ts'
 import { formatFile, type KeyPath, Problems } from './text/problems.ts'
-import { withUpstreamNames } from './upstream-names.ts'
+import { serverCount, withUpstreamNames } from './upstream-names.ts'
 import { UserFiles } from './user-files.ts'
 
 const NO_CLUSTER_FILE =
@@ -126,6 +127,14 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
       mapDocument,
     ])
   }
+  const served = withUpstreamNames({
+    listeners: listeners.map((listener) => withFiles(listener, folder)),
+    routes: [...routes.routes],
+  })
+  if (serverCount(served) > UPSTREAMS_MAX) {
+    const message = `has more than ${UPSTREAMS_MAX} upstreams; divide them among several fronts`
+    problems.addAt(configFile, undefined, message)
+  }
   if (
     problems.count > 0 ||
     parsed === undefined ||
@@ -135,7 +144,11 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
     throw problems.toError()
   }
   options.conversions?.push(...document.conversions, ...mapDocument.conversions)
-  options.warnings?.push(...foreignValueWarnings(document, routes.routes), ...backends.warnings)
+  options.warnings?.push(
+    ...foreignValueWarnings(document, routes.routes),
+    ...backends.warnings,
+    ...userFiles.warnings,
+  )
   const { key: _key, keyFile: _keyFile, ...settings } = parsed
   return {
     ...settings,
@@ -144,6 +157,7 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
     mapFile,
     ...(standalone && { isStandalone: true }),
     userFiles: [...userFiles.fingerprints.keys()],
+    userFileWarnings: userFiles.warnings,
     map,
     host: { ...parsed.host, freezeState: parsed.host.freezeState ?? env[DEV] === '1' },
     store: storeOf(document, parsed.store),
@@ -151,10 +165,7 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
       ...parsed.accessLog,
       file: parsed.accessLog.file === STDOUT ? STDOUT : resolve(folder, parsed.accessLog.file),
     },
-    ...withUpstreamNames({
-      listeners: listeners.map((listener) => withFiles(listener, folder)),
-      routes: [...routes.routes],
-    }),
+    ...served,
     ...(parsed.certificate && {
       certificate: memberFiles(parsed.certificate, folder),
     }),

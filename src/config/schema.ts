@@ -139,6 +139,8 @@ export type Backend = BackendSettings & {
   readonly backend?: string | undefined
   /** By URL: the names of the servers that other backends check differently. */
   readonly serverNames?: Readonly<Record<string, string>>
+  /** By URL: the name that `sticky` hashes. See `withStickyNames`. */
+  readonly stickyNames?: Readonly<Record<string, string>>
 }
 
 type WithBackend<T> = T extends { upstreams: unknown } ? Omit<T, keyof Backend> & Backend : T
@@ -183,6 +185,7 @@ export interface Config
   listeners: Listener[]
   /** The files of users that `routes` contain. */
   readonly userFiles?: readonly string[]
+  readonly userFileWarnings?: readonly string[]
   /** Absolute path of the configuration file. */
   readonly file: string
   readonly mapFile: string

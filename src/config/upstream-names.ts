@@ -6,8 +6,8 @@ import { posix } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { formatAddress, parseUpstream, plainHost } from '../base/address.ts'
 import { mapOptions, optionServers } from '../route/options/list.ts'
-import { backendsOf, entriesOf } from './backends.ts'
-import { urlsOf, type WeighedEntry } from './routes.ts'
+import { backendsOf, entriesOf, serverName } from './backends.ts'
+import { nameOfRoute, urlsOf, type WeighedEntry } from './routes.ts'
 import type { Backend, Config, Listener, Route } from './schema.ts'
 
 /** Returns the same text for all spellings of an upstream. */
@@ -82,6 +82,38 @@ function withServerNames(served: Served): Served {
       backend.backend === undefined ? health !== undefined && inHealth.has(url) : inAny.has(url),
     )
     return { serverNames: Object.fromEntries(own.map(({ url }) => [url, `${url}#${suffix}`])) }
+  })
+}
+
+export function serverCount({ routes, listeners }: Served): number {
+  const namesIn = (backend: Backend): string[] =>
+    backend.upstreams.flatMap(urlsOf).map((url) => serverName(backend, url))
+  return new Set([...routes, ...listeners].flatMap(backendsOf).flatMap(namesIn)).size
+}
+
+/** An edit of one backend can rename the servers of another, whose `sticky` must go on hashing the names of `before`. */
+export function withStickyNames(served: Served, before: Served): Served {
+  const keysOf = (backend: Backend, address: string | undefined, url: string): string[] => {
+    const owner = address ?? nameOfRoute(backend as Route)
+    return [`backend ${backend.backend ?? owner}`, owner].map(
+      (key) => `${key} ${normalUpstream(url)}`,
+    )
+  }
+  const names = new Map<string, string>()
+  mapBackends(before, (backend, address) => {
+    for (const url of backend.sticky ? backend.upstreams.flatMap(urlsOf) : []) {
+      const name = backend.stickyNames?.[url] ?? serverName(backend, url)
+      for (const key of keysOf(backend, address, url)) names.set(key, name)
+    }
+    return {}
+  })
+  return mapBackends(served, (backend, address) => {
+    if (backend.sticky === undefined) return {}
+    const kept = backend.upstreams.flatMap(urlsOf).flatMap((url) => {
+      const [name] = keysOf(backend, address, url).flatMap((key) => names.get(key) ?? [])
+      return name === undefined || name === serverName(backend, url) ? [] : [[url, name] as const]
+    })
+    return { stickyNames: Object.fromEntries(kept) }
   })
 }
 

@@ -13,6 +13,8 @@ type Users = Record<string, string>
 export class UserFiles {
   /** The fingerprint that each file had before it was read. */
   readonly fingerprints = new Map<string, string>()
+  /** A line that cannot be used is skipped: refusing the file would keep removed users, and stop the next start. */
+  readonly warnings: string[] = []
   readonly #users = new Map<string, Users>()
   readonly #document: ConfigDocument
 
@@ -43,14 +45,20 @@ export class UserFiles {
       return ''
     })
     const users = new Map<string, string>()
+    const seen = new Set<string>()
+    const skipped: number[] = []
     for (const [i, line] of text.split('\n').entries()) {
       if (/^\s*(?:#|$)/.test(line)) continue
       const [user = '', hash = ''] = line.trim().split(':')
-      if (!/^\P{Cc}+$/u.test(user) || !isPasswordHash(hash)) {
-        const message =
-          'is not a user with a bcrypt hash; set the password again with `htpasswd -B`'
-        document.problems.addAt(file, { line: i + 1, column: 1 }, message)
-      } else if (!users.has(user)) users.set(user, hash)
+      if (!/^\P{Cc}+$/u.test(user) || !isPasswordHash(hash)) skipped.push(i + 1)
+      else if (!seen.has(user)) users.set(user, hash)
+      seen.add(user)
+    }
+    if (skipped.length > 0) {
+      const more = skipped.length > 1 ? `, like ${skipped.length - 1} more` : ''
+      this.warnings.push(
+        `${formatFile(file)}:${skipped[0]}:1: is not a user with a bcrypt hash, so the line is skipped${more}; set the password again with \`htpasswd -B\``,
+      )
     }
     return Object.fromEntries(users)
   }

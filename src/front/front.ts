@@ -17,6 +17,7 @@ import { threadsByDefault } from '../base/resources.ts'
 import type { World } from '../base/world.ts'
 import { usesAcme } from '../config/routes.ts'
 import type { Config } from '../config/schema.ts'
+import { withStickyNames } from '../config/upstream-names.ts'
 import { virtualAddressesOf } from '../config/virtual-addresses.ts'
 import { PRESETS } from '../gossip/presets.ts'
 import type { KnownMember, MemberChange, Membership } from '../gossip/types.ts'
@@ -163,6 +164,7 @@ export class Front {
           rates: this.#rates.buffer,
           nodes: this.#writer.views(deps.membership.members()),
           names: this.states.names,
+          checked: this.states.checked(),
           down: this.states.down(),
           unhealthy: this.states.unhealthy(),
           draining: this.states.draining(),
@@ -217,6 +219,7 @@ export class Front {
       this.#history.record(traffic, performance.now())
       this.#overload.record(traffic)
     }, INTERVAL_MS)
+    await this.states.awaitFirstChecks()
   }
 
   /**
@@ -224,7 +227,9 @@ export class Front {
    * removed listener continue. Rejects like `start`, and then nothing is applied.
    */
   setConfig(config: Config): Promise<void> {
-    const changed = this.#configChange.then(() => this.#apply(config))
+    const changed = this.#configChange.then(() =>
+      this.#apply({ ...config, ...withStickyNames(config, this.#config) }),
+    )
     this.#configChange = changed.catch(() => {})
     return changed
   }
@@ -279,7 +284,8 @@ export class Front {
     this.#unsubscribe()
     this.certificates.stop()
     this.#acme?.stop()
-    await Promise.all([this.states.stop(), this.spans.stop()])
+    this.states.stop()
+    await this.spans.stop()
   }
 
   /** The addresses of the listeners, in the order of the configuration, with the chosen ports. */
@@ -345,7 +351,9 @@ export class Front {
     try {
       await this.#shards.configure(this.#shardConfig(config, listeners), before)
     } catch (thrown) {
-      await this.certificates.load(this.#config)
+      await this.certificates
+        .load(this.#config)
+        .finally(() => this.#setStates(new RouteTable(this.#config.routes)))
       throw thrown
     }
     this.#config = config
@@ -359,6 +367,7 @@ export class Front {
     await this.#setAcme(config)
     await this.#acme?.reseal()
     this.#acme?.start()
+    await this.states.awaitFirstChecks()
   }
 
   #setStates(table: RouteTable): void {
@@ -366,7 +375,11 @@ export class Front {
   }
 
   #warn(): void {
-    const warnings = [...missingFiles(this.#config), ...nodeWarnings(this.#config)]
+    const warnings = [
+      ...missingFiles(this.#config),
+      ...nodeWarnings(this.#config),
+      ...(this.#config.userFileWarnings ?? []),
+    ]
     for (const words of warnings) this.#deps.log.warn(words)
   }
 
@@ -428,6 +441,7 @@ export class Front {
       messageBytesMax: Math.min(config.host.messageBytesMax, DATA_BYTES_MAX),
       balance: config.balance,
       outliers: config.outliers,
+      health: config.health,
       placementCandidates: config.placement.candidates,
       virtualAddresses: virtualAddressesOf(config.map).map(({ address }) => address),
       tokens: credentialsFor(config, this.#deps.membership.members()),

@@ -205,6 +205,8 @@ export interface Upstreams {
 }
 
 export interface UpstreamMember {
+  /** The name to hash, and then those that the server has in other configurations, whose cookies stay valid. */
+  readonly stickyNames: readonly string[]
   readonly slot: number
   readonly weight: number
   readonly upstream: {

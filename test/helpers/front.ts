@@ -33,6 +33,8 @@ export interface FrontOptions {
   readonly env?: Readonly<Record<string, string>>
   /** A command that runs the command of the front, such as `prlimit --nofile=200`. */
   readonly through?: readonly string[]
+  /** The `aries` command of another checkout. */
+  readonly main?: string
   /** The map has a node, which never runs, so routes may name tasks and workers. */
   readonly hasAbsentNode?: boolean
 }

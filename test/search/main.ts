@@ -10,6 +10,7 @@ const SEARCHES = {
   beside: 'clients and servers talk through nginx, HAProxy and Aries',
   others: "nobody gets what is another's",
   once: 'nothing is applied twice or lost, wherever a process crashes',
+  reload: 'an edit disturbs no client that it does not concern',
 }
 const PROGRESS_INTERVAL_MS = 5_000
 

@@ -74,6 +74,9 @@ export const ownHealthSchema = z
       'Port of the check, which then has no PROXY header, and uses HTTP/1.1 for the kind `http`. Absent: that of the server.',
     ),
     send: text.describe('Text that a `tcp` check sends, such as `"PING\\r\\n"`.'),
+    expectBody: text.describe(
+      'Text that the first 64 KiB of the body must contain in an `http` check, which is then the default kind.',
+    ),
     expectText: text.describe(
       'Text that the response to a `tcp` check must contain, such as `+PONG`.',
     ),

@@ -1,5 +1,5 @@
 import type { AriesError } from '../../base/errors.ts'
-import { NO_TARGET } from '../../placement/request-chooser.ts'
+import { FULL, NO_TARGET } from '../../placement/request-chooser.ts'
 import type { Affinity } from '../../route/step.ts'
 import type { RouteMeter } from '../metrics/meters.ts'
 import type { AttemptFailure, PickerOwner } from '../plan/plan.ts'
@@ -13,7 +13,7 @@ export interface UpstreamBalance extends Balance {
   readonly onFailed: (upstream: Upstream, why?: string) => void
 }
 
-/** A backend with its affinity, shared by all clients of a route or listener. */
+/** A backend with its affinity, shared by all clients of a route or listener. A reload replaces its fields: see `Balancing.bind`. */
 export interface BoundGroup {
   readonly group: UpstreamGroup
   readonly affinity: Affinity | undefined
@@ -36,6 +36,7 @@ export abstract class BackendPicker<Bound extends BoundGroup>
   /** The clients of that server, while this is one of them. */
   #clients: Set<ServerClient> | undefined
   #draw: number | undefined
+  backendName: string | undefined
 
   constructor(balance: UpstreamBalance, bound: Bound, key: string | undefined, isSecond: boolean) {
     super(
@@ -47,10 +48,6 @@ export abstract class BackendPicker<Bound extends BoundGroup>
     this.balance = balance
     this.bound = bound
     this.key = key
-  }
-
-  get backendName(): string | undefined {
-    return this.bound.group.name
   }
 
   setOwner(owner: PickerOwner): void {
@@ -71,8 +68,9 @@ export abstract class BackendPicker<Bound extends BoundGroup>
     const bound =
       key === undefined
         ? undefined
-        : this.bound.affinity!.choose(key, nowMs, this.tried, this.tunnel)
-    return bound ?? this.chooseUnbound(nowMs)
+        : this.bound.affinity?.choose(key, nowMs, this.tried, this.tunnel)
+    if (bound === undefined) return this.chooseUnbound(nowMs)
+    return bound >= 0 && this.balance.upstreams.bySlot(bound)?.isUnchecked ? FULL : bound
   }
 
   protected chooseUnbound(nowMs: number): number {
@@ -90,7 +88,8 @@ export abstract class BackendPicker<Bound extends BoundGroup>
   }
 
   protected target(slot: number): Target | undefined {
-    const { closesWhenDown, forwarder } = this.bound.group
+    const { closesWhenDown, forwarder, name } = this.bound.group
+    this.backendName = name
     this.upstream?.end()
     this.slot = slot
     this.upstream = this.balance.upstreams.bySlot(slot)
@@ -104,6 +103,8 @@ export abstract class BackendPicker<Bound extends BoundGroup>
     const { counted } = this.balance.upstreams
     if (status === 0) counted.unanswered(slot)
     else counted.answered(slot, status)
+    if (this.upstream?.health === 'ailing')
+      this.balance.upstreams.onAilingResponse(this.upstream, status)
   }
 
   protected unreachable(_: number, error: AriesError): void {

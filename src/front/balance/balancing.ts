@@ -8,7 +8,7 @@ import type { ShardStats } from '../metrics/metrics.ts'
 import type { CompiledBackend } from '../upstreams/addresses.ts'
 import type { FailureRule } from '../upstreams/outliers.ts'
 import { UPSTREAM_SLOTS, Upstreams } from '../upstreams/upstreams.ts'
-import type { UpstreamBalance } from './backend-picker.ts'
+import type { BoundGroup, UpstreamBalance } from './backend-picker.ts'
 import { type Board, SLOTS_MAX } from './board.ts'
 import { Capacities } from './capacities.ts'
 import type { Nodes } from './nodes.ts'
@@ -46,7 +46,11 @@ export class Balancing {
   #limits: ConfigFile['balance']
   readonly #retries: RetryBudget
   /** By priority and name, because the users of a named backend share them. */
-  readonly #backendQueues = new Map<string, WaitQueue>()
+  #backendQueues = new Map<string, WaitQueue>()
+  #bound = new Map<string, BoundGroup>()
+  /** Those of the last configuration. */
+  #formerQueues = new Map<string, WaitQueue>()
+  #formerBound = new Map<string, BoundGroup>()
   #closingGroups: UpstreamGroup[] = []
   readonly #choosers: readonly RequestChooser[]
   /** Where tasks wait while every pool is full. */
@@ -118,20 +122,25 @@ export class Balancing {
       readonly timeoutMs?: number | undefined
       readonly priority?: Priority
       readonly section?: string
+      /** See `bind`. */
+      readonly owner?: string
     } = {},
   ): UpstreamGroup {
     const { queueMax, queueTimeoutMs, panicBelow } = this.#limits
-    const key = backend.backend && `${own.priority} ${backend.backend}`
-    const queue =
-      this.#backendQueues.get(key ?? '') ??
-      this.#queues.open(own.priority, {
+    const name = backend.backend ?? own.owner
+    const key = `${own.priority} ${name}`
+    let queue = this.#backendQueues.get(key)
+    if (queue === undefined) {
+      queue = this.#formerQueues.get(key) ?? this.#queues.open(own.priority)
+      queue.setLimits({
         queueMax: own.max ?? queueMax,
         queueTimeoutMs: own.timeoutMs ?? queueTimeoutMs,
         name: backend.backendName,
-        section: key ? 'backends.*' : own.section,
+        section: backend.backend ? 'backends.*' : own.section,
         own,
       })
-    if (key) this.#backendQueues.set(key, queue)
+      if (name !== undefined) this.#backendQueues.set(key, queue)
+    }
     const group = new UpstreamGroup(
       {
         chooser: this.upstreamBalance.chooser,
@@ -145,9 +154,24 @@ export class Balancing {
     return group
   }
 
+  /**
+   * Returns the same object for a route or listener through all reloads, so that waiting and retried requests choose
+   * among its present servers. `owner`: says which clients it takes. Of two that take the same, the first has them.
+   */
+  bind<Bound extends BoundGroup>(owner: string, fresh: Bound): Bound {
+    if (this.#bound.has(owner)) return fresh
+    const former = this.#formerBound.get(owner)
+    const bound = former === undefined ? fresh : Object.assign(former, fresh)
+    this.#bound.set(owner, bound)
+    return bound
+  }
+
   /** Call it before the groups of a new configuration are opened. */
   forgetGroups(): void {
-    this.#backendQueues.clear()
+    this.#formerQueues = this.#backendQueues
+    this.#formerBound = this.#bound
+    this.#backendQueues = new Map()
+    this.#bound = new Map()
     this.#closingGroups = []
   }
 

@@ -43,6 +43,7 @@ interface Level {
 }
 
 interface GroupMember {
+  readonly stickyNames: readonly string[]
   readonly upstream: Upstream
   readonly slot: number
   readonly priority: number
@@ -98,6 +99,12 @@ export class UpstreamGroup {
   #all = new Int32Array(0)
   /** The ailing upstreams of the first priority. A draw does not reach them. */
   #ailing: readonly number[] = []
+  /** Ejected servers that still respond, while only backups are healthy. One broken page must not send everybody there. */
+  #beforeBackups = new Int32Array(0)
+  /** The unchecked servers whose clients wait for the check, because no other server had them before. */
+  #awaited: ReadonlySet<GroupMember> = new Set()
+  /** Clients that are bound to no server wait, too. */
+  #awaitsCheck = false
   #healthEpoch = -1
   #hasCapacity = false
 
@@ -132,6 +139,7 @@ export class UpstreamGroup {
   /** Returns the slot for the next attempt, `NO_TARGET`, `FULL` or `TUNNELS_FULL`. */
   choose(request: BalancedRequest, nowMs: number, draw?: number): number {
     this.#refreshLevels()
+    if (this.#awaitsCheck) return FULL
     if (this.#active !== undefined) return this.#admitToActive(this.#active, request, nowMs)
     const only = this.#onlyLevel
     if (only !== undefined) {
@@ -141,6 +149,15 @@ export class UpstreamGroup {
     }
     const levels = this.#levels
     if (levels.length === 0) return this.#isLookedUp ? FULL : NO_TARGET
+    if (this.#beforeBackups.length > 0) {
+      const slot = this.chooser.choose(
+        this.#beforeBackups,
+        this.#beforeBackups.length,
+        request,
+        nowMs,
+      )
+      if (slot !== NO_TARGET) return slot
+    }
     for (const slot of this.#ailing) {
       if (request.tried === undefined && this.#awaitsTrial(slot, nowMs)) {
         if (this.chooser.admit(slot, nowMs, request.tunnel) >= 0) return slot
@@ -160,11 +177,18 @@ export class UpstreamGroup {
    * that awaits a trial counts as healthy.
    */
   eligible(tried: ReadonlySet<number> | undefined, nowMs: number): readonly GroupMember[] {
+    this.#refreshLevels()
     const open = this.#withoutBackups(
-      this.members.filter((member) => this.#isUsable(member) && tried?.has(member.slot) !== true),
+      this.members.filter(
+        (member) =>
+          (this.#isUsable(member) || this.#awaited.has(member)) && tried?.has(member.slot) !== true,
+      ),
     )
     const healthy = open.filter(
-      ({ slot }) => this.chooser.isHealthy(slot) || this.#awaitsTrial(slot, nowMs),
+      ({ slot }) =>
+        this.chooser.isHealthy(slot) ||
+        this.#awaitsTrial(slot, nowMs) ||
+        this.#beforeBackups.includes(slot),
     )
     const priority = Math.min(...healthy.map((member) => member.priority))
     return healthy.length === 0 ? open : healthy.filter((member) => member.priority === priority)
@@ -216,8 +240,9 @@ export class UpstreamGroup {
 
   /** Whether it may get new clients, at least as the last resort. One that may be a replica must not. */
   #isUsable(member: GroupMember): boolean {
-    const { isDown, healthy, address } = member.upstream
-    if (!isOpen(member) || (isDown && (this.closesWhenDown || this.#hasStandbys))) return false
+    const { isDown, isUnchecked, healthy, address } = member.upstream
+    if (isUnchecked || !isOpen(member) || (isDown && (this.closesWhenDown || this.#hasStandbys)))
+      return false
     return healthy || this.#hasStandbys || !isAsked(address)
   }
 
@@ -244,15 +269,22 @@ export class UpstreamGroup {
     this.#ranked = new Set(urls.filter((url) => ranksOf(this.#upstreams.of(url)) > 1))
   }
 
-  #membersOf({ upstreams, weight = 1, priority, drain }: UpstreamItem): GroupMember[] {
-    return upstreams.flatMap(({ url }) => {
+  #membersOf({ upstreams, weight = 1, priority, drain, stickyNames }: UpstreamItem): GroupMember[] {
+    return upstreams.flatMap(({ url }, i) => {
       const servers = this.#upstreams.of(url)
       const levels = Map.groupBy(servers, ({ address }) => address.rank?.priority ?? 0)
       return servers.map((upstream): GroupMember => {
         const { slot, address } = upstream
         const rank = address.rank ?? PLAIN_RANK
         const share = (weight * rank.weight) / upstreams.length / levels.get(rank.priority)!.length
-        return { upstream, slot, priority, weight: share, drain }
+        return {
+          upstream,
+          slot,
+          priority,
+          weight: share,
+          drain,
+          stickyNames: stickyNames?.[i] ?? [url],
+        }
       })
     })
   }
@@ -303,6 +335,10 @@ export class UpstreamGroup {
     const needsBackups = all.every(
       (member) => isBackup(member) || !this.chooser.isHealthy(member.slot),
     )
+    const responds = (member: GroupMember): boolean =>
+      !isBackup(member) && this.chooser.isAiling(member.slot) && !member.upstream.isUnresponsive
+    this.#beforeBackups = slotsOf(needsBackups && all.some(isBackup) ? all.filter(responds) : [])
+    this.#refreshAwaited(all)
     const open = this.#withoutBackups(all.filter((member) => needsBackups || !isBackup(member)))
     const priorities = [...Map.groupBy(open, ({ priority }) => priority)]
       .sort(([a], [b]) => a - b)
@@ -327,6 +363,32 @@ export class UpstreamGroup {
     const [only, ...others] = this.#levels
     const isOnly = others.length === 0 && only?.entries.length === 1 && open.length === all.length
     this.#onlyLevel = isOnly ? only : undefined
+  }
+
+  /** Of servers that were added together, a standby or a canary must not get all clients because its check was faster. */
+  #refreshAwaited(usable: readonly GroupMember[]): void {
+    const unchecked = this.members.filter((member) => member.upstream.isUnchecked && isOpen(member))
+    const healthy = usable.filter(({ upstream }) => upstream.health !== 'unhealthy')
+    const oldestOf = (members: readonly GroupMember[]): number =>
+      Math.min(...members.map(({ upstream }) => upstream.addedEpoch))
+    // When all others are replaced, a backup has had no clients.
+    const servedSince = Math.max(
+      oldestOf(healthy),
+      oldestOf(this.members.filter((member) => !isBackup(member))),
+    )
+    const awaited = new Set(unchecked.filter(({ upstream }) => upstream.addedEpoch <= servedSince))
+    this.#awaited = awaited
+    this.#awaitsCheck = false
+    if (awaited.size === 0) return
+    const best = healthy.toSorted(byPriority)[0]
+    this.#awaitsCheck = [...awaited].some((member) => {
+      if (best === undefined) return true
+      const order = byPriority(member, best)
+      if (order !== 0) return order < 0
+      return this.#hasStandbys
+        ? this.members.indexOf(member) < this.members.indexOf(best)
+        : this.#entries.length > 1
+    })
   }
 
   /**

@@ -3,15 +3,13 @@
  * and send changes to the shards. A shard that cannot connect reports it at once (`failed`). The upstream
  * is then unhealthy until a check that began later passes.
  */
+import type { Socket } from 'node:net'
 import { isDeepStrictEqual } from 'node:util'
 import type { buildConnector, Dispatcher } from 'undici'
 import { formatAddress } from '../../base/address.ts'
 import { Agent } from '../../base/undici.ts'
 import type { TimerHandle, World } from '../../base/world.ts'
 import { checkTlsKey } from '../../config/backends.ts'
-import { healthKind } from '../../config/health-kind.ts'
-import type { OwnHealth } from '../../config/schema/health.ts'
-import type { ConfigFile } from '../../config/schema.ts'
 import { peerOf, proxyHeader } from '../../net/proxy-protocol.ts'
 import { isAsked, serverId, type UpstreamAddress } from '../upstreams/addresses.ts'
 import {
@@ -20,14 +18,10 @@ import {
   TlsConnector,
   type UpstreamTls,
 } from '../upstreams/upstream-tls.ts'
+import { type HealthSettings, isHttp2, settingsOf } from './check-settings.ts'
 import { HEALTH_HEADERS, HEALTH_PATH, healthFault, healthQuestion } from './grpc-health.ts'
+import { http1Fault, responseFault } from './http-check.ts'
 import { tcpFault } from './tcp-check.ts'
-
-type HealthSettings = ConfigFile['health'] & Pick<OwnHealth, 'send' | 'expectText'>
-
-/** Statuses that count as healthy if the configuration names none. */
-const EXPECTED = ['100-499']
-const GRPC_EXPECTED = ['200']
 
 type Connector = buildConnector.connector
 
@@ -35,6 +29,10 @@ type Connector = buildConnector.connector
 const CONNECT_TIMEOUT_MS = 10_000
 
 const INTERVAL_MS = 1_000
+/** Checks that start together. A thousand at once would make each other time out. */
+const BATCH_SIZE = 16
+/** Longest time between two batches of first checks, for which clients may be waiting. */
+const BATCH_PAUSE_MS = 8
 /**
  * A server that refuses connections is most likely restarting, and checks cannot disturb it. So the first of them come
  * more often, unless the operator has chosen an interval.
@@ -49,6 +47,8 @@ interface HealthDeps {
   readonly onChange: (id: string, healthy: boolean, why: string) => void
   /** Called when a check confirms that the server is unhealthy, or at once if it has no checks. */
   readonly onDown?: (id: string) => void
+  /** Called after the first check of a server, when its result has been reported. */
+  readonly onFirstCheck?: (id: string) => void
   readonly onPassed: (id: string) => void
   /** Whether the server had requests since the last call. */
   readonly hadTraffic: (id: string) => boolean
@@ -59,9 +59,9 @@ interface CheckedServer {
   /** Where the check goes. */
   address: UpstreamAddress
   readonly tls: UpstreamTls | undefined
-  /** Undefined: the shared agent. */
+  /** Only for HTTP/2. */
   readonly dispatcher: Dispatcher | undefined
-  /** For checks of the kind `tcp` with TLS. */
+  /** For other checks with TLS. */
   connector?: TlsConnector
   settings: HealthSettings
   healthy: boolean
@@ -74,23 +74,27 @@ interface CheckedServer {
   /** Intervals in a row in which the server was healthy and had no client. */
   idleIntervals: number
   timer: TimerHandle | undefined
+  /** Added to the next pause, to spread the checks over their interval. */
+  offsetMs: number
+  isFirst: boolean
 }
 
 export class HealthChecks {
   readonly #deps: HealthDeps
   readonly #checked = new Map<string, CheckedServer>()
-  readonly #agent: Dispatcher = new Agent({ pipelining: 0, allowH2: false })
+  readonly #sockets = new Set<Socket>()
 
   constructor(deps: HealthDeps) {
     this.#deps = deps
   }
 
-  /** Replaces the checked servers. A new one counts as healthy unless it is in `unhealthy`. */
+  /** Replaces the checked servers. A new one counts as healthy unless it is in `unhealthy`. One failure is enough for those in `unproven`. */
   set(
     addresses: readonly UpstreamAddress[],
     settings: HealthSettings,
     tls: ReadonlyMap<string, UpstreamTls> = new Map(),
     unhealthy: readonly string[] = [],
+    unproven: ReadonlySet<string> = new Set(),
   ): void {
     const wanted = new Map(addresses.map((address) => [serverId(address), address]))
     const failedServers = new Set<string>()
@@ -104,6 +108,7 @@ export class HealthChecks {
       if (!checked.healthy) failedServers.add(id)
       this.#forget(id, checked)
     }
+    const added: CheckedServer[] = []
     for (const [id, server] of wanted) {
       const own = settingsOf(server, settings)
       const address = checkAddress(server, own)
@@ -122,15 +127,25 @@ export class HealthChecks {
         dispatcher: dispatcherOf(address, terms),
         settings: own,
         healthy,
-        // A server that may be a replica has to pass its first check.
-        contradictions: isAsked(server) && healthy ? own.fall - 1 : 0,
+        contradictions: unproven.has(id) && healthy ? own.fall - 1 : 0,
         failures: 0,
         refusals: 0,
         idleIntervals: 0,
         timer: undefined,
+        offsetMs: 0,
+        isFirst: true,
       }
       this.#checked.set(id, checked)
-      void this.#check(checked)
+      added.push(checked)
+    }
+    for (const [i, checked] of added.entries()) {
+      const batch = Math.floor(i / BATCH_SIZE)
+      const phaseMs =
+        ((checked.settings.intervalMs ?? INTERVAL_MS) * batch * BATCH_SIZE) / added.length
+      const delayMs = Math.min(phaseMs, batch * BATCH_PAUSE_MS)
+      checked.offsetMs = phaseMs - delayMs
+      if (batch === 0) void this.#check(checked)
+      else checked.timer = this.#deps.world.clock.after(delayMs, () => void this.#check(checked))
     }
   }
 
@@ -152,9 +167,9 @@ export class HealthChecks {
     if (needsVerdict) void this.#check(checked)
   }
 
-  async stop(): Promise<void> {
+  stop(): void {
     for (const [id, checked] of this.#checked) this.#forget(id, checked)
-    await this.#agent.destroy()
+    for (const socket of this.#sockets) socket.destroy(new Error('the front stops'))
   }
 
   #forget(id: string, { timer, dispatcher }: CheckedServer): void {
@@ -170,6 +185,8 @@ export class HealthChecks {
     checked.refusals = isRefusal(fault) ? checked.refusals + 1 : 0
     if (checked.failures === failures) this.#count(checked, fault)
     if (fault !== undefined && !checked.healthy) this.#deps.onDown?.(id)
+    if (checked.isFirst) this.#deps.onFirstCheck?.(id)
+    checked.isFirst = false
     this.#pause(checked)
   }
 
@@ -183,35 +200,41 @@ export class HealthChecks {
     checked.idleIntervals = isBusy ? 0 : checked.idleIntervals + 1
     const ms = (isBusy ? intervalMs : idleIntervalMs) * (1 + jitter * (2 * random.next() - 1))
     checked.timer?.cancel()
-    checked.timer = clock.after(ms, () => {
+    checked.timer = clock.after(ms + checked.offsetMs, () => {
       if (isSpared(checked)) this.#pause(checked)
       else void this.#check(checked)
     })
+    checked.offsetMs = 0
   }
 
   async #faultOf(checked: CheckedServer): Promise<string | undefined> {
     const { address, settings } = checked
     if (settings.kind === 'none') return undefined
-    if (settings.kind !== 'tcp') return this.#answerFault(checked)
-    const first = proxyHeaderOf(address)
-    if (!isSecure(address)) return tcpFault(connectClear(address, first), settings)
-    checked.connector ??= new TlsConnector(address, checked.tls)
-    return tcpFault(checked.connector.connect(undefined, first), settings)
+    if (settings.kind === 'tcp') return tcpFault(this.#connect(checked), settings)
+    if (isHttp2(address)) return this.#http2Fault(checked)
+    const url = URL.parse(settings.path ?? '/', originOf(address))
+    if (url === null) return 'health check failed (ERR_INVALID_URL)'
+    return http1Fault(this.#connect(checked, 'http/1.1'), url, settings)
   }
 
-  /** Returns undefined when the response has an expected status. */
-  async #answerFault({
-    address,
-    settings,
-    dispatcher,
-  }: CheckedServer): Promise<string | undefined> {
-    const { kind, service = '', host, expect = EXPECTED, timeoutMs } = settings
+  #connect(checked: CheckedServer, protocol?: 'http/1.1'): Socket {
+    const { address, tls } = checked
+    const first = proxyHeaderOf(address)
+    if (isSecure(address)) checked.connector ??= new TlsConnector(address, tls)
+    const socket: Socket =
+      checked.connector?.connect(protocol, first) ?? connectClear(address, first)
+    this.#sockets.add(socket)
+    return socket.on('error', () => {}).once('close', () => this.#sockets.delete(socket))
+  }
+
+  async #http2Fault({ address, settings, dispatcher }: CheckedServer): Promise<string | undefined> {
+    const { kind, service = '', host, timeoutMs } = settings
     const isGrpc = kind === 'grpc'
     const { path = '/' } = isGrpc ? { path: HEALTH_PATH } : settings
     try {
       const { origin, pathname, search } = new URL(path, originOf(address))
       const headers = { 'user-agent': 'aries-health', ...(host && { host }) }
-      const response = await (dispatcher ?? this.#agent).request({
+      const response = await dispatcher!.request({
         origin,
         path: `${pathname}${search}`,
         ...(isGrpc ? { method: 'POST', body: healthQuestion(service) } : { method: 'GET' }),
@@ -223,10 +246,11 @@ export class HealthChecks {
         const message = Buffer.from(await body.arrayBuffer())
         return healthFault(response, response.trailers, message)
       }
-      await body.dump({ limit: 65_536 })
-      return isExpected(statusCode, isGrpc ? GRPC_EXPECTED : expect)
-        ? undefined
-        : `health check got status ${statusCode}`
+      return await responseFault(
+        statusCode,
+        body,
+        isGrpc ? { ...settings, expect: ['200'] } : settings,
+      )
     } catch (thrown) {
       const { name, code } = thrown as NodeJS.ErrnoException
       return name === 'TimeoutError'
@@ -293,10 +317,6 @@ function connectsAlike(a: UpstreamAddress, b: UpstreamAddress): boolean {
   return a.sendProxy === b.sendProxy && a.port === b.port && a.scheme === b.scheme
 }
 
-function isHttp2({ scheme }: UpstreamAddress): boolean {
-  return scheme === 'h2' || scheme === 'h2c'
-}
-
 /** Version 2 has a command for the proxy's own connections. Varnish refuses `UNKNOWN` of version 1. */
 function proxyHeaderOf({ sendProxy }: UpstreamAddress): First | undefined {
   if (sendProxy !== 'v1') return sendProxy && proxyHeader(sendProxy, undefined)
@@ -322,18 +342,15 @@ function isSecure({ scheme }: UpstreamAddress): boolean {
   return scheme === 'https' || scheme === 'h2'
 }
 
-/** An agent that connects as requests do. Undefined for plain HTTP/1 over TCP, which needs no own agent. */
+/** An agent that connects as requests do. Undefined without HTTP/2. */
 function dispatcherOf(address: UpstreamAddress, tls?: UpstreamTls): Dispatcher | undefined {
-  const { scheme, socketPath, ips, sendProxy } = address
-  if (scheme === 'http' && !socketPath && !ips && !sendProxy) return undefined
-  const allowH2 = isHttp2(address)
+  if (!isHttp2(address)) return undefined
   const first = proxyHeaderOf(address)
   const secure = isSecure(address) ? new TlsConnector(address, tls) : undefined
   const connect: Connector = (_, done) => {
-    const socket =
-      secure?.connect(allowH2 ? 'h2' : 'http/1.1', first) ?? connectClear(address, first)
+    const socket = secure?.connect('h2', first) ?? connectClear(address, first)
     // undici chooses the protocol by this property.
-    if (scheme === 'h2c') Object.assign(socket, { alpnProtocol: 'h2' })
+    if (!secure) Object.assign(socket, { alpnProtocol: 'h2' })
     const failed = (error: Error): void => done(error, null)
     socket.once('error', failed)
     socket.setTimeout(CONNECT_TIMEOUT_MS, () => socket.destroy(new Error('no connection')))
@@ -342,24 +359,5 @@ function dispatcherOf(address: UpstreamAddress, tls?: UpstreamTls): Dispatcher |
       done(null, socket)
     })
   }
-  return new Agent({ ...(allowH2 ? undefined : { pipelining: 0 }), allowH2, connect })
-}
-
-/** Settings of the route or listener override the general ones, whose request is not meant for raw TCP. */
-function settingsOf(server: UpstreamAddress, general: HealthSettings): HealthSettings {
-  const { scheme, health } = server
-  const isRaw = scheme === 'tcp' || (health?.send ?? health?.expectText) !== undefined
-  const { kind: generalKind, path: _path, host: _host, expect: _expect, ...times } = general
-  const isOff = generalKind === 'none' && health === undefined
-  const own = { ...(isRaw && !isOff ? times : general), ...health } as HealthSettings
-  const kind = healthKind(own)
-  const isPossible = kind !== 'grpc' || isHttp2(server) || isRaw || health?.port !== undefined
-  return { ...own, kind: isPossible ? kind : 'tcp' }
-}
-
-function isExpected(status: number, expect: readonly string[]): boolean {
-  return expect.some((range) => {
-    const [first, last = first] = range.split('-').map(Number)
-    return status >= first! && status <= last!
-  })
+  return new Agent({ allowH2: true, connect })
 }

@@ -1,5 +1,6 @@
 /** The health check that opens a connection, and may send a text and wait for one. */
 import type { Socket } from 'node:net'
+import { afterRunning } from '../../net/time.ts'
 
 interface TcpCheck {
   readonly send?: string | undefined
@@ -20,12 +21,12 @@ export function tcpFault(
 ): Promise<string | undefined> {
   return new Promise((resolve) => {
     const end = (fault?: string): void => {
-      clearTimeout(timer)
+      stopWaiting()
       socket.destroy()
       resolve(fault)
     }
     let failure = 'no connection'
-    const timer = setTimeout(() => end(`${failure} within ${timeoutMs} ms`), timeoutMs)
+    const stopWaiting = afterRunning(timeoutMs, () => end(`${failure} within ${timeoutMs} ms`))
     socket.on('error', ({ code }: NodeJS.ErrnoException) => end(`${failure} (${code})`))
     socket.once('encrypted' in socket ? 'secureConnect' : 'connect', () => {
       if (send !== undefined) socket.write(send)

@@ -1,3 +1,4 @@
+import { setTimeout as sleep } from 'node:timers/promises'
 import type { ServerInfo, UpstreamInfo } from '../../admin/upstream-info.ts'
 import { AriesError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
@@ -13,16 +14,20 @@ import type { RouteTable } from '../routes/routes.ts'
 import type { ShardMethods } from '../shards/serve-shard.ts'
 import type { UpstreamReports } from '../shards/shard-ipc.ts'
 import {
+  type CompiledBackend,
+  isAsked,
   type Names,
   nameOf,
   placeOf,
   serversOf,
   type UpstreamAddress,
 } from '../upstreams/addresses.ts'
+import { type FormerNames, formerId, formerNames } from '../upstreams/former-names.ts'
 import { type Ejection, Outliers } from '../upstreams/outliers.ts'
 import { type Dns, systemDns, UpstreamNames } from '../upstreams/upstream-names.ts'
 import type { UpstreamTls } from '../upstreams/upstream-tls.ts'
 import { BackendUses } from './backend-uses.ts'
+import { needsFirstCheck } from './check-settings.ts'
 import { HealthChecks } from './health.ts'
 
 /** One server of an upstream. Most upstreams have one. */
@@ -31,6 +36,8 @@ interface ServerState {
   checkedWell: boolean
   /** See `Upstream.isDown`. */
   isDown: boolean
+  /** See `Upstream.isUnchecked`. */
+  isUnchecked: boolean
   why: string
   /** The health that was last sent to the shards. */
   health: TargetHealth
@@ -62,7 +69,8 @@ class UpstreamState {
 
   get canBeActive(): boolean {
     return (
-      this.boundUntilMs === undefined && [...this.servers.values()].some(({ isDown }) => !isDown)
+      this.boundUntilMs === undefined &&
+      [...this.servers.values()].some(({ isDown, isUnchecked }) => !isDown && !isUnchecked)
     )
   }
 
@@ -158,6 +166,8 @@ interface Terms {
 const COMPARE_INTERVAL_MS = 500
 /** Most notes about single upstreams. */
 const NOTES_MAX = 10
+/** How long a start or a reload waits for slow first checks. */
+const FIRST_CHECKS_WAIT_MS = 1_000
 
 /**
  * Tracks which upstreams are healthy and which drain, once for all shards of a front. The health of each
@@ -170,6 +180,7 @@ export class UpstreamStates {
   readonly #outliers = new Outliers()
   readonly #uses = new BackendUses()
   #terms: Terms | undefined
+  #backends: readonly CompiledBackend[] = []
   #states = new Map<string, UpstreamState>()
   #servers = new Map<string, ServerState>()
   /** State of the previous process, used until the first `set`. */
@@ -189,6 +200,10 @@ export class UpstreamStates {
       world,
       onChange: (id, healthy, why) => this.#checked(id, healthy, why),
       onDown: (id) => this.#setDown(id, true),
+      onFirstCheck: (id) => {
+        this.#servers.get(id)!.isUnchecked = false
+        deps.tellShards('checked', { ids: [id] })
+      },
       onPassed: (id) => {
         if (this.#outliers.checked(id)) this.#settle(id)
       },
@@ -211,7 +226,7 @@ export class UpstreamStates {
     return new Map([...this.names].filter(([, servers]) => servers.length > 0))
   }
 
-  /** Replaces the set of upstreams. A new one counts as healthy until a check or a request fails. */
+  /** Replaces the set of upstreams. */
   set(
     table: RouteTable,
     listeners: readonly ListenerAddress[],
@@ -228,9 +243,12 @@ export class UpstreamStates {
     const addresses = upstreamsOf(table, listeners)
     this.#terms = { addresses, groups, health, outliers, tls }
     this.#weights = weightsOf(table)
-    this.#uses.set(backendsIn(table, listeners))
+    const backends = backendsIn(table, listeners)
+    const formers = formerNames(this.#backends, backends)
+    this.#backends = backends
+    this.#uses.set(backends)
     this.#names.keep(namesOf(table, listeners))
-    this.#apply(this.#terms)
+    this.#apply(this.#terms, formers)
     this.#inherited = undefined
     this.#timer ??= this.#schedule()
   }
@@ -325,6 +343,22 @@ export class UpstreamStates {
     )
   }
 
+  /** Ids of the servers that wait for no first check. Undefined: all, because the previous process has checked them. */
+  checked(): readonly string[] | undefined {
+    if (this.#inherited) return undefined
+    return [...this.#servers].flatMap(([id, { isUnchecked }]) => (isUnchecked ? [] : id))
+  }
+
+  /** Resolves when the new servers have been checked, but after `FIRST_CHECKS_WAIT_MS` at the latest. */
+  async awaitFirstChecks(): Promise<void> {
+    const untilMs = performance.now() + FIRST_CHECKS_WAIT_MS
+    while (
+      performance.now() < untilMs &&
+      [...this.#servers.values()].some(({ isUnchecked }) => isUnchecked)
+    )
+      await sleep(5)
+  }
+
   draining(): InheritedStates['draining'] {
     if (this.#inherited) return this.#inherited.draining
     return [...this.#states].flatMap(([url, { boundUntilMs }]) =>
@@ -332,10 +366,10 @@ export class UpstreamStates {
     )
   }
 
-  async stop(): Promise<void> {
+  stop(): void {
     this.#timer?.cancel()
     this.#names.keep(new Set())
-    await this.#health.stop()
+    this.#health.stop()
   }
 
   get #nowMs(): number {
@@ -348,20 +382,33 @@ export class UpstreamStates {
   }
 
   /** Applies the configuration. Servers that stay keep their state. */
-  #apply({ addresses, groups, health, outliers, tls }: Terms): void {
+  #apply(
+    { addresses, groups, health, outliers, tls }: Terms,
+    formers: FormerNames = new Map(),
+  ): void {
     const servers = serversOf(addresses, this.#names.found)
     const before = this.#servers
     this.#servers = new Map(
       Array.from(servers, ([id, address]) => [
         id,
-        Object.assign(before.get(id) ?? this.#firstServer(id, address), { address }),
+        Object.assign(
+          before.get(id) ??
+            this.#renamedServer(id, formerId(address, formers)) ??
+            this.#firstServer(id, address, health),
+          { address },
+        ),
       ]),
     )
+    const byBareUrl = Map.groupBy(this.#states.keys(), (url) => url.split('#')[0])
+    const formerStates = (url: string): UpstreamState[] =>
+      [formers.get(url) ?? byBareUrl.get(url.split('#')[0]) ?? []]
+        .flat()
+        .map((name) => this.#states.get(name)!)
     const ofUrls = Map.groupBy(this.#servers, ([, { address }]) => address.url)
     this.#states = new Map(
       addresses.map((address) => {
         const { url } = address
-        const state = this.#states.get(url) ?? this.#first(url)
+        const state = this.#states.get(url) ?? this.#first(url, formerStates(url))
         state.name = nameOf(address)
         state.servers = new Map(ofUrls.get(url))
         state.settle(this.#nowMs)
@@ -377,17 +424,40 @@ export class UpstreamStates {
         }),
       ),
     )
-    this.#health.set([...servers.values()], health, tls, this.#inherited?.unhealthy)
+    // After a handover, too, a server that may be a replica has to pass its first check.
+    const unproven = [...this.#servers].flatMap(([id, { isUnchecked, address }]) =>
+      isUnchecked || (isAsked(address) && !formers.has(address.url)) ? id : [],
+    )
+    const failed = [...this.#servers].flatMap(([id, { checkedWell }]) => (checkedWell ? [] : id))
+    this.#health.set([...servers.values()], health, tls, failed, new Set(unproven))
+    // A shard that has undone a reload takes known servers for new ones.
+    this.#deps.tellShards('checked', { ids: this.checked() ?? [...servers.keys()] })
   }
 
-  #first(url: string): UpstreamState {
+  /** A server that is drained for maintenance is also drained for a backend that begins to use it. */
+  #first(url: string, former: readonly UpstreamState[]): UpstreamState {
     const state = new UpstreamState(this.#nowMs)
     const drain = this.#inherited?.draining.find((each) => each.url === url)
     if (drain) state.boundUntilMs = this.#nowMs + drain.boundMs
+    else if (former.every(({ boundUntilMs }) => boundUntilMs !== undefined))
+      state.boundUntilMs = former[0]?.boundUntilMs
+    if (state.boundUntilMs !== undefined) {
+      this.#deps.tellShards('drain', { url, boundMs: state.boundUntilMs - this.#nowMs })
+    }
     return state
   }
 
-  #firstServer(id: string, address: UpstreamAddress): ServerState {
+  #renamedServer(id: string, oldId: string): ServerState | undefined {
+    const old = this.#servers.get(oldId)
+    if (old === undefined) return undefined
+    this.#outliers.copy(oldId, id)
+    // The shards have renamed it already, so they may have missed a change.
+    this.#deps.tellShards('health', { url: id, health: old.health })
+    this.#deps.tellShards('server-down', { url: id, isDown: old.isDown })
+    return { ...old, inFlight: new Map() }
+  }
+
+  #firstServer(id: string, address: UpstreamAddress, general: Config['health']): ServerState {
     const healthy = this.#inherited?.unhealthy.includes(id) !== true
     const why = healthy ? '' : 'unhealthy before the front restarted'
     const counts = { requests: 0, lastRequests: 0, inFlight: new Map() }
@@ -395,6 +465,7 @@ export class UpstreamStates {
       address,
       checkedWell: healthy,
       isDown: !healthy,
+      isUnchecked: this.#inherited === undefined && needsFirstCheck(address, general),
       health: healthy ? 'healthy' : 'unhealthy',
       why,
       ...counts,

@@ -426,9 +426,26 @@ export class RoutePlanner implements Planner {
     const { balancing } = this.#deps
     const { rewrite, upstreamHost } = route
     const { queue } = steps.terms
-    const group = balancing.openGroup(route, { ...queue, priority: steps.priority })
+    const { listener, scheme, path, methods, headers, cookies, query } = route
+    const owner = JSON.stringify([
+      listener,
+      scheme,
+      route.host,
+      path,
+      methods,
+      headers,
+      cookies,
+      query,
+      rewrite,
+    ])
+    const group = balancing.openGroup(route, { ...queue, owner, priority: steps.priority })
     const affinity = phaseOf(list, 'affinity')[0]?.(group)
-    const bound = { group, affinity, retried: retriedStatusesOf(steps.terms), meter: steps.meter! }
+    const bound = balancing.bind(owner, {
+      group,
+      affinity,
+      retried: retriedStatusesOf(steps.terms),
+      meter: steps.meter!,
+    })
     const tickets = this.latencyTargets.open(route.name, steps)
     const host = upstreamHost === 'upstream' ? '' : upstreamHost
     const ownUrls = table.of(route)

@@ -35,6 +35,8 @@ export interface ShardConfig {
   readonly messageBytesMax: number
   readonly balance: ConfigFile['balance']
   readonly outliers: ConfigFile['outliers']
+  /** Absent: the main thread reports no first checks, so no client waits for one. */
+  readonly health?: ConfigFile['health'] | undefined
   /** `placement.candidates`: how many nodes are compared for a new worker. */
   readonly placementCandidates: number
   /** Absent: the map has none. */
@@ -48,6 +50,8 @@ export interface ShardSetup extends Pick<Inheritance, 'unhealthy' | 'draining'> 
   readonly front: string
   /** The servers that their checks have found down. */
   readonly down?: readonly string[]
+  /** The servers that wait for no first check. Undefined: all. */
+  readonly checked?: readonly string[] | undefined
   readonly shard: number
   /** Wall clock at the start of the thread. Together with front and shard, it identifies a session. */
   readonly boot: number

@@ -35,7 +35,7 @@ import { Listeners } from '../listeners/listeners.ts'
 import { Meters } from '../metrics/meters.ts'
 import { emptyStats, type ShardStats } from '../metrics/metrics.ts'
 import { connectTimeoutOf } from '../plan/time-limits.ts'
-import { upstreamsOf } from '../routes/configured-upstreams.ts'
+import { backendsIn, upstreamsOf } from '../routes/configured-upstreams.ts'
 import { type PlannerInit, RoutePlanner } from '../routes/planner.ts'
 import { RouteTable } from '../routes/routes.ts'
 import { Shedder } from '../routes/shedder.ts'
@@ -43,6 +43,7 @@ import { TcpClients } from '../sessions/tcp-clients.ts'
 import { WebSocketClients } from '../sessions/websocket-clients.ts'
 import { AccessLog } from '../telemetry/access-log.ts'
 import { Recorder } from '../telemetry/recorder.ts'
+import { formerNames } from '../upstreams/former-names.ts'
 import { Resolver } from './resolver.ts'
 import type { ServedToShard, ShardConfig, ShardSetup, StopTerms } from './shard-ipc.ts'
 import { TcpProxy } from './tcp-proxy.ts'
@@ -59,6 +60,7 @@ export class Shard {
   readonly #deps: ShardDeps
   readonly #index: number
   #config: ShardConfig
+  #table: RouteTable
   readonly #stats: ShardStats = emptyStats()
   readonly #meters = new Meters()
   readonly #tokens: Tokens
@@ -129,7 +131,7 @@ export class Shard {
       },
       config.balance,
     )
-    this.#balancing.upstreams.setRules(config.outliers)
+    this.#balancing.upstreams.setRules(config.outliers, config.health)
     this.#index = setup.shard
     this.#sessions = new ClientSessions(
       { log, links, owners: this.#owners, stats },
@@ -145,8 +147,10 @@ export class Shard {
     })
     this.#shedder = new Shedder(random, config.front.shedLagMs)
     const table = new RouteTable(config.routes)
+    this.#table = table
     this.#balancing.upstreams.setNames(setup.names)
     this.#balancing.upstreams.set(upstreamsOf(table, config.listeners), config.upstreamTls)
+    this.#balancing.upstreams.setChecked(setup.checked)
     for (const url of setup.unhealthy) this.#balancing.upstreams.setHealth(url, 'unhealthy')
     for (const url of setup.down ?? []) this.#balancing.upstreams.setDown(url, true)
     for (const { url, boundMs } of setup.draining) this.#balancing.upstreams.setDrain(url, boundMs)
@@ -279,6 +283,12 @@ export class Shard {
       this.#balancing.upstreams.setDrain(url, boundMs)
       this.#balancing.cutClients()
     },
+    /** See `Upstream.isUnchecked`. */
+    checked: ({ ids }: { ids: readonly string[] }) => {
+      if (!this.#balancing.upstreams.setChecked(ids)) return
+      this.#balancing.cutClients()
+      this.#balancing.upstreamBalance.queues.advance()
+    },
     /** See `Upstream.isDown`. */
     'server-down': ({ url, isDown }: { url: string; isDown: boolean }) => {
       this.#balancing.upstreams.setDown(url, isDown)
@@ -394,16 +404,19 @@ export class Shard {
   }
 
   async #reload(config: ShardConfig): Promise<void> {
-    const before = upstreamsOf(new RouteTable(this.#config.routes), this.#config.listeners)
+    const table = new RouteTable(config.routes)
+    const before = upstreamsOf(this.#table, this.#config.listeners)
+    const oldBackends = backendsIn(this.#table, this.#config.listeners)
+    const backends = backendsIn(table, config.listeners)
     try {
-      const table = new RouteTable(config.routes)
-      this.#balancing.upstreams.setRules(config.outliers)
+      this.#balancing.upstreams.setRules(config.outliers, config.health)
       const { upstreamTls } = config
       const wanted = upstreamsOf(table, config.listeners)
       // The old upstreams stay until the listeners have changed.
-      this.#balancing.upstreams.set(wanted, upstreamTls, before)
+      this.#balancing.upstreams.set(wanted, upstreamTls, before, formerNames(oldBackends, backends))
       await this.#listeners.set(this.#ownListeners(config))
-      this.#balancing.upstreams.set(wanted, upstreamTls)
+      this.#balancing.upstreams.dropRemoved()
+      this.#table = table
       this.#config = config
       this.#balancing.setLimits(config.balance)
       this.#tokens.set(config.tokens)
@@ -426,7 +439,12 @@ export class Shard {
       this.#webSockets.setLimits(config)
       await this.#watchAddresses(config)
     } catch (thrown) {
-      this.#balancing.upstreams.set(before, this.#config.upstreamTls)
+      this.#balancing.upstreams.set(
+        before,
+        this.#config.upstreamTls,
+        [],
+        formerNames(backends, oldBackends),
+      )
       throw thrown
     }
   }

@@ -25,7 +25,6 @@ import {
 } from '../listeners/client-hello.ts'
 import { readFirst } from '../listeners/first-bytes.ts'
 import type { ListenerAddress, SniRule } from '../listeners/listen.ts'
-import { backendsOfListener } from '../listeners/listen.ts'
 import { RouteMeter } from '../metrics/meters.ts'
 import type { ShardStats } from '../metrics/metrics.ts'
 import { emptyStats } from '../metrics/metrics.ts'
@@ -38,7 +37,7 @@ import type { CompiledBackend } from '../upstreams/addresses.ts'
 interface TcpDeps {
   readonly transport: Transport
   readonly log: Logger
-  readonly balancing: Pick<Balancing, 'openGroup' | 'upstreamBalance'>
+  readonly balancing: Pick<Balancing, 'openGroup' | 'bind' | 'upstreamBalance'>
   readonly stats: ShardStats
 }
 
@@ -98,7 +97,11 @@ export class TcpProxy {
 
   /** Opens their backends before they have new clients, so that `closeWhenDown` applies to the present ones. */
   setListeners(listeners: readonly ListenerAddress[]): void {
-    for (const backend of listeners.flatMap(backendsOfListener)) this.#open(backend)
+    for (const { name, upstreams, sni = [] } of listeners) {
+      if (upstreams) this.#open(upstreams, `tcp ${name}`)
+      for (const rule of sni)
+        this.#open(rule.upstreams, JSON.stringify([name, rule.names, rule.alpn]))
+    }
   }
 
   /** `client`: a fresh connection with `allowHalfOpen`. `outcome` is filled in for the access log. */
@@ -218,6 +221,7 @@ export class TcpProxy {
     const { client, outcome, backend, picker } = forwarding
     const { address, meter } = picker.upstream!
     const server = this.#deps.transport.connect({ ...address, lookup: target.lookup })
+    const version = backend.proxyVersions.get(target.id)
     const startedMs = performance.now()
     forwarding.server = server
     outcome.target = target.id
@@ -241,7 +245,6 @@ export class TcpProxy {
       meter.opened(performance.now() - startedMs)
       stopWaiting()
       client.off('close', abandon)
-      const version = backend.proxyVersions.get(target.id)
       if (version) server.write(proxyHeader(version, peerOf(client)))
       this.#splice(client, server)
     })
@@ -270,21 +273,26 @@ export class TcpProxy {
     })
   }
 
-  #open(compiled: CompiledBackend): OpenBackend {
+  #open(compiled: CompiledBackend, owner?: string): OpenBackend {
     const { items, sticky, queue, panicBelow = 0 } = compiled
     const servers = items.flatMap((item) => item.upstreams)
     const hasCapacity = servers.some(({ capacity }) => capacity !== undefined)
     const group = this.#deps.balancing.openGroup(
       { ...compiled, forwarder: 'aries', panicBelow },
-      { ...(queue ?? (hasCapacity ? {} : ENDLESS_QUEUE)), section: 'listeners[]' },
+      {
+        ...(queue ?? (hasCapacity ? {} : ENDLESS_QUEUE)),
+        section: 'listeners[]',
+        ...(owner && { owner }),
+      },
     )
-    const backend = {
+    const fresh = {
       group,
       affinity: sticky && compileStickiness(sticky, group),
       // The metrics of routes leave listeners out.
       meter: new RouteMeter(),
       proxyVersions: new Map(servers.map(({ url, sendProxy }) => [url, sendProxy])),
     }
+    const backend = owner === undefined ? fresh : this.#deps.balancing.bind(owner, fresh)
     this.#backends.set(compiled, backend)
     return backend
   }

@@ -54,6 +54,8 @@ export interface UpstreamItem {
   readonly weight: number | undefined
   readonly priority: number
   readonly drain: boolean
+  /** With `sticky`: `UpstreamMember.stickyNames` for each of `upstreams`. */
+  readonly stickyNames?: readonly (readonly string[])[] | undefined
 }
 
 /** Throws `ARIES_E_CONFIG` unless `url` is a valid upstream for that scheme. */
@@ -86,7 +88,20 @@ export function compileBackend(
       sendProxy: entry.sendProxyProtocol,
       failsOver: closeWhenDown || activeStandby,
     }))
-    return { upstreams, weight, priority: priority + (entry.backup ? BACKUP_PRIORITY : 0), drain }
+    const stickyNames =
+      sticky &&
+      entry.urls.map((url) => [
+        settings.stickyNames?.[url] ?? serverName(settings, url),
+        url,
+        ...(backend === undefined ? [] : [`${url}#${backend}`]),
+      ])
+    return {
+      upstreams,
+      stickyNames,
+      weight,
+      priority: priority + (entry.backup ? BACKUP_PRIORITY : 0),
+      drain,
+    }
   })
   return {
     backendName: backend ?? ownerName,

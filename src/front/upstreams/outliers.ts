@@ -157,6 +157,12 @@ export interface Ejection {
 export class Outliers {
   readonly #watched = new Map<string, WatchedUpstream>()
 
+  /** Gives a renamed server its past. Call it before `set`. */
+  copy(from: string, to: string): void {
+    const one = this.#watched.get(from)
+    if (one !== undefined) this.#watched.set(to, { ...one })
+  }
+
   /** Replaces the set of watched servers. */
   set(upstreams: ReadonlyMap<string, { rules: OutlierRules; groups: readonly string[] }>): void {
     for (const url of this.#watched.keys()) if (!upstreams.has(url)) this.#watched.delete(url)

@@ -3,7 +3,9 @@ import { isDeepStrictEqual } from 'node:util'
 import { formatAddress } from '../../base/address.ts'
 import { AriesError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
+import { UPSTREAMS_MAX } from '../../config/backends.ts'
 import type { RequestChooser, TargetHealth } from '../../placement/request-chooser.ts'
+import { type HealthSettings, hasDeepCheck, needsFirstCheck } from '../health/check-settings.ts'
 import type { Meters, TargetMeter } from '../metrics/meters.ts'
 import type { Target } from '../plan/target.ts'
 import {
@@ -14,13 +16,13 @@ import {
   serversOf,
   type UpstreamAddress,
 } from './addresses.ts'
+import { type FormerNames, formerId } from './former-names.ts'
 import { HttpProxyForwarder } from './http-proxy.ts'
 import { type FailureRule, type InRowLimits, Outcomes, type UpstreamOutcome } from './outliers.ts'
 import { connectClear, TlsConnector, type UpstreamTls } from './upstream-tls.ts'
 
-const UPSTREAMS_MAX = 1_024
 /** Slots for the servers of all upstreams, including removed ones that still have requests. */
-export const UPSTREAM_SLOTS = 4 * UPSTREAMS_MAX
+export const UPSTREAM_SLOTS = 8_192
 /** Least time between two reports that a server has recovered. */
 const RECOVERY_REPORT_MS = 250
 
@@ -34,10 +36,16 @@ export interface ServerClient {
 export class Upstream {
   address: UpstreamAddress
   readonly slot: number
-  readonly meter: TargetMeter
+  meter: TargetMeter
   health: TargetHealth = 'healthy'
   /** Its checks have confirmed that it is unhealthy. Unlike `health`, this is the same on all shards. */
   isDown = false
+  /** It gets no client until its first check has ended. */
+  isUnchecked = false
+  /** `Upstreams.epoch` when it was added. */
+  addedEpoch = 0
+  /** It is ailing, its last request got no response or 502 to 504, and no check says that it serves others. */
+  isUnresponsive = false
   /** Shared by all names of the server, because a reload may give it another. */
   clients = new Set<ServerClient>()
   /** When its recovery was last reported. */
@@ -194,6 +202,10 @@ export class Upstreams {
   readonly counted: Outcomes
   #rules: InRowLimits = { consecutive5xx: 0, consecutiveGateway: 0 }
   #addresses: readonly UpstreamAddress[] = []
+  #removed: readonly UpstreamAddress[] = []
+  #health: HealthSettings | undefined
+  /** Old name → new name, for the groups of the last configuration. */
+  #renamed = new Map<string, string>()
   #tls: ReadonlyMap<string, UpstreamTls> = new Map()
   names: Names = new Map()
   /** By `serverId`. */
@@ -227,7 +239,8 @@ export class Upstreams {
   }
 
   /** Sets the defaults for routes without rules of their own. Applies from the next `set`. */
-  setRules(rules: InRowLimits): void {
+  setRules(rules: InRowLimits, health?: HealthSettings): void {
+    this.#health = health
     this.#rules = rules
   }
 
@@ -244,17 +257,32 @@ export class Upstreams {
     return outcomes
   }
 
-  /** Replaces the upstreams; known ones keep their state. Throws `ARIES_E_CONFIG` if there are too many. */
+  /** Replaces the upstreams; known ones keep their state, and those of `before` stay until `dropRemoved`. Throws `ARIES_E_CONFIG` if there are too many. */
   set(
     addresses: readonly UpstreamAddress[],
     tls: ReadonlyMap<string, UpstreamTls> = new Map(),
-    removed: readonly UpstreamAddress[] = [],
+    before: readonly UpstreamAddress[] = [],
+    formers: FormerNames = new Map(),
   ): void {
     if (addresses.length > UPSTREAMS_MAX) {
       throw new AriesError('ARIES_E_CONFIG', `more than ${UPSTREAMS_MAX} upstreams`)
     }
-    this.#addresses = [...removed, ...addresses]
+    const urls = new Set(addresses.map(({ url }) => url))
+    this.#renamed = new Map()
+    for (const [url, former] of formers) {
+      if (!urls.has(former) && !this.#renamed.has(former)) this.#renamed.set(former, url)
+      const untilMs = this.#drains.get(former)
+      if (untilMs !== undefined) this.#drains.set(url, untilMs)
+    }
+    this.#addresses = addresses
+    this.#removed = before.filter(({ url }) => !urls.has(url) && !this.#renamed.has(url))
     this.#tls = tls
+    this.#renew(formers)
+  }
+
+  dropRemoved(): void {
+    if (this.#removed.length === 0) return
+    this.#removed = []
     this.#renew()
   }
 
@@ -265,9 +293,11 @@ export class Upstreams {
   }
 
   /** Recomputes the servers. Known ones keep their state. */
-  #renew(): void {
-    const wanted = serversOf(this.#addresses, this.names)
+  #renew(formers: FormerNames = new Map()): void {
+    const addresses = [...this.#addresses, ...this.#removed]
+    const wanted = serversOf(addresses, this.names)
     const before = this.#servers
+    const ancestors = this.#rename(wanted, formers)
     for (const [id, upstream] of before) {
       if (wanted.has(id)) continue
       upstream.retire()
@@ -276,6 +306,10 @@ export class Upstreams {
     this.#servers = new Map(
       Array.from(wanted, ([id, address]) => [id, before.get(id) ?? this.#open(address)]),
     )
+    for (const [id, { health, isDown, isUnchecked, addedEpoch }] of ancestors) {
+      Object.assign(this.#servers.get(id)!, { isDown, isUnchecked, addedEpoch })
+      this.setHealth(id, health)
+    }
     for (const id of before.keys()) if (wanted.has(id)) this.#counts?.cellOf(id)
     for (const [id, address] of wanted) {
       const upstream = this.#servers.get(id)!
@@ -298,7 +332,7 @@ export class Upstreams {
       for (const upstream of same) upstream.clients = same[0]!.clients
     }
     const found = Map.groupBy(this.#servers.values(), ({ address }) => address.url)
-    const urls = new Map(this.#addresses.map(({ url }) => [url, found.get(url) ?? []]))
+    const urls = new Map(addresses.map(({ url }) => [url, found.get(url) ?? []]))
     for (const url of this.#byUrl.keys()) {
       if (urls.has(url)) continue
       this.#meters.forgetTarget(url)
@@ -312,9 +346,30 @@ export class Upstreams {
     for (const [id, { slot }] of this.#servers) if (!before.has(id)) this.#chooser.renew(slot)
   }
 
+  /** A renamed server keeps its slot, so that its requests still count for its limits. Returns the former server of each new id. */
+  #rename(
+    wanted: ReadonlyMap<string, UpstreamAddress>,
+    formers: FormerNames,
+  ): Map<string, Upstream> {
+    const ancestors = new Map<string, Upstream>()
+    for (const [id, address] of wanted) {
+      const old = !this.#servers.has(id) && this.#servers.get(formerId(address, formers))
+      if (old) ancestors.set(id, old)
+    }
+    for (const [id, upstream] of ancestors) {
+      const { url } = wanted.get(id)!
+      if (this.#renamed.get(upstream.address.url) !== url) continue
+      this.#servers.delete(upstream.id)
+      this.#servers.set(id, upstream)
+      upstream.meter = this.#meters.target(url)
+      upstream.reportedInFlight = 0
+    }
+    return ancestors
+  }
+
   /** The servers of an upstream. None while its name does not resolve, and after it was removed. */
   of(url: string): readonly Upstream[] {
-    return this.#byUrl.get(url) ?? []
+    return this.#byUrl.get(this.#renamed.get(url) ?? url) ?? []
   }
 
   /** Whether the name of an upstream is still looked up for the first time. */
@@ -343,11 +398,33 @@ export class Upstreams {
     const upstream = this.#servers.get(id)
     if (upstream === undefined || upstream.health === health) return
     upstream.health = health
+    upstream.isUnresponsive = false
     this.#chooser.setHealth(upstream.slot, health)
     this.counted.awaitRecovery(upstream.slot, health === 'ailing')
     if (health !== 'healthy') return
     this.#chooser.renew(upstream.slot)
     this.counted.forgive(upstream.slot)
+  }
+
+  /** `status`: of its last request; 0: it got no response. */
+  onAilingResponse(upstream: Upstream, status: number): void {
+    const hasFailed = status === 0 || (status >= 502 && status <= 504)
+    const isUnresponsive =
+      hasFailed && !(this.#health && hasDeepCheck(upstream.address, this.#health))
+    if (upstream.isUnresponsive !== isUnresponsive) this.#chooser.healthEpoch += 1
+    upstream.isUnresponsive = isUnresponsive
+  }
+
+  /** Returns whether one of them was unchecked. */
+  setChecked(ids: Iterable<string> = this.#servers.keys()): boolean {
+    const before = this.#chooser.healthEpoch
+    for (const id of ids) {
+      const upstream = this.#servers.get(id)
+      if (upstream?.isUnchecked !== true) continue
+      upstream.isUnchecked = false
+      this.#chooser.healthEpoch += 1
+    }
+    return this.#chooser.healthEpoch !== before
   }
 
   setDown(id: string, isDown: boolean): void {
@@ -368,6 +445,8 @@ export class Upstreams {
     const meter = this.#meters.target(address.url)
     const upstream = new Upstream({ log: this.#log, meter }, address, slot)
     upstream.boundUntilMs = this.#drains.get(address.url)
+    upstream.isUnchecked = this.#health !== undefined && needsFirstCheck(address, this.#health)
+    upstream.addedEpoch = this.epoch
     this.#bySlot[slot] = upstream
     return upstream
   }

@@ -138,6 +138,8 @@ abstract class TagStickiness implements Affinity {
   readonly #secret: string | undefined
   #known: readonly UpstreamMember[] = []
   readonly #members = new Map<string, UpstreamMember>()
+  /** By the tags of their other names, which may also belong to another backend. */
+  readonly #aliases = new Map<string, UpstreamMember>()
   readonly #tags = new Map<number, string>()
 
   constructor(group: Upstreams, secret: string | undefined) {
@@ -154,7 +156,7 @@ abstract class TagStickiness implements Affinity {
     tunnel: boolean,
   ): number | undefined {
     const { chooser } = this.#group
-    const member = this.memberOf(tag)
+    const member = this.memberOf(tag) ?? this.aliasOf(tag)
     if (member === undefined || tried?.has(member.slot) === true) return undefined
     if (!chooser.isHealthy(member.slot) || member.upstream.isDrained(nowMs)) return undefined
     return chooser.admit(member.slot, nowMs, tunnel)
@@ -171,20 +173,30 @@ abstract class TagStickiness implements Affinity {
     return this.#members.get(tag) ?? this.#members.get(tag.slice(0, TAG_LENGTH))
   }
 
+  protected aliasOf(tag: string): UpstreamMember | undefined {
+    return this.#aliases.get(tag) ?? this.#aliases.get(tag.slice(0, TAG_LENGTH))
+  }
+
   #learn(): void {
     const { members } = this.#group
     if (members === this.#known) return
     this.#known = members
     this.#members.clear()
+    this.#aliases.clear()
     this.#tags.clear()
-    for (const [url, servers] of serversByUrl(members)) {
-      const ofUrl = digestOf(url, this.#secret).slice(0, TAG_LENGTH)
-      this.#members.set(ofUrl, servers[0]!)
-      for (const member of servers) {
-        const ofServer = digestOf(member.upstream.id, this.#secret).slice(0, SERVER_LENGTH)
-        const tag = servers.length === 1 ? ofUrl : `${ofUrl}.${ofServer}`
-        this.#members.set(tag, member)
-        this.#tags.set(member.slot, tag)
+    for (const servers of serversByUrl(members).values()) {
+      for (const [i, name] of [...new Set(servers[0]!.stickyNames)].entries()) {
+        const byTag = i === 0 ? this.#members : this.#aliases
+        const ofUrl = digestOf(name, this.#secret).slice(0, TAG_LENGTH)
+        byTag.set(ofUrl, servers[0]!)
+        for (const member of servers) {
+          const tag =
+            servers.length === 1
+              ? ofUrl
+              : `${ofUrl}.${digestOf(idOf(member, name), this.#secret).slice(0, SERVER_LENGTH)}`
+          byTag.set(tag, member)
+          if (i === 0) this.#tags.set(member.slot, tag)
+        }
       }
     }
   }
@@ -204,7 +216,8 @@ class CookieStickiness extends TagStickiness {
   }
 
   keyOf(head: RequestHead): string | undefined {
-    return this.#tagsIn(head).find((tag) => this.memberOf(tag) !== undefined)
+    const tags = this.#tagsIn(head)
+    return tags.find((tag) => this.memberOf(tag)) ?? tags.find((tag) => this.aliasOf(tag))
   }
 
   #tagsIn(head: RequestHead): readonly string[] {
@@ -273,9 +286,10 @@ class HashStickiness implements Affinity {
     if (members === this.#known) return
     this.#known = members
     this.#hashes.clear()
-    for (const [url, servers] of serversByUrl(members)) {
-      for (const { slot, upstream } of servers) {
-        this.#hashes.set(slot, hashText(servers.length === 1 ? url : upstream.id))
+    for (const servers of serversByUrl(members).values()) {
+      for (const member of servers) {
+        const name = member.stickyNames[0]!
+        this.#hashes.set(member.slot, hashText(servers.length === 1 ? name : idOf(member, name)))
       }
     }
   }
@@ -319,6 +333,11 @@ class HashStickiness implements Affinity {
 function serversByUrl(members: readonly UpstreamMember[]): Map<string, UpstreamMember[]> {
   const servers = new Map(members.map((member) => [member.slot, member]))
   return Map.groupBy(servers.values(), ({ upstream }) => upstream.address.url)
+}
+
+/** The id that the server would have if its upstream had that name. */
+function idOf({ upstream }: UpstreamMember, name: string): string {
+  return name + upstream.id.slice(upstream.address.url.length)
 }
 
 function digestOf(url: string, secret: string | undefined): string {
