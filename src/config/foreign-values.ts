@@ -3,6 +3,7 @@
  * warning does not quote the value, which may be a secret.
  */
 import type { ConfigDocument } from './document.ts'
+import { looseMatchWarnings } from './loose-matches.ts'
 import { positionOf } from './routes.ts'
 import type { Route } from './schema.ts'
 import { hasRest, isRegexPath } from './text/key-parts.ts'
@@ -67,6 +68,7 @@ export function foreignValueWarnings(document: ConfigDocument, routes: readonly 
     } else if (typeof value === 'number') {
       if (!withUnit.has(formatPath(path))) warning = numberWarning(value, path.join('.'))
     } else {
+      warning = sectionWarning(Object(value), path.join('.'))
       for (const [key, each] of Object.entries(value ?? {})) {
         visit(each, [...path, Array.isArray(value) ? Number(key) : key])
       }
@@ -79,7 +81,21 @@ export function foreignValueWarnings(document: ConfigDocument, routes: readonly 
     for (const warning of routeWarnings(route, paths, certificateHeaders))
       warnings.push(`routes[${positionOf(route, i)}].${warning}`)
   }
-  return warnings
+  return [...warnings, ...looseMatchWarnings(routes)]
+}
+
+function sectionWarning(
+  { ciphers, minVersion, sameSite, secure }: Record<string, unknown>,
+  setting: string,
+): string | undefined {
+  if (/^listeners\.\d+\.tls$/.test(setting) && typeof ciphers === 'string') {
+    if (minVersion === 'TLSv1.3' || !ciphers.split(':').every((name) => /^!?TLS_|^$/.test(name)))
+      return undefined
+    return '`ciphers` has only suites of TLS 1.3, which switches TLS 1.2 off; add some for it, such as `ECDHE+AESGCM`, or set `minVersion: TLSv1.3`'
+  }
+  return setting.includes('.cookieFlags.') && sameSite === 'none' && String(secure) !== 'true'
+    ? 'browsers reject a cookie with `sameSite: none` that is not secure; write `secure: true`'
+    : undefined
 }
 
 function textWarning(text: string, path: KeyPath): string | undefined {

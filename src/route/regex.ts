@@ -2,44 +2,78 @@
 import { createRequire } from 'node:module'
 import type { Matcher, RE2JS } from 're2js'
 import { limitError } from '../base/limits.ts'
+import { type Literals, requiredLiterals, searchFor } from './regex-literals.ts'
 
 const require = createRequire(import.meta.url)
 
-const INSTRUCTIONS_MAX = 500
+const INSTRUCTIONS_MAX = 4_000
 /**
  * Linear time can still be long: each character may take a step for each instruction, in each spelling of a path and
  * each line of a header. So an expression gets this many steps for one request.
  */
 const STEPS_MAX = 1_000_000
+/** The same for all expressions together. */
+const REQUEST_STEPS_MAX = 2 * STEPS_MAX
+/** Most searches for literals before an expression runs. */
+const SEARCHES_MAX = 3
+const PROGRAMS_MAX = 4_096
+
+interface Program {
+  readonly compiled: RE2JS
+  readonly literals: readonly Literals[]
+  readonly searches: readonly RegExp[]
+}
+
+/** Without it, each reload would stall the requests to compile all expressions again. */
+const programs = new Map<string, Program>()
 
 let requestNumber = 0
+let requestStepsLeft = REQUEST_STEPS_MAX
 
 /** Call it before the expressions are used for another request. */
 export function renewRegexSteps(): void {
   requestNumber++
+  requestStepsLeft = REQUEST_STEPS_MAX
+}
+
+function compile(source: string, ignoresCase: boolean): Program {
+  const { RE2JS: engine } = require('re2js') as { RE2JS: typeof RE2JS }
+  // An encoded line break must not hide the rest of a path from `.*`.
+  const compiled = engine.compile(
+    source,
+    engine.DOTALL | (ignoresCase ? engine.CASE_INSENSITIVE : 0),
+  )
+  const literals = requiredLiterals(source).slice(0, SEARCHES_MAX)
+  return { compiled, literals, searches: literals.map(searchFor) }
 }
 
 export class Regex {
   readonly compiled: RE2JS
+  readonly literals: Literals | undefined
+  readonly #searches: readonly RegExp[]
   #requestNumber = -1
   #stepsLeft = 0
 
   /** Throws if `source` is not valid. The first one loads the engine. */
   constructor(source: string, ignoresCase = false) {
-    const { RE2JS: engine } = require('re2js') as { RE2JS: typeof RE2JS }
-    // An encoded line break must not hide the rest of a path from `.*`.
-    this.compiled = engine.compile(
-      source,
-      engine.DOTALL | (ignoresCase ? engine.CASE_INSENSITIVE : 0),
-    )
+    const key = `${ignoresCase} ${source}`
+    const program = programs.get(key) ?? compile(source, ignoresCase)
+    if (programs.size >= PROGRAMS_MAX) programs.clear()
+    programs.set(key, program)
+    this.compiled = program.compiled
+    this.literals = program.literals[0]
+    this.#searches = program.searches
   }
 
   /** Returns the first match. Throws `ARIES_E_HEAD_TOO_LARGE` when the request has used up its steps. */
   find(text: string): Matcher | undefined {
+    for (const search of this.#searches) if (!search.test(text)) return undefined
     if (this.#requestNumber !== requestNumber) this.#stepsLeft = STEPS_MAX
     this.#requestNumber = requestNumber
-    this.#stepsLeft -= text.length * this.compiled.programSize()
-    if (this.#stepsLeft < 0) {
+    const steps = text.length * this.compiled.programSize()
+    this.#stepsLeft -= steps
+    requestStepsLeft -= steps
+    if (this.#stepsLeft < 0 || requestStepsLeft < 0) {
       throw limitError(
         'fixed.regexSteps',
         'ARIES_E_HEAD_TOO_LARGE',

@@ -15,6 +15,9 @@ export function listenWords(text: string): string {
 
 /** Explains why `text` is not a valid upstream. Does not quote passwords. */
 export function upstreamWords(text: string, kind: 'http' | 'tcp'): string {
+  const gateway = kind === 'http' && /^(fastcgi|fcgi|uwsgi|scgi|ajp):/i.exec(text)?.[1]
+  if (gateway)
+    return `uses ${gateway}, which Aries does not speak; let the application serve HTTP, or put a web server before it`
   const forms =
     kind === 'tcp'
       ? '`tcp://host:port` or `unix:/path`'

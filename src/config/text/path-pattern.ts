@@ -22,7 +22,10 @@ export const NO_PARTS: PathParts = {}
 const PLAIN = /^[\w.~/-]*/
 
 /** The path of a route: a `PathPattern`, which describes these members, or a `PathRegex`. */
-export type PathMatcher = Pick<PathPattern, keyof PathPattern>
+export type PathMatcher = Pick<PathPattern, keyof PathPattern> & {
+  /** Each path that matches contains one of these, in any case. */
+  readonly literals?: readonly string[] | undefined
+}
 
 export class PathPattern {
   /** The canonical text of each segment; undefined for a name. The last one is left out if it ends with `*`. */
@@ -157,9 +160,12 @@ const PLACES = /:([A-Za-z_]\w*)|\*(?=\?|$)|\$[1-9]/g
  * as another host.
  */
 export function fillTemplate(template: string, parts: PathParts, target: string): string {
-  const filled = template.replace(PLACES, (text, name?: string) =>
-    text === '*' ? (parts[REST] ?? '') : (parts[name ?? text] ?? text),
-  )
+  const filled = template.replace(PLACES, (text, name: string | undefined, offset: number) => {
+    const part = text === '*' ? (parts[REST] ?? '') : (parts[name ?? text] ?? text)
+    // These are plain characters in a path, but would change or end the value of a parameter.
+    const isValue = /^[^#?]*\?[^#]*=[^&#]*$/.test(template.slice(0, offset))
+    return isValue ? part.replace(/[+&;]/g, encodeURIComponent) : part
+  })
   const own = filled.startsWith('/') ? filled.replace(/^[/\\]+/, '/') : filled
   const at = target.indexOf('?')
   if (at < 0) return own

@@ -9,7 +9,7 @@ export function compilePath(path: string): PathMatcher {
 }
 
 export class PathRegex implements PathMatcher {
-  /** An index of routes offers it every path. */
+  /** An index of routes offers it every path that has one of its `literals`. */
   readonly segments = []
   readonly isOpen = true
   readonly only = undefined
@@ -27,6 +27,10 @@ export class PathRegex implements PathMatcher {
     this.groups = new Map([...numbered, ...Object.entries(this.#regex.compiled.namedGroups())])
   }
 
+  get literals(): readonly string[] | undefined {
+    return this.#regex.literals
+  }
+
   match(path: string): PathParts | undefined {
     return this.#match(this.#regex, path)
   }
@@ -40,8 +44,8 @@ export class PathRegex implements PathMatcher {
   }
 
   matchLoosely(path: string): PathParts | undefined {
-    this.#anyCase ??= new Regex(this.#regex.compiled.pattern(), true)
     const other = path.endsWith('/') ? path.slice(0, -1) || '/' : `${path}/`
+    this.#anyCase ??= new Regex(this.#regex.compiled.pattern(), true)
     return this.#match(this.#anyCase, path) ?? this.#match(this.#anyCase, other)
   }
 
@@ -78,7 +82,7 @@ const ENCODED = new RegExp(
 const decodedPaths = new Map<string, string>()
 const DECODED_PATHS_MAX = 64
 
-function decodePath(path: string): string {
+export function decodePath(path: string): string {
   if (!path.includes('%')) return path
   const text = decodedPaths.get(path) ?? path.replace(ENCODED, decode)
   if (decodedPaths.size >= DECODED_PATHS_MAX) decodedPaths.clear()

@@ -37,6 +37,8 @@ export function lineMistake(line: string): string | undefined {
 export function parseMistakes(doc: Document.Parsed, text: string): Mistake[] {
   const errors = [...doc.errors, ...doc.warnings].toSorted((a, b) => a.pos[0] - b.pos[0])
   const others = errors.filter(({ code }) => code !== 'DUPLICATE_KEY')
+  const fence = text.search(/^(?:```|~~~)/m)
+  if (others.length > 0 && fence >= 0) return [{ offset: fence, words: FENCE }]
   if (others.length > 0) return [explain(others, doc, text)]
   return errors.map(({ pos: [offset] }) => {
     const name = /^[\w.-]+/.exec(text.slice(offset, offset + 80))?.[0]

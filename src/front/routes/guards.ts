@@ -37,9 +37,9 @@ export class Guards<E extends Guarding> {
     this.#isNeeded = isNeeded
     this.#index = new RouteIndex(
       entries.map((entry) => {
-        const { segments, isOpen } = entry.pattern
+        const { segments, isOpen, literals } = entry.pattern
         const lower = segments.map((segment) => segment?.toLowerCase())
-        return { entry, pattern: { segments: lower, isOpen }, host: entry.host }
+        return { entry, pattern: { segments: lower, isOpen, literals }, host: entry.host }
       }),
     )
   }

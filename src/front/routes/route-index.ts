@@ -1,13 +1,18 @@
 /** Finds routes by host, then segment by segment, in a time that does not grow with their number. Pure. */
-import type { PathPattern } from '../../config/text/path-pattern.ts'
+import type { PathMatcher } from '../../config/text/path-pattern.ts'
+import { decodePath } from '../../config/text/path-regex.ts'
+import { searchFor } from '../../route/regex-literals.ts'
 import type { RequestHead } from '../../route/request.ts'
 import { bareHost } from '../../wire/http1/request-head.ts'
 
 export interface IndexedRoute {
-  readonly pattern: Pick<PathPattern, 'segments' | 'isOpen'>
+  readonly pattern: Pick<PathMatcher, 'segments' | 'isOpen' | 'literals'>
   /** As in the configuration; undefined: any host. */
   readonly host: string | undefined
 }
+
+/** So many regular expressions share one search for their literals. */
+const BATCH_SIZE = 32
 
 /** A node of the tree: the routes whose paths begin with the same segments. */
 class Step<E> {
@@ -16,6 +21,8 @@ class Step<E> {
   /** Routes whose path ends here, and routes that match any rest of the path. */
   readonly ends: E[] = []
   readonly rests: E[] = []
+  /** Regular expressions, none of which matches a path in which `search` finds nothing. */
+  batches: { readonly search: RegExp; readonly entries: readonly E[] }[] | undefined
 }
 
 export class RouteIndex<E extends IndexedRoute> {
@@ -28,7 +35,16 @@ export class RouteIndex<E extends IndexedRoute> {
 
   /** The lists that `candidates` returns keep the order of `entries`. */
   constructor(entries: readonly E[]) {
+    const searched = entries.filter(({ pattern }) => pattern.literals !== undefined)
+    for (const [step, all] of Map.groupBy(searched, ({ host }) => this.#stepOf(host))) {
+      const batches = Map.groupBy(all, (_, i) => Math.floor(i / BATCH_SIZE))
+      step.batches = Array.from(batches.values(), (batch) => ({
+        search: searchFor(batch.flatMap(({ pattern }) => pattern.literals!)),
+        entries: batch,
+      }))
+    }
     for (const entry of entries) {
+      if (entry.pattern.literals !== undefined) continue
       let step = this.#stepOf(entry.host)
       for (const segment of entry.pattern.segments) step = stepBelow(step, segment)
       const { isOpen } = entry.pattern
@@ -68,6 +84,10 @@ export class RouteIndex<E extends IndexedRoute> {
 
 /** `at`: start of the segment to look up in `step`. */
 function collect<E>(step: Step<E>, path: string, at: number, found: (readonly E[])[]): void {
+  if (step.batches !== undefined) {
+    const decoded = decodePath(path)
+    for (const { search, entries } of step.batches) if (search.test(decoded)) found.push(entries)
+  }
   if (step.rests.length > 0) found.push(step.rests)
   const { literals, named } = step
   if (literals === undefined && named === undefined) return

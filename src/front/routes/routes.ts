@@ -6,6 +6,7 @@
 import { createHash } from 'node:crypto'
 import { AriesError } from '../../base/errors.ts'
 import { KEY_BYTES_MAX, type WorkerId } from '../../base/identity.ts'
+import { protects } from '../../config/loose-matches.ts'
 import { moduleName } from '../../config/module-name.ts'
 import { isProjectFile } from '../../config/project.ts'
 import { nameOfRoute } from '../../config/routes.ts'
@@ -311,11 +312,6 @@ function takenBy({ pattern, protects }: Entry, { path, spelling }: Path): PathPa
 function folderOf(head: Path): Path {
   const path = `${head.path}/`
   return { path, spelling: spellingOf(path) }
-}
-
-function protects(route: Route): boolean {
-  if ('respond' in route && route.respond.status >= 400) return true
-  return accessRulesOf(route) !== undefined
 }
 
 /** The route refuses every request. */
