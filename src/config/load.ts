@@ -17,7 +17,7 @@ import { checkMap } from './map.ts'
 import { foreignPathHint } from './paths.ts'
 import { PROJECT_SETTING } from './project.ts'
 import { checkRoutes } from './route-checks.ts'
-import { nodeKeyOf } from './routes.ts'
+import { type ListenerTls, nodeKeyOf, tlsOf } from './routes.ts'
 import { DEV, STDOUT } from './running.ts'
 import { checkSchedules, schedulesByClass, schedulesIn } from './schedules.ts'
 import { resolveClasses } from './schema/classes.ts'
@@ -213,13 +213,17 @@ function checkCreatedPaths(document: ConfigDocument, config: ConfigFile): void {
 /** Makes the paths of certificates and Unix sockets absolute. */
 function withFiles(listener: Listener, folder: string): Listener {
   const path = unixPath('http' in listener ? listener.http : listener.tcp)
-  const name = path === undefined ? undefined : `${UNIX_PREFIX}${resolve(folder, path)}`
-  if (!('http' in listener)) return name === undefined ? listener : { ...listener, tcp: name }
-  const named = name === undefined ? listener : { ...listener, http: name }
-  return named.tls ? { ...named, tls: withTlsFiles(named.tls, folder) } : named
+  const tls = tlsOf(listener)
+  return Object.assign(
+    { ...listener },
+    path !== undefined && {
+      ['http' in listener ? 'http' : 'tcp']: `${UNIX_PREFIX}${resolve(folder, path)}`,
+    },
+    tls && { tls: withTlsFiles(tls, folder) },
+  )
 }
 
-function withTlsFiles(tls: TlsSettings, folder: string): TlsSettings {
+function withTlsFiles(tls: ListenerTls, folder: string): ListenerTls {
   const certificates = tls.certificates.map((files) => resolveFiles(files, folder))
   const { clientAuth } = tls
   const own = clientAuth && { ...clientAuth, ca: resolve(folder, clientAuth.ca) }
@@ -229,8 +233,6 @@ function withTlsFiles(tls: TlsSettings, folder: string): TlsSettings {
 function resolveFiles({ cert, key }: CertificateFiles, folder: string): CertificateFiles {
   return { cert: resolve(folder, cert), key: resolve(folder, key) }
 }
-
-type TlsSettings = NonNullable<Extract<Listener, { http: string }>['tls']>
 
 function resolveJobs(jobs: Config['jobs'], folder: string): Config['jobs'] {
   const folders = jobs.folders.map((each) => resolve(folder, each))

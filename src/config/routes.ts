@@ -1,5 +1,5 @@
 /** Helpers to read routes at runtime. `route-checks.ts` validates them. */
-import type { Config, Route } from './schema.ts'
+import type { Config, Listener, Route } from './schema.ts'
 
 /** Whether a route or listener needs nodes. If none does, a front works without them. */
 export function needsNodes({ routes, listeners }: Pick<Config, 'routes' | 'listeners'>): boolean {
@@ -14,8 +14,20 @@ export function worksWithoutNodes({
   return [...routes, ...listeners].some((each) => 'files' in each || 'upstreams' in each)
 }
 
+export type ListenerTls = NonNullable<Extract<Listener, { worker: string }>['tls']> & {
+  readonly redirectHttp?: boolean
+}
+
+export function tlsOf(listener: Listener): ListenerTls | undefined {
+  return 'tls' in listener ? listener.tls : undefined
+}
+
+export function addressOf(listener: Listener): string {
+  return 'http' in listener ? listener.http : listener.tcp
+}
+
 export function usesAcme({ listeners }: Pick<Config, 'listeners'>): boolean {
-  return listeners.some((listener) => 'http' in listener && listener.tls?.acme !== undefined)
+  return listeners.some((listener) => tlsOf(listener)?.acme !== undefined)
 }
 
 /** The key that names the task or worker of a route or listener. Undefined if it needs no node. */

@@ -64,6 +64,7 @@ export interface Values {
   readonly integer: (min: number, max?: number) => z.ZodInt
   readonly quantity: (unit: 'B' | 'ms' | 's', min: number, max?: number) => z.ZodInt
   readonly ms: z.ZodInt
+  readonly msOrNone: z.ZodInt
   readonly fraction: z.ZodNumber
   readonly text: z.ZodString
   readonly fieldName: z.ZodString

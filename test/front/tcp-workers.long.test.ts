@@ -1,6 +1,9 @@
+import { text } from 'node:stream/consumers'
+import { connect } from 'node:tls'
 import t, { type Test } from 'tap'
 import { Pour } from '../contract/front/pour.ts'
 import { dial } from '../helpers/raw-socket.ts'
+import { pairFiles } from '../helpers/tls.ts'
 import { until } from '../helpers/until.ts'
 import { startFront } from './start.ts'
 import { node, StubHost, StubMembership, serveData, testConfig } from './stubs.ts'
@@ -8,12 +11,12 @@ import { node, StubHost, StubMembership, serveData, testConfig } from './stubs.t
 const SID_OF = (host: StubHost): string => host.of('open')[0]!.sid
 
 /** A front with a TCP listener that leads to a worker on `host`. */
-async function setting(t: Test, front = {}, key = 'k') {
+async function setting(t: Test, front = {}, key = 'k', more = {}) {
   const host = await StubHost.open(t, 'n1')
   const data = await serveData(t, () => host.owner(1))
   const membership = new StubMembership([node('n1', { dataPort: data.port })])
   const config = testConfig({
-    listeners: [{ tcp: '127.0.0.1:0', worker: '/w/lines.ts', key }],
+    listeners: [{ tcp: '127.0.0.1:0', worker: '/w/lines.ts', key, ...more }],
     routes: [{ path: '/', task: '/w/hello.ts' }],
     front,
   })
@@ -96,4 +99,21 @@ t.test('resets refused, excess, idle and abandoned connections', async (t) => {
   await front.stop()
   await last.gone()
   t.ok(last.reset)
+})
+
+t.test('terminates TLS for a worker', async (t) => {
+  const { host, port } = await setting(t, {}, ':address', {
+    tls: { certificates: [pairFiles('shop')] },
+  })
+  const socket = connect({ host: '127.0.0.1', port, rejectUnauthorized: false })
+  socket.write('early')
+  await until('it is asked for', () => host.of('open').length === 1)
+  t.match(host.of('open'), [{ worker: 'lines/127.0.0.1' }])
+  const sid = SID_OF(host)
+  host.send({ type: 'accept', sid, protocol: '' })
+  await until('its bytes come', () => host.of('message').length === 1)
+  t.same(host.of('message')[0]!.data, Buffer.from('early'))
+  host.send({ type: 'message', sid, n: 1, data: Buffer.from('one') })
+  host.send({ type: 'message', sid, n: 2, data: Buffer.alloc(0) })
+  t.equal(await text(socket), 'one')
 })

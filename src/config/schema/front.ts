@@ -1,7 +1,7 @@
 /** Configuration of the fronts: limits and the access log. */
 import { z } from 'zod'
 import { isConnectPlace } from '../../base/address.ts'
-import { fraction, integer, ms, quantity, text, trustable } from './values.ts'
+import { fraction, integer, ms, msOrNone, quantity, text, trustable } from './values.ts'
 
 export const frontSchema = z
   .strictObject({
@@ -70,10 +70,10 @@ export const frontSchema = z
       .describe(
         'Maximum time in milliseconds between two chunks of a request body, or of a response body of known length.',
       ),
-    streamIdleTimeoutMs: ms
+    streamIdleTimeoutMs: msOrNone
       .default(3_600_000)
       .describe(
-        'Maximum time in milliseconds between two chunks of a response of unknown length, such as an event stream, a watch or a long poll.',
+        'Maximum time in milliseconds between two chunks of a response of unknown length, such as an event stream, a watch or a long poll. 0: no limit.',
       ),
     connectTimeoutMs: ms
       .optional()
@@ -85,19 +85,21 @@ export const frontSchema = z
       .describe(
         'Maximum time in milliseconds from sending the request to receiving the response head.',
       ),
-    requestTimeoutMs: ms
+    requestTimeoutMs: msOrNone
       .default(21_600_000)
       .describe(
-        'Maximum total time of a request in milliseconds, including both bodies. The default leaves time for large downloads. Does not apply to tunnels, or to the wait for authentication.',
+        'Maximum total time of a request in milliseconds, including both bodies. The default leaves time for large downloads. Does not apply to tunnels, or to the wait for authentication. 0: no limit.',
       ),
     ownerTimeoutMs: ms
       .default(10_000)
       .describe(
         'Maximum time in milliseconds that a request waits until its worker has an owner, or until a node can take its task. The default is far longer than a failover, and longer than a restart of a single node.',
       ),
-    tunnelIdleTimeoutMs: ms
+    tunnelIdleTimeoutMs: msOrNone
       .default(3_600_000)
-      .describe('Maximum time in milliseconds without data on an upgraded connection.'),
+      .describe(
+        'Maximum time in milliseconds without data on an upgraded connection. 0: no limit.',
+      ),
     shedLagMs: ms
       .default(500)
       .describe(

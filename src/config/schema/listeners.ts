@@ -27,7 +27,7 @@ const acmeSchema = z
         ),
       )
       .min(1)
-      .max(100)
+      .max(1_000)
       .describe('Host names. Each gets a certificate of its own.'),
     email: z
       .email('must be an email address, as in admin@shop.example')
@@ -98,43 +98,63 @@ function hasCipher(ciphers: string): boolean {
   }
 }
 
-const tlsSchema = z
-  .strictObject({
-    certificates: z
-      .array(z.strictObject(certificateFiles))
-      .max(1_000)
-      .default([])
-      .describe(
-        'Certificates, selected by the host name that the client requests (SNI); the first one is the default. Required without `acme`. Files that change are reloaded; open connections are not affected.',
-      ),
-    acme: acmeSchema.optional(),
-    clientAuth: clientAuthSchema.optional(),
-    minVersion: z.enum(['TLSv1.2', 'TLSv1.3']).default('TLSv1.2').describe('Minimum TLS version.'),
-    ciphers: text
-      .refine(
-        hasCipher,
-        'names no cipher that Node.js has; write names of `openssl ciphers`, with `:` between them',
-      )
-      // Node takes these names for those of TLS 1.3, and then every handshake fails.
-      .refine(
-        (ciphers) => !ciphers.includes('_WITH_'),
-        'has an IANA name; write that of OpenSSL, such as `ECDHE-RSA-AES128-GCM-SHA256`; `openssl ciphers -stdname` lists both',
-      )
-      .optional()
-      .describe(
-        'Cipher list in the format of OpenSSL. Names that begin with `TLS_` choose those of TLS 1.3. Absent: those of Node.js.',
-      ),
-    redirectHttp: z
-      .boolean()
-      .default(false)
-      .describe(
-        'Redirects requests that come to this port without TLS to the same URL with `https`. Default: they get 400.',
-      ),
-  })
-  .refine(({ certificates, acme }) => certificates.length > 0 || acme !== undefined, {
-    error: 'needs `certificates` or `acme`',
-  })
+const tlsSettings = z.strictObject({
+  certificates: z
+    .array(z.strictObject(certificateFiles))
+    .max(20_000)
+    .default([])
+    .describe(
+      'Certificates, selected by the host name that the client requests (SNI); the first one is the default. Required without `acme`. Files that change are reloaded; open connections are not affected.',
+    ),
+  acme: acmeSchema.optional(),
+  clientAuth: clientAuthSchema.optional(),
+  minVersion: z.enum(['TLSv1.2', 'TLSv1.3']).default('TLSv1.2').describe('Minimum TLS version.'),
+  ciphers: text
+    .refine(
+      hasCipher,
+      'names no cipher that Node.js has; write names of `openssl ciphers`, with `:` between them',
+    )
+    // Node takes these names for those of TLS 1.3, and then every handshake fails.
+    .refine(
+      (ciphers) => !ciphers.includes('_WITH_'),
+      'has an IANA name; write that of OpenSSL, such as `ECDHE-RSA-AES128-GCM-SHA256`; `openssl ciphers -stdname` lists both',
+    )
+    .optional()
+    .describe(
+      'Cipher list in the format of OpenSSL. Names that begin with `TLS_` choose those of TLS 1.3. Absent: those of Node.js.',
+    ),
+  redirectHttp: z
+    .boolean()
+    .default(false)
+    .describe(
+      'Redirects requests that come to this port without TLS to the same URL with `https`. Default: they get 400.',
+    ),
+})
+
+const hasCertificate = (tls: { certificates: unknown[]; acme?: unknown }): boolean =>
+  tls.certificates.length > 0 || tls.acme !== undefined
+const NO_CERTIFICATE = 'needs `certificates` or `acme`'
+
+const tlsSchema = tlsSettings
+  .refine(hasCertificate, NO_CERTIFICATE)
   .describe('Enables TLS: the listener accepts HTTPS and WSS. Absent: no encryption.')
+
+const tcpTls = tlsSettings
+  .omit({ redirectHttp: true })
+  .extend({
+    clientAuth: clientAuthSchema
+      .pick({ ca: true })
+      .extend({
+        verify: clientAuthSchema.shape.verify.describe(
+          '`required`: clients without a valid certificate are reset. `optional`: they are served.',
+        ),
+      })
+      .describe(clientAuthSchema.description!)
+      .optional(),
+  })
+  .refine(hasCertificate, NO_CERTIFICATE)
+  .describe('Terminates TLS: the target gets the decrypted bytes. Absent: they pass unchanged.')
+  .optional()
 
 /** Options of every listener. */
 const base = {
@@ -204,6 +224,7 @@ export const listenerSchema = z.union([
     .strictObject({
       tcp,
       ...tcpBackendKeys,
+      tls: tcpTls,
       ...tcpBase,
     })
     .describe('Forwards each TCP connection to one of its upstreams.'),
@@ -280,10 +301,11 @@ export const listenerSchema = z.union([
         .describe(
           'Key of the worker. `:address` stands for the client address and `:port` for the port of the listener.',
         ),
+      tls: tcpTls,
       ...tcpBase,
     })
     .describe('Forwards each connection to a worker, on whichever node it runs.'),
   z
-    .strictObject({ tcp, backend: backendName, ...tcpBase })
+    .strictObject({ tcp, backend: backendName, tls: tcpTls, ...tcpBase })
     .describe('Forwards each TCP connection to a named group of servers.'),
 ])

@@ -47,6 +47,8 @@ export function quantity(unit: Unit, min: number, max?: number) {
 export const stateBytes = quantity('B', 1_024, 268_435_456)
 
 export const ms = quantity('ms', 1, 86_400_000)
+/** 0: no limit. */
+export const msOrNone = quantity('ms', 0, 86_400_000)
 export const host = z
   .string()
   .min(1)

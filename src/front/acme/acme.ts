@@ -3,6 +3,7 @@ import { setTimeout } from 'node:timers/promises'
 import { type Certificate, dateOf } from '../../base/certificate.ts'
 import type { Logger } from '../../base/log.ts'
 import { sleep, type TimerHandle, type World } from '../../base/world.ts'
+import { tlsOf } from '../../config/routes.ts'
 import type { Config, Listener } from '../../config/schema.ts'
 import type { Membership } from '../../gossip/types.ts'
 import { digestOf } from '../../wire/front-notes.ts'
@@ -69,6 +70,10 @@ const PROPAGATION_MS = 2 * READ_MS
 /** Pause before an authority that did not answer is asked again. */
 const RENEWAL_RETRY_MS = 3_600_000
 
+/** Let's Encrypt allows an account 300 orders at once, and then one each 36 s. All fronts share the account. */
+const ORDERS_AT_ONCE = 250
+const ORDER_INTERVAL_MS = 36_000
+
 class NoteChangedError extends Error {}
 
 /**
@@ -87,6 +92,8 @@ export class Acme {
   #ordering: Domain | undefined
   /** Resolves when this front answers the latest challenges. */
   #answering: Promise<void> | undefined
+  /** Wall clock: from then on, `ORDERS_AT_ONCE` are possible again. */
+  #refilledMs = 0
   /** Why the notes could not be read. */
   #fault: string | undefined
   #reading: Promise<boolean> | undefined
@@ -115,7 +122,7 @@ export class Acme {
     const { listeners } = config
     const domains = new Map<string, Domain>()
     for (const listener of listeners) {
-      const terms = 'http' in listener ? listener.tls?.acme : undefined
+      const terms = tlsOf(listener)?.acme
       for (const name of terms?.domains ?? []) {
         if (domains.has(name)) continue
         const { directory, email, externalAccount } = terms!
@@ -279,6 +286,7 @@ export class Acme {
   #orderNext(): void {
     if (this.#ordering !== undefined) return
     const moment = { nowMs: this.#deps.world.clock.wallMs(), startedMs: this.#startedMs }
+    if (this.#refilledMs - moment.nowMs > ORDERS_AT_ONCE * ORDER_INTERVAL_MS) return
     const due = [...this.#domains.values()].find(({ note, issued, directory, renewal }) => {
       const renewalMs = renewal?.cert === issued?.cert ? renewal?.atMs : undefined
       return (
@@ -287,6 +295,9 @@ export class Acme {
     })
     if (due === undefined) return
     this.#ordering = due
+    const fronts = this.#deps.membership.members().filter(({ role }) => role === 'front').length
+    this.#refilledMs =
+      Math.max(this.#refilledMs, moment.nowMs) + ORDER_INTERVAL_MS * Math.max(1, fronts)
     void this.#order(due).finally(() => {
       this.#ordering = undefined
     })

@@ -11,6 +11,7 @@ import {
   changedNotes,
   changeNote,
   type KnownNotes,
+  NOTES_MAX,
   type NoteChange,
 } from '../../wire/front-notes.ts'
 import type { Peers } from '../../wire/peers.ts'
@@ -47,6 +48,14 @@ export class FrontNotes {
   }
 
   async changed(known: KnownNotes): Promise<ChangedNotes> {
+    const all = Object.entries(known)
+    const changed = {}
+    do Object.assign(changed, await this.#changed(Object.fromEntries(all.splice(0, NOTES_MAX))))
+    while (all.length > 0)
+    return changed
+  }
+
+  async #changed(known: KnownNotes): Promise<ChangedNotes> {
     const nodes = this.#nodes()
     if (nodes === undefined) return changedNotes(await this.#store(), known)
     return (await this.#callNodes(nodes, 'frontnotes', { known })).changed

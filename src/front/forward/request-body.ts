@@ -95,7 +95,8 @@ export class RequestBody {
 
   /** Calls `begin` when the body is complete or enough of it is buffered, or else `late` after `ms`. */
   #wait(begin: () => void, ms: number, late = () => this.#endWait?.()): void {
-    this.#waitTimer = setTimeout(late, ms)
+    // A longer timer would fire at once.
+    this.#waitTimer = setTimeout(late, Math.min(ms, 2 ** 31 - 1))
     this.#endWait = () => {
       this.#stopWaiting()
       begin()

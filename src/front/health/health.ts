@@ -12,13 +12,13 @@ import type { TimerHandle, World } from '../../base/world.ts'
 import { checkTlsKey } from '../../config/backends.ts'
 import { peerOf, proxyHeader } from '../../net/proxy-protocol.ts'
 import { isAsked, serverId, type UpstreamAddress } from '../upstreams/addresses.ts'
+import { type HealthSettings, isHttp2, settingsOf } from '../upstreams/check-settings.ts'
 import {
   connectClear,
   type First,
   TlsConnector,
   type UpstreamTls,
 } from '../upstreams/upstream-tls.ts'
-import { type HealthSettings, isHttp2, settingsOf } from './check-settings.ts'
 import { HEALTH_HEADERS, HEALTH_PATH, healthFault, healthQuestion } from './grpc-health.ts'
 import { http1Fault, responseFault } from './http-check.ts'
 import { tcpFault } from './tcp-check.ts'

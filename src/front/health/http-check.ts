@@ -2,7 +2,7 @@
 import type { Socket } from 'node:net'
 import type { Readable } from 'node:stream'
 import { afterRunning } from '../../net/time.ts'
-import type { HealthSettings } from './check-settings.ts'
+import type { HealthSettings } from '../upstreams/check-settings.ts'
 
 /** Statuses that count as healthy if the configuration names none. */
 const EXPECTED = ['100-499']

@@ -22,12 +22,12 @@ import {
   serversOf,
   type UpstreamAddress,
 } from '../upstreams/addresses.ts'
+import { needsFirstCheck } from '../upstreams/check-settings.ts'
 import { type FormerNames, formerId, formerNames } from '../upstreams/former-names.ts'
 import { type Ejection, Outliers } from '../upstreams/outliers.ts'
 import { type Dns, systemDns, UpstreamNames } from '../upstreams/upstream-names.ts'
 import type { UpstreamTls } from '../upstreams/upstream-tls.ts'
 import { BackendUses } from './backend-uses.ts'
-import { needsFirstCheck } from './check-settings.ts'
 import { HealthChecks } from './health.ts'
 
 /** One server of an upstream. Most upstreams have one. */

@@ -14,16 +14,23 @@ import { AriesError } from '../../base/errors.ts'
 import { fileFingerprint } from '../../base/files.ts'
 import type { Logger } from '../../base/log.ts'
 import { upstreamTlsOf } from '../../config/backends.ts'
+import { addressOf, tlsOf } from '../../config/routes.ts'
 import type { Listener, Route } from '../../config/schema.ts'
 import type { UpstreamTls } from '../upstreams/upstream-tls.ts'
 import type { ClientAuth } from './client-auth.ts'
+
+/** The part of a certificate that the shards need. */
+export interface Served extends Pick<Certificate, 'cert' | 'key' | 'names'> {
+  /** Unique in this process. A main thread of release 0.5.0 sends none. */
+  readonly id?: number
+}
 
 export interface TlsTerms {
   /**
    * The first one is for clients that name no host, or an unknown one. Empty while the first one is
    * being obtained: handshakes fail.
    */
-  readonly certificates: readonly Pick<Certificate, 'cert' | 'key' | 'names'>[]
+  readonly certificates: readonly Served[]
   readonly minVersion: 'TLSv1.2' | 'TLSv1.3'
   readonly ciphers?: string | undefined
   /** Requests without TLS are redirected to https. */
@@ -45,6 +52,10 @@ const NOBODY: CertificateUsers = { listeners: [], routes: [] }
 
 /** Interval of checks for replaced certificate files. */
 const CHECK_MS = 2_000
+/** Added for each file, so that watching thousands takes only a small part of a core. */
+const CHECK_MS_PER_FILE = 0.5
+/** Files that are read at a time. More would hold up the other users of the thread pool, and use up file descriptors. */
+const BATCH_SIZE = 32
 /** Refused certificates are checked again after this time: they, or the ones in use, may have changed validity. */
 const RECHECK_MS = 60_000
 const TICKET_KEYS_BYTES = 48
@@ -99,7 +110,9 @@ export class Certificates {
   #users = NOBODY
   #warnAgainMs = 0
   #recheckMs = 0
-  #fingerprints = ''
+  #fingerprints: Fingerprints = new Map()
+  /** The fingerprints of the files from which a certificate was read. */
+  readonly #sources = new WeakMap<Certificate, string>()
   #isWatching = false
   #timer: NodeJS.Timeout | undefined
   #ticketTimer: NodeJS.Timeout | undefined
@@ -114,13 +127,13 @@ export class Certificates {
   get terms(): ReadonlyMap<string, TlsTerms> {
     const terms = new Map<string, TlsTerms>()
     for (const listener of this.#users.listeners) {
-      const own = 'http' in listener && this.#terms.get(listener.http)
+      const own = this.#terms.get(addressOf(listener))
       if (!own) continue
       // Certificates from files come first.
-      const domains = listener.tls?.acme?.domains ?? []
+      const domains = tlsOf(listener)?.acme?.domains ?? []
       const issued = domains.flatMap((domain) => this.#issued.get(domain) ?? [])
       const certificates = [...own.certificates, ...issued.map(served)]
-      terms.set(listener.http, { ...own, certificates, ticketKeys: this.#ticketKeys })
+      terms.set(addressOf(listener), { ...own, certificates, ticketKeys: this.#ticketKeys })
     }
     return terms
   }
@@ -175,7 +188,7 @@ export class Certificates {
    */
   async load(users: CertificateUsers): Promise<void> {
     const fingerprints = await fingerprintsOf(users)
-    this.#apply(await this.#read(users))
+    this.#apply(await this.#read(users, fingerprints))
     this.#users = users
     this.#fingerprints = fingerprints
     this.#checkLater()
@@ -199,18 +212,21 @@ export class Certificates {
 
   #checkLater(): void {
     clearTimeout(this.#timer)
-    if (!this.#isWatching || this.#fingerprints === '') return
-    this.#timer = setTimeout(() => void this.#check(), CHECK_MS).unref()
+    if (!this.#isWatching || this.#fingerprints.size === 0) return
+    this.#timer = setTimeout(
+      () => void this.#check(),
+      CHECK_MS + CHECK_MS_PER_FILE * this.#fingerprints.size,
+    ).unref()
   }
 
   async #check(): Promise<void> {
     const users = this.#users
     const fingerprints = await fingerprintsOf(users)
     const isLate = this.held.some(({ refused }) => refused) && Date.now() >= this.#recheckMs
-    if ((fingerprints !== this.#fingerprints || isLate) && users === this.#users) {
+    if ((!isDeepStrictEqual(fingerprints, this.#fingerprints) || isLate) && users === this.#users) {
       this.#fingerprints = fingerprints
       try {
-        const read = await this.#read(users)
+        const read = await this.#read(users, fingerprints)
         if (users !== this.#users) return
         if (this.#apply(read)) {
           this.#deps.log.info('certificates were replaced')
@@ -225,11 +241,17 @@ export class Certificates {
     if (users === this.#users) this.#checkLater()
   }
 
-  async #read(users: CertificateUsers): Promise<Read> {
+  async #read(users: CertificateUsers, fingerprints: Fingerprints): Promise<Read> {
     const chosen = new Map<string, Promise<HeldCertificate>>()
     const load = async (files: CertificateFiles, isServer: boolean): Promise<Certificate> => {
       const name = nameOf(files)
-      const choice = chosen.get(name) ?? this.#choose(files, isServer)
+      const choice =
+        chosen.get(name) ??
+        this.#choose(
+          files,
+          isServer,
+          `${fingerprints.get(files.cert)} ${fingerprints.get(files.key)}`,
+        )
       chosen.set(name, choice)
       return (await choice).certificate
     }
@@ -239,13 +261,20 @@ export class Certificates {
   }
 
   /** Reads the files. Keeps the certificate in use if the new one is worse. */
-  async #choose(files: CertificateFiles, isServer: boolean): Promise<HeldCertificate> {
+  async #choose(
+    files: CertificateFiles,
+    isServer: boolean,
+    source: string,
+  ): Promise<HeldCertificate> {
     const held = this.#held.get(nameOf(files))
     const before = held?.certificate
     const nowMs = Date.now()
     const isUnfit = (it: Certificate): boolean => validityProblem(it, isServer, nowMs) !== undefined
+    if (before && this.#sources.get(before) === source)
+      return { files, certificate: before, refused: undefined }
     try {
-      const certificate = await readCertificate(files)
+      const read = await readCertificate(files)
+      const certificate = before && isDeepStrictEqual(read, before) ? before : read
       // A starting front accepts an unfit certificate, because it has no better one. A running front refuses it,
       // unless the one in use is unfit too.
       const isNeeded = before ? isUnfit(before) : this.#users === NOBODY
@@ -253,6 +282,7 @@ export class Certificates {
         validityProblem(certificate, isServer, nowMs) ??
         (before && isServer ? replacementProblem(before, certificate) : undefined)
       if (fault !== undefined && !isNeeded) throw unfit(files, fault)
+      this.#sources.set(certificate, source)
       return { files, certificate, refused: undefined }
     } catch (thrown) {
       if (before === undefined) throw thrown
@@ -324,10 +354,11 @@ async function readAll(
 async function readListeners(listeners: readonly Listener[], read: Load): Promise<Read['terms']> {
   const terms: Read['terms'] = new Map()
   for (const listener of listeners) {
-    if (!('http' in listener) || !listener.tls) continue
-    const { certificates, minVersion, ciphers, redirectHttp, clientAuth } = listener.tls
-    const loaded = await Promise.all(certificates.map((files) => read(files, true)))
-    terms.set(listener.http, {
+    const tls = tlsOf(listener)
+    if (tls === undefined) continue
+    const { certificates, minVersion, ciphers, redirectHttp = false, clientAuth } = tls
+    const loaded = await inBatches(certificates, (files) => read(files, true))
+    terms.set(addressOf(listener), {
       certificates: loaded.map(served),
       minVersion,
       ciphers,
@@ -342,9 +373,21 @@ export function newTicketKeys(): Uint8Array {
   return new Uint8Array(randomBytes(TICKET_KEYS_BYTES))
 }
 
-/** The part of a certificate that the shards need. */
-function served({ cert, key, names }: Certificate): TlsTerms['certificates'][number] {
-  return { cert, key, names }
+const servedParts = new WeakMap<Certificate, Served>()
+let lastId = 0
+
+function served(certificate: Certificate): Served {
+  const { cert, key, names } = certificate
+  const part = servedParts.get(certificate) ?? { id: ++lastId, cert, key, names }
+  servedParts.set(certificate, part)
+  return part
+}
+
+async function inBatches<T, R>(all: readonly T[], map: (one: T) => Promise<R>): Promise<R[]> {
+  const results: R[] = []
+  for (let i = 0; i < all.length; i += BATCH_SIZE)
+    results.push(...(await Promise.all(all.slice(i, i + BATCH_SIZE).map(map))))
+  return results
 }
 
 async function readUpstreams(
@@ -377,9 +420,11 @@ function endOf({ file, certificate: it }: InUse, nowMs: number): [string] | unde
   return [`the certificate ${file} of ${it.subject} expires on ${dateOf(it.untilMs)}`]
 }
 
-/** A fingerprint that changes when a file is written or replaced. Empty if there are no files. */
-async function fingerprintsOf({ listeners, routes }: CertificateUsers): Promise<string> {
-  const terms = listeners.flatMap((listener) => ('http' in listener && listener.tls) || [])
+/** By file. One changes when its file is written or replaced. */
+type Fingerprints = ReadonlyMap<string, string>
+
+async function fingerprintsOf({ listeners, routes }: CertificateUsers): Promise<Fingerprints> {
+  const terms = listeners.flatMap((listener) => tlsOf(listener) ?? [])
   const pairs = terms.flatMap(({ certificates }) => certificates)
   const upstreams = [...upstreamTlsOf({ listeners, routes }).values()]
   const files = [
@@ -387,6 +432,8 @@ async function fingerprintsOf({ listeners, routes }: CertificateUsers): Promise<
     ...terms.map(({ clientAuth }) => clientAuth?.ca),
     ...upstreams.flatMap(({ ca, cert, key }) => [ca, cert, key]),
   ]
-  const fingerprints = files.filter((file) => file !== undefined).map(fileFingerprint)
-  return (await Promise.all(fingerprints)).join('\n')
+  const distinct = [...new Set(files)].filter((file) => file !== undefined)
+  return new Map(
+    await inBatches(distinct, async (file) => [file, await fileFingerprint(file)] as const),
+  )
 }

@@ -19,7 +19,10 @@ export interface ClientAuth {
 
 /** The names of the request headers that describe a client's certificate. */
 export function identityHeaders(terms: ClientAuth | undefined): string[] {
-  return [terms?.subjectHeader, terms?.certificateHeader, terms?.chainHeader].filter(
+  // A target that reads one header of RFC 9440 trusts the other, too (section 2.4).
+  const standard =
+    (terms?.certificateHeader ?? terms?.chainHeader) ? ['Client-Cert', 'Client-Cert-Chain'] : []
+  return [...standard, terms?.subjectHeader, terms?.certificateHeader, terms?.chainHeader].filter(
     (name) => name !== undefined,
   )
 }
@@ -31,6 +34,12 @@ const identities = new WeakMap<Connection, ClientIdentity>()
 
 export function identityOf(socket: Connection): ClientIdentity | undefined {
   return identities.get(socket)
+}
+
+/** Why a raw TCP client must not be served. Its session may have been resumed just as its certificate expired. */
+export function certificateFaultOf(socket: Connection): string | undefined {
+  const { fault, untilMs = Number.POSITIVE_INFINITY } = identities.get(socket) ?? {}
+  return fault ?? (Date.now() < untilMs ? undefined : 'the certificate of the client has expired')
 }
 
 /**
@@ -57,7 +66,7 @@ export class ClientChecks {
     const nowMs = Date.now()
     this.#acceptedMs.set(raw, nowMs)
     if (this.#checked.size >= CHECKED_MAX) this.#checked.clear()
-    else if (nowMs < this.#ticketsUntilMs && this.#terms.chainHeader === undefined) return false
+    else if (nowMs < this.#ticketsUntilMs) return false
     this.#ticketsUntilMs = Number.POSITIVE_INFINITY
     return true
   }

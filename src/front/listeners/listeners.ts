@@ -210,17 +210,20 @@ export class Listeners {
       if (admission.isOver) client.destroy()
       else if (!closeIfNameless(client)) onClient(client, entrance.address, admission)
     }
-    const tls = new TlsTerminator({
-      log,
-      stats,
-      handshakeTimeoutMs,
-      movableHandshake: (socket) => this.watcher?.movableHandshake(socket),
-      onClient: (socket) => {
-        this.watcher?.replaced(belowTls(socket), socket)
-        if (socket instanceof TLSSocket) transport.readFor(socket)
-        admit(socket)
+    const tls = new TlsTerminator(
+      {
+        log,
+        stats,
+        handshakeTimeoutMs,
+        movableHandshake: (socket) => this.watcher?.movableHandshake(socket),
+        onClient: (socket) => {
+          this.watcher?.replaced(belowTls(socket), socket)
+          if (socket instanceof TLSSocket) transport.readFor(socket)
+          admit(socket)
+        },
       },
-    })
+      protocolOf(address) === 'http',
+    )
     tls.setChallenges(this.#challenges)
     const intake = new Intake({
       log,
@@ -282,8 +285,12 @@ function remove(open: Open): Promise<void> {
 /** Whether a host name that clients may have asked for has lost its certificate. */
 function hasRemovedCertificate(before: TlsTerms | undefined, now: TlsTerms | undefined): boolean {
   if (before === undefined) return false
-  const names = new Set(now?.certificates.flatMap((each) => each.names))
-  return before.certificates.some((each) => each.names.some((name) => !names.has(name)))
+  const kept = new Set(now?.certificates)
+  const lost = new Set(
+    before.certificates.filter((each) => !kept.has(each)).flatMap(({ names }) => names),
+  )
+  for (const { names } of lost.size > 0 ? kept : []) for (const name of names) lost.delete(name)
+  return lost.size > 0
 }
 
 /** Identifies a listener in its shard. */

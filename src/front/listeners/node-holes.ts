@@ -1,3 +1,4 @@
+import { tlsOf } from '../../config/routes.ts'
 import type { Config } from '../../config/schema.ts'
 
 /**
@@ -13,7 +14,8 @@ export function nodeWarnings(
 ): string[] {
   const fixed = FIXED[Number.parseInt(version, 10)]
   if (fixed === undefined || version.localeCompare(fixed, 'en', { numeric: true }) >= 0) return []
-  if (!listeners.some((each) => 'http' in each && (each.tls !== undefined || each.http2))) return []
+  if (!listeners.some((each) => tlsOf(each) !== undefined || ('http' in each && each.http2)))
+    return []
   return [
     `Node ${version} has published vulnerabilities in TLS and HTTP/2; serve the public with Node ${FIXED[26]} or newer, or with ${FIXED[24]} or a newer Node 24 (see SECURITY.md)`,
   ]

@@ -1,9 +1,8 @@
-import { createPrivateKey, getFips } from 'node:crypto'
+import { constants, getFips } from 'node:crypto'
 import type { Socket } from 'node:net'
 import {
   createSecureContext,
   createServer,
-  DEFAULT_CIPHERS,
   type SecureContext,
   type SecureContextOptions,
   type Server,
@@ -17,7 +16,8 @@ import type { Connection } from '../../net/connection.ts'
 import { HeadFinder } from '../../wire/http1/request-head.ts'
 import { CHALLENGE_PROTOCOL, type Challenge } from '../acme/challenge.ts'
 import type { ShardStats } from '../metrics/metrics.ts'
-import { newTicketKeys, type TlsTerms } from './certificates.ts'
+import { CertificateNames, optionsOf } from './certificate-names.ts'
+import { newTicketKeys, type Served, type TlsTerms } from './certificates.ts'
 import { ClientChecks } from './client-auth.ts'
 import { CLIENT_HELLO_BYTES_MAX, type ClientHello, parseClientHello } from './client-hello.ts'
 import { readFirst } from './first-bytes.ts'
@@ -28,6 +28,10 @@ import { redirectPlain, refusePlain } from './plain-http.ts'
 const UNLIMITED_MS = 2 ** 31 - 1
 /** Most concurrent handshakes. Further connections are closed. */
 const HANDSHAKES_MAX = 2_000
+/** Contexts take about a millisecond and 30 kB each, so they are made on demand, and the latest are kept. */
+const CONTEXTS_MAX = 2_000
+/** So many new certificates get theirs at once, so that a reload fails if OpenSSL refuses one. */
+const EAGER_CONTEXTS_MAX = 16
 /** Protocols inside TLS, the preferred one first. */
 const PROTOCOLS = ['h2', 'http/1.1', 'http/1.0']
 
@@ -73,10 +77,13 @@ export class TlsTerminator {
   #clientChecks: ClientChecks | undefined
   /** By domain. */
   #challenges: ReadonlyMap<string, SecureContext> = new Map()
-  /** By name or wildcard. */
-  #contexts = new Map<string, NameContext>()
-  /** Some names have a server of their own. It is chosen after the ClientHello was read. */
-  #hasServers = false
+  #names = new CertificateNames([])
+  /** By `idOf` their certificates; the least recently used comes first. */
+  readonly #contexts = new Map<string, NameContext>()
+  /** What all contexts have in common. */
+  #options: Omit<SecureContextOptions, 'cert' | 'key'> = {}
+  #defaultsId = ''
+  readonly #isHttp: boolean
   /** The raw connection of each running handshake → the function that ends its time limit. */
   readonly #handshakes = new Map<Socket | undefined, () => void>()
   #defaults: NameContext | undefined
@@ -85,7 +92,8 @@ export class TlsTerminator {
   #http2 = true
   #whenSettled: (() => void)[] = []
 
-  constructor(deps: TlsDeps) {
+  constructor(deps: TlsDeps, isHttp = true) {
+    this.#isHttp = isHttp
     this.#deps = deps
     this.#server = this.#createServer()
   }
@@ -94,7 +102,9 @@ export class TlsTerminator {
     const server = createServer({
       ...context,
       // A client that supports none of them gets an alert (RFC 7301 §3.2).
-      ALPNCallback: ({ protocols }) => this.#protocolFor(protocols),
+      ...(this.#isHttp && {
+        ALPNCallback: ({ protocols }: { protocols: string[] }) => this.#protocolFor(protocols),
+      }),
       handshakeTimeout: UNLIMITED_MS,
       // Requests of clients without a valid certificate are answered with the reason.
       rejectUnauthorized: false,
@@ -137,9 +147,8 @@ export class TlsTerminator {
     this.#http2 = http2
     // Called at each reload, even if nothing has changed here.
     if (isDeepStrictEqual(terms, this.#terms)) return
+    const known = new Set(this.#terms?.certificates)
     this.#terms = terms
-    this.#contexts = new Map()
-    this.#hasServers = false
     const { minVersion, ciphers, certificates, clientAuth } = terms
     this.#clientChecks ??= clientAuth && new ClientChecks(clientAuth)
     // Only the shard that has checked a client's certificate can tell whether its session is still valid.
@@ -150,21 +159,33 @@ export class TlsTerminator {
       ticketKeys,
       ...(ciphers && { ciphers }),
       ...(clientAuth && { ca: clientAuth.ca }),
+      // A resumed session has no chain.
+      ...(clientAuth?.chainHeader && { secureOptions: constants.SSL_OP_NO_TICKET }),
     }
     askForCertificates(this.#server, clientAuth !== undefined)
-    const byName = certificatesByName(certificates)
-    const [first] = certificates
-    const defaults = byName.get(first?.names[0] ?? '') ?? certificates.slice(0, 1)
+    if (!isDeepStrictEqual(rest, this.#options)) this.#contexts.clear()
+    this.#options = rest
+    this.#names = new CertificateNames(certificates)
+    const firstName = certificates[0]?.names[0]
+    const defaults = firstName === undefined ? certificates.slice(0, 1) : this.#names.of(firstName)
     const options = { ...optionsOf(defaults), ...rest }
     this.#server.setSecureContext(options)
     this.#defaults = { context: undefined, server: this.#server, options }
-    const contexts = new Map([[idOf(defaults), this.#defaults]])
-    for (const [name, served] of byName) {
-      const context =
-        contexts.get(idOf(served)) ?? this.#createContext({ ...optionsOf(served), ...rest })
-      contexts.set(idOf(served), context)
-      this.#contexts.set(name, context)
-    }
+    this.#defaultsId = idOf(defaults)
+    const added = certificates.filter((each) => !known.has(each))
+    for (const each of added.slice(0, EAGER_CONTEXTS_MAX)) this.#contextOf([each])
+  }
+
+  #contextOf(served: readonly Served[]): NameContext {
+    const id = idOf(served)
+    if (id === this.#defaultsId) return this.#defaults!
+    const contexts = this.#contexts
+    const context =
+      contexts.get(id) ?? this.#createContext({ ...optionsOf(served), ...this.#options })
+    contexts.delete(id)
+    contexts.set(id, context)
+    if (contexts.size > CONTEXTS_MAX) contexts.delete(contexts.keys().next().value!)
+    return context
   }
 
   /**
@@ -175,7 +196,6 @@ export class TlsTerminator {
     if (options.cert.length === 1) {
       return { context: createSecureContext(options), server: this.#server, options }
     }
-    this.#hasServers = true
     const server = this.#createServer(options)
     askForCertificates(server, this.#terms?.clientAuth !== undefined)
     return { context: undefined, server, options }
@@ -203,8 +223,10 @@ export class TlsTerminator {
     socket.unref()
     // Inherited by the encrypted socket. A client that half-closes during the handshake has disconnected.
     socket.allowHalfOpen = false
-    const movable = this.#clientChecks ? undefined : this.#deps.movableHandshake(socket)
-    const needsNoHello = this.#challenges.size === 0 && !this.#hasServers && movable === undefined
+    const movable =
+      this.#clientChecks || !this.#isHttp ? undefined : this.#deps.movableHandshake(socket)
+    const needsNoHello =
+      this.#challenges.size === 0 && !this.#names.hasChoices && movable === undefined
     if (needsNoHello && this.#terms?.redirectHttp !== true) this.#server.emit('connection', socket)
     else this.#acceptRead(socket, movable)
   }
@@ -212,6 +234,7 @@ export class TlsTerminator {
   /** Clients that come with an earlier ticket get a full handshake. */
   #endSessions(): void {
     const keys = Buffer.from(newTicketKeys())
+    this.#options = { ...this.#options, ticketKeys: keys }
     const others = Array.from(this.#contexts.values(), ({ server }) => server)
     for (const server of new Set([this.#server, ...others])) server.setTicketKeys(keys)
   }
@@ -293,7 +316,16 @@ export class TlsTerminator {
   /** Undefined: the default certificates of the listener. */
   #contextFor(name: string): NameContext | undefined {
     const lower = name.toLowerCase().replace(/\.$/, '')
-    return this.#contexts.get(lower) ?? this.#contexts.get(wildcardOf(lower))
+    try {
+      const served = this.#names.of(lower)
+      return served.length === 0 ? undefined : this.#contextOf(served)
+    } catch (thrown) {
+      this.#deps.log.warn(
+        { name: lower, why: (thrown as Error).message },
+        'certificate cannot be used',
+      )
+      return undefined
+    }
   }
 }
 
@@ -304,84 +336,8 @@ const HELLO_LIMITS = {
   what: 'the ClientHello',
 }
 
-type Served = TlsTerms['certificates'][number]
-
-/** Name or wildcard → one certificate for each kind of key: the most specific one, or the first of several. */
-function certificatesByName(all: readonly Served[]): ReadonlyMap<string, readonly Served[]> {
-  const byName = new Map<string, Served[]>()
-  for (const each of all) {
-    for (const name of each.names) {
-      const others = byName.get(name)
-      if (others === undefined) byName.set(name, [each])
-      else others.push(each)
-    }
-  }
-  const served = Array.from(byName, ([name, own]) => {
-    const wildcards = byName.get(wildcardOf(name)) ?? []
-    return [name, oneOfEachKind([...own, ...wildcards])] as const
-  })
-  return new Map(served)
-}
-
-function oneOfEachKind(served: readonly Served[]): readonly Served[] {
-  if (served.length === 1) return served
-  const byKind = new Map<string, Served>()
-  for (const each of served) if (!byKind.has(kindOf(each))) byKind.set(kindOf(each), each)
-  return [...byKind.values()]
-}
-
-/** The wildcard that covers `name`. A wildcard is returned unchanged. */
-function wildcardOf(name: string): string {
-  return name.replace(/^[^.]*/, '*')
-}
-
-function kindOf(served: Served): string {
-  let kind = KINDS.get(served)
-  if (kind === undefined) {
-    kind = createPrivateKey(served.key).asymmetricKeyType ?? ''
-    KINDS.set(served, kind)
-  }
-  return kind
-}
-
-const KINDS = new WeakMap<Served, string>()
-
 function idOf(served: readonly Served[]): string {
-  return served.map(({ cert }) => cert).join()
-}
-
-/** The signature algorithms of OpenSSL by kind of key. */
-const SIGNATURES: ReadonlyMap<string, string> = new Map([
-  ['ec', 'ECDSA+SHA256:ECDSA+SHA384:ECDSA+SHA512:ECDSA+SHA224:ECDSA+SHA1'],
-  ['ed25519', 'ed25519'],
-  ['ed448', 'ed448'],
-  ['rsa-pss', 'rsa_pss_pss_sha256:rsa_pss_pss_sha384:rsa_pss_pss_sha512'],
-  [
-    'rsa',
-    'rsa_pss_rsae_sha256:rsa_pss_rsae_sha384:rsa_pss_rsae_sha512:RSA+SHA256:RSA+SHA384:RSA+SHA512:RSA+SHA224:RSA+SHA1',
-  ],
-  ['ml-dsa-44', 'mldsa44'],
-  ['ml-dsa-65', 'mldsa65'],
-  ['ml-dsa-87', 'mldsa87'],
-])
-
-/**
- * Options that make OpenSSL prefer the certificates in their order. TLS 1.3 chooses by signature algorithm, TLS 1.2
- * by cipher first.
- */
-function optionsOf(served: readonly Served[]) {
-  const pem = { cert: served.map(({ cert }) => cert), key: served.map(({ key }) => key) }
-  if (served.length < 2) return pem
-  const kinds = served.map(kindOf)
-  // All other algorithms follow, for other names on the same server.
-  const all = new Set([...kinds, ...SIGNATURES.keys()])
-  const [, ...later] = new Set(kinds.map((kind) => (kind.startsWith('rsa') ? 'aRSA' : 'aECDSA')))
-  return {
-    ...pem,
-    sigalgs: [...all].flatMap((kind) => SIGNATURES.get(kind) ?? []).join(':'),
-    // `+` moves ciphers to the end.
-    ciphers: [DEFAULT_CIPHERS, ...later.map((auth) => `+${auth}`)].join(':'),
-  }
+  return served.map(({ id, cert }) => id ?? cert).join()
 }
 
 type Hello =

@@ -15,7 +15,10 @@ export interface ForwardTimes extends Readonly<Record<TimeLimit, number>> {
 }
 
 export function timesOf(front: ConfigFile['front'], limits: Terms['limits'] = {}): ForwardTimes {
-  const times = TIME_LIMITS.map((name) => [name, limits[name] ?? front[name]])
+  const times = TIME_LIMITS.map((name) => [
+    name,
+    (limits[name] ?? front[name]) || Number.POSITIVE_INFINITY,
+  ])
   return {
     ...(Object.fromEntries(times) as Record<TimeLimit, number>),
     connectTimeoutMs: limits.connectTimeoutMs ?? front.connectTimeoutMs,

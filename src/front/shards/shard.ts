@@ -5,6 +5,7 @@
 
 import { setTimeout as sleep } from 'node:timers/promises'
 import { plainAddress } from '../../base/address.ts'
+import { AriesError } from '../../base/errors.ts'
 import { Tokens } from '../../base/keys.ts'
 import type { Logger } from '../../base/log.ts'
 import { MEMORY_FOR } from '../../base/memory-budget.ts'
@@ -28,7 +29,7 @@ import { Nodes } from '../balance/nodes.ts'
 import { SharedCounts } from '../balance/shared-counts.ts'
 import type { WorkerBalance } from '../balance/worker.ts'
 import { Engine, LASTING_GRACE_MS } from '../forward/engine.ts'
-import { identityHeaders } from '../listeners/client-auth.ts'
+import { certificateFaultOf, identityHeaders } from '../listeners/client-auth.ts'
 import type { ListenerAddress } from '../listeners/listen.ts'
 import { protocolOf } from '../listeners/listen.ts'
 import { Listeners } from '../listeners/listeners.ts'
@@ -45,6 +46,7 @@ import { AccessLog } from '../telemetry/access-log.ts'
 import { Recorder } from '../telemetry/recorder.ts'
 import { formerNames } from '../upstreams/former-names.ts'
 import { Resolver } from './resolver.ts'
+import { type CertificateLists, unpackCertificates } from './sent-certificates.ts'
 import type { ServedToShard, ShardConfig, ShardSetup, StopTerms } from './shard-ipc.ts'
 import { TcpProxy } from './tcp-proxy.ts'
 
@@ -215,7 +217,10 @@ export class Shard {
     const { name, label = name, upstreams, worker } = listener
     const checks = this.#addressChecks
     if (!checks.has(listener)) checks.set(listener, compileAddressCheck(listener, 'listener'))
-    const error = checks.get(listener)?.(plainAddress(client.remoteAddress ?? ''))
+    const fault = certificateFaultOf(client)
+    const error =
+      checks.get(listener)?.(plainAddress(client.remoteAddress ?? '')) ??
+      (fault === undefined ? undefined : new AriesError('ARIES_E_CERTIFICATE_REQUIRED', fault))
     const outcome = { target: worker?.class ?? '', attempts: 0, ...(error && { error }) }
     this.#accessLog.follow(client, label, outcome)
     if (error !== undefined) reset(client.on('error', () => {}))
@@ -246,7 +251,8 @@ export class Shard {
   /** What the main thread may call or tell. Its side takes the types from this table. */
   readonly methods = {
     /** If it rejects, nothing was applied. */
-    config: ({ config }: { config: ShardConfig }) => this.#reload(config),
+    config: ({ config, certificates }: { config: ShardConfig; certificates?: CertificateLists }) =>
+      this.#reload(certificates ? unpackCertificates(config, certificates, this.#config) : config),
     /** New nodes, and those whose addresses changed. */
     nodes: ({ nodes }: Pick<ShardSetup, 'nodes'>) => {
       for (const { id, slot } of nodes) {

@@ -18,6 +18,7 @@ import {
   TrafficSum,
 } from '../metrics/metrics.ts'
 import { SHARD_ENTRY, SHARD_OPTIONS } from './early-threads.ts'
+import { packCertificates } from './sent-certificates.ts'
 import type { ShardMethods } from './serve-shard.ts'
 import type {
   ShardConfig,
@@ -150,6 +151,8 @@ interface ShardsInit {
 export class Shards {
   readonly #deps: ShardsDeps
   readonly #init: ShardsInit
+  /** The configuration that the shards have. */
+  #config: ShardConfig | undefined
   readonly #handles = new Map<number, ShardHandle>()
   readonly #restartTimers = new Map<number, TimerHandle>()
   /** Counters of threads that have ended. */
@@ -208,11 +211,17 @@ export class Shards {
   /** When one shard refuses `config`, all return to `before` and its error is thrown. */
   async configure(config: ShardConfig, before: ShardConfig): Promise<void> {
     const handles = [...this.#handles.values()]
+    const packed = packCertificates(config, this.#config ?? before)
+    this.#config = config
     const results = await Promise.allSettled(
-      handles.map(({ port }) => port.call('config', { config })),
+      // A shard that has just restarted may have other certificates.
+      handles.map(({ port }) =>
+        port.call('config', packed).catch(() => port.call('config', { config })),
+      ),
     )
     const failed = results.find((result) => result.status === 'rejected')
     if (failed === undefined) return
+    this.#config = before
     await Promise.allSettled(handles.map(({ port }) => port.call('config', { config: before })))
     throw failed.reason
   }
@@ -258,6 +267,7 @@ export class Shards {
   ): void {
     const resources = this.#init.withoutThreads ? undefined : new RingResources()
     const common = this.#init.setup()
+    this.#config ??= common.config
     const config = warmsUp === 'never' ? undefined : this.#standInConfig?.(common.config)
     const setup: ShardSetup = {
       ...common,

@@ -5,7 +5,6 @@ import { AriesError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import { UPSTREAMS_MAX } from '../../config/backends.ts'
 import type { RequestChooser, TargetHealth } from '../../placement/request-chooser.ts'
-import { type HealthSettings, hasDeepCheck, needsFirstCheck } from '../health/check-settings.ts'
 import type { Meters, TargetMeter } from '../metrics/meters.ts'
 import type { Target } from '../plan/target.ts'
 import {
@@ -16,6 +15,7 @@ import {
   serversOf,
   type UpstreamAddress,
 } from './addresses.ts'
+import { type HealthSettings, hasDeepCheck, needsFirstCheck } from './check-settings.ts'
 import { type FormerNames, formerId } from './former-names.ts'
 import { HttpProxyForwarder } from './http-proxy.ts'
 import { type FailureRule, type InRowLimits, Outcomes, type UpstreamOutcome } from './outliers.ts'

@@ -6,7 +6,7 @@ import type { Step, Verdict } from '../step.ts'
 
 export const limits = routeOption({
   on: 'forwarding',
-  schema: ({ z, ms, quantity }) => ({
+  schema: ({ z, ms, msOrNone, quantity }) => ({
     limits: z
       .strictObject({
         headBytesMax: quantity('B', 64, 1_048_576)
@@ -23,11 +23,11 @@ export const limits = routeOption({
           .optional()
           .describe('Maximum request body, in bytes. Default: `front.bodyBytesMax`.'),
         bodyIdleTimeoutMs: ms.optional().describe('Overrides `front.bodyIdleTimeoutMs`.'),
-        streamIdleTimeoutMs: ms.optional().describe('Overrides `front.streamIdleTimeoutMs`.'),
+        streamIdleTimeoutMs: msOrNone.optional().describe('Overrides `front.streamIdleTimeoutMs`.'),
         connectTimeoutMs: ms.optional().describe('Overrides `front.connectTimeoutMs`.'),
         responseTimeoutMs: ms.optional().describe('Overrides `front.responseTimeoutMs`.'),
-        requestTimeoutMs: ms.optional().describe('Overrides `front.requestTimeoutMs`.'),
-        tunnelIdleTimeoutMs: ms.optional().describe('Overrides `front.tunnelIdleTimeoutMs`.'),
+        requestTimeoutMs: msOrNone.optional().describe('Overrides `front.requestTimeoutMs`.'),
+        tunnelIdleTimeoutMs: msOrNone.optional().describe('Overrides `front.tunnelIdleTimeoutMs`.'),
       })
       .describe('Limits of this route. Default: those of its keys.')
       .optional(),

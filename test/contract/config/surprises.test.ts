@@ -21,7 +21,7 @@ t.test('warnings', async (t) => {
     {
       path: '/install/*',
       upstreams,
-      tryFiles: 'public',
+      tryFiles: '../public',
       cookieFlags: { id: { sameSite: 'none' } },
     },
   ]

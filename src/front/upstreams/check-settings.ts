@@ -2,7 +2,7 @@
 import { healthKind } from '../../config/health-kind.ts'
 import type { OwnHealth } from '../../config/schema/health.ts'
 import type { ConfigFile } from '../../config/schema.ts'
-import type { UpstreamAddress } from '../upstreams/addresses.ts'
+import type { UpstreamAddress } from './addresses.ts'
 
 export type HealthSettings = ConfigFile['health'] &
   Pick<OwnHealth, 'send' | 'expectText' | 'expectBody'>
