@@ -40,7 +40,8 @@ export function http1Fault(
       })
       responseFault(response.statusCode!, response, settings).then(resolve, onError)
     })
-    request.end()
+    // A PROXY header has to go first.
+    socket.once('encrypted' in socket ? 'secureConnect' : 'connect', () => request.end())
   })
 }
 

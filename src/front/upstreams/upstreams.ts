@@ -282,8 +282,27 @@ export class Upstreams {
 
   dropRemoved(): void {
     if (this.#removed.length === 0) return
+    for (const { url } of this.#removed) {
+      for (const upstream of this.of(url)) {
+        this.#retire(upstream)
+        this.#servers.delete(upstream.id)
+      }
+      this.#forget(url)
+    }
     this.#removed = []
-    this.#renew()
+    this.epoch += 1
+    this.#chooser.healthEpoch += 1
+  }
+
+  #retire(upstream: Upstream): void {
+    upstream.retire()
+    this.#bySlot[upstream.slot] = undefined
+  }
+
+  #forget(url: string): void {
+    this.#meters.forgetTarget(url)
+    this.#drains.delete(url)
+    this.#byUrl.delete(url)
   }
 
   /** Applies new DNS results. Requests to a server that is gone may finish. */
@@ -298,11 +317,7 @@ export class Upstreams {
     const wanted = serversOf(addresses, this.names)
     const before = this.#servers
     const ancestors = this.#rename(wanted, formers)
-    for (const [id, upstream] of before) {
-      if (wanted.has(id)) continue
-      upstream.retire()
-      this.#bySlot[upstream.slot] = undefined
-    }
+    for (const [id, upstream] of before) if (!wanted.has(id)) this.#retire(upstream)
     this.#servers = new Map(
       Array.from(wanted, ([id, address]) => [id, before.get(id) ?? this.#open(address)]),
     )
@@ -333,11 +348,7 @@ export class Upstreams {
     }
     const found = Map.groupBy(this.#servers.values(), ({ address }) => address.url)
     const urls = new Map(addresses.map(({ url }) => [url, found.get(url) ?? []]))
-    for (const url of this.#byUrl.keys()) {
-      if (urls.has(url)) continue
-      this.#meters.forgetTarget(url)
-      this.#drains.delete(url)
-    }
+    for (const url of this.#byUrl.keys()) if (!urls.has(url)) this.#forget(url)
     this.#byUrl = urls
     this.epoch += 1
     this.#chooser.healthEpoch += 1
