@@ -178,7 +178,7 @@ t.test('accepts the same settings in a backend, a route and a TCP listener', asy
     tls,
   }
   const checks = [
-    { ...times, kind: 'http', path: '/', host: 'a', expect: ['200'] },
+    { ...times, kind: 'http', path: '/', host: 'a', expect: ['200'], expectBody: 'a' },
     { kind: 'tcp', send: 'a', expectText: 'b' },
     { kind: 'grpc', service: 'a' },
   ]
