@@ -104,7 +104,12 @@ export class TestFront {
     this.#members = { fronts, nodes: options.hasAbsentNode ? [node] : [] }
     this.admin = `${HOST}:${admin}`
     this.listeners = await this.#write(settings)
-    const [command, ...args] = [...(options.through ?? []), process.execPath, MAIN, 'front']
+    const [command, ...args] = [
+      ...(options.through ?? []),
+      process.execPath,
+      options.main ?? MAIN,
+      'front',
+    ]
     const child = spawn(command, [...args, ...(options.flags ?? []), '--config', this.configFile], {
       cwd: this.dir,
       env: { ...inheritedEnv(), ARIES_LOG: undefined, NO_COLOR: '1', ...options.env },
