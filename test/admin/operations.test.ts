@@ -27,7 +27,7 @@ t.test('each place gets the call, with the time of the row', async (t) => {
   t.same(calls, [
     ['n2', 'schedules', {}, 0],
     ['n2', 'move', { ...WORKER, to: 'n3' }, 90_000],
-    ['n3', 'deploy', { generation: 2 }, 600_000],
+    ['n3', 'deploy', { generation: 2 }, 21_600_000],
     ['n1', 'cordon', {}, 0],
     ['n2', 'workers', query, 2_000],
     ['n3', 'workers', query, 2_000],

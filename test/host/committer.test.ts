@@ -99,6 +99,7 @@ t.test('commits go on after an owner has thrown at the news of a failure', async
   await rounds()
   t.equal(told, 2)
   clock.runUntil(1_000)
+  await rounds()
   accept(transactions[1]!)
   await rounds()
   t.equal(committer.outage, undefined)
