@@ -16,7 +16,8 @@ function start(t: Test, nodes: number): Promise<ScriptedCluster> {
       host: { memoryMb: HEAP_MB, sleepAfterMs: 3_600_000 },
       classes: {
         awake: { sleepAfterMs: 0, stay: true },
-        brief: { sleepAfterMs: 1_500, stay: true },
+        // Without `stay`, which would bring a released worker back to its node.
+        brief: { sleepAfterMs: 1_500 },
       },
       placement: { rebalanceIntervalMs: 200 },
     },
@@ -130,7 +131,7 @@ t.test('sleepers that would not fit on their node wake where there is room', asy
   for (const node of ['n2', 'n3']) await cluster.post(`/api/nodes/${node}/undrain`)
   await until(
     'those that fit are left',
-    async () => (await cluster.get('/api/workers')).length <= 20,
+    async () => (await cluster.get('/api/workers')).length <= 15,
   )
   t.same(
     await Promise.all(workers.map(use)),
