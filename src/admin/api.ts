@@ -60,6 +60,34 @@ export interface FrontInfo {
   readonly status: NodeStatusInfo
   readonly traffic: TrafficInfo
   readonly upstreams: readonly UpstreamInfo[]
+  /** Absent before 0.6.0. */
+  readonly listeners?: readonly ListenerInfo[]
+  /** The number of certificates in use, and the 20 that expire first. Absent before 0.6.0. */
+  readonly certificates?: {
+    readonly total: number
+    readonly firstToExpire: readonly CertificateEnd[]
+  }
+}
+
+export type FrontOverview = Required<Omit<FrontInfo, 'status' | 'upstreams'>>
+
+export interface ListenerInfo {
+  /** As in the configuration. */
+  readonly address: string
+  readonly name?: string
+  readonly protocol: 'http' | 'tcp'
+  readonly tls: boolean
+  /** Open ones, after their handshakes. */
+  readonly connections: number
+}
+
+export interface CertificateEnd {
+  /** File name, or `by ACME`. */
+  readonly file: string
+  readonly subject: string
+  /** It is valid between these times, in milliseconds since 1970. */
+  readonly fromMs: number
+  readonly untilMs: number
 }
 
 export interface HealthInfo {

@@ -7,12 +7,11 @@ import { upstreamsNamed } from '../config/upstream-names.ts'
 import type { AdminTerms } from '../wire/admin-connector.ts'
 import type { StreamAnswer } from '../wire/peers.ts'
 import type { FrontDrainReport } from './address-info.ts'
-import type { FrontInfo } from './api.ts'
+import type { FrontInfo, FrontOverview } from './api.ts'
 import type { ClusterView } from './cluster-view.ts'
 import type { Named, ParamsOf, ResultOf } from './operations.ts'
 import { refuse, textOf, wholeNumberOf } from './queries.ts'
 import type { RecordedRequests } from './recorded-requests.ts'
-import type { TrafficInfo } from './traffic-info.ts'
 import type { UpstreamInfo } from './upstream-info.ts'
 
 /** Longest time that clients may stay with a draining upstream: a week. */
@@ -42,8 +41,8 @@ export interface HandlerDeps {
     drain(url: string, boundMs: number | undefined): UpstreamInfo
   }
   readonly requests?: Pick<RecordedRequests, 'list'>
-  /** Only on a front: its traffic of the last 15 minutes. */
-  readonly traffic?: () => TrafficInfo
+  /** Only on a front. */
+  readonly overview?: () => FrontOverview
   /** Only on a front: replaces it with a new process and resolves with that process's pid. */
   readonly replace?: () => Promise<number>
   /** Only on a front. Undefined: it shares no virtual addresses. */
@@ -67,7 +66,7 @@ type Handlers = {
 }
 
 export function handlersOf(
-  { view, keys, metrics, upstreams, requests, traffic, replace, addresses }: HandlerDeps,
+  { view, keys, metrics, upstreams, requests, overview, replace, addresses }: HandlerDeps,
   { terms, canReadState }: HandlerInit,
 ): Handlers {
   const ofFront = () => upstreams ?? refuse('a node has no upstreams: ask a front')
@@ -89,7 +88,7 @@ export function handlersOf(
   }
   /** Undefined on a node. */
   const front = (): FrontInfo | undefined =>
-    traffic && upstreams && { status: view.self, traffic: traffic(), upstreams: upstreams.list() }
+    overview && upstreams && { status: view.self, ...overview(), upstreams: upstreams.list() }
   return {
     page: async ({ workers, worker }, request) => {
       const { gatherPage, PAGE_HEADERS } = await import('./page.ts')

@@ -20,6 +20,7 @@ import { HOST_TITLES, hostRows } from './host-rows.ts'
 import { Html, html, right, table } from './html.ts'
 import { LATENCY_TARGET_TITLES, latencyTargetRows } from './latency-target-rows.ts'
 import { LIVE, STYLE } from './page-assets.ts'
+import { certificateTable, listenerTable } from './page-listeners.ts'
 import { sumOf, TREND_TITLES, trends } from './page-traffic.ts'
 import { absentFrom, partialWarning } from './partial.ts'
 import { stateText } from './state-text.ts'
@@ -51,6 +52,8 @@ export interface PageData {
   /** The warning that members are missing. */
   readonly partial?: string | undefined
   readonly routes: readonly PageRoute[]
+  /** Whether the configuration has a worker class. */
+  readonly hasWorkerClasses: boolean
   readonly query: WorkersQuery
   /** The worker that `?worker=` names, or an error message when it is not open. */
   readonly worker: WorkerDetail | string | undefined
@@ -93,15 +96,21 @@ function workerState({ state }: PageData): Html | undefined {
   return html`<h2>State</h2><pre>${typeof state === 'string' ? state : stateText(state)}</pre>`
 }
 
-function nodeBoxes(data: PageData): Html {
+/** Workers of a class that has left the configuration may still run. */
+function showsWorkers({ hasWorkerClasses, workers, cluster }: PageData): boolean {
+  return hasWorkerClasses || workers.length > 0 || cluster.members.some((one) => one.workers > 0)
+}
+
+function nodeBoxes(data: PageData): Html | undefined {
   const boxes = data.cluster.members
     .filter(({ role }) => role === 'node')
     .toSorted(byRoleAndId)
     .map((member) => box(member, data))
-  return html`<section class="nodes">${boxes}</section>`
+  return boxes.length === 0 ? undefined : html`<section class="nodes">${boxes}</section>`
 }
 
-function box(member: ClusterMember, { statuses, workers }: PageData): Html {
+function box(member: ClusterMember, data: PageData): Html {
+  const { statuses, workers } = data
   const { id, load, cost } = member
   const status = statuses.find((one) => one.id === id)
   const state = cost === null ? stateOf(member) : `${stateOf(member)}, cost ${cost.toFixed(2)}`
@@ -114,7 +123,7 @@ function box(member: ClusterMember, { statuses, workers }: PageData): Html {
 <h3>${pageOf(member)} <small>${state}</small></h3>
 ${load === null ? undefined : bars(load)}
 <small>${figures(member, status)}</small>
-<p class="workers">${shown.map(chip)}${others > 0 ? html`<small>${more}</small>` : undefined}</p>
+${showsWorkers(data) ? html`<p class="workers">${shown.map(chip)}${others > 0 ? html`<small>${more}</small>` : undefined}</p>` : undefined}
 </article>`
 }
 
@@ -133,10 +142,10 @@ function bars(load: LoadVector): Html[] {
 
 function figures({ load }: ClusterMember, status: NodeStatusInfo | undefined): string {
   if (status === undefined || load === null) return 'does not answer'
-  const { requestsPerSecond = 0, uptimeMs } = status
+  const { requestsPerSecond = 0, uptimeMs, version } = status
   const connections = count(load.connections, 'connection')
   const links = status.links === 'local' ? '' : `, ${status.links ?? 'plain'} links`
-  return `${requestsPerSecond.toFixed(0)} requests/s, ${connections}, up ${age(uptimeMs)}${links}`
+  return `${requestsPerSecond.toFixed(0)} requests/s, ${connections}, up ${age(uptimeMs)}${links}, version ${version}`
 }
 
 function bar(what: string, part: number, figure: string): Html {
@@ -164,16 +173,17 @@ function frontTable({ cluster, fronts }: PageData): Html {
     .toSorted(byRoleAndId)
     .map((member) => {
       const reported = fronts.find(({ status }) => status.id === member.id)
-      const { ready, uptimeMs } = reported?.status ?? {}
+      const { ready, uptimeMs, version = '' } = reported?.status ?? {}
       return [
         pageOf(member),
         stateOf(member),
         ready === undefined ? 'does not answer' : ready ? 'ready' : 'not ready',
+        version,
         right(uptimeMs === undefined ? '' : age(uptimeMs)),
         ...trends(reported?.traffic.all),
       ]
     })
-  const titles = ['front', 'state', 'readiness', 'up for', ...TREND_TITLES]
+  const titles = ['front', 'state', 'readiness', 'version', 'up for', ...TREND_TITLES]
   return html`<h2>Fronts <small>with the last 15 minutes</small></h2>${table(titles, rows)}`
 }
 
@@ -274,7 +284,9 @@ const ORDERS: readonly (readonly [title: string, order?: WorkerOrder])[] = [
   ['notes'],
 ]
 
-function workerTable({ workers, query }: PageData): Html {
+function workerTable(data: PageData): Html | undefined {
+  if (!showsWorkers(data)) return undefined
+  const { workers, query } = data
   const titles = ORDERS.map(([title, order]) => {
     if (order === undefined || order === query.order) return title
     const link = new URLSearchParams({ order, ...(query.contains && { contains: query.contains }) })
@@ -336,15 +348,18 @@ const SECTIONS = [
   nodeBoxes,
   frontTable,
   addressTable,
+  listenerTable,
   latencyTargetTable,
   routeTable,
   targetTable,
+  certificateTable,
   hostTable,
   workerTable,
 ]
 
 export function pageText(data: PageData): string {
   const { cluster, self, query } = data
+  const search = html`<input type="search" name="contains" placeholder="find workers" aria-label="find workers" value="${query.contains ?? ''}">`
   return html`<!doctype html>
 <html lang="en">
 <meta charset="utf-8">
@@ -357,7 +372,7 @@ export function pageText(data: PageData): string {
 <small>epoch ${cluster.mapEpoch}, as ${self} sees it</small>
 <form>
 <label><input type="checkbox" id="live" checked> live</label>
-<input type="search" name="contains" placeholder="find workers" aria-label="find workers" value="${query.contains ?? ''}">
+${showsWorkers(data) ? search : undefined}
 </form>
 </header>
 <main>
@@ -399,7 +414,7 @@ export async function gatherPage(view: ClusterView, request: PageRequest): Promi
   }))
   const data = { ...request, self: view.self.id, cluster, statuses, workers, worker, state, routes }
   const partial = partialWarning([...missing, ...absentFrom(cluster.members, statuses)])
-  return pageText({ ...data, partial })
+  return pageText({ ...data, partial, hasWorkerClasses: view.hasWorkerClasses })
 }
 
 /** Returns the error message instead of throwing, so that a closed worker does not fail the whole page. */

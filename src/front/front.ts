@@ -6,8 +6,8 @@
 
 import { closeSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
+import type { FrontOverview } from '../admin/api.ts'
 import { RecordedRequests } from '../admin/recorded-requests.ts'
-import type { TrafficInfo } from '../admin/traffic-info.ts'
 import type { UpstreamInfo } from '../admin/upstream-info.ts'
 import { parseAddress } from '../base/address.ts'
 import type { Certificate } from '../base/certificate.ts'
@@ -42,6 +42,7 @@ import {
   listenerKey,
   parseListener,
   probe,
+  protocolOf,
 } from './listeners/listen.ts'
 import { nodeWarnings } from './listeners/node-holes.ts'
 import type { FrontStats, TrafficSum } from './metrics/metrics.ts'
@@ -86,6 +87,8 @@ const DEV_BOARD_INTERVAL_MS = 500
 const HURRIED_GRACE_MS = 3_000
 /** A node that runs has refuted a suspicion after this. */
 const REFUTATION_MS = 300
+/** The page is read every second, and a front may have 20,000 certificates. */
+const CERTIFICATES_SHOWN_MAX = 20
 
 export class Front {
   readonly #deps: FrontDeps
@@ -335,9 +338,19 @@ export class Front {
       .map((info) => ({ ...info, p99Ms: this.#history.p99MsOf(info.url, traffic) }))
   }
 
-  /** Traffic of the last 15 minutes. */
-  recentTraffic(): TrafficInfo {
-    return this.#history.info(this.traffic(), performance.now())
+  overview(): FrontOverview {
+    const ends = this.certificates.ends().sort((a, b) => a.untilMs - b.untilMs)
+    return {
+      traffic: this.#history.info(this.traffic(), performance.now()),
+      listeners: this.#listeners.map((listener) => ({
+        address: listener.name,
+        ...(listener.label !== undefined && { name: listener.label }),
+        protocol: protocolOf(listener),
+        tls: this.certificates.terms.has(listener.name),
+        connections: this.#shards.connectionsAt(listenerKey(listener)),
+      })),
+      certificates: { total: ends.length, firstToExpire: ends.slice(0, CERTIFICATES_SHOWN_MAX) },
+    }
   }
 
   async #apply(config: Config): Promise<void> {

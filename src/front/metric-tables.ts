@@ -1,10 +1,10 @@
 import { ENDED_KINDS, MOVED_KINDS } from '../admin/address-info.ts'
+import type { CertificateEnd } from '../admin/api.ts'
 import type { MetricRow, MetricTable } from '../admin/metrics.ts'
 import type { UpstreamInfo } from '../admin/upstream-info.ts'
 import type { AddressInfo } from '../wire/rpc.ts'
 import type { VirtualAddresses } from './addresses/virtual-addresses.ts'
 import type { Front } from './front.ts'
-import type { CertificateEnd } from './listeners/certificates.ts'
 import { TOTAL_METRICS, TRAFFIC_METRICS } from './metrics/metrics.ts'
 
 type Table = MetricTable<Front>

@@ -93,7 +93,7 @@ class RunningFront implements Running {
         drain: (url, boundMs) => this.#front.states.drain(url, boundMs),
       },
       requests: this.#front.requests,
-      traffic: () => this.#front.recentTraffic(),
+      overview: () => this.#front.overview(),
       replace: () => this.#replace('admin API'),
     })
     member.onTokens = async () => this.#addresses?.setConfig()

@@ -9,6 +9,7 @@ const EMPTY: PageData = {
   workers: [],
   fronts: [],
   routes: [],
+  hasWorkerClasses: true,
   query: { order: 'load', limit: 1 },
   worker: undefined,
 }

@@ -193,6 +193,7 @@ export function resume(owners: Owners, { fd, carried }: Parked): Connection {
   const stream = tls ? new RecordStream(below, tls.state).on('error', ignore) : below
   if (tls) putBack(stream, tls.unread)
   if (peer) setPeer(stream, peer)
+  owners.listeners.connections.add(carried.listener, stream)
   if (content.kind === 'http1') {
     const admission = owners.listeners.entranceOf(carried.listener)?.admission
     if (admission && !closeIfNameless(stream)) owners.engine.accept(stream, false, admission)

@@ -1,5 +1,6 @@
 import { randomBytes } from 'node:crypto'
 import { isDeepStrictEqual } from 'node:util'
+import type { CertificateEnd } from '../../admin/api.ts'
 import {
   type Certificate,
   type CertificateFiles,
@@ -84,14 +85,6 @@ interface InUse {
 const BY_ACME = 'by ACME'
 
 /** The expiry date of a certificate in use. */
-export interface CertificateEnd {
-  /** File name, or `by ACME`. */
-  readonly file: string
-  readonly subject: string
-  readonly fromMs: number
-  readonly untilMs: number
-}
-
 interface CertificatesDeps {
   readonly log: Logger
   /** Called when `terms` have changed. */

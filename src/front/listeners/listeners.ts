@@ -7,6 +7,7 @@ import type { Connection, Listener, Transport } from '../../net/connection.ts'
 import { belowTls } from '../../net/reset.ts'
 import type { Challenge } from '../acme/challenge.ts'
 import type { TlsTerms } from './certificates.ts'
+import { ConnectionCounts } from './connection-counts.ts'
 import { type ListeningSocket, listenAt } from './inherited.ts'
 import { closeIfNameless, Intake, type IntakeDeps, withSocket } from './intake.ts'
 import {
@@ -75,6 +76,7 @@ interface Open {
 /** The listening sockets of one shard. */
 export class Listeners {
   watcher: ClientWatcher | undefined
+  readonly connections = new ConnectionCounts()
   readonly #deps: ListenersDeps
   /** Sockets of the previous process that no listener uses yet. */
   #inherited: readonly ListeningSocket[]
@@ -206,9 +208,13 @@ export class Listeners {
   #createEntrance(address: ListenerAddress): Entrance {
     const { log, stats, onClient, transport, handshakeTimeoutMs } = this.#deps
     const admission = { isOver: false, isHttps: address.isHttps === true }
+    const key = listenerKey(address)
     const admit = (client: Connection): void => {
       if (admission.isOver) client.destroy()
-      else if (!closeIfNameless(client)) onClient(client, entrance.address, admission)
+      else if (!closeIfNameless(client)) {
+        this.connections.add(key, client)
+        onClient(client, entrance.address, admission)
+      }
     }
     const tls = new TlsTerminator(
       {

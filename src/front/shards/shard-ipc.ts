@@ -100,7 +100,12 @@ export interface ShardReports {
   warm(): void
   /** The shard cannot start, and ends. */
   failed(params: { readonly error: ErrorBody }): void
-  stats(params: { readonly stats: ShardStats; readonly traffic: Traffic }): void
+  stats(params: {
+    readonly stats: ShardStats
+    readonly traffic: Traffic
+    /** The open connections, by `listenerKey`. */
+    readonly connections: ReadonlyMap<string, number>
+  }): void
   limit(counted: LimitCount): void
   /** The listening sockets, when it was asked for them. */
   sockets(params: { readonly sockets: readonly ListeningSocket[] }): void

@@ -394,7 +394,11 @@ export class Shard {
   report(): void {
     this.#planner.latencyTargets.report()
     Object.assign(this.#stats, this.#owners.stats())
-    this.#deps.mainThread.tell('stats', { stats: this.#stats, traffic: this.#meters.rows() })
+    this.#deps.mainThread.tell('stats', {
+      stats: this.#stats,
+      traffic: this.#meters.rows(),
+      connections: this.#listeners.connections.snapshot(),
+    })
     const recorded = this.#recorder.take()
     if (recorded !== undefined) {
       this.#deps.mainThread.tell('requests', { shard: this.#index, recorded })

@@ -48,6 +48,7 @@ class ShardHandle {
   /** The last report of the shard. */
   stats: ShardStats = emptyStats()
   traffic: Traffic | undefined
+  connections: ReadonlyMap<string, number> | undefined
   serves = false
   reportedMs = 0
   /** It serves while its warm-up runs. */
@@ -86,10 +87,11 @@ class ShardHandle {
         this.isCold = false
       },
       failed: ({ error }) => ready.reject(errorOf(error)),
-      stats: ({ stats, traffic }) => {
+      stats: ({ stats, traffic, connections }) => {
         this.stats = stats
         this.reportedMs = performance.now()
         this.traffic = traffic
+        this.connections = connections
       },
       limit: addLimitCount,
       sockets: ({ sockets }) => this.#awaitingSockets.shift()?.(sockets),
@@ -250,6 +252,12 @@ export class Shards {
     addStats(sum, this.#ended)
     for (const handle of this.#handles.values()) addStats(sum, handle.stats)
     return { ...sum, shards: this.#handles.size, restarts: this.#restarts }
+  }
+
+  /** The open connections of the listener with this `listenerKey`. */
+  connectionsAt(listener: string): number {
+    const handles = [...this.#handles.values()]
+    return handles.reduce((sum, { connections }) => sum + (connections?.get(listener) ?? 0), 0)
   }
 
   /** Traffic of the routes and targets in the current configuration. */
