@@ -125,6 +125,6 @@ await runBenchmark<Options>({
   ],
   rounds: 1,
   quick: { only: ['machines'], systems: ['lan'] },
-  help: 'Needs root, nftables, curl and PostgreSQL.',
+  help: 'Needs root and `apt-get install nftables curl pg-auto-failover-cli postgresql-15-auto-failover`.',
   run,
 })

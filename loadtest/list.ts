@@ -40,6 +40,7 @@ export const BENCHMARKS: readonly (Program & { readonly minutes: number })[] = [
   bench('objects', 6, 'a project with Durable Objects, beside workerd'),
   bench('rooms', 1, 'messages between WebSocket clients, beside a plain server of ws'),
   bench('store', 3, 'commits to SQLite and PostgreSQL, alone and contended'),
+  bench('outage', 2, '10,000 open workers and 5,000 WebSockets while PostgreSQL is away'),
   bench('moves', 25, 'live moves, their neighbours, and workers whose process is killed'),
   bench('unequal', 3, 'throughput of unequal nodes without moves, with them, and placed by hand'),
   bench('scaling', 10, 'throughput of 1, 2, 4 and 8 equal nodes, for tasks and workers'),

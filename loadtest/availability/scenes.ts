@@ -13,9 +13,9 @@ import {
   unplug,
 } from '../../test/addresses/network.ts'
 import { ADDRESS, nodeBeside, PORTS, Rig, type RigInit } from '../../test/addresses/rig.ts'
-import { SWITCH_ADDRESS, SWITCH_SUBNET } from '../../test/helpers/machines.ts'
-import { administer, startPostgres } from '../../test/helpers/postgres.ts'
+import { SWITCH_ADDRESS } from '../../test/helpers/machines.ts'
 import { onInterface, runHaproxy } from '../handover/systems.ts'
+import { ManagedStore, type StoreRole } from './managed-store.ts'
 import { type Backend, KEYS } from './traffic.ts'
 
 const ROOT = join(import.meta.dirname, '../..')
@@ -64,7 +64,7 @@ async function startPeer({ cleanUps }: SceneInit, ...args: Parameters<typeof run
   return peer
 }
 
-/** Three machines. With Aries, each has a front and a node, and PostgreSQL has a synchronous standby. */
+/** Three machines. With Aries, each has a front, a node, and the primary, the standby or the monitor of PostgreSQL. */
 async function machines(init: SceneInit): Promise<Scene> {
   translateClients(ADDRESS)
   if (init.preset !== undefined) return cluster(init)
@@ -111,6 +111,7 @@ async function cluster(init: SceneInit): Promise<Scene> {
     UPSTREAM,
     { path: '/task/*', task: join(folder, 'code/ticks.ts') },
     { path: '/worker/:key', worker: join(folder, 'code/tally.ts') },
+    { path: '/relay/:key', worker: join(folder, 'code/relay.ts') },
   ]
   const rig = await rigOf(init, {
     fronts: 3,
@@ -119,15 +120,39 @@ async function cluster(init: SceneInit): Promise<Scene> {
     virtualAddresses: [ADDRESS],
     config: { routes, placement: { hysteresis: 10 } },
   })
-  const failOver = await startStore(init, rig)
+  const store = new ManagedStore(rig)
+  cleanUps.push(() => store.stop())
+  await store.setUp()
+  await store.machineOf('primary')
+  rig.configure({ store: store.url })
   await rig.startAll()
   const boot = (id: string) => Promise.all([id, nodeBeside(id)].map((each) => rig.start(each)))
-  const crash = (id: string): void => {
-    for (const each of [id, nodeBeside(id)]) rig.signalAll(each, 'SIGKILL')
-  }
-  /** Puts a worker on each node. */
+  const cut = powerCut(
+    rig,
+    (id) => {
+      for (const each of [id, nodeBeside(id)]) rig.signalAll(each, 'SIGKILL')
+      store.crash(id)
+    },
+    (id) => {
+      store.boot(id)
+      return boot(id)
+    },
+  )
+  /** Puts a worker of each class on each node. */
   const prepare = async (): Promise<void> => {
-    for (const node of KEYS) await rig.aries(node, 'move', `tally/${node}`, node)
+    for (const node of KEYS) {
+      for (const name of ['tally', 'relay']) await rig.aries(node, 'move', `${name}/${node}`, node)
+    }
+  }
+  /** Also gives the address to the machine that has this role. */
+  const prepareAt = (role: StoreRole) => async (): Promise<void> => {
+    const machine = await store.machineOf(role)
+    const others = rig.ids.filter((id) => id !== machine)
+    for (const verb of ['drain', 'undrain']) {
+      for (const id of others) await rig.succeed(id, verb, id)
+    }
+    await rig.holder(ADDRESS, (id) => id === machine)
+    await prepare()
   }
   /** The holder goes last, so that the new release gets its clients. */
   const upgrade = (holder: string): Promise<void> => {
@@ -150,30 +175,18 @@ async function cluster(init: SceneInit): Promise<Scene> {
   const events: Event[] = [
     { name: beside ? 'rolling upgrade' : 'rolling restart', isPlanned: true, begin: upgrade },
     { name: 'maintenance of a machine', isPlanned: true, prepare, begin: maintain },
-    { name: 'failover of PostgreSQL', begin: failOver },
-    { ...powerCut(rig, crash, boot), prepare },
+    ...(['monitor', 'standby', 'primary'] as const).map((role) => ({
+      ...cut,
+      name: `power cut, ${role}`,
+      prepare: prepareAt(role),
+    })),
+    {
+      name: 'cable pulled, primary',
+      prepare: prepareAt('primary'),
+      begin: (id) => unplug(rig, id, 'inner'),
+    },
   ]
-  return { rig, address: ADDRESS, backends: ['upstream', 'task', 'worker'], events }
-}
-
-/** Resolves with the function that crashes the primary server and promotes its standby. */
-async function startStore({ cleanUps }: SceneInit, rig: Rig): Promise<() => Promise<void>> {
-  const at = { host: SWITCH_ADDRESS, from: SWITCH_SUBNET }
-  const primary = await startPostgres({ at })
-  cleanUps.push(() => primary.stop())
-  const standby = await startPostgres({ at, standbyOf: primary })
-  cleanUps.push(() => standby.stop())
-  await administer(
-    primary,
-    "ALTER SYSTEM SET synchronous_standby_names = '*'",
-    'SELECT pg_reload_conf()',
-  )
-  const both = primary.url.replace(/\/postgres$/, `,${new URL(standby.url).host}$&`)
-  rig.configure({ store: `${both}?target_session_attrs=read-write` })
-  return async () => {
-    await primary.halt('immediate')
-    await administer(standby, 'SELECT pg_promote()')
-  }
+  return { rig, address: ADDRESS, backends: ['upstream', 'task', 'worker', 'relay'], events }
 }
 
 /** Two machines with two cards each: one for the clients, and one for the upstream and each other. */

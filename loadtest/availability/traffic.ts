@@ -11,8 +11,15 @@ const PAUSE_MS = 200
 export const PATIENCE_MS = 15_000
 export const KEYS = ['n1', 'n2', 'n3']
 
-export type Backend = 'upstream' | 'task' | 'worker'
 type Way = 'GET' | 'POST' | 'event stream' | 'WebSocket'
+/** `relay` is a worker that never writes. */
+const WAYS = {
+  upstream: ['GET', 'POST', 'event stream', 'WebSocket'],
+  task: ['GET', 'POST', 'event stream'],
+  worker: ['GET', 'POST', 'event stream', 'WebSocket'],
+  relay: ['GET', 'WebSocket'],
+} as const satisfies Record<string, readonly Way[]>
+export type Backend = keyof typeof WAYS
 
 export interface Harm {
   /** Requests without a response of status 200. */
@@ -106,11 +113,9 @@ export class Traffic {
   readonly #stopped = new AbortController()
 
   constructor(address: string, backends: readonly Backend[]) {
-    this.#clients = backends.flatMap((backend) => {
-      const ways: Way[] = ['GET', 'POST', 'event stream']
-      if (backend !== 'task') ways.push('WebSocket')
-      return ways.flatMap((way) => KEYS.map((key) => new Client(address, backend, way, key)))
-    })
+    this.#clients = backends.flatMap((backend) =>
+      WAYS[backend].flatMap((way) => KEYS.map((key) => new Client(address, backend, way, key))),
+    )
     for (const client of this.#clients) void client.run(this.#stopped.signal)
   }
 

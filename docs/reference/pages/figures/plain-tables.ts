@@ -25,6 +25,13 @@ const COLUMNS = {
     p99Ms: 'p99, ms',
     failed: 'failed',
   },
+  outage: {
+    size: 'outage',
+    restarted: 'instances lost',
+    closed: 'WebSockets closed',
+    writesS: 'new writes after, s',
+    echoesS: 'all waiting messages after, s',
+  },
   growth: {
     kind: 'workers hold',
     totalMb: 'MiB',
@@ -52,14 +59,18 @@ const figure = (value: number): string =>
   value >= 100 || Number.isInteger(value) ? whole(value) : value.toFixed(1)
 
 /** A table for each file of the benchmark, and its origin. */
-export function plainTables(folder: string, name: keyof typeof COLUMNS): string[] {
+export function plainTables(
+  folder: string,
+  name: keyof typeof COLUMNS,
+  shown = <Row>(rows: readonly Row[]): readonly Row[] => rows,
+): string[] {
   const results = new Results<Record<string, number>>(folder, name)
   results.newest('rows', () => true)
   const keys = Object.keys(COLUMNS[name])
   return results.reports.flatMap((report) => [
     figuresTable([
       Object.values(COLUMNS[name]),
-      ...report.rows.map((row) => keys.map((key) => cellOf(row, key, figure))),
+      ...shown(report.rows).map((row) => keys.map((key) => cellOf(row, key, figure))),
     ]),
     originsOf([report]),
   ])

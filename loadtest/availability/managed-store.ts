@@ -1,0 +1,131 @@
+/** PostgreSQL with automatic failover on the machines of a rig, as `config/deploy/postgres/` sets it up. */
+import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
+import { closeSync, cpSync, mkdirSync, mkdtempSync, openSync, readFileSync, rmSync } from 'node:fs'
+import { join } from 'node:path'
+import pg from 'pg'
+import type { Rig } from '../../test/addresses/rig.ts'
+import { exitOf, signalTree } from '../../test/helpers/exit.ts'
+import { leash } from '../../test/helpers/leash.ts'
+import { reachableTmp } from '../../test/helpers/other-user.ts'
+import { until } from '../../test/helpers/until.ts'
+
+export type StoreRole = 'primary' | 'standby' | 'monitor'
+
+interface Server {
+  readonly host: string
+  readonly state: string
+}
+
+const SET_UP = join(import.meta.dirname, '../../config/deploy/postgres/set-up.sh')
+const FIRST = { monitor: 'f3', primary: 'f1', standby: 'f2' }
+const PASSWORDS = { FAILOVER_PASSWORD: 'ofTheServers', STORE_PASSWORD: 'ofAries' }
+const STATES = { primary: 'primary', standby: 'secondary' }
+const SETTLED_MS = 180_000
+/** Each life of a machine has its own `/run` and shared memory. */
+const AS_POSTGRES = `mount -t tmpfs -o mode=1777 run /run && mkdir -m 1777 /run/postgresql &&
+  exec setpriv --reuid postgres --regid postgres --clear-groups "$@"`
+
+export class ManagedStore {
+  readonly url: string
+  readonly #rig: Rig
+  readonly #folder = mkdtempSync(join(reachableTmp(), 'aries-failover-'))
+  readonly #managers = new Map<string, ChildProcess>()
+
+  constructor(rig: Rig) {
+    this.#rig = rig
+    const hosts = [FIRST.primary, FIRST.standby].map((id) => rig.hostOf(id)).join()
+    this.url = `postgres://aries:${PASSWORDS.STORE_PASSWORD}@${hosts}/aries?target_session_attrs=read-write&sslmode=require`
+  }
+
+  async setUp(): Promise<void> {
+    const script = join(this.#folder, 'set-up.sh')
+    cpSync(SET_UP, script)
+    for (const id of this.#rig.ids) mkdirSync(join(this.#folder, id))
+    execFileSync('chown', ['-R', 'postgres:', this.#folder])
+    const monitor = this.#rig.hostOf(FIRST.monitor)
+    for (const [role, id] of Object.entries(FIRST)) {
+      const code = await exitOf(this.#run(id, script, role, this.#rig.hostOf(id), monitor))
+      if (code !== 0) throw new Error(`set-up.sh ${role}: ${readFileSync(this.#logOf(id), 'utf8')}`)
+      this.boot(id)
+      await until(`the ${role} runs`, async () => Array.isArray(await this.#servers()))
+    }
+  }
+
+  /** As `aries-postgres.service` does. */
+  boot(id: string): void {
+    this.#managers.set(id, this.#run(id, 'pg_autoctl', 'run'))
+  }
+
+  crash(id: string): void {
+    const { pid } = this.#managers.get(id)!
+    // The manager would otherwise replace its children.
+    for (const signal of ['SIGSTOP', 'SIGKILL'] as const) signalTree(pid!, signal)
+    this.#managers.delete(id)
+  }
+
+  /** Waits until the primary has a synchronous standby, and returns the machine of the role. */
+  async machineOf(role: StoreRole): Promise<string> {
+    let servers: Server[] = []
+    const hostIn = (wanted: string) => servers.find(({ state }) => state === wanted)?.host
+    const isWhole = async (): Promise<boolean> => {
+      servers = await this.#servers()
+      return Object.values(STATES).every(hostIn)
+    }
+    await until('the primary has its standby', isWhole, SETTLED_MS)
+    if (role === 'monitor') return FIRST.monitor
+    return this.#rig.ids.find((id) => this.#rig.hostOf(id) === hostIn(STATES[role]))!
+  }
+
+  stop(): void {
+    for (const id of this.#managers.keys()) this.crash(id)
+    rmSync(this.#folder, { recursive: true, force: true, maxRetries: 5 })
+  }
+
+  /** The servers that have reached the state which the monitor wants of them. */
+  async #servers(): Promise<Server[]> {
+    const monitor = new pg.Client({
+      host: this.#rig.hostOf(FIRST.monitor),
+      user: 'autoctl_node',
+      password: PASSWORDS.FAILOVER_PASSWORD,
+      database: 'pg_auto_failover',
+      ssl: { rejectUnauthorized: false },
+      connectionTimeoutMillis: 2_000,
+    }).on('error', () => {})
+    await monitor.connect()
+    try {
+      const { rows } = await monitor.query<Server>(
+        `SELECT nodehost AS host, goalstate::text AS state FROM pgautofailover.node
+          WHERE reportedstate = goalstate AND health = 1`,
+      )
+      return rows
+    } finally {
+      await monitor.end()
+    }
+  }
+
+  #logOf(id: string): string {
+    return join(this.#folder, `${id}.log`)
+  }
+
+  #run(id: string, ...command: string[]): ChildProcess {
+    const home = join(this.#folder, id)
+    const [program, ...args] = [
+      ...this.#rig.machines.on(this.#rig.indexOf(id)),
+      ...['unshare', '--mount', '--ipc', 'sh', '-c', AS_POSTGRES, 'sh', ...command],
+    ]
+    const env = {
+      ...PASSWORDS,
+      PATH: '/usr/bin:/bin',
+      USER: 'postgres',
+      HOME: home,
+      XDG_RUNTIME_DIR: '/run',
+      PGDATA: join(home, 'aries'),
+      PGCONNECT_TIMEOUT: '2',
+    }
+    const log = openSync(this.#logOf(id), 'a')
+    const child = spawn(program!, args, { cwd: home, env, stdio: ['ignore', log, log] })
+    closeSync(log)
+    leash(child)
+    return child
+  }
+}
