@@ -2,13 +2,6 @@
 
 import { compare } from '../../../../loadtest/balance/figures.ts'
 import {
-  isJoins,
-  JOINS,
-  type JoinsRow,
-  joinsTable,
-  type Row,
-} from '../../../../loadtest/balance/real/joins-row.ts'
-import {
   LATE_MS_MAX,
   type Result,
   rivalsOf,
@@ -21,29 +14,26 @@ import { figuresTable } from '../markdown.ts'
 import { type Curve, type Panel, plot } from './plot.ts'
 import { originsOf, Results, rangeOf } from './published.ts'
 
-const PLOTTED = ['blip', 'refuses', 'slow', 'restart', 'cluster']
+const PLOTTED = ['blip', 'refuses', 'slow', 'restart', 'sizes', 'cluster']
 
 export function balancingParts(folder: string) {
-  const published = new Results<Row>(folder, 'balance')
+  const published = new Results<Result>(folder, 'balance')
   const measured = new Set(published.reports.flatMap(({ rows }) => rows.map(({ name }) => name)))
   const found = ALL.filter(({ name }) => measured.has(name) || PLOTTED.includes(name)).map(
     ({ name }) => published.newest(`the situation ${name}`, (row) => row.name === name),
   )
   const results = found
-    .map(({ row }) => row as Result)
+    .map(({ row }) => row)
     .map((result) => ({ ...result, scores: result.scores.filter(({ name }) => name !== BESIDE) }))
-  const { row, report } = published.newest(`the situation ${JOINS}`, isJoins)
-  const joins = row as JoinsRow
   const result = (name: string): Result => results.find((one) => one.name === name)!
   const tuned = results.flatMap((one) => one.tuned ?? [])
   const titles = ALL.map(({ name, title }) => [name, title])
   return {
     figures: [figuresTable(tableOf(results)), originsOf(found.map((one) => one.report))],
     tuned: [tuned.length > 0 ? figuresTable(tableOf(tuned)) : 'No run is published.'],
-    joins: [`${joins.rounds[0]!.about}.`, figuresTable(joinsTable(joins)), originsOf([report])],
     situations: [figuresTable([['situation', 'servers, load and trouble'], ...titles])],
     headline: [headlineOf(results, tuned)],
-    svg: plot([...PLOTTED.map((name) => panelOf(result(name))), joinsPanel(joins)]),
+    svg: plot(PLOTTED.map((name) => panelOf(result(name)))),
   }
 }
 
@@ -94,32 +84,6 @@ function panelOf({ name, title, scores }: Result): Panel {
       Math.min(endMs, fromMs + forMs) / 1_000,
     ]),
     latenciesMs: curves('p95Ms'),
-    shares: { label: 'failed', height: 38, percent: curves('failedPercent') },
-  }
-}
-
-/** Of the first round. */
-function joinsPanel({ rounds }: JoinsRow): Panel {
-  const { phases, series } = rounds[0]!
-  const nodes = new Set(phases.flatMap((phase) => phase.nodes))
-  const percent = (work: Readonly<Record<string, number>>, node: string): number =>
-    (100 * (work[node] ?? 0)) / Object.values(work).reduce((sum, cores) => sum + cores, 0)
-  return {
-    title: JOINS,
-    subtitle: phases.map(({ name }) => name).join('; '),
-    fromSeconds: 0,
-    toSeconds: series.length,
-    shades: phases.slice(1).map(({ beganS, readyS }) => [beganS, Math.max(readyS, beganS + 1)]),
-    latenciesMs: [
-      { style: 'aries', points: series.map(({ second, p99Ms }) => [second + 0.5, p99Ms]) },
-    ],
-    shares: {
-      label: 'work',
-      height: 84,
-      percent: [...nodes].map((node) => ({
-        style: 'node',
-        points: series.map(({ second, work }) => [second + 1, percent(work, node)]),
-      })),
-    },
+    failedPercent: curves('failedPercent'),
   }
 }

@@ -39,7 +39,7 @@ export function figureFiles(folder = join(ROOT, 'docs/figures')): GeneratedFile[
     filled('docs/reference/staying-up.md', { troubles: plainTables(folder, 'troubles') }),
     filled('docs/reference/front-restart.md', { tasks: plainTables(folder, 'first-tasks') }),
     filled('docs/reference/memory.md', {
-      keys: plainTables(folder, 'keys'),
+      keys: plainTables(folder, 'keys', (rows) => [rows[0]!, rows.at(-1)!]),
       sleepers: plainTables(folder, 'sleepers'),
       growth: plainTables(folder, 'growth'),
     }),

@@ -4,7 +4,7 @@
  */
 
 export interface Curve {
-  /** The name of a contender, or `node`. */
+  /** The name of a contender. */
   readonly style: string
   /** The line has a gap where a value is null. */
   readonly points: readonly (readonly [seconds: number, value: number | null])[]
@@ -20,11 +20,7 @@ export interface Panel {
   /** The upper chart, on a logarithmic scale. */
   readonly latenciesMs: readonly Curve[]
   /** The lower chart. */
-  readonly shares: {
-    readonly label: string
-    readonly height: number
-    readonly percent: readonly Curve[]
-  }
+  readonly failedPercent: readonly Curve[]
 }
 
 export const INK = '#7d8590'
@@ -36,14 +32,13 @@ const STYLES: Readonly<Record<string, { label: string; stroke: string }>> = {
   roundrobin: { label: 'HAProxy roundrobin', stroke: `stroke="${INK}" stroke-dasharray="2 2"` },
   nginx: { label: 'nginx least_conn', stroke: 'stroke="#2ea069" stroke-dasharray="7 2 2 2"' },
 }
-const NODE_STROKE = 'stroke="#e8590c"'
 
 const COLUMNS = 2
 const LEGEND_HEIGHT = 36
 const PANEL = { width: 440, height: 274 }
 /** Within a panel. */
 const X = { from: 62, to: 422 }
-const Y = { top: 46, bottom: 232, gap: 26 }
+const Y = { top: 46, bottom: 232, gap: 26, failed: 38 }
 const TICKS_MS = [1, 3, 10, 30, 100, 300, 1_000, 3_000, 10_000, 30_000]
 const TICKS_PERCENT = [10, 25, 50, 75, 100]
 
@@ -76,15 +71,15 @@ ${parts.join('\n')}
 }
 
 function draw(panel: Panel): string[] {
-  const { title, subtitle, fromSeconds, toSeconds, shades, latenciesMs, shares } = panel
+  const { title, subtitle, fromSeconds, toSeconds, shades, latenciesMs, failedPercent } = panel
   const x = scale(fromSeconds, toSeconds, X.from, X.to)
-  const sharesTop = Y.bottom - shares.height
+  const sharesTop = Y.bottom - Y.failed
   const allMs = valuesOf(latenciesMs)
   const lowMs = TICKS_MS.findLast((ms) => ms <= Math.min(...allMs)) ?? 1
   const highMs = TICKS_MS.find((ms) => ms > lowMs && ms >= Math.max(...allMs))!
   const logY = scale(Math.log(lowMs), Math.log(highMs), sharesTop - Y.gap, Y.top)
   const latencyY = (ms: number): number => logY(Math.log(Math.max(lowMs, ms)))
-  const highPercent = TICKS_PERCENT.find((tick) => tick >= Math.max(...valuesOf(shares.percent)))!
+  const highPercent = TICKS_PERCENT.find((tick) => tick >= Math.max(...valuesOf(failedPercent)))!
   const shareY = scale(0, highPercent, Y.bottom, sharesTop)
   const stepSeconds = toSeconds - fromSeconds > 40 ? 20 : 4
   const times: number[] = []
@@ -100,12 +95,12 @@ function draw(panel: Panel): string[] {
       level(latencyY(ms), ms < 1_000 ? `${ms} ms` : `${ms / 1_000} s`),
     ),
     level(sharesTop, `${highPercent} %`),
-    text(X.from - 6, shareY(highPercent / 2) + 4, shares.label, 'text-anchor="end"'),
+    text(X.from - 6, shareY(highPercent / 2) + 4, 'failed', 'text-anchor="end"'),
     level(Y.bottom, '0'),
     ...times.map((at) => text(x(at), Y.bottom + 17, `${at} s`, 'text-anchor="middle"')),
     // Aries is the first, and is drawn on top.
     ...latenciesMs.toReversed().map((curve) => path(curve, x, latencyY)),
-    ...shares.percent.toReversed().map((curve) => path(curve, x, shareY)),
+    ...failedPercent.toReversed().map((curve) => path(curve, x, shareY)),
   ]
 }
 
@@ -123,7 +118,7 @@ function path({ style, points }: Curve, x: Scale, y: Scale): string {
     const begins = i === 0 || points[i - 1]![1] === null
     return value === null ? '' : `${begins ? 'M' : 'L'}${x(seconds)} ${y(value)}`
   })
-  return `<path d="${steps.join('')}" fill="none" ${STYLES[style]?.stroke ?? NODE_STROKE}/>`
+  return `<path d="${steps.join('')}" fill="none" ${STYLES[style]!.stroke}/>`
 }
 
 type Scale = (value: number) => number
