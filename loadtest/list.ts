@@ -48,6 +48,7 @@ export const BENCHMARKS: readonly (Program & { readonly minutes: number })[] = [
   bench('keys', 10, 'memory and speed while a million keys are used once'),
   bench('sleepers', 2, 'a deploy, a drain and a failover with 100,000 sleeping workers'),
   bench('hosts', 9, 'workers in 1 to 16 host processes of a node'),
+  bench('sizing', 3, 'memory of each process, and the requests that a core of it carries'),
   bench('growth', 7, 'workers that grow unevenly on nodes of unequal memory'),
   bench('start', 5, 'start times, and memory and CPU at rest'),
   bench('peers', 10, 'start, memory, writes, a crash and moves, beside Rivet and workerd'),
