@@ -79,7 +79,7 @@ t.test('a new file of --json changes the README and the pages', async (t) => {
   add('front', [small], { setup: { sockets: 'io_uring' } })
   const row = '1,000 objects | 5,400 (4,300–6,500) | – | – |'
   add('site', [{ proxy: 'Aries', memoryMb: 1_234 }])
-  t.match(page('README.md'), 'MiB | 1,234 |')
+  t.match(page('README.md'), '| 1,234 MiB |')
   const comparison = page('comparison.md')
   t.match(comparison, row)
   t.match(comparison, '| HTTP/1.1 without TLS | 3.0 + 4.0 | – |')

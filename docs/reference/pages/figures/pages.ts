@@ -10,6 +10,7 @@ import { frontParts, killedParts, otherParts, peersParts } from './comparison.ts
 import { handoverParts } from './handover.ts'
 import { overloadParts } from './overload.ts'
 import { plainTables } from './plain-tables.ts'
+import { promisesTable } from './promises.ts'
 import { siteParts } from './site.ts'
 
 /** The paragraphs of each part, by its name. */
@@ -28,7 +29,7 @@ export function figureFiles(folder = join(ROOT, 'docs/figures')): GeneratedFile[
   ])
   const checks = CHECKS.map(({ name, about }) => [`\`${name}\``, about])
   return [
-    filled('README.md', { results: site.headline }),
+    filled('README.md', { results: [promisesTable(folder)] }),
     filled('docs/reference/comparison.md', {
       site: site.table,
       peers: peersParts(folder),

@@ -6,7 +6,6 @@ import { cellOf, originsOf, Results, whole } from './published.ts'
 
 type Figure = keyof typeof SITE_FIGURES
 
-const HEADLINE: readonly Figure[] = ['fullCpuUs', 'steadyCpuUs', 'startP99Ms', 'memoryMb']
 const STROKES = {
   on: 'stroke="#e8590c" stroke-width="2.4"',
   off: `stroke="${INK}" stroke-dasharray="6 2"`,
@@ -16,23 +15,18 @@ const BOX = { left: 70, right: 620, top: 40, bottom: 220 }
 export function siteParts(folder: string) {
   const { report } = new Results<SiteRow>(folder, 'site').newest('rows', (row) => 'proxy' in row)
   const proxies = report.rows.filter((row) => 'proxy' in row)
-  const table = (
-    keys: readonly Figure[],
-    cell: (row: (typeof proxies)[number], key: Figure) => string,
-  ): string =>
-    figuresTable([
-      ['', ...proxies.map(({ proxy }) => proxy)],
-      ...keys.map((key) => [SITE_FIGURES[key], ...proxies.map((row) => cell(row, key))]),
-    ])
+  const table = figuresTable([
+    ['', ...proxies.map(({ proxy }) => proxy)],
+    ...(Object.keys(SITE_FIGURES) as Figure[]).map((key) => [
+      SITE_FIGURES[key],
+      ...proxies.map((row) => cellOf(row, key, whole)),
+    ]),
+  ])
   const restarts = new Results<RestartRow>(folder, 'site')
   const restart = (warmUp: string): RestartRow =>
     restarts.newest(`a restart with warm-up ${warmUp}`, (row) => row.warmUp === warmUp).row
   return {
-    headline: [table(HEADLINE, (row, key) => whole(row[key]))],
-    table: [
-      table(Object.keys(SITE_FIGURES) as Figure[], (row, key) => cellOf(row, key, whole)),
-      originsOf([report]),
-    ],
+    table: [table, originsOf([report])],
     svg: plotOf([restart('off'), restart('on')]),
   }
 }

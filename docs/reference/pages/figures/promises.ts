@@ -1,0 +1,101 @@
+/** The table of the README: one figure for each promise, beside that of the best rival. */
+import { type Result, rivalsOf } from '../../../../loadtest/balance/real/results.ts'
+import type { AvailabilityRow } from '../../../../loadtest/bench-availability.ts'
+import type { PlannedRow } from '../../../../loadtest/bench-handover.ts'
+import type { Row as PeersRow } from '../../../../loadtest/bench-peers.ts'
+import type { BesideRow } from '../../../../loadtest/overload/beside-haproxy.ts'
+import type { SiteRow } from '../../../../loadtest/site/rows.ts'
+import { markdownTable } from '../markdown.ts'
+import { Results, whole } from './published.ts'
+
+type Cells = [ours: string, theirs: string]
+
+const link = (text: string, page: string): string => `[${text}](docs/reference/${page})`
+
+export function promisesTable(folder: string): string {
+  const find = <Row>(name: string, what: string, isIt: (row: Row) => boolean) =>
+    new Results<Row>(folder, name).newest(what, isIt)
+
+  const balance = (situation: string, key: 'p99Ms' | 'failed', unit: string): Cells => {
+    const { scores } = find<Result>('balance', situation, ({ name }) => name === situation).row
+    const [best] = rivalsOf(scores).toSorted((a, b) => a[key] - b[key])
+    const rival = best!.name === 'nginx' ? 'nginx' : 'HAProxy'
+    return [`${whole(scores[0]![key])}${unit}`, `${whole(best![key])}${unit}, ${rival}`]
+  }
+  const missed = (contender: string): string => {
+    const isIt = (row: BesideRow): boolean => row.contender?.startsWith(contender)
+    const { missed, requests } = find('overload', contender, isIt).row
+    return `${whole((100 * missed) / requests)} %`
+  }
+  const closed = (system: string): string => {
+    const isIt = (row: PlannedRow): boolean => row.system === system && row.clients === 'WebSocket'
+    const { closed, moves } = find('handover', system, isIt).row
+    return whole(closed / moves)
+  }
+  const outage = (system: string): string => {
+    const isIt = (row: AvailabilityRow): boolean =>
+      row.system === system && row.event.startsWith('power cut') && row.traffic === 'upstream GET'
+    const { rows } = find('availability', `a power cut of ${system}`, isIt).report
+    return `${(Math.max(...rows.filter(isIt).map(({ outageMs }) => outageMs)) / 1_000).toFixed(1)} s`
+  }
+  const move = (system: 'aries' | 'rivet'): string => {
+    const of = (key: string) => find<PeersRow>('peers', key, (row) => row.key === key).row[system]!
+    return `${whole(of('gapMs'))} ms; ${whole(of('movedSockets'))}`
+  }
+  const { times } = find<{ kind: string; nodes: string; times: number }>(
+    'scaling',
+    'eight nodes',
+    ({ kind, nodes }) => kind === 'worker' && nodes === '8',
+  ).row
+  const site = (key: 'fullCpuUs' | 'memoryMb', unit: string): Cells => {
+    const { rows } = find<SiteRow>('site', 'proxies', (row) => 'proxy' in row).report
+    const ours = rows.find(({ proxy }) => proxy === 'Aries')!
+    const rivals = rows.filter((row) => 'proxy' in row && !row.proxy.startsWith('Aries'))
+    const [best] = rivals.toSorted((a, b) => a[key] - b[key])
+    return [
+      `${whole(ours[key])} ${unit}`,
+      best ? `${whole(best[key])} ${unit}, ${best.proxy}` : '–',
+    ]
+  }
+
+  return markdownTable(
+    ['', 'Aries', 'best rival'],
+    [
+      [
+        `${link('Unequal servers', 'balancing.md')}, no tuning: p99`,
+        ...balance('sizes', 'p99Ms', ' ms'),
+      ],
+      [
+        `${link('One server of eight fails', 'balancing.md')}, no tuning: failed requests`,
+        ...balance('broken', 'failed', ''),
+      ],
+      [
+        `${link('Overload', 'overload.md')} of 145 %, with a latency target: failed`,
+        missed('Aries with latencyTargetMs'),
+        `${missed('HAProxy')}, HAProxy with limits set by hand`,
+      ],
+      [
+        `${link('Maintenance', 'high-availability.md')} of a front: closed of 10,000 WebSockets to workers`,
+        closed('Aries'),
+        `${closed('HAProxy with keepalived')}, HAProxy with keepalived`,
+      ],
+      [
+        `${link('Power cut', 'high-availability.md')} of a front: outage, with the default times`,
+        outage('local'),
+        `${outage('haproxy')}, HAProxy with keepalived`,
+      ],
+      [
+        `${link('Live move', 'comparison.md')}: pause; closed of 20 WebSockets`,
+        move('aries'),
+        `${move('rivet')}, Rivet`,
+      ],
+      [
+        `${link('Scaling', 'rebalancing.md')}: workers on 8 nodes`,
+        `${times.toFixed(1)} × one node`,
+        '–',
+      ],
+      [`${link('CPU', 'comparison.md')} for an HTTPS request`, ...site('fullCpuUs', 'µs')],
+      [`${link('Memory', 'comparison.md')} of a front`, ...site('memoryMb', 'MiB')],
+    ],
+  )
+}
