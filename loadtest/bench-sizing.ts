@@ -130,7 +130,7 @@ async function run(options: Options): Promise<Outcome> {
 }
 
 await runBenchmark<Options>({
-  options: [countOption('--cores <n>', 'the members believe in so many, with 4 GiB each', 1)],
+  options: [countOption('--cores <n>', 'the members believe that they have so many', 1)],
   rounds: 3,
   quick: { rounds: 1 },
   run,
