@@ -44,6 +44,11 @@ export function figureFiles(folder = join(ROOT, 'docs/figures')): GeneratedFile[
       sleepers: plainTables(folder, 'sleepers'),
       growth: plainTables(folder, 'growth'),
     }),
+    filled('docs/reference/sizing.md', {
+      sizing: plainTables(folder, 'sizing'),
+      hosts: plainTables(folder, 'hosts'),
+    }),
+    filled('docs/reference/stores.md', { outage: plainTables(folder, 'outage') }),
     filled('docs/reference/rebalancing.md', {
       unequal: plainTables(folder, 'unequal'),
       scaling: plainTables(folder, 'scaling'),

@@ -25,6 +25,14 @@ const COLUMNS = {
     p99Ms: 'p99, ms',
     failed: 'failed',
   },
+  sizing: {
+    process: 'process',
+    restMb: 'MiB at rest',
+    usedMb: 'after the loads',
+    tasks: 'tasks',
+    writes: 'writes',
+    singleWrites: 'writes of one client',
+  },
   outage: {
     size: 'outage',
     restarted: 'instances lost',
