@@ -180,12 +180,10 @@ export class ClusterView {
       .slice(0, DECISIONS_MAX)
     const moves = memories.flatMap(([, memory]) => memory.lastMove ?? [])
     const lastMove = moves.sort((a, b) => b.toEpoch - a.toEpoch)[0]
-    const caution = memories.find(([, memory]) => memory.info === info)?.[1].caution
     return {
       ...info,
       ...(decision && { decision, earlier }),
       ...(lastMove && { lastMove }),
-      ...(caution && { caution }),
     }
   }
 

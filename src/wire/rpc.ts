@@ -235,7 +235,6 @@ export interface Rpc {
     result: {
       /** Set only by the node that has it open or, with `released`, has released it. */
       readonly info?: WorkerInfo
-      readonly caution?: Caution
       readonly decision?: Decision
       readonly earlier?: readonly Decision[]
       readonly lastMove?: MoveReport

@@ -8,7 +8,6 @@ import { Shards } from '../../src/front/shards/shards.ts'
 import { RateTable } from '../../src/route/rate-table.ts'
 import { freePort } from '../helpers/ports.ts'
 import { dial } from '../helpers/raw-socket.ts'
-import { serve } from '../helpers/servers.ts'
 import { until } from '../helpers/until.ts'
 import { log, testConfig } from './stubs.ts'
 
@@ -28,9 +27,9 @@ const config: ShardConfig = {
 /** Its route has no key. */
 const refused = { ...config, routes: [{ path: '/x', worker: '/w/x.ts' }] }
 
-function twoShards(config: ShardConfig, unhealthy: string[] = []): Shards {
+function twoShards(config: ShardConfig): Shards {
   const shared = { board: new Board().buffer, rates: new RateTable().buffer, counts: undefined }
-  const known = { nodes: [], names: new Map(), unhealthy, challenges: [], draining: [] }
+  const known = { nodes: [], names: new Map(), unhealthy: [], challenges: [], draining: [] }
   return new Shards(
     { log, world: realWorld, reports: {} as TrafficReports, onRestart: () => {} },
     { count: 2, inherited: [], setup: () => ({ front: 'f1', ...shared, ...known, config }) },
@@ -56,23 +55,4 @@ t.test('shards refuse a change together, and keep their counters through a crash
   t.equal(shards.stats().requests.none['2xx'], 5)
   t.equal(shards.stats().connections, 0, 'clients of a dead shard are gone')
   await until('they serve', async () => (await (await dial(t, port)).get('/')).status === 200)
-})
-
-t.test('a shard hears from a front of release 0.3.0 which upstreams are healthy', async (t) => {
-  const upstreams: string[] = []
-  for (const status of [201, 200]) {
-    const { url } = await serve(t, (_, res) => res.writeHead(status, { 'content-length': 0 }).end())
-    upstreams.push(url)
-  }
-  const { routes } = testConfig({ routes: [{ path: '/', upstreams }] })
-  const proxy = { ...config, routes }
-  const shards = twoShards(proxy, [upstreams[0]!])
-  await shards.start()
-  t.teardown(() => shards.stop(0))
-  shards.tellAll('health', { url: upstreams[0]!, healthy: true })
-  shards.tellAll('health', { url: upstreams[1]!, healthy: false })
-  // A call is answered after the messages before it.
-  await shards.configure(proxy, proxy)
-  const client = await dial(t, port)
-  for (let i = 0; i < 20; i++) t.match(await client.get('/'), { status: 201 })
 })

@@ -1,7 +1,4 @@
-/**
- * What the main thread of a front and its shards know of each other. The methods of a shard are in `shard.ts`. A front of
- * release 0.3.0 restarts a crashed shard from the installed files, so messages keep the names and fields that it knows.
- */
+/** What the main thread of a front and its shards know of each other. The methods of a shard are in `shard.ts`. */
 
 import type { ErrorBody } from '../../base/errors.ts'
 import type { MemberCredentials } from '../../base/keys.ts'

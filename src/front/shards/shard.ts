@@ -279,9 +279,8 @@ export class Shard {
     },
     /** All running ACME challenges. */
     challenges: ({ challenges }: Pick<ShardSetup, 'challenges'>) => this.#setChallenges(challenges),
-    /** `url`: of one server, see `serverId`. A front of release 0.3.0 sends `healthy` instead of `health`. */
-    health: (told: { url: string; health?: TargetHealth; healthy?: boolean }) => {
-      const { url, healthy, health = healthy ? 'healthy' : 'unhealthy' } = told
+    /** `url`: of one server, see `serverId`. */
+    health: ({ url, health }: { url: string; health: TargetHealth }) => {
       this.#balancing.upstreams.setHealth(url, health)
     },
     /** `boundMs`: how long bound clients may stay. Undefined: the drain has ended. */
@@ -300,7 +299,6 @@ export class Shard {
       this.#balancing.upstreams.setDown(url, isDown)
       this.#balancing.cutClients()
     },
-    /** Not a call, because a front of release 0.3.0 waits for this message before it hands over. */
     sockets: () => this.#deps.mainThread.tell('sockets', { sockets: this.#listeners.sockets() }),
   }
 

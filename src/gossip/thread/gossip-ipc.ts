@@ -1,8 +1,4 @@
-/**
- * What a process and its gossip thread know of each other. The methods of the thread are in `entry.ts`. A front of
- * release 0.3.0 starts it again from the installed files after a failed handover, so the names and fields of the
- * messages must stay as that release has them, and none is a call.
- */
+/** What a process and its gossip thread know of each other. The methods of the thread are in `entry.ts`. */
 
 import { entryUrl } from '../../base/child-process.ts'
 import type { ErrorBody } from '../../base/errors.ts'

@@ -1,4 +1,4 @@
-/** Entry point of a piscina thread that runs one task at a time. A pool of release 0.3.0 starts it by this path. */
+/** Entry point of a piscina thread that runs one task at a time. */
 
 import { takeRelayed } from './relay.ts'
 import { bodyOf } from './task-body.ts'
@@ -9,8 +9,6 @@ import type { ExclusiveCall, ThreadSetup } from './task-thread-ipc.ts'
 import { RunHeartbeat } from './thread-board.ts'
 
 const BEAT_MS = 50
-/** The size of `pulse` in a pool of release 0.3.0, which expects only the CPU time as the result of a run. */
-const OLDER_PULSE_BYTES = 8
 
 prepareThread()
 
@@ -25,7 +23,7 @@ function threadOf(setup: ThreadSetup): TaskThread {
 }
 
 /** Resolves with what the run has used, when all of its work is done. */
-export default async function run(call: ExclusiveCall): Promise<RunUsage | number> {
+export default async function run(call: ExclusiveCall): Promise<RunUsage> {
   const { setup, task, port, pulse } = call
   const own = threadOf(setup)
   // Loads the module first, because loading must not count as CPU time of the task.
@@ -50,7 +48,7 @@ export default async function run(call: ExclusiveCall): Promise<RunUsage | numbe
     })
   })
   clearInterval(beating)
-  return pulse.byteLength === OLDER_PULSE_BYTES ? usage().cpuMs : usage()
+  return usage()
 }
 
 /** Loads modules. Resolves with the error of the first that fails to load, if any. */

@@ -279,7 +279,4 @@ const { exit } = process
 prepareThread()
 const { methods } = new SharedThread(workerData as SharedThreadSetup)
 mainThread.serve(methods)
-// A pool of release 0.3.0 sends connections without a type.
-parentPort!.on('message', (message: { socket?: Socket }) =>
-  message.socket ? methods.connection({ socket: message.socket }) : mainThread.receive(message),
-)
+parentPort!.on('message', mainThread.receive)

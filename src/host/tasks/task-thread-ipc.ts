@@ -1,7 +1,4 @@
-/**
- * What the main thread of a pool and its task threads know of each other. A pool of release 0.3.0 starts its threads
- * from the installed files, so the names and fields of the messages must stay as that release has them.
- */
+/** What the main thread of a pool and its task threads know of each other. */
 
 import type { MessagePort } from 'node:worker_threads'
 import type { MemberCredentials } from '../../base/keys.ts'

@@ -3,7 +3,7 @@ import type { MessagePort } from 'node:worker_threads'
 import { formatWorkerId } from '../../base/identity.ts'
 import { type MemberCredentials, Tokens } from '../../base/keys.ts'
 import { limitReached } from '../../base/limits.ts'
-import type { Message, Port } from '../../base/port.ts'
+import type { Port } from '../../base/port.ts'
 import { realWorld } from '../../base/world.ts'
 import { nodeTransport } from '../../net/node-transport.ts'
 import { Links } from '../../wire/links.ts'
@@ -42,7 +42,7 @@ export class ThreadCaller {
 
   static open(channel: MessagePort): Promise<ThreadCaller> {
     const mainThread = controlLoopPort<ServedToCaller>(channel, realWorld.clock)
-    channel.on('message', (message: Message) => mainThread.receive(inPresentForm(message)))
+    channel.on('message', mainThread.receive)
     return new Promise((resolve) => {
       mainThread.serve<Pick<CallerMethods, 'begin'>>({
         begin: (setup) => resolve(new ThreadCaller(mainThread, setup)),
@@ -100,12 +100,4 @@ export class ThreadCaller {
     }
     this.#running++
   }
-}
-
-/** A pool of release 0.3.0 answers by `resolved` and `listed`. */
-function inPresentForm(message: Message): object {
-  const { type, call, result } = message as Message & { readonly result: { keys?: string[] } }
-  if (type !== 'resolved' && type !== 'listed') return message
-  if ('error' in result) return { type: 'failed', call, error: result }
-  return { type: 'done', call, result: result.keys ?? result }
 }

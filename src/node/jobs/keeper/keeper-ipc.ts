@@ -1,7 +1,4 @@
-/**
- * What a node and the keeper of its jobs know of each other. A node of release 0.3.0 starts its keeper from the
- * installed files, so the names and fields of the messages must stay as that release has them, and none is a call.
- */
+/** What a node and the keeper of its jobs know of each other. */
 import type { LimitCount } from '../../../base/limits.ts'
 import type { JobUsage } from '../../../wire/job.ts'
 
