@@ -5,6 +5,7 @@ import { cleanOwnVariables } from '../config/environment.ts'
 import { findConfig } from '../config/find.ts'
 import { useCloudflarePlatform } from './members/platform.ts'
 import { buildProgram } from './program.ts'
+import { useServiceConfig } from './service.ts'
 import { type ConfigOptions, mapFileOf } from './terminal/options.ts'
 import { EXIT, fail, handleOutputErrors } from './terminal/output.ts'
 import { usageMessage } from './terminal/usage.ts'
@@ -29,6 +30,12 @@ async function commandLine(args: readonly string[]): Promise<number> {
     json = command.opts()['json'] === true
     const { env } = command.opts<{ readonly env?: string }>()
     if (env !== undefined) process.env['CLOUDFLARE_ENV'] = env
+    if (mayUseService(command)) {
+      const service = useServiceConfig(
+        command.opts<ConfigOptions>().config ?? process.env['ARIES_CONFIG'],
+      )
+      if (service !== undefined) command.setOptionValue('config', service)
+    }
     if (command.getOptionValueSource('admin') !== 'default') return
     const admin = await adminOfProject(command.opts<ConfigOptions>())
     if (admin !== undefined) command.setOptionValue('admin', admin)
@@ -44,6 +51,12 @@ async function commandLine(args: readonly string[]): Promise<number> {
     if (thrown.code === 'commander.help') return EXIT.usage
     return fail(new AriesError('ARIES_E_USAGE', usageMessage(thrown, args)), json)
   }
+}
+
+/** `dev` and `proxy` start a cluster of their own. */
+function mayUseService(command: Command): boolean {
+  if (['dev', 'proxy'].includes(command.name())) return false
+  return command.options.some(({ long }) => long === '--config' || long === '--admin')
 }
 
 /** Admin address of the cluster that `aries dev` would start here. Undefined without a configuration. */

@@ -78,7 +78,8 @@ const AFTER = `
 To begin: \`aries proxy\` for a load balancer, \`aries init\` for workers (docs/guides/quick-start.md).
 
 Commands use the cluster of the nearest \`config/aries.yaml\` or wrangler file, or of \`./aries.yaml\`,
-at its first member that responds. Without one, they use ${ADMIN_DEFAULT}.
+at its first member that responds. Without one, they use ${ADMIN_DEFAULT}, or with the Debian
+package /etc/aries/aries.yaml.
 Commands that change a cluster print its name first.
 Exit codes: 0 success, 1 refused or failed, 2 wrong usage, 78 invalid configuration.
 Environment: ARIES_ADMIN, ARIES_CLUSTER_KEY (default: the key of the configuration), ARIES_CONFIG, ARIES_ENVIRONMENT_FILE (values for the variables of the configuration, read again when they change), ARIES_WARM_UP (off: members skip their warm-up), ARIES_LOG (a log level; debug also prints stack traces), NO_COLOR.`
@@ -206,7 +207,8 @@ function addReading(program: AriesCommand): void {
     .notes(`
 Also checks, as the current user on this machine, that certificates are readable, that the store file
 is writable, and that each module of a task or worker loads. Lists the routes in the order in which they
-match, and warns about routes that can never match.`)
+match, and warns about routes that can never match. With the Debian package, \`sudo aries check\` checks
+/etc/aries/aries.yaml as the user of the service.`)
     .example('aries check --config /etc/aries/aries.yaml')
     .runs(async () => (await import('./check/check.ts')).check)
   command(program, 'hash-password', 'print the hash of a password, for `auth.basic` of a route')

@@ -21,6 +21,7 @@ const REST = {
 /** Files that the reader brings. */
 const OWN_FILES = {
   'config/users': '',
+  'config/workers/counter.ts': '',
   'wrangler.json': JSON.stringify({
     name: 'app',
     main: 'tasks/hello.ts',

@@ -43,7 +43,7 @@ t.test('links of pages lead to files and headings', async (t) => {
 
 t.test('messages and comments name pages that exist', async (t) => {
   const files = filesOf(
-    '{src,config,workers}/**',
+    '{src,config,workers,packaging}/**',
     '{test,loadtest,docs}/**/*.ts',
     '.ci/*',
     '.npmrc',

@@ -14,12 +14,14 @@ import { virtualAddressesOf } from '../../config/virtual-addresses.ts'
 import { missingFiles } from '../../front/files/missing-files.ts'
 import { checkCertificates } from '../../front/listeners/certificates.ts'
 import { nodeWarnings } from '../../front/listeners/node-holes.ts'
+import { becomeUser, serviceUserOf } from '../service.ts'
 import { type ConfigOptions, configFileOf, mapFileOf } from '../terminal/options.ts'
 import { print, printJson, remark } from '../terminal/output.ts'
 import { gapWarnings } from './gaps.ts'
 import { heapLines } from './heap.ts'
 import { loadModules } from './modules.ts'
 import { routeWarnings } from './routes.ts'
+import { sandboxWarnings } from './sandbox.ts'
 import { virtualAddressLines, virtualAddressWarnings } from './virtual-addresses.ts'
 
 /** Why a node cannot open its store file. Undefined if it can, or if the store is a server. */
@@ -118,6 +120,13 @@ function tcpLines({ listeners }: Pick<Config, 'listeners'>): string[] {
 }
 
 export async function check(options: ConfigOptions & { readonly json?: boolean }): Promise<void> {
+  const serviceUser = serviceUserOf(configFileOf(options))
+  if (serviceUser !== undefined) {
+    const how = becomeUser(serviceUser)
+      ? `checking as ${serviceUser}, the user of the service`
+      : 'checking as the current user; `sudo aries check` checks as the user of the service'
+    if (!options.json) remark(how)
+  }
   const readings: string[] = []
   const valueWarnings: string[] = []
   const config = await loadConfig(configFileOf(options), {
@@ -137,6 +146,7 @@ export async function check(options: ConfigOptions & { readonly json?: boolean }
       ...gapWarnings(config),
       ...virtualAddressWarnings(config),
       ...missingFiles(config),
+      ...(serviceUser === undefined ? [] : sandboxWarnings(config)),
       ...keyWarnings(config),
       ...jobFolderWarnings(config),
       ...storeWarnings(config.store),

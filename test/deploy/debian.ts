@@ -1,0 +1,122 @@
+/** A Debian that boots with systemd in `systemd-nspawn`. It has a root file system of its own, and only loopback. */
+import { type ChildProcess, execFile, execFileSync, spawn, spawnSync } from 'node:child_process'
+import { once } from 'node:events'
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import type { Outcome } from '../helpers/aries.ts'
+import { leash } from '../helpers/leash.ts'
+import { until } from '../helpers/until.ts'
+
+const PACKAGES = [
+  'systemd-sysv dbus libatomic1 logrotate needrestart sudo',
+  'curl openssl bash-completion zsh',
+].flatMap((line) => line.split(' '))
+const CGROUPS = '/sys/fs/cgroup'
+const ENV = ['PATH=/usr/sbin:/usr/bin', 'HOME=/root', 'DEBIAN_FRONTEND=noninteractive']
+
+export function whyNoDebian(): string | undefined {
+  if (process.getuid?.() !== 0) return 'needs root'
+  return ['debootstrap', 'systemd-nspawn'].some((tool) => spawnSync(tool, ['--version']).error)
+    ? 'needs `apt-get install debootstrap systemd-container`'
+    : undefined
+}
+
+/** It is made once, and kept for later runs. */
+function baseRoot(): string {
+  const root = join(tmpdir(), 'aries-debian-bookworm')
+  if (existsSync(root)) return root
+  const draft = mkdtempSync(`${root}-`)
+  try {
+    const options = ['--variant=minbase', `--include=${PACKAGES.join()}`]
+    execFileSync('debootstrap', [...options, 'bookworm', join(draft, 'root')])
+    renameSync(join(draft, 'root'), root)
+  } finally {
+    rmSync(draft, { recursive: true, force: true })
+  }
+  return root
+}
+
+export class Debian {
+  readonly root: string
+  /** Without systemd on this machine, nspawn stays in the cgroup in which it starts, so it gets one of its own. */
+  readonly #cgroups: readonly string[]
+  #nspawn: ChildProcess | undefined
+
+  /** `root` must not exist. */
+  constructor(root: string) {
+    this.root = root
+    execFileSync('cp', ['-a', baseRoot(), root])
+    const mounts = existsSync(join(CGROUPS, 'cgroup.controllers')) ? ['.'] : ['systemd', 'unified']
+    this.#cgroups = existsSync('/run/systemd/system')
+      ? []
+      : mounts.map((mount) => join(CGROUPS, mount, `aries-test-${process.pid}`))
+  }
+
+  /** The pid of its systemd, as this machine sees it. */
+  get #init(): string {
+    const { pid } = this.#nspawn!
+    return readFileSync(`/proc/${pid}/task/${pid}/children`, 'utf8').trim()
+  }
+
+  async boot(): Promise<void> {
+    for (const group of this.#cgroups) mkdirSync(group)
+    const enter = this.#cgroups.map((group) => `echo $$ > ${group}/cgroup.procs`)
+    // nspawn keeps its locks and mounts in /run.
+    const script = [...enter, ...(enter.length > 0 ? ['mount -t tmpfs run /run'] : []), 'exec "$@"']
+    const nspawn = [
+      ['systemd-nspawn', '--boot', '--directory', this.root, '--private-network', '--register=no'],
+      ['--link-journal=no', '--resolv-conf=off', '--console=passive', '--quiet'],
+      enter.length > 0 ? ['--keep-unit'] : [],
+    ].flat()
+    this.#nspawn = spawn('unshare', ['--mount', 'sh', '-ec', script.join('\n'), 'sh', ...nspawn], {
+      stdio: ['ignore', 'ignore', 'inherit'],
+    })
+    leash(this.#nspawn)
+    const hasBooted = async (): Promise<boolean> => {
+      // Until nspawn has changed the root of its child, a command would run on this machine's files.
+      if (readFileSync(`/proc/${this.#init}/comm`, 'utf8') !== 'systemd\n') return false
+      return /^(running|degraded)/.test((await this.try('systemctl is-system-running')).stdout)
+    }
+    await until('Debian has booted', hasBooted, 180_000)
+  }
+
+  /** Shuts down in order. */
+  async halt(): Promise<void> {
+    const nspawn = this.#nspawn
+    if (nspawn?.kill()) await once(nspawn, 'exit')
+    const groups = this.#cgroups.filter((group) => existsSync(group))
+    if (groups.length > 0) execFileSync('find', [...groups, '-depth', '-type', 'd', '-delete'])
+  }
+
+  /** Runs a script as root, until its first command that fails. */
+  try(script: string): Promise<Outcome> {
+    const namespaces = ['--mount', '--uts', '--ipc', '--net', '--pid', '--root', '--wd']
+    const args = ['--target', this.#init, ...namespaces, 'env', '-i', ...ENV, 'bash', '-ec', script]
+    return new Promise((resolve) => {
+      const child = execFile('nsenter', args, (_error, stdout, stderr) =>
+        resolve({ code: child.exitCode, stdout, stderr }),
+      )
+      child.stdin!.end()
+    })
+  }
+
+  /** Resolves with the output of a script. Rejects if it fails. */
+  async run(script: string): Promise<string> {
+    const { code, stdout, stderr } = await this.try(script)
+    if (code === 0) return stdout.trim()
+    const log = await this.try('journalctl --no-pager --lines 30')
+    throw new Error(`${script}: exit code ${code}\n${stdout}${stderr}\n${log.stdout}`)
+  }
+
+  /** Starts a module of this machine in the network of the Debian, which has no Node. */
+  startNode(file: string, ...args: string[]): ChildProcess {
+    const command = ['--target', this.#init, '--net', process.execPath, file, ...args]
+    const child = spawn('nsenter', command, {
+      env: {},
+      stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
+    })
+    leash(child)
+    return child
+  }
+}
