@@ -1,0 +1,45 @@
+name: test
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.ref }}
+  cancel-in-progress: true
+
+jobs:
+  test:
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [ubuntu-24.04, ubuntu-24.04-arm, macos-15]
+        node: [24, 26]
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          # The tests of compatibility take earlier releases from the history.
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: actions/setup-node@v5
+        with:
+          node-version: ${{ matrix.node }}
+          check-latest: true
+          cache: npm
+      - run: npm ci
+      - name: Use Node 24 in place of the pinned one
+        if: matrix.node == 24
+        run: rm -r node_modules/node node_modules/.bin/node
+      - if: runner.os == 'Linux'
+        run: sudo .ci/install-programs
+      - run: npm run check
+      - if: runner.os == 'Linux'
+        run: npm run test:long
+      - if: runner.os == 'Linux'
+        run: npm run test:promises -- --quick
