@@ -1,11 +1,9 @@
 /** Lets commands work on the service of the Debian package, whose `aries` command sets the two variables. */
 import { readFileSync, realpathSync } from 'node:fs'
-import { userInfo } from 'node:os'
 import { dirname, join, resolve } from 'node:path'
-import { AriesError } from '../base/errors.ts'
 import { decodeText } from '../base/text.ts'
-import { valuesIn } from '../config/environment.ts'
-import { findConfig } from '../config/find.ts'
+import { valuesIn } from './environment.ts'
+import { findConfig } from './find.ts'
 
 const CONFIG = 'ARIES_SERVICE_CONFIG'
 const USER = 'ARIES_SERVICE_USER'
@@ -46,22 +44,4 @@ export function useServiceConfig(named: string | undefined): string | undefined 
 /** The user that runs the service, if `configFile` is its configuration. */
 export function serviceUserOf(configFile: string): string | undefined {
   return (isServiceConfig(configFile) && process.env[USER]) || undefined
-}
-
-/** Gives up the rights of root for good. Returns false if this process is neither root nor `user`. */
-export function becomeUser(user: string): boolean {
-  if (process.getuid?.() !== 0) return userInfo().username === user
-  try {
-    // Node's types lack `initgroups`.
-    ;(process as unknown as { initgroups(user: string, group: string): void }).initgroups(
-      user,
-      user,
-    )
-    process.setgid!(user)
-    process.setuid!(user)
-    return true
-  } catch (error) {
-    const why = (error as Error).message
-    throw new AriesError('ARIES_E_CONFIG', `cannot become ${user}, the user of the service: ${why}`)
-  }
 }
