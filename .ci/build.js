@@ -78,9 +78,14 @@ function licenses(files) {
     const { name, version, license } = JSON.parse(
       readFileSync(join(ROOT, folder, 'package.json'), 'utf8'),
     )
-    const file = readdirSync(join(ROOT, folder)).find((each) => /^licen[cs]e/i.test(each))
-    const text =
-      file === undefined ? '' : `\n${readFileSync(join(ROOT, folder, file), 'utf8').trim()}\n`
+    const files = readdirSync(join(ROOT, folder))
+    const read = (pattern) => {
+      const file = files.find((each) => pattern.test(each))
+      return file && readFileSync(join(ROOT, folder, file), 'utf8')
+    }
+    // Some packages have the text only at the end of their README.
+    const found = read(/^licen[cs]e/i) ?? read(/^readme/i)?.match(/^#* ?licen[cs]e$.*/ims)?.[0]
+    const text = found === undefined ? '' : `\n${found.trim()}\n`
     return `${name} ${version}, ${license}\n${text}`
   })
   return texts.join('\n---\n\n')
@@ -105,12 +110,13 @@ const lateHttp2 = {
   name: 'late-http2',
   setup(build) {
     build.onResolve({ filter: /^\.\/client-h2(\.js)?$/ }, ({ resolveDir }) => ({
-      path: join(resolveDir, 'client-h2.js'),
+      // The bundle shows this path, which must not depend on the machine.
+      path: relative(ROOT, join(resolveDir, 'client-h2.js')),
       namespace: 'late-http2',
     }))
     build.onLoad({ filter: /.*/, namespace: 'late-http2' }, ({ path }) => ({
-      contents: `module.exports = (...given) => require(${JSON.stringify(path)})(...given)`,
-      resolveDir: dirname(path),
+      contents: `module.exports = (...given) => require(${JSON.stringify(join(ROOT, path))})(...given)`,
+      resolveDir: ROOT,
     }))
   },
 }
