@@ -1,13 +1,13 @@
 /**
  * `npm run bench -- front`: the cost of forwarding, compared in one run with the usual proxies:
- * HAProxy and nginx (`apt-get install nginx libnginx-mod-stream haproxy wrk nghttp2-client`; missing ones are
+ * HAProxy and nginx (`apt-get install nginx libnginx-mod-stream haproxy nghttp2-client`; missing ones are
  * skipped), @fastify/http-proxy, and http-proxy with and without an agent. Every proxy is a process
  * with one thread for clients on one core, and has one configuration for all cases. Load and origin
- * share the other core. Rounds are interleaved, so that other activity on the machine affects all
- * proxies.
+ * share the other core. See `front/slices.ts` for the method. Aries runs twice: the difference
+ * between its copies is the error of the measurement.
  *
  * Aries runs as `aries front` with one shard and default limits: it has no special mode for
- * benchmarks. `--beside <folder>` compares it only with the Aries of another checkout.
+ * benchmarks.
  */
 import type { ChildProcess } from 'node:child_process'
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
@@ -17,15 +17,16 @@ import { fileURLToPath } from 'node:url'
 import { Option } from 'commander'
 import { freePorts } from '../test/helpers/ports.ts'
 import { type Outcome, type RunOptions, runBenchmark } from './benchmark.ts'
-import { BESIDE, besideOption } from './beside.ts'
+import { BESIDE, besideOption, besideSetup } from './beside.ts'
 import { CASES, type Case, FILES } from './front/cases.ts'
 import { CERTIFICATE, type Setup } from './front/configs.ts'
-import { besides, type Contender, findContenders, NAMES } from './front/contenders.ts'
-import { type Generator, type Load, startLoad } from './front/load.ts'
+import { type Contender, findContenders, NAMES, TWIN } from './front/contenders.ts'
+import { Load, requireH2load } from './front/load.ts'
 import { canPin, forkPinned, LOAD_CORE, stopProcess } from './front/pinned.ts'
+import { inSlices } from './front/slices.ts'
 import { verdicts } from './front/verdicts.ts'
 import { namesOption, secondsOption } from './options.ts'
-import { type Cpu, countCalls, memoryOf, meterCpu } from './processes.ts'
+import { type Cpu, countCalls, memoryOf } from './processes.ts'
 import { type Column, cpuColumns, formatTable, progress } from './report.ts'
 import { inRounds } from './rounds.ts'
 
@@ -34,7 +35,7 @@ interface Options extends RunOptions {
   readonly case: readonly string[]
   readonly proxy?: readonly string[]
   readonly beside?: string
-  readonly ownLoad?: boolean
+  readonly calls?: boolean
 }
 
 /** The CPU time is that of the proxy's process. */
@@ -47,13 +48,10 @@ export interface Row extends Cpu {
   readonly perSecond: number
   /** Use of the proxy's core, in percent. Well below 100, the run measured the load generator. */
   readonly busy: number
-  /** System calls of the proxy's process per request. Absent without perf. */
+  /** System calls of the proxy's process per request. Only with `--calls`. */
   readonly calls?: number | undefined
-  readonly p50Ms: number
-  readonly p99Ms: number
   readonly rssMb: number
   readonly errors: number
-  readonly load: Generator
 }
 
 const COLUMNS: readonly Column<Row>[] = [
@@ -61,17 +59,17 @@ const COLUMNS: readonly Column<Row>[] = [
   { key: 'proxy', title: 'proxy' },
   ...cpuColumns('request'),
   { key: 'timesHaproxy', title: '× HAProxy', digits: 2, spread: true },
-  { key: 'timesBeside', title: '× beside', digits: 3, spread: true },
+  { key: 'timesBeside', title: '× beside', digits: 2, spread: true },
   { key: 'perSecond', title: 'requests/s', spread: true },
   { key: 'busy', title: 'busy %' },
   { key: 'calls', title: 'calls/request', digits: 2 },
-  { key: 'p50Ms', title: 'p50 ms', digits: 2 },
-  { key: 'p99Ms', title: 'p99 ms', digits: 2 },
   { key: 'rssMb', title: 'RSS MB' },
   { key: 'errors', title: 'errors' },
-  { key: 'load', title: 'load' },
 ]
 const ORIGIN = fileURLToPath(new URL('./front/origin-child.ts', import.meta.url))
+/** Load before each case, in which V8 compiles its code. */
+const WARM_UP_MS = 1_500
+const COUNTING_MS = 300
 
 interface Proxy {
   readonly contender: Contender
@@ -79,80 +77,75 @@ interface Proxy {
   readonly setup: Setup
 }
 
-async function measure(proxy: Proxy, load: Load, of: Case, ms: number): Promise<Row> {
-  const pids = [proxy.child.pid!]
-  const cpuFor = meterCpu(pids)
-  const { count, seconds, p50Ms, p99Ms, errors } = await fire(proxy, load, of, ms)
-  const cpu = cpuFor(count)
-  const perSecond = count / seconds
-  return {
-    case: of.name,
-    proxy: proxy.contender.name,
-    ...cpu,
-    perSecond,
-    busy: (cpu.cpuUs * perSecond) / 1e4,
-    p50Ms,
-    p99Ms,
-    rssMb: memoryOf(pids) / 1e6,
-    errors,
-    load: load.generator(of),
-  }
+interface Running {
+  readonly name: string
+  readonly pid: number
+  readonly load: Load
 }
 
-function fire(proxy: Proxy, load: Load, of: Case, ms: number): ReturnType<Load['fire']> {
-  return load.fire({ case: of, port: proxy.setup.ports[of.listener], ms })
+async function measure(of: Case, sides: readonly Running[], ms: number): Promise<Row[]> {
+  const results = await inSlices(sides, ms)
+  const cpuUsOf = (other: string): number =>
+    results[sides.findIndex(({ name }) => name === other)]?.cpuUs ?? Number.NaN
+  return results.map(({ count: _, ...result }, i) => ({
+    case: of.name,
+    proxy: sides[i]!.name,
+    ...result,
+    timesHaproxy: result.cpuUs / cpuUsOf('haproxy'),
+    timesBeside: result.cpuUs / cpuUsOf(BESIDE),
+    busy: (result.cpuUs * result.perSecond) / 1e4,
+    rssMb: memoryOf([sides[i]!.pid]) / 1e6,
+  }))
 }
 
 /** Runs on its own, because counting costs CPU time. */
-async function callsOf(proxy: Proxy, load: Load, of: Case): Promise<number | undefined> {
-  const counter = await countCalls(proxy.child.pid!)
-  const { count } = await fire(proxy, load, of, 1_000)
-  const calls = await counter?.()
-  return calls === undefined ? undefined : calls / count
+async function callsOf(side: Running): Promise<number | undefined> {
+  const counter = await countCalls(side.pid)
+  if (counter === undefined) return undefined
+  const [result] = await inSlices([side], COUNTING_MS)
+  return (await counter()) / result!.count
 }
 
-/**
- * Sends a short load, which warms up the proxy's code. Returns whether the proxy supports the case.
- */
-async function warmUp(proxy: Proxy, load: Load, of: Case): Promise<boolean> {
-  const { count, errors } = await fire(proxy, load, of, 1_000)
-  if (count > errors) return true
-  progress(`  ${proxy.contender.name} does not support ${of.name}`)
-  return false
-}
-
-async function runCase(of: Case, proxies: readonly Proxy[], load: Load, options: Options) {
-  const able: Proxy[] = []
-  for (const proxy of proxies) {
-    progress(`${of.name}, warming up: ${proxy.contender.name}`)
-    if (proxy.contender.serves(of) && (await warmUp(proxy, load, of))) able.push(proxy)
-  }
-  const summaries = await inRounds(options.rounds, async () => {
-    const rows: Row[] = []
-    for (const proxy of able) {
-      progress(`${of.name}: ${proxy.contender.name}`)
-      rows.push(await measure(proxy, load, of, options.seconds * 1_000))
+async function runCase(of: Case, proxies: readonly Proxy[], options: Options): Promise<Row[]> {
+  progress(of.name)
+  const sides: Running[] = []
+  try {
+    for (const { contender, child, setup } of proxies) {
+      if (!contender.serves(of)) continue
+      const load = await Load.start(of, setup.ports[of.listener])
+      sides.push({ name: contender.name, pid: child.pid!, load })
     }
-    const times = ({ cpuUs }: Row, other: string): number =>
-      cpuUs / (rows.find(({ proxy }) => proxy === other)?.cpuUs ?? Number.NaN)
-    return rows.map((row) =>
-      options.beside === undefined
-        ? { ...row, timesHaproxy: times(row, 'haproxy') }
-        : { ...row, timesBeside: times(row, BESIDE) },
-    )
-  })
-  const rows: Row[] = []
-  for (const [i, proxy] of able.entries()) {
-    progress(`${of.name}, counting system calls: ${proxy.contender.name}`)
-    rows.push({ ...summaries[i]!, calls: await callsOf(proxy, load, of) })
+    const warmed = await inSlices(sides, WARM_UP_MS)
+    const able = sides.filter(({ name }, i) => {
+      if (warmed[i]!.count > warmed[i]!.errors) return true
+      progress(`  ${name} does not support ${of.name}`)
+      return false
+    })
+    const rows = await inRounds(options.rounds, () => measure(of, able, options.seconds * 1_000))
+    if (options.calls !== true) return rows
+    for (const [i, side] of able.entries()) rows[i] = { ...rows[i]!, calls: await callsOf(side) }
+    return rows
+  } finally {
+    await Promise.all(sides.map(({ load }) => load.stop()))
   }
-  return rows
+}
+
+/** How much the two copies of Aries differ in each case. */
+function errorLine(rows: readonly Row[]): string {
+  const errors = rows
+    .filter(({ proxy }) => proxy === TWIN)
+    .map((twin) => {
+      const first = rows.find((row) => row.case === twin.case && row.proxy === 'aries')
+      const percent = 100 * Math.abs(twin.cpuUs / (first?.cpuUs ?? Number.NaN) - 1)
+      return `${percent.toFixed(1)} % (${twin.case})`
+    })
+  return errors.length === 0 ? '' : `error: two copies of Aries differ by ${errors.join(', ')}`
 }
 
 async function run(options: Options): Promise<Outcome> {
   const cases = CASES.filter(({ name }) => options.case.includes(name))
-  const { beside, proxy } = options
-  const contenders = beside === undefined ? findContenders(proxy) : besides(beside)
+  requireH2load()
+  const contenders = findContenders(options.proxy, options.beside)
   if (!canPin) progress('processes are not bound to cores: that needs two cores and taskset')
   const folder = mkdtempSync(join(tmpdir(), 'aries-bench-'))
   const children: ChildProcess[] = []
@@ -160,7 +153,6 @@ async function run(options: Options): Promise<Outcome> {
   mkdirSync(files)
   for (const [name, bytes] of Object.entries(FILES))
     writeFileSync(join(files, name), 'x'.repeat(bytes))
-  const load = await startLoad(options.ownLoad === true)
   try {
     const origin = await forkPinned<Setup['origin']>(LOAD_CORE, ORIGIN)
     children.push(origin.child)
@@ -175,16 +167,17 @@ async function run(options: Options): Promise<Outcome> {
       proxies.push({ contender, child, setup })
     }
     const rows: Row[] = []
-    for (const of of cases) rows.push(...(await runCase(of, proxies, load, options)))
-    const left = beside === undefined ? 'timesBeside' : 'timesHaproxy'
-    const columns = COLUMNS.filter(({ key }) => key !== left)
+    for (const of of cases) rows.push(...(await runCase(of, proxies, options)))
+    const isUsed = { timesBeside: options.beside !== undefined, calls: options.calls === true }
+    const columns = COLUMNS.filter(({ key }) => isUsed[key as keyof typeof isUsed] ?? true)
     const hasRing = NAMES.ring !== undefined
     return {
       rows,
-      setup: { sockets: hasRing ? 'io_uring' : 'node' },
+      setup: { sockets: hasRing ? 'io_uring' : 'node', ...besideSetup(options.beside) },
       paragraphs: [
         'proxies on one core, load and origin on the other',
         formatTable(rows, columns),
+        errorLine(rows),
         verdicts(rows),
       ],
       faults: rows
@@ -192,7 +185,7 @@ async function run(options: Options): Promise<Outcome> {
         .map((row) => `${row.case}: ${row.errors} requests failed`),
     }
   } finally {
-    await Promise.all([load.stop(), ...children.map(stopProcess)])
+    await Promise.all(children.map(stopProcess))
     rmSync(folder, { recursive: true, force: true })
   }
 }
@@ -201,11 +194,11 @@ await runBenchmark<Options>({
   options: [
     namesOption('--case', CASES),
     new Option('--proxy <names...>', 'only these'),
-    besideOption('compare only with the Aries of another checkout'),
-    secondsOption(3),
-    new Option('--own-load', 'do not use wrk and h2load, even if they are installed'),
+    besideOption('also the Aries of another checkout, such as the last release'),
+    secondsOption(1),
+    new Option('--calls', 'also count system calls, with perf'),
   ],
-  rounds: 4,
-  quick: { rounds: 2, seconds: 1 },
+  rounds: 3,
+  quick: { rounds: 1 },
   run,
 })

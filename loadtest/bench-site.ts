@@ -1,4 +1,7 @@
-/** A front as people run it, beside HAProxy, nginx, Caddy and Traefik. Each round starts each proxy anew. */
+/**
+ * A front as people run it, beside HAProxy, nginx, Caddy and Traefik. Each round starts each proxy anew, so
+ * the spread of the rounds is the error of the measurement.
+ */
 import { spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdtempSync, rmSync } from 'node:fs'
@@ -6,10 +9,13 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
+import { Option } from 'commander'
 import { quantile } from '../test/helpers/load.ts'
 import { freePorts } from '../test/helpers/ports.ts'
 import { until } from '../test/helpers/until.ts'
 import { type Outcome, type RunOptions, runBenchmark } from './benchmark.ts'
+import { besideOption, besideSetup } from './beside.ts'
+import { Load, requireH2load } from './front/load.ts'
 import {
   canPin,
   commandEnv,
@@ -21,74 +27,118 @@ import {
   stopProcess,
   untilListening,
 } from './front/pinned.ts'
+import { inSlices, type Sliced } from './front/slices.ts'
 import { namesOption } from './options.ts'
 import { pssMb } from './processes.ts'
 import { formatCells, progress } from './report.ts'
 import { inRounds, withSpread } from './rounds.ts'
-import { browser, isServed, type LOADS, runLoad, sampleDuring } from './site/loads.ts'
-import { ARIES, PROXIES, type ReverseProxy, type Site } from './site/proxies.ts'
+import { browser, caseOf, isServed, runLoad, sampleDuring } from './site/loads.ts'
+import { ARIES, aries, PROXIES, type ReverseProxy, type Site } from './site/proxies.ts'
 import { type RestartRow, SITE_FIGURES, type SiteRow } from './site/rows.ts'
 
-const SECONDS = 4
+const SECONDS = { start: 4, steady: 3, large: 2 }
+/** Load for each proxy. V8 still compiles during the first. */
+const SLICED_MS = { uncounted: 1_500, counted: 1_000 }
 /** The time around `aries restart`, and that of one point. */
 const RESTART = { settleMs: 4_000, beforeMs: 2_000, afterMs: 14_000, stepMs: 500 }
 
 interface Options extends RunOptions {
   readonly proxy: readonly string[]
+  readonly beside?: string
+  readonly restart: boolean
 }
 
-async function withProxy<T>(
+interface Running extends AsyncDisposable {
+  readonly name: string
+  readonly site: Site
+  readonly pid: number
+}
+
+async function start(
   proxy: ReverseProxy,
   origins: readonly string[],
-  use: (site: Site, pid: number) => Promise<T>,
   warmUp = 'on',
-): Promise<T> {
+): Promise<Running> {
   const [port = 0, gossip = 0, admin = 0] = await freePorts(3)
   const site = { folder: mkdtempSync(join(tmpdir(), 'aries-site-')), port, gossip, admin, origins }
   const child = spawnPinned(PROXY_CORE, ['env', `ARIES_WARM_UP=${warmUp}`, ...proxy.command(site)])
+  const stop = async (): Promise<void> => {
+    await stopProcess(child)
+    rmSync(site.folder, { recursive: true })
+  }
   try {
     await untilListening(child, port, proxy.version ? undefined : admin)
     await until(`${proxy.name} serves`, () => {
       const session = browser(site)
       return isServed(session).finally(() => session.destroy())
     })
-    return await use(site, child.pid!)
-  } finally {
-    await stopProcess(child)
-    rmSync(site.folder, { recursive: true })
+  } catch (error) {
+    await stop()
+    throw error
   }
+  return { name: proxy.name, site, pid: child.pid!, [Symbol.asyncDispose]: stop }
 }
 
-async function measure({ name }: ReverseProxy, site: Site, pid: number): Promise<SiteRow> {
-  progress(name)
-  let failed = 0
-  const run = async (load: keyof typeof LOADS) => {
-    const result = await runLoad(site, pid, load, SECONDS)
-    failed += result.failed
-    return result
+async function atFullLoad(all: readonly Running[], name: 'full' | 'large'): Promise<Sliced[]> {
+  await using loads = new AsyncDisposableStack()
+  const sides = []
+  for (const { site, pid } of all) {
+    const load = loads.adopt(await Load.start(caseOf(name), site.port), (each) => each.stop())
+    sides.push({ pid, load })
   }
-  const startP99Ms = (await run('steady')).p99Ms
-  // Not counted, because V8 still compiles.
-  await run('full')
-  const fullCpuUs = (await run('full')).cpuUs
-  const { cpuUs: largeCpuUs, p99Ms: largeP99Ms } = await run('large')
-  const steadyCpuUs = (await run('steady')).cpuUs
-  return {
+  // Large responses have just run alone.
+  await inSlices(sides, name === 'full' ? SLICED_MS.uncounted : 0)
+  return await inSlices(sides, SLICED_MS.counted)
+}
+
+async function measureRound(
+  proxies: readonly ReverseProxy[],
+  origins: readonly string[],
+): Promise<SiteRow[]> {
+  await using started = new AsyncDisposableStack()
+  const all: Running[] = []
+  const first: Awaited<ReturnType<typeof runLoad>>[] = []
+  for (const proxy of proxies) {
+    progress(proxy.name)
+    const running = started.use(await start(proxy, origins))
+    all.push(running)
+    first.push(await runLoad(running.site, running.pid, 'steady', SECONDS.start))
+  }
+  const oneByOne = async (load: 'steady' | 'large') => {
+    const results = []
+    for (const { site, pid } of all) results.push(await runLoad(site, pid, load, SECONDS[load]))
+    return results
+  }
+  const full = await atFullLoad(all, 'full')
+  // A pause would count as latency.
+  const largeAlone = await oneByOne('large')
+  const large = await atFullLoad(all, 'large')
+  const steady = await oneByOne('steady')
+  const failures = [
+    ...[first, largeAlone, steady].map((results) => results.map(({ failed }) => failed)),
+    ...[full, large].map((results) => results.map(({ errors }) => errors)),
+  ]
+  return all.map(({ name, pid }, i) => ({
     proxy: name,
-    startP99Ms,
-    steadyCpuUs,
-    fullCpuUs,
-    largeCpuUs,
-    largeP99Ms,
+    startP99Ms: first[i]!.p99Ms,
+    steadyCpuUs: steady[i]!.cpuUs,
+    fullCpuUs: full[i]!.cpuUs,
+    largeCpuUs: large[i]!.cpuUs,
+    largeP99Ms: largeAlone[i]!.p99Ms,
     memoryMb: pssMb([pid]),
-    failed,
-  }
+    failed: failures.reduce((sum, counts) => sum + counts[i]!, 0),
+  }))
 }
 
-async function restart(site: Site, pid: number, warmUp: RestartRow['warmUp']): Promise<RestartRow> {
+async function restart(
+  origins: readonly string[],
+  warmUp: RestartRow['warmUp'],
+): Promise<RestartRow> {
   progress(`aries restart, warm-up ${warmUp}`)
   const { settleMs, beforeMs, afterMs, stepMs } = RESTART
-  await runLoad(site, pid, 'full', SECONDS)
+  await using running = await start(PROXIES[0]!, origins, warmUp)
+  const { site, pid } = running
+  await runLoad(site, pid, 'full', SECONDS.start)
   let commandMs = 0
   const samples = await sampleDuring(site, async () => {
     await sleep(settleMs + beforeMs)
@@ -131,31 +181,31 @@ function versionOf([program, argument]: readonly [string, string]): string {
 }
 
 async function run(options: Options): Promise<Outcome> {
-  if (!isCommand('h2load')) throw new Error('h2load is missing: apt-get install nghttp2-client')
+  requireH2load()
   if (canPin) spawnSync('taskset', ['-apc', `${LOAD_CORE}`, `${process.pid}`])
   const { proxies = [], missing = [] } = Object.groupBy(
     PROXIES.filter(({ name }) => options.proxy.includes(name)),
     ({ version }) => (!version || isCommand(version[0]) ? 'proxies' : 'missing'),
   )
+  if (options.beside !== undefined) {
+    const program = [process.execPath, join(options.beside, 'src/cli/bin.js')]
+    const name = `Aries ${besideSetup(options.beside).beside}`
+    proxies.push({ name, command: (site) => aries(site, program) })
+  }
   const origin = await forkPinned<{ http: number[] }>(
     LOAD_CORE,
     fileURLToPath(new URL('./front/origin-child.ts', import.meta.url)),
   )
   const origins = origin.told.http.map((port) => `127.0.0.1:${port}`)
   try {
-    // First, because that also warms the origin.
     const restarts: RestartRow[] = []
-    for (const warmUp of ['off', 'on'] as const) {
-      restarts.push(
-        await withProxy(PROXIES[0]!, origins, (...started) => restart(...started, warmUp), warmUp),
-      )
+    if (options.restart) restarts.push(await restart(origins, 'off'), await restart(origins, 'on'))
+    else {
+      // Otherwise the first proxy would meet a cold origin.
+      await using first = await start(PROXIES[0]!, origins, 'off')
+      await runLoad(first.site, first.pid, 'full', SECONDS.large)
     }
-    const rows = await inRounds(options.rounds, async () => {
-      const round: SiteRow[] = []
-      for (const proxy of proxies)
-        round.push(await withProxy(proxy, origins, (...started) => measure(proxy, ...started)))
-      return round
-    })
+    const rows = await inRounds(options.rounds, () => measureRound(proxies, origins))
     const titles = { ...SITE_FIGURES, failed: 'failed requests' }
     const table = (Object.keys(titles) as (keyof typeof titles)[]).map((key) => [
       titles[key],
@@ -183,7 +233,11 @@ async function run(options: Options): Promise<Outcome> {
 }
 
 await runBenchmark<Options>({
-  options: [namesOption('--proxy', PROXIES)],
+  options: [
+    namesOption('--proxy', PROXIES),
+    besideOption('also the Aries of another checkout, such as the last release'),
+    new Option('--no-restart', 'do not measure the latency around `aries restart`'),
+  ],
   rounds: 3,
   quick: { rounds: 1 },
   help: 'Needs h2load (nghttp2-client). Caddy and Traefik are in conda-forge.',

@@ -19,7 +19,6 @@ import { until } from '../test/helpers/until.ts'
 import { type Outcome, type RunOptions, runBenchmark } from './benchmark.ts'
 import { besideOption } from './beside.ts'
 import { CERTIFICATE, writeNginx } from './front/configs.ts'
-import { wrk } from './front/load.ts'
 import { commandEnv, isCommand, stopProcess } from './front/pinned.ts'
 import { secondsOption } from './options.ts'
 import { encryptedOption, enterEncrypted } from './own-network.ts'
@@ -28,6 +27,7 @@ import { type Column, formatTable, progress } from './report.ts'
 import { inRounds } from './rounds.ts'
 import { steadyP99 } from './tasks/steady.ts'
 import { UPLOAD_BYTES, uploadMemory } from './tasks/upload-memory.ts'
+import { wrk } from './tasks/wrk.ts'
 
 interface Options extends RunOptions {
   readonly seconds: number

@@ -2,7 +2,7 @@
  * `--beside <folder>`: runs the same measurement for another checkout, for example an earlier
  * release.
  */
-import { existsSync } from 'node:fs'
+import { existsSync, readFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { InvalidArgumentError, Option } from 'commander'
 
@@ -21,4 +21,11 @@ function checkoutFolder(text: string): string {
 
 export function besideOption(description: string): Option {
   return new Option('--beside <folder>', description).argParser(checkoutFolder)
+}
+
+/** The version of the other checkout, for the `setup` of a report. */
+export function besideSetup(folder: string | undefined): { [BESIDE]?: string } {
+  if (folder === undefined) return {}
+  const manifest = readFileSync(join(folder, 'package.json'), 'utf8')
+  return { [BESIDE]: (JSON.parse(manifest) as { version: string }).version }
 }

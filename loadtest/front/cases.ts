@@ -70,7 +70,7 @@ const COOKIES = [
   'Cookie: _ga_ABCDEF1234=GS2.1.s1767225600$o1$g1$t1767225660$j0$l0$h0',
   'Cookie: theme=dark',
 ]
-const H2: Case = { ...BASE, listener: 'https', speaks: 'h2' }
+export const H2: Case = { ...BASE, listener: 'https', speaks: 'h2' }
 
 export const CASES: readonly Case[] = [
   { ...BASE, name: 'small' },

@@ -61,10 +61,8 @@ const ON_NODE = "aries on Node's sockets"
 /** The names of Aries with each kind of sockets. */
 export const NAMES = hasRing ? { ring: 'aries', node: ON_NODE } : { ring: undefined, node: 'aries' }
 
-/** This checkout and another one. */
-export function besides(checkout: string): Contender[] {
-  return [ariesOf('aries', ROOT), ariesOf(BESIDE, checkout)]
-}
+/** A second copy of Aries. */
+export const TWIN = 'aries again'
 
 export async function startAries(
   setup: Setup,
@@ -91,20 +89,23 @@ function ofNode(name: string, proxy: NodeProxy, serves: Contender['serves']): Co
 const HTTP1_ONLY = ({ speaks, isFile }: Case): boolean =>
   speaks !== 'echo' && speaks !== 'h2' && !isFile
 
-/** The proxies that are installed. Prints how to install the others. `names`: only these. */
-export function findContenders(names?: readonly string[]): Contender[] {
+/**
+ * The proxies that are installed. Prints how to install the others. `names`: only these. `beside`: another checkout,
+ * which runs in any case.
+ */
+export function findContenders(names?: readonly string[], beside?: string): Contender[] {
   const isWanted = ({ name }: Pick<Contender, 'name'>): boolean => names?.includes(name) ?? true
   const fastify = { name: '@fastify/http-proxy' }
   const native = [haproxy, nginx].filter(isWanted).filter(({ name }) => {
     if (isCommand(name)) return true
     progress(
-      `continuing without ${name}, which is not installed: apt-get install nginx libnginx-mod-stream haproxy wrk nghttp2-client`,
+      `continuing without ${name}, which is not installed: apt-get install nginx libnginx-mod-stream haproxy`,
     )
     return false
   })
   const hasFastify =
     isWanted(fastify) && installModules(VERSIONS).length === Object.keys(VERSIONS).length
-  return [
+  const all = [
     ...native,
     ariesOf('aries', ROOT),
     ...(hasRing ? [ariesOf(ON_NODE, ROOT, { sockets: 'node' })] : []),
@@ -123,6 +124,9 @@ export function findContenders(names?: readonly string[]): Contender[] {
       ['small', 'new connection', 'h2'].includes(name),
     ),
   ].filter(isWanted)
+  if (isWanted({ name: 'aries' })) all.push(ariesOf(TWIN, ROOT))
+  if (beside !== undefined) all.push(ariesOf(BESIDE, beside))
+  return all
 }
 
 function listening(command: readonly string[], ports: Ports): Promise<ChildProcess> {

@@ -1,105 +1,103 @@
-/** The load of the benchmark `front`: wrk or h2load if it is installed and supports the case, otherwise a generator of its own. */
-import { execFile } from 'node:child_process'
-import { mkdtempDisposableSync, readFileSync } from 'node:fs'
+/** The clients of a case in a process that can be paused: h2load if it supports the case, otherwise `load-child.ts`. */
+import type { ChildProcess } from 'node:child_process'
+import { once } from 'node:events'
+import { mkdtempSync, readFileSync, rmSync, truncateSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
-import { promisify } from 'node:util'
-import type { Hits, Shot } from './load-child.ts'
-import { canPin, forkPinned, isCommand, LOAD_CORE, nextMessage, stopProcess } from './pinned.ts'
+import { until } from '../../test/helpers/until.ts'
+import type { Case } from './cases.ts'
+import { isCommand, LOAD_CORE, spawnPinned } from './pinned.ts'
 
-const run = promisify(execFile)
 const CHILD = fileURLToPath(new URL('./load-child.ts', import.meta.url))
-const SCRIPT = fileURLToPath(new URL('./wrk.lua', import.meta.url))
+/** A load ends by itself if its benchmark was killed. */
+const SECONDS_MAX = 1_800
 
-export type Generator = 'wrk' | 'h2load' | 'own'
-
-const PIN = canPin ? ['taskset', '-c', String(LOAD_CORE)] : []
-
-export interface Load {
-  fire(shot: Shot): Promise<Hits>
-  /** Which generator runs that case. */
-  generator(shot: Shot['case']): Generator
-  stop(): Promise<void>
+export interface Shot {
+  readonly case: Case
+  readonly port: number
+  /** The file to which a line is appended for each request, with the status between two tabs. */
+  readonly log: string
 }
 
-/** `ownOnly`: uses neither wrk nor h2load. */
-export async function startLoad(ownOnly: boolean): Promise<Load> {
-  const { child } = await forkPinned(LOAD_CORE, CHILD)
-  const hasWrk = !ownOnly && isCommand('wrk')
-  const hasH2load = !ownOnly && isCommand('h2load')
-  const generator = (of: Shot['case']): Generator => {
-    if (of.speaks === 'h2') return hasH2load ? 'h2load' : 'own'
-    return hasWrk && of.speaks === 'http1' && of.uploadBytes === 0 && !of.closes ? 'wrk' : 'own'
+export function requireH2load(): void {
+  if (!isCommand('h2load')) throw new Error('h2load is missing: apt-get install nghttp2-client')
+}
+
+export class Load {
+  readonly #folder = mkdtempSync(join(tmpdir(), 'aries-load-'))
+  readonly #log = join(this.#folder, 'requests')
+  readonly #child: ChildProcess
+  readonly #exited: Promise<unknown>
+
+  private constructor(of: Case, port: number) {
+    const shot = { case: of, port, log: this.#log }
+    writeFileSync(shot.log, '')
+    const isOwn = of.closes || of.speaks === 'websocket' || of.speaks === 'echo'
+    const command = isOwn ? [process.execPath, CHILD, JSON.stringify(shot)] : h2load(shot)
+    this.#child = spawnPinned(LOAD_CORE, command, isOwn)
+    this.#exited = once(this.#child, 'exit')
   }
-  return {
-    generator,
-    async fire(asked) {
-      const shot = asked.case.isKnown ? await withVersion(asked) : asked
-      if (generator(shot.case) === 'wrk') return fireWrk(shot)
-      if (generator(shot.case) === 'h2load') return fireH2load(shot)
-      child.send(shot)
-      return nextMessage<Hits>(child)
-    },
-    stop: () => stopProcess(child),
+
+  /** Resolves with a paused load, after its first request has ended. */
+  static async start(of: Case, port: number): Promise<Load> {
+    const load = new Load(of.isKnown ? await withVersion(of, port) : of, port)
+    const hasBegun = (): boolean => readFileSync(load.#log).length > 0 || load.#hasEnded
+    await until(`the first request of "${of.name}"`, hasBegun)
+    load.pause()
+    return load
   }
+
+  get #hasEnded(): boolean {
+    return this.#child.exitCode !== null || this.#child.signalCode !== null
+  }
+
+  pause(): void {
+    this.#child.kill('SIGSTOP')
+  }
+
+  resume(): void {
+    this.#child.kill('SIGCONT')
+  }
+
+  /** Counts the requests since the last call. The load must be paused. h2load ends when it has lost its connections. */
+  take(): { count: number; errors: number } {
+    const log = readFileSync(this.#log, 'latin1')
+    truncateSync(this.#log)
+    const count = log.match(/\t(?:200|304)\t/g)?.length ?? 0
+    return { count, errors: log.split('\n').length - 1 - count + Number(this.#hasEnded) }
+  }
+
+  async stop(): Promise<void> {
+    this.#child.kill('SIGKILL')
+    await this.#exited
+    rmSync(this.#folder, { recursive: true })
+  }
+}
+
+function h2load({ case: of, port, log }: Shot): string[] {
+  const body = `${log}.body`
+  writeFileSync(body, 'x'.repeat(of.uploadBytes))
+  return [
+    'h2load',
+    `--duration=${SECONDS_MAX}`,
+    `--clients=${of.connections}`,
+    of.speaks === 'h2' ? `--max-concurrent-streams=${of.streams}` : '--h1',
+    ...(of.uploadBytes > 0 ? [`--data=${body}`] : []),
+    ...of.headers.map((line) => `--header=${line}`),
+    '--tls13-ciphers=TLS_AES_128_GCM_SHA256',
+    `--log-file=${log}`,
+    `${of.listener}://127.0.0.1:${port}${of.path}`,
+  ]
 }
 
 /** Names the version that the server sends, as a browser does that has it. */
-async function withVersion(shot: Shot): Promise<Shot> {
-  const { path, headers } = shot.case
-  const response = await fetch(`http://127.0.0.1:${shot.port}${path}`)
+async function withVersion(of: Case, port: number): Promise<Case> {
+  const response = await fetch(`http://127.0.0.1:${port}${of.path}`)
   await response.arrayBuffer()
   const version = [
     `If-None-Match: ${response.headers.get('etag')}`,
     `If-Modified-Since: ${response.headers.get('last-modified')}`,
   ]
-  return { ...shot, case: { ...shot.case, headers: [...headers, ...version] } }
-}
-
-function fireWrk({ case: of, port, ms }: Shot): Promise<Hits> {
-  const scheme = of.listener === 'https' ? 'https' : 'http'
-  const seconds = Math.max(1, Math.round(ms / 1_000))
-  return wrk(`${scheme}://127.0.0.1:${port}${of.path}`, { ...of, seconds }, PIN)
-}
-
-async function fireH2load({ case: of, port, ms }: Shot): Promise<Hits> {
-  using folder = mkdtempDisposableSync(join(tmpdir(), 'aries-h2load-'))
-  const log = join(folder.path, 'requests')
-  const lines = of.headers.flatMap((line) => ['-H', line])
-  const load = [`-c${of.connections}`, `-m${of.streams}`, `-D${ms}ms`, `--log-file=${log}`]
-  const url = `https://127.0.0.1:${port}${of.path}`
-  const [file, ...args] = [...PIN, 'h2load', '-t1', ...load, ...lines, url]
-  const { stdout } = await run(file, args)
-  const result = /(\d+) succeeded, (\d+) failed/.exec(stdout)
-  if (result === null) throw new Error(`h2load printed no result: ${stdout}`)
-  // Each line of the log ends with the microseconds of a request.
-  const latencies = Float64Array.from(
-    readFileSync(log, 'latin1').match(/\d+$/gm) ?? [],
-    Number,
-  ).sort()
-  const at = (q: number): number => (latencies[Math.ceil(q * latencies.length) - 1] ?? 0) / 1_000
-  const [count, errors] = [Number(result[1]), Number(result[2])]
-  return { count, errors, seconds: ms / 1_000, p50Ms: at(0.5), p99Ms: at(0.99) }
-}
-
-/** wrk takes whole seconds. `pin`: the command that binds it to a core. */
-export async function wrk(
-  url: string,
-  asked: {
-    readonly connections: number
-    readonly seconds: number
-    readonly method?: string
-    readonly headers?: readonly string[]
-  },
-  pin: readonly string[] = [],
-): Promise<Hits> {
-  const { connections, seconds, method = 'GET', headers = [] } = asked
-  const lines = headers.flatMap((line) => ['-H', line])
-  const command = ['wrk', '-t1', `-c${connections}`, `-d${seconds}s`, '-s', SCRIPT, ...lines, url]
-  const [file = '', ...args] = [...pin, ...command]
-  const { stdout } = await run(file, args, { env: { ...process.env, METHOD: method } })
-  const result = /^RESULT (.*)$/m.exec(stdout)
-  if (result === null) throw new Error(`wrk printed no result: ${stdout}`)
-  return JSON.parse(result[1]!) as Hits
+  return { ...of, headers: [...of.headers, ...version] }
 }

@@ -4,6 +4,7 @@ import { readFileSync, writeFileSync } from 'node:fs'
 import { type ClientHttp2Session, connect } from 'node:http2'
 import { join } from 'node:path'
 import { OpenLoop, quantile } from '../../test/helpers/load.ts'
+import { type Case, H2 } from '../front/cases.ts'
 import { LOAD_CORE, spawnPinned } from '../front/pinned.ts'
 import { meterCpu } from '../processes.ts'
 import type { Site } from './proxies.ts'
@@ -22,10 +23,18 @@ const HEADERS = {
 }
 
 export const LOADS = {
-  steady: { path: '/small', flags: ['-m10', `--rps=${PER_CLIENT_AND_SECOND}`] },
-  full: { path: '/small', flags: ['-m10'] },
-  large: { path: '/large', flags: ['-m2'] },
+  steady: { path: '/small', streams: 10, flags: [`--rps=${PER_CLIENT_AND_SECOND}`] },
+  full: { path: '/small', streams: 10, flags: [] },
+  large: { path: '/large', streams: 2, flags: [] },
 } as const
+
+const HEADER_LINES = Object.entries(HEADERS).map(([name, value]) => `${name}: ${value}`)
+
+/** For `inSlices`. A steady load cannot be paused, because h2load would catch up in a burst. */
+export function caseOf(name: 'full' | 'large'): Case {
+  const { path, streams } = LOADS[name]
+  return { ...H2, name, path, streams, connections: CLIENTS, headers: HEADER_LINES }
+}
 
 /** `pid`: of the proxy. */
 export async function runLoad(
@@ -34,7 +43,7 @@ export async function runLoad(
   load: keyof typeof LOADS,
   seconds: number,
 ) {
-  const { path, flags } = LOADS[load]
+  const { path, streams, flags } = LOADS[load]
   const log = join(folder, 'h2load.log')
   writeFileSync(log, '')
   const cpu = meterCpu([pid])
@@ -44,8 +53,9 @@ export async function runLoad(
     'h2load',
     `-D${seconds}`,
     `-c${CLIENTS}`,
+    `-m${streams}`,
     ...flags,
-    ...Object.entries(HEADERS).map(([name, value]) => `--header=${name}: ${value}`),
+    ...HEADER_LINES.map((line) => `--header=${line}`),
     '--tls13-ciphers=TLS_AES_128_GCM_SHA256',
     `--log-file=${log}`,
     `https://127.0.0.1:${port}${path}`,

@@ -34,7 +34,8 @@ function write({ folder }: Site, name: string, content: string | object): string
   return file
 }
 
-function aries(site: Site): string[] {
+/** `program`: the command `aries`. */
+export function aries(site: Site, program = ARIES): string[] {
   const { port, gossip, admin, origins } = site
   const fronts = [{ id: 'f1', host: '127.0.0.1', gossip, admin }]
   const config = write(site, 'aries.yaml', {
@@ -45,7 +46,7 @@ function aries(site: Site): string[] {
     listeners: [{ http: `127.0.0.1:${port}`, tls: { certificates: [CERTIFICATE] } }],
     routes: [{ path: '/*', upstreams: origins.map((origin) => `http://${origin}`) }],
   })
-  return [...ARIES, 'front', '--config', config]
+  return [...program, 'front', '--config', config]
 }
 
 function haproxy(site: Site): string[] {
