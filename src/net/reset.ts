@@ -1,5 +1,6 @@
 import type { Duplex } from 'node:stream'
 import { type Connection, isDirect } from './connection.ts'
+import { batchOf } from './write-batch.ts'
 
 /**
  * Resets a connection, so that the peer does not mistake it for a normal end. While the system
@@ -8,6 +9,7 @@ import { type Connection, isDirect } from './connection.ts'
  * enough.
  */
 export function reset(socket: Duplex): void {
+  batchOf(socket)?.flush()
   const isEnding = socket.writableEnded && !socket.writableFinished && socket.writableLength === 0
   const tcp = belowTls(socket)
   const mayReset = isDirect(tcp) || !isEnding

@@ -11,6 +11,7 @@ import { isLent, LENT_BYTES_MIN, lend, owned } from '../base/lent-bytes.ts'
 import { type DirectStream, type FileData, isDirect, systemError } from './connection.ts'
 import { SendProgress } from './send-progress.ts'
 import { withCachedTime } from './time.ts'
+import { batchOf, type WriteBatch } from './write-batch.ts'
 import { WriteBlock } from './write-block.ts'
 
 type Callback = (error?: Error | null) => void
@@ -159,6 +160,7 @@ export class DirectWriter {
   readonly #direct: DirectStream | undefined
   /** Undefined unless the stream is a plain socket. */
   readonly #socket: Socket | undefined
+  readonly #batch: WriteBatch | undefined
   /**
    * Size of a direct write that the kernel has not fully accepted, and the stream does not know.
    */
@@ -177,6 +179,7 @@ export class DirectWriter {
     this.#stream = stream
     this.#direct = isDirect(stream) ? stream : undefined
     this.#socket = isPlainSocket(stream) ? stream : undefined
+    this.#batch = batchOf(stream)
   }
 
   /** Whether the writer should wait for `drain`. */
@@ -220,6 +223,7 @@ export class DirectWriter {
       socket.writableLength === 0 &&
       socket.writableCorked === 0
     if (!isIdle) {
+      this.#batch?.beforeWrite(data.length)
       this.#stream.write(data, encoding as BufferEncoding)
       return
     }

@@ -5,6 +5,7 @@ import { isDeepStrictEqual } from 'node:util'
 import type { Logger } from '../../base/log.ts'
 import type { Connection, Listener, Transport } from '../../net/connection.ts'
 import { belowTls } from '../../net/reset.ts'
+import { batchWrites } from '../../net/write-batch.ts'
 import type { Challenge } from '../acme/challenge.ts'
 import type { TlsTerms } from './certificates.ts'
 import { ConnectionCounts } from './connection-counts.ts'
@@ -224,7 +225,11 @@ export class Listeners {
         movableHandshake: (socket) => this.watcher?.movableHandshake(socket),
         onClient: (socket) => {
           this.watcher?.replaced(belowTls(socket), socket)
-          if (socket instanceof TLSSocket) transport.readFor(socket)
+          if (socket instanceof TLSSocket) {
+            transport.readFor(socket)
+            // HTTP/2 already writes at the end of a turn.
+            if (socket.alpnProtocol !== 'h2') batchWrites(socket)
+          }
           admit(socket)
         },
       },
