@@ -1,6 +1,7 @@
 import { performance } from 'node:perf_hooks'
 import { setFlagsFromString } from 'node:v8'
-import { runInNewContext } from 'node:vm'
+import { measureMemory, runInNewContext } from 'node:vm'
+import { withoutWarnings } from './experimental.ts'
 
 /** A process is at rest when the utilisation of its event loop was low for this long. */
 const REST_MS = 2_000
@@ -12,6 +13,14 @@ export function garbageCollector(): () => void {
   return () => {
     collect?.({ type: 'major', execution: 'sync', flavor: 'last-resort' })
   }
+}
+
+/**
+ * A full collection in small steps, such as V8 starts by itself. A forced one would discard the compiled code for each
+ * class that has no instance at the moment. Only a measurement of memory starts this kind.
+ */
+export async function collectKeepingCode(): Promise<void> {
+  await withoutWarnings(() => measureMemory({ execution: 'eager' }))
 }
 
 /** Undefined when another thread, which has the same flags, hid it again at the same time. */

@@ -1,3 +1,4 @@
+import { spawnSync } from 'node:child_process'
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import t from 'tap'
@@ -56,4 +57,30 @@ t.test('garbage is collected when the process rests', async (t) => {
   while (performance.now() < untilMs) JSON.stringify(process.versions)
   t.ok(ref.deref())
   await until('it is gone', () => ref.deref() === undefined)
+})
+
+t.test('a collection in small steps frees garbage and keeps compiled code, silently', async (t) => {
+  const program = `
+    import { setImmediate } from 'node:timers/promises'
+    import { collectKeepingCode } from '${new URL('../../src/base/garbage.ts', import.meta.url)}'
+    class Request { size = 1 }
+    const sizeOf = (request) => request.size
+    function compile() {
+      %PrepareFunctionForOptimization(sizeOf);
+      sizeOf(new Request());
+      %OptimizeFunctionOnNextCall(sizeOf);
+      sizeOf(new Request())
+      return new WeakRef({})
+    }
+    const garbage = compile()
+    await setImmediate()
+    const alive = setInterval(() => {}, 1_000)
+    for (let i = 0; i < 4; i++) await collectKeepingCode()
+    clearInterval(alive)
+    console.log(garbage.deref(), %ActiveTierIsTurbofan(sizeOf), Request.name)`
+  const flags = ['--allow-natives-syntax', '--retain-maps-for-n-gc=1000', '--no-memory-reducer']
+  const args = [...flags, '--input-type=module', '--eval', program]
+  const { stdout, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' })
+  t.equal(stdout, 'undefined true Request\n')
+  t.notMatch(stderr, /measureMemory/)
 })

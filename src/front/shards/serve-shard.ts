@@ -5,6 +5,7 @@ import type { Logger } from '../../base/log.ts'
 import { shareMemoryAmong } from '../../base/memory-budget.ts'
 import { Port } from '../../base/port.ts'
 import { openTransport } from '../../net/ring/transport.ts'
+import { returnIdleMemory } from './idle-memory.ts'
 import { Shard } from './shard.ts'
 import type { ServedToShard, ShardSetup, StopTerms, WarmUpOrder } from './shard-ipc.ts'
 import { warmUp } from './warm-up.ts'
@@ -27,6 +28,7 @@ export async function serveShard(
   try {
     const transport = await openTransport(setup.config.front.sockets, setup.resources)
     const shard = new Shard({ log, mainThread, transport }, setup)
+    if (!isMainThread) returnIdleMemory(() => shard.connections)
     let isStopping = false
     let warming: Promise<void> | undefined
     const warm = async (order: WarmUpOrder): Promise<void> => {

@@ -199,8 +199,7 @@ export class Shard {
         transport,
         log,
         stats,
-        hasRoom: () =>
-          MEMORY_FOR.connections.admits(stats.connections + stats.tcpConnections + stats.sessions),
+        hasRoom: () => MEMORY_FOR.connections.admits(this.connections),
         handshakeTimeoutMs: () => this.#config.front.headTimeoutMs,
         onGone: (admission) => this.#engine.dismiss(admission),
         onClient: (socket, address, admission) => {
@@ -226,6 +225,12 @@ export class Shard {
     if (error !== undefined) reset(client.on('error', () => {}))
     else if (worker !== undefined) this.#tcpClients.accept(client, worker)
     else this.#tcpProxy.accept(client, { ...listener, upstreams: upstreams! }, outcome)
+  }
+
+  /** Open connections of clients, of all kinds. */
+  get connections(): number {
+    const { connections, tcpConnections, sessions } = this.#stats
+    return connections + tcpConnections + sessions
   }
 
   /** Requests that have ended since the start. */

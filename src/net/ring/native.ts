@@ -1,4 +1,5 @@
 /** Calls to the system's C library by `node:ffi`, which Node has from 26.1 on. */
+import { withoutWarnings } from '../../base/experimental.ts'
 
 /** The parts of `node:ffi` that are used here. Pointers are bigints. */
 interface Ffi {
@@ -100,15 +101,8 @@ export function loadNative(): Native | undefined {
   return native
 }
 
-/** Node warns in each thread that FFI is experimental. A user can do nothing about that. */
 export function loadFfi(): Ffi | undefined {
-  const { emitWarning } = process
-  process.emitWarning = () => {}
-  try {
-    return process.getBuiltinModule('node:ffi') as unknown as Ffi | undefined
-  } finally {
-    process.emitWarning = emitWarning
-  }
+  return withoutWarnings(() => process.getBuiltinModule('node:ffi') as unknown as Ffi | undefined)
 }
 
 function bind(): Native | undefined {
