@@ -6,9 +6,17 @@
  * such chain.
  */
 export class ArraySet<Member extends object> implements Iterable<Member> {
-  /** The property of a member with its index in `#members`. A symbol, because a member may be in several sets. */
-  readonly #index = Symbol('place')
+  /** The property of a member with its index in `#members`. */
+  readonly #index: symbol
   readonly #members: Indexed[] = []
+
+  /**
+   * `role`: no object may be in two sets of the same role at once. These share the property for the index. With one for
+   * each set, the members of each would have their own shape, and V8 would use its slow path for all of their fields.
+   */
+  constructor(role: string) {
+    this.#index = Symbol.for(`aries: index among ${role}`)
+  }
 
   get size(): number {
     return this.#members.length
@@ -22,7 +30,7 @@ export class ArraySet<Member extends object> implements Iterable<Member> {
   /** Returns whether it was a member. */
   delete(member: Member): boolean {
     const at = (member as Indexed)[this.#index]
-    if (at === undefined) return false
+    if (at === undefined || this.#members[at] !== member) return false
     ;(member as Indexed)[this.#index] = undefined
     const last = this.#members.pop()!
     if (last !== member) {

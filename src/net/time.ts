@@ -66,7 +66,7 @@ export interface Timed {
 export class Deadlines {
   nowMs = 0
   readonly #tickMs: number
-  readonly #timed = new ArraySet<Timed>()
+  readonly #timed = new ArraySet<Timed>('deadlines')
   #interval: NodeJS.Timeout | undefined
   #lastMs = 0
 

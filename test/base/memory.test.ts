@@ -15,7 +15,7 @@ function guests(...names: string[]): Guest[] {
 }
 
 t.test('members may leave while the crowd is read', async (t) => {
-  const crowd = new ArraySet<Guest>()
+  const crowd = new ArraySet<Guest>('guests')
   const all = guests('a', 'b', 'c', 'd', 'e', 'f')
   for (const guest of all) crowd.add(guest)
   const seen = new Set<Guest>()
@@ -28,10 +28,22 @@ t.test('members may leave while the crowd is read', async (t) => {
   t.same(seen, new Set(all.slice(1)))
 })
 
+t.test('members of sets of one role have the same shape, and stay apart', async (t) => {
+  const [here, there] = [new ArraySet<Guest>('guests'), new ArraySet<Guest>('guests')]
+  const speakers = new ArraySet<Guest>('speakers')
+  const [a, b] = guests('a', 'b') as [Guest, Guest]
+  here.add(a)
+  there.add(b)
+  t.equal(Object.getOwnPropertySymbols(a)[0], Object.getOwnPropertySymbols(b)[0])
+  speakers.add(a)
+  t.notOk(there.delete(a))
+  t.same([[...here], [...there], [...speakers]], [[a], [b], [a]])
+})
+
 t.test('a small garbage collection frees members that have left', async (t) => {
   setFlagsFromString('--expose-gc')
   const collect = runInNewContext('gc') as (how: { type: 'minor' }) => void
-  const crowd = new ArraySet<number[]>()
+  const crowd = new ArraySet<number[]>('guests')
   const arrive = (): number[][] => {
     const present = Array.from({ length: 64 }, () => Array.from({ length: 1_000 }, () => 1))
     for (const member of present) crowd.add(member)

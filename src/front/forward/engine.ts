@@ -67,8 +67,8 @@ export const LASTING_GRACE_MS = 3_000
 /** The reverse proxy: takes client sockets, asks the planner, forwards. */
 export class Engine implements ClientTracker {
   readonly #context: EngineContext
-  readonly #clients = new ArraySet<ClientConnection>()
-  readonly #tunnels = new ArraySet<OpenTunnel>()
+  readonly #clients = new ArraySet<ClientConnection>('clients')
+  readonly #tunnels = new ArraySet<OpenTunnel>('tunnels')
   /** Connections whose HTTP version is not known yet. */
   #undetected = 0
   #isOver = false

@@ -164,7 +164,7 @@ class Http1Pool implements UpstreamPool, TargetPool {
   readonly #idle: UpstreamConnection[] = []
   /** Free connections to one of `closingTargets`. They get no request unless they stay open. */
   readonly #watched = new Set<UpstreamConnection>()
-  readonly #open = new ArraySet<UpstreamConnection>()
+  readonly #open = new ArraySet<UpstreamConnection>('upstream connections')
   #connecting = 0
   /** Connections that carry a stream. */
   #streams = 0

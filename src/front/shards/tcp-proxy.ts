@@ -81,7 +81,7 @@ export class TcpProxy {
   readonly #deps: TcpDeps
   readonly #balance: UpstreamBalance
   #limits: TcpLimits
-  readonly #clients = new ArraySet<Connection>()
+  readonly #clients = new ArraySet<Connection>('TCP clients')
   readonly #backends = new WeakMap<CompiledBackend, OpenBackend>()
 
   constructor(deps: TcpDeps, limits: TcpLimits) {

@@ -49,7 +49,7 @@ export class Http1Server implements ServerContext {
   readonly tokens: Tokens
   readonly #tls: TlsAcceptor
   readonly #server = createServer({ allowHalfOpen: true })
-  readonly #connections = new ArraySet<ServerConnection>()
+  readonly #connections = new ArraySet<ServerConnection>('server connections')
   /** Open links, each with the token that it was opened with. */
   readonly #links = new Map<MuxLink, string | undefined>()
   #listening: Listener | undefined

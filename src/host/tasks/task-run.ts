@@ -292,7 +292,7 @@ export interface RunEvents {
 /** The tasks that run in one place. */
 export class TaskRuns {
   readonly #current = new AsyncLocalStorage<TaskRun>()
-  readonly #runs = new ArraySet<Listed>()
+  readonly #runs = new ArraySet<Listed>('task runs')
   readonly #place: Place
   readonly #bodyBytesMax: number | undefined
   #checking: NodeJS.Timeout | undefined
