@@ -171,6 +171,15 @@ function buildOf(entryPoints) {
   })
 }
 
+/**
+ * V8 keeps the source of each module, with two bytes for every character if one of them needs that. esbuild escapes
+ * them only in strings and names.
+ */
+function asAscii(code) {
+  const escaped = (char) => `\\u${char.charCodeAt(0).toString(16).padStart(4, '0')}`
+  return code.replace(/[\u0080-\uffff]/g, escaped)
+}
+
 async function bundle() {
   const all = entries()
   const shared = all.filter((entry) => !ALONE.includes(entry))
@@ -178,9 +187,9 @@ async function bundle() {
   const built = await Promise.all([shared, ...alone].map(buildOf))
   // A failed build leaves the last one.
   rmSync(OUT, { recursive: true, force: true })
-  for (const { path, contents } of built.flatMap(({ outputFiles }) => outputFiles)) {
+  for (const { path, text } of built.flatMap(({ outputFiles }) => outputFiles)) {
     mkdirSync(dirname(path), { recursive: true })
-    writeFileSync(path, contents)
+    writeFileSync(path, asAscii(text))
   }
   const files = built.flatMap(({ metafile }) => Object.keys(metafile.inputs))
   writeFileSync(
