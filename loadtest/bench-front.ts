@@ -23,10 +23,10 @@ import { CERTIFICATE, type Setup } from './front/configs.ts'
 import { type Contender, findContenders, NAMES, TWIN } from './front/contenders.ts'
 import { Load, requireH2load } from './front/load.ts'
 import { canPin, forkPinned, LOAD_CORE, stopProcess } from './front/pinned.ts'
-import { inSlices } from './front/slices.ts'
+import { inSlices, type Sliced } from './front/slices.ts'
 import { verdicts } from './front/verdicts.ts'
 import { namesOption, secondsOption } from './options.ts'
-import { type Cpu, countCalls, memoryOf } from './processes.ts'
+import { countCalls, memoryOf } from './processes.ts'
 import { type Column, cpuColumns, formatTable, progress } from './report.ts'
 import { inRounds } from './rounds.ts'
 
@@ -39,19 +39,17 @@ interface Options extends RunOptions {
 }
 
 /** The CPU time is that of the proxy's process. */
-export interface Row extends Cpu {
+export interface Row extends Sliced {
   readonly case: string
   readonly proxy: string
   /** As multiples of the CPU time of HAProxy and of the other checkout in the same round. */
   readonly timesHaproxy?: number
   readonly timesBeside?: number
-  readonly perSecond: number
   /** Use of the proxy's core, in percent. Well below 100, the run measured the load generator. */
   readonly busy: number
   /** System calls of the proxy's process per request. Only with `--calls`. */
   readonly calls?: number | undefined
   readonly rssMb: number
-  readonly errors: number
 }
 
 const COLUMNS: readonly Column<Row>[] = [
@@ -87,7 +85,7 @@ async function measure(of: Case, sides: readonly Running[], ms: number): Promise
   const results = await inSlices(sides, ms)
   const cpuUsOf = (other: string): number =>
     results[sides.findIndex(({ name }) => name === other)]?.cpuUs ?? Number.NaN
-  return results.map(({ count: _, ...result }, i) => ({
+  return results.map((result, i) => ({
     case: of.name,
     proxy: sides[i]!.name,
     ...result,

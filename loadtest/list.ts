@@ -12,7 +12,7 @@ export interface Program {
 /** With the minutes of a run without options on two cores. */
 export const BENCHMARKS: readonly (Program & { readonly minutes: number })[] = [
   bench('site', 7, 'HTTPS from the start on, beside HAProxy, nginx, Caddy and Traefik'),
-  bench('front', 25, 'CPU for forwarding, beside HAProxy, nginx and Node proxies'),
+  bench('front', 12, 'CPU for forwarding, beside HAProxy, nginx and Node proxies'),
   bench('balance', 15, 'unequal, slow and failing servers, beside HAProxy and nginx'),
   bench('overload', 5, 'responses in time at up to ten times the capacity, and beside HAProxy'),
   bench('surge', 1, 'a surge of autocannon on the demo, with a latency target and without'),

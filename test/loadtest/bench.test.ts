@@ -75,14 +75,16 @@ function published(t: Test) {
 t.test('a new file of --json changes the README and the pages', async (t) => {
   const { page, add } = published(t)
   add('peers', [{ key: 'manyPerSecond', aries: 5_432, spread: { aries: [4_321, 6_543] } }])
-  const small = { case: 'small', proxy: 'aries', timesHaproxy: 77, userUs: 3, kernelUs: 4 }
-  add('front', [small], { setup: { sockets: 'io_uring' } })
+  const small = { case: 'small', proxy: 'aries', timesHaproxy: 77 }
+  add('front', [small, { ...small, proxy: 'beside', timesHaproxy: 88 }], {
+    setup: { beside: '0.1.0' },
+  })
   const row = '1,000 objects | 5,400 (4,300–6,500) | – | – |'
   add('site', [{ proxy: 'Aries', memoryMb: 1_234 }])
   t.match(page('README.md'), '| 1,234 MiB |')
   const comparison = page('comparison.md')
   t.match(comparison, row)
-  t.match(comparison, '| HTTP/1.1 without TLS | 3.0 + 4.0 | – |')
+  t.match(comparison, 'HTTP/1.1 without TLS | 77.0 | HAProxy; Aries 0.1.0: 88.0 |')
   t.match(
     comparison,
     /`npm run bench -- peers`; \d+ cores .*[\d.] µs for a system call.*2999-01-01/,

@@ -6,7 +6,6 @@ import type { Row as Peers } from '../../../../loadtest/bench-peers.ts'
 import type { Row as Tasks } from '../../../../loadtest/bench-tasks.ts'
 import type { Row as Writes } from '../../../../loadtest/keyed-writes.ts'
 import type { Killed } from '../../../../loadtest/moves/killed.ts'
-import type { Summary } from '../../../../loadtest/rounds.ts'
 import { figuresTable } from '../markdown.ts'
 import { cellOf, originsOf, type Published, Results, whole } from './published.ts'
 
@@ -43,60 +42,30 @@ export function peersParts(folder: string): string[] {
   return [figuresTable([titles, ...report.rows.map(({ key }) => line(key))]), originsOf([report])]
 }
 
+/** The cases of `front` that the table of `site` lacks. */
 const CASES = {
-  'h2, browser': "HTTP/2 with TLS, 10 streams, a browser's headers",
-  'h2, 10 streams': '… with few headers',
-  'h2, 1 stream': '… one stream at a time',
-  'h2, 64 KiB': '… responses of 64 KiB',
-  TLS: 'HTTP/1.1 with TLS',
-  'new TLS connection': '… a new connection for each request',
-  small: 'HTTP/1.1 without TLS',
-  '64 KiB': '… responses of 64 KiB',
-  'WebSocket echo': 'WebSocket message',
-  TCP: 'TCP message',
+  'h2, 1 stream': 'CPU for a request by HTTP/2, one at a time, as a multiple of the other',
+  TLS: '… by HTTP/1.1 with TLS',
+  small: '… by HTTP/1.1 without TLS',
+  'WebSocket echo': '… for a WebSocket message',
 } as const
 
-/** Each file is a machine. */
-export function frontParts(folder: string): string[] {
-  const results = new Results<Forwarding>(folder, 'front')
-  const reports = results.reports.toReversed()
-  const find = ({ rows }: Published<Forwarding>, name: string, proxy: string) =>
-    rows.find((row) => row.case === name && row.proxy === proxy)
-  const hasRing = ({ setup }: Published<Forwarding>): boolean => setup?.['sockets'] === 'io_uring'
-  const onRing = (report: Published<Forwarding>, name: string): Summary<Forwarding> | undefined =>
-    hasRing(report) ? find(report, name, 'aries') : undefined
-  const ratio = (row: Summary<Forwarding> | undefined): string =>
-    cellOf(row, 'timesHaproxy', tenths)
-  const split = (name: string, proxy: string): string => {
-    const row = find(reports[0]!, name, proxy)
-    return row?.userUs === undefined ? '–' : `${tenths(row.userUs)} + ${tenths(row.kernelUs)}`
+/** All of one run, because only that compares. */
+function frontRows(report: Published<Forwarding>): string[][] {
+  const ratio = (name: string, proxy: string): string => {
+    const row = report.rows.find((one) => one.case === name && one.proxy === proxy)
+    return cellOf(row, 'timesHaproxy', tenths)
   }
-  const cases = Object.entries(CASES)
-  const ratios = cases.map(([name, title]) => [
+  const release = report.setup?.['beside']
+  return Object.entries(CASES).map(([name, title]) => [
     title,
-    ...reports.map((report) => ratio(onRing(report, name))),
+    ratio(name, 'aries'),
+    release === undefined ? 'HAProxy' : `HAProxy; Aries ${release}: ${ratio(name, 'beside')}`,
   ])
-  const withoutRing = reports.map((report) =>
-    ratio(find(report, 'small', hasRing(report) ? "aries on Node's sockets" : 'aries')),
-  )
-  const title = ({ aries, machine }: Published<Forwarding>): string =>
-    `${aries}, system call of ${machine.systemCallUs?.toPrecision(2)} µs`
-  return [
-    figuresTable([
-      ['', ...reports.map(title)],
-      ...ratios,
-      ['HTTP/1.1 without TLS and io_uring', ...withoutRing],
-    ]),
-    'CPU in µs, in user space + in the kernel, for the first column:',
-    figuresTable([
-      ['', 'Aries', 'HAProxy'],
-      ...cases.map(([name, title]) => [title, split(name, 'aries'), split(name, 'haproxy')]),
-    ]),
-    originsOf(reports),
-  ]
 }
 
 export function otherParts(folder: string): string[] {
+  const { report: front } = new Results<Forwarding>(folder, 'front').newest('rows', () => true)
   const isMany = (row: Writes, contender: string): boolean =>
     row.case === '1,000 keys' && row.contender === contender
   const sql = new Results<Writes>(folder, 'sql').newest('the case "1,000 keys"', (row) =>
@@ -121,6 +90,7 @@ export function otherParts(folder: string): string[] {
   return [
     figuresTable([
       ['', 'Aries', 'others'],
+      ...frontRows(front),
       [
         'durable inserts a second into 1,000 [databases](../reference/sql.md)',
         cellOf(sql.row, 'perSecond', rough),
@@ -148,7 +118,7 @@ export function otherParts(folder: string): string[] {
       ],
       ['… and the worker pauses for', cellOf(moves.row, 'stallP50Ms', tenths, 'ms'), '–'],
     ]),
-    originsOf([sql.report, objects.report, tasks.report, examples.report, moves.report]),
+    originsOf([front, sql.report, objects.report, tasks.report, examples.report, moves.report]),
   ]
 }
 

@@ -6,7 +6,7 @@ import type { GeneratedFile } from '../../../generated.ts'
 import { figuresTable } from '../markdown.ts'
 import { availabilityParts } from './availability.ts'
 import { balancingParts } from './balancing.ts'
-import { frontParts, killedParts, otherParts, peersParts } from './comparison.ts'
+import { killedParts, otherParts, peersParts } from './comparison.ts'
 import { handoverParts } from './handover.ts'
 import { overloadParts } from './overload.ts'
 import { plainTables } from './plain-tables.ts'
@@ -33,7 +33,6 @@ export function figureFiles(folder = join(ROOT, 'docs/figures')): GeneratedFile[
     filled('docs/reference/comparison.md', {
       site: site.table,
       peers: peersParts(folder),
-      front: frontParts(folder),
       others: otherParts(folder),
     }),
     { file: join(ROOT, 'docs/reference/restart.svg'), text: site.svg },
