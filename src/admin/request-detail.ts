@@ -39,7 +39,7 @@ export interface RequestDetail {
   readonly bytesOut: number
   /** Total duration. */
   readonly ms: number
-  /** Of its route. The capacity is the part of its shard in the last overload; 0: not known. */
+  /** Of its route. The capacity is the part of its front in the last overload; 0: not known. */
   readonly latencyTarget?: { readonly targetMs: number; readonly capacityPerSecond: number }
   readonly attempts: readonly AttemptDetail[]
   /** Candidates of a choice that led to no attempt. */

@@ -29,6 +29,10 @@ export class RecentMap<V> {
     this.#recent = new Map()
   }
 
+  values(): V[] {
+    return [...this.#old.values(), ...this.#recent.values()]
+  }
+
   delete(key: string): void {
     this.#recent.delete(key)
     this.#old.delete(key)

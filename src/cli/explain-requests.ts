@@ -65,7 +65,7 @@ function detailText(detail: RequestDetail): string {
   ]
   if (detail.latencyTarget !== undefined) {
     const { targetMs, capacityPerSecond: rate } = detail.latencyTarget
-    const capacity = rate === 0 ? 'not reached' : `${rate.toFixed(1)}/s for this shard`
+    const capacity = rate === 0 ? 'not reached' : `${rate.toFixed(1)}/s for this front`
     lines.push(`latency target ${milliseconds(targetMs)}, capacity ${capacity}`)
   }
   if (why !== undefined) lines.push(harmless(why))

@@ -47,6 +47,7 @@ import {
 import { nodeWarnings } from './listeners/node-holes.ts'
 import type { FrontStats, TrafficSum } from './metrics/metrics.ts'
 import { INTERVAL_MS, TrafficHistory } from './metrics/traffic-history.ts'
+import { FrontGates } from './overload/front-gates.ts'
 import { type OverloadReport, OverloadStatus } from './overload/overload-status.ts'
 import { RouteTable } from './routes/routes.ts'
 import type { ShardConfig, TrafficReports } from './shards/shard-ipc.ts'
@@ -111,6 +112,7 @@ export class Front {
   readonly #inheritance: Inheritance | undefined
   readonly #hasPredecessor: boolean
   #refreshing: NodeJS.Timeout | undefined
+  readonly #gates: FrontGates
   readonly #overload = new OverloadStatus()
   readonly #history = new TrafficHistory(performance.now())
   #recording: NodeJS.Timeout | undefined
@@ -144,11 +146,13 @@ export class Front {
       deps.log.warn('front.shards is ignored: more than one shard needs Linux')
     }
     const counts = shards > 1 ? SharedCounts.buffer(shards) : undefined
+    this.#gates = new FrontGates(world.clock, shards, init.inheritance?.gates)
     this.#shards = new Shards(
       {
         log,
         world,
         reports: this.#shardReports(),
+        gates: this.#gates,
         onRestart: (shard) => {
           this.states.shardEnded(shard)
           deps.onRestart?.(shard)
@@ -221,6 +225,7 @@ export class Front {
       const traffic = this.traffic()
       this.#history.record(traffic, performance.now())
       this.#overload.record(traffic)
+      this.#gates.sweep()
     }, INTERVAL_MS)
     await this.states.awaitFirstChecks()
   }
@@ -251,6 +256,7 @@ export class Front {
       draining: this.states.draining(),
       certificates: this.certificates.held,
       acme: this.#acme?.texts,
+      gates: this.#gates.learned,
     }
     return { inheritance, unlock }
   }
@@ -327,7 +333,7 @@ export class Front {
   }
 
   overload(): OverloadReport {
-    return this.#overload.report(this.#config.routes, this.traffic())
+    return this.#overload.report(this.#config.routes, this.traffic(), this.#gates)
   }
 
   /** The state of each upstream, with its latency. */

@@ -3,6 +3,7 @@ import { NO_TOKENS } from '../../src/base/keys.ts'
 import { realWorld } from '../../src/base/world.ts'
 import { Board } from '../../src/front/balance/board.ts'
 import { parseListener } from '../../src/front/listeners/listen.ts'
+import { FrontGates } from '../../src/front/overload/front-gates.ts'
 import type { ShardConfig, TrafficReports } from '../../src/front/shards/shard-ipc.ts'
 import { Shards } from '../../src/front/shards/shards.ts'
 import { RateTable } from '../../src/route/rate-table.ts'
@@ -31,7 +32,7 @@ function twoShards(config: ShardConfig): Shards {
   const shared = { board: new Board().buffer, rates: new RateTable().buffer, counts: undefined }
   const known = { nodes: [], names: new Map(), unhealthy: [], challenges: [], draining: [] }
   return new Shards(
-    { log, world: realWorld, reports: {} as TrafficReports, onRestart: () => {} },
+    { log, world: realWorld, reports: {} as TrafficReports, gates: new FrontGates(realWorld.clock, 2), onRestart: () => {} },
     { count: 2, inherited: [], setup: () => ({ front: 'f1', ...shared, ...known, config }) },
   )
 }

@@ -16,6 +16,7 @@ import type {
   Picker,
   Plan,
   Refusal,
+  TicketHolder,
 } from '../plan/plan.ts'
 import type { ParsedResponse } from '../plan/response-head.ts'
 import { NO_ROUTE } from '../plan/route-steps.ts'
@@ -52,7 +53,7 @@ import type { UpstreamLink } from './upstream-connection.ts'
  * - `Race`: may run a second attempt beside the first
  * - `Retries`: decides whether another attempt follows a failed one
  */
-export class Exchange implements AttemptHandler, FileHandler, StepExchange, BodySink {
+export class Exchange implements AttemptHandler, FileHandler, StepExchange, BodySink, TicketHolder {
   readonly engine: EngineContext
   readonly head: ClientRequest
   readonly peer: Peer
@@ -270,10 +271,15 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
       return
     }
     this.#body?.detach()
-    void ticket.enter(this.head.recording).then((refusal) => {
-      if (refusal !== undefined) this.#pickFailed(refusal)
-      else if (!this.#isOver) this.#choose(undefined)
-    })
+    ticket.enter(this, this.head.recording)
+  }
+
+  onAdmitted(): void {
+    this.#choose(undefined)
+  }
+
+  onRefused(error: AriesError): void {
+    this.#pickFailed(error)
   }
 
   #choose(failure: AttemptFailure | undefined): void {
@@ -282,6 +288,7 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
     try {
       const chosen = this.#picker!.pick(failure)
       if (chosen instanceof Promise) {
+        this.#plan!.ticket?.onQueued(this)
         chosen.then(
           (target) => this.#send(target, false),
           (thrown: unknown) => this.#pickFailed(thrown),

@@ -8,6 +8,7 @@ import type { KnownMember } from '../../gossip/types.ts'
 import type { AcmeTexts } from '../acme/acme.ts'
 import type { HeldCertificate } from '../listeners/certificates.ts'
 import type { ListeningSocket } from '../listeners/inherited.ts'
+import type { LearnedGates } from '../overload/front-gates.ts'
 import type { Names } from '../upstreams/addresses.ts'
 
 export interface Inheritance {
@@ -23,6 +24,8 @@ export interface Inheritance {
   readonly certificates?: readonly HeldCertificate[]
   /** Certificates by ACME, in case the store cannot be read. Older fronts do not send them. */
   readonly acme?: AcmeTexts | undefined
+  /** What the latency targets have learned. Absent before 0.6.0. */
+  readonly gates?: LearnedGates
 }
 
 /** The virtual addresses that the front holds. They stay on their interfaces. */

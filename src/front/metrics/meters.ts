@@ -74,12 +74,6 @@ export class RouteMeter {
     this.values[ROUTE.refusedAsLate]! += 1
   }
 
-  /** Sets what the route's latency target has learned. */
-  setLearned(capacityPerSecond: number, isTooSlow: boolean): void {
-    this.values[ROUTE.capacity] = capacityPerSecond
-    this.values[ROUTE.tooSlow] = Number(isTooSlow)
-  }
-
   retried(): void {
     this.values[ROUTE.retries]! += 1
   }

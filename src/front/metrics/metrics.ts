@@ -254,7 +254,7 @@ export const ROUTES = rowKind(
     ),
     gauge(
       'aries_front_route_latency_target_unmet',
-      'Shards in which responses take longer than `latencyTargetMs` even without a queue.',
+      '1 if responses take longer than `latencyTargetMs` even without a queue.',
       'tooSlow',
     ),
     counter('aries_front_route_retries_total', 'Attempts after the first.', 'retries'),

@@ -1,93 +1,141 @@
 import type { AriesError } from '../../base/errors.ts'
 import { limitError } from '../../base/limits.ts'
 import type { RequestHead } from '../../route/request.ts'
+import type { Priority } from '../../route/step.ts'
 import type { RouteMeter } from '../metrics/meters.ts'
-import type { AttemptOutcome, Ticket } from '../plan/plan.ts'
+import type { AttemptOutcome, Ticket, TicketHolder } from '../plan/plan.ts'
 import type { Recording } from '../plan/recording.ts'
-import type { GatedRequest, LatencyGate } from './latency-gate.ts'
+import type { Arrival, GateEvent } from './gate-messages.ts'
+import { kindsOfPath } from './request-kinds.ts'
+import type { GateView, ShardGates } from './shard-gates.ts'
 
-/** Segments with a digit are mostly ids. The names of parameters count, because `?wait=30` often makes a long poll. */
-const VALUES = /\/[^/?\d]*\d[^/?]*|=[^&]*/g
-const KIND_LENGTH_MAX = 100
+export interface GatedRoute {
+  readonly gates: ShardGates
+  readonly name: string
+  readonly targetMs: number
+  readonly priority: Priority
+  readonly meter: RouteMeter
+  readonly clientOf: (head: RequestHead) => string
+}
 
 /** Takes one request through the gate of its route. */
-export class GateTicket implements Ticket, GatedRequest {
-  readonly kind: string
-  readonly key: string | undefined
-  sinceMs = 0
-  inFlight = 0
-  readonly #gate: LatencyGate
-  readonly #meter: RouteMeter
+export class GateTicket implements Ticket {
+  readonly #route: GatedRoute
+  readonly #view: GateView
   readonly #head: RequestHead
-  #decision: PromiseWithResolvers<AriesError | undefined> | undefined
-  #waitsSinceMs: number | undefined
-  /** When its last attempt began. */
-  #attemptMs = 0
+  readonly #client: string
+  readonly #key: string | undefined
+  /** 0: it is not at the gate. */
+  #id = 0
+  #isUndecided = false
+  /** When it came to the gate, when it passed, and when its last attempt began. */
+  #enteredMs = 0
+  #sentMs = 0
+  #attemptMs: number | undefined
+  #queueTimer: NodeJS.Timeout | undefined
 
-  constructor(gate: LatencyGate, meter: RouteMeter, head: RequestHead, key: string | undefined) {
-    this.#gate = gate
-    this.#meter = meter
+  constructor(route: GatedRoute, view: GateView, head: RequestHead, key: string | undefined) {
+    this.#route = route
+    this.#view = view
     this.#head = head
-    this.key = key
-    this.kind = head.method + head.target.slice(0, KIND_LENGTH_MAX).replace(VALUES, '*')
+    this.#client = route.clientOf(head)
+    this.#key = key
   }
 
   get hasRoom(): boolean {
-    return this.#gate.hasRoom
+    return this.#view.state.load === 'calm'
   }
 
-  enter(recording: Recording | undefined): Promise<AriesError | undefined> {
-    const { init, capacityPerSecond } = this.#gate
-    recording?.aimsAt({ targetMs: init.targetMs, capacityPerSecond })
-    this.#decision = Promise.withResolvers()
-    const isAdmitted = this.#gate.enter(this)
-    if (isAdmitted !== undefined) this.onDecided(isAdmitted)
-    else {
-      this.#waitsSinceMs = this.sinceMs
-      this.#meter.queued()
-      recording?.waits()
+  enter(holder: TicketHolder, recording: Recording | undefined): void {
+    const { gates, name, targetMs, priority, meter } = this.#route
+    const view = this.#view
+    const { allowance, capacityPerSecond } = view.state
+    recording?.aimsAt({ targetMs, capacityPerSecond })
+    this.#id = gates.nextId()
+    this.#enteredMs = this.#sentMs = performance.now()
+    // It must not overtake those that wait.
+    const isFree = ++view.requests <= allowance && view.undecided === 0
+    const kinds = [...kindsOfPath(this.#head.method, this.#head.target, name), name]
+    const arrival: Arrival = [
+      'enter',
+      this.#id,
+      view.id,
+      name,
+      priority,
+      this.#client,
+      kinds,
+      this.#key,
+      isFree,
+    ]
+    if (isFree) {
+      gates.report(arrival, false)
+      holder.onAdmitted()
+      return
     }
-    return this.#decision.promise
+    this.#isUndecided = true
+    view.undecided++
+    meter.queued()
+    if (!this.hasRoom) recording?.waits()
+    gates.ask(arrival, (refusal) => {
+      this.#endWait()
+      if (refusal === undefined) holder.onAdmitted()
+      else holder.onRefused(this.#refusal(refusal))
+    })
   }
 
-  onDecided(isAdmitted: boolean): void {
-    const waitedMs = this.#endWait()
-    this.#decision!.resolve(isAdmitted ? undefined : this.#refusal(waitedMs))
+  onQueued(holder: TicketHolder): void {
+    if (this.#attemptMs !== undefined) return
+    this.#queueTimer = setTimeout(() => {
+      if (this.#view.state.load !== 'refusing') this.#queueTimer!.refresh()
+      else holder.onRefused(this.#refusal('no server has had a free slot'))
+    }, this.#route.targetMs)
   }
 
   onAttempt(): void {
+    clearTimeout(this.#queueTimer)
     this.#attemptMs = performance.now()
   }
 
   onResponse({ status, waitedMs }: AttemptOutcome): void {
     const isBeforeBodyEnd = this.#head.hasBody && waitedMs === 0
     // Such responses may be quick however long the queue is.
-    if (status >= 500 || status === 429 || isBeforeBodyEnd) this.#gate.leave(this, false)
+    if (status >= 500 || status === 429 || isBeforeBodyEnd) this.#end(['left', this.#id, false])
     else {
       // The time of an upload is the client's.
-      const endMs = this.#head.hasBody ? this.#attemptMs + waitedMs : performance.now()
-      this.#gate.answered(this, endMs - this.sinceMs)
+      const endMs = this.#head.hasBody ? this.#attemptMs! + waitedMs : performance.now()
+      this.#end(['answered', this.#id, endMs - this.#sentMs])
     }
   }
 
   onEnd(status: number): void {
+    clearTimeout(this.#queueTimer)
     this.#endWait()
-    this.#gate.leave(this, status === 499 || status === 504)
+    const isAtServer = this.#attemptMs !== undefined
+    this.#end(['left', this.#id, isAtServer && (status === 499 || status === 504)])
   }
 
-  #endWait(): number {
-    if (this.#waitsSinceMs === undefined) return 0
-    const waitedMs = performance.now() - this.#waitsSinceMs
-    this.#waitsSinceMs = undefined
-    this.#meter.unqueued(waitedMs)
-    return waitedMs
+  #end(event: GateEvent): void {
+    if (this.#id === 0) return
+    const view = this.#view
+    this.#id = 0
+    this.#route.gates.report(event, view.requests-- > view.state.allowance)
   }
 
-  #refusal(waitedMs: number): AriesError {
-    const { init, model, capacityPerSecond } = this.#gate
-    const learned = `this shard gets ${capacityPerSecond.toFixed(1)} responses a second, each after ${Math.round(model.latencyMs)} ms`
-    const message = `route ${this.#head.route!.name} is overloaded, and cannot respond within ${init.targetMs} ms: ${learned}; the request waited ${Math.round(waitedMs)} ms`
-    this.#meter.refusedAsLate()
+  #endWait(): void {
+    if (!this.#isUndecided) return
+    this.#isUndecided = false
+    this.#sentMs = performance.now()
+    this.#view.undecided--
+    this.#route.gates.forget(this.#id)
+    this.#route.meter.unqueued(this.#sentMs - this.#enteredMs)
+  }
+
+  #refusal(why: string): AriesError {
+    const { name, targetMs, meter } = this.#route
+    const rate = `its servers give this front ${this.#view.state.capacityPerSecond.toFixed(1)} responses a second`
+    const waitedMs = Math.round(performance.now() - this.#enteredMs)
+    const message = `route ${name} is overloaded, and cannot respond within ${targetMs} ms: ${rate}, and ${why}; the request waited ${waitedMs} ms`
+    meter.refusedAsLate()
     return limitError('routes[].latencyTargetMs', 'ARIES_E_LATENCY_TARGET', message)
   }
 }

@@ -1,301 +1,235 @@
 /**
- * Holds the latency target of one route in one shard. The servers get as many requests as they finish in a part of the
- * target (Little's law), and further ones wait here. One that cannot wait longer is refused if the servers have a queue,
- * and is sent otherwise. Shards and fronts need not talk: they all see the same latency. See docs/internals/latency-target.md.
+ * Holds a latency target for some servers. They get as many requests as they finish in a part of the target. Further ones wait
+ * here, in the order of their priority and their client's weight. They are refused only if the servers have a queue, and the
+ * one here has not drained for some time. See docs/internals/latency-target.md.
  */
 
-import { RecentMap } from '../../base/recent-map.ts'
 import type { Clock } from '../../base/world.ts'
-import type { Priority } from '../../route/step.ts'
-import { LatencyModel } from './latency-model.ts'
+import { PRIORITIES } from '../../route/step.ts'
+import { CLASSES, ClientWeights, HEAVY, type KnownClient } from './client-weights.ts'
+import { type GatedRequest, GateEntry } from './gate-entry.ts'
+import { GateQueue } from './gate-queue.ts'
+import { LatencyModel, type LearnedModel, LONG_TARGETS } from './latency-model.ts'
+import { PERIODS_MAX } from './relief-trial.ts'
+import { FEW_SAMPLES, type Kind } from './request-kinds.ts'
 
-/** The part of the spare time that a request may spend in the queue of an overloaded server. The larger part wins it. */
-const QUEUE_PARTS: Readonly<Record<Priority, number>> = { high: 0.5, normal: 0.35, low: 0.2 }
-/** This part is added while nothing is refused. */
-const BURST_PART = 0.25
-/** The part of the spare time that a request may wait here during an overload. */
-const WAIT_PART = 0.15
-/** Added to each limit, so that those of shards and fronts converge, as the windows of TCP do. */
-const FAIRNESS = 0.2
-/** Kinds of requests that a gate remembers, and the requests of a kind that show whether they are long polls. */
-const KINDS_MAX = 256
-const KIND_SAMPLES = 4
-/** Servers that need more than this part of the target without a queue cannot meet it under load. */
-const REACHABLE_PART = 0.85
-/** After so many clients in a row have left without a response, the servers work for nobody. */
-const DESERTIONS = 8
-const LATENCY_MS_MIN = 0.01
-
-/** A request at the gate, which sets its fields. */
-export interface GatedRequest {
-  /** Requests of a kind have similar paths. */
-  readonly kind: string
-  /** What binds it to one worker or server. */
-  readonly key: string | undefined
-  /** When it began to wait, and then when it was sent. */
-  sinceMs: number
-  /** The requests in flight when it was sent, itself included. */
-  inFlight: number
-  /** Ends a wait. */
-  onDecided(isAdmitted: boolean): void
-}
-
-export interface GateInit {
-  readonly targetMs: number
-  readonly priority: Priority
-  /** The gates of the shard that have a higher priority. */
-  readonly higher: () => readonly LatencyGate[]
+/** What a gate hands to its successor. */
+export interface LearnedGate {
+  readonly model: LearnedModel
+  readonly clients: ReadonlyMap<string, KnownClient>
 }
 
 export class LatencyGate {
   readonly model: LatencyModel
-  readonly init: GateInit
-  /** The responses a second in the last overload. 0: there was none. */
-  capacityPerSecond = 0
+  readonly targetMs: number
   readonly #clock: Clock
-  /** Both have the oldest first. */
-  readonly #waiting = new Set<GatedRequest>()
-  readonly #sent = new Set<GatedRequest>()
-  readonly #byKey = new Map<string, number>()
-  /** By kind: the share of requests that later ones have overtaken by far, such as long polls and slow uploads. */
-  readonly #overtaken = new RecentMap<number>(KINDS_MAX)
+  readonly #clients = new ClientWeights()
+  /** By rank: the priority, and then the class of the client. */
+  readonly #queues = Array.from({ length: PRIORITIES.length * CLASSES }, () => new GateQueue())
+  #waiting = 0
+  /** The requests that wait or are in flight, in all and by kind. */
+  #requests = 0
+  readonly #byKind = new Map<Kind, number>()
+  #periodEndMs = 0
   #isPolling = false
-  #sentMs = Number.NEGATIVE_INFINITY
-  #heardMs = Number.NEGATIVE_INFINITY
-  #refusedMs = Number.NEGATIVE_INFINITY
-  /** The last arrival, and the last one after a gap. */
-  #arrivedMs = Number.NEGATIVE_INFINITY
-  #waveMs = Number.NEGATIVE_INFINITY
-  #desertions = 0
-  /** Whether a route of a higher priority is about as slow, and so may wait in the same queue. */
-  #isOutranked = false
-  #rankedMs = Number.NEGATIVE_INFINITY
-  /** When the latest request with a response was sent. */
-  #answeredSinceMs = 0
 
-  constructor(clock: Clock, init: GateInit) {
+  constructor(clock: Clock, targetMs: number) {
     this.#clock = clock
-    this.init = init
-    this.model = new LatencyModel(init.targetMs)
+    this.targetMs = targetMs
+    this.model = new LatencyModel(targetMs)
   }
 
-  /** Whether it has just refused a request. */
-  get isOverloaded(): boolean {
-    return this.#clock.nowMs() - this.#refusedMs < this.#deadlineMs
-  }
-
-  /** Whether the servers have room for a retry or a hedge. */
-  get hasRoom(): boolean {
-    return this.#waiting.size === 0 && !this.#isSaturated
-  }
-
-  /** The requests that wait or are in flight. */
   get requests(): number {
-    return this.#waiting.size + this.#sent.size
+    return this.#requests
   }
 
-  requestsOf(key: string): number {
-    return this.#byKey.get(key) ?? 0
+  /** So many requests may be in flight without asking, because the limit is far away. */
+  get allowance(): number {
+    const { isCongested, limit } = this.model
+    return isCongested || this.#waiting > 0 || !Number.isFinite(limit) ? 0 : limit / 2
   }
 
-  isIdleFor(ms: number): boolean {
-    return this.requests === 0 && this.#clock.nowMs() - this.#sentMs > ms
+  get isRefusing(): boolean {
+    return this.model.trial.hasHelped && this.#queues.some(({ isOverloaded }) => isOverloaded)
   }
 
-  /** The most requests in flight. Below 1, it is the part of the time in which there is one. */
-  get limit(): number {
-    return this.model.rate * this.#goalMs + FAIRNESS
+  get learned(): LearnedGate {
+    return structuredClone({ model: this.model.learned, clients: this.#clients.known })
   }
 
-  /** Returns whether the request may be sent. Undefined: it waits, and `onDecided` follows unless it leaves. */
-  enter(request: GatedRequest): boolean | undefined {
+  assume({ model, clients }: LearnedGate): void {
+    this.model.assume(model)
+    for (const [client, known] of clients) this.#clients.known.set(client, known)
+  }
+
+  /** `wasSent`: it has not asked, see `allowance`. Unless it is refused, `answered` or `leave` must follow. */
+  enter(request: GatedRequest, wasSent = false): GateEntry {
+    const { model } = this
     const nowMs = this.#clock.nowMs()
-    request.sinceMs = nowMs
-    if (this.#isLongPoll(request)) return true
-    if (!this.isOverloaded && this.isIdleFor(2 * this.#deadlineMs)) {
-      this.#desertions = 0
-      this.model.onIdle()
+    this.#advance(nowMs)
+    const kind = model.kinds.begin(request)
+    const clientClass = this.#clients.classOf(request.client)
+    const entry = new GateEntry(request, kind, clientClass, this.#capped(kind.baseMs))
+    entry.sinceMs = nowMs
+    // If a few kinds fill the gate, one request of each other kind tries whether it meets their queue.
+    const isProbe = !this.#byKind.has(kind) && FEW_SAMPLES * this.#byKind.size <= this.#requests
+    this.#count(entry, 1)
+    const isExempt = model.isExempt(entry, nowMs)
+    const isFirst = this.#waiting === 0 && model.hasRoom(clientClass, nowMs)
+    const queue = this.#queueOf(entry)
+    if (wasSent || isExempt || isProbe || isFirst) {
+      this.#send(entry, nowMs, !isExempt)
+      if (!wasSent) request.onDecided(true, entry)
+    } else if (this.#refuses(queue) && queue.size > model.ordinary.rate * this.#spareMs) {
+      queue.onRefused()
+      this.#refuse(entry)
+    } else {
+      queue.fresh.add(entry)
+      this.#waiting++
+      this.#sendWaiting(nowMs)
+      this.#poll()
     }
-    const isGap = nowMs - this.#arrivedMs > this.init.targetMs / 2
-    if (isGap) this.#waveMs = nowMs
-    this.#arrivedMs = nowMs
-    this.model.onArrival(nowMs)
-    const ahead = this.#waiting.size
-    if (ahead === 0 && this.#isOpen(nowMs)) return this.#send(request, nowMs)
-    // Before the first refusal, the rate is a rough estimate.
-    const hopelessMs = this.isOverloaded ? this.#waitMs : 2 * this.#deadlineMs
-    if (ahead > this.model.rate * hopelessMs && this.#isSaturated) return this.#refuse(nowMs)
-    this.#add(this.#waiting, request)
-    this.#poll()
-    return undefined
+    return entry
   }
 
   /** The head of a response has arrived. `ms`: the time that the servers took for it. */
-  answered(request: GatedRequest, ms: number): void {
-    const { kind, sinceMs, inFlight } = request
-    this.#answeredSinceMs = Math.max(this.#answeredSinceMs, sinceMs)
-    if (this.#overtaken.get(kind) !== undefined) this.#classify(request)
-    if (!this.#remove(this.#sent, request)) return
-    for (const older of this.#sent) {
-      if (!this.#isOvertaken(older)) break
-      this.#remove(this.#sent, older)
-      this.#classify(older)
-    }
-    this.#desertions = 0
-    this.#heardMs = this.#clock.nowMs()
-    this.#checkRank(this.#heardMs)
-    const sample = { ms: Math.max(ms, LATENCY_MS_MIN), endMs: this.#heardMs, inFlight }
-    if (!this.isOverloaded) this.model.addCalm(sample)
-    else if (this.#isOutranked) this.model.addRecent(sample)
-    else this.model.addOverloaded(sample, this.#goalMs)
-    this.#advance()
-  }
-
-  /** The request has ended without a response. `hasGivenUp`: its client or a time limit ended the wait. */
-  leave(request: GatedRequest, hasGivenUp: boolean): void {
-    if (this.#remove(this.#waiting, request) || !this.#remove(this.#sent, request)) return
-    const endMs = this.#clock.nowMs()
-    const ms = endMs - request.sinceMs
-    // A client that leaves much earlier or later does so for other reasons.
-    if (hasGivenUp && ms > this.init.targetMs / 2 && ms < 2 * this.#deadlineMs) {
-      this.#desertions++
-      this.#heardMs = endMs
-      this.model.addRecent({
-        ms: Math.max(ms, this.model.latencyMs),
-        endMs,
-        inFlight: request.inFlight,
-      })
-    }
-    this.#advance()
-  }
-
-  #isOvertaken({ sinceMs }: GatedRequest): boolean {
-    return this.#answeredSinceMs - sinceMs > this.init.targetMs
-  }
-
-  #classify(request: GatedRequest): void {
-    const share = this.#overtaken.get(request.kind) ?? 0
-    const step = (Number(this.#isOvertaken(request)) - share) / KIND_SAMPLES
-    this.#overtaken.set(request.kind, share + step)
-  }
-
-  #isLongPoll({ kind }: GatedRequest): boolean {
-    return (this.#overtaken.get(kind) ?? 0) > 0.5
-  }
-
-  #checkRank(nowMs: number): void {
-    if (nowMs - this.#rankedMs < this.init.targetMs / 10) return
-    this.#rankedMs = nowMs
-    const { latencyMs } = this.model
-    this.#isOutranked = this.init
-      .higher()
-      .some((gate) => gate.requests > 0 && 2 * gate.model.latencyMs > latencyMs)
-  }
-
-  /** The target, unless the servers are too slow for it. They need a queue, too, to be used fully. */
-  get #deadlineMs(): number {
-    const { targetMs } = this.init
-    const { baseMs } = this.model
-    return baseMs < REACHABLE_PART * targetMs ? targetMs : 2 * baseMs
-  }
-
-  /** The latency that the limit aims at. */
-  get #goalMs(): number {
-    const { baseMs, latencyMs, showsQueue } = this.model
-    const { isOverloaded } = this
-    const part =
-      QUEUE_PARTS[this.init.priority] + (isOverloaded || this.#isOutranked ? 0 : BURST_PART)
-    const goalMs = baseMs + part * (this.#deadlineMs - baseMs)
-    return isOverloaded || showsQueue || this.#isSaturated
-      ? goalMs
-      : Math.max(goalMs, 2 * latencyMs)
-  }
-
-  /** Whether more requests would only make a queue longer. */
-  get #isSaturated(): boolean {
-    const { baseMs, latencyMs, showsQueue } = this.model
-    if (this.isOverloaded) return true
-    const deadlineMs = this.#deadlineMs
-    if (this.#clock.nowMs() - this.#heardMs > deadlineMs / 2) return false
-    if (showsQueue && latencyMs > baseMs + QUEUE_PARTS.low * deadlineMs) return true
-    if (this.#desertions >= DESERTIONS) return true
-    // A route that begins with a surge has no base of its own to compare with.
-    if (!this.#isOutranked || latencyMs <= deadlineMs / 2) return false
-    return this.init.higher().some(({ model }) => model.showsQueue)
-  }
-
-  /** How long a request may wait here. */
-  get #waitMs(): number {
-    const { baseMs, latencyMs } = this.model
-    if (this.isOverloaded) {
-      // If requests come in waves, those that wait have to keep the servers busy until the next.
-      const isWave = this.#clock.nowMs() - this.#waveMs < this.#deadlineMs
-      return isWave
-        ? this.#deadlineMs - Math.max(latencyMs, this.#goalMs)
-        : WAIT_PART * (this.#deadlineMs - baseMs)
-    }
-    if (this.#isSaturated) return this.#deadlineMs - latencyMs
-    return (this.init.targetMs - baseMs) / 2
-  }
-
-  #isOpen(nowMs: number): boolean {
-    const { limit } = this
-    // Only a response can show that those in flight are long polls.
-    if (nowMs - this.#sentMs > this.init.targetMs) return true
-    if (limit >= 1) return this.#sent.size + 1 <= limit
-    return this.#sent.size === 0 && (nowMs - this.#sentMs) * limit >= this.model.latencyMs
-  }
-
-  #send(request: GatedRequest, nowMs: number): true {
-    this.#add(this.#sent, request)
-    const { size } = this.#sent
-    const { limit } = this
-    // The fraction of a limit counts, or a small one could never grow.
-    request.inFlight = Math.abs(limit - size) < 1 ? limit : size
-    request.sinceMs = nowMs
-    this.#sentMs = nowMs
-    return true
-  }
-
-  #refuse(nowMs: number): false {
-    if (!this.isOverloaded) this.model.onOverload()
-    this.#refusedMs = nowMs
-    this.capacityPerSecond = 1_000 * this.model.rate
-    return false
-  }
-
-  #advance(): void {
+  answered(entry: GateEntry, ms: number): void {
+    if (entry.state !== 'sent') return
     const nowMs = this.#clock.nowMs()
-    for (const request of this.#waiting) {
-      const isDue = nowMs - request.sinceMs >= this.#waitMs
-      if (!isDue && !this.#isOpen(nowMs)) return
-      this.#remove(this.#waiting, request)
-      const isRefused = isDue && this.#isSaturated
-      request.onDecided(isRefused ? this.#refuse(nowMs) : this.#send(request, nowMs))
+    this.#clients.charge(entry.request.client, this.#capped(this.model.onResponse(entry, ms, nowMs)))
+    this.#end(entry)
+    this.#sendWaiting(nowMs)
+  }
+
+  /** The request has ended without a response that tells a latency. `hasGivenUp`: its client or a time limit ended the wait. */
+  leave(entry: GateEntry, hasGivenUp: boolean): void {
+    const { inFlight } = this.model
+    if (entry.state === 'over') return
+    if (entry.state === 'waiting') this.#dequeue(entry)
+    else {
+      if (hasGivenUp && inFlight.all.has(entry)) {
+        inFlight.abandoned.add(entry)
+        this.#queueOf(entry).onAbandoned()
+      } else inFlight.delete(entry)
+      this.#clients.charge(entry.request.client, entry.expectedMs)
+    }
+    this.#end(entry)
+    this.#sendWaiting(this.#clock.nowMs())
+  }
+
+  /** The time that is left for waiting here. */
+  get #spareMs(): number {
+    return this.model.deadlineMs - this.model.goalMs
+  }
+
+  /** A long poll takes little of the servers' time. */
+  #capped(workMs: number): number {
+    return Math.min(workMs, LONG_TARGETS * this.targetMs)
+  }
+
+  #queueOf({ request, clientClass }: GateEntry): GateQueue {
+    return this.#queues[PRIORITIES.indexOf(request.priority) * CLASSES + clientClass]!
+  }
+
+  #refuses(queue: GateQueue): boolean {
+    return queue.isOverloaded && this.model.trial.hasHelped
+  }
+
+  #sendWaiting(nowMs: number): void {
+    for (let rank = 0; this.#waiting > 0 && rank < this.#queues.length; rank++) {
+      const queue = this.#queues[rank]!
+      while (queue.size > 0 && this.model.hasRoom(rank % CLASSES, nowMs))
+        this.#admit(queue.take(), nowMs)
+      if (queue.size > 0 && this.model.isCongested) return
     }
   }
 
-  #add(to: Set<GatedRequest>, request: GatedRequest): void {
-    to.add(request)
-    if (request.key !== undefined) this.#byKey.set(request.key, this.requestsOf(request.key) + 1)
+  #admit(entry: GateEntry, nowMs: number, counts = true): void {
+    this.#dequeue(entry)
+    this.#send(entry, nowMs, counts)
+    entry.request.onDecided(true, entry)
   }
 
-  #remove(from: Set<GatedRequest>, request: GatedRequest): boolean {
-    const { key } = request
-    if (!from.delete(request)) return false
-    if (key === undefined) return true
-    if (this.requestsOf(key) === 1) this.#byKey.delete(key)
-    else this.#byKey.set(key, this.requestsOf(key) - 1)
-    return true
+  #dequeue(entry: GateEntry): void {
+    this.#queueOf(entry).delete(entry)
+    this.#waiting--
+  }
+
+  #send(entry: GateEntry, nowMs: number, counts: boolean): void {
+    entry.state = 'sent'
+    entry.sinceMs = nowMs
+    this.model.onSent(entry, counts)
+  }
+
+  #refuse(entry: GateEntry): void {
+    this.#end(entry)
+    entry.request.onDecided(false, entry)
+  }
+
+  #end(entry: GateEntry): void {
+    entry.state = 'over'
+    this.model.kinds.end(entry.request)
+    this.#count(entry, -1)
+  }
+
+  #count({ kind, request, expectedMs }: GateEntry, change: 1 | -1): void {
+    const requests = (this.#byKind.get(kind) ?? 0) + change
+    if (requests === 0) this.#byKind.delete(kind)
+    else this.#byKind.set(kind, requests)
+    this.#requests += change
+    this.#clients.countOpen(request.client, change, expectedMs)
+  }
+
+  /** A period lasts about one deadline. All fronts begin theirs together. */
+  #advance(nowMs: number): void {
+    const { model, targetMs } = this
+    this.#clients.age(nowMs)
+    model.advance(nowMs, this.#waiting > 0)
+    if (nowMs < this.#periodEndMs) return
+    const periodMs = targetMs * 2 ** Math.round(Math.log2(model.deadlineMs / targetMs))
+    const wallMs = this.#clock.wallMs()
+    this.#periodEndMs = nowMs + periodMs - (wallMs % periodMs)
+    const drains = this.#queues.reduce((sum, { surplus }) => sum + surplus, 0) > 0
+    for (const queue of this.#queues) queue.endPeriod(drains || !model.isCongested)
+    model.beginPeriod(Math.floor(wallMs / periodMs), nowMs, this.#waiting > 0)
+  }
+
+  #expire(queue: GateQueue, isHeavy: boolean, nowMs: number): void {
+    const { model } = this
+    const spareMs = this.#spareMs
+    for (const entry of queue.fresh) {
+      if (nowMs - entry.sinceMs < spareMs / 2) break
+      if (model.isExempt(entry, nowMs)) this.#admit(entry, nowMs, false)
+      else queue.markLate(entry)
+    }
+    const waitMsMax = this.#refuses(queue) ? spareMs : PERIODS_MAX * model.deadlineMs
+    // Without a sign of a queue, a request is sent after half the target.
+    const doubtMs = this.targetMs / (model.ordinary.hasDelay || isHeavy ? 1 : 2)
+    for (const entry of queue.late) {
+      const waitedMs = nowMs - entry.sinceMs
+      if (waitedMs < waitMsMax) {
+        if (model.isCongested || waitedMs < doubtMs) break
+        // The backlog of a congestion that has just ended would bring it back. It goes as the limit grows.
+        if (waitedMs > 2 * doubtMs + this.targetMs) continue
+      }
+      if (model.trial.hasHelped) {
+        this.#dequeue(entry)
+        this.#refuse(entry)
+      } else this.#admit(entry, nowMs)
+    }
   }
 
   #poll(): void {
-    if (this.#isPolling) return
+    if (this.#isPolling || this.#waiting === 0) return
     this.#isPolling = true
-    this.#clock.after(this.init.targetMs / 50, () => {
+    this.#clock.after(this.targetMs / 50, () => {
+      const nowMs = this.#clock.nowMs()
       this.#isPolling = false
-      this.#advance()
-      if (this.#waiting.size > 0) this.#poll()
+      this.#advance(nowMs)
+      this.#sendWaiting(nowMs)
+      for (const [rank, queue] of this.#queues.entries())
+        this.#expire(queue, rank % CLASSES >= HEAVY, nowMs)
+      this.#poll()
     })
   }
 }

@@ -1,176 +1,233 @@
-/**
- * Learns how the latency of a route depends on its requests in flight. Behind a queue it grows with them, and fewer
- * requests cure it. A server that is slow by itself, or has paused, takes as long for few requests as for many.
- */
-import { RecentRate } from '../../base/recent-rate.ts'
+/** Learns from their responses whether some servers have a queue, and how many requests keep it short. */
+import { HEAVY } from './client-weights.ts'
+import type { GateEntry } from './gate-entry.ts'
+import { InFlight } from './in-flight.ts'
+import { isDelayed, type LearnedLatency, RecentLatency, slackMs } from './recent-latency.ts'
+import { CUT, ReliefTrial } from './relief-trial.ts'
+import { FEW_SAMPLES, type Kind, type LearnedKind, RequestKinds } from './request-kinds.ts'
 
-/** The recent means cover at least so many responses, and otherwise half of the requests in flight. */
-const RECENT_SAMPLES = 4
-const BASE_SAMPLES = 16
-/** So many responses in a row must show a queue, or a change of the servers. */
-const IN_A_ROW = 3
-/** A queue makes the latency grow by at least this factor, plus its usual spread. */
-const QUEUE_GROWTH = 1.2
-/** A change by less than this factor may be chance. */
-const CHANCE = 1.5
-/** A latency is the servers' own if it stays the same while the requests in flight fall by this factor. */
-const RELIEF = 2.5
+/** A request is in no queue if one that was sent so many targets later has its response. */
+export const LONG_TARGETS = 2.5
+const LATENCY_MS_MIN = 0.01
 
-/** A request that took `ms` until `endMs`, and was one of `inFlight` when it was sent. */
-export interface Sample {
-  readonly ms: number
-  readonly endMs: number
-  readonly inFlight: number
+export interface LearnedModel {
+  readonly kinds: readonly LearnedKind[]
+  readonly ordinary: LearnedLatency
+  readonly heavy: LearnedLatency
+  readonly calmInFlight: number
+  readonly slowdowns: number
+  readonly isCongested: boolean
 }
 
 export class LatencyModel {
-  /** The mean latency of recent requests. 0: there were none. */
-  latencyMs = 0
-  /** The mean of their `Sample.inFlight`. */
-  #inFlight = 0
-  #weight = 0
-
-  /** The latency without a queue. It is measured with up to `#baseInFlight` requests in flight. */
-  baseMs = 0
-  #baseInFlight = 0
-  #baseSamples = 0
-  /** The mean deviation from `baseMs`, as a part of it. */
-  #spread = 0.5
-  /** The first response, or the last one that showed a change of the servers. */
-  #change: Sample | undefined
-  /** The last `baseMs` that later requests have confirmed, so that it was not that of a start or a pause. */
-  #confirmedMs = 0
-
-  /** Responses in a row that show a queue, and that are too slow for one at `#rateBefore`. */
-  #queued = 0
-  #unexplained = 0
-  #rateBefore = 0
-  /** The means at the time since which refusals have not changed the latency. */
-  #plateau: Sample | undefined
-
+  readonly kinds = new RequestKinds()
+  readonly inFlight = new InFlight()
+  readonly trial = new ReliefTrial()
+  /** Of the requests of ordinary clients, and of heavy ones. */
+  readonly ordinary: RecentLatency
+  readonly #heavy: RecentLatency
+  /** Whether the servers have shown a queue within two deadlines. */
+  isCongested = false
   readonly #targetMs: number
-  readonly #arrivals: RecentRate
-  readonly #usualArrivals: RecentRate
+  /** So many requests in flight have had no queue. Bases are measured with no more. */
+  #calmInFlight = 0
+  #slowdowns = 0
+  /** When the servers last showed a queue, responded, and got a request that counts. */
+  #queueSeenMs: number | undefined
+  #heardMs = 0
+  #sentMs = 0
 
   constructor(targetMs: number) {
     this.#targetMs = targetMs
-    this.#arrivals = new RecentRate(targetMs / 2)
-    this.#usualArrivals = new RecentRate(3 * targetMs)
+    this.ordinary = new RecentLatency(targetMs)
+    this.#heavy = new RecentLatency(targetMs)
   }
 
-  /** The responses for each millisecond, by Little's law. Without a queue, the servers can do more. */
+  get learned(): LearnedModel {
+    return {
+      kinds: this.kinds.learned,
+      ordinary: this.ordinary,
+      heavy: this.#heavy,
+      calmInFlight: this.#calmInFlight,
+      slowdowns: this.#slowdowns,
+      isCongested: this.isCongested,
+    }
+  }
+
+  assume(learned: LearnedModel): void {
+    this.kinds.assume(learned.kinds)
+    this.ordinary.assume(learned.ordinary)
+    this.#heavy.assume(learned.heavy)
+    this.#calmInFlight = learned.calmInFlight
+    this.#slowdowns = learned.slowdowns
+    this.isCongested = learned.isCongested
+  }
+
+  /** The responses for each millisecond. */
   get rate(): number {
-    return this.latencyMs === 0 ? Number.POSITIVE_INFINITY : this.#inFlight / this.latencyMs
+    return this.ordinary.ms === 0 ? this.#heavy.rate : this.ordinary.rate
   }
 
-  /** Whether the latency and the requests in flight have both grown by more than chance. */
-  get showsQueue(): boolean {
-    return this.#queued >= IN_A_ROW && this.#unexplained === 0
+  /** The latency that the limit aims at. */
+  get goalMs(): number {
+    return this.ordinary.baseMs + slackMs(this.#targetMs, this.ordinary.baseMs)
   }
 
-  /** Whether the servers miss the target even without a queue. */
-  get isTooSlow(): boolean {
-    return Math.min(this.#confirmedMs, this.latencyMs) > this.#targetMs
+  /** The target, unless the servers are too slow for it. They need a queue, too, to be used fully. */
+  get deadlineMs(): number {
+    return Math.max(this.#targetMs, 2 * this.goalMs - this.ordinary.baseMs)
   }
 
-  /** Begins with what another model has learned. */
-  assume(other: LatencyModel): void {
-    this.latencyMs = other.latencyMs
-    this.#inFlight = other.#inFlight
-    this.baseMs = other.baseMs
-    this.#baseInFlight = other.#baseInFlight
-    this.#baseSamples = other.#baseSamples
-    this.#change = other.#change
-    this.#confirmedMs = other.#confirmedMs
-    this.#queued = other.#queued
+  /** The most requests in flight. Without a queue, they may at least double. The limits of several fronts converge by the 1. */
+  get limit(): number {
+    const { rate, ms } = this.ordinary
+    if (!this.isCongested) return rate * Math.max(this.goalMs, 2 * ms) + 1
+    return Math.max(1, (rate * this.goalMs + 1) * (this.trial.isCutting ? CUT : 1))
   }
 
-  /** No request was in flight for a while, so any queue has gone. */
-  onIdle(): void {
-    this.#queued = 0
-    this.#weight = 0
+  /** Heavy clients have a limit of their own, too. It leaves the others room, however long their requests take. */
+  get #heavyLimit(): number {
+    const { rate, baseMs, inFlight } = this.#heavy
+    const queueMs = slackMs(this.#targetMs, 0)
+    if (this.isCongested) return rate * (baseMs + CUT * queueMs) * (this.trial.isCutting ? CUT : 1)
+    return Math.max(rate * queueMs, (this.ordinary.hasDelay ? 1 : 2) * inFlight + 1)
   }
 
-  onArrival(nowMs: number): void {
-    this.#arrivals.add(nowMs)
-    this.#usualArrivals.add(nowMs)
+  hasRoom(clientClass: number, nowMs: number): boolean {
+    // Only a response can show that those in flight are long polls.
+    if (nowMs - this.#sentMs > this.deadlineMs) return true
+    const { all, heavy } = this.inFlight
+    return all.size + 1 <= this.limit && (clientClass < HEAVY || heavy < this.#heavyLimit)
   }
 
-  /** Adds a response while nothing is refused. */
-  addCalm(sample: Sample): void {
-    const { ms, endMs, inFlight } = sample
-    if (this.#change === undefined || this.#showsChange(sample)) {
-      this.#change = sample
-      this.#baseSamples = 0
-      this.#baseInFlight = CHANCE * inFlight + 1
+  /** Whether the request is in no queue that the limit could shorten. */
+  isExempt({ kind, clientClass }: GateEntry, nowMs: number): boolean {
+    if (kind.longShare > 0.5) return !this.isCongested || clientClass < HEAVY
+    if (kind.healthyShare <= 0.5) return false
+    return this.isCongested || (this.ordinary.hasDelay && nowMs - this.#sentMs < this.#targetMs)
+  }
+
+  onSent(entry: GateEntry, counts: boolean): void {
+    const { inFlight } = this
+    if (counts) {
+      inFlight.add(entry)
+      this.#sentMs = entry.sinceMs
     }
-    this.addRecent(sample)
-    const isAtBase = this.latencyMs <= this.baseMs
-    const isLater = endMs - ms > this.#change.endMs
-    // A chance dip in one shard is no relief for the servers, so the mean counts, too.
-    const hadFew = Math.max(inFlight, this.#inFlight / CHANCE) <= this.#baseInFlight
-    // A slow server never has few requests, and the first to return are its fastest.
-    const isFirstRound = !isLater && this.#change.ms > this.#targetMs / 2
-    const isBase = sample === this.#change || hadFew || isFirstRound
-    if (isBase) this.#addBase(ms)
-    else if (isAtBase) this.#lowerBase(ms)
-    if (isLater && (isBase || isAtBase)) this.#confirmedMs = this.baseMs
-    if (isAtBase && this.#baseSamples === BASE_SAMPLES) this.#baseInFlight = this.#inFlight
-    const isSlower = this.latencyMs > (QUEUE_GROWTH + this.#spread) * this.baseMs
-    this.#queued = isSlower && this.#inFlight > this.#baseInFlight ? this.#queued + 1 : 0
+    entry.inFlight = inFlight.all.size
+    entry.heavyInFlight = inFlight.heavy
+    entry.overtaken = inFlight.overtaken
+    entry.metDelay = this.ordinary.hasDelay
+    entry.wasCongested = this.isCongested
+    entry.wasCut = this.trial.isCutting
   }
 
-  /** Requests are refused from now on. A base that is too high would keep a long queue. */
-  onOverload(): void {
-    this.baseMs = Math.min(this.baseMs, this.#confirmedMs)
-    this.#plateau = undefined
-    this.#unexplained = 0
-  }
-
-  /** Adds a response while requests are refused to bring the latency down to `goalMs`. */
-  addOverloaded(sample: Sample, goalMs: number): void {
-    this.addRecent(sample)
-    const now = { ms: this.latencyMs, endMs: sample.endMs, inFlight: this.#inFlight }
-    const then = this.#plateau
-    if (now.ms < this.baseMs) this.#lowerBase(sample.ms)
-    if (now.ms <= goalMs) this.#plateau = undefined
-    else if (then === undefined || Math.max(now.ms / then.ms, then.ms / now.ms) > CHANCE) {
-      this.#plateau = now
-    } else if (RELIEF * now.inFlight <= then.inFlight && now.endMs - then.endMs > 2 * now.ms) {
-      this.baseMs = this.#confirmedMs = now.ms
+  /** Returns the time that the servers have worked for it. */
+  onResponse(entry: GateEntry, ms: number, nowMs: number): number {
+    const { inFlight } = this
+    this.#heardMs = nowMs
+    for (const older of inFlight.all.has(entry) ? inFlight.abandoned : []) {
+      if (older.sinceMs <= entry.sinceMs) inFlight.delete(older)
     }
+    const { baseMs } = this.#learn(entry, Math.max(ms, LATENCY_MS_MIN), nowMs)
+    for (const older of inFlight.all) {
+      if (entry.sinceMs - older.sinceMs < LONG_TARGETS * this.#targetMs) break
+      this.#onOvertaken(older, nowMs)
+    }
+    return Math.max(baseMs, ms - Math.max(this.ordinary.ms, this.goalMs - this.ordinary.baseMs))
   }
 
-  /** Adds a sample that says nothing about the latency without a queue. */
-  addRecent({ ms, inFlight }: Sample): void {
-    // Cached responses and the like pass a queue by, so they must not hide it.
-    const weight = Math.min(1, (2 * ms) / Math.min(this.latencyMs, this.#targetMs))
-    const kept = 1 - weight / Math.max(RECENT_SAMPLES, inFlight / 2)
-    this.#weight = this.#weight * kept + weight
-    this.latencyMs += ((ms - this.latencyMs) * weight) / this.#weight
-    this.#inFlight += ((inFlight - this.#inFlight) * weight) / this.#weight
+  /** Lets time pass. `isHolding`: requests wait for the limit. */
+  advance(nowMs: number, isHolding: boolean): void {
+    for (const entry of this.inFlight.abandoned) {
+      const ms = nowMs - entry.sinceMs
+      if (ms <= Math.max(this.deadlineMs, entry.kind.recentMs)) break
+      // Servers that work for nobody give no responses to learn from.
+      if (isHolding && entry.kind.samples > 0) this.#learn(entry, ms, nowMs)
+      else this.inFlight.delete(entry)
+    }
+    if (!this.isCongested) return
+    // A successor begins with the congestion of its predecessor.
+    this.#queueSeenMs ??= nowMs
+    // A pause of the servers does not end it.
+    if ((isHolding ? this.#heardMs : nowMs) - this.#queueSeenMs < 2 * this.deadlineMs) return
+    this.isCongested = false
+    this.trial.reset()
   }
 
-  /** Whether the servers have slowed down or paused: neither a surge nor their place in a queue explains the responses. */
-  #showsChange({ ms, endMs, inFlight }: Sample): boolean {
-    if (this.#unexplained % IN_A_ROW === 0) this.#rateBefore = this.rate
-    const isSlow = ms * this.#rateBefore > 2 * Math.max(inFlight, this.#inFlight)
-    const isUnexplained =
-      isSlow && this.#arrivals.at(endMs) < CHANCE * this.#usualArrivals.at(endMs)
-    this.#unexplained = isUnexplained ? this.#unexplained + 1 : 0
-    return isUnexplained && this.#unexplained % IN_A_ROW === 0
+  /** See `ReliefTrial.beginPeriod`. */
+  beginPeriod(period: number, nowMs: number, isHolding: boolean): void {
+    if (!this.isCongested || !this.trial.beginPeriod(period, isHolding)) return
+    this.#slowdowns++
+    this.#calmInFlight = this.ordinary.inFlight
+    this.ordinary.rebase()
+    this.#heavy.rebase()
+    this.#queueSeenMs = Math.min(this.#queueSeenMs!, nowMs - this.deadlineMs)
   }
 
-  /** With many requests in flight, a base that could rise would follow a growing queue. */
-  #lowerBase(ms: number): void {
-    const before = this.baseMs
-    this.#addBase(ms)
-    this.baseMs = Math.max(this.latencyMs, Math.min(before, this.baseMs))
+  /** Returns the kind that has learned. A request that is over has taken at least `ms`. */
+  #learn(entry: GateEntry, ms: number, nowMs: number): Kind {
+    const { ordinary, trial } = this
+    const atEnd = this.inFlight.all.size
+    const atStart = Math.max(1, entry.inFlight - (this.inFlight.overtaken - entry.overtaken))
+    const isCounted = this.inFlight.delete(entry)
+    const isCalm = !entry.wasCongested && Math.max(atStart, atEnd) <= this.#calmInFlight + 1
+    const kind = this.#teachKinds(entry, ms, { isCalm, isCounted, nowMs })
+    if (!isCounted) return kind
+    const isHeavy = entry.clientClass >= HEAVY
+    const own = isHeavy ? this.#heavy : ordinary
+    const weight = own.weightOf(kind.recentMs)
+    // Where requests share the cores, those that come later delay them, too.
+    const side = entry.wasCut ? trial.cut : trial.whole
+    if (entry.wasCongested && entry.state === 'sent')
+      side.add(weight, (atStart + atEnd) / 2, ms, ms - kind.baseMs)
+    if (!entry.wasCut) own.add(weight, ms, kind.baseMs, isHeavy ? entry.heavyInFlight : atStart)
+    if (own.showsQueue || (trial.hasHelped && own.hasDelay)) {
+      this.isCongested = true
+      this.#queueSeenMs = nowMs
+    }
+    if (!this.isCongested && ordinary.ms <= ordinary.baseMs) this.#calmInFlight = ordinary.inFlight
+    return kind
   }
 
-  #addBase(ms: number): void {
-    this.#baseSamples = Math.min(BASE_SAMPLES, this.#baseSamples + 1)
-    this.#spread += (Math.min(1, Math.abs(ms / this.baseMs - 1)) - this.#spread) / BASE_SAMPLES
-    this.baseMs += (ms - this.baseMs) / this.#baseSamples
+  #teachKinds(
+    entry: GateEntry,
+    ms: number,
+    { isCalm, isCounted, nowMs }: { isCalm: boolean; isCounted: boolean; nowMs: number },
+  ): Kind {
+    const { ordinary } = this
+    const queueMs = isCalm ? 0 : Math.max(0, ordinary.ms - ordinary.baseMs)
+    const hasPassed = entry.metDelay && ordinary.hasDelay && this.#hasPassedDelayed(entry, nowMs)
+    const wasRelieved = entry.wasCut && this.trial.hasHelped
+    return this.kinds.teach(entry.request, entry.kind, (kind) => {
+      if (kind.slowdowns !== this.#slowdowns) kind.baseMs = Math.max(kind.baseMs, kind.recentMs)
+      kind.slowdowns = this.#slowdowns
+      if (wasRelieved && kind.recentMs < kind.baseMs) kind.addBase(ms)
+      else if (entry.state === 'sent' && (isCalm || kind.samples < FEW_SAMPLES))
+        kind.addBase(Math.max(ms - queueMs, LATENCY_MS_MIN))
+      kind.recentMs += (ms - kind.recentMs) / (kind.recentMs === 0 ? 1 : FEW_SAMPLES)
+      const isHealthy = !isDelayed(this.#targetMs, kind.baseMs, ms)
+      if (hasPassed || !isHealthy)
+        kind.healthyShare += (Number(isHealthy) - kind.healthyShare) / FEW_SAMPLES
+      if (isCounted || ms < this.#targetMs) kind.longShare -= kind.longShare / FEW_SAMPLES
+    })
+  }
+
+  /** Whether an earlier request of another kind is still in flight, and is delayed. */
+  #hasPassedDelayed(entry: GateEntry, nowMs: number): boolean {
+    const { kind, sinceMs } = this.inFlight.oldest ?? entry
+    if (kind === entry.kind || sinceMs > entry.sinceMs) return false
+    return isDelayed(this.#targetMs, kind.baseMs, Math.min(kind.recentMs, nowMs - sinceMs))
+  }
+
+  #onOvertaken(entry: GateEntry, nowMs: number): void {
+    this.inFlight.delete(entry)
+    this.inFlight.overtaken++
+    this.ordinary.inFlight = Math.max(1, this.ordinary.inFlight - 1)
+    this.kinds.teach(entry.request, entry.kind, (kind) => {
+      if (kind.samples < FEW_SAMPLES) kind.addBase(nowMs - entry.sinceMs)
+      // A kind that can be quick is no long poll: it has a queue of its own.
+      else if (kind.baseMs < this.#targetMs) return
+      kind.longShare += (1 - kind.longShare) / FEW_SAMPLES
+    })
   }
 }

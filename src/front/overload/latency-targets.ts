@@ -1,59 +1,54 @@
-import { realWorld } from '../../base/world.ts'
+/** Gives the requests of a route with a latency target their tickets. */
+import { hashText } from '../../base/rendezvous.ts'
 import type { RequestHead } from '../../route/request.ts'
-import { PRIORITIES } from '../../route/step.ts'
-import type { RouteMeter } from '../metrics/meters.ts'
+import { clientNetwork, compileRequestKey } from '../../route/request-key.ts'
 import type { Ticket } from '../plan/plan.ts'
 import type { RouteSteps } from '../plan/route-steps.ts'
-import { GateTicket } from './gate-ticket.ts'
-import { RouteGates } from './route-gates.ts'
+import type { RouteOf } from '../routes/routes.ts'
+import { gateId } from './gate-messages.ts'
+import { type GatedRoute, GateTicket } from './gate-ticket.ts'
+import type { ShardGates } from './shard-gates.ts'
 
-/** See `RouteGates.gateFor`. An upgrade gets no ticket. */
+type ForwardingRoute = RouteOf<'upstreams' | 'task' | 'worker'>
+
+/** `key`: what binds the request to one worker or server. `node`: of that worker. An upgrade gets no ticket. */
 export type Tickets = (head: RequestHead, key?: string, node?: string) => Ticket | undefined
 
-/** The routes of a shard that have a latency target. What they have learned outlasts a reload. */
-export class LatencyTargets {
-  #routes = new Map<string, { readonly gates: RouteGates; readonly meter: RouteMeter }>()
-  #earlier = this.#routes
-
-  /** The routes are compiled anew, and `open` follows for each. */
-  reset(): void {
-    for (const { meter } of this.#routes.values()) meter.setLearned(0, false)
-    this.#earlier = this.#routes
-    this.#routes = new Map()
+/** Returns undefined for a route without a target. */
+export function ticketsOf(
+  gates: ShardGates | undefined,
+  route: ForwardingRoute,
+  { terms, priority, meter }: RouteSteps,
+): Tickets | undefined {
+  const targetMs = terms.latencyTargetMs
+  if (targetMs === undefined || gates === undefined) return undefined
+  const clientOf = compileClient(route)
+  const gated: GatedRoute = { gates, name: route.name, targetMs, priority, meter: meter!, clientOf }
+  const id = gateId(targetMs, serversOf(route))
+  return (head, key, node) => {
+    if (head.upgrade !== undefined) return undefined
+    const shown = key !== undefined && route.kind === 'upstreams' ? masked('sticky', key) : key
+    return new GateTicket(gated, gates.viewOf(node === undefined ? id : `${id} ${node}`), head, shown)
   }
+}
 
-  /** Returns undefined for a route without a target. */
-  open(name: string, { terms, priority, meter }: RouteSteps): Tickets | undefined {
-    const targetMs = terms.latencyTargetMs
-    if (targetMs === undefined) return undefined
-    let id = `${name} ${targetMs} ${priority}`
-    // Routes that differ only in their conditions have the same name.
-    while (this.#routes.has(id)) id += '+'
-    const above = PRIORITIES.slice(0, PRIORITIES.indexOf(priority))
-    const higher = () =>
-      [...this.#routes.values()].flatMap(({ gates }) =>
-        above.includes(gates.init.priority) ? gates.all : [],
-      )
-    const gates =
-      this.#earlier.get(id)?.gates ??
-      new RouteGates(realWorld.clock, { targetMs, priority, higher })
-    this.#routes.set(id, { gates, meter: meter! })
-    return (head, key, node) =>
-      head.upgrade === undefined
-        ? new GateTicket(gates.gateFor(key, node), meter!, head, key)
-        : undefined
-  }
+/** Upstreams go by their first address, so that a gate outlasts most changes of the list. */
+function serversOf(route: ForwardingRoute): string {
+  if (route.kind !== 'upstreams') return route.kind
+  return route.items.flatMap(({ upstreams }) => upstreams.map(({ host, port }) => `${host}:${port}`)).sort()[0] ?? ''
+}
 
-  /** Updates the gauges of the routes. Call it before each report of the shard. */
-  report(): void {
-    for (const [meter, routes] of Map.groupBy(this.#routes.values(), ({ meter }) => meter)) {
-      const all = routes.flatMap(({ gates }) => gates.all)
-      const capacity = all.reduce((sum, gate) => sum + gate.capacityPerSecond, 0)
-      meter.setLearned(
-        capacity,
-        all.some(({ model }) => model.isTooSlow),
-      )
-      for (const { gates } of routes) gates.sweep()
-    }
+/** A client is what the route's rate limits name one by, or else its address. */
+function compileClient({ rateLimits }: ForwardingRoute): (head: RequestHead) => string {
+  const by = rateLimits?.find((limit) => limit.by.includes(':'))?.by
+  const keyOf = by === undefined ? undefined : compileRequestKey(by)
+  return (head) => {
+    const value = keyOf?.(head)
+    return value === undefined ? clientNetwork(head.remoteAddress) : masked(by!, value)
   }
+}
+
+/** The value may be long, or a secret that the status must not show. */
+function masked(name: string, value: string): string {
+  return `${name}#${hashText(value).toString(16)}`
 }

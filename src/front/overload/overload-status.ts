@@ -1,8 +1,9 @@
-/** What the status of a front says about overload. It follows from the metrics of its routes. */
+/** What the status of a front says about overload. Most of it follows from the metrics of its routes. */
 import { nameOfRoute } from '../../config/routes.ts'
 import type { Config } from '../../config/schema.ts'
 import type { LatencyTargetInfo } from '../../wire/rpc.ts'
 import { histogramOf, ROUTE, ROUTES, type TrafficSum } from '../metrics/metrics.ts'
+import type { FrontGates } from './front-gates.ts'
 
 /** With a record every 15 s, the status covers about a minute. */
 const RECORDS = 4
@@ -22,7 +23,7 @@ export class OverloadStatus {
     this.#records = [...this.#records.slice(-RECORDS), routes]
   }
 
-  report(routes: Config['routes'], sum: TrafficSum): OverloadReport {
+  report(routes: Config['routes'], sum: TrafficSum, gates: FrontGates): OverloadReport {
     const latencyTargets: LatencyTargetInfo[] = []
     const notes: string[] = []
     const served = routes.filter(
@@ -36,6 +37,8 @@ export class OverloadStatus {
       const left = recent[ROUTE.leftWaiting]!
       if (targetMs !== undefined)
         latencyTargets.push({ route, targetMs, ...learnedOf(row, recent) })
+      const refusals = targetMs === undefined ? undefined : gates.refusalsOf(route)
+      if (refusals !== undefined) notes.push(`route ${route} is overloaded: ${refusals}`)
       if (targetMs !== undefined && row[ROUTE.tooSlow]! > 0) {
         notes.push(
           `route ${route}: the latency target of ${targetMs} ms cannot be met, because responses take longer even without a queue; raise latencyTargetMs, or make them faster`,

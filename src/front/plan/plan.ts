@@ -102,10 +102,17 @@ export interface Picker {
   done(failure: AttemptFailure | undefined, ms: number, status: number): void
 }
 
+export interface TicketHolder {
+  onAdmitted(): void
+  onRefused(error: AriesError): void
+}
+
 /** Admits one request to a route with a latency target, and learns from its result. */
 export interface Ticket {
-  /** Call it before the first `pick`. Requests resolve in their order, with an error if they are refused. */
-  enter(recording: Recording | undefined): Promise<AriesError | undefined>
+  /** Call it before the first `pick`. The holder hears nothing after `onEnd`. */
+  enter(holder: TicketHolder, recording: Recording | undefined): void
+  /** It waits for a target. In an overload, it is refused if its first attempt is too late. */
+  onQueued(holder: TicketHolder): void
   /** False: the targets are overloaded, so a hedge or the retry of a response would harm other requests. */
   readonly hasRoom: boolean
   onAttempt(): void

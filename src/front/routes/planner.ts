@@ -23,7 +23,8 @@ import { type WorkerBalance, WorkerPicker } from '../balance/worker.ts'
 import { FileServer, filesTarget } from '../files/file-server.ts'
 import { retriedStatusesOf } from '../forward/retries.ts'
 import { countAnswer, type Meters } from '../metrics/meters.ts'
-import { LatencyTargets } from '../overload/latency-targets.ts'
+import { ticketsOf } from '../overload/latency-targets.ts'
+import type { ShardGates } from '../overload/shard-gates.ts'
 import type { HandOn, Plan, Planner } from '../plan/plan.ts'
 import { chained, phaseOf, RouteSteps } from '../plan/route-steps.ts'
 import type { BodyLimit } from '../plan/target.ts'
@@ -45,6 +46,7 @@ interface PlannerDeps extends CompilerDeps {
   readonly webSockets: WebSocketClients
   readonly meters: Meters
   readonly shedder: Shedder
+  readonly gates: ShardGates | undefined
 }
 
 /** Methods that pools, hosts and http-proxy can parse. Node's parser rejects all others. */
@@ -97,7 +99,6 @@ interface RoutesInForce {
 
 /** Plans each request of a shard by the current routes. */
 export class RoutePlanner implements Planner {
-  readonly latencyTargets = new LatencyTargets()
   readonly #deps: PlannerDeps
   readonly #compiler: RouteCompiler
   #inForce: RoutesInForce
@@ -126,7 +127,6 @@ export class RoutePlanner implements Planner {
   #compile(init: PlannerInit): RoutesInForce {
     const { table, front, subjectHeaders } = init
     const urls = new UrlTable(table)
-    this.latencyTargets.reset()
     this.#deps.meters.keepRoutes(new Set(table.routes.map(({ name }) => name)))
     const routes = new Map<CompiledRoute, PlannedRoute>()
     // The paths and hosts of one route of the file share its queue, limits and caches.
@@ -352,7 +352,7 @@ export class RoutePlanner implements Planner {
     const queue = taskQueues[steps.priority]
     const place = { queue, meter: steps.meter!, history: new RouteHistory() }
     const pools = (path: string): TaskPicker => new TaskPicker(taskBalance, place, targets, path)
-    const tickets = this.latencyTargets.open(route.name, steps)
+    const tickets = ticketsOf(this.#deps.gates, route, steps)
     // Which worker each path calls, to run the task beside it.
     const called = route.isProject ? new CalledWorkers() : undefined
     const calledHost = (path: string): CalledWorkerPicker =>
@@ -389,7 +389,7 @@ export class RoutePlanner implements Planner {
 
   #toWorker(route: RouteOf<'worker'>, steps: RouteSteps): Serve {
     const { owners } = this.#deps.workers
-    const tickets = this.latencyTargets.open(route.name, steps)
+    const tickets = ticketsOf(this.#deps.gates, route, steps)
     return (head, { worker }, answerHeaders) => {
       if (head.upgrade !== undefined) return this.#toSession(head, worker!, steps, answerHeaders)
       const picker = new WorkerPicker(this.#deps.workers, worker!, head)
@@ -446,7 +446,7 @@ export class RoutePlanner implements Planner {
       retried: retriedStatusesOf(steps.terms),
       meter: steps.meter!,
     })
-    const tickets = this.latencyTargets.open(route.name, steps)
+    const tickets = ticketsOf(this.#deps.gates, route, steps)
     const host = upstreamHost === 'upstream' ? '' : upstreamHost
     const ownUrls = table.of(route)
     return (head, { taken, route: matched }, answerHeaders) => {

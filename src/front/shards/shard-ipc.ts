@@ -11,6 +11,7 @@ import type { Inheritance } from '../handover/handover.ts'
 import type { ListeningSocket } from '../listeners/inherited.ts'
 import type { ListenerAddress } from '../listeners/listen.ts'
 import type { ShardStats, Traffic } from '../metrics/metrics.ts'
+import type { GateEvent } from '../overload/gate-messages.ts'
 import type { BodyLimits } from '../routes/planner.ts'
 import type { RecorderReport } from '../telemetry/recorder.ts'
 import type { Names } from '../upstreams/addresses.ts'
@@ -44,6 +45,8 @@ export interface ShardConfig {
 
 export interface ShardSetup extends Pick<Inheritance, 'unhealthy' | 'draining'> {
   readonly shardCount?: number
+  /** Absent: the main thread is of a release without gates, so latency targets do not apply. */
+  readonly hasGates?: boolean
   readonly front: string
   /** The servers that their checks have found down. */
   readonly down?: readonly string[]
@@ -104,6 +107,7 @@ export interface ShardReports {
     readonly connections: ReadonlyMap<string, number>
   }): void
   limit(counted: LimitCount): void
+  gates(params: { readonly events: readonly GateEvent[] }): void
   /** The listening sockets, when it was asked for them. */
   sockets(params: { readonly sockets: readonly ListeningSocket[] }): void
 }

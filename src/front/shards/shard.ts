@@ -35,6 +35,8 @@ import { protocolOf } from '../listeners/listen.ts'
 import { Listeners } from '../listeners/listeners.ts'
 import { Meters } from '../metrics/meters.ts'
 import { emptyStats, type ShardStats } from '../metrics/metrics.ts'
+import type { GateNews } from '../overload/gate-messages.ts'
+import { ShardGates } from '../overload/shard-gates.ts'
 import { connectTimeoutOf } from '../plan/time-limits.ts'
 import { backendsIn, upstreamsOf } from '../routes/configured-upstreams.ts'
 import { type PlannerInit, RoutePlanner } from '../routes/planner.ts'
@@ -65,6 +67,7 @@ export class Shard {
   #table: RouteTable
   readonly #stats: ShardStats = emptyStats()
   readonly #meters = new Meters()
+  readonly #gates = new ShardGates((events) => this.#deps.mainThread.tell('gates', { events }))
   readonly #tokens: Tokens
   readonly #links: Links
   readonly #nodes: Nodes
@@ -175,6 +178,7 @@ export class Shard {
         random,
         rates: new RateTable(setup.rates),
         shedder: this.#shedder,
+        gates: setup.hasGates ? this.#gates : undefined,
       },
       routesOf(config, table, this.#tokens.sent),
     )
@@ -282,6 +286,7 @@ export class Shard {
       this.#balancing.upstreams.setNames(names)
       this.#balancing.cutClients()
     },
+    gates: (news: GateNews) => this.#gates.receive(news),
     /** All running ACME challenges. */
     challenges: ({ challenges }: Pick<ShardSetup, 'challenges'>) => this.#setChallenges(challenges),
     /** `url`: of one server, see `serverId`. */
@@ -395,7 +400,6 @@ export class Shard {
   }
 
   report(): void {
-    this.#planner.latencyTargets.report()
     Object.assign(this.#stats, this.#owners.stats())
     this.#deps.mainThread.tell('stats', {
       stats: this.#stats,

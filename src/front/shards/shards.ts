@@ -17,6 +17,7 @@ import {
   type Traffic,
   TrafficSum,
 } from '../metrics/metrics.ts'
+import { type FrontGates, ShardAtGates } from '../overload/front-gates.ts'
 import { SHARD_ENTRY, SHARD_OPTIONS } from './early-threads.ts'
 import { packCertificates } from './sent-certificates.ts'
 import type { ShardMethods } from './serve-shard.ts'
@@ -38,6 +39,7 @@ const WARM_UP_ENTRY = entryUrl('front/shards/warm-up-traffic.ts').href
 interface ShardHandleDeps {
   readonly log: Logger
   readonly reports: TrafficReports
+  readonly gates: FrontGates
   /** Called when the thread has ended, expectedly or not. */
   readonly onExit: () => void
 }
@@ -77,6 +79,7 @@ class ShardHandle {
         })
     this.port = new Port(this.#thread)
     this.port.serve(deps.reports)
+    const atGates = new ShardAtGates(deps.gates, (news) => this.port.tell('gates', news))
     this.port.serve<ShardReports>({
       started: () => {
         this.serves = true
@@ -94,6 +97,7 @@ class ShardHandle {
         this.connections = connections
       },
       limit: addLimitCount,
+      gates: ({ events }) => atGates.receive(events),
       sockets: ({ sockets }) => this.#awaitingSockets.shift()?.(sockets),
     })
     this.#thread.on('message', this.port.receive)
@@ -106,6 +110,7 @@ class ShardHandle {
         ready.reject(error)
         this.port.close(error)
         for (const awaiting of this.#awaitingSockets.splice(0)) awaiting([])
+        atGates.close()
         deps.onExit()
         resolve()
       })
@@ -133,6 +138,7 @@ interface ShardsDeps {
   readonly log: Logger
   readonly world: World
   readonly reports: TrafficReports
+  readonly gates: FrontGates
   /** Called after a crashed shard was restarted. */
   readonly onRestart: (shard: number) => void
 }
@@ -265,6 +271,7 @@ export class Shards {
     const sum = new TrafficSum()
     for (const { traffic } of this.#handles.values()) if (traffic !== undefined) sum.add(traffic)
     sum.addEnded(this.#endedTraffic)
+    this.#deps.gates.addTo(sum)
     return sum
   }
 
@@ -282,15 +289,17 @@ export class Shards {
       warmUp: config && { entry: WARM_UP_ENTRY, config, isFirst: warmsUp === 'first' },
       shard,
       shardCount: this.#init.count,
+      hasGates: true,
       resources: resources?.buffer,
       boot: this.#deps.world.clock.wallMs(),
       inherited,
     }
-    const { log, reports } = this.#deps
+    const { log, reports, gates } = this.#deps
     const handle: ShardHandle = new ShardHandle(
       {
         log,
         reports,
+        gates,
         onExit: () => {
           resources?.release()
           this.#exited(shard, handle)

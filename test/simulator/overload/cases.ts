@@ -1,126 +1,58 @@
 /** The situations in which a latency target must hold, or do no harm. A seed draws their sizes. */
-import { normal, type ServerKind, type Trouble } from '../../../loadtest/balance/situation.ts'
-import { type Random, seededRandom } from '../../../src/base/world.ts'
-import { type Flow, type Outcome, run, type Scene, TARGET_MS } from './run.ts'
+import type { Random } from '../../../src/base/world.ts'
+import { between, Draw, END_MS, FROM_MS, isAccepted, isInTime, logNormal, type Scores, share, TO_MS } from './draw.ts'
+import { anyone, calmSite, crawler, named, numbered, oneOf, overloadedSite } from './sites.ts'
 
-/** A surge lasts from `FROM_MS` to `TO_MS`. */
-const [FROM_MS, TO_MS, END_MS] = [5_000, 25_000, 32_000]
-const SETTLE_MS = 2_000
-
-/** Shares from 0 to 1, of which more is better. */
-type Scores = Readonly<Record<string, number>>
-
-const logNormal = (meanMs: number, sigma: number) => (random: Random) =>
-  meanMs * Math.exp(sigma * normal(random) - (sigma * sigma) / 2)
-const isInTime = ({ end, ms }: Outcome): boolean => end === 'answered' && ms <= TARGET_MS
-const isAccepted = ({ end }: Outcome): boolean => end !== 'refused'
-const share = (all: readonly Outcome[], holds: (one: Outcome) => boolean): number =>
-  all.filter(holds).length / all.length
-const between = (all: readonly Outcome[], fromMs: number, toMs: number): Outcome[] =>
-  all.filter(({ atMs, flow }) => atMs >= fromMs && atMs < toMs && !flow.isIdle)
-
-class Draw {
-  readonly #seed: number
-  readonly #random: Random
-  servers: ServerKind[]
-  meanMs: number
-  workMs: Flow['workMs']
-  readonly sigma: number
-  readonly shards: number
-  readonly overload: number
-  patienceMs: number
-
-  constructor(seed: number) {
-    this.#seed = seed
-    this.#random = seededRandom(seed ^ 0x5eed)
-    const [count, slots, meanMs] = this.oneOf(
-      [1, 1, 25],
-      [1, 1, 10],
-      [2, 4, 50],
-      [8, 4, 100],
-      [4, 1, 40],
-      [1, 16, 200],
-    )
-    this.servers = Array.from({ length: count }, () => ({ slots, speed: 1 }))
-    this.meanMs = meanMs
-    this.sigma = this.oneOf(0, 0.25, 0.5)
-    this.workMs = logNormal(meanMs, this.sigma)
-    this.shards = this.oneOf(1, 2, 4, 8)
-    this.overload = this.oneOf(1.5, 2, 3, 5, 10)
-    this.patienceMs = this.oneOf(TARGET_MS, 60_000)
-  }
-
-  oneOf<const T>(...all: T[]): T {
-    return all[Math.floor(this.#random.next() * all.length)]!
-  }
-
-  /** Responses for each second. */
-  get capacity(): number {
-    return (1_000 * this.servers.length * this.servers[0]!.slots) / this.meanMs
-  }
-
-  /** Replaces the servers by one, whose clients are patient. */
-  use(slots: number, meanMs: number, sigma = this.sigma): this {
-    this.servers = [{ slots, speed: 1 }]
-    this.meanMs = meanMs
-    this.workMs = logNormal(meanMs, sigma)
-    this.patienceMs = 60_000
-    return this
-  }
-
-  flow(load: number, fromMs = 0, toMs = END_MS, more: Partial<Flow> = {}): Flow {
-    return { fromMs, toMs, perSecond: load * this.capacity, workMs: this.workMs, ...more }
-  }
-
-  /** So many requests that the servers need `workMs` for them. */
-  burst(workMs: number, atMs: number): Flow {
-    return this.flow(workMs / 10, atMs, atMs + 10)
-  }
-
-  get surge(): Flow[] {
-    return [this.flow(0.7), this.flow(this.overload - 0.7, FROM_MS, TO_MS)]
-  }
-
-  polls(): Flow {
-    const workMs = this.oneOf<Flow['workMs']>(
-      () => 8_000,
-      (random) => 10_000 * random.next(),
-    )
-    const [perSecond, toMs] = this.oneOf([10, END_MS], [100, END_MS], [5_000, 2_100])
-    return { fromMs: 2_000, toMs, perSecond, workMs, isIdle: true }
-  }
-
-  slowed(share: number, fromMs = FROM_MS, forMs = TO_MS - fromMs): Trouble[] {
-    return this.servers.map((_, server) => ({ server, kind: 'slow', share, fromMs, forMs }))
-  }
-
-  run(flows: Flow[], troubles: Trouble[] = [], hasTarget = true): Outcome[] {
-    const { servers, shards, patienceMs } = this
-    const scene: Scene = { servers, shards, patienceMs, flows, troubles }
-    return run(scene, this.#seed, hasTarget)
-  }
-
-  /** `speed`: of the servers from `fromMs` on. */
-  holds(all: readonly Outcome[], fromMs = FROM_MS, speed = 1, isGood = isInTime): Scores {
-    const during = between(all, fromMs + SETTLE_MS, TO_MS)
-    const possible = (speed * this.capacity * (TO_MS - fromMs - SETTLE_MS)) / 1_000
-    return {
-      'of capacity': during.filter(isGood).length / possible,
-      afterwards: share(between(all, TO_MS + SETTLE_MS, END_MS), isGood),
-    }
-  }
-
-  harmless(flows: Flow[], troubles?: Trouble[]): Scores {
-    const all = this.run(flows, troubles)
-    const without = this.run(flows, troubles, false)
-    return {
-      accepted: share(all, isAccepted),
-      'not made late': 1 - share(without, isInTime) + share(all, isInTime),
-    }
-  }
-}
-
-const CASES: Readonly<Record<string, (draw: Draw) => Scores>> = {
+export const CASES: Readonly<Record<string, (draw: Draw) => Scores>> = {
+  'site below its capacity': calmSite,
+  'overloaded site': overloadedSite,
+  'page of thumbnails'(d) {
+    const width = Math.round(d.capacity * d.within(1, 3))
+    const view = d.flow(0, FROM_MS, FROM_MS, { count: 1, width, client: anyone })
+    d.patienceMs = 60_000
+    const all = d.run([d.flow(0.25, 0, END_MS, { client: oneOf(40) }), view])
+    return { accepted: share(all, isAccepted) }
+  },
+  'overloaded search'(d) {
+    const pages = d.flow(d.oneOf(0.5, 1, 5), 0, END_MS, { isIdle: true, workMs: logNormal(30, 0.3) })
+    const all = d.run([...d.surge, { ...pages, path: d.oneOf(numbered('/p'), named('/p')) }])
+    const own = all.filter(({ flow }) => flow.isIdle)
+    return { ...d.holds(all), 'healthy pages': share(own, isInTime) }
+  },
+  crawler(d) {
+    d.patienceMs = 5_000
+    const people = d.flow(0.25, 0, END_MS, { client: d.oneOf(oneOf(40), anyone) })
+    const all = d.run([people, crawler(d, d.capacity * d.within(1, 4))])
+    const own = between(all, FROM_MS + 2_000, TO_MS).filter(({ flow }) => flow === people)
+    return { people: share(own, isInTime) }
+  },
+  'flood of exports'(d) {
+    const pages = d.use(8, 30).flow(0.075, 0, END_MS, { client: oneOf(40) })
+    const workMs = logNormal(d.oneOf(500, 2_000, 2_000, 4_000), 0.2)
+    const perSecond = 8_000 / workMs({ next: () => 0.5 })
+    const exports = { workMs, client: () => 'exporter', path: numbered('/export') }
+    const all = d.run([
+      pages,
+      { ...exports, fromMs: 0, toMs: 10_000, perSecond: perSecond / 4 },
+      { ...exports, fromMs: 10_000, toMs: END_MS, perSecond: 2 * perSecond },
+    ])
+    const own = between(all, 12_000, END_MS).filter(({ flow }) => flow === pages)
+    return { people: share(own, isInTime) }
+  },
+  'visits of 8 requests'(d) {
+    d.patienceMs = 5_000
+    const visits = { steps: 8, pauseMs: 300, client: anyone }
+    const all = d.run([d.flow(0.05, 0, FROM_MS, visits), d.flow(3 / 8, FROM_MS, END_MS, visits)])
+    const done = between(all, 12_000, END_MS).filter(({ isLast }) => isLast)
+    return { completed: done.length / ((d.capacity / 8) * 20) }
+  },
+  'restart in a surge'(d) {
+    d.more = { restartMs: 15_000 }
+    return d.holds(d.run(d.surge), 12_000)
+  },
+  'surge at 20 paths': (d) =>
+    d.holds(d.run(d.surge.map((flow) => ({ ...flow, path: (r) => `/${'k'.repeat(1 + 20 * r.next())}` })))),
+  'surge at four slots of 250 ms': (d) => d.use(4, 250).holds(d.run(d.surge)),
   surge: (d) => d.holds(d.run(d.surge)),
   'surge from the start': (d) =>
     d.holds(d.run([d.flow(0.7), d.flow(d.overload - 0.7, 0, TO_MS)]), 0),

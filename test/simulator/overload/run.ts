@@ -4,33 +4,52 @@ import { Server } from '../../../loadtest/balance/server.ts'
 import type { ServerKind, Situation, Trouble } from '../../../loadtest/balance/situation.ts'
 import { VirtualClock } from '../../../src/base/virtual-clock.ts'
 import { type Random, seededRandom } from '../../../src/base/world.ts'
-import type { GatedRequest } from '../../../src/front/overload/latency-gate.ts'
-import { RouteGates } from '../../../src/front/overload/route-gates.ts'
-import { PRIORITIES, type Priority } from '../../../src/route/step.ts'
+import type { GateEntry } from '../../../src/front/overload/gate-entry.ts'
+import { LatencyGate } from '../../../src/front/overload/latency-gate.ts'
+import { kindsOfPath } from '../../../src/front/overload/request-kinds.ts'
+import type { Priority } from '../../../src/route/step.ts'
 
 export const TARGET_MS = 1_000
 
-/** Requests that arrive at random times. */
+/** Visits that begin at random times. By default, a visit is one request. */
 export interface Flow {
   readonly fromMs: number
   readonly toMs: number
   readonly perSecond: number
+  /** So many more begin at `fromMs`. */
+  readonly count?: number
   readonly workMs: (random: Random) => number
   /** They take no slot of a server, as long polls and cached responses do. */
   readonly isIdle?: boolean
   /** Draws the number of a worker, which has its server. */
   readonly key?: (random: Random) => number
+  /** The server that they need. Default: the one with the fewest requests. */
+  readonly server?: number
   readonly priority?: Priority
+  readonly path?: (random: Random) => string
+  /** Default: all have one address. */
+  readonly client?: (random: Random) => string
+  /** A visit has so many steps with a pause between them, and ends at a failure. A step has `width` requests at once. */
+  readonly steps?: number
+  readonly width?: number
+  readonly pauseMs?: number
+  /** Failures do not end the visit, as with a crawler or a client that retries. It ends at this time, though. */
+  readonly insistsUntilMs?: number
+  /** A refused request is sent again so often, after a second. */
+  readonly retries?: number
 }
 
 export interface Scene {
   readonly servers: readonly ServerKind[]
   readonly flows: readonly Flow[]
   readonly troubles?: readonly Trouble[]
-  /** Shards of all fronts. */
-  readonly shards: number
+  readonly fronts: number
   /** Clients leave after this time. */
   readonly patienceMs: number
+  /** The machine of the fronts stands still. */
+  readonly stall?: { readonly fromMs: number; readonly toMs: number } | undefined
+  /** New processes replace the fronts, with what those had learned two seconds earlier. */
+  readonly restartMs?: number
 }
 
 export interface Outcome {
@@ -38,47 +57,50 @@ export interface Outcome {
   readonly atMs: number
   readonly end: 'answered' | 'refused' | 'left'
   readonly ms: number
+  /** Whether it completes a visit. */
+  readonly isLast: boolean
 }
 
-/** Throws if a gate loses a request or decides twice. `hasTarget`: false runs the same requests without gates. */
+/** Throws if a gate loses a request or decides twice. `hasTarget`: false runs the same visits without gates. */
 export function run(scene: Scene, seed: number, hasTarget = true): Outcome[] {
   const clock = new VirtualClock()
-  const random = seededRandom(seed)
   const situation = { troubles: [], ...scene, kinds: [{ path: '/' }] } as unknown as Situation
   const servers = scene.servers.map((_, i) => new Server(clock, situation, i))
-  const shards = Array.from({ length: scene.shards }, () => {
-    const gates: RouteGates[] = PRIORITIES.map((priority, rank) => {
-      const higher = () => gates.slice(0, rank).flatMap(({ all }) => all)
-      return new RouteGates(clock, { targetMs: TARGET_MS, priority, higher })
-    })
-    return gates
-  })
+  const newGates = () =>
+    Array.from({ length: scene.fronts }, () => new LatencyGate(clock, TARGET_MS))
+  let gates = newGates()
   const outcomes: Outcome[] = []
 
-  function arrive(flow: Flow): void {
+  function atFront(act: () => void): void {
+    const { fromMs = 0, toMs = 0 } = scene.stall ?? {}
+    if (clock.nowMs() >= fromMs && clock.nowMs() < toMs) clock.after(toMs - clock.nowMs(), act)
+    else act()
+  }
+
+  function ask(flow: Flow, client: string, random: Random, done: (one: Outcome) => void): void {
     const atMs = clock.nowMs()
     const workMs = flow.workMs(random)
-    const shard = shards[Math.floor(random.next() * shards.length)]!
-    const number = flow.key?.(random)
-    const key = number?.toString()
-    const gate = shard[PRIORITIES.indexOf(flow.priority ?? 'normal')]!.gateFor(key)
-    let wasSent = false
+    const gate = gates[Math.floor((client.includes('.') ? Number(client) : random.next()) * gates.length)]!
+    const key = flow.key?.(random)
+    const path = flow.path?.(random) ?? (flow.isIdle ? '/idle' : '/work')
+    const kinds = [...kindsOfPath('GET', path, 'route'), 'route']
+    let entry: GateEntry | undefined
+    let sentMs: number | undefined
     let isOver = false
     const finish = (end: Outcome['end']): void => {
-      assert.ok(
-        end !== 'refused' || !(wasSent || isOver),
-        'a refused request was sent, or had ended',
-      )
+      const isUnsent = sentMs === undefined && !isOver
+      assert.ok(end !== 'refused' || isUnsent, 'a refused request was sent, or had ended')
       if (isOver) return
       isOver = true
-      outcomes.push({ flow, atMs, end, ms: clock.nowMs() - atMs })
-      if (end === 'answered') gate.answered(request, clock.nowMs() - request.sinceMs)
-      if (end === 'left') gate.leave(request, true)
+      if (entry && end === 'answered') gate.answered(entry, clock.nowMs() - sentMs!)
+      if (entry && end === 'left') gate.leave(entry, true)
+      done({ flow, atMs, end, ms: clock.nowMs() - atMs, isLast: false })
     }
     const send = (): void => {
-      assert.ok(!wasSent && !isOver, 'a request was sent twice, or after its end')
-      wasSent = true
-      const head = () => clock.after(flow.isIdle ? workMs : 0, () => finish('answered'))
+      assert.ok(sentMs === undefined && !isOver, 'a request was sent twice, or after its end')
+      sentMs = clock.nowMs()
+      const head = () => clock.after(flow.isIdle ? workMs : 0, () => atFront(() => finish('answered')))
+      const number = key ?? flow.server
       const server =
         number !== undefined
           ? servers[number % servers.length]!
@@ -87,33 +109,66 @@ export function run(scene: Scene, seed: number, hasTarget = true): Outcome[] {
       else server.serve({ kind: 0, workMs, luck: 1 }, { head, end() {} })
     }
     const onDecided = (isAdmitted: boolean) => (isAdmitted ? send() : finish('refused'))
-    const request: GatedRequest = {
-      kind: flow.isIdle ? 'idle' : 'work',
-      key,
-      sinceMs: 0,
-      inFlight: 0,
-      onDecided,
-    }
-    const isAdmitted = !hasTarget || gate.enter(request)
-    if (isAdmitted !== undefined) onDecided(isAdmitted)
-    if (!isOver && !flow.isIdle) clock.after(scene.patienceMs, () => finish('left'))
+    atFront(() => {
+      const isOpen = gate.requests + 1 <= gate.allowance
+      const request = { priority: flow.priority ?? 'normal', client, kinds, key: key?.toString(), onDecided }
+      if (hasTarget) entry = gate.enter(request, isOpen)
+      if (!hasTarget || isOpen) send()
+      if (!isOver && !flow.isIdle) clock.after(scene.patienceMs, () => finish('left'))
+    })
   }
 
-  for (const flow of scene.flows) {
+  function visit(flow: Flow, random: Random): void {
+    const { steps = 1, width = 1, pauseMs = 0, insistsUntilMs = 0 } = flow
+    const client = flow.client?.(random) ?? ''
+    const step = (number: number): void => {
+      let open = width
+      let isWhole = true
+      const request = (retries: number): void =>
+        ask(flow, client, random, (one) => {
+          const repeats = one.end === 'refused' && retries > 0
+          if (repeats) clock.after(1_000, () => request(retries - 1))
+          else {
+            open--
+            isWhole &&= one.end === 'answered'
+          }
+          outcomes.push({ ...one, isLast: open === 0 && isWhole && number === steps })
+          if (open === 0 && ((isWhole && number < steps) || clock.nowMs() < insistsUntilMs))
+            clock.after(pauseMs * (0.5 + random.next()), () => step(number + 1))
+        })
+      for (let i = 0; i < width; i++) request(flow.retries ?? 0)
+    }
+    step(1)
+  }
+
+  for (const [i, flow] of scene.flows.entries()) {
+    // Each flow and visit draws by itself, so that a run without a target has the same ones.
+    const random = seededRandom(seed * 1_000 + i)
+    const begin = () => visit(flow, seededRandom(Math.floor(random.next() * 2 ** 31)))
+    for (let n = 0; n < (flow.count ?? 0); n++) clock.after(flow.fromMs, begin)
     const next = (fromMs: number): void => {
       const atMs = fromMs - (Math.log(1 - random.next()) * 1_000) / flow.perSecond
       if (atMs >= flow.toMs) return
       clock.after(atMs - clock.nowMs(), () => {
-        arrive(flow)
+        begin()
         next(atMs)
       })
     }
     next(flow.fromMs)
   }
+  const replaced = gates
+  if (scene.restartMs !== undefined) {
+    clock.after(scene.restartMs - 2_000, () => {
+      const successors = newGates()
+      for (const [i, gate] of successors.entries()) gate.assume(gates[i]!.learned)
+      clock.after(2_000, () => {
+        gates = successors
+      })
+    })
+  }
   while (clock.step());
-  const gates = shards.flat().flatMap(({ all }) => all)
   assert.ok(
-    gates.every(({ requests }) => requests === 0),
+    [...replaced, ...gates].every(({ requests }) => requests === 0),
     'a gate has kept a request',
   )
   return outcomes

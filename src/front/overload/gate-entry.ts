@@ -1,0 +1,39 @@
+import type { Priority } from '../../route/step.ts'
+import type { Kind, KindOfRequest } from './request-kinds.ts'
+
+export interface GatedRequest extends KindOfRequest {
+  readonly priority: Priority
+  readonly client: string
+  /** Called once, unless it leaves first, or was sent without asking. */
+  onDecided(isAdmitted: boolean, entry: GateEntry): void
+}
+
+/** What a gate knows of a request. */
+export class GateEntry {
+  readonly request: GatedRequest
+  readonly kind: Kind
+  /** See `ClientWeights.classOf`. */
+  readonly clientClass: number
+  /** The servers' time that it will probably take. */
+  readonly expectedMs: number
+  state: 'waiting' | 'sent' | 'over' = 'waiting'
+  /** When it began to wait, and then when it was sent. */
+  sinceMs = 0
+
+  // As it was when the request was sent:
+  /** The requests in flight and those of heavy clients, itself included; `InFlight.overtaken`. */
+  inFlight = 0
+  heavyInFlight = 0
+  overtaken = 0
+  /** Whether some requests were delayed, nearly all had been lately, and a trial had cut the limit. */
+  metDelay = false
+  wasCongested = false
+  wasCut = false
+
+  constructor(request: GatedRequest, kind: Kind, clientClass: number, expectedMs: number) {
+    this.request = request
+    this.kind = kind
+    this.clientClass = clientClass
+    this.expectedMs = expectedMs
+  }
+}

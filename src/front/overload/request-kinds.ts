@@ -1,0 +1,123 @@
+/** Tells the kinds of requests apart, and learns how long each takes without a queue. */
+import { RecentMap } from '../../base/recent-map.ts'
+
+/** Segments with a digit are mostly ids. The names of parameters count, because `?wait=30` often makes a long poll. */
+const VALUES = /\/[^/?\d]*\d[^/?]*|=[^&]*/g
+const NAME_LENGTH_MAX = 100
+const KINDS_MAX = 2_048
+/** A kind with fewer responses goes by the more general one. Shares cover about as many. */
+export const FEW_SAMPLES = 4
+const BASE_SAMPLES = 32
+
+/** The names of a request's kind, the most specific first: its path without ids, and the first segment of it. */
+export function kindsOfPath(method: string, target: string, route: string): string[] {
+  const path = target.slice(0, NAME_LENGTH_MAX).replace(VALUES, (value) => `${value[0]}*`)
+  const end = path.slice(1).search(/[/?]/) + 1
+  const own = `${method} ${path} at ${route}`
+  return end === 0 ? [own] : [own, `${method} ${path.slice(0, end)}… at ${route}`]
+}
+
+export class Kind {
+  readonly name: string
+  /** The mean latency without a queue, and the responses that it is from. */
+  baseMs = 0
+  samples = 0
+  /** The mean latency of recent responses. */
+  recentMs = 0
+  /** The share of its recent requests that passed delayed ones of another kind without a delay. */
+  healthyShare = 0
+  /** The share of its recent requests that far later ones have overtaken, as with long polls. */
+  longShare = 0
+  /** How often the servers had become slower when it had its last response. */
+  slowdowns = 0
+
+  constructor(name: string) {
+    this.name = name
+  }
+
+  addBase(ms: number): void {
+    this.samples = Math.min(BASE_SAMPLES, this.samples + 1)
+    this.baseMs += (ms - this.baseMs) / this.samples
+  }
+}
+
+/** The requests of one worker or sticky client, while it has many. */
+class HotKey extends Kind {}
+
+export interface KindOfRequest {
+  /** The names of its kind, the most specific first. */
+  readonly kinds: readonly string[]
+  /** What binds it to one worker or server. */
+  readonly key?: string | undefined
+}
+
+export type LearnedKind = Omit<Kind, 'addBase'>
+
+export class RequestKinds {
+  /** Kinds that have had enough responses are kept apart, so that a flood of new paths does not push them out. */
+  readonly #known = new RecentMap<Kind>(KINDS_MAX)
+  readonly #new = new RecentMap<Kind>(KINDS_MAX)
+  /** The keys that have requests. */
+  readonly #keys = new Map<string, { requests: number; hot?: HotKey }>()
+  #requests = 0
+
+  get learned(): LearnedKind[] {
+    return this.#known.values()
+  }
+
+  assume(learned: readonly LearnedKind[]): void {
+    for (const kind of learned) this.#known.set(kind.name, Object.assign(new Kind(kind.name), kind))
+  }
+
+  /** Returns the kind of a request. `end` must follow. */
+  begin({ kinds, key }: KindOfRequest): Kind {
+    this.#requests++
+    const kind = this.#find(kinds)
+    if (key === undefined) return kind
+    const own = this.#keys.get(key) ?? { requests: 0 }
+    this.#keys.set(key, own)
+    if (++own.requests >= FEW_SAMPLES && 2 * FEW_SAMPLES * own.requests >= this.#requests)
+      own.hot ??= Object.assign(new HotKey(key), kind, { name: key, healthyShare: 0 })
+    return own.hot ?? kind
+  }
+
+  end({ key }: KindOfRequest): void {
+    this.#requests--
+    if (key !== undefined && --this.#keys.get(key)!.requests === 0) this.#keys.delete(key)
+  }
+
+  /**
+   * Teaches the first known kind of a request and the more specific ones, so that a general kind stands for the rest.
+   * `own`: what `begin` has returned. Returns the last kind taught.
+   */
+  teach({ kinds }: KindOfRequest, own: Kind, lesson: (kind: Kind) => void): Kind {
+    let kind = own
+    if (own instanceof HotKey) lesson(own)
+    else
+      for (const name of kinds) {
+        const known = this.#known.get(name)
+        kind = known ?? this.#open(name)
+        lesson(kind)
+        if (known !== undefined) break
+        if (kind.samples < FEW_SAMPLES) continue
+        this.#new.delete(name)
+        this.#known.set(name, kind)
+      }
+    return kind
+  }
+
+  /** The most specific kind that is known, or else the most general one. */
+  #find(names: readonly string[]): Kind {
+    for (const name of names) {
+      const kind = this.#known.get(name)
+      if (kind !== undefined) return kind
+    }
+    return this.#open(names.at(-1)!)
+  }
+
+  #open(name: string): Kind {
+    const kind = this.#new.get(name) ?? new Kind(name)
+    this.#new.set(name, kind)
+    return kind
+  }
+}

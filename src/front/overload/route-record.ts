@@ -1,0 +1,83 @@
+/** What the gates have done to the requests of one route, in the words of `aries status` and `aries explain`. */
+import { HEAVY, NEW } from './client-weights.ts'
+import type { GateEntry } from './gate-entry.ts'
+import { FEW_SAMPLES, type Kind } from './request-kinds.ts'
+
+/** An overload is over after this time without a refusal. */
+const OVERLOAD_MS = 60_000
+const COUNTED_MAX = 100
+const SHOWN_MAX = 3
+
+interface Capacity {
+  readonly capacityPerSecond: number
+}
+
+export class RouteRecord {
+  usedMs = 0
+  /** The mean of the bases of its requests, as a part of the target. */
+  #baseShare = 0
+  #responses = 0
+  // Of the last overload:
+  readonly #gates = new Set<Capacity>()
+  readonly #clients = new Map<string, number>()
+  readonly #kinds = new Map<string, number>()
+  #refused = 0
+  #refusedMs = Number.NEGATIVE_INFINITY
+
+  get capacityPerSecond(): number {
+    return [...this.#gates].reduce((sum, gate) => sum + gate.capacityPerSecond, 0)
+  }
+
+  /** Whether its requests miss the target even without a queue. The first may have met a cold server. */
+  get isTooSlow(): boolean {
+    return this.#responses > 1 && this.#baseShare > 1
+  }
+
+  onResponse({ baseMs, longShare }: Kind, targetMs: number): void {
+    if (longShare > 0.5) return
+    this.#responses = Math.min(FEW_SAMPLES ** 2, this.#responses + 1)
+    this.#baseShare += (baseMs / targetMs - this.#baseShare) / this.#responses
+  }
+
+  /** Returns the reason. */
+  onRefused({ request, kind, clientClass }: GateEntry, gate: Capacity, nowMs: number): string {
+    if (nowMs - this.#refusedMs > OVERLOAD_MS) {
+      for (const each of [this.#gates, this.#clients, this.#kinds]) each.clear()
+      this.#refused = 0
+    }
+    const who =
+      clientClass >= HEAVY
+        ? `the heavy client ${request.client}`
+        : clientClass === NEW
+          ? 'new clients'
+          : 'clients in a visit'
+    this.#refusedMs = nowMs
+    this.#refused++
+    this.#gates.add(gate)
+    count(this.#clients, who)
+    count(this.#kinds, kind.name)
+    return `it is refusing ${who} with ${request.priority} priority, for requests like "${kind.name}"`
+  }
+
+  /** Undefined: it is not overloaded. */
+  refusals(nowMs: number): string | undefined {
+    if (nowMs - this.#refusedMs > OVERLOAD_MS) return undefined
+    const most = (counts: Map<string, number>, quote: string): string =>
+      [...counts]
+        .sort((a, b) => b[1] - a[1])
+        .slice(0, SHOWN_MAX)
+        .map(([name, n]) => `${quote}${name}${quote} (${Math.round((100 * n) / this.#refused)} %)`)
+        .join(', ')
+    return `it has refused ${most(this.#clients, '')}, for requests like ${most(this.#kinds, '"')}`
+  }
+}
+
+/** Keeps the frequent names in bounded memory (Misra and Gries, 1982). */
+function count(counts: Map<string, number>, name: string): void {
+  if (counts.has(name) || counts.size < COUNTED_MAX) counts.set(name, (counts.get(name) ?? 0) + 1)
+  else
+    for (const [other, n] of counts) {
+      if (n === 1) counts.delete(other)
+      else counts.set(other, n - 1)
+    }
+}
