@@ -21,9 +21,10 @@ export class GateEntry {
   sinceMs = 0
 
   // As it was when the request was sent:
-  /** The requests in flight and those of heavy clients, itself included; `InFlight.overtaken`. */
+  /** The requests in flight and those of heavy clients and of its kind, itself included; `InFlight.overtaken`. */
   inFlight = 0
   heavyInFlight = 0
+  kindInFlight = 0
   overtaken = 0
   /** Whether some requests were delayed, nearly all had been lately, and a trial had cut the limit. */
   metDelay = false

@@ -1,6 +1,6 @@
 import type { GateEntry } from './gate-entry.ts'
 
-/** A queue is overloaded after so many periods in a row in which most of its late requests were not served. */
+/** A queue is overloaded after so many periods in a row in which its late requests have not become fewer. */
 const BAD_PERIODS = 4
 
 /** The waiting requests of one rank. It tells a burst, which is served late, from an overload. */
@@ -21,9 +21,9 @@ export class GateQueue {
     return this.#badPeriods >= BAD_PERIODS
   }
 
-  /** Above 0, most of the late requests of this period were served. */
+  /** Above 0, the late requests have become fewer in this period. */
   get surplus(): number {
-    return 2 * this.#served - this.#missed
+    return this.#served - this.#missed
   }
 
   markLate(entry: GateEntry): void {

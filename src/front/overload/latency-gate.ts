@@ -74,11 +74,11 @@ export class LatencyGate {
     // If a few kinds fill the gate, one request of each other kind tries whether it meets their queue.
     const isProbe = !this.#byKind.has(kind) && FEW_SAMPLES * this.#byKind.size <= this.#requests
     this.#count(entry, 1)
-    const isExempt = model.isExempt(entry, nowMs)
+    const isExempt = model.isExempt(entry)
     const isFirst = this.#waiting === 0 && model.hasRoom(clientClass, nowMs)
     const queue = this.#queueOf(entry)
     if (wasSent || isExempt || isProbe || isFirst) {
-      this.#send(entry, nowMs, !isExempt)
+      this.#send(entry, nowMs, isExempt)
       if (!wasSent) request.onDecided(true, entry)
     } else if (this.#refuses(queue) && queue.size > model.ordinary.rate * this.#spareMs) {
       queue.onRefused()
@@ -144,9 +144,9 @@ export class LatencyGate {
     }
   }
 
-  #admit(entry: GateEntry, nowMs: number, counts = true): void {
+  #admit(entry: GateEntry, nowMs: number, isExempt = false): void {
     this.#dequeue(entry)
-    this.#send(entry, nowMs, counts)
+    this.#send(entry, nowMs, isExempt)
     entry.request.onDecided(true, entry)
   }
 
@@ -155,10 +155,10 @@ export class LatencyGate {
     this.#waiting--
   }
 
-  #send(entry: GateEntry, nowMs: number, counts: boolean): void {
+  #send(entry: GateEntry, nowMs: number, isExempt: boolean): void {
     entry.state = 'sent'
     entry.sinceMs = nowMs
-    this.model.onSent(entry, counts)
+    this.model.onSent(entry, isExempt)
   }
 
   #refuse(entry: GateEntry): void {
@@ -167,6 +167,7 @@ export class LatencyGate {
   }
 
   #end(entry: GateEntry): void {
+    if (entry.state === 'sent') entry.kind.inFlight--
     entry.state = 'over'
     this.model.kinds.end(entry.request)
     this.#count(entry, -1)
@@ -191,6 +192,7 @@ export class LatencyGate {
     this.#periodEndMs = nowMs + periodMs - (wallMs % periodMs)
     const drains = this.#queues.reduce((sum, { surplus }) => sum + surplus, 0) > 0
     for (const queue of this.#queues) queue.endPeriod(drains || !model.isCongested)
+    if (process.env.GT) process.getBuiltinModule('fs').appendFileSync(process.env.GT, JSON.stringify({t:nowMs|0,w:this.#waiting,fl:model.inFlight.all.size,lim:model.limit|0,o:[model.ordinary.ms|0,model.ordinary.baseMs|0,model.ordinary.inFlight|0],h:model.learned.heavy,c:model.isCongested,help:model.trial.hasHelped,cut:model.trial.isCutting,ov:this.isRefusing,sl:model.learned.slowdowns,A:[model.trial.whole.weight,model.trial.whole.means],B:[model.trial.cut.weight,model.trial.cut.means]},(k,v)=>typeof v==='number'?Math.round(v):v).replaceAll('"','')+'\n') // DEBUG
     model.beginPeriod(Math.floor(wallMs / periodMs), nowMs, this.#waiting > 0)
   }
 
@@ -199,20 +201,22 @@ export class LatencyGate {
     const spareMs = this.#spareMs
     for (const entry of queue.fresh) {
       if (nowMs - entry.sinceMs < spareMs / 2) break
-      if (model.isExempt(entry, nowMs)) this.#admit(entry, nowMs, false)
+      if (model.isExempt(entry)) this.#admit(entry, nowMs, true)
       else queue.markLate(entry)
     }
     const waitMsMax = this.#refuses(queue) ? spareMs : PERIODS_MAX * model.deadlineMs
     // Without a sign of a queue, a request is sent after half the target.
-    const doubtMs = this.targetMs / (model.ordinary.hasDelay || isHeavy ? 1 : 2)
+    const doubtMs = this.targetMs / (model.ordinary.hasDelay ? 1 : 2)
     for (const entry of queue.late) {
       const waitedMs = nowMs - entry.sinceMs
       if (waitedMs < waitMsMax) {
-        if (model.isCongested || waitedMs < doubtMs) break
+        if (model.isCongested || isHeavy || waitedMs < doubtMs) break
         // The backlog of a congestion that has just ended would bring it back. It goes as the limit grows.
         if (waitedMs > 2 * doubtMs + this.targetMs) continue
       }
-      if (model.trial.hasHelped) {
+      // Heavy clients go only as their limit grows.
+      if (isHeavy && !model.isCongested) break
+      if (isHeavy || model.trial.hasHelped) {
         this.#dequeue(entry)
         this.#refuse(entry)
       } else this.#admit(entry, nowMs)

@@ -87,10 +87,11 @@ export class LatencyModel {
 
   /** Heavy clients have a limit of their own, too. It leaves the others room, however long their requests take. */
   get #heavyLimit(): number {
-    const { rate, baseMs, inFlight } = this.#heavy
+    const { rate, ms, baseMs, inFlight } = this.#heavy
     const queueMs = slackMs(this.#targetMs, 0)
     if (this.isCongested) return rate * (baseMs + CUT * queueMs) * (this.trial.isCutting ? CUT : 1)
-    return Math.max(rate * queueMs, (this.ordinary.hasDelay ? 1 : 2) * inFlight + 1)
+    const mayDouble = !this.ordinary.hasDelay && !isDelayed(this.#targetMs, 0, ms - baseMs)
+    return Math.max(rate * queueMs, (mayDouble ? 2 : 1) * inFlight + 1)
   }
 
   hasRoom(clientClass: number, nowMs: number): boolean {
@@ -101,20 +102,24 @@ export class LatencyModel {
   }
 
   /** Whether the request is in no queue that the limit could shorten. */
-  isExempt({ kind, clientClass }: GateEntry, nowMs: number): boolean {
+  isExempt({ kind, clientClass }: GateEntry): boolean {
     if (kind.longShare > 0.5) return !this.isCongested || clientClass < HEAVY
-    if (kind.healthyShare <= 0.5) return false
-    return this.isCongested || (this.ordinary.hasDelay && nowMs - this.#sentMs < this.#targetMs)
+    // If its own queue has only just drained, a flood must not follow.
+    const ownLimit = (kind.recentInFlight / kind.recentMs) * (kind.baseMs + slackMs(this.#targetMs, kind.baseMs))
+    if (kind.healthyShare <= 0.5 || kind.inFlight >= 2 * ownLimit) return false
+    return this.isCongested || this.ordinary.hasDelay
   }
 
-  onSent(entry: GateEntry, counts: boolean): void {
+  onSent(entry: GateEntry, isExempt: boolean): void {
     const { inFlight } = this
-    if (counts) {
+    // Until there is a congestion, healthy kinds count, so that they can show one.
+    if (!isExempt || (!this.isCongested && entry.kind.longShare <= 0.5)) {
       inFlight.add(entry)
       this.#sentMs = entry.sinceMs
     }
     entry.inFlight = inFlight.all.size
     entry.heavyInFlight = inFlight.heavy
+    entry.kindInFlight = ++entry.kind.inFlight
     entry.overtaken = inFlight.overtaken
     entry.metDelay = this.ordinary.hasDelay
     entry.wasCongested = this.isCongested
@@ -168,7 +173,7 @@ export class LatencyModel {
   #learn(entry: GateEntry, ms: number, nowMs: number): Kind {
     const { ordinary, trial } = this
     const atEnd = this.inFlight.all.size
-    const atStart = Math.max(1, entry.inFlight - (this.inFlight.overtaken - entry.overtaken))
+    const atStart = Math.max(1, Math.min(atEnd, entry.inFlight), entry.inFlight - (this.inFlight.overtaken - entry.overtaken))
     const isCounted = this.inFlight.delete(entry)
     const isCalm = !entry.wasCongested && Math.max(atStart, atEnd) <= this.#calmInFlight + 1
     const kind = this.#teachKinds(entry, ms, { isCalm, isCounted, nowMs })
@@ -205,6 +210,7 @@ export class LatencyModel {
       else if (entry.state === 'sent' && (isCalm || kind.samples < FEW_SAMPLES))
         kind.addBase(Math.max(ms - queueMs, LATENCY_MS_MIN))
       kind.recentMs += (ms - kind.recentMs) / (kind.recentMs === 0 ? 1 : FEW_SAMPLES)
+      kind.recentInFlight += (entry.kindInFlight - kind.recentInFlight) / FEW_SAMPLES
       const isHealthy = !isDelayed(this.#targetMs, kind.baseMs, ms)
       if (hasPassed || !isHealthy)
         kind.healthyShare += (Number(isHealthy) - kind.healthyShare) / FEW_SAMPLES
@@ -222,7 +228,7 @@ export class LatencyModel {
   #onOvertaken(entry: GateEntry, nowMs: number): void {
     this.inFlight.delete(entry)
     this.inFlight.overtaken++
-    this.ordinary.inFlight = Math.max(1, this.ordinary.inFlight - 1)
+    this.ordinary.inFlight *= 1 - 1 / (this.inFlight.all.size + 2)
     this.kinds.teach(entry.request, entry.kind, (kind) => {
       if (kind.samples < FEW_SAMPLES) kind.addBase(nowMs - entry.sinceMs)
       // A kind that can be quick is no long poll: it has a queue of its own.

@@ -22,8 +22,10 @@ export class Kind {
   /** The mean latency without a queue, and the responses that it is from. */
   baseMs = 0
   samples = 0
-  /** The mean latency of recent responses. */
+  /** The means of recent responses: their latency, and the requests of the kind that were in flight with them. */
   recentMs = 0
+  recentInFlight = 0
+  inFlight = 0
   /** The share of its recent requests that passed delayed ones of another kind without a delay. */
   healthyShare = 0
   /** The share of its recent requests that far later ones have overtaken, as with long polls. */
@@ -66,7 +68,7 @@ export class RequestKinds {
   }
 
   assume(learned: readonly LearnedKind[]): void {
-    for (const kind of learned) this.#known.set(kind.name, Object.assign(new Kind(kind.name), kind))
+    for (const kind of learned) this.#known.set(kind.name, Object.assign(new Kind(kind.name), kind, { inFlight: 0 }))
   }
 
   /** Returns the kind of a request. `end` must follow. */
@@ -77,7 +79,7 @@ export class RequestKinds {
     const own = this.#keys.get(key) ?? { requests: 0 }
     this.#keys.set(key, own)
     if (++own.requests >= FEW_SAMPLES && 2 * FEW_SAMPLES * own.requests >= this.#requests)
-      own.hot ??= Object.assign(new HotKey(key), kind, { name: key, healthyShare: 0 })
+      own.hot ??= Object.assign(new HotKey(key), kind, { name: key, healthyShare: 0, inFlight: 0 })
     return own.hot ?? kind
   }
 
