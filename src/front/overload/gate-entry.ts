@@ -26,8 +26,7 @@ export class GateEntry {
   heavyInFlight = 0
   kindInFlight = 0
   overtaken = 0
-  /** Whether some requests were delayed, nearly all had been lately, and a trial had cut the limit. */
-  metDelay = false
+  /** Whether the servers had a queue, and a trial had cut the limit. */
   wasCongested = false
   wasCut = false
 

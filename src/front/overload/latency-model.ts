@@ -3,7 +3,7 @@ import { HEAVY } from './client-weights.ts'
 import type { GateEntry } from './gate-entry.ts'
 import { InFlight } from './in-flight.ts'
 import { isDelayed, type LearnedLatency, RecentLatency, slackMs } from './recent-latency.ts'
-import { CUT, ReliefTrial } from './relief-trial.ts'
+import { CUT, PERIODS_MAX, ReliefTrial } from './relief-trial.ts'
 import { FEW_SAMPLES, type Kind, type LearnedKind, RequestKinds } from './request-kinds.ts'
 
 /** A request is in no queue if one that was sent so many targets later has its response. */
@@ -121,7 +121,6 @@ export class LatencyModel {
     entry.heavyInFlight = inFlight.heavy
     entry.kindInFlight = ++entry.kind.inFlight
     entry.overtaken = inFlight.overtaken
-    entry.metDelay = this.ordinary.hasDelay
     entry.wasCongested = this.isCongested
     entry.wasCut = this.trial.isCutting
   }
@@ -135,7 +134,9 @@ export class LatencyModel {
     }
     const { baseMs } = this.#learn(entry, Math.max(ms, LATENCY_MS_MIN), nowMs)
     for (const older of inFlight.all) {
-      if (entry.sinceMs - older.sinceMs < LONG_TARGETS * this.#targetMs) break
+      // A kind that can be quick is no long poll: it has a queue of its own.
+      const targets = this.#isQuick(this.kinds.ownOf(older.request, older.kind)) ? PERIODS_MAX : LONG_TARGETS
+      if (entry.sinceMs - older.sinceMs < targets * this.#targetMs) break
       this.#onOvertaken(older, nowMs)
     }
     return Math.max(baseMs, ms - Math.max(this.ordinary.ms, this.goalMs - this.ordinary.baseMs))
@@ -176,8 +177,10 @@ export class LatencyModel {
     const atStart = Math.max(1, Math.min(atEnd, entry.inFlight), entry.inFlight - (this.inFlight.overtaken - entry.overtaken))
     const isCounted = this.inFlight.delete(entry)
     const isCalm = !entry.wasCongested && Math.max(atStart, atEnd) <= this.#calmInFlight + 1
-    const kind = this.#teachKinds(entry, ms, { isCalm, isCounted, nowMs })
-    if (!isCounted) return kind
+    const hasPassed = this.#hasPassedDelayed(entry, nowMs)
+    const kind = this.#teachKinds(entry, ms, { isCalm, isCounted, hasPassed })
+    // A healthy kind must not hide the queue that it passes by.
+    if (!isCounted || (hasPassed && kind.healthyShare > 0.5)) return kind
     const isHeavy = entry.clientClass >= HEAVY
     const own = isHeavy ? this.#heavy : ordinary
     const weight = own.weightOf(kind.recentMs)
@@ -197,11 +200,10 @@ export class LatencyModel {
   #teachKinds(
     entry: GateEntry,
     ms: number,
-    { isCalm, isCounted, nowMs }: { isCalm: boolean; isCounted: boolean; nowMs: number },
+    { isCalm, isCounted, hasPassed }: Record<'isCalm' | 'isCounted' | 'hasPassed', boolean>,
   ): Kind {
     const { ordinary } = this
     const queueMs = isCalm ? 0 : Math.max(0, ordinary.ms - ordinary.baseMs)
-    const hasPassed = entry.metDelay && ordinary.hasDelay && this.#hasPassedDelayed(entry, nowMs)
     const wasRelieved = entry.wasCut && this.trial.hasHelped
     return this.kinds.teach(entry.request, entry.kind, (kind) => {
       if (kind.slowdowns !== this.#slowdowns) kind.baseMs = Math.max(kind.baseMs, kind.recentMs)
@@ -225,14 +227,17 @@ export class LatencyModel {
     return isDelayed(this.#targetMs, kind.baseMs, Math.min(kind.recentMs, nowMs - sinceMs))
   }
 
+  #isQuick({ samples, baseMs }: Kind): boolean {
+    return samples >= FEW_SAMPLES && baseMs < this.#targetMs
+  }
+
   #onOvertaken(entry: GateEntry, nowMs: number): void {
     this.inFlight.delete(entry)
     this.inFlight.overtaken++
     this.ordinary.inFlight *= 1 - 1 / (this.inFlight.all.size + 2)
     this.kinds.teach(entry.request, entry.kind, (kind) => {
       if (kind.samples < FEW_SAMPLES) kind.addBase(nowMs - entry.sinceMs)
-      // A kind that can be quick is no long poll: it has a queue of its own.
-      else if (kind.baseMs < this.#targetMs) return
+      else if (this.#isQuick(kind)) return
       kind.longShare += (1 - kind.longShare) / FEW_SAMPLES
     })
   }

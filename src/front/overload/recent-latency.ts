@@ -62,7 +62,7 @@ export class RecentLatency {
     this.baseMs += (baseMs - this.baseMs) * part
     this.inFlight += (inFlight - this.inFlight) * part
     const delayed = Number(isDelayed(this.#targetMs, baseMs, ms))
-    this.#delayedShare += ((delayed - this.#delayedShare) * weight) / RECENT_SAMPLES
+    this.#delayedShare += ((delayed - this.#delayedShare) * weight) / Math.min(samples, RECENT_SAMPLES ** 2)
   }
 
   /** The servers are slow by themselves: what they take now is their base, and they can take more requests. */

@@ -108,6 +108,11 @@ export class RequestKinds {
     return kind
   }
 
+  /** The most specific kind of a request, even if little is known of it. */
+  ownOf({ kinds }: KindOfRequest, own: Kind): Kind {
+    return own instanceof HotKey ? own : (this.#known.get(kinds[0]!) ?? this.#open(kinds[0]!))
+  }
+
   /** The most specific kind that is known, or else the most general one. */
   #find(names: readonly string[]): Kind {
     for (const name of names) {
