@@ -32,7 +32,13 @@ function twoShards(config: ShardConfig): Shards {
   const shared = { board: new Board().buffer, rates: new RateTable().buffer, counts: undefined }
   const known = { nodes: [], names: new Map(), unhealthy: [], challenges: [], draining: [] }
   return new Shards(
-    { log, world: realWorld, reports: {} as TrafficReports, gates: new FrontGates(realWorld.clock, 2), onRestart: () => {} },
+    {
+      log,
+      world: realWorld,
+      reports: {} as TrafficReports,
+      gates: new FrontGates(realWorld.clock, 2),
+      onRestart: () => {},
+    },
     { count: 2, inherited: [], setup: () => ({ front: 'f1', ...shared, ...known, config }) },
   )
 }

@@ -1,20 +1,23 @@
 import { type Answer, ask } from './ask.ts'
 import { until } from './until.ts'
 
-const REQUESTS_MAX = 2_000
+const REQUESTS_MAX = 6_000
 
-/** Sends a request every 10 ms, without waiting for responses. */
+/** Sends 100 requests a second, without waiting for responses. It catches up when its timer is late. */
 export class Surge {
   /** The responses so far, by the number of their request. */
   readonly responses = new Map<number, Answer>()
   readonly #sent: Promise<unknown>[] = []
   readonly #timer: NodeJS.Timeout
 
-  constructor(url: string, pathOf: (n: number) => string, method = 'POST') {
+  constructor(url: string, pathOf: (n: number) => string, method = 'POST', headers = {}) {
+    const startedMs = performance.now()
     this.#timer = setInterval(() => {
-      const n = this.#sent.length
-      if (n < REQUESTS_MAX)
-        this.#sent.push(ask(url, pathOf(n), { method }).then((one) => this.responses.set(n, one)))
+      const due = Math.min(REQUESTS_MAX, (performance.now() - startedMs) / 10)
+      for (let n = this.#sent.length; n < due; n++)
+        this.#sent.push(
+          ask(url, pathOf(n), { method, headers }).then((one) => this.responses.set(n, one)),
+        )
     }, 10).unref()
   }
 

@@ -96,7 +96,10 @@ export class LatencyGate {
   answered(entry: GateEntry, ms: number): void {
     if (entry.state !== 'sent') return
     const nowMs = this.#clock.nowMs()
-    this.#clients.charge(entry.request.client, this.#capped(this.model.onResponse(entry, ms, nowMs)))
+    this.#clients.charge(
+      entry.request.client,
+      this.#capped(this.model.onResponse(entry, ms, nowMs)),
+    )
     this.#end(entry)
     this.#sendWaiting(nowMs)
   }
@@ -192,7 +195,6 @@ export class LatencyGate {
     this.#periodEndMs = nowMs + periodMs - (wallMs % periodMs)
     const drains = this.#queues.reduce((sum, { surplus }) => sum + surplus, 0) > 0
     for (const queue of this.#queues) queue.endPeriod(drains || !model.isCongested)
-    if (process.env.GT) process.getBuiltinModule('fs').appendFileSync(process.env.GT, JSON.stringify({t:nowMs|0,w:this.#waiting,fl:model.inFlight.all.size,lim:model.limit|0,o:[model.ordinary.ms|0,model.ordinary.baseMs|0,model.ordinary.inFlight|0],h:model.learned.heavy,c:model.isCongested,help:model.trial.hasHelped,cut:model.trial.isCutting,ov:this.isRefusing,sl:model.learned.slowdowns,A:[model.trial.whole.weight,model.trial.whole.means],B:[model.trial.cut.weight,model.trial.cut.means]},(k,v)=>typeof v==='number'?Math.round(v):v).replaceAll('"','')+'\n') // DEBUG
     model.beginPeriod(Math.floor(wallMs / periodMs), nowMs, this.#waiting > 0)
   }
 
@@ -216,7 +218,8 @@ export class LatencyGate {
       }
       // Heavy clients go only as their limit grows.
       if (isHeavy && !model.isCongested) break
-      if (isHeavy || model.trial.hasHelped) {
+      if (model.isExempt(entry)) this.#admit(entry, nowMs, true)
+      else if (isHeavy || model.trial.hasHelped) {
         this.#dequeue(entry)
         this.#refuse(entry)
       } else this.#admit(entry, nowMs)

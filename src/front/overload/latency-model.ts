@@ -4,7 +4,13 @@ import type { GateEntry } from './gate-entry.ts'
 import { InFlight } from './in-flight.ts'
 import { isDelayed, type LearnedLatency, RecentLatency, slackMs } from './recent-latency.ts'
 import { CUT, PERIODS_MAX, ReliefTrial } from './relief-trial.ts'
-import { FEW_SAMPLES, type Kind, type LearnedKind, RequestKinds } from './request-kinds.ts'
+import {
+  FEW_SAMPLES,
+  type Kind,
+  type LearnedKind,
+  MANY_SAMPLES,
+  RequestKinds,
+} from './request-kinds.ts'
 
 /** A request is in no queue if one that was sent so many targets later has its response. */
 export const LONG_TARGETS = 2.5
@@ -103,9 +109,11 @@ export class LatencyModel {
 
   /** Whether the request is in no queue that the limit could shorten. */
   isExempt({ kind, clientClass }: GateEntry): boolean {
+    if (kind.isMixed && clientClass < HEAVY) return true
     if (kind.longShare > 0.5) return !this.isCongested || clientClass < HEAVY
     // If its own queue has only just drained, a flood must not follow.
-    const ownLimit = (kind.recentInFlight / kind.recentMs) * (kind.baseMs + slackMs(this.#targetMs, kind.baseMs))
+    const ownLimit =
+      (kind.recentInFlight / kind.recentMs) * (kind.baseMs + slackMs(this.#targetMs, kind.baseMs))
     if (kind.healthyShare <= 0.5 || kind.inFlight >= 2 * ownLimit) return false
     return this.isCongested || this.ordinary.hasDelay
   }
@@ -135,7 +143,9 @@ export class LatencyModel {
     const { baseMs } = this.#learn(entry, Math.max(ms, LATENCY_MS_MIN), nowMs)
     for (const older of inFlight.all) {
       // A kind that can be quick is no long poll: it has a queue of its own.
-      const targets = this.#isQuick(this.kinds.ownOf(older.request, older.kind)) ? PERIODS_MAX : LONG_TARGETS
+      const targets = this.#isQuick(this.kinds.ownOf(older.request, older.kind))
+        ? PERIODS_MAX
+        : LONG_TARGETS
       if (entry.sinceMs - older.sinceMs < targets * this.#targetMs) break
       this.#onOvertaken(older, nowMs)
     }
@@ -174,10 +184,14 @@ export class LatencyModel {
   #learn(entry: GateEntry, ms: number, nowMs: number): Kind {
     const { ordinary, trial } = this
     const atEnd = this.inFlight.all.size
-    const atStart = Math.max(1, Math.min(atEnd, entry.inFlight), entry.inFlight - (this.inFlight.overtaken - entry.overtaken))
+    const atStart = Math.max(
+      1,
+      Math.min(atEnd, entry.inFlight),
+      entry.inFlight - (this.inFlight.overtaken - entry.overtaken),
+    )
     const isCounted = this.inFlight.delete(entry)
     const isCalm = !entry.wasCongested && Math.max(atStart, atEnd) <= this.#calmInFlight + 1
-    const hasPassed = this.#hasPassedDelayed(entry, nowMs)
+    const hasPassed = !entry.wasCut && this.#hasPassedDelayed(entry, nowMs)
     const kind = this.#teachKinds(entry, ms, { isCalm, isCounted, hasPassed })
     // A healthy kind must not hide the queue that it passes by.
     if (!isCounted || (hasPassed && kind.healthyShare > 0.5)) return kind
@@ -216,6 +230,12 @@ export class LatencyModel {
       const isHealthy = !isDelayed(this.#targetMs, kind.baseMs, ms)
       if (hasPassed || !isHealthy)
         kind.healthyShare += (Number(isHealthy) - kind.healthyShare) / FEW_SAMPLES
+      const isPassed =
+        entry.sinceMs < kind.quickSentMs &&
+        ms > kind.baseMs + 2 * slackMs(this.#targetMs, kind.baseMs)
+      if (isHealthy) kind.quickSentMs = Math.max(kind.quickSentMs, entry.sinceMs)
+      kind.quickShare += (Number(isHealthy) - kind.quickShare) / MANY_SAMPLES
+      kind.passedShare += (Number(isPassed) - kind.passedShare) / MANY_SAMPLES
       if (isCounted || ms < this.#targetMs) kind.longShare -= kind.longShare / FEW_SAMPLES
     })
   }

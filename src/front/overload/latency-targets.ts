@@ -28,14 +28,23 @@ export function ticketsOf(
   return (head, key, node) => {
     if (head.upgrade !== undefined) return undefined
     const shown = key !== undefined && route.kind === 'upstreams' ? masked('sticky', key) : key
-    return new GateTicket(gated, gates.viewOf(node === undefined ? id : `${id} ${node}`), head, shown)
+    return new GateTicket(
+      gated,
+      gates.viewOf(node === undefined ? id : `${id} ${node}`),
+      head,
+      shown,
+    )
   }
 }
 
 /** Upstreams go by their first address, so that a gate outlasts most changes of the list. */
 function serversOf(route: ForwardingRoute): string {
   if (route.kind !== 'upstreams') return route.kind
-  return route.items.flatMap(({ upstreams }) => upstreams.map(({ host, port }) => `${host}:${port}`)).sort()[0] ?? ''
+  return (
+    route.items
+      .flatMap(({ upstreams }) => upstreams.map(({ host, port }) => `${host}:${port}`))
+      .sort()[0] ?? ''
+  )
 }
 
 /** A client is what the route's rate limits name one by, or else its address. */

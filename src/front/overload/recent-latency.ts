@@ -1,3 +1,5 @@
+import { MANY_SAMPLES } from './request-kinds.ts'
+
 /** The queue at the servers may take this part of the time that the target leaves, and at least this part of the base. */
 const SPARE_PART = 0.4
 const BASE_PART = 0.3
@@ -62,7 +64,8 @@ export class RecentLatency {
     this.baseMs += (baseMs - this.baseMs) * part
     this.inFlight += (inFlight - this.inFlight) * part
     const delayed = Number(isDelayed(this.#targetMs, baseMs, ms))
-    this.#delayedShare += ((delayed - this.#delayedShare) * weight) / Math.min(samples, RECENT_SAMPLES ** 2)
+    this.#delayedShare +=
+      ((delayed - this.#delayedShare) * weight) / Math.min(samples, MANY_SAMPLES)
   }
 
   /** The servers are slow by themselves: what they take now is their base, and they can take more requests. */

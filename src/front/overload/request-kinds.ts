@@ -3,18 +3,20 @@ import { RecentMap } from '../../base/recent-map.ts'
 
 /** Segments with a digit are mostly ids. The names of parameters count, because `?wait=30` often makes a long poll. */
 const VALUES = /\/[^/?\d]*\d[^/?]*|=[^&]*/g
+const FIRST_SEGMENTS = /^((\/[^/?]*)(?:\/[^/?]*)?)/
 const NAME_LENGTH_MAX = 100
 const KINDS_MAX = 2_048
 /** A kind with fewer responses goes by the more general one. Shares cover about as many. */
 export const FEW_SAMPLES = 4
-const BASE_SAMPLES = 32
+export const MANY_SAMPLES = 32
 
-/** The names of a request's kind, the most specific first: its path without ids, and the first segment of it. */
+/** The names of a request's kind, the most specific first: its path without ids, its first two segments, and its first. */
 export function kindsOfPath(method: string, target: string, route: string): string[] {
   const path = target.slice(0, NAME_LENGTH_MAX).replace(VALUES, (value) => `${value[0]}*`)
-  const end = path.slice(1).search(/[/?]/) + 1
-  const own = `${method} ${path} at ${route}`
-  return end === 0 ? [own] : [own, `${method} ${path.slice(0, end)}… at ${route}`]
+  const [, two, one] = FIRST_SEGMENTS.exec(path) ?? []
+  const names = [path]
+  for (const start of [two, one]) if (start && start !== path) names.push(`${start}…`)
+  return [...new Set(names)].map((name) => `${method} ${name} at ${route}`)
 }
 
 export class Kind {
@@ -30,6 +32,11 @@ export class Kind {
   healthyShare = 0
   /** The share of its recent requests that far later ones have overtaken, as with long polls. */
   longShare = 0
+  /** The shares of its recent requests that had no delay, and that were late although a later one had none. */
+  quickShare = 0
+  passedShare = 0
+  /** When the last one without a delay was sent. */
+  quickSentMs = 0
   /** How often the servers had become slower when it had its last response. */
   slowdowns = 0
 
@@ -37,8 +44,13 @@ export class Kind {
     this.name = name
   }
 
+  /** Whether only a part of its requests meet a queue, as at one path for all of GraphQL. The others must not suffer. */
+  get isMixed(): boolean {
+    return this.quickShare > 1 / FEW_SAMPLES && this.passedShare > 1 / FEW_SAMPLES ** 2
+  }
+
   addBase(ms: number): void {
-    this.samples = Math.min(BASE_SAMPLES, this.samples + 1)
+    this.samples = Math.min(MANY_SAMPLES, this.samples + 1)
     this.baseMs += (ms - this.baseMs) / this.samples
   }
 }
@@ -53,7 +65,7 @@ export interface KindOfRequest {
   readonly key?: string | undefined
 }
 
-export type LearnedKind = Omit<Kind, 'addBase'>
+export type LearnedKind = Omit<Kind, 'addBase' | 'isMixed'>
 
 export class RequestKinds {
   /** Kinds that have had enough responses are kept apart, so that a flood of new paths does not push them out. */
@@ -68,7 +80,11 @@ export class RequestKinds {
   }
 
   assume(learned: readonly LearnedKind[]): void {
-    for (const kind of learned) this.#known.set(kind.name, Object.assign(new Kind(kind.name), kind, { inFlight: 0 }))
+    for (const kind of learned)
+      this.#known.set(
+        kind.name,
+        Object.assign(new Kind(kind.name), kind, { inFlight: 0, quickSentMs: 0 }),
+      )
   }
 
   /** Returns the kind of a request. `end` must follow. */

@@ -57,6 +57,74 @@ t.test('refuses a part of a surge before it begins, shows that, and recovers', a
   await until('it serves again', async () => (await front.ask('/surge')).status === 200)
 })
 
+t.test(
+  'refuses the heavy client and its kind of request, in all shards, and says so',
+  async (t) => {
+    let freeMs = 0
+    const { url } = await serve(t, (request, response) => {
+      if (request.url!.startsWith('/search')) freeMs = Math.max(freeMs, performance.now()) + 50
+      setTimeout(() => response.end(), request.url === '/page' ? 0 : freeMs - performance.now())
+    })
+    const rateLimits = [{ by: 'header:x-key', requests: 1_000_000 }]
+    const front = await frontOf(
+      [{ path: '/*', upstreams: [url], latencyTargetMs: '1s', rateLimits }],
+      {
+        front: { shards: 2 },
+      },
+    )
+    const statusOf = async (path: string, key: string) =>
+      (await front.ask(path, { headers: { 'x-key': key } })).status
+    const people = ['a', 'b', 'c', 'd', 'e']
+    for (const path of ['/page', '/search?q=a']) for (const key of people) await statusOf(path, key)
+    const surge = new Surge(front.url, (n) => `/search?q=${n}`, 'GET', { 'x-key': 'secret' })
+    const why = /the heavy client header:x-key#\w+ .*for requests like "GET \/search\?q=\* at \/\*"/
+    await until('the heavy client is refused', async () => {
+      // Their visits go on.
+      for (const key of people) await statusOf('/page', key)
+      return why.test((await front.status()).notes.join())
+    })
+    for (const key of people) t.equal(await statusOf('/search?q=a', key), 200, 'people may search')
+    t.equal(await statusOf('/page', 'secret'), 200, 'a healthy page is not refused')
+    await surge.stop()
+    t.notMatch((await front.status()).notes.join(), 'secret')
+    const ids = [...surge.responses.values()].filter(({ status }) => status === 503)
+    const id = String(ids.at(-1)!.headers['x-request-id'])
+    await until('it is explained', async () =>
+      /it is refusing .*for requests like "GET \/search/.test(
+        (await aries(['explain', '--request', id, '--admin', front.admin])).stdout,
+      ),
+    )
+  },
+)
+
+t.test(
+  'refuses requests that wait too long for the capacity of an overloaded server',
+  async (t) => {
+    let held: ServerResponse[] | undefined
+    const { url } = await serve(t, (_, response) => {
+      if (held === undefined) setTimeout(() => response.end(), 50)
+      else held.push(response)
+    })
+    const upstreams = [{ url, capacity: 1 }]
+    const front = await frontOf([
+      { path: '/sized', upstreams, latencyTargetMs: '1s', queue: { timeoutMs: '5m' } },
+    ])
+    for (let i = 0; i < 10; i++) await front.ask('/sized')
+    const surge = new Surge(front.url, () => '/sized')
+    await surge.refusal()
+    const stuck: ServerResponse[] = []
+    held = stuck
+    await t.resolves(
+      until('the queue obeys the target', () =>
+        [...surge.responses.values()].some(({ text }) => text.includes('has had a free slot')),
+      ),
+    )
+    held = undefined
+    for (const response of stuck) response.end()
+    await surge.stop()
+  },
+)
+
 t.test('makes no hedges during an overload', async (t) => {
   const received: string[] = []
   const upstreams = [await narrowServer(t, received), await narrowServer(t, received)]

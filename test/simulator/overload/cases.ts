@@ -1,9 +1,20 @@
 /** The situations in which a latency target must hold, or do no harm. A seed draws their sizes. */
 import type { Random } from '../../../src/base/world.ts'
-import { between, Draw, END_MS, FROM_MS, isAccepted, isInTime, logNormal, type Scores, share, TO_MS } from './draw.ts'
+import {
+  between,
+  Draw,
+  END_MS,
+  FROM_MS,
+  isAccepted,
+  isInTime,
+  logNormal,
+  type Scores,
+  share,
+  TO_MS,
+} from './draw.ts'
 import { anyone, calmSite, crawler, named, numbered, oneOf, overloadedSite } from './sites.ts'
 
-export const CASES: Readonly<Record<string, (draw: Draw) => Scores>> = {
+const CASES: Readonly<Record<string, (draw: Draw) => Scores>> = {
   'site below its capacity': calmSite,
   'overloaded site': overloadedSite,
   'page of thumbnails'(d) {
@@ -14,7 +25,10 @@ export const CASES: Readonly<Record<string, (draw: Draw) => Scores>> = {
     return { accepted: share(all, isAccepted) }
   },
   'overloaded search'(d) {
-    const pages = d.flow(d.oneOf(0.5, 1, 5), 0, END_MS, { isIdle: true, workMs: logNormal(30, 0.3) })
+    const pages = d.flow(d.oneOf(0.5, 1, 5), 0, END_MS, {
+      isIdle: true,
+      workMs: logNormal(30, 0.3),
+    })
     const all = d.run([...d.surge, { ...pages, path: d.oneOf(numbered('/p'), named('/p')) }])
     const own = all.filter(({ flow }) => flow.isIdle)
     return { ...d.holds(all), 'healthy pages': share(own, isInTime) }
@@ -51,7 +65,9 @@ export const CASES: Readonly<Record<string, (draw: Draw) => Scores>> = {
     return d.holds(d.run(d.surge), 12_000)
   },
   'surge at 20 paths': (d) =>
-    d.holds(d.run(d.surge.map((flow) => ({ ...flow, path: (r) => `/${'k'.repeat(1 + 20 * r.next())}` })))),
+    d.holds(
+      d.run(d.surge.map((flow) => ({ ...flow, path: (r) => `/${'k'.repeat(1 + 20 * r.next())}` }))),
+    ),
   'surge at four slots of 250 ms': (d) => d.use(4, 250).holds(d.run(d.surge)),
   surge: (d) => d.holds(d.run(d.surge)),
   'surge from the start': (d) =>

@@ -80,7 +80,8 @@ export function run(scene: Scene, seed: number, hasTarget = true): Outcome[] {
   function ask(flow: Flow, client: string, random: Random, done: (one: Outcome) => void): void {
     const atMs = clock.nowMs()
     const workMs = flow.workMs(random)
-    const gate = gates[Math.floor((client.includes('.') ? Number(client) : random.next()) * gates.length)]!
+    const gate =
+      gates[Math.floor((client.includes('.') ? Number(client) : random.next()) * gates.length)]!
     const key = flow.key?.(random)
     const path = flow.path?.(random) ?? (flow.isIdle ? '/idle' : '/work')
     const kinds = [...kindsOfPath('GET', path, 'route'), 'route']
@@ -99,7 +100,8 @@ export function run(scene: Scene, seed: number, hasTarget = true): Outcome[] {
     const send = (): void => {
       assert.ok(sentMs === undefined && !isOver, 'a request was sent twice, or after its end')
       sentMs = clock.nowMs()
-      const head = () => clock.after(flow.isIdle ? workMs : 0, () => atFront(() => finish('answered')))
+      const head = () =>
+        clock.after(flow.isIdle ? workMs : 0, () => atFront(() => finish('answered')))
       const number = key ?? flow.server
       const server =
         number !== undefined
@@ -111,7 +113,13 @@ export function run(scene: Scene, seed: number, hasTarget = true): Outcome[] {
     const onDecided = (isAdmitted: boolean) => (isAdmitted ? send() : finish('refused'))
     atFront(() => {
       const isOpen = gate.requests + 1 <= gate.allowance
-      const request = { priority: flow.priority ?? 'normal', client, kinds, key: key?.toString(), onDecided }
+      const request = {
+        priority: flow.priority ?? 'normal',
+        client,
+        kinds,
+        key: key?.toString(),
+        onDecided,
+      }
       if (hasTarget) entry = gate.enter(request, isOpen)
       if (!hasTarget || isOpen) send()
       if (!isOver && !flow.isIdle) clock.after(scene.patienceMs, () => finish('left'))

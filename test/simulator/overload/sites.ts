@@ -1,19 +1,45 @@
 /** Draws whole sites: several kinds of requests, bottlenecks and clients. Each is compared with itself without a target. */
 import type { Random } from '../../../src/base/world.ts'
-import { between, type Draw, END_MS, FROM_MS, isAccepted, isInTime, logNormal, type Scores, share, TO_MS } from './draw.ts'
+import {
+  between,
+  type Draw,
+  END_MS,
+  FROM_MS,
+  isAccepted,
+  isInTime,
+  logNormal,
+  type Scores,
+  share,
+  TO_MS,
+} from './draw.ts'
 import type { Flow, Outcome } from './run.ts'
 
 export const anyone = (random: Random): string => String(random.next())
-export const oneOf = (clients: number) => (random: Random) => String(Math.floor(clients * random.next()))
-export const numbered = (folder: string) => (random: Random) => `${folder}/${Math.floor(9_999 * random.next())}`
+export const oneOf = (clients: number) => (random: Random) =>
+  String(Math.floor(clients * random.next()))
+export const numbered = (folder: string) => (random: Random) =>
+  `${folder}/${Math.floor(9_999 * random.next())}`
 /** Paths that never repeat, and have no digit. */
 export const named = (folder: string) => (random: Random) =>
   `${folder}/${random.next().toString(36).replace(/[\d.]/g, 'x')}`
 
 /** One client with many connections, which asks again soon after each response. */
 export function crawler(d: Draw, connections: number, like: Partial<Flow> = {}): Flow {
-  const own = { count: Math.ceil(connections), pauseMs: 100, insistsUntilMs: TO_MS, client: () => 'crawler' }
-  return { ...d.flow(0, FROM_MS, FROM_MS), ...like, perSecond: 0, fromMs: FROM_MS, steps: 1, width: 1, ...own }
+  const own = {
+    count: Math.ceil(connections),
+    pauseMs: 100,
+    insistsUntilMs: TO_MS,
+    client: () => 'crawler',
+  }
+  return {
+    ...d.flow(0, FROM_MS, FROM_MS),
+    ...like,
+    perSecond: 0,
+    fromMs: FROM_MS,
+    steps: 1,
+    width: 1,
+    ...own,
+  }
 }
 
 interface Part {
@@ -66,7 +92,15 @@ export function calmSite(d: Draw): Scores {
   const [fromMs, forMs] = [d.within(0, 20_000), d.within(300, 2_000)]
   const width = Math.ceil(Math.min(300, (capacity * flow.steps! * flow.width! * forMs) / 1_000))
   if (event === 'thumbnails')
-    flows.push({ ...flow, fromMs, perSecond: 0, count: 1, steps: 1, width, path: numbered('/thumbs') })
+    flows.push({
+      ...flow,
+      fromMs,
+      perSecond: 0,
+      count: 1,
+      steps: 1,
+      width,
+      path: numbered('/thumbs'),
+    })
   if (event === 'polls') flows.push({ ...d.polls(), client: anyone })
   if (event === 'stall') d.more = { stall: { fromMs, toMs: fromMs + forMs } }
   const troubles = event === 'pause' ? d.slowed(0, fromMs, forMs) : []
@@ -84,14 +118,22 @@ export function overloadedSite(d: Draw): Scores {
   const perSecond = capacity * flow.steps! * flow.width!
   // Large servers are made smaller, which keeps the simulation quick.
   const scale = Math.min(1, 300 / perSecond)
-  d.servers = d.servers.map((one) => ({ ...one, slots: Math.max(1, Math.round(one.slots * scale)) }))
+  d.servers = d.servers.map((one) => ({
+    ...one,
+    slots: Math.max(1, Math.round(one.slots * scale)),
+  }))
   const flows = parts.map(({ flow }) => ({ ...flow, perSecond: flow.perSecond * scale }))
-  const surge = { ...flow, fromMs: FROM_MS, toMs: TO_MS, perSecond: scale * capacity * d.oneOf(1.5, 3, 5) }
-  const heavy = d.oneOf(false, true) ? crawler(d, scale * perSecond * d.within(1, 4), flow) : undefined
+  const surge = {
+    ...flow,
+    fromMs: FROM_MS,
+    toMs: TO_MS,
+    perSecond: scale * capacity * d.oneOf(1.5, 3, 5),
+  }
+  const heavy = d.oneOf(false, true)
+    ? crawler(d, scale * perSecond * d.within(1, 4), flow)
+    : undefined
   const inTime = (all: Outcome[]): number =>
     between(all, FROM_MS, END_MS).filter((one) => one.flow !== heavy && isInTime(one)).length
   flows.push(heavy ?? surge)
-  const ratio = inTime(d.run(flows)) / Math.max(1, inTime(d.run(flows, [], false)))
-  if (process.env.R) console.log('ratio', ratio)
-  return { 'no worse': Number(ratio >= 0.98) }
+  return { 'no worse': Number(inTime(d.run(flows)) >= 0.98 * inTime(d.run(flows, [], false))) }
 }

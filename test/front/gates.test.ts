@@ -1,0 +1,83 @@
+import t from 'tap'
+import { VirtualClock } from '../../src/base/virtual-clock.ts'
+import { ClientWeights, NEW } from '../../src/front/overload/client-weights.ts'
+import { FrontGates, ShardAtGates } from '../../src/front/overload/front-gates.ts'
+import { type Arrival, type Decision, gateId } from '../../src/front/overload/gate-messages.ts'
+import { kindsOfPath, RequestKinds } from '../../src/front/overload/request-kinds.ts'
+
+const GATE = gateId(1_000, 'servers')
+const arrival = (id: number): Arrival => [
+  'enter',
+  id,
+  GATE,
+  '/*',
+  'normal',
+  'client',
+  ['/*'],
+  undefined,
+  false,
+]
+
+function shardAt(gates: FrontGates): { shard: ShardAtGates; decisions: Decision[] } {
+  const decisions: Decision[] = []
+  return { shard: new ShardAtGates(gates, (news) => decisions.push(...news.decisions)), decisions }
+}
+
+/** Its servers have responded to single requests after 100 ms. */
+function taught(): FrontGates {
+  const gates = new FrontGates(new VirtualClock(), 2)
+  const { shard } = shardAt(gates)
+  for (let id = 1; id <= 10; id++) shard.receive([arrival(id), ['answered', id, 100]])
+  return gates
+}
+
+async function burstAt(gates: FrontGates, requests: number): Promise<ReturnType<typeof shardAt>> {
+  const own = shardAt(gates)
+  own.shard.receive(Array.from({ length: requests }, (_, i) => arrival(i + 1)))
+  await Promise.resolve()
+  return own
+}
+
+t.test('shards share one limit, and one that ends gives its part back', async (t) => {
+  const gates = taught()
+  const [first, second] = [await burstAt(gates, 5), await burstAt(gates, 20)]
+  t.same([first.decisions.length, second.decisions.length], [5, 0])
+  first.shard.close()
+  await Promise.resolve()
+  t.equal(second.decisions.length, 5)
+  second.shard.close()
+  t.equal(gates.gateOf(GATE).gate.requests, 0)
+})
+
+t.test('a successor begins with the limit of its predecessor', async (t) => {
+  const successor = new FrontGates(new VirtualClock(), 2, structuredClone(taught().learned))
+  t.equal((await burstAt(successor, 20)).decisions.length, 5)
+  t.equal((await burstAt(new FrontGates(new VirtualClock(), 2), 20)).decisions.length, 20)
+})
+
+t.test('a flood of new addresses fills no memory, and pushes out no known client', async (t) => {
+  const clients = new ClientWeights()
+  for (let i = 0; i < 2; i++) clients.charge('known', 10)
+  for (let i = 0; i < 100_000; i++) {
+    clients.charge(`new ${i}`, 10)
+    clients.age(i / 10)
+  }
+  t.ok(clients.known.size <= 10_000)
+  t.ok(clients.classOf('known') < NEW)
+})
+
+t.test('a flood of new paths pushes out no known kind', async (t) => {
+  const kinds = new RequestKinds()
+  const respond = (path: string): string => {
+    const request = { kinds: [...kindsOfPath('GET', path, '/*'), '/*'] }
+    const kind = kinds.begin(request)
+    kinds.teach(request, kind, (each) => each.addBase(10))
+    kinds.end(request)
+    return kind.name
+  }
+  for (let i = 0; i < 4; i++) respond(`/api/search/${i}?q=${i}`)
+  const letters = (n: number) => String(n).replace(/\d/g, (digit) => 'abcdefghij'[Number(digit)]!)
+  for (let i = 0; i < 20_000; i++) respond(`/blog/${letters(i)}`)
+  t.equal(respond('/api/search/7?q=x'), 'GET /api/search/*?q=* at /*')
+  t.equal(respond('/blog/unseen'), 'GET /blog… at /*')
+})
