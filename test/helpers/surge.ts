@@ -21,6 +21,10 @@ export class Surge {
     }, 10).unref()
   }
 
+  get count(): number {
+    return this.#sent.length
+  }
+
   numbersWith(status: number): number[] {
     return [...this.responses]
       .flatMap(([n, one]) => (one.status === status ? n : []))

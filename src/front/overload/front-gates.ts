@@ -171,6 +171,6 @@ export class ShardAtGates {
 function stateOf({ gate, capacityPerSecond }: OpenGate, shards: number): GateState {
   // As a power of two, it seldom changes.
   const allowance = Math.floor(2 ** Math.floor(Math.log2(gate.allowance / shards)))
-  const load = gate.isRefusing ? 'refusing' : gate.model.isCongested ? 'congested' : 'calm'
+  const load = gate.isOverloaded ? 'overloaded' : gate.model.isCongested ? 'congested' : 'calm'
   return { allowance, load, capacityPerSecond }
 }

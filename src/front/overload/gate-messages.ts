@@ -25,7 +25,7 @@ export type Decision = readonly [id: number, refusal?: string]
 export interface GateState {
   /** The requests that the shard may have in flight without asking. */
   readonly allowance: number
-  readonly load: 'calm' | 'congested' | 'refusing'
+  readonly load: 'calm' | 'congested' | 'overloaded'
   /** The responses a second in the last overload. 0: there was none. */
   readonly capacityPerSecond: number
 }

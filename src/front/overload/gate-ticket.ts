@@ -86,7 +86,7 @@ export class GateTicket implements Ticket {
   onQueued(holder: TicketHolder): void {
     if (this.#attemptMs !== undefined) return
     this.#queueTimer = setTimeout(() => {
-      if (this.#view.state.load !== 'refusing') this.#queueTimer!.refresh()
+      if (this.#view.state.load !== 'overloaded') this.#queueTimer!.refresh()
       else holder.onRefused(this.#refusal('no server has had a free slot'))
     }, this.#route.targetMs)
   }

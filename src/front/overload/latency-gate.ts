@@ -43,14 +43,14 @@ export class LatencyGate {
     return this.#requests
   }
 
-  /** So many requests may be in flight without asking, because the limit is far away. */
+  /** So many requests may be in flight without asking. */
   get allowance(): number {
-    const { isCongested, limit } = this.model
-    return isCongested || this.#waiting > 0 || !Number.isFinite(limit) ? 0 : limit / 2
+    return this.#waiting > 0 ? 0 : this.model.allowance
   }
 
-  get isRefusing(): boolean {
-    return this.model.trial.hasHelped && this.#queues.some(({ isOverloaded }) => isOverloaded)
+  /** Whether the servers have a queue, and one here has not drained for some time. */
+  get isOverloaded(): boolean {
+    return this.#queues.some(({ isOverloaded }) => isOverloaded)
   }
 
   get learned(): LearnedGate {

@@ -96,8 +96,19 @@ export class LatencyModel {
     const { rate, ms, baseMs, inFlight } = this.#heavy
     const queueMs = slackMs(this.#targetMs, 0)
     if (this.isCongested) return rate * (baseMs + CUT * queueMs) * (this.trial.isCutting ? CUT : 1)
-    const mayDouble = !this.ordinary.hasDelay && !isDelayed(this.#targetMs, 0, ms - baseMs)
+    const calmMs = this.#heardMs - (this.#queueSeenMs ?? Number.NEGATIVE_INFINITY)
+    const mayDouble =
+      calmMs > PERIODS_MAX * this.#targetMs &&
+      !this.ordinary.hasDelay &&
+      !isDelayed(this.#targetMs, 0, ms - baseMs)
     return Math.max(rate * queueMs, (mayDouble ? 2 : 1) * inFlight + 1)
+  }
+
+  /** So many requests in flight are far from both limits. */
+  get allowance(): number {
+    const { limit } = this
+    const isNear = this.isCongested || 2 * this.inFlight.heavy > this.#heavyLimit
+    return isNear || !Number.isFinite(limit) ? 0 : limit / 2
   }
 
   hasRoom(clientClass: number, nowMs: number): boolean {

@@ -69,7 +69,7 @@ t.test(
     const front = await frontOf(
       [{ path: '/*', upstreams: [url], latencyTargetMs: '1s', rateLimits }],
       {
-        front: { shards: 2 },
+        shards: 2,
       },
     )
     const statusOf = async (path: string, key: string) =>
@@ -114,11 +114,9 @@ t.test(
     await surge.refusal()
     const stuck: ServerResponse[] = []
     held = stuck
-    await t.resolves(
-      until('the queue obeys the target', () =>
-        [...surge.responses.values()].some(({ text }) => text.includes('has had a free slot')),
-      ),
-    )
+    const { count } = surge
+    const answered = () => [...surge.responses.keys()].filter((n) => n < count).length
+    await t.resolves(until('the earlier ones have left the queue', () => answered() >= count - 1))
     held = undefined
     for (const response of stuck) response.end()
     await surge.stop()
