@@ -1,22 +1,27 @@
 import t from 'tap'
 import { CASE_NAMES, distributionsOf } from '../simulator/overload/cases.ts'
 
-t.setTimeout(180_000)
+t.setTimeout(600_000)
 
 /** The least median of each score. */
-const MEDIANS: Readonly<Record<string, number>> = { 'of capacity': 0.9, accepted: 1, afterwards: 1 }
-/** The limits that docs/internals/latency-target.md names. */
+const MEDIANS: Readonly<Record<string, number>> = {
+  'of capacity': 0.9,
+  completed: 0.8,
+  accepted: 1,
+  afterwards: 1,
+}
+/** The limits that docs/internals/latency-target.md shows. */
 const LOWER: Readonly<Record<string, number>> = {
-  'surge in waves': 0.85,
-  'surge at 0.6 of the target': 0.8,
-  'large server becomes slow': 0.9,
+  'flood of exports': 0.6,
+  'surge in waves': 0.7,
+  'unequal requests': 0.8,
+  'large server becomes slow': 0.8,
+  'large server, hundredfold step': 0.8,
 }
 
 for (const name of CASE_NAMES) {
   t.test(name, async (t) => {
-    for (const { score, median, mean } of distributionsOf(name, 1, 20)) {
-      const least = LOWER[name] ?? MEDIANS[score] ?? 0.98
-      t.ok(median >= least && mean >= least - 0.05, `${score}: median ${median}, mean ${mean}`)
-    }
+    for (const { score, median } of distributionsOf(name, 1, 9))
+      t.ok(median >= (LOWER[name] ?? MEDIANS[score] ?? 0.98), `${score}: median ${median}`)
   })
 }

@@ -6,7 +6,7 @@ import { FEW_SAMPLES } from './request-kinds.ts'
 
 /** The part of the limit that is left in a trial. */
 export const CUT = 0.6
-/** A result is tried again after so many periods. No request waits for more. */
+/** A trial begins anew after so many periods, so that a stall does not blur it for good. They also bound a wait. */
 export const PERIODS_MAX = 10
 
 /** Weighted sums over the responses of one side of the comparison. */
@@ -58,7 +58,7 @@ export class ReliefTrial {
     const helps = this.isCutting ? undefined : this.#verdict()
     const isSlow = helps === false && !this.hasHelped
     this.hasHelped = helps ?? this.hasHelped
-    if (helps !== undefined || (this.hasHelped && period % PERIODS_MAX === 0)) this.#restart()
+    if (helps !== undefined || (!this.isCutting && period % PERIODS_MAX === 0)) this.#restart()
     this.isCutting = isHolding && !isSlow && period % (this.hasHelped ? PERIODS_MAX : 2) === 1
     return isSlow
   }
