@@ -23,7 +23,6 @@ import { type WorkerBalance, WorkerPicker } from '../balance/worker.ts'
 import { FileServer, filesTarget } from '../files/file-server.ts'
 import { retriedStatusesOf } from '../forward/retries.ts'
 import { countAnswer, type Meters } from '../metrics/meters.ts'
-import { ticketsOf } from '../overload/latency-targets.ts'
 import type { ShardGates } from '../overload/shard-gates.ts'
 import type { HandOn, Plan, Planner } from '../plan/plan.ts'
 import { chained, phaseOf, RouteSteps } from '../plan/route-steps.ts'
@@ -40,6 +39,7 @@ import {
 import type { CompiledRoute, Match, RouteOf, RouteTable } from './routes.ts'
 import { pathOf } from './routes.ts'
 import type { Shedder } from './shedder.ts'
+import { ticketsOf } from './tickets.ts'
 
 interface PlannerDeps extends CompilerDeps {
   readonly workers: WorkerBalance

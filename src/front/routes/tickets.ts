@@ -2,12 +2,12 @@
 import { hashText } from '../../base/rendezvous.ts'
 import type { RequestHead } from '../../route/request.ts'
 import { clientNetwork, compileRequestKey } from '../../route/request-key.ts'
+import { gateId } from '../overload/gate-messages.ts'
+import { type GatedRoute, GateTicket } from '../overload/gate-ticket.ts'
+import type { ShardGates } from '../overload/shard-gates.ts'
 import type { Ticket } from '../plan/plan.ts'
 import type { RouteSteps } from '../plan/route-steps.ts'
-import type { RouteOf } from '../routes/routes.ts'
-import { gateId } from './gate-messages.ts'
-import { type GatedRoute, GateTicket } from './gate-ticket.ts'
-import type { ShardGates } from './shard-gates.ts'
+import type { RouteOf } from './routes.ts'
 
 type ForwardingRoute = RouteOf<'upstreams' | 'task' | 'worker'>
 
