@@ -228,13 +228,15 @@ export class LatencyModel {
     { isCalm, isCounted, hasPassed }: Record<'isCalm' | 'isCounted' | 'hasPassed', boolean>,
   ): Kind {
     const { ordinary } = this
-    const queueMs = isCalm ? 0 : Math.max(0, ordinary.ms - ordinary.baseMs)
+    const queueMs = entry.wasCongested ? Math.max(0, ordinary.ms - ordinary.baseMs) : 0
+    // The first responses of a kind are its quickest, so a few do not tell its base.
+    const firstSamples = entry.wasCongested ? FEW_SAMPLES : MANY_SAMPLES / 2
     const wasRelieved = entry.wasCut && this.trial.hasHelped
     return this.kinds.teach(entry.request, entry.kind, (kind) => {
       if (kind.slowdowns !== this.#slowdowns) kind.baseMs = Math.max(kind.baseMs, kind.recentMs)
       kind.slowdowns = this.#slowdowns
       if (wasRelieved && kind.recentMs < kind.baseMs) kind.addBase(ms)
-      else if (entry.state === 'sent' && (isCalm || kind.samples < FEW_SAMPLES))
+      else if (entry.state === 'sent' && (isCalm || kind.samples < firstSamples))
         kind.addBase(Math.max(ms - queueMs, LATENCY_MS_MIN))
       kind.recentMs += (ms - kind.recentMs) / (kind.recentMs === 0 ? 1 : FEW_SAMPLES)
       kind.recentInFlight += (entry.kindInFlight - kind.recentInFlight) / FEW_SAMPLES
@@ -253,9 +255,12 @@ export class LatencyModel {
 
   /** Whether an earlier request of another kind is still in flight, and is delayed. */
   #hasPassedDelayed(entry: GateEntry, nowMs: number): boolean {
-    const { kind, sinceMs } = this.inFlight.oldest ?? entry
-    if (kind === entry.kind || sinceMs > entry.sinceMs) return false
-    return isDelayed(this.#targetMs, kind.baseMs, Math.min(kind.recentMs, nowMs - sinceMs))
+    const oldest = this.inFlight.oldest ?? entry
+    const ageMs = nowMs - oldest.sinceMs
+    if (oldest.sinceMs > entry.sinceMs || !isDelayed(this.#targetMs, 0, ageMs)) return false
+    const kind = this.kinds.find(oldest.request, oldest.kind)
+    if (kind === entry.kind) return false
+    return isDelayed(this.#targetMs, kind.baseMs, Math.min(kind.recentMs, ageMs))
   }
 
   #isQuick({ samples, baseMs }: Kind): boolean {

@@ -124,6 +124,11 @@ export class RequestKinds {
     return kind
   }
 
+  /** The kind that a request has by now. */
+  find({ kinds }: KindOfRequest, own: Kind): Kind {
+    return own instanceof HotKey ? own : this.#find(kinds)
+  }
+
   /** The most specific kind of a request, even if little is known of it. */
   ownOf({ kinds }: KindOfRequest, own: Kind): Kind {
     return own instanceof HotKey ? own : (this.#known.get(kinds[0]!) ?? this.#open(kinds[0]!))
