@@ -14,6 +14,7 @@ const MEDIANS: Readonly<Record<string, number>> = {
 const LOWER: Readonly<Record<string, number>> = {
   'flood of exports': 0.6,
   'surge in waves': 0.7,
+  'surge at 0.6 of the target': 0.8,
   'unequal requests': 0.8,
   'large server becomes slow': 0.8,
   'large server, hundredfold step': 0.8,
