@@ -21,9 +21,10 @@ const FIRST = { monitor: 'f3', primary: 'f1', standby: 'f2' }
 const PASSWORDS = { FAILOVER_PASSWORD: 'ofTheServers', STORE_PASSWORD: 'ofAries' }
 const STATES = { primary: 'primary', standby: 'secondary' }
 const SETTLED_MS = 180_000
-/** Each life of a machine has its own `/run` and shared memory. */
-const AS_POSTGRES = `mount -t tmpfs -o mode=1777 run /run && mkdir -m 1777 /run/postgresql &&
+const BOOT = `mount -t tmpfs -o mode=1777 run /run && mkdir -m 1777 /run/postgresql &&
   exec setpriv --reuid postgres --regid postgres --clear-groups "$@"`
+/** Each life of a machine has its own `/run` and shared memory. */
+const AS_POSTGRES = ['unshare', '--mount', '--ipc', 'sh', '-c', BOOT, 'sh']
 
 export class ManagedStore {
   readonly url: string
@@ -111,7 +112,8 @@ export class ManagedStore {
     const home = join(this.#folder, id)
     const [program, ...args] = [
       ...this.#rig.machines.on(this.#rig.indexOf(id)),
-      ...['unshare', '--mount', '--ipc', 'sh', '-c', AS_POSTGRES, 'sh', ...command],
+      ...AS_POSTGRES,
+      ...command,
     ]
     const env = {
       ...PASSWORDS,
