@@ -12,17 +12,27 @@ const MEDIANS: Readonly<Record<string, number>> = {
 }
 /** The limits that docs/internals/latency-target.md shows. */
 const LOWER: Readonly<Record<string, number>> = {
-  'flood of exports': 0.6,
-  'surge in waves': 0.7,
-  'surge at 0.6 of the target': 0.8,
-  'unequal requests': 0.8,
-  'large server becomes slow': 0.8,
-  'large server, hundredfold step': 0.8,
+  'flood of exports': 0.8,
+  'surge in waves': 0.8,
+  'surge at 0.6 of the target': 0.85,
+  'unequal requests': 0.85,
+  'large server becomes slow': 0.85,
+  'large server, hundredfold step': 0.9,
+}
+/** The mean may be 0.05 below the least median, except where the target fails on some seeds. */
+const MEANS: Readonly<Record<string, number>> = {
+  'overloaded site': 0.85,
+  'surge at four slots of 250 ms': 0.8,
+  'servers share their cores': 0.8,
+  'surge beside long polls': 0.7,
 }
 
 for (const name of CASE_NAMES) {
   t.test(name, async (t) => {
-    for (const { score, median } of distributionsOf(name, 1, 9))
-      t.ok(median >= (LOWER[name] ?? MEDIANS[score] ?? 0.98), `${score}: median ${median}`)
+    for (const { score, median, mean } of distributionsOf(name, 1, 20)) {
+      const least = LOWER[name] ?? MEDIANS[score] ?? 0.98
+      const holds = median >= least && mean >= (MEANS[name] ?? least - 0.05)
+      t.ok(holds, `${score}: median ${median}, mean ${mean}`)
+    }
   })
 }
