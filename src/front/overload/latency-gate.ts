@@ -19,6 +19,10 @@ export interface LearnedGate {
   readonly clients: ReadonlyMap<string, KnownClient>
 }
 
+function rankOf({ request, clientClass }: GateEntry): number {
+  return PRIORITIES.indexOf(request.priority) * CLASSES + clientClass
+}
+
 export class LatencyGate {
   readonly model: LatencyModel
   readonly targetMs: number
@@ -80,7 +84,7 @@ export class LatencyGate {
     if (wasSent || isExempt || isProbe || isFirst) {
       this.#send(entry, nowMs, isExempt)
       if (!wasSent) request.onDecided(true, entry)
-    } else if (this.#refuses(queue) && queue.size > model.ordinary.rate * this.#spareMs) {
+    } else if (this.#refuses(rankOf(entry)) && queue.size > model.ordinary.rate * this.#spareMs) {
       queue.onRefused()
       this.#refuse(entry)
     } else {
@@ -130,12 +134,16 @@ export class LatencyGate {
     return Math.min(workMs, LONG_TARGETS * this.targetMs)
   }
 
-  #queueOf({ request, clientClass }: GateEntry): GateQueue {
-    return this.#queues[PRIORITIES.indexOf(request.priority) * CLASSES + clientClass]!
+  #queueOf(entry: GateEntry): GateQueue {
+    return this.#queues[rankOf(entry)]!
   }
 
-  #refuses(queue: GateQueue): boolean {
-    return queue.isOverloaded && this.model.trial.hasHelped
+  /** A heavy client drifts between neighbouring classes. In each, it would otherwise begin a new burst, and wait for seconds. */
+  #refuses(rank: number): boolean {
+    const mayHaveDrifted = rank % CLASSES >= HEAVY && rank % CLASSES < CLASSES - 1
+    const isOverloaded =
+      this.#queues[rank]!.isOverloaded || (mayHaveDrifted && this.#queues[rank + 1]!.isOverloaded)
+    return isOverloaded && this.model.trial.hasHelped
   }
 
   #sendWaiting(nowMs: number): void {
@@ -198,15 +206,17 @@ export class LatencyGate {
     model.beginPeriod(Math.floor(wallMs / periodMs), nowMs, this.#waiting > 0)
   }
 
-  #expire(queue: GateQueue, isHeavy: boolean, nowMs: number): void {
+  #expire(rank: number, nowMs: number): void {
     const { model } = this
+    const queue = this.#queues[rank]!
+    const isHeavy = rank % CLASSES >= HEAVY
     const spareMs = this.#spareMs
     for (const entry of queue.fresh) {
       if (nowMs - entry.sinceMs < spareMs / 2) break
       if (model.isExempt(entry)) this.#admit(entry, nowMs, true)
       else queue.markLate(entry)
     }
-    const waitMsMax = this.#refuses(queue) ? spareMs : PERIODS_MAX * model.deadlineMs
+    const waitMsMax = this.#refuses(rank) ? spareMs : PERIODS_MAX * model.deadlineMs
     // Without a sign of a queue, a request is sent after half the target.
     const doubtMs = this.targetMs / (model.ordinary.hasDelay ? 1 : 2)
     for (const entry of queue.late) {
@@ -234,8 +244,7 @@ export class LatencyGate {
       this.#isPolling = false
       this.#advance(nowMs)
       this.#sendWaiting(nowMs)
-      for (const [rank, queue] of this.#queues.entries())
-        this.#expire(queue, rank % CLASSES >= HEAVY, nowMs)
+      for (const rank of this.#queues.keys()) this.#expire(rank, nowMs)
       this.#poll()
     })
   }

@@ -40,6 +40,12 @@ const CASES: Readonly<Record<string, (draw: Draw) => Scores>> = {
     const own = between(all, FROM_MS + 2_000, TO_MS).filter(({ flow }) => flow === people)
     return { people: share(own, isInTime) }
   },
+  'one client surges beside two'(d) {
+    const surge = d.use(4, 100).flow(d.overload, FROM_MS, TO_MS, { client: () => 'greedy' })
+    const people = [0.1, 0.05].map((load, i) => d.flow(load, 0, END_MS, { client: () => `${i}` }))
+    d.fronts = 1
+    return d.holds(d.run([surge, ...people]), 10_000)
+  },
   'flood of exports'(d) {
     const pages = d.use(8, 30).flow(0.075, 0, END_MS, { client: oneOf(40) })
     const workMs = logNormal(d.oneOf(500, 2_000, 2_000, 4_000), 0.2)
