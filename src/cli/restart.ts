@@ -10,6 +10,7 @@ import { printReports } from './admin/reports.ts'
 import { drainFront, sharingFronts, undrainFront } from './front-commands.ts'
 import { drainNode, undoDrain } from './node-commands.ts'
 import type { ReadOptions } from './terminal/options.ts'
+import { remark } from './terminal/output.ts'
 import { withProgress } from './terminal/progress.ts'
 import { runCancellable } from './terminal/signals.ts'
 
@@ -86,6 +87,10 @@ async function* restartAll(
   const nodes = named.filter((id) => !fronts.has(id))
   const isNodes = named.length === 0 || nodes.length > 0
   const valid = new Set(isNodes ? await nodesInOrder(client, nodes) : [])
+  if (valid.size + fronts.size === 0) {
+    const others = cluster.members.filter(({ role }) => role === 'front').map(({ id }) => id)
+    remark(`nothing was restarted; to replace fronts, name them: aries restart ${others.join(' ')}`)
+  }
   for (const id of named.length === 0 ? [...valid, ...fronts.keys()] : new Set(named)) {
     if (cancelSignal.aborted) return
     const front = fronts.get(id)
