@@ -46,8 +46,10 @@ t.test('new workers wait only at the beginning of a shortage', async (t) => {
 })
 
 t.test('aries check names the setting by which workers can use a large machine', async (t) => {
-  const config = (host: object) => ({ host, classes: new Map([['cart', {}]]) }) as unknown as Config
+  const config = (host: object) =>
+    ({ host: { processes: 1, ...host }, classes: new Map([['cart', {}]]) }) as unknown as Config
   t.match(heapLines(config({}), 16 * 2 ** 30), [/heap of 2048 MiB.*set host\.memoryMb to 11468/])
   t.same(heapLines(config({}), 4 * 2 ** 30), [])
+  t.same(heapLines(config({ processes: 'auto' }), 16 * 2 ** 30), [])
   t.same(heapLines(config({ memoryMb: 1_000 }), 16 * 2 ** 30), [])
 })

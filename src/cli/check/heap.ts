@@ -12,6 +12,8 @@ export function heapLines(
   const memoryMb = Math.floor(memoryBytes / 2 ** 20)
   const heapMb = heapMbByDefault(memoryBytes)
   const advisedMb = Math.floor(ADVISED_PART * memoryMb)
+  // Several hosts have a heap each.
+  if (host.processes !== 1) return []
   if (classes.size === 0 || host.memoryMb !== undefined || advisedMb < 2 * heapMb) return []
   return [
     `the workers of a node share a heap of ${heapMb} MiB, and this machine has ${memoryMb} MiB; to use most of it, set host.memoryMb to ${advisedMb}`,

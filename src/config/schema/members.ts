@@ -155,7 +155,7 @@ export const hostSchema = z
       .union([
         z
           .string()
-          .regex(/^auto$/, 'must be `auto` or a number')
+          .regex(/^auto$/, 'must be `auto` or a whole number from 1 to 40')
           .pipe(z.literal('auto')),
         integer(1, 40),
       ])
