@@ -75,7 +75,7 @@ export function promisesTable(folder: string): string {
         `${missed('HAProxy')}, HAProxy with limits set by hand`,
       ],
       [
-        `${link('Maintenance', 'high-availability.md')} of a front: closed of 10,000 WebSockets to workers`,
+        `${link('Maintenance', 'high-availability.md')} of a front: closed of 10,000 WebSockets to workers, mean of 20 times`,
         closed('Aries'),
         `${closed('HAProxy with keepalived')}, HAProxy with keepalived`,
       ],
@@ -90,11 +90,14 @@ export function promisesTable(folder: string): string {
         `${move('rivet')}, Rivet`,
       ],
       [
-        `${link('Scaling', 'rebalancing.md')}: workers on 8 nodes`,
+        `${link('Scaling', 'rebalancing.md')}: workers on 8 nodes of 0.15 cores`,
         `${times.toFixed(1)} × one node`,
         '–',
       ],
-      [`${link('CPU', 'comparison.md')} for an HTTPS request`, ...site('fullCpuUs', 'µs')],
+      [
+        `${link('CPU', 'comparison.md')} for an HTTPS request at full load`,
+        ...site('fullCpuUs', 'µs'),
+      ],
       [`${link('Memory', 'comparison.md')} of a front`, ...site('memoryMb', 'MiB')],
     ],
   )
