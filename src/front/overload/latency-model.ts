@@ -32,7 +32,7 @@ export class LatencyModel {
   /** Of the requests of ordinary clients, and of heavy ones. */
   readonly ordinary: RecentLatency
   readonly #heavy: RecentLatency
-  /** Whether the servers have shown a queue within two deadlines. */
+  /** Whether the servers have shown a queue lately. */
   isCongested = false
   readonly #targetMs: number
   /** So many requests in flight have had no queue. Bases are measured with no more. */
@@ -176,7 +176,9 @@ export class LatencyModel {
     // A successor begins with the congestion of its predecessor.
     this.#queueSeenMs ??= nowMs
     // A pause of the servers does not end it.
-    if ((isHolding ? this.#heardMs : nowMs) - this.#queueSeenMs < 2 * this.deadlineMs) return
+    const calmMs = (isHolding ? this.#heardMs : nowMs) - this.#queueSeenMs
+    // While requests wait, the limit itself may be what keeps the servers calm, and their backlog would swamp them.
+    if (calmMs < (isHolding ? PERIODS_MAX : 2) * this.deadlineMs) return
     this.isCongested = false
     this.trial.reset()
   }
@@ -188,7 +190,7 @@ export class LatencyModel {
     this.#calmInFlight = this.ordinary.inFlight
     this.ordinary.rebase()
     this.#heavy.rebase()
-    this.#queueSeenMs = Math.min(this.#queueSeenMs!, nowMs - this.deadlineMs)
+    this.#queueSeenMs = Math.min(this.#queueSeenMs!, nowMs - (PERIODS_MAX - 1) * this.deadlineMs)
   }
 
   /** Returns the kind that has learned. A request that is over has taken at least `ms`. */
