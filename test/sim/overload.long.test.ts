@@ -25,6 +25,7 @@ const MEANS: Readonly<Record<string, number>> = {
   'surge at four slots of 250 ms': 0.8,
   'servers share their cores': 0.8,
   'surge beside long polls': 0.7,
+  'surge at a server beyond the target': 0.8,
 }
 
 for (const name of CASE_NAMES) {
