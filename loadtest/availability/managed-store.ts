@@ -6,7 +6,6 @@ import pg from 'pg'
 import type { Rig } from '../../test/addresses/rig.ts'
 import { exitOf, signalTree } from '../../test/helpers/exit.ts'
 import { leash } from '../../test/helpers/leash.ts'
-import { reachableTmp } from '../../test/helpers/other-user.ts'
 import { until } from '../../test/helpers/until.ts'
 
 export type StoreRole = 'primary' | 'standby' | 'monitor'
@@ -22,6 +21,7 @@ const PASSWORDS = { FAILOVER_PASSWORD: 'ofTheServers', STORE_PASSWORD: 'ofAries'
 const STATES = { primary: 'primary', standby: 'secondary' }
 const SETTLED_MS = 180_000
 const BOOT = `mount -t tmpfs -o mode=1777 run /run && mkdir -m 1777 /run/postgresql &&
+  mount -t tmpfs shm /dev/shm &&
   exec setpriv --reuid postgres --regid postgres --clear-groups "$@"`
 /** Each life of a machine has its own `/run` and shared memory. */
 const AS_POSTGRES = ['unshare', '--mount', '--ipc', 'sh', '-c', BOOT, 'sh']
@@ -29,7 +29,7 @@ const AS_POSTGRES = ['unshare', '--mount', '--ipc', 'sh', '-c', BOOT, 'sh']
 export class ManagedStore {
   readonly url: string
   readonly #rig: Rig
-  readonly #folder = mkdtempSync(join(reachableTmp(), 'aries-failover-'))
+  readonly #folder = mkdtempSync('/tmp/aries-failover-')
   readonly #managers = new Map<string, ChildProcess>()
 
   constructor(rig: Rig) {
