@@ -20,6 +20,22 @@ async function narrowServer(t: Test, received: string[]): Promise<string> {
   return url
 }
 
+/** A front remembers only a sample of its latest failures, so this explains the last refusal among those. */
+async function explainRefusal(admin: string, surge: Surge): Promise<string> {
+  const explain = async (...args: string[]) =>
+    (await aries(['explain', ...args, '--admin', admin])).stdout
+  const ids = surge
+    .numbersWith(503)
+    .map((n) => String(surge.responses.get(n)!.headers['x-request-id']))
+  let id: string | undefined
+  await until('a refusal is remembered', async () => {
+    const remembered = await explain('--requests', '--json')
+    id = ids.findLast((each) => remembered.includes(each))
+    return id !== undefined
+  })
+  return explain('--request', id!)
+}
+
 t.test('refuses a part of a surge before it begins, shows that, and recovers', async (t) => {
   const received: string[] = []
   const routes = [
@@ -50,10 +66,7 @@ t.test('refuses a part of a surge before it begins, shows that, and recovers', a
     (await aries([...args, '--admin', front.admin])).stdout
   t.match(await command('status'), new RegExp(`^/surge +f1 .*\\d/s .* ${refused}$`, 'm'))
   t.match((await ask(`http://${front.admin}`, '/')).text, /Latency targets.*\d\/s/s)
-  t.match(
-    await command('explain', '--request', String(headers['x-request-id'])),
-    /responses a second.*waited \d+ ms/,
-  )
+  t.match(await explainRefusal(front.admin, surge), /responses a second.*waited \d+ ms/)
   await until('it serves again', async () => (await front.ask('/surge')).status === 200)
 })
 
@@ -87,11 +100,9 @@ t.test(
     t.equal(await statusOf('/page', 'secret'), 200, 'a healthy page is not refused')
     await surge.stop()
     t.notMatch((await front.status()).notes.join(), 'secret')
-    const ids = [...surge.responses.values()].filter(({ status }) => status === 503)
-    const id = String(ids.at(-1)!.headers['x-request-id'])
     await until('it is explained', async () =>
       /it is refusing .*for requests like "GET \/search/.test(
-        (await aries(['explain', '--request', id, '--admin', front.admin])).stdout,
+        await explainRefusal(front.admin, surge),
       ),
     )
   },
