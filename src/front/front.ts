@@ -345,6 +345,7 @@ export class Front {
   }
 
   overview(): FrontOverview {
+    const { terms } = this.certificates
     const ends = this.certificates.ends().sort((a, b) => a.untilMs - b.untilMs)
     return {
       traffic: this.#history.info(this.traffic(), performance.now()),
@@ -352,7 +353,7 @@ export class Front {
         address: listener.name,
         ...(listener.label !== undefined && { name: listener.label }),
         protocol: protocolOf(listener),
-        tls: this.certificates.terms.has(listener.name),
+        tls: terms.has(listener.name),
         connections: this.#shards.connectionsAt(listenerKey(listener)),
       })),
       certificates: { total: ends.length, firstToExpire: ends.slice(0, CERTIFICATES_SHOWN_MAX) },
