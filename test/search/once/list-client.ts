@@ -82,7 +82,8 @@ export class ListClient {
       kind: 'write',
       safe: isKeyed,
       key: this.name,
-      startMs,
+      // An earlier attempt may be the one that was applied.
+      startMs: Math.min(startMs, this.#ops.get(n)?.startMs ?? startMs),
       ...answered(this.name, sent),
     }
     const isOwnError = /WORKER_FAILED|REPLY_TOO_LARGE/.test(codeOf(sent.body)) && (ending || caller)
@@ -107,7 +108,7 @@ export class ListClient {
       if (!mayBeLost(first))
         this.#deps.found('a key got two replies', `${first.answer}, ${op.answer}`)
     } else if (first && first.outcome !== 'failed' && op.outcome !== 'ok') return
-    this.#ops.set(op.n, { ...op, startMs: Math.min(op.startMs, first?.startMs ?? op.startMs) })
+    this.#ops.set(op.n, op)
   }
 
   async #awaitAlarm(op: Operation, step: Step): Promise<void> {
