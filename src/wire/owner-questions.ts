@@ -13,8 +13,8 @@ import { untilAborted } from '../base/abort.ts'
 import { formatAddress } from '../base/address.ts'
 import { AriesError, type ErrorBody, fromBody } from '../base/errors.ts'
 import type { WorkerId } from '../base/identity.ts'
+import { LateAgent } from '../base/late-agent.ts'
 import { count, either, list, optional, owner, record, text } from '../base/shapes.ts'
-import { Agent } from '../base/undici.ts'
 import type { Place } from '../gossip/types.ts'
 import { afterRunning } from '../net/time.ts'
 import type { Decision } from '../placement/types.ts'
@@ -42,7 +42,7 @@ interface Waiting {
  * are resolved at once.
  */
 export class OwnerCalls {
-  readonly #agent: Dispatcher
+  readonly #agent: LateAgent
   readonly #links: Links
   readonly #asked = new Map<string, AskedNode>()
   /** Questions to send at the end of this turn, by node. */
@@ -53,11 +53,16 @@ export class OwnerCalls {
   constructor(init: OwnerCallsInit) {
     const { links, connectTimeoutMs: timeoutMs } = init
     this.#links = links
-    this.#agent = new Agent({
+    this.#agent = new LateAgent({
       connect: links.connector('', { ownConnection: 'unless-encrypted', timeoutMs }),
       connections: CONNECTIONS_MAX,
       allowH2: false,
     })
+  }
+
+  /** There is a node to ask. */
+  prepare(): void {
+    this.#agent.prepare()
   }
 
   /**

@@ -5,7 +5,7 @@ import { type Address, formatAddress, isWildcard } from '../base/address.ts'
 import { AriesError, fromBody } from '../base/errors.ts'
 import type { WorkerId } from '../base/identity.ts'
 import type { Tokens } from '../base/keys.ts'
-import { Agent } from '../base/undici.ts'
+import { LateAgent } from '../base/late-agent.ts'
 import type { KnownMember, Membership } from '../gossip/types.ts'
 import { nodeTransport } from '../net/node-transport.ts'
 import type { OwnerAddress } from './headers.ts'
@@ -36,14 +36,14 @@ export interface StreamAnswer {
 export class Peers<Calls extends Record<keyof Calls, { params: unknown; result: unknown }> = Rpc> {
   readonly #membership: Pick<Membership, 'member' | 'reportRefused' | 'selfId'>
   readonly #links: Links
-  readonly #agent: Agent
+  readonly #agent: LateAgent
   /**
    * Pings must not wait behind slow calls, or behind a ping that was sent while the node was cut
    * off.
    */
-  readonly #pings: Agent
+  readonly #pings: LateAgent
   /** Files, and streams that stay open as long as a job runs. */
-  readonly #streams: Agent
+  readonly #streams: LateAgent
   readonly #owners: OwnerCalls
   readonly #unsubscribe: () => void
 
@@ -64,6 +64,7 @@ export class Peers<Calls extends Record<keyof Calls, { params: unknown; result: 
       const { id, host, dataPort: port, state } = member
       if (state === 'alive' && port > 0 && id !== deps.membership.selfId) {
         links.prepare({ node: id, host, port })
+        this.#owners.prepare()
       }
       if (state !== 'unreachable') return
       links.addressDown({ host, port })
@@ -198,8 +199,8 @@ function agent(
   links: Links,
   ownConnection: ConnectionOptions['ownConnection'],
   connections: number | null,
-): Agent {
-  return new Agent({
+): LateAgent {
+  return new LateAgent({
     connect: links.connector('', { ownConnection, timeoutMs: CONNECT_TIMEOUT_MS }),
     allowH2: false,
     connections,

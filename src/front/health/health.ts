@@ -5,9 +5,9 @@
  */
 import type { Socket } from 'node:net'
 import { isDeepStrictEqual } from 'node:util'
-import type { buildConnector, Dispatcher } from 'undici'
+import type { buildConnector } from 'undici'
 import { formatAddress } from '../../base/address.ts'
-import { Agent } from '../../base/undici.ts'
+import { LateAgent } from '../../base/late-agent.ts'
 import type { TimerHandle, World } from '../../base/world.ts'
 import { checkTlsKey } from '../../config/backends.ts'
 import { peerOf, proxyHeader } from '../../net/proxy-protocol.ts'
@@ -60,7 +60,7 @@ interface CheckedServer {
   address: UpstreamAddress
   readonly tls: UpstreamTls | undefined
   /** Only for HTTP/2. */
-  readonly dispatcher: Dispatcher | undefined
+  readonly dispatcher: LateAgent | undefined
   /** For other checks with TLS. */
   connector?: TlsConnector
   settings: HealthSettings
@@ -343,7 +343,7 @@ function isSecure({ scheme }: UpstreamAddress): boolean {
 }
 
 /** An agent that connects as requests do. Undefined without HTTP/2. */
-function dispatcherOf(address: UpstreamAddress, tls?: UpstreamTls): Dispatcher | undefined {
+function dispatcherOf(address: UpstreamAddress, tls?: UpstreamTls): LateAgent | undefined {
   if (!isHttp2(address)) return undefined
   const first = proxyHeaderOf(address)
   const secure = isSecure(address) ? new TlsConnector(address, tls) : undefined
@@ -359,5 +359,5 @@ function dispatcherOf(address: UpstreamAddress, tls?: UpstreamTls): Dispatcher |
       done(null, socket)
     })
   }
-  return new Agent({ allowH2: true, connect })
+  return new LateAgent({ allowH2: true, connect })
 }

@@ -1,6 +1,6 @@
-import type { Agent as AgentTypes, Dispatcher } from 'undici'
+import type { Agent, Dispatcher } from 'undici'
+import { LateAgent } from '../../base/late-agent.ts'
 import { limitReached } from '../../base/limits.ts'
-import { Agent } from '../../base/undici.ts'
 import { type ConnectionLogin, LOGIN_IDLE_MS } from '../../route/connection-login.ts'
 import { unavailable } from '../../route/logins/login.ts'
 import type { HttpAnswer, HttpClient } from '../../route/option.ts'
@@ -13,9 +13,9 @@ const CLOSED = ['ECONNRESET', 'EPIPE', 'UND_ERR_SOCKET']
 
 /** HTTP client for authentication services and key sets. */
 export class AuthClient implements HttpClient {
-  #agent: Agent | undefined
+  #agent: LateAgent | undefined
   /** Without keep-alive: repeats a request that failed because an idle connection was closed. */
-  #freshAgent: Agent | undefined
+  #freshAgent: LateAgent | undefined
 
   async get(
     url: string,
@@ -45,8 +45,8 @@ export class AuthClient implements HttpClient {
   }
 }
 
-function createAgent(options: AgentTypes.Options = {}): Agent {
-  return new Agent({
+function createAgent(options: Agent.Options = {}): LateAgent {
+  return new LateAgent({
     connections: CONNECTIONS_MAX,
     allowH2: false,
     // A resumed session would outlive the certificate of the service.
@@ -56,11 +56,11 @@ function createAgent(options: AgentTypes.Options = {}): Agent {
   })
 }
 
-function createLoginAgent(): Agent {
+function createLoginAgent(): LateAgent {
   return createAgent({ connections: 1, keepAliveTimeout: LOGIN_IDLE_MS })
 }
 
-async function send(agent: Agent, question: Dispatcher.RequestOptions): Promise<HttpAnswer> {
+async function send(agent: LateAgent, question: Dispatcher.RequestOptions): Promise<HttpAnswer> {
   const response = await agent.request({ ...question, responseHeaders: 'raw' })
   const raw = response.headers as unknown as readonly string[]
   const headers = raw.flatMap((name, i) => (i % 2 === 0 ? [[name, raw[i + 1]!] as const] : []))

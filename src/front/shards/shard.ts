@@ -338,6 +338,7 @@ export class Shard {
     for (const node of nodes) {
       if (node === undefined || this.#nodes.goneHosts(node) === 'all') continue
       const { id, host, dataPort, poolPort, hostPorts } = node
+      this.#resolver.prepare()
       for (const port of [dataPort, poolPort, ...hostPorts]) {
         if (port > 0) this.#links.prepare({ node: id, host, port })
       }

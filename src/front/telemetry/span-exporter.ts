@@ -1,7 +1,7 @@
 import type { RequestDetail } from '../../admin/request-detail.ts'
+import { LateAgent } from '../../base/late-agent.ts'
 import { addLimitCount } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
-import { Agent } from '../../base/undici.ts'
 import { VERSION } from '../../base/version.ts'
 import type { TimerHandle, World } from '../../base/world.ts'
 import type { ConfigFile } from '../../config/schema.ts'
@@ -37,7 +37,7 @@ export class SpanExporter {
   readonly #deps: { readonly log: Logger; readonly world: World }
   readonly #front: string
   #settings: ExportSettings | undefined
-  #agent: Agent | undefined
+  #agent: LateAgent | undefined
   #queue: RequestDetail[] = []
   #sending: Promise<void> | undefined
   #pause: TimerHandle | undefined
@@ -60,7 +60,7 @@ export class SpanExporter {
   set(settings: ExportSettings | undefined): void {
     this.#settings = settings
     if (settings === undefined) this.#drop(this.#queue.splice(0).length)
-    else this.#agent ??= new Agent({ connections: 1, pipelining: 1, allowH2: false })
+    else this.#agent ??= new LateAgent({ connections: 1, pipelining: 1, allowH2: false })
   }
 
   /** `dropped`: requests that were lost before they reached the exporter. */

@@ -1,0 +1,38 @@
+import type { Agent, Dispatcher } from 'undici'
+
+/** An `Agent` that loads undici when it is first needed. A front with only upstreams never needs it. */
+export class LateAgent {
+  readonly #options: Agent.Options
+  #agent: Promise<Agent> | undefined
+  #isClosed = false
+
+  constructor(options: Agent.Options) {
+    this.#options = options
+  }
+
+  /** Loads undici now, so that the first request does not wait for that. */
+  prepare(): void {
+    this.#load().catch(() => {})
+  }
+
+  async request(options: Dispatcher.RequestOptions): Promise<Dispatcher.ResponseData> {
+    if (this.#isClosed && this.#agent === undefined) throw new Error('the client is closed')
+    return (await this.#load()).request(options)
+  }
+
+  /** Lets running requests finish. */
+  async close(): Promise<void> {
+    this.#isClosed = true
+    await (await this.#agent)?.close()
+  }
+
+  async destroy(): Promise<void> {
+    this.#isClosed = true
+    await (await this.#agent)?.destroy()
+  }
+
+  #load(): Promise<Agent> {
+    this.#agent ??= import('./undici.ts').then((undici) => new undici.Agent(this.#options))
+    return this.#agent
+  }
+}
