@@ -147,6 +147,7 @@ async function restart(
       'nice',
       ...ARIES,
       'restart',
+      'f1',
       '--admin',
       `127.0.0.1:${site.admin}`,
     ])

@@ -1,8 +1,8 @@
 /**
  * `npm run bench -- tasks`: compares stateless handlers in Aries (a front and a node) with a usual
  * Node setup: the same answers from two plain Node processes behind nginx. Both run all the time.
- * Rounds are interleaved, and load and servers share the machine. Needs nginx and wrk (`apt-get
- * install nginx-light wrk`).
+ * Their clients take turns, and load and servers share the machine. Needs nginx, h2load and wrk
+ * (`apt-get install nginx-light nghttp2-client wrk`).
  */
 import { type ChildProcess, fork, spawn } from 'node:child_process'
 import { once } from 'node:events'
@@ -18,8 +18,11 @@ import { freePorts, isListening } from '../test/helpers/ports.ts'
 import { until } from '../test/helpers/until.ts'
 import { type Outcome, type RunOptions, runBenchmark } from './benchmark.ts'
 import { besideOption } from './beside.ts'
+import { BASE } from './front/cases.ts'
 import { CERTIFICATE, writeNginx } from './front/configs.ts'
+import { Load, requireH2load } from './front/load.ts'
 import { commandEnv, isCommand, stopProcess } from './front/pinned.ts'
+import { inSlices, type Side, type Sliced } from './front/slices.ts'
 import { secondsOption } from './options.ts'
 import { encryptedOption, enterEncrypted } from './own-network.ts'
 import { membersOf, meterCpu, pidsByRole } from './processes.ts'
@@ -63,25 +66,34 @@ const COLUMNS: readonly Column<Row>[] = [
   { key: 'asked', title: 'asked' },
 ]
 
-interface Load {
+interface Traffic {
   readonly case: string
   readonly path: string
-  readonly method?: string
+  readonly isPost?: boolean
   readonly connections: number
-  readonly asked: string
+  /** Its requests take longer than a turn of `inSlices`. */
+  readonly waits?: boolean
+  readonly asked?: string
 }
 
-const LOADS: readonly Load[] = [
+const TRAFFIC: readonly Traffic[] = [
   { case: 'hello', path: '/greet', connections: 64, asked: '≥ 1.6 ×' },
-  { case: 'waits 100 ms', path: '/wait', connections: 400, asked: '≥ 0.98 ×' },
+  { case: 'waits 100 ms', path: '/wait', connections: 400, waits: true, asked: '≥ 0.98 ×' },
   {
     case: 'POST to a relaxed worker',
     path: '/tally/a',
-    method: 'POST',
+    isPost: true,
     connections: 64,
     asked: '≥ 0.8 ×',
   },
 ]
+/** Only beside another Aries. */
+const DURABLE: Traffic = {
+  case: 'POST to a strict worker',
+  path: '/counter/a',
+  isPost: true,
+  connections: 64,
+}
 
 /** Plain Node processes have no workers. */
 const UPLOADS = [
@@ -211,23 +223,38 @@ async function measureUploads([aries, peer]: Pair<Server>, isPlain: boolean): Pr
   })
 }
 
-async function measureLoad(servers: Pair<Server>, load: Load, options: Options, faults: string[]) {
-  const fire = (seconds: number) =>
-    ofBoth(servers, async ({ url, roots }) => {
+async function measureTraffic(
+  servers: Pair<Server>,
+  traffic: Traffic,
+  options: Options,
+  faults: string[],
+): Promise<Row[]> {
+  const { case: name, path, connections, isPost, waits } = traffic
+  await using loads = new AsyncDisposableStack()
+  const sides: Side[] = []
+  for (const { url, roots } of waits ? [] : servers) {
+    const of = { ...BASE, name, path, connections, uploadBytes: isPost ? 1 : 0 }
+    const load = await Load.start(of, Number(new URL(url).port))
+    sides.push({ pid: roots, load: loads.adopt(load, (each) => each.stop()) })
+  }
+  const fire = async (seconds: number): Promise<readonly Sliced[]> => {
+    if (!waits) return inSlices(sides, seconds * 1_000)
+    return ofBoth(servers, async ({ url, roots }) => {
       const cpuFor = meterCpu(roots)
-      const hits = await wrk(`${url}${load.path}`, { ...load, seconds })
-      return { errors: hits.errors, perSecond: hits.count / hits.seconds, ...cpuFor(hits.count) }
+      const hits = await wrk(`${url}${path}`, { connections, seconds })
+      return { ...hits, perSecond: hits.count / hits.seconds, ...cpuFor(hits.count) }
     })
-  progress(`${load.case}, warming up`)
+  }
+  progress(`${name}, warming up`)
   await fire(WARM_UP_SECONDS)
-  return inRounds(options.rounds, async () => {
-    const [aries, peer] = await fire(options.seconds)
-    if (aries.errors > 0) faults.push(`${load.case}: ${aries.errors} requests failed`)
-    const row = (unit: string, key: keyof typeof aries, asked?: string): Row =>
-      ratioRow(load.case, unit, [aries[key], peer[key]], asked)
+  return await inRounds(options.rounds, async () => {
+    const [aries, peer] = (await fire(options.seconds)) as Pair<Sliced>
+    if (aries.errors > 0) faults.push(`${name}: ${aries.errors} requests failed`)
+    const row = (unit: string, key: keyof Sliced, asked?: string): Row =>
+      ratioRow(name, unit, [aries[key], peer[key]], asked)
     return [
-      row('requests/s', 'perSecond', load.asked),
-      row('CPU µs/request, user', 'userUs'),
+      row('requests/s', 'perSecond', traffic.asked),
+      row('CPU µs/request', 'cpuUs'),
       row('CPU µs/request, kernel', 'kernelUs'),
     ]
   })
@@ -248,6 +275,7 @@ function measureLatencies(servers: Pair<Server>, perSecond: number, { rounds, se
 async function run(options: Options): Promise<Outcome> {
   const { beside, encrypted } = options
   const hasPair = beside === undefined && !encrypted
+  requireH2load()
   for (const command of ['wrk', ...(hasPair ? ['nginx'] : [])]) {
     if (!isCommand(command))
       throw new Error(`${command} is missing: apt-get install nginx-light wrk`)
@@ -259,7 +287,9 @@ async function run(options: Options): Promise<Outcome> {
     const uploads = await measureUploads(servers, hasPair)
     const rows: Row[] = []
     const faults: string[] = []
-    for (const load of LOADS) rows.push(...(await measureLoad(servers, load, options, faults)))
+    for (const traffic of hasPair ? TRAFFIC : [...TRAFFIC, DURABLE]) {
+      rows.push(...(await measureTraffic(servers, traffic, options, faults)))
+    }
     const quarter = Math.round(rows[0]!.aries / 4)
     rows.push(...(await measureLatencies(servers, quarter, options)), ...uploads)
     const other = beside === undefined ? 'Aries without encryption' : `Aries of ${beside}`

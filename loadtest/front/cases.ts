@@ -25,7 +25,7 @@ export interface Case {
   readonly headers: readonly string[]
 }
 
-const BASE: Case = {
+export const BASE: Case = {
   name: '',
   listener: 'http',
   speaks: 'http1',

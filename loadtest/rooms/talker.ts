@@ -24,6 +24,9 @@ export class Talker {
   readonly #mark: Buffer
   #sentMs = 0
   #isOpen = false
+  #isPaused = false
+  /** It would have sent a message during its pause. */
+  #isDue = false
   #pending: Buffer | undefined
 
   /** `ms`: gets the time that each message takes. */
@@ -45,6 +48,15 @@ export class Talker {
 
   readonly #closed = (): void => {
     this.isBad = true
+  }
+
+  pause(): void {
+    this.#isPaused = true
+  }
+
+  resume(): void {
+    this.#isPaused = false
+    if (this.#isDue) this.#say()
   }
 
   end(): void {
@@ -74,6 +86,8 @@ export class Talker {
   }
 
   #say(): void {
+    this.#isDue = this.#isPaused
+    if (this.#isPaused) return
     this.#sentMs = performance.now()
     this.#out.write(MESSAGE)
   }
