@@ -1,7 +1,7 @@
 /** Browsers, as h2load and as clients that follow a restart. */
 import { once } from 'node:events'
 import { readFileSync, writeFileSync } from 'node:fs'
-import { type ClientHttp2Session, connect } from 'node:http2'
+import { type ClientHttp2Session, type ClientHttp2Stream, connect, constants } from 'node:http2'
 import { join } from 'node:path'
 import { OpenLoop, quantile } from '../../test/helpers/load.ts'
 import { type Case, H2 } from '../front/cases.ts'
@@ -77,15 +77,20 @@ export function browser({ port }: Site): ClientHttp2Session {
   return connect(`https://127.0.0.1:${port}`, { rejectUnauthorized: false }).on('error', () => {})
 }
 
-export async function isServed(session: ClientHttp2Session): Promise<boolean> {
+/** `repeat` is called for a request that a GOAWAY has kept from beginning (RFC 9113 §8.7). */
+export async function isServed(
+  session: ClientHttp2Session,
+  repeat?: () => Promise<boolean>,
+): Promise<boolean> {
+  let stream: ClientHttp2Stream | undefined
   try {
-    const stream = session.request({ ':path': LOADS.steady.path, ...HEADERS }).resume()
+    stream = session.request({ ':path': LOADS.steady.path, ...HEADERS }).resume()
     let status: number | undefined
     stream.on('response', (headers) => (status = headers[':status']))
     await once(stream, 'close')
     return status === 200
   } catch {
-    return false
+    return stream?.rstCode === constants.NGHTTP2_REFUSED_STREAM && repeat ? repeat() : false
   }
 }
 
@@ -99,14 +104,17 @@ export interface Sample {
 export async function sampleDuring(site: Site, work: () => Promise<void>): Promise<Sample[]> {
   const sessions: ClientHttp2Session[] = []
   const samples: Sample[] = []
-  const load = new OpenLoop(CLIENTS * PER_CLIENT_AND_SECOND, async (n) => {
-    const startedMs = performance.now()
+  const sessionOf = (n: number): ClientHttp2Session => {
     const before = sessions[n % CLIENTS]
     const session = before && !before.closed && !before.destroyed ? before : browser(site)
     sessions[n % CLIENTS] = session
+    return session
+  }
+  const load = new OpenLoop(CLIENTS * PER_CLIENT_AND_SECOND, async (n) => {
+    const startedMs = performance.now()
     samples.push({
       startedMs,
-      isServed: await isServed(session),
+      isServed: await isServed(sessionOf(n), () => isServed(sessionOf(n))),
       ms: performance.now() - startedMs,
     })
   }).start()
