@@ -121,7 +121,7 @@ export class LatencyModel {
   /** Whether the request is in no queue that the limit could shorten. */
   isExempt({ kind, clientClass }: GateEntry): boolean {
     if (kind.isMixed && clientClass < HEAVY) return true
-    if (kind.longShare > 0.5) return !this.isCongested || clientClass < HEAVY
+    if (kind.isLong) return !this.isCongested || clientClass < HEAVY
     // If its own queue has only just drained, a flood must not follow.
     const ownLimit =
       (kind.recentInFlight / kind.recentMs) * (kind.baseMs + slackMs(this.#targetMs, kind.baseMs))
@@ -132,7 +132,7 @@ export class LatencyModel {
   onSent(entry: GateEntry, isExempt: boolean): void {
     const { inFlight } = this
     // Until there is a congestion, healthy kinds count, so that they can show one.
-    if (!isExempt || (!this.isCongested && entry.kind.longShare <= 0.5)) {
+    if (!isExempt || (!this.isCongested && !entry.kind.isLong)) {
       inFlight.add(entry)
       this.#sentMs = entry.sinceMs
     }

@@ -44,6 +44,10 @@ export class Kind {
     this.name = name
   }
 
+  get isLong(): boolean {
+    return this.longShare > 0.5
+  }
+
   /** Whether only a part of its requests meet a queue, as at one path for all of GraphQL. The others must not suffer. */
   get isMixed(): boolean {
     return this.quickShare > 1 / FEW_SAMPLES && this.passedShare > 1 / FEW_SAMPLES ** 2

@@ -33,8 +33,8 @@ export class RouteRecord {
     return this.#responses > 1 && this.#baseShare > 1
   }
 
-  onResponse({ baseMs, longShare }: Kind, targetMs: number): void {
-    if (longShare > 0.5) return
+  onResponse({ baseMs, isLong }: Kind, targetMs: number): void {
+    if (isLong) return
     this.#responses = Math.min(FEW_SAMPLES ** 2, this.#responses + 1)
     this.#baseShare += (baseMs / targetMs - this.#baseShare) / this.#responses
   }
