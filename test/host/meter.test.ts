@@ -51,6 +51,22 @@ t.test('bytes count as a mean, and settle', async (t) => {
   t.equal(meter.ioBytesPerSecond, 0)
 })
 
+t.test('the first event of a worker counts, although it follows its start at once', async (t) => {
+  const clock = new VirtualClock()
+  const work = new HostWork()
+  let heap = 0
+  work.heapBytes = () => heap
+  for (const atMs of [100, 100, 200]) {
+    const meter = new WorkerMeter({ clock, work })
+    for (const bytes of [10, 5_000]) {
+      meter.begins(atMs)
+      heap += bytes
+      meter.ran(clock.nowMs())
+    }
+    t.equal(meter.allocatedBytes, 5_010)
+  }
+})
+
 t.test('estimates allocations from a sample of turns', async (t) => {
   const clock = new VirtualClock()
   const work = new HostWork()

@@ -24,24 +24,26 @@ function start(t: Test, nodes: number): Promise<ScriptedCluster> {
   })
 }
 
+/** A host measures its heap at a full collection, and V8 would choose that moment itself. */
+function collect(worker: RemoteWorker): Promise<unknown> {
+  return worker.run(() => {
+    process.getBuiltinModule('v8').setFlagsFromString('--expose-gc')
+    process.getBuiltinModule('vm').runInNewContext('gc()')
+    return process.memoryUsage().heapUsed
+  })
+}
+
 /** Each worker takes an equal part of the objects that fill the heap to this fraction. */
 async function fill(workers: readonly RemoteWorker[], fraction: number): Promise<void> {
-  // V8 would choose the moment of its next collection itself.
-  const collect = () =>
-    workers[0]!.run(() => {
-      process.getBuiltinModule('v8').setFlagsFromString('--expose-gc')
-      process.getBuiltinModule('vm').runInNewContext('gc()')
-      return process.memoryUsage().heapUsed
-    })
   for (const worker of workers) await worker.add()
-  const bytes = (fraction * HEAP_MB * 2 ** 20 - Number(await collect())) / workers.length
+  const bytes = (fraction * HEAP_MB * 2 ** 20 - Number(await collect(workers[0]!))) / workers.length
   for (const worker of workers) {
     await worker.run(
       (self, bytes) => void Object.assign(self, { kept: Array(Math.floor(bytes / 8)).fill(0) }),
       bytes,
     )
   }
-  await collect()
+  await collect(workers[0]!)
 }
 
 t.test('a node alone', async (t) => {
@@ -121,9 +123,13 @@ t.test('sleepers that would not fit on their node wake where there is room', asy
     })
   for (const node of ['n2', 'n3']) await cluster.post(`/api/nodes/${node}/cordon`)
   const { pid } = await app.process('host')
+  const collector = app.worker('brief')
   const workers = Array.from({ length: 30 }, () => app.worker('brief'))
   for (let i = 0; i < workers.length; i += 5) {
+    // A collection that frees garbage during a turn would hide what the turn allocates.
+    await collect(collector)
     await Promise.all(workers.slice(i, i + 5).map(use))
+    await collect(collector)
     await until('they sleep', async () =>
       (await cluster.get('/api/workers')).every((one) => one['asleep']),
     )

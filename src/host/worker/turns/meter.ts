@@ -88,6 +88,8 @@ const ALLOCATED_MS = 300_000
 const MEASURED_EVERY = 32
 /** It is also measured after this time, so that few turns give exact shares. */
 const MEASURED_AFTER_MS = 2
+/** And for the start of a worker and its first event, which follow each other at once, and load what it keeps. */
+const MEASURED_FIRST = 2
 
 /** The turns of all workers of a host, and the event loop time of their synchronous parts. */
 export class HostWork {
@@ -173,10 +175,13 @@ export class WorkerMeter {
   begins(nowMs: number): void {
     const work = this.#work
     if (work.heapBytes === undefined) return
-    if (++work.notMeasured < MEASURED_EVERY && nowMs - work.measuredMs < MEASURED_AFTER_MS) return
-    this.#measuredTurns = work.notMeasured
-    work.notMeasured = 0
-    work.measuredMs = nowMs
+    if (this.turns < MEASURED_FIRST) this.#measuredTurns = 1
+    else {
+      if (++work.notMeasured < MEASURED_EVERY && nowMs - work.measuredMs < MEASURED_AFTER_MS) return
+      this.#measuredTurns = work.notMeasured
+      work.notMeasured = 0
+      work.measuredMs = nowMs
+    }
     this.#heapBefore = work.heapBytes()
   }
 
