@@ -75,7 +75,7 @@ export function promisesTable(folder: string): string {
         `${missed('HAProxy')}, HAProxy with limits set by hand`,
       ],
       [
-        `${link('Maintenance', 'high-availability.md')} of a front: closed of 10,000 WebSockets to workers, mean of 20 times`,
+        `${link('Maintenance', 'high-availability.md')} of a front: closed of 10,000 WebSockets to workers, in the mean`,
         closed('Aries'),
         `${closed('HAProxy with keepalived')}, HAProxy with keepalived`,
       ],

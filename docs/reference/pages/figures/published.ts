@@ -1,14 +1,11 @@
 /** Reads the files of `--json` in docs/figures. A benchmark has `NAME.json`, and any number of `NAME-….json`. */
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import type { Machine, Report } from '../../../../loadtest/report.ts'
+import type { Report } from '../../../../loadtest/report.ts'
 import { type Summary, spreadOf, withSpread } from '../../../../loadtest/rounds.ts'
 
-/** A file that was not written by a benchmark has only what is known, and says so in `source`. */
-export interface Published<Row> extends Omit<Report<Summary<Row>>, 'machine'> {
+export interface Published<Row> extends Report<Summary<Row>> {
   readonly file: string
-  readonly machine: Partial<Machine>
-  readonly source?: string
   /** For the readers of the page. */
   readonly note?: string
 }
@@ -62,9 +59,9 @@ export function originsOf(reports: readonly Published<unknown>[]): string {
   const lines = reports.map(({ file, command, machine, aries, date, note }) => {
     const { cpu, cores, node, systemCallUs } = machine
     const parts = [
-      cores ? `${cores} cores (${cpu})` : 'machine not recorded',
+      `${cores} cores (${cpu})`,
       systemCallUs ? `${systemCallUs.toPrecision(2)} µs for a system call` : [],
-      node ? `Node ${node}` : [],
+      `Node ${node}`,
       `Aries ${aries}`,
       date.slice(0, 10),
     ]
@@ -75,7 +72,7 @@ export function originsOf(reports: readonly Published<unknown>[]): string {
 
 export const whole = (value: number): string => Math.round(value).toLocaleString('en-US')
 
-/** A figure of a row with its spread. Some files have only the spread, or only words. */
+/** A text of a row, or a figure with its spread. */
 export function cellOf<Row>(
   row: Summary<Row> | undefined,
   key: keyof Row,
@@ -83,11 +80,9 @@ export function cellOf<Row>(
   unit = '',
 ): string {
   const value: unknown = row?.[key]
-  const spread = row?.spread?.[key]
   if (typeof value === 'string') return value
-  const figure =
-    typeof value === 'number' ? withSpread(value, spread, text) : spread?.map(text).join(' to ')
-  return figure === undefined ? '–' : `${figure} ${unit}`.trim()
+  if (typeof value !== 'number') return '–'
+  return `${withSpread(value, row?.spread?.[key], text)} ${unit}`.trim()
 }
 
 /** `1.1 to 2.6`, or one number if both ends are the same. */
