@@ -22,17 +22,27 @@ export class LateAgent {
 
   /** Lets running requests finish. */
   async close(): Promise<void> {
-    this.#isClosed = true
-    await (await this.#agent)?.close()
+    await (await this.#end())?.close()
   }
 
   async destroy(): Promise<void> {
+    await (await this.#end())?.destroy()
+  }
+
+  #end(): Promise<Agent | undefined> | undefined {
     this.#isClosed = true
-    await (await this.#agent)?.destroy()
+    return this.#agent?.catch(() => undefined)
   }
 
   #load(): Promise<Agent> {
-    this.#agent ??= import('./undici.ts').then((undici) => new undici.Agent(this.#options))
+    this.#agent ??= import('./undici.ts').then(
+      (undici) => new undici.Agent(this.#options),
+      (error: unknown) => {
+        // Such as for lack of descriptors. The next request tries again.
+        this.#agent = undefined
+        throw error
+      },
+    )
     return this.#agent
   }
 }
