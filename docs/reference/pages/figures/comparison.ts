@@ -116,7 +116,11 @@ export function otherParts(folder: string): string[] {
         cellOf(moves.row, 'totalP50Ms', seconds, 's'),
         '–',
       ],
-      ['… and the worker pauses for', cellOf(moves.row, 'stallP50Ms', tenths, 'ms'), '–'],
+      [
+        '… and the worker pauses for: median; p99',
+        `${cellOf(moves.row, 'stallP50Ms', tenths, 'ms')}; ${cellOf(moves.row, 'stallP99Ms', whole, 'ms')}`,
+        '–',
+      ],
     ]),
     originsOf([front, sql.report, objects.report, tasks.report, examples.report, moves.report]),
   ]
