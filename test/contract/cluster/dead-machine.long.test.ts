@@ -19,7 +19,12 @@ t.test(
   { skip: !canMakeMachines() && 'needs network namespaces' },
   async (t) => {
     const task = join(import.meta.dirname, '../../addresses/fixtures/ticks.ts')
-    const config = { front: { shards: 1 }, routes: [{ path: '/task', task }] }
+    const config = {
+      // The stalled request has to outlast the start of a node.
+      front: { shards: 1, responseTimeoutMs: 120_000 },
+      pool: { taskTimeoutMs: 120_000 },
+      routes: [{ path: '/task', task }],
+    }
     const rig = await Rig.create({ fronts: 2, hasNodes: true, virtualAddresses: [], config })
     t.teardown(() => rig.stop())
     const store = await startPostgres({ at: { host: SWITCH_ADDRESS, from: SWITCH_SUBNET } })
