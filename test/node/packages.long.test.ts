@@ -24,9 +24,9 @@ const LOG = [
 const MSGPACK = ['detect-libc', 'msgpackr', 'msgpackr-extract', 'node-gyp-build-optional-packages']
 
 const WANTED: Readonly<Record<string, readonly string[]>> = {
-  'node/run-node.ts': ['undici'],
-  'front/run-front.ts': [...LOG, 'undici'],
-  'front/shards/shard.ts': [...LOG, ...MSGPACK, 'undici', 'ws'],
+  'node/run-node.ts': [],
+  'front/run-front.ts': LOG,
+  'front/shards/shard.ts': [...LOG, ...MSGPACK, 'ws'],
   'gossip/gossip.ts': [],
   'host/host.ts': [...MSGPACK, 'croner', 'undici'],
 }
