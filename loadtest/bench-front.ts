@@ -77,7 +77,7 @@ interface Proxy {
 
 interface Running {
   readonly name: string
-  readonly pid: number
+  readonly pids: readonly [number]
   readonly load: Load
 }
 
@@ -92,13 +92,13 @@ async function measure(of: Case, sides: readonly Running[], ms: number): Promise
     timesHaproxy: result.cpuUs / cpuUsOf('haproxy'),
     timesBeside: result.cpuUs / cpuUsOf(BESIDE),
     busy: (result.cpuUs * result.perSecond) / 1e4,
-    rssMb: memoryOf([sides[i]!.pid]) / 1e6,
+    rssMb: memoryOf(sides[i]!.pids) / 1e6,
   }))
 }
 
 /** Runs on its own, because counting costs CPU time. */
 async function callsOf(side: Running): Promise<number | undefined> {
-  const counter = await countCalls(side.pid)
+  const counter = await countCalls(side.pids[0])
   if (counter === undefined) return undefined
   const [result] = await inSlices([side], COUNTING_MS)
   return (await counter()) / result!.count
@@ -111,7 +111,7 @@ async function runCase(of: Case, proxies: readonly Proxy[], options: Options): P
     for (const { contender, child, setup } of proxies) {
       if (!contender.serves(of)) continue
       const load = await Load.start(of, setup.ports[of.listener])
-      sides.push({ name: contender.name, pid: child.pid!, load })
+      sides.push({ name: contender.name, pids: [child.pid!], load })
     }
     const warmed = await inSlices(sides, WARM_UP_MS)
     const able = sides.filter(({ name }, i) => {

@@ -55,7 +55,7 @@ interface Server {
   readonly sessions: string
   /** Of its rooms, without the name of one. */
   readonly url: string
-  readonly pid: readonly number[]
+  readonly pids: readonly number[]
 }
 
 /** The clients of one server, paused. */
@@ -125,13 +125,13 @@ async function run(options: Options): Promise<Outcome> {
     })
     started.defer(() => cluster.stop())
     return Object.entries(PATHS).map(([kind, path]) => {
-      return { sessions: kind + suffix, url: cluster.url + path, pid: membersOf(cluster) }
+      return { sessions: kind + suffix, url: cluster.url + path, pids: membersOf(cluster) }
     })
   }
   const plain = async (): Promise<Server[]> => {
     const child = started.adopt(fork(PLAIN), (each) => each.disconnect())
     const [port] = (await once(child, 'message')) as [number]
-    return [{ sessions: 'ws, nothing kept', url: `http://127.0.0.1:${port}`, pid: [child.pid!] }]
+    return [{ sessions: 'ws, nothing kept', url: `http://127.0.0.1:${port}`, pids: [child.pid!] }]
   }
   const own = await aries('')
   const others = options.beside ? await aries(`, ${BESIDE}`, options.beside) : await plain()

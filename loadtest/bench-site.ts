@@ -84,7 +84,7 @@ async function atFullLoad(all: readonly Running[], name: 'full' | 'large'): Prom
   const sides = []
   for (const { site, pid } of all) {
     const load = loads.adopt(await Load.start(caseOf(name), site.port), (each) => each.stop())
-    sides.push({ pid, load })
+    sides.push({ pids: [pid], load })
   }
   // Large responses have just run alone.
   await inSlices(sides, name === 'full' ? SLICED_MS.uncounted : 0)

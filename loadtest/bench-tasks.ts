@@ -235,7 +235,7 @@ async function measureTraffic(
   for (const { url, roots } of waits ? [] : servers) {
     const of = { ...BASE, name, path, connections, uploadBytes: isPost ? 1 : 0 }
     const load = await Load.start(of, Number(new URL(url).port))
-    sides.push({ pid: roots, load: loads.adopt(load, (each) => each.stop()) })
+    sides.push({ pids: roots, load: loads.adopt(load, (each) => each.stop()) })
   }
   const fire = async (seconds: number): Promise<readonly Sliced[]> => {
     if (!waits) return inSlices(sides, seconds * 1_000)

@@ -12,7 +12,7 @@ const GAP_MS = 10
 
 export interface Side {
   /** The processes of the server. Their descendants count, too. */
-  readonly pid: number | readonly number[]
+  readonly pids: readonly number[]
   readonly load: Pick<Load, 'pause' | 'resume' | 'take'>
 }
 
@@ -24,7 +24,7 @@ export interface Sliced extends Cpu {
 
 /** Runs the load of each side for `ms` in all. The results have the order of `sides`. */
 export async function inSlices(sides: readonly Side[], ms: number): Promise<Sliced[]> {
-  const meters = sides.map(({ pid, load }) => ({ load, cpuFor: meterCpu([pid].flat()), ranMs: 0 }))
+  const meters = sides.map(({ pids, load }) => ({ load, cpuFor: meterCpu(pids), ranMs: 0 }))
   for (let slice = 0; slice < ms / SLICE_MS; slice++) {
     for (const meter of shuffled(meters)) {
       const beganMs = performance.now()

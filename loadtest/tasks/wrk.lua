@@ -1,6 +1,4 @@
 -- Prints the results of wrk as one line of JSON.
-wrk.method = os.getenv('METHOD')
-
 done = function(summary, latency)
   local e = summary.errors
   io.write(string.format(

@@ -16,17 +16,10 @@ interface Hits {
 /** wrk takes whole seconds. */
 export async function wrk(
   url: string,
-  asked: {
-    readonly connections: number
-    readonly seconds: number
-    readonly method?: string
-    readonly headers?: readonly string[]
-  },
+  { connections, seconds }: { readonly connections: number; readonly seconds: number },
 ): Promise<Hits> {
-  const { connections, seconds, method = 'GET', headers = [] } = asked
-  const lines = headers.flatMap((line) => ['-H', line])
-  const args = ['-t1', `-c${connections}`, `-d${seconds}s`, '-s', SCRIPT, ...lines, url]
-  const { stdout } = await run('wrk', args, { env: { ...process.env, METHOD: method } })
+  const args = ['-t1', `-c${connections}`, `-d${seconds}s`, '-s', SCRIPT, url]
+  const { stdout } = await run('wrk', args)
   const result = /^RESULT (.*)$/m.exec(stdout)
   if (result === null) throw new Error(`wrk printed no result: ${stdout}`)
   return JSON.parse(result[1]!) as Hits
