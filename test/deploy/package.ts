@@ -122,7 +122,13 @@ await step('the archive runs without Node, also through a link', async (t) => {
 })
 
 await step('installing starts nothing, and the shipped configuration serves', async (t) => {
-  t.match(await debian.run(`apt-get install --yes ${DEB}`), 'systemctl enable --now aries')
+  await debian.run('systemd-run --unit aries-node@of-npm sleep infinity')
+  t.match(
+    await debian.run(`apt-get install --yes ${DEB}`),
+    'systemctl enable --now aries',
+    'a unit that runs another installation does not count as an older package',
+  )
+  await debian.run('systemctl stop aries-node@of-npm')
   t.equal((await debian.try('systemctl is-active aries')).stdout, 'inactive\n')
   t.equal(await debian.run('systemd-analyze verify aries{,-front@f2,-node@n1}.service 2>&1'), '')
   t.notMatch(await debian.run('aries check 2>&1'), 'warning')
