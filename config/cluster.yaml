@@ -9,7 +9,7 @@ epoch: 1
 
 # `gossip` is a UDP port, `data` and `admin` are TCP ports. Faster nodes get more work. Each node
 # measures the speed of its cores, unless `speed` is set, such as `speed: 1.5`. Set it for all nodes
-# or for none.
+# or for none. `aries dev` gives its nodes `speed: 1`, so give that to a node that you add to them.
 nodes:
   - { id: n1, host: 127.0.0.1, gossip: 7101, data: 7201, admin: 7301 }
   - { id: n2, host: 127.0.0.1, gossip: 7102, data: 7202, admin: 7302 }

@@ -75,12 +75,12 @@ export function promisesTable(folder: string): string {
         `${missed('HAProxy')}, HAProxy with limits set by hand`,
       ],
       [
-        `${link('Maintenance', 'high-availability.md')} of a front: closed of 10,000 WebSockets to workers, in the mean`,
+        `${link('Maintenance', 'high-availability.md')} of a front: closed of 10,000 WebSockets to workers, each time`,
         closed('Aries'),
         `${closed('HAProxy with keepalived')}, HAProxy with keepalived`,
       ],
       [
-        `${link('Power cut', 'high-availability.md')} of a front: outage, with the default times`,
+        `${link('Power cut', 'high-availability.md')} of a front: outage of upstreams, with the default times`,
         outage('local'),
         `${outage('haproxy')}, HAProxy with keepalived`,
       ],
