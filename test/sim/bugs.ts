@@ -148,8 +148,8 @@ export const BUGS: readonly MoveBug[] = [
     name: 'a failed commit is taken for one that was not sent',
     phase: 'rest',
     file: 'host/worker/turns/turn-commits.ts',
-    in: 'TurnCommits.failAll',
-    instead: '(original, error) => original(error, 0)',
+    in: 'outcomeUnknown',
+    instead: "() => new AriesError('ARIES_E_STORE', 'the store does not answer')",
   },
   {
     name: 'replies are forgotten when the worker opens',
