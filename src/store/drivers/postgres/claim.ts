@@ -3,8 +3,9 @@ import { AriesError } from '../../../base/errors.ts'
 import { formatWorkerId } from '../../../base/identity.ts'
 import { claimRefusal, LAST_EPOCH, refusedClaim, toOwner } from '../../common.ts'
 import type { ClaimRequest, ClaimResult } from '../../store.ts'
+import { DURABLE } from './durable.ts'
 import { LOCKED_WORKER, OWNER } from './records.ts'
-import { DURABLE, type Row, type Session } from './session.ts'
+import type { Row, Session } from './session.ts'
 
 /**
  * Lock order as in `commit.ts`: first the highest epoch of deleted workers (only to create

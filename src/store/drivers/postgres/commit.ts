@@ -4,8 +4,9 @@ import { type Change, type Changes, changesOf } from '../../arguments.ts'
 import { StoreRefusal, TEST_SECTION_BYTES } from '../../common.ts'
 import type { CommitRecord, CommitResult, Incarnation } from '../../store.ts'
 import { deleteWorkers } from './delete.ts'
+import { DURABLE, waitForStandby } from './durable.ts'
 import { LOCKED_WORKER } from './records.ts'
-import { DURABLE, type Row, type Session } from './session.ts'
+import type { Row, Session } from './session.ts'
 
 /**
  * One statement is one transaction and one round trip. A lock on the node's row keeps evictions
@@ -126,25 +127,27 @@ async function applyTurns(
   turns: Changes,
 ): Promise<ReadonlySet<Change>> {
   const { changes } = turns
-  const done = new Set<Change>()
-  if (changes.length === 0) return done
+  if (changes.length === 0) return new Set()
   const values = parameters(node, incarnation, turns)
-  const accept = (rows: readonly Row[]): void => {
-    for (const { item } of rows) done.add(changes[Number(item) - 1]!)
-  }
-  await session.use(async (client, repeated) => {
+  return session.use(async (client, repeated) => {
+    // What an earlier attempt has found does not count, because this one may be on another server.
+    const done = new Set<Change>()
+    const accept = (rows: readonly Row[]): void => {
+      for (const { item } of rows) done.add(changes[Number(item) - 1]!)
+    }
     if (repeated) {
       const [, , classes, keys, epochs] = values
       const lastSeqs = values[6]
       const sent = [node, incarnation, classes, keys, epochs, lastSeqs]
       accept((await client.query<Row>({ text: COMMITTED, values: sent })).rows)
+      if (done.size > 0) await waitForStandby(client)
     }
     accept((await client.query<Row>({ ...COMMIT, values })).rows)
     if (repeated && done.size < changes.length) {
       throw new AriesError('ARIES_E_STORE', 'the connection was lost during a commit')
     }
+    return done
   })
-  return done
 }
 
 function parameters(

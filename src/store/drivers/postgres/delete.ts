@@ -1,8 +1,9 @@
 import type { Change } from '../../arguments.ts'
 import { LAST_EPOCH } from '../../common.ts'
 import type { Incarnation } from '../../store.ts'
+import { DURABLE } from './durable.ts'
 import { LOCKED_WORKER } from './records.ts'
-import { DURABLE, type Row, type Session } from './session.ts'
+import type { Row, Session } from './session.ts'
 
 /**
  * Deletes workers, guarded like a commit. Lock order as in `claim.ts`: first the highest epoch of

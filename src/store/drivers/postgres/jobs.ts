@@ -8,7 +8,8 @@ import type {
   JobWrite,
   JobWriteResult,
 } from '../../store.ts'
-import { DURABLE, type Row, type Session } from './session.ts'
+import { DURABLE } from './durable.ts'
+import type { Row, Session } from './session.ts'
 
 const NOW_MS = '(extract(epoch FROM clock_timestamp()) * 1000)::bigint'
 

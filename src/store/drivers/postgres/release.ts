@@ -1,7 +1,8 @@
 import { lastNodeHash, wakeText } from '../../released.ts'
 import type { Release } from '../../store.ts'
+import { DURABLE } from './durable.ts'
 import { LOCKED_WORKER } from './records.ts'
-import { DURABLE, type Session } from './session.ts'
+import type { Session } from './session.ts'
 
 /** Locks the workers in order of their names, as commits and claims do. */
 const RELEASE = {

@@ -4,6 +4,7 @@ import { AriesError } from '../../../base/errors.ts'
 import type { Logger } from '../../../base/log.ts'
 import { StoreAway, StoreRefusal } from '../../common.ts'
 import type { Connector } from './connector.ts'
+import { isCancelledWait, waitForStandby } from './durable.ts'
 import { poolerAdvice } from './pooler.ts'
 import { PrimarySearch, SERVER_COLUMNS, type Server } from './primary-search.ts'
 import { CONNECTIONS_KEPT, type PostgresOptions } from './url.ts'
@@ -33,12 +34,14 @@ export interface Statement {
  * costs as much as 50 items. The plan is made while the tables are still empty, and for an empty
  * table the planner prefers a sequential scan. With `enable_seqscan` off it looks rows up by key,
  * which is right at every size. Locked rows show their newest version only under "read committed".
+ * A server that is set to send only errors would hide the warning that `isCancelledWait` looks for.
  */
 function settings({ statementTimeoutMs }: PostgresOptions): string {
   const values = {
     plan_cache_mode: 'force_generic_plan',
     enable_seqscan: 'off',
     default_transaction_isolation: 'read committed',
+    client_min_messages: 'warning',
     statement_timeout: statementTimeoutMs,
     idle_in_transaction_session_timeout: statementTimeoutMs,
   }
@@ -47,17 +50,6 @@ function settings({ statementTimeoutMs }: PostgresOptions): string {
   )
   return `SELECT ${set.join(', ')}, ${SERVER_COLUMNS}`
 }
-
-/**
- * A condition that is always true. It makes the server answer only after the transaction is on
- * disk, which every acknowledged write needs. A server, database or user can be configured to
- * answer earlier. Only `off` does that; the other values differ in the standbys that they wait for,
- * and are the operator's choice.
- */
-export const DURABLE = `(
-    SELECT set_config('synchronous_commit', CASE now WHEN 'off' THEN 'on' ELSE now END, true)
-    FROM current_setting('synchronous_commit') AS now
-  ) IS NOT NULL`
 
 export type Row = Record<string, unknown>
 
@@ -89,6 +81,8 @@ export class Session {
   /** The generation in which each connection was made. */
   readonly #generations = new WeakMap<pg.ClientBase, number>()
   #generation = 0
+  /** Connections whose last write may be on the primary server only. */
+  readonly #unconfirmed = new WeakSet<pg.ClientBase>()
   readonly #search: PrimarySearch
   readonly #serverChanged: () => void
   #server: Server | undefined
@@ -151,6 +145,9 @@ export class Session {
       })
     }
     await check(client)
+    client.on('notice', (notice) => {
+      if (isCancelledWait(notice)) this.#unconfirmed.add(client)
+    })
     this.#useServer({ hostIndex: this.#connector.hostOf(client), started }, client)
     this.#generations.set(client, this.#generation)
   }
@@ -228,6 +225,11 @@ export class Session {
       try {
         client = await this.#connect()
         const result = await work(client, repeated)
+        if (this.#unconfirmed.has(client)) {
+          // The work is done, so no failure from here on is a refusal.
+          repeated = true
+          await this.#confirm(client)
+        }
         client.release()
         this.#markReachable()
         return result
@@ -251,6 +253,16 @@ export class Session {
       }
       await sleep(pauseMs * (0.5 + Math.random() / 2))
     }
+  }
+
+  /** Waits for the standby once more. A second cancellation leaves the outcome in doubt. */
+  async #confirm(client: pg.ClientBase): Promise<void> {
+    this.#unconfirmed.delete(client)
+    await waitForStandby(client)
+    if (!this.#unconfirmed.has(client)) return
+    const why =
+      'the wait for the synchronous standby was cancelled, so a failover may lose the write'
+    throw new AriesError('ARIES_E_STORE', `${this.#description}: ${why}`)
   }
 
   async #connect(): Promise<pg.PoolClient> {

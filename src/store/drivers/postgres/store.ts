@@ -40,12 +40,13 @@ import type {
 import { claimAll, prepareClaim } from './claim.ts'
 import { commitRecords, prepareCommit, testWrite } from './commit.ts'
 import { Connector } from './connector.ts'
+import { DURABLE, waitForStandby } from './durable.ts'
 import { forgetJobs, listJobs, listQueuedJobs, readJob, writeJob } from './jobs.ts'
 import { Loads, prepareLoad } from './loads.ts'
 import { identify, migrate } from './migrate.ts'
 import { LISTED, OWNER } from './records.ts'
 import { releaseAll } from './release.ts'
-import { DURABLE, type Row, Session, type Statement } from './session.ts'
+import { type Row, Session, type Statement } from './session.ts'
 import { CONNECTIONS_KEPT } from './url.ts'
 
 /** Channel for evictions. The payload is the id of the node. */
@@ -336,7 +337,10 @@ export class PostgresStore implements Store {
       before === undefined
         ? await this.#session.query(ADD_NOTE, [name, text])
         : await this.#session.query(CHANGE_NOTE, [name, text, before])
-    return rows.length === 1
+    if (rows.length === 1) return true
+    // The note in the way may be from an earlier attempt, which the caller then takes for its success.
+    await this.#session.use(waitForStandby)
+    return false
   }
 
   async register(node: string, leaseMs: number): Promise<Incarnation> {
