@@ -258,9 +258,11 @@ export class ClusterView {
   #anyNode(): string {
     const members = this.#membership.members().filter((m) => m.role === 'node')
     const self = members.find((m) => m.id === this.#membership.selfId)
-    const alive = self ?? members.find((m) => m.state === 'alive')
-    if (!alive) throw new AriesError('ARIES_E_NODE_UNREACHABLE', 'no node is alive')
-    return alive.id
+    const alive = members.filter((m) => m.state === 'alive')
+    // A node without an incarnation may have no store, or one that is not the cluster's.
+    const node = self ?? alive.find((m) => m.meta.incarnation !== 0) ?? alive[0]
+    if (!node) throw new AriesError('ARIES_E_NODE_UNREACHABLE', 'no node is alive')
+    return node.id
   }
 
   #present(): KnownMember[] {

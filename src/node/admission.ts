@@ -5,12 +5,14 @@ import { isMinority, quorumOf } from '../gossip/quorum.ts'
 import type { GossipDriver, LoadVector } from '../gossip/types.ts'
 import { MEMORY_FULL, USHER } from '../placement/limits.ts'
 import { isAbove, roomBelow } from '../placement/memory-limits.ts'
+import type { StoreCheck } from './ownership/one-store.ts'
 import type { HostProcess } from './processes/host-process.ts'
 import type { OpenWorkers } from './processes/open-workers.ts'
 
 export interface AdmissionDeps {
   readonly gossip: Pick<GossipDriver, 'report' | 'member' | 'members' | 'setMeta'>
   readonly open: OpenWorkers
+  readonly storeCheck?: Pick<StoreCheck, 'note'> | undefined
 }
 
 interface AdmissionInit {
@@ -53,7 +55,12 @@ export class Admission {
     if (this.stopping) return `node ${node} is stopping`
     if (this.draining && !isReturning) return `node ${node} is draining`
     if (this.cordoned && !isReturning) return `node ${node} is cordoned`
-    return this.minorityNote() ?? this.otherMapNote() ?? (id && classRefusal(id))
+    return (
+      this.minorityNote() ??
+      this.otherMapNote() ??
+      this.#deps.storeCheck?.note ??
+      (id && classRefusal(id))
+    )
   }
 
   /** Why this node accepts no new workers: it sees a minority of the map. Undefined: it sees enough. */

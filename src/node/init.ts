@@ -5,12 +5,15 @@ import type { NodeEntry } from '../config/schema.ts'
 import type { Member } from '../member/member.ts'
 import type { Store } from '../store/store.ts'
 import type { DeployReport, DrainReport, NodeStatusInfo } from '../wire/rpc.ts'
+import type { StoreCheck } from './ownership/one-store.ts'
 import type { CodeImages } from './processes/code-images.ts'
 
 /** The dependencies of a node. */
 export interface NodeDeps {
   readonly member: Member
   readonly store: Store
+  /** Undefined: the node cannot have another store than its peers, as in `aries dev` and the simulator. */
+  readonly storeCheck?: StoreCheck | undefined
   readonly images: CodeImages
   readonly log: Logger
   readonly world: World

@@ -186,6 +186,7 @@ export class Node {
     const { lease, writeTest, children, jobs, watch, deploy, admission } = this.#parts
     const waitsFor = this.#init.waitsFor()
     const minority = admission.minorityNote()
+    const otherStore = waitsFor === undefined ? this.#deps.storeCheck?.note : undefined
     const hasOtherMap = admission.otherMapNote() !== undefined
     return this.#deps.member.status({
       ready:
@@ -197,9 +198,11 @@ export class Node {
         children.notes.length === 0 &&
         (watch.note === undefined || children.hosts.hasRespondingSibling) &&
         minority === undefined &&
+        otherStore === undefined &&
         !hasOtherMap,
       notes: [
         waitsFor && `it waits for the store: ${waitsFor}`,
+        otherStore && `${otherStore}: it accepts no new workers`,
         lease.trouble && `the store does not answer: ${lease.trouble}`,
         writeTest.refusal && `the store takes no new data: ${writeTest.refusal}`,
         ...children.notes,

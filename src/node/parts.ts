@@ -38,7 +38,7 @@ export type NodeParts = ReturnType<typeof nodeParts>
 
 /** Creates the parts of a node and connects them. Nothing runs yet. `config`: the configuration in force. */
 export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) {
-  const { member, images, store, log, world } = deps
+  const { member, images, store, storeCheck, log, world } = deps
   const { gossip, tokens, peers, config: started } = member
   const { entry } = init
   const node = entry.id
@@ -63,7 +63,7 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
     },
   )
   const admission = new Admission(
-    { gossip, open },
+    { gossip, open, storeCheck },
     { node, classes, incarnation, classRefusal: (id) => affinities.refusal(id) },
   )
 
@@ -147,7 +147,6 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
         // Workers that a host process holds under an older incarnation are void.
         open.clear()
         hosts.renew(newIncarnation)
-        outage.onLeaseGranted()
         jobs.onLeaseGranted()
         scheduled.openAll()
       },
@@ -359,6 +358,7 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
     placer,
     open,
     children,
+    storeCheck,
     lease,
     leaseHeartbeat,
     outage,

@@ -28,7 +28,7 @@ export function ownerAnswers({ ownership, admission }: NodeParts): OwnerAnswers 
 export function rpcHandlers(deps: CallDeps): RpcHandlers {
   return {
     ...operationHandlers(deps),
-    ping: async () => ({ incarnation: deps.lease.incarnation, isStoreUp: deps.outage.isStoreUp }),
+    ping: async () => deps.outage.report,
     join: async (params) => {
       // Needs the schema of the map, which most nodes never use.
       const { welcome } = await import('./welcome.ts')
@@ -42,10 +42,12 @@ export function rpcHandlers(deps: CallDeps): RpcHandlers {
     printed: async (params) => deps.printed.find(params),
     frontnotes: async ({ known }) => {
       const { changedNotes } = await import('../wire/front-notes.ts')
+      await deps.storeCheck?.confirm()
       return { changed: await changedNotes(deps.store, known) }
     },
     frontnote: async (params) => {
       const { changeNote } = await import('../wire/front-notes.ts')
+      await deps.storeCheck?.confirm()
       return { written: await changeNote(deps.store, params) }
     },
     untaken: async (params) => {

@@ -13,7 +13,7 @@ import type { Store } from '../store/store.ts'
 import { NODE_METRICS } from './metrics.ts'
 import { Node } from './node.ts'
 import { enterStore } from './ownership/enter-store.ts'
-import { findOtherStore, newStoreRefusal } from './ownership/one-store.ts'
+import { findOtherStore, newStoreRefusal, StoreCheck } from './ownership/one-store.ts'
 import { StoreWait } from './ownership/store-wait.ts'
 import { CodeImages, openFile } from './processes/code-images.ts'
 
@@ -60,6 +60,7 @@ class RunningNode implements Running {
   readonly #member: ProcessMember
   readonly #init: RunningNodeInit
   readonly #wait: StoreWait
+  readonly #storeCheck: StoreCheck | undefined
   readonly #node: Node
   readonly #admin: AdminServer
   readonly #stopped = Promise.withResolvers<number | typeof RESTART>()
@@ -70,6 +71,9 @@ class RunningNode implements Running {
     this.#member = member
     this.#init = init
     this.#wait = new StoreWait({ log: init.log.child({ component: 'store' }), world: realWorld })
+    this.#storeCheck = init.isDev
+      ? undefined
+      : new StoreCheck({ gossip: member.gossip, store: init.store, world: realWorld })
     this.#node = this.#makeNode()
     this.#admin = createAdminServer(member, init.log, {
       status: () => this.#node.status(),
@@ -174,7 +178,7 @@ class RunningNode implements Running {
     delete process.env[DEV_CODE]
     const images = new CodeImages((flags) => openFile(log, flags), shared)
     return new Node(
-      { member: this.#member, store, images, log, world: realWorld },
+      { member: this.#member, store, storeCheck: this.#storeCheck, images, log, world: realWorld },
       {
         // The nodes of `aries dev` share the cores of one machine, so there is nothing to measure.
         entry: isDev ? { ...entry, speed: entry.speed ?? 1 } : entry,
@@ -199,6 +203,7 @@ class RunningNode implements Running {
     const { log, store, config, entry, id } = this.#init
     const { gossip } = this.#member
     await store.connect?.()
+    await this.#storeCheck?.confirm()
     await enterStore(
       { store, gossip, log: log.child({ component: 'store' }), world: realWorld },
       {

@@ -271,7 +271,7 @@ export interface Rpc {
   /** Liveness check before a node is evicted. */
   ping: {
     params: Record<string, never>
-    result: { readonly incarnation: number; readonly isStoreUp?: boolean }
+    result: StoreReport
   }
   /** Another node owns the worker under `epoch`: close any instance with an older epoch. */
   forget: { params: WorkerId & { readonly epoch: number }; result: Record<string, never> }
@@ -317,6 +317,18 @@ export interface HostInfo {
   readonly heapBytesMax: number
   readonly memoryBytes: number
   readonly workers: number
+}
+
+/** What a node has seen of the store by its own renewals. */
+export interface StoreReport {
+  /** 0: the node has no lease. */
+  readonly incarnation: number
+  /** Its renewals have been in time for a whole lease. Absent before 0.6.0. */
+  readonly isStoreUp?: boolean
+  /** Time since the store last confirmed its lease. Absent before 0.7.0. */
+  readonly storeAgeMs?: number
+  /** One of its recent renewals failed or was late. Absent before 0.7.0. */
+  readonly wasStoreSlow?: boolean
 }
 
 export interface NodeStatusInfo {

@@ -6,7 +6,7 @@ import type { World } from '../../src/base/world.ts'
 import type { ClusterMap } from '../../src/config/schema.ts'
 import type { GossipDriver, KnownMember } from '../../src/gossip/types.ts'
 import { enterStore } from '../../src/node/ownership/enter-store.ts'
-import { findOtherStore, withOtherStore } from '../../src/node/ownership/one-store.ts'
+import { findOtherStore, StoreCheck, withOtherStore } from '../../src/node/ownership/one-store.ts'
 import type { Store } from '../../src/store/store.ts'
 import { storeOf } from '../helpers/store.ts'
 
@@ -141,6 +141,43 @@ t.test('chooses one of two stores', async (t) => {
   const [first, ...others] = members(7, 8)
   const idle = { ...first!, meta: { ...first!.meta, incarnation: 0 } }
   t.same(withOtherStore([idle, ...others], 'n2'), [], 'who owns nothing turns nobody away')
+})
+
+/** The check of the last node, whose store is 8. */
+function checkOf(nodes: () => KnownMember[], world = hastyWorld()): StoreCheck {
+  const gossip = { selfId: `n${nodes().length}`, members: nodes }
+  const store = { id: 8, description: 'postgres://db/other' } as Store
+  return new StoreCheck({ gossip, store, world })
+}
+
+t.test('a node that starts waits until it has heard which store the others use', async (t) => {
+  const world = hastyWorld()
+  const nodes = (): KnownMember[] => members(world.clock.nowMs() < 500 ? undefined : 7, 8)
+  await t.rejects(checkOf(nodes, world).confirm(), { code: 'ARIES_E_STORE_OTHER', message: /n1$/ })
+})
+
+t.test('a node does not wait for a silent peer if another one confirms its store', async (t) => {
+  const world = hastyWorld()
+  await checkOf(() => members(undefined, 8, 8), world).confirm()
+  t.equal(world.clock.nowMs(), 0)
+})
+
+t.test('a node does not start with another store than most, whose store is away', async (t) => {
+  const nodes = members(7, 7, 8).map((node) => ({
+    ...node,
+    meta: { ...node.meta, incarnation: 0 },
+  }))
+  await t.rejects(checkOf(() => nodes).confirm(), { message: /n1, n2$/ })
+})
+
+t.test('a node that started alone stops using its store when it hears of the others', async (t) => {
+  let nodes = members(undefined, undefined, 8)
+  const check = checkOf(() => nodes)
+  await check.confirm()
+  t.equal(check.note, undefined)
+  nodes = members(7, 7, 8)
+  t.match(check.note, 'not the store of n1, n2')
+  await t.rejects(check.confirm(), { code: 'ARIES_E_STORE_OTHER' })
 })
 
 /** Node `n3` beside `n1` and `n2`, which use the store 7. Its own moves to the store 8. */

@@ -11,6 +11,8 @@ const RETRY_MS = 500
  * come from a late registration of its own.
  */
 const REPLACED_MAX = 2
+/** For this many leases, a node remembers a renewal that was late or failed. */
+const RECENT_LEASES = 12
 
 interface LeaseEvents {
   /** The store gave this node an incarnation, under which it may own workers. */
@@ -49,8 +51,12 @@ export class Lease {
   #trouble: string | undefined
   #timesReplaced = 0
   #mustEvictAll = false
-  /** Since when no renewal has been late. */
-  #steadySinceMs = 0
+  /** When the store last confirmed the lease, even if that came too late to extend it. */
+  #answeredMs = 0
+  /** When the first registration succeeded. */
+  #startedMs: number | undefined
+  /** When a renewal last failed or arrived late. */
+  #lateMs = Number.NEGATIVE_INFINITY
   /** When the lease expired. Undefined while it holds, and without an incarnation. */
   pausedSinceMs: number | undefined
 
@@ -90,7 +96,21 @@ export class Lease {
    * moments, so a valid lease alone does not show that another node's trouble is its own.
    */
   get isSteady(): boolean {
-    return !this.#isLate && machineMs() - this.#steadySinceMs >= this.#init.leaseMs
+    if (this.#startedMs === undefined || this.#isLate) return false
+    return machineMs() - Math.max(this.#startedMs, this.#lateMs) >= this.#init.leaseMs
+  }
+
+  get wasLateRecently(): boolean {
+    return machineMs() - this.#lateMs < RECENT_LEASES * this.#init.leaseMs
+  }
+
+  /** Time since the last confirmation arrived. `ageMs` counts from its request. */
+  get silentMs(): number {
+    return machineMs() - this.#answeredMs
+  }
+
+  get leaseMs(): number {
+    return this.#init.leaseMs
   }
 
   get #isLate(): boolean {
@@ -218,6 +238,7 @@ export class Lease {
       if (trouble !== this.#trouble)
         this.#deps.log.error({ err: error }, 'the store does not answer')
       this.#trouble = trouble
+      this.#lateMs = machineMs()
     } finally {
       this.#askedMs = 0
     }
@@ -251,9 +272,11 @@ export class Lease {
 
   /** The lease counts from its request. At its end it is paused, with or without an answer. */
   #extend(askedMs: number): void {
+    this.#answeredMs = machineMs()
     // A late answer to a renewal must not shorten a lease that was read meanwhile.
     if (askedMs < this.#sinceMs) return
-    if (this.#isLate) this.#steadySinceMs = machineMs()
+    if (this.#startedMs === undefined) this.#startedMs = machineMs()
+    else if (this.#isLate) this.#lateMs = machineMs()
     this.#sinceMs = askedMs
     this.#expiryTimer?.cancel()
     this.#readTimer?.cancel()

@@ -66,10 +66,82 @@ export function findOtherStore(
       const isSame = await isSameAfterMove()
       isWaiting = false
       if (isSame) return
-      const words = `${gossip.selfId} uses ${store.description}, which is not the store of ${others().join(', ')}`
-      resolve(new AriesError('ARIES_E_STORE_OTHER', words))
+      resolve(new AriesError('ARIES_E_STORE_OTHER', otherStoreText(gossip.selfId, store, others())))
     })
   })
+}
+
+function otherStoreText(node: string, store: Store, others: readonly string[]): string {
+  return `${node} uses ${store.description}, which is not the store of ${others.join(', ')}`
+}
+
+/** How long a node that starts waits for the other nodes to announce their store. */
+const ANNOUNCED_MS = 2_000
+const ANNOUNCED_POLL_MS = 10
+
+interface StoreCheckDeps {
+  readonly gossip: Pick<GossipDriver, 'members' | 'selfId'>
+  readonly store: Store
+  readonly world: World
+}
+
+/**
+ * Keeps a node from using a store that is not the cluster's. `findOtherStore` ends such a node, but only after some
+ * seconds, and the writes that it acknowledged meanwhile would be lost.
+ */
+export class StoreCheck {
+  readonly #deps: StoreCheckDeps
+  #isConfirmed = false
+
+  constructor(deps: StoreCheckDeps) {
+    this.#deps = deps
+  }
+
+  /** Why this node may not use its store now. Undefined: no other node contradicts it. */
+  get note(): string | undefined {
+    const { gossip, store } = this.#deps
+    const members = gossip.members()
+    let others = withOtherStore(members, gossip.selfId)
+    if (others.length === 0 && !this.#isConfirmed) others = majorityWithout(members, store.id)
+    return others.length === 0 ? undefined : otherStoreText(gossip.selfId, store, others)
+  }
+
+  /** Resolves when the node may use its store. Throws `ARIES_E_STORE_OTHER` when other nodes use another one. */
+  async confirm(): Promise<void> {
+    const { gossip, store, world } = this.#deps
+    if (store.id === 0) await store.connect?.()
+    const untilMs = world.clock.nowMs() + ANNOUNCED_MS
+    for (;;) {
+      const { note } = this
+      if (note !== undefined) throw new AriesError('ARIES_E_STORE_OTHER', note)
+      this.#isConfirmed ||=
+        isAgreed(gossip.members(), gossip.selfId, store.id) || world.clock.nowMs() >= untilMs
+      if (this.#isConfirmed) return
+      await sleep(world.clock, ANNOUNCED_POLL_MS)
+    }
+  }
+}
+
+/** Whether a node that serves uses this store, or every other node uses it or is proven to be gone. */
+function isAgreed(members: readonly KnownMember[], selfId: string, store: number): boolean {
+  const others = members.filter(({ id, role }) => role === 'node' && id !== selfId)
+  const agrees = (node: KnownMember): boolean => isSeen(node) && node.meta.store === store
+  return (
+    others.some((node) => agrees(node) && node.meta.incarnation !== 0) ||
+    others.every((node) => agrees(node) || node.refused === true || node.state === 'left')
+  )
+}
+
+/**
+ * The nodes that use another store, if they are most nodes of the cluster file. They count without an incarnation, too:
+ * they may be starting, or their store may be away.
+ */
+function majorityWithout(members: readonly KnownMember[], store: number): string[] {
+  const declared = members.filter(({ role, joined }) => role === 'node' && !joined)
+  const others = declared.filter((node) => isSeen(node) && (node.meta.store ?? store) !== store)
+  const groups = [...Map.groupBy(others, ({ meta }) => meta.store).values()]
+  const majority = groups.find((nodes) => 2 * nodes.length > declared.length)
+  return majority?.map(({ id }) => id) ?? []
 }
 
 /** Looks where the store is, once for each new difference: a host name may lead to two servers in turn. */

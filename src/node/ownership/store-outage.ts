@@ -4,12 +4,27 @@ import { isSeen, votersOf } from '../../gossip/quorum.ts'
 import type { Membership } from '../../gossip/types.ts'
 import type { Peers } from '../../wire/peers.ts'
 import { STORE_OUTAGE_MS_MAX } from '../../wire/repeating.ts'
-import type { NodeStatusInfo } from '../../wire/rpc.ts'
+import type { NodeStatusInfo, StoreReport } from '../../wire/rpc.ts'
 import type { Lease } from './lease.ts'
 
 const ROUND_PAUSE_MS = 1_000
 /** Long, because a majority that answers too late closes all workers of this node. */
 const PING_TIMEOUT_MS = 2_000
+/** If the store has been slow for the reporting node, too, it must have been silent to this node for so many leases. */
+const SILENT_LEASES = 4
+
+/** Whether the report of another node shows that the trouble of this node with the store is its own. */
+function showsStoreUp(
+  { incarnation, isStoreUp = true, storeAgeMs = 0, wasStoreSlow = false }: StoreReport,
+  { leaseMs, silentMs }: Lease,
+): boolean {
+  // Without an incarnation, a node of 0.6.0 repeats what it once heard from others.
+  if (incarnation === 0 || !isStoreUp) return false
+  // A node with a longer lease may not have asked the store since the outage began.
+  if (storeAgeMs > leaseMs / 2) return false
+  // When the store is slow for all, some node has a few quick renewals by chance.
+  return !wasStoreSlow || silentMs >= SILENT_LEASES * leaseMs
+}
 
 interface StoreOutageDeps {
   readonly lease: Lease
@@ -21,15 +36,20 @@ interface StoreOutageDeps {
 
 export class StoreOutage {
   readonly #deps: StoreOutageDeps
-  #isUpElsewhere = false
 
   constructor(deps: StoreOutageDeps) {
     this.#deps = deps
   }
 
-  /** What this node tells others. It passes on what it has heard, because they may not reach the node with the store. */
-  get isStoreUp(): boolean {
-    return this.#isUpElsewhere || this.#deps.lease.isSteady
+  /** What this node tells others: only what its own renewals have shown. */
+  get report(): StoreReport {
+    const { incarnation, isSteady, ageMs, wasLateRecently } = this.#deps.lease
+    return {
+      incarnation,
+      isStoreUp: isSteady,
+      storeAgeMs: Math.round(ageMs),
+      wasStoreSlow: wasLateRecently,
+    }
   }
 
   get status(): NonNullable<NodeStatusInfo['storeOutage']> {
@@ -39,19 +59,14 @@ export class StoreOutage {
     return { ageMs, workers: lease.incarnation === 0 ? 'closed' : 'reading' }
   }
 
-  onLeaseGranted(): void {
-    this.#isUpElsewhere = false
-  }
-
   /** Runs until the present pause ends. Gives the incarnation up when other nodes could serve its workers. */
   async watch(): Promise<void> {
     const { lease, world, isStopping } = this.#deps
     const sinceMs = lease.pausedSinceMs!
     const isPaused = (): boolean => lease.pausedSinceMs === sinceMs
     while (isPaused()) {
-      const hasMajority = await this.#askOthers((node) => {
-        if (!isPaused()) return
-        this.#isUpElsewhere = true
+      const hasMajority = await this.#askOthers((node, report) => {
+        if (!isPaused() || !showsStoreUp(report, lease)) return
         lease.giveUp(`the lease expired, and ${node} reports that the store is up`)
       })
       if (!isPaused()) return
@@ -64,7 +79,7 @@ export class StoreOutage {
   }
 
   /** Whether more than half of the nodes answer. Half are not enough: the other half may evict them. */
-  async #askOthers(onStoreUp: (node: string) => void): Promise<boolean> {
+  async #askOthers(onReport: (node: string, report: StoreReport) => void): Promise<boolean> {
     const { membership, peers } = this.#deps
     const answered = new Set([membership.selfId])
     const others = membership
@@ -74,7 +89,7 @@ export class StoreOutage {
       others.map(async ({ id }) => {
         const answer = await peers.call(id, 'ping', {}, { timeoutMs: PING_TIMEOUT_MS })
         answered.add(id)
-        if (answer.isStoreUp ?? answer.incarnation !== 0) onStoreUp(id)
+        onReport(id, answer)
       }),
     )
     const voters = votersOf(membership.members())
