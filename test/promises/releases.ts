@@ -8,6 +8,7 @@ import { LONGER_WAITS, REWORDED } from './exceptions.ts'
 
 /** The newest comes first. */
 export const RELEASES = [
+  { version: '0.6.0', commit: '7bd04193' },
   { version: '0.5.0', commit: 'f7fa6b91' },
   { version: '0.4.0', commit: '8ebcda03' },
   { version: '0.3.0', commit: 'bef5d2bf' },

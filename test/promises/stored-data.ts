@@ -1,5 +1,5 @@
 /** A cluster of the release writes its store and its backups, and is killed. Today's code opens them. */
-import { cpSync, existsSync } from 'node:fs'
+import { cpSync, existsSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Test } from 'tap'
 import { PATIENT_GOSSIP, TestCluster } from '../helpers/cluster.ts'
@@ -50,6 +50,7 @@ export async function checkStoredData(
   const at = (name: string): string => join(folder, name)
   const [since2, since3] = [isSince(release, '0.2.0'), isSince(release, '0.3.0')]
   const since5 = isSince(release, '0.5.0')
+  const since6 = isSince(release, '0.6.0')
   cpSync(new URL('fixtures', import.meta.url), folder, { recursive: true })
   write(at('package.json'), '{ "type": "module" }')
   write(at('jobs/job.js'), 'process.exitCode = 7')
@@ -67,7 +68,7 @@ export async function checkStoredData(
       nodes: 1,
       key: KEY,
       store: database?.url ?? `sqlite:${at('aries.db')}`,
-      env: () => ({ ...env, NODE_EXTRA_CA_CERTS: at('ca.crt') }),
+      env: () => ({ ...env, NODE_EXTRA_CA_CERTS: at('ca.crt'), STATE_DIRECTORY: at('state') }),
       config: {
         listeners: [
           { http: `127.0.0.1:${plain}` },
@@ -136,7 +137,12 @@ export async function checkStoredData(
       await until(`${name} is released`, () => isReleased(old.cluster, name))
     }
   }
+  if (since6) {
+    const copy = at(`state/certificates-test/${DOMAIN}`)
+    await until('the front has a local copy of its certificate', () => existsSync(copy))
+  }
   await Promise.all(['f1', 'n1'].map((id) => old.cluster.kill(id)))
+  if (since6) renameSync(at('state'), at('old-state'))
 
   if (since3) writeProject(folder, [{ queue: 'jobs', max_batch_timeout: 0 }])
   const now = await start(today, { RANG_FILE: at('rang') })
@@ -172,5 +178,12 @@ export async function checkStoredData(
     await t.resolves(heard, 'a queue delivers the message that waited')
     await now.aries('recover', 'backup', '--replace')
     await compare('in the backup')
+  }
+  if (since6) {
+    await Promise.all(['f1', 'n1'].map((id) => now.cluster.kill(id)))
+    rmSync(at('state'), { recursive: true, force: true })
+    renameSync(at('old-state'), at('state'))
+    now.cluster.startFront()
+    t.equal(await now.serial(), serial, 'a front without nodes serves the local copy')
   }
 }
