@@ -6,6 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import pg from 'pg'
 import t from 'tap'
 import { createLogger } from '../../src/base/log.ts'
+import { StoreAway, StoreRefusal } from '../../src/store/common.ts'
 import { openStore } from '../../src/store/drivers/open.ts'
 import type { Store } from '../../src/store/store.ts'
 import { administer, adminOf, setReadOnly, startPostgres } from '../helpers/postgres.ts'
@@ -17,6 +18,8 @@ const postgres = await startPostgres()
 t.teardown(() => postgres.stop())
 /** Parameters that PgBouncer and the proxy of RDS take as they are. */
 const PASSED_ON = ['user', 'database', 'client_encoding', 'application_name']
+/** The message that ends an answer outside of a transaction. */
+const READY = Buffer.from('Z\0\0\0\x05I')
 
 t.test('a restart under load loses nothing that was acknowledged, and fails few', async (t) => {
   const store = await storeOf(t, postgres.url)
@@ -80,6 +83,59 @@ t.test('a pooler that does not reach the server is asked again', async (t) => {
   )
 })
 
+for (const code of ['XX000', '58000', '0A000']) {
+  t.test(`a proxy that reports an outage as ${code} is asked again`, async (t) => {
+    const proxy = await startProxy(t)
+    const store = await storeOf(t, proxy.url)
+    const { node, id } = await ownedWorker(store)
+    const refused = proxy.refuse(code)
+    const commit = store.commit(node, 1, [turn(id, 1, 1, { v: '1' })])
+    await refused
+    proxy.accept()
+    t.same(await commit, ['ok'])
+
+    const refusedAgain = proxy.refuse(code)
+    await store.close()
+    const opening = storeOf(t, proxy.url)
+    await refusedAgain
+    proxy.accept()
+    t.ok(await opening, 'also by a process that starts during the outage')
+  })
+}
+
+t.test('the error of a proxy does not say that a commit was undone', async (t) => {
+  const proxy = await startProxy(t)
+  const store = await storeOf(t, proxy.url)
+  const { node, id } = await ownedWorker(store)
+  proxy.replaceAnswers(1)
+  t.same(await store.commit(node, 1, [turn(id, 1, 1, { v: '1' })]), ['ok'])
+
+  const reading = setInterval(() => void store.nodes().catch(() => undefined), 50)
+  t.teardown(() => clearInterval(reading))
+  proxy.replaceAnswers(Number.POSITIVE_INFINITY)
+  const error = await store.commit(node, 1, [turn(id, 1, 2)]).catch((thrown: unknown) => thrown)
+  t.match(error, { code: 'ARIES_E_STORE' }, 'the call ends although reads get answers')
+  t.notOk(error instanceof StoreRefusal)
+})
+
+t.test('a database that takes no connections is away, and refuses no write', async (t) => {
+  await administer(postgres, 'CREATE DATABASE closed')
+  const store = await storeOf(t, postgres.url.replace(/postgres$/, 'closed'))
+  const { node } = await ownedWorker(store)
+  await administer(
+    postgres,
+    'ALTER DATABASE closed ALLOW_CONNECTIONS false',
+    "SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE datname = 'closed'",
+  )
+  await until('no connection is left', () =>
+    store.nodes().then(
+      () => false,
+      () => true,
+    ),
+  )
+  t.type(await store.commit(node, 1, []).catch((thrown: unknown) => thrown), StoreAway)
+})
+
 t.test('a server that takes no writes for a moment is asked again', async (t) => {
   const store = await storeOf(t, postgres.url)
   const { node, id } = await ownedWorker(store)
@@ -114,14 +170,18 @@ t.test('a standby is not taken for the store', async () => {
 async function startProxy(t: { teardown(end: () => void): void }): Promise<{
   url: string
   loseNextAnswer(): void
+  /** The server runs the next commits, but the proxy reports an error of its own and keeps the connection. */
+  replaceAnswers(count: number): void
   /** Cuts all connections, and answers new ones as PgBouncer does when its server is away; resolves then. */
-  refuse(): Promise<void>
+  refuse(code?: string): Promise<void>
   accept(): void
   /** Names of those in the packets that opened connections. */
   readonly parameters: readonly string[]
 }> {
   const target = new URL(postgres.url)
   let lose = false
+  let toReplace = 0
+  let refusalCode = ''
   let refuse: (() => void) | undefined
   const parameters: string[] = []
   const clients = new Set<Socket>()
@@ -133,7 +193,7 @@ async function startProxy(t: { teardown(end: () => void): void }): Promise<{
     })
     if (refuse) {
       client.on('error', () => undefined)
-      client.once('data', () => client.end(poolerError('server login has been failing')))
+      client.once('data', () => client.end(poolerError(refusalCode)))
       refuse()
       return
     }
@@ -146,8 +206,13 @@ async function startProxy(t: { teardown(end: () => void): void }): Promise<{
       })
     }
     client.pipe(upstream)
+    let isReplaced = false
+    client.on('data', (packet) => {
+      isReplaced = packet.includes('aries-commit') && toReplace-- > 0
+    })
     upstream.on('data', (answer) => {
       if (lose) client.destroy()
+      else if (isReplaced) client.write(Buffer.concat([poolerError('XX000'), READY]))
       else client.write(answer)
       lose = false
     })
@@ -161,7 +226,11 @@ async function startProxy(t: { teardown(end: () => void): void }): Promise<{
     loseNextAnswer() {
       lose = true
     },
-    refuse() {
+    replaceAnswers(count) {
+      toReplace = count
+    },
+    refuse(code = '08P01') {
+      refusalCode = code
       for (const client of clients) client.destroy()
       return new Promise((resolve) => {
         refuse = resolve
@@ -174,9 +243,9 @@ async function startProxy(t: { teardown(end: () => void): void }): Promise<{
   }
 }
 
-/** The answer to the packet that opens a connection. */
-function poolerError(message: string): Buffer {
-  const body = Buffer.from(`SFATAL\0C08P01\0M${message}\0\0`)
+/** An error that names no function of the server. */
+function poolerError(code: string): Buffer {
+  const body = Buffer.from(`SFATAL\0C${code}\0Mthe server cannot be reached\0\0`)
   const head = Buffer.alloc(5, 'E')
   head.writeInt32BE(body.length + 4, 1)
   return Buffer.concat([head, body])

@@ -27,12 +27,16 @@ const ADVICE: readonly (readonly [RegExp, words: string, isFinal: boolean])[] = 
 /** A statement that was prepared on this connection is unknown to it, or the other way round. */
 const OTHER_SESSION = new Set(['26000', '42P05'])
 
+/** Whether a pooler or proxy has made the error. The server names the function that failed. */
+export function isOfPooler(error: pg.DatabaseError): boolean {
+  return error.routine === undefined
+}
+
 /** Undefined: the error is not that of a pooler. */
 export function poolerAdvice(error: Error): Advice | undefined {
   if (!(error instanceof pg.DatabaseError)) return undefined
   if (OTHER_SESSION.has(error.code ?? '')) return { message: SESSIONS, isFinal: true }
-  // The server names the function that failed.
-  if (error.routine !== undefined) return undefined
+  if (!isOfPooler(error)) return undefined
   const [, words, isFinal] = ADVICE.find(([message]) => message.test(error.message)) ?? []
   return { message: words ?? 'see the log of the pooler', isFinal: isFinal ?? false }
 }

@@ -5,7 +5,7 @@ import type { Logger } from '../../../base/log.ts'
 import { StoreAway, StoreRefusal } from '../../common.ts'
 import type { Connector } from './connector.ts'
 import { isCancelledWait, waitForStandby } from './durable.ts'
-import { poolerAdvice } from './pooler.ts'
+import { isOfPooler, poolerAdvice } from './pooler.ts'
 import { PrimarySearch, SERVER_COLUMNS, type Server } from './primary-search.ts'
 import { CONNECTIONS_KEPT, type PostgresOptions } from './url.ts'
 
@@ -220,6 +220,7 @@ export class Session {
     const formerServer = this.#formerServer
     let hasFollowed = false
     let repeated = false
+    let unknownSinceMs: number | undefined
     for (let pauseMs = BACKOFF_MIN_MS; ; pauseMs = Math.min(pauseMs * 2, BACKOFF_MAX_MS)) {
       let client: pg.PoolClient | undefined
       try {
@@ -247,7 +248,12 @@ export class Session {
           hasFollowed = true
           continue
         }
-        const sinceMs = failure === 'rolled-back' ? startMs : this.#markUnreachable(error)
+        let sinceMs = failure === 'rolled-back' ? startMs : this.#markUnreachable(error)
+        if (failure === 'unknown') {
+          // A statement that always breaks its connection must end, although other calls get answers.
+          unknownSinceMs ??= performance.now()
+          sinceMs = Math.min(sinceMs, unknownSinceMs)
+        }
         if (performance.now() - sinceMs >= UNREACHABLE_MS_MAX)
           throw this.#error(error, repeated, StoreAway)
       }
@@ -278,10 +284,11 @@ export class Session {
   }
 
   #classify(error: Error, connected: boolean): Failure {
-    const { code = '' } = error as pg.DatabaseError
-    // The password changes in the server and in the configuration, one after the other.
-    if (!connected && this.#hasWorked && REFUSED.test(code)) return 'unreachable'
-    return classify(error, connected)
+    const failure = classify(error, connected)
+    if (connected || failure !== 'final' || error instanceof AriesError) return failure
+    // Nothing of the call was sent, so the error is not about the call. Settings that have worked are not wrong now:
+    // a password changes in the server and in the configuration one after the other, or the database is closed for a while.
+    return this.#hasWorked ? 'unreachable' : 'final'
   }
 
   /** Records that the server is unreachable, and returns since when. */
@@ -319,14 +326,13 @@ const ROLLED_BACK = new Set([
   '25P03', // idle in transaction for too long, for example in a suspended process
   '55P03', // lock not available
 ])
-/**
- * The server is stopping, was killed, is starting, or closed an idle connection. Poolers report an
- * unreachable server with a code of the class "connection exception" (PgBouncer: 08P01).
- */
+/** The server is stopping, was killed, is starting, or closed an idle connection. */
 const UNREACHABLE = /^(08...|57P01|57P02|57P03|57P05)$/
 
-/** The server does not accept the user or the password. */
-const REFUSED = /^28...$/
+/** The user, the password or the database of the URL is wrong, or the user lacks a right. */
+const WRONG_SETTINGS = /^(28...|3D000|42501)$/
+/** The server lacks resources, an operator has stepped in, or the server has a fault. */
+const SERVER_TROUBLE = /^(5[3578]|XX)...$/
 
 /**
  * Whether the server has undone the statement that failed. It has if it goes on answering. A full disk can also make it
@@ -350,13 +356,19 @@ function reasonOf(error: Error): string {
 }
 
 function classify(error: Error, connected: boolean): Failure {
+  const lost = connected ? 'unknown' : 'unreachable'
   if (error instanceof AriesError || poolerAdvice(error)?.isFinal) return 'final'
   if (error instanceof pg.DatabaseError) {
     const code = error.code ?? ''
+    if (!connected && WRONG_SETTINGS.test(code)) return 'final'
+    // Each proxy has codes of its own for an outage, such as 08P01, 58000 or XX000. None of them
+    // says what the server has done with a statement.
+    if (isOfPooler(error)) return lost
     if (ROLLED_BACK.has(code)) return 'rolled-back'
+    if (!connected && SERVER_TROUBLE.test(code)) return lost
     if (!UNREACHABLE.test(code)) return 'final'
   }
-  return connected ? 'unknown' : 'unreachable'
+  return lost
 }
 
 /** Parses epochs, turn numbers and times as numbers, because they stay far below 2^53. */
