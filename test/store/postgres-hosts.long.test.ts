@@ -79,3 +79,42 @@ t.test('calls leave a silent primary when its standby is promoted', async (t) =>
   await Promise.all(reads)
   t.same(await stateOf(store, id), { v: 'once' })
 })
+
+t.test('calls leave a primary that still answers after its standby was promoted', async (t) => {
+  const primary = await startPostgres()
+  t.teardown(() => primary.stop())
+  const standby = await startPostgres({ standbyOf: primary })
+  t.teardown(() => standby.stop())
+  const { host } = new URL(primary.url)
+  const hosts = `${host},${new URL(standby.url).host}`
+  // No timeout ends the calls.
+  const url = `${primary.url.replace(host, hosts)}?statementTimeoutMs=600000&connect_timeout=60`
+  const store = await storeOf(t, url)
+  const { node, id } = await ownedWorker(store)
+  const needStandby = "ALTER SYSTEM SET synchronous_standby_names = '*'"
+  await administer(primary, needStandby, 'SELECT pg_reload_conf()')
+  await until('it is replicated', async () => {
+    const synchronous = "SELECT FROM pg_stat_replication WHERE sync_state = 'sync'"
+    const rows = [
+      await administer(primary, synchronous),
+      await administer(standby, 'TABLE aries_workers'),
+    ]
+    return rows.every(({ length }) => length > 0)
+  })
+  // The checkpointer reads the setting before it does this, and commits wait from then on.
+  await administer(primary, 'CHECKPOINT')
+  const reading = setInterval(() => void store.nodes().catch(() => undefined), 50)
+  t.teardown(() => clearInterval(reading))
+
+  await administer(standby, 'SELECT pg_promote()')
+  t.same(await store.commit(node, 1, [turn(id, 1, 1, { v: 'once' })]), ['ok'])
+  t.same(await stateOf(await storeOf(t, standby.url), id), { v: 'once' })
+
+  clearInterval(reading)
+  await standby.halt()
+  await t.rejects(
+    stateOf(store, id),
+    { code: 'ARIES_E_STORE' },
+    'the old primary is not used again',
+  )
+})

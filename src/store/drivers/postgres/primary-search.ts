@@ -1,3 +1,4 @@
+import type pg from 'pg'
 import type { Connector } from './connector.ts'
 
 const TICK_MS = 200
@@ -11,14 +12,39 @@ const HEAD_START_TICKS = 2
 /** A slow server that is still the primary is spared further connections for this many ticks. */
 const REST_TICKS = 5
 
+/** Ticks between two checks whether a standby was promoted, while a call waits for a server that still answers. */
+const PROMOTION_TICKS = 2
+
 /** `started` tells a server from others, also behind one address. */
-export const SERVER_COLUMNS = `pg_is_in_recovery() AS standby,
+const SERVER = `SELECT pg_is_in_recovery() AS standby,
   current_setting('transaction_read_only') = 'on' AS read_only,
   extract(epoch FROM pg_postmaster_start_time())::text AS started`
 
 export interface Server {
   readonly hostIndex: number
   readonly started: unknown
+  /** Each promotion of a standby raises it. NaN: unknown, so neither earlier nor later than another timeline. */
+  readonly timeline: number
+}
+
+/** The name of a file of the write-ahead log begins with the timeline, in eight hexadecimal digits. */
+const TIMELINE = 'SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8) AS timeline'
+
+/** The server of a new connection. Rejects if it is not a primary that takes writes. */
+export async function primaryOf(connector: Connector, client: pg.Client): Promise<Server> {
+  const { needsReadWrite, urls } = connector.options
+  const { standby, read_only, started } = (await client.query(SERVER)).rows[0]
+  // After a failover, the host name may lead to the old server for a while.
+  if (standby) throw new Error('the server is a standby')
+  if (needsReadWrite && read_only) throw new Error('the server is read-only')
+  // Some rented servers do not have these functions.
+  const result = urls.length > 1 ? await client.query(TIMELINE).catch(() => undefined) : undefined
+  const timeline = Number.parseInt(result?.rows[0].timeline, 16)
+  return { hostIndex: connector.hostOf(client), started, timeline }
+}
+
+interface Call {
+  readonly startTick: number
 }
 
 interface PrimarySearchDeps {
@@ -33,12 +59,16 @@ interface PrimarySearchDeps {
 
 /**
  * Looks for the primary while calls get no answer. A machine that has lost its power resets no connection, so each call
- * would wait for its own timeout, long after a standby has taken over.
+ * would wait for its own timeout, long after a standby has taken over. A primary that has been replaced without knowing
+ * it still answers reads and says that it is the primary, while its commits wait for the standby that was promoted.
  */
 export class PrimarySearch {
   readonly #deps: PrimarySearchDeps
   /** Ends the check that is under way, by the index of its host. */
   readonly #checks = new Map<number, () => void>()
+  /** The running calls, the oldest first. */
+  readonly #calls = new Set<Call>()
+  #ticks = 0
   #silentTicks = 0
   #timer: NodeJS.Timeout | undefined
 
@@ -46,8 +76,15 @@ export class PrimarySearch {
     this.#deps = deps
   }
 
-  onCall(): void {
+  onCall(): Call {
     this.#timer ??= setInterval(() => this.#tick(), TICK_MS).unref()
+    const call = { startTick: this.#ticks }
+    this.#calls.add(call)
+    return call
+  }
+
+  onCallEnd(call: Call): void {
+    this.#calls.delete(call)
   }
 
   onAnswer(): void {
@@ -70,29 +107,44 @@ export class PrimarySearch {
   }
 
   #tick(): void {
+    this.#ticks++
     const current = this.#deps.current()
     if (current === undefined || !this.#deps.isNeeded()) this.#rest()
-    else if (++this.#silentTicks === SILENT_TICKS) void this.#check(current.hostIndex)
+    else if (++this.#silentTicks < SILENT_TICKS) this.#checkForPromotion(current)
+    else if (this.#silentTicks === SILENT_TICKS) void this.#check(current.hostIndex)
     else if (this.#silentTicks === SILENT_TICKS + HEAD_START_TICKS) {
       this.#silentTicks = SILENT_TICKS
       this.checkAll()
     }
   }
 
-  async #check(hostIndex: number): Promise<void> {
+  /** The server in use answers, so only a server that was promoted after it may take its place. */
+  #checkForPromotion(current: Server): void {
+    const [oldest] = this.#calls
+    const lateTicks = this.#ticks - (oldest?.startTick ?? this.#ticks) - SILENT_TICKS
+    if (lateTicks < 0) return
+    // Its address may lead to another server by now.
+    if (lateTicks % (SILENT_TICKS + REST_TICKS) === 0) void this.#check(current.hostIndex)
+    if (lateTicks % PROMOTION_TICKS !== 0) return
+    for (const hostIndex of this.#deps.connector.options.urls.keys()) {
+      if (hostIndex === current.hostIndex) continue
+      void this.#check(hostIndex, ({ timeline }) => timeline > current.timeline)
+    }
+  }
+
+  async #check(hostIndex: number, isWanted?: (server: Server) => boolean): Promise<void> {
     if (this.#checks.has(hostIndex)) return
     const { connector, onPrimary } = this.#deps
-    const { connectTimeoutMs, needsReadWrite } = connector.options
+    const { connectTimeoutMs } = connector.options
     const config = { application_name: 'aries-search', query_timeout: connectTimeoutMs }
     const client = new connector.Client(config, hostIndex)
     client.on('error', () => undefined)
     this.#checks.set(hostIndex, () => client.connection.stream.destroy())
     try {
       await client.connect()
-      const { standby, read_only, started } = (await client.query(`SELECT ${SERVER_COLUMNS}`))
-        .rows[0]
-      if (standby || (needsReadWrite && read_only)) return
-      if (onPrimary({ hostIndex, started })) this.#silentTicks = -REST_TICKS
+      const server = await primaryOf(connector, client)
+      if (isWanted?.(server) === false) return
+      if (onPrimary(server)) this.#silentTicks = -REST_TICKS
     } catch {
       // The calls report why the store cannot be reached.
     } finally {

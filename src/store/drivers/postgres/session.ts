@@ -6,7 +6,7 @@ import { StoreAway, StoreRefusal } from '../../common.ts'
 import type { Connector } from './connector.ts'
 import { isCancelledWait, waitForStandby } from './durable.ts'
 import { isOfPooler, poolerAdvice } from './pooler.ts'
-import { PrimarySearch, SERVER_COLUMNS, type Server } from './primary-search.ts'
+import { PrimarySearch, primaryOf, type Server } from './primary-search.ts'
 import { CONNECTIONS_KEPT, type PostgresOptions } from './url.ts'
 
 /** Extra time after the statement timeout. A server that is silent for longer is gone. */
@@ -48,7 +48,7 @@ function settings({ statementTimeoutMs }: PostgresOptions): string {
   const set = Object.entries(values).map(
     ([name, value]) => `set_config('${name}', '${value}', false)`,
   )
-  return `SELECT ${set.join(', ')}, ${SERVER_COLUMNS}`
+  return `SELECT ${set.join(', ')}`
 }
 
 export type Row = Record<string, unknown>
@@ -111,7 +111,10 @@ export class Session {
       isNeeded: () => this.#running > 0 || this.#lostAtMs !== undefined,
       onPrimary: (server) => {
         // A primary that was cut off and replaced may return before it has learned of that.
-        if (server.started === this.#formerServer?.started) return false
+        const { hostIndex, timeline } = this.#server ?? server
+        if (server.started === this.#formerServer?.started && !(server.timeline > timeline))
+          return false
+        if (server.hostIndex !== hostIndex && server.timeline < timeline) return false
         this.#useServer(server)
         return true
       },
@@ -134,11 +137,15 @@ export class Session {
 
   async #accept(client: pg.Client, { check }: SessionInit): Promise<void> {
     const { options } = this.#connector
-    const { standby, read_only, started } = (await client.query<Row>(settings(options))).rows[0]!
-    // After a failover, the host name may lead to the old server for a while.
-    if (standby === true) throw new Error('the server is a standby')
+    await client.query(settings(options))
+    const server = await primaryOf(this.#connector, client)
+    if (
+      server.started === this.#formerServer?.started &&
+      server.timeline < this.#server!.timeline
+    ) {
+      throw new Error('the server has been replaced by its standby')
+    }
     if (options.needsReadWrite) {
-      if (read_only === true) throw new Error('the server is read-only')
       // A process that only reads would stay with the old server, whose data no longer changes.
       client.connection.on('parameterStatus', ({ parameterName, parameterValue }) => {
         if (parameterName === READ_ONLY && parameterValue === 'on') this.renew()
@@ -148,7 +155,7 @@ export class Session {
     client.on('notice', (notice) => {
       if (isCancelledWait(notice)) this.#unconfirmed.add(client)
     })
-    this.#useServer({ hostIndex: this.#connector.hostOf(client), started }, client)
+    this.#useServer(server, client)
     this.#generations.set(client, this.#generation)
   }
 
@@ -178,10 +185,11 @@ export class Session {
   async use<T>(work: (client: pg.PoolClient, repeated: boolean) => Promise<T>): Promise<T> {
     if (this.#closed) throw new AriesError('ARIES_E_STORE', 'the store is closed')
     this.#running++
-    this.#search.onCall()
+    const call = this.#search.onCall()
     try {
       return await this.#repeat(work)
     } finally {
+      this.#search.onCallEnd(call)
       this.#running--
       if (this.#running === 0) this.#onIdle?.()
     }
