@@ -61,6 +61,12 @@ export class Cgroup {
     return least(this.#memories, ({ bytesMax, bytes }) => bytesMax - bytes)
   }
 
+  /** What the sockets of this group have buffered. Version 1 does not count that towards the limit. */
+  get socketBytes(): number {
+    const group = this.#hierarchies.unified?.[0]
+    return sumOf(((group && text(join(group, 'memory.stat'))) ?? '').matchAll(/^sock (\d+)$/gm))
+  }
+
   /** The smallest limit. Undefined when memory is not limited. */
   get memoryBytesMax(): number | undefined {
     return least(this.#memories, ({ bytesMax }) => bytesMax)?.bytesMax

@@ -34,11 +34,15 @@ export function shareMemoryAmong(count: number): void {
 
 export function measureMemory(): Memory {
   cgroup ??= new Cgroup()
+  const ownBytes = residentBytes()
   let share = cgroup.memory
   if (share === undefined || share.bytesMax > totalmem())
-    share = { bytesMax: totalmem(), bytes: residentBytes() }
+    share = { bytesMax: totalmem(), bytes: ownBytes }
   const { bytesMax, bytes } = share
-  return { freeBytes: bytesMax - bytes, reserveBytes: Math.min(bytesMax / 5, 256 * MIB) }
+  const freeBytes = bytesMax - bytes
+  // What other programs of the cgroup hold is no work of the front, and needs no reserve.
+  const budgetBytes = Math.min(bytesMax, ownBytes + cgroup.socketBytes + Math.max(0, freeBytes))
+  return { freeBytes, reserveBytes: Math.min(budgetBytes / 5, 256 * MIB) }
 }
 
 function residentBytes(): number {

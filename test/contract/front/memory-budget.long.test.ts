@@ -1,4 +1,6 @@
+import { spawn } from 'node:child_process'
 import { randomBytes } from 'node:crypto'
+import { once } from 'node:events'
 import type { IncomingMessage } from 'node:http'
 import t from 'tap'
 import { open } from '../../helpers/ask.ts'
@@ -49,3 +51,25 @@ t.test(
     t.equal(group.killed, 0)
   },
 )
+
+t.test('a front beside a large neighbour in its cgroup serves what fits', { skip }, async (t) => {
+  const { url } = await serve(t, (_, response) => response.write('begun'))
+  const group = new Cgroup('shared')
+  const front = new TestFront()
+  const holds = 'globalThis.cache = Buffer.alloc(2 ** 29, 1); console.log(); process.stdin.resume()'
+  const [command, ...args] = [...group.on, process.execPath, '-e', holds]
+  const neighbour = spawn(command, args)
+  t.teardown(async () => {
+    neighbour.stdin.end()
+    await Promise.all([once(neighbour, 'close'), front.remove()]).finally(() => group.remove())
+  })
+  await once(neighbour.stdout, 'data')
+  group.limitMemory(group.memoryBytes + 300 * 2 ** 20)
+  await front.start({ routes: [{ path: '/*', upstreams: [url] }] }, { through: group.on })
+  group.limitMemory(group.memoryBytes + 120 * 2 ** 20)
+
+  const responses: IncomingMessage[] = []
+  for (let i = 0; i < 150; i++) responses.push(await open(front.url, '/', { agent: false }))
+  t.strictSame([...new Set(responses.map(({ statusCode }) => statusCode))], [200])
+  for (const response of responses) response.on('error', () => {}).destroy()
+})
