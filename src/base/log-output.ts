@@ -4,9 +4,12 @@
  */
 import { constants, fstatSync, openSync, writeSync } from 'node:fs'
 import { Socket } from 'node:net'
+import { Writable } from 'node:stream'
 import { setTimeout } from 'node:timers'
 import { isatty } from 'node:tty'
+import { isMainThread } from 'node:worker_threads'
 import { limitReached } from './limits.ts'
+import { loadSendNow } from './send-now.ts'
 
 const QUEUE_BYTES_MAX = 4 * 1024 * 1024
 /** What a chunk costs beyond its text. Without it, a queue of empty lines would take hundreds of megabytes. */
@@ -19,28 +22,52 @@ interface StreamHandle {
   setBlocking(isBlocking: boolean): void
 }
 
+/** Returns how many bytes were written. Throws `EAGAIN` if the reader has stalled. */
+type Write = (chunk: Buffer) => number
+
+/** Other programs share the flags of an inherited descriptor, and most fail if it is non-blocking. So the flags stay if possible. */
+function writerOf(fd: number): Write {
+  try {
+    if (isPipe(fd) || isatty(fd)) return privateWriterOf(fd) ?? sharedWriterOf(fd)
+  } catch {
+    // A terminal of another user, for example, is written as it was inherited.
+  }
+  return (chunk) => writeSync(fd, chunk)
+}
+
+function privateWriterOf(fd: number): Write | undefined {
+  if (process.platform !== 'linux') return undefined
+  try {
+    if (fstatSync(fd).isSocket()) return loadSendNow()?.bind(undefined, fd)
+    const { O_WRONLY, O_NONBLOCK, O_NOCTTY } = constants
+    const own = openSync(`/proc/self/fd/${fd}`, O_WRONLY | O_NONBLOCK | O_NOCTTY)
+    return (chunk) => writeSync(own, chunk)
+  } catch {
+    // The pipe may belong to another user.
+    return undefined
+  }
+}
+
+/** Throws for a terminal. */
+function sharedWriterOf(fd: number): Write {
+  const socket = new Socket({ fd, readable: false }).unref()
+  const handle = (socket as unknown as { _handle: StreamHandle })._handle
+  return (chunk) => {
+    // Each process that shares the pipe may make it blocking again when it starts or ends.
+    handle.setBlocking(false)
+    return writeSync(fd, chunk)
+  }
+}
+
 export class LogOutput {
-  readonly #fd: number
-  readonly #handle: StreamHandle | undefined
+  readonly #write: Write
   readonly #queue: Buffer[] = []
   #queuedBytes = 0
   #retry: NodeJS.Timeout | undefined
   #isExiting = false
 
   constructor(fd: number) {
-    this.#fd = fd
-    try {
-      if (isPipe(fd)) {
-        const socket = new Socket({ fd, readable: false }).unref()
-        this.#handle = (socket as unknown as { _handle: StreamHandle })._handle
-      } else if (process.platform === 'linux' && isatty(fd)) {
-        // Opened anew, because the shell shares the flags of the inherited descriptor.
-        const { O_WRONLY, O_NONBLOCK, O_NOCTTY } = constants
-        this.#fd = openSync(`/proc/self/fd/${fd}`, O_WRONLY | O_NONBLOCK | O_NOCTTY)
-      }
-    } catch {
-      // A terminal of another user, for example, is written as it was inherited.
-    }
+    this.#write = writerOf(fd)
   }
 
   get isFlushed(): boolean {
@@ -74,9 +101,7 @@ export class LogOutput {
     while (this.#queue.length > 0) {
       const chunk = this.#queue[0]!
       try {
-        // Each process that shares the pipe may make it blocking again when it starts or ends.
-        this.#handle?.setBlocking(false)
-        this.#consume(writeSync(this.#fd, chunk))
+        this.#consume(this.#write(chunk))
       } catch (thrown) {
         const { code, message } = thrown as NodeJS.ErrnoException
         if (code === 'EAGAIN') break
@@ -113,15 +138,45 @@ export function isPipe(fd: number): boolean {
 }
 
 type StreamName = 'stdout' | 'stderr'
+const FDS = { stdout: 1, stderr: 2 }
 const outputs: { [Name in StreamName]?: LogOutput } = {}
 
 /** All writers of a thread share one queue, which keeps their lines in order. */
 export function standardOutput(name: StreamName): LogOutput {
   if (outputs[name]) return outputs[name]
-  const output = new LogOutput(name === 'stdout' ? 1 : 2)
+  const output = new LogOutput(FDS[name])
   outputs[name] = output
   process.once('exit', () => output.flushBeforeExit())
   return output
+}
+
+/**
+ * Replaces `process.stdout` and `process.stderr` where they are pipes. Node makes a pipe non-blocking as soon as anything
+ * reads these properties, as each new thread and an import of `node:util` do. So call this first.
+ */
+export function replacePipedStreams(): void {
+  for (const name of pipedStreams()) {
+    const stream = Object.assign(new Writable(), { fd: FDS[name], write: safeWrite(name) })
+    Object.defineProperty(process, name, {
+      configurable: true,
+      enumerable: true,
+      get: () => stream,
+    })
+  }
+}
+
+/** Like `replacePipedStreams`, for a process whose imports have opened Node's own streams already. */
+export function replaceOpenedStreams(): void {
+  for (const name of pipedStreams()) {
+    const { _handle: handle } = process[name] as { _handle?: StreamHandle }
+    handle?.setBlocking(true)
+  }
+  replacePipedStreams()
+}
+
+function pipedStreams(): StreamName[] {
+  if (!isMainThread || process.platform !== 'linux') return []
+  return (['stdout', 'stderr'] as const).filter((name) => isPipe(FDS[name]))
 }
 
 /** Replaces `write` of `process.stdout` or `process.stderr`, which blocks, buffers without limit, or emits errors. */

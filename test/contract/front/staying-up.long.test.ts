@@ -1,5 +1,14 @@
 import { execFileSync } from 'node:child_process'
-import { closeSync, constants, openSync, rmSync, writeFileSync, writeSync } from 'node:fs'
+import {
+  closeSync,
+  constants,
+  openSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+  writeSync,
+} from 'node:fs'
+import { builtinModules } from 'node:module'
 import { createServer, Socket } from 'node:net'
 import { join } from 'node:path'
 import t, { type Test } from 'tap'
@@ -50,6 +59,36 @@ t.test('waiting lines arrive when the reader returns, and its end harms nobody',
   await front.counts(DROPPED)
   t.equal((await front.ask('/')).text, 'here')
 })
+
+/** Another program that shares the output would get EAGAIN if the output were non-blocking. */
+function isBlocking({ pid }: TestFront, fd: number): boolean {
+  const [, flags] = /^flags:\s*(\d+)/m.exec(readFileSync(`/proc/${pid}/fdinfo/${fd}`, 'utf8'))!
+  return (Number.parseInt(flags!, 8) & constants.O_NONBLOCK) === 0
+}
+
+t.test('a front leaves the pipe of its logs blocking', needsLinux('/proc'), async (t) => {
+  const { fd, front } = await withFullPipe(t)
+  t.teardown(() => closeSync(fd))
+  await front.ask('/broken')
+  t.strictSame([isBlocking(front, 1), isBlocking(front, 2)], [true, true])
+})
+
+t.test(
+  'a front serves while nobody reads the socket of its logs',
+  needsLinux('/proc'),
+  async (t) => {
+    const { port } = await listen(t, createServer({ pauseOnConnect: true }))
+    const through = ['bash', '-c', `exec "$@" 9>&2 >/dev/tcp/127.0.0.1/${port} 2>&1`, 'bash']
+    const front = await startFront(t, LOGGING, { through })
+    await front.ask('/broken')
+    await until('lines are dropped', async () => {
+      for (let i = 0; i < 200; i++) await front.ask(`/${'a'.repeat(7_000)}`)
+      return (await front.metrics())(Object.keys(DROPPED)[0]!)! > 0
+    })
+    t.equal(isBlocking(front, 2), builtinModules.includes('node:ffi'))
+    t.equal(await front.stop(), 0)
+  },
+)
 
 t.test('a front serves while the disk of its logs is full', needsLinux('/dev/full'), async (t) => {
   const front = await startFront(t, LOGGING, loggingTo('/dev/full'))
