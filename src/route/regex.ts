@@ -12,8 +12,14 @@ const INSTRUCTIONS_MAX = 4_000
  * each line of a header. So an expression gets this many steps for one request.
  */
 const STEPS_MAX = 1_000_000
-/** The same for all expressions together. */
+/**
+ * The same for all expressions together. Steps are only an upper bound, and most expressions fail within a few
+ * characters. So a request is refused only if its expressions have also taken `REQUEST_CPU_MS_MAX`.
+ */
 const REQUEST_STEPS_MAX = 2 * STEPS_MAX
+const REQUEST_CPU_MS_MAX = 100
+/** Reading the CPU time is a system call, which ordinary requests are spared. */
+const UNTIMED_STEPS = 100_000
 /** Most searches for literals before an expression runs. */
 const SEARCHES_MAX = 3
 const PROGRAMS_MAX = 4_096
@@ -28,12 +34,20 @@ interface Program {
 const programs = new Map<string, Program>()
 
 let requestNumber = 0
-let requestStepsLeft = REQUEST_STEPS_MAX
+let requestSteps = 0
+let requestCpuMs = 0
 
 /** Call it before the expressions are used for another request. */
 export function renewRegexSteps(): void {
   requestNumber++
-  requestStepsLeft = REQUEST_STEPS_MAX
+  requestSteps = 0
+  requestCpuMs = 0
+}
+
+/** Of this thread, so other work on a busy machine does not count. */
+function cpuMs(): number {
+  const { user, system } = process.threadCpuUsage()
+  return (user + system) / 1_000
 }
 
 function compile(source: string, ignoresCase: boolean): Program {
@@ -72,8 +86,9 @@ export class Regex {
     this.#requestNumber = requestNumber
     const steps = text.length * this.compiled.programSize()
     this.#stepsLeft -= steps
-    requestStepsLeft -= steps
-    if (this.#stepsLeft < 0 || requestStepsLeft < 0) {
+    requestSteps += steps
+    const isRequestSpent = requestSteps > REQUEST_STEPS_MAX && requestCpuMs > REQUEST_CPU_MS_MAX
+    if (this.#stepsLeft < 0 || isRequestSpent) {
       throw limitError(
         'fixed.regexSteps',
         'ARIES_E_HEAD_TOO_LARGE',
@@ -82,7 +97,10 @@ export class Regex {
     }
     // `test` would cache states, and clients could make it build thousands for each request.
     const matcher = this.compiled.matcher(text)
-    return matcher.find() ? matcher : undefined
+    const startMs = requestSteps > UNTIMED_STEPS ? cpuMs() : undefined
+    const isFound = matcher.find()
+    if (startMs !== undefined) requestCpuMs += cpuMs() - startMs
+    return isFound ? matcher : undefined
   }
 }
 

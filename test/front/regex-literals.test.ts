@@ -24,10 +24,13 @@ t.test('the search for literals loses no match', async (t) => {
 })
 
 t.test('only expressions whose literals are present use the steps of a request', async (t) => {
-  const all = Array.from({ length: 300 }, (_, i) => new Regex(`(?i)^/(old|gone)/\\w{1,255}${i}?$`))
+  const all = Array.from(
+    { length: 300 },
+    (_, i) => new Regex(`(?i)/(old|gone)/.*a[ab]{400}\\d{${i + 1}}`),
+  )
   renewRegexSteps()
-  t.notOk(all.some((regex) => regex.find('/new/'.repeat(200))))
-  t.throws(() => all.some((regex) => regex.find('/OLD/'.repeat(200))), {
+  t.notOk(all.some((regex) => regex.find(`/new/${'a'.repeat(1_000)}`)))
+  t.throws(() => all.some((regex) => regex.find(`/OLD/${'a'.repeat(1_000)}`)), {
     code: 'ARIES_E_HEAD_TOO_LARGE',
   })
 })

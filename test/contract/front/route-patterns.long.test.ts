@@ -143,6 +143,15 @@ t.test('matches headers, cookies and parameters, without backtracking', async (t
   )
 })
 
+t.test('serves a long path that many expressions reject at its beginning', async (t) => {
+  const old = Array.from({ length: 60 }, (_, i) => ({
+    path: { regex: `^/[a-z]{2}/[0-9]{${8 + i}}/[^/]+$` },
+    ...says('old'),
+  }))
+  await front.renew({ routes: [...old, rest] })
+  t.equal(await textOf(`/images/${'Qx7'.repeat(2_000)}`), 'rest')
+})
+
 t.test('removes families of headers, and sets the flags of cookies', async (t) => {
   await front.renew({
     routes: [
