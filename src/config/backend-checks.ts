@@ -100,6 +100,14 @@ export class Backends {
         'cannot be used with `activeStandby`, which sends all clients to one server; remove one of them',
       )
     }
+    const priorities = entriesOf(backend).flatMap(({ backup, priority }) =>
+      backup ? [] : [priority ?? 0],
+    )
+    if (backend.sticky && 'cookie' in backend.sticky && new Set(priorities).size > 1) {
+      this.#warnings.push(
+        `${formatPath(path)}: the sticky cookie keeps clients at a server with a higher \`priority\` number when the others are back; if they should return, as from a maintenance page, write \`backup: true\` instead`,
+      )
+    }
     const upstreams = backend.upstreams.map((entry, i) => {
       if (isText(entry)) return entry
       const at = [...path, 'upstreams', i]

@@ -195,6 +195,8 @@ export interface Upstreams {
   readonly members: readonly UpstreamMember[]
   /** Those that may get a new client. */
   eligible(tried: ReadonlySet<number> | undefined, nowMs: number): readonly UpstreamMember[]
+  /** Whether `slot` is a backup, and a server that it stands in for takes clients. */
+  isNeedlessBackup(slot: number, tried: ReadonlySet<number> | undefined, nowMs: number): boolean
   readonly chooser: {
     readonly tunnels: Int32Array
     readonly loads: { readonly inFlight: Int32Array }

@@ -184,14 +184,31 @@ export class UpstreamGroup {
           (this.#isUsable(member) || this.#awaited.has(member)) && tried?.has(member.slot) !== true,
       ),
     )
-    const healthy = open.filter(
-      ({ slot }) =>
-        this.chooser.isHealthy(slot) ||
-        this.#awaitsTrial(slot, nowMs) ||
-        this.#beforeBackups.includes(slot),
-    )
+    const healthy = open.filter(({ slot }) => this.#countsAsHealthy(slot, nowMs))
     const priority = Math.min(...healthy.map((member) => member.priority))
     return healthy.length === 0 ? open : healthy.filter((member) => member.priority === priority)
+  }
+
+  #countsAsHealthy(slot: number, nowMs: number): boolean {
+    return (
+      this.chooser.isHealthy(slot) ||
+      this.#awaitsTrial(slot, nowMs) ||
+      this.#beforeBackups.includes(slot)
+    )
+  }
+
+  /** Whether `slot` is a backup, by its entry or its SRV record, and a server that it stands in for takes clients. */
+  isNeedlessBackup(slot: number, tried: ReadonlySet<number> | undefined, nowMs: number): boolean {
+    const member = this.members.find((each) => each.slot === slot)
+    if (member === undefined) return false
+    const { url } = member.upstream.address
+    if (!isBackup(member) && !this.#ranked.has(url)) return false
+    const standsInFor = (other: GroupMember): boolean =>
+      (isBackup(member) && !isBackup(other)) ||
+      (other.upstream.address.url === url && byPriority(other, member) < 0)
+    return this.eligible(tried, nowMs).some(
+      (other) => standsInFor(other) && this.#countsAsHealthy(other.slot, nowMs),
+    )
   }
 
   /** Whether an untried member is as likely to accept a connection as the one in `slot`. */

@@ -134,7 +134,7 @@ const TAG = `[\\w-]{${TAG_LENGTH}}(?:\\.[\\w-]{${SERVER_LENGTH}})?`
 
 /** Gives each server a tag that clients bring back. It is the same on all shards and fronts. */
 abstract class TagStickiness implements Affinity {
-  readonly #group: Upstreams
+  protected readonly group: Upstreams
   readonly #secret: string | undefined
   #known: readonly UpstreamMember[] = []
   readonly #members = new Map<string, UpstreamMember>()
@@ -143,7 +143,7 @@ abstract class TagStickiness implements Affinity {
   readonly #tags = new Map<number, string>()
 
   constructor(group: Upstreams, secret: string | undefined) {
-    this.#group = group
+    this.group = group
     this.#secret = secret
   }
 
@@ -155,7 +155,7 @@ abstract class TagStickiness implements Affinity {
     tried: ReadonlySet<number> | undefined,
     tunnel: boolean,
   ): number | undefined {
-    const { chooser } = this.#group
+    const { chooser } = this.group
     const member = this.memberOf(tag) ?? this.aliasOf(tag)
     if (member === undefined || tried?.has(member.slot) === true) return undefined
     if (!chooser.isHealthy(member.slot) || member.upstream.isDrained(nowMs)) return undefined
@@ -178,7 +178,7 @@ abstract class TagStickiness implements Affinity {
   }
 
   #learn(): void {
-    const { members } = this.#group
+    const { members } = this.group
     if (members === this.#known) return
     this.#known = members
     this.#members.clear()
@@ -218,6 +218,18 @@ class CookieStickiness extends TagStickiness {
   keyOf(head: RequestHead): string | undefined {
     const tags = this.#tagsIn(head)
     return tags.find((tag) => this.memberOf(tag)) ?? tags.find((tag) => this.aliasOf(tag))
+  }
+
+  /** A backup is often only a maintenance page, so a cookie does not keep its clients there. */
+  override choose(
+    tag: string,
+    nowMs: number,
+    tried: ReadonlySet<number> | undefined,
+    tunnel: boolean,
+  ): number | undefined {
+    const member = this.memberOf(tag) ?? this.aliasOf(tag)
+    if (member && this.group.isNeedlessBackup(member.slot, tried, nowMs)) return undefined
+    return super.choose(tag, nowMs, tried, tunnel)
   }
 
   #tagsIn(head: RequestHead): readonly string[] {

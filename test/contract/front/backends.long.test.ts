@@ -68,6 +68,33 @@ t.test('uses a backup only while no other server is healthy', async (t) => {
   await served('a')
 })
 
+t.test('a cookie keeps a client at its backup only until another server is healthy', async (t) => {
+  const [a, b, c] = await three(t)
+  const startWith = (entry: object) => {
+    const settings = both([a, b, c], {}, [{}, entry, entry])
+    const { web, raw } = settings['backends'] as Record<string, object>
+    return start({ ...settings, backends: { raw, web: { ...web, sticky: { cookie: 'srv' } } } })
+  }
+  for (const entry of [{ backup: true }, { priority: 1 }]) {
+    a.isUp = false
+    const { front, served, web } = await startWith(entry)
+    await served('b', 'c')
+    const { text, headers } = await front.ask('/')
+    const cookie = /srv=[^;]+/.exec(String(headers['set-cookie']))![0]
+    const visits = async () => [
+      ...new Set(
+        await Promise.all(Array.from({ length: 16 }, () => whoAt(web, { headers: { cookie } }))),
+      ),
+    ]
+    t.strictSame(await visits(), [text])
+    a.isUp = true
+    await served('a')
+    const { stdout, stderr } = await aries(['check', '--config', front.configFile])
+    t.equal(/backends\.web: the sticky cookie keeps/.test(stdout + stderr), 'priority' in entry)
+    t.strictSame(await visits(), ['priority' in entry ? text : 'a'])
+  }
+})
+
 t.test('with panicBelow: 0, servers that fail their check on purpose get nothing', async (t) => {
   const [a, b, c] = await three(t)
   b.isUp = c.isUp = false
