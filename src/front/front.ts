@@ -537,12 +537,9 @@ async function probeNew(
   wanted: readonly ListenerAddress[],
   open: ReadonlyMap<string, number>,
 ): Promise<ListenerAddress[]> {
-  // A port that changes between HTTP and TCP is in use by this front until the new listener is there.
-  const isOurs = ({ name, port }: ListenerAddress): boolean =>
-    port !== 0 && (open.has(`http ${name}`) || open.has(`tcp ${name}`))
   const held = [...open.keys()].flatMap((key) => parseAddress(key.split(' ')[1]!) ?? [])
   const probed = await probe(
-    wanted.filter((each) => !open.has(listenerKey(each)) && !isOurs(each)),
+    wanted.filter((each) => !open.has(listenerKey(each))),
     held,
   )
   const fresh = new Map(probed.map((listener) => [listenerKey(listener), listener.port]))

@@ -1,6 +1,7 @@
 /** Parses the addresses of listeners, and checks whether they are free. */
-import { createServer, isIPv4, type Server } from 'node:net'
-import { type Address, plainHost, unixPath } from '../../base/address.ts'
+import { lookup } from 'node:dns/promises'
+import { createServer, isIP, isIPv4, type Server } from 'node:net'
+import { type Address, isWildcard, plainHost, unixPath } from '../../base/address.ts'
 import { AriesError } from '../../base/errors.ts'
 import { listenOn } from '../../base/listen.ts'
 import { randomInt, realWorld } from '../../base/world.ts'
@@ -181,9 +182,7 @@ export async function probe(
       servers.push(server)
       if (address.port === 0) probed.push(await listenAnywhere(server, address))
       else {
-        const ipv6Only = [...addresses, ...held].some((other) => covers(address, other))
-        if (!held.some((other) => covers(other, address)))
-          await listen(server, address, false, ipv6Only)
+        await checkPort(server, address, addresses, held)
         probed.push(address)
       }
     }
@@ -191,6 +190,53 @@ export async function probe(
   } finally {
     await Promise.all(servers.map((server) => new Promise((done) => server.close(done))))
   }
+}
+
+/** Only a socket for every address takes the clients of this address of the loopback interface. */
+const SPARE_HOST = '127.255.255.254'
+
+/**
+ * A check that overlaps a socket of this front would fail, so it is left out. Most other programs at that port then make
+ * the shards fail to listen.
+ */
+async function checkPort(
+  server: Server,
+  address: ListenerAddress,
+  checked: readonly Address[],
+  held: readonly Address[],
+): Promise<void> {
+  const atPort = (all: readonly Address[]) => all.filter(({ port }) => port === address.port)
+  const [host, ours] = await Promise.all([ipOf(address), Promise.all(atPort(held).map(ipOf))])
+  if (ours.some((other) => includes(other, host))) return
+  const isWidened = isWildcard(host) && ours.some((other) => isIP(other) === isIP(host))
+  const others = atPort([...checked, ...held]).filter((other) => other !== address)
+  if (!isWidened)
+    return listen(
+      server,
+      address,
+      false,
+      others.some((other) => covers(address, other)),
+    )
+  if (process.platform !== 'linux' || others.some((other) => plainHost(other.host) === '0.0.0.0'))
+    return
+  // Another front that listens at every address would share the port without an error.
+  await listen(server, { ...address, host: SPARE_HOST }, false).catch((error: AriesError) => {
+    if (error.code !== 'ARIES_E_PORT_IN_USE') return
+    throw new AriesError(
+      error.code,
+      error.message.replace(`${SPARE_HOST}:${address.port}`, address.name),
+    )
+  })
+}
+
+/** The address at which Node listens for this host. A name that does not resolve fails later, with the reason. */
+async function ipOf({ host }: Address): Promise<string> {
+  return plainHost((await lookup(host).catch(() => ({ address: host }))).address)
+}
+
+/** Whether a socket at the IP address `wide` takes the clients of `narrow`. */
+function includes(wide: string, narrow: string): boolean {
+  return wide === narrow || wide === '::' || (wide === '0.0.0.0' && isIPv4(narrow))
 }
 
 /**

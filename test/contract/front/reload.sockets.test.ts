@@ -2,12 +2,14 @@
 
 import { once } from 'node:events'
 import type { ServerResponse } from 'node:http'
+import { createServer } from 'node:net'
 import { buffer } from 'node:stream/consumers'
 import type { Test } from 'tap'
 import t from 'tap'
-import { open } from '../../helpers/ask.ts'
+import { ask, open } from '../../helpers/ask.ts'
 import { sharedFront } from '../../helpers/front.ts'
 import { askHttp2, session } from '../../helpers/http2.ts'
+import { NEEDS_LOOPBACK_RANGE } from '../../helpers/platform.ts'
 import { freePort, isListening } from '../../helpers/ports.ts'
 import { dial, rawOrigin } from '../../helpers/raw-socket.ts'
 import { serve } from '../../helpers/servers.ts'
@@ -40,6 +42,32 @@ t.test('a reload gives a port to another protocol', async (t) => {
   t.equal((await front.ask('/')).text, 'by TCP')
   await front.reload({ routes, listeners: [{ http: at }] })
   t.equal((await front.ask('/')).text, 'by HTTP')
+})
+
+t.test('a reload widens and narrows the address of a listener', NEEDS_LOOPBACK_RANGE, async (t) => {
+  const port = await freePort()
+  const at = (host: string) => ({
+    routes: [{ path: '/', respond: { body: 'here' } }],
+    listeners: [{ http: `${host}:${port}` }],
+  })
+  const textAt = (host: string) =>
+    ask(`http://${host}:${port}`, '/', { agent: false }).then(
+      ({ text }) => text,
+      () => 'nobody',
+    )
+  const front = await sharedFront(at('localhost'))
+  for (const host of ['127.0.0.1', '0.0.0.0', '127.0.0.1']) {
+    await front.reload(at(host))
+    const outside = host === '0.0.0.0' ? 'here' : 'nobody'
+    t.strictSame([await textAt('127.0.0.1'), await textAt('127.0.0.2')], ['here', outside])
+  }
+  for (const place of [{ host: '127.0.0.2' }, { host: '0.0.0.0', reusePort: true }]) {
+    const other = createServer().listen({ ...place, port })
+    await once(other, 'listening')
+    await t.rejects(front.reload(at('0.0.0.0')), new RegExp(`0.0.0.0:${port}.*another process`))
+    t.equal(await textAt('127.0.0.1'), 'here')
+    await once(other.close(), 'close')
+  }
 })
 
 t.test('a reload changes routes, limits and listeners, and closes no connection', async (t) => {
