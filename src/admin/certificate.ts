@@ -1,4 +1,5 @@
-import { type Certificate, readCertificate } from '../base/certificate.ts'
+import { type Certificate, mayBeCut, readCertificate } from '../base/certificate.ts'
+import { fileFingerprint } from '../base/files.ts'
 import type { Logger } from '../base/log.ts'
 import type { Config } from '../config/schema.ts'
 
@@ -14,6 +15,7 @@ interface AdminCertificateDeps {
 export class AdminCertificate {
   readonly #deps: AdminCertificateDeps
   #current: string | undefined
+  #fingerprint: string | undefined
   #lastError: string | undefined
   #timer: NodeJS.Timeout | undefined
 
@@ -33,8 +35,12 @@ export class AdminCertificate {
 
   async #read(): Promise<void> {
     const files = this.#deps.files()
+    const earlier = this.#fingerprint
+    this.#fingerprint = files && (await fileFingerprint(files.cert))
     const certificate = files && (await readCertificate(files))
     if (certificate?.cert === this.#current) return
+    if (certificate && (await mayBeCut(files.cert, earlier, this.#current ?? '', certificate.cert)))
+      return
     this.#deps.use(certificate)
     this.#current = certificate?.cert
   }

@@ -2,6 +2,7 @@
 import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import { AriesError } from './errors.ts'
+import { fileFingerprint, mayBeWritten } from './files.ts'
 import { decodeText } from './text.ts'
 
 export interface CertificateFiles {
@@ -73,6 +74,22 @@ export function certificateOf(
 export async function readCaCertificates(file: string): Promise<string> {
   const found = certificatesIn(await readPem('certificate', file), file)
   return found.map(({ text }) => text).join('')
+}
+
+/**
+ * Whether `file`, which had the PEM text `before` and now has `now`, may still be copied in place. A chain or a list of
+ * authorities is valid after its first certificate, but would lock clients out.
+ */
+export async function mayBeCut(
+  file: string,
+  earlierFingerprint: string | undefined,
+  before: string,
+  now: string,
+): Promise<boolean> {
+  const countIn = (pem: string): number => pem.split('-----BEGIN ').length
+  return (
+    countIn(now) < countIn(before) && mayBeWritten(earlierFingerprint, await fileFingerprint(file))
+  )
 }
 
 /** Why the certificate is refused at `nowMs`; undefined when it is valid. `isServer`: it must be for servers. */

@@ -91,3 +91,16 @@ export async function fileFingerprint(file: string): Promise<string> {
     return 'absent'
   }
 }
+
+/** A copy over a network may stall. A file that is overwritten in place counts as complete after this time without a write. */
+export const STILL_MS = 5_000
+
+/** Whether two fingerprints are of one file, which was not replaced by renaming another. */
+export function isSameFile(before: string | undefined, now: string): boolean {
+  return now !== 'absent' && before?.split(' ')[0] === now.split(' ')[0]
+}
+
+/** Whether the file was overwritten in place so recently that its writer may not have finished. */
+export function mayBeWritten(before: string | undefined, now: string): boolean {
+  return isSameFile(before, now) && Math.abs(Date.now() - Number(now.split(' ')[2])) < STILL_MS
+}

@@ -4,9 +4,14 @@
  * (a swapped symbolic link), send none. Editors replace files, so the whole folder would have to be
  * watched; a store that writes to the same folder would then wake every member thousands of times a
  * second.
+ *
+ * A file that is copied in place may be valid before it is complete, and nothing tells a reader that a
+ * writer still has it open. So a file that looks cut is applied only when it has been still for a while.
  */
+import { readFile, stat } from 'node:fs/promises'
 import { type AriesError, toAriesError } from '../base/errors.ts'
-import { fileFingerprint } from '../base/files.ts'
+import { fileFingerprint, isSameFile, mayBeWritten } from '../base/files.ts'
+import { looksCut } from './cut-text.ts'
 import { environmentFile } from './environment.ts'
 import type { Config } from './schema.ts'
 import { Problems } from './text/problems.ts'
@@ -20,23 +25,41 @@ interface ConfigHandlers {
   onChange(config: Config): void
   /** Called when the files are not valid. The old configuration stays active. */
   onRefused(error: AriesError): void
+  /** Called when a change has to wait, because `file` may be half written. */
+  onWaiting?(file: string): void
 }
 
 interface WatchOptions {
   /** Overrides the map file that the configuration names. */
   readonly mapFile?: string
   readonly pollMs?: number | undefined
+  /** Under `aries dev`, where an editor saves the files, no change waits for the end of a copy. */
+  readonly isDev?: boolean
   /** Disables polling. The caller must call `check` when a file changes. */
   readonly isPollingDisabled?: boolean
   /** Those of the current configuration (`LoadOptions.fingerprints`), which is then not read again. */
   readonly fingerprints?: ReadonlyMap<string, string> | undefined
 }
 
+interface FileVersion {
+  readonly fingerprint: string
+  /** Undefined: it is not known, so every change may have lost settings. */
+  readonly text: string | undefined
+}
+
+type FileVersions = ReadonlyMap<string, FileVersion>
+
 /** Watches the files of a configuration and reports each new one as a whole. */
 export class ConfigWatch {
   #current: Config
   #lastRefusal: string | undefined
   #fingerprints = ''
+  /** The text of each file in the current configuration, with its fingerprint then, or after it was last replaced. */
+  #applied = new Map<string, FileVersion>()
+  /** The fingerprints of files that look cut. They are checked again when they have changed, or have been still. */
+  #awaited: readonly string[] = []
+  /** Somebody has asked for the next reload, and so says that the files are complete. */
+  #isRequested = false
   #checking: Promise<void> | undefined
   #isCheckPending = false
   #closed = false
@@ -56,11 +79,26 @@ export class ConfigWatch {
     // The files may have changed after they were loaded.
     const known = filesOf(current).map((file) => fingerprints?.get(file))
     if (fingerprints) this.#fingerprints = known.join('\n')
+    this.#checking = this.#rememberFiles().finally(() => {
+      this.#checking = undefined
+      if (this.#isCheckPending) this.#scheduleCheck()
+      this.#isCheckPending = false
+    })
     void this.#pollFiles()
   }
 
-  /** Reloads the files soon, even if they look unchanged. */
+  async #rememberFiles(): Promise<void> {
+    const versions = await versionsOf(this.#current)
+    for (const [file, { fingerprint }] of versions) {
+      const loaded = this.#options.fingerprints?.get(file) ?? fingerprint
+      if (loaded !== fingerprint) versions.set(file, { fingerprint: loaded, text: undefined })
+    }
+    this.#applied = versions
+  }
+
+  /** Reloads the files soon, even if they look unchanged or cut. */
   check(): void {
+    this.#isRequested = true
     // Reports an error again even if it is the same.
     this.#lastRefusal = this.#lastRefusal && ''
     this.#scheduleCheck()
@@ -75,7 +113,9 @@ export class ConfigWatch {
   async #pollFiles(): Promise<void> {
     const fingerprints = await Promise.all(filesOf(this.#current).map(fileFingerprint))
     const current = fingerprints.join('\n')
-    if (current === this.#fingerprints) return
+    const isWaitOver = this.#awaited.some((each) => !mayBeWritten(each, each))
+    if (current === this.#fingerprints && !isWaitOver) return
+    if (isWaitOver) this.#awaited = []
     this.#fingerprints = current
     this.#scheduleCheck()
   }
@@ -91,6 +131,7 @@ export class ConfigWatch {
   async refresh(): Promise<void> {
     // A running check may have read the files before they changed.
     while (this.#checking) await this.#checking
+    this.#isRequested = true
     await this.#check()
   }
 
@@ -110,6 +151,10 @@ export class ConfigWatch {
   }
 
   async #load(): Promise<void> {
+    const mayWait = !this.#isRequested && !this.#options.isDev
+    this.#isRequested = false
+    const versions = await versionsOf(this.#current)
+    this.#noteReplacedFiles(versions)
     let config: Config
     try {
       // Loaded on demand: the parser and the schema are large, and most members never see a change.
@@ -124,12 +169,42 @@ export class ConfigWatch {
       this.#refuse(toAriesError(thrown, 'ARIES_E_CONFIG'))
       return
     }
+    const later = await versionsOf(config)
     if (this.#closed) return
+    if (mayWait && wasOverwritten(versions, later)) {
+      // The loader may have read any part of the file.
+      this.#isCheckPending = true
+      return
+    }
+    if (this.#waitForCutFiles(mayWait ? versions : new Map())) return
+    this.#applied = new Map(Array.from(later, ([file, last]) => [file, versions.get(file) ?? last]))
     const repaired = this.#lastRefusal !== undefined
     this.#lastRefusal = undefined
     if (!repaired && asText(config) === asText(this.#current)) return
     this.#current = config
     this.#handlers.onChange(config)
+  }
+
+  /** A file that was renamed into place is complete. Even if it is refused, a later write to it is one in place. */
+  #noteReplacedFiles(versions: FileVersions): void {
+    for (const [file, { fingerprint }] of versions) {
+      const before = this.#applied.get(file)
+      if (before && !isSameFile(before.fingerprint, fingerprint))
+        this.#applied.set(file, { ...before, fingerprint })
+    }
+  }
+
+  /** Returns whether one of the files may be half written. */
+  #waitForCutFiles(versions: FileVersions): boolean {
+    const cut = [...versions].filter(([file, { fingerprint, text = '' }]) => {
+      const before = this.#applied.get(file)
+      if (before === undefined || before.fingerprint === fingerprint) return false
+      if (!mayBeWritten(before.fingerprint, fingerprint)) return false
+      return before.text === undefined || looksCut(before.text, text)
+    })
+    if (this.#awaited.length === 0) for (const [file] of cut) this.#handlers.onWaiting?.(file)
+    this.#awaited = cut.map(([, { fingerprint }]) => fingerprint)
+    return cut.length > 0
   }
 
   #refuse(error: AriesError): void {
@@ -142,6 +217,27 @@ export class ConfigWatch {
 function filesOf({ file, mapFile, keyFile, project, userFiles = [] }: Config): string[] {
   const own = [file, mapFile, keyFile, environmentFile()].filter((each) => each !== undefined)
   return [...own, ...userFiles, ...(project?.files ?? [])]
+}
+
+async function versionsOf(config: Config): Promise<Map<string, FileVersion>> {
+  const versions = new Map<string, FileVersion>()
+  for (const file of filesOf(config)) {
+    const fingerprint = await fileFingerprint(file)
+    versions.set(file, { fingerprint, text: await textOf(file).catch(() => '') })
+  }
+  return versions
+}
+
+/** The configuration may have come from a pipe, and a second read of that would wait for ever. */
+async function textOf(file: string): Promise<string> {
+  return (await stat(file)).isFile() ? readFile(file, 'latin1') : ''
+}
+
+function wasOverwritten(before: FileVersions, now: FileVersions): boolean {
+  return [...now].some(([file, { fingerprint }]) => {
+    const earlier = before.get(file)?.fingerprint
+    return earlier !== fingerprint && isSameFile(earlier, fingerprint)
+  })
 }
 
 async function refuseMap(before: Config, after: Config): Promise<void> {

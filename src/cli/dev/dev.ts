@@ -219,7 +219,7 @@ async function watchUntil(
         cluster.reloadFiles()
       },
     },
-    { ...files, pollMs: FILES_POLL_MS },
+    { ...files, pollMs: FILES_POLL_MS, isDev: true },
   )
   await stop
   watch.close()

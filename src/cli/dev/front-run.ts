@@ -85,7 +85,7 @@ export class FrontRun implements Run {
     this.#watch = new ConfigWatch(
       config,
       handlersOf(own, { role: 'front', id, log, isDev: true, started: config }),
-      { ...(mapFile && { mapFile }), isPollingDisabled: true, fingerprints },
+      { ...(mapFile && { mapFile }), isPollingDisabled: true, isDev: true, fingerprints },
     )
     void this.ended.then(() => this.#watch?.close())
     return running

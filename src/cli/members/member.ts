@@ -1,6 +1,7 @@
 /** Runs a front or node in the foreground: configuration, signals, parent process, exit code. */
 
 import { toAriesError } from '../../base/errors.ts'
+import { STILL_MS } from '../../base/files.ts'
 import { collectAtRest } from '../../base/garbage.ts'
 import { createLogger, type Logger } from '../../base/log.ts'
 import { safeWrite } from '../../base/log-output.ts'
@@ -98,6 +99,7 @@ async function runLoaded(
         {
           ...mapFileOf(options),
           pollMs,
+          isDev,
           isPollingDisabled: given !== undefined,
           fingerprints: given?.fingerprints ?? fingerprints,
         },
@@ -167,6 +169,11 @@ export function handlersOf(
         const { message } = toAriesError(error)
         running.setRefusal?.(`the changed configuration did not take effect: ${message}`)
       })
+    },
+    onWaiting(file: string): void {
+      log.info(
+        `${file} was overwritten in place and may be incomplete, so it is applied when it has not changed for ${STILL_MS / 1_000} s; to apply a file at once, rename it into place or send SIGHUP`,
+      )
     },
     onRefused(error: Error): void {
       // `aries dev` reports it itself, and repeats the warnings of its members.

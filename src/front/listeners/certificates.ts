@@ -6,6 +6,7 @@ import {
   type CertificateFiles,
   dateOf,
   expiresSoon,
+  mayBeCut,
   readCaCertificates,
   readCertificate,
   replacementProblem,
@@ -34,6 +35,8 @@ export interface TlsTerms {
   readonly certificates: readonly Served[]
   readonly minVersion: 'TLSv1.2' | 'TLSv1.3'
   readonly ciphers?: string | undefined
+  /** The ALPN protocols of a TCP listener, the preferred one first. */
+  readonly alpn?: readonly string[] | undefined
   /** Requests without TLS are redirected to https. */
   readonly redirectHttp: boolean
   /** Undefined: clients need no certificates. */
@@ -106,6 +109,10 @@ export class Certificates {
   #fingerprints: Fingerprints = new Map()
   /** The fingerprints of the files from which a certificate was read. */
   readonly #sources = new WeakMap<Certificate, string>()
+  /** The certificates of authorities that are in use, by file. */
+  #authorities: ReadonlyMap<string, string> = new Map()
+  /** A file may be half written, so the next check reads it again. */
+  #awaitsFile = false
   #isWatching = false
   #timer: NodeJS.Timeout | undefined
   #ticketTimer: NodeJS.Timeout | undefined
@@ -181,7 +188,7 @@ export class Certificates {
    */
   async load(users: CertificateUsers): Promise<void> {
     const fingerprints = await fingerprintsOf(users)
-    this.#apply(await this.#read(users, fingerprints))
+    this.#apply(await this.#read(users, fingerprints, this.#fingerprints))
     this.#users = users
     this.#fingerprints = fingerprints
     this.#checkLater()
@@ -216,10 +223,13 @@ export class Certificates {
     const users = this.#users
     const fingerprints = await fingerprintsOf(users)
     const isLate = this.held.some(({ refused }) => refused) && Date.now() >= this.#recheckMs
-    if ((!isDeepStrictEqual(fingerprints, this.#fingerprints) || isLate) && users === this.#users) {
+    const earlier = this.#fingerprints
+    const isDue = isLate || this.#awaitsFile || !isDeepStrictEqual(fingerprints, earlier)
+    if (isDue && users === this.#users) {
       this.#fingerprints = fingerprints
+      this.#awaitsFile = false
       try {
-        const read = await this.#read(users, fingerprints)
+        const read = await this.#read(users, fingerprints, earlier)
         if (users !== this.#users) return
         if (this.#apply(read)) {
           this.#deps.log.info('certificates were replaced')
@@ -234,7 +244,11 @@ export class Certificates {
     if (users === this.#users) this.#checkLater()
   }
 
-  async #read(users: CertificateUsers, fingerprints: Fingerprints): Promise<Read> {
+  async #read(
+    users: CertificateUsers,
+    fingerprints: Fingerprints,
+    earlier: Fingerprints,
+  ): Promise<Read> {
     const chosen = new Map<string, Promise<HeldCertificate>>()
     const load = async (files: CertificateFiles, isServer: boolean): Promise<Certificate> => {
       const name = nameOf(files)
@@ -244,13 +258,33 @@ export class Certificates {
           files,
           isServer,
           `${fingerprints.get(files.cert)} ${fingerprints.get(files.key)}`,
+          earlier,
         )
       chosen.set(name, choice)
       return (await choice).certificate
     }
-    const read = await readAll(users, load)
+    const authorities = new Map<string, string>()
+    const loadAuthorities = async (file: string): Promise<string> => {
+      const [before, now] = [this.#authorities.get(file), await readCaCertificates(file)]
+      const text = before && (await this.#waitIfCut(file, before, now, earlier)) ? before : now
+      authorities.set(file, text)
+      return text
+    }
+    const read = await readAll(users, load, loadAuthorities)
     const held = await Promise.all(chosen.values())
-    return { ...read, held: new Map(held.map((each) => [nameOf(each.files), each])) }
+    return { ...read, authorities, held: new Map(held.map((each) => [nameOf(each.files), each])) }
+  }
+
+  /** Returns whether the certificates `before` stay in use until the next check. */
+  async #waitIfCut(
+    file: string,
+    before: string,
+    now: string,
+    earlier: Fingerprints,
+  ): Promise<boolean> {
+    if (!(await mayBeCut(file, earlier.get(file), before, now))) return false
+    this.#awaitsFile = true
+    return true
   }
 
   /** Reads the files. Keeps the certificate in use if the new one is worse. */
@@ -258,6 +292,7 @@ export class Certificates {
     files: CertificateFiles,
     isServer: boolean,
     source: string,
+    earlier: Fingerprints,
   ): Promise<HeldCertificate> {
     const held = this.#held.get(nameOf(files))
     const before = held?.certificate
@@ -267,6 +302,8 @@ export class Certificates {
       return { files, certificate: before, refused: undefined }
     try {
       const read = await readCertificate(files)
+      if (before && (await this.#waitIfCut(files.cert, before.cert, read.cert, earlier)))
+        return { files, certificate: before, refused: undefined }
       const certificate = before && isDeepStrictEqual(read, before) ? before : read
       // A starting front accepts an unfit certificate, because it has no better one. A running front refuses it,
       // unless the one in use is unfit too.
@@ -289,11 +326,12 @@ export class Certificates {
   }
 
   /** Returns whether other certificates than before are in use. */
-  #apply({ terms, upstreams, held }: Read): boolean {
+  #apply({ terms, upstreams, held, authorities }: Read): boolean {
     const isSame = isDeepStrictEqual([terms, upstreams], [this.#terms, this.#upstreams])
     this.#terms = terms
     this.#upstreams = upstreams
     this.#held = held
+    this.#authorities = authorities
     this.#recheckMs = Date.now() + RECHECK_MS
     if (!isSame) this.#warnOfExpiry()
     return !isSame
@@ -315,48 +353,60 @@ export class Certificates {
 export async function checkCertificates(users: CertificateUsers): Promise<string[]> {
   const warnings: string[] = []
   const nowMs = Date.now()
-  await readAll(users, async (files, isServer) => {
-    const certificate = await readCertificate(files)
-    const fault = validityProblem(certificate, isServer, nowMs)
-    if (fault !== undefined) throw unfit(files, fault)
-    warnings.push(...(endOf({ file: files.cert, certificate }, nowMs) ?? []))
-    return certificate
-  })
+  await readAll(
+    users,
+    async (files, isServer) => {
+      const certificate = await readCertificate(files)
+      const fault = validityProblem(certificate, isServer, nowMs)
+      if (fault !== undefined) throw unfit(files, fault)
+      warnings.push(...(endOf({ file: files.cert, certificate }, nowMs) ?? []))
+      return certificate
+    },
+    readCaCertificates,
+  )
   return warnings
 }
 
 type Load = (files: CertificateFiles, isServer: boolean) => Promise<Certificate>
+type LoadAuthorities = (file: string) => Promise<string>
 
 interface Read {
   readonly terms: Map<string, Omit<TlsTerms, 'ticketKeys'>>
   readonly upstreams: Map<string, UpstreamTls>
   readonly held: Map<string, HeldCertificate>
+  readonly authorities: Map<string, string>
 }
 
 async function readAll(
   { listeners, routes }: CertificateUsers,
   read: Load,
-): Promise<Omit<Read, 'held'>> {
+  readAuthorities: LoadAuthorities,
+): Promise<Pick<Read, 'terms' | 'upstreams'>> {
   const [terms, upstreams] = await Promise.all([
-    readListeners(listeners, read),
-    readUpstreams({ listeners, routes }, read),
+    readListeners(listeners, read, readAuthorities),
+    readUpstreams({ listeners, routes }, read, readAuthorities),
   ])
   return { terms, upstreams }
 }
 
-async function readListeners(listeners: readonly Listener[], read: Load): Promise<Read['terms']> {
+async function readListeners(
+  listeners: readonly Listener[],
+  read: Load,
+  readAuthorities: LoadAuthorities,
+): Promise<Read['terms']> {
   const terms: Read['terms'] = new Map()
   for (const listener of listeners) {
     const tls = tlsOf(listener)
     if (tls === undefined) continue
-    const { certificates, minVersion, ciphers, redirectHttp = false, clientAuth } = tls
+    const { certificates, minVersion, ciphers, alpn, redirectHttp = false, clientAuth } = tls
     const loaded = await inBatches(certificates, (files) => read(files, true))
     terms.set(addressOf(listener), {
       certificates: loaded.map(served),
       minVersion,
       ciphers,
+      alpn,
       redirectHttp,
-      clientAuth: clientAuth && { ...clientAuth, ca: await readCaCertificates(clientAuth.ca) },
+      clientAuth: clientAuth && { ...clientAuth, ca: await readAuthorities(clientAuth.ca) },
     })
   }
   return terms
@@ -386,11 +436,12 @@ async function inBatches<T, R>(all: readonly T[], map: (one: T) => Promise<R>): 
 async function readUpstreams(
   users: CertificateUsers,
   read: Load,
+  readAuthorities: LoadAuthorities,
 ): Promise<Map<string, UpstreamTls>> {
   const all = new Map<string, UpstreamTls>()
   for (const [url, { ca, cert, key, serverName, verify }] of upstreamTlsOf(users)) {
     const own = cert && key ? await read({ cert, key }, false) : undefined
-    const authorities = ca && (await readCaCertificates(ca))
+    const authorities = ca && (await readAuthorities(ca))
     all.set(url, { ca: authorities, cert: own?.cert, key: own?.key, serverName, verify })
   }
   return all

@@ -1,9 +1,21 @@
 /** A member notices changes of its files by itself. */
-import { mkdirSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
+import { appendFileSync, mkdirSync, renameSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import t from 'tap'
+import { ask } from '../../helpers/ask.ts'
 import { until } from '../../helpers/until.ts'
-import { answering, answers, files, folder, refusal, SITE_MAP, startSite, status } from './site.ts'
+import {
+  answering,
+  answers,
+  files,
+  folder,
+  refusal,
+  SITE_MAP,
+  serves,
+  startSite,
+  status,
+  url,
+} from './site.ts'
 
 const environment = join(folder, 'environment')
 writeFileSync(environment, 'BODY=one\n')
@@ -14,6 +26,8 @@ const hasEpoch = (epoch: number): Promise<void> =>
   until(`the map has epoch ${epoch}`, async () => (await status()).mapEpoch === epoch)
 const notes = (words: RegExp): Promise<void> =>
   until(`the notes are ${words}`, async () => words.test((await status()).notes.join('\n')))
+
+const waits = (): number => front.stderr().split('may be incomplete').length - 1
 
 t.test('notices a file that is written in place, or replaced again and again', async (t) => {
   writeFileSync(files.config, answering('second'))
@@ -30,6 +44,31 @@ t.test('notices changed values in the environment file', async (t) => {
   await t.resolves(answers('one'))
   writeFileSync(environment, "# changed\nBODY='two'\n")
   await t.resolves(answers('two'))
+})
+
+t.test('does not apply the beginning of a file that is copied in place', async (t) => {
+  const allow = '    allow: [192.0.2.0/24]\n'
+  const route = (path: string): string => `  - path: ${path}\n    respond: { body: secret }\n`
+  const statusOf = async (path: string) => (await ask(url, path)).status
+  writeFileSync(files.config, answering('whole') + route('/old') + allow)
+  await answers('whole')
+  t.equal(waits(), 0, 'changed values and added settings do not wait')
+
+  writeFileSync(files.config, answering('longer') + route('/new') + allow + route('/old'))
+  await until('it waits', () => waits() === 1)
+  t.equal(await statusOf('/old'), 403)
+  appendFileSync(files.config, allow)
+  await answers('longer')
+
+  writeFileSync(`${files.config}.new`, answering(`'\${BODY}'`) + route('/old'))
+  renameSync(`${files.config}.new`, files.config)
+  await answers('two')
+  t.equal(waits(), 1, 'a renamed file does not wait')
+
+  writeFileSync(environment, 'BODY=thr')
+  await until('it waits for the end of the line', () => waits() === 2)
+  await t.resolves(answers('thr'), 'a file that stays so is meant')
+  await serves(answering('two'), 'two')
 })
 
 t.test('serves on with an invalid or missing file, and says so until it is mended', async (t) => {

@@ -230,6 +230,44 @@ t.test('open connections end when their authority is withdrawn', async (t) => {
   t.match(await ask({ ...ann, agent: busy.agent }), { status: 403, isResumed: false })
 })
 
+t.test(
+  'a chain or a list of authorities that is copied in place is not used in part',
+  async (t) => {
+    const pem = (name: string): string => readFileSync(at(`${name}.pem`), 'utf8')
+    issue('site', { by: 'staff' })
+    const parts = { 'chain.pem': ['site', 'staff'], 'both.pem': ['guests', 'staff'] }
+    const write = (count: number): void => {
+      for (const [file, names] of Object.entries(parts))
+        writeFileSync(at(file), names.slice(0, count).map(pem).join(''))
+    }
+    write(2)
+    const listener = {
+      tls: {
+        certificates: [{ cert: at('chain.pem'), key: at('site.key') }],
+        clientAuth: { ca: at('both.pem') },
+      },
+    }
+    const { ask, port, reload } = await started(t, listener)
+    const hasChain = async (): Promise<boolean> => {
+      const socket = connectTls({ host: '127.0.0.1', port, rejectUnauthorized: false })
+      await once(socket, 'secureConnect')
+      const { issuerCertificate } = socket.getPeerCertificate(true)
+      socket.destroy()
+      return issuerCertificate !== undefined
+    }
+    const stall = setInterval(() => write(1), 200)
+    t.teardown(() => clearInterval(stall))
+    write(1)
+    await reload(listener)
+    t.strictSame([(await ask(ann)).status, await hasChain()], [200, true])
+    clearInterval(stall)
+    await until(
+      'files that stay so are used',
+      async () => (await ask(ann)).status === 403 && !(await hasChain()),
+    )
+  },
+)
+
 t.test('open connections end when their listener gets stricter', async (t) => {
   const { port, ask, keep, reload } = await started(t, {
     proxyProtocol: { from: ['127.0.0.1'], timeoutMs: 600_000 },
