@@ -142,6 +142,22 @@ const tlsSchema = tlsSettings
 const tcpTls = tlsSettings
   .omit({ redirectHttp: true })
   .extend({
+    alpn: z
+      .array(
+        z
+          .string()
+          .regex(/^[!-~]{1,255}$/, 'must be the name of one ALPN protocol, such as `postgresql`')
+          .refine(
+            (name) => name !== 'acme-tls/1',
+            'is only for challenges, which `acme` answers by itself',
+          ),
+      )
+      .min(1)
+      .max(100)
+      .optional()
+      .describe(
+        'ALPN protocols, the preferred one first, such as `postgresql` or `mqtt`. A client that offers only others is refused; a client that offers none is served. The target is not told the choice. Absent: none is negotiated.',
+      ),
     clientAuth: clientAuthSchema
       .pick({ ca: true })
       .extend({
@@ -153,7 +169,9 @@ const tcpTls = tlsSettings
       .optional(),
   })
   .refine(hasCertificate, NO_CERTIFICATE)
-  .describe('Terminates TLS: the target gets the decrypted bytes. Absent: they pass unchanged.')
+  .describe(
+    'Terminates TLS: the target gets the decrypted bytes. It has the keys of an HTTP listener, without `redirectHttp` and the headers of `clientAuth`. `alpn` lists the ALPN protocols, such as `[postgresql]`. Absent: they pass unchanged.',
+  )
   .optional()
 
 /** Options of every listener. */

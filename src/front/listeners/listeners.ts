@@ -234,6 +234,7 @@ export class Listeners {
         },
       },
       protocolOf(address) === 'http',
+      address.tls?.alpn,
     )
     tls.setChallenges(this.#challenges)
     const intake = new Intake({
@@ -279,7 +280,15 @@ function configure(entrance: Entrance, address: ListenerAddress): void {
 
 /** The rules that are checked once for each connection, when it begins. */
 function rulesOf({ proxies, tls, isHttps, unixMode }: ListenerAddress): unknown {
-  return [proxies?.from, tls?.minVersion, tls?.ciphers, tls?.clientAuth, isHttps, unixMode]
+  return [
+    proxies?.from,
+    tls?.minVersion,
+    tls?.ciphers,
+    tls?.alpn,
+    tls?.clientAuth,
+    isHttps,
+    unixMode,
+  ]
 }
 
 async function close({ sockets }: Open): Promise<void> {

@@ -84,6 +84,7 @@ export class TlsTerminator {
   #options: Omit<SecureContextOptions, 'cert' | 'key'> = {}
   #defaultsId = ''
   readonly #isHttp: boolean
+  readonly #alpn: readonly string[] | undefined
   /** The raw connection of each running handshake → the function that ends its time limit. */
   readonly #handshakes = new Map<Socket | undefined, () => void>()
   #defaults: NameContext | undefined
@@ -92,7 +93,9 @@ export class TlsTerminator {
   #http2 = true
   #whenSettled: (() => void)[] = []
 
-  constructor(deps: TlsDeps, isHttp = true) {
+  /** `alpn`: the protocols of a TCP listener. */
+  constructor(deps: TlsDeps, isHttp = true, alpn?: readonly string[]) {
+    this.#alpn = alpn
     this.#isHttp = isHttp
     this.#deps = deps
     this.#server = this.#createServer()
@@ -105,6 +108,7 @@ export class TlsTerminator {
       ...(this.#isHttp && {
         ALPNCallback: ({ protocols }: { protocols: string[] }) => this.#protocolFor(protocols),
       }),
+      ...(this.#alpn && { ALPNProtocols: [...this.#alpn] }),
       handshakeTimeout: UNLIMITED_MS,
       // Requests of clients without a valid certificate are answered with the reason.
       rejectUnauthorized: false,
@@ -142,7 +146,7 @@ export class TlsTerminator {
     this.#deps.log.debug({ why: error.message }, 'TLS handshake failed')
   }
 
-  /** Applies to new handshakes. Another `clientAuth` needs another terminator. */
+  /** Applies to new handshakes. Another `clientAuth` or `alpn` needs another terminator. */
   set(terms: TlsTerms, http2: boolean): void {
     this.#http2 = http2
     // Called at each reload, even if nothing has changed here.

@@ -35,6 +35,37 @@ t.test(
   },
 )
 
+t.test('negotiates the protocols of `alpn`, which a reload can change', async (t) => {
+  // With a second kind of key, the name has a server of its own.
+  for (const pairs of [certificates, [pairFiles('any'), ...certificates, pairFiles('rsa')]]) {
+    const settings = (alpn?: string[]) => ({
+      listeners: [{ tcp: '127.0.0.1:0', tls: { certificates: pairs, alpn }, ...backend }],
+    })
+    const front = await sharedFront(settings(['postgresql', 'mqtt']))
+    const choiceOf = async (...ALPNProtocols: string[]) => {
+      const options = { ...front.listeners[0], servername: 'shop.example', ALPNProtocols }
+      const socket = connect({ ...options, rejectUnauthorized: false })
+      const choice = await once(socket, 'secureConnect').then(
+        () => socket.alpnProtocol,
+        () => 'refused',
+      )
+      socket.destroy()
+      return choice
+    }
+    t.strictSame(
+      [await choiceOf('mqtt', 'postgresql'), await choiceOf(), await choiceOf('h2')],
+      ['postgresql', false, 'refused'],
+    )
+    const open = connect({ ...front.listeners[0], rejectUnauthorized: false })
+    open.write('a')
+    await once(open, 'data')
+    await front.reload(settings())
+    t.equal(await choiceOf('postgresql'), false)
+    t.equal(String(await buffer(open.end('stays'))), 'stays')
+    await t.rejects(front.reload(settings(['a b'])), /alpn\[0\].*one ALPN protocol/)
+  }
+})
+
 t.test('only clients with a valid certificate reach the server', async (t) => {
   const front = await sharedFront({
     backends: { echo: backend },
