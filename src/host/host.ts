@@ -249,14 +249,15 @@ export class Host {
       }),
     )
     await Promise.all(workers.map(endIfBlank))
-    this.#stopped = true
     this.#sessions.end()
     this.#moves.destroy()
     this.#feeds.stop()
     this.#standbys.destroy()
     await this.#calls.caller.close()
     this.#links.close()
+    // A slow client may still read a large response. The reports go on meanwhile, or the node would take the host for blocked.
     await closed
+    this.#stopped = true
   }
 
   /** A turn caused an uncaught exception, for example in a timer. */

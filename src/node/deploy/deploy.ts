@@ -204,7 +204,10 @@ export class Deploy {
     pools.replace(pool, GRACE_MS)
     hosts.settle(host.generation)
     for (const old of hosts.serving) {
-      if (old.generation < host.generation && !old.retiring) void this.#retire(old, host)
+      if (old.generation >= host.generation) continue
+      // A process that was retired without a time limit would run the old code for as long as a client likes.
+      if (old.retiring) old.killAfter(GRACE_MS)
+      else void this.#retire(old, host)
     }
   }
 
@@ -213,7 +216,7 @@ export class Deploy {
     const empty = async (): Promise<void> => {
       await this.#moves.all(host, new Stop())
     }
-    await this.#deps.hosts.retire(old, GRACE_MS, empty)
+    await this.#deps.hosts.retire(old, { graceMs: GRACE_MS, empty })
   }
 
   #giveUp(
@@ -226,7 +229,7 @@ export class Deploy {
     // Includes processes that an earlier deploy left behind and that this one has emptied.
     for (const each of hosts.serving) {
       if (hosts.siblings().includes(each) || each.onlyWorker || each.retiring) continue
-      if (open.openIn(each).length === 0) void hosts.retire(each, GRACE_MS)
+      if (open.openIn(each).length === 0) void hosts.retire(each, { graceMs: GRACE_MS })
     }
   }
 }

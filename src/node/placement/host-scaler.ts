@@ -8,7 +8,7 @@ import { neededHosts } from '../../placement/host-balance.ts'
 import { LOOP_FULL } from '../../placement/limits.ts'
 import type { HostProcess } from '../processes/host-process.ts'
 import { type Resources, type Room, roomForHosts } from '../processes/host-room.ts'
-import { type Hosts, RETIRE_GRACE_MS } from '../processes/hosts.ts'
+import type { Hosts } from '../processes/hosts.ts'
 import type { OpenWorkers } from '../processes/open-workers.ts'
 import { demandOfHost } from './host-demands.ts'
 import type { Mover } from './mover.ts'
@@ -108,7 +108,9 @@ export class HostScaler {
     if (lasts('more', needed > this.#wanted)) this.#wanted = needed
     if (!lasts('fewer', needed < Math.max(this.#wanted, siblings.length))) return
     this.#wanted = needed
-    if (needed < siblings.length && !this.#isRetiring) void this.#retireOne(siblings)
+    // An endless download keeps a retired host alive, so without this limit each burst could leave one more behind.
+    const mayRetire = !this.#isRetiring && hosts.finishing < hosts.max
+    if (needed < siblings.length && mayRetire) void this.#retireOne(siblings)
   }
 
   get #missing(): number {
@@ -156,7 +158,7 @@ export class HostScaler {
     await this.#moveAll(host, () => host.isEmptying && !this.#init.isPaused())
     if (host.isEmptying && host.isUsable && open.openIn(host).length === 0) {
       log.info({ hosts: hosts.siblings().length }, 'retired a host process')
-      void hosts.retire(host, RETIRE_GRACE_MS, () => this.#moveAll(host, () => true))
+      void hosts.retire(host, { empty: () => this.#moveAll(host, () => true) })
     } else this.#rounds.fewer = 0
     host.isEmptying = false
     this.#isRetiring = false

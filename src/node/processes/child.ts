@@ -136,17 +136,25 @@ export class Child<Methods> {
     this.#process?.kill('SIGKILL')
   }
 
-  /** Asks the process to finish, waits `graceMs`, then kills it. `keepsSessions`: see `Host.stop`. */
-  async stop(graceMs: number, keepsSessions = false): Promise<void> {
+  /**
+   * Asks the process to finish, and resolves when it has ended. Kills it after `graceMs`, if that is given.
+   * `keepsSessions`: see `Host.stop`.
+   */
+  async stop(graceMs: number | undefined, keepsSessions = false): Promise<void> {
     if (!this.#process) return
     this.#program.tell('shutdown', { keepsSessions })
+    if (graceMs !== undefined) this.killAfter(graceMs)
+    await this.#ended.promise
+  }
+
+  /** Kills the process unless it has ended within `graceMs`. */
+  killAfter(graceMs: number): void {
     const kill = this.#world.clock.after(graceMs, () => {
       const { role } = this.#init
       this.#log.warn({ role, graceMs }, 'the process did not finish in time and is killed')
       this.kill()
     })
-    await this.#ended.promise
-    kill.cancel()
+    void this.#ended.promise.then(() => kill.cancel())
   }
 
   #fork(): ChildProcess {

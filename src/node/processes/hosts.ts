@@ -18,7 +18,6 @@ import { Quarantine } from './quarantine.ts'
 import { Supervisor } from './supervisor.ts'
 import { KnownWorkers } from './worker-view.ts'
 
-export const RETIRE_GRACE_MS = 30_000
 /** For how many crashed processes the replacement is remembered. */
 const REPLACEMENTS_MAX = 64
 
@@ -88,7 +87,7 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
         if (this.quarantine.has(id)) host.tell('kill-first')
         return host
       },
-      retire: (host) => void this.retire(host, RETIRE_GRACE_MS),
+      retire: (host) => void this.retire(host),
       max: isolatedHostsMax(memoryBytesMax()),
     })
     this.#isDormant = init.startsOnDemand
@@ -140,6 +139,11 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
   /** The number of siblings that are starting. */
   get comingSiblings(): number {
     return this.all.filter((host) => host.isLoading && host !== this.current).length
+  }
+
+  /** The number of shared processes that are retired and still complete their responses. */
+  get finishing(): number {
+    return this.shared.filter(({ retiring }) => retiring).length
   }
 
   /** Adds a shared process with the accepted code: the spare, if there is one. Rejects if it does not start. */

@@ -7,6 +7,8 @@ import { RESTART_TIMES } from './supervisor.ts'
 
 /** A process is ended when its worker has not arrived after this time. Longer than any move takes. */
 const ARRIVAL_TIMEOUT_MS = 80_000
+/** A process that still completes responses this long after its worker has left counts towards the limit again. */
+const FINISHING_UNCOUNTED_MS = 30_000
 /** A crash longer ago than this does not delay the next start. */
 const CRASH_KEPT_MS = 60_000
 
@@ -36,6 +38,8 @@ export class IsolatedHosts {
   readonly #hosts = new Map<string, HostProcess>()
   readonly #starting = new Map<string, Promise<HostProcess>>()
   readonly #unused = new Map<HostProcess, TimerHandle>()
+  /** The processes whose workers have left, with the time of that. */
+  readonly #finishing = new Map<HostProcess, number>()
   /** Crashed processes by worker. A new one is not started before `untilMs`. */
   readonly #crashes = new Map<string, { backoff: Backoff; untilMs: number }>()
 
@@ -52,7 +56,7 @@ export class IsolatedHosts {
     let starting = this.#starting.get(name)
     if (!starting) {
       // Without this limit, a client that chooses keys could fill the memory with processes.
-      if (this.#hosts.size + this.#starting.size >= this.#init.max) {
+      if (this.#count() >= this.#init.max) {
         const words = `this node has ${this.#init.max} host processes of single workers`
         return Promise.reject(new AriesError('ARIES_E_NO_TARGET', words))
       }
@@ -81,6 +85,7 @@ export class IsolatedHosts {
     this.used(host)
     if (host.retiring || host.staysWhenEmpty) return
     this.#forget(host)
+    if (host.port !== 0) this.#finishing.set(host, this.#world.clock.nowMs())
     this.#init.retire(host)
   }
 
@@ -92,6 +97,7 @@ export class IsolatedHosts {
   down(host: HostProcess, ranMs: number): void {
     this.used(host)
     this.#forget(host)
+    this.#finishing.delete(host)
     if (host.retiring || !host.onlyWorker) return
     const name = formatWorkerId(host.onlyWorker)
     this.#forgetOldCrashes()
@@ -105,6 +111,12 @@ export class IsolatedHosts {
     this.#unused.clear()
     this.#hosts.clear()
     this.#crashes.clear()
+  }
+
+  #count(): number {
+    const beforeMs = this.#world.clock.nowMs() - FINISHING_UNCOUNTED_MS
+    const lasting = Array.from(this.#finishing.values()).filter((leftMs) => leftMs < beforeMs)
+    return this.#hosts.size + this.#starting.size + lasting.length
   }
 
   async #start(id: WorkerId, generation: number): Promise<HostProcess> {

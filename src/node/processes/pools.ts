@@ -10,8 +10,6 @@ import { Supervisor } from './supervisor.ts'
 const FIRST_LOAD_DELAY_MS = 3_000
 /** A process that may rest ends after this time without a connection. */
 const REST_AFTER_MS = 1_000
-/** How long the requests of a process that ends to rest may take. */
-const REST_GRACE_MS = 10_000
 
 /** `changed`: the port has changed and must be announced. */
 export interface PoolsEvents extends Pick<PoolEvents, 'resolve' | 'list' | 'printed'> {
@@ -83,7 +81,10 @@ export class Pools extends Supervisor<PoolMethods, PoolProcess> {
   /** The old process ends when fronts know the new one and the old one has answered its requests. */
   replace(pool: PoolProcess, graceMs: number): void {
     this.promote(pool)
-    for (const old of this.all) if (old !== pool && !old.retiring) void this.retire(old, graceMs)
+    for (const old of this.all) {
+      if (old.retiring) old.killAfter(graceMs)
+      else if (old !== pool) void this.retire(old, { graceMs })
+    }
     this.settle(pool.generation)
     if (this.current === pool) this.#restWhenIdle(pool)
     else {
@@ -127,7 +128,7 @@ export class Pools extends Supervisor<PoolMethods, PoolProcess> {
       const { stats } = pool
       const isUsed = stats.connections > 0 || before.connections > 0
       if (isUsed || stats.completed > before.completed) this.#restWhenIdle(pool)
-      else this.rest(pool, REST_GRACE_MS)
+      else this.rest(pool)
     })
   }
 

@@ -147,8 +147,14 @@ export abstract class Supervisor<Methods extends ChildMethods, P extends ServerP
     process.kill()
   }
 
-  /** Ends a process when nobody sends to it any more. `empty` moves away the workers that arrived late. */
-  async retire(process: P, graceMs: number, empty?: () => Promise<void>): Promise<void> {
+  /**
+   * Ends a process when nobody sends to it any more. `empty` moves away the workers that arrived late. Without `graceMs`,
+   * the process completes its responses however long they take: only what an operator has asked for may cut them.
+   */
+  async retire(
+    process: P,
+    { graceMs, empty }: { graceMs?: number; empty?: () => Promise<void> } = {},
+  ): Promise<void> {
     process.retiring = true
     this.#kind.onPortsChanged()
     await sleep(this.deps.world.clock, LINGER_MS)
@@ -196,11 +202,11 @@ export abstract class Supervisor<Methods extends ChildMethods, P extends ServerP
   }
 
   /** Retires the current process. The next one starts on demand. */
-  protected rest(process: P, graceMs: number): void {
+  protected rest(process: P): void {
     this.current = undefined
     this.#isResting = true
     this.cancelDelay()
-    void this.retire(process, graceMs)
+    void this.retire(process)
   }
 
   /** The next start does not wait for the delay that is running. */
