@@ -1,13 +1,13 @@
 /** Chooses the workers that try new code first. */
 import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
-import { isReleased, wasReleasedBy } from '../../store/released.ts'
-import type { Store } from '../../store/store.ts'
+import { wasReleasedBy } from '../../store/released.ts'
+import type { OwnerRecord, Store } from '../../store/store.ts'
 import type { Ownership } from '../ownership/ownership.ts'
 import type { OpenEntry, OpenWorkers } from '../processes/open-workers.ts'
 
 /** How many workers of a class try the new code before it is blamed: one may have a problem of its own. */
 const CANARIES_MAX = 2
-/** Bounds of the search among released workers, which keep a deploy quick: records read, and workers opened. */
+/** Bounds of the search among workers that are not open, which keep a deploy quick: records read, and workers opened. */
 const SEARCH_MAX = { records: 1_000, opened: 100 }
 
 export interface CanariesDeps {
@@ -24,7 +24,7 @@ interface CanarySearch {
   readonly held: Set<string>
 }
 
-/** `old`: the open workers of the class, oldest first. If they are too few, released ones are opened with the old code. */
+/** `old`: the open workers of the class, oldest first. If they are too few, stored ones are opened with the old code. */
 export async function findCanaries(
   { open, store, ownership }: CanariesDeps,
   { node, keepsNode, held }: CanarySearch,
@@ -43,13 +43,14 @@ export async function findCanaries(
   const records = await store
     .workers({ class: className, limit: SEARCH_MAX.records })
     .catch(() => [])
-  const { own = [], others = [] } = Object.groupBy(records.filter(isReleased), (record) =>
-    wasReleasedBy(record, node) ? 'own' : 'others',
-  )
-  const released = keepsNode ? own : [...own, ...others]
-  for (const record of released.slice(0, SEARCH_MAX.opened)) {
-    const { id, epoch: fromEpoch } = record
-    const order = { fromEpoch, startsLazily: true, isReturning: wasReleasedBy(record, node) }
+  const isOwn = (record: OwnerRecord): boolean =>
+    record.node === node || wasReleasedBy(record, node)
+  const own = records.filter((record) => isOwn(record) && !open.has(record.id))
+  const others = keepsNode ? [] : records.filter((record) => !isOwn(record) && !record.ownerActive)
+  for (const record of [...own, ...others].slice(0, SEARCH_MAX.opened)) {
+    const { id, epoch: fromEpoch, ownerActive } = record
+    // A worker that this node still owns is not taken over.
+    const order = { ...(!ownerActive && { fromEpoch }), startsLazily: true, isReturning: isOwn(record) }
     held.add(formatWorkerId(id))
     // A request may have opened it elsewhere, or this node does not take it.
     await ownership.activate(id, order).catch(() => undefined)

@@ -7,7 +7,7 @@ import { AriesError, ERRORS, toAriesError } from '../../base/errors.ts'
 import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
 import type { World } from '../../base/world.ts'
 import { isOlder, versionText } from '../../store/class-version.ts'
-import { isReleased, wasReleasedBy } from '../../store/released.ts'
+import { wasReleasedBy } from '../../store/released.ts'
 import type { ListedWorker, Store } from '../../store/store.ts'
 import { MOVED_SLEEPERS_MAX } from '../ownership/releases.ts'
 import type { HostProcess } from '../processes/host-process.ts'
@@ -87,9 +87,9 @@ function needsTrial(
   areMany: boolean,
 ): boolean {
   if (!open.has(worker.id)) {
-    return ownStatesOnly
-      ? wasReleasedBy(worker, node)
-      : isReleased(worker) || (areMany && worker.ownerActive)
+    // No move tries a worker that this node had before its restart, or in a host that has ended.
+    if (worker.node === node || wasReleasedBy(worker, node)) return true
+    return !ownStatesOnly && (!worker.ownerActive || areMany)
   }
   const name = formatWorkerId(worker.id)
   if (areMany && hosts.workers.get(name)?.asleep) return true
