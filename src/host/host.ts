@@ -153,13 +153,14 @@ export class Host {
     this.#forwarder = new Forwarder(owners, client, log, () =>
       longestTurnMs(classes.configs.values()),
     )
-    const reserve: Reserve = (id, from, stateBytes) =>
-      controlLoop.call('reserve', { id, from, stateBytes })
-    this.#standbys = new Standbys({ clock, log, reserve, classes })
+    const reserveFor = (isMove: boolean): Reserve => (id, from, stateBytes) =>
+      controlLoop.call('reserve', { id, from, stateBytes, isMove })
+    this.#standbys = new Standbys({ clock, log, reserve: reserveFor(false), classes })
     this.#feeds = new StandbyFeeds(
       { clock, log, links, onChanged: (worker) => table.active.note(worker.name) },
       { node, config: (name) => classes.configs.get(name) },
     )
+    const reserve = reserveFor(true)
     this.#moves = new Moves(
       { table, sessions: this.#sessions, classes, store, clock, log, reserve, controlLoop, links },
       setup,

@@ -98,7 +98,10 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
       printed: (lines) => printed.add(lines),
       reserve: (host, id, from, stateBytes) => {
         balancer.coming(id, from)
-        return admission.reserve(host, id, stateBytes)
+        const refusal = admission.reserve(host, id, stateBytes)
+        // The host asks the same for a standby, which takes no place.
+        if (!refusal && host.isArriving(id)) affinities.accepted(id, () => host.isArriving(id))
+        return refusal
       },
       arrived: (host, id, epoch) => open.opened(host, id, epoch),
       claimed: (host, workers) => tracker.onWorkersClaimed(host, workers),
@@ -208,7 +211,11 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
       node,
       address: entry.host,
       lease,
-      refusal: (id, isReturning) => admission.refusalOfNew(id, isReturning),
+      refusal: (id, isReturning) => {
+        const refusal = admission.refusalOfNew(id, isReturning)
+        if (!refusal) affinities.accepted(id, () => ownership.isOpening(id))
+        return refusal
+      },
       classes,
       onNodeEvicted: (dead) => void takeover.run(dead),
     },

@@ -63,7 +63,11 @@ export interface ServedToHost extends ServedToChild<HostStats> {
     readonly id: WorkerId
     readonly from: string
     readonly stateBytes: number
+    /** A move asks, and not a standby. `move-ended` follows. */
+    readonly isMove: boolean
   }): string | undefined
+  /** The move to this host has ended, with success or without. */
+  'move-ended'(params: { readonly id: WorkerId }): void
   /** A move was committed or rolled back here. This node owns the worker. */
   arrived(worker: OwnedWorker): void
   /** The host has claimed these new workers by itself. This node owns them. */

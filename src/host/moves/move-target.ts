@@ -39,6 +39,8 @@ interface MoveTargetDeps {
   readonly onArrived: (id: WorkerId, epoch: number) => void
   /** The worker moved here, but its instance could not be created. */
   readonly onOpenFailed: (id: WorkerId) => void
+  /** The move has ended, with success or without. */
+  readonly onEnded: (id: WorkerId) => void
   /** The move succeeded, and the connection can carry the next one. */
   readonly onOver: () => void
 }
@@ -165,6 +167,7 @@ export class MoveTarget {
   }
 
   #end(why: string | undefined): void {
+    if (this.#id) this.#deps.onEnded(this.#id)
     if (why === undefined) {
       this.#deps.onOver()
       return

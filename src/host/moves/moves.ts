@@ -181,6 +181,7 @@ export class Moves {
           table.release(formatWorkerId(id))
           controlLoop.tell('gone', { id, owner: undefined, why: 'closed' })
         },
+        onEnded: (id) => controlLoop.tell('move-ended', { id }),
         onOver: () => this.#awaitMove(link),
       },
       { ...this.#setup, ...this.#setup.move, incarnation: table.incarnation },

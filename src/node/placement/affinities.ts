@@ -7,6 +7,7 @@ import type { Affinity, Traffic } from '../../placement/types.ts'
 import { wasReleasedBy } from '../../store/released.ts'
 import type { OwnerRecord, Store } from '../../store/store.ts'
 import type { OpenWorkers } from '../processes/open-workers.ts'
+import { Arrivals } from './arrivals.ts'
 
 /** For how long the owner of another worker is taken as known, and for how many workers. */
 const OWNER_KEPT_MS = 5_000
@@ -33,6 +34,7 @@ export class Affinities {
   readonly #init: AffinitiesInit
   /** The nodes that own workers near which others should be. Undefined: the worker had no owner. */
   readonly #owners = new Map<string, { node: string | undefined; atMs: number }>()
+  readonly #arrivals = new Arrivals((id) => this.#deps.open.has(id))
 
   constructor(deps: AffinitiesDeps, init: AffinitiesInit) {
     this.#deps = deps
@@ -87,6 +89,12 @@ export class Affinities {
     return why === undefined ? undefined : `node ${node} does not take ${id.class}: ${why}`
   }
 
+  /** This node has accepted the worker. It takes a place of `perNodeMax` from now on, as long as `isUnderWay` holds. */
+  accepted(id: WorkerId, isUnderWay: () => boolean): void {
+    const isLimited = this.#init.config().classes.get(id.class)?.perNodeMax !== undefined
+    if (isLimited) this.#arrivals.expect(id, isUnderWay)
+  }
+
   #whyNot(node: string, id: WorkerId, { pin, perNodeMax }: ClassConfig): string | undefined {
     if (pin && !pin.includes(node)) return `pinned to ${pin.join(', ')}`
     if (perNodeMax === undefined) return undefined
@@ -98,7 +106,8 @@ export class Affinities {
   #countOthers(node: string, id: WorkerId): number {
     const { membership, open, unreportedWorkers } = this.#deps
     if (node === this.#init.node) {
-      return (open.classes.get(id.class) ?? 0) - (open.has(id) ? 1 : 0)
+      const openOthers = (open.classes.get(id.class) ?? 0) - (open.has(id) ? 1 : 0)
+      return openOthers + this.#arrivals.countOthers(id)
     }
     const load = membership.member(node)?.load
     const reported = load?.classes.find(({ name }) => name === id.class)

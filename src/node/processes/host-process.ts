@@ -154,6 +154,8 @@ export class HostProcess extends ServerProcess<HostMethods> {
   unused = true
   #readLeaseMs: number | undefined
   readonly #versions = new Map<string, Promise<number>>()
+  /** The names of the workers that are moving here. */
+  readonly #arriving = new Set<string>()
   #classes: readonly string[]
   readonly #heapBytesMax: number
   /** The memory of the workers that have left since the last full collection. It is garbage. */
@@ -188,10 +190,12 @@ export class HostProcess extends ServerProcess<HostMethods> {
     this.#recordFile = recordFile
     this.ipc.serve<Omit<ServedToHost, 'ready'>>({
       resolve: ({ id, suspect }) => events.resolve(id, suspect),
-      reserve: ({ id, from, stateBytes }) => {
+      reserve: ({ id, from, stateBytes, isMove }) => {
         this.#markUsed()
+        if (isMove) this.#arriving.add(formatWorkerId(id))
         return events.reserve(this, id, from, stateBytes)
       },
+      'move-ended': ({ id }) => void this.#arriving.delete(formatWorkerId(id)),
       arrived: ({ id, epoch }) => events.arrived(this, id, epoch),
       claimed: ({ workers }) => events.claimed(this, workers),
       gone: ({ id, owner, why }) => {
@@ -228,6 +232,11 @@ export class HostProcess extends ServerProcess<HostMethods> {
 
   get isSilent(): boolean {
     return this.silentMs >= SILENT_MS
+  }
+
+  /** Whether a move of the worker to this process is under way. */
+  isArriving(id: WorkerId): boolean {
+    return this.port !== 0 && this.#arriving.has(formatWorkerId(id))
   }
 
   override async start(): Promise<void> {
