@@ -132,6 +132,7 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
       guardMemory: (machine) => memory.round(machine),
       beforeReport: (intervalMs) => {
         watch.round(intervalMs)
+        hosts.announceBlocked()
         refreshStandbyHosts()
         hosts.closeSleepers()
         releases.round()

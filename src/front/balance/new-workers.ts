@@ -6,7 +6,7 @@
 import { hashText, rendezvousScore } from '../../base/rendezvous.ts'
 import type { RequestHead } from '../../route/request.ts'
 import type { HostAddress } from '../../wire/headers.ts'
-import { ENCRYPTION_MARK } from '../../wire/keys/encryption.ts'
+import { hostCount, isBlocked } from '../../wire/host-ports.ts'
 import type { Board, NodeView } from './board.ts'
 import type { Nodes } from './nodes.ts'
 
@@ -36,9 +36,14 @@ export function mayGuess(head: Pick<RequestHead, 'header'>): boolean {
   return head.header('transfer-encoding') === undefined
 }
 
+/** Undefined: the node has no host that may be guessed for this hash. */
 function hostPortOf({ hostPorts, hasSiblings }: NodeView, hash: number): number | undefined {
-  // The low bits of the hash have chosen the node, and the last port is `ENCRYPTION_MARK`.
-  return hostPorts[hasSiblings ? (hash >>> 16) % (hostPorts.length - 1) : 0]
+  const count = hostCount(hostPorts)
+  // Hosts of 0.2.0 would send the request on to the owner, and the front might send it there again.
+  if (count === 0) return undefined
+  // The low bits of the hash have chosen the node.
+  const port = hostPorts[hasSiblings ? (hash >>> 16) % count : 0]!
+  return isBlocked(hostPorts, port) ? undefined : port
 }
 
 export class NewWorkers {
@@ -99,8 +104,7 @@ export class NewWorkers {
       const slot = open[(hash + i) % count]!
       const node = this.#nodes.bySlot[slot]
       const port = node && hostPortOf(node, hash)
-      // Hosts of 0.2.0 would send the request on to the owner, and the front might send it there again.
-      if (port === undefined || !node!.hostPorts.includes(ENCRYPTION_MARK)) continue
+      if (port === undefined) continue
       const score = rendezvousScore(hashText(node!.id, hash), this.#weightOf(slot))
       if (score <= highest) continue
       best = { node: node!.id, host: node!.host, port }

@@ -54,6 +54,7 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
   readonly quarantine: Quarantine
   readonly workers = new KnownWorkers(() => this.serving.map(({ workers }) => workers))
   #standbyHosts: readonly HostAddress[] = []
+  #blockedPorts: readonly number[] = []
   /** Most shared processes of one generation. */
   readonly max: number
   /** By the number of a crashed process. One of its workers may crash the next process, too, so that has no others. */
@@ -112,6 +113,19 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
     // Gossip needs the last place for a mark.
     ports.splice(HOST_PORTS_MAX - 1)
     return ports.length === 0 && this.#isDormant && this.waitingPort ? [this.waitingPort] : ports
+  }
+
+  /** Those of `ports` whose processes were silent at the last `announceBlocked`. */
+  get blockedPorts(): readonly number[] {
+    return this.ports.filter((port) => this.#blockedPorts.includes(port))
+  }
+
+  /** Has the node announce which hosts are silent, so that fronts send them only their own workers. Cheap to call often. */
+  announceBlocked(): void {
+    const ports = this.shared.filter(({ isSilent }) => isSilent).map(({ port }) => port)
+    if (isDeepStrictEqual(ports, this.#blockedPorts)) return
+    this.#blockedPorts = ports
+    this.#events.changed()
   }
 
   /** The total of all processes. */

@@ -1,0 +1,21 @@
+/**
+ * The list `hostPorts` that a node announces: the ports of its hosts, `ENCRYPTION_MARK`, and once more the ports of the
+ * hosts that are blocked. Packets of gossip have no room for a new field. A blocked host must also stay in the first
+ * part, because fronts take a host that is missing there for ended, and would not wait for a long turn in it.
+ */
+import { HOST_PORTS_MAX } from '../gossip/packet.ts'
+import { ENCRYPTION_MARK } from './keys/encryption.ts'
+
+export function announcedPorts(ports: readonly number[], blocked: readonly number[]): number[] {
+  if (ports.length === 0) return []
+  return [...ports, ENCRYPTION_MARK, ...blocked].slice(0, HOST_PORTS_MAX)
+}
+
+/** 0 for a node of 0.2.0, which announces no mark. */
+export function hostCount(hostPorts: readonly number[]): number {
+  return Math.max(0, hostPorts.indexOf(ENCRYPTION_MARK))
+}
+
+export function isBlocked(hostPorts: readonly number[], port: number): boolean {
+  return hostPorts.includes(port, hostCount(hostPorts))
+}
