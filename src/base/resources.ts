@@ -27,6 +27,18 @@ export function memoryBytesMax(): number {
   return cachedLimit.bytesMax
 }
 
+let lastResidentBytes = 0
+
+/** The memory that this process uses. Linux has that in a file, so without a free descriptor it is the last known value. */
+export function residentBytes(): number {
+  try {
+    lastResidentBytes = process.memoryUsage.rss()
+  } catch {
+    // The process has run out of descriptors.
+  }
+  return lastResidentBytes
+}
+
 /** A container may have little memory and all cores of a large machine. */
 export function threadsByDefault(
   share = 1,

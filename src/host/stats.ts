@@ -1,4 +1,5 @@
 import { performance } from 'node:perf_hooks'
+import { residentBytes } from '../base/resources.ts'
 import { parseWorkerId } from '../base/identity.ts'
 import type { Clock } from '../base/world.ts'
 import type { HostStats, WorkerFigures } from './control/child-ipc.ts'
@@ -63,7 +64,7 @@ export class StatsSampler {
       ...this.#deps.table.counts,
       cpu: cpuMs / elapsedMs,
       loop,
-      memoryBytes: process.memoryUsage.rss(),
+      memoryBytes: residentBytes(),
       heapBytes: this.#deps.heap?.sample() ?? 0,
       liveHeapBytes: this.#deps.liveHeap?.bytes ?? 0,
       collections: this.#deps.liveHeap?.collections ?? 0,

@@ -3,6 +3,7 @@
  * connections of fronts. Tasks that would block others run alone in piscina threads.
  */
 
+import { residentBytes } from '../../base/resources.ts'
 import { createServer, Socket } from 'node:net'
 import { setTimeout } from 'node:timers/promises'
 import { AriesError } from '../../base/errors.ts'
@@ -203,7 +204,7 @@ export class Pool {
       completed,
       failed,
       cpu: (used.user + used.system) / 1_000 / elapsedMs,
-      memoryBytes: process.memoryUsage.rss(),
+      memoryBytes: residentBytes(),
       requestsPerSecond: ((this.#last.done - done) * 1_000) / elapsedMs,
     }
     this.#deps.controlLoop.tell('stats', { stats, unloaded: this.#unloaded.reasons })

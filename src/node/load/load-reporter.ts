@@ -1,4 +1,5 @@
 import type { Logger } from '../../base/log.ts'
+import { residentBytes } from '../../base/resources.ts'
 import type { TimerHandle, World } from '../../base/world.ts'
 import {
   CLASSES_REPORTED_MAX,
@@ -168,7 +169,7 @@ export class LoadReporter {
       cpuCapacity: machine.cores * this.speed,
       ...this.#init.guardMemory({
         memoryBytes:
-          machine.memoryBytes ?? process.memoryUsage.rss() + pool.memoryBytes + host.memoryBytes,
+          machine.memoryBytes ?? residentBytes() + pool.memoryBytes + host.memoryBytes,
         memoryBytesMax: machine.memoryBytesMax,
       }),
       requestsMax: machine.cores * REQUESTS_PER_CORE,

@@ -30,8 +30,8 @@ interface Counters {
   readonly atMs: number
   readonly usedMs: number | undefined
   readonly waitedMs: number | undefined
-  readonly networkBytes: number
-  readonly diskBytes: number
+  readonly networkBytes: number | undefined
+  readonly diskBytes: number | undefined
 }
 
 /**
@@ -65,16 +65,16 @@ export class Machine {
       atMs: this.#clock.nowMs(),
       usedMs: quota?.usedMs ?? machine?.usedMs,
       waitedMs: quota ? undefined : waitedMs(this.#text('proc/pressure/cpu') ?? ''),
-      networkBytes: networkBytes(this.#text('proc/self/net/dev') ?? ''),
+      networkBytes: this.#counter('proc/self/net/dev', networkBytes),
       diskBytes:
         (isContained ? this.#cgroup.diskBytes : undefined) ??
-        diskBytes(this.#text('proc/diskstats') ?? ''),
+        this.#counter('proc/diskstats', diskBytes),
     }
     const before = this.#before
     this.#before = now
     const elapsedMs = before ? Math.max(1, now.atMs - before.atMs) : Number.POSITIVE_INFINITY
-    const grown = (from: number | undefined, to: number): number =>
-      Math.max(0, to - (from ?? to)) / elapsedMs
+    const grown = (from: number | undefined, to: number | undefined): number =>
+      from === undefined || to === undefined ? 0 : Math.max(0, to - from) / elapsedMs
     return {
       cores: Math.min(cores, quota?.cores ?? cores),
       cpu: now.usedMs === undefined ? undefined : grown(before?.usedMs, now.usedMs),
@@ -101,6 +101,12 @@ export class Machine {
       memoryBytesMax,
       memoryBytes: Math.max(group?.bytes ?? 0, Math.min(total, limit) - free),
     }
+  }
+
+  /** Undefined, and not 0, while no descriptor is free: the next sample would take all bytes since the boot for new. */
+  #counter(file: string, parse: (text: string) => number): number | undefined {
+    const text = this.#text(file)
+    return text === undefined ? undefined : parse(text)
   }
 
   #text(file: string): string | undefined {
