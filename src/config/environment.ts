@@ -4,11 +4,10 @@ import { readFile } from 'node:fs/promises'
 import { resolve } from 'node:path'
 import { reasonOf } from '../base/files.ts'
 import { cleanValue, decodeText } from '../base/text.ts'
+import { valuesIn } from './text/environment-file.ts'
 import type { Environment } from './text/interpolate.ts'
 
 const NAME = 'ARIES_ENVIRONMENT_FILE'
-/** An assignment as systemd and shells write it, with double, single or no quotes. */
-const LINE = /^[ \t]*([A-Za-z_]\w*)=[ \t]*(?:"((?:\\[\s\S]|[^"\\])*)"|'([^']*)'|(.*?))[ \t\r]*$/gm
 
 /** Variables that Aries and its driver for PostgreSQL read by name. The cluster key stays as it is. */
 const OWN =
@@ -47,15 +46,4 @@ export async function currentEnvironment(): Promise<Environment> {
   // A garbled value is refused where it is used.
   const text = await readFile(file).then(decodeText, () => '')
   return { ...process.env, ...valuesIn(text) }
-}
-
-export function valuesIn(text: string): Record<string, string> {
-  const values: Record<string, string> = {}
-  for (const [, name, double, single, plain = ''] of text.matchAll(LINE)) {
-    const unescaped = (double ?? plain).replace(/\\([\s\S])/g, (_, next: string) =>
-      next === '\n' ? '' : next,
-    )
-    values[name!] = single ?? unescaped
-  }
-  return values
 }

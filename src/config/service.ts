@@ -2,8 +2,8 @@
 import { readFileSync, realpathSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
 import { decodeText } from '../base/text.ts'
-import { valuesIn } from './environment.ts'
 import { findConfig } from './find.ts'
+import { valuesIn } from './text/environment-file.ts'
 
 const CONFIG = 'ARIES_SERVICE_CONFIG'
 const USER = 'ARIES_SERVICE_USER'
