@@ -2,6 +2,7 @@ import type { NodeCalls } from '../admin/operations.ts'
 import { AriesError } from '../base/errors.ts'
 import { sleep } from '../base/world.ts'
 import { withFormerlyScheduled } from '../config/classes.ts'
+import { currentEnvironment } from '../config/environment.ts'
 import type { Config } from '../config/schema.ts'
 import { storeAtStart } from '../config/store.ts'
 import { bindOf } from '../config/text/places.ts'
@@ -148,6 +149,8 @@ export class Node {
 
   /** Runs the code that is on disk now, in processes of at least this generation. */
   async deploy(generation: number, ownStatesOnly: boolean): Promise<DeployReport> {
+    // The new processes get what the environment file has now, also if its change was not noticed yet.
+    await currentEnvironment()
     if (this.#config.project) {
       // Its project file belongs to the code: it has the classes and bindings.
       await this.#init.refreshConfig()

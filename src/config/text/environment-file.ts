@@ -25,7 +25,8 @@ export function valuesIn(text: string): Record<string, string> {
 function withoutQuotes(quoted: string): string {
   return quoted.replace(
     QUOTED,
-    (_, single?: string, double?: string) => single ?? double!.replace(/\\(?:(["\\`$])|\n|$)/g, '$1'),
+    (_, single?: string, double?: string) =>
+      single ?? double!.replace(/\\(?:(["\\`$])|\n|$)/g, '$1'),
   )
 }
 

@@ -1,5 +1,6 @@
 import { spawn } from 'node:child_process'
 import { Backoff } from '../../base/backoff.ts'
+import { environmentForCode } from '../../config/environment.ts'
 import type { VirtualAddress } from '../../config/virtual-addresses.ts'
 import type { Attachment } from './attachment.ts'
 
@@ -137,7 +138,7 @@ function cannotStart({ code }: NodeJS.ErrnoException): string {
 async function runCommand(verb: string, init: ByCommandInit): Promise<string | undefined> {
   const { address, front, command, timeoutMs, folder } = init
   const [program, ...args] = command
-  const { ARIES_CLUSTER_KEY: _, ...env } = process.env
+  const { ARIES_CLUSTER_KEY: _, ...env } = environmentForCode()
   const child = spawn(program!, [...args, verb, address, front], {
     cwd: folder,
     env,

@@ -4,6 +4,7 @@ import { toAriesError } from '../../base/errors.ts'
 import { limitReached } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
 import { sleep, type TimerHandle, type World } from '../../base/world.ts'
+import { environmentForCode } from '../../config/environment.ts'
 import type { Config } from '../../config/schema.ts'
 import type { JobRoom } from '../../store/store.ts'
 import { isEnding, type JobInfo } from '../../wire/job.ts'
@@ -311,8 +312,9 @@ export class OwnJobs {
 
   #environment(id: string): Record<string, string> {
     const env: Record<string, string> = { ARIES_JOB: id, ARIES_NODE: this.#init.node }
+    const available = environmentForCode()
     for (const name of [...ENVIRONMENT, ...this.#init.limits.environment]) {
-      const value = process.env[name]
+      const value = available[name]
       if (value !== undefined) env[name] = value
     }
     return env

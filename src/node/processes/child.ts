@@ -8,6 +8,7 @@ import type { Logger } from '../../base/log.ts'
 import { ownFilesForChild } from '../../base/own-files.ts'
 import { type Arguments, type MethodName, Port, type Result } from '../../base/port.ts'
 import type { World } from '../../base/world.ts'
+import { environmentForCode } from '../../config/environment.ts'
 import type { ChildMethods } from '../../host/control/child-ipc.ts'
 import type { StartDeps } from './code-images.ts'
 
@@ -161,7 +162,7 @@ export class Child<Methods> {
     const { files = [] } = this.#init
     const args = files[0] === undefined ? [] : [String(IMAGE_FILE)]
     // With it, libraries of authors would tell systemd that the node is ready or stops.
-    const { NOTIFY_SOCKET: _, ...env } = process.env
+    const { NOTIFY_SOCKET: _, ...env } = environmentForCode()
     const own = ownFilesForChild(IMAGE_FILE + files.length)
     const inherited = [...files, own.file].map((file) => file ?? 'ignore')
     return fork(fileURLToPath(this.#init.entry), args, {
