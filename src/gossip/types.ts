@@ -67,7 +67,7 @@ export interface MemberMeta {
   readonly incarnation: number
   /** TCP port of the pool process; 0 while there is none. */
   readonly poolPort: number
-  /** TCP ports of the host processes. For the 0 and what follows it, see `src/wire/host-ports.ts`. */
+  /** TCP ports of the host processes. For the 0 and what follows it, see `src/wire/keys/host-ports.ts`. */
   readonly hostPorts: readonly number[]
   /** The member accepts no new placements. */
   readonly cordoned: boolean

@@ -153,8 +153,10 @@ export class Host {
     this.#forwarder = new Forwarder(owners, client, log, () =>
       longestTurnMs(classes.configs.values()),
     )
-    const reserveFor = (isMove: boolean): Reserve => (id, from, stateBytes) =>
-      controlLoop.call('reserve', { id, from, stateBytes, isMove })
+    const reserveFor =
+      (isMove: boolean): Reserve =>
+      (id, from, stateBytes) =>
+        controlLoop.call('reserve', { id, from, stateBytes, isMove })
     this.#standbys = new Standbys({ clock, log, reserve: reserveFor(false), classes })
     this.#feeds = new StandbyFeeds(
       { clock, log, links, onChanged: (worker) => table.active.note(worker.name) },

@@ -1,6 +1,6 @@
 import { performance } from 'node:perf_hooks'
-import { residentBytes } from '../base/resources.ts'
 import { parseWorkerId } from '../base/identity.ts'
+import { residentBytes } from '../base/resources.ts'
 import type { Clock } from '../base/world.ts'
 import type { HostStats, WorkerFigures } from './control/child-ipc.ts'
 import type { LiveHeap } from './control/live-heap.ts'

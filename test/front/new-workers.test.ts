@@ -6,6 +6,7 @@ import { Nodes } from '../../src/front/balance/nodes.ts'
 import { meanLoad } from '../../src/placement/cost.ts'
 import { HOLDS } from '../../src/wire/headers.ts'
 import { ENCRYPTION_MARK } from '../../src/wire/keys/encryption.ts'
+import { announcedPorts } from '../../src/wire/keys/host-ports.ts'
 import { IDLE } from './stubs.ts'
 
 const MACHINE = { cpuCapacity: 2, memoryBytes: 1e9, memoryBytesMax: 4e9, requestsMax: 64 }
@@ -34,8 +35,24 @@ function startWith(machines: readonly Partial<typeof IDLE>[]) {
     board.prices.setOpen([...loads.keys()])
   }
   report(1)
-  return { newWorkers: new NewWorkers({ board, nodes }, 3), board, report }
+  return { newWorkers: new NewWorkers({ board, nodes }, 3), board, nodes, report }
 }
+
+t.test('a blocked host is not guessed, and does not count as ended', async (t) => {
+  for (const ports of [[10], [10, 11, 12]]) {
+    const { newWorkers, nodes, board } = start(0)
+    const node = {
+      ...nodes.bySlot[0]!,
+      hostPorts: announcedPorts(ports, [10]),
+      hasSiblings: ports.length > 1,
+    }
+    nodes.set([node])
+    board.setState(0, 'alive')
+    const guesses = Array.from({ length: 100 }, (_, i) => newWorkers.begin('c', `c/${i}`)?.port)
+    t.strictSame(new Set(guesses), new Set([undefined, ...ports.slice(1)]))
+    t.strictSame(nodes.goneHosts(node), [])
+  }
+})
 
 t.test('new workers are spread, and idle nodes get more of them', async (t) => {
   const { newWorkers } = start(0, 0, 1.5)

@@ -71,6 +71,11 @@ t.test('a whole machine: all that runs on it counts', async (t) => {
   })
 })
 
+t.test('counters that could not be read once do not count from the boot', async (t) => {
+  const then = { 'proc/self/net/dev': dev(1e12), 'proc/diskstats': disks(1e9) }
+  t.equal(figuresOf(t, {}, {}, then).ioBytesPerSecond, 0)
+})
+
 t.test('counts only cores that the process may use', async (t) => {
   const status = 'Name:\tnode\nCpus_allowed_list:\t1\n'
   const files = { 'proc/meminfo': MEMINFO, 'proc/self/status': status }

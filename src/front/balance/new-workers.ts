@@ -6,7 +6,7 @@
 import { hashText, rendezvousScore } from '../../base/rendezvous.ts'
 import type { RequestHead } from '../../route/request.ts'
 import type { HostAddress } from '../../wire/headers.ts'
-import { hostCount, isBlocked } from '../../wire/host-ports.ts'
+import { hostCount, isBlocked } from '../../wire/keys/host-ports.ts'
 import type { Board, NodeView } from './board.ts'
 import type { Nodes } from './nodes.ts'
 

@@ -3,7 +3,6 @@
  * connections of fronts. Tasks that would block others run alone in piscina threads.
  */
 
-import { residentBytes } from '../../base/resources.ts'
 import { createServer, Socket } from 'node:net'
 import { setTimeout } from 'node:timers/promises'
 import { AriesError } from '../../base/errors.ts'
@@ -11,7 +10,7 @@ import { addLimitCount } from '../../base/limits.ts'
 import { listenWithin } from '../../base/listen.ts'
 import type { Logger } from '../../base/log.ts'
 import { Port } from '../../base/port.ts'
-import { threadsByDefault } from '../../base/resources.ts'
+import { residentBytes, threadsByDefault } from '../../base/resources.ts'
 import { FailedModules } from '../authors/author-errors.ts'
 import type { PoolSetup, PoolStats } from '../control/child-ipc.ts'
 import type { ServedToPool } from '../control/control-loop.ts'

@@ -50,7 +50,11 @@ export async function findCanaries(
   for (const record of [...own, ...others].slice(0, SEARCH_MAX.opened)) {
     const { id, epoch: fromEpoch, ownerActive } = record
     // A worker that this node still owns is not taken over.
-    const order = { ...(!ownerActive && { fromEpoch }), startsLazily: true, isReturning: isOwn(record) }
+    const order = {
+      ...(!ownerActive && { fromEpoch }),
+      startsLazily: true,
+      isReturning: isOwn(record),
+    }
     held.add(formatWorkerId(id))
     // A request may have opened it elsewhere, or this node does not take it.
     await ownership.activate(id, order).catch(() => undefined)

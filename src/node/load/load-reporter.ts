@@ -168,8 +168,7 @@ export class LoadReporter {
     return {
       cpuCapacity: machine.cores * this.speed,
       ...this.#init.guardMemory({
-        memoryBytes:
-          machine.memoryBytes ?? residentBytes() + pool.memoryBytes + host.memoryBytes,
+        memoryBytes: machine.memoryBytes ?? residentBytes() + pool.memoryBytes + host.memoryBytes,
         memoryBytesMax: machine.memoryBytesMax,
       }),
       requestsMax: machine.cores * REQUESTS_PER_CORE,

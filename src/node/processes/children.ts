@@ -6,7 +6,7 @@ import type { Project } from '../../config/project.ts'
 import type { Config, NodeEntry } from '../../config/schema.ts'
 import { bindOf, portsOf } from '../../config/text/places.ts'
 import type { MemberMeta } from '../../gossip/types.ts'
-import { announcedPorts } from '../../wire/host-ports.ts'
+import { announcedPorts } from '../../wire/keys/host-ports.ts'
 import type { ProcessInfo } from '../../wire/rpc.ts'
 import { FIRST_GENERATION, type StartDeps } from './code-images.ts'
 import type { HostEvents } from './host-process.ts'
@@ -144,7 +144,10 @@ export class Children {
   /** The ports that other members need. */
   get ports(): Pick<MemberMeta, 'poolPort' | 'hostPorts'> {
     if (this.#isWithdrawn) return { poolPort: 0, hostPorts: [] }
-    return { poolPort: this.pools.port, hostPorts: announcedPorts(this.hosts.ports, this.hosts.blockedPorts) }
+    return {
+      poolPort: this.pools.port,
+      hostPorts: announcedPorts(this.hosts.ports, this.hosts.blockedPorts),
+    }
   }
 
   /** Why the child processes keep the node from being ready. */

@@ -1,11 +1,12 @@
 /** Several host processes on a node: `host.processes`. */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import t from 'tap'
 import { startAries } from '../../helpers/aries.ts'
 import { withCores } from '../../helpers/platform.ts'
 import { administer, startPostgres } from '../../helpers/postgres.ts'
-import { Scripted } from '../../helpers/scripted.ts'
+import { Scripted, wait } from '../../helpers/scripted.ts'
 import { type RemoteWorker, ScriptedCluster } from '../../helpers/scripted-cluster.ts'
 import { until } from '../../helpers/until.ts'
 
@@ -58,8 +59,8 @@ const block = (worker: RemoteWorker) => () =>
 
 t.test('a number of hosts', async (t) => {
   const app = await ScriptedCluster.start(t, {
-    workers: { game: Scripted },
-    config: { host: { processes: 3, sleepAfterMs: 0 } },
+    workers: { game: Scripted, seat: Scripted },
+    config: { host: { processes: 3, sleepAfterMs: 0 }, classes: { seat: { perNodeMax: 3 } } },
   })
   const { cluster } = app
   await runsHosts(app, 3)
@@ -125,6 +126,13 @@ t.test('a number of hosts', async (t) => {
     },
   )
 
+  await t.test('share the places of `perNodeMax`, also in a burst', async (t) => {
+    const seats = Array.from({ length: 12 }, () => app.worker('seat'))
+    const answers = await Promise.all(seats.map((seat) => seat.ask((self) => self.add())))
+    t.equal(answers.filter(({ status }) => status === 200).length, 3)
+    t.equal(answers.filter(({ code }) => code === 'ARIES_E_NO_NODE').length, 9)
+  })
+
   await t.test('a wrong value is refused with its line', async (t) => {
     const file = join(cluster.dir, 'wrong.yaml')
     for (const value of ['0', 'many', '1.5']) {
@@ -167,6 +175,22 @@ t.test('`auto` adds hosts under load, joins partners, and retires hosts at rest'
     'the partners share a host',
     async () => new Set(await pidsOf(pair)).size === 1,
   )
+
+  const download = () => {
+    async function* rows() {
+      yield Buffer.from('first,')
+      await wait('export')
+      yield Buffer.from('last')
+    }
+    return new Response(ReadableStream.from(rows()))
+  }
+  const downloads = await Promise.all(workers.map((worker) => fetch(worker.url(download))))
+  const areTogether = async () => new Set(await pidsOf(workers)).size === 1
+  await until('one host has all workers', areTogether, PATIENCE_MS)
+  // The downloads outlast the 30 s that a deploy would give them.
+  await sleep(34_000)
+  app.open('export')
+  for (const response of downloads) t.equal(await response.text().catch(String), 'first,last')
 
   await runsHosts(app, 1)
   for (const guest of guests) {

@@ -10,7 +10,13 @@ import { answering, files, folder, LISTENERS, refusal, serves, startSite, url } 
 const environment = join(folder, 'environment')
 writeFileSync(
   environment,
-  '# a comment\n; another\nPLAIN=a#b c  \r\nDOUBLE="a \\"b\\" \\$c"\nSINGLE=\'a\\"b\'\n INDENTED=x=y\nnot a variable\n',
+  '# a comment\n; another\nPLAIN=a#b c  \r\nDOUBLE="a \\"b\\" \\$c"\nSINGLE=\'a\\"b\'\n INDENTED=x=y\nnot a variable\n' +
+    String.raw`KEPT="k9\Tz\\"
+SPACED = a\ b\
+c
+PARTS='a
+NOT=1' "b"c "d"
+`,
 )
 await startSite({
   A: 'one',
@@ -36,6 +42,8 @@ t.test('fills in variables as a shell does, and reads their file as systemd does
   )
   const fromFile = braces("'$<PLAIN>|$<DOUBLE>|$<SINGLE>|$<INDENTED>'")
   await t.resolves(serves(answering(fromFile), 'a#b c|a "b" $c|a\\"b|x=y'))
+  const further = braces("'$<KEPT>|$<SPACED>|$<PARTS>|$<NOT:-none>'")
+  await t.resolves(serves(answering(further), 'k9\\Tz\\|a bc|a\nNOT=1bc "d"|none'))
 })
 
 t.test('takes units, methods in small letters, and mistakes that have one meaning', async (t) => {

@@ -3,8 +3,8 @@
  * hosts that are blocked. Packets of gossip have no room for a new field. A blocked host must also stay in the first
  * part, because fronts take a host that is missing there for ended, and would not wait for a long turn in it.
  */
-import { HOST_PORTS_MAX } from '../gossip/packet.ts'
-import { ENCRYPTION_MARK } from './keys/encryption.ts'
+import { HOST_PORTS_MAX } from '../../gossip/packet.ts'
+import { ENCRYPTION_MARK } from './encryption.ts'
 
 export function announcedPorts(ports: readonly number[], blocked: readonly number[]): number[] {
   if (ports.length === 0) return []

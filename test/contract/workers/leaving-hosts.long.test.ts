@@ -1,0 +1,89 @@
+/** Hosts that are blocked or retired, and workers that arrive at once. */
+import { setTimeout as sleep } from 'node:timers/promises'
+import t from 'tap'
+import { isOpen, Scripted, wait } from '../../helpers/scripted.ts'
+import { type RemoteWorker, ScriptedCluster } from '../../helpers/scripted-cluster.ts'
+import { until } from '../../helpers/until.ts'
+
+/** Longer than a deploy waits for an old host, and than a node waits for a host that does not report. */
+const OUTLASTS_MS = 36_000
+const LARGE_BYTES = 50_000_000
+
+const app = await ScriptedCluster.start(t, {
+  nodes: 2,
+  workers: { own: Scripted, seat: Scripted, game: Scripted },
+  config: {
+    host: { requestTimeoutMs: 30_000 },
+    classes: { own: { isolation: 'process' }, seat: { perNodeMax: 3 } },
+  },
+})
+
+const download = (worker: RemoteWorker) =>
+  fetch(
+    worker.url(() => {
+      async function* rows() {
+        yield Buffer.from('first,')
+        await wait('export')
+        yield Buffer.from('last')
+      }
+      return new Response(ReadableStream.from(rows()))
+    }),
+  )
+
+const [streaming, buffering] = [app.worker('own'), app.worker('own')]
+const stream = await download(streaming)
+const large = await fetch(
+  buffering.url((_, bytes) => new Response(new Uint8Array(bytes)), LARGE_BYTES),
+)
+await Promise.all([streaming.move(), buffering.move()])
+const outlasted = sleep(OUTLASTS_MS)
+
+t.test('moves at the same time do not pass `perNodeMax`', async (t) => {
+  const seats = Array.from({ length: 5 }, () => app.worker('seat'))
+  const nodesOfSeats = () => Promise.all(seats.map((seat) => seat.run((self) => self.node)))
+  for (const seat of seats) await seat.add()
+  const before = await nodesOfSeats()
+  const to = before.filter((node) => node === 'n1').length === 2 ? 'n1' : 'n2'
+  await until('one of them has moved', async () => {
+    const away = seats.filter((_, i) => before[i] !== to)
+    const moves = await Promise.allSettled(away.map((seat) => seat.move(to)))
+    return moves.some(({ status }) => status === 'fulfilled')
+  })
+  t.equal((await nodesOfSeats()).filter((node) => node === to).length, 3)
+})
+
+t.test('a host whose worker has left completes its responses', async (t) => {
+  await outlasted
+  app.open('export')
+  t.equal(await stream.text().catch(String), 'first,last')
+  t.equal(await large.arrayBuffer().then(({ byteLength }) => byteLength, String), LARGE_BYTES)
+  await until('both old hosts have ended', async () => {
+    const processes = (await app.cluster.get('/api/status')).flatMap((node) => node.processes)
+    return processes.filter((one) => one['worker']).length === 2
+  })
+})
+
+t.test('fronts do not guess a blocked host, and still wait for its own workers', async (t) => {
+  const blocker = app.worker('game')
+  const node = await blocker.run((self) => self.node)
+  // A call opens them, so the front does not know their owners.
+  const unknown: RemoteWorker[] = []
+  await until('the other node has sixteen workers', async () => {
+    const worker = app.worker('game')
+    await blocker.run((self, key) => self.workers.get<Scripted>('game', key).call.add(), worker.key)
+    if ((await worker.info()).node === node) await worker.move()
+    return unknown.push(worker) === 16
+  })
+  const blocking = blocker.run(() => {
+    while (!isOpen('unblock')) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 20)
+  })
+  await until('its node reports the block', async () =>
+    JSON.stringify(await app.cluster.get('/api/status')).includes('a worker blocks'),
+  )
+  const waiting = blocker.add()
+  const answers = await Promise.all(unknown.map((worker) => worker.ask((self) => self.add())))
+  t.same(new Set(answers.map(({ body }) => body)), new Set(['2']))
+  app.open('unblock')
+  await blocking
+  t.equal(await waiting, 1)
+})
