@@ -33,6 +33,7 @@ t.test('a claim that is repeated until the store answers is reported once', asyn
       table: { has: () => false },
       classes: { load: async () => Worker, sectionsFor: async () => new Map() },
       reserve: async () => undefined,
+      onEnded: () => undefined,
       onClaiming: (_id: object, over: Promise<void>) => claiming.push(over),
     } as never,
     { node: 'n2', incarnation: 1, host: 1, copyTimeoutMs: 1_000, turnBudgetMs: 1_000 },
