@@ -7,6 +7,7 @@ import { deleteWorkers } from './delete.ts'
 import { DURABLE, waitForStandby } from './durable.ts'
 import { LOCKED_WORKER } from './records.ts'
 import type { Row, Session } from './session.ts'
+import { BEGIN } from './settings.ts'
 
 /**
  * One statement is one transaction and one round trip. A lock on the node's row keeps evictions
@@ -102,8 +103,8 @@ export async function commitRecords(
 
 /** See `Store.testWrite`. */
 export async function testWrite(client: PoolClient): Promise<void> {
-  await client.query('BEGIN')
-  await client.query(TEST_WRITE, [TEST_SECTION_BYTES])
+  await client.query(BEGIN)
+  await client.query({ text: TEST_WRITE, values: [TEST_SECTION_BYTES] })
   await client.query('ROLLBACK')
 }
 

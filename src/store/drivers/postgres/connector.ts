@@ -2,7 +2,11 @@ import pg from 'pg'
 import { AriesError } from '../../../base/errors.ts'
 import type { Logger } from '../../../base/log.ts'
 import { readText } from '../../../base/text.ts'
-import { type PostgresOptions, parsePostgresUrl } from './url.ts'
+import { areShared, isPooled, type Pooling } from './pooler.ts'
+import { type PostgresOptions, parsePostgresUrl, postgresDescription } from './url.ts'
+
+const SHARED_CONNECTIONS =
+  'a pooler such as PgBouncer shares connections between transactions: set `pool_mode = session`, or evicted nodes learn of it late'
 
 /** The members of `pg.Client` that its types do not have. */
 interface Internals {
@@ -24,6 +28,8 @@ export class Connector {
   /** The latest valid settings. */
   options: PostgresOptions
   #problem: string | undefined
+  /** Tested once, because the test needs a further connection. */
+  #isShared: Promise<boolean> | undefined
   /** Index of the host for new connections, modulo the number of hosts. */
   hostIndex = 0
 
@@ -65,6 +71,30 @@ export class Connector {
 
   hostOf(client: pg.Client): number {
     return this.#hosts.get(client) ?? 0
+  }
+
+  /** What is between a new connection and the server. */
+  async poolingOf(client: pg.Client): Promise<Pooling> {
+    if (!(await isPooled(client))) return 'none'
+    this.#isShared ??= this.#testSharing(client)
+    return (await this.#isShared) ? 'transaction' : 'session'
+  }
+
+  async #testSharing(client: pg.Client): Promise<boolean> {
+    const config = { application_name: 'aries', query_timeout: this.options.connectTimeoutMs }
+    const other = new this.Client(config, this.hostOf(client))
+    other.on('error', () => undefined)
+    try {
+      await other.connect()
+      const isShared = await areShared(client, other)
+      if (isShared) this.#log.warn({ store: postgresDescription(this.#url) }, SHARED_CONNECTIONS)
+      return isShared
+    } catch {
+      // A pooler that keeps sessions may have no connection left.
+      return false
+    } finally {
+      void other.end().catch(() => undefined)
+    }
   }
 
   /** Ends connections without waiting for their server, which fails their calls. */

@@ -4,6 +4,7 @@ import { AriesError } from '../../../base/errors.ts'
 import { checkSchema, LAST_EPOCH } from '../../common.ts'
 import { ALARM_SECTION } from '../../sections.ts'
 import type { Row } from './session.ts'
+import { BEGIN } from './settings.ts'
 
 /**
  * One step for each schema version. Released steps are never edited. Collation "C" compares bytes, as SQLite does.
@@ -64,7 +65,7 @@ const ADD_LAST_EPOCH = `INSERT INTO aries_meta VALUES ('${LAST_EPOCH}', '0') ON 
 /** Brings the schema up to date, also when several processes do. Resolves with the `id` of the store. */
 export async function migrate(client: ClientBase): Promise<number> {
   await checkServer(client)
-  await client.query('BEGIN')
+  await client.query(BEGIN)
   await client.query({ text: 'SELECT pg_advisory_xact_lock($1)', values: [MIGRATION_LOCK] })
   const version = await schemaVersion(client)
   checkSchema(version, MIGRATIONS.length)

@@ -1,5 +1,31 @@
-/** Errors of a connection pooler such as PgBouncer, which needs settings that Aries can work with. */
+/** Recognizes a connection pooler such as PgBouncer, and explains its errors. */
 import pg from 'pg'
+
+/** `transaction`: the pooler was seen to give a connection of the server to another client after a transaction. */
+export type Pooling = 'none' | 'session' | 'transaction'
+
+/** Other clients of a busy pool can hide in one round that its connections are shared. */
+const SHARING_ROUNDS = 3
+
+async function serverProcessOf(client: pg.Client): Promise<number> {
+  return (await client.query('SELECT pg_backend_pid() AS pid')).rows[0].pid
+}
+
+/** The server tells a new client the id of its process, for cancellations. A pooler makes one up. */
+export async function isPooled(client: pg.Client): Promise<boolean> {
+  const { processID } = client as pg.Client & { readonly processID: number }
+  return processID !== (await serverProcessOf(client))
+}
+
+/** Whether two clients get the same connection of the server, or one client gets different connections. */
+export async function areShared(client: pg.Client, other: pg.Client): Promise<boolean> {
+  const first = await serverProcessOf(client)
+  for (let round = 0; round < SHARING_ROUNDS; round++) {
+    if ((await serverProcessOf(client)) !== first) return true
+    if ((await serverProcessOf(other)) === first) return true
+  }
+  return false
+}
 
 interface Advice {
   /** What to change. */
@@ -9,7 +35,7 @@ interface Advice {
 }
 
 const SESSIONS =
-  'set `pool_mode = session` in the pooler, because Aries keeps settings per connection'
+  'set `pool_mode = session` in the pooler, because Aries prepares statements per connection'
 
 /** By message. Settings are those of PgBouncer. */
 const ADVICE: readonly (readonly [RegExp, words: string, isFinal: boolean])[] = [

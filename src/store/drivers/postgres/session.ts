@@ -7,7 +7,8 @@ import type { Connector } from './connector.ts'
 import { isCancelledWait, waitForStandby } from './durable.ts'
 import { isOfPooler, poolerAdvice } from './pooler.ts'
 import { PrimarySearch, primaryOf, type Server } from './primary-search.ts'
-import { CONNECTIONS_KEPT, type PostgresOptions } from './url.ts'
+import { applySettings } from './settings.ts'
+import { CONNECTIONS_KEPT } from './url.ts'
 
 /** Extra time after the statement timeout. A server that is silent for longer is gone. */
 const SILENCE_MS = 2_000
@@ -24,31 +25,6 @@ const READ_ONLY = 'default_transaction_read_only'
 export interface Statement {
   readonly name?: string
   readonly text: string
-}
-
-/**
- * Settings of each connection. They are set by a statement and not in the startup packet, because
- * poolers refuse settings there.
- *
- * Statements over arrays use a generic plan, which is made once for any number of items: planning
- * costs as much as 50 items. The plan is made while the tables are still empty, and for an empty
- * table the planner prefers a sequential scan. With `enable_seqscan` off it looks rows up by key,
- * which is right at every size. Locked rows show their newest version only under "read committed".
- * A server that is set to send only errors would hide the warning that `isCancelledWait` looks for.
- */
-function settings({ statementTimeoutMs }: PostgresOptions): string {
-  const values = {
-    plan_cache_mode: 'force_generic_plan',
-    enable_seqscan: 'off',
-    default_transaction_isolation: 'read committed',
-    client_min_messages: 'warning',
-    statement_timeout: statementTimeoutMs,
-    idle_in_transaction_session_timeout: statementTimeoutMs,
-  }
-  const set = Object.entries(values).map(
-    ([name, value]) => `set_config('${name}', '${value}', false)`,
-  )
-  return `SELECT ${set.join(', ')}`
 }
 
 export type Row = Record<string, unknown>
@@ -137,7 +113,6 @@ export class Session {
 
   async #accept(client: pg.Client, { check }: SessionInit): Promise<void> {
     const { options } = this.#connector
-    await client.query(settings(options))
     const server = await primaryOf(this.#connector, client)
     if (
       server.started === this.#formerServer?.started &&
@@ -151,6 +126,7 @@ export class Session {
         if (parameterName === READ_ONLY && parameterValue === 'on') this.renew()
       })
     }
+    await applySettings(client, options, await this.#connector.poolingOf(client))
     await check(client)
     client.on('notice', (notice) => {
       if (isCancelledWait(notice)) this.#unconfirmed.add(client)

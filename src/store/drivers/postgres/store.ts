@@ -47,6 +47,7 @@ import { identify, migrate } from './migrate.ts'
 import { LISTED, OWNER } from './records.ts'
 import { releaseAll } from './release.ts'
 import { type Row, Session, type Statement } from './session.ts'
+import { BEGIN } from './settings.ts'
 import { CONNECTIONS_KEPT } from './url.ts'
 
 /** Channel for evictions. The payload is the id of the node. */
@@ -86,7 +87,11 @@ class NodeWatch {
   }
 
   async #connect(): Promise<void> {
-    const client = new this.#connector.Client({ application_name: 'aries-watch' })
+    const { Client, options } = this.#connector
+    const client = new Client({
+      application_name: 'aries-watch',
+      query_timeout: options.statementTimeoutMs,
+    })
     this.#client = client
     client.on('notification', ({ payload }) => {
       if (payload === this.#node && !this.#stopped) this.#onEvicted()
@@ -98,7 +103,9 @@ class NodeWatch {
     client.once('end', retry)
     try {
       await client.connect()
-      await client.query(`LISTEN ${CHANNEL}`)
+      // Other programs would get the notifications. The node then learns of an eviction when it renews its lease.
+      const isShared = (await this.#connector.poolingOf(client)) === 'transaction'
+      if (!isShared) await client.query(`LISTEN ${CHANNEL}`)
       this.#retryMs = RETRY_MS_MIN
       // Catches evictions that happened while the connection was down.
       const { rowCount } = await client.query({ text: EVICTED, values: [this.#node] })
@@ -117,9 +124,6 @@ class NodeWatch {
   }
 }
 
-const PID = 'SELECT pg_backend_pid() AS pid'
-const SHARED_CONNECTIONS =
-  'a pooler such as PgBouncer shares connections between transactions: set `pool_mode = session`, or evicted nodes learn of it late'
 const CLAIMS_MAX = 1_000
 const OWNERS_MAX = 1_000
 
@@ -260,17 +264,7 @@ export class PostgresStore implements Store {
     await this.#session.use(prepare)
     const count = Math.min(CONNECTIONS_KEPT, this.#session.connections)
     await Promise.all(Array.from({ length: count }, () => this.#session.use(prepare)))
-    if (count > 1 && (await this.#session.use((client) => this.#isShared(client)))) {
-      this.#log.warn({ store: this.description }, SHARED_CONNECTIONS)
-    }
     this.#log.debug({ store: this.description }, 'store open')
-  }
-
-  /** Whether a pooler gives the server's connection to another client after each transaction. */
-  async #isShared(client: pg.PoolClient): Promise<boolean> {
-    const pid = async (of: pg.PoolClient): Promise<unknown> => (await of.query(PID)).rows[0]?.pid
-    const pidOfClient = await pid(client)
-    return this.#session.use(async (other) => pidOfClient === (await pid(other)))
   }
 
   async connectionRoom(connectionsMax: number): Promise<{ free: number; perHost: number }> {
@@ -348,7 +342,7 @@ export class PostgresStore implements Store {
     checkCount('leaseMs', leaseMs)
     this.#monitor.forget()
     return this.#session.use(async (client) => {
-      await client.query('BEGIN')
+      await client.query(BEGIN)
       await client.query({ text: LOCKED, values: [node] })
       const { rows } = await client.query<Row>({ ...REGISTER, values: [node, leaseMs] })
       await client.query('COMMIT')
