@@ -1,11 +1,13 @@
 /** Parses the `store` setting. */
 import { resolve } from 'node:path'
+import { libpqWarnings } from '../store/drivers/postgres/libpq.ts'
 import {
   isPostgres,
   lastingParts,
   parsePostgresUrl,
   urlWarnings,
 } from '../store/drivers/postgres/url.ts'
+import type { Environment } from './text/interpolate.ts'
 
 const SQLITE = 'sqlite:'
 
@@ -30,8 +32,10 @@ export function storeProblem(text: string): string | undefined {
 }
 
 /** What Aries ignores in a valid store. */
-export function storeWarnings(store: string): string[] {
-  return isPostgres(store) ? urlWarnings(store).map((words) => `store ${words}`) : []
+export function storeWarnings(store: string, environment: Environment = process.env): string[] {
+  if (!isPostgres(store)) return []
+  const warnings = [...urlWarnings(store), ...libpqWarnings(store, environment)]
+  return warnings.map((words) => `store ${words}`)
 }
 
 /** Makes the path of an SQLite file absolute, relative to `folder`. */

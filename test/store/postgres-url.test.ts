@@ -35,9 +35,9 @@ t.test('parameters of other drivers are ignored with a warning', async (t) => {
   for (const name of names.split(' ')) {
     const url = `${URL_}?${name}=1`
     t.same(parsePostgresUrl(url).urls, [URL_], name)
-    t.same(storeWarnings(url), [`store has the unknown parameter "${name}", which is ignored`])
+    t.same(storeWarnings(url, {}), [`store has the unknown parameter "${name}", which is ignored`])
   }
-  t.same(storeWarnings(`${URL_}?sslmode=require`), [])
+  t.same(storeWarnings(`${URL_}?sslmode=require`, {}), [])
 })
 
 /** Of PostgreSQL 18: https://www.postgresql.org/docs/18/libpq-connect.html */
@@ -61,6 +61,39 @@ t.test('supports each parameter of libpq, or refuses it with the reason', async 
     urls: [`${URL_}?application_name=shop`],
     connectTimeoutMs: 5_000,
   })
+})
+
+t.test('each variable of libpq that Aries ignores gets a warning', async (t) => {
+  const names =
+    'PGSSLNEGOTIATION PGHOSTADDR PGREQUIREAUTH PGCHANNELBINDING PGSERVICE PGSERVICEFILE PGAPPNAME PGSSLMODE PGREQUIRESSL PGSSLCOMPRESSION PGSSLCERT PGSSLKEY PGSSLCERTMODE PGSSLROOTCERT PGSSLCRL PGSSLCRLDIR PGSSLSNI PGREQUIREPEER PGSSLMINPROTOCOLVERSION PGSSLMAXPROTOCOLVERSION PGGSSENCMODE PGKRBSRVNAME PGGSSLIB PGGSSDELEGATION PGCONNECT_TIMEOUT PGCLIENTENCODING PGTARGETSESSIONATTRS PGLOADBALANCEHOSTS PGMINPROTOCOLVERSION PGMAXPROTOCOLVERSION'
+  for (const name of names.split(' ')) {
+    const warnings = storeWarnings(URL_, { [name]: 'hidden' }).join()
+    t.match(warnings, `store ignores the variable ${name}`)
+    t.notMatch(warnings, 'hidden')
+  }
+  t.same(storeWarnings(URL_, { PGSSLMODE: 'require', PGTARGETSESSIONATTRS: 'read-write' }), [
+    'store ignores the variable PGSSLMODE, so connections are not encrypted; set sslmode in the url',
+    'store ignores the variable PGTARGETSESSIONATTRS; set target_session_attrs in the url',
+  ])
+  const harmless = { PGSSLMODE: 'disable', PGGSSENCMODE: 'disable', PGSSLKEY: '', PGPASSWORD: 'a' }
+  t.same(storeWarnings(URL_, harmless), [])
+  t.same(storeWarnings(`${URL_}?sslmode=require`, { PGSSLMODE: 'verify-full' }), [])
+  t.same(storeWarnings('sqlite:a.db', { PGSSLMODE: 'require' }), [])
+})
+
+t.test('a URL that means something else for psql gets a warning', async (t) => {
+  const HOME = t.testdir({ '.postgresql': { 'root.crt': '' } })
+  const cases: [url: string, variables: Record<string, string>, words: RegExp][] = [
+    [`${URL_}?sslmode=require`, { HOME }, /root\.crt, which psql uses; set sslrootcert/],
+    [`${URL_}?ssl_min_protocol_version=TLSv1.3`, {}, /is not encrypted; set sslmode/],
+    ['postgres://db/aries?password=a+b', {}, /reads as a space/],
+    [`${URL_}?options=-c%20statement_timeout%3D5`, {}, /in options; use statementTimeoutMs/],
+    [URL_, { PGOPTIONS: '--enable-seqscan=on' }, /enable-seqscan in PGOPTIONS/],
+    ['postgres:///aries', {}, /connects to localhost/],
+    ['postgres:///aries', { PGHOST: 'db1,db2' }, /several hosts in the variable PGHOST/],
+  ]
+  for (const [url, variables, words] of cases) t.match(storeWarnings(url, variables), [words])
+  t.same(storeWarnings('postgres:///aries', { PGHOST: 'db', PGOPTIONS: '-c search_path=a' }), [])
 })
 
 t.test('a URL may name several hosts, in both ways of libpq', async (t) => {

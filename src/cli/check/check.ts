@@ -4,6 +4,7 @@ import { describeRoutes } from '../../admin/describe-routes.ts'
 import { backendText, count, requestsText, routesTable } from '../../admin/text.ts'
 import { folderProblem, reasonOf } from '../../base/files.ts'
 import { backendsOf } from '../../config/backends.ts'
+import { currentEnvironment } from '../../config/environment.ts'
 import { loadConfig } from '../../config/load.ts'
 import { loadPlatform } from '../../config/project-platform.ts'
 import { positionOf, usesAcme } from '../../config/routes.ts'
@@ -150,7 +151,7 @@ export async function check(options: ConfigOptions & { readonly json?: boolean }
       ...(serviceUser === undefined ? [] : sandboxWarnings(config)),
       ...keyWarnings(config),
       ...jobFolderWarnings(config),
-      ...storeWarnings(config.store),
+      ...storeWarnings(config.store, await currentEnvironment()),
       ...openStoreWarnings(config),
       ...ownStoreWarnings(config),
       ...certificateWarnings,

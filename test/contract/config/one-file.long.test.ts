@@ -40,6 +40,16 @@ t.test('each example is valid, without warnings', async (t) => {
   t.match(stdout, 'TCP at [::]:5001 goes to backend replicas\n')
 })
 
+t.test('`aries check` names the variables of psql that the store ignores', async (t) => {
+  const config =
+    'store: postgres://aries@db/aries\nlisteners: [{ http: 127.0.0.1:8080 }]\nroutes: [{ path: /*, respond: {} }]'
+  writeFileSync(join(cwd, 'store.yaml'), config)
+  writeFileSync(join(cwd, 'environment'), 'PGSSLMODE=require\n')
+  const env = { ARIES_ENVIRONMENT_FILE: join(cwd, 'environment'), PGSERVICE: 'shop' }
+  const result = await aries(['check', '--config', 'store.yaml'], { cwd, env })
+  t.match(result, { code: 0, stderr: /PGSERVICE.*PGSSLMODE/s })
+})
+
 t.test(
   'a front runs, reloads and takes commands with one file, and keeps running through mistakes',
   async (t) => {

@@ -71,7 +71,7 @@ const OWN_PARAMETERS = [
   'channel_binding',
 ]
 /** Parameters that are accepted only with the values that fit what Aries does. */
-const FIXED_PARAMETERS: Readonly<Record<string, readonly [values: RegExp, why: string]>> = {
+export const FIXED_PARAMETERS: Readonly<Record<string, readonly [values: RegExp, why: string]>> = {
   client_encoding: [/^(utf-?8|unicode|auto)$/i, 'Aries needs UTF8'],
   gssencmode: [/^(disable|prefer)$/, 'Aries encrypts with TLS only; see sslmode'],
   keepalives: [/^1$/, 'Aries always finds out whether an idle connection still works'],
@@ -92,7 +92,7 @@ const NO_SERVICE = 'Aries does not read service files; write the settings in the
 const NOT_IN_NODE = 'Node.js cannot set it; see keepalives_idle'
 const BY_STATEMENT_TIMEOUT = 'use statementTimeoutMs'
 /** Parameters of libpq, and some of the driver, that are refused. */
-const REFUSED_PARAMETERS: Readonly<Record<string, string>> = {
+export const REFUSED_PARAMETERS: Readonly<Record<string, string>> = {
   gssdelegation: NO_KERBEROS,
   gsslib: NO_KERBEROS,
   hostaddr: 'write the address in place of the host',
@@ -298,7 +298,7 @@ function oneOf<T extends string>(
 }
 
 /** The URL for each host, as libpq reads them: `db1:5432,db2:5433`, or `?host=db1,db2&port=5432,5433`. */
-function urlsOf(text: string): URL[] {
+export function urlsOf(text: string): URL[] {
   const [, before = '', hosts, after = ''] = SEVERAL_HOSTS.exec(text) ?? []
   if (hosts !== undefined) return hosts.split(',').map((host) => urlOf(before + host + after))
   const url = urlOf(text)
