@@ -1,6 +1,8 @@
 /** Queues: a worker stores the messages and passes them to the project's `queue` handler in batches. */
 import { setImmediate, setTimeout as sleep } from 'node:timers/promises'
+import type { AriesError } from '../../base/errors.ts'
 import { limitReached } from '../../base/limits.ts'
+import { STORE_OUTAGE_MS_MAX } from '../../wire/repeating.ts'
 import { decodeValue, encodeValue } from '../../worker/section.ts'
 import type { Worker, WorkerClass } from '../../worker/worker.ts'
 import { toInt32, toOptions, toText } from '../http/arguments.ts'
@@ -16,6 +18,7 @@ const DELAY_S_MAX = 86_400
 /** Visibility timeout of messages in a running batch: after a crash, they are delivered again after this time. */
 const VISIBILITY_MS = 60_000
 const HOLD_MS = 20_000
+const STORE_RETRY_MS = 500
 
 type ContentType = 'json' | 'text' | 'bytes' | 'v8'
 
@@ -96,7 +99,9 @@ export function queueWorker({ settingsOf, run }: Consumer): WorkerClass {
         this.#running++
         this.waitUntil(this.#deliver(messages, settings))
       }
-      this.#arm()
+      // No batch may ever be settled, because the host crashes or an outage lasts too long.
+      if (this.#running >= settings.batchesMax) this.setAlarm(now + VISIBILITY_MS)
+      else this.#arm()
     }
 
     /** Sets the alarm for the next batch: when it is full, or when its first message has waited long enough. */
@@ -116,11 +121,17 @@ export function queueWorker({ settingsOf, run }: Consumer): WorkerClass {
       const ids = messages.map(({ id }) => id)
       const controller = new AbortController()
       const holding = this.#holdUntil(controller.signal, () => self.hold(ids))
+      let outcome: BatchOutcome
       try {
         // The attempt must be in the store before the handler can crash the host.
         // A call from within the turn of the alarm would be refused as a cycle.
         await setImmediate()
-        await self.hold([]).catch(() => undefined)
+        const isCounted = await whenStored(() => self.hold([]), true).then(
+          () => true,
+          // The turn of the alarm was not committed, so the messages are delivered anew.
+          (error: AriesError) => error.code !== 'ARIES_E_NOT_OWNER',
+        )
+        if (!isCounted) return
         // The host was lost during the last attempt of a spent message.
         const { live = [], spent = [] } = Object.groupBy(messages, ({ attempts }) =>
           attempts > settings.retriesMax ? 'spent' : 'live',
@@ -145,15 +156,18 @@ export function queueWorker({ settingsOf, run }: Consumer): WorkerClass {
         }
         if (dead.length > 0 && settings.deadLetters) {
           const letters = this.workers.get<QueueCalls>(this.className, settings.deadLetters)
-          await letters.call.add(dead.map(({ type, body }) => ({ type, body, delayMs: 0 })))
+          const added = dead.map(({ type, body }) => ({ type, body, delayMs: 0 }))
+          await whenStored(() => letters.call.add(added), false)
         }
         controller.abort()
         await holding
-        await self.settle({ done: [...done, ...dead.map(({ id }) => id)], again })
+        outcome = { done: [...done, ...dead.map(({ id }) => id)], again }
       } finally {
         controller.abort()
         this.#running--
       }
+      // After the batch has stopped counting as running, so that this sets the alarm for the next one.
+      await whenStored(() => self.settle(outcome), true)
     }
 
     async #holdUntil(signal: AbortSignal, work: () => Promise<unknown>): Promise<void> {
@@ -162,6 +176,26 @@ export function queueWorker({ settingsOf, run }: Consumer): WorkerClass {
         if (!signal.aborted) await work().catch(() => undefined)
       }
     }
+  }
+}
+
+/**
+ * Repeats a call while the store is away, so that no handler has to be repeated. `isIdempotent`: also if the call may
+ * have been applied.
+ */
+async function whenStored(call: () => Promise<unknown>, isIdempotent: boolean): Promise<void> {
+  const untilMs = Date.now() + STORE_OUTAGE_MS_MAX
+  for (;;) {
+    try {
+      await call()
+      return
+    } catch (error) {
+      const { code } = error as AriesError
+      const isInDoubt = code === 'ARIES_E_OUTCOME_UNKNOWN' || code === 'ARIES_E_TIMEOUT'
+      const mayRepeat = code === 'ARIES_E_STORE' || (isIdempotent && isInDoubt)
+      if (!mayRepeat || Date.now() > untilMs) throw error
+    }
+    await sleep(STORE_RETRY_MS)
   }
 }
 
