@@ -13,6 +13,7 @@ import { configSchema } from '../../src/config/schema.ts'
 import type { HostSetup } from '../../src/host/control/child-ipc.ts'
 import { controlLoopPort, type ServedToHost } from '../../src/host/control/control-loop.ts'
 import { Host } from '../../src/host/host.ts'
+import { StoreAway } from '../../src/store/common.ts'
 import { openStore } from '../../src/store/drivers/open.ts'
 import type { CommitRecord, CommitResult, Store } from '../../src/store/store.ts'
 import { HEADER, type HostAddress } from '../../src/wire/headers.ts'
@@ -43,9 +44,9 @@ export interface Answer {
 
 /**
  * What becomes of commits: passed on, applied but answered with an error, not even sent, or sent
- * twice, the second time in vain.
+ * twice, the second time in vain. `stopped`: not sent, and the error says so.
  */
-export type Spoil = 'nothing' | 'answers' | 'everything' | 'twice'
+export type Spoil = 'nothing' | 'answers' | 'everything' | 'twice' | 'stopped'
 
 /** Of a host process of that node. */
 export function setupOf(node: string, incarnation: number): HostSetup {
@@ -213,6 +214,7 @@ export class SpoiledHost {
       this.records += records.length
       const { spoil } = this
       await this.hold
+      if (spoil === 'stopped') throw new StoreAway('the store is stopped')
       if (spoil === 'everything') throw new Error('the store is away')
       const results = await this.store.commit(node, incarnation, records)
       if (spoil === 'answers' && records.length > 0) throw new Error('the answer was lost')

@@ -91,12 +91,15 @@ export class LinkClient {
   }
 }
 
+let sessions = 0
+
 /** The session of one client with a host, as a front keeps it: it counts, and sends again. */
 export class SessionClient {
   readonly received: string[] = []
   readonly faults: string[] = []
   acked = 0
   readonly #worker: string
+  readonly #sid = `s${++sessions}`
   readonly #link: LinkClient
   readonly #said: Frame[] = []
 
@@ -110,7 +113,7 @@ export class SessionClient {
       if (frame.type !== 'message') return
       if (frame.n > this.received.length + 1) this.faults.push(`a gap before ${frame.n}`)
       else if (frame.n > this.received.length) this.received.push(String(frame.data))
-      link.send({ type: 'ack', sid: 's', n: this.received.length })
+      link.send({ type: 'ack', sid: this.#sid, n: this.received.length })
     }
   }
 
@@ -118,25 +121,25 @@ export class SessionClient {
     const link = await LinkClient.connect(port)
     t.teardown(() => link.close())
     const client = new SessionClient(link, worker)
-    link.open('s', worker)
+    link.open(client.#sid, worker)
     await link.next('accept')
     return client
   }
 
   say(data: string): void {
-    this.#said.push({ type: 'message', sid: 's', n: this.#said.length + 1, data })
+    this.#said.push({ type: 'message', sid: this.#sid, n: this.#said.length + 1, data })
     this.#link.send(this.#said.at(-1)!)
   }
 
   leave(): void {
-    this.#link.send({ type: 'close', sid: 's', code: 1000, reason: '' })
+    this.#link.send({ type: 'close', sid: this.#sid, code: 1000, reason: '' })
   }
 
   /** After the worker has opened again. */
   attach(): void {
     const attach = {
       type: 'attach',
-      sid: 's',
+      sid: this.#sid,
       worker: this.#worker,
       seen: this.received.length,
     } as const

@@ -25,7 +25,15 @@ async function workerInDoubt(t: Test) {
   const { clock } = realWorld
   const committer = new Committer({ store, log, clock }, { node, incarnation: 1 })
   const commits: TurnCommits = new TurnCommits(
-    { committer, clock, log, onFailed: () => commits.retire() },
+    {
+      committer,
+      clock,
+      log,
+      onFailed: () => commits.retire(),
+      onWithdrawn: () => [],
+      onReload: () => undefined,
+      hasMail: () => false,
+    },
     { id, name: 'a', epoch: 1, seq: 0, version: 1, classVersion: 1, durability: undefined },
   )
   commits.submit(MEGABYTE, false)

@@ -23,6 +23,7 @@ function manual(clock: Clock = realWorld.clock): {
         transactions.push({ records, resolve, reject }),
       ),
     owner: async () => undefined,
+    load: async () => undefined,
   }
   return {
     committer: new Committer({ store, log, clock }, { node: 'n1', incarnation: 1 }),

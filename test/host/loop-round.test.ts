@@ -28,6 +28,7 @@ async function roundsOf(keys: string, turnMs: number): Promise<string[]> {
     workers.get(key)!.offer({
       arrivedMs,
       abandoned: false,
+      inOutage: 'refused',
       run: () => {
         nowMs += turnMs
         ran += key

@@ -139,7 +139,7 @@ t.test('an alarm rings once, whether the store is lost before its turn or in it'
   await until('the first is in doubt', async () => (await host.request(first)).status === 421)
   const { records } = host
   host.passTime(3_600_000)
-  await until('the second is tried', async () => (await ask(second)).calls > 0)
+  t.equal((await ask(second)).calls, 0, 'the second waits')
   t.match(
     await host.store.dueAlarms(0, times[1], 9),
     times.map((dueMs) => ({ dueMs })),

@@ -180,6 +180,7 @@ class Bench {
     const mail: Mail = {
       arrivedMs: clock.nowMs(),
       abandoned: false,
+      inOutage: 'refused',
       run: (room) => this.#program(room as Room, worker),
       succeed: heard,
       fail: ({ code, cause }) => {

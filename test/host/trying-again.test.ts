@@ -21,6 +21,14 @@ async function attempts(host: SpoiledHost, count: number): Promise<void> {
   for (let i = 0; i < count; i++) await until('tried again', () => host.ring(1_000) > 0)
 }
 
+/** Resolves when the host reports that so much mail waits for the worker. */
+function untilWaiting(host: SpoiledHost, count: number): Promise<void> {
+  return until('the messages wait', () => {
+    const stats = JSON.stringify(host.sent.findLast(({ type }) => type === 'stats'))
+    return Array.from(stats.matchAll(/"queued":(\d+)/g)).some(([, n]) => Number(n) >= count)
+  })
+}
+
 t.test('messages that nobody confirms, because the store and the node are late', async (t) => {
   const { host, guest } = await open(t, 'probe')
   const other = { class: 'counter', key: 'a' }
@@ -32,7 +40,7 @@ t.test('messages that nobody confirms, because the store and the node are late',
   host.passSilence()
   host.ipc.tell('read-lease', { atMs: machineMs() - 10_000 })
   for (const bytes of [1, 2]) guest.say(`say ${bytes} bytes`)
-  await attempts(host, 3)
+  await untilWaiting(host, 2)
   t.same(guest.received, [])
   host.ipc.tell('read-lease', { atMs: machineMs() + 60_000 })
   store.resolve()
@@ -109,7 +117,7 @@ t.test('messages count once although the store fails or its answer is lost', asy
   t.same(guest.faults, [])
 })
 
-t.test('messages that wait for the store are tried again in order', async (t) => {
+t.test('messages that wait for the store run in order', async (t) => {
   const { host, guest } = await open(t, 'lounge')
   host.spoil = 'everything'
   guest.say('a')
@@ -119,7 +127,7 @@ t.test('messages that wait for the store are tried again in order', async (t) =>
   await host.open({ class: 'lounge', key: 'k' }, 1)
   guest.attach()
   for (const text of ['b', 'c']) guest.say(text)
-  for (let i = 0; i < 5; i++) await until('tried again', () => host.ring(1_000) > 0)
+  await untilWaiting(host, 3)
   host.spoil = 'nothing'
   host.ring(250)
   await until('told', () => host.ring(1_000) === 0 && guest.received.length > 3)

@@ -19,7 +19,7 @@ export function workerDeps(
   clock: Clock,
   commit: Store['commit'],
 ): Deps {
-  const store = { commit, owner: async () => undefined }
+  const store = { commit, owner: async () => undefined, load: async () => undefined }
   return {
     workerClass,
     openDatabase,

@@ -291,3 +291,26 @@ export const BUGS: readonly MoveBug[] = [
     instead: '() => this.#file',
   },
 ]
+
+/** Bugs to be found by the area `outage`. */
+export const OUTAGE_BUGS: readonly Bug[] = [
+  {
+    name: 'an alarm runs although the store is away',
+    file: 'host/worker/alarms/alarm-clock.ts',
+    in: 'alarmMail',
+    instead: `(original, deps, onEnd, handlers) =>
+      original(deps, onEnd, { ...handlers, inOutage: 'runs' })`,
+  },
+  {
+    name: 'a write that never reached the store is applied later',
+    file: 'host/worker/turns/turn-commits.ts',
+    in: 'TurnCommits.#firstUnsentWrite',
+    instead: '() => Number.POSITIVE_INFINITY',
+  },
+  {
+    name: 'a worker goes on with the changes that were withdrawn',
+    file: 'host/worker/live-instance.ts',
+    in: 'LiveInstance.reload',
+    instead: '() => undefined',
+  },
+]

@@ -1,5 +1,5 @@
 import t from 'tap'
-import { BUGS } from './bugs.ts'
+import { BUGS, OUTAGE_BUGS } from './bugs.ts'
 import { findAll } from './find-bug.ts'
 
 // Some are found after a thousand seeds and more.
@@ -19,6 +19,10 @@ t.test('the simulation finds a wrong release', { timeout }, async (t) => {
       (await original(host)).map((release) => ({ ...release, wakeMs: undefined }))`,
   }
   await findAll(t, [bug], { area: 'release', report: /^I8 / })
+})
+
+t.test('the simulation finds wrong rules for an outage', { timeout }, async (t) => {
+  await findAll(t, OUTAGE_BUGS, { area: 'outage', report: /^I\d+ /, seedsMax: 300 })
 })
 
 const SCRIPTED_BUGS = {

@@ -15,6 +15,7 @@ import { FAULT_KINDS, type FaultKind, Faults } from './cluster/faults.ts'
 import Ledger, { LARGE_KEY, MORTAL_KEY } from './cluster/ledger.ts'
 import { SCHEMA } from './cluster/ledger-tables.ts'
 import { Requests } from './cluster/requests.ts'
+import { Runs } from './cluster/runs.ts'
 import { SCRIPTS, type Script, type Stage } from './cluster/scripts.ts'
 import { Sessions } from './cluster/sessions.ts'
 import { useDisk } from './runtime/disk.ts'
@@ -35,15 +36,16 @@ const LOAD_MS_QUICK = 600
 /** Everything must have settled this long after the last fault. */
 /** Long enough for several rounds of releases, and for alarms of released workers. */
 const RELEASE_LOAD_MS = 2_000
-const OUTAGE_LOAD_MS = 4 * LEASE_MS
+const OUTAGE_LOAD_MS = 7 * LEASE_MS
 /** Its seeds are long, so all events are this many times rarer. */
-const OUTAGE_PACE = 4
+const OUTAGE_PACE = 5
 /** After this time, the scan for overdue alarms steps in. Without a fault it is not needed. */
 const ALARM_DELAY_MS_MAX = 1_000
 const REST_MS_MAX = 16_000
 const LOOK_MS = 100
 const LOOK_MS_MAX = 3_000
 const REQUEST_EVERY_MS = 18
+const CALL_EVERY_MS = 25
 const NEWCOMER_EVERY_MS = 70
 const MESSAGE_EVERY_MS = 25
 const MOVE_EVERY_MS = 90
@@ -73,16 +75,17 @@ export const releaseArea: SimArea = {
     'the same with workers that sleep and are released between requests, alarms, moves and crashes',
   async runSeed(seed): Promise<SeedResult> {
     installRuntime()
-    return new MoveRun(seed, RELEASE_LOAD_MS, true).run()
+    return new MoveRun(seed, RELEASE_LOAD_MS, { sleeps: true }).run()
   },
 }
 
 export const outageArea: SimArea = {
   name: 'outage',
-  about: 'the cluster of `move` without its store for longer than a lease, among all other faults',
+  about:
+    'the cluster of `move` twice without its store, with every kind of event, among all other faults',
   async runSeed(seed): Promise<SeedResult> {
     installRuntime()
-    return new MoveRun(seed, OUTAGE_LOAD_MS).withOutage().run()
+    return new MoveRun(seed, OUTAGE_LOAD_MS, { hasOutage: true }).run()
   },
 }
 
@@ -92,10 +95,16 @@ export const scriptedAreas = Object.entries(SCRIPTS).map(
     about: 'the cluster of `release` in one scripted order of events',
     async runSeed(seed): Promise<SeedResult> {
       installRuntime()
-      return new MoveRun(seed, 0, true, script).run()
+      return new MoveRun(seed, 0, { sleeps: true, script }).run()
     },
   }),
 )
+
+interface RunOptions {
+  readonly sleeps?: boolean
+  readonly hasOutage?: boolean
+  readonly script?: Script
+}
 
 class MoveRun {
   /** It takes the place of the random load and faults. */
@@ -103,7 +112,7 @@ class MoveRun {
   #onTraced: ((line: string) => void) | undefined
   /** Whether workers sleep and are released. */
   readonly #sleeps: boolean
-  #hasOutage = false
+  readonly #hasOutage: boolean
   #releases = 0
   #drains = 0
   readonly #clock = new VirtualClock()
@@ -116,6 +125,7 @@ class MoveRun {
   readonly #requests: Requests
   readonly #sessions: Sessions
   readonly #faults: Faults
+  readonly #runs: Runs
   readonly #moving = new Map<number, { key: string; beganMs: number }>()
   /** Those that the clients know by now. */
   readonly #keys = [...KEYS]
@@ -129,7 +139,12 @@ class MoveRun {
   #unrest: readonly string[] = ['nothing came to rest']
   #aim: { kind: FaultKind; at: string; other: string } | undefined
 
-  constructor(seed: number, loadMs: number, sleeps = false, script?: Script) {
+  constructor(
+    seed: number,
+    loadMs: number,
+    { sleeps = false, hasOutage = false, script }: RunOptions = {},
+  ) {
+    this.#hasOutage = hasOutage
     this.#script = script
     this.#sleeps = sleeps
     const clock = this.#clock
@@ -186,6 +201,7 @@ class MoveRun {
         processes: script ? 1 : [1, 1, 1, 2, 3][seed % 5]!,
         standby: random.next() < 0.4 && !sleeps ? 1 : 0,
         sleepAfterMs: sleeps ? 5 + randomInt(random, 60) : undefined,
+        hasAllEvents: hasOutage,
       },
     )
     this.#cluster = cluster
@@ -194,27 +210,43 @@ class MoveRun {
       this.#step(`${from.name} > ${to.name}: ${bytes} bytes`, isMove, isMove)
     }
     this.#faults = new Faults({ clock, random, cluster, say })
-    const { client } = cluster
-    this.#requests = new Requests({ clock, random, checks, client, say }, { fronts: FRONTS })
+    const { client, store } = cluster
+    const isQuiet = this.#weather === 'quiet'
+    const cleanStop = (): number | undefined =>
+      isQuiet && store.isStopped ? store.outage : undefined
+    this.#requests = new Requests(
+      { clock, random, checks, client, say, cleanStop },
+      { fronts: FRONTS },
+    )
+    this.#runs = new Runs(checks, store, isQuiet)
+    Ledger.onRun = this.#runs.note
+    Ledger.onErrand = this.#requests.onErrand
     this.#sessions = new Sessions(
       { random, checks, client, say },
       { clients: CLIENTS, keys: SESSION_KEYS, fronts: FRONTS },
     )
   }
 
-  withOutage(): this {
-    this.#hasOutage = true
+  /** The first outage is longer than a lease. The second may begin before the first is made up for. */
+  #planOutages(): void {
+    const random = this.#random
+    if (this.#weather !== 'quiet') this.#faults.disturbAlways()
+    const fromMs = (0.5 + random.next() / 2) * LEASE_MS
+    const untilMs = fromMs + (1 + 1.5 * random.next()) * LEASE_MS
+    this.#planOutage(fromMs, untilMs)
+    const againMs = untilMs + 1 + random.next() ** 2 * LEASE_MS
+    this.#planOutage(againMs, againMs + 2 * random.next() * LEASE_MS)
+  }
+
+  #planOutage(fromMs: number, untilMs: number): void {
     const { store } = this.#cluster
     const random = this.#random
-    const fromMs = BOOT_MS + (0.2 + random.next() / 2) * LEASE_MS
-    const untilMs = fromMs + (1 + random.next()) * LEASE_MS
-    if (this.#weather !== 'quiet') this.#faults.disturbAlways()
-    this.#clock.after(fromMs, () => (random.next() < 0.5 ? store.crash() : store.stick()))
+    const how = (['crash', 'stick', 'stop', 'stop'] as const)[randomInt(random, 4)]!
+    this.#clock.after(fromMs, () => store[how]())
     this.#clock.after(untilMs, () => store.up())
     // Evictions and renewals race when the store returns.
     if (this.#weather === 'aimed')
       this.#clock.after(untilMs - random.next() * 800, () => this.#storm())
-    return this
   }
 
   async run(): Promise<SeedResult> {
@@ -242,6 +274,12 @@ class MoveRun {
     this.#every(pace * NEWCOMER_EVERY_MS, endMs, () => this.#newcomer())
     this.#every(pace * MESSAGE_EVERY_MS, endMs, () => this.#session())
     this.#every(pace * MOVE_EVERY_MS, endMs, () => this.#move())
+    if (this.#hasOutage) {
+      this.#planOutages()
+      this.#every(pace * CALL_EVERY_MS, endMs, () => {
+        this.#requests.call(this.#random.next() < 0.5 ? this.#anyKey() : undefined)
+      })
+    }
     if (this.#weather === 'stormy') this.#every(pace * STORM_EVERY_MS, endMs, () => this.#storm())
     if (this.#weather !== 'quiet') {
       this.#clock.after(0.3 * this.#loadMs, () => this.#sessions.connectAll())
@@ -467,8 +505,15 @@ class MoveRun {
       this.#requests.pending === 0 &&
       this.#moving.size === 0 &&
       this.#sessions.settled &&
-      this.#checks.alarmsLeft().length === 0
+      this.#checks.alarmsLeft().length === 0 &&
+      this.#undelivered().length === 0
     )
+  }
+
+  /** After a crash, messages of the queue return only after a minute. */
+  #undelivered(): number[] {
+    if (this.#weather !== 'quiet') return []
+    return this.#requests.queued.filter((id) => !this.#runs.has('queue', id))
   }
 
   /** Checks which nodes respond and which workers they have open. Returns the problems. */
@@ -507,6 +552,7 @@ class MoveRun {
     for (const { key } of this.#moving.values()) checks.fail('I12', `a move of ${key} has no end`)
     for (const alarm of checks.alarmsLeft()) checks.fail('I8', `${alarm} did not ring`)
     for (const what of this.#sessions.unsettled()) checks.fail('I9', `${what}, at rest`)
+    for (const id of this.#undelivered()) checks.fail('I6', `the queue has kept message ${id}`)
     this.#requests.atRest()
     if (checks.violations.length > 0) return
     for (const fault of this.#unrest) {
@@ -531,6 +577,7 @@ class MoveRun {
     const { connections, cut } = this.#cluster.tcp.stats
     return {
       ...this.#requests.counts,
+      ...this.#runs.counts,
       turns: this.#checks.turns,
       alarms: this.#checks.alarms,
       deletions: this.#checks.deletions,

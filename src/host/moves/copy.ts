@@ -63,7 +63,7 @@ export class Copy implements Follower {
 
   /**
    * The worker stays awake until `stop`. A copy belongs to one epoch: `onNewEpoch` is called instead of sending a turn
-   * of a later one, which begins when a move is cancelled after its fence.
+   * of a later one, which begins when a move is cancelled after its fence. It is also called when the copy is void.
    */
   constructor(worker: OpenWorker, clock: Clock, onNewEpoch?: () => void) {
     this.#worker = worker
@@ -87,6 +87,10 @@ export class Copy implements Follower {
   onTurn(seq: number, { set, remove }: Changes): void {
     if (this.#worker.epoch === this.#epoch) this.#send({ type: 'changes', seq, set, remove })
     else this.#onNewEpoch?.()
+  }
+
+  onReloaded(): void {
+    this.#onNewEpoch?.()
   }
 
   /**

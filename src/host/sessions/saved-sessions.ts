@@ -51,6 +51,7 @@ export function restoreSessions(
 /** The turn that saves or deletes the sessions. It runs no author code, not even `start`. */
 class SaveSessionsMail extends InternalMail {
   readonly whenFrozen = 'runs'
+  override readonly inOutage = 'runs'
   readonly #worker: OpenWorker
   readonly #saved: Uint8Array | undefined
   readonly #onBegin: () => void

@@ -106,6 +106,7 @@ export class TestWorkers<C extends TestClasses> {
       store: {
         commit: async (_node, _incarnation, records) => records.map(() => 'ok'),
         owner: async () => undefined,
+        load: async () => undefined,
       },
       log,
       clock,

@@ -17,6 +17,7 @@ export function startMail(
   onEnd: (error?: AriesError) => void,
 ): Mail {
   return new InternalMail(nowMs, {
+    mayOnlyRead: true,
     succeed: () => onEnd(),
     fail: onEnd,
     moved: () => onEnd(new AriesError('ARIES_E_NOT_OWNER', `${name} has just moved`)),
@@ -31,7 +32,8 @@ export function operatorMail(
   onEnd: (error?: AriesError) => void,
 ): Mail {
   const mail: Mail = startMail(worker, nowMs, onEnd)
-  return Object.assign(mail, { isExclusive: true, whenFrozen: 'runs', run: change } as const)
+  const traits = { isExclusive: true, whenFrozen: 'runs', inOutage: 'refused' } as const
+  return Object.assign(mail, traits, { run: change })
 }
 
 /** The last turn of a worker that is closed or falls asleep. It may change the state. */
@@ -44,6 +46,7 @@ export function stopMail(
   let ran = false
   return new InternalMail(nowMs, {
     isExclusive: true,
+    inOutage: 'runs',
     run: (instance) => {
       ran = true
       // No turn may follow. `done` is called when everything is committed, even if `stop` throws.

@@ -222,7 +222,7 @@ export class LiveInstance {
       }
     }
     if (error) this.#undo(turn)
-    return { mail, outputs, value, error, ownSeq }
+    return { turn, mail, outputs, value, error, ownSeq }
   }
 
   #endWithDatabase(turn: Turn, database: WorkerDatabase, bytesMax: number | undefined): Changes {
@@ -276,29 +276,45 @@ export class LiveInstance {
     const { fresh } = commits
     if (!error && !fresh) error = commits.storeError(false)
     if (!error) commits.submit(NO_CHANGE, false, fresh)
-    return { mail, outputs, value, error, ownSeq: 0 }
+    return { turn, mail, outputs, value, error, ownSeq: 0 }
   }
 
   /** Replaces the worker object, because its code may still be running. Undoes its turn. */
-  replace(): void {
+  replace(sections: Iterable<readonly [string, Uint8Array]> = this.state.sections): void {
     this.state.rollBack()
     this.#database?.close()
-    const { sections, source } = this.state
+    const { source } = this.state
     this.state = this.#stateOf(sections)
-    // The worker was deleted.
-    if (!this.state.source) source?.close()
+    // The worker was deleted or reloaded.
+    if (this.state.source !== source) source?.close()
     this.replies = new Replies(this.state, this.#deps.workerClass.idempotency)
     this.#database = this.#openDatabase()
     this.#worker = undefined
     this.#started = false
   }
 
-  /** The worker was deleted: the next turn has a new instance without state. Returns what calls the old `stop`. */
-  restart(): () => Promise<void> {
+  /** The worker was deleted, or its turns are withdrawn. Returns what calls `stop` of the old instance. */
+  restart(): (reason: StopReason) => Promise<void> {
     const worker = this.#started ? this.#worker : undefined
+    const { state } = this
     this.replace()
     this.#outdatedVersion = undefined
-    return () => this.#stop(worker, 'deleted')
+    return (reason) => {
+      // `stop` may save something before it clears its timers. That goes nowhere, but must not throw.
+      if (reason === 'closed') state.beginTurn()
+      return this.#stop(worker, reason)
+    }
+  }
+
+  /** What receives a large state from the store. */
+  newSections(): Map<string, Uint8Array> {
+    return this.#database?.newSections() ?? new Map()
+  }
+
+  /** The next turn has a new instance with this state. `version`: see the constructor. */
+  reload(sections: Iterable<readonly [string, Uint8Array]>, version: number): void {
+    this.replace(sections)
+    this.#outdatedVersion = isOutdated(version, this.#deps.workerClass) ? version : undefined
   }
 
   retire(): void {

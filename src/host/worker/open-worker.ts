@@ -1,7 +1,8 @@
 /**
  * An open worker runs its mail as turns, until it pauses, leaves or ends; `turns/interleaving.ts` has the order. The
  * output of a turn leaves when everything before it is durable. The next turn may run meanwhile. When a commit is
- * refused, the state in memory is invalid and the worker is dropped.
+ * refused, the state in memory is invalid and the worker is dropped. When turns are withdrawn in an outage, the worker
+ * keeps its sessions, and starts again from the state in the store.
  */
 import { AriesError } from '../../base/errors.ts'
 import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
@@ -12,7 +13,8 @@ import type { ClassConfig, Schedule } from '../../config/schema.ts'
 import { FROZEN_SECTION } from '../../store/sections.ts'
 import { type Connect, setOutgoing } from '../../worker/connection.ts'
 import { ANSWER_METHOD } from '../../worker/event-order.ts'
-import type { Changes, SectionState } from '../../worker/state.ts'
+import { closeSections } from '../../worker/sparse-sections.ts'
+import type { SectionState } from '../../worker/state.ts'
 import type { StopReason, WorkerClass } from '../../worker/worker.ts'
 import { type CallAnswer, type KeyPage, type MakeCall, workersBy } from '../../worker/workers.ts'
 import { messageOf } from '../authors/author-errors.ts'
@@ -25,12 +27,14 @@ import { versionOf } from './migrate.ts'
 import { hasDurableSessions, SessionLog } from './sessions/session-log.ts'
 import { WorkerSessions } from './sessions/worker-sessions.ts'
 import type { DatabaseOpener } from './sql/worker-database.ts'
+import { type LoadedState, readState } from './state-reader.ts'
 import { Background } from './turns/background.ts'
 import type { Committer } from './turns/committer.ts'
 import { afterChanges, RunningEvents } from './turns/interleaving.ts'
 import { InternalMail, OutboundMessagesMail } from './turns/internal-mail.ts'
 import { type DeferredMail, type Mail, Mailbox } from './turns/mailbox.ts'
 import { type ActiveWorkers, type HostWork, WorkerMeter } from './turns/meter.ts'
+import { WAITING_BYTES } from './turns/outage-memory.ts'
 import type { Replies } from './turns/replies.ts'
 import {
   currentTurn,
@@ -51,16 +55,7 @@ const SLICE_MS = 2
 /** Workers with more data on disk do not fall asleep. */
 const AWAKE_BYTES_MIN = 16 * 1024 * 1024
 
-/** A worker's state in memory, loaded from the store or received in a move. */
-export interface LoadedState {
-  readonly epoch: number
-  readonly seq: number
-  readonly sections: Iterable<readonly [string, Uint8Array]>
-  /** Version of the class that wrote the state. 0: nothing was written yet. */
-  readonly version: number
-  /** Changes by `migrate` that are in `sections` but not in the store. They become the first record. */
-  readonly migrated?: Changes | undefined
-}
+export type { LoadedState }
 
 interface OpenWorkerInit extends LoadedState {
   readonly id: WorkerId
@@ -140,10 +135,13 @@ export class OpenWorker {
   /** `running`, if the worker interleaves. */
   readonly #events: RunningEvents | undefined
   #onQuiet: (() => void) | undefined
-  /** When the worker was last frozen or thawed. Mail could not run before this time. */
+  /** When the worker was last frozen or thawed, or the store came back. Mail could not run before this time. */
   #thawedMs = 0
   /** The next mail runs in a later iteration of the event loop. */
   #isScheduled = false
+  /** The last `start` was undone because the store is away. Each read would repeat it. */
+  #startNeedsStore = false
+  #isReloading = false
 
   constructor(deps: OpenWorkerDeps, init: OpenWorkerInit) {
     const { id, node } = init
@@ -154,7 +152,20 @@ export class OpenWorker {
     this.name = name
     this.node = node
     this.config = init.config
-    this.mailbox = new Mailbox(init.config.queueMax)
+    this.mailbox = new Mailbox(init.config.queueMax, {
+      storeError: (changes) => this.commits.storeError(changes),
+      isStale: () => this.commits.isStale,
+      // The changes of an event cannot be undone.
+      mayRead: ({ isRead }) =>
+        this.commits.fresh && !this.#startNeedsStore && (isRead === true || !this.#events),
+      onHeld: ({ bytes = 0 }) => {
+        this.commits.countWaiting(WAITING_BYTES + bytes)
+        deps.committer.whenBack.add(this.#onStoreBack)
+      },
+      onReleased: () => {
+        this.#thawedMs = deps.clock.nowMs()
+      },
+    })
     this.meter = new WorkerMeter(deps)
     this.turnEndedMs = this.meter.openedMs
     if (isInterleaving(workerClass)) {
@@ -178,7 +189,13 @@ export class OpenWorker {
     const resume = (): void => this.putBack([])
     this.sessions = new WorkerSessions({ ...deps, offer, resume, sendBytesMax }, log)
     this.commits = new TurnCommits(
-      { ...deps, onFailed: (why, unknownSeq) => this.drop(why, unknownSeq) },
+      {
+        ...deps,
+        onFailed: (why, unknownSeq) => this.drop(why, unknownSeq),
+        onWithdrawn: (keptSeq, error) => this.#onWithdrawn(keptSeq, error),
+        onReload: (seq) => void this.#reload(seq),
+        hasMail: () => this.mailbox.size > 0,
+      },
       { ...init, name, classVersion: versionOf(workerClass), durability: workerClass.durability },
     )
     const context = {
@@ -297,8 +314,10 @@ export class OpenWorker {
       this.abort(overdue, turnTimeout(`a turn of ${this.name} took over ${limit}`))
     }
     this.commits.expire(beforeMs - limitMs)
+    // What was sent just before the outage was noticed has counted against the clients.
+    if (this.commits.isHeldUp) for (const session of this.sessions.values()) session.checkBehind()
     // Mail that waits for a move continues on the new host, even if `start` takes all of its time there.
-    if (this.isPaused || this.frozen || this.#thawedMs > beforeMs) return
+    if (this.isPaused || this.frozen || this.commits.isStale || this.#thawedMs > beforeMs) return
     for (const mail of this.mailbox.takeOlder(beforeMs)) {
       mail.fail(turnTimeout(`the request waited over ${limit} for ${this.name}`))
     }
@@ -316,7 +335,8 @@ export class OpenWorker {
     const untilMs = Math.min(nowMs + SLICE_MS, work.round.endMs(clock, nowMs))
     const { readsMax } = this.config
     while (!this.isPaused && !this.commits.dropped && this.sessions.slow.clients.size === 0) {
-      const mail = this.mailbox.peek(this.frozen)
+      if (this.running.exclusive) return
+      const mail = this.mailbox.next(this.frozen)
       if (!mail) return
       const { exclusive, concurrent } = this.running
       const isRead = readsMax > 1 && mail.isRead === true && this.instance.mayShareReads
@@ -383,6 +403,7 @@ export class OpenWorker {
       this.running.exclusive = undefined
       finished = this.instance.end(turn, value, error)
     }
+    if (turn.starts) this.#startNeedsStore = finished.error?.code === 'ARIES_E_STORE'
     if (turn.deletes) turn.outputs.push(this.#resetAfterDelete())
     if (turn.deletes || mail.whenFrozen === 'runs') {
       this.frozen = this.instance.state.sections.has(FROZEN_SECTION)
@@ -412,6 +433,76 @@ export class OpenWorker {
 
   #frozenError(): AriesError {
     return new AriesError('ARIES_E_FROZEN', `${this.name} is frozen`)
+  }
+
+  // Outages of the store.
+
+  readonly #onStoreBack = (): void => {
+    if (this.dropped) return
+    const { committer } = this.#deps
+    // The next outage has begun.
+    if (committer.outage !== undefined) committer.whenBack.add(this.#onStoreBack)
+    this.commits.checkWaiting()
+    this.putBack([])
+  }
+
+  /** The fields of the instance may have the withdrawn changes, too. So it is stopped, as if the worker moved. */
+  #onWithdrawn(keptSeq: number, error: AriesError): FinishedTurn[] {
+    this.#deps.log.warn({ worker: this.name }, 'the worker starts again without its unsent writes')
+    const running = this.running.abortAll().map((turn): FinishedTurn => {
+      const isInDoubt = turn.kind === 'event' && turn.seq < keptSeq
+      const own = isInDoubt ? afterChanges(error, this.name) : error
+      const finished = { turn, mail: turn.mail, value: undefined, error: own, ownSeq: 0 }
+      return { ...finished, outputs: turn.outputs }
+    })
+    this.#events?.replaceScheduler()
+    const stop = this.instance.restart()
+    if (!this.stopped) void stop('closed')
+    this.streams.leave()
+    for (const mail of this.mailbox.takeMatching((one) => one instanceof OutboundMessagesMail))
+      mail.fail(error)
+    queueMicrotask(() => {
+      for (const session of this.sessions.values()) {
+        // Their listeners were in the old instance.
+        if (session.staysAwake && session.accepted)
+          this.sessions.close(session, 1012, 'the worker is restarted')
+      }
+      this.#pump()
+    })
+    return running
+  }
+
+  /** Replaces the stale state by that of the store, which must stand at `seq`. */
+  async #reload(seq: number): Promise<void> {
+    if (this.#isReloading) return
+    this.#isReloading = true
+    const loaded = await this.#deps.committer.read(
+      this.id,
+      (store) => readState(store, this.id, () => this.instance.newSections()),
+      () => this.dropped,
+    )
+    this.#isReloading = false
+    if (this.dropped || loaded?.epoch !== this.epoch || loaded.seq !== seq) {
+      closeSections(loaded?.sections)
+      this.drop('store')
+      return
+    }
+    this.#events?.replaceScheduler()
+    this.instance.reload(loaded.sections, loaded.version)
+    this.commits.reloaded(loaded.version)
+    this.frozen = this.state.sections.has(FROZEN_SECTION)
+    this.#onFrozenOrThawed()
+    this.#alarm.arm()
+    this.#deps.onHiddenChange?.(this)
+    if (this.onLost) {
+      // A move that has begun would bring the stale state to its target.
+      this.onLost('the worker has started again')
+      if (this.isPaused) this.resume()
+    }
+    for (const session of this.sessions.values()) session.checkBehind()
+    // This turn calls `start`, which may set timers.
+    if (!this.isVacant) this.offer(new InternalMail(this.#deps.clock.nowMs()), true)
+    this.putBack([])
   }
 
   // What the worker is and does now.
@@ -562,6 +653,7 @@ export class OpenWorker {
   /** The worker is no longer here. Returns the waiting mail. */
   retire(): Mail[] {
     this.commits.retire()
+    this.#deps.committer.whenBack.delete(this.#onStoreBack)
     this.#alarm.stop()
     this.streams.leave()
     // Discards its timers and waiting code.
@@ -605,6 +697,7 @@ export class OpenWorker {
     const stop = this.instance.restart()
     this.streams.leave()
     const sessions = [...this.sessions.values()]
+    const before = sessions.map(({ closing, isKnown }) => ({ closing, isKnown }))
     for (const session of sessions) {
       session.closing = true
       // The new worker never knew the client.
@@ -615,10 +708,16 @@ export class OpenWorker {
         session.sendClose(DELETED_CODE, 'the worker was deleted')
         this.sessions.remove(session)
       }
-      void stop()
+      void stop('deleted')
       this.#deps.onDeleted(this)
     }
-    return { release, undo: () => undefined }
+    const undo = (): void => {
+      for (const [i, session] of sessions.entries()) {
+        if (!session.left) Object.assign(session, before[i])
+      }
+      void stop('closed')
+    }
+    return { release, undo }
   }
 
   #checkQuiet(): void {

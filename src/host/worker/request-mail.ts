@@ -58,6 +58,7 @@ interface RequestMailDeps {
 
 export abstract class RequestMail implements Mail {
   readonly arrivedMs: number
+  readonly inOutage = 'refused'
   /** Undefined: the worker is not here. */
   protected readonly worker: OpenWorker | undefined
   protected readonly incoming: IncomingRequest
@@ -95,6 +96,10 @@ export abstract class RequestMail implements Mail {
     return key === undefined && calls === undefined && (method === 'GET' || method === 'HEAD')
   }
 
+  get mayOnlyRead(): boolean {
+    return this.incoming.key === undefined || this.isAnswered
+  }
+
   get isAnswered(): boolean {
     const { key, holder } = this.incoming
     if (key === undefined) return false
@@ -127,6 +132,10 @@ export abstract class RequestMail implements Mail {
 
   overdue(error: AriesError): void {
     this.fail(error)
+  }
+
+  writesFrom(ownSeq: number): readonly number[] {
+    return ownSeq > 0 ? [ownSeq] : []
   }
 
   /** Reading a response runs the author's code, which counts as left running by the turn. It never throws, but rejects. */

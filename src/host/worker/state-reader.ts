@@ -3,8 +3,19 @@ import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
 import type { Clock } from '../../base/world.ts'
 import type { LoadedWorker, Store } from '../../store/store.ts'
 import { closeSections } from '../../worker/sparse-sections.ts'
+import type { Changes } from '../../worker/state.ts'
 import type { ClassLoader } from './class-loader.ts'
-import type { LoadedState } from './open-worker.ts'
+
+/** A worker's state in memory, loaded from the store or received in a move. */
+export interface LoadedState {
+  readonly epoch: number
+  readonly seq: number
+  readonly sections: Iterable<readonly [string, Uint8Array]>
+  /** Version of the class that wrote the state. 0: nothing was written yet. */
+  readonly version: number
+  /** Changes by `migrate` that are in `sections` but not in the store. They become the first record. */
+  readonly migrated?: Changes | undefined
+}
 
 /** The last committed turn of a worker, and the epoch in which it was committed. */
 export interface LastTurn {
@@ -69,21 +80,41 @@ export class StateReader {
   }
 
   /** The state of a worker that this host does not own. */
-  async readCopy(id: WorkerId): Promise<LoadedState | undefined> {
-    const loaded = await this.#load(id)
-    return loaded && withEpoch(loaded, loaded.epoch)
+  readCopy(id: WorkerId): Promise<LoadedState | undefined> {
+    const { store, classes } = this.#deps
+    return readState(store, id, () => classes.sectionsFor(id.class))
   }
 
-  async #load(id: WorkerId): Promise<Read | undefined> {
+  #load(id: WorkerId): Promise<Read | undefined> {
     const { store, classes } = this.#deps
-    let large: Map<string, Uint8Array> | undefined
-    const loaded = await store.load(id, async () => {
-      closeSections(large)
-      large = await classes.sectionsFor(id.class)
-      return large
-    })
-    return loaded && { ...loaded, large }
+    return load(store, id, () => classes.sectionsFor(id.class))
   }
+}
+
+type NewSections = () => Map<string, Uint8Array> | Promise<Map<string, Uint8Array>>
+
+/** The state that the store has. `newSections` receives a large one. */
+export async function readState(
+  store: Pick<Store, 'load'>,
+  id: WorkerId,
+  newSections: NewSections,
+): Promise<LoadedState | undefined> {
+  const loaded = await load(store, id, newSections)
+  return loaded && withEpoch(loaded, loaded.epoch)
+}
+
+async function load(
+  store: Pick<Store, 'load'>,
+  id: WorkerId,
+  newSections: NewSections,
+): Promise<Read | undefined> {
+  let large: Map<string, Uint8Array> | undefined
+  const loaded = await store.load(id, async () => {
+    closeSections(large)
+    large = await newSections()
+    return large
+  })
+  return loaded && { ...loaded, large }
 }
 
 function withEpoch({ seq, version, sections, large }: Read, epoch: number): LoadedState {

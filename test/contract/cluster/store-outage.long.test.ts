@@ -44,7 +44,13 @@ t.test('an outage of the store pauses workers, and closes no WebSocket', async (
     setInterval(() => self.tell(String(ticks++)), 100)
   })
 
+  const till = await open('plain', 'n2')
+  await till.worker.add()
+
   await postgres.halt('immediate')
+  // After this, the host has noticed that its connections are closed.
+  await till.worker.ask(() => 1, { method: 'GET' })
+  const payment = till.worker.ask((self) => self.add())
   for (const { guest } of rooms) guest.say('a')
   await app.cluster.kill('n3')
   await until('the sessions of n3 have had no owner for long', async () => {
@@ -68,6 +74,10 @@ t.test('an outage of the store pauses workers, and closes no WebSocket', async (
   await postgres.restart()
   for (const { guest } of rooms) t.same(await guest.hears(2), ['1:a', '2:b'])
   t.same(await worker.state(), { said: 2 })
+  t.match(await payment, { status: 503, code: 'ARIES_E_STORE' }, 'a write that was never sent')
+  till.guest.say('a')
+  t.same(await till.guest.hears(1), ['1:a'], 'its worker keeps its WebSockets')
+  t.equal(await till.worker.add(), 2, 'and has not applied it')
   await ticker.worker.add()
   const ticks = await ticker.guest.hears(ticker.guest.heard.length + 1)
   t.same(

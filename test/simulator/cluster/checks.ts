@@ -1,5 +1,5 @@
 /**
- * The sixteen invariants of durable workers, checked as events happen. The store is the source of
+ * The seventeen invariants of durable workers, checked as events happen. The store is the source of
  * truth here, not a quorum: the claim that raises an epoch seals the previous one, and a turn is
  * durable once the store has accepted it.
  *
@@ -21,6 +21,7 @@
  * | I14 | DirectoryConverges | at rest a worker is open only at its owner, and fronts send requests there |
  * | I15 | BlastRadius | a worker is only taken from a node after a fault on that node |
  * | I16 | RFRestored | at rest every worker has a live owner that serves it |
+ * | I17 | RunsOnce | no handler is repeated while the store is away; an outage by itself makes it run at most once more |
  */
 import { formatWorkerId, type WorkerId } from '../../../src/base/identity.ts'
 import type { Clock } from '../../../src/base/world.ts'
@@ -46,6 +47,7 @@ const NAMES = {
   I14: 'DirectoryConverges',
   I15: 'BlastRadius',
   I16: 'RFRestored',
+  I17: 'RunsOnce',
 } as const
 
 export type Invariant = keyof typeof NAMES
@@ -142,7 +144,7 @@ export class Checks {
     if (remove.includes('last')) this.#lifeEnded(id, past)
     const last = set.find(({ name }) => name === 'last')
     if (last) this.#entry(id, past, node, decodeValue(last.value) as Entry, sections)
-    if (Ledger.schema) this.#checkDatabase(id, past, sections)
+    if (Ledger.schema && id.class === 'ledger') this.#checkDatabase(id, past, sections)
   }
 
   ended(node: string, record: CommitRecord, sections: ReadonlyMap<string, Uint8Array>): void {

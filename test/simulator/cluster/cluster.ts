@@ -19,12 +19,14 @@ import { useWorld } from '../runtime/time.ts'
 import { VirtualGossip } from './gossip.ts'
 // Imported here, so that hosts can load them later without I/O.
 import '../../../src/host/worker/sql/index.ts'
-import './ledger.ts'
+import { LARGE_KEY, SCHEDULE } from './ledger.ts'
+import './queue.ts'
 import { SQL_BYTES_MAX } from './ledger-tables.ts'
 import { programOf } from './programs.ts'
 import { type StoreWatcher, VirtualStore } from './store.ts'
 
 const CLASS_FILE = new URL('./ledger.ts', import.meta.url).pathname
+const QUEUE_FILE = new URL('./queue.ts', import.meta.url).pathname
 export const CLASS = 'ledger'
 export const FRONT_PORT = 8_080
 const CLIENT_MACHINE = 'clients'
@@ -55,6 +57,8 @@ interface ClusterInit {
   readonly processes?: number
   /** Workers fall asleep after this time, and nodes keep no sleepers. Undefined: they stay awake. */
   readonly sleepAfterMs?: number | undefined
+  /** There is a queue, and a worker has a schedule. */
+  readonly hasAllEvents?: boolean
 }
 
 interface Machine {
@@ -255,7 +259,7 @@ function shown(fields: unknown): string {
 function configOf(
   nodes: readonly string[],
   fronts: readonly string[],
-  { standby, sleepAfterMs, processes }: ClusterInit,
+  { standby, sleepAfterMs, processes, hasAllEvents }: ClusterInit,
 ): Config {
   const host = '127.0.0.1'
   const parsed = configSchema.parse({
@@ -281,6 +285,9 @@ function configOf(
     },
     log: { level: 'silent' },
   })
+  const files = new Map([[CLASS, CLASS_FILE]])
+  if (hasAllEvents) files.set('queue', QUEUE_FILE)
+  const schedule = { key: LARGE_KEY, name: SCHEDULE, rule: { everyMs: 1_000 } }
   return {
     ...(parsed as typeof parsed & Pick<Config, 'routes' | 'listeners'>),
     keys: [],
@@ -296,8 +303,13 @@ function configOf(
       fronts: fronts.map((id) => ({ id, host, gossip: 1, admin: 1 })),
     },
     tasks: new Map(),
-    classes: resolveClasses(new Map([[CLASS, CLASS_FILE]]), parsed.host, {
-      [CLASS]: { standby, readsMax: 4, sqlBytesMax: SQL_BYTES_MAX },
-    }),
+    classes: resolveClasses(
+      files,
+      parsed.host,
+      {
+        [CLASS]: { standby, readsMax: 4, sqlBytesMax: SQL_BYTES_MAX },
+      },
+      new Map(hasAllEvents ? [[CLASS, [schedule]]] : []),
+    ),
   }
 }

@@ -54,6 +54,15 @@ export interface Told {
   readonly node: string
 }
 
+/** What a client asks the worker `CALLER_KEY` to do. */
+export interface Errand {
+  readonly id: number
+  /** The worker whose method `book` is called. Absent: a message is sent to the queue. */
+  readonly key?: string | undefined
+}
+
+export const CALLER_KEY = 'caller'
+export const SCHEDULE = 'tick'
 export const SLOTS = 9
 /** A small state is sent with the fence of a move. A large one is copied before. */
 const SLOT_BYTES = 100
@@ -76,13 +85,23 @@ interface LedgerState {
 }
 
 export default class Ledger extends Worker<LedgerState> {
-  /** Both are set by each seed. */
+  /** These are set by each seed. */
   static sessions: 'durable' | undefined
   static override schema: readonly string[] | undefined
+  /** A handler begins. */
+  static onRun: (kind: string, id: string | number) => void
+  /** Makes the call, unless it was made before, and checks the result. */
+  static onErrand: (id: number, call: () => Promise<Told | undefined>) => Promise<void>
 
   async fetch(request: Request): Promise<Response> {
-    if (request.method === 'GET') return this.#told()
+    if (request.method === 'GET') {
+      const query = new URL(request.url).searchParams
+      if (this.key === CALLER_KEY) this.#call(JSON.parse(query.get('errand')!) as Errand)
+      else Ledger.onRun('read', query.get('read')!)
+      return this.#told()
+    }
     const asked = (await request.json()) as Asked
+    Ledger.onRun('request', asked.id)
     if (asked.slowMs !== undefined) await new Promise((done) => setTimeout(done, asked.slowMs))
     if (asked.deletes) {
       this.delete()
@@ -104,18 +123,47 @@ export default class Ledger extends Worker<LedgerState> {
     return this.#told()
   }
 
+  async book(id: number): Promise<Told> {
+    Ledger.onRun('call', id)
+    this.#note({ request: id })
+    return (await this.#told().json()) as Told
+  }
+
+  /** In the background, because a turn that fails could not undo its call. */
+  #call({ id, key }: Errand): void {
+    const call = async (): Promise<Told | undefined> => {
+      if (key !== undefined) return this.workers.get<Ledger>(this.className, key).call.book(id)
+      const queue = this.workers.get<{ add(messages: object[]): void }>('queue', 'jobs')
+      await queue.call.add([{ type: 'text', body: Buffer.from(String(id)), delayMs: 0 }])
+      return undefined
+    }
+    this.waitUntil(new Promise((done) => setTimeout(done, 1)).then(() => Ledger.onErrand(id, call)))
+  }
+
   override alarm(at: number, name?: string, payload?: unknown): void {
+    Ledger.onRun(name === SCHEDULE ? 'schedule' : 'alarm', `${this.key} ${name} ${at}`)
+    if (name === SCHEDULE) {
+      this.#note({})
+      return
+    }
     if (payload !== name) throw new Error('another payload')
     this.#note({ rang: { name, at } })
     this.#tellAll()
   }
 
   override webSocketOpen(ws: WorkerSocket): void {
+    Ledger.onRun('open', ws.url)
     ws.send(`hello ${this.#n}`)
+  }
+
+  override webSocketClose(ws: WorkerSocket): void {
+    Ledger.onRun('close', ws.url)
+    this.#note({})
   }
 
   override webSocketMessage(ws: WorkerSocket, message: string | Uint8Array): void {
     const [session, k] = String(message).split(' ')
+    Ledger.onRun('message', `${session} ${k}`)
     this.#note({ session: session!, k: Number(k) })
     ws.send(`echo ${k} ${this.#n}`)
     this.#tellAll()

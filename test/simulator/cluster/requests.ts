@@ -1,11 +1,12 @@
 /** Sends requests of simulated clients to a front over TCP, and checks their results. */
 import { connect } from 'node:net'
+import type { AriesError } from '../../../src/base/errors.ts'
 import type { VirtualClock } from '../../../src/base/virtual-clock.ts'
 import { type Random, randomInt } from '../../../src/base/world.ts'
 import type { VirtualProcess } from '../runtime/process.ts'
 import type { Checks } from './checks.ts'
 import { FRONT_PORT } from './cluster.ts'
-import type { Asked, Told } from './ledger.ts'
+import { type Asked, CALLER_KEY, type Errand, type Told } from './ledger.ts'
 
 export interface RequestsDeps {
   readonly clock: VirtualClock
@@ -13,6 +14,8 @@ export interface RequestsDeps {
   readonly checks: Checks
   readonly client: VirtualProcess
   readonly say: (text: string) => void
+  /** The number of the present outage, if the store is stopped and nothing else can leave a write in doubt. */
+  readonly cleanStop: () => number | undefined
 }
 
 interface Answer {
@@ -45,7 +48,11 @@ interface Sent {
 
 export class Requests {
   readonly counts = { acked: 0, read: 0, thrown: 0, failed: 0, retried: 0 }
+  /** The messages that the queue has taken. */
+  readonly queued: number[] = []
   readonly #deps: RequestsDeps
+  /** The errands whose calls have not been made. */
+  readonly #errands = new Set<number>()
   readonly #fronts: number
   readonly #sent = new Map<number, Sent>()
   /** Descriptions of the reads in flight. */
@@ -77,6 +84,43 @@ export class Requests {
     void this.#change(this.#sent.get(id)!, { id, ...ask })
   }
 
+  /** Has a worker call a method of the worker `key`, or without one send a message to the queue. */
+  call(key?: string): void {
+    const id = this.#sent.size + 1
+    // Nobody waits for it: the host of the caller may crash.
+    this.#sent.set(id, {
+      key: key ?? '',
+      keyed: false,
+      deletes: false,
+      over: true,
+      applied: undefined,
+    })
+    this.#errands.add(id)
+    const errand = encodeURIComponent(JSON.stringify({ id, key } satisfies Errand))
+    const front = randomInt(this.#deps.random, this.#fronts)
+    void this.#ask(front, `GET /ledger/${CALLER_KEY}?errand=${errand} HTTP/1.1\r\n`, '')
+  }
+
+  readonly onErrand = async (id: number, call: () => Promise<Told | undefined>): Promise<void> => {
+    if (!this.#errands.delete(id)) return
+    const sent = this.#sent.get(id)!
+    const stop = this.#deps.cleanStop()
+    try {
+      const told = await call()
+      if (told) this.#deps.checks.acknowledged(sent.key, id, told)
+      else this.queued.push(id)
+    } catch (error) {
+      const { code } = error as AriesError
+      this.#deps.say(`call ${id} of ${sent.key}: ${code}`)
+      if (!UNKNOWN.has(code) || this.#isStillStopped(stop)) sent.applied = false
+    }
+  }
+
+  /** Whether the store has been stopped since then, so that nothing can have reached it. */
+  #isStillStopped(stop: number | undefined): boolean {
+    return stop !== undefined && stop === this.#deps.cleanStop()
+  }
+
   /** Sends a read. Resolves with the node that answered, or undefined if none did. */
   async read(
     key: string,
@@ -86,7 +130,7 @@ export class Requests {
     const atLeast = checks.told(key)
     const read = ++this.#reads
     this.#reading.set(read, `of ${key} over front ${front + 1}, since ${clock.nowMs()} ms`)
-    const answer = await this.#ask(front, `GET /ledger/${key} HTTP/1.1\r\n`, '')
+    const answer = await this.#ask(front, `GET /ledger/${key}?read=${read} HTTP/1.1\r\n`, '')
     this.#reading.delete(read)
     if (answer?.status !== 200) {
       this.counts.failed++
@@ -105,7 +149,7 @@ export class Requests {
     for (const [id, { keyed, deletes, over, applied }] of this.#sent) {
       if (!over) checks.fail('I6', `request ${id} has no answer`)
       else if (applied === false && checks.wasApplied(id)) {
-        checks.fail('I6', `request ${id} was applied, its error said that it was not`)
+        checks.fail('I6', `request ${id} was applied after an error that rules that out`)
       } else if (keyed && applied && !deletes && !checks.wasApplied(id)) {
         checks.fail('I4', `request ${id} was answered and is not there`)
       }
@@ -118,6 +162,7 @@ export class Requests {
     const body = JSON.stringify(asked)
     const head = `POST /ledger/${key} HTTP/1.1\r\n${keyed ? `idempotency-key: r${asked.id}\r\n` : ''}`
     let front = randomInt(this.#deps.random, this.#fronts)
+    const stop = this.#deps.cleanStop()
     for (;;) {
       const answer = await this.#ask(front, head, body)
       front = (front + 1) % this.#fronts
@@ -135,7 +180,8 @@ export class Requests {
       if (hasThrown && !asked.throws) checks.fail('I11', `${key}: request ${asked.id} got ${code}`)
       if (!keyed || hasThrown) {
         // A turn that is given up is never applied.
-        const unknown = (!answer || UNKNOWN.has(code)) && asked.lingersMs === undefined
+        const mayBeApplied = asked.lingersMs === undefined && !this.#isStillStopped(stop)
+        const unknown = (!answer || UNKNOWN.has(code)) && mayBeApplied
         this.counts[hasThrown ? 'thrown' : 'failed']++
         sent.over = true
         sent.applied = unknown ? undefined : false

@@ -59,7 +59,9 @@ class Client {
     this.#sent = this.#echoed = 0
     this.#onMessage = -1
     this.#deps.client.run(() => {
-      const socket = new WebSocket(`ws://127.0.0.1:${this.#port}/ledger/${this.key}`)
+      const socket = new WebSocket(
+        `ws://127.0.0.1:${this.#port}/ledger/${this.key}?${this.#session}`,
+      )
       this.#socket = socket
       socket.on('open', () => this.lives++)
       socket.on('message', (data: Buffer) => {

@@ -7,7 +7,7 @@ import { AriesError } from '../../../src/base/errors.ts'
 import { formatWorkerId, type WorkerId } from '../../../src/base/identity.ts'
 import type { VirtualClock } from '../../../src/base/virtual-clock.ts'
 import type { Random } from '../../../src/base/world.ts'
-import { claimRefusal, refusedClaim } from '../../../src/store/common.ts'
+import { claimRefusal, refusedClaim, StoreAway } from '../../../src/store/common.ts'
 import { lastNodeHash } from '../../../src/store/released.ts'
 import { ALARM_SECTION, decodeAlarm } from '../../../src/store/sections.ts'
 import type {
@@ -79,6 +79,8 @@ export interface StoreFaults {
   readonly fatalCommits: Set<string>
 }
 
+/** A driver tries to connect for a while, and more turns run meanwhile. */
+const CONNECTING_MS_MAX = 400
 const UNHEARD = { lostCalls: 0.5, lostAnswers: 1 }
 
 export class VirtualStore {
@@ -93,8 +95,10 @@ export class VirtualStore {
     readonly tcp: VirtualTcp
     readonly watcher: StoreWatcher
   }
-  /** `stuck`: calls are delayed until later; `down`: all calls are rejected. */
-  #state: 'up' | 'stuck' | 'down' = 'up'
+  /** How often the store has gone away. */
+  outages = 0
+  /** `stuck`: calls are delayed until later; `down`: all calls are rejected; `stopped`: no call reaches it. */
+  #state: 'up' | 'stuck' | 'down' | 'stopped' = 'up'
   #stuck: (() => void)[] = []
 
   constructor(
@@ -113,12 +117,31 @@ export class VirtualStore {
    * Suspends the store until `up`. Waiting calls are then applied, even if their callers are dead.
    */
   stick(): void {
-    this.#state = 'stuck'
+    this.#goAway('stuck')
   }
 
   /** Crashes the store. Calls in flight may have been applied. */
   crash(): void {
-    this.#state = 'down'
+    this.#goAway('down')
+  }
+
+  /** Stops the store in order. Callers know that nothing was applied. */
+  stop(): void {
+    this.#goAway('stopped')
+  }
+
+  #goAway(state: 'stuck' | 'down' | 'stopped'): void {
+    if (this.#state === 'up') this.outages++
+    this.#state = state
+  }
+
+  /** The number of the present outage. Undefined: the store is up. */
+  get outage(): number | undefined {
+    return this.#state === 'up' ? undefined : this.outages
+  }
+
+  get isStopped(): boolean {
+    return this.#state === 'stopped'
   }
 
   up(): void {
@@ -159,6 +182,9 @@ export class VirtualStore {
         const { lostCalls, lostAnswers } = isUnheard ? UNHEARD : this.faults
         if (this.#deps.tcp.isCut(by.machine, STORE_MACHINE) || this.#state === 'stuck') {
           this.#wait(doIt)
+        } else if (this.#state === 'stopped') {
+          const away = new StoreAway('the store is stopped')
+          clock.after(random.next() * CONNECTING_MS_MAX, () => by.run(() => reject(away)))
         } else if (this.#state === 'down') {
           // A call that was in flight during the crash may have been applied.
           if (random.next() < 0.2) run()

@@ -145,9 +145,13 @@ export function installTime(): void {
     virtualTimeout(() => abort.abort(new DOMException(message, 'TimeoutError')), ms)
     return abort.signal
   }
-  const sleep = (ms?: number): Promise<void> =>
-    new Promise((resolve) => virtualTimeout(() => resolve(), ms))
-  Object.assign(timersPromises, { setTimeout: sleep })
+  const sleep = (ms?: number, _?: unknown, options?: { signal?: AbortSignal }): Promise<void> =>
+    new Promise((resolve, reject) => {
+      virtualTimeout(() => resolve(), ms)
+      options?.signal?.addEventListener('abort', () => reject(options.signal!.reason))
+    })
+  const immediate = (): Promise<void> => new Promise((resolve) => countedImmediate(() => resolve()))
+  Object.assign(timersPromises, { setTimeout: sleep, setImmediate: immediate })
   Object.assign(os, { availableParallelism: () => CORES, uptime: () => now() / 1e3 })
   const quietLoop = { enable: () => true, disable: () => true, reset: () => undefined }
   Object.assign(perfHooks, {

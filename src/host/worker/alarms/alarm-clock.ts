@@ -32,7 +32,7 @@ import { isScheduled, withSchedules } from './schedules.ts'
 const RETRIES_MAX = 10
 const BACKOFF_FIRST_MS = 1_000
 const BACKOFF_MAX_MS = 60_000
-/** Retry interval while the store is lost or the disk is full. These retries are not counted. */
+/** Delay after a turn that the store or a full disk has undone. These retries are not counted. */
 const TRANSIENT_RETRY_MS = 1_000
 /** An alarm that was overdue by this much when its worker opened may have crashed the previous host. */
 const SUSPECT_AFTER_MS = 1_000
@@ -170,11 +170,11 @@ export class AlarmClock {
         alarms.map((one) => (isSameAlarm(one, alarm) ? { ...one, attempts } : one)),
       )
     }
-    // The turn of a relaxed worker succeeds before its commit. If that fails, the worker is dropped.
+    // The turn of a relaxed worker succeeds before its commit.
     const succeed = (): void => {
       Promise.resolve(this.#deps.durable?.()).then(
         () => this.#onEnd(undefined, undefined),
-        () => undefined,
+        (error: AriesError) => this.#onEnd(error, undefined),
       )
     }
     this.#offer(alarmMail(this.#deps, this.#onEnd, { run, succeed }))

@@ -24,6 +24,7 @@ const OF_HANDSHAKE = /^(connection|upgrade|content-length|sec-websocket-.*)$/
 
 /** The turn accepts the client, or answers its request with the response of the worker. */
 export class OpenMail extends SessionMail implements Output, ChangesSessions {
+  override readonly inOutage = 'refused'
   readonly #request: () => Request
   readonly #isCall: boolean
   #answer: PlainAnswer | undefined
@@ -34,6 +35,11 @@ export class OpenMail extends SessionMail implements Output, ChangesSessions {
     super(session, arrivedMs)
     this.#request = request
     this.#isCall = isCall
+  }
+
+  /** A durable session is written to the log. */
+  get mayOnlyRead(): boolean {
+    return !this.session.logged || !this.session.worker.sessions.log
   }
 
   run(instance: Worker): unknown {

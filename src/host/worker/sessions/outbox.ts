@@ -18,7 +18,7 @@ interface Sender {
 }
 
 /** Overhead of a message in addition to its bytes. */
-const MESSAGE_BYTES = 128
+export const MESSAGE_BYTES = 128
 /** The host sends at most this much unacknowledged data over a link. The rest waits. */
 const IN_FLIGHT_BYTES_MAX = 2 * 1024 * 1024
 
@@ -67,6 +67,11 @@ export class Outbox {
   get behindBytes(): number {
     const bytes = this.bytes + this.#messages.length * MESSAGE_BYTES
     return bytes - Math.max(this.#largestOutputBytes, this.#largestUncommittedBytes)
+  }
+
+  /** The part of `behindBytes` that the client could have received. */
+  get committedBehindBytes(): number {
+    return this.#messageBytes + this.#messages.length * MESSAGE_BYTES - this.#largestOutputBytes
   }
 
   get hasCloseFrame(): boolean {

@@ -16,6 +16,8 @@ export class SessionInbox implements Inbox {
   /** Increases when the messages are handled again. Mail of an earlier round is discarded. */
   round = 0
   #isStalled = false
+  /** Number of the newest message whose turn was undone. */
+  lastUndone = 0
 
   constructor(session: WorkerSession, deps: SessionMailDeps) {
     this.#session = session
@@ -33,14 +35,23 @@ export class SessionInbox implements Inbox {
     while (this.#messages[0] && this.#messages[0][0] <= n) this.#messages.shift()
   }
 
+  /** The message was taken for applied, but its turn is withdrawn. */
+  restore(n: number, data: string | Uint8Array): void {
+    this.#messages.unshift([n, data])
+  }
+
   /** The turn of a message was undone. Later messages wait for `resume`. */
   stall(): void {
     this.round++
     this.#isStalled = true
   }
 
+  /** Several withdrawn messages may ask for the same retry. */
   retry(): void {
-    this.#deps.clock.after(RETRY_MS, () => this.resume())
+    const { round } = this
+    this.#deps.clock.after(RETRY_MS, () => {
+      if (this.#isStalled && this.round === round) this.resume()
+    })
   }
 
   /** With `answer`, the first message is not handled again: its turn only sends this answer. */
@@ -79,6 +90,8 @@ class MessageMail extends SessionMail implements ChangesSessions, Output {
   #isUndone = false
   /** The message is acknowledged even if its event fails; see `#markReceived`. */
   #isReceived = false
+  /** The error of its event, after which the message is not handled again. */
+  #error: AriesError | undefined
 
   constructor(session: WorkerSession, inbox: SessionInbox, message: Message) {
     super(session, message.arrivedMs)
@@ -91,16 +104,25 @@ class MessageMail extends SessionMail implements ChangesSessions, Output {
     return this.session.closing || this.#inbox.round !== this.#round
   }
 
+  /** Only once, and not ahead of an earlier message. That of a durable session is written to the log. */
+  get mayOnlyRead(): boolean {
+    const { session } = this
+    const { n } = this.#message
+    const isNext = n === session.lastApplied + 1 && n > this.#inbox.lastUndone
+    return isNext && !session.worker.sessions.isDurable(session)
+  }
+
+  get bytes(): number {
+    return this.#message.data.length
+  }
+
   defer(): boolean {
     return this.session.defers(this)
   }
 
   run(instance: Worker): unknown {
     const { session } = this
-    const { commits, running } = session.worker
-    // The turn would be undone, but not what the handler does to its instance, at each retry of a long outage.
-    const refusal = commits.storeError(true)
-    if (refusal && !commits.fresh && !running.interleaves) throw refusal
+    const { running } = session.worker
     this.#ran = true
     const { data, answer: failed } = this.#message
     if (running.interleaves) this.#markReceived()
@@ -128,8 +150,20 @@ class MessageMail extends SessionMail implements ChangesSessions, Output {
 
   undo(): void {}
 
+  withdraw(): void {
+    // Only the answer with the error was withdrawn.
+    if (this.#error) {
+      this.#failReceived(this.#error)
+      return
+    }
+    this.#isReceived = false
+    this.#inbox.restore(this.#message.n, this.#message.data)
+    this.undone()
+  }
+
   undone(): void {
     this.#isUndone = true
+    this.#inbox.lastUndone = Math.max(this.#inbox.lastUndone, this.#message.n)
     this.#inbox.stall()
   }
 
@@ -161,6 +195,7 @@ class MessageMail extends SessionMail implements ChangesSessions, Output {
   #failReceived(error: AriesError): void {
     const { session } = this
     const call = this.#call
+    this.#error = error
     const { sessions, running } = session.worker
     if (!call || !(session instanceof WebSocketSession)) {
       sessions.close(session, 1011, session.clientMessageOf(error))

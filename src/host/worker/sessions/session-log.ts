@@ -9,7 +9,7 @@ import type { ClassConfig } from '../../../config/schema/classes.ts'
 import { SESSION_SECTIONS } from '../../../store/sections.ts'
 import type { SectionState } from '../../../worker/state.ts'
 import type { WorkerClass } from '../../../worker/worker.ts'
-import type { Turn } from '../turns/turn.ts'
+import type { Output, Turn } from '../turns/turn.ts'
 import {
   type ChangesSessions,
   eventsOf,
@@ -162,7 +162,11 @@ export class SessionLog {
 
   /** Adds the entries of a turn to its changes. Call the returned function when they are accepted. */
   write(turn: Turn, state: SectionState): () => void {
-    if (state.isDeleted) return () => this.#clear()
+    const clear = (): void => {
+      turn.outputs.push(this.#undoOf([...this.#numbers.keys()]))
+      this.#clear()
+    }
+    if (state.isDeleted) return clear
     const events = new TurnEvents()
     // Some mail is also its output.
     for (const source of new Set<object>([turn.mail, ...turn.outputs])) {
@@ -182,7 +186,7 @@ export class SessionLog {
     }
     if (this.#numbers.size === gone.length) {
       for (const { no } of this.#pages) state.setReserved(PREFIX + no, undefined)
-      return () => this.#clear()
+      return clear
     }
     const pages = new PageWriter(state, this.#pages)
     if (renews) {
@@ -194,6 +198,7 @@ export class SessionLog {
     const entry = this.#entry + 1
     pages.add(entry, entries, PAGE_BYTES_MAX)
     return () => {
+      turn.outputs.push(this.#undoOf(gone))
       this.#pages = pages.all
       this.#renewedBytes = renewedBytes
       this.#entry = entry
@@ -210,6 +215,23 @@ export class SessionLog {
       turn.outputs.unshift({ release: onStart, undo: nothing })
       turn.outputs.push({ release: onEnd, undo: nothing })
     }
+  }
+
+  /** Brings the log back to its present state if the turn is withdrawn. `gone`: the sessions that the turn removes. */
+  #undoOf(gone: readonly LoggedSession[]): Output {
+    const [pages, entry, dropped] = [this.#pages, this.#entry, this.#dropped]
+    const removed = gone.map((session) => [session, this.#numbers.get(session)!] as const)
+    const undo = (): void => {
+      this.#pages = pages
+      this.#entry = entry
+      this.#dropped = [...dropped, ...this.#dropped]
+      this.#isOutdated = true
+      if (removed.length === 0) return
+      const all = [...this.#numbers, ...removed].sort(([, a], [, b]) => a - b)
+      for (const [session] of all) this.#remove(session)
+      for (const [session, no] of all) this.register(session, no)
+    }
+    return { release: nothing, undo }
   }
 
   get #hasGrown(): boolean {

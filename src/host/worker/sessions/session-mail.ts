@@ -13,6 +13,7 @@ import type { TcpSession } from './tcp-session.ts'
 
 export abstract class SessionMail implements Mail {
   arrivedMs: number
+  readonly inOutage: Mail['inOutage'] = 'waits'
   protected readonly session: WorkerSession
 
   constructor(session: WorkerSession, arrivedMs: number) {
@@ -35,7 +36,7 @@ export abstract class SessionMail implements Mail {
   moved(_owner: OwnerAddress): void {}
 }
 
-/** Delay before a turn that was undone runs again. */
+/** Delay before the mail of a turn that was undone returns to the mailbox. */
 export const RETRY_MS = 1_000
 
 /** Whether the mail of a failed turn is handled again: not if the code threw or took too long. `ran`: it was called. */
@@ -85,6 +86,10 @@ export class CloseMail extends SessionMail implements ChangesSessions, Output {
 
   release(): void {}
   undo(): void {}
+
+  withdraw(): void {
+    this.#ran = false
+  }
 
   override succeed(): void {
     this.session.worker.sessions.remove(this.session)

@@ -25,7 +25,7 @@ export interface SessionWorker {
   readonly name: string
   readonly dropped: boolean
   readonly meter: WorkerMeter
-  readonly commits: Pick<TurnCommits, 'fresh' | 'storeError'>
+  readonly commits: Pick<TurnCommits, 'isHeldUp' | 'isStale'>
   readonly running: Pick<RunningTurns, 'interleaves' | 'isBetweenTurns' | 'sendingTurn'>
   /** See `WorkerSessions`. */
   readonly sessions: {
@@ -172,7 +172,9 @@ export abstract class WorkerSession implements SlowClient {
 
   /** Calls `send` in a later turn, or `discard` if there is none. */
   protected sendLater(send: () => void, discard?: () => void): void {
-    if (this.afterOpen) this.afterOpen.push(send)
+    // Only code of the stopped instance runs now, and it may have seen the withdrawn changes.
+    if (this.worker.commits.isStale) discard?.()
+    else if (this.afterOpen) this.afterOpen.push(send)
     else this.worker.sessions.sendLater(send, discard)
   }
 
@@ -189,7 +191,11 @@ export abstract class WorkerSession implements SlowClient {
 
   /** The front has finished with every message up to `n`. */
   acknowledged(n: number): void {
-    if (!this.outbox.acknowledge(n)) return
+    if (this.outbox.acknowledge(n)) this.checkBehind()
+  }
+
+  /** The client may be less far behind than it was. */
+  checkBehind(): void {
     this.worker.sessions.slow.update(this)
     if (this.#deferred.length > 0 && !this.#isBehind) {
       this.worker.putBack(this.#deferred.splice(0))
@@ -218,11 +224,17 @@ export abstract class WorkerSession implements SlowClient {
   }
 
   get isFarBehind(): boolean {
-    return this.outbox.behindBytes > FAR_BEHIND_FACTOR * this.backlogBytesMax
+    return this.#isBehindBy(FAR_BEHIND_FACTOR * this.backlogBytesMax)
   }
 
   get #isBehind(): boolean {
-    return this.outbox.behindBytes > this.backlogBytesMax
+    return this.#isBehindBy(this.backlogBytesMax)
+  }
+
+  /** Output that waits for a lost store says nothing about the client. `OutageMemory` limits it. */
+  #isBehindBy(bytes: number): boolean {
+    if (this.outbox.behindBytes <= bytes) return false
+    return !this.worker.commits.isHeldUp || this.outbox.committedBehindBytes > bytes
   }
 
   /** Message `n` of the client was applied, successfully or with an error. */

@@ -3,6 +3,7 @@ import { type Bytes, copyBytes } from '../../../worker/bytes.ts'
 import type { Worker, WorkerTcpSocket } from '../../../worker/worker.ts'
 import type { Output, Turn } from '../turns/turn.ts'
 import type { CarriedTcp } from './carried.ts'
+import { MESSAGE_BYTES } from './outbox.ts'
 import { type SessionInit, type SessionWorker, WorkerSession } from './session.ts'
 
 /** From this size on `write` returns false. `tcpDrain` is called when half of it is left. */
@@ -173,6 +174,10 @@ class TcpOutput implements Output {
   constructor(session: TcpSession, turn: Turn) {
     this.#session = session
     this.turn = turn
+  }
+
+  get heldBytes(): number {
+    return this.bytes + this.#chunks.length * MESSAGE_BYTES
   }
 
   add(bytes: Uint8Array): void {

@@ -6,6 +6,7 @@ import type { Worker } from '../../../worker/worker.ts'
 import type { Output, Turn } from '../turns/turn.ts'
 import { type Attached, checkTags, packData } from './attached.ts'
 import type { CarriedWebSocket } from './carried.ts'
+import { MESSAGE_BYTES } from './outbox.ts'
 import { type SessionInit, type SessionWorker, WorkerSession } from './session.ts'
 import type { ChangesSessions, LoggedSession, TurnEvents } from './session-events.ts'
 
@@ -174,6 +175,18 @@ class WebSocketOutput implements Output, ChangesSessions {
     this.#session = session
     this.turn = turn
     this.#before = before
+  }
+
+  /** A broadcast is in memory once. */
+  get heldBytes(): number {
+    let bytes = MESSAGE_BYTES
+    for (const [i, data] of this.messages.entries()) {
+      const before = this.#before?.messages[i]
+      // Equal texts may be separate strings.
+      if (before === data) this.messages[i] = before
+      bytes += MESSAGE_BYTES + (before === data ? 0 : data.length)
+    }
+    return bytes
   }
 
   /** `data`: the author may change its bytes afterwards. */

@@ -30,7 +30,7 @@ import {
 import type { SectionState } from '../../../worker/state.ts'
 import type { WorkerClass } from '../../../worker/worker.ts'
 import { schemaOf, sqlFunctionsOf } from '../../../worker/worker.ts'
-import { LARGE_BYTES } from './arriving-sections.ts'
+import { ArrivingSections, LARGE_BYTES } from './arriving-sections.ts'
 import { copyGroups, DatabaseDraft, draftOf } from './database-draft.ts'
 import { Erasure } from './erasure.ts'
 import { fileErrorOf } from './file-database.ts'
@@ -138,6 +138,11 @@ export class WorkerDatabase {
       // The first statement finds the same error.
       draft.close()
     }
+  }
+
+  /** Receives a state from the store, without keeping a large database in memory. */
+  newSections(): Map<string, Uint8Array> {
+    return new ArrivingSections()
   }
 
   /** Runs new entries of the schema, within a turn, if the worker already has a database. */

@@ -16,10 +16,6 @@ const BACKLOG_BYTES_MAX = 8 * 1024 * 1024
 export const BACKLOG_AGE_MS_MAX = 1_000
 /** Limit for all workers of a host together. */
 const HOST_BYTES_MAX = 64 * 1024 * 1024
-/** What timers send or write cannot be refused, and piles up in an outage. This limits that for a host. */
-const OUTAGE_BYTES_MAX = 2 * HOST_BYTES_MAX
-/** Roughly the memory of a waiting turn without its changes. */
-const TURN_BYTES = 1_024
 
 interface Entry {
   readonly record: CommitRecord
@@ -55,11 +51,6 @@ export class Backlog {
     return this.#entries.length
   }
 
-  /** Whether it waits for the store, and the host has no room for further turns. */
-  get isFull(): boolean {
-    return this.#isQuerying && this.#deps.committer.backlogBytes > OUTAGE_BYTES_MAX
-  }
-
   /**
    * Whether output may leave before the commit. A turn without changes has only read what clients know, or what is held
    * back together with its output.
@@ -77,8 +68,7 @@ export class Backlog {
 
   submit(record: CommitRecord): void {
     const { committer, clock } = this.#deps
-    let bytes = this.#isQuerying ? TURN_BYTES : 0
-    for (const { name, value } of record.set) bytes += name.length + value.length
+    const bytes = bytesOf(record)
     this.#entries.push({ record, bytes, atMs: clock.nowMs() })
     this.#count(bytes)
     if (this.#isQuerying) return
@@ -94,6 +84,11 @@ export class Backlog {
       count++
     }
     this.#entries.splice(0, count)
+  }
+
+  /** Forgets the records after `seq`, which the store has never got. */
+  keepUpTo(seq: number): void {
+    while ((this.#entries.at(-1)?.record.seq ?? 0) > seq) this.#count(-this.#entries.pop()!.bytes)
   }
 
   /** A record was refused or its outcome is unknown. Asks the store which records it has. */
@@ -121,7 +116,7 @@ export class Backlog {
 
   #resubmit(seq: number | undefined): void {
     const { committer, owner, onFenced } = this.#deps
-    if (seq === undefined || seq < this.#entries[0]!.record.seq - 1) {
+    if (seq === undefined || seq < (this.#entries[0]?.record.seq ?? 0) - 1) {
       onFenced()
       return
     }
@@ -137,6 +132,12 @@ export class Backlog {
     this.#bytes += bytes
     this.#deps.committer.backlogBytes += bytes
   }
+}
+
+export function bytesOf({ set }: Pick<CommitRecord, 'set'>): number {
+  let bytes = 0
+  for (const { name, value } of set) bytes += name.length + value.length
+  return bytes
 }
 
 /** Owns the records in the committer. After `isOver`, they are discarded there and can be submitted again. */

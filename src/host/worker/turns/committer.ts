@@ -1,8 +1,11 @@
 import { setImmediate } from 'node:timers'
-import { formatWorkerId } from '../../../base/identity.ts'
+import { AriesError } from '../../../base/errors.ts'
+import { formatWorkerId, type WorkerId } from '../../../base/identity.ts'
 import type { Logger } from '../../../base/log.ts'
 import { type Clock, sleep } from '../../../base/world.ts'
+import { StoreRefusal } from '../../../store/common.ts'
 import type { CommitRecord, OwnerRecord, Store } from '../../../store/store.ts'
+import { OutageMemory } from './outage-memory.ts'
 import { ReadLease } from './read-lease.ts'
 
 /** Limits of one transaction, so that other processes get their turn. */
@@ -31,14 +34,18 @@ export interface CommitOwner {
 interface Entry {
   readonly record: CommitRecord
   readonly owner: CommitOwner
+  /** The `sentSeq` of the owner before this record was sent. */
+  sentBefore: number
 }
+
+type CommitStore = Pick<Store, 'commit' | 'owner' | 'load'>
 
 /**
  * Group commit: one transaction runs at a time, and records that arrive meanwhile go into the next one. After a failed
  * one, nothing is accepted until the store answers.
  */
 export class Committer {
-  readonly #store: Pick<Store, 'commit' | 'owner'>
+  readonly #store: CommitStore
   readonly #log: Logger
   readonly #clock: Clock
   readonly #node: string
@@ -48,8 +55,12 @@ export class Committer {
   readonly readLease = new ReadLease()
   /** Bytes that all backlogs together hold. */
   backlogBytes = 0
+  readonly outageMemory = new OutageMemory()
+  /** Each is called once, when the outage is over. */
+  readonly whenBack = new Set<() => void>()
   /** Resolves when the lost store answers again. */
   #back: Promise<void> | undefined
+  #checking: Promise<void> | undefined
   #waiting: Entry[] = []
   #busy = false
   #sentMs = 0
@@ -59,7 +70,7 @@ export class Committer {
   #lostWhy: string | undefined
 
   constructor(
-    deps: { store: Pick<Store, 'commit' | 'owner'>; log: Logger; clock: Clock },
+    deps: { store: CommitStore; log: Logger; clock: Clock },
     init: { node: string; incarnation: number },
   ) {
     this.#store = deps.store
@@ -89,16 +100,45 @@ export class Committer {
     { id, epoch }: CommitRecord,
     cancelled: () => boolean,
   ): Promise<number | undefined> {
+    const owner = await this.read(id, (store) => store.owner(id), cancelled)
+    return this.#isOurs(owner, epoch) ? owner.seq : undefined
+  }
+
+  /** Reads something about a worker when the store answers. Undefined: `cancelled` returned true. */
+  async read<T>(
+    id: WorkerId,
+    read: (store: CommitStore) => Promise<T>,
+    cancelled: () => boolean,
+  ): Promise<T | undefined> {
     while (!cancelled()) {
       try {
-        const owner = this.isStoreLost ? undefined : await this.#store.owner(id)
-        if (!this.isStoreLost) return this.#isOurs(owner, epoch) ? owner.seq : undefined
+        const found = this.isStoreLost ? undefined : await read(this.#store)
+        if (!this.isStoreLost) return found
       } catch (error) {
-        this.#log.warn({ err: error, worker: formatWorkerId(id) }, 'failed to read the owner')
+        this.#log.warn({ err: error, worker: formatWorkerId(id) }, 'failed to read the worker')
+        // Waiting for the store does not help against a full disk of this host.
+        if (error instanceof AriesError && error.code === 'ARIES_E_DATABASE_FILE') break
+        await this.#checkStore()
       }
       await (this.#back ?? sleep(this.#clock, PROBE_MS))
     }
     return undefined
+  }
+
+  /** Workers that wait for a read submit nothing, so no commit would notice that the store is away again. */
+  async #checkStore(): Promise<void> {
+    if (this.isStoreLost) return
+    this.#checking ??= this.#store.commit(this.#node, this.incarnation, []).then(
+      () => undefined,
+      (error: Error) => this.#lose(error),
+    )
+    await this.#checking
+    this.#checking = undefined
+  }
+
+  #lose(cause: Error): void {
+    this.#lostWhy = cause.message
+    this.#back ??= this.#probe()
   }
 
   #isOurs(owner: OwnerRecord | undefined, epoch: number): owner is OwnerRecord {
@@ -112,10 +152,15 @@ export class Committer {
 
   /** Records of one owner must be submitted in order of their seq. */
   submit(record: CommitRecord, owner: CommitOwner): void {
-    this.#waiting.push({ record, owner })
+    this.#waiting.push({ record, owner, sentBefore: 0 })
     if (this.#busy) return
     this.#busy = true
     setImmediate(this.#commitNext)
+  }
+
+  /** Forgets the waiting records of a worker after `seq`. `id`: the very object that its records have. */
+  keepUpTo(id: WorkerId, seq: number): void {
+    this.#waiting = this.#waiting.filter(({ record }) => record.id !== id || record.seq <= seq)
   }
 
   /**
@@ -128,8 +173,10 @@ export class Committer {
     if (!this.#busy) return
     try {
       const records: CommitRecord[] = []
-      for (const { record, owner } of batch) {
+      for (const entry of batch) {
+        const { record, owner } = entry
         records.push(record)
+        entry.sentBefore = owner.sentSeq
         owner.sentSeq = Math.max(owner.sentSeq, record.seq)
       }
       this.#sentMs = this.#clock.nowMs()
@@ -147,6 +194,13 @@ export class Committer {
     this.#sentMs = 0
     this.#silentMs = 0
     setImmediate(this.#commitNext)
+    this.#tellIfBack()
+  }
+
+  #tellIfBack(): void {
+    if (this.whenBack.size === 0 || this.outage !== undefined) return
+    for (const callback of this.whenBack) setImmediate(callback)
+    this.whenBack.clear()
   }
 
   /**
@@ -165,8 +219,10 @@ export class Committer {
 
   #failed(batch: readonly Entry[], cause: Error): void {
     this.#log.error({ err: cause, records: batch.length }, 'commit failed')
-    this.#lostWhy = cause.message
-    this.#back ??= this.#probe()
+    this.#lose(cause)
+    if (cause instanceof StoreRefusal) {
+      for (const { owner, sentBefore } of batch.toReversed()) owner.sentSeq = sentBefore
+    }
     const lastSent = new Map(batch.map(({ owner, record }) => [owner, record.seq]))
     // Those that wait were never sent, but the memory of their workers already has the changes.
     const all = [...batch, ...this.#waiting.splice(0)]
@@ -193,6 +249,7 @@ export class Committer {
     }
     this.#back = undefined
     this.#log.info('the store answers again')
+    this.#tellIfBack()
   }
 
   #takeBatch(): Entry[] {
@@ -200,7 +257,9 @@ export class Committer {
     let bytes = 0
     let taken = 0
     for (const entry of this.#waiting) {
-      if (batch.length >= BATCH_RECORDS_MAX || bytes >= BATCH_BYTES_MAX) break
+      const isFull = batch.length >= BATCH_RECORDS_MAX || bytes >= BATCH_BYTES_MAX
+      // Empty records in a row share a transaction; see `TurnCommits.reloaded`.
+      if (isFull && (entry.record.set.length > 0 || entry.owner !== batch.at(-1)!.owner)) break
       taken++
       if (entry.owner.dropped) continue
       batch.push(entry)

@@ -35,14 +35,16 @@ export function nameInChain({ worker, kind }: Turn): string {
   return kind === 'event' ? interleavingCaller(worker) : worker
 }
 
-type ResultReceiver = Pick<Mail, 'succeed' | 'fail' | 'overdue'>
+type ResultReceiver = Pick<Mail, 'succeed' | 'fail' | 'overdue' | 'writesFrom' | 'isRead'>
 
 interface Result {
   readonly to: ResultReceiver
   readonly value?: unknown
   readonly error?: AriesError | undefined
   /** Earlier steps may contain changes of the event. */
-  readonly hasEarlierChanges?: boolean
+  hasEarlierChanges?: boolean
+  /** The event, and the last record before it began. */
+  readonly of?: { readonly event: Turn; readonly seq: number }
 }
 
 /** The results of the events that ended in a step. */
@@ -65,6 +67,21 @@ class StepMail extends InternalMail {
   override fail(error: AriesError): void {
     for (const { to, hasEarlierChanges } of this.results) {
       to.fail(hasEarlierChanges ? afterChanges(error, this.#worker) : error)
+    }
+  }
+
+  /** Any step since an event began may have its changes. A read rarely has any. */
+  writesFrom(ownSeq: number): readonly number[] {
+    return this.results.flatMap(({ to, of }) => {
+      return to.writesFrom?.(to.isRead ? ownSeq : of!.seq + 1) ?? []
+    })
+  }
+
+  withdrawn(keptSeq: number): void {
+    for (const result of this.results) {
+      if (!result.of) continue
+      result.of.event.isAborted = true
+      result.hasEarlierChanges = result.of.seq < keptSeq
     }
   }
 
@@ -101,7 +118,8 @@ class Step extends Turn {
 
   /** The event has ended. `seq`: the last record before this step. */
   addResult(event: Turn, value: unknown, error: AriesError | undefined, seq: number): void {
-    this.#results.push({ to: event.mail, value, error, hasEarlierChanges: event.seq < seq })
+    const of = { event, seq: event.seq }
+    this.#results.push({ to: event.mail, value, error, hasEarlierChanges: event.seq < seq, of })
     this.#endedEvents.push(event)
   }
 
@@ -236,8 +254,8 @@ export class RunningEvents extends RunningTurns {
     const { mailbox, sessions, config, dropped, isPaused, frozen } = this.#worker
     if (this.exclusive || dropped || sessions.slow.clients.size > 0) return false
     const mayBegin = !isPaused && this.concurrent.length < config.queueMax
-    const next = mailbox.peek(frozen)
-    if (next && mayBegin && this.#runEvent(next)) return true
+    const next = mayBegin ? mailbox.next(frozen) : undefined
+    if (next && this.#runEvent(next)) return true
     // Avoids a deadlock: the next mail, perhaps a move, may wait for an event that itself waits for this call.
     const call = mailbox.find((mail) => this.#isAwaiting(mail))
     if (!call) return false
@@ -254,7 +272,7 @@ export class RunningEvents extends RunningTurns {
 
   /** Returns false if the mail has to wait. */
   #runEvent(mail: Mail): boolean {
-    const { mailbox, instance, commits, frozen } = this.#worker
+    const { mailbox, instance, frozen } = this.#worker
     const isExclusive = mail.isExclusive === true
     const isDue = !isExclusive && mail.whenFrozen !== 'runs' && !mail.abandoned
     const mustStart = isDue && !instance.isStarted && !mail.isAnswered
@@ -265,11 +283,7 @@ export class RunningEvents extends RunningTurns {
       return true
     }
     mailbox.take(mail)
-    if (mail.abandoned || mail.defer?.()) return true
-    const isRead = mail.isRead === true
-    const error = isRead && commits.fresh ? undefined : commits.storeError(!isRead)
-    if (error) mail.fail(error)
-    else this.#deps.run(mail, 'event')
+    if (!mail.abandoned && !mail.defer?.()) this.#deps.run(mail, 'event')
     return true
   }
 
@@ -285,8 +299,8 @@ export class RunningEvents extends RunningTurns {
   // Steps.
 
   #beginStep(): Step | undefined {
-    const { name, instance, isQuiet, dropped, frozen } = this.#worker
-    if (isQuiet || dropped || frozen || this.exclusive) return undefined
+    const { name, instance, isQuiet, dropped, frozen, commits } = this.#worker
+    if (isQuiet || dropped || frozen || commits.isStale || this.exclusive) return undefined
     const step = new Step(name, this.#deps.clock.nowMs())
     this.#deps.active.note(name)
     instance.state.beginTurn()

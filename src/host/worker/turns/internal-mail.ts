@@ -8,6 +8,7 @@ import type { Mail, Mailbox } from './mailbox.ts'
 export class InternalMail implements Mail {
   readonly arrivedMs: number
   readonly abandoned = false
+  readonly inOutage: Mail['inOutage'] = 'waits'
 
   constructor(arrivedMs: number, handlers?: Partial<Mail>) {
     this.arrivedMs = arrivedMs
@@ -25,6 +26,7 @@ export class InternalMail implements Mail {
 
 /** Messages that a worker sends to its clients outside of a turn, for example in a timer. */
 export class OutboundMessagesMail extends InternalMail {
+  override readonly inOutage = 'runs'
   readonly #messages: { readonly send: () => void; readonly discard: (() => void) | undefined }[] =
     []
 

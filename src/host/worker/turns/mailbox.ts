@@ -1,4 +1,7 @@
-/** Mail that waits: in the mailbox of its worker, and with its mailbox for the next round of the event loop. */
+/**
+ * Mail that waits: in the mailbox of its worker, and with its mailbox for the next round of the event loop. The mailbox
+ * also decides, for every kind of mail, whether it may run while the store is away.
+ */
 import { AsyncResource } from 'node:async_hooks'
 import { setImmediate } from 'node:timers'
 import type { AriesError } from '../../../base/errors.ts'
@@ -22,6 +25,15 @@ export interface Mail {
   readonly abandoned: boolean
   /** While the worker is frozen. Undefined: refused. `runs`: it calls no author code, not even `start`. */
   readonly whenFrozen?: 'waits' | 'runs'
+  /**
+   * While the store is away. `refused`: its sender waits, and gets an error. `waits`: it runs when the store is back.
+   * `runs`: it cannot be put off, and is never repeated.
+   */
+  readonly inOutage: 'refused' | 'waits' | 'runs'
+  /** It may turn out to change nothing, so it is tried without the store for as long as reads are served. */
+  readonly mayOnlyRead?: boolean
+  /** The size of its data, if it may wait for the store. */
+  readonly bytes?: number
   /** An interleaving worker, too, runs it as an exclusive turn. */
   readonly isExclusive?: true
   /** The mail changes nothing, so it may run at the same time as other reads. */
@@ -41,6 +53,13 @@ export interface Mail {
   fail(error: AriesError): void
   /** The turn is over, but its commit takes too long. `succeed` or `fail` still follows. */
   overdue?(error: AriesError): void
+  /**
+   * For each sender that waits for the turn, the first record that may have its changes. `ownSeq`: the record of the
+   * turn, or 0.
+   */
+  writesFrom?(ownSeq: number): readonly number[]
+  /** The turn was over, but the records after `keptSeq` are withdrawn. `fail` follows. The default is `undone`. */
+  withdrawn?(keptSeq: number): void
   /** The mail did not run. `owner` is the new owner of the worker. */
   moved(owner: OwnerAddress): void
 }
@@ -48,18 +67,68 @@ export interface Mail {
 /** Mail that has waited elsewhere. `arrivedMs` is reset when it returns to the mailbox. */
 export type DeferredMail = Mail & { arrivedMs: number }
 
+/** What the mailbox needs to know of its worker's way to the store. */
+interface StoreAccess {
+  /** Why the store cannot take a turn now. Undefined: it can. */
+  storeError(changes: boolean): AriesError | undefined
+  /** Whether the mail gets its result without the store, if it changes nothing. */
+  mayRead(mail: Mail): boolean
+  /** The state in memory has withdrawn changes, so nothing may run. */
+  isStale(): boolean
+  /** The mail waits for the store. Call `next` when the store is back. */
+  onHeld(mail: Mail): void
+  /** The mail that has waited for the store is in the queue again. */
+  onReleased(): void
+}
+
 /** The queue of a worker's mail, in order of arrival and with a maximum size. */
 export class Mailbox {
   sizeMax: number
+  readonly #store: StoreAccess
   #queue: (Mail | undefined)[] = []
   #head = 0
+  /** Mail that waits for the store. It has no time limit, and reads pass it. */
+  #held: Mail[] = []
 
-  constructor(sizeMax: number) {
+  constructor(sizeMax: number, store: StoreAccess) {
     this.sizeMax = sizeMax
+    this.#store = store
   }
 
   get size(): number {
-    return this.#queue.length - this.#head
+    return this.#queue.length - this.#head + this.#held.length
+  }
+
+  /**
+   * The next mail that may run, which stays in the queue. `isFrozen`: the worker is frozen.
+   *
+   * This is the rule for an outage. A turn that the store cannot take is undone, but not what its handler has done
+   * elsewhere. So mail that needs the store does not begin.
+   */
+  next(isFrozen: boolean): Mail | undefined {
+    const store = this.#store
+    for (;;) {
+      const mail = this.#peek(isFrozen)
+      if (!mail && this.#held.length === 0) return undefined
+      const error = store.storeError(true)
+      if (!error) {
+        if (store.isStale()) return undefined
+        if (this.#held.length === 0) return mail
+        this.putBack(this.#held.splice(0))
+        store.onReleased()
+        continue
+      }
+      if (!mail) return undefined
+      const mayRun = mail.inOutage === 'runs' || (mail.mayOnlyRead === true && store.mayRead(mail))
+      if (mayRun && !store.isStale()) return mail
+      this.take(mail)
+      if (mail.abandoned) continue
+      if (mail.inOutage === 'refused') mail.fail(mail.isRead ? store.storeError(false)! : error)
+      else {
+        this.#held.push(mail)
+        store.onHeld(mail)
+      }
+    }
   }
 
   /** Returns false when the queue is full. `always`: for mail that is limited elsewhere. */
@@ -99,26 +168,28 @@ export class Mailbox {
     }
   }
 
-  /** The next mail. `isFrozen`: the next that may run while the worker is frozen. */
-  peek(isFrozen = false): Mail | undefined {
+  #peek(isFrozen = false): Mail | undefined {
     return isFrozen ? this.find(({ whenFrozen }) => whenFrozen === 'runs') : this.#queue[this.#head]
   }
 
   *takeOlder(beforeMs: number): Iterable<Mail> {
-    for (let first = this.peek(); first && first.arrivedMs < beforeMs; first = this.peek()) {
+    for (let first = this.#peek(); first && first.arrivedMs < beforeMs; first = this.#peek()) {
       this.take(first)
       yield first
     }
   }
 
   takeMatching(isWanted: (mail: Mail) => boolean): Mail[] {
-    const all = this.takeAll()
-    this.#queue = all.filter((mail) => !isWanted(mail))
-    return all.filter(isWanted)
+    const held = this.#held.filter((mail) => !isWanted(mail))
+    const queue = (this.#queue.slice(this.#head) as Mail[]).filter((mail) => !isWanted(mail))
+    const wanted = this.takeAll().filter(isWanted)
+    this.#held = held
+    this.#queue = queue
+    return wanted
   }
 
   takeAll(): Mail[] {
-    const all = this.#queue.slice(this.#head) as Mail[]
+    const all = [...this.#held.splice(0), ...this.#queue.slice(this.#head)] as Mail[]
     this.#queue = []
     this.#head = 0
     return all

@@ -1,6 +1,9 @@
 /**
  * Commits the turns of one open worker. Every turn that changed something gets a numbered record. Output leaves when
  * every record before it is durable, also that of reads, which may have seen changes.
+ *
+ * A request whose record has never reached the store is not left in doubt. Its record and all later ones are
+ * *withdrawn*, and the worker is *stale* until it has read its state from the store again.
  */
 import { AriesError } from '../../../base/errors.ts'
 import type { WorkerId } from '../../../base/identity.ts'
@@ -13,10 +16,11 @@ import { isTransient } from '../../../wire/repeating.ts'
 import { SECTION_BYTES_REPORTED, SECTION_BYTES_WARNED } from '../../../worker/section.ts'
 import type { Changes } from '../../../worker/state.ts'
 import type { Durability } from '../../../worker/worker.ts'
-import { Backlog } from './backlog.ts'
+import { Backlog, bytesOf } from './backlog.ts'
 import type { CommitOwner, Committer } from './committer.ts'
 import type { Mail } from './mailbox.ts'
-import type { Output } from './turn.ts'
+import { type Holder, WAITING_BYTES } from './outage-memory.ts'
+import type { Output, Turn } from './turn.ts'
 
 interface TurnCommitsDeps {
   readonly committer: Committer
@@ -24,6 +28,12 @@ interface TurnCommitsDeps {
   readonly log: Logger
   /** Nothing more may be committed. The store may have the turns up to `unknownSeq`, and has no later ones. */
   readonly onFailed: (why: 'fenced' | 'store', unknownSeq: number) => void
+  /** The records after `keptSeq` are withdrawn. Aborts the running turns, and returns them with their errors. */
+  readonly onWithdrawn: (keptSeq: number, error: AriesError) => readonly FinishedTurn[]
+  /** The store has the records up to `seq`, which are all that were not withdrawn. Call `reloaded`. */
+  readonly onReload: (seq: number) => void
+  /** Whether mail of the worker waits. */
+  readonly hasMail: () => boolean
 }
 
 interface TurnCommitsInit {
@@ -40,6 +50,7 @@ interface TurnCommitsInit {
 
 /** The result and output of a finished turn. */
 export interface FinishedTurn {
+  readonly turn: Turn
   readonly mail: Mail
   readonly outputs: readonly Output[]
   readonly value: unknown
@@ -51,13 +62,23 @@ export interface FinishedTurn {
 /** Gets each numbered turn when it ends, before its commit: the copy for a move or a standby. */
 export interface Follower {
   onTurn(seq: number, changes: Changes): void
+  /** The state was read from the store again, so the copy is void. */
+  onReloaded(): void
+}
+
+interface WaitingTurn {
+  readonly turn: FinishedTurn
+  /** The last record that the turn may have seen, or its own. */
+  readonly seq: number
+  readonly afterSeq: number
+  readonly isWithdrawn?: true
 }
 
 const NO_FOLLOWERS: readonly Follower[] = []
 /** A record that itself breaks the connection would otherwise hold up the commits of its host for ever. */
 const RESENDS_MAX = 3
 
-export class TurnCommits implements CommitOwner {
+export class TurnCommits implements CommitOwner, Holder {
   /** Called when more turns have become durable. Set while the worker is paused. */
   onCommitted: (() => void) | undefined
   epoch: number
@@ -76,7 +97,7 @@ export class TurnCommits implements CommitOwner {
   /** Replaced and never changed, because a follower may come or go while they get a turn. */
   #followers = NO_FOLLOWERS
   /** Finished turns that wait for commits. */
-  readonly #finished: { readonly turn: FinishedTurn; readonly afterSeq: number }[] = []
+  readonly #finished: WaitingTurn[] = []
   /** Only for relaxed workers. */
   readonly #backlog: Backlog | undefined
   /** Only for other workers, from a failed commit until the store has all their turns. */
@@ -86,6 +107,14 @@ export class TurnCommits implements CommitOwner {
   readonly #waiters: { seq: number; resolve(): void; reject(error: AriesError): void }[] = []
   /** The answer for turns whose changes the store has refused. Another attempt would meet the same store. */
   #refusal: AriesError | undefined
+  /** Clients may have seen the turns up to this one, so they cannot be withdrawn. */
+  #shownSeq = 0
+  /** The last record that was not withdrawn. Undefined: the state in memory is valid. */
+  #keptSeq: number | undefined
+  /** The record that ends the last withdrawal; see `reloaded`. */
+  #reloadedSeq = 0
+  /** What the worker holds in an outage is counted until this record is durable. */
+  #countedSeq = 0
 
   constructor(deps: TurnCommitsDeps, init: TurnCommitsInit) {
     this.#deps = deps
@@ -109,6 +138,17 @@ export class TurnCommits implements CommitOwner {
     return this.#finished.length === 0 && this.seq <= this.committedSeq
   }
 
+  /** Whether the state in memory has changes that were withdrawn. */
+  get isStale(): boolean {
+    return this.#keptSeq !== undefined
+  }
+
+  /** Whether output waits because of an outage, which may have just ended. */
+  get isHeldUp(): boolean {
+    const { committer } = this.#deps
+    return committer.outage !== undefined || committer.outageMemory.has(this)
+  }
+
   /** Whether a move or a standby receives each turn. */
   get isFollowed(): boolean {
     return this.#followers.length > 0
@@ -126,11 +166,16 @@ export class TurnCommits implements CommitOwner {
   retire(): void {
     this.dropped = true
     this.#followers = NO_FOLLOWERS
+    const { committer } = this.#deps
+    // A silent store would keep the records in memory.
+    if (committer.outage !== undefined) committer.keepUpTo(this.#id, 0)
+    committer.outageMemory.release(this)
   }
 
   /** Number of finished turns that wait for their commit. */
   get size(): number {
-    return this.#finished.length + ((this.#backlog ?? this.#doubt?.backlog)?.size ?? 0)
+    const backlog = (this.#backlog ?? this.#doubt?.backlog)?.size ?? 0
+    return this.#finished.length + backlog + (this.committedSeq < this.#reloadedSeq ? 1 : 0)
   }
 
   /**
@@ -139,21 +184,25 @@ export class TurnCommits implements CommitOwner {
    */
   get fresh(): boolean {
     const { committer } = this.#deps
-    if (!committer.readLease.fresh) return false
+    if (!committer.readLease.fresh || this.isStale) return false
     if (!this.#backlog) return this.#doubt === undefined || !committer.isStoreLost
     return !this.#backlog.mayBeFenced && !(committer.isStoreLost && this.#finished.length > 0)
   }
 
   /**
-   * Why the store cannot take a turn now. The turn is then undone, or a read rejected, which the front retries. A
-   * relaxed worker continues for a moment; see `Backlog`.
+   * Why the store cannot take a turn now; see `Mailbox.next`. The front retries a read that gets this error. A relaxed
+   * worker continues for a moment; see `Backlog`.
    */
   storeError(changes: boolean): AriesError | undefined {
     const outage = this.#deps.committer.outage
     if (outage === undefined) return undefined
     if (!changes) return new AriesError('ARIES_E_NOT_OWNER', `${this.#name}: ${outage}`)
-    if (this.#maySendEarly(true)) return undefined
-    return new AriesError('ARIES_E_STORE', `${this.#name} cannot be changed now: ${outage}`)
+    return this.#maySendEarly(true) ? undefined : this.#writeError()
+  }
+
+  #writeError(): AriesError {
+    const why = this.#deps.committer.outage ?? 'the store does not answer'
+    return new AriesError('ARIES_E_STORE', `${this.#name} cannot be changed now: ${why}`)
   }
 
   /**
@@ -185,26 +234,54 @@ export class TurnCommits implements CommitOwner {
   }
 
   #send(record: CommitRecord): void {
-    const { committer, onFailed } = this.#deps
+    const { committer } = this.#deps
     const backlog = this.#backlog ?? this.#doubt?.backlog
-    if (!backlog) {
-      committer.submit(record, this)
-      return
-    }
-    backlog.submit(record)
-    if (!backlog.isFull || !committer.isStoreLost) return
+    if (backlog) backlog.submit(record)
+    else committer.submit(record, this)
+    if (committer.outage !== undefined) this.countWaiting(bytesOf(record))
+  }
+
+  /** Counts memory that is held because the store is away; see `OutageMemory`. */
+  countWaiting(bytes: number): void {
+    if (this.dropped) return
+    this.#countedSeq = this.seq
+    this.#deps.committer.outageMemory.add(this, bytes)
+  }
+
+  /** Ends the count if all that was counted has left. */
+  checkWaiting(): void {
+    const { committer, hasMail } = this.#deps
+    if (!committer.outageMemory.has(this) || this.committedSeq < this.#countedSeq) return
+    if (committer.outage === undefined || !hasMail()) committer.outageMemory.release(this)
+  }
+
+  closeForMemory(): void {
     limitReached('fixed.outageBacklog', `${this.#name} was closed while the store is away`)
-    // Not in the middle of its turn.
-    queueMicrotask(() => onFailed('store', this.sentSeq))
+    this.#deps.onFailed('store', this.sentSeq)
   }
 
   /** Sends the output of a turn when everything up to it is durable, or at once for a relaxed worker. */
   releaseWhenDurable(turn: FinishedTurn): void {
     const isEarly = this.#backlog !== undefined && this.#maySendEarly(turn.ownSeq > 0)
     const afterSeq = isEarly ? 0 : this.seq
-    if (this.#finished.length === 0 && afterSeq <= this.committedSeq) release(turn)
-    else if (this.#failsAtOnce(turn)) release(turn)
-    else this.#finished.push({ turn, afterSeq })
+    if (this.#finished.length === 0 && afterSeq <= this.committedSeq) {
+      this.#shownSeq = this.seq
+      release(turn)
+    } else if (this.#failsAtOnce(turn)) release(turn)
+    else {
+      this.#finished.push({ turn, seq: this.seq, afterSeq })
+      if (this.#deps.committer.outage !== undefined) this.#waitInOutage(turn)
+    }
+  }
+
+  #waitInOutage({ mail, outputs, ownSeq }: FinishedTurn): void {
+    let bytes = WAITING_BYTES + (mail.bytes ?? 0)
+    for (const { heldBytes = 0 } of outputs) bytes += heldBytes
+    this.countWaiting(bytes)
+    // An event of an interleaving worker has met the outage. Its turn is still ending.
+    if (this.#deps.committer.isStoreLost && mail.writesFrom?.(ownSeq).length) {
+      queueMicrotask(() => this.expire(Number.POSITIVE_INFINITY))
+    }
   }
 
   /**
@@ -212,7 +289,7 @@ export class TurnCommits implements CommitOwner {
    * retry would repeat those before them.
    */
   #failsAtOnce({ mail, error }: FinishedTurn): boolean {
-    if (!error || mail.whenFrozen !== undefined) return false
+    if (!error || mail.inOutage !== 'refused') return false
     const { isStoreLost, outage } = this.#deps.committer
     return isStoreLost || (outage !== undefined && isTransient(error))
   }
@@ -220,6 +297,7 @@ export class TurnCommits implements CommitOwner {
   /** Resolves when every turn so far is durable. Rejects when they will not be committed. */
   durable(): Promise<void> | undefined {
     const { seq } = this
+    if (this.isStale) return Promise.reject(this.#writeError())
     if (seq <= this.committedSeq) return undefined
     return new Promise((resolve, reject) => this.#waiters.push({ seq, resolve, reject }))
   }
@@ -232,11 +310,21 @@ export class TurnCommits implements CommitOwner {
       if (this.#doubt.backlog.size === 0) this.#doubt = undefined
     }
     this.committedSeq = seq
-    let count = 0
-    while (count < this.#finished.length && this.#finished[count]!.afterSeq <= seq) count++
-    for (const { turn } of this.#finished.splice(0, count)) release(turn)
+    this.#releaseCommitted()
     while (this.#waiters[0] && this.#waiters[0].seq <= seq) this.#waiters.shift()!.resolve()
+    this.checkWaiting()
     this.onCommitted?.()
+  }
+
+  #releaseCommitted(): void {
+    const { committedSeq } = this
+    let count = 0
+    while (count < this.#finished.length && this.#finished[count]!.afterSeq <= committedSeq) count++
+    for (const { turn, seq } of this.#finished.splice(0, count)) {
+      this.#shownSeq = seq
+      release(turn)
+    }
+    if (this.#keptSeq === committedSeq) this.#deps.onReload(committedSeq)
   }
 
   commitFailed(seq: number, why: 'fenced' | Error, records: readonly CommitRecord[] = []): void {
@@ -279,9 +367,11 @@ export class TurnCommits implements CommitOwner {
 
   /** Fails requests that arrived before `beforeMs`, because the store takes too long to answer. */
   expire(beforeMs: number): void {
-    for (const { turn } of this.#finished) {
+    const keptSeq = this.#firstUnsentWrite(beforeMs) - 1
+    if (keptSeq < (this.#keptSeq ?? this.seq) && !this.dropped) this.#withdraw(keptSeq)
+    for (const { turn, isWithdrawn } of this.#finished) {
       const { mail, error, ownSeq } = turn
-      if (mail.arrivedMs > beforeMs) return
+      if (mail.arrivedMs > beforeMs || isWithdrawn) return
       if (error) mail.overdue?.(error)
       else if (ownSeq > 0) mail.overdue?.(outcomeUnknown(this.#name))
       else {
@@ -289,6 +379,61 @@ export class TurnCommits implements CommitOwner {
         mail.overdue?.(new AriesError('ARIES_E_STORE', message))
       }
     }
+  }
+
+  /** The first record of a request from before `beforeMs`, of which neither the store nor a client has anything. */
+  #firstUnsentWrite(beforeMs: number): number {
+    const knownSeq = Math.max(this.sentSeq, this.#shownSeq)
+    let first = Number.POSITIVE_INFINITY
+    for (const { turn, seq, isWithdrawn } of this.#finished) {
+      if (turn.mail.arrivedMs > beforeMs || isWithdrawn) break
+      for (const from of turn.mail.writesFrom?.(turn.ownSeq) ?? []) {
+        if (from > knownSeq && from <= seq) first = Math.min(first, from)
+      }
+    }
+    return first
+  }
+
+  /** Takes back the records after `keptSeq`, and the turns that have seen them. */
+  #withdraw(keptSeq: number): void {
+    const { committer, onWithdrawn } = this.#deps
+    const error = this.#writeError()
+    this.#keptSeq = keptSeq
+    this.#reloadedSeq = this.seq + 1
+    committer.keepUpTo(this.#id, keptSeq)
+    ;(this.#backlog ?? this.#doubt?.backlog)?.keepUpTo(keptSeq)
+    while ((this.#waiters.at(-1)?.seq ?? 0) > keptSeq) this.#waiters.pop()!.reject(error)
+    const running = onWithdrawn(keptSeq, error)
+    const first = this.#finished.findIndex(({ seq }) => seq > keptSeq)
+    const finished = this.#finished.splice(first)
+    const earlier = finished.filter(({ isWithdrawn }) => isWithdrawn).map(({ turn }) => turn)
+    const turns = finished
+      .filter(({ isWithdrawn }) => !isWithdrawn)
+      .map(({ turn }): FinishedTurn => ({ ...turn, error, ownSeq: 0 }))
+      .concat(running)
+    for (const turn of turns.toReversed()) withdraw(turn, keptSeq)
+    // Messages and alarms fail after the kept turns; see `#failsAtOnce`.
+    for (const one of [...turns, ...earlier]) {
+      const turn = { ...one, outputs: [] }
+      this.#finished.push({ turn, seq: this.seq, afterSeq: keptSeq, isWithdrawn: true })
+    }
+    for (const turn of turns) turn.mail.overdue?.(turn.error!)
+    this.#releaseCommitted()
+  }
+
+  /**
+   * The state is that of the store again. A standby may still have the withdrawn turns, and would pass for current if
+   * the store ever stood at one of their numbers. So empty records skip these numbers, in one transaction.
+   */
+  reloaded(version: number): void {
+    const keptSeq = this.#keptSeq!
+    this.#keptSeq = undefined
+    this.version = version
+    this.seq = this.#reloadedSeq
+    for (let seq = keptSeq + 1; seq <= this.seq; seq++) {
+      this.#send({ id: this.#id, epoch: this.epoch, seq, set: [], remove: [] })
+    }
+    for (const follower of this.#followers) follower.onReloaded()
   }
 
   /** Fails the turns that were not committed. `unknownSeq`: see `onFailed`. */
@@ -302,7 +447,11 @@ export class TurnCommits implements CommitOwner {
       )
     }
     for (const { reject } of this.#waiters.splice(0)) reject(error)
-    for (const { turn } of this.#finished.splice(0)) {
+    for (const { turn, isWithdrawn } of this.#finished.splice(0)) {
+      if (isWithdrawn) {
+        release(turn)
+        continue
+      }
       const unknown = turn.ownSeq !== 0 && turn.ownSeq <= unknownSeq
       const known = (turn.ownSeq !== 0 && this.#refusal) || error
       turn.mail.fail(unknown ? outcomeUnknown(this.#name) : known)
@@ -324,6 +473,17 @@ function release({ mail, outputs, value, error }: FinishedTurn): void {
   for (const output of outputs) output.release()
   if (error) mail.fail(error)
   else mail.succeed(value)
+}
+
+function withdraw({ turn, mail, outputs }: FinishedTurn, keptSeq: number): void {
+  // Code that the turn has left running must not pass its changes on.
+  turn.isAborted = true
+  for (const output of outputs.toReversed()) {
+    if (output.withdraw) output.withdraw()
+    else output.undo()
+  }
+  if (mail.withdrawn) mail.withdrawn(keptSeq)
+  else if (turn.kind !== 'event') mail.undone?.()
 }
 
 function outcomeUnknown(name: string): AriesError {

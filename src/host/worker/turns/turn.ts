@@ -30,11 +30,16 @@ export interface Output {
   release(): void
   /** The turn threw. */
   undo(): void
+  /** The turn was over, but its record is withdrawn. The default is `undo`. */
+  withdraw?(): void
+  /** The memory of its data. */
+  readonly heldBytes?: number
 }
 
 const NO_MAIL: Mail = {
   arrivedMs: 0,
   abandoned: true,
+  inOutage: 'waits',
   run: () => undefined,
   succeed: () => undefined,
   fail: () => undefined,
