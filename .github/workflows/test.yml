@@ -40,6 +40,11 @@ jobs:
         run: sudo .ci/install-programs
       - run: npm run check
       - if: runner.os == 'Linux'
-        run: npm run test:long
-      - if: runner.os == 'Linux'
         run: npm run test:promises -- --quick
+      # On Ubuntu, only root may make cgroups and network namespaces. This step is the last, because it leaves files of root.
+      - name: Run the long tests as root
+        if: runner.os == 'Linux'
+        run: |
+          # Some tests start programs as other users, who must reach the checkout.
+          chmod o+x "$HOME"
+          sudo env "PATH=$PATH:/usr/sbin" npm run test:long

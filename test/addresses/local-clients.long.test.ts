@@ -4,16 +4,15 @@ import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import t from 'tap'
 import { leash } from '../helpers/leash.ts'
-import { canMakeMachines, inOwnNetwork } from '../helpers/machines.ts'
+import { inOwnNetwork } from '../helpers/machines.ts'
 import { until } from '../helpers/until.ts'
-import { ADDRESS, ADDRESS6, PORTS, Rig } from './rig.ts'
+import { ADDRESS, ADDRESS6, PORTS, Rig, whyNoVirtualIps } from './rig.ts'
 
 const code = await inOwnNetwork()
 if (code !== undefined) process.exit(code)
 
 const cannotAbort = spawnSync('zgrep', ['DIAG_DESTROY is not set', '/proc/config.gz']).status === 0
-const skip =
-  (!canMakeMachines() || cannotAbort) && 'needs network namespaces and CONFIG_INET_DIAG_DESTROY'
+const skip = whyNoVirtualIps() || (cannotAbort && 'needs CONFIG_INET_DIAG_DESTROY')
 
 t.test('clients on the machine of a drained front go on at the next one', { skip }, async (t) => {
   const addresses = [ADDRESS, ADDRESS6]

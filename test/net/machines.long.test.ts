@@ -10,7 +10,7 @@ const canRead = loadNative() !== undefined && mayMakeMachines()
 
 t.test(
   'nothing that members on different machines tell each other can be read between them',
-  { skip: canRead ? false : 'the wire between machines cannot be read here' },
+  { skip: canRead ? false : 'needs network namespaces, and node:ffi to read the wire' },
   async (t) => {
     const { NODE_OPTIONS: _options, ...env } = process.env
     for (const folders of [[], [t.testdir()]]) {

@@ -13,16 +13,16 @@ import {
   TcpClient,
 } from '../../addresses/clients.ts'
 import { browserClient, curlClient, gnutlsClient, isInstalled } from '../../addresses/programs.ts'
-import { ADDRESS, ADDRESS6, PORTS, Rig } from '../../addresses/rig.ts'
+import { ADDRESS, ADDRESS6, PORTS, Rig, whyNoVirtualIps } from '../../addresses/rig.ts'
 import { noBrowser } from '../../helpers/browser.ts'
-import { canMakeMachines, inOwnNetwork, SWITCH_ADDRESS } from '../../helpers/machines.ts'
+import { inOwnNetwork, SWITCH_ADDRESS } from '../../helpers/machines.ts'
 import { until } from '../../helpers/until.ts'
 
 const code = await inOwnNetwork()
 if (code !== undefined) process.exit(code)
 
 const SEED = process.env['ARIES_SEED'] ?? '1'
-const skip = !canMakeMachines() && 'needs network namespaces'
+const skip = whyNoVirtualIps()
 
 t.test('connections move with their address', { skip }, async (t) => {
   const rig = await Rig.create({

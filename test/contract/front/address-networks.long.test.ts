@@ -19,14 +19,14 @@ import {
   unplug,
 } from '../../addresses/network.ts'
 import { isInstalled } from '../../addresses/programs.ts'
-import { PORTS, Rig } from '../../addresses/rig.ts'
-import { canMakeMachines, inOwnNetwork, SWITCH_ADDRESS } from '../../helpers/machines.ts'
+import { PORTS, Rig, whyNoVirtualIps } from '../../addresses/rig.ts'
+import { inOwnNetwork, SWITCH_ADDRESS } from '../../helpers/machines.ts'
 import { until } from '../../helpers/until.ts'
 
 const code = await inOwnNetwork({ isContainer: true })
 if (code !== undefined) process.exit(code)
 
-const skip = !(canMakeMachines() && isInstalled('nft')) && 'needs network namespaces and nftables'
+const skip = whyNoVirtualIps() || (!isInstalled('nft') && 'needs nftables')
 const LARGE = 'x'.repeat(150_000)
 /** Longer than `front.moveTimeoutMs`. */
 const SLOW_MS = 4_000

@@ -4,14 +4,14 @@ import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { connect, type Socket } from 'node:net'
 import { join } from 'node:path'
 import t from 'tap'
-import { ADDRESS, ADDRESS6, PORTS, Rig } from '../../addresses/rig.ts'
-import { canMakeMachines, inOwnNetwork } from '../../helpers/machines.ts'
+import { ADDRESS, ADDRESS6, PORTS, Rig, whyNoVirtualIps } from '../../addresses/rig.ts'
+import { inOwnNetwork } from '../../helpers/machines.ts'
 import { until } from '../../helpers/until.ts'
 
 const code = await inOwnNetwork()
 if (code !== undefined) process.exit(code)
 
-const skip = !canMakeMachines() && 'needs network namespaces'
+const skip = whyNoVirtualIps()
 const BOTH = [ADDRESS, ADDRESS6]
 const NAMED = { address: ADDRESS6, interface: 'eth0' }
 
