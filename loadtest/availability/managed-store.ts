@@ -1,7 +1,17 @@
 /** PostgreSQL with automatic failover on the machines of a rig, as `config/deploy/postgres/` sets it up. */
-import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
-import { closeSync, cpSync, mkdirSync, mkdtempSync, openSync, readFileSync, rmSync } from 'node:fs'
+import { type ChildProcess, execFile, execFileSync, spawn } from 'node:child_process'
+import {
+  chmodSync,
+  closeSync,
+  mkdirSync,
+  mkdtempSync,
+  openSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs'
 import { join } from 'node:path'
+import { promisify } from 'node:util'
 import pg from 'pg'
 import type { Rig } from '../../test/addresses/rig.ts'
 import { exitOf, signalTree } from '../../test/helpers/exit.ts'
@@ -15,9 +25,13 @@ interface Server {
   readonly state: string
 }
 
-const SET_UP = join(import.meta.dirname, '../../config/deploy/postgres/set-up.sh')
+const SET_UP = readFileSync(
+  join(import.meta.dirname, '../../config/deploy/postgres/set-up.sh'),
+  'utf8',
+)
 const FIRST = { monitor: 'f3', primary: 'f1', standby: 'f2' }
-const PASSWORDS = { FAILOVER_PASSWORD: 'ofTheServers', STORE_PASSWORD: 'ofAries' }
+const PATH = '/usr/bin:/bin'
+export const PASSWORDS = { FAILOVER_PASSWORD: 'ofTheServers', STORE_PASSWORD: 'ofAries' }
 const STATES = { primary: 'primary', standby: 'secondary' }
 const SETTLED_MS = 180_000
 const BOOT = `mount -t tmpfs -o mode=1777 run /run && mkdir -m 1777 /run/postgresql &&
@@ -38,18 +52,45 @@ export class ManagedStore {
     this.url = `postgres://aries:${PASSWORDS.STORE_PASSWORD}@${hosts}/aries?target_session_attrs=read-write&sslmode=require`
   }
 
-  async setUp(): Promise<void> {
-    const script = join(this.#folder, 'set-up.sh')
-    cpSync(SET_UP, script)
+  /** `script`: the text of `set-up.sh`. */
+  async setUp(script = SET_UP): Promise<void> {
     for (const id of this.#rig.ids) mkdirSync(join(this.#folder, id))
     execFileSync('chown', ['-R', 'postgres:', this.#folder])
-    const monitor = this.#rig.hostOf(FIRST.monitor)
+    for (const [role, id] of Object.entries(FIRST)) await this.create(id, role, script)
+  }
+
+  /** Sets up one machine, and starts its server. */
+  async create(id: string, role: string, script = SET_UP): Promise<void> {
+    const code = await exitOf(this.#run(id, ...this.#setUpCommand(id, role, script)))
+    if (code !== 0) throw new Error(`set-up.sh ${role}: ${this.log(id)}`)
+    this.boot(id)
+    await until(`the ${role} runs`, async () => Array.isArray(await this.#servers()))
+  }
+
+  /** Runs the command of `setUp` once more on each running machine, with today's script. */
+  async setUpAgain(): Promise<void> {
     for (const [role, id] of Object.entries(FIRST)) {
-      const code = await exitOf(this.#run(id, script, role, this.#rig.hostOf(id), monitor))
-      if (code !== 0) throw new Error(`set-up.sh ${role}: ${readFileSync(this.#logOf(id), 'utf8')}`)
-      this.boot(id)
-      await until(`the ${role} runs`, async () => Array.isArray(await this.#servers()))
+      await this.run(id, 'postgres', ...this.#setUpCommand(id, role, SET_UP))
     }
+  }
+
+  /** Runs a command as `user` on a running machine. Resolves with its output, and rejects if it fails. */
+  async run(id: string, user: 'postgres' | 'nobody', ...command: string[]): Promise<string> {
+    const enter = ['--target', `${this.#managers.get(id)!.pid}`, '--net', '--mount', '--ipc']
+    const become = ['setpriv', '--reuid', user, '--regid', 'nogroup', '--clear-groups']
+    const env = user === 'postgres' ? this.#envOf(id) : { PATH }
+    const args = [...enter, ...become, ...command]
+    return (await promisify(execFile)('nsenter', args, { env })).stdout.trim()
+  }
+
+  /** Leaves a machine that has crashed with an empty disk. */
+  wipe(id: string): void {
+    execFileSync('find', [join(this.#folder, id), '-mindepth', '1', '-delete'])
+  }
+
+  /** The output of `set-up.sh` and `pg_autoctl`. */
+  log(id: string): string {
+    return readFileSync(this.#logOf(id), 'utf8')
   }
 
   /** As `aries-postgres.service` does. */
@@ -108,6 +149,26 @@ export class ManagedStore {
     return join(this.#folder, `${id}.log`)
   }
 
+  #setUpCommand(id: string, role: string, script: string): string[] {
+    const file = join(this.#folder, 'set-up.sh')
+    writeFileSync(file, script)
+    chmodSync(file, 0o755)
+    return [file, role, this.#rig.hostOf(id), this.#rig.hostOf(FIRST.monitor)]
+  }
+
+  #envOf(id: string): Record<string, string> {
+    const home = join(this.#folder, id)
+    return {
+      ...PASSWORDS,
+      PATH,
+      USER: 'postgres',
+      HOME: home,
+      XDG_RUNTIME_DIR: '/run',
+      PGDATA: join(home, 'aries'),
+      PGCONNECT_TIMEOUT: '2',
+    }
+  }
+
   #run(id: string, ...command: string[]): ChildProcess {
     const home = join(this.#folder, id)
     const [program, ...args] = [
@@ -115,15 +176,7 @@ export class ManagedStore {
       ...AS_POSTGRES,
       ...command,
     ]
-    const env = {
-      ...PASSWORDS,
-      PATH: '/usr/bin:/bin',
-      USER: 'postgres',
-      HOME: home,
-      XDG_RUNTIME_DIR: '/run',
-      PGDATA: join(home, 'aries'),
-      PGCONNECT_TIMEOUT: '2',
-    }
+    const env = this.#envOf(id)
     const log = openSync(this.#logOf(id), 'a')
     const child = spawn(program!, args, { cwd: home, env, stdio: ['ignore', log, log] })
     closeSync(log)

@@ -1,30 +1,63 @@
 #!/bin/bash
 # Sets up one of three machines for PostgreSQL with synchronous replication and automatic failover (pg_auto_failover).
-# Run it once, as the user postgres: see docs/reference/postgresql.md#automatic-failover.
+# Run it as the user postgres: see docs/reference/postgresql.md#automatic-failover.
+# On a machine that is set up already, it closes the logins without a password, and keeps the data, the passwords and the roles of the machines.
 set -euo pipefail
 
 usage='usage: set-up.sh monitor|primary|standby OWN_ADDRESS MONITOR_ADDRESS'
 role=${1:?$usage} address=${2:?$usage} monitor=${3:?$usage}
 [[ $role =~ ^(monitor|primary|standby)$ ]] || { echo "$usage" >&2; exit 2; }
-# The servers use the first one among themselves, and Aries the second.
-for name in FAILOVER_PASSWORD STORE_PASSWORD; do
-  [[ ${!name:-} =~ ^[A-Za-z0-9]+$ ]] || { echo "set $name to letters and digits, the same on all machines" >&2; exit 2; }
-done
+[ "$(id -un)" = postgres ] || { echo 'run this script as the user postgres, with: runuser -u postgres --' >&2; exit 2; }
 
 export PGDATA=$HOME/aries LC_ALL=C.UTF-8
-[ ! -e "$PGDATA" ] || { echo "$PGDATA exists already" >&2; exit 1; }
+# Variables that the operator has set for Aries or psql must not lead to another server.
+unset PGHOST PGHOSTADDR PGPORT PGUSER PGPASSWORD PGDATABASE PGSERVICE
+# The unit keeps the PID file of pg_autoctl there, which a reload needs.
+[ ! -d /run/aries-postgres ] || export XDG_RUNTIME_DIR=/run/aries-postgres
+# runuser passes on the folder of root's session.
+[ -w "${XDG_RUNTIME_DIR:-}" ] || unset XDG_RUNTIME_DIR
 PATH=$(printf '%s\n' /usr/lib/postgresql/*/bin | sort -V | tail -n 1):$PATH
+unfinished=$HOME/aries.unfinished
 cd "$HOME"
 umask 077
-printf "*:*:*:%s:$FAILOVER_PASSWORD\n" autoctl_node pgautofailover_replicator >>.pgpass
-options=(--hostname "$address" --auth scram-sha-256 --ssl-self-signed)
-sql() { postgres --single -c exit_on_error=on -c log_min_error_statement=panic postgres >/dev/null; }
 
-if [ "$role" = monitor ]; then
-  pg_autoctl create monitor "${options[@]}"
-  sql <<<"ALTER ROLE autoctl_node PASSWORD '$FAILOVER_PASSWORD'"
-  # In milliseconds. A primary that is silent for about 3 s is replaced, even if it was only slow.
-  cat >>"$PGDATA/postgresql.conf" <<END
+# The monitor would log the statements, with their passwords.
+sql_while_stopped() { postgres --single -c exit_on_error=on -c log_statement=none -c log_min_error_statement=panic postgres >/dev/null; }
+sql() { psql --no-psqlrc --no-password --quiet --tuples-only --no-align --set ON_ERROR_STOP=on --command "$1" postgres; }
+
+# pg_autoctl publishes the password of this role, and trusts the role besides. The health check needs no login:
+# a server that asks for a password is healthy.
+lock_health_check='ALTER ROLE pgautofailover_monitor NOLOGIN PASSWORD NULL'
+
+# The first rule that matches counts, and pg_autoctl only appends rules.
+require_passwords() {
+  local own_socket='local all postgres peer'
+  sed -i -E -e 's/^([^#]*[[:space:]])trust([[:space:]]*(#.*)?)$/\1scram-sha-256\2/' -e "1i $own_socket" -e "/^$own_socket\$/d" "$PGDATA/pg_hba.conf"
+}
+
+# In seconds. A primary that has lost both the monitor and its standby stops after this time, because it has probably been replaced.
+shorten_partition_timeout() { pg_autoctl config set timeout.network_partition_timeout 3 >/dev/null; }
+
+create() {
+  # The servers use the first password among themselves, and Aries uses the second.
+  for name in FAILOVER_PASSWORD STORE_PASSWORD; do
+    [[ ${!name:-} =~ ^[A-Za-z0-9]+$ ]] || { echo "set $name to letters and digits, the same on all machines" >&2; exit 2; }
+  done
+  touch "$unfinished" .pgpass
+  sed -i -E '/^\*:\*:\*:(autoctl_node|pgautofailover_replicator):/d' .pgpass
+  printf "*:*:*:%s:$FAILOVER_PASSWORD\n" autoctl_node pgautofailover_replicator >>.pgpass
+  # pg_autoctl would start a server that it has made before the rules can be changed. The standby copies the rules of the primary.
+  if [ "$role" != standby ]; then
+    [ -e "$PGDATA" ] || initdb --auth trust >/dev/null
+    require_passwords
+  fi
+
+  local options=(--hostname "$address" --auth scram-sha-256 --ssl-self-signed)
+  if [ "$role" = monitor ]; then
+    pg_autoctl create monitor "${options[@]}"
+    sql_while_stopped <<<"ALTER ROLE autoctl_node PASSWORD '$FAILOVER_PASSWORD'"
+    # In milliseconds. A primary that is silent for about 3 s is replaced, even if it was only slow.
+    cat >>"$PGDATA/postgresql.conf" <<END
 pgautofailover.health_check_period = 500
 pgautofailover.health_check_timeout = 500
 pgautofailover.health_check_retry_delay = 200
@@ -32,16 +65,41 @@ pgautofailover.health_check_max_retries = 1
 pgautofailover.node_considered_unhealthy_timeout = 2500
 pgautofailover.primary_demote_timeout = 1000
 END
-  exit
-fi
-
-pg_autoctl create postgres "${options[@]}" --monitor "postgres://autoctl_node@$monitor/pg_auto_failover?sslmode=require"
-# The standby copies all this.
-if [ "$role" = primary ]; then
-  sql <<END
+  else
+    pg_autoctl create postgres "${options[@]}" --monitor "postgres://autoctl_node@$monitor/pg_auto_failover?sslmode=require"
+    shorten_partition_timeout
+  fi
+  # The standby copies all this.
+  if [ "$role" = primary ]; then
+    sql_while_stopped <<END
+$lock_health_check
 ALTER ROLE pgautofailover_replicator PASSWORD '$FAILOVER_PASSWORD'
 CREATE ROLE aries LOGIN PASSWORD '$STORE_PASSWORD'
 CREATE DATABASE aries OWNER aries
 END
-  echo 'hostssl aries aries samenet scram-sha-256' >>"$PGDATA/pg_hba.conf"
-fi
+    echo 'hostssl aries aries samenet scram-sha-256' >>"$PGDATA/pg_hba.conf"
+  fi
+  require_passwords
+  rm "$unfinished"
+}
+
+# Primary and standby may have changed places since the first run, so this asks the server what it is.
+close_existing() {
+  local kind is_standby
+  kind=$(pg_autoctl config get pg_autoctl.role)
+  require_passwords
+  [ "$kind" = monitor ] || shorten_partition_timeout
+  pg_ctl reload --silent || { echo 'the server does not run: start aries-postgres, and run this script again' >&2; exit 1; }
+  # New rules do not end the sessions that the old rules have let in.
+  sql "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE pid <> pg_backend_pid()
+    AND (client_port = -1 OR client_addr IN ('127.0.0.1', '::1') OR usename = 'pgautofailover_monitor')" >/dev/null
+  is_standby=$(sql 'SELECT pg_is_in_recovery()')
+  if [ "$is_standby" = t ]; then
+    echo 'This standby is closed when the script has run on the primary, too.'
+  else
+    [ "$kind" = monitor ] || sql "$lock_health_check"
+    echo 'This server is closed.'
+  fi
+}
+
+if [ -e "$PGDATA" ] && [ ! -e "$unfinished" ]; then close_existing; else create; fi
