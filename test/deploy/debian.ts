@@ -1,19 +1,28 @@
-/** A Debian that boots with systemd in `systemd-nspawn`. It has a root file system of its own, and only loopback. */
+/** A Debian that boots with systemd in `systemd-nspawn`. It has a root file system and a network of its own. */
 import { type ChildProcess, execFile, execFileSync, spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
-import { join } from 'node:path'
+import { basename, join } from 'node:path'
 import type { Outcome } from '../helpers/aries.ts'
 import { leash } from '../helpers/leash.ts'
 import { until } from '../helpers/until.ts'
 
-const PACKAGES = [
-  'systemd-sysv dbus libatomic1 logrotate needrestart sudo',
-  'curl openssl bash-completion zsh',
-].flatMap((line) => line.split(' '))
+const PACKAGES = {
+  bookworm: 'logrotate needrestart sudo curl bash-completion zsh',
+  'bookworm-postgres': 'postgresql-15 pg-auto-failover-cli postgresql-15-auto-failover',
+}
+const PACKAGES_OF_ALL = 'systemd-sysv dbus libatomic1 openssl'
 const CGROUPS = '/sys/fs/cgroup'
 const ENV = ['PATH=/usr/sbin:/usr/bin', 'HOME=/root', 'DEBIAN_FRONTEND=noninteractive']
+
+interface DebianInit {
+  readonly image?: keyof typeof PACKAGES
+  /** A process whose network namespace the Debian uses. Without it, the Debian has only loopback. */
+  readonly networkOfPid?: number
+  /** Files and folders of this machine that the Debian can read, by their paths in the Debian. */
+  readonly mounts?: Readonly<Record<string, string>>
+}
 
 export function whyNoDebian(): string | undefined {
   if (process.getuid?.() !== 0) return 'needs root'
@@ -22,13 +31,14 @@ export function whyNoDebian(): string | undefined {
     : undefined
 }
 
-/** It is made once, and kept for later runs. */
-function baseRoot(): string {
-  const root = join(tmpdir(), 'aries-debian-bookworm')
+/** Returns the root file system of the image. It is made once, and kept for later runs. */
+export function prepareImage(image: keyof typeof PACKAGES): string {
+  const root = join(tmpdir(), `aries-debian-${image}`)
   if (existsSync(root)) return root
   const draft = mkdtempSync(`${root}-`)
   try {
-    const options = ['--variant=minbase', `--include=${PACKAGES.join()}`]
+    const packages = `${PACKAGES_OF_ALL} ${PACKAGES[image]}`.replaceAll(' ', ',')
+    const options = ['--variant=minbase', `--include=${packages}`]
     execFileSync('debootstrap', [...options, 'bookworm', join(draft, 'root')])
     renameSync(join(draft, 'root'), root)
   } finally {
@@ -41,16 +51,22 @@ export class Debian {
   readonly root: string
   /** Without systemd on this machine, nspawn stays in the cgroup in which it starts, so it gets one of its own. */
   readonly #cgroups: readonly string[]
+  readonly #options: readonly string[]
   #nspawn: ChildProcess | undefined
 
   /** `root` must not exist. */
-  constructor(root: string) {
+  constructor(root: string, { image = 'bookworm', networkOfPid, mounts = {} }: DebianInit = {}) {
     this.root = root
-    execFileSync('cp', ['-a', baseRoot(), root])
-    const mounts = existsSync(join(CGROUPS, 'cgroup.controllers')) ? ['.'] : ['systemd', 'unified']
+    execFileSync('cp', ['-a', prepareImage(image), root])
+    this.#options = [
+      networkOfPid ? `--network-namespace-path=/proc/${networkOfPid}/ns/net` : '--private-network',
+      '--capability=CAP_NET_ADMIN',
+      ...Object.entries(mounts).map(([inside, outside]) => `--bind-ro=${outside}:${inside}`),
+    ]
+    const trees = existsSync(join(CGROUPS, 'cgroup.controllers')) ? ['.'] : ['systemd', 'unified']
     this.#cgroups = existsSync('/run/systemd/system')
       ? []
-      : mounts.map((mount) => join(CGROUPS, mount, `aries-test-${process.pid}`))
+      : trees.map((tree) => join(CGROUPS, tree, `aries-test-${process.pid}-${basename(root)}`))
   }
 
   /** The pid of its systemd, as this machine sees it. */
@@ -65,7 +81,7 @@ export class Debian {
     // nspawn keeps its locks and mounts in /run.
     const script = [...enter, ...(enter.length > 0 ? ['mount -t tmpfs run /run'] : []), 'exec "$@"']
     const nspawn = [
-      ['systemd-nspawn', '--boot', '--directory', this.root, '--private-network', '--register=no'],
+      ['systemd-nspawn', '--boot', '--directory', this.root, '--register=no', ...this.#options],
       ['--link-journal=no', '--resolv-conf=off', '--console=passive', '--quiet'],
       enter.length > 0 ? ['--keep-unit'] : [],
     ].flat()

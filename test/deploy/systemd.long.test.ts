@@ -49,6 +49,12 @@ t.test(
   },
 )
 
+t.test('at a shutdown, members stop before the database of their machine', async (t) => {
+  for (const unit of UNITS) {
+    t.match(readFileSync(join(DEPLOY, unit), 'utf8'), /^After=.*\baries-postgres\.service/m, unit)
+  }
+})
+
 t.test('a front has the time to finish its requests', async (t) => {
   const { front } = configSchema.parse({
     listeners: [{ tcp: '127.0.0.1:1', upstreams: ['tcp://127.0.0.1:2'] }],
