@@ -21,11 +21,21 @@ const { stdout: scriptOf060 } = spawnSync(
   { cwd: import.meta.dirname, encoding: 'utf8' },
 )
 
+const { stdout: version } = spawnSync('pg_autoctl', ['version'], { encoding: 'utf8' })
+/** The health check of later versions must log in to the empty database. */
+const CLOSED_TO_HEALTH_CHECK = /extension version 2\.0/.test(version)
+  ? ['aries', 'postgres']
+  : ['aries']
+
 /** Each role, with a database that it would be let into. */
 const LOGINS = {
-  servers: ['postgres', 'pgautofailover_replicator', 'pgautofailover_monitor']
-    .map((user) => `user=${user} dbname=postgres`)
-    .concat('user=aries dbname=aries', 'user=postgres replication=true'),
+  servers: [
+    'user=postgres dbname=postgres',
+    'user=postgres replication=true',
+    'user=pgautofailover_replicator dbname=postgres',
+    'user=aries dbname=aries',
+    ...CLOSED_TO_HEALTH_CHECK.map((name) => `user=pgautofailover_monitor dbname=${name}`),
+  ],
   monitor: ['postgres', 'autoctl', 'autoctl_node'].map(
     (user) => `user=${user} dbname=pg_auto_failover`,
   ),

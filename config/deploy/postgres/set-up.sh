@@ -25,14 +25,22 @@ umask 077
 sql_while_stopped() { postgres --single -c exit_on_error=on -c log_statement=none -c log_min_error_statement=panic postgres >/dev/null; }
 sql() { psql --no-psqlrc --no-password --quiet --tuples-only --no-align --set ON_ERROR_STOP=on --command "$1" postgres; }
 
-# pg_autoctl publishes the password of this role, and trusts the role besides. The health check needs no login:
-# a server that asks for a password is healthy.
-lock_health_check='ALTER ROLE pgautofailover_monitor NOLOGIN PASSWORD NULL'
+# The monitor checks the servers as this role, whose password is in the source of pg_auto_failover.
+# Version 2.0 takes a server that asks for a password for healthy. Later versions must log in.
+if [[ $(pg_autoctl version) == *'extension version 2.0'* ]]; then
+  health_check_role='ALTER ROLE pgautofailover_monitor NOLOGIN PASSWORD NULL'
+else
+  health_check_role="ALTER ROLE pgautofailover_monitor LOGIN PASSWORD 'pgautofailover_monitor'"
+  echo "warning: with this pg_auto_failover, accounts of the monitor's machine can log in to the empty database postgres" \
+    'as pgautofailover_monitor: see docs/reference/postgresql.md#automatic-failover' >&2
+fi
 
 # The first rule that matches counts, and pg_autoctl only appends rules.
 require_passwords() {
   local own_socket='local all postgres peer'
-  sed -i -E -e 's/^([^#]*[[:space:]])trust([[:space:]]*(#.*)?)$/\1scram-sha-256\2/' -e "1i $own_socket" -e "/^$own_socket\$/d" "$PGDATA/pg_hba.conf"
+  sed -i -E -e "1i $own_socket" -e "/^$own_socket\$/d" \
+    -e 's/^([^#]*[[:space:]])trust([[:space:]]*(#.*)?)$/\1scram-sha-256\2/' \
+    -e 's/^hostssl all ("pgautofailover_monitor")/hostssl postgres \1/' "$PGDATA/pg_hba.conf"
 }
 
 # In seconds. A primary that has lost both the monitor and its standby stops after this time, because it has probably been replaced.
@@ -72,7 +80,7 @@ END
   # The standby copies all this.
   if [ "$role" = primary ]; then
     sql_while_stopped <<END
-$lock_health_check
+$health_check_role
 ALTER ROLE pgautofailover_replicator PASSWORD '$FAILOVER_PASSWORD'
 CREATE ROLE aries LOGIN PASSWORD '$STORE_PASSWORD'
 CREATE DATABASE aries OWNER aries
@@ -97,7 +105,7 @@ close_existing() {
   if [ "$is_standby" = t ]; then
     echo 'This standby is closed when the script has run on the primary, too.'
   else
-    [ "$kind" = monitor ] || sql "$lock_health_check"
+    [ "$kind" = monitor ] || sql "$health_check_role"
     echo 'This server is closed.'
   fi
 }
