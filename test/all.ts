@@ -20,6 +20,10 @@ const LONG_JOBS = 3
 const TIERS = ['long', 'planted']
 /** These files run on Node's sockets, too, where io_uring is the default. */
 const ON_BOTH_TRANSPORTS = '.sockets.'
+/** The long tests run these files below a keeper, too, as the shipped units do. */
+const SUPERVISED = ['reload-identity.long', 'reload.sockets', 'shard-crash'].map(
+  (name) => `test/contract/front/${name}.test.ts`,
+)
 /** What takes longest comes first, so that the other cores have work until the end. */
 const FIRST = [
   'test/contract/cluster/deploy',
@@ -86,4 +90,9 @@ if (impatient.length > 0) {
 }
 for (const [name, own] of inProcesses(files.filter((file) => !impatient.includes(file)))) {
   run(t, name, own)
+}
+if (tier === 'long' && parts.length === 0) {
+  const supervised = { ...options, env: { ...env, ARIES_TEST_SUPERVISE: '1' } }
+  for (const file of SUPERVISED)
+    void t.spawn('env', [...node, file], supervised, `${file} below a keeper`)
 }

@@ -1,3 +1,4 @@
+import { existsSync, readlinkSync } from 'node:fs'
 import { extname } from 'node:path'
 import { fileURLToPath } from 'node:url'
 
@@ -22,6 +23,23 @@ export function isOwnModule(url: string): boolean {
 export const SEMI_SPACE_MB = 16
 export const YOUNG_GENERATION_MB = 3 * SEMI_SPACE_MB
 
+const RUNNING_PROGRAM = '/proc/self/exe'
+/** Linux adds the suffix in a child of `runningNode`. Authors and jobs need a path that they can start. */
+const NODE_PATH = process.execPath.replace(/ \(deleted\)$/, '')
+process.execPath = NODE_PATH
+
+/**
+ * The Node of this process, even if an upgrade has replaced or removed its file. A child with a channel in V8's format
+ * needs it, because an older V8 cannot read the messages of a newer one. Only Linux keeps the file within reach.
+ */
+export function runningNode(): string {
+  try {
+    return readlinkSync(RUNNING_PROGRAM) === NODE_PATH ? process.execPath : RUNNING_PROGRAM
+  } catch {
+    return process.execPath
+  }
+}
+
 /** Does nothing if the parent has exited. */
 export function sendToParent(message: object): void {
   if (process.connected) process.send?.(message, undefined, undefined, () => {})
@@ -33,6 +51,15 @@ export const PARENT = { postMessage: sendToParent }
 /** Ends this process from any thread. A normal exit waits for blocked threads, and spends CPU on tearing down heaps. */
 export function killSelf(): void {
   process.kill(process.pid, 'SIGKILL')
+}
+
+/** Exits although a thread waits for a file system. `process.exit` alone would wait for it, but `execve` ends all threads. */
+export function exitDespiteThreads(code?: number): never {
+  process.once('exit', (last) => {
+    const node = runningNode()
+    if (existsSync(node)) process.execve?.(node, [node, '-e', `process.exit(${last})`], {})
+  })
+  return process.exit(code ?? process.exitCode)
 }
 
 /** Exits with the parent. This needs the event loop of the main thread. */

@@ -2,9 +2,17 @@
 // Plain JavaScript that old versions of Node can parse, too. It finds a Node that is new enough
 // (the current one, or the one pinned in node_modules) and starts the command with it.
 import { spawn } from 'node:child_process'
-import { existsSync, readdirSync, stat, statSync } from 'node:fs'
+import {
+  existsSync,
+  lstatSync,
+  readdirSync,
+  readlinkSync,
+  realpathSync,
+  stat,
+  statSync,
+} from 'node:fs'
 import { createRequire } from 'node:module'
-import { dirname, join, sep } from 'node:path'
+import { dirname, join, relative, resolve, sep } from 'node:path'
 import { fileURLToPath } from 'node:url'
 
 const WANTED = [24, 20]
@@ -47,10 +55,27 @@ function pinnedNode() {
   }
 }
 
+/** The path of `file` through the links that this script was started by. A restart follows them again. */
+function throughLinks(file) {
+  try {
+    let script = process.argv[1]
+    while (lstatSync(script).isSymbolicLink())
+      script = resolve(dirname(script), readlinkSync(script))
+    const path = resolve(dirname(script), relative(here, file))
+    return realpathSync(path) === realpathSync(file) ? path : file
+  } catch {
+    return file
+  }
+}
+
 function handOver(node) {
   // The IPC channel closes when this process is killed, which stops the command.
   const stdio = ['inherit', 'inherit', 'inherit', 'ipc']
-  const child = spawn(node, [main].concat(process.argv.slice(2)), { stdio })
+  const child = spawn(throughLinks(node), [throughLinks(main)].concat(process.argv.slice(2)), {
+    stdio,
+  })
+  // Otherwise the signal would open a debugger in this process.
+  process.on('SIGUSR1', () => {})
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGUSR2']) {
     process.on(signal, () => child.kill(signal))
   }

@@ -2,6 +2,11 @@
 const SUPERVISE = '--supervise'
 const args = process.argv.slice(2)
 
+// Node opens its debugger at SIGUSR1, which scripts for other proxies send to rotate logs. The debugger asks for no key.
+const nodeFlags = [...process.execArgv, process.env['NODE_OPTIONS']].join(' ')
+const isFront = args[0] === 'front' || args[0] === 'proxy'
+if (isFront && !/(?:^|\s)--inspect/.test(nodeFlags)) process.on('SIGUSR1', () => {})
+
 // The output of these commands is a log, which they may share with other programs.
 if (['front', 'node', 'proxy'].includes(args[0] ?? '')) {
   const { replacePipedStreams } = await import('../base/log-output.ts')
@@ -11,8 +16,7 @@ if (['front', 'node', 'proxy'].includes(args[0] ?? '')) {
 // The keeper lives as long as the front, so it does not even load the parser of commands. Its child checks the arguments.
 if (args[0] === 'front' && args.includes(SUPERVISE) && process.platform !== 'win32') {
   const { Supervisor } = await import('../front/handover/supervisor.ts')
-  const others = process.argv.slice(1).filter((arg) => arg !== SUPERVISE)
-  process.exitCode = await new Supervisor([...process.execArgv, ...others]).run()
+  process.exitCode = await new Supervisor(args.filter((arg) => arg !== SUPERVISE)).run()
 } else {
   const { runCommand } = await import('./command-line.ts')
   process.exitCode = await runCommand(args)

@@ -3,6 +3,7 @@ import { type AddressMove, addressMoveText } from '../admin/address-info.ts'
 import type { ClusterInfo, ClusterMember } from '../admin/api.ts'
 import { byRoleAndId, count, harmless, milliseconds } from '../admin/text.ts'
 import { AriesError, toAriesError } from '../base/errors.ts'
+import { VERSION } from '../base/version.ts'
 import type { NodeStatusInfo } from '../wire/rpc.ts'
 import { type AdminClient, withMember } from './admin/client.ts'
 import { nodesInOrder } from './admin/node-order.ts'
@@ -40,7 +41,7 @@ async function untilReady(client: AdminClient, id: string, pid: number): Promise
     // During the handover, no process listens on the admin port for a moment.
     const statuses = await client.call('status').catch(() => [])
     const self = statuses.find((status) => status.id === id)
-    if (self?.pid === pid && self.ready) return
+    if (self?.pid === pid && self.ready) return remarkOnVersion(self)
     const failure = self?.notes.find((note) => note.startsWith('the front was not replaced'))
     if (failure !== undefined) throw new AriesError('ARIES_E_NOT_REPLACED', failure)
     await sleep(FRONT_POLL_MS)
@@ -48,6 +49,14 @@ async function untilReady(client: AdminClient, id: string, pid: number): Promise
   throw new AriesError(
     'ARIES_E_NOT_REPLACED',
     `process ${pid} serves, but was not ready after ${FRONT_TIMEOUT_MS / 1_000} s; see its log`,
+  )
+}
+
+/** A member of 0.6.0 does not follow a changed link, and a machine may have been forgotten. */
+function remarkOnVersion({ id, version }: NodeStatusInfo): void {
+  if (version === VERSION) return
+  remark(
+    `${id} runs Aries ${harmless(version)}, but this command is ${VERSION}; if it should have changed, check its installation, and stop and start it`,
   )
 }
 
@@ -280,7 +289,10 @@ class NodeRestart {
       if (now?.state !== 'alive' || now.incarnation <= before.incarnation) continue
       if (before.draining) await this.#client.call('drain', { id })
       else if (before.cordoned) await this.#client.call('cordon', { id })
-      if (before.draining || (await this.#status())?.ready) return
+      const status = await this.#status()
+      if (!before.draining && !status?.ready) continue
+      if (status) remarkOnVersion(status)
+      return
     }
     const { notes = [] } = (await this.#status()) ?? {}
     throw new AriesError(

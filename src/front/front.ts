@@ -252,6 +252,7 @@ export class Front {
       sockets: await this.#shards.sockets(),
       members: this.#deps.membership.members(),
       names: this.states.foundNames,
+      checked: this.states.checked(),
       unhealthy: this.states.unhealthy(),
       draining: this.states.draining(),
       certificates: this.certificates.held,
@@ -304,6 +305,11 @@ export class Front {
 
   listeningSockets(): Promise<ListeningSocket[]> {
     return this.#shards.sockets()
+  }
+
+  /** See `Shards.configuringMs`. */
+  get configuringMs(): number | undefined {
+    return this.#shards.configuringMs
   }
 
   get areShardsServing(): boolean {

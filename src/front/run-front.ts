@@ -18,7 +18,7 @@ import type { Inheritance, InheritedAddresses } from './handover/handover.ts'
 import { sendSignal } from './handover/keeper.ts'
 import { Predecessor, type ReplacedProcess } from './handover/predecessor.ts'
 import { isSuccessor, Successor } from './handover/successor.ts'
-import { Heartbeat, IS_SUPERVISED } from './handover/supervised.ts'
+import { Heartbeat, IS_SUPERVISED, type Recovery } from './handover/supervised.ts'
 import { FRONT_METRICS } from './metric-tables.ts'
 
 /** Nodes often start at the same time as the front, so it waits for them before it accepts clients. */
@@ -30,7 +30,7 @@ const ADMIN_GRACE_MS = 1_000
 const SUCCESSOR_ENDED = 'successor-gone'
 
 /** Builds and starts a front that the map declares or that joins: gossip, shards and admin API. */
-export async function runFront(options: RunOptions, recovered?: Inheritance): Promise<Running> {
+export async function runFront(options: RunOptions, recovered?: Recovery): Promise<Running> {
   let running: RunningFront | undefined
   let successor: Successor | undefined
   let inheritance: Inheritance | undefined
@@ -40,7 +40,7 @@ export async function runFront(options: RunOptions, recovered?: Inheritance): Pr
     return inheritance?.members
   })
   running = new RunningFront(member, options, successor, inheritance ?? recovered)
-  await running.start(options.config)
+  await running.start(options.config, recovered?.isDrained === true)
   return running
 }
 
@@ -56,13 +56,17 @@ class RunningFront implements Running {
   readonly #heartbeat = IS_SUPERVISED
     ? new Heartbeat({
         sockets: () => this.#front.listeningSockets(),
+        configuringMs: () => this.#front.configuringMs,
         draining: () => this.#front.states.draining(),
+        isDrained: () => this.#isDrained,
       })
     : undefined
   readonly #stopped = Promise.withResolvers<number>()
   /** Undefined while the map has none, and in a front that has joined. */
   #addresses: VirtualAddresses | undefined
   #addressChange: Promise<void> = Promise.resolve()
+  /** As `VirtualAddresses.isDrained`, but also while the addresses are paused for a handover. */
+  #isDrained = false
   #isServing = false
   /** Why the last attempt to replace this process failed. */
   #failure: string | undefined
@@ -90,7 +94,11 @@ class RunningFront implements Running {
       addresses: () => this.#addresses,
       upstreams: {
         list: () => this.#front.upstreams(),
-        drain: (url, boundMs) => this.#front.states.drain(url, boundMs),
+        drain: (url, boundMs) => {
+          const info = this.#front.states.drain(url, boundMs)
+          this.#heartbeat?.beatNow()
+          return info
+        },
       },
       requests: this.#front.requests,
       overview: () => this.#front.overview(),
@@ -117,8 +125,8 @@ class RunningFront implements Running {
     return this.#stopped.promise
   }
 
-  /** Resolves when the front serves. When it rejects, nothing is left running. */
-  async start(config: Config): Promise<void> {
+  /** Resolves when the front serves. When it rejects, nothing is left running. `isDrained`: it was before a crash. */
+  async start(config: Config, isDrained: boolean): Promise<void> {
     const { entry, gossip, clusterKeys, joiner, peers } = this.#member
     process.on('SIGUSR2', this.#onReplace)
     try {
@@ -131,7 +139,7 @@ class RunningFront implements Running {
         await clusterKeys.release()
         await this.#admin.start(adminBindOf(entry), entry.admin)
         await this.#front.start()
-        await this.#join()
+        await this.#join(isDrained)
       }
     } catch (error) {
       process.off('SIGUSR2', this.#onReplace)
@@ -149,10 +157,10 @@ class RunningFront implements Running {
   }
 
   /** Rejects when no seed admits the front, or the port for its virtual addresses is in use. */
-  async #join(): Promise<void> {
+  async #join(isDraining: boolean): Promise<void> {
     try {
       await this.#member.joiner?.start()
-      await this.#followAddresses()
+      await this.#followAddresses({ held: [], isDraining })
     } catch (error) {
       await this.#front.stop(true)
       throw error
@@ -215,6 +223,7 @@ class RunningFront implements Running {
       const running = this.#addresses
       if (joiner !== undefined || !config.map.virtualAddresses?.length) {
         this.#addresses = undefined
+        this.#isDrained = false
         await running?.stop()
       } else if (running) running.setConfig(config)
       else {
@@ -226,10 +235,15 @@ class RunningFront implements Running {
           impairment: () => this.#impairment,
           backends: () => this.#backends(),
           isAlive: (id: string) => gossip.member(id)?.state === 'alive',
+          onDrain: (isDraining: boolean) => {
+            this.#isDrained = isDraining
+            this.#heartbeat?.beatNow()
+          },
         }
         const addresses = new Loaded(deps, entry, config)
         await addresses.start(inherited)
         this.#addresses = addresses
+        this.#isDrained = addresses.isDrained
       }
     }
     const followed = this.#addressChange.then(follow)

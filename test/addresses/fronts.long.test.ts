@@ -66,6 +66,7 @@ t.test(
         impairment: () => undefined,
         backends: () => [],
         isAlive: () => true,
+        onDrain: () => {},
       }
       return new VirtualAddresses(deps, front as never, { ...config, listeners: [] } as never)
     })

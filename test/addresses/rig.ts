@@ -184,14 +184,22 @@ export class Rig {
   }
 
   /** `before`: what to put before the command. */
-  async start(id: string, before: readonly string[] = []): Promise<void> {
+  async start(
+    id: string,
+    before: readonly string[] = [],
+    flags: readonly string[] = [],
+  ): Promise<void> {
     const role = this.nodes.includes(id) ? 'node' : 'front'
     const on = this.#isAtSwitch(id) ? [] : this.machines.on(this.indexOf(id))
     const { main = MAIN } = this.#init
     const [program, ...args] = [...on, ...before, process.execPath, main, role, '--id', id]
     const log = openSync(join(this.folder, `${id}.log`), 'a')
     const env = { ...inheritedEnv(), ARIES_CONFIG: join(this.folder, 'aries.yaml') }
-    const child = spawn(program!, args, { cwd: this.folder, env, stdio: ['ignore', log, log] })
+    const child = spawn(program!, [...args, ...flags], {
+      cwd: this.folder,
+      env,
+      stdio: ['ignore', log, log],
+    })
     closeSync(log)
     leash(child)
     this.#processes.set(id, child)

@@ -14,6 +14,8 @@ import type { Teardown } from './teardown.ts'
 import { until } from './until.ts'
 
 const HOST = '127.0.0.1'
+/** Whether each front runs below a keeper, as in the shipped units. */
+const FLAGS = process.env['ARIES_TEST_SUPERVISE'] === '1' ? ['--supervise'] : []
 const START_TIMEOUT_MS = 90_000
 const STOP_TIMEOUT_MS = 30_000
 /** Shards report once a second, and each scrape takes CPU. */
@@ -110,11 +112,15 @@ export class TestFront {
       options.main ?? MAIN,
       'front',
     ]
-    const child = spawn(command, [...args, ...(options.flags ?? []), '--config', this.configFile], {
-      cwd: this.dir,
-      env: { ...inheritedEnv(), ARIES_LOG: undefined, NO_COLOR: '1', ...options.env },
-      stdio: ['ignore', 'ignore', 'pipe'],
-    })
+    const child = spawn(
+      command,
+      [...args, ...(options.flags ?? FLAGS), '--config', this.configFile],
+      {
+        cwd: this.dir,
+        env: { ...inheritedEnv(), ARIES_LOG: undefined, NO_COLOR: '1', ...options.env },
+        stdio: ['ignore', 'ignore', 'pipe'],
+      },
+    )
     leash(child)
     this.#child = child
     this.#closed = once(child, 'close')

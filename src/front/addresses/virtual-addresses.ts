@@ -59,6 +59,8 @@ export interface AddressesDeps {
   readonly backends: () => readonly Address[]
   /** Whether gossip hears that front. */
   readonly isAlive: (id: string) => boolean
+  /** Called when a drain of this front begins or ends. */
+  readonly onDrain: (isDraining: boolean) => void
 }
 
 interface ListMethods {
@@ -259,6 +261,7 @@ export class VirtualAddresses {
 
   #setDraining(isDraining: boolean): void {
     this.#isDraining = isDraining
+    this.#deps.onDrain(isDraining)
     this.#tellCondition()
   }
 

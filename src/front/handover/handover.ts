@@ -1,7 +1,7 @@
 /**
  * The data that a front hands over to the process that replaces it: its listening sockets, so that
  * no connection in their queues is lost, and its state. The new process is a child of the old one.
- * It gets the sockets as file descriptors and the rest over the IPC channel.
+ * It gets the sockets as file descriptors and the rest over the IPC channel (`json-values.ts` has the possible types).
  */
 import type { ErrorBody } from '../../base/errors.ts'
 import type { KnownMember } from '../../gossip/types.ts'
@@ -18,6 +18,8 @@ export interface Inheritance {
   readonly names?: Names
   /** Ids of unhealthy upstream servers (see `serverId`). */
   readonly unhealthy: readonly string[]
+  /** Ids of the servers that have had their first check. Absent before 0.7.0: all count as checked. */
+  readonly checked?: readonly string[] | undefined
   /** Draining upstreams, and how long their bound clients may stay. */
   readonly draining: readonly { readonly url: string; readonly boundMs: number }[]
   /** The certificates in use: their files may be invalid by now. Older fronts do not send them. */

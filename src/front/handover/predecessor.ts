@@ -4,7 +4,9 @@ import { closeSync, openSync } from 'node:fs'
 import { AriesError, fromBody } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import { measureMemory } from '../../base/memory-budget.ts'
+import { installedCommand } from '../../base/own-command.ts'
 import type { SuccessorCommand } from '../../config/running.ts'
+import { FrontProcess } from './channel.ts'
 import type { Inheritance, InheritedAddresses } from './handover.ts'
 import {
   type FromPredecessor,
@@ -80,7 +82,7 @@ export class Predecessor {
     const { bequeath, ports, log } = this.#deps
     const { inheritance, unlock } = await bequeath()
     const spawned = IS_SUPERVISED ? undefined : this.#spawn(inheritance)
-    const child: NewProcess = spawned?.child ?? new SupervisedSuccessor()
+    const child: NewProcess = spawned?.process ?? new SupervisedSuccessor()
     const sockets = spawned?.sockets ?? []
     const sendToChild = (message: FromPredecessor): void => child.send(message)
     let isClosed = false
@@ -109,10 +111,10 @@ export class Predecessor {
     }
     const pid = child.pid!
     if (spawned === undefined) return { pid, keeper: undefined }
-    this.#watch(spawned.child)
+    this.#watch(spawned.process.child)
     const keeper = this.#init.hasKeeper
       ? undefined
-      : new Keeper(spawned.child.stdio[KEEPER_FD] as never, pid)
+      : new Keeper(spawned.process.child.stdio[KEEPER_FD] as never, pid)
     return { pid, keeper }
   }
 
@@ -128,20 +130,24 @@ export class Predecessor {
     throw error
   }
 
-  #spawn(inheritance: Inheritance): Pick<Inheritance, 'sockets'> & { child: ChildProcess } {
+  #spawn(
+    inheritance: Inheritance,
+  ): Pick<Inheritance, 'sockets'> & { process: FrontProcess<FromPredecessor> } {
     const { hasKeeper, command } = this.#init
     const { stdio, sockets } = successorStreams(inheritance.sockets, hasKeeper ? KEEPER_FD : 'pipe')
-    const { args = [...process.execArgv, ...process.argv.slice(1)], env = process.env } =
-      command ?? {}
-    const output = command && openSync(command.logFile, 'a')
-    if (output !== undefined) stdio.splice(0, 3, 'ignore', output, output)
-    const child = spawn(process.execPath, args, {
-      stdio,
-      serialization: 'advanced',
-      env: { ...env, [SUCCESSOR_ENV]: '1' },
+    const { file, args } = command ? { ...command, file: process.execPath } : installedCommand()
+    const started = new FrontProcess(({ serialization, env }) => {
+      const output = command && openSync(command.logFile, 'a')
+      if (output !== undefined) stdio.splice(0, 3, 'ignore', output, output)
+      const child = spawn(file, args, {
+        stdio,
+        serialization,
+        env: { ...(command?.env ?? process.env), ...env, [SUCCESSOR_ENV]: '1' },
+      })
+      if (output !== undefined) closeSync(output)
+      return child
     })
-    if (output !== undefined) closeSync(output)
-    return { child, sockets }
+    return { process: started, sockets }
   }
 
   /** The handover is complete: the new process may be replaced itself, or end. */

@@ -1,5 +1,5 @@
-import { sendToParent } from '../../base/child-process.ts'
 import { AriesError, toAriesError } from '../../base/errors.ts'
+import { tellParent, unpack } from './channel.ts'
 import {
   type FromPredecessor,
   type FromSuccessor,
@@ -59,7 +59,7 @@ export class Successor {
       process.once('disconnect', onDisconnect)
       process.once('message', (answer) => {
         process.off('disconnect', onDisconnect)
-        resolve(answer as FromPredecessor)
+        resolve(unpack(answer))
       })
       send(message)
     })
@@ -72,7 +72,7 @@ export function cannotSucceed(thrown: unknown): void {
 }
 
 function send(message: FromSuccessor): void {
-  sendToParent(message)
+  void tellParent(message)
 }
 
 /** Whether this process was started to replace its parent. */

@@ -6,12 +6,22 @@ import { deserialize, serialize } from 'node:v8'
 import { VERSION } from '../../base/version.ts'
 import type { Config } from '../../config/schema.ts'
 import type { ListeningSocket } from '../listeners/inherited.ts'
-import type { FromPredecessor, Inheritance } from './handover.ts'
-import { BEAT_MS, type FromSupervisor, SUPERVISOR_ENV, type ToSupervisor } from './supervision.ts'
+import { tellParent, unpack } from './channel.ts'
+import { type FromPredecessor, type Inheritance, KEEPER_FD } from './handover.ts'
+import { HAS_PULSE_PIPE } from './pulse.ts'
+import {
+  BEAT_MS,
+  BUSY_MS_MAX,
+  type FromSupervisor,
+  SUPERVISOR_ENV,
+  type ToSupervisor,
+} from './supervision.ts'
 
 export const IS_SUPERVISED = SUPERVISOR_ENV in process.env && process.send !== undefined
 /** More would make the keeper large. The others are read from their files after a crash. */
 const CERTIFICATES_MAX = 100
+/** Stands for the front itself among the draining upstreams, because the keeper of 0.6.0 keeps only that list. */
+const FRONT_DRAIN = { url: 'front', boundMs: 0 }
 
 interface State {
   readonly config: Config
@@ -19,21 +29,43 @@ interface State {
 }
 
 /** What the keeper has of a process that has died. It is empty at the first start. */
-export type Recovery = Inheritance & { readonly config?: Config }
+export type Recovery = Inheritance & { readonly config?: Config; readonly isDrained: boolean }
 
 export async function recover(): Promise<Recovery> {
   void send({ type: 'recover' })
   const [reply] = await once(process, 'message')
-  const { state, sockets, draining } = reply as Extract<FromSupervisor, { type: 'recovery' }>
-  const [version, kept] = state ? (deserialize(state) as [string, State]) : []
-  // Another release may have been installed meanwhile, whose configuration has another form.
-  return { sockets, draining, members: [], unhealthy: [], ...(version === VERSION && kept) }
+  const { state, sockets, draining } = unpack<Extract<FromSupervisor, { type: 'recovery' }>>(reply)
+  const upstreams = draining.filter(({ url }) => url !== FRONT_DRAIN.url)
+  return {
+    sockets,
+    draining: upstreams,
+    isDrained: upstreams.length < draining.length,
+    members: [],
+    // Servers may have changed their roles since the crash, so each waits for a check.
+    checked: [],
+    unhealthy: [],
+    ...(state && readState(state)),
+  }
+}
+
+/** Undefined if another release has been installed meanwhile, or an older Node that cannot read the state. */
+function readState(bytes: Uint8Array): State | undefined {
+  try {
+    const [version, state] = deserialize(bytes) as [string, State]
+    return version === VERSION ? state : undefined
+  } catch {
+    return undefined
+  }
 }
 
 interface HeartbeatDeps {
   /** Stays pending while a shard hangs. */
   readonly sockets: () => Promise<readonly ListeningSocket[]>
+  /** For how long the shards have been applying a configuration; undefined if they are not. */
+  readonly configuringMs: () => number | undefined
   readonly draining: () => Inheritance['draining']
+  /** Whether the front itself is drained. */
+  readonly isDrained: () => boolean
 }
 
 /** Tells the keeper that this process serves, and gives it what the next one needs. */
@@ -47,6 +79,8 @@ export class Heartbeat {
 
   constructor(deps: HeartbeatDeps) {
     this.#deps = deps
+    // A socket makes the descriptor non-blocking, so no shard waits for a keeper that does not read its pulses.
+    if (HAS_PULSE_PIPE) new Socket({ fd: KEEPER_FD, readable: false, writable: false }).unref()
   }
 
   /** Call it whenever a configuration has taken effect. The first call starts the beats. */
@@ -57,6 +91,13 @@ export class Heartbeat {
     await send({ type: 'state', state: serialize([VERSION, state]) })
   }
 
+  /** Sends a beat without asking the shards. Call it when a drain begins or ends, so that no crash can undo that. */
+  beatNow(): void {
+    if (this.#timer === undefined || this.#isStopped) return
+    const { draining, isDrained } = this.#deps
+    void send({ type: 'beat', draining: [...draining(), ...(isDrained() ? [FRONT_DRAIN] : [])] })
+  }
+
   /** `isFinal`: the front ends, so the keeper closes its sockets and starts no other process. */
   stop(isFinal: boolean): void {
     this.#isStopped = true
@@ -65,6 +106,8 @@ export class Heartbeat {
   }
 
   async #beat(): Promise<void> {
+    // Shards respond to nothing while they compile many routes. A new process would have the same work.
+    if ((this.#deps.configuringMs() ?? BUSY_MS_MAX) < BUSY_MS_MAX) this.beatNow()
     const sockets = await this.#deps.sockets()
     if (this.#isStopped) return
     try {
@@ -72,7 +115,7 @@ export class Heartbeat {
     } catch {
       // A shard has just closed one of them. The next beat has the new list.
     }
-    await send({ type: 'beat', draining: this.#deps.draining() })
+    this.beatNow()
   }
 
   #sendSockets(sockets: readonly ListeningSocket[]): void {
@@ -99,7 +142,8 @@ export class SupervisedSuccessor extends EventEmitter {
 
   constructor() {
     super()
-    const onMessage = (told: FromSupervisor): void => {
+    const onMessage = (message: unknown): void => {
+      const told = unpack<FromSupervisor>(message)
       if (told.type === 'from-successor') {
         this.pid = told.pid
         this.emit('message', told.message)
@@ -125,7 +169,5 @@ export class SupervisedSuccessor extends EventEmitter {
 
 /** Resolves also if the keeper has ended, which stops this process. */
 function send(message: ToSupervisor, handle?: unknown): Promise<void> {
-  return new Promise((resolve) => {
-    process.send!(message, handle as Socket | undefined, {}, () => resolve())
-  })
+  return tellParent(message, handle)
 }

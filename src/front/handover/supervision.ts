@@ -5,6 +5,8 @@ import type { FromPredecessor, FromSuccessor, Inheritance } from './handover.ts'
 /** Has the pid of the keeper. Grandchildren inherit it, but have no IPC channel. */
 export const SUPERVISOR_ENV = 'ARIES_SUPERVISOR'
 export const BEAT_MS = 500
+/** How long a process may take to start or to apply a configuration before it counts as hanging. */
+export const BUSY_MS_MAX = 120_000
 
 /** A bare handle of Node. Unlike a server, it accepts no clients in the process that receives it. */
 export interface SocketHandle {
@@ -22,7 +24,7 @@ export type ToSupervisor =
   | { readonly type: 'sockets' }
   /** The configuration in use. The keeper does not read it. */
   | { readonly type: 'state'; readonly state: Uint8Array }
-  /** The main thread and all shards respond. */
+  /** The main thread responds, and each shard responds or applies a configuration. */
   | { readonly type: 'beat'; readonly draining: Inheritance['draining'] }
   | { readonly type: 'stopping' }
   | { readonly type: 'start-successor' }

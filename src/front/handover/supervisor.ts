@@ -2,16 +2,20 @@
  * The keeper of `aries front --supervise`: the parent of all processes of the front. It holds the listening sockets, so
  * clients wait in their queues while it replaces a process that has died or hangs. Keep its imports few.
  */
-import { type ChildProcess, spawn } from 'node:child_process'
+import { spawn } from 'node:child_process'
 import { Backoff } from '../../base/backoff.ts'
 import { standardOutput } from '../../base/log-output.ts'
+import { installedCommand, startableCommand } from '../../base/own-command.ts'
 import type { ListeningSocket } from '../listeners/inherited.ts'
+import { FrontProcess } from './channel.ts'
 import {
   type FromPredecessor,
   type Inheritance,
+  KEEPER_FD,
   SUCCESSOR_ENV,
   successorStreams,
 } from './handover.ts'
+import { Silence } from './silence.ts'
 import {
   BEAT_MS,
   type FromSupervisor,
@@ -20,22 +24,18 @@ import {
   type ToSupervisor,
 } from './supervision.ts'
 
-const SILENT_MS_MAX = 10_000
-const START_MS_MAX = 120_000
-
 interface HeldSocket extends ListeningSocket {
   readonly handle: SocketHandle
 }
 
 interface Child {
-  readonly process: ChildProcess
+  readonly process: FrontProcess<FromSupervisor>
   /** With their descriptors in the child. */
-  readonly inherited: readonly ListeningSocket[]
+  readonly inherited: () => readonly ListeningSocket[]
   readonly arriving: HeldSocket[]
   /** Undefined until its first beat. */
   servingSinceMs?: number
-  /** Counted in ticks, so that a paused machine is no hang. */
-  silentMs: number
+  readonly silence: Silence
   isStopping?: boolean
   successor?: Child
 }
@@ -55,7 +55,7 @@ export class Supervisor {
   #isStopping = false
   #code = 0
 
-  /** `args`: those of Node for a process that serves. */
+  /** `args`: those of `aries` for a process that serves. */
   constructor(args: readonly string[]) {
     this.#args = args
   }
@@ -77,32 +77,49 @@ export class Supervisor {
   }
 
   #start(): void {
-    this.#current = this.#spawn({})
+    this.#current = this.#spawn(false)
     if (this.#current === undefined) this.#onLost(1, undefined)
   }
 
   /** Undefined if the system has no room for a process. */
-  #spawn(env: NodeJS.ProcessEnv): Child | undefined {
-    const held = this.#sockets.map(({ listener, port, fd }) => ({ listener, port, fd }))
-    const { stdio, sockets } = successorStreams(held, 'ignore')
+  #spawn(isSuccessor: boolean): Child | undefined {
+    const { file, args } = (isSuccessor ? installedCommand : startableCommand)(this.#args)
+    const role = {
+      [SUPERVISOR_ENV]: String(process.pid),
+      ...(isSuccessor && { [SUCCESSOR_ENV]: '1' }),
+    }
+    const silence = new Silence()
+    let inherited: readonly ListeningSocket[] = []
     const onError = ({ message }: Error): void =>
       logError('a process was not started', { why: message })
-    let spawned: ChildProcess
+    let spawned: Child['process']
     try {
-      spawned = spawn(process.execPath, this.#args, {
-        stdio,
-        serialization: 'advanced',
-        env: { ...process.env, ...env, [SUPERVISOR_ENV]: String(process.pid) },
+      spawned = new FrontProcess(({ serialization, env }) => {
+        const held = this.#sockets.map(({ listener, port, fd }) => ({ listener, port, fd }))
+        const { stdio, sockets } = successorStreams(held, 'pipe')
+        inherited = sockets
+        const started = spawn(file, args, {
+          stdio,
+          serialization,
+          env: { ...process.env, ...env, ...role },
+        })
+        // Without free descriptors, the process has no streams.
+        started.stdio?.[KEEPER_FD]
+          ?.on('error', () => {})
+          .on('data', (shards: Buffer) => {
+            for (const shard of shards) silence.onPulse(shard)
+          })
+        return started
       }).on('error', onError)
     } catch (thrown) {
       onError(thrown as Error)
       return undefined
     }
     if (spawned.pid === undefined) return undefined
-    const child: Child = { process: spawned, inherited: sockets, arriving: [], silentMs: 0 }
+    const child: Child = { process: spawned, inherited: () => inherited, arriving: [], silence }
     this.#children.add(child)
-    spawned.on('message', (message, handle: unknown) =>
-      this.#onMessage(child, message as ToSupervisor, handle as SocketHandle | undefined),
+    spawned.on('message', (message: ToSupervisor, handle?: SocketHandle) =>
+      this.#onMessage(child, message, handle),
     )
     spawned.once('exit', (code, signal) => this.#onExit(child, code, signal))
     return child
@@ -128,12 +145,12 @@ export class Supervisor {
     const { type } = message
     if (type === 'beat') {
       child.servingSinceMs ??= performance.now()
-      child.silentMs = 0
+      child.silence.onBeat()
       this.#draining = message.draining
     } else if (type === 'recover') {
       // The last configuration may need a file that is gone, so every other attempt reads the present one.
       const state = this.#failedStarts % 2 === 0 ? this.#state : undefined
-      send(child, { type: 'recovery', state, sockets: child.inherited, draining: this.#draining })
+      send(child, { type: 'recovery', state, sockets: child.inherited(), draining: this.#draining })
     } else if (type === 'socket' && handle)
       child.arriving.push({ ...message.socket, fd: handle.fd, handle })
     else if (type === 'sockets') this.#hold(child.arriving.splice(0))
@@ -143,7 +160,7 @@ export class Supervisor {
       this.#hold([])
       if (!this.#isStopping) this.#stop(child)
     } else if (type === 'start-successor') {
-      const successor = this.#isStopping ? undefined : this.#spawn({ [SUCCESSOR_ENV]: '1' })
+      const successor = this.#isStopping ? undefined : this.#spawn(true)
       if (successor) child.successor = successor
       else send(child, { type: 'successor-ended', code: 1, signal: null })
     } else if (type === 'to-successor' && child.successor) relay(child.successor, message.message)
@@ -157,13 +174,13 @@ export class Supervisor {
   #killIfHung(): void {
     const child = this.#current
     if (child === undefined || child.isStopping) return
-    child.silentMs += BEAT_MS
+    child.silence.onTick(BEAT_MS)
     const hasServed = child.servingSinceMs !== undefined
     // A first start may wait for its seeds as long as it likes.
-    if (this.#state === undefined || child.silentMs <= (hasServed ? SILENT_MS_MAX : START_MS_MAX))
-      return
+    if (this.#state === undefined || !child.silence.isHang(hasServed)) return
     logError('the serving process hangs, killing it', { process: child.process.pid })
-    child.silentMs = 0
+    // The next attempt to kill it comes after another silence.
+    child.silence.onBeat()
     child.process.kill('SIGKILL')
   }
 
@@ -212,13 +229,12 @@ function relay(successor: Child, message: FromPredecessor): void {
   else
     send(successor, {
       ...message,
-      inheritance: { ...message.inheritance, sockets: successor.inherited },
+      inheritance: { ...message.inheritance, sockets: successor.inherited() },
     })
 }
 
 function send(child: Child, message: FromSupervisor): void {
-  // It fails only if the child has ended, which its exit reports.
-  child.process.send(message, () => {})
+  child.process.send(message)
 }
 
 function logError(msg: string, fields: object): void {

@@ -151,7 +151,7 @@ interface UpstreamStatesDeps {
   readonly dns?: Dns | undefined
 }
 
-type InheritedStates = Pick<Inheritance, 'names' | 'unhealthy' | 'draining'>
+type InheritedStates = Pick<Inheritance, 'names' | 'checked' | 'unhealthy' | 'draining'>
 
 interface Terms {
   readonly addresses: readonly UpstreamAddress[]
@@ -345,7 +345,7 @@ export class UpstreamStates {
 
   /** Ids of the servers that wait for no first check. Undefined: all, because the previous process has checked them. */
   checked(): readonly string[] | undefined {
-    if (this.#inherited) return undefined
+    if (this.#inherited) return this.#inherited.checked
     return [...this.#servers].flatMap(([id, { isUnchecked }]) => (isUnchecked ? [] : id))
   }
 
@@ -461,11 +461,12 @@ export class UpstreamStates {
     const healthy = this.#inherited?.unhealthy.includes(id) !== true
     const why = healthy ? '' : 'unhealthy before the front restarted'
     const counts = { requests: 0, lastRequests: 0, inFlight: new Map() }
+    const wasChecked = this.#inherited !== undefined && (this.#inherited.checked?.includes(id) ?? true)
     return {
       address,
       checkedWell: healthy,
       isDown: !healthy,
-      isUnchecked: this.#inherited === undefined && needsFirstCheck(address, general),
+      isUnchecked: !wasChecked && needsFirstCheck(address, general),
       health: healthy ? 'healthy' : 'unhealthy',
       why,
       ...counts,

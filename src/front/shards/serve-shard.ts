@@ -5,6 +5,7 @@ import type { Logger } from '../../base/log.ts'
 import { shareMemoryAmong } from '../../base/memory-budget.ts'
 import { Port } from '../../base/port.ts'
 import { openTransport } from '../../net/ring/transport.ts'
+import { startPulses } from '../handover/pulse.ts'
 import { returnIdleMemory } from './idle-memory.ts'
 import { Shard } from './shard.ts'
 import type { ServedToShard, ShardSetup, StopTerms, WarmUpOrder } from './shard-ipc.ts'
@@ -49,6 +50,7 @@ export async function serveShard(
     if (setup.warmUp?.isFirst) await warm(setup.warmUp)
     if (isStopping) return
     await shard.start()
+    startPulses(setup.shard)
     mainThread.tell('started')
     if (setup.warmUp?.isFirst === false) await warm(setup.warmUp)
   } catch (thrown) {

@@ -169,6 +169,7 @@ export class Shards {
   #restarts = 0
   readonly #backoff = new Backoff({ firstMs: 100, maxMs: 5_000, stableMs: 10_000 })
   #stopping = false
+  #configuringSinceMs: number | undefined
   /** Loaded only for a warm-up, because it brings the schema along. */
   #standInConfig: typeof standInConfig | undefined
 
@@ -216,8 +217,23 @@ export class Shards {
     return { ports, areAll: ports.length === this.#init.count }
   }
 
+  /** For how long the shards have been applying a configuration; undefined if they are not. */
+  get configuringMs(): number | undefined {
+    const sinceMs = this.#configuringSinceMs
+    return sinceMs === undefined ? undefined : performance.now() - sinceMs
+  }
+
   /** When one shard refuses `config`, all return to `before` and its error is thrown. */
   async configure(config: ShardConfig, before: ShardConfig): Promise<void> {
+    this.#configuringSinceMs = performance.now()
+    try {
+      await this.#configure(config, before)
+    } finally {
+      this.#configuringSinceMs = undefined
+    }
+  }
+
+  async #configure(config: ShardConfig, before: ShardConfig): Promise<void> {
     const handles = [...this.#handles.values()]
     const packed = packCertificates(config, this.#config ?? before)
     this.#config = config

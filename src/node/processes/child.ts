@@ -2,6 +2,7 @@ import { type ChildProcess, fork } from 'node:child_process'
 import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { fileURLToPath } from 'node:url'
+import { runningNode } from '../../base/child-process.ts'
 import { AriesError } from '../../base/errors.ts'
 import type { MemberCredentials } from '../../base/keys.ts'
 import type { Logger } from '../../base/log.ts'
@@ -166,6 +167,7 @@ export class Child<Methods> {
     const own = ownFilesForChild(IMAGE_FILE + files.length)
     const inherited = [...files, own.file].map((file) => file ?? 'ignore')
     return fork(fileURLToPath(this.#init.entry), args, {
+      execPath: runningNode(),
       serialization: 'advanced',
       env: { ...env, ...this.#environment?.(), ...own.env },
       detached: this.#init.detached ?? false,

@@ -1,9 +1,12 @@
-import { appendFileSync } from 'node:fs'
+import { appendFileSync, rmSync, writeFileSync } from 'node:fs'
+import type { ServerResponse } from 'node:http'
 import { join } from 'node:path'
 import t from 'tap'
 import { aries } from '../../helpers/aries.ts'
 import { ask } from '../../helpers/ask.ts'
 import { startFront, type TestFront } from '../../helpers/front.ts'
+import { namedServer, whoAt } from '../../helpers/named-servers.ts'
+import { serve } from '../../helpers/servers.ts'
 import { until } from '../../helpers/until.ts'
 
 const SUPERVISED = { flags: ['--supervise'] }
@@ -83,4 +86,69 @@ t.test('a Unix socket outlives a crash, and the front ends with its keeper', asy
   front.signal('SIGKILL')
   await front.ended()
   await until('the port is closed', () => isRefused(front.url))
+})
+
+t.test(
+  'a server gets no client before its first check, whatever has started the process',
+  async (t) => {
+    const [replica, primary] = await Promise.all([
+      namedServer(t, 'replica'),
+      namedServer(t, 'primary'),
+    ])
+    const checks: ServerResponse[] = []
+    const agent = await serve(t, (_, response) => void checks.push(response))
+    const upstreams = [
+      { url: replica.tcpUrl, health: { port: agent.port } },
+      { url: primary.tcpUrl, health: { port: primary.checkPort } },
+    ]
+    const health = { path: '/', intervalMs: 3_600_000, timeoutMs: 120_000 }
+    const listener = { tcp: '127.0.0.1:0', upstreams, health, closeWhenDown: true }
+    const front = await startFront(t, { listeners: [listener] }, SUPERVISED)
+    const servers = async () => [
+      ...new Set(await Promise.all(Array.from({ length: 20 }, () => whoAt(front)))),
+    ]
+    t.same(await servers(), ['primary'], 'at the start')
+    const replaced = await servingPid(front)
+    front.signal('SIGUSR2')
+    await until('the replaced process has ended', () => isGone(replaced))
+    t.same(await servers(), ['primary'], 'after a restart')
+    const crashed = await servingPid(front)
+    await front.post('/api/upstreams/drain', { url: replica.tcpUrl })
+    process.kill(crashed, 'SIGKILL')
+    await until('it has ended', () => isGone(crashed))
+    await servingPid(front)
+    t.match(
+      (await front.upstreams())[0],
+      { state: 'draining' },
+      'a drain counts from its response on',
+    )
+    await front.post('/api/upstreams/undrain', { url: replica.tcpUrl })
+    t.same(await servers(), ['primary'], 'after a crash')
+  },
+)
+
+t.test('a front whose main thread is busy stays, and one whose shard hangs does not', async (t) => {
+  const env = { NODE_OPTIONS: `--require "${join(import.meta.dirname, 'fixtures/hang.cjs')}"` }
+  const start = () => startFront(t, saying('one'), { ...SUPERVISED, env })
+  const [busy, hanging] = await Promise.all([start(), start()])
+  const [busyPid, hangingPid] = [await servingPid(busy), await servingPid(hanging)]
+  const hang = join(busy.dir, `hang-main-${busyPid}`)
+  writeFileSync(hang, '')
+  await until('its admin API is silent', () =>
+    ask(`http://${busy.admin}`, '/readyz', { signal: AbortSignal.timeout(2_000) }).then(
+      () => false,
+      () => true,
+    ),
+  )
+  // This silence begins later, so its end shows that the other one has lasted long enough.
+  writeFileSync(join(hanging.dir, `hang-${hangingPid}`), '')
+  await until('the process with the hanging shard has ended', () => isGone(hangingPid), 60_000)
+  t.equal(await textAt(busy.url), 'one')
+  rmSync(hang)
+  t.equal(await servingPid(busy), busyPid)
+
+  for (const pid of [busy.pid, busyPid]) process.kill(pid, 'SIGUSR1')
+  await busy.reload(saying('two'))
+  t.equal(await busy.stop(), 0)
+  t.notMatch(busy.log, /debugger|inspector/i, 'SIGUSR1 opens no debugger')
 })

@@ -262,3 +262,21 @@ t.test('a front whose shard hangs hands its address over', { skip }, async (t) =
   client.destroy()
   rmSync(hang)
 })
+
+t.test('a drained front stays drained after a crash', { skip }, async (t) => {
+  const rig = await Rig.create({ fronts: 2, virtualAddresses: [ADDRESS] })
+  t.teardown(() => rig.stop())
+  await rig.start('f2')
+  await rig.holder(ADDRESS, (id) => id === 'f2')
+  await rig.start('f1', [], ['--supervise'])
+  for (const command of ['drain', 'undrain']) {
+    const { pid } = await rig.status('f1')
+    t.match(await rig.aries('f2', command, 'f1'), { code: 0 })
+    process.kill(pid, 'SIGKILL')
+    await until('another process serves', async () => {
+      const status = await rig.status('f1')
+      return status.pid !== pid && !status.notes.includes('not serving')
+    })
+    t.match(await rig.status('f1'), { isDrained: command === 'drain' })
+  }
+})
