@@ -393,11 +393,21 @@ export class UpstreamGroup {
       oldestOf(healthy),
       oldestOf(this.members.filter((member) => !isBackup(member))),
     )
-    const awaited = new Set(unchecked.filter(({ upstream }) => upstream.addedEpoch <= servedSince))
+    const best = healthy.toSorted(byPriority)[0]
+    // A check that hangs must not stop the healthy servers. But only a verdict may send writes to a standby.
+    const mayBePassedOver = (member: GroupMember): boolean =>
+      member.upstream.isCheckLate &&
+      best !== undefined &&
+      !this.#hasStandbys &&
+      !(this.closesWhenDown && byPriority(member, best) < 0)
+    const awaited = new Set(
+      unchecked.filter(
+        (member) => member.upstream.addedEpoch <= servedSince && !mayBePassedOver(member),
+      ),
+    )
     this.#awaited = awaited
     this.#awaitsCheck = false
     if (awaited.size === 0) return
-    const best = healthy.toSorted(byPriority)[0]
     this.#awaitsCheck = [...awaited].some((member) => {
       if (best === undefined) return true
       const order = byPriority(member, best)

@@ -38,6 +38,7 @@ interface ServerState {
   isDown: boolean
   /** See `Upstream.isUnchecked`. */
   isUnchecked: boolean
+  readonly addedMs: number
   why: string
   /** The health that was last sent to the shards. */
   health: TargetHealth
@@ -166,7 +167,7 @@ interface Terms {
 const COMPARE_INTERVAL_MS = 500
 /** Most notes about single upstreams. */
 const NOTES_MAX = 10
-/** How long a start or a reload waits for slow first checks. */
+/** How long a start, a reload, and the clients of other servers wait for slow first checks. */
 const FIRST_CHECKS_WAIT_MS = 1_000
 
 /**
@@ -461,9 +462,11 @@ export class UpstreamStates {
     const healthy = this.#inherited?.unhealthy.includes(id) !== true
     const why = healthy ? '' : 'unhealthy before the front restarted'
     const counts = { requests: 0, lastRequests: 0, inFlight: new Map() }
-    const wasChecked = this.#inherited !== undefined && (this.#inherited.checked?.includes(id) ?? true)
+    const wasChecked =
+      this.#inherited !== undefined && (this.#inherited.checked?.includes(id) ?? true)
     return {
       address,
+      addedMs: this.#nowMs,
       checkedWell: healthy,
       isDown: !healthy,
       isUnchecked: !wasChecked && needsFirstCheck(address, general),
@@ -544,8 +547,18 @@ export class UpstreamStates {
     return this.#deps.world.clock.after(COMPARE_INTERVAL_MS, () => {
       for (const id of this.#outliers.restored(this.#nowMs)) this.#settle(id)
       for (const ejection of this.#outliers.compare(this.#nowMs)) this.#ejected(ejection)
+      this.#tellLateChecks()
       this.#timer = this.#schedule()
     })
+  }
+
+  /** Told again and again, so that a restarted shard learns it, too. */
+  #tellLateChecks(): void {
+    const lateMs = this.#nowMs - FIRST_CHECKS_WAIT_MS
+    const ids: string[] = []
+    for (const [id, { isUnchecked, addedMs }] of this.#servers)
+      if (isUnchecked && addedMs <= lateMs) ids.push(id)
+    if (ids.length > 0) this.#deps.tellShards('check-late', { ids })
   }
 }
 

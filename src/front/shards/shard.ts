@@ -304,6 +304,11 @@ export class Shard {
       this.#balancing.cutClients()
       this.#balancing.upstreamBalance.queues.advance()
     },
+    /** See `Upstream.isCheckLate`. */
+    'check-late': ({ ids }: { ids: readonly string[] }) => {
+      if (this.#balancing.upstreams.setCheckLate(ids))
+        this.#balancing.upstreamBalance.queues.advance()
+    },
     /** See `Upstream.isDown`. */
     'server-down': ({ url, isDown }: { url: string; isDown: boolean }) => {
       this.#balancing.upstreams.setDown(url, isDown)

@@ -42,6 +42,8 @@ export class Upstream {
   isDown = false
   /** It gets no client until its first check has ended. */
   isUnchecked = false
+  /** Its first check takes so long that other clients no longer wait for the result. */
+  isCheckLate = false
   /** `Upstreams.epoch` when it was added. */
   addedEpoch = 0
   /** It is ailing, its last request got no response or 502 to 504, and no check says that it serves others. */
@@ -436,6 +438,16 @@ export class Upstreams {
       this.#chooser.healthEpoch += 1
     }
     return this.#chooser.healthEpoch !== before
+  }
+
+  /** Returns whether that is news for one of them. */
+  setCheckLate(ids: readonly string[]): boolean {
+    const news = ids
+      .flatMap((id) => this.#servers.get(id) ?? [])
+      .filter((each) => !each.isCheckLate)
+    for (const upstream of news) upstream.isCheckLate = true
+    if (news.length > 0) this.#chooser.healthEpoch += 1
+    return news.length > 0
   }
 
   setDown(id: string, isDown: boolean): void {

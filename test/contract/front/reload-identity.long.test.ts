@@ -94,6 +94,25 @@ t.test(
   },
 )
 
+t.test('a first check that hangs keeps no client from the healthy server', async (t) => {
+  const silent = await serve(t, () => {})
+  for (const [first, second, more] of [
+    [{ weight: 1 }, { weight: 9 }, {}],
+    [{}, { backup: true }, {}],
+    [{ weight: 1_000 }, { weight: 1 }, { sticky: { by: 'address' } }],
+  ]) {
+    const { url } = await namedServer(t, 'a')
+    const upstreams = [
+      { url: silent.url, ...first },
+      { url, ...second },
+    ]
+    const health = { path: '/', timeoutMs: 600_000 }
+    await front.renew({ routes: [{ path: '/*', respond: {} }] })
+    await front.renew({ routes: [{ path: '/*', upstreams, health, ...more }] })
+    t.equal(await whoAt(front), 'a')
+  }
+})
+
 t.test('a broken page sends nobody to the backup', async (t) => {
   for (const more of [{}, { panicBelow: 0 }, { sticky: { by: 'address' } }]) {
     const [a, b] = await Promise.all([namedServer(t, 'a'), namedServer(t, 'b')])
