@@ -15,6 +15,7 @@ import { stat } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { AriesError, type ErrorCode } from './errors.ts'
+import { inFolder } from './file-calls.ts'
 
 export function ensureFolder(folder: string, code: ErrorCode = 'ARIES_E_CONFIG'): void {
   try {
@@ -85,7 +86,7 @@ export function reasonOf(error: unknown): string {
 /** A fingerprint of the file that changes when the file is written, replaced, created or removed. */
 export async function fileFingerprint(file: string): Promise<string> {
   try {
-    const { ino, size, mtimeMs } = await stat(file)
+    const { ino, size, mtimeMs } = await inFolder(dirname(file), () => stat(file))
     return `${ino} ${size} ${mtimeMs}`
   } catch {
     return 'absent'

@@ -31,7 +31,7 @@ import type { Acme, AcmeFailures } from './acme/acme.ts'
 import type { Challenge } from './acme/challenge.ts'
 import { Board, BoardWriter, takesTasks } from './balance/board.ts'
 import { SharedCounts } from './balance/shared-counts.ts'
-import { missingFiles } from './files/missing-files.ts'
+import { FileNotes } from './files/file-notes.ts'
 import type { Inheritance } from './handover/handover.ts'
 import { UpstreamStates } from './health/upstream-states.ts'
 import { Certificates } from './listeners/certificates.ts'
@@ -106,6 +106,7 @@ export class Front {
   readonly states: UpstreamStates
   readonly requests = new RecordedRequests()
   readonly spans: SpanExporter
+  readonly files: FileNotes
   readonly #shards: Shards
   sockets: ServingSockets = { name: 'node' }
   readonly #boardMs: number
@@ -131,6 +132,7 @@ export class Front {
     this.#hasPredecessor = init.inheritance !== undefined && !init.isAlone
     this.requests.setKeep(recordedMax(init.config))
     this.spans = new SpanExporter({ log, world }, { front: init.id })
+    this.files = new FileNotes(log)
     this.spans.set(init.config.front.trace?.export)
     this.certificates = new Certificates(
       { log, changed: () => this.#applyCertificates() },
@@ -295,6 +297,7 @@ export class Front {
     this.certificates.stop()
     this.#acme?.stop()
     this.states.stop()
+    this.files.stop()
     await this.spans.stop()
   }
 
@@ -401,11 +404,8 @@ export class Front {
   }
 
   #warn(): void {
-    const warnings = [
-      ...missingFiles(this.#config),
-      ...nodeWarnings(this.#config),
-      ...(this.#config.userFileWarnings ?? []),
-    ]
+    this.files.watch(this.#config)
+    const warnings = [...nodeWarnings(this.#config), ...(this.#config.userFileWarnings ?? [])]
     for (const words of warnings) this.#deps.log.warn(words)
   }
 

@@ -12,7 +12,6 @@ import { adminBindOf } from '../config/text/places.ts'
 import { createAdminServer, createMember, type ProcessMember } from '../member/process-parts.ts'
 import type { NodeStatusInfo } from '../wire/rpc.ts'
 import type { VirtualAddresses } from './addresses/virtual-addresses.ts'
-import { missingFiles } from './files/missing-files.ts'
 import { Front } from './front.ts'
 import type { Inheritance, InheritedAddresses } from './handover/handover.ts'
 import { sendSignal } from './handover/keeper.ts'
@@ -308,7 +307,7 @@ class RunningFront implements Running {
         ...(addresses?.notes() ?? []),
         ...this.#front.states.notes(),
         ...this.#front.certificateNotes(),
-        ...missingFiles(config),
+        ...this.#front.files.notes(),
         ...overloadNotes,
       ],
       processes: [],

@@ -13,7 +13,7 @@ const MODULE = new URL('../../src/front/files/missing-files.ts', import.meta.url
 function foundBy(routes: readonly object[], file = '/config/aries.yaml'): unknown {
   const script = `import { missingFiles } from '${MODULE}'
 ${LEAVE_ROOT}
-console.log(JSON.stringify(missingFiles(${JSON.stringify({ routes, file })})))`
+console.log(JSON.stringify(await missingFiles(${JSON.stringify({ routes, file })})))`
   const args = ['--input-type=module', '-e', script]
   return JSON.parse(String(execFileSync(process.execPath, args)))
 }

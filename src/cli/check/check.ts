@@ -147,7 +147,7 @@ export async function check(options: ConfigOptions & { readonly json?: boolean }
       ...valueWarnings,
       ...gapWarnings(config),
       ...virtualAddressWarnings(config),
-      ...missingFiles(config),
+      ...(await missingFiles(config)),
       ...(serviceUser === undefined ? [] : sandboxWarnings(config)),
       ...keyWarnings(config),
       ...jobFolderWarnings(config),

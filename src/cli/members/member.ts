@@ -1,5 +1,6 @@
 /** Runs a front or node in the foreground: configuration, signals, parent process, exit code. */
 
+import { exitDespiteThreads } from '../../base/child-process.ts'
 import { toAriesError } from '../../base/errors.ts'
 import { STILL_MS } from '../../base/files.ts'
 import { collectAtRest } from '../../base/garbage.ts'
@@ -117,7 +118,7 @@ async function runLoaded(
     removeHandlers()
     const linger = setTimeout(() => {
       log.warn('open handles keep the stopped process alive; exiting')
-      process.exit()
+      exitDespiteThreads()
     }, LINGER_MS)
     linger.unref()
   }
@@ -197,14 +198,14 @@ async function stop(running: Running, reason: string, log: Logger): Promise<void
 function handleStops(handlers: Pick<StopHandlers, 'onFirst' | 'onReload'>): () => void {
   const removeSignalHandlers = onStopSignals({
     ...handlers,
-    onSecond: () => process.exit(EXIT.failed),
+    onSecond: () => exitDespiteThreads(EXIT.failed),
   })
   const onMessage = (message: unknown): void => {
     if ((message as MemberMessage | null)?.type === 'stop') handlers.onFirst(CLUSTER_STOPS)
   }
   const onDisconnect = (): void => {
     handlers.onFirst(CLUSTER_STOPS)
-    setTimeout(() => process.exit(EXIT.failed), ORPHAN_STOP_MS).unref()
+    setTimeout(() => exitDespiteThreads(EXIT.failed), ORPHAN_STOP_MS).unref()
   }
   if (isSuccessor() && !IS_SUPERVISED) return removeSignalHandlers
   process.on('message', onMessage)

@@ -1,6 +1,8 @@
 import type { Stats } from 'node:fs'
 import { access, constants, realpath, stat } from 'node:fs/promises'
 import { join, sep } from 'node:path'
+import { inFolder, isCongested } from '../../base/file-calls.ts'
+import { limitError } from '../../base/limits.ts'
 import { DEV } from '../../config/running.ts'
 import type { FilesConfig } from '../../config/schema/files.ts'
 import { cachedNowMs } from '../../net/time.ts'
@@ -58,7 +60,12 @@ export class FileFinder {
     const nowMs = cachedNowMs()
     const cached = this.#cache.get(path)
     if (cached !== undefined && cached.untilMs > nowMs) return cached.found
-    const found = this.#find(path)
+    const { files } = this.#config
+    if (isCongested(files)) {
+      const why = 'too many requests wait for the file system of this route'
+      return Promise.reject(limitError('fixed.fileCalls', 'ARIES_E_OVERLOADED', why))
+    }
+    const found = inFolder(files, () => this.#find(path))
     if (path.length > CACHED_PATH_LENGTH_MAX) return found
     if (this.#cache.size >= CACHED_MAX) this.#cache.clear()
     const next: { readonly untilMs: number; found: Found | Promise<Found> } = {

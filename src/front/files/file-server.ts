@@ -2,6 +2,7 @@ import { createRequire } from 'node:module'
 import { basename, matchesGlob } from 'node:path'
 import type Mime from 'mime'
 import { AriesError, REQUEST_ID, requestIdOf } from '../../base/errors.ts'
+import { inFolder } from '../../base/file-calls.ts'
 import type { HeaderReader } from '../../base/file-conditions.ts'
 import { FileContents } from '../../base/file-contents.ts'
 import { limitError } from '../../base/limits.ts'
@@ -79,7 +80,9 @@ export class FileServer implements ServedFolder {
       return { response: headOf(301, fieldLines([['Location', location]]), 0) }
     }
     if (found?.kind === 'listed') {
-      const entries = await this.#listings.list(found.path, found.root).catch(() => undefined)
+      const entries = await this.#listings
+        .list(found.path, found.root, this.#config.files)
+        .catch(() => undefined)
       return entries === undefined
         ? refusal(request, 'ARIES_E_NO_FILE', NO_FILE)
         : listing(request, decodeURIComponent(path), entries)
@@ -128,8 +131,14 @@ export class FileServer implements ServedFolder {
 
   async #read({ path, compressed }: FoundFile, coding: Coding | undefined): Promise<ServedFile> {
     const real = coding === undefined ? path : compressed.get(coding)!
-    const content = await this.#contents.read(real)
-    const mayStayOpen = content.stat !== undefined && (await isLocal(real, content.stat.dev))
+    const folder = this.#config.files
+    const { content, mayStayOpen } = await inFolder(folder, async () => {
+      const read = await this.#contents.read(real)
+      return {
+        content: read,
+        mayStayOpen: read.stat !== undefined && (await isLocal(real, read.stat.dev)),
+      }
+    })
     const found = this.#headersOf(path)
     const hasType = found.has('content-type')
     return new ServedFile(content, {
@@ -140,6 +149,7 @@ export class FileServer implements ServedFolder {
       ],
       vary: compressed.size > 0 ? [['Vary', 'Accept-Encoding']] : [],
       mayStayOpen,
+      folder,
     })
   }
 

@@ -4,6 +4,7 @@ import { access, opendir, realpath, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { html } from '../../admin/html.ts'
 import { bytes } from '../../admin/text.ts'
+import { inFolder } from '../../base/file-calls.ts'
 import { CACHE_MS, isBelow } from './file-finder.ts'
 
 /** Further files of a folder are not listed. */
@@ -25,12 +26,12 @@ export class FolderListings {
     { readonly untilMs: number; readonly entries: Promise<readonly Entry[]> }
   >()
 
-  /** `folder`, `root`: real paths. Rejects if this user cannot read the folder. */
-  list(folder: string, root: string): Promise<readonly Entry[]> {
+  /** `folder`, `root`: real paths. `served`: the folder of the route. Rejects if this user cannot read the folder. */
+  list(folder: string, root: string, served: string): Promise<readonly Entry[]> {
     const nowMs = performance.now()
     const cached = this.#cache.get(folder)
     if (cached !== undefined && cached.untilMs > nowMs) return cached.entries
-    const entries = entriesOf(folder, root)
+    const entries = inFolder(served, () => entriesOf(folder, root))
     if (this.#cache.size >= CACHED_MAX) this.#cache.clear()
     this.#cache.set(folder, { untilMs: nowMs + CACHE_MS, entries })
     return entries

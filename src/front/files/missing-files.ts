@@ -1,61 +1,80 @@
-import { accessSync, constants, existsSync, readdirSync, realpathSync, statSync } from 'node:fs'
+import { access, constants, readdir, realpath, stat } from 'node:fs/promises'
 import { join } from 'node:path'
-import { EncodingError, readTextSync } from '../../base/text.ts'
+import { EncodingError, readText } from '../../base/text.ts'
 import { pathHint } from '../../config/paths.ts'
 import { routeLabel } from '../../config/routes.ts'
 import type { Config } from '../../config/schema.ts'
 import { isBelow } from './file-finder.ts'
 
-/** Lists the folders and files of routes that are missing on this machine or not readable. Only fronts need them. */
-export function missingFiles({ routes, file: source }: Pick<Config, 'routes' | 'file'>): string[] {
-  const faultOf = (path: string, kind: 'file' | 'page' | 'folder'): string | undefined => {
-    try {
-      const found = statSync(path, { throwIfNoEntry: false })
-      const isThere = kind === 'folder' ? found?.isDirectory() : found?.isFile()
-      if (!isThere)
-        return `there is no ${kind === 'folder' ? kind : 'file'} ${path}${pathHint(path, source)}`
-      if (kind === 'page') readTextSync(path, 'html')
-      else accessSync(path, kind === 'file' ? constants.R_OK : constants.X_OK)
-      return undefined
-    } catch (error) {
-      return error instanceof EncodingError ? error.message : `this user cannot read ${path}`
-    }
+type Kind = 'file' | 'page' | 'folder'
+
+/**
+ * Lists the folders and files of routes that are missing on this machine or not readable. Only fronts need them.
+ * It looks at one path at a time, and calls `onPath` before.
+ */
+export async function missingFiles(
+  { routes, file: source }: Pick<Config, 'routes' | 'file'>,
+  onPath: (path: string) => void = () => {},
+): Promise<string[]> {
+  const known = new Map<string, string | undefined>()
+  const faultOf = async (path: string, kind: Kind): Promise<string | undefined> => {
+    const key = `${kind} ${path}`
+    onPath(path)
+    if (!known.has(key)) known.set(key, await pathFault(path, kind, source))
+    return known.get(key)
   }
-  return routes.flatMap((route, i) => {
-    const folder = 'files' in route ? faultOf(route.files, 'folder') : undefined
-    const faults = [
-      folder,
-      ...Object.values(route.errorPages ?? {}).map((file) => faultOf(file, 'page')),
-    ]
+  const lines: string[] = []
+  for (const [i, route] of routes.entries()) {
+    const folder = 'files' in route ? await faultOf(route.files, 'folder') : undefined
+    const faults = [folder]
+    for (const file of Object.values(route.errorPages ?? {}))
+      faults.push(await faultOf(file, 'page'))
     if ('files' in route && route.fallback !== undefined && folder === undefined) {
-      faults.push(faultOf(join(route.files, route.fallback), 'file'))
+      faults.push(await faultOf(join(route.files, route.fallback), 'file'))
     }
     if ('tryFiles' in route && route.tryFiles)
-      faults.push(faultOf(route.tryFiles, 'folder') ?? linkFault(route.tryFiles))
+      faults.push((await faultOf(route.tryFiles, 'folder')) ?? (await linkFault(route.tryFiles)))
     if (
       'files' in route &&
       route.rewrite === `/${encodeURIComponent(route.index)}` &&
       folder === undefined
     ) {
-      faults.push(faultOf(join(route.files, route.index), 'file'))
+      faults.push(await faultOf(join(route.files, route.index), 'file'))
     }
-    return faults.flatMap((each) => (each ? [`${routeLabel(route, i)}: ${each}`] : []))
-  })
+    lines.push(...faults.flatMap((each) => (each ? [`${routeLabel(route, i)}: ${each}`] : [])))
+  }
+  return lines
+}
+
+async function pathFault(path: string, kind: Kind, source: string): Promise<string | undefined> {
+  try {
+    const found = await stat(path).catch((error: NodeJS.ErrnoException) => {
+      if (error.code !== 'ENOENT' && error.code !== 'ENOTDIR') throw error
+    })
+    const isThere = kind === 'folder' ? found?.isDirectory() : found?.isFile()
+    if (!isThere)
+      return `there is no ${kind === 'folder' ? kind : 'file'} ${path}${pathHint(path, source)}`
+    if (kind === 'page') await readText(path, 'html')
+    else await access(path, kind === 'file' ? constants.R_OK : constants.X_OK)
+    return undefined
+  } catch (error) {
+    return error instanceof EncodingError ? error.message : `this user cannot read ${path}`
+  }
 }
 
 /** Looks only at the top of the folder, where frameworks link their uploads, because the tree may be huge. */
-function linkFault(folder: string): string | undefined {
+async function linkFault(folder: string): Promise<string | undefined> {
   try {
-    const root = realpathSync(folder)
-    const link = readdirSync(root, { withFileTypes: true })
-      .filter((entry) => entry.isSymbolicLink() && !entry.name.startsWith('.'))
-      .map(({ name }) => join(folder, name))
-      .find((path) => existsSync(path) && !isBelow(`${realpathSync(path)}/`, root))
-    return (
-      link &&
-      `the link ${link} leads out of the folder, so \`tryFiles\` ignores it; serve its target with a route of its own`
-    )
+    const root = await realpath(folder)
+    for (const entry of await readdir(root, { withFileTypes: true })) {
+      if (!entry.isSymbolicLink() || entry.name.startsWith('.')) continue
+      const link = join(folder, entry.name)
+      const target = await realpath(link).catch(() => root)
+      if (!isBelow(`${target}/`, root))
+        return `the link ${link} leads out of the folder, so \`tryFiles\` ignores it; serve its target with a route of its own`
+    }
   } catch {
-    return undefined
+    // A folder that cannot be listed shows no links.
   }
+  return undefined
 }

@@ -20,6 +20,8 @@ interface FileHeaders {
   /** `Vary`, for all responses. */
   readonly vary: HeaderPairs
   readonly mayStayOpen: boolean
+  /** The folder of the route. */
+  readonly folder: string
 }
 
 /** One version of a file, plain or precompressed, with its response heads. */
@@ -39,7 +41,7 @@ export class ServedFile {
     const { etag, modifiedMs, handle, stat } = content
     this.#content = content
     this.mayStayOpen = terms.mayStayOpen
-    this.#file = handle && new OpenFile(handle, stat!)
+    this.#file = handle && new OpenFile(handle, stat!, terms.folder)
     const version = fieldLines([
       ['ETag', etag],
       ['Last-Modified', new Date(modifiedMs).toUTCString()],

@@ -1,4 +1,3 @@
-import { read } from 'node:fs'
 import { AriesError } from '../../base/errors.ts'
 import type { FileData } from '../../net/connection.ts'
 import { NEVER, type Timed } from '../../net/time.ts'
@@ -159,13 +158,14 @@ export class FileAttempt implements Timed {
     this.deadlineMs = Math.min(head.untilMs, engine.deadlines.after(head.times.bodyIdleTimeoutMs))
     const bytesMax = head.version === '2.0' ? HTTP2_READ_BYTES : READ_BYTES
     const bytes = Math.min(bytesMax, this.#end + 1 - this.#at)
-    read(file.fd, Buffer.allocUnsafeSlow(bytes), 0, bytes, this.#at, (error, count, piece) => {
+    const onRead = (piece: Buffer | Error): void => {
       this.#isReading = false
       if (this.#isDone) file.release()
-      else if (error !== null) this.#abort(`the file could not be read: ${error.message}`)
-      else if (count === 0) this.#abort('the file became shorter')
-      else this.#send(piece.subarray(0, count))
-    })
+      else if (piece instanceof Error) this.#abort(`the file could not be read: ${piece.message}`)
+      else if (piece.length === 0) this.#abort('the file became shorter')
+      else this.#send(piece)
+    }
+    file.read(this.#at, bytes).then(onRead, onRead)
   }
 
   #send(piece: Buffer): void {

@@ -1,10 +1,12 @@
 import { isMainThread, type MessagePort } from 'node:worker_threads'
 import { toAriesError } from '../../base/errors.ts'
+import { shareFileCallsAmong } from '../../base/file-calls.ts'
 import { reportLimitsTo } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
 import { shareMemoryAmong } from '../../base/memory-budget.ts'
 import { Port } from '../../base/port.ts'
 import { openTransport } from '../../net/ring/transport.ts'
+import { awaitErrorPages } from '../../route/options/error-pages.ts'
 import { startPulses } from '../handover/pulse.ts'
 import { returnIdleMemory } from './idle-memory.ts'
 import { Shard } from './shard.ts'
@@ -26,6 +28,7 @@ export async function serveShard(
   const mainThread = new Port<ServedToShard>(port)
   if (!isMainThread) reportLimitsTo((counted) => mainThread.tell('limit', counted))
   shareMemoryAmong(setup.shardCount ?? 1)
+  if (!isMainThread) shareFileCallsAmong(setup.shardCount ?? 1)
   try {
     const transport = await openTransport(setup.config.front.sockets, setup.resources)
     const shard = new Shard({ log, mainThread, transport }, setup)
@@ -45,9 +48,14 @@ export async function serveShard(
       isStopping = true
       void Promise.all([shard.stop(terms), warming]).finally(() => port.close())
     }
-    mainThread.serve<ShardMethods>({ ...shard.methods, stop })
+    const config: ShardMethods['config'] = async (params) => {
+      await shard.methods.config(params)
+      await awaitErrorPages()
+    }
+    mainThread.serve<ShardMethods>({ ...shard.methods, config, stop })
     port.on('message', mainThread.receive)
     if (setup.warmUp?.isFirst) await warm(setup.warmUp)
+    await awaitErrorPages()
     if (isStopping) return
     await shard.start()
     startPulses(setup.shard)

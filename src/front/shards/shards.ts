@@ -117,12 +117,16 @@ class ShardHandle {
     })
   }
 
-  /** Ends the thread in any case. */
+  /** Ends the thread, unless it waits for a file system that does not respond. */
   async stop(terms: StopTerms): Promise<void> {
     this.port.tell('stop', terms)
-    const killTimer = setTimeout(() => void this.#thread.terminate(), terms.graceMs + STOP_SLACK_MS)
-    await this.#exited
-    clearTimeout(killTimer)
+    const abandoned = Promise.withResolvers<void>()
+    let timer = setTimeout(() => {
+      void this.#thread.terminate()
+      timer = setTimeout(abandoned.resolve, STOP_SLACK_MS)
+    }, terms.graceMs + STOP_SLACK_MS)
+    await Promise.race([this.#exited, abandoned.promise])
+    clearTimeout(timer)
   }
 
   /** The listening sockets of the shard; none when it has ended. */

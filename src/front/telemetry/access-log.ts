@@ -93,6 +93,8 @@ class AccessFile {
   #rotation: NodeJS.Timeout | undefined
   #inode: number | undefined
   #isOpening = true
+  /** On a file system that stalls, each further call would take another thread of libuv's pool. */
+  #isLooking = false
   #warnedMs = Number.NEGATIVE_INFINITY
 
   constructor(deps: { log: Logger }, file: string) {
@@ -137,8 +139,10 @@ class AccessFile {
   }
 
   async #followRotation(): Promise<void> {
-    if (this.#isOpening) return
+    if (this.#isOpening || this.#isLooking) return
+    this.#isLooking = true
     const inode = await inodeOf(this.#file)
+    this.#isLooking = false
     if (this.#isOpening || (inode !== undefined && inode === this.#inode)) return
     this.#isOpening = true
     try {

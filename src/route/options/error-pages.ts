@@ -1,6 +1,9 @@
+import { dirname } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { inFolder } from '../../base/file-calls.ts'
 import type { Logger } from '../../base/log.ts'
 import { STATUS_CODES } from '../../base/node-http.ts'
-import { readText, readTextSync } from '../../base/text.ts'
+import { readText } from '../../base/text.ts'
 import { withLine } from '../headers.ts'
 import { routeOption } from '../option.ts'
 import type { Reply } from '../reply.ts'
@@ -43,6 +46,8 @@ export const errorPages = routeOption({
 
 /** How long a page is cached before its file is read again. */
 const FRESH_MS = 1_000
+/** How long a start or a reload waits for the files of its pages. */
+const FIRST_READ_WAIT_MS = 1_000
 const TYPE = ['Content-Type', 'text/html; charset=utf-8'] as const
 /** Headers that an error keeps. The others describe its former body. */
 const KEPT = new RegExp(
@@ -53,33 +58,50 @@ const KEPT = new RegExp(
   'i',
 )
 
-/** An HTML file, which is reloaded in the background while it is used. */
+/** An HTML file, which is read in the background, because its file system may stall. */
 class Page {
   readonly #file: string
   #text: string | undefined
   #freshUntilMs = 0
+  reading: Promise<void> | undefined
 
-  constructor(log: Logger, file: string) {
+  constructor(file: string) {
     this.#file = file
-    try {
-      this.#text = readTextSync(file, 'html')
-    } catch (error) {
-      log.warn({ err: error, file }, 'an error page cannot be read')
-    }
   }
 
   /** Undefined: the file could never be read. */
   get text(): string | undefined {
-    const nowMs = performance.now()
-    if (nowMs >= this.#freshUntilMs) {
-      this.#freshUntilMs = nowMs + FRESH_MS
-      readText(this.#file, 'html').then(
-        (text) => (this.#text = text),
-        () => {},
-      )
-    }
+    if (performance.now() >= this.#freshUntilMs) this.read(() => {})
     return this.#text
   }
+
+  read(onError: (error: unknown) => void): void {
+    this.reading ??= inFolder(dirname(this.#file), () => readText(this.#file, 'html'))
+      .then((text) => {
+        this.#text = text
+      }, onError)
+      .finally(() => {
+        this.reading = undefined
+        this.#freshUntilMs = performance.now() + FRESH_MS
+      })
+  }
+}
+
+/** By file. A page outlives a reload, so that it has its text meanwhile. */
+const pagesOfThread = new Map<string, Page>()
+
+function pageFor(log: Logger, file: string): Page {
+  const page = pagesOfThread.get(file) ?? new Page(file)
+  pagesOfThread.set(file, page)
+  page.read((err) => log.warn({ err, file }, 'an error page cannot be read'))
+  return page
+}
+
+/** Resolves when the pages of new routes have been read, but after `FIRST_READ_WAIT_MS` at the latest. */
+export async function awaitErrorPages(): Promise<void> {
+  const reads = [...pagesOfThread.values()].flatMap(({ reading }) => reading ?? [])
+  if (reads.length === 0) return
+  await Promise.race([Promise.all(reads), sleep(FIRST_READ_WAIT_MS, undefined, { ref: false })])
 }
 
 /** HTML pages that replace error responses for browsers. */
@@ -90,7 +112,7 @@ class ErrorPages implements Step {
 
   constructor(log: Logger, files: Readonly<Record<string, string>>, intercepts: boolean) {
     this.#intercepts = intercepts
-    this.#pages = new Map(Object.entries(files).map(([on, file]) => [on, new Page(log, file)]))
+    this.#pages = new Map(Object.entries(files).map(([on, file]) => [on, pageFor(log, file)]))
   }
 
   /** Tells caches that other clients get another response to an error of a target. */

@@ -1,4 +1,4 @@
-import { execFileSync } from 'node:child_process'
+import { execFileSync, spawnSync } from 'node:child_process'
 import {
   closeSync,
   constants,
@@ -107,6 +107,44 @@ t.test('a front is not ready while its shard hangs', async (t) => {
   rmSync(hang)
   await until('it is ready', async () => (await readiness(front)) === 200)
 })
+
+/** Mounts a file system that never responds at the folder `$0`, for the command that follows. */
+const STALL = [
+  'unshare',
+  '--mount',
+  'sh',
+  '-c',
+  'exec 9<>/dev/fuse && mount -i -c -t fuse -o fd=9,rootmode=40000,user_id=0,group_id=0 share "$0" && exec "$@"',
+]
+const canStall =
+  spawnSync(STALL[0]!, [...STALL.slice(1), join(import.meta.dirname, 'fixtures'), 'true'])
+    .status === 0
+
+t.test(
+  'a file system that stalls stops only the requests that need it',
+  { skip: !canStall && 'needs the right to mount FUSE' },
+  async (t) => {
+    const folder = t.testdir({ share: {}, disk: { 'a.txt': 'a' } })
+    const share = join(folder, 'share')
+    const settings = (body: string) => ({
+      routes: [
+        { path: '/disk/*', files: join(folder, 'disk') },
+        { path: '/page', respond: { body }, errorPages: { 503: join(share, 'down.html') } },
+        { path: '/*', files: share },
+      ],
+    })
+    const front = await startFront(t, settings('one'), { through: [...STALL, share] })
+    for (let i = 0; i < 50; i++) front.ask(`/${i}.jpg`, { agent: false }).catch(() => {})
+    await until('the status names the share', async () =>
+      /the file system of \S+share\S* does not respond/.test((await front.status()).notes.join()),
+    )
+    t.equal(await readiness(front), 200)
+    t.equal((await front.ask('/disk/a.txt')).text, 'a')
+    await front.reload(settings('two'))
+    t.equal((await front.ask('/page')).text, 'two')
+    t.equal(await front.stop(), 0)
+  },
+)
 
 t.test('a front without certificates starts beside a silent store, and is not ready', async (t) => {
   const store = await listen(t, createServer())
