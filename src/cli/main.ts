@@ -15,8 +15,8 @@ if (['front', 'node', 'proxy'].includes(args[0] ?? '')) {
 
 // The keeper lives as long as the front, so it does not even load the parser of commands. Its child checks the arguments.
 if (args[0] === 'front' && args.includes(SUPERVISE) && process.platform !== 'win32') {
-  const { Supervisor } = await import('../front/handover/supervisor.ts')
-  process.exitCode = await new Supervisor(args.filter((arg) => arg !== SUPERVISE)).run()
+  const { Keeper } = await import('../front/handover/keeper.ts')
+  process.exitCode = await new Keeper(args.filter((arg) => arg !== SUPERVISE)).run()
 } else {
   const { runCommand } = await import('./command-line.ts')
   process.exitCode = await runCommand(args)

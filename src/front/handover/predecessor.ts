@@ -15,7 +15,7 @@ import {
   SUCCESSOR_ENV,
   successorStreams,
 } from './handover.ts'
-import { Keeper } from './keeper.ts'
+import { SuccessorPipe } from './keeper-pipe.ts'
 import { IS_SUPERVISED, SupervisedSuccessor } from './supervised.ts'
 
 /** Timeout of each step: the new process reads its configuration, then starts its threads and serves. */
@@ -50,7 +50,7 @@ interface PredecessorDeps {
 export interface ReplacedProcess {
   readonly pid: number
   /** Undefined in a process that has a keeper itself. */
-  readonly keeper: Keeper | undefined
+  readonly keeper: SuccessorPipe | undefined
 }
 
 interface PredecessorInit {
@@ -114,7 +114,7 @@ export class Predecessor {
     this.#watch(spawned.process.child)
     const keeper = this.#init.hasKeeper
       ? undefined
-      : new Keeper(spawned.process.child.stdio[KEEPER_FD] as never, pid)
+      : new SuccessorPipe(spawned.process.child.stdio[KEEPER_FD] as never, pid)
     return { pid, keeper }
   }
 

@@ -7,7 +7,7 @@ import {
   type InheritedAddresses,
   SUCCESSOR_ENV,
 } from './handover.ts'
-import { KeeperPipe } from './keeper.ts'
+import { KeeperPipe } from './keeper-pipe.ts'
 import { IS_SUPERVISED } from './supervised.ts'
 
 /** A process that replaces its parent. The parent's side is `Predecessor`. */

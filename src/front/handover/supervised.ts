@@ -12,9 +12,9 @@ import { HAS_PULSE_PIPE } from './pulse.ts'
 import {
   BEAT_MS,
   BUSY_MS_MAX,
-  type FromSupervisor,
+  type FromKeeper,
   SUPERVISOR_ENV,
-  type ToSupervisor,
+  type ToKeeper,
 } from './supervision.ts'
 
 export const IS_SUPERVISED = SUPERVISOR_ENV in process.env && process.send !== undefined
@@ -34,7 +34,7 @@ export type Recovery = Inheritance & { readonly config?: Config; readonly isDrai
 export async function recover(): Promise<Recovery> {
   void send({ type: 'recover' })
   const [reply] = await once(process, 'message')
-  const { state, sockets, draining } = unpack<Extract<FromSupervisor, { type: 'recovery' }>>(reply)
+  const { state, sockets, draining } = unpack<Extract<FromKeeper, { type: 'recovery' }>>(reply)
   const upstreams = draining.filter(({ url }) => url !== FRONT_DRAIN.url)
   return {
     sockets,
@@ -143,7 +143,7 @@ export class SupervisedSuccessor extends EventEmitter {
   constructor() {
     super()
     const onMessage = (message: unknown): void => {
-      const told = unpack<FromSupervisor>(message)
+      const told = unpack<FromKeeper>(message)
       if (told.type === 'from-successor') {
         this.pid = told.pid
         this.emit('message', told.message)
@@ -168,6 +168,6 @@ export class SupervisedSuccessor extends EventEmitter {
 }
 
 /** Resolves also if the keeper has ended, which stops this process. */
-function send(message: ToSupervisor, handle?: unknown): Promise<void> {
+function send(message: ToKeeper, handle?: unknown): Promise<void> {
   return tellParent(message, handle)
 }

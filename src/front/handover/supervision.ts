@@ -14,7 +14,7 @@ export interface SocketHandle {
   close(): void
 }
 
-export type ToSupervisor =
+export type ToKeeper =
   | FromSuccessor
   /** Answered with `recovery`. */
   | { readonly type: 'recover' }
@@ -31,7 +31,7 @@ export type ToSupervisor =
   | { readonly type: 'kill-successor' }
   | { readonly type: 'to-successor'; readonly message: FromPredecessor }
 
-export type FromSupervisor =
+export type FromKeeper =
   | FromPredecessor
   | ({ readonly type: 'recovery'; readonly state: Uint8Array | undefined } & Pick<
       Inheritance,
