@@ -17,6 +17,8 @@ import type { Mover } from './mover.ts'
 const LASTING_ROUNDS = { more: 2, fewer: 60, saturated: 10 }
 /** The pause after hosts were started, and after they could not be. */
 const PAUSE_MS = { started: 500, refused: 5_000 }
+/** A worker that is left in a retired host gets no requests until that ends, so it does not wait for every download. */
+const STRANDED_MS_MAX = 30_000
 /** With this many idle cores, a second host would help. */
 const IDLE_CORES_MIN = 0.5
 
@@ -158,10 +160,15 @@ export class HostScaler {
     await this.#moveAll(host, () => host.isEmptying && !this.#init.isPaused())
     if (host.isEmptying && host.isUsable && open.openIn(host).length === 0) {
       log.info({ hosts: hosts.siblings().length }, 'retired a host process')
-      void hosts.retire(host, { empty: () => this.#moveAll(host, () => true) })
+      void hosts.retire(host, { empty: () => this.#moveLateWorkers(host) })
     } else this.#rounds.fewer = 0
     host.isEmptying = false
     this.#isRetiring = false
+  }
+
+  async #moveLateWorkers(host: HostProcess): Promise<void> {
+    await this.#moveAll(host, () => true)
+    if (this.#deps.open.openIn(host).length > 0) host.killAfter(STRANDED_MS_MAX)
   }
 
   async #moveAll(host: HostProcess, isWanted: () => boolean): Promise<void> {
