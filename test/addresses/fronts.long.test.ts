@@ -6,6 +6,7 @@ import { mock } from 'node:test'
 import { pino } from 'pino'
 import t, { type Test } from 'tap'
 import { Tokens } from '../../src/base/keys.ts'
+import { currentEnvironment } from '../../src/config/environment.ts'
 import { ByCommand } from '../../src/front/addresses/by-command.ts'
 import { Holder, type HolderView } from '../../src/front/addresses/holder.ts'
 import { FIT, Holding } from '../../src/front/addresses/holding.ts'
@@ -121,6 +122,15 @@ t.test(
     await until('it is confirmed', () => !command.isUnconfirmed)
   },
 )
+
+t.test('a command gets the present secrets of the environment file', async (t) => {
+  const folder = t.testdir({ environment: 'CLOUD_TOKEN=new\n' })
+  process.env['ARIES_ENVIRONMENT_FILE'] = join(folder, 'environment')
+  t.teardown(() => void delete process.env['ARIES_ENVIRONMENT_FILE'])
+  await currentEnvironment()
+  const command = ['sh', '-c', 'test "$CLOUD_TOKEN" = new']
+  await t.resolves(new ByCommand({ ...entry, command, folder, front: 'f1' }).take())
+})
 
 t.test('a front whose command has failed may soon try again, but after the others', async (t) => {
   const command = new ByCommand({ ...entry, command: ['false'], folder: '.', front: 'f1' })

@@ -2,16 +2,23 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import t from 'tap'
 import { isOpen, Scripted, wait } from '../../helpers/scripted.ts'
-import { type RemoteWorker, ScriptedCluster } from '../../helpers/scripted-cluster.ts'
+import { eventually, type RemoteWorker, ScriptedCluster } from '../../helpers/scripted-cluster.ts'
 import { until } from '../../helpers/until.ts'
 
 /** Longer than a deploy waits for an old host, and than a node waits for a host that does not report. */
 const OUTLASTS_MS = 36_000
 const LARGE_BYTES = 50_000_000
+const LOAD_REPORTS_MS = 1_500
+
+class Seat extends Scripted {
+  override stop(): Promise<void> {
+    return wait(`stop ${this.key}`)
+  }
+}
 
 const app = await ScriptedCluster.start(t, {
   nodes: 2,
-  workers: { own: Scripted, seat: Scripted, game: Scripted },
+  workers: { own: Scripted, seat: Seat, game: Scripted },
   config: {
     host: { requestTimeoutMs: 30_000 },
     classes: { own: { isolation: 'process' }, seat: { perNodeMax: 3 } },
@@ -38,17 +45,22 @@ const large = await fetch(
 await Promise.all([streaming.move(), buffering.move()])
 const outlasted = sleep(OUTLASTS_MS)
 
-t.test('moves at the same time do not pass `perNodeMax`', async (t) => {
+t.test('a worker that is still moving takes a place of `perNodeMax`', async (t) => {
   const seats = Array.from({ length: 5 }, () => app.worker('seat'))
   const nodesOfSeats = () => Promise.all(seats.map((seat) => seat.run((self) => self.node)))
   for (const seat of seats) await seat.add()
   const before = await nodesOfSeats()
   const to = before.filter((node) => node === 'n1').length === 2 ? 'n1' : 'n2'
-  await until('one of them has moved', async () => {
-    const away = seats.filter((_, i) => before[i] !== to)
-    const moves = await Promise.allSettled(away.map((seat) => seat.move(to)))
-    return moves.some(({ status }) => status === 'fulfilled')
-  })
+  const [first, second] = seats.filter((_, i) => before[i] !== to)
+  const moving = eventually('the first has moved', () => first!.move(to))
+  await app.noted(`stop ${first!.key}`)
+  // Until the next report of the target, the source itself counts what it has sent there.
+  await sleep(LOAD_REPORTS_MS)
+  app.open(`stop ${second!.key}`)
+  await t.rejects(second!.move(to), /has 3 of at most 3/)
+  app.open(`stop ${first!.key}`)
+  await moving
+  for (const { key } of seats) app.open(`stop ${key}`)
   t.equal((await nodesOfSeats()).filter((node) => node === to).length, 3)
 })
 
