@@ -52,9 +52,19 @@ async function start(t: Test, script?: string) {
     return rig.stop()
   })
   await store.setUp(script)
-  const monitor = await store.machineOf('monitor')
+  const monitor = rig.ids.at(-1)!
   const psql = (id: string, user: 'postgres' | 'nobody', target: string, statement: string) =>
     store.run(id, user, 'psql', '-XwqAt', '-c', statement, target)
+
+  /** On a busy machine, the shipped times would cause failovers of their own. They apply only while a test waits for one. */
+  async function setPatient(isPatient: boolean): Promise<void> {
+    const statements = ['health_check_timeout', 'node_considered_unhealthy_timeout'].map(
+      (name) => `ALTER SYSTEM SET pgautofailover.${name} = ${isPatient ? 30_000 : 'DEFAULT'}`,
+    )
+    for (const statement of [...statements, 'SELECT pg_reload_conf()']) {
+      await psql(monitor, 'postgres', 'postgres', statement)
+    }
+  }
 
   /** A server that is just starting has not refused, so this waits for a clear answer. */
   async function getsIn(id: string, target: string): Promise<boolean> {
@@ -98,10 +108,14 @@ async function start(t: Test, script?: string) {
     await asAries('CREATE TABLE IF NOT EXISTS kept AS SELECT 7 AS value')
     const primary = await store.machineOf('primary')
     store.crash(primary)
+    await setPatient(false)
     t.equal(await asAries('UPDATE kept SET value = 7 RETURNING value'), '7', 'a failover works')
+    await setPatient(true)
     return primary
   }
 
+  await setPatient(true)
+  await store.machineOf('standby')
   return { rig, store, monitor, psql, openLogins, asAries, crashPrimary }
 }
 
