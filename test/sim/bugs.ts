@@ -279,6 +279,7 @@ export const BUGS: readonly MoveBug[] = [
     instead: `(original, error) => {
       const round = this.#round
       this.#round = this.#inbox.round
+      this.#inbox.retry = () => setTimeout(() => this.#inbox.resume(), RETRY_MS)
       original(error)
       this.#round = round
     }`,
