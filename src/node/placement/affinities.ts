@@ -111,7 +111,7 @@ export class Affinities {
     }
     const load = membership.member(node)?.load
     const reported = load?.classes.find(({ name }) => name === id.class)
-    return (reported?.workers ?? 0) + unreportedWorkers.ofClass(node, id.class)
+    return (reported?.workers ?? 0) + unreportedWorkers.othersOfClass(node, id)
   }
 
   #near(near: Near, id: WorkerId): readonly string[] {
@@ -182,11 +182,11 @@ export class UnreportedWorkers {
     this.#load = load
   }
 
-  /** Counts one more worker of that class on its way to the node. */
-  add(node: string, className: string): void {
+  /** Counts one more worker on its way to the node. */
+  add(node: string, id: WorkerId): void {
     const sent = this.#unreported(node) ?? { load: this.#load(node), count: 0, classes: new Map() }
     sent.count++
-    sent.classes.set(className, (sent.classes.get(className) ?? 0) + 1)
+    sent.classes.set(id.class, (sent.classes.get(id.class) ?? new Set()).add(id.key))
     this.#sent.set(node, sent)
   }
 
@@ -194,8 +194,10 @@ export class UnreportedWorkers {
     return this.#unreported(node)?.count ?? 0
   }
 
-  ofClass(node: string, className: string): number {
-    return this.#unreported(node)?.classes.get(className) ?? 0
+  /** Leaves the worker itself out: it counts as sent from the decision on, and must still get the last place. */
+  othersOfClass(node: string, id: WorkerId): number {
+    const keys = this.#unreported(node)?.classes.get(id.class)
+    return keys ? keys.size - (keys.has(id.key) ? 1 : 0) : 0
   }
 
   #unreported(node: string): SentWorkers | undefined {
@@ -210,5 +212,6 @@ interface SentWorkers {
   /** The newest reported load of the node when the workers were sent. */
   readonly load: LoadVector | undefined
   count: number
-  readonly classes: Map<string, number>
+  /** The keys of the workers, by class. */
+  readonly classes: Map<string, Set<string>>
 }

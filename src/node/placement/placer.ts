@@ -294,7 +294,7 @@ export class Placer {
 
   /** Counts the worker as one more on its way to the node. */
   sentTo(node: string, id: WorkerId): void {
-    this.#deps.unreportedWorkers.add(node, id.class)
+    this.#deps.unreportedWorkers.add(node, id)
   }
 
   remember(id: WorkerId, decision: Decision): void {

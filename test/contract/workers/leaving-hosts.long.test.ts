@@ -52,6 +52,8 @@ t.test('a worker that is still moving takes a place of `perNodeMax`', async (t) 
   const before = await nodesOfSeats()
   const to = before.filter((node) => node === 'n1').length === 2 ? 'n1' : 'n2'
   const [first, second] = seats.filter((_, i) => before[i] !== to)
+  // The source then knows that one place is free.
+  await sleep(LOAD_REPORTS_MS)
   const moving = eventually('the first has moved', () => first!.move(to))
   await app.noted(`stop ${first!.key}`)
   // Until the next report of the target, the source itself counts what it has sent there.
