@@ -144,10 +144,21 @@ t.test('chooses one of two stores', async (t) => {
 })
 
 /** The check of the last node, whose store is 8. */
-function checkOf(nodes: () => KnownMember[], world = hastyWorld()): StoreCheck {
+function checkOf(nodes: () => KnownMember[], world = hastyWorld(), isEmpty = true): StoreCheck {
   const gossip = { selfId: `n${nodes().length}`, members: nodes }
-  const store = { id: 8, description: 'postgres://db/other' } as Store
+  const registered = async () => (isEmpty ? [] : [{ id: 'n1' }])
+  const store = { id: 8, description: 'postgres://db/other', nodes: registered } as Store
   return new StoreCheck({ gossip, store, world })
+}
+
+/** Nodes that run without a lease, in the order of their start. Undefined: the node has not reached its store. */
+function withoutLeases(...stores: readonly (number | undefined)[]): () => KnownMember[] {
+  return () =>
+    members(...stores).map((node) => ({
+      ...node,
+      state: 'alive',
+      meta: { ...node.meta, incarnation: 0 },
+    }))
 }
 
 t.test('a node that starts waits until it has heard which store the others use', async (t) => {
@@ -163,11 +174,16 @@ t.test('a node does not wait for a silent peer if another one confirms its store
 })
 
 t.test('a node does not start with another store than most, whose store is away', async (t) => {
-  const nodes = members(7, 7, 8).map((node) => ({
-    ...node,
-    meta: { ...node.meta, incarnation: 0 },
-  }))
-  await t.rejects(checkOf(() => nodes).confirm(), { message: /n1, n2$/ })
+  await t.rejects(checkOf(withoutLeases(7, 7, 8)).confirm(), { message: /n1, n2$/ })
+})
+
+t.test('a node does not begin an empty store that earlier nodes would overrule', async (t) => {
+  const refused = { code: 'ARIES_E_STORE_OTHER', message: /is empty, and n1/ }
+  await t.rejects(checkOf(withoutLeases(7, 8)).confirm(), refused)
+  await t.rejects(checkOf(withoutLeases(undefined, undefined, 8)).confirm(), refused)
+  await t.resolves(checkOf(withoutLeases(7, 8), hastyWorld(), false).confirm(), 'a used store')
+  await t.resolves(checkOf(withoutLeases(7, 8, 8)).confirm(), 'the store of most')
+  await t.resolves(checkOf(withoutLeases(undefined, 8)).confirm(), 'one node cannot connect')
 })
 
 t.test('a node that started alone stops using its store when it hears of the others', async (t) => {

@@ -114,12 +114,43 @@ export class StoreCheck {
     for (;;) {
       const { note } = this
       if (note !== undefined) throw new AriesError('ARIES_E_STORE_OTHER', note)
-      this.#isConfirmed ||=
-        isAgreed(gossip.members(), gossip.selfId, store.id) || world.clock.nowMs() >= untilMs
-      if (this.#isConfirmed) return
+      if (this.#isConfirmed || isAgreed(gossip.members(), gossip.selfId, store.id)) break
+      if (world.clock.nowMs() >= untilMs) {
+        await this.#refuseIfEmpty()
+        break
+      }
       await sleep(world.clock, ANNOUNCED_POLL_MS)
     }
+    this.#isConfirmed = true
   }
+
+  /** While the store of the others is away, they cannot turn this node away. They would do so later, when it has served. */
+  async #refuseIfEmpty(): Promise<void> {
+    const { gossip, store } = this.#deps
+    const others = mayOverrule(gossip.members(), gossip.selfId, store.id)
+    if (others.length === 0 || (await store.nodes()).length > 0) return
+    throw new AriesError(
+      'ARIES_E_STORE_OTHER',
+      `${gossip.selfId} uses ${store.description}, which is empty, and ${others.join(', ')} started earlier and may use another store: see that all nodes name and reach the same one`,
+    )
+  }
+}
+
+/**
+ * The nodes that started earlier and do not use this store, if one of them uses another store or they are most nodes of
+ * the cluster file. A few nodes that merely cannot connect do not hold up a new cluster.
+ */
+function mayOverrule(members: readonly KnownMember[], selfId: string, store: number): string[] {
+  const self = members.find(({ id }) => id === selfId)
+  const declared = members.filter(({ role, joined }) => role === 'node' && !joined)
+  const { users = [], others = [] } = Object.groupBy(declared.filter(isSeen), ({ meta }) =>
+    meta.store === store ? 'users' : 'others',
+  )
+  if (self === undefined || 2 * users.length > declared.length) return []
+  const earlier = others.filter((other) => isBefore(other, self))
+  const isInDoubt =
+    earlier.some(({ meta }) => meta.store !== undefined) || 2 * earlier.length > declared.length
+  return isInDoubt ? earlier.map(({ id }) => id) : []
 }
 
 /** Whether a node that serves uses this store, or every other node uses it or is proven to be gone. */

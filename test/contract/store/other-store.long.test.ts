@@ -66,3 +66,24 @@ t.test('a node with an empty database never serves from it', async (t) => {
   const nodes = await administer({ ...postgres, url: storeOfN3 }, 'SELECT id FROM aries_nodes')
   t.strictSame(nodes, [], 'it has not registered there, so it has owned no worker')
 })
+
+t.test('nor does it while the others wait for their store', async (t) => {
+  const other = { ...postgres, url: storeOfN3 }
+  const readiness = async (node: string): Promise<string> => {
+    const response = await fetch(`${cluster.adminUrl(node)}/readyz`)
+    return `${response.status} ${await response.text()}`
+  }
+  await administer(other, 'ALTER DATABASE postgres ALLOW_CONNECTIONS false')
+  for (const node of ['n1', 'n2']) {
+    await cluster.kill(node)
+    cluster.startNode(node)
+    await until(`${node} waits`, async () => /waits for the store/.test(await readiness(node)))
+  }
+  cluster.startNode('n3')
+  await until('n3 has decided', async () => /^200|waits for the store/.test(await readiness('n3')))
+  t.match(await readiness('n3'), /^503 .*other, which is empty, and n1, n2 /s)
+  t.strictSame(await administer(other, 'SELECT id FROM aries_nodes'), [])
+
+  await administer(other, 'ALTER DATABASE postgres ALLOW_CONNECTIONS true')
+  t.equal(await cluster.exited('n3'), 1)
+})
