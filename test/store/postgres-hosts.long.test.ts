@@ -117,4 +117,7 @@ t.test('calls leave a primary that still answers after its standby was promoted'
     { code: 'ARIES_E_STORE' },
     'the old primary is not used again',
   )
+  await administer(primary, 'ALTER SYSTEM RESET synchronous_standby_names')
+  await primary.restart()
+  await until('it is used after its restart', () => store.nodes().then(() => true))
 })

@@ -118,7 +118,9 @@ export class Session {
       server.started === this.#formerServer?.started &&
       server.timeline < this.#server!.timeline
     ) {
-      throw new Error('the server has been replaced by its standby')
+      throw new Error(
+        'the server has been replaced by its standby; restart it if it is to be the primary again',
+      )
     }
     if (options.needsReadWrite) {
       // A process that only reads would stay with the old server, whose data no longer changes.
