@@ -165,13 +165,16 @@ export function replacePipedStreams(): void {
   }
 }
 
-/** Like `replacePipedStreams`, for a process whose imports have opened Node's own streams already. */
-export function replaceOpenedStreams(): void {
+/**
+ * Makes the pipes blocking again, in a process whose imports have opened Node's own streams already. The streams stay,
+ * because the code of authors may use all that a socket has, and `console` may already refer to them.
+ */
+export function restorePipedStreams(): void {
   for (const name of pipedStreams()) {
     const { _handle: handle } = process[name] as { _handle?: StreamHandle }
     handle?.setBlocking(true)
+    process[name].write = safeWrite(name)
   }
-  replacePipedStreams()
 }
 
 function pipedStreams(): StreamName[] {

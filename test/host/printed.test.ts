@@ -25,3 +25,12 @@ t.test('copies output up to a limit, and passes all of it on', async (t) => {
   t.match(long, [{ stream: 'stderr', text: /^x{16384}… 3616 more characters$/ }])
   t.match(last, [{ text: 'last' }], 'sent before the process ends')
 })
+
+t.test('a piped output stays the socket that Node has made', async (t) => {
+  const file = fileURLToPath(new URL('./socket-printer.ts', import.meta.url))
+  const child = fork(file, { silent: true, execArgv: [] })
+  const copied: unknown[] = []
+  child.on('message', (texts) => copied.push(texts))
+  const [stdout, [code]] = await Promise.all([text(child.stdout!), once(child, 'close')])
+  t.strictSame([stdout, code, copied], ['early\ntrue\nlast\n', 0, [['true']]])
+})

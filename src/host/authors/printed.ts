@@ -1,4 +1,4 @@
-import { replaceOpenedStreams, safeWrite } from '../../base/log-output.ts'
+import { restorePipedStreams, safeWrite } from '../../base/log-output.ts'
 import type { PrintedLine } from '../../wire/printed.ts'
 
 /** Longer texts are cut. */
@@ -58,7 +58,7 @@ class Outbox {
 /** Copies what this process or thread prints from now on, with the `source` of each text. */
 export function copyPrinted(source: () => Source, send: Send): void {
   const outbox = new Outbox(send)
-  replaceOpenedStreams()
+  restorePipedStreams()
   for (const name of ['stdout', 'stderr'] as const) {
     const property = Object.getOwnPropertyDescriptor(process, name)!
     let copied: NodeJS.WriteStream | undefined

@@ -6,7 +6,7 @@
 import { dieWithParent, PARENT } from '../../base/child-process.ts'
 import { collectAtRest } from '../../base/garbage.ts'
 import { reportLimitsTo } from '../../base/limits.ts'
-import { replaceOpenedStreams } from '../../base/log-output.ts'
+import { restorePipedStreams } from '../../base/log-output.ts'
 import { realWorld } from '../../base/world.ts'
 import { DEV } from '../../config/running.ts'
 import type { PoolSetup } from '../control/child-ipc.ts'
@@ -14,7 +14,7 @@ import { childLog } from '../control/child-log.ts'
 import { controlLoopPort, type ServedToPool } from '../control/control-loop.ts'
 import { Pool } from './pool.ts'
 
-replaceOpenedStreams()
+restorePipedStreams()
 const controlLoop = controlLoopPort<ServedToPool>(PARENT, realWorld.clock)
 reportLimitsTo((counted) => controlLoop.tell('limit', counted))
 let pool: Pool | undefined
