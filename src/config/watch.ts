@@ -19,6 +19,8 @@ import { Problems } from './text/problems.ts'
 /** Long enough for an editor to truncate, write and rename a file. */
 const DEBOUNCE_MS = 100
 const POLL_MS = 250
+/** A generator may rewrite a file so often that it is never still. */
+const WAIT_MS_MAX = 15_000
 
 interface ConfigHandlers {
   /** Called when the files are valid and have changed, or were invalid before. */
@@ -58,6 +60,7 @@ export class ConfigWatch {
   #applied = new Map<string, FileVersion>()
   /** The fingerprints of files that look cut. They are checked again when they have changed, or have been still. */
   #awaited: readonly string[] = []
+  #waitEndsMs = 0
   /** Somebody has asked for the next reload, and so says that the files are complete. */
   #isRequested = false
   #checking: Promise<void> | undefined
@@ -196,13 +199,16 @@ export class ConfigWatch {
 
   /** Returns whether one of the files may be half written. */
   #waitForCutFiles(versions: FileVersions): boolean {
+    const isWaiting = this.#awaited.length > 0
+    if (!isWaiting) this.#waitEndsMs = performance.now() + WAIT_MS_MAX
     const cut = [...versions].filter(([file, { fingerprint, text = '' }]) => {
       const before = this.#applied.get(file)
+      if (performance.now() >= this.#waitEndsMs) return false
       if (before === undefined || before.fingerprint === fingerprint) return false
       if (!mayBeWritten(before.fingerprint, fingerprint)) return false
       return before.text === undefined || looksCut(before.text, text)
     })
-    if (this.#awaited.length === 0) for (const [file] of cut) this.#handlers.onWaiting?.(file)
+    if (!isWaiting) for (const [file] of cut) this.#handlers.onWaiting?.(file)
     this.#awaited = cut.map(([, { fingerprint }]) => fingerprint)
     return cut.length > 0
   }

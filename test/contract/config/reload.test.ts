@@ -27,7 +27,7 @@ const hasEpoch = (epoch: number): Promise<void> =>
 const notes = (words: RegExp): Promise<void> =>
   until(`the notes are ${words}`, async () => words.test((await status()).notes.join('\n')))
 
-const waits = (): number => front.stderr().split('may be incomplete').length - 1
+const allWaits = (): number => front.stderr().split('may be incomplete').length - 1
 
 t.test('notices a file that is written in place, or replaced again and again', async (t) => {
   writeFileSync(files.config, answering('second'))
@@ -47,6 +47,9 @@ t.test('notices changed values in the environment file', async (t) => {
 })
 
 t.test('does not apply the beginning of a file that is copied in place', async (t) => {
+  // An earlier change may have waited, because it came while the front was starting.
+  const earlier = allWaits()
+  const waits = (): number => allWaits() - earlier
   const allow = '    allow: [192.0.2.0/24]\n'
   const route = (path: string): string => `  - path: ${path}\n    respond: { body: secret }\n`
   const statusOf = async (path: string) => (await ask(url, path)).status
