@@ -100,12 +100,9 @@ export class Backends {
         'cannot be used with `activeStandby`, which sends all clients to one server; remove one of them',
       )
     }
-    const priorities = entriesOf(backend).flatMap(({ backup, priority }) =>
-      backup ? [] : [priority ?? 0],
-    )
-    if (backend.sticky && 'cookie' in backend.sticky && new Set(priorities).size > 1) {
+    if (keepsClientsAtBackups(backend)) {
       this.#warnings.push(
-        `${formatPath(path)}: the sticky cookie keeps clients at a server with a higher \`priority\` number when the others are back; if they should return, as from a maintenance page, write \`backup: true\` instead`,
+        `${formatPath(path)}: the sticky cookie keeps clients at a backup when the other servers are back; if they should return, as from a maintenance page, give it \`backup: true\` and write \`sticky.failback: true\`; if they should stay, write \`sticky.failback: false\``,
       )
     }
     const upstreams = backend.upstreams.map((entry, i) => {
@@ -240,4 +237,14 @@ export function checkUpstreams(
 
 function isText(entry: WeighedEntry): entry is string {
   return typeof entry === 'string'
+}
+
+/** Whether a cookie keeps clients at a backup, or at a higher `priority` number, although nobody has asked for that. */
+function keepsClientsAtBackups(backend: Backend): boolean {
+  const { sticky } = backend
+  if (!sticky || !('cookie' in sticky) || sticky.failback === false) return false
+  const entries = entriesOf(backend)
+  const regular = entries.filter(({ backup }) => !backup)
+  const hasPriorities = new Set(regular.map(({ priority }) => priority ?? 0)).size > 1
+  return hasPriorities || (!sticky.failback && regular.length < entries.length)
 }

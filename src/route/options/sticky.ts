@@ -43,6 +43,12 @@ const schema = ({ z, fieldName, quantity }: Values) => {
           .boolean()
           .default(true)
           .describe('`HttpOnly` of the cookie: scripts cannot read it.'),
+        failback: z
+          .boolean()
+          .optional()
+          .describe(
+            'Whether clients leave a server with `backup: true`, or a backup in SRV records, when another server is healthy. Absent: they stay, and `aries check` warns.',
+          ),
         secret,
       })
       .describe(
@@ -220,14 +226,13 @@ class CookieStickiness extends TagStickiness {
     return tags.find((tag) => this.memberOf(tag)) ?? tags.find((tag) => this.aliasOf(tag))
   }
 
-  /** A backup is often only a maintenance page, so a cookie does not keep its clients there. */
   override choose(
     tag: string,
     nowMs: number,
     tried: ReadonlySet<number> | undefined,
     tunnel: boolean,
   ): number | undefined {
-    const member = this.memberOf(tag) ?? this.aliasOf(tag)
+    const member = this.#config.failback && (this.memberOf(tag) ?? this.aliasOf(tag))
     if (member && this.group.isNeedlessBackup(member.slot, tried, nowMs)) return undefined
     return super.choose(tag, nowMs, tried, tunnel)
   }

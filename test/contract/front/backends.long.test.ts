@@ -68,16 +68,22 @@ t.test('uses a backup only while no other server is healthy', async (t) => {
   await served('a')
 })
 
-t.test('a cookie keeps a client at its backup only until another server is healthy', async (t) => {
+t.test('a cookie keeps a client at its backup, unless `failback` is set', async (t) => {
   const [a, b, c] = await three(t)
-  const startWith = (entry: object) => {
+  const startWith = (entry: object, failback: boolean | undefined) => {
+    const sticky = { cookie: 'srv', failback }
     const settings = both([a, b, c], {}, [{}, entry, entry])
     const { web, raw } = settings['backends'] as Record<string, object>
-    return start({ ...settings, backends: { raw, web: { ...web, sticky: { cookie: 'srv' } } } })
+    return start({ ...settings, backends: { raw, web: { ...web, sticky } } })
   }
-  for (const entry of [{ backup: true }, { priority: 1 }]) {
+  for (const { entry, failback, warns, returns } of [
+    { entry: { backup: true }, failback: undefined, warns: true, returns: false },
+    { entry: { backup: true }, failback: false, warns: false, returns: false },
+    { entry: { backup: true }, failback: true, warns: false, returns: true },
+    { entry: { priority: 1 }, failback: true, warns: true, returns: false },
+  ]) {
     a.isUp = false
-    const { front, served, web } = await startWith(entry)
+    const { front, served, web } = await startWith(entry, failback)
     await served('b', 'c')
     const { text, headers } = await front.ask('/')
     const cookie = /srv=[^;]+/.exec(String(headers['set-cookie']))![0]
@@ -90,8 +96,8 @@ t.test('a cookie keeps a client at its backup only until another server is healt
     a.isUp = true
     await served('a')
     const { stdout, stderr } = await aries(['check', '--config', front.configFile])
-    t.equal(/backends\.web: the sticky cookie keeps/.test(stdout + stderr), 'priority' in entry)
-    t.strictSame(await visits(), ['priority' in entry ? text : 'a'])
+    t.equal(/backends\.web: the sticky cookie keeps/.test(stdout + stderr), warns)
+    t.strictSame(await visits(), [returns ? 'a' : text])
   }
 })
 
