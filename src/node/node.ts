@@ -151,9 +151,10 @@ export class Node {
   async deploy(generation: number, ownStatesOnly: boolean): Promise<DeployReport> {
     // The new processes get what the environment file has now, also if its change was not noticed yet.
     await currentEnvironment()
+    // The new code may lack a class whose removal from the configuration still waits for the end of a copy.
+    if (this.#config.project || !this.#init.isDev) await this.#init.refreshConfig()
     if (this.#config.project) {
       // Its project file belongs to the code: it has the classes and bindings.
-      await this.#init.refreshConfig()
       const { refusal } = this.#deps.member
       if (refusal) throw new AriesError('ARIES_E_CONFIG', refusal)
     }

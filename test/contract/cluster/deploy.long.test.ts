@@ -1,3 +1,5 @@
+import { rmSync } from 'node:fs'
+import { join } from 'node:path'
 import t, { type Test } from 'tap'
 import { until } from '../../helpers/until.ts'
 import { ALONE, startsAccepted } from './accepted-code.ts'
@@ -49,6 +51,13 @@ t.test('new code under load: no request fails, no socket closes', async (t) => {
 
   await traffic.end(t)
   await t.test("a class without a route is in nobody's way", (t) => undeclare(t, deploying))
+  await t.test('a deploy right after the removal of a class does not load it', async (t) => {
+    const putBack = cluster.withoutRoute('/tally/:key')
+    rmSync(join(deploying.folder, 'tally.js'))
+    t.match((await deploying.deploy()).reports, [{ failure: null }, { failure: null }])
+    deploying.write('tally.js', tally('new'))
+    putBack()
+  })
   await t.test('processes that start later run the accepted code', (t) =>
     startsAccepted(t, deploying),
   )
