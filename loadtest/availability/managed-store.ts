@@ -25,11 +25,11 @@ interface Server {
   readonly state: string
 }
 
-const SET_UP = readFileSync(
+export const SET_UP = readFileSync(
   join(import.meta.dirname, '../../config/deploy/postgres/set-up.sh'),
   'utf8',
 )
-const FIRST = { monitor: 'f3', primary: 'f1', standby: 'f2' }
+export const FIRST = { monitor: 'f3', primary: 'f1', standby: 'f2' }
 const PATH = '/usr/bin:/bin'
 export const PASSWORDS = { FAILOVER_PASSWORD: 'ofTheServers', STORE_PASSWORD: 'ofAries' }
 const STATES = { primary: 'primary', standby: 'secondary' }
@@ -54,13 +54,14 @@ export class ManagedStore {
 
   /** `script`: the text of `set-up.sh`. */
   async setUp(script = SET_UP): Promise<void> {
-    for (const id of this.#rig.ids) mkdirSync(join(this.#folder, id))
-    execFileSync('chown', ['-R', 'postgres:', this.#folder])
     for (const [role, id] of Object.entries(FIRST)) await this.create(id, role, script)
   }
 
   /** Sets up one machine, and starts its server. */
   async create(id: string, role: string, script = SET_UP): Promise<void> {
+    const home = join(this.#folder, id)
+    mkdirSync(home, { recursive: true })
+    execFileSync('chown', ['postgres:', this.#folder, home])
     const code = await exitOf(this.#run(id, ...this.#setUpCommand(id, role, script)))
     if (code !== 0) throw new Error(`set-up.sh ${role}: ${this.log(id)}`)
     this.boot(id)

@@ -1,7 +1,12 @@
 /** `config/deploy/postgres/set-up.sh` with the real pg_auto_failover. `reboot.ts` tries the units. */
 import { spawnSync } from 'node:child_process'
 import t, { type Test } from 'tap'
-import { ManagedStore, PASSWORDS } from '../../loadtest/availability/managed-store.ts'
+import {
+  FIRST,
+  ManagedStore,
+  PASSWORDS,
+  SET_UP,
+} from '../../loadtest/availability/managed-store.ts'
 import { isInstalled } from '../addresses/programs.ts'
 import { Rig } from '../addresses/rig.ts'
 import { canMakeMachines, inOwnNetwork } from '../helpers/machines.ts'
@@ -44,14 +49,14 @@ const REFUSED = /authentication failed|no pg_hba\.conf entry/
 /** The source of pg_auto_failover contains this password. */
 const PUBLISHED = 'password=pgautofailover_monitor'
 
-async function start(t: Test, script?: string) {
+async function start(t: Test, setUp: (store: ManagedStore) => Promise<void>) {
   const rig = await Rig.create({ fronts: 3, virtualAddresses: [] })
   const store = new ManagedStore(rig)
   t.teardown(() => {
     store.stop()
     return rig.stop()
   })
-  await store.setUp(script)
+  await setUp(store)
   const monitor = rig.ids.at(-1)!
   const psql = (id: string, user: 'postgres' | 'nobody', target: string, statement: string) =>
     store.run(id, user, 'psql', '-XwqAt', '-c', statement, target)
@@ -119,8 +124,22 @@ async function start(t: Test, script?: string) {
   return { rig, store, monitor, psql, openLogins, asAries, crashPrimary }
 }
 
+/** An operator begins with the wrong machine, and the script is interrupted just before its end. */
+async function setUpWithMishaps(t: Test, store: ManagedStore): Promise<void> {
+  const interrupted = SET_UP.replace('rm "$unfinished"', 'echo interrupted; exit 1')
+  await t.rejects(store.create(FIRST.monitor, 'monitor', interrupted), /interrupted\n$/)
+  await store.create(FIRST.monitor, 'monitor')
+  await t.rejects(store.create(FIRST.standby, 'standby'), /set up the primary first/)
+  await t.rejects(store.create(FIRST.primary, 'primary', interrupted), /interrupted\n$/)
+  await store.create(FIRST.primary, 'primary')
+  await t.rejects(store.create(FIRST.standby, 'primary'), /has a primary already/)
+  await store.create(FIRST.standby, 'standby')
+}
+
 t.test('a new installation', { skip, timeout }, async (t) => {
-  const { rig, store, monitor, psql, openLogins, asAries, crashPrimary } = await start(t)
+  const { rig, store, monitor, psql, openLogins, asAries, crashPrimary } = await start(t, (store) =>
+    setUpWithMishaps(t, store),
+  )
   t.same(await openLogins(), [], 'nobody gets in without a password')
   for (const id of rig.ids) {
     t.equal(
@@ -128,12 +147,18 @@ t.test('a new installation', { skip, timeout }, async (t) => {
       'postgres',
       'except postgres by its socket',
     )
-    t.notMatch(
-      store.log(id),
-      new RegExp(Object.values(PASSWORDS).join('|')),
-      'no password is printed',
-    )
+    const passwords = Object.values(PASSWORDS).join('|')
+    t.notMatch(store.log(id), new RegExp(passwords), 'no password is printed')
+    const search = `cd && grep -rlsE '${passwords}' . || true`
+    t.equal(await store.run(id, 'postgres', 'sh', '-c', search), './.pgpass', 'or kept elsewhere')
   }
+  // pg_autoctl takes a slow local connection for the loss of the standby.
+  const setting = ['config', 'get', 'timeout.network_partition_timeout']
+  t.equal(
+    await store.run(FIRST.primary, 'postgres', 'pg_autoctl', ...setting),
+    '20',
+    'a short stall does not stop the primary while the monitor is away',
+  )
 
   const lost = await crashPrimary(t)
   const name = await psql(
@@ -158,7 +183,9 @@ t.test(
   'running the script again closes an installation of 0.6.0',
   { skip: skip || (!scriptOf060 && 'needs the history of the repository'), timeout },
   async (t) => {
-    const { rig, store, monitor, psql, openLogins, crashPrimary } = await start(t, scriptOf060)
+    const { rig, store, monitor, psql, openLogins, crashPrimary } = await start(t, (store) =>
+      store.setUp(scriptOf060),
+    )
     // The roles of the machines are no longer those of the command lines.
     store.boot(await crashPrimary(t))
     const primary = await store.machineOf('primary')
@@ -179,10 +206,6 @@ t.test(
     await store.setUpAgain()
     t.match(await session, /terminating connection/, 'the session of the stranger ends')
     t.same(await openLogins(), [], 'nobody gets in')
-    for (const id of rig.ids.filter((each) => each !== monitor)) {
-      const change = 'network_partition_timeout is now 3'
-      await until(`${id} applies the shorter timeout`, () => store.log(id).includes(change))
-    }
 
     await store.setUpAgain()
     store.boot(await crashPrimary(t))

@@ -3,6 +3,8 @@
 # Run it as the user postgres: see docs/reference/postgresql.md#automatic-failover.
 # On a machine that is set up already, it closes the logins without a password, and keeps the data, the passwords and the roles of the machines.
 set -euo pipefail
+# pg_autoctl can exit with 0 after Ctrl-C, and the script would go on.
+trap 'exit 130' INT
 
 usage='usage: set-up.sh monitor|primary|standby OWN_ADDRESS MONITOR_ADDRESS'
 role=${1:?$usage} address=${2:?$usage} monitor=${3:?$usage}
@@ -12,7 +14,7 @@ role=${1:?$usage} address=${2:?$usage} monitor=${3:?$usage}
 export PGDATA=$HOME/aries LC_ALL=C.UTF-8
 # Variables that the operator has set for Aries or psql must not lead to another server.
 unset PGHOST PGHOSTADDR PGPORT PGUSER PGPASSWORD PGDATABASE PGSERVICE
-# The unit keeps the PID file of pg_autoctl there, which a reload needs.
+# The unit keeps the PID file of pg_autoctl there, which shows that it runs.
 [ ! -d /run/aries-postgres ] || export XDG_RUNTIME_DIR=/run/aries-postgres
 # runuser passes on the folder of root's session.
 [ -w "${XDG_RUNTIME_DIR:-}" ] || unset XDG_RUNTIME_DIR
@@ -20,10 +22,14 @@ PATH=$(printf '%s\n' /usr/lib/postgresql/*/bin | sort -V | tail -n 1):$PATH
 unfinished=$HOME/aries.unfinished
 cd "$HOME"
 umask 077
+monitor_url="postgres://autoctl_node@$monitor/pg_auto_failover?sslmode=require"
 
-# The monitor would log the statements, with their passwords.
-sql_while_stopped() { postgres --single -c exit_on_error=on -c log_statement=none -c log_min_error_statement=panic postgres >/dev/null; }
-sql() { psql --no-psqlrc --no-password --quiet --tuples-only --no-align --set ON_ERROR_STOP=on --command "$1" postgres; }
+# The log and pg_stat_statements would keep the statements, with their passwords.
+sql_while_stopped() {
+  postgres --single -c exit_on_error=on -c log_statement=none -c log_min_error_statement=panic -c pg_stat_statements.track=none \
+    "${1:-postgres}" >/dev/null
+}
+sql() { psql --no-psqlrc --no-password --quiet --tuples-only --no-align --set ON_ERROR_STOP=on --command "$1" "${2:-postgres}"; }
 
 # The monitor checks the servers as this role, whose password is in the source of pg_auto_failover.
 # Version 2.0 takes a server that asks for a password for healthy. Later versions must log in.
@@ -43,17 +49,32 @@ require_passwords() {
     -e 's/^hostssl all ("pgautofailover_monitor")/hostssl postgres \1/' "$PGDATA/pg_hba.conf"
 }
 
-# In seconds. A primary that has lost both the monitor and its standby stops after this time, because it has probably been replaced.
-shorten_partition_timeout() { pg_autoctl config set timeout.network_partition_timeout 3 >/dev/null; }
+# pg_autoctl makes the first server the primary, whatever its role here. A standby would then lack its roles and passwords.
+check_order() {
+  local others
+  # The monitor may still be starting.
+  for _ in {1..60}; do pg_isready --quiet --host "$monitor" && break || sleep 1; done
+  others=$(sql "SELECT count(*) FROM pgautofailover.node WHERE nodehost <> '$address'" "$monitor_url")
+  if [ "$role" = standby ] && [ "$others" = 0 ]; then
+    echo 'the monitor knows no primary: set up the primary first' >&2
+    exit 2
+  elif [ "$role" = primary ] && [ "$others" != 0 ]; then
+    echo 'the monitor has a primary already: set this machine up with the role standby' >&2
+    exit 2
+  fi
+}
 
 create() {
   # The servers use the first password among themselves, and Aries uses the second.
   for name in FAILOVER_PASSWORD STORE_PASSWORD; do
     [[ ${!name:-} =~ ^[A-Za-z0-9]+$ ]] || { echo "set $name to letters and digits, the same on all machines" >&2; exit 2; }
   done
-  touch "$unfinished" .pgpass
+  touch .pgpass
   sed -i -E '/^\*:\*:\*:(autoctl_node|pgautofailover_replicator):/d' .pgpass
   printf "*:*:*:%s:$FAILOVER_PASSWORD\n" autoctl_node pgautofailover_replicator >>.pgpass
+  [ "$role" = monitor ] || check_order
+  # Each step below can be repeated after an interruption.
+  touch "$unfinished"
   # pg_autoctl would start a server that it has made before the rules can be changed. The standby copies the rules of the primary.
   if [ "$role" != standby ]; then
     [ -e "$PGDATA" ] || initdb --auth trust >/dev/null
@@ -74,17 +95,17 @@ pgautofailover.node_considered_unhealthy_timeout = 2500
 pgautofailover.primary_demote_timeout = 1000
 END
   else
-    pg_autoctl create postgres "${options[@]}" --monitor "postgres://autoctl_node@$monitor/pg_auto_failover?sslmode=require"
-    shorten_partition_timeout
+    pg_autoctl create postgres "${options[@]}" --monitor "$monitor_url"
   fi
   # The standby copies all this.
   if [ "$role" = primary ]; then
     sql_while_stopped <<END
 $health_check_role
 ALTER ROLE pgautofailover_replicator PASSWORD '$FAILOVER_PASSWORD'
-CREATE ROLE aries LOGIN PASSWORD '$STORE_PASSWORD'
-CREATE DATABASE aries OWNER aries
+DO 'BEGIN IF to_regrole(''aries'') IS NULL THEN CREATE ROLE aries; END IF; END'
+ALTER ROLE aries LOGIN PASSWORD '$STORE_PASSWORD'
 END
+    sql_while_stopped aries </dev/null 2>/dev/null || sql_while_stopped <<<'CREATE DATABASE aries OWNER aries'
     echo 'hostssl aries aries samenet scram-sha-256' >>"$PGDATA/pg_hba.conf"
   fi
   require_passwords
@@ -96,7 +117,6 @@ close_existing() {
   local kind is_standby
   kind=$(pg_autoctl config get pg_autoctl.role)
   require_passwords
-  [ "$kind" = monitor ] || shorten_partition_timeout
   pg_ctl reload --silent || { echo 'the server does not run: start aries-postgres, and run this script again' >&2; exit 1; }
   # New rules do not end the sessions that the old rules have let in.
   sql "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE pid <> pg_backend_pid()
@@ -104,9 +124,11 @@ close_existing() {
   is_standby=$(sql 'SELECT pg_is_in_recovery()')
   if [ "$is_standby" = t ]; then
     echo 'This standby is closed when the script has run on the primary, too.'
+  elif [ "$kind" = monitor ]; then
+    echo 'This monitor is closed.'
   else
-    [ "$kind" = monitor ] || sql "$health_check_role"
-    echo 'This server is closed.'
+    sql "$health_check_role"
+    echo 'This primary is closed.'
   fi
 }
 
