@@ -16,6 +16,9 @@ if (['front', 'node', 'proxy'].includes(args[0] ?? '')) {
 // The keeper lives as long as the front, so it does not even load the parser of commands. Its child checks the arguments.
 if (args[0] === 'front' && args.includes(SUPERVISE) && process.platform !== 'win32') {
   const { Keeper } = await import('../front/handover/keeper.ts')
+  // Each front inherits the variables of the keeper, and must know which of them have come from the environment file.
+  const { currentEnvironment } = await import('../config/environment.ts')
+  await currentEnvironment()
   process.exitCode = await new Keeper(args.filter((arg) => arg !== SUPERVISE)).run()
 } else {
   const { runCommand } = await import('./command-line.ts')

@@ -8,8 +8,8 @@ import { valuesIn } from './text/environment-file.ts'
 import type { Environment } from './text/interpolate.ts'
 
 const NAME = 'ARIES_ENVIRONMENT_FILE'
-/** Tells the next process of a member which of its variables have come from the file. */
-const FILE_NAMES = 'ARIES_ENVIRONMENT_NAMES'
+/** Passes the `Origins` on to the later processes of a member. Only the first one can tell them, before the file changes. */
+const ORIGINS = 'ARIES_ENVIRONMENT_ORIGINS'
 
 /** Variables that Aries and its driver for PostgreSQL read by name. The cluster key stays as it is. */
 const OWN =
@@ -41,10 +41,16 @@ export function environmentProblem(): string | undefined {
   }
 }
 
+/** How the variables of the file relate to those that the service was started with. */
+interface Origins {
+  /** The service has got them from the file, so new processes get what the file has by then. */
+  readonly exported: readonly string[]
+  /** The service was started without them or with other values, as when a shell has expanded them. They stay so. */
+  readonly kept: readonly string[]
+}
+
 /** The values of the file when it was last read. The start of a process thus never waits for a stalled file system. */
 let lastValues: Record<string, string> | undefined
-/** The variables of this process that have come from the file. */
-const namesFromFile = new Set(process.env[FILE_NAMES]?.split(' '))
 
 /** Reads the file. Each load of the configuration does that. */
 export async function currentEnvironment(): Promise<Environment> {
@@ -53,25 +59,37 @@ export async function currentEnvironment(): Promise<Environment> {
   // If the file cannot be read, the process uses the environment that it was started with.
   // A garbled value is refused where it is used.
   const bytes = await readFile(file).catch(() => undefined)
-  return { ...process.env, ...(bytes && remember(bytes)) }
+  if (bytes === undefined) return process.env
+  lastValues = valuesIn(decodeText(bytes))
+  process.env[ORIGINS] ??= JSON.stringify(originsOf(lastValues))
+  return { ...process.env, ...lastValues }
 }
 
-function remember(bytes: Uint8Array): Record<string, string> {
-  const values = valuesIn(decodeText(bytes))
-  lastValues = {}
-  for (const [name, value] of Object.entries(values)) {
-    // No process starts with a zero byte in a variable.
-    if (!value.includes('\0')) lastValues[name] = value
-    if (process.env[name] === value) namesFromFile.add(name)
-  }
-  return values
+function originsOf(values: Record<string, string>): Origins {
+  const { exported = [], kept = [] } = Object.groupBy(Object.keys(values), (name) =>
+    process.env[name] === values[name] ? 'exported' : 'kept',
+  )
+  return { exported, kept }
+}
+
+/** What a new start of the service would take from the file. Undefined: the file is not exported, or was never read. */
+function exportedNow(): { values: Record<string, string>; origins: Origins } | undefined {
+  if (lastValues === undefined) return undefined
+  const origins = JSON.parse(process.env[ORIGINS]!) as Origins
+  if (origins.exported.length === 0 && origins.kept.length > 0) return undefined
+  // No process starts with a zero byte in a variable.
+  const entries = Object.entries(lastValues).filter(
+    ([name, value]) => !origins.kept.includes(name) && !value.includes('\0'),
+  )
+  return { values: Object.fromEntries(entries), origins }
 }
 
 /** The variables of a new process that runs the code of users: as a new start of the service would set them. */
 export function environmentForCode(): NodeJS.ProcessEnv {
-  const { [FILE_NAMES]: _, ...env } = process.env
-  if (lastValues) for (const name of namesFromFile) if (name !== NAME) delete env[name]
-  return { ...env, ...lastValues }
+  const { [ORIGINS]: _, ...env } = process.env
+  const now = exportedNow()
+  for (const name of now?.origins.exported ?? []) if (name !== NAME) delete env[name]
+  return { ...env, ...now?.values }
 }
 
 /**
@@ -79,7 +97,9 @@ export function environmentForCode(): NodeJS.ProcessEnv {
  * the configuration was checked with them, and the new process must be able to load it.
  */
 export function environmentForMember(): NodeJS.ProcessEnv {
-  if (!lastValues) return process.env
-  const names = new Set([...namesFromFile, ...Object.keys(lastValues)])
-  return { ...process.env, ...lastValues, [FILE_NAMES]: [...names].join(' ') }
+  const now = exportedNow()
+  if (now === undefined) return process.env
+  const { values, origins } = now
+  const exported = [...new Set([...origins.exported, ...Object.keys(values)])]
+  return { ...process.env, ...values, [ORIGINS]: JSON.stringify({ ...origins, exported }) }
 }

@@ -124,9 +124,12 @@ t.test(
 )
 
 t.test('a command gets the present secrets of the environment file', async (t) => {
-  const folder = t.testdir({ environment: 'CLOUD_TOKEN=new\n' })
-  process.env['ARIES_ENVIRONMENT_FILE'] = join(folder, 'environment')
+  const folder = t.testdir({ environment: 'CLOUD_TOKEN=old\n' })
+  const file = join(folder, 'environment')
+  Object.assign(process.env, { ARIES_ENVIRONMENT_FILE: file, CLOUD_TOKEN: 'old' })
   t.teardown(() => void delete process.env['ARIES_ENVIRONMENT_FILE'])
+  await currentEnvironment()
+  writeFileSync(file, 'CLOUD_TOKEN=new\n')
   await currentEnvironment()
   const command = ['sh', '-c', 'test "$CLOUD_TOKEN" = new']
   await t.resolves(new ByCommand({ ...entry, command, folder, front: 'f1' }).take())
