@@ -1,8 +1,8 @@
 /** The syntax of `EnvironmentFile=` in systemd.exec(5). Both read the same file, and must get the same values. */
 
 const NAME = /^[A-Za-z_]\w*$/
-/** Several of these may follow each other. A quote that is not closed lasts to the end of the file. */
-const QUOTED = /[ \t]*(?:'([^']*)'?|"((?:\\.?|[^"\\])*)"?)/gs
+/** Several of these may follow each other. A quote that is never closed is text: with systemd, it swallows all later lines. */
+const QUOTED = /[ \t]*(?:'([^']*)'|"((?:\\.|[^"\\])*)")/gs
 /** The rest of the line. Quotes have no meaning in it, and a backslash at its end continues it. */
 const PLAIN = /(?:\\.?|[^\\\r\n])*/s
 /** A comment, an assignment, or a line without `=`. */
@@ -25,8 +25,7 @@ export function valuesIn(text: string): Record<string, string> {
 function withoutQuotes(quoted: string): string {
   return quoted.replace(
     QUOTED,
-    (_, single?: string, double?: string) =>
-      single ?? double!.replace(/\\(?:(["\\`$])|\n|$)/g, '$1'),
+    (_, single?: string, double?: string) => single ?? double!.replace(/\\(?:(["\\`$])|\n)/g, '$1'),
   )
 }
 

@@ -16,6 +16,8 @@ SPACED = a\ b\
 c
 PARTS='a
 NOT=1' "b"c "d"
+OPEN='tis
+AFTER=1
 `,
 )
 await startSite({
@@ -44,6 +46,8 @@ t.test('fills in variables as a shell does, and reads their file as systemd does
   await t.resolves(serves(answering(fromFile), 'a#b c|a "b" $c|a\\"b|x=y'))
   const further = braces("'$<KEPT>|$<SPACED>|$<PARTS>|$<NOT:-none>'")
   await t.resolves(serves(answering(further), 'k9\\Tz\\|a bc|a\nNOT=1bc "d"|none'))
+  const unclosed = braces("'$<OPEN>|$<AFTER:-lost>'")
+  await t.resolves(serves(answering(unclosed), "'tis|1"), 'a quote that is never closed is text')
 })
 
 t.test('takes units, methods in small letters, and mistakes that have one meaning', async (t) => {
