@@ -8,6 +8,7 @@ import { Cgroup } from './cgroup.ts'
 import { AriesError } from './errors.ts'
 import { garbageCollector } from './garbage.ts'
 import { limitReached } from './limits.ts'
+import { residentBytes } from './resources.ts'
 
 const KIB = 1024
 const MIB = 1024 * KIB
@@ -43,15 +44,6 @@ export function measureMemory(): Memory {
   // What other programs of the cgroup hold is no work of the front, and needs no reserve.
   const budgetBytes = Math.min(bytesMax, ownBytes + cgroup.socketBytes + Math.max(0, freeBytes))
   return { freeBytes, reserveBytes: Math.min(budgetBytes / 5, 256 * MIB) }
-}
-
-function residentBytes(): number {
-  try {
-    return process.memoryUsage.rss()
-  } catch {
-    // It opens a file, and the process may have run out of descriptors.
-    return 0
-  }
 }
 
 function recentMemory(): Memory {
