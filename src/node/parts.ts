@@ -212,8 +212,11 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
       node,
       address: entry.host,
       lease,
-      refusal: (id, isReturning) => {
-        const refusal = admission.refusalOfNew(id, isReturning)
+      refusal: (id, { isOwned, isReturning }) => {
+        // The workers that this incarnation already owns open here while it drains, too.
+        const refusal = isOwned
+          ? affinities.refusal(id, true)
+          : admission.refusalOfNew(id, isReturning)
         if (!refusal) affinities.accepted(id, () => ownership.isOpening(id))
         return refusal
       },

@@ -31,6 +31,7 @@ import type { Lease } from './lease.ts'
 import { MemoryWait } from './memory-wait.ts'
 import {
   classOlder,
+  hasNoPlace,
   isClassOlder,
   isUnregistered,
   isWorthRetrying,
@@ -72,7 +73,10 @@ interface OwnershipInit extends EvictionsInit {
   /** Holds the incarnation of this node, 0 while it may own no workers. */
   readonly lease: Pick<Lease, 'incarnation' | 'trouble' | 'isPaused'>
   /** Why this node does not accept the worker now. Undefined: it does. */
-  readonly refusal: (id: WorkerId, isReturning: boolean) => string | undefined
+  readonly refusal: (
+    id: WorkerId,
+    how: { isOwned: boolean; isReturning: boolean },
+  ) => string | undefined
   readonly classes: () => Config['classes']
 }
 
@@ -236,7 +240,7 @@ export class Ownership {
       if (record.node === this.#init.node) return await this.activate(id)
       return await this.#deps.peers.open(record.node, id, {})
     } catch (error) {
-      if (isClassOlder(error) || isSilent(error)) {
+      if (isClassOlder(error) || isSilent(error) || hasNoPlace(error)) {
         // The owner cannot open the worker and has released that epoch: others may claim it.
         if (isClassOlder(error)) search.tooOld.set(record.node, error)
         search.refused.set(record.node, error.message)
@@ -348,7 +352,7 @@ export class Ownership {
 
   /**
    * Opens the worker here, and claims it when it has no living owner. Throws `ARIES_E_NOT_OWNER`, `ARIES_E_NO_TARGET`
-   * when this node accepts none, and `ARIES_E_CLASS_OLDER`.
+   * when this node accepts none, `ARIES_E_CLASS_OLDER`, and `ARIES_E_NO_NODE` when it owns the worker but has no place.
    */
   activate(id: WorkerId, order: OpenOrder = {}): Promise<OwnerAddress> {
     const name = formatWorkerId(id)
@@ -399,9 +403,13 @@ export class Ownership {
     const owned = record?.ownerActive && record.node === this.#init.node ? record : undefined
     const given = record !== undefined && record.epoch === order.handOver
     if (record?.ownerActive && !owned && !given) throw notOwner(id, record.node)
-    // The workers that this incarnation already owns open here while it drains, too.
-    const refusal = owned ? undefined : this.#init.refusal(id, isReturning)
-    if (refusal) throw noTarget(refusal)
+    const refusal = this.#init.refusal(id, { isOwned: owned !== undefined, isReturning })
+    if (refusal && !owned) throw noTarget(refusal)
+    if (refusal && owned && !this.#mayHaveArrived(owned)) {
+      // Other workers have taken its place while it was closed. Another node may claim it from this epoch.
+      this.#deps.open.retireEpoch(id, owned.epoch)
+      throw new AriesError('ARIES_E_NO_NODE', refusal)
+    }
     const host = await this.#hostFor(id, owned, decision)
     const mode = given ? 'handover' : 'takeover'
     const { nowMs } = this.#deps.world.clock
@@ -431,6 +439,11 @@ export class Ownership {
     const open = this.#deps.open.get(id)
     if (!open) throw noTarget('the host process has ended')
     return this.#address(open)
+  }
+
+  /** Whether a move may have just brought the worker here. */
+  #mayHaveArrived({ id, host }: OwnerRecord): boolean {
+    return this.#deps.open.has(id) || this.#deps.hosts.byId(host)?.isArriving(id) === true
   }
 
   /**

@@ -26,6 +26,11 @@ export function isClassOlder(error: unknown): error is AriesError {
   return error instanceof AriesError && error.code === 'ARIES_E_CLASS_OLDER'
 }
 
+/** Whether the owner answered that it has reached `perNodeMax`. */
+export function hasNoPlace(error: unknown): error is AriesError {
+  return error instanceof AriesError && error.code === 'ARIES_E_NO_NODE'
+}
+
 /** Whether the node answered that it is not registered. It then owns no workers. */
 export function isUnregistered(error: unknown): error is AriesError {
   return error instanceof AriesError && error.code === 'ARIES_E_NOT_REGISTERED'

@@ -81,11 +81,11 @@ export class Affinities {
     this.#setOwner(formatWorkerId(id), node)
   }
 
-  /** Why this node does not accept the worker. Undefined: it does. */
-  refusal(id: WorkerId): string | undefined {
+  /** Why this node does not accept the worker. Undefined: it does. One that it owns needs only a place of `perNodeMax`. */
+  refusal(id: WorkerId, isOwned = false): string | undefined {
     const { node } = this.#init
     const config = this.#init.config().classes.get(id.class)
-    const why = config && this.#whyNot(node, id, config)
+    const why = config && this.#whyNot(node, id, config, isOwned)
     return why === undefined ? undefined : `node ${node} does not take ${id.class}: ${why}`
   }
 
@@ -95,8 +95,13 @@ export class Affinities {
     if (isLimited) this.#arrivals.expect(id, isUnderWay)
   }
 
-  #whyNot(node: string, id: WorkerId, { pin, perNodeMax }: ClassConfig): string | undefined {
-    if (pin && !pin.includes(node)) return `pinned to ${pin.join(', ')}`
+  #whyNot(
+    node: string,
+    id: WorkerId,
+    { pin, perNodeMax }: ClassConfig,
+    isOwned = false,
+  ): string | undefined {
+    if (pin && !isOwned && !pin.includes(node)) return `pinned to ${pin.join(', ')}`
     if (perNodeMax === undefined) return undefined
     const others = this.#countOthers(node, id)
     return others < perNodeMax ? undefined : `has ${others} of at most ${perNodeMax}`

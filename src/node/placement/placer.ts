@@ -29,8 +29,8 @@ const NO_HOST = 'no host process'
 const NOT_REGISTERED = 'not registered'
 /** Reasons that can pass by themselves, as after a pause of the node. */
 const PASSING = new Set<string | undefined>([NO_HOST, NOT_REGISTERED, 'suspect', 'unreachable'])
-/** Reasons that an operator set: draining, cordoned, `perNodeMax` of the class. */
-const BY_OPERATOR = /^(?:draining|cordoned|has \d+ of at most )/
+/** Reasons that an operator set: draining, cordoned, and `perNodeMax` of the class, also in a refusal of the node. */
+const BY_OPERATOR = /^(?:draining|cordoned)|has \d+ of at most /
 /** Nodes that a class is not pinned to do not count. The others may be down, and back soon. */
 const PINNED_ELSEWHERE = /^pinned to /
 

@@ -18,10 +18,14 @@ class Seat extends Scripted {
 
 const app = await ScriptedCluster.start(t, {
   nodes: 2,
-  workers: { own: Scripted, seat: Seat, game: Scripted },
+  workers: { own: Scripted, seat: Seat, desk: Scripted, game: Scripted },
   config: {
     host: { requestTimeoutMs: 30_000 },
-    classes: { own: { isolation: 'process' }, seat: { perNodeMax: 3 } },
+    classes: {
+      own: { isolation: 'process' },
+      seat: { perNodeMax: 3 },
+      desk: { perNodeMax: 1, sleepAfterMs: 100 },
+    },
   },
 })
 
@@ -42,6 +46,7 @@ const stream = await download(streaming)
 const large = await fetch(
   buffering.url((_, bytes) => new Response(new Uint8Array(bytes)), LARGE_BYTES),
 )
+const oldPids = await Promise.all([streaming, buffering].map((one) => one.run(() => process.pid)))
 await Promise.all([streaming.move(), buffering.move()])
 const outlasted = sleep(OUTLASTS_MS)
 
@@ -73,7 +78,7 @@ t.test('a host whose worker has left completes its responses', async (t) => {
   t.equal(await large.arrayBuffer().then(({ byteLength }) => byteLength, String), LARGE_BYTES)
   await until('both old hosts have ended', async () => {
     const processes = (await app.cluster.get('/api/status')).flatMap((node) => node.processes)
-    return processes.filter((one) => one['worker']).length === 2
+    return !processes.some(({ pid }) => oldPids.includes(pid))
   })
 })
 
@@ -100,4 +105,23 @@ t.test('fronts do not guess a blocked host, and still wait for its own workers',
   app.open('unblock')
   await blocking
   t.equal(await waiting, 1)
+})
+
+t.test('a worker whose host has crashed opens only where a place is free', async (t) => {
+  const [first, second, third] = [app.worker('desk'), app.worker('desk'), app.worker('desk')]
+  const nodeOf = (desk: RemoteWorker) => eventually('it opens', () => desk.run((self) => self.node))
+  const crashItsHost = async (): Promise<string> => {
+    const node = String(await nodeOf(first))
+    // A busy worker would be opened again at once.
+    await first.shows('asleep', true)
+    await app.crash(node)
+    return node
+  }
+  await first.add()
+  const node = await crashItsHost()
+  await eventually('the second has a state', () => second.add())
+  await eventually('the second has the place', () => second.move(node))
+  t.not(await crashItsHost(), node)
+  await eventually('the third has the other place', () => third.add())
+  t.has(await first.ask((self) => self.add()), { status: 503, code: 'ARIES_E_NO_NODE' })
 })
