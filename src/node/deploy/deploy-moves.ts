@@ -6,6 +6,7 @@ import type { Mover } from '../placement/mover.ts'
 import type { HostProcess } from '../processes/host-process.ts'
 import type { Hosts } from '../processes/hosts.ts'
 import type { OpenEntry, OpenWorkers } from '../processes/open-workers.ts'
+import type { Canary } from './canaries.ts'
 
 /** How often a failed move is tried before the worker stays. */
 const TRIES_MAX = 5
@@ -56,7 +57,7 @@ export class DeployMoves {
    * Moves one worker of each class first. One that does not start goes back, and a second one tries. If that
    * fails too, the deploy stops and all go back. Returns how many run the new code in the end.
    */
-  async canaries(classes: OpenEntry[][], host: HostProcess, stop: Stop): Promise<number> {
+  async canaries(classes: Canary[][], host: HostProcess, stop: Stop): Promise<number> {
     const { hosts, open } = this.#deps
     const tried: OpenEntry[] = []
     await this.#each(
@@ -126,7 +127,7 @@ export class DeployMoves {
 
   /** Tries workers until one of them starts. Adds those that were moved to `tried`. */
   async #tryClass(
-    workers: readonly OpenEntry[],
+    workers: readonly Canary[],
     host: HostProcess,
     { stop, tried }: { readonly stop: Stop; readonly tried: OpenEntry[] },
   ): Promise<void> {
@@ -138,8 +139,10 @@ export class DeployMoves {
       tried.push(worker)
       const failure = await this.#try(worker, host, stop)
       if (failure === undefined) return
+      const isCodeFault = CODE_FAULTS.has(failure.code)
+      if (isCodeFault && worker.wasClosed && (await this.#failsWithOldCode(worker))) continue
       const stays = await this.#moveBack(worker)
-      if (CODE_FAULTS.has(failure.code)) fault = failure.message
+      if (isCodeFault) fault = failure.message
       if (stays === undefined) {
         const isFinal = FINAL_FAULTS.has(failure.code)
         if (isFinal) stop.because(`class ${worker.id.class}: ${failure.message}`)
@@ -163,6 +166,19 @@ export class DeployMoves {
     })
     if (stays !== undefined) stop.because(`${name} did not move: ${stays}`)
     return failure
+  }
+
+  /** Tries to move the worker back. If it does not start there either, it has a problem of its own, and is closed again. */
+  async #failsWithOldCode({ id, host }: OpenEntry): Promise<boolean> {
+    const { mover, open } = this.#deps
+    const now = open.get(id)?.host
+    if (!now || now === host) return false
+    const failure = await mover.tryInto(host, id).catch(() => undefined)
+    if (!failure) return false
+    host.tell('release', { id })
+    if (!CODE_FAULTS.has(failure.code)) return false
+    await host.call('close', { id }).catch(() => undefined)
+    return true
   }
 
   /** Moves the worker back to its previous process. Resolves with the reason if it stays. */

@@ -10,10 +10,9 @@ import type { Releases } from '../ownership/releases.ts'
 import type { HostScaler } from '../placement/host-scaler.ts'
 import type { CodeImages } from '../processes/code-images.ts'
 import type { HostProcess } from '../processes/host-process.ts'
-import type { OpenEntry } from '../processes/open-workers.ts'
 import type { PoolProcess } from '../processes/pool-process.ts'
 import type { Pools } from '../processes/pools.ts'
-import { type CanariesDeps, findCanaries } from './canaries.ts'
+import { type CanariesDeps, type Canary, findCanaries } from './canaries.ts'
 import { DeployMoves, type DeployMovesDeps, Stop } from './deploy-moves.ts'
 import { checkStoredStates, type StoredStatesDeps } from './stored-states.ts'
 
@@ -134,7 +133,7 @@ export class Deploy {
     generation: number,
     ownStatesOnly: boolean,
     stop: Stop,
-  ): Promise<{ host: HostProcess; pool: PoolProcess; canaries: OpenEntry[][] } | undefined> {
+  ): Promise<{ host: HostProcess; pool: PoolProcess; canaries: Canary[][] } | undefined> {
     const { hosts, pools, images } = this.#deps
     let pool: PoolProcess | undefined
     try {
@@ -184,7 +183,7 @@ export class Deploy {
     this.#trialProgress = undefined
   }
 
-  #findCanaries(generation: number): Promise<OpenEntry[][]> {
+  #findCanaries(generation: number): Promise<Canary[][]> {
     const classes = this.#init.classes()
     const old = Map.groupBy(this.#moves.old(generation), ({ id }) => id.class)
     return Promise.all(
@@ -193,6 +192,7 @@ export class Deploy {
           node: this.#init.node,
           held: this.held,
           keepsNode: keepsNode(classes, name),
+          isLimited: classes.get(name)!.perNodeMax !== undefined,
         }
         return findCanaries(this.#deps, search, name, old.get(name) ?? [])
       }),
