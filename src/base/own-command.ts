@@ -27,7 +27,9 @@ function givenNode(): string {
 
 /** Starts the versions of Aries and Node that are installed now. `args`: those of `aries`. */
 export function installedCommand(args: readonly string[] = process.argv.slice(2)): Command {
-  return LAUNCHER === undefined ? nodeCommand(NODE, args) : { file: LAUNCHER, args }
+  if (LAUNCHER !== undefined) return { file: LAUNCHER, args }
+  // Version managers link Node into a folder that ends with the login.
+  return nodeCommand(existsSync(NODE) ? NODE : process.execPath, args)
 }
 
 /** As `installedCommand`, for a member that has no serving process left. If a link is broken, the present version starts. */

@@ -95,6 +95,18 @@ for (const [command, flags] of [
   })
 }
 
+t.test('a front restarts on its Node if only the link to Node is gone', async (t) => {
+  install('1.0.0')
+  const command = `${at('current/libexec/node')} ${at(`1.0.0/${BIN}`)}`
+  const front = await startFront(
+    t,
+    { routes: [{ path: '/*', respond: { body: 'here' } }] },
+    { through: through(command) },
+  )
+  rmSync(at('current'))
+  t.match(await aries(['restart', 'f1', '--admin', front.admin]), { code: 0 })
+})
+
 t.test(
   'a node keeps its Node until its restart, and then follows the link',
   needsLinux('/proc/self/exe'),
