@@ -57,7 +57,9 @@ export function killSelf(): void {
 export function exitDespiteThreads(code?: number): never {
   process.once('exit', (last) => {
     const node = runningNode()
-    if (existsSync(node)) process.execve?.(node, [node, '-e', `process.exit(${last})`], {})
+    // Node may need variables to find its libraries, but must not load those of `--require`.
+    const env = { ...process.env, NODE_OPTIONS: '' }
+    if (existsSync(node)) process.execve?.(node, [node, '-e', `process.exit(${last})`], env)
   })
   return process.exit(code ?? process.exitCode)
 }
