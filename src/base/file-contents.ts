@@ -27,11 +27,19 @@ interface KnownHash {
   readonly etag: Promise<string>
 }
 
+/** Runs a few calls to the file system when it is their turn. */
+type InTurn = <T>(work: () => Promise<T>) => Promise<T>
+
 export class FileContents {
+  readonly #inTurn: InTurn
   readonly #cache = new Map<string, { readonly content: FileContent; readonly untilMs: number }>()
   #cacheBytes = 0
   /** By path. */
   readonly #hashes = new Map<string, KnownHash>()
+
+  constructor(inTurn: InTurn = (work) => work()) {
+    this.#inTurn = inTurn
+  }
 
   /** Opens a regular file. The content may be as old as `CACHE_MS`. Throws the error of the file system. */
   async open(path: string): Promise<FileContent> {
@@ -44,18 +52,12 @@ export class FileContents {
 
   /** Like `open`, for callers with a cache of their own. */
   async read(path: string): Promise<FileContent> {
-    const handle = await open(path)
+    const opened = await this.#inTurn(() => openFile(path))
+    if ('etag' in opened) return opened
+    const { handle, stat } = opened
     try {
-      const stat = await handle.stat({ bigint: true })
-      const modifiedMs = changeTimeOf(stat)
-      if (stat.size > CACHED_FILE_BYTES_MAX) {
-        const etag = await this.#etagOf(path, handle, stat)
-        return { etag, modifiedMs, bytes: Number(stat.size), handle, stat }
-      }
-      const body = await handle.readFile()
-      await handle.close()
-      const etag = asEtag(hash('sha256', body, 'base64url'))
-      return { etag, modifiedMs, bytes: body.length, body }
+      const etag = await this.#etagOf(path, handle, stat)
+      return { etag, modifiedMs: changeTimeOf(stat), bytes: Number(stat.size), handle, stat }
     } catch (thrown) {
       await handle.close()
       throw thrown
@@ -78,11 +80,29 @@ export class FileContents {
     if (size > HASHED_BYTES_MAX) return Promise.resolve(asEtag(state))
     const cachedHash = this.#hashes.get(path)
     if (cachedHash?.state === state) return cachedHash.etag
-    const etag = hashOf(handle, Number(size))
+    const etag = hashOf(handle, Number(size), this.#inTurn)
     if (this.#hashes.size >= HASHES_MAX) this.#hashes.clear()
     this.#hashes.set(path, { state, etag })
     etag.catch(() => this.#hashes.delete(path))
     return etag
+  }
+}
+
+/** Reads a small file, and leaves a large one open. */
+async function openFile(
+  path: string,
+): Promise<FileContent | { readonly handle: FileHandle; readonly stat: BigIntStats }> {
+  const handle = await open(path)
+  try {
+    const stat = await handle.stat({ bigint: true })
+    if (stat.size > CACHED_FILE_BYTES_MAX) return { handle, stat }
+    const body = await handle.readFile()
+    await handle.close()
+    const etag = asEtag(hash('sha256', body, 'base64url'))
+    return { etag, modifiedMs: changeTimeOf(stat), bytes: body.length, body }
+  } catch (thrown) {
+    await handle.close()
+    throw thrown
   }
 }
 
@@ -94,11 +114,13 @@ function changeTimeOf({ mtimeMs, ctimeMs }: BigIntStats): number {
   return Number(mtimeMs < REAL_TIMES_MS ? ctimeMs : mtimeMs)
 }
 
-async function hashOf(handle: FileHandle, bytes: number): Promise<string> {
+async function hashOf(handle: FileHandle, bytes: number, inTurn: InTurn): Promise<string> {
   const digest = createHash('sha256')
   const piece = Buffer.allocUnsafe(PIECE_BYTES)
   for (let at = 0; at < bytes; ) {
-    const { bytesRead } = await handle.read(piece, 0, Math.min(PIECE_BYTES, bytes - at), at)
+    const { bytesRead } = await inTurn(() =>
+      handle.read(piece, 0, Math.min(PIECE_BYTES, bytes - at), at),
+    )
     if (bytesRead === 0) break
     digest.update(piece.subarray(0, bytesRead))
     at += bytesRead

@@ -6,6 +6,7 @@ import { inFolder } from '../../base/file-calls.ts'
 import type { HeaderReader } from '../../base/file-conditions.ts'
 import { FileContents } from '../../base/file-contents.ts'
 import { limitError } from '../../base/limits.ts'
+import { isLocal } from '../../base/local-disks.ts'
 import type { FilesConfig } from '../../config/schema/files.ts'
 import { acceptedCodings, type Coding } from '../../route/codings.ts'
 import { HEADER } from '../../wire/headers.ts'
@@ -15,7 +16,6 @@ import type { Target } from '../plan/target.ts'
 import { FileCache } from './file-cache.ts'
 import { FileFinder, type Found, type FoundFile } from './file-finder.ts'
 import { type Entry, FolderListings, listingPage } from './folder-listing.ts'
-import { isLocal } from './local-disks.ts'
 import { headOf, ServedFile } from './served-file.ts'
 
 const require = createRequire(import.meta.url)
@@ -28,7 +28,7 @@ const UTF8_TYPE = /^text\/|^application\/(?:javascript|json)$/
 export class FileServer implements ServedFolder {
   readonly #config: FilesConfig
   readonly #finder: FileFinder
-  readonly #contents = new FileContents()
+  readonly #contents = new FileContents((work) => inFolder(this.#config.files, work))
   readonly #files = new FileCache()
   readonly #listings = new FolderListings()
   readonly #mime: typeof Mime
@@ -132,13 +132,8 @@ export class FileServer implements ServedFolder {
   async #read({ path, compressed }: FoundFile, coding: Coding | undefined): Promise<ServedFile> {
     const real = coding === undefined ? path : compressed.get(coding)!
     const folder = this.#config.files
-    const { content, mayStayOpen } = await inFolder(folder, async () => {
-      const read = await this.#contents.read(real)
-      return {
-        content: read,
-        mayStayOpen: read.stat !== undefined && (await isLocal(real, read.stat.dev)),
-      }
-    })
+    const content = await this.#contents.read(real)
+    const mayStayOpen = content.stat !== undefined && (await isLocal(real, content.stat.dev))
     const found = this.#headersOf(path)
     const hasType = found.has('content-type')
     return new ServedFile(content, {

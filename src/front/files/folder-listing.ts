@@ -31,17 +31,17 @@ export class FolderListings {
     const nowMs = performance.now()
     const cached = this.#cache.get(folder)
     if (cached !== undefined && cached.untilMs > nowMs) return cached.entries
-    const entries = inFolder(served, () => entriesOf(folder, root))
+    const entries = entriesOf(folder, root, served)
     if (this.#cache.size >= CACHED_MAX) this.#cache.clear()
     this.#cache.set(folder, { untilMs: nowMs + CACHE_MS, entries })
     return entries
   }
 }
 
-async function entriesOf(folder: string, root: string): Promise<readonly Entry[]> {
+async function entriesOf(folder: string, root: string, served: string): Promise<readonly Entry[]> {
   const entries: Entry[] = []
-  for await (const found of await opendir(folder)) {
-    const entry = await entryOf(found, folder, root)
+  for await (const found of await inFolder(served, () => opendir(folder))) {
+    const entry = await inFolder(served, () => entryOf(found, folder, root))
     if (entry !== undefined) entries.push(entry)
     if (entries.length === ENTRIES_MAX) break
   }

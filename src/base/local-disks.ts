@@ -20,14 +20,19 @@ const LOCAL: ReadonlySet<number> = new Set([
 /** Device number of `stat` → whether the device is local. */
 const known = new Map<bigint, Promise<boolean>>()
 
-/** Whether the file at `path` is on a disk of this machine. */
+/** Whether `path` is on a disk of this machine. */
+export function isOnLocalDisk(path: string): Promise<boolean> {
+  return statfs(path).then(
+    ({ type }) => LOCAL.has(type),
+    () => false,
+  )
+}
+
+/** Like `isOnLocalDisk`, but asks only once for each device. */
 export function isLocal(path: string, device: bigint): Promise<boolean> {
   let found = known.get(device)
   if (found === undefined) {
-    found = statfs(path).then(
-      ({ type }) => LOCAL.has(type),
-      () => false,
-    )
+    found = isOnLocalDisk(path)
     known.set(device, found)
   }
   return found
