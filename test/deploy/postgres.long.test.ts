@@ -45,6 +45,7 @@ const LOGINS = {
     (user) => `user=${user} dbname=pg_auto_failover`,
   ),
 }
+const RETRY_INTERVAL = 'SHOW wal_retrieve_retry_interval'
 const REFUSED = /authentication failed|no pg_hba\.conf entry/
 /** The source of pg_auto_failover contains this password. */
 const PUBLISHED = 'password=pgautofailover_monitor'
@@ -161,6 +162,7 @@ t.test('a new installation', { skip, timeout }, async (t) => {
   )
 
   const lost = await crashPrimary(t)
+  t.equal(await asAries(RETRY_INTERVAL), '500ms', 'a promotion does not sleep for long')
   const name = await psql(
     monitor,
     'postgres',
@@ -183,8 +185,9 @@ t.test(
   'running the script again closes an installation of 0.6.0',
   { skip: skip || (!scriptOf060 && 'needs the history of the repository'), timeout },
   async (t) => {
-    const { rig, store, monitor, psql, openLogins, crashPrimary } = await start(t, (store) =>
-      store.setUp(scriptOf060),
+    const { rig, store, monitor, psql, openLogins, asAries, crashPrimary } = await start(
+      t,
+      (store) => store.setUp(scriptOf060),
     )
     // The roles of the machines are no longer those of the command lines.
     store.boot(await crashPrimary(t))
@@ -210,6 +213,7 @@ t.test(
     await store.setUpAgain()
     store.boot(await crashPrimary(t))
     await store.machineOf('standby')
+    t.equal(await asAries(RETRY_INTERVAL), '500ms', 'a promotion does not sleep for long')
     t.same(await openLogins(), [], 'nobody gets in after a third run and a failover')
   },
 )

@@ -41,6 +41,9 @@ else
     'as pgautofailover_monitor: see docs/reference/postgresql.md#automatic-failover' >&2
 fi
 
+# A standby that is promoted while it tries to reach a silent primary first sleeps for this time. The default is 5 s, as long as calls wait.
+quick_promotion="ALTER SYSTEM SET wal_retrieve_retry_interval = '500ms'"
+
 # The first rule that matches counts, and pg_autoctl only appends rules.
 require_passwords() {
   local own_socket='local all postgres peer'
@@ -101,6 +104,7 @@ END
   if [ "$role" = primary ]; then
     sql_while_stopped <<END
 $health_check_role
+$quick_promotion
 ALTER ROLE pgautofailover_replicator PASSWORD '$FAILOVER_PASSWORD'
 DO 'BEGIN IF to_regrole(''aries'') IS NULL THEN CREATE ROLE aries; END IF; END'
 ALTER ROLE aries LOGIN PASSWORD '$STORE_PASSWORD'
@@ -121,6 +125,10 @@ close_existing() {
   # New rules do not end the sessions that the old rules have let in.
   sql "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE pid <> pg_backend_pid()
     AND (client_port = -1 OR client_addr IN ('127.0.0.1', '::1') OR usename = 'pgautofailover_monitor')" >/dev/null
+  if [ "$kind" != monitor ]; then
+    sql "$quick_promotion"
+    pg_ctl reload --silent
+  fi
   is_standby=$(sql 'SELECT pg_is_in_recovery()')
   if [ "$is_standby" = t ]; then
     echo 'This standby is closed when the script has run on the primary, too.'
