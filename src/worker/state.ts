@@ -49,6 +49,9 @@ export interface Changes {
 /** Internal sections, encoded. Undefined: removed. */
 export type ReservedSections = readonly (readonly [name: string, value: Uint8Array | undefined])[]
 
+/** Entries as they were before a turn, encoded. Undefined: there was none. */
+export type ReplacedEntries = (readonly [name: string, value: Uint8Array | undefined])[]
+
 interface Deletion {
   readonly survives: (name: string) => boolean
   readonly remainder: () => ReservedSections
@@ -68,6 +71,8 @@ export interface InterleavingOptions {
 }
 
 export class SectionState implements State<Record<string, unknown>> {
+  /** How often code outside of turns, such as a timer, has read entries. */
+  idleReads = 0
   #sections: SectionMap
   readonly #values = new Map<string, unknown>()
   /** Names of objects that this turn read. They are dropped if the turn throws. */
@@ -100,9 +105,28 @@ export class SectionState implements State<Record<string, unknown>> {
     this.#interleaving = interleaving
     this.#guard = guard
     this.#isOfEndedTurn = isOfEndedTurn
-    const isSparse = sections instanceof SparseSections && sections.absentBytes > 0
-    this.#sections = isSparse ? sections : new SectionMap().addAll(sections)
+    this.#sections = sectionMapOf(sections)
     this.#size = this.#sections.size - this.#sections.reservedCount
+  }
+
+  /** Replaces all sections. No turn may be running. */
+  reset(sections: Iterable<readonly [string, Uint8Array]>): void {
+    this.#sections = sectionMapOf(sections)
+    this.#values.clear()
+    this.rollBack()
+  }
+
+  /** Gives entries the values that they had before a turn that has ended. Changes of a running turn stay. */
+  restore(entries: ReplacedEntries): void {
+    for (const [name, value] of entries) {
+      const had = this.has(name)
+      if (value) this.#sections.set(name, value)
+      else this.#sections.delete(name)
+      this.#size += Number(this.has(name)) - Number(had)
+      if (this.#changed.has(name)) continue
+      this.#guard?.unguard(name)
+      this.#values.delete(name)
+    }
   }
 
   get size(): number {
@@ -154,6 +178,7 @@ export class SectionState implements State<Record<string, unknown>> {
 
   get(name: string): unknown {
     if (this.#interleaving) return this.#copyOf(name)
+    if (this.#mode === 'idle') this.idleReads++
     const known = this.#values.get(name)
     if (known !== undefined) {
       if (typeof known === 'object') this.#read.add(name)
@@ -235,12 +260,14 @@ export class SectionState implements State<Record<string, unknown>> {
   }
 
   has(name: string): boolean {
+    if (this.#mode === 'idle') this.idleReads++
     const change = this.#changed.get(name)
     if (change !== undefined) return change !== 'deleted'
     return this.#sections.has(name) && !isReserved(name)
   }
 
   keys(): IterableIterator<string> {
+    if (this.#mode === 'idle') this.idleReads++
     this.#sections.sort()
     return this.names()
   }
@@ -347,12 +374,15 @@ export class SectionState implements State<Record<string, unknown>> {
     this.#mode = 'reads'
   }
 
-  /** Applies the changes. Rolls back and throws if a value cannot be encoded or the state gets too large. */
-  endTurn(bytesMax = Number.POSITIVE_INFINITY): Changes {
+  /**
+   * Applies the changes. Rolls back and throws if a value cannot be encoded or the state gets too large. `replaced`
+   * receives what `restore` needs, unless the turn deletes everything.
+   */
+  endTurn(bytesMax = Number.POSITIVE_INFINITY, replaced?: ReplacedEntries): Changes {
     this.#mode = 'idle'
     try {
       this.#guard?.check()
-      const changes = this.touched ? this.#encodeChanges(bytesMax) : NO_CHANGE
+      const changes = this.touched ? this.#encodeChanges(bytesMax, replaced) : NO_CHANGE
       for (const name of changes.remove) this.#sections.delete(name)
       for (const { name, value } of changes.set) this.#sections.set(name, value)
       // The cached value is the author's own object. The next `get` returns a guarded one.
@@ -437,7 +467,7 @@ export class SectionState implements State<Record<string, unknown>> {
     return { set, remove, reserved: 'deleted' }
   }
 
-  #encodeChanges(bytesMax: number): Changes {
+  #encodeChanges(bytesMax: number, replaced: ReplacedEntries | undefined): Changes {
     if (this.#deletion) return this.#encodeDeletion(this.#deletion, bytesMax)
     const set: Section[] = []
     const remove: string[] = []
@@ -445,6 +475,7 @@ export class SectionState implements State<Record<string, unknown>> {
     let last: EntryPosition | undefined = this.#sections.last
     for (const [name, change] of this.#changed) {
       const before = this.#sections.get(name)
+      replaced?.push([name, before])
       if (change === 'deleted') {
         if (before !== undefined) remove.push(name)
         continue
@@ -493,6 +524,11 @@ export class SectionState implements State<Record<string, unknown>> {
     const bytes = this.#sections.bytesOf(name)
     return bytes === undefined ? 0 : name.length + bytes
   }
+}
+
+function sectionMapOf(sections: Iterable<readonly [string, Uint8Array]>): SectionMap {
+  const isSparse = sections instanceof SparseSections && sections.absentBytes > 0
+  return isSparse ? sections : new SectionMap().addAll(sections)
 }
 
 /** Returns a function that makes the entry as it is now. */

@@ -32,7 +32,6 @@ async function workerInDoubt(t: Test) {
       onFailed: () => commits.retire(),
       onWithdrawn: () => [],
       onReload: () => undefined,
-      hasMail: () => false,
     },
     { id, name: 'a', epoch: 1, seq: 0, version: 1, classVersion: 1, durability: undefined },
   )

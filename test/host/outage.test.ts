@@ -3,7 +3,7 @@ import t, { type Test } from 'tap'
 import { machineMs } from '../../src/base/machine-clock.ts'
 import { encodeValue } from '../../src/worker/section.ts'
 import { type Answer, SpoiledHost } from '../helpers/host-in-process.ts'
-import { SessionClient } from '../helpers/session-client.ts'
+import { LinkClient, SessionClient } from '../helpers/session-client.ts'
 import { until } from '../helpers/until.ts'
 import { runs, tills } from './fixtures/till.ts'
 
@@ -62,8 +62,9 @@ for (const className of CLASSES) {
       t.match(await ask(write), REFUSED)
       t.match(await ask(write), REFUSED)
       host.spoil = 'nothing'
-      t.equal(await whenServed(ask), String(i), 'neither the state nor a field has it')
-      t.equal(count('stop'), i + 1, 'the instance was stopped')
+      t.equal(await whenServed(ask), String(i), 'the state does not have it')
+      const stops = className === 'interleaving-till' ? i + 1 : Number(write === writes.at(-1))
+      t.equal(count('stop'), stops, 'only a step or a deletion takes the instance with it')
       await ask(POST)
     }
     t.equal((await ask(KEYED)).body, '5', 'its key is unused')
@@ -125,6 +126,85 @@ for (const className of CLASSES) {
     t.same(guest.faults, [])
   })
 }
+
+for (const className of ['till', 'durable-till']) {
+  t.test(`${className}: the timers of a worker outlast a withdrawn write`, async (t) => {
+    const host = await start(t)
+    const { id, guest, ask, count } = await openTill(t, host, className)
+    const till = tills.get(id.key)!
+    for (const sum of [0, 1]) {
+      host.spoil = 'stopped'
+      const [{ records }, open] = [host, host.holdCommits()]
+      const write = ask(POST)
+      await until('it is with the store', () => host.records > records)
+      // What has read the write must not be sent.
+      till.tell(sum === 0 ? 'early' : `early ${till.sum()}`)
+      await Promise.resolve()
+      open()
+      t.match(await write, REFUSED)
+      till.tell(`tick ${till.sum()}`)
+      await ask()
+      till.tell('tock')
+      host.spoil = 'nothing'
+      t.equal(await whenServed(() => ask(POST)), String(sum + 1))
+    }
+    await until('all has arrived', () => guest.received.includes('sum 2'))
+    t.same(guest.received, ['early', 'tick 0', 'tock', 'sum 1', 'tick 1', 'tock', 'sum 2'])
+    t.same([count('start'), guest.faults], [1, []])
+  })
+}
+
+t.test(
+  'a turn that runs while a write is withdrawn fails, and so does its later work',
+  async (t) => {
+    const host = await start(t)
+    const { id, guest, ask, count } = await openTill(t, host, 'till')
+    const till = tills.get(id.key)!
+    const gate = Promise.withResolvers<void>()
+    till.gate = gate.promise
+    host.spoil = 'stopped'
+    const open = host.holdCommits()
+    const first = ask({ ...POST, path: '/?later' })
+    await until('the first has run', () => count('POST') === 1)
+    const second = ask({ ...POST, path: '/?wait' })
+    await until('the second waits', () => count('POST') === 2)
+    open()
+    t.match(await first, REFUSED)
+    host.spoil = 'nothing'
+    const other = { class: 'counter', key: `k${++keys}` }
+    await host.open(other)
+    await whenServed(() => host.request(other, POST))
+    gate.resolve()
+    await t.rejects(till.later!, { code: 'ARIES_E_NOT_OWNER' })
+    t.match(await second, REFUSED)
+    t.equal(await whenServed(() => ask(POST)), '1')
+    await until('it is told', () => guest.received.length > 0)
+    t.same([guest.received, count('start')], [['sum 1'], 1])
+  },
+)
+
+t.test('a raw connection ends if what a timer wrote to it is withdrawn', async (t) => {
+  const host = await start(t)
+  const { id, ask, count, tell } = await openTill(t, host, 'till')
+  const link = await LinkClient.connect(host.port, { front: 'f2', shard: 0, boot: 1 })
+  t.teardown(() => link.close())
+  const tcp = { remoteAddress: '127.0.0.1', localPort: 1 }
+  link.send({ type: 'open', sid: 'raw', worker: `till/${id.key}`, url: '', headers: [], tcp })
+  await link.next('accept', 'raw')
+  host.spoil = 'stopped'
+  const open = host.holdCommits()
+  const write = ask(POST)
+  await until('it has run', () => count('POST') === 1)
+  tell(`sum ${tills.get(id.key)!.sum()}`)
+  await Promise.resolve()
+  open()
+  t.match(await write, REFUSED)
+  tell('after the gap')
+  host.spoil = 'nothing'
+  await whenServed(ask)
+  await until('it hears something', () => link.onMessage.length > 1)
+  t.match(link.onMessage[1], { type: 'close', code: 1006 })
+})
 
 t.test('what changes nothing is served until the lease ends, and then does not run', async (t) => {
   const host = await start(t)
@@ -201,12 +281,15 @@ t.test('the store never stands at the number of a withdrawn turn', async (t) => 
   t.match(await host.store.owner(id), { seq: seq + 2 })
 })
 
-for (const how of ['lost', 'silent'] as const) {
+for (const how of ['lost', 'stopped', 'silent'] as const) {
   t.test(`a ${how} store: the worker with the most waiting output is closed`, async (t) => {
     const host = await start(t)
     const [loud, quiet] = [await openTill(t, host, 'till'), await openTill(t, host, 'till')]
     if (how === 'lost') await loseStore(host)
-    else {
+    else if (how === 'stopped') {
+      host.spoil = 'stopped'
+      await loud.ask(POST)
+    } else {
       const { records } = host
       host.holdCommits()
       quiet.guest.say('pay')
@@ -224,6 +307,38 @@ for (const how of ['lost', 'silent'] as const) {
     t.same(quiet.guest.faults, [])
   })
 }
+
+t.test('a slow store does not close a worker whose output keeps leaving', async (t) => {
+  const host = await start(t)
+  const { guest, ask, tell } = await openTill(t, host, 'till')
+  await ask(POST)
+  const text = 'x'.repeat(MEGABYTE)
+  const tellOnce = async (): Promise<void> => {
+    tell(text)
+    await Promise.resolve()
+  }
+  // Each turn is committed, and the next one is counted before that.
+  host.ipc.tell('read-lease', { atMs: machineMs() - 10_000 })
+  let { records } = host
+  let open = host.holdCommits()
+  await tellOnce()
+  for (let round = 0; round < 35 && guest.faults.length === 0; round++) {
+    await until('a commit has begun', () => host.records > records)
+    records = host.records
+    host.passSilence()
+    for (let i = 0; i < 4; i++) await tellOnce()
+    open()
+    open = host.holdCommits()
+    await until(
+      'the last has left',
+      () => guest.received.length > 4 * round + 1 || guest.faults.length > 0,
+    )
+    // The texts would fill the memory of this test.
+    guest.received.fill('')
+  }
+  open()
+  t.same(guest.faults, [])
+})
 
 t.test('output that waits for the store does not make a client too slow', async (t) => {
   const host = await start(t)

@@ -6,7 +6,7 @@ import type { ClassConfig } from '../../config/schema.ts'
 import { CallError } from '../../worker/call-error.ts'
 import type { Savepoint } from '../../worker/event-order.ts'
 import { END_WAITS } from '../../worker/event-order.ts'
-import { type Changes, NO_CHANGE, SectionState } from '../../worker/state.ts'
+import { type Changes, NO_CHANGE, type ReplacedEntries, SectionState } from '../../worker/state.ts'
 import { FROZEN_HINT, isFrozenChange, StateGuard } from '../../worker/state-guard.ts'
 import type {
   StopReason,
@@ -33,6 +33,7 @@ import {
   EXPLAINED_IN_LOG,
   isPromise,
   NOT_THE_WORKERS,
+  type Output,
   runOutsideTurns,
   type Turn,
   timeout,
@@ -207,14 +208,15 @@ export class LiveInstance {
         // Freezing has no size limit, so it works with a full state. Interleaving workers check each value.
         const { stateBytesMax } = this.#init.config()
         const bytesMax = mail.whenFrozen === 'runs' || isStep ? undefined : stateBytesMax
-        const changes = this.#database
-          ? this.#endWithDatabase(turn, this.#database, bytesMax)
-          : this.state.endTurn(bytesMax)
+        const replaced = (touched || turn.starts) && !this.#init.events ? [] : undefined
+        const changes = this.#acceptChanges(turn, bytesMax, replaced)
+        if (replaced) outputs.push(this.#undoOf(turn, replaced))
         if (turn.migrates) this.#outdatedVersion = undefined
         const isDeleted = changes.reserved === 'deleted'
         // A new worker is of the current version.
         ownSeq = commits.submit(changes, turn.migrates || isDeleted, fresh)
         turn.deletes = isDeleted
+        turn.idleReads = this.state.idleReads
         turn.changedInternalSections = changes.reserved !== undefined
         acceptLog?.()
       } catch (unencodable) {
@@ -225,12 +227,23 @@ export class LiveInstance {
     return { turn, mail, outputs, value, error, ownSeq }
   }
 
-  #endWithDatabase(turn: Turn, database: WorkerDatabase, bytesMax: number | undefined): Changes {
+  #acceptChanges(turn: Turn, bytesMax?: number, replaced?: ReplacedEntries): Changes {
+    const database = this.#database
     // Code of an earlier turn may have sent the mail. That code can change nothing.
-    if (database.isTouched) currentTurn.run(turn, () => database.commit())
-    const changes = this.state.endTurn(bytesMax)
-    database.accepted()
+    if (database?.isTouched) currentTurn.run(turn, () => database.commit())
+    const changes = this.state.endTurn(bytesMax, replaced)
+    database?.accepted()
     return changes
+  }
+
+  /** If the turn is withdrawn, timers must not read its entries until the state comes from the store. */
+  #undoOf({ starts }: Turn, replaced: ReplacedEntries): Output {
+    const { state } = this
+    const undo = (): void => {
+      state.restore(replaced)
+      if (starts) this.#started = false
+    }
+    return { release: nothing, undo }
   }
 
   #undo(turn: Turn): void {
@@ -293,7 +306,7 @@ export class LiveInstance {
     this.#started = false
   }
 
-  /** The worker was deleted, or its turns are withdrawn. Returns what calls `stop` of the old instance. */
+  /** The worker was deleted, or steps of it are withdrawn. Returns what calls `stop` of the old instance. */
   restart(): (reason: StopReason) => Promise<void> {
     const worker = this.#started ? this.#worker : undefined
     const { state } = this
@@ -311,9 +324,16 @@ export class LiveInstance {
     return this.#database?.newSections() ?? new Map()
   }
 
-  /** The next turn has a new instance with this state. `version`: see the constructor. */
+  /** Gives the instance this state, between turns. `version`: see the constructor. */
   reload(sections: Iterable<readonly [string, Uint8Array]>, version: number): void {
-    this.replace(sections)
+    if (this.#started) {
+      const { state } = this
+      const { source } = state
+      this.#database?.forget()
+      state.reset(sections)
+      source?.close()
+      this.replies = new Replies(state, this.#deps.workerClass.idempotency)
+    } else this.replace(sections)
     this.#outdatedVersion = isOutdated(version, this.#deps.workerClass) ? version : undefined
   }
 
@@ -397,6 +417,8 @@ export class LiveInstance {
     })
   }
 }
+
+function nothing(): void {}
 
 /** Throws if the turn was given up while it waited: the instance and its state belong to other turns now. */
 function throwIfAborted({ isAborted, worker }: Turn): void {

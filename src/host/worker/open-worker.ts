@@ -2,7 +2,7 @@
  * An open worker runs its mail as turns, until it pauses, leaves or ends; `turns/interleaving.ts` has the order. The
  * output of a turn leaves when everything before it is durable. The next turn may run meanwhile. When a commit is
  * refused, the state in memory is invalid and the worker is dropped. When turns are withdrawn in an outage, the worker
- * keeps its sessions, and starts again from the state in the store.
+ * keeps its sessions, and reads its state from the store again.
  */
 import { AriesError } from '../../base/errors.ts'
 import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
@@ -34,7 +34,6 @@ import { afterChanges, RunningEvents } from './turns/interleaving.ts'
 import { InternalMail, OutboundMessagesMail } from './turns/internal-mail.ts'
 import { type DeferredMail, type Mail, Mailbox } from './turns/mailbox.ts'
 import { type ActiveWorkers, type HostWork, WorkerMeter } from './turns/meter.ts'
-import { WAITING_BYTES } from './turns/outage-memory.ts'
 import type { Replies } from './turns/replies.ts'
 import {
   currentTurn,
@@ -158,10 +157,8 @@ export class OpenWorker {
       // The changes of an event cannot be undone.
       mayRead: ({ isRead }) =>
         this.commits.fresh && !this.#startNeedsStore && (isRead === true || !this.#events),
-      onHeld: ({ bytes = 0 }) => {
-        this.commits.countWaiting(WAITING_BYTES + bytes)
-        deps.committer.whenBack.add(this.#onStoreBack)
-      },
+      onHeld: () => void deps.committer.whenBack.add(this.#onStoreBack),
+      count: (bytes) => this.commits.countWaiting(bytes),
       onReleased: () => {
         this.#thawedMs = deps.clock.nowMs()
       },
@@ -192,9 +189,8 @@ export class OpenWorker {
       {
         ...deps,
         onFailed: (why, unknownSeq) => this.drop(why, unknownSeq),
-        onWithdrawn: (keptSeq, error) => this.#onWithdrawn(keptSeq, error),
+        onWithdrawn: (...withdrawn) => this.#onWithdrawn(...withdrawn),
         onReload: (seq) => void this.#reload(seq),
-        hasMail: () => this.mailbox.size > 0,
       },
       { ...init, name, classVersion: versionOf(workerClass), durability: workerClass.durability },
     )
@@ -221,7 +217,11 @@ export class OpenWorker {
       {
         name,
         context,
-        waitUntil: (work) => this.background.add(work),
+        waitUntil: (work) => {
+          const turn = currentTurn.getStore()
+          if (turn?.isOver === false) turn.hasBackgroundWork = true
+          this.background.add(work)
+        },
         events: this.#events,
         config: () => this.config,
         freezeState: init.freezeState,
@@ -391,7 +391,9 @@ export class OpenWorker {
   #finish(turn: Turn, value: unknown, thrown: unknown): AriesError | undefined {
     const { mail, kind } = turn
     this.turnEndedMs = this.#deps.clock.nowMs()
-    const failed = thrown ?? mail.fault?.(value)
+    // The turn has seen changes that were withdrawn while it ran.
+    const { isStale } = this.commits
+    const failed = isStale ? this.commits.writeError() : (thrown ?? mail.fault?.(value))
     const error = failed === undefined ? undefined : this.instance.failure(failed, mail)
     const { concurrent } = this.running
     if (kind === 'read' || kind === 'event') concurrent.splice(concurrent.indexOf(turn), 1)
@@ -420,6 +422,7 @@ export class OpenWorker {
       this.onLost('the worker was deleted')
       if (this.isPaused) this.resume()
     }
+    if (isStale) this.commits.reloadIfDue()
     if (this.#onQuiet) this.#checkQuiet()
     return finished.error
   }
@@ -442,13 +445,40 @@ export class OpenWorker {
     const { committer } = this.#deps
     // The next outage has begun.
     if (committer.outage !== undefined) committer.whenBack.add(this.#onStoreBack)
-    this.commits.checkWaiting()
     this.putBack([])
   }
 
-  /** The fields of the instance may have the withdrawn changes, too. So it is stopped, as if the worker moved. */
-  #onWithdrawn(keptSeq: number, error: AriesError): FinishedTurn[] {
-    this.#deps.log.warn({ worker: this.name }, 'the worker starts again without its unsent writes')
+  /** The instance stays, as after any turn that is undone. A running turn fails when it ends. */
+  #onWithdrawn(keptSeq: number, error: AriesError, turns: readonly FinishedTurn[]): FinishedTurn[] {
+    this.#deps.log.warn({ worker: this.name }, 'the unsent writes of the worker were undone')
+    if (this.#events || this.#mayHaveTold(turns)) {
+      for (const mail of this.mailbox.takeMatching((one) => one instanceof OutboundMessagesMail))
+        mail.fail(error)
+    } else this.#repeatMessagesOfTimers(turns)
+    if (this.#events) return this.#restart(keptSeq, error)
+    // Before those of the earlier turns, because each goes back to what was before it.
+    for (const output of this.running.exclusive?.outputs.splice(0).reverse() ?? []) output.undo()
+    return []
+  }
+
+  /** Whether what was sent outside of turns since the first of these may show their changes. */
+  #mayHaveTold(turns: readonly FinishedTurn[]): boolean {
+    const hasRead = this.state.idleReads !== turns[0]?.turn.idleReads
+    return hasRead || turns.some(({ turn }) => turn.deletes || turn.hasBackgroundWork)
+  }
+
+  /** No handler would send them again, and their clients would not notice the gap. */
+  #repeatMessagesOfTimers(turns: readonly FinishedTurn[]): void {
+    const again = new OutboundMessagesMail(this.#deps.clock.nowMs())
+    for (const { mail, outputs } of turns) {
+      if (mail instanceof OutboundMessagesMail) for (const output of outputs) again.repeat(output)
+    }
+    this.mailbox.release()
+    this.mailbox.putBack([again])
+  }
+
+  /** An interleaving worker gets a new instance, as after any step that is undone. The old one is stopped. */
+  #restart(keptSeq: number, error: AriesError): FinishedTurn[] {
     const running = this.running.abortAll().map((turn): FinishedTurn => {
       const isInDoubt = turn.kind === 'event' && turn.seq < keptSeq
       const own = isInDoubt ? afterChanges(error, this.name) : error
@@ -459,8 +489,6 @@ export class OpenWorker {
     const stop = this.instance.restart()
     if (!this.stopped) void stop('closed')
     this.streams.leave()
-    for (const mail of this.mailbox.takeMatching((one) => one instanceof OutboundMessagesMail))
-      mail.fail(error)
     queueMicrotask(() => {
       for (const session of this.sessions.values()) {
         // Their listeners were in the old instance.
@@ -474,7 +502,8 @@ export class OpenWorker {
 
   /** Replaces the stale state by that of the store, which must stand at `seq`. */
   async #reload(seq: number): Promise<void> {
-    if (this.#isReloading) return
+    const hasTurn = !this.#events && this.running.size > 0
+    if (this.#isReloading || hasTurn) return
     this.#isReloading = true
     const loaded = await this.#deps.committer.read(
       this.id,
@@ -500,7 +529,9 @@ export class OpenWorker {
       if (this.isPaused) this.resume()
     }
     for (const session of this.sessions.values()) session.checkBehind()
-    // This turn calls `start`, which may set timers.
+    // If the next outage has begun, later messages of timers would pass those that have waited.
+    this.mailbox.release()
+    // This turn calls `start` of a new instance, which may set timers.
     if (!this.isVacant) this.offer(new InternalMail(this.#deps.clock.nowMs()), true)
     this.putBack([])
   }

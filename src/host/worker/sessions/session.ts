@@ -33,6 +33,7 @@ export interface SessionWorker {
     readonly slow: SlowClients<WorkerSession>
     readonly sendBytesMax: number
     sendLater(send: () => void, discard?: () => void): void
+    keep<T extends string | Uint8Array>(data: T): T
     add(session: WorkerSession): void
     receive(session: WorkerSession, n: number, data: string | Uint8Array): void
     isDurable(session: WorkerSession): boolean
@@ -172,8 +173,9 @@ export abstract class WorkerSession implements SlowClient {
 
   /** Calls `send` in a later turn, or `discard` if there is none. */
   protected sendLater(send: () => void, discard?: () => void): void {
+    const { commits, running } = this.worker
     // Only code of the stopped instance runs now, and it may have seen the withdrawn changes.
-    if (this.worker.commits.isStale) discard?.()
+    if (commits.isStale && running.interleaves) discard?.()
     else if (this.afterOpen) this.afterOpen.push(send)
     else this.worker.sessions.sendLater(send, discard)
   }
@@ -250,6 +252,9 @@ export abstract class WorkerSession implements SlowClient {
       release: () => this.worker.sessions.close(this, code, reason),
       undo: () => {
         this.closing = this.left !== undefined
+      },
+      again: () => () => {
+        if (!this.closing) this.closeAfterTurn(code, reason)
       },
       report: ({ closed }) => {
         if (this.logged) closed.push([this.logged, code, reason])

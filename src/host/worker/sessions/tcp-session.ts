@@ -1,6 +1,7 @@
 import { MESSAGE_BYTES_MAX, type TcpClient } from '../../../wire/sessions/session-frames.ts'
 import { type Bytes, copyBytes } from '../../../worker/bytes.ts'
 import type { Worker, WorkerTcpSocket } from '../../../worker/worker.ts'
+import { OutboundMessagesMail } from '../turns/internal-mail.ts'
 import type { Output, Turn } from '../turns/turn.ts'
 import type { CarriedTcp } from './carried.ts'
 import { MESSAGE_BYTES } from './outbox.ts'
@@ -97,6 +98,7 @@ export class TcpSession extends WorkerSession implements WorkerTcpSocket {
       this.#queuedBytes -= bytes.length
       this.write(bytes)
     }
+    if (!this.worker.running.interleaves) this.worker.sessions.keep(bytes)
     this.sendLater(send, discard)
   }
 
@@ -170,8 +172,11 @@ class TcpOutput implements Output {
   bytes = 0
   readonly #session: TcpSession
   readonly #chunks: Uint8Array[] = []
+  /** It was written outside of turns, so no handler would write it again. */
+  #leavesGap: boolean
 
   constructor(session: TcpSession, turn: Turn) {
+    this.#leavesGap = turn.mail instanceof OutboundMessagesMail
     this.#session = session
     this.turn = turn
   }
@@ -201,5 +206,21 @@ class TcpOutput implements Output {
 
   undo(): void {
     this.#session.release(this, false)
+  }
+
+  again(): () => void {
+    this.#leavesGap = false
+    return () => {
+      for (const chunk of this.#chunks) this.#session.write(chunk)
+      if (this.ends) this.#session.end()
+    }
+  }
+
+  withdraw(): void {
+    const session = this.#session
+    this.undo()
+    if (!this.#leavesGap) return
+    // A stream of bytes must not go on after a gap.
+    queueMicrotask(() => session.worker.sessions.close(session, ABNORMAL_CLOSURE, 'data was lost'))
   }
 }

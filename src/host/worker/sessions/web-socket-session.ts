@@ -80,9 +80,10 @@ export class WebSocketSession extends WorkerSession implements WorkerSocket, Log
     // A client may disconnect at any time, so sending to it is not an error of the turn.
     if (this.closing) return
     if (this.mustSendLater) {
-      const copy = typeof data === 'string' ? data : copyBytes(data)!
+      let copy = typeof data === 'string' ? data : copyBytes(data)!
       const { afterOpen } = this
       if (afterOpen) this.addUncommitted(copy.length, 0)
+      else if (!this.worker.running.interleaves) copy = this.worker.sessions.keep(copy)
       this.sendLater(() => {
         if (afterOpen) this.outbox.removeUncommitted(copy.length)
         this.send(copy)
@@ -205,6 +206,13 @@ class WebSocketOutput implements Output, ChangesSessions {
   undo(): void {
     this.#session.outbox.removeUncommitted(this.#bytes)
     this.#drop()
+  }
+
+  again(): () => void {
+    const { messages } = this
+    return () => {
+      for (const data of messages) this.#session.send(data)
+    }
   }
 
   #drop(): void {

@@ -113,6 +113,15 @@ export class WorkerSessions {
 
   /** Runs `send` in a turn of its own, or `discard` if there is none. All that the running code sends share one. */
   sendLater(send: () => void, discard?: () => void): void {
+    this.#outboundMail().add(send, discard)
+  }
+
+  /** Call it with the data for `sendLater`, and send the result. */
+  keep<T extends string | Uint8Array>(data: T): T {
+    return this.#outboundMail().keep(data)
+  }
+
+  #outboundMail(): OutboundMessagesMail {
     if (!this.#outbound) {
       const mail = new OutboundMessagesMail(this.#deps.clock.nowMs())
       this.#outbound = mail
@@ -121,7 +130,7 @@ export class WorkerSessions {
         this.#deps.offer(mail)
       })
     }
-    this.#outbound.add(send, discard)
+    return this.#outbound
   }
 
   /** Its connection has moved. The log must not name the earlier front, whose restart would end the session. */

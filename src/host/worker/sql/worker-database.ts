@@ -245,6 +245,12 @@ export class WorkerDatabase {
     this.#sqlite = undefined
   }
 
+  /** The state is about to get other sections. */
+  forget(): void {
+    this.discard()
+    this.#erasure.restart()
+  }
+
   /** The worker has left, or has a new instance. The file of a large database stays until its `source` is closed. */
   close(): void {
     const { source } = this.#init.state

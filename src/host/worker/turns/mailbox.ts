@@ -9,6 +9,7 @@ import type { Clock } from '../../../base/world.ts'
 import type { OwnerAddress } from '../../../wire/headers.ts'
 import type { KeyedRequest } from '../../../wire/idempotency-holder.ts'
 import type { Worker } from '../../../worker/index.ts'
+import { WAITING_BYTES } from './outage-memory.ts'
 
 /** An event for a worker, such as a request or a message of a session. It runs as one turn. */
 export interface Mail {
@@ -75,8 +76,10 @@ interface StoreAccess {
   mayRead(mail: Mail): boolean
   /** The state in memory has withdrawn changes, so nothing may run. */
   isStale(): boolean
-  /** The mail waits for the store. Call `next` when the store is back. */
-  onHeld(mail: Mail): void
+  /** Mail waits for the store. Call `next` when the store is back. */
+  onHeld(): void
+  /** The mail that waits for the store takes this much more memory, or less. */
+  count(bytes: number): void
   /** The mail that has waited for the store is in the queue again. */
   onReleased(): void
 }
@@ -114,8 +117,7 @@ export class Mailbox {
       if (!error) {
         if (store.isStale()) return undefined
         if (this.#held.length === 0) return mail
-        this.putBack(this.#held.splice(0))
-        store.onReleased()
+        this.release()
         continue
       }
       if (!mail) return undefined
@@ -126,9 +128,21 @@ export class Mailbox {
       if (mail.inOutage === 'refused') mail.fail(mail.isRead ? store.storeError(false)! : error)
       else {
         this.#held.push(mail)
-        store.onHeld(mail)
+        store.count(bytesOf([mail]))
+        store.onHeld()
       }
     }
+  }
+
+  /** Puts the mail that has waited for the store back into the queue. */
+  release(): void {
+    this.putBack(this.#takeHeld())
+    this.#store.onReleased()
+  }
+
+  #takeHeld(): Mail[] {
+    if (this.#held.length > 0) this.#store.count(-bytesOf(this.#held))
+    return this.#held.splice(0)
   }
 
   /** Returns false when the queue is full. `always`: for mail that is limited elsewhere. */
@@ -184,16 +198,21 @@ export class Mailbox {
     const queue = (this.#queue.slice(this.#head) as Mail[]).filter((mail) => !isWanted(mail))
     const wanted = this.takeAll().filter(isWanted)
     this.#held = held
+    if (held.length > 0) this.#store.count(bytesOf(held))
     this.#queue = queue
     return wanted
   }
 
   takeAll(): Mail[] {
-    const all = [...this.#held.splice(0), ...this.#queue.slice(this.#head)] as Mail[]
+    const all = [...this.#takeHeld(), ...this.#queue.slice(this.#head)] as Mail[]
     this.#queue = []
     this.#head = 0
     return all
   }
+}
+
+function bytesOf(held: readonly Mail[]): number {
+  return held.reduce((sum, { bytes = 0 }) => sum + WAITING_BYTES + bytes, 0)
 }
 
 /** How long the turns of all workers run before the event loop handles other events. */

@@ -31,8 +31,14 @@ export class OutageMemory {
     return this.#holders.size > 0 && this.#holders.has(holder)
   }
 
+  /** `bytes` is negative for what no longer waits. */
   add(holder: Holder, bytes: number): void {
-    this.#holders.set(holder, (this.#holders.get(holder) ?? 0) + bytes)
+    const held = (this.#holders.get(holder) ?? 0) + bytes
+    if (held <= 0) {
+      this.release(holder)
+      return
+    }
+    this.#holders.set(holder, held)
     this.#bytes += bytes
     if (this.#bytes > this.#bytesMax) queueMicrotask(() => this.#closeLargest())
   }

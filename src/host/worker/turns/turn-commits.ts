@@ -28,12 +28,14 @@ interface TurnCommitsDeps {
   readonly log: Logger
   /** Nothing more may be committed. The store may have the turns up to `unknownSeq`, and has no later ones. */
   readonly onFailed: (why: 'fenced' | 'store', unknownSeq: number) => void
-  /** The records after `keptSeq` are withdrawn. Aborts the running turns, and returns them with their errors. */
-  readonly onWithdrawn: (keptSeq: number, error: AriesError) => readonly FinishedTurn[]
+  /** The records after `keptSeq` are withdrawn, and `turns` with them. Returns the running turns that it has aborted. */
+  readonly onWithdrawn: (
+    keptSeq: number,
+    error: AriesError,
+    turns: readonly FinishedTurn[],
+  ) => readonly FinishedTurn[]
   /** The store has the records up to `seq`, which are all that were not withdrawn. Call `reloaded`. */
   readonly onReload: (seq: number) => void
-  /** Whether mail of the worker waits. */
-  readonly hasMail: () => boolean
 }
 
 interface TurnCommitsInit {
@@ -113,8 +115,8 @@ export class TurnCommits implements CommitOwner, Holder {
   #keptSeq: number | undefined
   /** The record that ends the last withdrawal; see `reloaded`. */
   #reloadedSeq = 0
-  /** What the worker holds in an outage is counted until this record is durable. */
-  #countedSeq = 0
+  /** What is counted in `OutageMemory` until a record is durable, oldest first. */
+  readonly #counted: { readonly seq: number; readonly bytes: number }[] = []
 
   constructor(deps: TurnCommitsDeps, init: TurnCommitsInit) {
     this.#deps = deps
@@ -197,10 +199,10 @@ export class TurnCommits implements CommitOwner, Holder {
     const outage = this.#deps.committer.outage
     if (outage === undefined) return undefined
     if (!changes) return new AriesError('ARIES_E_NOT_OWNER', `${this.#name}: ${outage}`)
-    return this.#maySendEarly(true) ? undefined : this.#writeError()
+    return this.#maySendEarly(true) ? undefined : this.writeError()
   }
 
-  #writeError(): AriesError {
+  writeError(): AriesError {
     const why = this.#deps.committer.outage ?? 'the store does not answer'
     return new AriesError('ARIES_E_STORE', `${this.#name} cannot be changed now: ${why}`)
   }
@@ -238,21 +240,24 @@ export class TurnCommits implements CommitOwner, Holder {
     const backlog = this.#backlog ?? this.#doubt?.backlog
     if (backlog) backlog.submit(record)
     else committer.submit(record, this)
-    if (committer.outage !== undefined) this.countWaiting(bytesOf(record))
+    if (committer.outage !== undefined) this.#countUntilDurable(bytesOf(record))
   }
 
   /** Counts memory that is held because the store is away; see `OutageMemory`. */
   countWaiting(bytes: number): void {
-    if (this.dropped) return
-    this.#countedSeq = this.seq
-    this.#deps.committer.outageMemory.add(this, bytes)
+    if (!this.dropped) this.#deps.committer.outageMemory.add(this, bytes)
   }
 
-  /** Ends the count if all that was counted has left. */
-  checkWaiting(): void {
-    const { committer, hasMail } = this.#deps
-    if (!committer.outageMemory.has(this) || this.committedSeq < this.#countedSeq) return
-    if (committer.outage === undefined || !hasMail()) committer.outageMemory.release(this)
+  #countUntilDurable(bytes: number): void {
+    this.#counted.push({ seq: this.seq, bytes })
+    this.countWaiting(bytes)
+  }
+
+  /** Record by record, because a busy worker of a slow store always has something that waits. */
+  #uncountDurable(): void {
+    let count = 0
+    while (count < this.#counted.length && this.#counted[count]!.seq <= this.committedSeq) count++
+    for (const { bytes } of this.#counted.splice(0, count)) this.countWaiting(-bytes)
   }
 
   closeForMemory(): void {
@@ -277,7 +282,7 @@ export class TurnCommits implements CommitOwner, Holder {
   #waitInOutage({ mail, outputs, ownSeq }: FinishedTurn): void {
     let bytes = WAITING_BYTES + (mail.bytes ?? 0)
     for (const { heldBytes = 0 } of outputs) bytes += heldBytes
-    this.countWaiting(bytes)
+    this.#countUntilDurable(bytes)
     // An event of an interleaving worker has met the outage. Its turn is still ending.
     if (this.#deps.committer.isStoreLost && mail.writesFrom?.(ownSeq).length) {
       queueMicrotask(() => this.expire(Number.POSITIVE_INFINITY))
@@ -297,7 +302,7 @@ export class TurnCommits implements CommitOwner, Holder {
   /** Resolves when every turn so far is durable. Rejects when they will not be committed. */
   durable(): Promise<void> | undefined {
     const { seq } = this
-    if (this.isStale) return Promise.reject(this.#writeError())
+    if (this.isStale) return Promise.reject(this.writeError())
     if (seq <= this.committedSeq) return undefined
     return new Promise((resolve, reject) => this.#waiters.push({ seq, resolve, reject }))
   }
@@ -312,7 +317,7 @@ export class TurnCommits implements CommitOwner, Holder {
     this.committedSeq = seq
     this.#releaseCommitted()
     while (this.#waiters[0] && this.#waiters[0].seq <= seq) this.#waiters.shift()!.resolve()
-    this.checkWaiting()
+    if (this.#counted.length > 0) this.#uncountDurable()
     this.onCommitted?.()
   }
 
@@ -324,7 +329,11 @@ export class TurnCommits implements CommitOwner, Holder {
       this.#shownSeq = seq
       release(turn)
     }
-    if (this.#keptSeq === committedSeq) this.#deps.onReload(committedSeq)
+    this.reloadIfDue()
+  }
+
+  reloadIfDue(): void {
+    if (this.#keptSeq === this.committedSeq) this.#deps.onReload(this.committedSeq)
   }
 
   commitFailed(seq: number, why: 'fenced' | Error, records: readonly CommitRecord[] = []): void {
@@ -397,20 +406,19 @@ export class TurnCommits implements CommitOwner, Holder {
   /** Takes back the records after `keptSeq`, and the turns that have seen them. */
   #withdraw(keptSeq: number): void {
     const { committer, onWithdrawn } = this.#deps
-    const error = this.#writeError()
+    const error = this.writeError()
     this.#keptSeq = keptSeq
     this.#reloadedSeq = this.seq + 1
     committer.keepUpTo(this.#id, keptSeq)
     ;(this.#backlog ?? this.#doubt?.backlog)?.keepUpTo(keptSeq)
     while ((this.#waiters.at(-1)?.seq ?? 0) > keptSeq) this.#waiters.pop()!.reject(error)
-    const running = onWithdrawn(keptSeq, error)
     const first = this.#finished.findIndex(({ seq }) => seq > keptSeq)
     const finished = this.#finished.splice(first)
     const earlier = finished.filter(({ isWithdrawn }) => isWithdrawn).map(({ turn }) => turn)
     const turns = finished
       .filter(({ isWithdrawn }) => !isWithdrawn)
       .map(({ turn }): FinishedTurn => ({ ...turn, error, ownSeq: 0 }))
-      .concat(running)
+    turns.push(...onWithdrawn(keptSeq, error, turns))
     for (const turn of turns.toReversed()) withdraw(turn, keptSeq)
     // Messages and alarms fail after the kept turns; see `#failsAtOnce`.
     for (const one of [...turns, ...earlier]) {
@@ -476,8 +484,8 @@ function release({ mail, outputs, value, error }: FinishedTurn): void {
 }
 
 function withdraw({ turn, mail, outputs }: FinishedTurn, keptSeq: number): void {
-  // Code that the turn has left running must not pass its changes on.
-  turn.isAborted = true
+  // Work of `waitUntil` must not pass its changes on. Its timers go on, as after any turn that is undone.
+  if (turn.hasBackgroundWork) turn.isAborted = true
   for (const output of outputs.toReversed()) {
     if (output.withdraw) output.withdraw()
     else output.undo()

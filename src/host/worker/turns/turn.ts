@@ -32,6 +32,8 @@ export interface Output {
   undo(): void
   /** The turn was over, but its record is withdrawn. The default is `undo`. */
   withdraw?(): void
+  /** Returns what sends it again in a later turn. Call it before `withdraw`. */
+  again?(): () => void
   /** The memory of its data. */
   readonly heldBytes?: number
 }
@@ -67,6 +69,10 @@ export class Turn {
   deletes = false
   /** It changed hidden sections, such as those of alarms. */
   changedInternalSections = false
+  /** It has given work to `waitUntil`. */
+  hasBackgroundWork = false
+  /** `SectionState.idleReads` at its end. */
+  idleReads = 0
   /** The result is known. Code that still runs now runs outside the turn. */
   isOver = false
   /** Everything that the turn read is durable when this turn number is durable. */
