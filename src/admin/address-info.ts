@@ -48,6 +48,14 @@ export interface FrontDrainReport {
   readonly ms: number
 }
 
+export interface ForcedFrontDrainReport {
+  readonly front: string
+  /** The front has given its addresses up. Otherwise it may still answer for them, and draw clients. */
+  readonly isConfirmed: boolean
+  readonly addresses: readonly Pick<AddressMove, 'address' | 'to' | 'failure'>[]
+  readonly ms: number
+}
+
 /** Since the start of the front. */
 export interface AddressCounts extends Pick<AddressMove, 'moved' | 'ended'> {
   takeovers: number

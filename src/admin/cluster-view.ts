@@ -9,7 +9,7 @@ import type { KnownMember, Membership } from '../gossip/types.ts'
 import { machineCost, scaleOf, speedOf } from '../placement/cost.ts'
 import type { JobInfo } from '../wire/job.ts'
 import type { Peers, StreamAnswer } from '../wire/peers.ts'
-import type { NodeStatusInfo, Rpc, WorkerDetail } from '../wire/rpc.ts'
+import type { ForcedDrainReport, NodeStatusInfo, Rpc, WorkerDetail } from '../wire/rpc.ts'
 import type { ClusterInfo, ClusterMember, LogLines } from './api.ts'
 import { describeRoutes } from './describe-routes.ts'
 import type { Operation } from './operation.ts'
@@ -28,6 +28,8 @@ const GATHER_TIMEOUT_MS = 2_000
 const FIND_OWNER_MS = 10_000
 /** Maximum number of decisions reported for one worker. */
 const DECISIONS_MAX = 10
+/** A forced drain may wait for a lease, and then opens hundreds of workers. */
+const FORCED_DRAIN_MS = 600_000
 
 interface ClusterViewInit {
   readonly config: () => Config
@@ -89,6 +91,12 @@ export class ClusterView {
     return this.#peers.call(this.#anyNode(), name, params, {
       timeoutMs: timeoutMs && timeoutMs + searchMs,
     })
+  }
+
+  /** Has another node take the workers of this node. The nearest healthy node does it: this member, if it is one. */
+  forceDrain(id: string): Promise<ForcedDrainReport> {
+    const node = this.#anyNode(this.knownNode(id))
+    return this.#peers.call(node, 'forcedrain', { node: id }, { timeoutMs: FORCED_DRAIN_MS })
   }
 
   /** Returns the id. Throws `ARIES_E_NODE_UNKNOWN`. */
@@ -255,14 +263,15 @@ export class ClusterView {
     throw new AriesError('ARIES_E_NODE_UNREACHABLE', `node ${node} is ${state}`)
   }
 
-  #anyNode(): string {
-    const members = this.#membership.members().filter((m) => m.role === 'node')
+  #anyNode(except?: string): string {
+    const members = this.#membership.members().filter((m) => m.role === 'node' && m.id !== except)
     const self = members.find((m) => m.id === this.#membership.selfId)
     const alive = members.filter((m) => m.state === 'alive')
     // A node without an incarnation may have no store, or one that is not the cluster's.
     const node = self ?? alive.find((m) => m.meta.incarnation !== 0) ?? alive[0]
-    if (!node) throw new AriesError('ARIES_E_NODE_UNREACHABLE', 'no node is alive')
-    return node.id
+    if (node) return node.id
+    const words = except === undefined ? 'no node is alive' : `no node but ${except} is alive`
+    throw new AriesError('ARIES_E_NODE_UNREACHABLE', words)
   }
 
   #present(): KnownMember[] {

@@ -6,7 +6,7 @@ import type { KeyRing } from '../config/key-ring.ts'
 import { upstreamsNamed } from '../config/upstream-names.ts'
 import type { AdminTerms } from '../wire/admin-connector.ts'
 import type { StreamAnswer } from '../wire/peers.ts'
-import type { FrontDrainReport } from './address-info.ts'
+import type { ForcedFrontDrainReport, FrontDrainReport } from './address-info.ts'
 import type { FrontInfo, FrontOverview } from './api.ts'
 import type { ClusterView } from './cluster-view.ts'
 import type { Named, ParamsOf, ResultOf } from './operations.ts'
@@ -47,7 +47,11 @@ export interface HandlerDeps {
   readonly replace?: () => Promise<number>
   /** Only on a front. Undefined: it shares no virtual addresses. */
   readonly addresses?: () =>
-    | { drain(options: { isOptional?: boolean }): Promise<FrontDrainReport>; undrain(): void }
+    | {
+        drain(options: { isOptional?: boolean }): Promise<FrontDrainReport>
+        undrain(): void
+        forceOut(front: string): Promise<ForcedFrontDrainReport>
+      }
     | undefined
 }
 
@@ -136,6 +140,10 @@ export function handlersOf(
     },
     undrainUpstream: ({ url }) => drainUpstream(url, () => undefined),
     drainFront: ({ id, optional }) => addressesOf(id).drain({ isOptional: optional }),
+    forceDrain: ({ id }) => view.forceDrain(id),
+    forceDrainFront: ({ id }) =>
+      addresses?.()?.forceOut(id) ??
+      refuse(`${view.self.id} shares no virtual IPs: ask another front that shares those of ${id}`),
     undrainFront: ({ id }) => {
       addressesOf(id).undrain()
       return {}

@@ -14,6 +14,7 @@ import {
   COMPARE,
   type DeployReport,
   type DrainReport,
+  type ForcedDrainReport,
   firstOf,
   type MoveReport,
   type NodeStatusInfo,
@@ -23,7 +24,7 @@ import {
   type WorkerInfo,
 } from '../wire/rpc.ts'
 import type { ScheduleInfo, StoredState, StoredWorkers } from '../wire/stored.ts'
-import type { FrontDrainReport } from './address-info.ts'
+import type { ForcedFrontDrainReport, FrontDrainReport } from './address-info.ts'
 import type {
   ClusterInfo,
   FrontInfo,
@@ -485,6 +486,15 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
     errors: onNode,
     timeoutMs: 600_000,
   }),
+  forceDrain: operation({
+    http: 'POST /api/nodes/{id}/force-drain',
+    place: 'member',
+    does: 'Takes the workers of a node without its help, as a failover does, and leaves the node drained. Responds when other nodes have the workers.',
+    answers: answer<ForcedDrainReport>(
+      'Whether the node has confirmed it, and the workers that no other node takes, with the reason.',
+    ),
+    errors: [...onNode, 'ARIES_E_MOVE_REFUSED', 'ARIES_E_NO_TARGET', 'ARIES_E_STORE'],
+  }),
   deploy: operation({
     http: 'POST /api/nodes/{id}/deploy',
     place: 'named-node',
@@ -529,6 +539,15 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
     errors: ['ARIES_E_BAD_REQUEST'],
     body: '{"optional":false}',
     params: ({ body: { optional } }) => ({ optional: optional === true }),
+  }),
+  forceDrainFront: operation({
+    http: 'POST /api/fronts/{id}/force-drain',
+    place: 'member',
+    does: 'Takes the virtual IPs of another front without its help, as a failover does, and leaves that front drained. Its connections are reset. Available on the admin port of each other front that shares the addresses.',
+    answers: answer<ForcedFrontDrainReport>(
+      'For each address its new holder or a `failure`, and whether the front has confirmed its drain.',
+    ),
+    errors: ['ARIES_E_BAD_REQUEST', 'ARIES_E_MOVE_REFUSED'],
   }),
   undrainFront: operation({
     http: 'POST /api/fronts/{id}/undrain',

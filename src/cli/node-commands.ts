@@ -54,8 +54,9 @@ function loadAgeText({ loadAgeMs }: ClusterMember): string {
 }
 
 /** `aries drain <member>`: resolves with the exit code, 1 when workers, jobs or addresses remain there. */
-export async function drain(id: string, options: ReadOptions): Promise<number> {
+export async function drain(id: string, options: ReadOptions & { force?: true }): Promise<number> {
   ignoreClosedOutput()
+  if (options.force) return (await import('./forced-drain.ts')).forceDrain(id, options)
   return runCancellable(`cancelled: ${id} is back in use`, async (cancelSignal) => {
     const report = await changing<DrainReport | FrontDrainReport>(
       options,

@@ -367,8 +367,12 @@ interrupted, run it again.`)
     .argument('<node>', 'id of the node or front')
     .notes(`
 Nothing new is placed there until \`aries undrain\`. The connections of a front move with its addresses
-as far as they can: see docs/reference/high-availability.md.`)
-    .example('aries drain n2', 'aries drain f1')
+as far as they can: see docs/reference/high-availability.md.
+
+--force is for a member that is too sick to hand anything over. Its peers take its workers or addresses as
+after a crash, so running requests fail, jobs start again, and most connections close. Ask a healthy member.`)
+    .option('--force', 'take everything from the member without its help, as a failover does')
+    .example('aries drain n2', 'aries drain f1', 'aries drain --force n2')
     .runs(async () => (await import('./node-commands.ts')).drain)
   reading(program, 'undrain', 'put a drained or cordoned node, or a drained front, back into use')
     .argument('<node>', 'id of the node or front')

@@ -19,6 +19,7 @@ import { usesAcme } from '../config/routes.ts'
 import type { Config } from '../config/schema.ts'
 import { withStickyNames } from '../config/upstream-names.ts'
 import { virtualAddressesOf } from '../config/virtual-addresses.ts'
+import { ForcedOut } from '../gossip/forced-out.ts'
 import { PRESETS } from '../gossip/presets.ts'
 import type { KnownMember, MemberChange, Membership } from '../gossip/types.ts'
 import { isMachineUp } from '../net/machine-probe.ts'
@@ -98,6 +99,7 @@ export class Front {
   #listeners: ListenerAddress[] = []
   readonly #board = new Board()
   readonly #rates = new RateTable()
+  readonly #forcedOut = new ForcedOut()
   readonly #writer: BoardWriter
   readonly certificates: Certificates
   /** Undefined while no listener uses ACME. */
@@ -487,8 +489,9 @@ export class Front {
     this.#tellTokens()
     const { role, state, id } = member
     if (role === 'node' && before !== undefined && state !== before) void this.#tellSilence(member)
-    if (role !== 'node' || (state !== 'unreachable' && state !== 'left')) return
-    this.#shards.tellAll('down', { node: id, dead: state === 'unreachable' })
+    if (role !== 'node') return
+    const dead = this.#forcedOut.onChange(member) || state === 'unreachable'
+    if (dead || state === 'left') this.#shards.tellAll('down', { node: id, dead })
   }
 
   /** Frees the requests that wait for a silent node, if another one can take its place. New ones avoid it by the board. */

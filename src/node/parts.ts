@@ -2,6 +2,7 @@ import { warmsUp } from '../base/warm-up.ts'
 import { hasStandby, longestTurnMs, mayStandBy } from '../config/classes.ts'
 import type { Config } from '../config/schema.ts'
 import { portsOf } from '../config/text/places.ts'
+import { ForcedOut } from '../gossip/forced-out.ts'
 import { listKeys } from '../host/calls/key-lists.ts'
 import type { StoreTrouble } from '../store/store.ts'
 import { Admission } from './admission.ts'
@@ -12,6 +13,7 @@ import { Jobs } from './jobs/jobs.ts'
 import { LoadReporter } from './load/load-reporter.ts'
 import { MemoryGuard } from './load/memory-guard.ts'
 import { AlarmScan, RELEASED } from './ownership/alarm-scan.ts'
+import { ForcedDrain } from './ownership/forced-drain.ts'
 import { Lease } from './ownership/lease.ts'
 import { LeaseHeartbeat } from './ownership/lease-heartbeat.ts'
 import { Ownership } from './ownership/ownership.ts'
@@ -174,6 +176,7 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
         gossip.setMeta({ incarnation: 0 })
         ownership.onLeaseLost()
       },
+      onLeaseRevoked: () => admission.set({ draining: true }),
       onNodeReplaced: init.onNodeReplaced,
     },
   )
@@ -239,6 +242,7 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
     return options !== undefined && (options.sleepAfterMs === 0 || hasStandby(options))
   }
   const takeover = new Takeover({ store, ownership, placer, log, world, staysAwake })
+  const forcedDrain = new ForcedDrain({ store, lease, peers, placer, takeover, log, world }, node)
   const releases: Releases = new Releases(
     { store, hosts, open, log },
     {
@@ -351,12 +355,18 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
       if (!admission.stopping) log.error({ err: error, node: id }, 'could not evict')
     })
   }
+  const forcedOut = new ForcedOut()
   gossip.onChange(({ member: other, before }) => {
     refreshStandbyHosts()
     const { evictions } = ownership
     const { id, role, state } = other
     if (role !== 'node') return
     evictions.incarnationAnnounced(other)
+    if (forcedOut.onChange(other) && id !== node) {
+      // Calls must not go on waiting for its hosts, which may be behind a bad link.
+      children.setDead(id, true)
+      children.setDead(id, state === 'unreachable')
+    }
     if (state === before) return
     children.setDead(id, state === 'unreachable')
     evictions.stateChanged(id, state)
@@ -378,6 +388,7 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
     mover,
     ownership,
     takeover,
+    forcedDrain,
     drain,
     deploy,
     balancer,

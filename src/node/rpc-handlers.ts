@@ -29,6 +29,12 @@ export function rpcHandlers(deps: CallDeps): RpcHandlers {
   return {
     ...operationHandlers(deps),
     ping: async () => deps.outage.report,
+    forcedrain: async ({ node }) => deps.forcedDrain.run(String(node)),
+    revoked: async () => {
+      deps.node.setFlags({ draining: true })
+      void deps.lease.confirm()
+      return {}
+    },
     join: async (params) => {
       // Needs the schema of the map, which most nodes never use.
       const { welcome } = await import('./welcome.ts')

@@ -90,7 +90,8 @@ export function toNode(row: Row): NodeRecord {
     id: String(row['id']),
     incarnation: Number(row['incarnation']),
     status: row['status'] as NodeStatus,
-    leaseUntilMs: Number(row['lease_until_ms']),
+    leaseUntilMs: Math.abs(Number(row['lease_until_ms'])),
     leaseLeftMs: Number(row['lease_left_ms']),
+    isRevoked: Number(row['lease_until_ms']) < 0,
   }
 }

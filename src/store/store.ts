@@ -45,6 +45,8 @@ export interface NodeRecord {
   readonly leaseUntilMs: number
   /** Time left until then, by the same clock. */
   readonly leaseLeftMs: number
+  /** See `Store.revoke`. */
+  readonly isRevoked: boolean
 }
 
 /** One life of a node, which evicts another one or writes a job. */
@@ -264,7 +266,7 @@ export interface Store extends JobStore {
 
   /** Creates a new active incarnation of the node, and voids older ones. */
   register(node: string, leaseMs: number): Promise<Incarnation>
-  /** Extends the lease. False when the incarnation is no longer active: the node must then stop. */
+  /** Extends the lease. False when the incarnation is revoked or no longer active: the node must then stop. */
   renew(node: string, incarnation: Incarnation, leaseMs: number): Promise<boolean>
   /**
    * Whether the incarnation is active, checked without a write. For stores in which one large
@@ -272,6 +274,12 @@ export interface Store extends JobStore {
    * answer. Works only after the caller has called `renew`.
    */
   holds?(node: string, incarnation: Incarnation): Promise<boolean>
+  /**
+   * Refuses all further renewals of the node's current incarnation, which stays active and keeps its workers. The sign of
+   * the stored end of the lease marks that, so a node of 0.6.0 undoes it by its next renewal. Undefined: the node has
+   * never registered.
+   */
+  revoke(node: string): Promise<NodeRecord | undefined>
   /** Ends the incarnation as planned. Idempotent. */
   leave(node: string, incarnation: Incarnation): Promise<void>
   /**

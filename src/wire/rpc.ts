@@ -198,6 +198,15 @@ export interface StayedWorker {
   readonly isOnlyHere?: boolean
 }
 
+export interface ForcedDrainReport {
+  readonly node: string
+  /** The node has closed its workers itself. Otherwise it has not responded, and its lease has run out. */
+  readonly isConfirmed: boolean
+  /** Workers that no other node takes. They do not serve until a node does. */
+  readonly left: readonly StayedWorker[]
+  readonly ms: number
+}
+
 export interface DrainReport {
   readonly node: string
   readonly moved: number
@@ -268,6 +277,10 @@ export interface Rpc {
   frontnote: { params: NoteChange; result: { readonly written: boolean } }
   /** An operator moves the worker to this node, which must not release it. */
   keep: { params: WorkerId; result: Record<string, never> }
+  /** Any other node: takes the workers of `node` without its help. */
+  forcedrain: { params: { readonly node: string }; result: ForcedDrainReport }
+  /** Another node has revoked the lease of this node. */
+  revoked: { params: Record<string, never>; result: Record<string, never> }
   /** Liveness check before a node is evicted. */
   ping: {
     params: Record<string, never>

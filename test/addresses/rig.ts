@@ -58,6 +58,7 @@ export interface FrontStatus {
   readonly ready: boolean
   readonly notes: readonly string[]
   readonly addresses?: readonly AddressInfo[]
+  readonly isDrained?: boolean
 }
 
 export interface Move {

@@ -37,6 +37,7 @@ t.test(
         onLeasePaused: nothing,
         onLeaseResumed: nothing,
         onLeaseLost: nothing,
+        onLeaseRevoked: nothing,
         onNodeReplaced: nothing,
       },
     )

@@ -27,6 +27,7 @@ function leaseOf(
       onLeasePaused: () => events.push('paused'),
       onLeaseResumed: () => events.push('resumed'),
       onLeaseLost: () => events.push('lost'),
+      onLeaseRevoked: () => events.push('revoked'),
       onNodeReplaced: ({ code, message }) => events.push(`${code} ${message}`),
     },
   )

@@ -46,7 +46,12 @@ class Nodes {
       await sleep(this.#clock, delayMs)
       return result
     }
-    const store = { register: () => answer(1), renew: () => answer(true), watch: () => () => {} }
+    const store = {
+      register: () => answer(1),
+      renew: () => answer(true),
+      nodes: () => answer([]),
+      watch: () => () => {},
+    }
     const lease = new Lease(
       { store: store as unknown as Store, log, world },
       { node, leaseMs },
@@ -54,6 +59,7 @@ class Nodes {
         onLeaseGranted: () => {},
         onLeaseExtended: () => {},
         onLeaseResumed: () => {},
+        onLeaseRevoked: () => {},
         onNodeReplaced: () => {},
         onLeaseLost: () => this.lost.push(node),
         onLeasePaused: () => {

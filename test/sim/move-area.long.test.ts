@@ -49,8 +49,21 @@ t.test(
   },
 )
 
+t.test('forced drains keep every invariant', async (t) => {
+  let forcedDrains = 0
+  await runSeeds(
+    { area: 'force', quick: false, from: 1, seeds: 6, threads: 1 },
+    (seed, { violations, stats }) => {
+      forcedDrains += stats['forcedDrains'] ?? 0
+      return t.same(violations, [], `npm run sim -- --area force --seeds 1 --from ${seed}`)
+    },
+  )
+  t.ok(forcedDrains > 0, `${forcedDrains} forced drains were completed`)
+})
+
 for (const [area, what] of [
   ['failed-wake', 'a session outlives a wake that fails for the store'],
+  ['unheard-drain', 'a node that is drained by force answers no read with old state'],
   ['late-move', 'a late move leaves a worker alone that already sleeps at its target'],
 ] as const) {
   t.test(what, async (t) => {

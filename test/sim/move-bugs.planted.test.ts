@@ -32,6 +32,12 @@ const SCRIPTED_BUGS = {
     in: 'AsleepSessions.unlink',
     instead: '(original, worker) => this.take(worker)',
   },
+  'unheard-drain': {
+    name: 'a forced drain does not wait for the end of the lease',
+    file: 'node/ownership/forced-drain.ts',
+    in: 'ForcedDrain.#endIncarnation',
+    instead: '(_original, { id, incarnation }) => this.#deps.store.evict(id, incarnation)',
+  },
   'late-move': {
     name: 'a move overlooks that its worker sleeps at the target',
     file: 'host/moves/move-target.ts',

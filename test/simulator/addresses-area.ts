@@ -183,6 +183,22 @@ class AddressesRun {
         this.#violate(`${front.id} is drained, and keeps an address`)
       front.core!.isDraining = false
     },
+    'forced drain': (front, other) => {
+      // The sick front may not hear that it is drained.
+      if (this.#random.next() < 0.5) this.#blocked.add(`${other.id} ${front.id}`)
+      other.core!.forceOut(front.id)
+      this.#wait(2 * this.#times.advertMs)
+      this.#checkServed('a forced drain')
+      if ([...this.#pointedTo.values()].includes(front))
+        this.#violate(`${front.id} is drained by force, and keeps its clients`)
+      this.#wait(randomInt(this.#random, SETTLE_MS))
+      this.#blocked.clear()
+      this.#wait(SETTLE_MS)
+      this.#checkServed('a forced drain')
+      if (!front.core!.isDraining || this.#heldBy(front).length > 0)
+        this.#violate(`${front.id} does not stay drained`)
+      front.core!.isDraining = false
+    },
     stranger: () => {
       const [address] = sample(this.#random, this.#addresses, 1) as [string]
       this.#stranger.expiryMs.set(address, Number.POSITIVE_INFINITY)
@@ -327,6 +343,7 @@ class AddressesRun {
       core.setOnLink(address, this.#hasTwoNetworks && isAble)
       if (core.holds(address)) front.expiryMs.set(address, this.#nowMs + this.#times.lifetimeMs)
     }
+    core.isDraining ||= core.forcedOut.includes(front.id)
     // A front that was away still has the connections that it had.
     const hasClients = (address: string): boolean => this.#hadClients.has(`${front.id} ${address}`)
     core.setClients(this.#addresses.filter(hasClients))

@@ -1,7 +1,7 @@
 import { addressesArea } from './addresses-area.ts'
 import type { SimArea } from './area.ts'
 import { gossipArea } from './gossip-area.ts'
-import { moveArea, outageArea, releaseArea, scriptedAreas } from './move-area.ts'
+import { forceArea, moveArea, outageArea, releaseArea, scriptedAreas } from './move-area.ts'
 import { placementArea } from './placement-area.ts'
 import { rebalanceArea } from './rebalance-area.ts'
 import { requestsArea } from './requests-area.ts'
@@ -15,6 +15,7 @@ export const areas: readonly SimArea[] = [
   moveArea,
   releaseArea,
   outageArea,
+  forceArea,
   ...scriptedAreas,
   addressesArea,
 ]

@@ -18,6 +18,7 @@ import { Requests } from './cluster/requests.ts'
 import { Runs } from './cluster/runs.ts'
 import { SCRIPTS, type Script, type Stage } from './cluster/scripts.ts'
 import { Sessions } from './cluster/sessions.ts'
+import { STORE_MACHINE } from './cluster/store.ts'
 import { useDisk } from './runtime/disk.ts'
 import { installRuntime } from './runtime/install.ts'
 import { settle } from './runtime/time.ts'
@@ -89,6 +90,15 @@ export const outageArea: SimArea = {
   },
 }
 
+export const forceArea: SimArea = {
+  name: 'force',
+  about: 'the cluster of `move`, in which an operator drains a half-reachable node by force',
+  async runSeed(seed): Promise<SeedResult> {
+    installRuntime()
+    return new MoveRun(seed, OUTAGE_LOAD_MS / 2).withForcedDrain().run()
+  },
+}
+
 export const scriptedAreas = Object.entries(SCRIPTS).map(
   ([name, script]): SimArea => ({
     name,
@@ -115,10 +125,11 @@ class MoveRun {
   readonly #hasOutage: boolean
   #releases = 0
   #drains = 0
+  #forcedDrains = 0
   readonly #clock = new VirtualClock()
   readonly #trace: Trace
   readonly #random: Random
-  readonly #weather: Weather
+  #weather: Weather
   readonly #loadMs: number
   readonly #cluster: Cluster
   readonly #checks: Checks
@@ -249,6 +260,26 @@ class MoveRun {
       this.#clock.after(untilMs - random.next() * 800, () => this.#storm())
   }
 
+  withForcedDrain(): this {
+    const cluster = this.#cluster
+    const random = this.#random
+    if (this.#weather === 'quiet') this.#weather = 'aimed'
+    this.#faults.disturbAlways()
+    this.#clock.after(BOOT_MS + (0.1 + random.next() / 2) * LEASE_MS, () => {
+      const node = cluster.store.owner({ class: CLASS, key: KEYS[0]! })?.node ?? cluster.nodes[0]!
+      const by = cluster.nodes.find((other) => other !== node)!
+      // One front still reaches the node, and reads from it for as long as it answers.
+      for (const other of [by, cluster.fronts[0]!, STORE_MACHINE]) {
+        if (random.next() < 0.6) cluster.tcp.cut(other, node)
+      }
+      void cluster.call(by, async ({ peers }) => {
+        await peers.call(by, 'forcedrain', { node })
+        this.#forcedDrains++
+      })
+    })
+    return this
+  }
+
   async run(): Promise<SeedResult> {
     for (const id of [...this.#cluster.nodes, ...this.#cluster.fronts]) this.#cluster.boot(id)
     await this.#until(BOOT_MS)
@@ -315,7 +346,7 @@ class MoveRun {
     for (const key of SESSION_KEYS) requests.change(key, true, {})
     sessions.connectAll()
     await until('the sessions are open', () => this.#isQuiet())
-    await script({ cluster, requests, sessions, until, untilTraced, finish })
+    await script({ cluster, checks: this.#checks, requests, sessions, until, untilTraced, finish })
   }
 
   /** Crashes a host that has sessions, which faults at random places rarely do. Only durable sessions outlive that. */
@@ -586,6 +617,7 @@ class MoveRun {
       claims: this.#claims,
       ...(this.#sleeps && { releases: this.#releases }),
       moves: this.#moves,
+      forcedDrains: this.#forcedDrains,
       moved: this.#moved,
       faults: this.#faults.count,
       connections,

@@ -27,6 +27,22 @@ export async function nodeRules(t: Test, store: Store): Promise<void> {
     t.ok((await record(node))!.leaseUntilMs >= beforeMs + 19_990)
   })
 
+  await t.test('a revoked lease is not renewed, and its incarnation stays active', async (t) => {
+    const node = await newNode(store)
+    const { leaseUntilMs } = (await record(node))!
+    const revoked = { incarnation: 1, status: 'active', isRevoked: true, leaseUntilMs }
+    t.has(await store.revoke(node), revoked)
+    t.has(await store.revoke(node), revoked, 'also when the call is repeated')
+    t.equal(await store.renew(node, 1, LEASE_MS), false)
+    t.not(await store.holds?.(node, 1), true)
+    t.ok((await record(node))!.leaseLeftMs > 0)
+    await store.evict(node, 1)
+    t.has(await record(node), { ...revoked, status: 'evicted' })
+    await store.register(node, LEASE_MS)
+    t.equal(await store.renew(node, 2, LEASE_MS), true)
+    t.equal(await store.revoke(unique('node')), undefined)
+  })
+
   await t.test('a note is replaced only if its writer has read the current one', async (t) => {
     const name = unique('note')
     const written = await Promise.all(['a', 'b'].map((text) => store.note(name, text, undefined)))

@@ -141,7 +141,15 @@ export class Adverts {
 
   /** Resolves when the system has the datagrams. */
   async send(advert: Advert, to?: string): Promise<void> {
-    const payload = pack([advert.pauseMs ?? 0, advert.rows.map(packedRow), ++this.#serial])
+    const { pauseMs = 0, rows, forcedOut = [], isDraining = false } = advert
+    const packed: PackedAdvert = [
+      pauseMs,
+      rows.map(packedRow),
+      ++this.#serial,
+      forcedOut,
+      isDraining,
+    ]
+    const payload = pack(packed)
     const sealFor = (id: string) => this.#envelope.seal(id, this.#boots.get(id) ?? 0, payload)
     const receivers = this.#others.filter(({ id }) => (to ?? id) === id)
     for (const { socket, fronts } of this.#links.values()) {
@@ -179,10 +187,16 @@ export class Adverts {
       this.#deps.onNew(id)
     }
     if (!opened.current) return undefined
-    const [pauseMs, rows, serial = 0] = unpack(opened.payload) as [number, PackedRow[], number?]
+    const packed = unpack(opened.payload) as PackedAdvert
+    const [pauseMs, rows, serial = 0, forcedOut = [], isDraining = false] = packed
     if (serial >= (this.#serials.get(id) ?? 0)) {
       this.#serials.set(id, serial)
-      this.#deps.onAdvert(id, { rows: rows.map(rowOf), ...(pauseMs > 0 && { pauseMs }) })
+      this.#deps.onAdvert(id, {
+        rows: rows.map(rowOf),
+        forcedOut,
+        isDraining,
+        ...(pauseMs > 0 && { pauseMs }),
+      })
     }
     return id
   }
@@ -195,6 +209,14 @@ export class Adverts {
     if (socket) await new Promise<void>((closed) => socket.close(closed))
   }
 }
+
+type PackedAdvert = [
+  pauseMs: number,
+  rows: PackedRow[],
+  serial?: number,
+  forcedOut?: readonly string[],
+  isDraining?: boolean,
+]
 
 /** Arrays, so that the largest map fits into a datagram. Later releases may append to them. */
 type PackedRow = [

@@ -65,6 +65,8 @@ export interface HolderView {
   })[]
   /** The fronts that are heard. */
   readonly peers: readonly string[]
+  /** See `Holding.forcedOut`. */
+  readonly forcedOut: readonly string[]
 }
 
 export interface ServedToHolder {
@@ -107,7 +109,10 @@ export class Holder {
     const events = {
       onAdvert: (from: string, advert: Advert) => core.heard(from, advert, performance.now()),
       onDatagram: () => this.#step(),
-      onNew: (from: string) => void this.#adverts.send(core.advert(), from),
+      onNew: (from: string) => {
+        core.restarted(from)
+        void this.#adverts.send(core.advert(), from)
+      },
       isHeard: (id: string) => core.peers.includes(id),
     }
     this.#adverts = new Adverts(events, setup.self, setup.cluster)
@@ -134,6 +139,10 @@ export class Holder {
       this.#fitness = fitness
       this.#core.isDraining = isDraining
       this.#core.setClients(withClients)
+      this.#step()
+    },
+    forceOut: ({ front }: { front: string }): void => {
+      this.#core.forceOut(front)
       this.#step()
     },
     awaitCommands: async ({ address }: { address: string }): Promise<void> =>
@@ -319,7 +328,7 @@ export class Holder {
       const sinceMs = Math.round(performance.timeOrigin + view.sinceMs)
       return { ...view, sinceMs, unable, note: attachment.note(nowMs), isUnconfirmed }
     })
-    const view = { addresses, peers: this.#core.peers }
+    const view = { addresses, peers: this.#core.peers, forcedOut: this.#core.forcedOut }
     if (isDeepStrictEqual(view, this.#lastView)) return
     this.#lastView = view
     this.#mainThread.tell('view', view)

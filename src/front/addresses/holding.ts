@@ -44,6 +44,10 @@ export interface Advert {
   readonly rows: readonly AdvertRow[]
   /** The sender may be silent for this long. Fronts of 0.4.0 say so only while their process is being replaced. */
   readonly pauseMs?: number
+  /** The fronts that an operator has drained by force through the sender, and that have not confirmed it. */
+  readonly forcedOut?: readonly string[]
+  /** The sender is drained. Absent before 0.7.0. */
+  readonly isDraining?: boolean
 }
 
 export type Effect =
@@ -153,10 +157,14 @@ class Address {
 export class Holding {
   /** It takes nothing, and tells the others that it is unable. What it holds stays until it is handed over. */
   isDraining = false
+  /** The fronts that an operator has drained by force, as long as they have not confirmed it. `step` sets it. */
+  forcedOut: readonly string[] = []
   readonly #self: string
   readonly #times: AddressTimes
   #addresses = new Map<string, Address>()
   readonly #peers = new Map<string, Peer>()
+  /** Those of `forcedOut` that were drained through this front. */
+  readonly #forcedHere = new Set<string>()
   #effects: Effect[] = []
   #steppedMs: number
   #advertMs = -NEVER
@@ -216,6 +224,8 @@ export class Holding {
       return [address, isSame ? before.fitSinceMs.get(address)! : nowMs]
     })
     this.#peers.set(from, { heardMs: nowMs, advert, fitSinceMs: new Map(fitSinceMs) })
+    // From here on, the front keeps itself out until an operator undrains it.
+    if (advert.isDraining && !advert.rows.some(({ claim }) => claim)) this.#forcedHere.delete(from)
     const gapMs = Math.min(nowMs - (known?.heardMs ?? nowMs), this.#allowedMs(advert) / 4)
     for (const { address, isOnLink } of advert.rows) {
       const state = this.#addresses.get(address)
@@ -224,6 +234,16 @@ export class Holding {
       if (isOnLink && state?.isOnLink) state.linkSilenceMs.set(from, silenceMs + gapMs)
       else state?.linkSilenceMs.delete(from)
     }
+  }
+
+  /** The claims of that front no longer count, for this front and for all that hear it. */
+  forceOut(id: string): void {
+    this.#forcedHere.add(id)
+  }
+
+  /** That front runs in a new process, which also ends an ordinary drain. */
+  restarted(id: string): void {
+    this.#forcedHere.delete(id)
   }
 
   /** An advert of that front has arrived on the link of the address. */
@@ -264,6 +284,8 @@ export class Holding {
   step(nowMs: number): Effect[] {
     this.#excuseOwnPause(nowMs)
     for (const [id, peer] of this.#peers) if (!this.#isAlive(peer, nowMs)) this.#peers.delete(id)
+    const heard = [...this.#peers.values()].flatMap(({ advert }) => advert.forcedOut ?? [])
+    this.forcedOut = [...this.#forcedHere, ...heard]
     const states = [...this.#addresses.values()]
     for (const state of states) {
       const rows = this.#rows(state)
@@ -300,7 +322,12 @@ export class Holding {
         isOnLink: state.isOnLink,
       }
     })
-    return { rows, pauseMs: this.#times.deadMs }
+    return {
+      rows,
+      pauseMs: this.#times.deadMs,
+      ...(this.#forcedHere.size > 0 && { forcedOut: [...this.#forcedHere] }),
+      ...(this.isDraining && { isDraining: true }),
+    }
   }
 
   holds(address: string): boolean {
@@ -385,6 +412,7 @@ export class Holding {
   #whyGiveUp(state: Address, claim: OwnClaim, nowMs: number): string | undefined {
     const { deadMs, lifetimeMs } = this.#times
     if (state.fitness === UNABLE) return 'this front is unable to hold it'
+    if (this.forcedOut.includes(this.#self)) return 'an operator has drained this front by force'
     const own = { ...claim, hasClients: state.hasClients }
     const isStubborn = nowMs - (claim.rivalSinceMs ?? nowMs) > 2 * deadMs
     for (const [id, rival] of this.#validClaims(state)) {
@@ -531,8 +559,9 @@ export class Holding {
     return isAble && this.#peers.size > 0 && this.peers.every((id) => this.#isApart(state, id))
   }
 
-  /** Whether that front is cut off while another one is not. No move may reach it, so its claim does not count. */
+  /** Whether that front is forced out, or cut off while another one is not. No move may reach it, so its claim does not count. */
   #isOverruled(state: Address, id: string): boolean {
+    if (this.forcedOut.includes(id)) return true
     const fronts = this.#fronts(state)
     const lasts = ({ fitSinceMs }: Standing, ms: number) => this.#steppedMs - fitSinceMs >= ms
     return (
@@ -570,7 +599,9 @@ export class Holding {
       return { id, fitness, fitSinceMs: this.#peers.get(id)!.fitSinceMs.get(state.address)! }
     })
     const self = { id: this.#self, fitness: this.#toldFitness(state), fitSinceMs: state.fitSinceMs }
-    return [self, ...others].sort((a, b) => (a.id < b.id ? -1 : 1))
+    const fronts = [self, ...others]
+    for (const front of fronts) if (this.forcedOut.includes(front.id)) front.fitness = UNABLE
+    return fronts.sort((a, b) => (a.id < b.id ? -1 : 1))
   }
 }
 

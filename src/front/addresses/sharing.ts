@@ -44,6 +44,13 @@ export function betterPlace(
   return undefined
 }
 
+/** An address that would have no holder without that front. Undefined: other fronts can hold all. */
+export function withoutSuccessor(views: readonly AddressView[], front: string): string | undefined {
+  const counts = countsOf(views)
+  return views.find(({ holder, fronts }) => holder === front && !bestOf(fronts, front, counts))
+    ?.address
+}
+
 type Fronts = AddressView['fronts']
 
 function bestOf(

@@ -2,7 +2,12 @@
 import { dirname } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Worker } from 'node:worker_threads'
-import type { AddressCounts, AddressMove, FrontDrainReport } from '../../admin/address-info.ts'
+import type {
+  AddressCounts,
+  AddressMove,
+  ForcedFrontDrainReport,
+  FrontDrainReport,
+} from '../../admin/address-info.ts'
 import type { Address } from '../../base/address.ts'
 import { Backoff } from '../../base/backoff.ts'
 import { entryUrl } from '../../base/child-process.ts'
@@ -26,9 +31,9 @@ import { BackendReach } from './backend-reach.ts'
 import { ClientList } from './client-lists.ts'
 import { type FrontLink, FrontLinks } from './front-links.ts'
 import type { Holder, HolderConfig, HolderSetup, HolderView, ServedToHolder } from './holder.ts'
-import { CUT_OFF, FIT, IMPAIRED } from './holding.ts'
+import { type AddressView, CUT_OFF, FIT, IMPAIRED } from './holding.ts'
 import { callAll, type ShardPort } from './shard-calls.ts'
-import { betterPlace, movesAway, type PlannedMove } from './sharing.ts'
+import { betterPlace, movesAway, type PlannedMove, withoutSuccessor } from './sharing.ts'
 import { canAdmit } from './system/conntrack.ts'
 import type { Endpoints } from './system/libc.ts'
 import { restorableBytes } from './system/tcp-repair.ts'
@@ -48,6 +53,8 @@ const UNSENT_BYTES_MAX = 256 * 1024 * 1024
 const TARGET_WAIT_MS = 3_000
 const POLL_MS = 20
 const STAYS = 'it stays with its slow responses, which a move would cut'
+const NOT_TAKEN = 'no other front has taken it; fronts of a release before 0.7.0 do not'
+const NO_VIEW: HolderView = { addresses: [], peers: [], forcedOut: [] }
 
 export interface AddressesDeps {
   readonly log: Logger
@@ -91,7 +98,7 @@ export class VirtualAddresses {
   readonly #reach = new BackendReach(() => this.#deps.backends())
   #thread: Worker | undefined
   #holder!: Port<Holder['methods']>
-  #view: HolderView = { addresses: [], peers: [] }
+  #view: HolderView = NO_VIEW
   #timer: NodeJS.Timeout | undefined
   #isDraining = false
   readonly #backoff = new Backoff({ firstMs: 10_000, maxMs: 600_000, stableMs: 3_600_000 })
@@ -187,7 +194,7 @@ export class VirtualAddresses {
   async #end(): Promise<void> {
     const thread = this.#thread
     this.#thread = undefined
-    this.#view = { addresses: [], peers: [] }
+    this.#view = NO_VIEW
     await Promise.all([thread?.terminate(), this.#links.close()])
   }
 
@@ -253,6 +260,33 @@ export class VirtualAddresses {
     }
     await Promise.allSettled(wanted.map(({ address }) => leave(address)))
     await this.stop()
+  }
+
+  /** Takes the addresses of another front without its help. */
+  async forceOut(front: string): Promise<ForcedFrontDrainReport> {
+    const startMs = performance.now()
+    if (!this.#otherFronts().some(({ id }) => id === front)) {
+      const words = `"${front}" is no other front of the cluster file; a front is drained by force through one of its peers`
+      throw new AriesError('ARIES_E_BAD_REQUEST', words)
+    }
+    const needed = withoutSuccessor(this.#view.addresses, front)
+    if (needed !== undefined) {
+      const words = `no other front can hold ${needed}, so ${front} stays in use; \`aries status\` says why`
+      throw new AriesError('ARIES_E_MOVE_REFUSED', words)
+    }
+    const held = this.#view.addresses.filter(({ holder }) => holder === front)
+    const holderOf = ({ address }: AddressView): string | undefined =>
+      this.#view.addresses.find((each) => each.address === address)?.holder
+    const isConfirmed = (): boolean => !this.#view.forcedOut.includes(front)
+    await this.#holder.call('forceOut', { front })
+    const { deadMs } = TIMES[this.#config.gossip.preset]
+    await this.#when(() => isConfirmed() && held.every(holderOf), TARGET_WAIT_MS + 2 * deadMs)
+    const addresses = held.map((each) => {
+      const to = holderOf(each) ?? null
+      return { address: each.address, to, failure: to === null ? NOT_TAKEN : null }
+    })
+    const ms = Math.round(performance.now() - startMs)
+    return { front, isConfirmed: isConfirmed(), addresses, ms }
   }
 
   undrain(): void {
@@ -379,6 +413,7 @@ export class VirtualAddresses {
     const before = this.#view
     if (this.#thread === undefined) return
     this.#view = view
+    if (!this.#isDraining && view.forcedOut.includes(this.#self.id)) this.#setDraining(true)
     for (const { address, holder, unable } of view.addresses) {
       const last = before.addresses.find((each) => each.address === address)
       if (unable !== undefined && unable !== last?.unable) {

@@ -1,8 +1,9 @@
 import { AriesError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import { machineMs } from '../../base/machine-clock.ts'
-import type { TimerHandle, World } from '../../base/world.ts'
-import type { Incarnation, Store } from '../../store/store.ts'
+import { sleep, type TimerHandle, type World } from '../../base/world.ts'
+import type { Incarnation, NodeRecord, Store } from '../../store/store.ts'
+import { EVICTION_PING_MS } from './eviction-ping.ts'
 
 /** How often an unavailable store is tried again. */
 const RETRY_MS = 500
@@ -25,6 +26,8 @@ interface LeaseEvents {
   readonly onLeaseResumed: () => void
   /** The incarnation is void, or was given up. */
   readonly onLeaseLost: (why: string) => void
+  /** An operator has drained this node by force. It is about to register again, and must stay drained. */
+  readonly onLeaseRevoked: () => void
   /** Another process with the id of this node started later: this one must end. */
   readonly onNodeReplaced: (error: AriesError) => void
 }
@@ -219,7 +222,7 @@ export class Lease {
     this.#askedMs = askedMs
     try {
       if (incarnation === 0) {
-        await this.#register()
+        await this.#registerAgain(await this.#ownRecord())
         return
       }
       const held = await this.#deps.store.renew(this.#init.node, incarnation, this.#init.leaseMs)
@@ -229,9 +232,9 @@ export class Lease {
       if (held) {
         this.#renewed(askedMs)
       } else {
-        this.giveUp('this node was evicted')
-        if (await this.#isReplaced(incarnation)) return
-        await this.#register()
+        this.giveUp('this node was evicted, or drained by force')
+        const record = await this.#ownRecord()
+        if (!this.#isReplaced(incarnation, record)) await this.#registerAgain(record)
       }
     } catch (error) {
       const trouble = error instanceof Error ? error.message : String(error)
@@ -244,10 +247,22 @@ export class Lease {
     }
   }
 
+  async #ownRecord(): Promise<NodeRecord | undefined> {
+    return (await this.#deps.store.nodes()).find(({ id }) => id === this.#init.node)
+  }
+
+  async #registerAgain(record: NodeRecord | undefined): Promise<void> {
+    if (record?.isRevoked) {
+      this.#events.onLeaseRevoked()
+      // A new incarnation frees the workers of the old one. A host that is late may still hold its read lease.
+      await sleep(this.#deps.world.clock, EVICTION_PING_MS)
+    }
+    if (!this.#stopped) await this.#register()
+  }
+
   /** Only another process can create a new incarnation while this one holds its own. */
-  async #isReplaced(held: Incarnation): Promise<boolean> {
+  #isReplaced(held: Incarnation, record: NodeRecord | undefined): boolean {
     const { node } = this.#init
-    const record = (await this.#deps.store.nodes()).find(({ id }) => id === node)
     if (record === undefined || record.incarnation <= held) return false
     const { incarnation } = record
     const what = `another process has registered as node ${node} in ${this.#deps.store.description}`

@@ -280,3 +280,30 @@ t.test('a drained front stays drained after a crash', { skip }, async (t) => {
     t.match(await rig.status('f1'), { isDrained: command === 'drain' })
   }
 })
+
+t.test('a forced drain takes the address of a front, which stays out', { skip }, async (t) => {
+  const rig = await Rig.create({ fronts: 2, virtualAddresses: [ADDRESS] })
+  t.teardown(() => rig.stop())
+  await rig.start('f1')
+  await rig.holder(ADDRESS, (id) => id === 'f1')
+  await rig.start('f2')
+  const forceOut = async (id: string, by: string): Promise<void> => {
+    // The command is refused until that front has heard its peer and can hold the address.
+    let stdout = ''
+    await until(`${id} is drained`, async () => {
+      ;({ stdout } = await rig.aries(by, 'drain', '--force', id))
+      return stdout !== ''
+    })
+    t.match(stdout, `${id} is drained by force`)
+    await rig.holder(ADDRESS, (holder) => holder === by)
+    ;(await servedBy(ADDRESS, by)).destroy()
+    await until(`${id} has confirmed it`, async () => (await rig.status(id)).isDrained === true)
+  }
+  await forceOut('f1', 'f2')
+  t.match(await rig.aries('f1', 'drain', '--force', 'f2'), {
+    code: 1,
+    stderr: /no other front can hold 10.77.0.100, so f2 stays in use/,
+  })
+  await rig.aries('f2', 'undrain', 'f1')
+  await forceOut('f2', 'f1')
+})

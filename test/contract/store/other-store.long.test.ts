@@ -1,27 +1,17 @@
 /** One node of three has another database than its peers, or has lost the way to theirs. */
-import { connect, createServer } from 'node:net'
 import t from 'tap'
 import { administer, startPostgres } from '../../helpers/postgres.ts'
 import { Scripted } from '../../helpers/scripted.ts'
 import { eventually, ScriptedCluster } from '../../helpers/scripted-cluster.ts'
-import { listen } from '../../helpers/servers.ts'
+import { relayTo } from '../../helpers/store-relay.ts'
 import { until } from '../../helpers/until.ts'
 
 const LEASE_MS = 5_000
 
 const postgres = await startPostgres()
 t.teardown(() => postgres.stop())
-const direct = new URL(postgres.url)
-const relay = await listen(
-  t,
-  createServer((client) => {
-    const server = connect(Number(direct.port), direct.hostname)
-    server.on('error', () => client.destroy())
-    client.on('close', () => server.destroy())
-    client.pipe(server).pipe(client)
-  }),
-)
-let storeOfN3 = postgres.url.replace(`:${direct.port}/`, `:${relay.port}/`)
+const relay = await relayTo(t, postgres)
+let storeOfN3 = relay.url
 const app = await ScriptedCluster.start(t, {
   nodes: 3,
   store: `\${TEST_STORE:-${postgres.url}}`,
@@ -37,7 +27,7 @@ async function outageOf(node: string): Promise<{ ageMs: number; workers: string 
 }
 
 t.test('a node that lost the store earlier does not end the pause of the others', async (t) => {
-  await relay.kill()
+  relay.cut()
   await until('n3 has given up', async () => (await outageOf('n3'))?.workers === 'closed', 120_000)
   const room = app.worker('room')
   await eventually('the worker is open', () => room.state())

@@ -1,6 +1,7 @@
 /** Orders of events that have shown bugs, and that random faults meet too rarely. A seed draws only their delays. */
+import type { Checks } from './checks.ts'
 import { CLASS, type Cluster } from './cluster.ts'
-import { LARGE_KEY } from './ledger.ts'
+import { LARGE_KEY, MORTAL_KEY } from './ledger.ts'
 import type { Requests } from './requests.ts'
 import type { Sessions } from './sessions.ts'
 import { STORE_MACHINE } from './store.ts'
@@ -8,13 +9,14 @@ import { STORE_MACHINE } from './store.ts'
 /** A cluster whose workers have durable sessions. A wait in vain throws, so no script passes by missing its aim. */
 export interface Stage {
   readonly cluster: Cluster
+  readonly checks: Checks
   readonly requests: Requests
   readonly sessions: Sessions
   until(what: string, holds: () => boolean): Promise<void>
   /** Waits for the next such line of the trace. */
   untilTraced(line: RegExp): Promise<void>
   /** Advances the time until the promise is settled. */
-  finish(what: string, promise: Promise<void>): Promise<void>
+  finish(what: string, promise: Promise<unknown>): Promise<void>
 }
 
 export type Script = (stage: Stage) => Promise<void>
@@ -74,7 +76,37 @@ async function lateMove(stage: Stage): Promise<void> {
   await stage.untilTraced(new RegExp(`${target}/host asks claim \\(handover\\)`))
 }
 
-export const SCRIPTS = { 'failed-wake': failedWake, 'late-move': lateMove } satisfies Record<
-  string,
-  Script
->
+/** A node that is drained by force hears nothing of it, and one front goes on reading from it. */
+async function unheardDrain(stage: Stage): Promise<void> {
+  const { cluster, requests } = stage
+  const { tcp, store, nodes } = cluster
+  const id = { class: CLASS, key: MORTAL_KEY }
+  requests.change(id.key, true, {})
+  await stage.until('the worker has a state', () => requests.pending === 0)
+  await stage.finish('the first read', requests.read(id.key, 1))
+  const sick = store.owner(id)!.node
+  const by = nodes.find((node) => node !== sick)!
+  let isReading = true
+  const read = async (): Promise<void> => {
+    while (isReading) await requests.read(id.key, 1)
+  }
+  const reading = read()
+  tcp.cut(sick, STORE_MACHINE)
+  tcp.cut(by, sick)
+  void cluster.call(by, ({ peers }) => peers.call(by, 'forcedrain', { node: sick }))
+  await stage.until('the node is evicted', () => !store.owner(id)!.ownerActive)
+  // Through another node, because a write through the reading front would show the sick node its eviction.
+  const deleted = stage.checks.deleting(id.key)
+  await stage.finish(
+    'the deletion',
+    cluster.call(by, ({ peers }) => peers.call(by, 'delete', id).then(deleted)),
+  )
+  isReading = false
+  await stage.finish('the last reads', Promise.all([reading, requests.read(id.key, 1)]))
+}
+
+export const SCRIPTS = {
+  'failed-wake': failedWake,
+  'late-move': lateMove,
+  'unheard-drain': unheardDrain,
+} satisfies Record<string, Script>

@@ -49,6 +49,7 @@ interface NodeRow {
   incarnation: number
   status: NodeStatus
   leaseUntilMs: number
+  isRevoked: boolean
 }
 
 /** Receives the operations of the store as they happen. */
@@ -217,15 +218,21 @@ export class VirtualStore {
   register(node: string, leaseMs: number): number {
     const incarnation = (this.nodes.get(node)?.incarnation ?? 0) + 1
     const leaseUntilMs = this.#deps.clock.wallMs() + leaseMs
-    this.nodes.set(node, { incarnation, status: 'active', leaseUntilMs })
+    this.nodes.set(node, { incarnation, status: 'active', leaseUntilMs, isRevoked: false })
     this.#deps.watcher.registered(node, incarnation)
     return incarnation
   }
 
   renew(node: string, incarnation: number, leaseMs: number): boolean {
-    if (!this.isActive(node, incarnation)) return false
+    if (!this.isActive(node, incarnation) || this.nodes.get(node)!.isRevoked) return false
     this.nodes.get(node)!.leaseUntilMs = this.#deps.clock.wallMs() + leaseMs
     return true
+  }
+
+  revoke(node: string): NodeRecord | undefined {
+    const row = this.nodes.get(node)
+    if (row) row.isRevoked = true
+    return this.nodeRecords().find(({ id }) => id === node)
   }
 
   end(node: string, incarnation: number, status: NodeStatus): boolean {
@@ -377,6 +384,10 @@ class StoreConnection implements Store {
 
   renew(node: string, incarnation: number, leaseMs: number): Promise<boolean> {
     return this.#call('renew', () => this.#store.renew(node, incarnation, leaseMs))
+  }
+
+  revoke(node: string): Promise<NodeRecord | undefined> {
+    return this.#call('revoke', () => this.#store.revoke(node))
   }
 
   async leave(node: string, incarnation: number): Promise<void> {

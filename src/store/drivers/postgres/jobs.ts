@@ -16,7 +16,7 @@ const NOW_MS = '(extract(epoch FROM clock_timestamp()) * 1000)::bigint'
 const RECORD = `SELECT j.*, ${NOW_MS} - j.made_ms AS age,
     coalesce(n.status = 'active' AND n.incarnation = j.incarnation, false) AS active,
     n.incarnation IS DISTINCT FROM j.incarnation
-      OR (n.status <> 'active' AND n.lease_until_ms < ${NOW_MS}) AS gone
+      OR (n.status <> 'active' AND abs(n.lease_until_ms) < ${NOW_MS}) AS gone
   FROM aries_jobs j LEFT JOIN aries_nodes n ON n.id = j.node`
 
 const ONE = { name: 'aries-job', text: `${RECORD} WHERE j.id = $1` }

@@ -139,7 +139,12 @@ const REGISTER = {
 }
 const RENEW = {
   text: `UPDATE aries_nodes SET lease_until_ms = ${NOW_MS} + $3::bigint
-    WHERE id = $1 AND incarnation = $2 AND status = 'active' RETURNING id`,
+    WHERE id = $1 AND incarnation = $2 AND status = 'active' AND lease_until_ms >= 0 RETURNING id`,
+}
+const NODE = `*, abs(lease_until_ms) - ${NOW_MS} AS lease_left_ms`
+const REVOKE = {
+  text: `UPDATE aries_nodes SET lease_until_ms = -abs(lease_until_ms)
+    WHERE id = $1 AND ${DURABLE} RETURNING ${NODE}`,
 }
 const ENDED = `UPDATE aries_nodes SET status = $3
   WHERE id = $1 AND incarnation = $2 AND status = 'active'`
@@ -169,7 +174,7 @@ const EVICT_BY_FIRST = {
     ), ended AS (${ENDED} AND EXISTS (SELECT FROM dead) RETURNING id) ${NOTIFY}`,
 }
 const NODES = {
-  text: `SELECT *, lease_until_ms - ${NOW_MS} AS lease_left_ms FROM aries_nodes ORDER BY id`,
+  text: `SELECT ${NODE} FROM aries_nodes ORDER BY id`,
 }
 /** The least of what the server, the user and the database allow. `least` ignores NULL. */
 const FREE_CONNECTIONS = {
@@ -355,6 +360,11 @@ export class PostgresStore implements Store {
     checkCount('incarnation', incarnation)
     checkCount('leaseMs', leaseMs)
     return (await this.#session.query(RENEW, [node, incarnation, leaseMs])).length === 1
+  }
+
+  async revoke(node: string): Promise<NodeRecord | undefined> {
+    checkNode(node)
+    return (await this.#session.query(REVOKE, [node])).map(toNode)[0]
   }
 
   async leave(node: string, incarnation: Incarnation): Promise<void> {

@@ -35,7 +35,7 @@ const PAGE = `SELECT o.*, CASE WHEN ? THEN (
 /** Takes the current time as its first two parameters. */
 const JOB = `SELECT j.*, ? - j.made_ms AS age,
     n.status IS 'active' AND n.incarnation = j.incarnation AS active,
-    n.incarnation IS NOT j.incarnation OR (n.status <> 'active' AND n.lease_until_ms < ?) AS gone
+    n.incarnation IS NOT j.incarnation OR (n.status <> 'active' AND abs(n.lease_until_ms) < ?) AS gone
   FROM aries_jobs j LEFT JOIN aries_nodes n ON n.id = j.node`
 
 /** The read calls of the store, on its thread. The caller repeats them while the file is locked. */
@@ -59,7 +59,7 @@ export class Reads {
     this.#file = file
     this.#loads = new Loads(db, openAgain)
     this.#nodes = db.prepare(
-      'SELECT *, lease_until_ms - ? AS lease_left_ms FROM aries_nodes ORDER BY id',
+      'SELECT *, abs(lease_until_ms) - ? AS lease_left_ms FROM aries_nodes ORDER BY id',
     )
     this.#notes = db.prepare('SELECT name, value FROM aries_meta')
     this.#active = db.prepare(
@@ -114,7 +114,8 @@ export class Reads {
   holds(node: string, incarnation: Incarnation): boolean {
     // A file that was replaced no longer shows which nodes are active.
     this.#file.check()
-    return this.isActive(node, incarnation)
+    const record = this.nodes().find(({ id }) => id === node)
+    return record?.incarnation === incarnation && record.status === 'active' && !record.isRevoked
   }
 
   owner(id: WorkerId): OwnerRecord | undefined {

@@ -147,6 +147,11 @@ export class SqliteStore implements Store {
     return leaseReader === undefined ? false : leaseReader.#read('holds', node, incarnation)
   }
 
+  async revoke(node: string): Promise<NodeRecord | undefined> {
+    checkNode(node)
+    return this.#write('revoke', node)
+  }
+
   async leave(node: string, incarnation: Incarnation): Promise<void> {
     checkCount('incarnation', incarnation)
     await this.#write('end', 'left', node, incarnation)

@@ -26,6 +26,7 @@ export class Writes {
   readonly #changeNote: StatementSync
   readonly #register: StatementSync
   readonly #renew: StatementSync
+  readonly #revoke: StatementSync
   readonly #end: StatementSync
   readonly #touch: StatementSync
   readonly #create: StatementSync
@@ -56,7 +57,12 @@ export class Writes {
        RETURNING incarnation`,
     )
     const active = "WHERE id = ? AND incarnation = ? AND status = 'active'"
-    this.#renew = db.prepare(`UPDATE aries_nodes SET lease_until_ms = ? ${active}`)
+    this.#renew = db.prepare(
+      `UPDATE aries_nodes SET lease_until_ms = ? ${active} AND lease_until_ms >= 0`,
+    )
+    this.#revoke = db.prepare(
+      'UPDATE aries_nodes SET lease_until_ms = -abs(lease_until_ms) WHERE id = ?',
+    )
     this.#end = db.prepare(`UPDATE aries_nodes SET status = ? ${active}`)
     this.#touch = db.prepare('UPDATE aries_nodes SET lease_until_ms = lease_until_ms WHERE id = ?')
     this.#create = db.prepare(
@@ -140,6 +146,11 @@ export class Writes {
 
   renew(node: string, incarnation: Incarnation, leaseMs: number): boolean {
     return this.#renew.run(Date.now() + leaseMs, node, incarnation).changes === 1
+  }
+
+  revoke(node: string): NodeRecord | undefined {
+    this.#revoke.run(node)
+    return this.#reads.nodes().find(({ id }) => id === node)
   }
 
   /** `by`: see `Store.evict`. */
