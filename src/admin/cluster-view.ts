@@ -268,7 +268,9 @@ export class ClusterView {
     const self = members.find((m) => m.id === this.#membership.selfId)
     const alive = members.filter((m) => m.state === 'alive')
     // A node without an incarnation may have no store, or one that is not the cluster's.
-    const node = self ?? alive.find((m) => m.meta.incarnation !== 0) ?? alive[0]
+    const registered = alive.filter((m) => m.meta.incarnation !== 0)
+    // A drained node may be sick.
+    const node = self ?? registered.find((m) => !m.meta.draining) ?? registered[0] ?? alive[0]
     if (node) return node.id
     const words = except === undefined ? 'no node is alive' : `no node but ${except} is alive`
     throw new AriesError('ARIES_E_NODE_UNREACHABLE', words)

@@ -554,7 +554,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
     place: 'member',
     does: 'Lets a drained front take virtual IPs again. Available only on the admin port of that front.',
     answers: answer<Empty>('An empty object.'),
-    errors: ['ARIES_E_BAD_REQUEST'],
+    errors: ['ARIES_E_BAD_REQUEST', 'ARIES_E_MOVE_REFUSED'],
   }),
   undrain: operation({
     http: 'POST /api/nodes/{id}/undrain',

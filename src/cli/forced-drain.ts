@@ -1,10 +1,10 @@
-/** `aries drain --force`. It never asks the member that it drains. */
+/** `aries drain --force`. It needs no help of the member that it drains. */
 import type { ForcedFrontDrainReport } from '../admin/address-info.ts'
 import type { ClusterMember } from '../admin/api.ts'
 import { harmless, milliseconds } from '../admin/text.ts'
 import { AriesError } from '../base/errors.ts'
 import type { ForcedDrainReport } from '../wire/rpc.ts'
-import { changing, withMember } from './admin/client.ts'
+import { type AdminClient, changing, withMember } from './admin/client.ts'
 import { sharingFronts } from './front-commands.ts'
 import type { ReadOptions } from './terminal/options.ts'
 import { EXIT, print, printJson } from './terminal/output.ts'
@@ -20,7 +20,7 @@ export async function forceDrain(id: string, options: ReadOptions): Promise<numb
       async () => `waiting until ${id} has confirmed, or can no longer serve`,
       () =>
         fronts.some((front) => front.id === id)
-          ? forceFrontOut(id, fronts)
+          ? forceFrontOut(client, id, fronts)
           : client.call('forceDrain', { id }),
     )
   })
@@ -30,7 +30,18 @@ export async function forceDrain(id: string, options: ReadOptions): Promise<numb
   return left.length === 0 ? EXIT.ok : EXIT.failed
 }
 
-function forceFrontOut(id: string, fronts: readonly ClusterMember[]): Promise<Report> {
+async function forceFrontOut(
+  asked: AdminClient,
+  id: string,
+  fronts: readonly ClusterMember[],
+): Promise<Report> {
+  // Only the member that the operator has asked is known to be healthy.
+  try {
+    return await asked.call('forceDrainFront', { id })
+  } catch (error) {
+    // It is a node, or the front to drain.
+    if ((error as AriesError).code !== 'ARIES_E_BAD_REQUEST') throw error
+  }
   const peer = fronts.find((front) => front.id !== id && front.state === 'alive')
   if (peer === undefined) {
     throw new AriesError('ARIES_E_MOVE_REFUSED', `no other front is alive, so ${id} stays in use`)

@@ -5,16 +5,19 @@ import type { KnownMember } from './types.ts'
  * connections to its hosts, which may hang for minutes.
  */
 export class ForcedOut {
-  /** The process and the incarnation under which each node has last owned workers. */
-  readonly #owning = new Map<string, { boot: number; incarnation: number }>()
+  /** The last announcement of each node. Absent before its first incarnation, and before the first after a forced drain. */
+  readonly #last = new Map<string, { boot: number; incarnation: number }>()
 
-  /** True once for each incarnation that has ended while its node is drained. */
+  /**
+   * True when the incarnation of a drained node ends, or the next one begins if that end came before the drain. The drain
+   * alone is not enough: a node that has lost the store may still finish its tasks.
+   */
   onChange({ id, boot, state, meta }: KnownMember): boolean {
     const { incarnation, draining } = meta
-    const last = this.#owning.get(id)
-    const hasEnded = draining && last?.boot === boot && last.incarnation !== incarnation
-    if (hasEnded || state === 'left') this.#owning.delete(id)
-    if (incarnation !== 0 && state !== 'left') this.#owning.set(id, { boot, incarnation })
-    return hasEnded
+    const last = this.#last.get(id)
+    const isForcedOut = draining && last?.boot === boot && last.incarnation !== incarnation
+    if (state === 'left' || (isForcedOut && incarnation === 0)) this.#last.delete(id)
+    else if (last || incarnation !== 0) this.#last.set(id, { boot, incarnation })
+    return isForcedOut
   }
 }

@@ -290,6 +290,11 @@ export class VirtualAddresses {
   }
 
   undrain(): void {
+    const { id } = this.#self
+    if (this.#view.forcedOut.includes(id)) {
+      const words = `${id} stays drained: the front that has drained it by force does not hear it; repair the network between them, and try again`
+      throw new AriesError('ARIES_E_MOVE_REFUSED', words)
+    }
     this.#setDraining(false)
   }
 

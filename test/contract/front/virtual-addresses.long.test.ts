@@ -4,8 +4,9 @@ import { readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { connect, type Socket } from 'node:net'
 import { join } from 'node:path'
 import t from 'tap'
+import { isInstalled } from '../../addresses/programs.ts'
 import { ADDRESS, ADDRESS6, PORTS, Rig, whyNoVirtualIps } from '../../addresses/rig.ts'
-import { inOwnNetwork } from '../../helpers/machines.ts'
+import { inOwnNetwork, SWITCH_ADDRESS } from '../../helpers/machines.ts'
 import { until } from '../../helpers/until.ts'
 
 const code = await inOwnNetwork()
@@ -307,3 +308,36 @@ t.test('a forced drain takes the address of a front, which stays out', { skip },
   await rig.aries('f2', 'undrain', 'f1')
   await forceOut('f2', 'f1')
 })
+
+t.test(
+  'a forced drain needs only the front that is asked, and lasts until it is confirmed',
+  { skip: skip || (!isInstalled('nft') && 'needs nftables') },
+  async (t) => {
+    const rig = await Rig.create({ fronts: 3, virtualAddresses: [ADDRESS] })
+    t.teardown(() => rig.stop())
+    await rig.startAll()
+    const isDrained = async () => (await rig.status('f1')).isDrained === true
+    // The command cannot reach f2, and f3 hears nothing of f1.
+    rig.machines.block(rig.indexOf('f2'), SWITCH_ADDRESS)
+    const [mac] = /(?<=ether )\S+/.exec(rig.run('f1', 'ip', 'link', 'show', 'eth0'))!
+    const chain = `chain in { type filter hook ingress device eth0 priority 0; ether saddr ${mac} drop; }`
+    rig.run('f3', 'nft', `table netdev deaf { ${chain}; }`)
+    await until(
+      'f1 is drained',
+      async () => {
+        return (await rig.aries('f3', 'drain', '--force', 'f1')).stdout.includes(
+          'has not confirmed',
+        )
+      },
+      60_000,
+    )
+    await until('f1 has heard of it', isDrained)
+    t.match(await rig.aries('f1', 'undrain', 'f1'), {
+      code: 1,
+      stderr: /f1 stays drained/,
+    })
+    rig.run('f3', 'nft', 'delete table netdev deaf')
+    await until('f1 is in use', async () => (await rig.aries('f1', 'undrain', 'f1')).code === 0)
+    t.notOk(await isDrained())
+  },
+)
