@@ -3,10 +3,11 @@ import t from 'tap'
 import { ClusterView } from '../../src/admin/cluster-view.ts'
 
 const WORKER = { class: 'counter', key: 'a' }
+const meta = { incarnation: 1 }
 const members = [
-  { id: 'n1', role: 'node', state: 'unreachable' },
-  { id: 'n2', role: 'node', state: 'alive' },
-  { id: 'n3', role: 'node', state: 'alive' },
+  { id: 'n1', role: 'node', state: 'unreachable', meta },
+  { id: 'n2', role: 'node', state: 'alive', meta },
+  { id: 'n3', role: 'node', state: 'alive', meta },
 ]
 const calls: unknown[] = []
 const call = async (node: string, name: string, params: object, { timeoutMs = 0 }) => {

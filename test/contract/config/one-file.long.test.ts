@@ -201,6 +201,7 @@ t.test('accepts the same settings in a backend, a route and a TCP listener', asy
       secure: 'auto',
       httpOnly: true,
       secret: 'sixteen letters or more',
+      failback: true,
     },
     { header: 'a' },
     { by: 'path', loadFactor: 2 },
