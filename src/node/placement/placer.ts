@@ -31,6 +31,8 @@ const NOT_REGISTERED = 'not registered'
 const PASSING = new Set<string | undefined>([NO_HOST, NOT_REGISTERED, 'suspect', 'unreachable'])
 /** Reasons that an operator set: draining, cordoned, and `perNodeMax` of the class, also in a refusal of the node. */
 const BY_OPERATOR = /^(?:draining|cordoned)|has \d+ of at most /
+/** A limit of a class reads the same, whether gossip has shown it or the node has refused the worker for it. */
+const REFUSED_FOR_CLASS = /^refused: node \S+ does not take \S+: /
 /** Nodes that a class is not pinned to do not count. The others may be down, and back soon. */
 const PINNED_ELSEWHERE = /^pinned to /
 
@@ -56,7 +58,9 @@ export function awaitsHost({ candidates }: Decision): boolean {
 
 /** Why each candidate refused the worker: `n1: draining; n2: pinned to n3`. */
 export function whyNone({ candidates }: Decision): string {
-  const reasons = candidates.flatMap(({ id, excluded }) => (excluded ? [`${id}: ${excluded}`] : []))
+  const reasons = candidates.flatMap(({ id, excluded }) =>
+    excluded ? [`${id}: ${excluded.replace(REFUSED_FOR_CLASS, '')}`] : [],
+  )
   return reasons.length === 0 ? 'no node has reported its load' : reasons.join('; ')
 }
 
