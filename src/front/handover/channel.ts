@@ -17,6 +17,11 @@ function isPacked(message: unknown): message is { readonly packed: Json } {
   return typeof message === 'object' && message !== null && 'packed' in message
 }
 
+/** The type stays readable for preloaded code that listens to the channel, as it was before 0.7.0. */
+function pack(message: object): object {
+  return { ...('type' in message && { type: message.type }), packed: toJson(message) }
+}
+
 /** The content of a message that has arrived in either format. */
 export function unpack<Message>(message: unknown): Message {
   return (isPacked(message) ? fromJson(message.packed) : message) as Message
@@ -24,7 +29,7 @@ export function unpack<Message>(message: unknown): Message {
 
 /** Resolves when the message is written, or the parent has ended. */
 export function tellParent(message: object, handle?: unknown): Promise<void> {
-  const sent = HAS_JSON_PARENT ? { packed: toJson(message) } : message
+  const sent = HAS_JSON_PARENT ? pack(message) : message
   return new Promise((resolve) => {
     if (process.connected) process.send!(sent, handle as Socket | undefined, {}, () => resolve())
     else resolve()
@@ -68,7 +73,7 @@ export class FrontProcess<Sent extends object> extends EventEmitter {
 
   send(message: Sent): void {
     // It fails only if the process has ended, which its exit reports.
-    this.#child.send(this.#isJson ? { packed: toJson(message) } : message, () => {})
+    this.#child.send(this.#isJson ? pack(message) : message, () => {})
   }
 
   kill(signal: NodeJS.Signals): void {
