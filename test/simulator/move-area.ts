@@ -95,7 +95,9 @@ export const forceArea: SimArea = {
   about: 'the cluster of `move`, in which an operator drains a half-reachable node by force',
   async runSeed(seed): Promise<SeedResult> {
     installRuntime()
-    return new MoveRun(seed, OUTAGE_LOAD_MS / 2).withForcedDrain().run()
+    // Requests fail in a forced drain, so no seed is quiet.
+    const weather = seed % 3 === 2 ? 'stormy' : 'aimed'
+    return new MoveRun(seed, OUTAGE_LOAD_MS / 2, { weather }).withForcedDrain().run()
   },
 }
 
@@ -114,6 +116,8 @@ interface RunOptions {
   readonly sleeps?: boolean
   readonly hasOutage?: boolean
   readonly script?: Script
+  /** Default: by the seed. */
+  readonly weather?: Weather
 }
 
 class MoveRun {
@@ -129,7 +133,7 @@ class MoveRun {
   readonly #clock = new VirtualClock()
   readonly #trace: Trace
   readonly #random: Random
-  #weather: Weather
+  readonly #weather: Weather
   readonly #loadMs: number
   readonly #cluster: Cluster
   readonly #checks: Checks
@@ -153,7 +157,7 @@ class MoveRun {
   constructor(
     seed: number,
     loadMs: number,
-    { sleeps = false, hasOutage = false, script }: RunOptions = {},
+    { sleeps = false, hasOutage = false, script, weather }: RunOptions = {},
   ) {
     this.#hasOutage = hasOutage
     this.#script = script
@@ -163,7 +167,8 @@ class MoveRun {
     this.#random = random
     this.#loadMs = loadMs
     this.#trace = new Trace(TRACE_LINES)
-    this.#weather = script ? 'aimed' : (['quiet', 'aimed', 'stormy'] as const)[seed % 3]!
+    this.#weather =
+      weather ?? (script ? 'aimed' : (['quiet', 'aimed', 'stormy'] as const)[seed % 3]!)
     Ledger.sessions = script || seed % 2 === 0 ? 'durable' : undefined
     Ledger.schema = seed % 4 < 2 ? SCHEMA : undefined
     useDisk({ isShared: seed % 8 < 4 })
@@ -263,7 +268,6 @@ class MoveRun {
   withForcedDrain(): this {
     const cluster = this.#cluster
     const random = this.#random
-    if (this.#weather === 'quiet') this.#weather = 'aimed'
     this.#faults.disturbAlways()
     this.#clock.after(BOOT_MS + (0.1 + random.next() / 2) * LEASE_MS, () => {
       const node = cluster.store.owner({ class: CLASS, key: KEYS[0]! })?.node ?? cluster.nodes[0]!
