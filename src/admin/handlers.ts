@@ -43,6 +43,8 @@ export interface HandlerDeps {
   readonly requests?: Pick<RecordedRequests, 'list'>
   /** Only on a front. */
   readonly overview?: () => FrontOverview
+  /** Only on a front: brings the notes up to date that need the file system. It waits for a second at most. */
+  readonly refreshStatus?: () => Promise<void>
   /** Only on a front: replaces it with a new process and resolves with that process's pid. */
   readonly replace?: () => Promise<number>
   /** Only on a front. Undefined: it shares no virtual addresses. */
@@ -70,7 +72,17 @@ type Handlers = {
 }
 
 export function handlersOf(
-  { view, keys, metrics, upstreams, requests, overview, replace, addresses }: HandlerDeps,
+  {
+    view,
+    keys,
+    metrics,
+    upstreams,
+    requests,
+    overview,
+    replace,
+    addresses,
+    refreshStatus,
+  }: HandlerDeps,
   { terms, canReadState }: HandlerInit,
 ): Handlers {
   const ofFront = () => upstreams ?? refuse('a node has no upstreams: ask a front')
@@ -114,7 +126,10 @@ export function handlersOf(
     metrics: async () =>
       new RawAnswer(await metrics(), { 'content-type': 'text/plain; version=0.0.4' }),
     cluster: () => view.cluster(),
-    status: (_params, _request, missing) => view.status(missing),
+    status: async (_params, _request, missing) => {
+      await refreshStatus?.()
+      return view.status(missing)
+    },
     worker: (worker, _, missing) => view.worker(worker, missing),
     logs: (query, _, missing) => view.logs(query, missing),
     thaw: (worker) => view.ask('freeze', { ...worker, freeze: false }),

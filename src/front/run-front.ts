@@ -100,6 +100,7 @@ class RunningFront implements Running {
         },
       },
       requests: this.#front.requests,
+      refreshStatus: () => this.#front.files.refresh(),
       overview: () => this.#front.overview(),
       replace: () => this.#replace('admin API'),
     })
@@ -149,6 +150,7 @@ class RunningFront implements Running {
     if (this.#heartbeat) await this.#keep(config)
     this.#isServing = true
     clusterKeys.watch(gossip, (changed) => this.#apply(changed))
+    await this.#front.files.refresh()
     this.#log.info(
       { version: VERSION, admin: entry.admin, sockets: this.#front.sockets },
       'front is up',

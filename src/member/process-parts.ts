@@ -55,7 +55,10 @@ export async function createMember(
 export function createAdminServer<Figures>(
   member: ProcessMember,
   log: Logger,
-  own: Pick<HandlerDeps, 'upstreams' | 'requests' | 'overview' | 'replace' | 'addresses'> & {
+  own: Pick<
+    HandlerDeps,
+    'upstreams' | 'requests' | 'overview' | 'replace' | 'addresses' | 'refreshStatus'
+  > & {
     readonly status: () => NodeStatusInfo
     readonly metrics: MetricTable<Figures>
     readonly figures: () => Figures
