@@ -246,5 +246,6 @@ function keepsClientsAtBackups(backend: Backend): boolean {
   const entries = entriesOf(backend)
   const regular = entries.filter(({ backup }) => !backup)
   const hasPriorities = new Set(regular.map(({ priority }) => priority ?? 0)).size > 1
-  return hasPriorities || (!sticky.failback && regular.length < entries.length)
+  const hasBothKinds = regular.length > 0 && regular.length < entries.length
+  return hasPriorities || (!sticky.failback && hasBothKinds)
 }
