@@ -206,7 +206,7 @@ t.test('a raw connection ends if what a timer wrote to it is withdrawn', async (
   t.match(link.onMessage[1], { type: 'close', code: 1006 })
 })
 
-t.test('what changes nothing is served until the lease ends, and then does not run', async (t) => {
+t.test('serves events that change nothing until the lease ends, then runs none', async (t) => {
   const host = await start(t)
   const { guest, ask, count } = await openTill(t, host, 'till')
   await ask(KEYED)
