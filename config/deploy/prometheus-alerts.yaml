@@ -77,6 +77,20 @@ groups:
           description: >-
             A machine or a network has failed, or the cluster file has a member that nobody started.
             `aries nodes` shows which.
+      - alert: AriesMemberSick
+        expr: max by (job, member) (aries_member_sick) == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "The clients of {{ $labels.member }} fare far worse than those of its peers"
+          description: >-
+            Its network, disk or CPU may be failing. `aries status` shows the evidence, and whether it has left
+            service.
+      - alert: AriesPathBad
+        expr: aries_front_bad_path == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "The path between {{ $labels.id }} and {{ $labels.node }} is bad"
+          description: See the network between their machines. `aries status` shows the evidence.
 
       # Virtual IPs
       - alert: AriesAddressNotHeld

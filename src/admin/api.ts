@@ -1,5 +1,5 @@
 /** The answers that the admin API puts together itself. Those of nodes are in `wire/`. */
-import type { LoadVector, MemberRole, MemberState } from '../gossip/types.ts'
+import type { LoadVector, MemberRole, MemberState, Sickness } from '../gossip/types.ts'
 import type { PrintedLine } from '../wire/printed.ts'
 import type { NodeStatusInfo } from '../wire/rpc.ts'
 import type { TrafficInfo } from './traffic-info.ts'
@@ -20,6 +20,8 @@ export interface ClusterMember {
   readonly adminHost?: string
   readonly cordoned: boolean
   readonly draining: boolean
+  /** Absent: it is well. `evidence` is null until the member has told it to the one that was asked. */
+  readonly sickness?: { readonly state: Sickness; readonly evidence: string | null }
   /** From the store. 0 for a front, and for a node that has not registered yet. */
   readonly incarnation: number
   /** Null until its first load report arrives. */

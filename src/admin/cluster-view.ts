@@ -34,6 +34,8 @@ const FORCED_DRAIN_MS = 600_000
 interface ClusterViewInit {
   readonly config: () => Config
   readonly status: () => NodeStatusInfo
+  /** The evidence that a sick member has told this one. */
+  readonly reasonOf?: (id: string) => string | undefined
 }
 
 /**
@@ -131,6 +133,10 @@ export class ClusterView {
           ...(m.adminHost === undefined ? {} : { adminHost: m.adminHost }),
           cordoned: m.meta.cordoned,
           draining: m.meta.draining,
+          ...(isSeen(m) &&
+            m.meta.sickness && {
+              sickness: { state: m.meta.sickness, evidence: this.#init.reasonOf?.(m.id) ?? null },
+            }),
           incarnation: m.meta.incarnation,
           load: m.load ?? null,
           loadAgeMs: m.load ? Math.round(m.loadAgeMs) : null,
@@ -270,7 +276,8 @@ export class ClusterView {
     // A node without an incarnation may have no store, or one that is not the cluster's.
     const registered = alive.filter((m) => m.meta.incarnation !== 0)
     // A drained node may be sick.
-    const node = self ?? registered.find((m) => !m.meta.draining) ?? registered[0] ?? alive[0]
+    const isTrusted = ({ meta }: KnownMember): boolean => !meta.draining && !meta.sickness
+    const node = self ?? registered.find(isTrusted) ?? registered[0] ?? alive[0]
     if (node) return node.id
     const words = except === undefined ? 'no node is alive' : `no node but ${except} is alive`
     throw new AriesError('ARIES_E_NODE_UNREACHABLE', words)

@@ -107,21 +107,35 @@ export function workersOf({ role, workers }: ClusterMember): string {
 
 /** State in gossip, with draining and cordoned. */
 export function stateOf(member: ClusterMember): string {
-  const state = member.joined ? `${member.state}, joined` : member.state
+  const own = member.joined ? `${member.state}, joined` : member.state
+  const state = member.sickness ? `${own}, sick` : own
   if (member.draining) return `${state}, draining`
   return member.cordoned ? `${state}, cordoned` : state
 }
 
 /** All notes, each prefixed with the id of the member that reports it. The asked member may have notes of its own. */
 export function notesOf(
-  cluster: Pick<ClusterInfo, 'notes'>,
+  cluster: Pick<ClusterInfo, 'notes'> & Partial<Pick<ClusterInfo, 'members'>>,
   statuses: readonly Pick<NodeStatusInfo, 'id' | 'notes' | 'limits' | 'storeOutage'>[],
 ): string[] {
   const own = cluster.notes.filter((note) => !statuses.some(({ notes }) => notes.includes(note)))
   const ofMembers = statuses.flatMap(({ id, notes, limits = [] }) =>
     [...notes, ...limitWarnings(limits)].map((note) => `${id}: ${note}`),
   )
-  return [...outageWarnings(statuses), ...own, ...ofMembers]
+  const sick = (cluster.members ?? []).flatMap(sicknessWarnings)
+  return [...outageWarnings(statuses), ...sick, ...own, ...ofMembers]
+}
+
+const SICKNESS_WORDS = {
+  sick: 'is sick',
+  out: 'is sick, and has left service for a while',
+  returning: 'was sick, and tries a little work again',
+}
+
+function sicknessWarnings({ id, role, sickness }: ClusterMember): string[] {
+  if (sickness === undefined) return []
+  const evidence = sickness.evidence ?? 'its clients fare far worse than those of its peers'
+  return [`${id}: this ${role} ${SICKNESS_WORDS[sickness.state]}: ${evidence}`]
 }
 
 const WORKERS_IN_OUTAGE = {

@@ -98,6 +98,12 @@ export const configSchema = z
       })
       .prefault({})
       .describe('Failure detection between members.'),
+    sickMembers: z
+      .enum(['leave', 'warn'])
+      .default('leave')
+      .describe(
+        'What a node or front does whose clients fare far worse than those of its peers. `leave`: it hands over its workers or virtual IPs, and returns after a pause. `warn`: it stays in service, and is only named by `aries status` and the metrics (docs/reference/sick-members.md).',
+      ),
     front: frontSchema,
     balance: balanceSchema,
     accessLog: accessLogSchema,

@@ -22,6 +22,7 @@ import { virtualAddressesOf } from '../config/virtual-addresses.ts'
 import { ForcedOut } from '../gossip/forced-out.ts'
 import { PRESETS } from '../gossip/presets.ts'
 import type { KnownMember, MemberChange, Membership } from '../gossip/types.ts'
+import type { SickWatch } from '../member/sick-watch.ts'
 import { isMachineUp } from '../net/machine-probe.ts'
 import { type ServingSockets, servingSockets } from '../net/ring/transport.ts'
 import { RateTable } from '../route/rate-table.ts'
@@ -67,6 +68,8 @@ interface FrontDeps {
   /** Resolves the names of upstreams; undefined: the resolver of the system. */
   readonly dns?: Dns
   readonly onRestart?: (shard: number) => void
+  /** Learns how some requests to each node and upstream have fared. */
+  readonly sickWatch?: Pick<SickWatch, 'observe'>
 }
 
 interface FrontInit {
@@ -521,6 +524,9 @@ export class Front {
       'pool-failed': ({ node }) => {
         this.#writer.failed(node, performance.now())
         this.#refreshBoard()
+      },
+      samples: ({ targets }) => {
+        for (const [target, outcomes] of targets) this.#deps.sickWatch?.observe(outcomes, target)
       },
       requests: ({ shard, recorded }) => {
         this.requests.add(shard, recorded)

@@ -19,6 +19,7 @@ import { Predecessor, type ReplacedProcess } from './handover/predecessor.ts'
 import { isSuccessor, Successor } from './handover/successor.ts'
 import { Heartbeat, IS_SUPERVISED, type Recovery } from './handover/supervised.ts'
 import { FRONT_METRICS } from './metric-tables.ts'
+import { SickFront } from './sick-front.ts'
 
 /** Nodes often start at the same time as the front, so it waits for them before it accepts clients. */
 const NODES_WAIT_MS = 5_000
@@ -47,6 +48,7 @@ export async function runFront(options: RunOptions, recovered?: Recovery): Promi
 class RunningFront implements Running {
   readonly #member: ProcessMember
   readonly #log: Logger
+  readonly #isDev: boolean
   /** Undefined: this process replaces no other. */
   readonly #successor: Successor | undefined
   readonly #front: Front
@@ -78,18 +80,23 @@ class RunningFront implements Running {
     successor: Successor | undefined,
     inheritance: Inheritance | undefined,
   ) {
-    const { gossip, peers, config } = member
+    const { gossip, peers, sickWatch, config } = member
     this.#member = member
     this.#log = log
     this.#successor = successor
+    this.#isDev = isDev
     this.#front = new Front(
-      { log, world: realWorld, membership: gossip, peers },
+      { log, world: realWorld, membership: gossip, peers, sickWatch },
       { config, id, inheritance, isAlone: !successor, isDev, warmsUp: warmsUp() && !isDev },
     )
     this.#admin = createAdminServer(member, log, {
       status: () => this.#status(),
       metrics: FRONT_METRICS,
-      figures: () => ({ front: this.#front, addresses: this.#addresses }),
+      figures: () => ({
+        front: this.#front,
+        addresses: this.#addresses,
+        badPaths: [...sickWatch.checkup.badPaths.keys()],
+      }),
       addresses: () => this.#addresses,
       upstreams: {
         list: () => this.#front.upstreams(),
@@ -149,6 +156,9 @@ class RunningFront implements Running {
     }
     if (this.#heartbeat) await this.#keep(config)
     this.#isServing = true
+    const { sickWatch: watch } = this.#member
+    const addresses = (): VirtualAddresses | undefined => this.#addresses
+    if (!this.#isDev) watch.start(new SickFront({ watch, front: this.#front, addresses }))
     clusterKeys.watch(gossip, (changed) => this.#apply(changed))
     await this.#front.files.refresh()
     this.#log.info(
@@ -236,6 +246,7 @@ class RunningFront implements Running {
           impairment: () => this.#impairment,
           backends: () => this.#backends(),
           isAlive: (id: string) => gossip.member(id)?.state === 'alive',
+          onUndrain: () => this.#member.sickWatch.reset(),
           onDrain: (isDraining: boolean) => {
             this.#isDrained = isDraining
             this.#heartbeat?.beatNow()

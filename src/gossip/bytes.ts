@@ -123,6 +123,11 @@ export class Reader {
     return this.#text(this.#take(bytes), bytes, 'hex')
   }
 
+  utf8(bytes: number): string {
+    const start = this.#take(bytes)
+    return this.#bytes.toString('utf8', start, start + bytes)
+  }
+
   skip(bytes: number): void {
     this.#take(bytes)
   }

@@ -73,6 +73,12 @@ export class Composer {
     return this.#writer.finish(isRequest && options.bytesMax === undefined ? REQUEST_BYTES_MIN : 0)
   }
 
+  /** Undefined: the text does not fit. */
+  composeNotice(to: Entry, text: string): Buffer | undefined {
+    this.#begin(to, {}, false)
+    return this.#writer.notice(text) ? this.#writer.finish() : undefined
+  }
+
   /** Composes the claims about `entries`, in as many packets as needed. */
   composeClaims(to: Entry, entries: readonly Entry[]): Buffer[] {
     const packets: Buffer[] = []

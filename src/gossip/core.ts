@@ -24,7 +24,7 @@ import { HEAD_BYTES_MIN, type PacketHead } from './packet.ts'
 import type { GossipTimes } from './presets.ts'
 import { isSeen } from './quorum.ts'
 import { Reachability } from './reachability.ts'
-import type { KnownMember, LoadVector, MapCensus, MemberMeta, Place } from './types.ts'
+import type { KnownMember, LoadVector, MapCensus, MemberMeta, Notice, Place } from './types.ts'
 
 /** Longer than the gaps of a link that merely loses some packets. */
 const MUTE_MS = 10_000
@@ -264,6 +264,7 @@ export class GossipCore {
     else if (event.type === 'connected') this.#detector.handleConnected(event.id)
     else if (event.type === 'join')
       this.#members.handleClaim(firstClaim(event.node), event.node.id, nowMs)
+    else if (event.type === 'tell') this.#tell(event.notices)
     else if (event.type === 'start') this.#start(nowMs)
     else this.#leave(nowMs)
   }
@@ -289,6 +290,15 @@ export class GossipCore {
 
   #probeFirstContacts(nowMs: number): void {
     for (const entry of this.#firstContacts.due(nowMs)) this.#detector.probeOverTcp(entry, nowMs)
+  }
+
+  #tell(notices: readonly Notice[]): void {
+    for (const [id, text] of this.#running ? notices : []) {
+      const to = this.#table.get(id)
+      const payload = to && to.boot > 0 ? this.#composer.composeNotice(to, text) : undefined
+      if (!to || !payload) continue
+      this.#effects.sends.push({ to: to.place, toBoot: to.boot, payload, stream: false })
+    }
   }
 
   #leave(nowMs: number): void {
@@ -404,6 +414,7 @@ export class GossipCore {
       if (this.#loads.record(news, nowMs)) this.#sendWindowSoon(nowMs)
     if (event.map.mapHash === this.#composer.mapHash)
       this.#loads.recordRows(packet.rows ?? [], nowMs)
+    if (packet.notice !== undefined) this.#effects.notice = [event.from, packet.notice]
     if (packet.answer) this.#detector.handleAnswer(packet.answer, entry, event.boot, nowMs)
     if (packet.probe) this.#detector.handleProbe(packet.probe, entry, event.stream, nowMs)
     if (packet.sync) this.#antiEntropy.handleSync(entry, packet.sync, nowMs)

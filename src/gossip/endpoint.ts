@@ -7,7 +7,7 @@ import { Envelope } from './envelope.ts'
 import type { CoreInit, GossipEffects, GossipEvent } from './events.ts'
 import { MAP_HASH_BYTES } from './header.ts'
 import { decodePacket } from './packet.ts'
-import type { MemberChange, Place } from './types.ts'
+import type { MemberChange, Notice, Place } from './types.ts'
 
 /** Returns the first 8 bytes, in hex, of the SHA-256 of the map's JSON with sorted keys. */
 export function hashMap(map: ClusterMap): string {
@@ -38,6 +38,7 @@ export interface Outcome {
   readonly datagrams: readonly Datagram[]
   readonly changes: readonly MemberChange[]
   readonly placesChanged: boolean
+  readonly notice?: Notice | undefined
 }
 
 /**
@@ -89,8 +90,8 @@ export class Endpoint {
       const isGone = member.state === 'left' && this.core.claimOf(member.id) === undefined
       if (isGone) this.#envelope.forget(member.id)
     }
-    const { changes, placesChanged = false } = effects
-    return { datagrams: this.#seal(effects), changes, placesChanged }
+    const { changes, placesChanged = false, notice } = effects
+    return { datagrams: this.#seal(effects), changes, placesChanged, notice }
   }
 
   setMap(map: ClusterMap, nowMs: number, leaving: readonly Place[] = []): Outcome {

@@ -4,7 +4,7 @@ import type { MapVersion } from './header.ts'
 import type { Claim, HeldMap } from './member-table.ts'
 import type { Packet } from './packet.ts'
 import type { GossipTimes } from './presets.ts'
-import type { JoinedNode, LoadVector, MemberChange, MemberMeta, Place } from './types.ts'
+import type { JoinedNode, LoadVector, MemberChange, MemberMeta, Notice, Place } from './types.ts'
 
 export interface CoreInit {
   readonly selfId: string
@@ -54,6 +54,7 @@ export type GossipEvent =
   | { readonly type: 'connected'; readonly id: string }
   /** A node that is not in the map wants to join; see `GossipDriver.join`. */
   | { readonly type: 'join'; readonly node: JoinedNode }
+  | { readonly type: 'tell'; readonly notices: readonly Notice[] }
   | { readonly type: 'leave' }
 
 export interface Send {
@@ -71,6 +72,8 @@ export interface GossipEffects {
   boot?: number
   /** Members or their addresses have changed: see `GossipCore.places`. */
   placesChanged?: boolean
+  /** What the sender of the packet has told this member. */
+  notice?: Notice
   readonly sends: Send[]
   readonly changes: MemberChange[]
 }

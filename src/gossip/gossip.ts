@@ -26,6 +26,7 @@ import type {
   MemberChange,
   MemberMeta,
   MemberRole,
+  Notice,
   Place,
 } from './types.ts'
 
@@ -77,6 +78,7 @@ export function nextBoot(clock: Clock): number {
 export class Gossip implements GossipDriver {
   readonly selfId: string
   readonly counts = { sent: 0, received: 0, strange: 0, limited: 0, refused: 0 }
+  onNotice: (notice: Notice) => void = ignore
   readonly #log: Logger
   readonly #world: World
   readonly #place: Place
@@ -200,6 +202,16 @@ export class Gossip implements GossipDriver {
 
   join(node: JoinedNode): void {
     this.#handle({ type: 'join', node })
+  }
+
+  tell(notices: readonly Notice[]): void {
+    this.#handle({ type: 'tell', notices })
+  }
+
+  async probe(id: string): Promise<number> {
+    const [address, place] = [this.#addresses.addressOf(id), this.#addresses.place(id)]
+    if (address === undefined || place === undefined) return Number.POSITIVE_INFINITY
+    return this.#streams.echo(address, place.gossipPort)
   }
 
   setKeys(keys: readonly string[]): void {
@@ -337,6 +349,7 @@ export class Gossip implements GossipDriver {
     }
     this.#planTick()
     for (const change of outcome.changes) this.#notify(change)
+    if (outcome.notice) this.onNotice(outcome.notice)
   }
 
   #send({ to, toBoot, bytes, stream }: Datagram): void {

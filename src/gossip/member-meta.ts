@@ -1,4 +1,4 @@
-import { HOST_PORTS_MAX } from './packet.ts'
+import { HOST_PORTS_MAX, SICK_HOST_PORTS_MAX } from './packet.ts'
 import type { MemberMeta } from './types.ts'
 
 /** Returns `meta` with the change applied; undefined if nothing changes. */
@@ -16,12 +16,19 @@ export function sameMeta(a: MemberMeta, b: MemberMeta): boolean {
     a.poolPort === b.poolPort &&
     a.cordoned === b.cordoned &&
     a.draining === b.draining &&
+    a.sickness === b.sickness &&
     a.store === b.store &&
     a.capacity?.cpu === b.capacity?.cpu &&
     a.capacity?.memoryBytes === b.capacity?.memoryBytes &&
     a.capacity?.requests === b.capacity?.requests &&
     a.capacity?.connections === b.capacity?.connections &&
-    a.hostPorts.length === b.hostPorts.length &&
-    a.hostPorts.every((port, index) => port === b.hostPorts[index])
+    samePorts(a, b)
   )
+}
+
+function samePorts(...metas: readonly [MemberMeta, MemberMeta]): boolean {
+  const [a, b] = metas.map(({ hostPorts, sickness }) =>
+    sickness === undefined ? hostPorts : hostPorts.slice(0, SICK_HOST_PORTS_MAX),
+  )
+  return a!.length === b!.length && a!.every((port, index) => port === b![index])
 }

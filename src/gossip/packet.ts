@@ -9,6 +9,7 @@ import {
   type MemberMeta,
   type MemberState,
   type Place,
+  SICKNESSES,
 } from './types.ts'
 
 /** The newest load of a member, in transit. Packets carry ages, never timestamps. */
@@ -54,12 +55,16 @@ export interface Packet extends PacketHead {
   readonly loads: readonly LoadNews[]
   /** Their indexes refer to the sender's map. */
   readonly rows?: readonly LoadRow[]
+  /** See `GossipDriver.tell`. */
+  readonly notice?: string | undefined
 }
 
 const VERSION = 5
 /** Version and flags. */
 export const HEAD_BYTES_MIN = 2
 export const HOST_PORTS_MAX = 64
+/** A sick member announces no more, because its sickness needs the rest. */
+export const SICK_HOST_PORTS_MAX = HOST_PORTS_MAX - 1 - SICKNESSES.length
 const ACCUSERS_MAX = 16
 const AGE_MS_MAX = 2 ** 32
 const URGENCY_MAX = 64
@@ -70,7 +75,7 @@ const FLAG = { ping: 1, ask: 2, ack: 4, nack: 8, syncAsk: 16, syncAnswer: 32 }
 const PROBES = FLAG.ping | FLAG.ask
 const ANSWERS = FLAG.ack | FLAG.nack
 const SYNCS = FLAG.syncAsk | FLAG.syncAnswer
-const ITEM = { padding: 0, claim: 1, load: 2, rows: 3 }
+const ITEM = { padding: 0, claim: 1, load: 2, rows: 3, notice: 129 }
 /**
  * From this type on, an item begins with the number of its further bytes, and members skip types that they do not know.
  * Members of 0.4.0 and earlier reject the whole packet, so only 0.6.0 and later may send such items.
@@ -110,6 +115,11 @@ export class PacketWriter {
   /** Returns false if it does not fit. */
   load(news: LoadNews): boolean {
     return this.#writer.fits(news, writeLoad)
+  }
+
+  /** Returns false if it does not fit. */
+  notice(text: string): boolean {
+    return this.#writer.fits(text, writeNotice)
   }
 
   /** Writes as many rows as fit and returns their number. */
@@ -154,18 +164,20 @@ function readPacket(reader: Reader): Packet {
   const claims: Claim[] = []
   const loads: LoadNews[] = []
   const rows: LoadRow[] = []
+  let notice: string | undefined
   while (reader.left > 0) {
     const item = reader.u8()
     if (item === ITEM.padding) continue
     if (item === ITEM.claim) claims.push(readClaim(reader))
     else if (item === ITEM.load) loads.push(readLoad(reader))
+    else if (item === ITEM.notice) notice = reader.utf8(reader.varint())
     else if (item >= SKIPPABLE_ITEM_MIN) reader.skip(reader.varint())
     else {
       reader.ensure(item === ITEM.rows)
       for (let left = reader.u8(); left > 0; left--) rows.push(readRow(reader))
     }
   }
-  return { probe, answer, sync, claims, loads, rows }
+  return { probe, answer, sync, claims, loads, rows, ...(notice !== undefined && { notice }) }
 }
 
 function readProbe(reader: Reader, bits: number): Probe | undefined {
@@ -186,6 +198,13 @@ function readSync(reader: Reader, bits: number): Sync | undefined {
   const digest: number[] = []
   for (let left = parts; left > 0; left--) digest.push(reader.u32())
   return { type: (bits & FLAG.syncAsk) !== 0 ? 'ask' : 'answer', digest }
+}
+
+function writeNotice(writer: Writer, text: string): void {
+  const bytes = Buffer.from(text)
+  writer.u8(ITEM.notice)
+  writer.varints(bytes.length)
+  for (const byte of bytes) writer.u8(byte)
 }
 
 function beginRows(writer: Writer): void {
@@ -247,8 +266,9 @@ function writeMeta(writer: Writer, meta: MemberMeta): void {
   writer.u8(flags | (store === undefined ? 0 : 8))
   writer.varints(meta.incarnation)
   writer.u16(meta.poolPort)
-  writer.u8(meta.hostPorts.length)
-  for (const port of meta.hostPorts) writer.u16(port)
+  const ports = portsWithSickness(meta)
+  writer.u8(ports.length)
+  for (const port of ports) writer.u16(port)
   if (store !== undefined) writer.u32(store)
   if (!capacity) return
   const { cpu, memoryBytes, requests, connections } = capacity
@@ -266,12 +286,30 @@ function readMeta(reader: Reader): MemberMeta {
   return {
     incarnation,
     poolPort,
-    hostPorts,
+    ...splitSickness(hostPorts),
     cordoned: (bits & 1) !== 0,
     draining: (bits & 2) !== 0,
     ...((bits & 8) !== 0 && { store: reader.u32() }),
     ...((bits & 4) !== 0 && { capacity: readCapacity(reader) }),
   }
+}
+
+/**
+ * A sickness travels as one to three further zeros at the end of the ports, which have one zero of their own. Members of
+ * 0.6.0 ignore these, and pass them on, which they would not do with a new item.
+ */
+function portsWithSickness({ hostPorts, sickness }: MemberMeta): readonly number[] {
+  if (sickness === undefined) return hostPorts
+  const zeros = Array.from({ length: 1 + SICKNESSES.indexOf(sickness) }, () => 0)
+  const ports = hostPorts.slice(0, SICK_HOST_PORTS_MAX)
+  return [...ports, ...(ports.includes(0) ? [] : [0]), ...zeros]
+}
+
+function splitSickness(ports: number[]): Pick<MemberMeta, 'hostPorts' | 'sickness'> {
+  const zeros = ports.filter((port) => port === 0).length - 1
+  const sickness = SICKNESSES[zeros - 1]
+  if (sickness === undefined) return { hostPorts: ports }
+  return { hostPorts: ports[0] === 0 ? [] : ports.slice(0, -zeros), sickness }
 }
 
 function readCapacity(reader: Reader): Capacity {

@@ -10,6 +10,8 @@ const CONNECTIONS_MAX = 64
 /** Lifetime of a connection. Longer than any preset waits would be useless. */
 const LIFE_MS = 1_000
 const LENGTH_BYTES = 2
+/** A frame of this size is sent back as it is. It fills several packets, which a small probe does not. */
+const ECHO_BYTES = 4_096
 
 interface StreamsInit {
   /** Connections from other addresses are closed at once. */
@@ -58,12 +60,8 @@ export class Streams {
 
   request(to: Required<Refusal>, address: string, port: number, bytes: Buffer): void {
     if (!this.#server || this.#outgoing.size >= CONNECTIONS_MAX) return
-    // Connect from the address that the map lists for this member, whichever one the system would
-    // choose.
-    const { address: own } = this.#server.address() as AddressInfo
-    const from = isWildcard(own) ? {} : { localAddress: own }
-    const socket = connect({ port, host: address, ...from }, () => this.#init.onConnected(to.id))
-    this.#track(socket, this.#outgoing)
+    const socket = this.#connect(this.#server, address, port)
+    socket.once('connect', () => this.#init.onConnected(to.id))
     socket.on('error', (error: NodeJS.ErrnoException) => {
       if (error.code === 'ECONNREFUSED' && this.#server) this.#init.onRefused(to)
     })
@@ -72,6 +70,30 @@ export class Streams {
       this.#init.onAnswer(answer, to.id)
     })
     socket.write(frame(bytes))
+  }
+
+  /** See `GossipDriver.probe`. */
+  async echo(address: string, port: number): Promise<number> {
+    if (!this.#server || this.#outgoing.size >= CONNECTIONS_MAX) return Number.POSITIVE_INFINITY
+    const startMs = this.#clock.nowMs()
+    const socket = this.#connect(this.#server, address, port)
+    socket.on('error', () => undefined).write(frame(Buffer.alloc(ECHO_BYTES)))
+    return new Promise((resolve) => {
+      socket.once('close', () => resolve(Number.POSITIVE_INFINITY))
+      readFrame(socket, () => {
+        resolve(this.#clock.nowMs() - startMs)
+        socket.destroy()
+      })
+    })
+  }
+
+  #connect(server: Server, host: string, port: number): Socket {
+    // Connect from the address that the map lists for this member, whichever one the system would
+    // choose.
+    const { address: own } = server.address() as AddressInfo
+    const socket = connect({ port, host, ...(!isWildcard(own) && { localAddress: own }) })
+    this.#track(socket, this.#outgoing)
+    return socket
   }
 
   #serve(socket: Socket): void {
@@ -83,7 +105,8 @@ export class Streams {
     }
     this.#track(socket, this.#incoming)
     readFrame(socket, (bytes) => {
-      this.#init.onFrame(bytes, address, (answer) => socket.end(frame(answer)))
+      if (bytes.length === ECHO_BYTES) socket.end(frame(bytes))
+      else this.#init.onFrame(bytes, address, (answer) => socket.end(frame(answer)))
     })
   }
 
@@ -110,7 +133,8 @@ function readFrame(socket: Socket, take: (bytes: Buffer) => void): void {
   socket.on('data', (chunk: Buffer) => {
     read = Buffer.concat([read, chunk])
     const length = read.length < LENGTH_BYTES ? 0 : read.readUInt16BE()
-    if (length > DATAGRAM_BYTES_MAX || read.length > LENGTH_BYTES + DATAGRAM_BYTES_MAX) {
+    const lengthMax = length === ECHO_BYTES ? ECHO_BYTES : DATAGRAM_BYTES_MAX
+    if (length > lengthMax || read.length > LENGTH_BYTES + lengthMax) {
       socket.destroy()
     } else if (length > 0 && read.length >= LENGTH_BYTES + length) {
       socket.removeAllListeners('data')

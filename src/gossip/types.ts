@@ -61,6 +61,13 @@ export interface Capacity {
 export type MemberState = 'alive' | 'suspect' | 'unreachable' | 'left'
 export type MemberRole = 'node' | 'front'
 
+/**
+ * The verdict of a member whose clients fare far worse than those of its peers. `sick`: it stays in service. `out`: it gets
+ * no work. `returning`: it gets a little work, to see whether it is well again.
+ */
+export type Sickness = (typeof SICKNESSES)[number]
+export const SICKNESSES = ['sick', 'out', 'returning'] as const
+
 /** What a member announces besides its load. It rarely changes, and takes at most 512 bytes. */
 export interface MemberMeta {
   /** Incarnation assigned by the store; 0 for a front and before registration. */
@@ -73,6 +80,8 @@ export interface MemberMeta {
   readonly cordoned: boolean
   /** All its workers are being moved away. */
   readonly draining: boolean
+  /** Undefined: it is well. */
+  readonly sickness?: Sickness | undefined
   /** Updated only when it changes noticeably; absent before the first load. */
   readonly capacity?: Capacity
   /** Identifies its store: see `Store.id`. A front has none. */
@@ -177,6 +186,9 @@ export interface JoinedNode extends Pick<NodeEntry, 'id' | 'host' | 'gossip' | '
   readonly boot: number
 }
 
+/** A text for the member with that id, or from it. */
+export type Notice = readonly [id: string, text: string]
+
 /** The gossip driver of a node or front, as its owner uses it. */
 export interface GossipDriver extends Membership {
   report(): GossipReport
@@ -189,4 +201,10 @@ export interface GossipDriver extends Membership {
   setMap(map: ClusterMap, leaving?: readonly Place[]): void
   /** Admits a node that is not in the map and announces it to all members. */
   join(node: JoinedNode): void
+  /** Sends each text in a datagram of its own, which may be lost. Members of 0.6.0 ignore it. */
+  tell(notices: readonly Notice[]): void
+  /** Gets the texts that other members tell this one. */
+  onNotice: (notice: Notice) => void
+  /** The time in which a few full packets reach the member and come back. Infinity: they do not within a second. */
+  probe(id: string): Promise<number>
 }

@@ -451,7 +451,10 @@ export class Host {
 
   #report(): void {
     const stats = this.#stats.sample()
-    this.#deps.controlLoop.tell('stats', { stats, unloaded: this.#classes.failed.reasons })
+    const { outcomes, times: commits } = this.#committer.meter.take()
+    outcomes.push(...this.#table.work.sampler.take(this.#deps.clock.nowMs()))
+    const samples = { outcomes, commits }
+    this.#deps.controlLoop.tell('stats', { stats, samples, unloaded: this.#classes.failed.reasons })
     this.#deps.memoryReclaimer?.onReport(stats)
   }
 

@@ -16,6 +16,7 @@ import type { NodeStatusInfo } from '../wire/rpc.ts'
 import { Joiner } from './joiner.ts'
 import { MapHandover } from './map-handover.ts'
 import { ReachedLimits } from './reached-limits.ts'
+import { SickWatch } from './sick-watch.ts'
 
 export type Role = 'front' | 'node'
 
@@ -33,6 +34,7 @@ type OwnStatus = Pick<
   | 'addresses'
   | 'isDrained'
   | 'latencyTargets'
+  | 'commitMs'
 > & {
   readonly notes: Notes
   /** They follow the notes about the cluster. */
@@ -50,6 +52,7 @@ export class Member<Driver extends GossipDriver = GossipDriver> {
   readonly tokens: Tokens
   readonly limits: ReachedLimits
   readonly peers: Peers<NodeCalls>
+  readonly sickWatch: SickWatch
   /** Undefined: the map declares the member. */
   readonly joiner: Joiner | undefined
   /** The configuration in force. */
@@ -86,6 +89,10 @@ export class Member<Driver extends GossipDriver = GossipDriver> {
     gossip.onChange(() => void this.#renewTokens())
     const peers = new Peers<NodeCalls>({ membership: gossip }, { tokens: this.tokens })
     this.peers = peers
+    this.sickWatch = new SickWatch(
+      { gossip, log: log.child({ component: 'sickness' }), world },
+      { id: entry.id, role: init.role, host: entry.host, setting: () => this.config.sickMembers },
+    )
     this.#map = new MapHandover({ gossip, world }, { map })
     this.joiner = joining && new Joiner({ peers, gossip, log, world }, { map, entry: joining })
     this.keyRing = new KeyRing(
@@ -123,6 +130,7 @@ export class Member<Driver extends GossipDriver = GossipDriver> {
   /** Follows the map no longer, and does not join again. Gossip and `peers` go on: each role knows when they may end. */
   stopFollowing(): void {
     this.#map.stop()
+    this.sickWatch.stop()
     this.joiner?.stop()
   }
 
@@ -135,6 +143,7 @@ export class Member<Driver extends GossipDriver = GossipDriver> {
       this.refusal,
       restartNote(role, id, this.#started, config),
       ...notes,
+      ...this.sickWatch.notes(),
       ...gossipNotes(gossip.report(), config.map),
       ...plainLinkNotes(members, tokens),
       ...(clusterKeys?.notes() ?? []),

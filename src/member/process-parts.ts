@@ -67,6 +67,7 @@ export function createAdminServer<Figures>(
   const { role, entry, gossip, peers, keyRing, clusterKeys } = member
   const { status, metrics: table, figures, ...handlers } = own
   const config = (): Config => member.config
+  const reasonOf = (id: string): string | undefined => member.sickWatch.checkup.reasonOf(id)
   const metrics = new Metrics({ role, id: entry.id })
   metrics.add(table, figures)
   metrics.add(MEMBER_METRICS, () => gossip)
@@ -74,7 +75,7 @@ export function createAdminServer<Figures>(
   metrics.add(LIMIT_METRICS, () => member.limits.list())
   return new AdminServer({
     ...handlers,
-    view: new ClusterView({ membership: gossip, peers }, { config, status }),
+    view: new ClusterView({ membership: gossip, peers }, { config, status, reasonOf }),
     keys: keyRing,
     clusterKeys,
     terms: config,

@@ -30,6 +30,8 @@ export class Admission {
   readonly #init: AdmissionInit
   cordoned = false
   draining = false
+  /** The node has left service by itself. It still accepts the workers that no other node takes. */
+  isSick = false
   /** True once the node shuts down: it accepts nothing any more. */
   stopping = false
   #reserved: { readonly load: LoadVector; readonly bytes: number } | undefined
@@ -91,6 +93,7 @@ export class Admission {
   get acceptsAll(): boolean {
     const load = this.#deps.gossip.member(this.#init.node)?.load
     if (this.#init.incarnation() === 0 || this.#deps.open.isFull || !load) return false
+    if (this.isSick) return false
     return !isAbove(USHER.below, load) && this.refusal() === undefined
   }
 

@@ -20,7 +20,7 @@ export interface DrainDeps {
   readonly open: OpenWorkers
   readonly placer: Placer
   readonly mover: Mover
-  readonly jobs: Jobs
+  readonly jobs: Pick<Jobs, 'drain'>
   readonly log: Logger
   readonly world: World
 }

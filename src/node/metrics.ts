@@ -1,4 +1,5 @@
 import type { MetricRow, MetricTable, Samples } from '../admin/metrics.ts'
+import { COMMIT_BOUNDS_MS } from '../sickness/commit-times.ts'
 import type { Node } from './node.ts'
 
 type NodeFigures = ReturnType<Node['figures']>
@@ -19,6 +20,16 @@ function by(label: string, values: Readonly<Record<string, number>>): Samples {
 
 function restartsOf({ processes }: NodeFigures, role: string): number {
   return processes.reduce((sum, each) => sum + (each.role === role ? each.restarts : 0), 0)
+}
+
+/** The cumulative buckets of a Prometheus histogram. */
+function commitBuckets({ commits }: NodeFigures): Samples {
+  let sum = 0
+  return commits.counts.map((count, i) => {
+    const boundMs = COMMIT_BOUNDS_MS[i]
+    sum += count
+    return [{ le: boundMs === undefined ? '+Inf' : String(boundMs / 1_000) }, sum]
+  })
 }
 
 /** The Prometheus metrics of a node, besides those of its process. */
@@ -74,6 +85,20 @@ export const NODE_METRICS: MetricTable<NodeFigures> = [
     'Number of phases measured.',
     (f) => f.failovers.counts,
     'phase',
+  ),
+  histogram(
+    'aries_node_commit_seconds_bucket',
+    'Transactions with the changes of workers that the store answered within `le` seconds.',
+    commitBuckets,
+    'le',
+  ),
+  histogram(
+    'aries_node_commit_seconds_sum',
+    'Total duration of these transactions, in seconds.',
+    (f) => f.commits.sumMs / 1_000,
+  ),
+  histogram('aries_node_commit_seconds_count', 'Number of these transactions.', (f) =>
+    f.commits.counts.reduce((sum, count) => sum + count),
   ),
   gauge('aries_node_jobs', 'Jobs that run on this node.', (f) => f.jobs.running),
   counter(

@@ -82,6 +82,7 @@ export class Node {
     parts.memory.oom.start()
     parts.leaseHeartbeat.start()
     parts.balancer.start()
+    if (!this.#init.isDev) this.#deps.member.sickWatch.start(parts.sickLeave)
     for (const scan of parts.alarmScans) scan.start()
     parts.scheduled.set(this.#config.classes)
     parts.jobs.start()
@@ -89,7 +90,7 @@ export class Node {
 
   /** True when no other node could take a worker now. */
   get isAlone(): boolean {
-    return this.#parts.placer.standbyHosts().length === 0
+    return !this.#parts.placer.hasOtherNode
   }
 
   /** Shuts down in order. `planned`: clients wait for the node to come back, or for new owners of its workers. */
@@ -191,6 +192,7 @@ export class Node {
     const waitsFor = this.#init.waitsFor()
     const minority = admission.minorityNote()
     const otherStore = waitsFor === undefined ? this.#deps.storeCheck?.note : undefined
+    const { commitMs } = this.#deps.member.sickWatch.checkup
     const hasOtherMap = admission.otherMapNote() !== undefined
     return this.#deps.member.status({
       ready:
@@ -223,6 +225,7 @@ export class Node {
       lastNotes: [hasOtherMap && 'it accepts no new workers until the cluster files are the same'],
       requestsPerSecond: children.requestsPerSecond,
       runningJobs: jobs.counts.running,
+      ...(commitMs !== undefined && { commitMs }),
       ...(lease.trouble !== undefined && { storeOutage: this.#parts.outage.status }),
       processes: [...children.infos, ...jobs.infos],
     })
@@ -241,6 +244,7 @@ export class Node {
       takeovers: takeover.count,
       releases: this.#parts.releases.count,
       failovers: ownership.times,
+      commits: this.#parts.sickLeave.commitTimes,
       pool: children.pools.stats,
       host: children.hosts.stats,
       jobs: jobs.counts,
@@ -249,6 +253,7 @@ export class Node {
 
   setFlags(flags: { draining?: boolean; cordoned?: boolean }): void {
     this.#parts.admission.set(flags)
+    if (flags.draining === false) this.#deps.member.sickWatch.reset()
     void this.#parts.children.hosts.claimNone()
     this.#deps.log.info(flags, 'flags changed')
   }

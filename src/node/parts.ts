@@ -1,8 +1,11 @@
+import type { WorkerId } from '../base/identity.ts'
+import { rendezvous } from '../base/rendezvous.ts'
 import { warmsUp } from '../base/warm-up.ts'
 import { hasStandby, longestTurnMs, mayStandBy } from '../config/classes.ts'
 import type { Config } from '../config/schema.ts'
 import { portsOf } from '../config/text/places.ts'
 import { ForcedOut } from '../gossip/forced-out.ts'
+import type { KnownMember } from '../gossip/types.ts'
 import { listKeys } from '../host/calls/key-lists.ts'
 import type { StoreTrouble } from '../store/store.ts'
 import { Admission } from './admission.ts'
@@ -34,7 +37,11 @@ import { Children } from './processes/children.ts'
 import { storeConnectionsOf } from './processes/host-room.ts'
 import { HostWatch } from './processes/host-watch.ts'
 import { OpenWorkers } from './processes/open-workers.ts'
+import { SickLeave } from './sick-leave.ts'
 import { WorkerTracker } from './worker-tracker.ts'
+
+/** The moves of a sick node mostly wait, so more of them at a time end sooner. */
+const SICK_CONCURRENCY_FACTOR = 4
 
 export type NodeParts = ReturnType<typeof nodeParts>
 
@@ -94,7 +101,11 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
     },
     {
       changed: () => gossip.setMeta(children.ports),
-      down: (host, _how, ranMs) => tracker.onHostEnded(host, ranMs),
+      down: (host, _how, ranMs) => {
+        if (host.crashed) sickLeave.excuse()
+        tracker.onHostEnded(host, ranMs)
+      },
+      sampled: (host, samples) => sickLeave.onSamples(host, samples),
       resolve: (id, suspect) => ownership.resolve(id, suspect),
       list: (page) => listKeys({ store, classes: classes() }, page),
       printed: (lines) => printed.add(lines),
@@ -257,7 +268,8 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
         const spills = fitting < share && placer.standbyHosts().length > 0
         const sleepersMax = spills ? fitting : share
         // The last node goes on serving its workers while it drains.
-        const isDrained = admission.draining && placer.standbyHosts().length > 0
+        const isDrained =
+          (admission.draining || sickLeave.isOut) && placer.standbyHosts().length > 0
         const isEmptied =
           isDrained ||
           host.isEmptying ||
@@ -286,20 +298,43 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
       config: started,
       incarnation,
       jobStarted: (cpu) => load.jobStarted(cpu),
-      acceptsJobs: () => admission.refusal() === undefined,
+      acceptsJobs: () => admission.refusal() === undefined && !admission.isSick,
     },
   )
   const concurrency = (): number => config().move.concurrency
-  const drain = new Drain(
-    { open, placer, mover, jobs, log, world },
-    { node, concurrency, workOf: (id) => balancer.workOf(id) },
+  const drainDeps = { open, placer, mover, log, world }
+  const drainInit = { node, concurrency, workOf: (id: WorkerId) => balancer.workOf(id) }
+  const drain = new Drain({ ...drainDeps, jobs }, drainInit)
+  const sickDrain = new Drain(
+    { ...drainDeps, jobs: { drain: async () => [] } },
+    { ...drainInit, concurrency: () => SICK_CONCURRENCY_FACTOR * concurrency() },
+  )
+  const sickLeave: SickLeave = new SickLeave(
+    {
+      watch: member.sickWatch,
+      admission,
+      drain: sickDrain,
+      hosts,
+      pools,
+      open,
+      placer,
+      load,
+      lease,
+      store,
+      clock: world.clock,
+    },
+    { node, config, isDeploying: () => deploy.running },
   )
   const moving = {
     concurrency,
     // No other node would open a worker whose class is no longer declared.
     classStays: (name: string): boolean => classes().get(name)?.stay ?? true,
     isPaused: (): boolean =>
-      admission.draining || admission.stopping || deploy.running || lease.incarnation === 0,
+      admission.draining ||
+      admission.stopping ||
+      sickLeave.isOut ||
+      deploy.running ||
+      lease.incarnation === 0,
   }
   const hostBalancer = new HostBalancer(
     { hosts, open, mover, world },
@@ -355,6 +390,18 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
       if (!admission.stopping) log.error({ err: error, node: id }, 'could not evict')
     })
   }
+  /** One node gives new owners to the workers that no request asks for. */
+  const takeOverFromSick = ({ id, meta }: KnownMember): void => {
+    const well = [node, ...placer.standbyHosts().map((host) => host.node)]
+    if (rendezvous(id, well, (each) => each) !== node) return
+    // Its new incarnation has ended the old one.
+    if (meta.incarnation !== 0) void takeover.run(id)
+    else {
+      ownership.evictions.evictResigned(id).catch((error: unknown) => {
+        log.warn({ err: error, node: id }, 'could not evict')
+      })
+    }
+  }
   const forcedOut = new ForcedOut()
   gossip.onChange(({ member: other, before }) => {
     refreshStandbyHosts()
@@ -366,6 +413,7 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
       // Calls must not go on waiting for its hosts, which may be behind a bad link.
       children.setDead(id, true)
       children.setDead(id, state === 'unreachable')
+      if (other.meta.sickness === 'out') takeOverFromSick(other)
     }
     if (state === before) return
     children.setDead(id, state === 'unreachable')
@@ -390,6 +438,7 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
     takeover,
     forcedDrain,
     drain,
+    sickLeave,
     deploy,
     balancer,
     scaler,

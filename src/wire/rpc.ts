@@ -360,6 +360,8 @@ export interface NodeStatusInfo {
   readonly requestsPerSecond?: number
   /** Jobs that run there; absent for a front. */
   readonly runningJobs?: number
+  /** Of a node: the median time of its commits in the last seconds. Absent: it had none. */
+  readonly commitMs?: number
   /** Of a node that the store does not answer: for how long, and whether its workers still answer reads. */
   readonly storeOutage?: {
     readonly ageMs: number

@@ -52,6 +52,8 @@ export interface HolderConfig {
 export interface Condition {
   readonly fitness: Fitness
   readonly isDraining: boolean
+  /** The front returns from a sickness: while it holds an address, fitter fronts get the others. */
+  readonly takesOnlyOne?: boolean
   /** The addresses at which this front has connections. */
   readonly withClients: readonly string[]
 }
@@ -95,6 +97,7 @@ export class Holder {
   readonly #releasing = new Set<Promise<void>>()
   #interfaces: Interfaces = {}
   #fitness: Fitness = IMPAIRED
+  #takesOnlyOne = false
   #toldMs = performance.now()
   #checkedMs = 0
   #timer: NodeJS.Timeout | undefined
@@ -134,9 +137,10 @@ export class Holder {
       this.#configure(config)
       this.#step(true)
     },
-    condition: ({ fitness, isDraining, withClients }: Condition): void => {
+    condition: ({ fitness, isDraining, takesOnlyOne = false, withClients }: Condition): void => {
       this.#toldMs = performance.now()
       this.#fitness = fitness
+      this.#takesOnlyOne = takesOnlyOne
       this.#core.isDraining = isDraining
       this.#core.setClients(withClients)
       this.#step()
@@ -264,13 +268,16 @@ export class Holder {
       // No file descriptor is free. The last list serves until one is.
     }
     const isBlocked = nowMs - this.#toldMs > MAIN_LOOP_BLOCKED_MS_MAX
+    const hasEnough = this.#takesOnlyOne && this.#core.held(nowMs).length > 0
     for (const [address, attached] of this.#attached) {
       if (nowMs > (attached.vacatedUntilMs ?? nowMs)) {
         attached.vacatedUntilMs = Number.POSITIVE_INFINITY
         this.#core.handedAway(address, nowMs)
       }
       attached.unable = attached.attachment.check(this.#interfaces, nowMs)
-      const isImpaired = isBlocked || attached.attachment.hasFailedLately?.(nowMs) === true
+      const isSurplus = hasEnough && !this.#core.holds(address)
+      const isImpaired =
+        isBlocked || isSurplus || attached.attachment.hasFailedLately?.(nowMs) === true
       const fitness = isImpaired && this.#fitness > IMPAIRED ? IMPAIRED : this.#fitness
       this.#core.setFitness(address, attached.unable === undefined ? fitness : UNABLE, nowMs)
     }

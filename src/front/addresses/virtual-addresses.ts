@@ -22,6 +22,7 @@ import {
   listenerWarning,
   virtualAddressesOf,
 } from '../../config/virtual-addresses.ts'
+import type { Sickness } from '../../gossip/types.ts'
 import type { AddressInfo } from '../../wire/rpc.ts'
 import type { InheritedAddresses } from '../handover/handover.ts'
 import { moveAddress } from './address-move.ts'
@@ -31,7 +32,7 @@ import { BackendReach } from './backend-reach.ts'
 import { ClientList } from './client-lists.ts'
 import { type FrontLink, FrontLinks } from './front-links.ts'
 import type { Holder, HolderConfig, HolderSetup, HolderView, ServedToHolder } from './holder.ts'
-import { type AddressView, CUT_OFF, FIT, IMPAIRED } from './holding.ts'
+import { type AddressView, CUT_OFF, FIT, type Fitness, IMPAIRED, UNABLE } from './holding.ts'
 import { callAll, type ShardPort } from './shard-calls.ts'
 import { betterPlace, movesAway, type PlannedMove, withoutSuccessor } from './sharing.ts'
 import { canAdmit } from './system/conntrack.ts'
@@ -68,6 +69,8 @@ export interface AddressesDeps {
   readonly isAlive: (id: string) => boolean
   /** Called when a drain of this front begins or ends. */
   readonly onDrain: (isDraining: boolean) => void
+  /** An operator has put this front back into service. */
+  readonly onUndrain?: () => void
 }
 
 interface ListMethods {
@@ -101,6 +104,9 @@ export class VirtualAddresses {
   #view: HolderView = NO_VIEW
   #timer: NodeJS.Timeout | undefined
   #isDraining = false
+  #sickness: Sickness | undefined
+  /** This front is sick and could not move its addresses, so it lets the others take them. */
+  #givesUp = false
   readonly #backoff = new Backoff({ firstMs: 10_000, maxMs: 600_000, stableMs: 3_600_000 })
   #failure: { readonly text: string; readonly atMs: number; readonly retryMs: number } | undefined
   /** Since when gossip hears a front that the adverts or the links do not reach. */
@@ -296,6 +302,32 @@ export class VirtualAddresses {
       throw new AriesError('ARIES_E_MOVE_REFUSED', words)
     }
     this.#setDraining(false)
+    this.#deps.onUndrain?.()
+  }
+
+  /** Call it after each round of the checkup. */
+  setSickness(sickness: Sickness | undefined, givesUp: boolean): void {
+    if (givesUp && !this.#givesUp) {
+      this.#deps.log.warn('this sick front could not move its addresses, and gives them up')
+    }
+    // The pause after an earlier failure was meant for moves that can wait.
+    if (sickness === 'out' && this.#sickness !== 'out') this.#failure = undefined
+    this.#sickness = sickness
+    this.#givesUp = givesUp
+    if (this.#timer !== undefined && this.#thread !== undefined) this.#tellCondition()
+  }
+
+  /** The number of its addresses if fit fronts could hold all of them, and else 0. */
+  get movableCount(): number {
+    return this.#movesToFit(this.#view.addresses).length === this.#held().length
+      ? this.#held().length
+      : 0
+  }
+
+  #movesToFit(views: readonly AddressView[]): PlannedMove[] {
+    const isFit = ({ fitness }: { fitness: Fitness }): boolean => fitness === FIT
+    const withFit = views.map((view) => ({ ...view, fronts: view.fronts.filter(isFit) }))
+    return movesAway(withFit, this.#self.id)
   }
 
   #setDraining(isDraining: boolean): void {
@@ -478,6 +510,10 @@ export class VirtualAddresses {
     const failure = this.#failure
     if (this.#moves.size > 0 || (failure && performance.now() < failure.atMs + failure.retryMs))
       return
+    if (this.#sickness === 'out') {
+      for (const move of this.#movesToFit(this.#reachedViews())) void this.#move(move)
+      return
+    }
     const staying = virtualAddressesOf(this.#config.map).filter(({ failback }) => !failback)
     const mayShare = (address: string): boolean =>
       !staying.some((each) => each.address === address) && this.#inherited.countAt(address) === 0
@@ -527,8 +563,13 @@ export class VirtualAddresses {
     const withClients = this.#view.addresses.flatMap(({ address }) =>
       this.#countAt(address) > 0 ? [address] : [],
     )
-    const fitness = this.#reach.whyCutOff ? CUT_OFF : this.#impairment() ? IMPAIRED : FIT
-    this.#holder.tell('condition', { fitness, isDraining: this.#isDraining, withClients })
+    const able = this.#reach.whyCutOff ? CUT_OFF : this.#impairment() ? IMPAIRED : FIT
+    this.#holder.tell('condition', {
+      fitness: this.#givesUp ? UNABLE : able,
+      isDraining: this.#isDraining,
+      takesOnlyOne: this.#sickness === 'returning',
+      withClients,
+    })
   }
 
   get #hangs(): boolean {
@@ -537,6 +578,7 @@ export class VirtualAddresses {
 
   #impairment(): string | undefined {
     if (this.#hangs || !this.#deps.shards().areAll) return 'one of its shards does not serve'
+    if (this.#sickness === 'out') return 'it is sick'
     return this.#reach.whyCutOff ?? this.#deps.impairment()
   }
 

@@ -10,6 +10,7 @@ import type { KnownMember, MemberState } from '../../gossip/types.ts'
 import { meanLoad } from '../../placement/cost.ts'
 import { CONNECTIONS_PER_LOOP } from '../../placement/limits.ts'
 import { RequestPrices } from '../../placement/request-prices.ts'
+import { isAway } from '../../sickness/room.ts'
 
 /** After a failed connection, a node costs this many times as much. The factor decays with this time constant. */
 const FAILED_COST_FACTOR = 1_000
@@ -19,6 +20,10 @@ const CROWDED_LOOP_MIN = 0.8
 const CROWDED_CPU_MAX = 0.7
 /** Two load reports whose times differ by less than this are the same one. */
 const SAME_REPORT_MS = 1
+
+/** A node that returns from a sickness gets tasks only for a moment of each period. */
+const RETURNING_PERIOD_MS = 2_000
+const RETURNING_OPEN_MS = 100
 
 interface Entry {
   readonly slot: number
@@ -58,7 +63,7 @@ export class BoardWriter {
     for (const member of nodes) this.#setState(member.id, member.state)
     const known = new Set(nodes.map((member) => member.id))
     for (const id of this.#entries.keys()) if (!known.has(id)) this.#setState(id, 'left')
-    const open = openNodes(nodes)
+    const open = openNodes(nodes, nowMs)
     if (open.length > 0 || this.#lastPoolMs === undefined) this.#lastPoolMs = nowMs
     this.#board.awaitsPool =
       nodes.length > 0 && open.length === 0 && nowMs - this.#lastPoolMs < poolTimeoutMs
@@ -104,6 +109,7 @@ export class BoardWriter {
           poolPort,
           hostPorts,
           ...(hasSiblings && { hasSiblings }),
+          ...(isAway(meta.sickness) && { isSick: true }),
         },
       ]
     })
@@ -139,16 +145,20 @@ export class BoardWriter {
 }
 
 export function takesTasks({ state, meta }: KnownMember): boolean {
-  return meta.poolPort > 0 && state === 'alive' && !meta.cordoned && !meta.draining
+  const isInService = !meta.cordoned && !meta.draining && meta.sickness !== 'out'
+  return meta.poolPort > 0 && state === 'alive' && isInService
 }
 
 /**
  * Nodes with a pool that may get requests: alive ones that accept new work and whose load is known.
  * When there are none, any that may be alive, because a refusal would not help.
  */
-function openNodes(nodes: readonly KnownMember[]): KnownMember[] {
+function openNodes(nodes: readonly KnownMember[], nowMs: number): KnownMember[] {
   const pools = nodes.filter((member) => member.meta.poolPort > 0)
-  const wanted = pools.filter(takesTasks)
+  const isReturningOpen = nowMs % RETURNING_PERIOD_MS < RETURNING_OPEN_MS
+  const wanted = pools.filter(
+    (member) => takesTasks(member) && (isReturningOpen || member.meta.sickness !== 'returning'),
+  )
   const priced = wanted.filter((member) => member.load !== undefined)
   if (priced.length > 0) return priced
   if (wanted.length > 0) return wanted
@@ -216,4 +226,6 @@ export interface NodeView {
   readonly hostPorts: readonly number[]
   /** All its hosts take new workers, not only the first. */
   readonly hasSiblings?: boolean
+  /** It has left service by itself. */
+  readonly isSick?: boolean
 }

@@ -39,12 +39,15 @@ export class Nodes {
   }
 
   /**
-   * Returns nodes to ask, in random order: those that may be alive, or any if there are none. With `worker`, the node of
+   * Returns nodes to ask, in random order: those that may be alive and are not sick, or any if there are none. With `worker`, the node of
    * its last owner comes first, and then one that all shards choose for this worker, so that they share its answer.
    */
   toAsk(count: number, worker?: string, lastOwner?: string): NodeView[] {
     const all = [...this.#byId.values()].filter((node) => node.dataPort > 0)
-    const reachable = all.filter((node) => this.#isReachable(node))
+    const seen = all.filter((node) => this.#isReachable(node))
+    const reachable = seen.some(({ isSick }) => !isSick)
+      ? seen.filter(({ isSick }) => !isSick)
+      : seen
     const nodes = reachable.length > 0 ? reachable : all
     const sampled = sample(this.#random, nodes, count)
     if (worker === undefined) return sampled

@@ -1,4 +1,6 @@
 import { NO_TARGET } from '../../placement/request-chooser.ts'
+import { kindOf } from '../../placement/route-failures.ts'
+import type { Work } from '../../sickness/sampler.ts'
 import { HEADER } from '../../wire/headers.ts'
 import { fieldLines } from '../plan/field-lines.ts'
 import type { AttemptFailure, AttemptOutcome, Refusal } from '../plan/plan.ts'
@@ -117,6 +119,11 @@ export class TaskPicker extends BalancedPicker {
     this.path = path
     this.#balance = balance
     this.#targets = targets
+  }
+
+  /** By the kind of path, because a node that pauses for its failures gets the paths that fail anywhere. */
+  work(): Work {
+    return { kind: `requests for ${this.#targets.task}\t${kindOf(this.path)}` }
   }
 
   protected choose(nowMs: number): number {

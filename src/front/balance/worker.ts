@@ -1,7 +1,9 @@
 import type { AriesError } from '../../base/errors.ts'
 import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
 import { limitError } from '../../base/limits.ts'
+import { hashText } from '../../base/rendezvous.ts'
 import type { RequestHead } from '../../route/request.ts'
+import type { Work } from '../../sickness/sampler.ts'
 import { HEADER, type HostAddress, type OwnerAddress, parseOwner } from '../../wire/headers.ts'
 import { type FailedAttempt, OwnerSearch } from '../../wire/owner-search.ts'
 import type { Owners } from '../../wire/owners.ts'
@@ -56,6 +58,8 @@ export class WorkerPicker implements Picker {
   #guessTimer: NodeJS.Timeout | undefined
   /** The guessed host did not answer, so it may have applied the request, which is not safe to repeat. */
   #isOnlyForNew = false
+  /** The attempt goes to the owner that the shard knew, so it does not wait for the start of the worker. */
+  #isOwnerKnown = false
   #search: OwnerSearch | undefined
   #recording: Recording | undefined
 
@@ -72,15 +76,22 @@ export class WorkerPicker implements Picker {
   }
 
   pick(failure?: AttemptFailure): Target | Promise<Target> {
+    this.#isOwnerKnown = false
     if (failure !== undefined) return this.#pickAgain(failure)
     const { owners, newWorkers } = this.#balance
     const owner = owners.get(this.#worker)
+    this.#isOwnerKnown = owner !== undefined
     if (owner !== undefined) return this.#target(owner)
     if (owners.isUnknown(this.#worker) && mayGuess(this.#head)) {
       this.#guess = newWorkers.begin(this.#id.class, this.#worker)
       if (this.#guess !== undefined) return this.#guessed(this.#guess)
     }
     return owners.resolve(this.#id).then((found) => this.#target(found))
+  }
+
+  work(): Work | undefined {
+    if (!this.#isOwnerKnown) return undefined
+    return { kind: `requests for ${this.#id.class}`, unit: hashText(this.#id.key) }
   }
 
   answered(outcome: AttemptOutcome): void {

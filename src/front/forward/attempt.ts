@@ -2,6 +2,7 @@ import { type AriesError, toAriesError } from '../../base/errors.ts'
 import { limitReached } from '../../base/limits.ts'
 import { cachedNowMs, NEVER } from '../../net/time.ts'
 import type { TimeLimit } from '../../route/step.ts'
+import type { Sample, Work } from '../../sickness/sampler.ts'
 import { HEADER } from '../../wire/headers.ts'
 import {
   DOWN_GRACE_MS,
@@ -86,6 +87,9 @@ export interface AttemptHandler extends ResponseHandler {
 /** Headers that a pool adds when it forwards a request to a worker. */
 const POOL_HEADERS = /^(content-length|date)$/i
 
+/** Only the front itself is judged by such attempts. */
+const ANY_WORK: Work = { kind: '' }
+
 const CONNECTING = 0
 const SENDING = 1
 const RESPONDING = 2
@@ -116,6 +120,8 @@ export class Attempt implements UpstreamUser, PoolWaiter {
   #idleLimit: TimeLimit = 'bodyIdleTimeoutMs'
   /** Time from which a response that is still running counts as a stream. */
   #streamAtMs = NEVER
+  /** Set for the few attempts by which members are compared with their peers. */
+  #sample: Sample | undefined
 
   constructor(exchange: AttemptHandler, picker: Picker, target: Target) {
     const { head } = exchange
@@ -138,7 +144,11 @@ export class Attempt implements UpstreamUser, PoolWaiter {
 
   /** `isNew`: use a new connection, not a pooled one. */
   begin(isNew: boolean): void {
-    this.target.meter?.attemptStarted()
+    const { meter } = this.target
+    meter?.attemptStarted()
+    if (meter?.sampler.isDue()) {
+      this.#sample = meter.sampler.begin(this.picker.work?.() ?? ANY_WORK, cachedNowMs())
+    }
     this.#pools.acquire(this.target, this, isNew)
     this.target.watch?.(() => this.#ownerLost())
   }
@@ -166,6 +176,7 @@ export class Attempt implements UpstreamUser, PoolWaiter {
       link.end(trailers)
       if (this.#state === SENDING) {
         this.#sentMs = cachedNowMs()
+        this.#sample?.resume(this.#sentMs)
         this.#recording?.sent()
         this.#setDeadline(link, this.#head.times[this.#head.responseLimit])
       }
@@ -178,6 +189,7 @@ export class Attempt implements UpstreamUser, PoolWaiter {
   /** Aborts the attempt. No calls to the exchange follow. */
   drop(): void {
     this.#recording?.ended()
+    this.#sample?.end(cachedNowMs())
     if (this.#state === CONNECTING) this.#pools.cancel(this.target, this)
     this.#finish()?.abandon()
   }
@@ -218,6 +230,7 @@ export class Attempt implements UpstreamUser, PoolWaiter {
     this.#setDeadline(link, NEVER)
     if (head.hasBody) this.#exchange.connected(this)
     else this.flush('')
+    if (!link.sentAll) this.#sample?.pause()
   }
 
   connectFailed(error: AriesError): void {
@@ -266,6 +279,7 @@ export class Attempt implements UpstreamUser, PoolWaiter {
     }
     if (response.fault === undefined || !isNotOwner(response.fault)) return false
     this.#discard()
+    this.#sample?.discard()
     this.#reportFailure(notOwner(this.target, response.owner))
     return true
   }
@@ -488,6 +502,7 @@ export class Attempt implements UpstreamUser, PoolWaiter {
     const isCall = this.#head.carriesMessages && status === 200
     const grpcStatus = isCall ? (response.fields.get('grpc-status') ?? '') : undefined
     const outcome = { target, status, waitedMs, owner, fault, load, called, retryAfter, grpcStatus }
+    this.#sample?.end(cachedNowMs(), status >= 500)
     const refusal = this.#exchange.responded(this, outcome)
     if (refusal === 'unknown') return refusal
     target.meter?.answered(status, waitedMs)
@@ -534,6 +549,7 @@ export class Attempt implements UpstreamUser, PoolWaiter {
     // The request may need HTTP/1, which a target with HTTP/2 need not speak.
     const needsHttp1 = this.target.http2 !== undefined && this.upgrade
     const byClient = verdict.byClient === true || needsHttp1
+    this.#sample?.end(cachedNowMs(), !byClient)
     if (!byClient) {
       if (verdict.phase === 'connect') this.target.meter?.connectFailed()
       else if (verdict.phase !== 'refused') this.target.meter?.unanswered()

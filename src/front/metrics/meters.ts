@@ -1,6 +1,7 @@
 /** What a shard counts its requests with. A request adds to plain numbers and allocates nothing. */
 import type { RouteKind } from '../../admin/request-detail.ts'
 import type { OptionField } from '../../route/options/list.ts'
+import { type Outcome, SAMPLES_PER_ROUND, Sampler } from '../../sickness/sampler.ts'
 import {
   BUCKETS,
   LATENCY_BOUNDS_MS,
@@ -18,6 +19,10 @@ import {
 
 /** Name of the row that routes or targets without their own share. */
 export const OTHERS = '(others)'
+
+/** With many targets, each has fewer samples in a round, so that the effort of the main thread stays small. */
+const SAMPLES_IN_ALL = 1_000
+const SAMPLES_MIN = 2
 
 /** Counts one answered request. */
 export function countAnswer({ requests }: ShardStats, kind: RouteKind, status: number): void {
@@ -90,6 +95,7 @@ export class RouteMeter {
 
 export class TargetMeter {
   readonly values = new Float64Array(TARGETS.length)
+  readonly sampler = new Sampler()
 
   /** An attempt to send a request or a raw connection begins. `attemptEnded` always follows. */
   attemptStarted(): void {
@@ -167,6 +173,13 @@ export class Meters {
 
   forgetTarget(id: string): void {
     this.#targets.delete(id)
+  }
+
+  /** Ends a round of the samples of all targets. */
+  takeOutcomes(nowMs: number): [target: string, outcomes: Outcome[]][] {
+    const used = [...this.#targets].filter(([, { sampler }]) => !sampler.isIdle)
+    const share = Math.min(SAMPLES_PER_ROUND, Math.max(SAMPLES_MIN, SAMPLES_IN_ALL / used.length))
+    return used.map(([id, { sampler }]) => [id, sampler.take(nowMs, share)])
   }
 
   rows(): Traffic {

@@ -13,6 +13,7 @@ import type { HeaderFields, HeaderPairs } from '../../route/headers.ts'
 import type { Reply } from '../../route/reply.ts'
 import type { RequestHead } from '../../route/request.ts'
 import type { ResponseHead } from '../../route/step.ts'
+import type { Work } from '../../sickness/sampler.ts'
 import type { Recording } from './recording.ts'
 import type { RouteSteps } from './route-steps.ts'
 import type { Target } from './target.ts'
@@ -68,6 +69,8 @@ export interface Picker {
    * failover). When there is no target, throws the `AriesError` to answer the client with.
    */
   pick(failure?: AttemptFailure): Target | Promise<Target>
+  /** What the last attempt is, when nodes are compared. Undefined: it says nothing about a node. */
+  work?(): Work | undefined
   /** Whether another upstream could take the request if the last one cannot be reached. Absent: none. */
   hasOther?(): boolean
   /** See `PoolWaiter`. */

@@ -4,6 +4,7 @@ import type { ErrorBody } from '../../base/errors.ts'
 import type { MemberCredentials } from '../../base/keys.ts'
 import type { LimitCount } from '../../base/limits.ts'
 import type { ConfigFile, Route } from '../../config/schema.ts'
+import type { Outcome } from '../../sickness/sampler.ts'
 import type { Challenge } from '../acme/challenge.ts'
 import type { NodeView } from '../balance/board.ts'
 import type { CountBuffers } from '../balance/shared-counts.ts'
@@ -134,6 +135,8 @@ export interface TrafficReports extends UpstreamReports {
   /** The data port of that node refuses connections. */
   refused(params: { readonly node: string }): void
   'pool-failed'(params: { readonly node: string }): void
+  /** Told twice a second, when there are any. */
+  samples(params: { readonly targets: readonly (readonly [string, readonly Outcome[]])[] }): void
   /** Told once a second, when there are any. */
   requests(params: { readonly shard: number; readonly recorded: RecorderReport }): void
 }

@@ -13,9 +13,11 @@ import type { Port } from '../../base/port.ts'
 import { realWorld } from '../../base/world.ts'
 import type { Connection, Transport } from '../../net/connection.ts'
 import { reset } from '../../net/reset.ts'
+import { cachedNowMs } from '../../net/time.ts'
 import type { TargetHealth } from '../../placement/request-chooser.ts'
 import { type AddressCheck, compileAddressCheck } from '../../route/options/access.ts'
 import { RateTable } from '../../route/rate-table.ts'
+import { ROUND_MS } from '../../sickness/verdict.ts'
 import { Links } from '../../wire/links.ts'
 import { Owners, type OwnersInit } from '../../wire/owners.ts'
 import type { Silence } from '../../wire/repeating.ts'
@@ -90,6 +92,7 @@ export class Shard {
   /** Undefined while the map has had no virtual address. */
   #addressConnections: AddressConnections | undefined
   #reporting: NodeJS.Timeout | undefined
+  #sampling: NodeJS.Timeout | undefined
   #released: Promise<void> | undefined
 
   /** Throws `ARIES_E_CONFIG` when the routes cannot be served. */
@@ -251,10 +254,20 @@ export class Shard {
     await this.#listeners.set(this.#ownListeners(this.#config))
     this.#reporting = setInterval(() => {
       this.report()
+      if (this.#sampling === undefined) this.#reportSamples()
       // The timer of the shedder only runs while there are clients.
       if (this.#stats.connections > 0) this.#shedder.start()
       else this.#shedder.stop()
     }, STATS_INTERVAL_MS)
+  }
+
+  /** The timer only runs while there are requests. */
+  #reportSamples(): void {
+    const targets = this.#meters.takeOutcomes(cachedNowMs())
+    this.#sampling = undefined
+    if (targets.length === 0) return
+    this.#deps.mainThread.tell('samples', { targets })
+    this.#sampling = setTimeout(() => this.#reportSamples(), ROUND_MS)
   }
 
   /** What the main thread may call or tell. Its side takes the types from this table. */
@@ -396,6 +409,7 @@ export class Shard {
   async #release(): Promise<void> {
     this.#links.close()
     clearInterval(this.#reporting)
+    clearTimeout(this.#sampling)
     this.#shedder.stop()
     this.#webSockets.stop()
     this.#owners.close()

@@ -8,7 +8,7 @@ import { threadSetup } from '../../base/threads.ts'
 import { realWorld } from '../../base/world.ts'
 import type { ClusterMap } from '../../config/schema.ts'
 import { Gossip } from '../gossip.ts'
-import type { JoinedNode, LoadVector, MemberMeta, Place } from '../types.ts'
+import type { JoinedNode, LoadVector, MemberMeta, Notice, Place } from '../types.ts'
 import type { ServedToGossip, ThreadSetup } from './gossip-ipc.ts'
 import { Reporter } from './reporter.ts'
 
@@ -79,6 +79,7 @@ const mainThread = new Port<ServedToGossip>(channel)
 const gossip = new Gossip({ log, world: realWorld }, setup.gossip)
 const reporter = new Reporter({ gossip, log, mainThread })
 const mainLoop = new MainLoop({ gossip, log })
+gossip.onNotice = (notice) => mainThread.tell('notice', { notice })
 
 async function end(how: 'leave' | 'stop'): Promise<void> {
   mainLoop.stop()
@@ -97,6 +98,8 @@ const methods = {
   keys: ({ keys }: { keys: readonly string[] }) => gossip.setKeys(keys),
   refused: ({ id }: { id: string }) => gossip.reportRefused(id),
   join: ({ node }: { node: JoinedNode }) => gossip.join(node),
+  tell: ({ notices }: { notices: readonly Notice[] }) => gossip.tell(notices),
+  probe: ({ id }: { id: string }) => gossip.probe(id),
   leave: () => end('leave'),
   stop: () => end('stop'),
 }

@@ -4,7 +4,14 @@ import { entryUrl } from '../../base/child-process.ts'
 import type { ErrorBody } from '../../base/errors.ts'
 import type { LogIdentity } from '../../base/log.ts'
 import type { GossipInit } from '../gossip.ts'
-import type { GossipReport, KnownMember, LoadVector, MemberChange, MemberMeta } from '../types.ts'
+import type {
+  GossipReport,
+  KnownMember,
+  LoadVector,
+  MemberChange,
+  MemberMeta,
+  Notice,
+} from '../types.ts'
 
 export const GOSSIP_ENTRY = entryUrl('gossip/thread/entry.ts')
 export const GOSSIP_OPTIONS = { name: 'gossip' }
@@ -35,6 +42,7 @@ export interface ServedToGossip {
   /** Gossip cannot start, and the thread ends. */
   failed(params: { readonly error: ErrorBody }): void
   news(news: GossipNews): void
+  notice(params: { readonly notice: Notice }): void
 }
 
 /** A clock for all threads of the process; `performance.now` differs between them. */

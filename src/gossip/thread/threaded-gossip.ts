@@ -14,6 +14,7 @@ import type {
   LoadVector,
   MemberChange,
   MemberMeta,
+  Notice,
   Place,
 } from '../types.ts'
 import type { GossipMethods } from './entry.ts'
@@ -105,6 +106,7 @@ type ThreadedInit = Omit<GossipInit, 'boot'>
  */
 export class ThreadedGossip implements GossipDriver {
   readonly selfId: string
+  onNotice: (notice: Notice) => void = () => undefined
   readonly #log: Logger
   readonly #world: World
   readonly #init: ThreadedInit
@@ -185,6 +187,7 @@ export class ThreadedGossip implements GossipDriver {
       },
       failed: ({ error }) => started.reject(errorOf(error)),
       news: (news) => this.#applyNews(news),
+      notice: ({ notice }) => this.onNotice(notice),
     })
     this.#exited = new Promise((resolve) => worker.once('exit', () => resolve()))
     worker.on('message', this.#thread.receive)
@@ -249,6 +252,14 @@ export class ThreadedGossip implements GossipDriver {
 
   join(node: JoinedNode): void {
     this.#thread?.tell('join', { node })
+  }
+
+  tell(notices: readonly Notice[]): void {
+    this.#thread?.tell('tell', { notices })
+  }
+
+  async probe(id: string): Promise<number> {
+    return (await this.#thread?.call('probe', { id })) ?? Number.POSITIVE_INFINITY
   }
 
   #tick(): void {

@@ -6,6 +6,8 @@
 import type { MemberCredentials } from '../../base/keys.ts'
 import type { PortRange } from '../../base/listen.ts'
 import type { ClassConfig, ConfigFile } from '../../config/schema.ts'
+import type { CommitTimes } from '../../sickness/commit-times.ts'
+import type { Outcome } from '../../sickness/sampler.ts'
 import type { WorkerInfo } from '../../wire/rpc.ts'
 import type { CallSettings } from '../calls/caller.ts'
 
@@ -91,6 +93,12 @@ export interface HostStats {
   /** Sessions and the links that carry them. */
   readonly connections: number
   readonly ioBytesPerSecond: number
+}
+
+/** What a host has measured since its last report. */
+export interface HostSamples {
+  readonly outcomes: readonly Outcome[]
+  readonly commits: CommitTimes
 }
 
 export interface PoolStats {

@@ -9,7 +9,7 @@ import type { StoreTrouble } from '../../store/store.ts'
 import type { OwnerAddress } from '../../wire/headers.ts'
 import type { PrintedLine } from '../../wire/printed.ts'
 import type { KeyPage } from '../../worker/workers.ts'
-import type { HostStats, PoolStats } from './child-ipc.ts'
+import type { HostSamples, HostStats, PoolStats } from './child-ipc.ts'
 
 /** Longer than a node searches for an owner. A control loop that takes longer hangs. */
 const ANSWER_TIMEOUT_MS = 6_000
@@ -20,7 +20,7 @@ export function controlLoopPort<Methods>(channel: Channel, clock: Clock): Port<M
   return new Port(channel, { clock, ms: ANSWER_TIMEOUT_MS, error })
 }
 
-interface ServedToChild<Stats> {
+interface ServedToChild<Stats, More = unknown> {
   /** The process listens. */
   ready(params: { readonly port: number }): void
   /** Finds the owner of a worker. `suspect`: an owner that could not be reached. */
@@ -31,7 +31,7 @@ interface ServedToChild<Stats> {
   printed(params: { readonly lines: readonly PrintedLine[] }): void
   limit(counted: LimitCount): void
   /** `unloaded`: why author modules failed to load. */
-  stats(params: { readonly stats: Stats; readonly unloaded: readonly string[] }): void
+  stats(params: { readonly stats: Stats; readonly unloaded: readonly string[] } & More): void
 }
 
 export interface ServedToPool extends ServedToChild<PoolStats> {
@@ -57,7 +57,7 @@ export interface OwnedWorker {
 /** `store`: it was dropped because the result of a commit is unknown. */
 export type GoneReason = 'moved' | 'fenced' | 'store' | 'closed'
 
-export interface ServedToHost extends ServedToChild<HostStats> {
+export interface ServedToHost extends ServedToChild<HostStats, { readonly samples?: HostSamples }> {
   /** See `Reserve`. */
   reserve(params: {
     readonly id: WorkerId

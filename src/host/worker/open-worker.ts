@@ -8,8 +8,10 @@ import { AriesError } from '../../base/errors.ts'
 import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
 import { limitError, limitReached } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
+import { hashText } from '../../base/rendezvous.ts'
 import type { Clock } from '../../base/world.ts'
 import type { ClassConfig, Schedule } from '../../config/schema.ts'
+import type { Sample } from '../../sickness/sampler.ts'
 import { FROZEN_SECTION } from '../../store/sections.ts'
 import { type Connect, setOutgoing } from '../../worker/connection.ts'
 import { ANSWER_METHOD } from '../../worker/event-order.ts'
@@ -53,6 +55,8 @@ import { UnawaitedWork } from './turns/unawaited.ts'
 const SLICE_MS = 2
 /** Workers with more data on disk do not fall asleep. */
 const AWAKE_BYTES_MIN = 16 * 1024 * 1024
+/** The first turns of a worker may be slow on any machine, so they are not sampled. */
+const COLD_MS = 1_000
 
 export type { LoadedState }
 
@@ -363,6 +367,7 @@ export class OpenWorker {
     else this.running.concurrent.push(turn)
     if (kind === 'event') turn.seq = this.commits.seq
     this.meter.begins(turn.startedMs)
+    if (this.#deps.work.sampler.isDue()) turn.sample = this.#sample(turn)
     try {
       const result = currentTurn.run(turn, this.instance.run, turn)
       if (isPromise(result)) {
@@ -380,6 +385,12 @@ export class OpenWorker {
     this.meter.ran(turn.startedMs)
   }
 
+  #sample({ startedMs }: Turn): Sample | undefined {
+    if (startedMs - this.meter.openedMs < COLD_MS) return undefined
+    const work = { kind: `turns of ${this.id.class}`, unit: hashText(this.id.key) }
+    return this.#deps.work.sampler.begin(work, startedMs)
+  }
+
   /** An asynchronous turn has ended. Does nothing if the turn was aborted before. */
   #asyncEnded(turn: Turn, value: unknown, thrown: unknown): void {
     if (!this.running.has(turn)) return
@@ -395,6 +406,7 @@ export class OpenWorker {
     const { isStale } = this.commits
     const failed = isStale ? this.commits.writeError() : (thrown ?? mail.fault?.(value))
     const error = failed === undefined ? undefined : this.instance.failure(failed, mail)
+    turn.sample?.end(this.turnEndedMs, error !== undefined)
     const { concurrent } = this.running
     if (kind === 'read' || kind === 'event') concurrent.splice(concurrent.indexOf(turn), 1)
     if (kind === 'event') return this.#events!.endEvent(turn, value, error)

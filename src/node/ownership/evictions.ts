@@ -1,5 +1,5 @@
 import type { Logger } from '../../base/log.ts'
-import type { World } from '../../base/world.ts'
+import { sleep, type World } from '../../base/world.ts'
 import { isSeen } from '../../gossip/quorum.ts'
 import type { KnownMember, MemberState, Membership } from '../../gossip/types.ts'
 import type { OwnerRecord, Store } from '../../store/store.ts'
@@ -114,6 +114,13 @@ export class Evictions {
   #isSeen(node: string): boolean {
     const member = this.#deps.membership.member(node)
     return member !== undefined && isSeen(member)
+  }
+
+  /** Evicts a node that has just given up its incarnation, when its hosts have had time to learn of it. */
+  async evictResigned(node: string): Promise<void> {
+    const { incarnation } = this.#announced.get(node) ?? { incarnation: 0 }
+    await sleep(this.#deps.world.clock, EVICTION_PING_MS + 1)
+    if (this.#hasReleased({ node, incarnation })) await this.evict(node, incarnation, 'a sick node')
   }
 
   /** Evicts a node that gossip reports as unreachable, unless it still answers. */

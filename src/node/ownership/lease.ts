@@ -54,6 +54,8 @@ export class Lease {
   #trouble: string | undefined
   #timesReplaced = 0
   #mustEvictAll = false
+  /** The incarnation was given up while the hosts could still answer reads. */
+  #hasResigned = false
   /** When the store last confirmed the lease, even if that came too late to extend it. */
   #answeredMs = 0
   /** When the first registration succeeded. */
@@ -252,8 +254,9 @@ export class Lease {
   }
 
   async #registerAgain(record: NodeRecord | undefined): Promise<void> {
-    if (record?.isRevoked) {
-      this.#events.onLeaseRevoked()
+    if (record?.isRevoked) this.#events.onLeaseRevoked()
+    if (record?.isRevoked || this.#hasResigned) {
+      this.#hasResigned = false
       // A new incarnation frees the workers of the old one. A host that is late may still hold its read lease.
       await sleep(this.#deps.world.clock, EVICTION_PING_MS)
     }
@@ -324,6 +327,13 @@ export class Lease {
     const holds = await this.#deps.store.holds?.(node, incarnation).catch(() => false)
     // The incarnation may have ended meanwhile.
     if (holds && !this.#stopped && this.#incarnation === incarnation) this.#extend(askedMs)
+  }
+
+  /** Gives up an incarnation that may still be valid, so that other nodes take its workers over. */
+  resign(why: string): void {
+    if (this.#stopped || this.#incarnation === 0) return
+    this.#hasResigned = true
+    this.giveUp(why)
   }
 
   /** Ends the incarnation for good, which closes all workers. */

@@ -1,3 +1,5 @@
+import { Backoff } from '../../base/backoff.ts'
+import { toAriesError } from '../../base/errors.ts'
 import { formatWorkerId, parseWorkerId, type WorkerId } from '../../base/identity.ts'
 import type { TimerHandle, World } from '../../base/world.ts'
 import type { ConfigFile } from '../../config/schema.ts'
@@ -11,6 +13,9 @@ import type { KnownWorker } from '../processes/worker-view.ts'
 import type { Affinities } from './affinities.ts'
 import type { Mover } from './mover.ts'
 import type { Placer } from './placer.ts'
+
+/** The pauses after moves to a node have failed. Each such move has held up a worker. */
+const TARGET_PAUSES = { firstMs: 4_000, maxMs: 120_000, stableMs: 300_000 }
 
 interface BalancerDeps {
   readonly placer: Placer
@@ -45,6 +50,7 @@ export class Balancer {
   readonly #deps: BalancerDeps
   readonly #init: BalancerInit
   readonly #rebalancer = new Rebalancer()
+  readonly #failedTargets = new Map<string, { backoff: Backoff; atMs: number; untilMs: number }>()
   #timer: TimerHandle | undefined
 
   constructor(deps: BalancerDeps, init: BalancerInit) {
@@ -85,9 +91,10 @@ export class Balancer {
     const reported = candidates.find((candidate) => candidate.id === this.#init.node)
     const load = this.#load()
     const self = reported && load && { ...reported, load }
-    const peers = candidates.filter(
-      ({ id }) => id !== self?.id && placer.exclusion(id) === undefined,
-    )
+    for (const [node, { atMs }] of this.#failedTargets) {
+      if (world.clock.nowMs() - atMs > TARGET_PAUSES.stableMs) this.#failedTargets.delete(node)
+    }
+    const peers = candidates.filter(({ id }) => id !== self?.id && this.#mayGetWorkers(id))
     if (!self) return
     const workers = {
       all: () => this.#movables(hosts.workers.all()),
@@ -103,6 +110,18 @@ export class Balancer {
       { random: world.random, nMachines: candidates.length, hysteresis },
     )
     for (const batch of batches) void this.#moveInTurn(batch)
+  }
+
+  #mayGetWorkers(node: string): boolean {
+    const { placer, world } = this.#deps
+    const isPaused = world.clock.nowMs() < (this.#failedTargets.get(node)?.untilMs ?? 0)
+    return !isPaused && placer.exclusion(node) === undefined
+  }
+
+  #onTargetFailed(node: string): void {
+    const atMs = this.#deps.world.clock.nowMs()
+    const backoff = this.#failedTargets.get(node)?.backoff ?? new Backoff(TARGET_PAUSES)
+    this.#failedTargets.set(node, { backoff, atMs, untilMs: atMs + backoff.delayMs(0) })
   }
 
   /** The load of this node, less the workers that an operator is moving away. */
@@ -138,7 +157,7 @@ export class Balancer {
     const { clock } = this.#deps.world
     for (const move of batch.moves) {
       const isOver = this.#init.isPaused() || clock.nowMs() > batch.untilMs
-      if (isOver || !(await this.#move(move, batch.why))) {
+      if (isOver || !this.#mayGetWorkers(move.to) || !(await this.#move(move, batch.why))) {
         this.#rebalancer.giveUp(batch)
         return
       }
@@ -155,8 +174,11 @@ export class Balancer {
       const id = parseWorkerId(worker)
       await mover.move(id, to, { atMs, subject: worker, why, by, candidates: costs, chosen: to })
       placer.sentTo(to, id)
+      this.#failedTargets.delete(to)
       return true
-    } catch {
+    } catch (error) {
+      // A refusal has cost the worker nothing.
+      if (toAriesError(error).code === 'ARIES_E_MOVE_ABORTED') this.#onTargetFailed(to)
       return false
     }
   }

@@ -27,6 +27,9 @@ function demandOfClass(className: string, loads: Iterable<LoadVector>): Demand {
 
 const NO_HOST = 'no host process'
 const NOT_REGISTERED = 'not registered'
+const SICK = 'sick'
+/** A node that returns from a sickness gets workers until it has so many. */
+const RETURNING_WORKERS_MAX = 3
 /** Reasons that can pass by themselves, as after a pause of the node. */
 const PASSING = new Set<string | undefined>([NO_HOST, NOT_REGISTERED, 'suspect', 'unreachable'])
 /** Reasons that an operator set: draining, cordoned, and `perNodeMax` of the class, also in a refusal of the node. */
@@ -165,7 +168,18 @@ export class Placer {
     if (member.meta.draining) return 'draining'
     if (member.meta.cordoned) return 'cordoned'
     if (member.meta.incarnation === 0) return NOT_REGISTERED
-    return undefined
+    const { sickness } = member.meta
+    if (sickness !== 'returning') return sickness === 'out' ? SICK : undefined
+    const workers = (member.load?.workers ?? 0) + this.#deps.unreportedWorkers.count(node)
+    return workers < RETURNING_WORKERS_MAX ? undefined : SICK
+  }
+
+  /** Whether another node could take a worker now. A sick one does if no other does. */
+  get hasOtherNode(): boolean {
+    return this.#deps.membership
+      .members()
+      .filter(({ id, role }) => role === 'node' && id !== this.#init.node)
+      .some(({ id }) => (this.exclusion(id) ?? SICK) === SICK)
   }
 
   /** Asks the store for what a decision about the worker needs. Must be awaited before. */
@@ -261,16 +275,25 @@ export class Placer {
       })
       demand = { ...idle, ...leaving.work }
     }
-    const choice = choose(candidates, demand, {
-      random: this.#deps.world.random,
-      sample: this.#init.candidates(),
-      nMachines: Math.max(2, candidates.length),
-      local: this.#init.node,
-      refused,
-      excluded: (node) =>
-        leaving && node === this.#init.node ? 'moves off' : this.exclusion(node),
-      affinity: this.#deps.affinities.of(id),
-    })
+    const chooseDespite = (ignored?: string): ReturnType<typeof choose> =>
+      choose(candidates, demand, {
+        random: this.#deps.world.random,
+        sample: this.#init.candidates(),
+        nMachines: Math.max(2, candidates.length),
+        local: this.#init.node,
+        refused,
+        excluded: (node) => {
+          const reason = leaving && node === this.#init.node ? 'moves off' : this.exclusion(node)
+          return reason === ignored ? undefined : reason
+        },
+        affinity: this.#deps.affinities.of(id),
+      })
+    let choice = chooseDespite()
+    const { meta } = this.#deps.membership.member(this.#init.node) ?? {}
+    // A sick node is better than none, unless the worker would only change one for another.
+    const isFleeing = leaving !== undefined && meta?.sickness === 'out' && !meta.draining
+    const hasSick = choice.costs.some(({ excluded }) => excluded === SICK)
+    if (choice.chosen === undefined && hasSick && !isFleeing) choice = chooseDespite(SICK)
     return {
       atMs: this.#deps.world.clock.wallMs(),
       subject: formatWorkerId(id),

@@ -8,7 +8,7 @@ import type { Logger } from '../../base/log.ts'
 import { oomKills } from '../../base/oom-killer.ts'
 import type { Config } from '../../config/schema.ts'
 import type { ResolveOwner } from '../../host/calls/caller.ts'
-import type { HostSetup, HostStats } from '../../host/control/child-ipc.ts'
+import type { HostSamples, HostSetup, HostStats } from '../../host/control/child-ipc.ts'
 import type { GoneReason, OwnedWorker, ServedToHost } from '../../host/control/control-loop.ts'
 import type { WorkerToOpen } from '../../host/host.ts'
 import type { HostMethods } from '../../host/main.ts'
@@ -86,6 +86,8 @@ const CRASHES: ReadonlySet<string | null> = new Set<NodeJS.Signals>([
 export interface HostEvents {
   /** The process is gone, and every worker in it is closed. */
   readonly down: (host: HostProcess, how: string, ranMs: number) => void
+  /** It has reported how some of its work has fared. */
+  readonly sampled?: (host: HostProcess, samples: HostSamples) => void
   /** See `Store.onTrouble`. */
   readonly storeTrouble: (trouble: StoreTrouble) => void
   /** A worker in the process calls another worker and needs its owner. */
@@ -203,13 +205,14 @@ export class HostProcess extends ServerProcess<HostMethods> {
         this.workers.gone(id)
         events.gone(this, id, owner, why)
       },
-      stats: ({ stats, unloaded }) => {
+      stats: ({ stats, samples, unloaded }) => {
         if (stats.collections !== this.stats.collections) this.#departedBytes = 0
         this.stats = stats
         this.sentSince = 0
         this.loopMean.add(stats.loop, deps.world.clock.nowMs())
         this.unloaded = unloaded
         this.workers.update(stats.changed)
+        if (samples) events.sampled?.(this, samples)
       },
       'store-trouble': ({ trouble }) => events.storeTrouble(trouble),
       limit: addLimitCount,

@@ -170,6 +170,12 @@ class GossipMember {
 
   setMap(): void {}
 
+  tell(): void {}
+
+  async probe(): Promise<number> {
+    return 0
+  }
+
   report(): Pick<GossipReport, 'mapCensus'> {
     return { mapCensus: { holders: 1, others: [] } }
   }

@@ -3,8 +3,10 @@ import { AriesError } from '../../../base/errors.ts'
 import { formatWorkerId, type WorkerId } from '../../../base/identity.ts'
 import type { Logger } from '../../../base/log.ts'
 import { type Clock, sleep } from '../../../base/world.ts'
+import type { Sample } from '../../../sickness/sampler.ts'
 import { StoreRefusal } from '../../../store/common.ts'
 import type { CommitRecord, OwnerRecord, Store } from '../../../store/store.ts'
+import { CommitMeter } from './commit-meter.ts'
 import { OutageMemory } from './outage-memory.ts'
 import { ReadLease } from './read-lease.ts'
 
@@ -36,6 +38,8 @@ interface Entry {
   readonly owner: CommitOwner
   /** The `sentSeq` of the owner before this record was sent. */
   sentBefore: number
+  /** It must be ended or discarded when the entry is forgotten. */
+  readonly sample: Sample | undefined
 }
 
 type CommitStore = Pick<Store, 'commit' | 'owner' | 'load'>
@@ -56,6 +60,7 @@ export class Committer {
   /** Bytes that all backlogs together hold. */
   backlogBytes = 0
   readonly outageMemory = new OutageMemory()
+  readonly meter: CommitMeter
   /** Each is called once, when the outage is over. */
   readonly whenBack = new Set<() => void>()
   /** Resolves when the lost store answers again. */
@@ -76,6 +81,7 @@ export class Committer {
     this.#store = deps.store
     this.#log = deps.log
     this.#clock = deps.clock
+    this.meter = new CommitMeter(deps.clock)
     this.#node = init.node
     this.incarnation = init.incarnation
   }
@@ -152,7 +158,7 @@ export class Committer {
 
   /** Records of one owner must be submitted in order of their seq. */
   submit(record: CommitRecord, owner: CommitOwner): void {
-    this.#waiting.push({ record, owner, sentBefore: 0 })
+    this.#waiting.push({ record, owner, sentBefore: 0, sample: this.meter.sample(record) })
     if (this.#busy) return
     this.#busy = true
     setImmediate(this.#commitNext)
@@ -160,7 +166,9 @@ export class Committer {
 
   /** Forgets the waiting records of a worker after `seq`. `id`: the very object that its records have. */
   keepUpTo(id: WorkerId, seq: number): void {
-    this.#waiting = this.#waiting.filter(({ record }) => record.id !== id || record.seq <= seq)
+    const isKept = ({ record }: Entry): boolean => record.id !== id || record.seq <= seq
+    for (const entry of this.#waiting) if (!isKept(entry)) entry.sample?.discard()
+    this.#waiting = this.#waiting.filter(isKept)
   }
 
   /**
@@ -182,8 +190,11 @@ export class Committer {
       this.#sentMs = this.#clock.nowMs()
       if (!this.#isCounting) this.#countSilence()
       const results = await this.#store.commit(this.#node, this.incarnation, records)
+      const nowMs = this.#clock.nowMs()
+      this.meter.onTransaction(nowMs - this.#sentMs)
       for (let i = 0; i < batch.length; i++) {
-        const { record, owner } = batch[i]!
+        const { record, owner, sample } = batch[i]!
+        sample?.end(nowMs)
         if (owner.dropped) continue
         if (results[i] === 'ok') owner.committed(record.seq)
         else owner.commitFailed(record.seq, 'fenced')
@@ -226,6 +237,7 @@ export class Committer {
     const lastSent = new Map(batch.map(({ owner, record }) => [owner, record.seq]))
     // Those that wait were never sent, but the memory of their workers already has the changes.
     const all = [...batch, ...this.#waiting.splice(0)]
+    for (const { sample } of all) sample?.end(this.#clock.nowMs(), true)
     for (const [owner, entries] of Map.groupBy(all, (entry) => entry.owner)) {
       const records = entries.map(({ record }) => record)
       try {
@@ -261,7 +273,10 @@ export class Committer {
       // Empty records in a row share a transaction; see `TurnCommits.reloaded`.
       if (isFull && (entry.record.set.length > 0 || entry.owner !== batch.at(-1)!.owner)) break
       taken++
-      if (entry.owner.dropped) continue
+      if (entry.owner.dropped) {
+        entry.sample?.discard()
+        continue
+      }
       batch.push(entry)
       for (const { value } of entry.record.set) bytes += value.byteLength
     }

@@ -1,4 +1,5 @@
 import type { Clock } from '../../../base/world.ts'
+import { Sampler } from '../../../sickness/sampler.ts'
 import type { WorkerTraffic } from '../../../wire/rpc.ts'
 import { LoopRound } from './mailbox.ts'
 
@@ -101,6 +102,7 @@ export class HostWork {
   notMeasured = 0
   measuredMs = 0
   readonly round = new LoopRound()
+  readonly sampler = new Sampler()
   #lastTurns = 0
   #lastBusyMs = 0
 

@@ -1,6 +1,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { AriesError } from '../../../base/errors.ts'
 import { limitError } from '../../../base/limits.ts'
+import type { Sample } from '../../../sickness/sampler.ts'
 import type { Mail } from './mailbox.ts'
 
 /** Codes of failures that the author's code did not cause. */
@@ -79,6 +80,8 @@ export class Turn {
   seq = 0
   /** The turn was aborted. Its code may still be running but has no effect. */
   isAborted = false
+  /** Set for the few turns by which the node is compared with its peers. */
+  sample: Sample | undefined
 
   constructor(mail: Mail, worker: string, startedMs: number, kind: TurnKind) {
     this.kind = kind
@@ -184,7 +187,10 @@ export class RunningTurns {
 
   abortAll(): readonly Turn[] {
     const all = this.all
-    for (const turn of all) turn.isAborted = true
+    for (const turn of all) {
+      turn.isAborted = true
+      turn.sample?.discard()
+    }
     this.exclusive = undefined
     this.concurrent.length = 0
     return all

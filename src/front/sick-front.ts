@@ -1,0 +1,53 @@
+/** A front's part in finding out that it is sick: see docs/internals/sick-members.md. */
+import { availableParallelism } from 'node:os'
+import type { Patient, SickWatch } from '../member/sick-watch.ts'
+import type { Condition } from '../sickness/checkup.ts'
+import type { VirtualAddresses } from './addresses/virtual-addresses.ts'
+import type { Front } from './front.ts'
+
+/** Peers have room up to this share of their shards. */
+const USABLE_SHARE = 0.9
+
+interface SickFrontDeps {
+  readonly watch: SickWatch
+  readonly front: Pick<Front, 'shards' | 'isWarmingUp'>
+  readonly addresses: () => VirtualAddresses | undefined
+}
+
+export class SickFront implements Patient {
+  readonly #deps: SickFrontDeps
+  #cpuUsage = process.cpuUsage()
+  #measuredMs = performance.now()
+
+  constructor(deps: SickFrontDeps) {
+    this.#deps = deps
+  }
+
+  condition(): Omit<Condition, 'release'> {
+    const { front } = this.#deps
+    const addresses = this.#deps.addresses()
+    const cores = this.#cores()
+    const usable = USABLE_SHARE * Math.min(front.shards().ports.length, availableParallelism())
+    return {
+      isExcused: front.isWarmingUp,
+      mustStay: addresses ? undefined : 'it shares no virtual IP',
+      isDrained: addresses?.isDrained === true,
+      movable: addresses?.movableCount ?? 0,
+      work: { cores, bytes: 0 },
+      spare: { cores: Math.max(0, Math.round(100 * (usable - cores)) / 100), bytes: 0 },
+    }
+  }
+
+  onRound(givesUp: boolean): void {
+    this.#deps.addresses()?.setSickness(this.#deps.watch.checkup.sickness, givesUp)
+  }
+
+  /** In use since the last call. */
+  #cores(): number {
+    const { user, system } = process.cpuUsage(this.#cpuUsage)
+    const elapsedMs = Math.max(1, performance.now() - this.#measuredMs)
+    this.#cpuUsage = process.cpuUsage()
+    this.#measuredMs = performance.now()
+    return (user + system) / 1_000 / elapsedMs
+  }
+}

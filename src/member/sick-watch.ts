@@ -1,0 +1,167 @@
+import type { Logger } from '../base/log.ts'
+import type { TimerHandle, World } from '../base/world.ts'
+import type { Config } from '../config/schema.ts'
+import { isSeen } from '../gossip/quorum.ts'
+import type { GossipDriver, KnownMember, MemberMeta } from '../gossip/types.ts'
+import { Checkup, type Condition } from '../sickness/checkup.ts'
+import { decodeReport, encodeReport } from '../sickness/report.ts'
+import type { Other } from '../sickness/room.ts'
+import type { Outcome } from '../sickness/sampler.ts'
+import { ROUND_MS } from '../sickness/verdict.ts'
+
+/** What a front or a node adds. */
+export interface Patient {
+  condition(): Omit<Condition, 'release'>
+  /** Called after each round. `givesUp`: see `Effects`. */
+  onRound(givesUp: boolean): void
+  /** Before it returns, the member must be quick at this, too. */
+  probeOwn?(): Promise<unknown>
+}
+
+interface SickWatchDeps {
+  readonly gossip: Pick<
+    GossipDriver,
+    'member' | 'members' | 'setMeta' | 'tell' | 'onNotice' | 'probe'
+  >
+  readonly log: Logger
+  readonly world: World
+}
+
+interface SickWatchInit {
+  readonly id: string
+  readonly role: 'node' | 'front'
+  readonly host: string
+  readonly setting: () => Config['sickMembers']
+}
+
+/** Drives the `Checkup` of a member with the clock and gossip, and announces its verdict. */
+export class SickWatch {
+  readonly checkup: Checkup
+  readonly #deps: SickWatchDeps
+  readonly #init: SickWatchInit
+  #timer: TimerHandle | undefined
+  #announced: MemberMeta['sickness']
+  #isProbingOwn = false
+
+  constructor(deps: SickWatchDeps, init: SickWatchInit) {
+    this.#deps = deps
+    this.#init = init
+    this.checkup = new Checkup(init)
+  }
+
+  start(patient: Patient): void {
+    const { gossip, world } = this.#deps
+    gossip.onNotice = ([from, text]) => {
+      const report = decodeReport(text)
+      if (report) this.checkup.hear(from, report, world.clock.nowMs())
+    }
+    const schedule = (): void => {
+      this.#timer = world.clock.after(ROUND_MS, () => {
+        schedule()
+        this.#round(patient)
+      })
+    }
+    schedule()
+  }
+
+  stop(): void {
+    this.#timer?.cancel()
+    this.#timer = undefined
+  }
+
+  /** See `Checkup.observe`. Without rounds, the outcomes would pile up. */
+  observe(outcomes: readonly Outcome[], target?: string): void {
+    if (this.#timer !== undefined) this.checkup.observe(outcomes, target)
+  }
+
+  /** An operator says that the member is well. */
+  reset(): void {
+    this.checkup.reset()
+    this.#announce()
+  }
+
+  /** Of a front: a warning for each node to which only its own path is bad. */
+  notes(): string[] {
+    return Array.from(
+      this.checkup.badPaths,
+      ([node, { words }]) =>
+        `the path between ${this.#init.id} and ${node} is bad: ${words}; see the network between their machines`,
+    )
+  }
+
+  #round(patient: Patient): void {
+    const { gossip, world } = this.#deps
+    const { id, setting } = this.#init
+    const members = gossip.members()
+    const self = members.find((member) => member.id === id)
+    // A node that has joined and left again is not missing.
+    const others = members.filter((m) => m !== self && !(m.joined && m.state === 'left'))
+    const own = patient.condition()
+    const mustStay = setting() === 'warn' ? '`sickMembers` is `warn`' : own.mustStay
+    const { reports, probe, givesUp } = this.checkup.round(
+      others.map(otherOf),
+      { ...own, mustStay, release: self && releaseOf(self) },
+      world.clock.nowMs(),
+    )
+    this.#announce()
+    if (reports.length > 0) gossip.tell(reports.map(([to, report]) => [to, encodeReport(report)]))
+    if (probe !== undefined) void this.#probe(probe, own.movable === 0 ? patient : undefined)
+    patient.onRound(givesUp)
+  }
+
+  async #probe(id: string, patient: Patient | undefined): Promise<void> {
+    const { gossip, world } = this.#deps
+    const timesMs = await Promise.all([
+      gossip.probe(id).catch(() => Number.POSITIVE_INFINITY),
+      this.checkup.sickness === 'out' && patient?.probeOwn ? this.#probeOwn(patient) : 0,
+    ])
+    this.checkup.probed(id, Math.max(...timesMs), world.clock.nowMs())
+  }
+
+  async #probeOwn(patient: Patient): Promise<number> {
+    if (this.#isProbingOwn) return Number.POSITIVE_INFINITY
+    const { clock } = this.#deps.world
+    const startMs = clock.nowMs()
+    this.#isProbingOwn = true
+    try {
+      await patient.probeOwn?.()
+      return clock.nowMs() - startMs
+    } catch {
+      return Number.POSITIVE_INFINITY
+    } finally {
+      this.#isProbingOwn = false
+    }
+  }
+
+  #announce(): void {
+    const { gossip, log, world } = this.#deps
+    const { id, role } = this.#init
+    const { sickness, untilMs } = this.checkup
+    if (sickness === this.#announced) return
+    this.#announced = sickness
+    gossip.setMeta({ sickness })
+    const evidence = this.checkup.reasonOf(id)
+    const forMs = Math.round(untilMs - world.clock.nowMs())
+    if (sickness === 'sick') log.warn({ evidence }, `this ${role} is sick`)
+    else if (sickness === 'out') log.warn({ evidence, forMs }, `this sick ${role} leaves service`)
+    else if (sickness === 'returning') log.info({ forMs }, `this ${role} tries a little work again`)
+    else log.info(`this ${role} is well again`)
+  }
+}
+
+function otherOf(member: KnownMember): Other {
+  const { id, role, host, meta } = member
+  return {
+    id,
+    role,
+    host,
+    isInService: isSeen(member) && !meta.draining && !meta.cordoned,
+    sickness: isSeen(member) ? meta.sickness : undefined,
+    release: releaseOf(member),
+    answersProbes: isSeen(member),
+  }
+}
+
+function releaseOf({ role }: KnownMember): string | undefined {
+  return role
+}

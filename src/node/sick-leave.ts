@@ -1,0 +1,159 @@
+/** A node's part in finding out that it is sick, and in leaving service: see docs/internals/sick-members.md. */
+import type { Clock } from '../base/world.ts'
+import type { Config } from '../config/schema.ts'
+import type { HostSamples } from '../host/control/child-ipc.ts'
+import type { Patient, SickWatch } from '../member/sick-watch.ts'
+import { MEMORY_FULL } from '../placement/limits.ts'
+import { roomBelow } from '../placement/memory-limits.ts'
+import type { Condition } from '../sickness/checkup.ts'
+import { addCommitTimes, noCommitTimes } from '../sickness/commit-times.ts'
+import type { Store } from '../store/store.ts'
+import type { Admission } from './admission.ts'
+import type { Drain } from './drain.ts'
+import type { LoadReporter } from './load/load-reporter.ts'
+import type { Lease } from './ownership/lease.ts'
+import type { Placer } from './placement/placer.ts'
+import type { HostProcess } from './processes/host-process.ts'
+import type { Hosts } from './processes/hosts.ts'
+import type { OpenWorkers } from './processes/open-workers.ts'
+import type { Pools } from './processes/pools.ts'
+
+/** An event loop is full of the work of authors if it is this busy, and the process really computes. */
+const FULL_LOOP_MIN = 0.95
+const COMPUTING_CORES_MIN = 0.4
+/** The same for the threads of tasks, or for the cores of the machine. */
+const FULL_CORES_SHARE = 0.8
+/** Peers have room up to this share of their cores and event loops. */
+const USABLE_SHARE = 0.9
+/** The requests that a known cause has delayed are all reported within this time. */
+const EXCUSED_MS = 3_000
+/** Workers that have stayed, or that an operator has moved here, are tried again after this time. */
+const DRAIN_AGAIN_MS = 2_000
+
+interface SickLeaveDeps {
+  readonly watch: SickWatch
+  readonly admission: Admission
+  /** Moves workers, and leaves jobs alone. */
+  readonly drain: Drain
+  readonly hosts: Hosts
+  readonly pools: Pools
+  readonly open: OpenWorkers
+  readonly placer: Placer
+  readonly load: LoadReporter
+  readonly lease: Lease
+  readonly store: Store
+  readonly clock: Clock
+}
+
+interface SickLeaveInit {
+  readonly node: string
+  readonly config: () => Config
+  readonly isDeploying: () => boolean
+}
+
+export class SickLeave implements Patient {
+  /** Of all hosts since the start. */
+  readonly commitTimes = noCommitTimes()
+  readonly #deps: SickLeaveDeps
+  readonly #init: SickLeaveInit
+  #excusedUntilMs = 0
+  #drainAtMs = 0
+  /** The workers that no other node took in the last drain. */
+  #stranded = 0
+
+  constructor(deps: SickLeaveDeps, init: SickLeaveInit) {
+    this.#deps = deps
+    this.#init = init
+  }
+
+  get isOut(): boolean {
+    return this.#deps.watch.checkup.sickness === 'out'
+  }
+
+  onSamples({ stats }: HostProcess, { outcomes, commits }: HostSamples): void {
+    addCommitTimes(this.commitTimes, commits)
+    this.#deps.watch.observe(outcomes)
+    if (stats.loop >= FULL_LOOP_MIN && stats.cpu >= COMPUTING_CORES_MIN) this.excuse()
+  }
+
+  /** Work is late or fails now for a reason that another machine would not cure, such as a worker that crashes its host. */
+  excuse(): void {
+    this.#excusedUntilMs = this.#deps.clock.nowMs() + EXCUSED_MS
+  }
+
+  condition(): Omit<Condition, 'release'> {
+    const { admission, hosts, pools, load, clock } = this.#deps
+    const { own, speed } = load
+    const cores = hosts.stats.cpu + pools.stats.cpu
+    const isBlocked = hosts.serving.some(({ blocker }) => blocker !== undefined)
+    const isFull = (used: number, of: number): boolean =>
+      used >= COMPUTING_CORES_MIN && used >= FULL_CORES_SHARE * of
+    const isBusy =
+      isFull(cores * speed, own?.cpuCapacity ?? 0) ||
+      isFull(pools.stats.cpu, this.#init.config().pool.threads ?? Number.POSITIVE_INFINITY)
+    if (isBlocked || isBusy || this.#init.isDeploying()) this.excuse()
+    const spareCores = own
+      ? Math.min(
+          USABLE_SHARE * own.cpuCapacity - own.cpu,
+          speed * (USABLE_SHARE * (own.loops ?? 1) - own.loop),
+        )
+      : 0
+    return {
+      isExcused: clock.nowMs() < this.#excusedUntilMs,
+      mustStay: undefined,
+      isDrained: admission.draining,
+      movable: this.isOut ? this.#movable() : 0,
+      work: {
+        cores: cores * speed,
+        bytes: own?.classes.reduce((sum, each) => sum + each.workers * each.stateBytes, 0) ?? 0,
+      },
+      spare: {
+        cores: Math.max(0, Math.round(100 * spareCores) / 100),
+        bytes: own ? Math.max(0, Math.round(roomBelow(MEMORY_FULL, own))) : 0,
+      },
+    }
+  }
+
+  onRound(givesUp: boolean): void {
+    const { admission, drain, hosts, lease, open, clock } = this.#deps
+    const wasSick = admission.isSick
+    const { sickness } = this.#deps.watch.checkup
+    admission.isSick = sickness === 'out' || sickness === 'returning'
+    if (admission.isSick && !wasSick) void hosts.claimNone()
+    if (!this.isOut) {
+      this.#stranded = 0
+      return
+    }
+    if (givesUp) lease.resign('this node is sick, and its workers could not be moved away')
+    if (open.count === 0 || clock.nowMs() < this.#drainAtMs) return
+    this.#drainAtMs = Number.POSITIVE_INFINITY
+    void drain
+      .run(() => this.isOut && !admission.stopping)
+      .then(
+        ({ left }) => left.filter(({ isOnlyHere }) => isOnlyHere).length,
+        () => 0,
+      )
+      .then((stranded) => {
+        this.#stranded = stranded
+        // Pinned workers stay for good, and each drain is logged.
+        const isFinal = stranded > 0 && stranded === open.count
+        this.#drainAtMs = clock.nowMs() + (isFinal ? 30 : 1) * DRAIN_AGAIN_MS
+      })
+  }
+
+  probeOwn(): Promise<unknown> {
+    const { store, lease } = this.#deps
+    return store.commit(this.#init.node, lease.incarnation, [])
+  }
+
+  #movable(): number {
+    const { open, placer } = this.#deps
+    const others = placer.standbyHosts()
+    let movable = 0
+    for (const [name, workers] of open.classes) {
+      const pin = this.#init.config().classes.get(name)?.pin
+      if (others.some(({ node }) => pin?.includes(node) ?? true)) movable += workers
+    }
+    return Math.max(0, Math.min(movable, open.count - this.#stranded))
+  }
+}

@@ -1,0 +1,323 @@
+/**
+ * One member's part in finding sick members. A pure core: each round takes what the member has measured and heard, and
+ * returns what to send. A member judges only itself; fronts are witnesses for nodes.
+ */
+import type { Sickness } from '../gossip/types.ts'
+import type { Finding } from './compare.ts'
+import { WINDOW_MS } from './figures.ts'
+import { Probes } from './probes.ts'
+import type { Report, Room } from './report.ts'
+import { isAway, isNeeded, type Other, obstacleOf } from './room.ts'
+import { COMMITS, type Outcome } from './sampler.ts'
+import { type Evidence, ROUND_MS, Verdict } from './verdict.ts'
+import { evidenceOfNode, NodeWork, OwnWork, vote } from './witnesses.ts'
+
+/** An older report says nothing. So a member gathers no evidence against itself while it is cut off. */
+const FRESH_MS = 1_200
+/** In each round, figures go to so many peers, and the reason for a sickness to so many members. They take turns. */
+const RECEIVERS_MAX = 4
+const PARTNERS_MAX = 3
+/** From this score on, the member probes others. */
+const SUSPICIOUS_SCORE = 0.8
+/** The work of a member fades by this factor in each round. What hangs or fails uses less than it needs. */
+const WORK_FADE = 0.98
+/** A member gives up if nothing has left it for so long, or for the shorter time if no probe gets through either. */
+const STUCK_MS = 4_000
+const STUCK_WITHOUT_PROBES_MS = 1_000
+/** Clients suffer if there was bad work within this time. */
+const SUFFERING_MS = 1_500
+/** The warning of a bad path outlasts its evidence by this time. */
+const PATH_MS = 10_000
+
+/** What the member knows of itself in this round. */
+export interface Condition {
+  /** See `Other.release`. */
+  readonly release: string | undefined
+  /** See `Situation.isExcused`. */
+  readonly isExcused: boolean
+  /** Why it never leaves, for example because of a setting. */
+  readonly mustStay: string | undefined
+  readonly isDrained: boolean
+  /** The workers or addresses here that another member could take. */
+  readonly movable: number
+  readonly work: Room
+  readonly spare: Room
+}
+
+export interface Effects {
+  readonly reports: readonly (readonly [to: string, report: Report])[]
+  /** The member to probe. */
+  readonly probe: string | undefined
+  /** Moves do not get through, and clients suffer: the member has to give up its lease or its addresses. */
+  readonly givesUp: boolean
+}
+
+interface Self {
+  readonly id: string
+  readonly role: 'node' | 'front'
+  readonly host: string
+}
+
+interface Heard {
+  readonly report: Report
+  readonly atMs: number
+  /** A finding raises the score only once. */
+  isNew: boolean
+}
+
+export class Checkup {
+  /** Of a front: the evidence for each node to which only its own path is bad. */
+  readonly badPaths = new Map<string, { readonly words: string; readonly atMs: number }>()
+  readonly #self: Self
+  readonly #verdict = new Verdict()
+  readonly #own: OwnWork
+  readonly #nodes = new NodeWork()
+  readonly #probes = new Probes()
+  readonly #heard = new Map<string, Heard>()
+  /** The last reason that each sick member has given. */
+  readonly #reasons = new Map<string, string>()
+  #others = new Map<string, Other>()
+  #round = 0
+  #cores = 0
+  #obstacle: string | undefined
+  #movable = 0
+  #progressMs = 0
+  #sufferedMs = Number.NEGATIVE_INFINITY
+
+  constructor(self: Self) {
+    this.#self = self
+    this.#own = new OwnWork(self.role)
+  }
+
+  // Events.
+
+  /** Samples of a node's own work, or of a front's requests to a `target`: a node or an upstream. */
+  observe(outcomes: readonly Outcome[], target?: string): void {
+    for (const outcome of outcomes) {
+      if (target === undefined) {
+        this.#own.add(outcome.kind, outcome)
+        continue
+      }
+      // A front treats all workers alike, so for its own figures each request counts.
+      this.#own.add(target, { ...outcome, unit: outcome.id })
+      if (outcome.kind !== '') this.#nodes.add(target, outcome)
+    }
+  }
+
+  hear(from: string, report: Report, nowMs: number): void {
+    if (report.why !== undefined) this.#reasons.set(from, report.why)
+    const hasMore = report.finding !== undefined || report.spare !== undefined
+    if (hasMore) this.#heard.set(from, { report, atMs: nowMs, isNew: true })
+  }
+
+  /** `ms`: Infinity if the probe has not come back. */
+  probed(id: string, ms: number, nowMs: number): void {
+    const other = this.#others.get(id)
+    if (other) this.#probes.add({ id, place: this.#placeOf(other), ms, atMs: nowMs })
+  }
+
+  /** An operator says that the member is well. */
+  reset(): void {
+    this.#verdict.reset()
+  }
+
+  /** Call it every `ROUND_MS`. `others`: all other members of the cluster. */
+  round(others: readonly Other[], condition: Condition, nowMs: number): Effects {
+    this.#round++
+    this.#setOthers(others)
+    const partners = this.#partners()
+    const isImplicated = this.#probes.implicate(new Set(partners.map(this.#placeOf)).size)
+    this.#own.endRound(nowMs, isImplicated || this.sickness !== undefined)
+    this.#nodes.endRound(nowMs)
+    this.#probes.endRound(nowMs)
+    const own = this.#own.findings(this.#yardsticks(condition, nowMs))
+    const evidence =
+      this.#self.role === 'node'
+        ? evidenceOfNode(own, vote(this.#findingsOfFronts(nowMs)))
+        : this.#evidenceOfFront(own, isImplicated)
+    this.#judge(evidence, condition, partners, nowMs)
+    const suspects = this.#notePaths(own, isImplicated, nowMs)
+    const probed = this.#needsProbes(nowMs) ? [...new Set([...partners, ...suspects])] : []
+    return {
+      reports: this.#reports(condition),
+      probe: probed[this.#round % probed.length]?.id,
+      givesUp: this.#givesUp(evidence, condition, nowMs),
+    }
+  }
+
+  // Questions.
+
+  get sickness(): Sickness | undefined {
+    return this.#verdict.sickness
+  }
+
+  /** The evidence against a sick member, and why it stays if it does. Undefined: that has not arrived yet. */
+  reasonOf(id: string): string | undefined {
+    if (id !== this.#self.id) return this.#reasons.get(id)
+    const { sickness, words } = this.#verdict
+    if (sickness === undefined) return undefined
+    const stays = sickness === 'sick' && this.#obstacle !== undefined
+    return stays ? `${words}; it stays in service, because ${this.#obstacle}` : words
+  }
+
+  /** The end of the pause or of the probation. */
+  get untilMs(): number {
+    return this.#verdict.untilMs
+  }
+
+  /** The median of the node's commits in the last seconds. Undefined: there were none. */
+  get commitMs(): number | undefined {
+    return this.#own.typicalMsOf(COMMITS)
+  }
+
+  // Steps of a round.
+
+  #setOthers(others: readonly Other[]): void {
+    this.#others = new Map(others.map((other) => [other.id, other]))
+    for (const id of this.#heard.keys()) if (!this.#others.has(id)) this.#heard.delete(id)
+    for (const id of this.#reasons.keys()) if (!this.#others.has(id)) this.#reasons.delete(id)
+  }
+
+  /** The other members of this role. Only a front's own report says that it is drained. */
+  #peers(): Other[] {
+    return [...this.#others.values()]
+      .filter(({ role }) => role === this.#self.role)
+      .map((peer) =>
+        this.#heard.get(peer.id)?.report.isDrained ? { ...peer, isInService: false } : peer,
+      )
+  }
+
+  /** The fresh reports of the members of a role that are well and in service. */
+  #fresh(role: Other['role'], nowMs: number): [Other, Heard][] {
+    return [...this.#heard].flatMap(([id, heard]): [Other, Heard][] => {
+      const other = this.#others.get(id)!
+      const counts = other.role === role && isWell(other) && !heard.report.isDrained
+      return counts && nowMs - heard.atMs <= FRESH_MS ? [[other, heard]] : []
+    })
+  }
+
+  #yardsticks({ release }: Condition, nowMs: number): Report[] {
+    return this.#fresh(this.#self.role, nowMs)
+      .filter(([peer]) => release !== undefined && peer.release === release)
+      .map(([, { report }]) => report)
+  }
+
+  #findingsOfFronts(nowMs: number): Finding[] {
+    return this.#fresh('front', nowMs).flatMap(([, heard]) => {
+      const { report, isNew } = heard
+      heard.isNew = false
+      if (report.finding === undefined) return []
+      return [isNew ? report.finding : { ...report.finding, excess: 0 }]
+    })
+  }
+
+  /** The slow requests of one client look like a sick front, so its probes must be slow, too. */
+  #evidenceOfFront(own: ReadonlyMap<string, Finding>, isImplicated: boolean): Evidence {
+    const atWell = [...own].filter(([target]) => this.#others.get(target)?.sickness === undefined)
+    const evidence = vote(atWell.map(([, finding]) => finding))
+    return isImplicated ? evidence : { ...evidence, level: 'well' }
+  }
+
+  #judge(evidence: Evidence, own: Condition, partners: readonly Other[], nowMs: number): void {
+    const peers = this.#peers()
+    this.#cores = Math.max(own.work.cores, WORK_FADE * this.#cores)
+    const work = { cores: this.#cores, bytes: own.work.bytes }
+    const spares = this.#fresh(this.#self.role, nowMs).flatMap(
+      ([, { report }]) => report.spare ?? [],
+    )
+    const obstacle = own.mustStay ?? obstacleOf(peers, work, spares)
+    // Peers without work report their room only when they have heard of the sickness.
+    this.#obstacle = this.sickness === undefined ? undefined : obstacle
+    const situation = {
+      isExcused: own.isExcused,
+      obstacle,
+      isNeeded: own.mustStay !== undefined || isNeeded(this.#self.id, peers),
+      passesProbes: partners.length === 0 || this.#probes.havePassed,
+    }
+    this.#verdict.round(evidence, situation, nowMs)
+  }
+
+  /** Returns the nodes whose paths are worth a probe. */
+  #notePaths(own: ReadonlyMap<string, Finding>, isImplicated: boolean, nowMs: number): Other[] {
+    const suspects = [...own].flatMap(([target, { level, words }]) => {
+      const node = this.#self.role === 'front' ? this.#others.get(target) : undefined
+      return node?.answersProbes && level === 'clear' ? [{ node, words }] : []
+    })
+    for (const { node, words } of suspects) {
+      if (this.#probes.isPathSlow(node.id)) this.badPaths.set(node.id, { words, atMs: nowMs })
+    }
+    for (const [id, { atMs }] of this.badPaths) {
+      const node = this.#others.get(id)
+      const isExplained = isImplicated || this.sickness !== undefined || !node || !isWell(node)
+      if (isExplained || nowMs - atMs > PATH_MS) this.badPaths.delete(id)
+    }
+    return suspects.map(({ node }) => node)
+  }
+
+  /** One member on each of a few other machines, if there are any. */
+  #partners(): Other[] {
+    const able = [...this.#others.values()].filter((other) => other.answersProbes && isWell(other))
+    const remote = able.filter(({ host }) => host !== this.#self.host)
+    const byPlace = new Map((remote.length > 0 ? remote : able).map((o) => [this.#placeOf(o), o]))
+    return [...byPlace.values()].slice(0, PARTNERS_MAX)
+  }
+
+  /** Where all members share an address, each counts as a machine. */
+  readonly #placeOf = ({ id, host }: Other): string => (host === this.#self.host ? id : host)
+
+  #needsProbes(nowMs: number): boolean {
+    const { sickness, score, untilMs } = this.#verdict
+    if (sickness !== 'out') return score >= SUSPICIOUS_SCORE || sickness === 'sick'
+    return this.#movable > 0 || untilMs - nowMs <= WINDOW_MS
+  }
+
+  #givesUp({ excess = 0 }: Evidence, { movable }: Condition, nowMs: number): boolean {
+    if (excess > 0) this.#sufferedMs = nowMs
+    const isMoving = this.sickness !== 'out' || movable === 0 || movable < this.#movable
+    if (isMoving) this.#progressMs = this.sickness === 'out' ? nowMs : nowMs + ROUND_MS
+    this.#movable = movable
+    const patienceMs = this.#probes.areLost ? STUCK_WITHOUT_PROBES_MS : STUCK_MS
+    const isSuffering = nowMs - this.#sufferedMs <= SUFFERING_MS
+    return isSuffering && nowMs - this.#progressMs >= patienceMs
+  }
+
+  #reports({ spare, isDrained }: Condition): Effects['reports'] {
+    const reports = new Map<string, Report>()
+    const add = (to: string, part: Report): void =>
+      void reports.set(to, { ...reports.get(to), ...part })
+    const reachable = [...this.#others.values()].filter(({ answersProbes }) => answersProbes)
+    const peers = reachable.filter(({ role }) => role === this.#self.role)
+    const sickPeers = peers.filter(({ sickness }) => sickness !== undefined)
+    const receivers = [
+      ...(this.#own.isEmpty ? [] : this.#inTurn(peers)),
+      ...this.#inTurn(sickPeers),
+    ]
+    if (receivers.length > 0) {
+      const part = { figures: this.#own.report, spare, ...(isDrained && { isDrained }) }
+      for (const { id } of receivers) add(id, part)
+    }
+    const isPeer = (node: string, id: string): boolean => {
+      const [subject, other] = [this.#others.get(node), this.#others.get(id)]
+      if (subject?.release === undefined || other?.release !== subject.release) return false
+      return other.isInService && !isAway(other.sickness)
+    }
+    for (const [node, finding] of this.#nodes.findings(isPeer)) {
+      if (this.#others.get(node)?.answersProbes) add(node, { finding })
+    }
+    const why = this.reasonOf(this.#self.id)
+    if (why !== undefined) for (const { id } of this.#inTurn(reachable, 2)) add(id, { why })
+    return [...reports]
+  }
+
+  /** Each member begins after its own id, so that all receivers hear about as many reports. */
+  #inTurn(members: readonly Other[], factor = 1): Other[] {
+    const count = Math.min(members.length, factor * RECEIVERS_MAX)
+    const before = members.filter(({ id }) => id < this.#self.id).length
+    const first = before + this.#round * count
+    return Array.from({ length: count }, (_, i) => members[(first + i) % members.length]!)
+  }
+}
+
+function isWell({ isInService, sickness }: Other): boolean {
+  return isInService && sickness === undefined
+}

@@ -1,0 +1,154 @@
+/** The one rule for all faults: does this work fare far worse here than the same work at the peers? */
+import { BUCKETS, bucketOf, type Figures, LATE_MS_MIN, median, type Window } from './figures.ts'
+
+/** Work is late if it takes this many times as long as nine in ten do at the peers. */
+const LATE_FACTOR = 8
+const USUAL_QUANTILE = 0.9
+/** The share of bad work that is allowed even if the peers have none. */
+const ALLOWED_SHARE_MIN = 0.05
+/** Beyond that, the odds of bad work may be this many times those at the peers. */
+const ALLOWED_ODDS = 8
+/** The probability up to which chance does not explain that so many of the bad workers are on one member. */
+const CHANCE_MAX = 1e-4
+/** The words describe the last rounds, because the window may reach back to before the trouble. */
+const DESCRIBED_ROUNDS = 6
+
+export interface Finding {
+  /** `worse`: the share of bad work is too high. `clear`: and so many workers are affected that it is no chance. */
+  readonly level: 'well' | 'worse' | 'clear'
+  /** The bad work of the newest round, less what is allowed. 0 if it is well. */
+  readonly excess: number
+  /** The evidence for operators. Empty if it is well. */
+  readonly words: string
+}
+
+export const WELL: Finding = { level: 'well', excess: 0, words: '' }
+
+export interface Comparison {
+  /** What the work is called: `commits`. */
+  readonly work: string
+  /** What the peers are called: `those of its peers`. */
+  readonly others: string
+  /** The measured times count this many times. */
+  readonly weight: number
+}
+
+/** Undefined: no peer has done such work, so nothing can be said. `peersOf` is called only if something was bad. */
+export function compare(
+  own: Window,
+  peersOf: () => readonly Figures[],
+  { work, others, weight }: Comparison,
+): Finding | undefined {
+  if (!own.hasWorseThan(LATE_MS_MIN / weight)) return WELL
+  const peers = yardstickOf(peersOf())
+  if (sum(peers.rounds) === 0) return undefined
+  const lateMs = Math.max(LATE_MS_MIN, LATE_FACTOR * usualMs(peers)) / weight
+  const { rounds, units, timesMs } = own.figures
+  const peerShare = badShare(peers.rounds, lateMs)
+  const odds = (ALLOWED_ODDS * peerShare) / (1 + (ALLOWED_ODDS - 1) * peerShare)
+  const allowed = ALLOWED_SHARE_MIN + (1 - ALLOWED_SHARE_MIN) * odds
+  if (badShare(rounds, lateMs) <= allowed) return WELL
+  const newest = timesMs.at(-1)!
+  const chance = chanceOf(
+    { bad: badCount(units, lateMs), all: sum(units) },
+    { bad: badCount(peers.units, lateMs), all: sum(peers.units) },
+  )
+  const recent = timesMs.slice(-DESCRIBED_ROUNDS).flat()
+  const described = recent.some((ms) => ms > lateMs) ? recent : timesMs.flat()
+  return {
+    level: chance <= CHANCE_MAX ? 'clear' : 'worse',
+    excess: newest.filter((ms) => ms > lateMs).length - allowed * newest.length,
+    words: wordsOf(described, lateMs, peers, { work, others }),
+  }
+}
+
+/** The most severe one. Undefined: there is none. */
+export function worstOf(findings: readonly (Finding | undefined)[]): Finding | undefined {
+  const rank = ({ level }: Finding): number => ['well', 'worse', 'clear'].indexOf(level)
+  const known = findings.filter((finding) => finding !== undefined)
+  return known.sort((a, b) => rank(b) - rank(a) || b.excess - a.excess)[0]
+}
+
+/** The sum of the peers without their worst third, which may be sick, too. */
+function yardstickOf(all: readonly Figures[]): Figures {
+  const peers = all
+    .toSorted((a, b) => badShare(a.rounds, LATE_MS_MIN) - badShare(b.rounds, LATE_MS_MIN))
+    .slice(0, all.length - Math.floor(all.length / 3))
+  const sumOf = (list: 'rounds' | 'units'): number[] =>
+    Array.from({ length: BUCKETS }, (_, i) => sum(peers.map((peer) => peer[list][i]!)))
+  const typicalMs = median(peers.map((peer) => peer.typicalMs))
+  return { rounds: sumOf('rounds'), units: sumOf('units'), typicalMs }
+}
+
+function usualMs({ rounds }: Figures): number {
+  let left = USUAL_QUANTILE * sum(rounds.slice(0, -1))
+  for (const [bucket, count] of rounds.entries()) {
+    left -= count
+    if (left <= 0) return 2 ** bucket
+  }
+  return 0
+}
+
+function badCount(counts: readonly number[], lateMs: number): number {
+  return sum(counts.slice(bucketOf(lateMs) + 1))
+}
+
+function badShare(counts: readonly number[], lateMs: number): number {
+  return badCount(counts, lateMs) / Math.max(1, sum(counts))
+}
+
+interface Tally {
+  readonly bad: number
+  readonly all: number
+}
+
+/** Fisher's exact test: the probability that at least so many of all bad units are here, if they are spread at random. */
+function chanceOf(own: Tally, peers: Tally): number {
+  const [bad, all] = [own.bad + peers.bad, own.all + peers.all]
+  const good = all - bad
+  let term = Math.exp(
+    logChoose(bad, own.bad) + logChoose(good, own.all - own.bad) - logChoose(all, own.all),
+  )
+  let chance = 0
+  for (let here = own.bad; here <= Math.min(bad, own.all); here++) {
+    chance += term
+    term *= ((bad - here) * (own.all - here)) / ((here + 1) * (good - own.all + here + 1))
+  }
+  // The first term has vanished in rounding if the member has far fewer bad units than its share.
+  return own.bad * peers.all <= peers.bad * own.all ? 1 : chance
+}
+
+function logChoose(n: number, k: number): number {
+  let log = 0
+  for (let i = 1; i <= Math.min(k, n - k); i++) log += Math.log((n - i + 1) / i)
+  return log
+}
+
+function wordsOf(
+  timesMs: readonly number[],
+  lateMs: number,
+  peers: Figures,
+  { work, others }: Pick<Comparison, 'work' | 'others'>,
+): string {
+  const bad = timesMs.filter((ms) => ms > lateMs)
+  const late = bad.filter(Number.isFinite)
+  const shareOf = (count: number): string => percent(count / timesMs.length)
+  if (2 * late.length < bad.length) {
+    const peerShare = percent(peers.rounds.at(-1)! / sum(peers.rounds))
+    return `${shareOf(bad.length - late.length)} of ${work} fail, ${peerShare} of ${others}`
+  }
+  const some = 2 * late.length > timesMs.length ? '' : `${shareOf(late.length)} of `
+  return `${some}${work} take ${duration(median(late))}, ${others} ${duration(peers.typicalMs)}`
+}
+
+function percent(share: number): string {
+  return `${Math.round(100 * share)} %`
+}
+
+function duration(ms: number): string {
+  return ms < 950 ? `${Math.max(1, Math.round(ms))} ms` : `${(ms / 1_000).toFixed(1)} s`
+}
+
+function sum(values: readonly number[]): number {
+  return values.reduce((total, value) => total + value, 0)
+}

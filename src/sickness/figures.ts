@@ -1,0 +1,130 @@
+/** How one kind of work has fared in the last seconds. It counts workers, not requests, so a hot key has one vote. */
+import type { Outcome } from './sampler.ts'
+
+export const WINDOW_MS = 10_000
+/** Work is never late before this time, however quick it is elsewhere. */
+export const LATE_MS_MIN = 512
+/** Bucket `i` has the times up to 2^i ms. The last but one has all longer times, and the last one the failures. */
+export const BUCKETS = 16
+const FAILED = Number.POSITIVE_INFINITY
+/** A worker fails by itself if it has had so many outcomes in the window, and no good one. */
+const CHRONIC_OUTCOMES = 3
+
+/** What members tell each other. Both lists have a count for each bucket. */
+export interface Figures {
+  /** Each unit counts once in each round, with its worst outcome. */
+  readonly rounds: readonly number[]
+  /** Each unit counts once, with its worst outcome. */
+  readonly units: readonly number[]
+  /** The median of the work that has not failed. */
+  readonly typicalMs: number
+}
+
+export interface OwnFigures extends Figures {
+  /** The worst time of each unit in each round, the newest round last. Infinity: it has failed. */
+  readonly timesMs: readonly (readonly number[])[]
+}
+
+export function bucketOf(ms: number): number {
+  if (ms === FAILED) return BUCKETS - 1
+  return Math.min(BUCKETS - 2, Math.ceil(Math.log2(Math.max(1, ms))))
+}
+
+export function median(values: readonly number[]): number {
+  return values.toSorted((a, b) => a - b)[values.length >> 1] ?? 0
+}
+
+interface Round {
+  readonly atMs: number
+  readonly outcomes: readonly Outcome[]
+}
+
+/** The outcomes of one kind of work. */
+export class Window {
+  #rounds: Round[] = []
+  #coming: Outcome[] = []
+  #figures: OwnFigures | undefined
+
+  add(outcome: Outcome): void {
+    this.#coming.push(outcome)
+  }
+
+  /** What was added since the last call becomes the newest round. */
+  endRound(nowMs: number): void {
+    const kept = this.#rounds.filter(({ atMs }) => nowMs - atMs < WINDOW_MS)
+    this.#rounds = [...kept, { atMs: nowMs, outcomes: this.#coming }]
+    this.#coming = []
+    this.#figures = undefined
+  }
+
+  get isEmpty(): boolean {
+    return this.#rounds.every(({ outcomes }) => outcomes.length === 0)
+  }
+
+  /** Whether anything has failed or has taken longer than that. Much cheaper than `figures`. */
+  hasWorseThan(ms: number): boolean {
+    return this.#rounds.some(({ outcomes }) => outcomes.some((each) => timeOf(each) > ms))
+  }
+
+  get figures(): OwnFigures {
+    this.#figures ??= figuresOf(this.#rounds)
+    return this.#figures
+  }
+}
+
+function timeOf({ ms, result }: Outcome): number {
+  return result === 'failed' ? FAILED : ms
+}
+
+function figuresOf(rounds: readonly Round[]): OwnFigures {
+  const all = rounds.flatMap(({ outcomes }) => outcomes)
+  const ignored = chronicUnits(all)
+  const worstOf = (outcomes: readonly Outcome[]): number[] => {
+    const worst = new Map<number, number>()
+    for (const each of outcomes) {
+      if (ignored.has(each.unit)) continue
+      worst.set(each.unit, Math.max(timeOf(each), worst.get(each.unit) ?? 0))
+    }
+    return [...worst.values()]
+  }
+  const timesMs = rounds.map(({ outcomes }) => worstOf(outcomes))
+  const flat = timesMs.flat()
+  const typicalMs = Math.round(10 * median(flat.filter((ms) => ms !== FAILED))) / 10
+  return { rounds: histogramOf(flat), units: histogramOf(worstOf(all)), typicalMs, timesMs }
+}
+
+/** The workers that always fail or are late. They say nothing about their machine, unless they are the majority. */
+function chronicUnits(outcomes: readonly Outcome[]): ReadonlySet<number> {
+  const badCounts = new Map<number, number>()
+  for (const each of outcomes) {
+    const isGood = timeOf(each) <= LATE_MS_MIN
+    const step = each.result === 'open' ? 0 : isGood ? Number.NEGATIVE_INFINITY : 1
+    badCounts.set(each.unit, (badCounts.get(each.unit) ?? 0) + step)
+  }
+  const chronic = [...badCounts].flatMap(([unit, bad]) => (bad >= CHRONIC_OUTCOMES ? [unit] : []))
+  return new Set(2 * chronic.length < badCounts.size ? chronic : [])
+}
+
+function histogramOf(timesMs: readonly number[]): number[] {
+  const counts = Array.from({ length: BUCKETS }, () => 0)
+  for (const ms of timesMs) counts[bucketOf(ms)]!++
+  return counts
+}
+
+/** A window for each name. A name is forgotten when its window is empty. */
+export class Windows {
+  readonly byName = new Map<string, Window>()
+
+  add(name: string, outcome: Outcome): void {
+    const window = this.byName.get(name) ?? new Window()
+    this.byName.set(name, window)
+    window.add(outcome)
+  }
+
+  endRound(nowMs: number): void {
+    for (const [name, window] of this.byName) {
+      window.endRound(nowMs)
+      if (window.isEmpty) this.byName.delete(name)
+    }
+  }
+}

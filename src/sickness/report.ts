@@ -1,0 +1,67 @@
+/** What members tell each other twice a second while they have work. A report fits into a datagram of gossip. */
+import type { Finding } from './compare.ts'
+import { BUCKETS, type Figures } from './figures.ts'
+
+export const REPORT_BYTES_MAX = 1_000
+const WORDS_LENGTH_MAX = 300
+
+/** Cores and memory. */
+export interface Room {
+  readonly cores: number
+  readonly bytes: number
+}
+
+export interface Report {
+  /** For members of the same role: the sender's own figures, each with the hash of its name. */
+  readonly figures?: readonly (readonly [hash: number, figures: Figures])[]
+  /** For members of the same role: how much more work the sender could take. */
+  readonly spare?: Room
+  /** The sender is a front that an operator has drained. */
+  readonly isDrained?: boolean
+  /** From a front to a node: how its requests fare there. */
+  readonly finding?: Finding
+  /** Why the sender is sick. */
+  readonly why?: string
+}
+
+/** Leaves out the last figures if they do not fit. */
+export function encodeReport(report: Report): string {
+  const { finding, why } = report
+  const short = {
+    ...report,
+    ...(finding && { finding: { ...finding, words: finding.words.slice(0, WORDS_LENGTH_MAX) } }),
+    ...(why !== undefined && { why: why.slice(0, WORDS_LENGTH_MAX) }),
+  }
+  const figures = [...(report.figures ?? [])]
+  for (;;) {
+    const text = JSON.stringify(report.figures ? { ...short, figures } : short)
+    if (Buffer.byteLength(text) <= REPORT_BYTES_MAX || figures.pop() === undefined) return text
+  }
+}
+
+/** Undefined: it is malformed. Later releases may add fields. */
+export function decodeReport(text: string): Report | undefined {
+  try {
+    const report = JSON.parse(text) as Report
+    const { figures = [], spare, finding, why = '' } = report
+    const isValid =
+      figures.every(([, each]) => areFigures(each)) &&
+      (spare === undefined || [spare.cores, spare.bytes].every(Number.isFinite)) &&
+      (finding === undefined || isFinding(finding)) &&
+      typeof why === 'string'
+    return isValid ? report : undefined
+  } catch {
+    return undefined
+  }
+}
+
+function areFigures({ rounds, units, typicalMs }: Figures): boolean {
+  const isHistogram = (counts: readonly number[]): boolean =>
+    counts.length === BUCKETS && counts.every((n) => Number.isInteger(n) && n >= 0 && n < 2 ** 20)
+  return isHistogram(rounds) && isHistogram(units) && Number.isFinite(typicalMs)
+}
+
+function isFinding({ level, excess, words }: Finding): boolean {
+  const isLevel = level === 'well' || level === 'worse' || level === 'clear'
+  return isLevel && Number.isFinite(excess) && typeof words === 'string'
+}

@@ -1,0 +1,132 @@
+/** Whether a member is sick, when it leaves, and when it returns: see docs/internals/sick-members.md. */
+import type { Sickness } from '../gossip/types.ts'
+
+export const ROUND_MS = 500
+/** The score rises by at most 1 in a round, so that a single short stall never reaches this. */
+const SICK_SCORE = 7
+const SCORE_MAX = 10
+/** Without clear evidence the score stays at or below this, and a sick member that is still in service is well again. */
+const DOUBT_SCORE = 3
+const RELAPSE_SCORE = 2.5
+/** The score falls slowly, so that the stalls of a link that comes and goes add up. */
+const FADE_PER_ROUND = 0.1
+/** Without work, little is learned. */
+const IDLE_FADE_PER_ROUND = 0.03
+const FIRST_PAUSE_MS = 60_000
+const PAUSE_MS_MAX = 1_920_000
+const PROBATION_MS = 30_000
+/** A member that becomes sick within this time after its return has a relapse. */
+const RELAPSE_MS = 600_000
+/** So long the cluster must need a member that is out. A member with a bad link misjudges the others for a moment. */
+const NEEDED_MS = 3_000
+
+/** What one round has shown. */
+export interface Evidence {
+  /** Bad work beyond what is allowed. Undefined: there was no work that could be compared. */
+  readonly excess: number | undefined
+  /** How sure it is that the member itself is at fault. */
+  readonly level: 'well' | 'worse' | 'clear'
+  readonly words: string
+}
+
+export interface Situation {
+  /** The member knows another reason for bad work, such as a deploy or a worker that computes. */
+  readonly isExcused: boolean
+  /** Why the member cannot leave now. Undefined: it can. */
+  readonly obstacle: string | undefined
+  /** Whether it has to end its pause, because too many are out or an operator says so. */
+  readonly isNeeded: boolean
+  /** Whether its probes have passed for some time. */
+  readonly passesProbes: boolean
+}
+
+export class Verdict {
+  /** Undefined: the member is well. */
+  sickness: Sickness | undefined
+  /** The last evidence. */
+  words = ''
+  score = 0
+  /** The end of the pause, or of the probation. */
+  untilMs = 0
+  #pauseMs = 0
+  #returnedMs = Number.NEGATIVE_INFINITY
+  #neededSinceMs: number | undefined
+  #roundMs: number | undefined
+
+  round(evidence: Evidence, situation: Situation, nowMs: number): void {
+    // The rounds of a member without CPU time are late.
+    const rounds = Math.min(2, (nowMs - (this.#roundMs ?? nowMs - ROUND_MS)) / ROUND_MS)
+    this.#roundMs = nowMs
+    if (this.sickness === 'out') {
+      this.#pause(situation, nowMs)
+      return
+    }
+    this.#count(situation.isExcused ? undefined : evidence, rounds)
+    const isAccused = !situation.isExcused && evidence.level !== 'well'
+    const isClear = isAccused && evidence.level === 'clear'
+    if (isClear || (isAccused && this.sickness === 'returning')) this.words = evidence.words
+    if (this.sickness === 'returning') {
+      if (isAccused && this.score >= RELAPSE_SCORE) this.#relapse(situation, nowMs)
+      else if (nowMs >= this.untilMs) this.#recover(nowMs)
+    } else if (this.sickness === undefined) {
+      // It leaves in the next round at the earliest, when it has heard who else is sick.
+      if (isClear && this.score >= SICK_SCORE) this.sickness = 'sick'
+    } else if (this.score <= DOUBT_SCORE) this.sickness = undefined
+    else if (isClear && situation.obstacle === undefined) this.#leave(nowMs)
+  }
+
+  /** An operator says that the member is well. */
+  reset(): void {
+    this.sickness = undefined
+    this.score = 0
+    this.#returnedMs = Number.NEGATIVE_INFINITY
+  }
+
+  #count(evidence: Evidence | undefined, rounds: number): void {
+    const excess = evidence?.excess
+    if (evidence === undefined && this.sickness === undefined) this.score = 0
+    else if (excess === undefined) this.score -= IDLE_FADE_PER_ROUND * rounds
+    else if (excess <= 0) this.score -= FADE_PER_ROUND * rounds
+    else {
+      const most = evidence?.level === 'clear' ? SCORE_MAX : Math.max(this.score, DOUBT_SCORE)
+      this.score = Math.min(most, this.score + Math.min(excess, rounds))
+    }
+    this.score = Math.max(0, this.score)
+  }
+
+  #leave(nowMs: number): void {
+    const isRelapse = nowMs - this.#returnedMs < RELAPSE_MS
+    this.#pauseMs = isRelapse ? Math.min(PAUSE_MS_MAX, 2 * this.#pauseMs) : FIRST_PAUSE_MS
+    this.untilMs = nowMs + this.#pauseMs
+    this.#neededSinceMs = undefined
+    this.sickness = 'out'
+  }
+
+  #pause({ isNeeded, passesProbes }: Situation, nowMs: number): void {
+    this.#neededSinceMs = isNeeded ? (this.#neededSinceMs ?? nowMs) : undefined
+    if (nowMs - (this.#neededSinceMs ?? nowMs) >= NEEDED_MS) {
+      this.sickness = 'sick'
+      this.score = SICK_SCORE
+      return
+    }
+    // Probes can only prolong the pause, because a member that is merely far away never passes them.
+    if (nowMs < this.untilMs + (passesProbes ? 0 : this.#pauseMs)) return
+    this.sickness = 'returning'
+    this.score = 0
+    this.untilMs = nowMs + PROBATION_MS
+    this.#returnedMs = nowMs
+  }
+
+  #relapse({ obstacle }: Situation, nowMs: number): void {
+    if (obstacle === undefined) this.#leave(nowMs)
+    else {
+      this.sickness = 'sick'
+      this.score = SICK_SCORE
+    }
+  }
+
+  #recover(nowMs: number): void {
+    this.sickness = undefined
+    this.#returnedMs = nowMs
+  }
+}

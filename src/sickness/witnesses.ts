@@ -1,0 +1,151 @@
+/** What nodes and fronts compare, and how their findings become evidence against the member itself. */
+import { hashText } from '../base/rendezvous.ts'
+import { type Comparison, compare, type Finding, worstOf } from './compare.ts'
+import { type Figures, WINDOW_MS, type Window, Windows } from './figures.ts'
+import type { Report } from './report.ts'
+import { COMMITS, type Outcome } from './sampler.ts'
+import type { Evidence } from './verdict.ts'
+
+/** A node is compared with at most so many others, so that the effort grows linearly with the cluster. */
+const PEERS_MAX = 8
+/** No more figures than these fit into a report. */
+const REPORTED_MAX = 8
+/** A front sees only the half of its bad network that leads to the targets. Its clients meet the other half, too. */
+const FRONT_WEIGHT = 2
+
+/** The work that a member measures itself, and compares with what its peers report. */
+export class OwnWork {
+  readonly #role: 'node' | 'front'
+  /** Of a node by kind, and of a front by target. */
+  readonly #windows = new Windows()
+  /** Of a front: the figures of ten to twenty seconds ago, and the newer ones that will replace them. */
+  #past: readonly ReadonlyMap<string, Figures>[] = []
+  #pastMs = Number.NEGATIVE_INFINITY
+
+  constructor(role: 'node' | 'front') {
+    this.#role = role
+  }
+
+  add(name: string, outcome: Outcome): void {
+    this.#windows.add(name, outcome)
+  }
+
+  /** `isTroubled`: these figures must not become the yardstick. */
+  endRound(nowMs: number, isTroubled: boolean): void {
+    this.#windows.endRound(nowMs)
+    if (this.#role === 'node' || isTroubled || nowMs - this.#pastMs < WINDOW_MS) return
+    const now = new Map(this.#reported().map(([name, { figures }]) => [name, figures]))
+    this.#past = [...this.#past.slice(-1), now]
+    this.#pastMs = nowMs
+  }
+
+  get isEmpty(): boolean {
+    return this.#windows.byName.size === 0
+  }
+
+  typicalMsOf(name: string): number | undefined {
+    return this.#windows.byName.get(name)?.figures.typicalMs
+  }
+
+  get report(): NonNullable<Report['figures']> {
+    return this.#reported().map(([name, { figures }]) => {
+      const { rounds, units, typicalMs } = figures
+      return [hashText(name), { rounds, units, typicalMs }]
+    })
+  }
+
+  /** By name. A front whose peers only stand by compares with its own past. */
+  findings(peers: readonly Report[]): Map<string, Finding> {
+    const findings = new Map<string, Finding>()
+    for (const [name, window] of this.#reported()) {
+      const hash = hashText(name)
+      const theirs = peers.flatMap(({ figures = [] }) =>
+        figures.flatMap(([of, each]) => (of === hash ? [each] : [])),
+      )
+      const past = theirs.length === 0 ? this.#past[0]?.get(name) : undefined
+      const finding = compare(window, () => (past ? [past] : theirs), this.#how(name, past))
+      if (finding) findings.set(name, finding)
+    }
+    return findings
+  }
+
+  #how(name: string, past: Figures | undefined): Comparison {
+    const others = past ? 'earlier ones' : 'those of its peers'
+    if (this.#role === 'node') return { work: name, others, weight: 1 }
+    return { work: `requests to ${name}`, others, weight: FRONT_WEIGHT }
+  }
+
+  /** Peers choose the same names, as far as they have the same work. */
+  #reported(): [string, Window][] {
+    const order = (name: string): number => (name === COMMITS ? -1 : hashText(name) >>> 0)
+    const all = [...this.#windows.byName].sort(([a], [b]) => order(a) - order(b))
+    return all.slice(0, REPORTED_MAX)
+  }
+}
+
+/** The requests of a front at each node, by kind. */
+export class NodeWork {
+  readonly #byKind = new Map<string, Windows>()
+
+  add(node: string, outcome: Outcome): void {
+    const windows = this.#byKind.get(outcome.kind) ?? new Windows()
+    this.#byKind.set(outcome.kind, windows)
+    windows.add(node, outcome)
+  }
+
+  endRound(nowMs: number): void {
+    for (const [kind, windows] of this.#byKind) {
+      windows.endRound(nowMs)
+      if (windows.byName.size === 0) this.#byKind.delete(kind)
+    }
+  }
+
+  /** The worst finding for each node. `isPeer`: whether the second node is a yardstick for the first. */
+  findings(isPeer: (node: string, other: string) => boolean): Map<string, Finding> {
+    const findings = new Map<string, Finding>()
+    for (const [kind, { byName }] of this.#byKind) {
+      const how = { work: kind.split('\t')[0]!, others: 'those of its peers', weight: 1 }
+      for (const [node, window] of byName) {
+        const peersOf = (): Figures[] => {
+          const peers: Figures[] = []
+          for (const [other, theirs] of byName) {
+            if (other !== node && isPeer(node, other)) peers.push(theirs.figures)
+            if (peers.length === PEERS_MAX) break
+          }
+          return peers
+        }
+        const worst = worstOf([findings.get(node), compare(window, peersOf, how)])
+        if (worst) findings.set(node, worst)
+      }
+    }
+    return findings
+  }
+}
+
+/**
+ * Witnesses are the fronts that use a node, or the targets of a front. Those that accuse must outnumber those that find
+ * the member well: a single witness may be at fault itself, or its path.
+ */
+export function vote(findings: readonly Finding[]): Evidence {
+  const count = (...levels: Finding['level'][]): number =>
+    findings.filter(({ level }) => levels.includes(level)).length
+  const isWorse = count('worse', 'clear') > count('well')
+  return {
+    level: count('clear') > count('well') ? 'clear' : isWorse ? 'worse' : 'well',
+    excess: findings.length === 0 ? undefined : excessOf(findings),
+    words: worstOf(findings)?.words ?? '',
+  }
+}
+
+/** What a node measures itself needs no second witness. Slow commits come first, because they slow all else. */
+export function evidenceOfNode(own: ReadonlyMap<string, Finding>, voted: Evidence): Evidence {
+  const commits = own.get(COMMITS)
+  const asFinding = { ...voted, excess: voted.excess ?? 0 }
+  const worst = commits?.level === 'clear' ? commits : worstOf([asFinding, ...own.values()])!
+  const hasWork = own.size > 0 || voted.excess !== undefined
+  return { ...worst, excess: hasWork ? excessOf([asFinding, ...own.values()]) : undefined }
+}
+
+function excessOf(findings: readonly Finding[]): number {
+  return findings.reduce((sum, { excess }) => sum + Math.max(0, excess), 0)
+}
