@@ -83,7 +83,7 @@ export class SickLeave implements Patient {
 
   condition(): Omit<Condition, 'release'> {
     const { admission, hosts, pools, load, clock } = this.#deps
-    const { own, speed } = load
+    const { own, speed, stretch } = load
     const cores = hosts.stats.cpu + pools.stats.cpu
     const isBlocked = hosts.serving.some(({ blocker }) => blocker !== undefined)
     const isFull = (used: number, of: number): boolean =>
@@ -94,8 +94,8 @@ export class SickLeave implements Patient {
     if (isBlocked || isBusy || this.#init.isDeploying()) this.excuse()
     const spareCores = own
       ? Math.min(
-          USABLE_SHARE * own.cpuCapacity - own.cpu,
-          speed * (USABLE_SHARE * (own.loops ?? 1) - own.loop),
+          USABLE_SHARE * own.cpuCapacity - own.cpu / stretch,
+          speed * (USABLE_SHARE * (own.loops ?? 1) - hosts.stats.cpu),
         )
       : 0
     return {

@@ -3,7 +3,7 @@
  * returns what to send. A member judges only itself; fronts are witnesses for nodes.
  */
 import type { Sickness } from '../gossip/types.ts'
-import type { Finding } from './compare.ts'
+import { type Finding, worstOf } from './compare.ts'
 import { WINDOW_MS } from './figures.ts'
 import { Probes } from './probes.ts'
 import type { Report, Room } from './report.ts'
@@ -19,8 +19,8 @@ const RECEIVERS_MAX = 4
 const PARTNERS_MAX = 3
 /** From this score on, the member probes others. */
 const SUSPICIOUS_SCORE = 0.8
-/** The work of a member fades by this factor in each round. What hangs or fails uses less than it needs. */
-const WORK_FADE = 0.98
+/** The weight of a round in the mean of the cores that the member's work uses. */
+const WORK_WEIGHT = 0.2
 /** A member gives up if nothing has left it for so long, or for the shorter time if no probe gets through either. */
 const STUCK_MS = 4_000
 const STUCK_WITHOUT_PROBES_MS = 1_000
@@ -126,7 +126,8 @@ export class Checkup {
     this.#round++
     this.#setOthers(others)
     const partners = this.#partners()
-    const isImplicated = this.#probes.implicate(new Set(partners.map(this.#placeOf)).size)
+    const places = new Set(partners.map(this.#placeOf)).size
+    const isImplicated = this.#probes.implicate(places)
     this.#own.endRound(nowMs, isImplicated || this.sickness !== undefined)
     this.#nodes.endRound(nowMs)
     this.#probes.endRound(nowMs)
@@ -134,7 +135,7 @@ export class Checkup {
     const evidence =
       this.#self.role === 'node'
         ? evidenceOfNode(own, vote(this.#findingsOfFronts(nowMs)))
-        : this.#evidenceOfFront(own, isImplicated)
+        : this.#evidenceOfFront(own, isImplicated, places)
     this.#judge(evidence, condition, partners, nowMs)
     const suspects = this.#notePaths(own, isImplicated, nowMs)
     const probed = this.#needsProbes(nowMs) ? [...new Set([...partners, ...suspects])] : []
@@ -211,16 +212,29 @@ export class Checkup {
     })
   }
 
-  /** The slow requests of one client look like a sick front, so its probes must be slow, too. */
-  #evidenceOfFront(own: ReadonlyMap<string, Finding>, isImplicated: boolean): Evidence {
-    const atWell = [...own].filter(([target]) => this.#others.get(target)?.sickness === undefined)
-    const evidence = vote(atWell.map(([, finding]) => finding))
-    return isImplicated ? evidence : { ...evidence, level: 'well' }
+  /**
+   * The slow requests of one client look like a sick front, so its probes must be slow, too. If there is only one other
+   * machine, they do not show which of the two is at fault, and most targets must agree.
+   */
+  #evidenceOfFront(
+    own: ReadonlyMap<string, Finding>,
+    isImplicated: boolean,
+    places: number,
+  ): Evidence {
+    const findings = [...own]
+      .filter(([target]) => this.#others.get(target)?.sickness === undefined)
+      .map(([, finding]) => finding)
+    const evidence = vote(findings)
+    if (!isImplicated) return { ...evidence, level: 'well' }
+    return places > 1 ? { ...evidence, level: worstOf(findings)?.level ?? 'well' } : evidence
   }
 
   #judge(evidence: Evidence, own: Condition, partners: readonly Other[], nowMs: number): void {
     const peers = this.#peers()
-    this.#cores = Math.max(own.work.cores, WORK_FADE * this.#cores)
+    // What hangs or fails uses less than it needs, and what retries uses more.
+    if (evidence.level === 'well' && this.sickness === undefined) {
+      this.#cores += WORK_WEIGHT * (own.work.cores - this.#cores)
+    }
     const work = { cores: this.#cores, bytes: own.work.bytes }
     const spares = this.#fresh(this.#self.role, nowMs).flatMap(
       ([, { report }]) => report.spare ?? [],

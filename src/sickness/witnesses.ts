@@ -129,11 +129,11 @@ export class NodeWork {
 export function vote(findings: readonly Finding[]): Evidence {
   const count = (...levels: Finding['level'][]): number =>
     findings.filter(({ level }) => levels.includes(level)).length
-  const isWorse = count('worse', 'clear') > count('well')
+  const worst = worstOf(findings)
   return {
-    level: count('clear') > count('well') ? 'clear' : isWorse ? 'worse' : 'well',
+    level: count('worse', 'clear') > count('well') ? worst!.level : 'well',
     excess: findings.length === 0 ? undefined : excessOf(findings),
-    words: worstOf(findings)?.words ?? '',
+    words: worst?.words ?? '',
   }
 }
 
