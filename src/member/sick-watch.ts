@@ -42,6 +42,7 @@ export class SickWatch {
   #timer: TimerHandle | undefined
   #announced: MemberMeta['sickness']
   #isProbingOwn = false
+  #loggedPaths: readonly string[] = []
 
   constructor(deps: SickWatchDeps, init: SickWatchInit) {
     this.#deps = deps
@@ -82,11 +83,20 @@ export class SickWatch {
 
   /** Of a front: a warning for each node to which only its own path is bad. */
   notes(): string[] {
-    return Array.from(
-      this.checkup.badPaths,
-      ([node, { words }]) =>
-        `the path between ${this.#init.id} and ${node} is bad: ${words}; see the network between their machines`,
-    )
+    return [...this.checkup.badPaths.keys()].map((node) => this.#pathNote(node))
+  }
+
+  #pathNote(node: string): string {
+    const { words } = this.checkup.badPaths.get(node)!
+    return `the path between ${this.#init.id} and ${node} is bad: ${words}; see the network between their machines`
+  }
+
+  #logPaths(): void {
+    const nodes = [...this.checkup.badPaths.keys()]
+    for (const node of nodes) {
+      if (!this.#loggedPaths.includes(node)) this.#deps.log.warn({ node }, this.#pathNote(node))
+    }
+    this.#loggedPaths = nodes
   }
 
   #round(patient: Patient): void {
@@ -104,6 +114,7 @@ export class SickWatch {
       world.clock.nowMs(),
     )
     this.#announce()
+    this.#logPaths()
     if (reports.length > 0) gossip.tell(reports.map(([to, report]) => [to, encodeReport(report)]))
     if (probe !== undefined) void this.#probe(probe, own.movable === 0 ? patient : undefined)
     patient.onRound(givesUp)

@@ -1,0 +1,79 @@
+/** A front whose network is bad hands over its virtual IPs. A path that is bad between two members is only named. */
+import { execFileSync } from 'node:child_process'
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import t from 'tap'
+import { isInstalled } from '../../addresses/programs.ts'
+import { PORTS, Rig, whyNoVirtualIps } from '../../addresses/rig.ts'
+import { inOwnNetwork, SWITCH_ADDRESS } from '../../helpers/machines.ts'
+import { keepAsking } from '../../helpers/steady-load.ts'
+import { until } from '../../helpers/until.ts'
+
+const code = await inOwnNetwork()
+if (code !== undefined) process.exit(code)
+
+const skip = whyNoVirtualIps() || (!isInstalled('nft') && 'needs nftables')
+const ADDRESSES = ['10.77.0.101', '10.77.0.102', '10.77.0.103']
+
+/** Full packets between the two vanish, and small ones pass. Returns the repair. */
+function dropLargePackets(one: string, other: string): () => void {
+  const rules = ['prerouting', 'output'].flatMap((hook) => [
+    `add chain bridge large ${hook} { type filter hook ${hook} priority 0; }`,
+    `add rule bridge large ${hook} ip saddr ${one} ip daddr ${other} meta length > 1400 drop`,
+    `add rule bridge large ${hook} ip saddr ${other} ip daddr ${one} meta length > 1400 drop`,
+  ])
+  execFileSync('nft', [['add table bridge large', ...rules].join('; ')])
+  return () => void execFileSync('nft', ['delete table bridge large'])
+}
+
+t.test('fronts compare how their requests fare', { skip }, async (t) => {
+  const rig = await Rig.create({
+    fronts: 3,
+    hasNode: true,
+    virtualAddresses: ADDRESSES,
+    config: { front: { shards: 1 }, routes: [{ path: '/page', task: './page.mjs' }] },
+  })
+  t.teardown(() => {
+    if (!t.passing()) t.comment(rig.logs())
+    return rig.stop()
+  })
+  writeFileSync(join(rig.folder, 'page.mjs'), `export default () => new Response('x'.repeat(8000))`)
+  await rig.startAll()
+  const holders = (): string[] => ADDRESSES.flatMap((address) => rig.machinesWith(address))
+  await until('each front has an address', () => new Set(holders()).size === ADDRESSES.length)
+  let served = 0
+  const clients = ADDRESSES.flatMap((address) =>
+    Array.from({ length: 10 }, () => async (signal: AbortSignal) => {
+      await (await fetch(`http://${address}:${PORTS.http}/page`, { signal })).text()
+      served++
+    }),
+  )
+  keepAsking(t, clients)
+  await until('the fronts have served for a while', () => served > 5 * clients.length)
+  const status = async (): Promise<string> => (await rig.aries('f3', 'status')).stdout
+
+  await t.test('a bad path is named, and nobody leaves', async (t) => {
+    const repair = dropLargePackets(rig.hostOf('f2'), SWITCH_ADDRESS)
+    // The test is at the switch, too, and the metrics fill large packets.
+    await until('f2 names the path', () => /the path between f2 and n1 is bad/.test(rig.log('f2')))
+    repair()
+    t.match(await rig.read('f2', '/metrics'), /^aries_front_bad_path\{node="n1".*\} 1$/m)
+    t.match((await rig.status('f2')).notes.join(), /path between f2 and n1 is bad: .*requests to n1/)
+    t.equal(new Set(holders()).size, ADDRESSES.length)
+    t.notMatch(rig.logs(1_000), /is sick/)
+  })
+
+  await t.test('a front whose own network is bad leaves', async (t) => {
+    const repair = dropLargePackets(rig.hostOf('f1'), '10.77.0.0/24')
+    await until('the others have all addresses', () => {
+      const now = holders()
+      return now.length === ADDRESSES.length && !now.includes('f1')
+    })
+    repair()
+    const text = await status()
+    t.match(text, /^f1 +front +alive, sick /m)
+    t.match(text, /f1: this front is sick, and has left service for a while: .*requests to n1/)
+    await rig.succeed('f1', 'undrain', 'f1')
+    t.notMatch(await status(), /is sick/)
+  })
+})
