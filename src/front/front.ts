@@ -31,7 +31,7 @@ import type { Peers } from '../wire/peers.ts'
 import { DATA_BYTES_MAX } from '../wire/sessions/message-data.ts'
 import type { Acme, AcmeFailures } from './acme/acme.ts'
 import type { Challenge } from './acme/challenge.ts'
-import { Board, BoardWriter, takesTasks } from './balance/board.ts'
+import { Board, BoardWriter, isVacated, takesTasks } from './balance/board.ts'
 import { SharedCounts } from './balance/shared-counts.ts'
 import { FileNotes } from './files/file-notes.ts'
 import type { Inheritance } from './handover/handover.ts'
@@ -103,6 +103,8 @@ export class Front {
   readonly #board = new Board()
   readonly #rates = new RateTable()
   readonly #forcedOut = new ForcedOut()
+  /** The nodes that the shards know as vacated. That depends on the load, whose changes gossip does not announce. */
+  #vacated = new Set<string>()
   readonly #writer: BoardWriter
   readonly certificates: Certificates
   /** Undefined while no listener uses ACME. */
@@ -324,6 +326,10 @@ export class Front {
     return this.#shards.areServing
   }
 
+  get shardSilenceMs(): number {
+    return this.#shards.silenceMs
+  }
+
   get lacksCertificates(): boolean {
     return this.#acme?.lacksCertificates === true
   }
@@ -482,7 +488,12 @@ export class Front {
 
   #refreshBoard(): void {
     const { ownerTimeoutMs } = this.#config.front
-    this.#writer.refresh(this.#deps.membership.members(), performance.now(), ownerTimeoutMs)
+    const members = this.#deps.membership.members()
+    this.#writer.refresh(members, performance.now(), ownerTimeoutMs)
+    const changed = members.filter((member) => isVacated(member) !== this.#vacated.has(member.id))
+    if (changed.length === 0) return
+    this.#vacated = new Set(members.filter(isVacated).map(({ id }) => id))
+    this.#shards.tellAll('nodes', { nodes: this.#writer.views(changed) })
   }
 
   #memberChanged({ member, before }: MemberChange): void {

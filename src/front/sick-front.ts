@@ -7,10 +7,12 @@ import type { Front } from './front.ts'
 
 /** Peers have room up to this share of their shards. */
 const USABLE_SHARE = 0.9
+/** Shards report once a second. */
+const STALLED_MS = 1_250
 
 interface SickFrontDeps {
   readonly watch: SickWatch
-  readonly front: Pick<Front, 'shards' | 'isWarmingUp'>
+  readonly front: Pick<Front, 'shards' | 'isWarmingUp' | 'shardSilenceMs'>
   readonly addresses: () => VirtualAddresses | undefined
 }
 
@@ -32,6 +34,7 @@ export class SickFront implements Patient {
       isExcused: front.isWarmingUp,
       mustStay: addresses ? undefined : 'it shares no virtual IP',
       isDrained: addresses?.isDrained === true,
+      isStalled: front.shardSilenceMs > STALLED_MS,
       movable: addresses?.movableCount ?? 0,
       work: { cores, bytes: 0 },
       spare: { cores: Math.max(0, Math.round(100 * (usable - cores)) / 100), bytes: 0 },

@@ -373,6 +373,7 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
       limits: () => config().placement,
       load: () => load.own,
       stretch: () => load.stretch,
+      isSuspect: (id) => member.sickWatch.checkup.isSuspect(id, world.clock.nowMs()),
       ...moving,
       beforeRound: () => {
         scaler.round()

@@ -7,6 +7,7 @@ import { MEMORY_FULL } from '../placement/limits.ts'
 import { roomBelow } from '../placement/memory-limits.ts'
 import type { Condition } from '../sickness/checkup.ts'
 import { addCommitTimes, noCommitTimes } from '../sickness/commit-times.ts'
+import { COMPUTING_CORES_MIN } from '../sickness/starvation.ts'
 import type { Store } from '../store/store.ts'
 import type { Admission } from './admission.ts'
 import type { Drain } from './drain.ts'
@@ -20,7 +21,6 @@ import type { Pools } from './processes/pools.ts'
 
 /** An event loop is full of the work of authors if it is this busy, and the process really computes. */
 const FULL_LOOP_MIN = 0.95
-const COMPUTING_CORES_MIN = 0.4
 /** The same for the threads of tasks, or for the cores of the machine. */
 const FULL_CORES_SHARE = 0.8
 /** Peers have room up to this share of their cores and event loops. */
@@ -102,7 +102,7 @@ export class SickLeave implements Patient {
       isExcused: clock.nowMs() < this.#excusedUntilMs,
       mustStay: undefined,
       isDrained: admission.draining,
-      movable: this.isOut ? this.#movable() : 0,
+      movable: this.#movable(),
       work: {
         cores: cores * speed,
         bytes: own?.classes.reduce((sum, each) => sum + each.workers * each.stateBytes, 0) ?? 0,

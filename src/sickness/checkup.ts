@@ -3,12 +3,13 @@
  * returns what to send. A member judges only itself; fronts are witnesses for nodes.
  */
 import type { Sickness } from '../gossip/types.ts'
-import { type Finding, worstOf } from './compare.ts'
+import { duration, type Finding, worstOf } from './compare.ts'
 import { WINDOW_MS } from './figures.ts'
 import { Probes } from './probes.ts'
 import type { Report, Room } from './report.ts'
 import { isAway, isNeeded, type Other, obstacleOf } from './room.ts'
 import { COMMITS, type Outcome } from './sampler.ts'
+import { Starvation } from './starvation.ts'
 import { type Evidence, ROUND_MS, Verdict } from './verdict.ts'
 import { evidenceOfNode, NodeWork, OwnWork, vote } from './witnesses.ts'
 
@@ -38,6 +39,8 @@ export interface Condition {
   /** Why it never leaves, for example because of a setting. */
   readonly mustStay: string | undefined
   readonly isDrained: boolean
+  /** Of a front: a thread that serves clients is late with its report. */
+  readonly isStalled?: boolean
   /** The workers or addresses here that another member could take. */
   readonly movable: number
   readonly work: Room
@@ -73,6 +76,7 @@ export class Checkup {
   readonly #own: OwnWork
   readonly #nodes = new NodeWork()
   readonly #probes = new Probes()
+  readonly #starvation = new Starvation()
   readonly #heard = new Map<string, Heard>()
   /** The last reason that each sick member has given. */
   readonly #reasons = new Map<string, string>()
@@ -125,6 +129,7 @@ export class Checkup {
   round(others: readonly Other[], condition: Condition, nowMs: number): Effects {
     this.#round++
     this.#setOthers(others)
+    this.#starvation.round(condition.work.cores, nowMs)
     const partners = this.#partners()
     const places = new Set(partners.map(this.#placeOf)).size
     const isImplicated = this.#probes.implicate(places)
@@ -135,12 +140,15 @@ export class Checkup {
     const evidence =
       this.#self.role === 'node'
         ? evidenceOfNode(own, vote(this.#findingsOfFronts(nowMs)))
-        : this.#evidenceOfFront(own, isImplicated, places)
+        : (this.#evidenceOfStall(condition, nowMs) ??
+          this.#evidenceOfFront(own, isImplicated, places))
     this.#judge(evidence, condition, partners, nowMs)
+    // A single key cannot slow commits down, so they need no test of chance here.
+    const isSuspect = evidence.level === 'clear' || own.get(COMMITS)?.level === 'worse'
     const suspects = this.#notePaths(own, isImplicated, nowMs)
     const probed = this.#needsProbes(nowMs) ? [...new Set([...partners, ...suspects])] : []
     return {
-      reports: this.#reports(condition),
+      reports: this.#reports(condition, isSuspect),
       probe: probed[this.#round % probed.length]?.id,
       givesUp: this.#givesUp(evidence, condition, nowMs),
     }
@@ -159,6 +167,12 @@ export class Checkup {
     if (sickness === undefined) return undefined
     const stays = sickness === 'sick' && this.#obstacle !== undefined
     return stays ? `${words}; it stays in service, because ${this.#obstacle}` : words
+  }
+
+  /** Whether workers should not move to that node for balance, although it may not be sick yet. */
+  isSuspect(id: string, nowMs: number): boolean {
+    const heard = this.#heard.get(id)
+    return heard?.report.isSuspect === true && nowMs - heard.atMs < WINDOW_MS
   }
 
   /** The end of the pause or of the probation. */
@@ -190,10 +204,12 @@ export class Checkup {
 
   /** The fresh reports of the members of a role that are well and in service. */
   #fresh(role: Other['role'], nowMs: number): [Other, Heard][] {
+    // A late round takes all that has arrived since the one before.
+    const sinceMs = Math.min(nowMs - FRESH_MS, this.#starvation.beforeMs - ROUND_MS)
     return [...this.#heard].flatMap(([id, heard]): [Other, Heard][] => {
       const other = this.#others.get(id)!
       const counts = other.role === role && isWell(other) && !heard.report.isDrained
-      return counts && nowMs - heard.atMs <= FRESH_MS ? [[other, heard]] : []
+      return counts && heard.atMs >= sinceMs ? [[other, heard]] : []
     })
   }
 
@@ -210,6 +226,16 @@ export class Checkup {
       if (report.finding === undefined) return []
       return [isNew ? report.finding : { ...report.finding, excess: 0 }]
     })
+  }
+
+  /** A front without CPU time reports no samples, and sends no probes. */
+  #evidenceOfStall({ isStalled, movable }: Condition, nowMs: number): Evidence | undefined {
+    const { lateMs } = this.#starvation
+    const hasClients = movable > 0 || !this.#own.isEmpty
+    if (lateMs === 0 || !isStalled || !hasClients) return undefined
+    if (this.#fresh('front', nowMs).some(([, { report }]) => report.isLate)) return undefined
+    const words = `it gets too little CPU time: its timers are ${duration(lateMs)} late, those of its peers are not`
+    return { level: 'clear', excess: Number.POSITIVE_INFINITY, words }
   }
 
   /**
@@ -236,8 +262,8 @@ export class Checkup {
       this.#cores += WORK_WEIGHT * (own.work.cores - this.#cores)
     }
     const work = { cores: this.#cores, bytes: own.work.bytes }
-    const spares = this.#fresh(this.#self.role, nowMs).flatMap(
-      ([, { report }]) => report.spare ?? [],
+    const spares = this.#fresh(this.#self.role, nowMs).flatMap(([, { report }]) =>
+      report.spare && !report.isLate ? [report.spare] : [],
     )
     const obstacle = own.mustStay ?? obstacleOf(peers, work, spares)
     // Peers without work report their room only when they have heard of the sickness.
@@ -247,6 +273,7 @@ export class Checkup {
       obstacle,
       isNeeded: own.mustStay !== undefined || isNeeded(this.#self.id, peers),
       passesProbes: partners.length === 0 || this.#probes.havePassed,
+      isStarved: this.#starvation.isStarved,
     }
     this.#verdict.round(evidence, situation, nowMs)
   }
@@ -292,10 +319,14 @@ export class Checkup {
     this.#movable = movable
     const patienceMs = this.#probes.areLost ? STUCK_WITHOUT_PROBES_MS : STUCK_MS
     const isSuffering = nowMs - this.#sufferedMs <= SUFFERING_MS
-    return isSuffering && nowMs - this.#progressMs >= patienceMs
+    const cannotMove = this.#starvation.isStarved || nowMs - this.#progressMs >= patienceMs
+    return this.sickness === 'out' && movable > 0 && isSuffering && cannotMove
   }
 
-  #reports({ spare, isDrained }: Condition): Effects['reports'] {
+  #reports(own: Condition, isAccused: boolean): Effects['reports'] {
+    const { spare, isDrained } = own
+    const isLate = this.#starvation.lateMs > 0
+    const isSuspect = isAccused && !own.isExcused && own.mustStay === undefined
     const reports = new Map<string, Report>()
     const add = (to: string, part: Report): void =>
       void reports.set(to, { ...reports.get(to), ...part })
@@ -303,11 +334,17 @@ export class Checkup {
     const peers = reachable.filter(({ role }) => role === this.#self.role)
     const sickPeers = peers.filter(({ sickness }) => sickness !== undefined)
     const receivers = [
-      ...(this.#own.isEmpty ? [] : this.#inTurn(peers)),
+      ...(this.#own.isEmpty && !isLate && !isSuspect ? [] : this.#inTurn(peers)),
       ...this.#inTurn(sickPeers),
     ]
     if (receivers.length > 0) {
-      const part = { figures: this.#own.report, spare, ...(isDrained && { isDrained }) }
+      const part = {
+        figures: this.#own.report,
+        spare,
+        ...(isDrained && { isDrained }),
+        ...(isSuspect && { isSuspect }),
+        ...(isLate && { isLate }),
+      }
       for (const { id } of receivers) add(id, part)
     }
     const isPeer = (node: string, id: string): boolean => {

@@ -38,6 +38,8 @@ export interface Situation {
   readonly isNeeded: boolean
   /** Whether its probes have passed for some time. */
   readonly passesProbes: boolean
+  /** Its next round may be many seconds away. */
+  readonly isStarved: boolean
 }
 
 export class Verdict {
@@ -69,8 +71,10 @@ export class Verdict {
       if (isAccused && this.score >= RELAPSE_SCORE) this.#relapse(situation, nowMs)
       else if (nowMs >= this.untilMs) this.#recover(nowMs)
     } else if (this.sickness === undefined) {
-      // It leaves in the next round at the earliest, when it has heard who else is sick.
-      if (isClear && this.score >= SICK_SCORE) this.sickness = 'sick'
+      if (!isClear || this.score < SICK_SCORE) return
+      this.sickness = 'sick'
+      // Otherwise it waits for a round, in which it hears who else is sick.
+      if (situation.isStarved && situation.obstacle === undefined) this.#leave(nowMs)
     } else if (this.score <= DOUBT_SCORE) this.sickness = undefined
     else if (isClear && situation.obstacle === undefined) this.#leave(nowMs)
   }

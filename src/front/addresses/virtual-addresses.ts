@@ -511,7 +511,8 @@ export class VirtualAddresses {
     if (this.#moves.size > 0 || (failure && performance.now() < failure.atMs + failure.retryMs))
       return
     if (this.#sickness === 'out') {
-      for (const move of this.#movesToFit(this.#reachedViews())) void this.#move(move)
+      const moves = this.#givesUp ? [] : this.#movesToFit(this.#reachedViews())
+      for (const move of moves) void this.#move(move)
       return
     }
     const staying = virtualAddressesOf(this.#config.map).filter(({ failback }) => !failback)

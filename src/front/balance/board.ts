@@ -110,6 +110,7 @@ export class BoardWriter {
           hostPorts,
           ...(hasSiblings && { hasSiblings }),
           ...(isAway(meta.sickness) && { isSick: true }),
+          ...(isVacated(member) && { isVacated: true }),
         },
       ]
     })
@@ -142,6 +143,11 @@ export class BoardWriter {
     this.#entries.set(id, entry)
     return entry
   }
+}
+
+/** Whether a sick node has handed over all workers. Requests must not go there just to be told their new owners. */
+export function isVacated({ meta, load }: KnownMember): boolean {
+  return meta.sickness === 'out' && load?.workers === 0
 }
 
 export function takesTasks({ state, meta }: KnownMember): boolean {
@@ -228,4 +234,6 @@ export interface NodeView {
   readonly hasSiblings?: boolean
   /** It has left service by itself. */
   readonly isSick?: boolean
+  /** See `isVacated`. */
+  readonly isVacated?: boolean
 }

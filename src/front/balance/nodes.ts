@@ -35,7 +35,7 @@ export class Nodes {
 
   /** The host processes that are shutting down, or `all` if gossip has found the node dead or gone. */
   goneHosts(node: NodeView): DeadHosts {
-    return this.#isReachable(node) ? this.#retired.get(node.id)! : 'all'
+    return this.#isReachable(node) && !node.isVacated ? this.#retired.get(node.id)! : 'all'
   }
 
   /**

@@ -36,6 +36,8 @@ interface BalancerInit {
   readonly stretch: () => number
   /** Whether workers of the class are exempt from moves for balance. */
   readonly classStays: (className: string) => boolean
+  /** Whether the clients of that node have begun to fare badly. It has little load then, and would attract workers. */
+  readonly isSuspect?: (node: string) => boolean
   /** True while this node should start no moves of its own. */
   readonly isPaused: () => boolean
   /** Evens out the hosts of this node. Workers that it moves stay on the node in this round. */
@@ -115,7 +117,7 @@ export class Balancer {
   #mayGetWorkers(node: string): boolean {
     const { placer, world } = this.#deps
     const isPaused = world.clock.nowMs() < (this.#failedTargets.get(node)?.untilMs ?? 0)
-    return !isPaused && placer.exclusion(node) === undefined
+    return !isPaused && !this.#init.isSuspect?.(node) && placer.exclusion(node) === undefined
   }
 
   #onTargetFailed(node: string): void {

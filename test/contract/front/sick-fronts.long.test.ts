@@ -58,7 +58,10 @@ t.test('fronts compare how their requests fare', { skip }, async (t) => {
     await until('f2 names the path', () => /the path between f2 and n1 is bad/.test(rig.log('f2')))
     repair()
     t.match(await rig.read('f2', '/metrics'), /^aries_front_bad_path\{node="n1".*\} 1$/m)
-    t.match((await rig.status('f2')).notes.join(), /path between f2 and n1 is bad: .*requests to n1/)
+    t.match(
+      (await rig.status('f2')).notes.join(),
+      /path between f2 and n1 is bad: .*requests to n1/,
+    )
     t.equal(new Set(holders()).size, ADDRESSES.length)
     t.notMatch(rig.logs(1_000), /is sick/)
   })

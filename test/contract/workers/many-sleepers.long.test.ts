@@ -37,7 +37,10 @@ t.test(
       bytes = (Number(used) - before) / COUNT
       return bytes < BYTES_MAX
     })
-    t.ok(bytes < BYTES_MAX, `${Math.round(bytes)} bytes each, what opening them left behind included`)
+    t.ok(
+      bytes < BYTES_MAX,
+      `${Math.round(bytes)} bytes each, what opening them left behind included`,
+    )
     t.equal(await app.worker('counter', '7').add(), 2)
     await app.measures('aries_node_wakes_total', '', 1)
   },
