@@ -552,14 +552,14 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   undrainFront: operation({
     http: 'POST /api/fronts/{id}/undrain',
     place: 'member',
-    does: 'Lets a drained front take virtual IPs again. Available only on the admin port of that front.',
+    does: 'Lets a drained or sick front take virtual IPs again. Available only on the admin port of that front.',
     answers: answer<Empty>('An empty object.'),
     errors: ['ARIES_E_BAD_REQUEST', 'ARIES_E_MOVE_REFUSED'],
   }),
   undrain: operation({
     http: 'POST /api/nodes/{id}/undrain',
     place: 'named-node',
-    does: 'Returns a drained or cordoned node to service.',
+    does: 'Returns a drained, cordoned or sick node to service.',
     answers: answer<Empty>('An empty object.'),
     errors: onNode,
   }),

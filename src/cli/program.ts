@@ -374,7 +374,7 @@ after a crash, so running requests fail, jobs start again, and most connections 
     .option('--force', 'take everything from the member without its help, as a failover does')
     .example('aries drain n2', 'aries drain f1', 'aries drain --force n2')
     .runs(async () => (await import('./node-commands.ts')).drain)
-  reading(program, 'undrain', 'put a drained or cordoned node, or a drained front, back into use')
+  reading(program, 'undrain', 'put a drained, cordoned or sick member back into use')
     .argument('<node>', 'id of the node or front')
     .example('aries undrain n2')
     .runs(async () => (await import('./node-commands.ts')).undrain)

@@ -162,3 +162,30 @@ t.test('a member that the map has elsewhere may be silent for a moment', async (
   await until('it is heard as before', () => is('alive', version))
   t.ok(all.every((each) => each.member('n3')!.gossipPort === port3))
 })
+
+t.test('members tell each other texts and their sickness, and probe each other', async (t) => {
+  const [n1, n2] = (await cluster(t, mapOf(2, await freePorts(2)))) as [Gossip, Gossip]
+  const heard: unknown[] = []
+  n2.onNotice = (notice) => heard.push(notice)
+  n1.tell([
+    ['n2', 'x'.repeat(2_000)],
+    ['n9', 'nobody'],
+    ['n2', 'größer'],
+  ])
+  await until('n2 has heard it', () => heard.length > 0)
+  t.same(heard, [['n1', 'größer']], 'a text that does not fit is not sent')
+  const cases = [
+    { hostPorts: [7400, 0, 7400], sickness: 'out' },
+    { hostPorts: [], sickness: 'returning' },
+    { hostPorts: [7401, 0], sickness: 'sick' },
+    { hostPorts: [7401, 0], sickness: undefined },
+  ] as const
+  for (const meta of cases) {
+    n1.setMeta(meta)
+    await until(`n1 is ${meta.sickness}`, () => n2.member('n1')!.meta.sickness === meta.sickness)
+    t.same(n2.member('n1')!.meta.hostPorts, meta.hostPorts)
+  }
+  await until('a probe comes back', async () => Number.isFinite(await n1.probe('n2')))
+  await n2.stop()
+  t.equal(await n1.probe('n2'), Number.POSITIVE_INFINITY)
+})

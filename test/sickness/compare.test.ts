@@ -1,0 +1,107 @@
+import t from 'tap'
+import { compare } from '../../src/sickness/compare.ts'
+import { Window } from '../../src/sickness/figures.ts'
+import { decodeReport, encodeReport, REPORT_BYTES_MAX } from '../../src/sickness/report.ts'
+import { Sampler } from '../../src/sickness/sampler.ts'
+
+const FAILS = Number.POSITIVE_INFINITY
+const HOW = { work: 'commits', others: 'those of its peers', weight: 1 }
+
+/** Ten seconds in which each of 20 workers has work in each round. */
+function windowOf(msOf: (worker: number, round: number) => number): Window {
+  const window = new Window()
+  for (let round = 0; round < 20; round++) {
+    for (let unit = 0; unit < 20; unit++) {
+      const ms = msOf(unit, round)
+      const result = ms === FAILS ? 'failed' : 'done'
+      window.add({
+        id: 20 * round + unit,
+        kind: 'commits',
+        unit,
+        ms: ms === FAILS ? 1 : ms,
+        result,
+      })
+    }
+    window.endRound(500 * round)
+  }
+  return window
+}
+
+function findingOf(own: Parameters<typeof windowOf>[0], ofPeers: typeof own) {
+  return compare(windowOf(own), () => [windowOf(ofPeers).figures, windowOf(ofPeers).figures], HOW)
+}
+
+t.test('work that is far slower, or fails, is clear evidence with its figures', async (t) => {
+  t.match(
+    findingOf(
+      (_, round) => (round < 14 ? 2 : 1_000),
+      () => 2,
+    ),
+    { level: 'clear', words: 'commits take 1.0 s, those of its peers 2 ms' },
+  )
+  t.match(
+    findingOf(
+      (worker, round) => ((worker + round) % 4 === 0 ? FAILS : 2),
+      () => 2,
+    ),
+    { level: 'clear', words: '25 % of commits fail, 0 % of those of its peers' },
+  )
+})
+
+t.test('a member is well if its clients are, or if its peers fare as badly', async (t) => {
+  const sometimes = (worker: number, round: number) => ((worker + round) % 3 === 0 ? FAILS : 2)
+  const cases = {
+    'far away': [() => 400, () => 2],
+    'a small machine with slow work': [() => 1_500, () => 300],
+    'a store that is slow for all': [() => 1_200, () => 900],
+    'a dependency that fails for all': [sometimes, sometimes],
+    'many keys that always fail': [(worker: number) => (worker < 9 ? FAILS : 2), () => 2],
+  } as const
+  for (const [name, [own, ofPeers]] of Object.entries(cases)) {
+    t.equal(findingOf(own, ofPeers)?.level, 'well', name)
+  }
+})
+
+t.test('a few keys that begin to fail are no clear evidence', async (t) => {
+  const finding = findingOf(
+    (worker, round) => (worker < 5 && round > 5 ? FAILS : 2),
+    () => 2,
+  )
+  t.equal(finding?.level, 'worse')
+})
+
+t.test('without a peer that has such work, nothing is said', async (t) => {
+  const failing = windowOf(() => FAILS)
+  t.equal(
+    compare(failing, () => [], HOW),
+    undefined,
+  )
+})
+
+t.test('a sampler draws a few of many, and reports work that hangs', async (t) => {
+  const sampler = new Sampler()
+  const round = (nowMs: number) => {
+    for (let i = 0; i < 100_000; i++) {
+      if (sampler.isDue()) sampler.begin({ kind: 'turns', unit: i % 60 }, nowMs).end(nowMs + 1)
+    }
+    return sampler.take(nowMs + 500)
+  }
+  t.equal(round(0).length, 64, 'a sudden surge')
+  const units = new Set(round(500).map(({ unit }) => unit))
+  t.ok(units.size > 15 && units.size < 40, `${units.size} workers`)
+  sampler.begin({ kind: 'turns' }, 1_000)
+  t.match(sampler.take(1_700), [{ result: 'open', ms: 700 }])
+  t.equal(sampler.take(7_000).length, 1)
+  t.equal(sampler.isIdle, true, 'it does not watch for ever')
+})
+
+t.test('a report fits into a datagram, and a malformed one is dropped', async (t) => {
+  const { timesMs: _, ...figures } = windowOf((worker) => 2 ** worker).figures
+  const many = Array.from({ length: 30 }, (_, hash) => [hash, figures] as const)
+  const text = encodeReport({ figures: many, why: 'x'.repeat(5_000) })
+  t.ok(Buffer.byteLength(text) <= REPORT_BYTES_MAX)
+  t.same(decodeReport(text)?.figures?.[0], many[0])
+  for (const bad of ['', 'null', '{"figures":[[1,{}]]}', '{"finding":{}}', '{"why":1}']) {
+    t.equal(decodeReport(bad), undefined, bad)
+  }
+})

@@ -1,0 +1,73 @@
+import t from 'tap'
+import { type Evidence, ROUND_MS, type Situation, Verdict } from '../../src/sickness/verdict.ts'
+
+const BAD: Evidence = { level: 'clear', excess: 5, words: 'commits take 1.0 s' }
+const GOOD: Evidence = { level: 'well', excess: 0, words: '' }
+const FREE: Situation = {
+  isExcused: false,
+  obstacle: undefined,
+  isNeeded: false,
+  passesProbes: true,
+  isStarved: false,
+}
+
+function member() {
+  const verdict = new Verdict()
+  let nowMs = 0
+  const round = (evidence: Evidence, situation: Partial<Situation>): void => {
+    nowMs += ROUND_MS
+    verdict.round(evidence, { ...FREE, ...situation }, nowMs)
+  }
+  return {
+    verdict,
+    pass(seconds: number, evidence: Evidence, situation: Partial<Situation> = {}) {
+      for (let ms = 0; ms < 1_000 * seconds; ms += ROUND_MS) round(evidence, situation)
+      return verdict.sickness
+    },
+    /** The seconds until the state changes. */
+    lasts(evidence: Evidence, situation: Partial<Situation> = {}): number {
+      const [startMs, { sickness }] = [nowMs, verdict]
+      while (verdict.sickness === sickness && nowMs - startMs < 1e7) round(evidence, situation)
+      return (nowMs - startMs) / 1_000
+    },
+  }
+}
+
+t.test('a single stall changes nothing, but stalls that repeat add up', async (t) => {
+  const { pass } = member()
+  t.equal(pass(2.5, BAD), undefined)
+  t.equal(pass(5, GOOD), undefined)
+  t.equal(pass(2.5, BAD), 'out')
+})
+
+t.test('a member stays while it is excused, in doubt, or has an obstacle', async (t) => {
+  t.equal(member().pass(60, BAD, { isExcused: true }), undefined)
+  t.equal(member().pass(60, { ...BAD, level: 'worse' }), undefined)
+  const { pass } = member()
+  t.equal(pass(60, BAD, { obstacle: 'no room' }), 'sick')
+  t.equal(pass(60, GOOD, { obstacle: 'no room' }), undefined)
+})
+
+t.test('the pause doubles with each relapse, and is short again after a good time', async (t) => {
+  const { pass, lasts, verdict } = member()
+  pass(4, BAD)
+  const pauses = Array.from({ length: 7 }, () => {
+    const seconds = lasts(GOOD)
+    t.ok(lasts({ ...BAD, level: 'worse' }) <= 2, 'little evidence ends a probation')
+    return seconds
+  })
+  t.same(pauses, [60, 120, 240, 480, 960, 1_920, 1_920])
+  lasts(GOOD)
+  t.same([verdict.sickness, lasts(GOOD), verdict.sickness], ['returning', 30, undefined])
+  pass(600, GOOD)
+  pass(4, BAD)
+  t.equal(lasts(GOOD), 60)
+})
+
+t.test('failing probes prolong a pause, and a cluster in need ends it', async (t) => {
+  const [unprobed, needed] = [member(), member()]
+  for (const { pass } of [unprobed, needed]) pass(4, BAD)
+  t.equal(unprobed.lasts(GOOD, { passesProbes: false }), 120)
+  t.equal(needed.pass(2, GOOD, { isNeeded: true }), 'out')
+  t.equal(needed.pass(2, GOOD, { isNeeded: true }), 'sick')
+})
