@@ -231,6 +231,16 @@ export interface JobStore {
 /** `went-back`: the store lacks a claim or a commit that it has confirmed. `refused`: one got a `StoreRefusal`. */
 export type StoreTrouble = 'went-back' | 'refused'
 
+/** A snapshot that keeps the server from removing old versions of rows, such as that of a backup. */
+export interface OldSnapshot {
+  /** In words, such as `process 4711 (pg_dump)`. */
+  readonly holder: string
+  /** How many transactions have begun since. */
+  readonly transactions: number
+  /** Undefined: the server does not show it to this user. */
+  readonly ageMs: number | undefined
+}
+
 export interface Store extends JobStore {
   /** For logs and `aries status`. Never contains a password. */
   readonly description: string
@@ -238,6 +248,8 @@ export interface Store extends JobStore {
   readonly id: number
 
   // The following exist only for database servers.
+  /** Up to a few seconds late. Only a process that has registered a node keeps it current. */
+  readonly oldSnapshot?: OldSnapshot | undefined
   /** The connections that the server has left, and those of a host that may have `connectionsMax` by default. */
   connectionRoom?(connectionsMax: number): Promise<{ free: number; perHost: number }>
   /** Resolves when the server has answered. Rejects with `ARIES_E_STORE`. */

@@ -250,7 +250,8 @@ const MIDNIGHT_MS = 1_000
 function startScan(t: Test, deps: object): { waitedMs: number } {
   const clock = {
     waitedMs: 0,
-    wallMs: () => 60_000,
+    nowMs: (): number => clock.waitedMs,
+    wallMs: () => 100_000,
     after: (delayMs: number, run: () => void) => {
       clock.waitedMs += delayMs
       const next = setImmediate(run)
@@ -288,6 +289,24 @@ t.test('workers that cannot be opened hide no others that are due with them', as
     },
   })
   await until('all others are open', () => opened.size === 401)
+})
+
+t.test('beside an old snapshot, only one scan in a minute covers old alarms', async (t) => {
+  const begins: number[] = []
+  const backdated = { id: { class: 'report', key: 'a' }, dueMs: MIDNIGHT_MS }
+  let attempts = 0
+  startScan(t, {
+    open: { has: () => false },
+    store: {
+      oldSnapshot: {},
+      dueAlarms: async (afterMs: number) =>
+        begins.push(afterMs) > 1 && attempts < 2 && afterMs < MIDNIGHT_MS ? [backdated] : [],
+    },
+    ownership: { resolve: async () => attempts++ },
+  })
+  await until('a minute has passed', () => begins.length >= 64)
+  const recent = Array<number>(59).fill(40_000)
+  t.strictSame(begins.slice(0, 64), [0, ...recent, 0, MIDNIGHT_MS - 1, MIDNIGHT_MS - 1, 40_000])
 })
 
 t.test('opens all workers with overdue alarms without a pause', async (t) => {

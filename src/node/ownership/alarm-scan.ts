@@ -13,6 +13,11 @@ const OVERDUE_MS = 1_000
 const PAGE = 200
 const PAGE_MAX = 64 * PAGE
 const CONCURRENCY = 16
+/**
+ * While the store has an old snapshot, its index also has every alarm that has fired since. Passes then leave out what was due
+ * more than this long ago, except for one pass in each such period.
+ */
+const RECENT_MS = 60_000
 
 export interface AlarmScanDeps {
   readonly store: Store
@@ -100,6 +105,10 @@ class Cursor {
   /** Where the next page begins, so that workers that cannot be opened do not hide the others. */
   #afterMs = 0
   #pageMax = PAGE
+  /** The last pass from the very beginning, with the classes that it covered. */
+  #fullPass = { atMs: 0, classes: '' }
+  /** The earliest time that the last pass has found. */
+  #earliestMs = 0
 
   constructor(deps: AlarmScanDeps, init: CursorInit) {
     this.#deps = deps
@@ -141,6 +150,22 @@ class Cursor {
     this.#afterMs = isFull ? last!.dueMs - (isOneMoment ? 0 : 1) : 0
   }
 
+  /** Where a pass begins; see `RECENT_MS`. */
+  #beginPass(classes: readonly string[]): number {
+    const { store, world } = this.#deps
+    const now = { atMs: world.clock.nowMs(), classes: classes.join() }
+    const isCovered =
+      now.classes === this.#fullPass.classes && now.atMs - this.#fullPass.atMs < RECENT_MS
+    if (store.oldSnapshot && isCovered) {
+      return Math.max(
+        0,
+        Math.floor(Math.min(this.#earliestMs - 1, world.clock.wallMs() - RECENT_MS)),
+      )
+    }
+    this.#fullPass = now
+    return 0
+  }
+
   /** Returns whether more workers can be opened at once. */
   async #scan(): Promise<boolean> {
     const { due, onStuck, onCaughtUp } = this.#init
@@ -148,7 +173,12 @@ class Cursor {
     if (classes.length === 0) return false
     const { open, log } = this.#deps
     try {
-      const page = await due.find(this.#deps, this.#afterMs, this.#pageMax, classes)
+      const isFirstPage = this.#afterMs === 0
+      const afterMs = isFirstPage ? this.#beginPass(classes) : this.#afterMs
+      // After a failure, the next pass must leave out nothing.
+      if (isFirstPage) this.#earliestMs = 0
+      const page = await due.find(this.#deps, afterMs, this.#pageMax, classes)
+      if (isFirstPage) this.#earliestMs = page[0]?.dueMs ?? Number.POSITIVE_INFINITY
       const isFull = page.length === this.#pageMax
       this.#turnPage(page)
       const queue = page.map(({ id }) => id).filter((id) => !open.has(id))

@@ -4,7 +4,7 @@ import { formatWorkerId } from '../../../base/identity.ts'
 import { claimRefusal, LAST_EPOCH, refusedClaim, toOwner } from '../../common.ts'
 import type { ClaimRequest, ClaimResult } from '../../store.ts'
 import { DURABLE } from './durable.ts'
-import { LOCKED_WORKER, OWNER } from './records.ts'
+import { activeNode, LOCKED_WORKER, newestWith, OWNER, WORKER } from './records.ts'
 import type { Row, Session } from './session.ts'
 
 /**
@@ -25,14 +25,13 @@ const CLAIM = {
         AS t (class, key, epoch, node, incarnation, host, handover, class_version, item)
   ), last AS MATERIALIZED (
     SELECT value::bigint AS epoch FROM aries_meta
-    WHERE name = '${LAST_EPOCH}' AND EXISTS (SELECT FROM item WHERE epoch = 0)
+    WHERE EXISTS (SELECT FROM item WHERE epoch = 0) AND ${newestWith('name', `'${LAST_EPOCH}'`)}
     FOR SHARE
   ), claimer AS (
-    SELECT n.id, n.incarnation FROM aries_nodes n
-    WHERE n.status = 'active' AND (SELECT count(*) FROM last) >= 0
-      AND EXISTS (SELECT FROM item i WHERE i.node = n.id AND i.incarnation = n.incarnation)
-    ORDER BY n.id
-    FOR KEY SHARE
+    SELECT n.id, i.incarnation
+    FROM (SELECT DISTINCT node COLLATE "C", incarnation FROM item ORDER BY 1, 2) i,
+      LATERAL (${activeNode('i.node', 'i.incarnation')} FOR KEY SHARE) n
+    WHERE (SELECT count(*) FROM last) >= 0
   ), held AS (
     SELECT i.*, w.id, w.epoch AS current, w.node AS owner, w.incarnation AS owner_incarnation,
       w.version
@@ -49,10 +48,7 @@ const CLAIM = {
       AND (
       h.handover
       OR (h.owner = h.node AND h.owner_incarnation = h.incarnation)
-      OR NOT EXISTS (
-        SELECT FROM aries_nodes o
-        WHERE o.id = h.owner AND o.incarnation = h.owner_incarnation AND o.status = 'active'
-      )
+      OR (${activeNode('h.owner', 'h.owner_incarnation')}) IS NULL
     )
     RETURNING h.item, w.epoch, w.seq
   ), made AS (
@@ -74,12 +70,11 @@ const CLAIM = {
 }
 
 /** Reads why claims were refused. */
-const REFUSED_CLAIMS = `SELECT i.item, c.id IS NOT NULL AS claimer_active, o.*
+const REFUSED_CLAIMS = `SELECT i.item, ${OWNER},
+      (${activeNode('i.node', 'i.incarnation')}) IS NOT NULL AS claimer_active
     FROM unnest($1::text[], $2::text[], $3::text[], $4::bigint[])
       WITH ORDINALITY AS i (class, key, node, incarnation, item)
-    LEFT JOIN aries_nodes c
-      ON c.id = i.node AND c.incarnation = i.incarnation AND c.status = 'active'
-    LEFT JOIN (${OWNER}) o ON o.class = i.class AND o.key = i.key`
+    LEFT JOIN ${WORKER} ON true`
 
 /** Runs all claims. Claims for the same worker run in order. */
 export async function claimAll(
@@ -96,7 +91,9 @@ export async function claimAll(
       if (round.has(name)) next.push(request)
       else round.set(name, request)
     }
-    await claimRound(session, [...round.values()], results)
+    const unexplained = await claimRound(session, [...round.values()], results)
+    // The worker may have got a new id while the claim waited for it; see `renumber.ts`.
+    if (unexplained.length > 0) await claimRound(session, unexplained, results)
     waiting = next
   }
   return requests.map((request) => results.get(request)!)
@@ -107,24 +104,25 @@ export async function prepareClaim(client: PoolClient): Promise<void> {
   await client.query({ ...CLAIM, values: parameters([]) })
 }
 
-/** Takes at most one claim for each worker. */
+/** Takes at most one claim for each worker. Returns those that were refused, but would succeed by now. */
 async function claimRound(
   session: Session,
   requests: readonly ClaimRequest[],
   results: Map<ClaimRequest, ClaimResult>,
-): Promise<void> {
+): Promise<ClaimRequest[]> {
   const values = parameters(requests)
   const rows = await session.use(async (client, repeated) => {
     // After a lost answer, the store does not show which claim raised the epoch.
     if (repeated) throw new AriesError('ARIES_E_STORE', 'the connection was lost during a claim')
     return (await client.query<Row>({ ...CLAIM, values })).rows
   })
+  const lost = new Set(requests)
   for (const { item, epoch, seq } of rows) {
     const request = requests[Number(item) - 1]!
+    lost.delete(request)
     results.set(request, { ok: true, epoch: Number(epoch), seq: Number(seq) })
   }
-  const lost = requests.filter((request) => !results.has(request))
-  if (lost.length > 0) await explain(session, lost, results)
+  return lost.size > 0 ? explain(session, [...lost], results) : []
 }
 
 function parameters(requests: readonly ClaimRequest[]): unknown[] {
@@ -144,7 +142,8 @@ async function explain(
   session: Session,
   requests: readonly ClaimRequest[],
   results: Map<ClaimRequest, ClaimResult>,
-): Promise<void> {
+): Promise<ClaimRequest[]> {
+  const unexplained: ClaimRequest[] = []
   const rows = await session.query({ text: REFUSED_CLAIMS }, [
     requests.map(({ id }) => id.class),
     requests.map(({ id }) => id.key),
@@ -154,8 +153,10 @@ async function explain(
   for (const row of rows) {
     const request = requests[Number(row['item']) - 1]!
     const owner = row['class'] === null ? undefined : toOwner(row)
+    const reason = claimRefusal(request, owner, row['claimer_active'] === true)
     // No reason any more: the claim lost against a record that has changed since.
-    const reason = claimRefusal(request, owner, row['claimer_active'] === true) ?? 'conflict'
-    results.set(request, refusedClaim(reason, owner))
+    if (reason === undefined) unexplained.push(request)
+    results.set(request, refusedClaim(reason ?? 'conflict', owner))
   }
+  return unexplained
 }

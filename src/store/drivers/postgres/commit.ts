@@ -2,56 +2,73 @@ import type { PoolClient } from 'pg'
 import { AriesError } from '../../../base/errors.ts'
 import { type Change, type Changes, changesOf } from '../../arguments.ts'
 import { StoreRefusal, TEST_SECTION_BYTES } from '../../common.ts'
-import type { CommitRecord, CommitResult, Incarnation } from '../../store.ts'
+import type { CommitRecord, CommitResult, NodeIncarnation } from '../../store.ts'
 import { deleteWorkers } from './delete.ts'
 import { DURABLE, waitForStandby } from './durable.ts'
-import { LOCKED_WORKER } from './records.ts'
+import { activeNode, IS_UNCHANGED, WORKER } from './records.ts'
+import type { Renumbering } from './renumber.ts'
 import type { Row, Session } from './session.ts'
 import { BEGIN } from './settings.ts'
 
+/** How often a change is sent whose worker other transactions keep changing. */
+const ROUNDS_MAX = 5
+/** In place of a version. The server would have to search an array with NULL for each subscript. */
+const UNCHANGED = -1
+
 /**
- * One statement is one transaction and one round trip. A lock on the node's row keeps evictions
- * out. The workers' rows are locked in order of their names, which prevents deadlocks between
- * commits, and the locked rows decide which turns are accepted. Removed section names are grouped
- * into one array for each worker, because a join could read all sections of the worker for each
- * name.
+ * One statement is one transaction and one round trip. A lock on the node's row keeps evictions out. The workers' rows
+ * are updated in order of their names, which prevents deadlocks between commits. `held` are the items that follow their
+ * workers' rows, and `done` those of them whose row no other transaction has changed meanwhile.
+ *
+ * The server sets up each step of the plan anew for each run, which is most of the cost of a small commit. So the statement
+ * reads its arrays by subscripts instead of joins, and has the step `removed` only if it is needed. The names of the
+ * sections are one parameter, because a subscript of an array of texts walks through the array.
  */
-const COMMIT = {
-  name: 'aries-commit',
-  text: `WITH item AS (
-    SELECT * FROM unnest(
-      $3::text[], $4::text[], $5::bigint[], $6::bigint[], $7::bigint[], $15::bigint[]
-    ) WITH ORDINALITY AS t (class, key, epoch, first_seq, last_seq, version, item)
-  ), active AS (
-    SELECT id FROM aries_nodes
-    WHERE id = $1 AND incarnation = $2 AND status = 'active'
-    FOR KEY SHARE
-  ), held AS (
-    SELECT i.item, i.last_seq, i.version, w.id,
-      w.epoch = i.epoch AND w.seq = i.first_seq - 1 AND w.node = $1 AND w.incarnation = $2 AS ok
-    FROM active, (SELECT * FROM item ORDER BY class, key) i,
-      ${LOCKED_WORKER}
+function commitText(removed = ''): string {
+  return `WITH held AS MATERIALIZED (
+    SELECT i.item, w.ctid, w.xmin
+    FROM (
+        SELECT unnest($3::text[]) AS class, unnest($4::text[]) AS key, generate_subscripts($3, 1) AS item
+        ORDER BY class, key
+      ) i, ${WORKER}
+    WHERE (${activeNode('$1', '$2')} FOR KEY SHARE) IS NOT NULL
+      AND w.epoch = ($5::bigint[])[item] AND w.seq = ($6::bigint[])[item] - 1
+      AND w.node = $1 AND w.incarnation = $2
   ), done AS (
-    UPDATE aries_workers w SET seq = h.last_seq, version = coalesce(h.version, w.version)
-    FROM held h WHERE w.id = h.id AND h.ok
-    RETURNING w.id, h.item
-  ), removed AS (
-    DELETE FROM aries_sections s
-    USING (
-        SELECT d.id, array_agg(r.name) AS names
-        FROM done d JOIN unnest($13::int[], $14::text[]) AS r (item, name) ON r.item = d.item
-        GROUP BY d.id
-      ) r
-    WHERE s.worker = r.id AND s.name = ANY (r.names)
-  ), changed AS (
+    UPDATE aries_workers w
+    SET seq = ($7::bigint[])[item], version = coalesce(nullif(($8::bigint[])[item], ${UNCHANGED}), w.version)
+    FROM held h WHERE ${IS_UNCHANGED}
+    RETURNING w.id, item
+  ), ${removed} changed AS (
     INSERT INTO aries_sections (worker, name, value)
-    SELECT d.id, s.name, substring($12::bytea FROM s.at + 1 FOR s.bytes)
-    FROM done d
-    JOIN unnest($8::int[], $9::text[], $10::int[], $11::int[]) AS s (item, name, at, bytes)
-      ON s.item = d.item
+    SELECT id,
+      convert_from(substring($10::bytea FROM ($11::int[])[n] + 1 FOR $11[n + 1] - $11[n]), 'UTF8'),
+      substring($12::bytea FROM ($13::int[])[n] + 1 FOR ($14::int[])[n])
+    FROM (SELECT id, generate_series(($9::int[])[item] + 1, $9[item + 1]) AS n FROM done) s
     ON CONFLICT (worker, name) DO UPDATE SET value = excluded.value
   )
-  SELECT item FROM done WHERE ${DURABLE}`,
+  SELECT to_json(ARRAY(SELECT item FROM done)) AS done, to_json(ARRAY(SELECT item FROM held)) AS held
+  WHERE ${DURABLE}`
+}
+
+const COMMIT = { name: 'aries-commit', text: commitText() }
+const COMMIT_REMOVING = {
+  name: 'aries-commit-removing',
+  text: commitText(`removed AS (
+    DELETE FROM aries_sections s USING done d
+    WHERE s.worker = d.id AND s.name = ANY (($16::text[])[($15::int[])[item] + 1:$15[item + 1]])
+  ),`),
+}
+
+/** Numbers of items, from 1. */
+interface Answer {
+  readonly done: number[]
+  readonly held: number[]
+}
+
+interface CommitDeps {
+  readonly session: Session
+  readonly renumbering: Renumbering
 }
 
 /**
@@ -70,27 +87,34 @@ const TEST_WRITE = `INSERT INTO aries_sections
 /** Items that the store already holds, from an earlier attempt whose answer was lost. */
 const COMMITTED = `SELECT i.item
     FROM unnest($3::text[], $4::text[], $5::bigint[], $6::bigint[])
-      WITH ORDINALITY AS i (class, key, epoch, last_seq, item)
-    JOIN aries_workers w ON w.class = i.class AND w.key = i.key
+      WITH ORDINALITY AS i (class, key, epoch, last_seq, item), ${WORKER}
     WHERE w.epoch = i.epoch AND w.seq = i.last_seq AND w.node = $1 AND w.incarnation = $2`
 
 /** See `Store.commit`. */
 export async function commitRecords(
-  session: Session,
-  node: string,
-  incarnation: Incarnation,
+  deps: CommitDeps,
+  by: NodeIncarnation,
   records: readonly CommitRecord[],
 ): Promise<CommitResult[]> {
+  const { session } = deps
   const { changes, values, indexes: places } = changesOf(records)
-  if (changes.length === 0) await session.query(TOUCH, [node])
-  const turns = changes.filter(hasTurns)
-  const done = await applyTurns(session, node, incarnation, { changes: turns, values })
-  const ends = changes.filter((change) => change.ends && (done.has(change) || !hasTurns(change)))
+  if (changes.length === 0) await session.query(TOUCH, [by.node])
+  const done = new Set<Change>()
   let ended: Change[] = []
   try {
-    if (ends.length > 0) ended = await deleteWorkers(session, node, incarnation, ends)
+    let turns = changes.filter(hasTurns)
+    for (let round = 0; turns.length > 0; round++) {
+      if (round === ROUNDS_MAX) {
+        throw new AriesError('ARIES_E_STORE', 'another program keeps changing aries_workers')
+      }
+      const { applied, held } = await applyTurns(deps, by, { changes: turns, values })
+      for (const change of applied) done.add(change)
+      turns = held.filter((change) => !done.has(change))
+    }
+    const ends = changes.filter((change) => change.ends && (done.has(change) || !hasTurns(change)))
+    if (ends.length > 0) ended = await deleteWorkers(session, by.node, by.incarnation, ends)
   } catch (error) {
-    // The turns are written, so the store has not refused the whole call.
+    // Some turns are written, so the store has not refused the whole call.
     const isPart = done.size > 0 && error instanceof StoreRefusal
     throw isPart ? new AriesError(error.code, error.message, { cause: error }) : error
   }
@@ -114,65 +138,57 @@ function hasTurns({ firstSeq, lastSeq }: Change): boolean {
 
 /** Makes the connection parse and plan the statement. Commits nothing. */
 export async function prepareCommit(client: PoolClient): Promise<void> {
-  await client.query({
-    ...COMMIT,
-    values: parameters('', 0, { changes: [], values: new Uint8Array() }),
-  })
+  const values = parameters({ node: '', incarnation: 0 }, { changes: [], values: new Uint8Array() })
+  await client.query({ ...COMMIT, values })
 }
 
-/** Returns the changes that were applied. */
-async function applyTurns(
-  session: Session,
-  node: string,
-  incarnation: Incarnation,
+/** A change that is `held` but not `applied` has met another transaction, and must be sent again. */
+function applyTurns(
+  { session, renumbering }: CommitDeps,
+  by: NodeIncarnation,
   turns: Changes,
-): Promise<ReadonlySet<Change>> {
+): Promise<{ applied: Change[]; held: Change[] }> {
   const { changes } = turns
-  if (changes.length === 0) return new Set()
-  const values = parameters(node, incarnation, turns)
+  const removed = changes.flatMap(({ remove }) => remove)
+  const values = parameters(by, turns)
+  const statement =
+    removed.length === 0
+      ? { ...COMMIT, values }
+      : {
+          ...COMMIT_REMOVING,
+          values: [...values, bounds(changes.map(({ remove }) => remove.length)), removed],
+        }
+  const changesAt = (items: readonly number[]): Change[] => items.map((item) => changes[item - 1]!)
   return session.use(async (client, repeated) => {
     // What an earlier attempt has found does not count, because this one may be on another server.
-    const done = new Set<Change>()
-    const accept = (rows: readonly Row[]): void => {
-      for (const { item } of rows) done.add(changes[Number(item) - 1]!)
-    }
+    let found: Change[] = []
     if (repeated) {
-      const [, , classes, keys, epochs] = values
-      const lastSeqs = values[6]
+      const [node, incarnation, classes, keys, epochs, , lastSeqs] = values
       const sent = [node, incarnation, classes, keys, epochs, lastSeqs]
-      accept((await client.query<Row>({ text: COMMITTED, values: sent })).rows)
-      if (done.size > 0) await waitForStandby(client)
-    }
-    accept((await client.query<Row>({ ...COMMIT, values })).rows)
-    if (repeated && done.size < changes.length) {
+      const { rows } = await client.query<Row>({ text: COMMITTED, values: sent })
+      found = changesAt(rows.map(({ item }) => Number(item)))
+      if (found.length > 0) await waitForStandby(client)
+    } else await renumbering.beforeCommit(client, by, changes)
+    const { done, held } = (await client.query<Answer>(statement)).rows[0]!
+    const applied = [...found, ...changesAt(done)]
+    if (repeated && new Set(applied).size < changes.length) {
       throw new AriesError('ARIES_E_STORE', 'the connection was lost during a commit')
     }
-    return done
+    return { applied, held: changesAt(held) }
   })
 }
 
 function parameters(
-  node: string,
-  incarnation: Incarnation,
+  { node, incarnation }: NodeIncarnation,
   { changes, values }: Changes,
 ): unknown[] {
-  const set = {
-    item: [] as number[],
-    name: [] as string[],
-    at: [] as number[],
-  }
-  const removed = { item: [] as number[], name: [] as string[] }
-  for (const [i, change] of changes.entries()) {
+  const names = changes.flatMap(({ set }) => set)
+  const offsets: number[] = []
+  for (const change of changes) {
     let { at } = change
-    for (const [j, name] of change.set.entries()) {
-      set.item.push(i + 1)
-      set.name.push(name)
-      set.at.push(at)
-      at += change.sizes[j]!
-    }
-    for (const name of change.remove) {
-      removed.item.push(i + 1)
-      removed.name.push(name)
+    for (const bytes of change.sizes) {
+      offsets.push(at)
+      at += bytes
     }
   }
   return [
@@ -180,16 +196,27 @@ function parameters(
     incarnation,
     changes.map(({ id }) => id.class),
     changes.map(({ id }) => id.key),
-    changes.map(({ epoch }) => epoch),
-    changes.map(({ firstSeq }) => firstSeq),
-    changes.map(({ lastSeq }) => lastSeq),
-    set.item,
-    set.name,
-    set.at,
-    changes.flatMap(({ sizes }) => sizes),
+    numbers(changes.map(({ epoch }) => epoch)),
+    numbers(changes.map(({ firstSeq }) => firstSeq)),
+    numbers(changes.map(({ lastSeq }) => lastSeq)),
+    numbers(changes.map(({ version }) => version ?? UNCHANGED)),
+    bounds(changes.map(({ set }) => set.length)),
+    Buffer.from(names.join('')),
+    bounds(names.map((name) => Buffer.byteLength(name))),
     values,
-    removed.item,
-    removed.name,
-    changes.map(({ version }) => version),
+    numbers(offsets),
+    numbers(changes.flatMap(({ sizes }) => sizes)),
   ]
+}
+
+/** Where parts of these lengths begin, and where the last one ends. */
+function bounds(lengths: readonly number[]): string {
+  const all = [0]
+  for (const length of lengths) all.push(all.at(-1)! + length)
+  return numbers(all)
+}
+
+/** The driver would quote and escape each element. */
+function numbers(all: readonly number[]): string {
+  return `{${all.join()}}`
 }

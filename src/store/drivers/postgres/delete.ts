@@ -2,7 +2,7 @@ import type { Change } from '../../arguments.ts'
 import { LAST_EPOCH } from '../../common.ts'
 import type { Incarnation } from '../../store.ts'
 import { DURABLE } from './durable.ts'
-import { LOCKED_WORKER } from './records.ts'
+import { activeNode, LOCKED_WORKER } from './records.ts'
 import type { Row, Session } from './session.ts'
 
 /**
@@ -17,9 +17,8 @@ const DELETE = {
   ), last AS MATERIALIZED (
     SELECT name FROM aries_meta WHERE name = '${LAST_EPOCH}' FOR UPDATE
   ), active AS MATERIALIZED (
-    SELECT id FROM aries_nodes
-    WHERE id = $1 AND incarnation = $2 AND status = 'active' AND (SELECT count(*) FROM last) = 1 -- locks it first
-    FOR KEY SHARE
+    SELECT FROM (${activeNode('$1', '$2')} FOR KEY SHARE) n
+    WHERE (SELECT count(*) FROM last) = 1 -- locks it first
   ), held AS MATERIALIZED (
     SELECT i.item, w.id, w.epoch,
       w.epoch = i.epoch AND w.seq = i.seq AND w.node = $1 AND w.incarnation = $2 AS ok

@@ -23,8 +23,7 @@ export async function waitForStandby(client: pg.ClientBase): Promise<void> {
  * and are the operator's choice.
  */
 export const DURABLE = `(
-    SELECT set_config('synchronous_commit', CASE now WHEN 'off' THEN 'on' ELSE now END, true)
-    FROM current_setting('synchronous_commit') AS now
+    SELECT set_config('synchronous_commit', coalesce(nullif(current_setting('synchronous_commit'), 'off'), 'on'), true)
   ) IS NOT NULL`
 
 /** The warning has no code of its own, and its text is in the language of the server. */

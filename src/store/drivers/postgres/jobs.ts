@@ -9,6 +9,7 @@ import type {
   JobWriteResult,
 } from '../../store.ts'
 import { DURABLE } from './durable.ts'
+import { activeNode } from './records.ts'
 import type { Row, Session } from './session.ts'
 
 const NOW_MS = '(extract(epoch FROM clock_timestamp()) * 1000)::bigint'
@@ -44,10 +45,7 @@ const QUEUED = {
 }
 
 /** Locks the writer's row, which blocks its eviction until the write is done, as in `commit.ts`. */
-const WRITER = `writer AS (
-    SELECT id FROM aries_nodes
-    WHERE id = $1 AND incarnation = $2 AND status = 'active' FOR KEY SHARE
-  )`
+const WRITER = `writer AS (${activeNode('$1', '$2')} FOR KEY SHARE)`
 /** Concurrent inserts may exceed `queueMax` slightly. The limit only has to bound the queue. */
 const MAKE = {
   name: 'aries-job-make',

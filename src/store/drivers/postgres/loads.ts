@@ -2,6 +2,7 @@ import type { PoolClient, QueryResult } from 'pg'
 import type { WorkerId } from '../../../base/identity.ts'
 import { Batcher } from '../../batcher.ts'
 import type { BeginLoad, LoadedWorker, Section } from '../../store.ts'
+import { newestWith, WORKER } from './records.ts'
 import type { Row, Session } from './session.ts'
 import { CONNECTIONS_KEPT } from './url.ts'
 
@@ -35,25 +36,25 @@ const LARGE_MAX = CONNECTIONS_KEPT - 1
 
 /**
  * Reads the smallest states first, up to the byte limit. For the others it only returns that they
- * do not fit, which PostgreSQL knows without reading their values. LATERAL forces one look-up by
- * key for each worker, as in `commit.ts`.
+ * do not fit, which PostgreSQL knows without reading their values.
  */
 const LOAD_BATCH = {
   name: 'aries-load-together',
   text: `SELECT w.n, w.epoch, w.seq, w.version, w.fits, s.name, s.value
     FROM (
-      SELECT i.n, w.*, sum(b.bytes) OVER (ORDER BY b.bytes, i.n) <= ${BATCH_BYTES_MAX} AS fits
+      SELECT i.n, w.id, w.epoch, w.seq, w.version,
+        sum(b.bytes) OVER (ORDER BY b.bytes, i.n) <= ${BATCH_BYTES_MAX} AS fits
       FROM unnest($1::text[], $2::text[]) WITH ORDINALITY AS i (class, key, n)
-        CROSS JOIN LATERAL (SELECT * FROM aries_workers WHERE class = i.class AND key = i.key) w
+        CROSS JOIN ${WORKER}
         CROSS JOIN LATERAL (SELECT coalesce(sum(octet_length(value)), 0)::bigint AS bytes
           FROM aries_sections WHERE worker = w.id) b
     ) w
       LEFT JOIN LATERAL (SELECT * FROM aries_sections WHERE worker = w.id AND w.fits) s ON true
     ORDER BY w.n, s.name`,
 }
-const WORKER = {
+const HEAD = {
   name: 'aries-load-worker',
-  text: 'SELECT id, epoch, seq, version FROM aries_workers WHERE class = $1 AND key = $2',
+  text: `SELECT id, epoch, seq, version FROM aries_workers WHERE class = $1 AND ${newestWith('key', '$2')}`,
 }
 /** The next sections of a state, and at least one. PostgreSQL knows the size of a value without reading it. */
 const SLICE = {
@@ -100,7 +101,7 @@ export class Loads {
 /** See `prepare` in `store.ts`. */
 export async function prepareLoad(client: PoolClient): Promise<void> {
   await client.query({ ...LOAD_BATCH, values: [[], []] })
-  await client.query({ ...WORKER, values: ['', ''] })
+  await client.query({ ...HEAD, values: ['', ''] })
   await client.query({ ...SLICE, values: [0, ''] })
 }
 
@@ -111,7 +112,7 @@ async function loadLarge(
   begin: BeginLoad | undefined,
 ): Promise<LoadedWorker | undefined> {
   await client.query('BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY')
-  const worker = (await client.query<Row>({ ...WORKER, values: [id.class, id.key] })).rows[0]
+  const worker = (await client.query<Row>({ ...HEAD, values: [id.class, id.key] })).rows[0]
   const sections: Section[] = []
   const sink = worker && (await begin?.())
   for (let after: string | undefined = ''; worker && after !== undefined; ) {

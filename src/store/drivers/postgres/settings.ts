@@ -15,13 +15,16 @@ export const BEGIN = `BEGIN ISOLATION LEVEL ${ISOLATION}`
  * Statements over arrays use a generic plan, which is made once for any number of items: planning
  * costs as much as 50 items. The plan is made while the tables are still empty, and for an empty
  * table the planner prefers a sequential scan. With `enable_seqscan` off it looks rows up by key,
- * which is right at every size. A server that is set to send only errors would hide the warning
+ * which is right at every size. A bitmap scan would visit all old versions of a row; see `newestWith`.
+ * Where only a sequential scan is possible, its penalty would make the server compile the statement. A server that is set to send only errors would hide the warning
  * that `isCancelledWait` looks for.
  */
 function settings({ statementTimeoutMs }: PostgresOptions, isLocal: boolean): string {
   const values = {
     plan_cache_mode: 'force_generic_plan',
     enable_seqscan: 'off',
+    enable_bitmapscan: 'off',
+    jit: 'off',
     default_transaction_isolation: ISOLATION,
     client_min_messages: 'warning',
     statement_timeout: statementTimeoutMs,

@@ -31,6 +31,7 @@ import type {
   LoadedWorker,
   NodeIncarnation,
   NodeRecord,
+  OldSnapshot,
   OwnerRecord,
   Release,
   Store,
@@ -44,10 +45,12 @@ import { DURABLE, waitForStandby } from './durable.ts'
 import { forgetJobs, listJobs, listQueuedJobs, readJob, writeJob } from './jobs.ts'
 import { Loads, prepareLoad } from './loads.ts'
 import { identify, migrate } from './migrate.ts'
-import { LISTED, OWNER } from './records.ts'
+import { LISTED, newestWith, OWNER, WORKER } from './records.ts'
 import { releaseAll } from './release.ts'
+import { Renumbering } from './renumber.ts'
 import { type Row, Session, type Statement } from './session.ts'
 import { BEGIN } from './settings.ts'
+import { SnapshotWatch } from './snapshot-watch.ts'
 import { CONNECTIONS_KEPT } from './url.ts'
 
 /** Channel for evictions. The payload is the id of the node. */
@@ -126,6 +129,7 @@ class NodeWatch {
 
 const CLAIMS_MAX = 1_000
 const OWNERS_MAX = 1_000
+const SNAPSHOT_CHECK_MS = 5_000
 
 const NOW_MS = '(extract(epoch FROM clock_timestamp()) * 1000)::bigint'
 /** Waits for running commits and claims of the node, and blocks new ones. */
@@ -137,9 +141,13 @@ const REGISTER = {
       lease_until_ms = excluded.lease_until_ms
     RETURNING incarnation, ${DURABLE} AS durable`,
 }
-const RENEW = {
-  text: `UPDATE aries_nodes SET lease_until_ms = ${NOW_MS} + $3::bigint
-    WHERE id = $1 AND incarnation = $2 AND status = 'active' AND lease_until_ms >= 0 RETURNING id`,
+const RENEWED = `UPDATE aries_nodes SET lease_until_ms = ${NOW_MS} + $3::bigint
+  WHERE incarnation = $2 AND status = 'active' AND lease_until_ms >= 0`
+const RENEW = { text: `${RENEWED} AND id = $1 RETURNING id` }
+/** Visits no old versions of the row, but may miss the row if another transaction changes it meanwhile. */
+const RENEW_NEWEST = {
+  name: 'aries-renew',
+  text: `${RENEWED} AND ctid = (SELECT ctid FROM aries_nodes WHERE ${newestWith('id', '$1')}) RETURNING id`,
 }
 const NODE = `*, abs(lease_until_ms) - ${NOW_MS} AS lease_left_ms`
 const REVOKE = {
@@ -193,15 +201,13 @@ const ADD_NOTE = {
 const CHANGE_NOTE = {
   text: `UPDATE aries_meta SET value = $2 WHERE name = $1 AND value = $3 AND ${DURABLE} RETURNING name`,
 }
-/** LATERAL forces one look-up by key for each worker, as in `commit.ts`. */
 const OWNERS_OF = {
   name: 'aries-owners',
-  text: `SELECT o.* FROM unnest($1::text[], $2::text[]) AS i (class, key),
-    LATERAL (${OWNER} WHERE w.class = i.class AND w.key = i.key) o`,
+  text: `SELECT ${OWNER} FROM unnest($1::text[], $2::text[]) AS i (class, key), ${WORKER}`,
 }
 const OWNED_BY = {
   name: 'aries-owned-by',
-  text: `${OWNER} WHERE w.node = $1 AND (w.class, w.key) > ($2, $3)
+  text: `SELECT ${OWNER} FROM aries_workers w WHERE w.node = $1 AND (w.class, w.key) > ($2, $3)
     ORDER BY w.class, w.key LIMIT $4`,
 }
 const WORKERS = {
@@ -212,7 +218,8 @@ const WORKERS = {
 }
 const DUE_ALARMS = {
   name: 'aries-due-alarms',
-  text: `SELECT w.class, w.key, s.value FROM aries_sections s JOIN aries_workers w ON w.id = s.worker
+  text: `SELECT w.class, w.key, s.value FROM aries_sections s,
+      LATERAL (SELECT class, key FROM aries_workers WHERE id = s.worker LIMIT 1) w
     WHERE s.name = '${ALARM_SECTION}' AND s.value >= $1 AND s.value < $2
       AND ($4::jsonb IS NULL OR $4::jsonb ? w.class) ORDER BY s.value LIMIT $3`,
 }
@@ -232,6 +239,9 @@ export class PostgresStore implements Store {
   /** Grouped, because all workers of a dead node are requested at once. */
   readonly #owners: Batcher<WorkerId, OwnerRecord | undefined>
   readonly #loads: Loads
+  readonly #snapshots: SnapshotWatch
+  readonly #renumbering: Renumbering
+  #snapshotTimer: NodeJS.Timeout | undefined
   readonly #monitor = new StoreMonitor(this)
   /** 0 before the first connection. */
   id = 0
@@ -262,6 +272,12 @@ export class PostgresStore implements Store {
     this.#claims = new Batcher((requests) => claimAll(session, requests), CLAIMS_MAX)
     this.#owners = new Batcher((ids) => readOwners(session, ids), OWNERS_MAX)
     this.#loads = new Loads(session)
+    this.#snapshots = new SnapshotWatch({ session, log: deps.log })
+    this.#renumbering = new Renumbering({ snapshots: this.#snapshots, log: deps.log })
+  }
+
+  get oldSnapshot(): OldSnapshot | undefined {
+    return this.#snapshots.old
   }
 
   async connect(): Promise<void> {
@@ -346,6 +362,11 @@ export class PostgresStore implements Store {
     checkNode(node)
     checkCount('leaseMs', leaseMs)
     this.#monitor.forget()
+    // Hosts check only while they commit, so the node tidies up after them.
+    this.#snapshotTimer ??= setInterval(
+      () => void this.#snapshots.check('restore'),
+      SNAPSHOT_CHECK_MS,
+    ).unref()
     return this.#session.use(async (client) => {
       await client.query(BEGIN)
       await client.query({ text: LOCKED, values: [node] })
@@ -359,7 +380,9 @@ export class PostgresStore implements Store {
     checkNode(node)
     checkCount('incarnation', incarnation)
     checkCount('leaseMs', leaseMs)
-    return (await this.#session.query(RENEW, [node, incarnation, leaseMs])).length === 1
+    const values = [node, incarnation, leaseMs]
+    if ((await this.#session.query(RENEW_NEWEST, values)).length === 1) return true
+    return (await this.#session.query(RENEW, values)).length === 1
   }
 
   async revoke(node: string): Promise<NodeRecord | undefined> {
@@ -436,10 +459,8 @@ export class PostgresStore implements Store {
   ): Promise<CommitResult[]> {
     checkNode(node)
     checkCount('incarnation', incarnation)
-    return this.#monitor.committed(
-      records,
-      commitRecords(this.#session, node, incarnation, records),
-    )
+    const deps = { session: this.#session, renumbering: this.#renumbering }
+    return this.#monitor.committed(records, commitRecords(deps, { node, incarnation }, records))
   }
 
   async load(id: WorkerId, begin?: BeginLoad): Promise<LoadedWorker | undefined> {
@@ -493,6 +514,7 @@ export class PostgresStore implements Store {
 
   async #close(): Promise<void> {
     this.#monitor.stop()
+    clearInterval(this.#snapshotTimer)
     const groups = [this.#claims, this.#owners, this.#loads]
     await Promise.all(groups.map((group) => group.close()))
     await Promise.all(Array.from(this.#watches, (watch) => watch.stop()))

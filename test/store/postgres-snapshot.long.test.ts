@@ -1,0 +1,173 @@
+import t, { type Test } from 'tap'
+import type { WorkerId } from '../../src/base/identity.ts'
+import { ALARM_SECTION, encodeAlarm } from '../../src/store/sections.ts'
+import type { Store } from '../../src/store/store.ts'
+import { administer, adminOf, startPostgres } from '../helpers/postgres.ts'
+import { storeOf } from '../helpers/store.ts'
+import { until } from '../helpers/until.ts'
+import { claimOf, LEASE_MS, newNode, ownedWorker, stateOf, turn, worker } from './helpers.ts'
+
+const postgres = await startPostgres()
+t.teardown(() => postgres.stop())
+// Autovacuum would add to the counts of pages.
+const SETTINGS = ['ALTER SYSTEM SET fsync = off', 'ALTER SYSTEM SET autovacuum = off']
+await administer(postgres, ...SETTINGS, 'SELECT pg_reload_conf()')
+const admin = await adminOf(t, postgres)
+
+/** Begins a snapshot that is a thousand transactions old. Returns a function that ends it. */
+async function holdSnapshot(t: Test): Promise<() => Promise<unknown>> {
+  const backup = await adminOf(t, postgres)
+  await backup.query('SET application_name = backup')
+  await backup.query('BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1')
+  await admin.query(
+    'DO $$ BEGIN FOR i IN 1..1000 LOOP PERFORM pg_current_xact_id(); COMMIT; END LOOP; END $$',
+  )
+  return () => backup.query('COMMIT')
+}
+
+/** The server publishes the counts of a connection at the latest when it ends. */
+async function pagesSoFar(store: Store): Promise<number> {
+  await admin.query(`SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity
+    WHERE application_name = 'aries'`)
+  await store.notes()
+  const { rows } = await admin.query(`SELECT
+    sum(heap_blks_read + heap_blks_hit + idx_blks_read + idx_blks_hit)::int AS pages
+    FROM pg_statio_user_tables WHERE relname <> 'aries_meta'`)
+  return rows[0].pages
+}
+
+async function pagesFor(store: Store, work: () => Promise<unknown>): Promise<number> {
+  const before = await pagesSoFar(store)
+  await work()
+  return (await pagesSoFar(store)) - before
+}
+
+/** Workers of a new node. `commit` sets their section `n` to the number of the turn, so many times. */
+async function counters(store: Store, count: number) {
+  const node = await newNode(store)
+  const ids = Array.from({ length: count }, () => worker())
+  await Promise.all(ids.map((id) => store.claim(claimOf(id, 0, node, 1))))
+  let seq = 0
+  async function commit(times: number, more: Parameters<typeof turn>[3] = {}): Promise<void> {
+    for (let i = 0; i < times; i++) {
+      seq++
+      const records = ids.map((id) => turn(id, 1, seq, { n: String(seq), ...more }))
+      if ((await store.commit(node, 1, records)).includes('fenced')) throw new Error('fenced')
+    }
+  }
+  return { node, ids, commit }
+}
+
+async function rowIdOf({ key }: WorkerId): Promise<string> {
+  return (await admin.query('SELECT id FROM aries_workers WHERE key = $1', [key])).rows[0].id
+}
+
+async function fillfactor(): Promise<string> {
+  const { rows } = await admin.query(
+    "SELECT reloptions FROM pg_class WHERE relname = 'aries_workers'",
+  )
+  return rows[0].reloptions.join()
+}
+
+t.test('an old snapshot does not make steady calls read more and more pages', async (t) => {
+  const store = await storeOf(t, postgres.url)
+  const { node, ids, commit } = await counters(store, 20)
+  const endSnapshot = await holdSnapshot(t)
+  await commit(1_024)
+  const early = await pagesFor(store, () => commit(256))
+  await commit(1_792)
+  const late = await pagesFor(store, () => commit(256))
+  t.ok(late < 1.5 * early, `${early} pages for the early commits, ${late} for the late ones`)
+
+  for (let i = 0; i < 2_000; i++) await store.renew(node, 1, LEASE_MS)
+  const id = ids[0]!
+  const calls = {
+    renewal: () => store.renew(node, 1, LEASE_MS),
+    'look-up': () => store.owner(id),
+    'refused claim': () => store.claim(claimOf(id, 7, node, 1)),
+  }
+  for (const [name, call] of Object.entries(calls)) {
+    const pages = await pagesFor(store, async () => {
+      for (let i = 0; i < 20; i++) await call()
+    })
+    t.ok(pages / 20 < (name === 'refused claim' ? 40 : 13), `${pages / 20} pages for a ${name}`)
+  }
+
+  await until('the snapshot is known', () => store.oldSnapshot !== undefined)
+  t.match(store.oldSnapshot, { holder: /^process \d+ \(backup\)$/, ageMs: Number })
+  t.equal(await fillfactor(), 'fillfactor=10')
+  await endSnapshot()
+  await until('the table is as before', async () => (await fillfactor()) === 'fillfactor=80')
+  t.equal(store.oldSnapshot, undefined)
+})
+
+t.test('workers keep their state and alarms under new ids, also through VACUUM FULL', async (t) => {
+  const store = await storeOf(t, postgres.url)
+  await admin.query('ALTER TABLE aries_workers SET (fillfactor = 70)')
+  const [small, large] = [await counters(store, 2), await counters(store, 1)]
+  const kept = { long: 'x'.repeat(20_000), short: 'y' }
+  const many = Object.fromEntries(Array.from({ length: 100 }, (_, i) => [`s${i}`, String(i)]))
+  await small.commit(1, kept)
+  await large.commit(1, {
+    ...many,
+    [ALARM_SECTION]: encodeAlarm({ dueMs: 5, atMs: 5, attempts: 0 }),
+  })
+  const rowIds = (): Promise<string[]> => Promise.all([small.ids[0]!, large.ids[0]!].map(rowIdOf))
+  const first = await rowIds()
+  await small.commit(600)
+  t.strictSame(await rowIds(), first, 'without a snapshot, no id changes')
+
+  await holdSnapshot(t)
+  await small.commit(700)
+  await large.commit(200)
+  t.not((await rowIds())[0], first[0])
+  t.equal((await rowIds())[1], first[1], 'a larger state waits longer')
+  await admin.query('VACUUM FULL aries_workers, aries_sections, aries_nodes')
+  await small.commit(200)
+  await large.commit(100)
+  t.not((await rowIds())[1], first[1])
+
+  for (const id of small.ids) t.strictSame(await stateOf(store, id), { ...kept, n: '1501' })
+  t.has(await stateOf(store, large.ids[0]!), { ...many, n: '301' })
+  t.strictSame(await store.dueAlarms(0, 10, 10), [{ id: large.ids[0], dueMs: 5 }])
+  const orphans = 'SELECT FROM aries_sections WHERE worker NOT IN (SELECT id FROM aries_workers)'
+  t.equal((await admin.query(orphans)).rowCount, 0)
+  t.equal(await fillfactor(), 'fillfactor=70', 'the choice of the operator stays')
+})
+
+t.test('a commit and a claim succeed although their worker gets a new id meanwhile', async (t) => {
+  const store = await storeOf(t, postgres.url)
+  const { node, id } = await ownedWorker(store)
+  await store.commit(node, 1, [turn(id, 1, 1, { a: '1', b: '1', c: '1' })])
+  const other = await adminOf(t, postgres)
+  async function whileRenumbered<T>(call: () => Promise<T>): Promise<T> {
+    const former = await rowIdOf(id)
+    await other.query(`BEGIN;
+      WITH w AS (UPDATE aries_workers SET id = DEFAULT WHERE id = ${former} RETURNING id)
+      UPDATE aries_sections SET worker = w.id FROM w WHERE worker = ${former}`)
+    const result = call()
+    const waiting = "SELECT FROM pg_stat_activity WHERE wait_event_type = 'Lock'"
+    await until('the call waits', async () => (await admin.query(waiting)).rowCount === 1)
+    await other.query('COMMIT')
+    return result
+  }
+  const commit = () => store.commit(node, 1, [turn(id, 1, 2, { a: '2' }, ['b'])])
+  t.strictSame(await whileRenumbered(commit), ['ok'])
+  t.strictSame(await stateOf(store, id), { a: '2', c: '1' })
+  const claim = () => store.claim(claimOf(id, 1, node, 1, 'handover'))
+  t.strictSame(await whileRenumbered(claim), { ok: true, epoch: 2, seq: 2 })
+})
+
+t.test('a commit that waits for a claim of its worker is fenced', async (t) => {
+  const store = await storeOf(t, postgres.url)
+  const { node, id } = await ownedWorker(store)
+  const other = await adminOf(t, postgres)
+  await other.query('BEGIN')
+  await other.query('UPDATE aries_workers SET epoch = 2 WHERE key = $1', [id.key])
+  const commit = store.commit(node, 1, [turn(id, 1, 1, { a: '1' })])
+  const waiting = "SELECT FROM pg_stat_activity WHERE wait_event_type = 'Lock'"
+  await until('the commit waits', async () => (await admin.query(waiting)).rowCount === 1)
+  await other.query('COMMIT')
+  t.strictSame(await commit, ['fenced'])
+  t.strictSame(await stateOf(store, id), {})
+})
