@@ -17,13 +17,14 @@ interface Mark {
  * A store that goes back in time, by a restore or a failover to a standby that was behind, loses
  * all writes after some moment. So it has every write of this process if it has the last one, and
  * checking that costs a commit nothing. A claim and a commit may overtake each other, so the last
- * one of each kind is checked.
+ * one of each kind is checked. So may two commits that run at the same time.
  */
 export class StoreMonitor {
   readonly #store: Pick<Store, 'owner' | 'notes'>
   #report: ((trouble: StoreTrouble) => void) | undefined
   #lastClaim: Mark | undefined
-  #lastCommit: Mark | undefined
+  /** The last commit, and those that were confirmed while it ran. */
+  #lastCommits: readonly Mark[] = []
   /** A mark stays until a check has found it after a newer one was made: that may be from after the loss. */
   readonly #marks = new Set<Mark>()
   #isChecking = false
@@ -59,12 +60,14 @@ export class StoreMonitor {
     records: readonly CommitRecord[],
     commit: Promise<CommitResult[]>,
   ): Promise<CommitResult[]> {
+    const earlier = this.#lastCommits
     const results = await commit.catch(this.#failed)
     if (results.includes('fenced')) this.check()
     const last = records[results.lastIndexOf('ok')]
     if (last === undefined) return results
     const { id, epoch, seq, ends } = last
-    this.#lastCommit = { id, epoch, seq: ends ? Number.POSITIVE_INFINITY : seq }
+    const mark = { id, epoch, seq: ends ? Number.POSITIVE_INFINITY : seq }
+    this.#lastCommits = [...this.#lastCommits.filter((other) => !earlier.includes(other)), mark]
     return results
   }
 
@@ -77,13 +80,13 @@ export class StoreMonitor {
   forget(): void {
     this.#marks.clear()
     this.#lastClaim = undefined
-    this.#lastCommit = undefined
+    this.#lastCommits = []
   }
 
   /** Looks whether the store still has the writes that it has confirmed until now. */
   check(): void {
     if (this.#report === undefined) return
-    const newest = [this.#lastClaim, this.#lastCommit].filter((mark) => mark !== undefined)
+    const newest = [this.#lastClaim, ...this.#lastCommits].filter((mark) => mark !== undefined)
     for (const mark of newest) this.#marks.add(mark)
     if (this.#isChecking || this.#marks.size === 0) return
     this.#isChecking = true

@@ -108,3 +108,92 @@ t.test('commits go on after an owner has thrown at the news of a failure', async
   await rounds()
   t.same(seqs(transactions[2]!), [3])
 })
+
+const LARGE = 5_000_000
+const names = ({ records }: Transaction): string =>
+  records.map(({ id, seq }) => `${id.key}${seq}`).join(' ')
+
+/** Submits records of one worker, and keeps what the committer says about them. */
+function workerOf(committer: Committer, key: string) {
+  const told: string[] = []
+  const own: CommitOwner = {
+    dropped: false,
+    sentSeq: 0,
+    committed: (seq) => told.push(`ok ${seq}`),
+    commitFailed: (seq, _why, records = []) =>
+      told.push(`sent ${seq} of ${records.map((each) => each.seq)}`),
+  }
+  let seq = 0
+  const submit = (bytes = 1): void =>
+    committer.submit({ ...record(++seq, bytes), id: { class: 'counter', key } }, own)
+  return { told, submit }
+}
+
+t.test('small records pass large ones, but not those of their own worker', async (t) => {
+  const { committer, transactions } = manual()
+  const [a, b] = [workerOf(committer, 'a'), workerOf(committer, 'b')]
+  const finish = async (index: number): Promise<void> => {
+    accept(transactions[index]!)
+    await rounds()
+  }
+  a.submit()
+  await rounds()
+  a.submit(LARGE)
+  a.submit()
+  b.submit()
+  await rounds()
+  t.strictSame(transactions.map(names), ['a1'], 'the large record waits for the one before it')
+  await finish(0)
+  a.submit()
+  b.submit()
+  await finish(1)
+  await finish(3)
+  t.strictSame(transactions.map(names), ['a1', 'b1', 'a2 a3', 'b2'])
+  await finish(2)
+  t.equal(names(transactions[4]!), 'a4')
+})
+
+t.test('a failed transaction leaves the workers of the other one alone', async (t) => {
+  const clock = new VirtualClock()
+  const { committer, transactions } = manual(clock)
+  const [a, b] = [workerOf(committer, 'a'), workerOf(committer, 'b')]
+  a.submit(LARGE)
+  b.submit()
+  await rounds()
+  a.submit()
+  b.submit()
+  transactions[0]!.reject(new Error('lost'))
+  await rounds()
+  t.strictSame([a.told, b.told], [[], ['sent 1 of 1,2']])
+  clock.runUntil(300)
+  await rounds()
+  transactions[1]!.reject(new Error('lost'))
+  await rounds()
+  t.strictSame(a.told, ['sent 1 of 1,2'])
+  accept(transactions[2]!)
+  await rounds()
+  t.equal(committer.outage, 'lost', 'a probe from before the second failure proves nothing')
+  clock.runUntil(600)
+  await rounds()
+  accept(transactions[3]!)
+  await rounds()
+  t.equal(committer.outage, undefined)
+})
+
+t.test('a long large transaction is no outage while small ones get answers', async (t) => {
+  const clock = new VirtualClock()
+  const { committer, transactions } = manual(clock)
+  const b = workerOf(committer, 'b')
+  workerOf(committer, 'a').submit(LARGE)
+  await rounds()
+  for (let second = 1; second <= 5; second++) {
+    clock.runUntil(second * 1_000)
+    t.equal(committer.outage, undefined)
+    b.submit()
+    await rounds()
+    accept(transactions.at(-1)!)
+    await rounds()
+  }
+  clock.runUntil(8_000)
+  t.equal(committer.outage, 'the store has not answered for 8000 ms')
+})

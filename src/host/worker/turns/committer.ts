@@ -7,12 +7,10 @@ import type { Sample } from '../../../sickness/sampler.ts'
 import { StoreRefusal } from '../../../store/common.ts'
 import type { CommitRecord, OwnerRecord, Store } from '../../../store/store.ts'
 import { CommitMeter } from './commit-meter.ts'
+import { CommitQueue } from './commit-queue.ts'
 import { OutageMemory } from './outage-memory.ts'
 import { ReadLease } from './read-lease.ts'
 
-/** Limits of one transaction, so that other processes get their turn. */
-const BATCH_RECORDS_MAX = 1_000
-const BATCH_BYTES_MAX = 8 * 1024 * 1024
 /** Without an answer for this long, the store counts as lost: writes are refused instead of queued. */
 const ANSWER_TIMEOUT_MS = 2_000
 /** Interval between checks whether the store has answered, or a lost one is back. */
@@ -44,9 +42,18 @@ interface Entry {
 
 type CommitStore = Pick<Store, 'commit' | 'owner' | 'load'>
 
+/** Runs one transaction at a time. */
+interface Lane {
+  /** Empty: none is running. */
+  batch: readonly Entry[]
+  sentMs: number
+  /** How long the running transaction has had no answer, without the delays of this event loop. */
+  silentMs: number
+}
+
 /**
- * Group commit: one transaction runs at a time, and records that arrive meanwhile go into the next one. After a failed
- * one, nothing is accepted until the store answers.
+ * Group commit: one transaction of small records and one of large records run at a time, and records that arrive meanwhile
+ * go into the next ones. After a failed transaction, nothing is accepted until the store answers.
  */
 export class Committer {
   readonly #store: CommitStore
@@ -66,11 +73,11 @@ export class Committer {
   /** Resolves when the lost store answers again. */
   #back: Promise<void> | undefined
   #checking: Promise<void> | undefined
-  #waiting: Entry[] = []
-  #busy = false
-  #sentMs = 0
-  /** How long the running transaction has had no answer, without the delays of this event loop. */
-  #silentMs = 0
+  readonly #queue = new CommitQueue<Entry>()
+  readonly #small: Lane = { batch: [], sentMs: 0, silentMs: 0 }
+  readonly #large: Lane = { batch: [], sentMs: 0, silentMs: 0 }
+  #isScheduled = false
+  #failures = 0
   #isCounting = false
   #lostWhy: string | undefined
 
@@ -89,8 +96,10 @@ export class Committer {
   /** Why nothing can be committed or submitted now. Undefined when the store works. */
   get outage(): string | undefined {
     if (this.#lostWhy !== undefined) return this.#lostWhy
-    if (this.#silentMs <= ANSWER_TIMEOUT_MS) return undefined
-    return `the store has not answered for ${Math.round(this.#clock.nowMs() - this.#sentMs)} ms`
+    const { silentMs, sentMs } =
+      this.#large.silentMs > this.#small.silentMs ? this.#large : this.#small
+    if (silentMs <= ANSWER_TIMEOUT_MS) return undefined
+    return `the store has not answered for ${Math.round(this.#clock.nowMs() - sentMs)} ms`
   }
 
   /** Whether the last commit failed and the store has not answered since. */
@@ -144,6 +153,7 @@ export class Committer {
 
   #lose(cause: Error): void {
     this.#lostWhy = cause.message
+    this.#failures++
     this.#back ??= this.#probe()
   }
 
@@ -158,27 +168,35 @@ export class Committer {
 
   /** Records of one owner must be submitted in order of their seq. */
   submit(record: CommitRecord, owner: CommitOwner): void {
-    this.#waiting.push({ record, owner, sentBefore: 0, sample: this.meter.sample(record) })
-    if (this.#busy) return
-    this.#busy = true
-    setImmediate(this.#commitNext)
+    this.#queue.add({ record, owner, sentBefore: 0, sample: this.meter.sample(record) })
+    if (this.#small.batch.length === 0 || this.#queue.mayHaveLarge) this.#schedule()
   }
 
   /** Forgets the waiting records of a worker after `seq`. `id`: the very object that its records have. */
   keepUpTo(id: WorkerId, seq: number): void {
-    const isKept = ({ record }: Entry): boolean => record.id !== id || record.seq <= seq
-    for (const entry of this.#waiting) if (!isKept(entry)) entry.sample?.discard()
-    this.#waiting = this.#waiting.filter(isKept)
+    const forgotten = this.#queue.remove(({ record }) => record.id === id && record.seq > seq)
+    for (const { sample } of forgotten) sample?.discard()
   }
 
-  /**
-   * Commits what waits, until nothing does. Each time a round of the event loop has passed, so that all of its records,
-   * and the requests that arrived in the last transaction, share one.
-   */
-  readonly #commitNext = async (): Promise<void> => {
-    const batch = this.#takeBatch()
-    this.#busy = batch.length > 0
-    if (!this.#busy) return
+  /** Waits for a round of the event loop, so that its records and those of the requests that arrived meanwhile share a transaction. */
+  #schedule(): void {
+    if (this.#isScheduled) return
+    this.#isScheduled = true
+    setImmediate(this.#commitNext)
+  }
+
+  readonly #commitNext = (): void => {
+    this.#isScheduled = false
+    const [small, large] = [this.#small, this.#large]
+    const [isSmallFree, isLargeFree] = [small.batch.length === 0, large.batch.length === 0]
+    if (isLargeFree) large.batch = this.#queue.takeLarge(small.batch)
+    if (isSmallFree) small.batch = this.#queue.takeSmall(large.batch)
+    if (isSmallFree && small.batch.length > 0) void this.#commit(small)
+    if (isLargeFree && large.batch.length > 0) void this.#commit(large)
+  }
+
+  async #commit(lane: Lane): Promise<void> {
+    const { batch } = lane
     try {
       const records: CommitRecord[] = []
       for (const entry of batch) {
@@ -187,11 +205,13 @@ export class Committer {
         entry.sentBefore = owner.sentSeq
         owner.sentSeq = Math.max(owner.sentSeq, record.seq)
       }
-      this.#sentMs = this.#clock.nowMs()
+      lane.sentMs = this.#clock.nowMs()
       if (!this.#isCounting) this.#countSilence()
       const results = await this.#store.commit(this.#node, this.incarnation, records)
       const nowMs = this.#clock.nowMs()
-      this.meter.onTransaction(nowMs - this.#sentMs)
+      this.meter.onTransaction(nowMs - lane.sentMs)
+      // A store that answers is not away, however long a large transaction takes.
+      this.#large.silentMs = 0
       for (let i = 0; i < batch.length; i++) {
         const { record, owner, sample } = batch[i]!
         sample?.end(nowMs)
@@ -200,11 +220,12 @@ export class Committer {
         else owner.commitFailed(record.seq, 'fenced')
       }
     } catch (error) {
-      this.#failed(batch, error instanceof Error ? error : new Error(String(error)))
+      this.#failed(lane, error instanceof Error ? error : new Error(String(error)))
     }
-    this.#sentMs = 0
-    this.#silentMs = 0
-    setImmediate(this.#commitNext)
+    lane.batch = []
+    lane.silentMs = 0
+    if (!this.#isCounting) this.#countSilence()
+    this.#schedule()
     this.#tellIfBack()
   }
 
@@ -219,16 +240,22 @@ export class Committer {
    * wait unread. One timer serves many transactions.
    */
   #countSilence(): void {
-    this.#isCounting = this.#sentMs !== 0 && this.#silentMs <= ANSWER_TIMEOUT_MS
+    const lanes = [this.#small, this.#large]
+    this.#isCounting = lanes.some(
+      ({ batch, silentMs }) => batch.length > 0 && silentMs <= ANSWER_TIMEOUT_MS,
+    )
     if (!this.#isCounting) return
     this.#clock.after(PROBE_MS, () => {
-      const waitedMs = this.#sentMs === 0 ? 0 : this.#clock.nowMs() - this.#sentMs
-      this.#silentMs = Math.min(waitedMs, this.#silentMs + PROBE_MS)
+      for (const lane of lanes) {
+        const waitedMs = lane.batch.length === 0 ? 0 : this.#clock.nowMs() - lane.sentMs
+        lane.silentMs = Math.min(waitedMs, lane.silentMs + PROBE_MS)
+      }
       this.#countSilence()
     })
   }
 
-  #failed(batch: readonly Entry[], cause: Error): void {
+  #failed(lane: Lane, cause: Error): void {
+    const { batch } = lane
     this.#log.error({ err: cause, records: batch.length }, 'commit failed')
     this.#lose(cause)
     if (cause instanceof StoreRefusal) {
@@ -236,7 +263,9 @@ export class Committer {
     }
     const lastSent = new Map(batch.map(({ owner, record }) => [owner, record.seq]))
     // Those that wait were never sent, but the memory of their workers already has the changes.
-    const all = [...batch, ...this.#waiting.splice(0)]
+    // The workers of the other transaction learn their fate when that ends.
+    const other = lane === this.#small ? this.#large : this.#small
+    const all = [...batch, ...this.#queue.takeAll(other.batch)]
     for (const { sample } of all) sample?.end(this.#clock.nowMs(), true)
     for (const [owner, entries] of Map.groupBy(all, (entry) => entry.owner)) {
       const records = entries.map(({ record }) => record)
@@ -253,8 +282,10 @@ export class Committer {
     while (this.isStoreLost) {
       await sleep(this.#clock, PROBE_MS)
       try {
+        const failures = this.#failures
         await this.#store.commit(this.#node, this.incarnation, [])
-        this.#lostWhy = undefined
+        // The probe makes only those commits in doubt durable that failed before it.
+        if (failures === this.#failures) this.#lostWhy = undefined
       } catch {
         // The failed commit has logged the reason.
       }
@@ -262,25 +293,5 @@ export class Committer {
     this.#back = undefined
     this.#log.info('the store answers again')
     this.#tellIfBack()
-  }
-
-  #takeBatch(): Entry[] {
-    const batch: Entry[] = []
-    let bytes = 0
-    let taken = 0
-    for (const entry of this.#waiting) {
-      const isFull = batch.length >= BATCH_RECORDS_MAX || bytes >= BATCH_BYTES_MAX
-      // Empty records in a row share a transaction; see `TurnCommits.reloaded`.
-      if (isFull && (entry.record.set.length > 0 || entry.owner !== batch.at(-1)!.owner)) break
-      taken++
-      if (entry.owner.dropped) {
-        entry.sample?.discard()
-        continue
-      }
-      batch.push(entry)
-      for (const { value } of entry.record.set) bytes += value.byteLength
-    }
-    this.#waiting = taken === this.#waiting.length ? [] : this.#waiting.slice(taken)
-    return batch
   }
 }
