@@ -116,14 +116,21 @@ export function stateOf(member: ClusterMember): string {
 /** All notes, each prefixed with the id of the member that reports it. The asked member may have notes of its own. */
 export function notesOf(
   cluster: Pick<ClusterInfo, 'notes'> & Partial<Pick<ClusterInfo, 'members'>>,
-  statuses: readonly Pick<NodeStatusInfo, 'id' | 'notes' | 'limits' | 'storeOutage'>[],
+  statuses: readonly (StoreSpeed &
+    Pick<NodeStatusInfo, 'id' | 'notes' | 'limits' | 'storeOutage'>)[],
 ): string[] {
   const own = cluster.notes.filter((note) => !statuses.some(({ notes }) => notes.includes(note)))
   const ofMembers = statuses.flatMap(({ id, notes, limits = [] }) =>
     [...notes, ...limitWarnings(limits)].map((note) => `${id}: ${note}`),
   )
   const sick = (cluster.members ?? []).flatMap(sicknessWarnings)
-  return [...outageWarnings(statuses), ...sick, ...own, ...ofMembers]
+  return [
+    ...outageWarnings(statuses),
+    ...slowStoreWarnings(statuses),
+    ...sick,
+    ...own,
+    ...ofMembers,
+  ]
 }
 
 const SICKNESS_WORDS = {
@@ -157,6 +164,25 @@ function outageWarnings(statuses: readonly Pick<NodeStatusInfo, 'id' | 'storeOut
       return `the store has been away for ${time}: workers on ${ids} ${WORKERS_IN_OUTAGE[workers]}; tasks and upstreams are served`
     },
   )
+}
+
+type StoreSpeed = Pick<NodeStatusInfo, 'commitMs' | 'oldSnapshot'>
+
+/** A distant store may always need tens of milliseconds, so the lower limit counts only if there is a likely cause. */
+const SLOW_COMMIT_MS = { always: 100, withOldSnapshot: 20 }
+
+/** A node that is slow by itself is reported as sick. */
+function slowStoreWarnings(statuses: readonly StoreSpeed[]): string[] {
+  const timesMs = statuses.flatMap(({ commitMs }) => commitMs ?? [])
+  const snapshot = statuses.find(({ oldSnapshot }) => oldSnapshot)?.oldSnapshot
+  const quickestMs = Math.min(...timesMs)
+  const limitMs = snapshot ? SLOW_COMMIT_MS.withOldSnapshot : SLOW_COMMIT_MS.always
+  if (timesMs.length === 0 || quickestMs < limitMs) return []
+  const slow = `the store is slow for all nodes that write: a typical commit takes ${milliseconds(quickestMs)} or more`
+  if (!snapshot) return [`${slow}; check its disk, CPU, network and standby`]
+  const { holder, transactions, ageMs } = snapshot
+  const held = ageMs === undefined ? count(transactions, 'transaction') : age(ageMs)
+  return [`${slow}; ${holder} has held a snapshot for ${held}, which keeps old versions of rows`]
 }
 
 /** A limit is shown for this long after it was last reached. */

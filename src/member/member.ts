@@ -35,6 +35,7 @@ type OwnStatus = Pick<
   | 'isDrained'
   | 'latencyTargets'
   | 'commitMs'
+  | 'oldSnapshot'
 > & {
   readonly notes: Notes
   /** They follow the notes about the cluster. */

@@ -193,6 +193,7 @@ export class Node {
     const minority = admission.minorityNote()
     const otherStore = waitsFor === undefined ? this.#deps.storeCheck?.note : undefined
     const { commitMs } = this.#deps.member.sickWatch.checkup
+    const { oldSnapshot } = this.#deps.store
     const hasOtherMap = admission.otherMapNote() !== undefined
     return this.#deps.member.status({
       ready:
@@ -226,6 +227,7 @@ export class Node {
       requestsPerSecond: children.requestsPerSecond,
       runningJobs: jobs.counts.running,
       ...(commitMs !== undefined && { commitMs }),
+      ...(oldSnapshot && { oldSnapshot }),
       ...(lease.trouble !== undefined && { storeOutage: this.#parts.outage.status }),
       processes: [...children.infos, ...jobs.infos],
     })

@@ -362,6 +362,12 @@ export interface NodeStatusInfo {
   readonly runningJobs?: number
   /** Of a node: the median time of its commits in the last seconds. Absent: it had none. */
   readonly commitMs?: number
+  /** Of a node: a snapshot that has kept PostgreSQL from removing old versions of rows for several seconds. */
+  readonly oldSnapshot?: {
+    readonly holder: string
+    readonly transactions: number
+    readonly ageMs?: number | undefined
+  }
   /** Of a node that the store does not answer: for how long, and whether its workers still answer reads. */
   readonly storeOutage?: {
     readonly ageMs: number

@@ -2,8 +2,9 @@ import { copyFileSync, existsSync, readFileSync, renameSync, writeFileSync } fro
 import { join } from 'node:path'
 import t, { type Test } from 'tap'
 import { pidsOf } from '../../chaos/processes.ts'
+import { aries } from '../../helpers/aries.ts'
 import { TestCluster } from '../../helpers/cluster.ts'
-import { administer, setReadOnly, startPostgres } from '../../helpers/postgres.ts'
+import { administer, adminOf, setReadOnly, startPostgres } from '../../helpers/postgres.ts'
 import { until } from '../../helpers/until.ts'
 import { storeLostForAWhile } from './lost-store.ts'
 
@@ -89,6 +90,34 @@ t.test('a PostgreSQL in trouble', async (t) => {
     t.match(await (await ask('/metrics')).text(), /^aries_node_store_refusing\S* 1$/m)
     await administer(postgres, 'DROP TRIGGER no_room ON aries_sections')
     await until('it is ready without a request', async () => (await ask('/readyz')).ok)
+    await counting.recovers(t)
+  })
+
+  await t.test('it is slow, and the status names an old snapshot', async (t) => {
+    const backup = await adminOf(t, postgres)
+    await backup.query('SET application_name = pg_dump')
+    await backup.query('BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1')
+    await administer(
+      postgres,
+      'DO $$ BEGIN FOR i IN 1..1000 LOOP PERFORM pg_current_xact_id(); COMMIT; END LOOP; END $$',
+      "CREATE FUNCTION slow() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(0.05); RETURN NEW; END'",
+      'CREATE TRIGGER slow BEFORE INSERT ON aries_sections EXECUTE FUNCTION slow()',
+    )
+    await until('the node has noticed both', async () => {
+      await counting.post()
+      const node = (await cluster.get('/api/status')).find(({ id }) => id === 'n1')
+      return node?.['oldSnapshot'] !== undefined && Number(node['commitMs']) >= 50
+    })
+    await until('the status says so', async () => {
+      const [{ stdout }] = await Promise.all([
+        aries(['status'], { cwd: cluster.dir }),
+        counting.post(),
+      ])
+      return /the store is slow for all.*process \d+ \(pg_dump\) has held a snapshot for \d+/.test(
+        stdout,
+      )
+    })
+    await administer(postgres, 'DROP TRIGGER slow ON aries_sections')
     await counting.recovers(t)
   })
 

@@ -1,7 +1,7 @@
 /**
  * Each update of a section is compared with all its old versions, for the primary key. While a snapshot keeps those, a
  * worker that commits often therefore gets a new `id` now and then, under which its sections have no old versions. No
- * process of any release keeps an `id` beyond one transaction. See ADR 57.
+ * process of any release keeps an `id` beyond one transaction. See ADR 59.
  */
 import pg from 'pg'
 import { formatWorkerId } from '../../../base/identity.ts'

@@ -1,4 +1,4 @@
-/** Finds the snapshot that keeps PostgreSQL from removing old versions of rows. See ADR 57. */
+/** Finds the snapshot that keeps PostgreSQL from removing old versions of rows. See ADR 59. */
 import pg from 'pg'
 import type { Logger } from '../../../base/log.ts'
 import type { OldSnapshot } from '../../store.ts'
