@@ -34,8 +34,7 @@ const FORCED_DRAIN_MS = 600_000
 interface ClusterViewInit {
   readonly config: () => Config
   readonly status: () => NodeStatusInfo
-  /** The evidence that a sick member has told this one. */
-  readonly reasonOf?: (id: string) => string | undefined
+  readonly verdictOf?: (member: KnownMember) => ClusterMember['sickness']
 }
 
 /**
@@ -133,10 +132,7 @@ export class ClusterView {
           ...(m.adminHost === undefined ? {} : { adminHost: m.adminHost }),
           cordoned: m.meta.cordoned,
           draining: m.meta.draining,
-          ...(isSeen(m) &&
-            m.meta.sickness && {
-              sickness: { state: m.meta.sickness, evidence: this.#init.reasonOf?.(m.id) ?? null },
-            }),
+          ...this.#sicknessOf(m),
           incarnation: m.meta.incarnation,
           load: m.load ?? null,
           loadAgeMs: m.load ? Math.round(m.loadAgeMs) : null,
@@ -149,6 +145,11 @@ export class ClusterView {
       ...(virtualAddresses.length > 0 && { virtualAddresses }),
       notes: this.#init.status().notes,
     }
+  }
+
+  #sicknessOf(member: KnownMember): Pick<ClusterMember, 'sickness'> {
+    const sickness = this.#init.verdictOf?.(member)
+    return sickness ? { sickness } : {}
   }
 
   async status(missing?: Set<string>): Promise<NodeStatusInfo[]> {

@@ -1,5 +1,4 @@
 import type { LimitCount } from '../base/limits.ts'
-import { isSeen } from '../gossip/quorum.ts'
 import type { GossipDriver, KnownMember, MemberState } from '../gossip/types.ts'
 import type { ClusterKeys } from '../wire/keys/cluster-keys.ts'
 import { encrypts } from '../wire/keys/encryption.ts'
@@ -23,21 +22,6 @@ export const MEMBER_METRICS: MetricTable<GossipDriver> = [
           membership.members().filter((m) => m.role === role && m.state === state).length,
         ]),
       ),
-  ],
-  [
-    {
-      name: 'aries_member_sick',
-      help: '1 for each member whose clients have fared far worse than those of its peers, until it is well again. All members report it, because a sick one may not answer.',
-      kind: 'gauge',
-      labels: ['member'],
-    },
-    (membership) =>
-      membership
-        .members()
-        .map((m): [Record<string, string>, number] => [
-          { member: m.id },
-          Number(isSeen(m) && m.meta.sickness !== undefined),
-        ]),
   ],
   [
     {
@@ -94,6 +78,18 @@ export const MEMBER_METRICS: MetricTable<GossipDriver> = [
         { key },
         count,
       ]),
+  ],
+]
+
+export const SICKNESS_METRICS: MetricTable<readonly (readonly [id: string, isSick: boolean])[]> = [
+  [
+    {
+      name: 'aries_member_sick',
+      help: '1 for each member whose clients have fared far worse than those of its peers, until it is well again. All members report it, because a sick one may not answer.',
+      kind: 'gauge',
+      labels: ['member'],
+    },
+    (members) => members.map(([member, isSick]) => [{ member }, Number(isSick)]),
   ],
 ]
 

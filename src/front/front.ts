@@ -326,10 +326,6 @@ export class Front {
     return this.#shards.areServing
   }
 
-  get shardSilenceMs(): number {
-    return this.#shards.silenceMs
-  }
-
   get lacksCertificates(): boolean {
     return this.#acme?.lacksCertificates === true
   }

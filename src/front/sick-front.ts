@@ -7,12 +7,10 @@ import type { Front } from './front.ts'
 
 /** Peers have room up to this share of their shards. */
 const USABLE_SHARE = 0.9
-/** Shards report once a second. */
-const STALLED_MS = 1_250
 
 interface SickFrontDeps {
   readonly watch: SickWatch
-  readonly front: Pick<Front, 'shards' | 'isWarmingUp' | 'shardSilenceMs'>
+  readonly front: Pick<Front, 'shards' | 'isWarmingUp'>
   readonly addresses: () => VirtualAddresses | undefined
 }
 
@@ -34,7 +32,6 @@ export class SickFront implements Patient {
       isExcused: front.isWarmingUp,
       mustStay: addresses ? undefined : 'it shares no virtual IP',
       isDrained: addresses?.isDrained === true,
-      isStalled: front.shardSilenceMs > STALLED_MS,
       movable: addresses?.movableCount ?? 0,
       work: { cores, bytes: 0 },
       spare: { cores: Math.max(0, Math.round(100 * (usable - cores)) / 100), bytes: 0 },
@@ -42,7 +39,8 @@ export class SickFront implements Patient {
   }
 
   onRound(givesUp: boolean): void {
-    this.#deps.addresses()?.setSickness(this.#deps.watch.checkup.sickness, givesUp)
+    const { sickness, starved } = this.#deps.watch.checkup
+    this.#deps.addresses()?.setSickness({ sickness, givesUp, starved })
   }
 
   /** In use since the last call. */

@@ -17,6 +17,7 @@ export function sameMeta(a: MemberMeta, b: MemberMeta): boolean {
     a.cordoned === b.cordoned &&
     a.draining === b.draining &&
     a.sickness === b.sickness &&
+    a.isLate === b.isLate &&
     a.store === b.store &&
     a.capacity?.cpu === b.capacity?.cpu &&
     a.capacity?.memoryBytes === b.capacity?.memoryBytes &&
@@ -27,8 +28,8 @@ export function sameMeta(a: MemberMeta, b: MemberMeta): boolean {
 }
 
 function samePorts(...metas: readonly [MemberMeta, MemberMeta]): boolean {
-  const [a, b] = metas.map(({ hostPorts, sickness }) =>
-    sickness === undefined ? hostPorts : hostPorts.slice(0, SICK_HOST_PORTS_MAX),
+  const [a, b] = metas.map(({ hostPorts, sickness, isLate }) =>
+    sickness || isLate ? hostPorts.slice(0, SICK_HOST_PORTS_MAX) : hostPorts,
   )
   return a!.length === b!.length && a!.every((port, index) => port === b![index])
 }

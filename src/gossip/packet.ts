@@ -63,8 +63,10 @@ const VERSION = 5
 /** Version and flags. */
 export const HEAD_BYTES_MIN = 2
 export const HOST_PORTS_MAX = 64
-/** A sick member announces no more, because its sickness needs the rest. */
-export const SICK_HOST_PORTS_MAX = HOST_PORTS_MAX - 1 - SICKNESSES.length
+/** See `portsWithSickness`. */
+const LATE_ZEROS = 1 + SICKNESSES.length
+/** A sick or late member announces no more, because the zeros need the rest. */
+export const SICK_HOST_PORTS_MAX = HOST_PORTS_MAX - 2 * LATE_ZEROS
 const ACCUSERS_MAX = 16
 const AGE_MS_MAX = 2 ** 32
 const URGENCY_MAX = 64
@@ -295,21 +297,25 @@ function readMeta(reader: Reader): MemberMeta {
 }
 
 /**
- * A sickness travels as one to three further zeros at the end of the ports, which have one zero of their own. Members of
- * 0.6.0 ignore these, and pass them on, which they would not do with a new item.
+ * A sickness travels as one to three further zeros at the end of the ports, which have one zero of their own, and lateness
+ * as four more. Members of 0.6.0 ignore these, and pass them on, which they would not do with a new item.
  */
-function portsWithSickness({ hostPorts, sickness }: MemberMeta): readonly number[] {
-  if (sickness === undefined) return hostPorts
-  const zeros = Array.from({ length: 1 + SICKNESSES.indexOf(sickness) }, () => 0)
+function portsWithSickness({ hostPorts, sickness, isLate }: MemberMeta): readonly number[] {
+  const length = (sickness ? 1 + SICKNESSES.indexOf(sickness) : 0) + (isLate ? LATE_ZEROS : 0)
+  if (length === 0) return hostPorts
   const ports = hostPorts.slice(0, SICK_HOST_PORTS_MAX)
-  return [...ports, ...(ports.includes(0) ? [] : [0]), ...zeros]
+  return [...ports, ...(ports.includes(0) ? [] : [0]), ...Array.from({ length }, () => 0)]
 }
 
-function splitSickness(ports: number[]): Pick<MemberMeta, 'hostPorts' | 'sickness'> {
+function splitSickness(ports: number[]): Pick<MemberMeta, 'hostPorts' | 'sickness' | 'isLate'> {
   const zeros = ports.filter((port) => port === 0).length - 1
-  const sickness = SICKNESSES[zeros - 1]
-  if (sickness === undefined) return { hostPorts: ports }
-  return { hostPorts: ports[0] === 0 ? [] : ports.slice(0, -zeros), sickness }
+  if (zeros < 1) return { hostPorts: ports }
+  const sickness = SICKNESSES[(zeros % LATE_ZEROS) - 1]
+  return {
+    hostPorts: ports[0] === 0 ? [] : ports.slice(0, -zeros),
+    ...(sickness && { sickness }),
+    ...(zeros >= LATE_ZEROS && { isLate: true }),
+  }
 }
 
 function readCapacity(reader: Reader): Capacity {

@@ -82,6 +82,8 @@ export interface MemberMeta {
   readonly draining: boolean
   /** Undefined: it is well. */
   readonly sickness?: Sickness | undefined
+  /** Its timers are late for lack of CPU time. Absent: they are not. */
+  readonly isLate?: true | undefined
   /** Updated only when it changes noticeably; absent before the first load. */
   readonly capacity?: Capacity
   /** Identifies its store: see `Store.id`. A front has none. */
@@ -207,4 +209,6 @@ export interface GossipDriver extends Membership {
   onNotice: (notice: Notice) => void
   /** The time in which a few full packets reach the member and come back. Infinity: they do not within a second. */
   probe(id: string): Promise<number>
+  /** From now on, this process sees these members as unreachable, although they may answer probes. */
+  setStarved?(ids: readonly string[]): void
 }

@@ -1,10 +1,12 @@
 /** Builds the parts that every member has in a real process: its keys, its gossip and its admin API. */
+import type { ClusterMember } from '../admin/api.ts'
 import { ClusterView } from '../admin/cluster-view.ts'
 import type { HandlerDeps } from '../admin/handlers.ts'
 import {
   LIMIT_METRICS,
   MEMBER_CERTIFICATE_METRICS,
   MEMBER_METRICS,
+  SICKNESS_METRICS,
 } from '../admin/member-metrics.ts'
 import { Metrics, type MetricTable } from '../admin/metrics.ts'
 import { AdminServer } from '../admin/server.ts'
@@ -67,15 +69,17 @@ export function createAdminServer<Figures>(
   const { role, entry, gossip, peers, keyRing, clusterKeys } = member
   const { status, metrics: table, figures, ...handlers } = own
   const config = (): Config => member.config
-  const reasonOf = (id: string): string | undefined => member.sickWatch.checkup.reasonOf(id)
+  const verdictOf = (other: KnownMember): ClusterMember['sickness'] =>
+    member.sickWatch.verdictOf(other)
   const metrics = new Metrics({ role, id: entry.id })
   metrics.add(table, figures)
   metrics.add(MEMBER_METRICS, () => gossip)
   metrics.add(MEMBER_CERTIFICATE_METRICS, () => clusterKeys)
+  metrics.add(SICKNESS_METRICS, () => gossip.members().map((m) => [m.id, !!verdictOf(m)] as const))
   metrics.add(LIMIT_METRICS, () => member.limits.list())
   return new AdminServer({
     ...handlers,
-    view: new ClusterView({ membership: gossip, peers }, { config, status, reasonOf }),
+    view: new ClusterView({ membership: gossip, peers }, { config, status, verdictOf }),
     keys: keyRing,
     clusterKeys,
     terms: config,

@@ -1,3 +1,4 @@
+import type { ClusterMember } from '../admin/api.ts'
 import type { Logger } from '../base/log.ts'
 import type { TimerHandle, World } from '../base/world.ts'
 import type { Config } from '../config/schema.ts'
@@ -21,7 +22,7 @@ export interface Patient {
 interface SickWatchDeps {
   readonly gossip: Pick<
     GossipDriver,
-    'member' | 'members' | 'setMeta' | 'tell' | 'onNotice' | 'probe'
+    'member' | 'members' | 'setMeta' | 'tell' | 'onNotice' | 'probe' | 'setStarved'
   >
   readonly log: Logger
   readonly world: World
@@ -41,6 +42,8 @@ export class SickWatch {
   readonly #init: SickWatchInit
   #timer: TimerHandle | undefined
   #announced: MemberMeta['sickness']
+  #isLate = false
+  #starved: readonly string[] = []
   #isProbingOwn = false
   #loggedPaths: readonly string[] = []
 
@@ -81,6 +84,13 @@ export class SickWatch {
     this.#announce()
   }
 
+  /** What operators are told of a member. Undefined: it is well, or dead. */
+  verdictOf(member: KnownMember): ClusterMember['sickness'] {
+    const own = isSeen(member) ? member.meta.sickness : undefined
+    const state = this.#starved.includes(member.id) ? 'out' : own
+    return state && { state, evidence: this.checkup.reasonOf(member.id) ?? null }
+  }
+
   /** Of a front: a warning for each node to which only its own path is bad. */
   notes(): string[] {
     return [...this.checkup.badPaths.keys()].map((node) => this.#pathNote(node))
@@ -107,16 +117,19 @@ export class SickWatch {
     // A node that has joined and left again is not missing.
     const others = members.filter((m) => m !== self && !(m.joined && m.state === 'left'))
     const own = patient.condition()
-    const mustStay = setting() === 'warn' ? '`sickMembers` is `warn`' : own.mustStay
-    const { reports, probe, givesUp } = this.checkup.round(
+    const onlyWarns = setting() === 'warn'
+    const mustStay = onlyWarns ? '`sickMembers` is `warn`' : own.mustStay
+    const { reports, probe, lateProbes, givesUp } = this.checkup.round(
       others.map(otherOf),
-      { ...own, mustStay, release: self && releaseOf(self) },
+      { ...own, onlyWarns, mustStay, release: self && releaseOf(self) },
       world.clock.nowMs(),
     )
     this.#announce()
+    this.#announceLateness()
     this.#logPaths()
     if (reports.length > 0) gossip.tell(reports.map(([to, report]) => [to, encodeReport(report)]))
     if (probe !== undefined) void this.#probe(probe, own.movable === 0 ? patient : undefined)
+    for (const late of lateProbes) void this.#probe(late, undefined)
     patient.onRound(givesUp)
   }
 
@@ -144,6 +157,18 @@ export class SickWatch {
     }
   }
 
+  #announceLateness(): void {
+    const { gossip, log } = this.#deps
+    const { isLate, starved } = this.checkup
+    if (isLate !== this.#isLate) gossip.setMeta({ isLate: isLate || undefined })
+    this.#isLate = isLate
+    for (const member of starved.filter((id) => !this.#starved.includes(id))) {
+      log.warn({ member }, 'a member gets too little CPU time, and is treated as unreachable')
+    }
+    this.#starved = starved
+    gossip.setStarved?.(starved)
+  }
+
   #announce(): void {
     const { gossip, log, world } = this.#deps
     const { id, role } = this.#init
@@ -168,6 +193,7 @@ function otherOf(member: KnownMember): Other {
     host,
     isInService: isSeen(member) && !meta.draining && !meta.cordoned,
     sickness: isSeen(member) ? meta.sickness : undefined,
+    isLate: meta.isLate && member.state !== 'left' && !member.refused,
     release: releaseOf(member),
     answersProbes: isSeen(member),
   }

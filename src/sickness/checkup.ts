@@ -3,13 +3,13 @@
  * returns what to send. A member judges only itself; fronts are witnesses for nodes.
  */
 import type { Sickness } from '../gossip/types.ts'
-import { duration, type Finding, worstOf } from './compare.ts'
+import { type Finding, worstOf } from './compare.ts'
 import { WINDOW_MS } from './figures.ts'
 import { Probes } from './probes.ts'
 import type { Report, Room } from './report.ts'
 import { isAway, isNeeded, type Other, obstacleOf } from './room.ts'
 import { COMMITS, type Outcome } from './sampler.ts'
-import { Starvation } from './starvation.ts'
+import { Lateness, LateOthers, STARVED_WORDS } from './starvation.ts'
 import { type Evidence, ROUND_MS, Verdict } from './verdict.ts'
 import { evidenceOfNode, NodeWork, OwnWork, vote } from './witnesses.ts'
 
@@ -36,11 +36,11 @@ export interface Condition {
   readonly release: string | undefined
   /** See `Situation.isExcused`. */
   readonly isExcused: boolean
-  /** Why it never leaves, for example because of a setting. */
+  /** By a setting, no member is taken out. Then `mustStay` says so, too. */
+  readonly onlyWarns?: boolean
+  /** Why it never leaves. */
   readonly mustStay: string | undefined
   readonly isDrained: boolean
-  /** Of a front: a thread that serves clients is late with its report. */
-  readonly isStalled?: boolean
   /** The workers or addresses here that another member could take. */
   readonly movable: number
   readonly work: Room
@@ -51,6 +51,8 @@ export interface Effects {
   readonly reports: readonly (readonly [to: string, report: Report])[]
   /** The member to probe. */
   readonly probe: string | undefined
+  /** Late members, which are probed, too. */
+  readonly lateProbes: readonly string[]
   /** Moves do not get through, and clients suffer: the member has to give up its lease or its addresses. */
   readonly givesUp: boolean
 }
@@ -76,7 +78,8 @@ export class Checkup {
   readonly #own: OwnWork
   readonly #nodes = new NodeWork()
   readonly #probes = new Probes()
-  readonly #starvation = new Starvation()
+  readonly #lateness = new Lateness()
+  readonly #lateOthers = new LateOthers()
   readonly #heard = new Map<string, Heard>()
   /** The last reason that each sick member has given. */
   readonly #reasons = new Map<string, string>()
@@ -117,7 +120,8 @@ export class Checkup {
   /** `ms`: Infinity if the probe has not come back. */
   probed(id: string, ms: number, nowMs: number): void {
     const other = this.#others.get(id)
-    if (other) this.#probes.add({ id, place: this.#placeOf(other), ms, atMs: nowMs })
+    if (this.#lateOthers.has(id)) this.#lateOthers.probed(id, ms)
+    else if (other) this.#probes.add({ id, place: this.#placeOf(other), ms, atMs: nowMs })
   }
 
   /** An operator says that the member is well. */
@@ -129,7 +133,7 @@ export class Checkup {
   round(others: readonly Other[], condition: Condition, nowMs: number): Effects {
     this.#round++
     this.#setOthers(others)
-    this.#starvation.round(condition.work.cores, nowMs)
+    this.#lateness.round(condition.work.cores, condition.movable > 0 || !this.#own.isEmpty, nowMs)
     const partners = this.#partners()
     const places = new Set(partners.map(this.#placeOf)).size
     const isImplicated = this.#probes.implicate(places)
@@ -138,10 +142,10 @@ export class Checkup {
     this.#probes.endRound(nowMs)
     const own = this.#own.findings(this.#yardsticks(condition, nowMs))
     const evidence =
-      this.#self.role === 'node'
+      this.#evidenceOfStarvation() ??
+      (this.#self.role === 'node'
         ? evidenceOfNode(own, vote(this.#findingsOfFronts(nowMs)))
-        : (this.#evidenceOfStall(condition, nowMs) ??
-          this.#evidenceOfFront(own, isImplicated, places))
+        : this.#evidenceOfFront(own, isImplicated, places))
     this.#judge(evidence, condition, partners, nowMs)
     // A single key cannot slow commits down, so they need no test of chance here.
     const isSuspect = evidence.level === 'clear' || own.get(COMMITS)?.level === 'worse'
@@ -150,6 +154,7 @@ export class Checkup {
     return {
       reports: this.#reports(condition, isSuspect),
       probe: probed[this.#round % probed.length]?.id,
+      lateProbes: this.#watchLateOthers(condition, nowMs),
       givesUp: this.#givesUp(evidence, condition, nowMs),
     }
   }
@@ -160,8 +165,18 @@ export class Checkup {
     return this.#verdict.sickness
   }
 
+  get isLate(): boolean {
+    return this.#lateness.isLate
+  }
+
+  /** The other members that are to be treated as dead. */
+  get starved(): readonly string[] {
+    return this.#lateOthers.starved
+  }
+
   /** The evidence against a sick member, and why it stays if it does. Undefined: that has not arrived yet. */
   reasonOf(id: string): string | undefined {
+    if (this.starved.includes(id)) return STARVED_WORDS
     if (id !== this.#self.id) return this.#reasons.get(id)
     const { sickness, words } = this.#verdict
     if (sickness === undefined) return undefined
@@ -171,6 +186,7 @@ export class Checkup {
 
   /** Whether workers should not move to that node for balance, although it may not be sick yet. */
   isSuspect(id: string, nowMs: number): boolean {
+    if (this.#lateOthers.has(id)) return true
     const heard = this.#heard.get(id)
     return heard?.report.isSuspect === true && nowMs - heard.atMs < WINDOW_MS
   }
@@ -205,7 +221,7 @@ export class Checkup {
   /** The fresh reports of the members of a role that are well and in service. */
   #fresh(role: Other['role'], nowMs: number): [Other, Heard][] {
     // A late round takes all that has arrived since the one before.
-    const sinceMs = Math.min(nowMs - FRESH_MS, this.#starvation.beforeMs - ROUND_MS)
+    const sinceMs = Math.min(nowMs - FRESH_MS, this.#lateness.beforeMs - ROUND_MS)
     return [...this.#heard].flatMap(([id, heard]): [Other, Heard][] => {
       const other = this.#others.get(id)!
       const counts = other.role === role && isWell(other) && !heard.report.isDrained
@@ -228,14 +244,20 @@ export class Checkup {
     })
   }
 
-  /** A front without CPU time reports no samples, and sends no probes. */
-  #evidenceOfStall({ isStalled, movable }: Condition, nowMs: number): Evidence | undefined {
-    const { lateMs } = this.#starvation
-    const hasClients = movable > 0 || !this.#own.isEmpty
-    if (lateMs === 0 || !isStalled || !hasClients) return undefined
-    if (this.#fresh('front', nowMs).some(([, { report }]) => report.isLate)) return undefined
-    const words = `it gets too little CPU time: its timers are ${duration(lateMs)} late, those of its peers are not`
-    return { level: 'clear', excess: Number.POSITIVE_INFINITY, words }
+  /** A starved member has no samples. Its verdict keeps it out when it has CPU time again. */
+  #evidenceOfStarvation(): Evidence | undefined {
+    if (!this.#lateness.isStarved) return undefined
+    const peers = this.#peers().filter(({ isInService }) => isInService)
+    if (peers.every(({ isLate }) => isLate)) return undefined
+    return { level: 'clear', excess: 0, words: STARVED_WORDS, isLasting: true }
+  }
+
+  #watchLateOthers({ isDrained, onlyWarns }: Condition, nowMs: number): string[] {
+    const { sickness, isLate } = this
+    const self = { ...this.#self, isInService: !isDrained, sickness, isLate }
+    const others = [...this.#others.values()].filter((m) => m.role !== self.role)
+    const all = onlyWarns ? [] : [...others, ...this.#peers()]
+    return this.#lateOthers.round(all, { ...self, release: undefined, answersProbes: true }, nowMs)
   }
 
   /**
@@ -262,10 +284,12 @@ export class Checkup {
       this.#cores += WORK_WEIGHT * (own.work.cores - this.#cores)
     }
     const work = { cores: this.#cores, bytes: own.work.bytes }
-    const spares = this.#fresh(this.#self.role, nowMs).flatMap(([, { report }]) =>
-      report.spare && !report.isLate ? [report.spare] : [],
+    const spares = this.#fresh(this.#self.role, nowMs).flatMap(
+      ([, { report }]) => report.spare ?? [],
     )
-    const obstacle = own.mustStay ?? obstacleOf(peers, work, spares)
+    // A starved member serves nobody, so its peers have its work anyway.
+    const obstacle =
+      own.mustStay ?? obstacleOf(peers, evidence.isLasting ? undefined : work, spares)
     // Peers without work report their room only when they have heard of the sickness.
     this.#obstacle = this.sickness === undefined ? undefined : obstacle
     const situation = {
@@ -273,7 +297,6 @@ export class Checkup {
       obstacle,
       isNeeded: own.mustStay !== undefined || isNeeded(this.#self.id, peers),
       passesProbes: partners.length === 0 || this.#probes.havePassed,
-      isStarved: this.#starvation.isStarved,
     }
     this.#verdict.round(evidence, situation, nowMs)
   }
@@ -297,7 +320,9 @@ export class Checkup {
 
   /** One member on each of a few other machines, if there are any. */
   #partners(): Other[] {
-    const able = [...this.#others.values()].filter((other) => other.answersProbes && isWell(other))
+    const able = [...this.#others.values()].filter(
+      (other) => other.answersProbes && isWell(other) && !other.isLate,
+    )
     const remote = able.filter(({ host }) => host !== this.#self.host)
     const byPlace = new Map((remote.length > 0 ? remote : able).map((o) => [this.#placeOf(o), o]))
     return [...byPlace.values()].slice(0, PARTNERS_MAX)
@@ -319,22 +344,20 @@ export class Checkup {
     this.#movable = movable
     const patienceMs = this.#probes.areLost ? STUCK_WITHOUT_PROBES_MS : STUCK_MS
     const isSuffering = nowMs - this.#sufferedMs <= SUFFERING_MS
-    const cannotMove = this.#starvation.isStarved || nowMs - this.#progressMs >= patienceMs
-    return this.sickness === 'out' && movable > 0 && isSuffering && cannotMove
+    return isSuffering && nowMs - this.#progressMs >= patienceMs
   }
 
   #reports(own: Condition, isAccused: boolean): Effects['reports'] {
     const { spare, isDrained } = own
-    const isLate = this.#starvation.lateMs > 0
     const isSuspect = isAccused && !own.isExcused && own.mustStay === undefined
     const reports = new Map<string, Report>()
     const add = (to: string, part: Report): void =>
       void reports.set(to, { ...reports.get(to), ...part })
     const reachable = [...this.#others.values()].filter(({ answersProbes }) => answersProbes)
     const peers = reachable.filter(({ role }) => role === this.#self.role)
-    const sickPeers = peers.filter(({ sickness }) => sickness !== undefined)
+    const sickPeers = peers.filter(({ sickness, isLate }) => sickness !== undefined || isLate)
     const receivers = [
-      ...(this.#own.isEmpty && !isLate && !isSuspect ? [] : this.#inTurn(peers)),
+      ...(this.#own.isEmpty && !isSuspect ? [] : this.#inTurn(peers)),
       ...this.#inTurn(sickPeers),
     ]
     if (receivers.length > 0) {
@@ -343,7 +366,6 @@ export class Checkup {
         spare,
         ...(isDrained && { isDrained }),
         ...(isSuspect && { isSuspect }),
-        ...(isLate && { isLate }),
       }
       for (const { id } of receivers) add(id, part)
     }

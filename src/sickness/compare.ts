@@ -145,7 +145,7 @@ function percent(share: number): string {
   return `${Math.round(100 * share)} %`
 }
 
-export function duration(ms: number): string {
+function duration(ms: number): string {
   return ms < 950 ? `${Math.max(1, Math.round(ms))} ms` : `${(ms / 1_000).toFixed(1)} s`
 }
 

@@ -20,8 +20,6 @@ export interface Report {
   readonly isDrained?: boolean
   /** The sender is a node that is probably sick, so workers should not move there. */
   readonly isSuspect?: boolean
-  /** The last round of the sender was late for lack of CPU time. */
-  readonly isLate?: boolean
   /** From a front to a node: how its requests fare there. */
   readonly finding?: Finding
   /** Why the sender is sick. */

@@ -14,6 +14,8 @@ export interface Other {
   /** It is alive, and neither drained nor cordoned. */
   readonly isInService: boolean
   readonly sickness: Sickness | undefined
+  /** See `Lateness`. */
+  readonly isLate?: boolean | undefined
   /** Members are compared only if this is the same. Undefined: its code or configuration is not known now. */
   readonly release: string | undefined
   /** False for members before 0.7.0. */
@@ -22,15 +24,16 @@ export interface Other {
 
 /**
  * Why a sick member has to stay. Other sick members count as out, because they may be about to leave. `spares`: of the
- * peers that have reported lately.
+ * peers that have reported lately. Without `work`, room does not matter.
  */
 export function obstacleOf(
   peers: readonly Other[],
-  work: Room,
+  work: Room | undefined,
   spares: readonly Room[],
 ): string | undefined {
   const out = peers.filter(({ isInService, sickness }) => !isInService || sickness !== undefined)
   if (isMoreThanHalf(out.length + 1, peers)) return 'more than half would be out of service'
+  if (work === undefined) return undefined
   const fits = (what: keyof Room): boolean =>
     work[what] < NEGLIGIBLE[what] || spares.reduce((sum, each) => sum + each[what], 0) >= work[what]
   const hasRoom = spares.length > 0 && fits('cores') && fits('bytes')

@@ -1,34 +1,91 @@
 /**
- * Notices that a member gets too little CPU time, as under a quota, on a machine that swaps, or beside a greedy virtual
- * machine. Such a member soon cannot measure or move anything, so it has to act early and at once.
+ * A member that gets almost no CPU time, as under a quota or on a machine that swaps, soon measures and moves nothing. All
+ * that it can do is to announce that its rounds are late. If that lasts, the others treat it as dead.
  */
+import { LATE_MS_MIN } from './figures.ts'
+import { isAway, type Other } from './room.ts'
 import { ROUND_MS } from './verdict.ts'
 
 /** A member that uses so many cores is busy, and not starved. */
 export const COMPUTING_CORES_MIN = 0.4
+export const STARVED_WORDS = 'it gets too little CPU time to run its timers, unlike its peers'
 const LATE_MS = 250
-/** The member is starved if so many of its last rounds were late. */
-const LATE_ROUNDS_MIN = 3
-const ROUNDS_KEPT = 5
+/** A member is no longer late after so many punctual rounds in a row. */
+const PUNCTUAL_ROUNDS = 2
+/** It is starved when it has been late for so long. A single pause, however long, makes it late for a second. */
+const STARVED_MS = 3_000
+/** Another member also wants so many slow probes in a row, as evidence of its own. */
+const SLOW_PROBES = 3
+const PROBED_MAX = 4
 
-export class Starvation {
-  /** The delay of the last round if it was late for lack of CPU time, and else 0. */
-  lateMs = 0
+/** Whether the rounds of this member are late. */
+export class Lateness {
   /** When the round before the last one ran. */
   beforeMs = Number.NEGATIVE_INFINITY
   #roundMs: number | undefined
-  #wereLate: readonly boolean[] = []
+  #sinceMs: number | undefined
+  #punctual = 0
 
-  /** `cores`: those that the work of the member uses. */
-  round(cores: number, nowMs: number): void {
+  /** `cores`: those that the work of the member uses. Without work, it may be as late as it likes. */
+  round(cores: number, hasWork: boolean, nowMs: number): void {
     this.beforeMs = this.#roundMs ?? nowMs - ROUND_MS
     this.#roundMs = nowMs
-    const lateMs = nowMs - this.beforeMs - ROUND_MS
-    this.lateMs = lateMs >= LATE_MS && cores < COMPUTING_CORES_MIN ? lateMs : 0
-    this.#wereLate = [...this.#wereLate.slice(1 - ROUNDS_KEPT), this.lateMs > 0]
+    const isLate = nowMs - this.beforeMs - ROUND_MS >= LATE_MS && cores < COMPUTING_CORES_MIN
+    this.#punctual = isLate ? 0 : this.#punctual + 1
+    if (isLate && hasWork) this.#sinceMs ??= nowMs
+    else if (this.#punctual >= PUNCTUAL_ROUNDS) this.#sinceMs = undefined
+  }
+
+  get isLate(): boolean {
+    return this.#sinceMs !== undefined
   }
 
   get isStarved(): boolean {
-    return this.#wereLate.filter(Boolean).length >= LATE_ROUNDS_MIN
+    return this.#sinceMs !== undefined && this.#roundMs! - this.#sinceMs >= STARVED_MS
+  }
+}
+
+interface Late {
+  readonly sinceMs: number
+  slowProbes: number
+}
+
+/** The other members that have announced that they are late. */
+export class LateOthers {
+  /** Those that this member treats as dead. */
+  starved: readonly string[] = []
+  readonly #late = new Map<string, Late>()
+
+  has(id: string): boolean {
+    return this.#late.has(id)
+  }
+
+  probed(id: string, ms: number): void {
+    const late = this.#late.get(id)
+    if (late) late.slowProbes = ms > LATE_MS_MIN ? late.slowProbes + 1 : 0
+  }
+
+  /** Returns the members to probe. `self`: this member, as the others see it. */
+  round(others: readonly Other[], self: Other, nowMs: number): string[] {
+    const late = others.filter(({ isLate }) => isLate)
+    for (const id of this.#late.keys()) if (!late.some((m) => m.id === id)) this.#late.delete(id)
+    for (const { id } of late)
+      if (!this.has(id)) this.#late.set(id, { sinceMs: nowMs, slowProbes: 0 })
+    const isStarved = ({ id, role }: Other): boolean => {
+      const { sinceMs, slowProbes } = this.#late.get(id)!
+      const wasStarved = this.starved.includes(id)
+      const isDue = nowMs - sinceMs >= STARVED_MS - ROUND_MS && slowProbes >= SLOW_PROBES
+      if (!wasStarved && (!isDue || self.isLate)) return false
+      // A short delay of a further member must not bring a starved one back.
+      const isOut = (m: Other): boolean =>
+        !m.isInService || isAway(m.sickness) || m.id === id || (!wasStarved && m.isLate === true)
+      const all = [self, ...others].filter((m) => m.role === role)
+      return 2 * all.filter(isOut).length <= all.length
+    }
+    this.starved = late.filter(isStarved).map(({ id }) => id)
+    const unproven = late.filter(
+      ({ id, answersProbes }) => answersProbes && !this.starved.includes(id),
+    )
+    return self.isLate ? [] : unproven.slice(0, PROBED_MAX).map(({ id }) => id)
   }
 }

@@ -27,6 +27,8 @@ export interface Evidence {
   /** How sure it is that the member itself is at fault. */
   readonly level: 'well' | 'worse' | 'clear'
   readonly words: string
+  /** The trouble has lasted long enough already. */
+  readonly isLasting?: boolean
 }
 
 export interface Situation {
@@ -38,8 +40,6 @@ export interface Situation {
   readonly isNeeded: boolean
   /** Whether its probes have passed for some time. */
   readonly passesProbes: boolean
-  /** Its next round may be many seconds away. */
-  readonly isStarved: boolean
 }
 
 export class Verdict {
@@ -70,11 +70,10 @@ export class Verdict {
     if (this.sickness === 'returning') {
       if (isAccused && this.score >= RELAPSE_SCORE) this.#relapse(situation, nowMs)
       else if (nowMs >= this.untilMs) this.#recover(nowMs)
-    } else if (this.sickness === undefined) {
-      if (!isClear || this.score < SICK_SCORE) return
-      this.sickness = 'sick'
-      // Otherwise it waits for a round, in which it hears who else is sick.
-      if (situation.isStarved && situation.obstacle === undefined) this.#leave(nowMs)
+    } else if (isClear && evidence.isLasting && situation.obstacle === undefined) this.#leave(nowMs)
+    else if (this.sickness === undefined) {
+      // It leaves in the next round at the earliest, when it has heard who else is sick.
+      if (isClear && this.score >= SICK_SCORE) this.sickness = 'sick'
     } else if (this.score <= DOUBT_SCORE) this.sickness = undefined
     else if (isClear && situation.obstacle === undefined) this.#leave(nowMs)
   }
@@ -89,6 +88,7 @@ export class Verdict {
   #count(evidence: Evidence | undefined, rounds: number): void {
     const excess = evidence?.excess
     if (evidence === undefined && this.sickness === undefined) this.score = 0
+    else if (evidence?.isLasting) this.score = SCORE_MAX
     else if (excess === undefined) this.score -= IDLE_FADE_PER_ROUND * rounds
     else if (excess <= 0) this.score -= FADE_PER_ROUND * rounds
     else {

@@ -175,15 +175,17 @@ t.test('members tell each other texts and their sickness, and probe each other',
   await until('n2 has heard it', () => heard.length > 0)
   t.same(heard, [['n1', 'größer']], 'a text that does not fit is not sent')
   const cases = [
-    { hostPorts: [7400, 0, 7400], sickness: 'out' },
-    { hostPorts: [], sickness: 'returning' },
-    { hostPorts: [7401, 0], sickness: 'sick' },
-    { hostPorts: [7401, 0], sickness: undefined },
+    { hostPorts: [7400, 0, 7400], sickness: 'out', isLate: undefined },
+    { hostPorts: [], sickness: 'returning', isLate: true },
+    { hostPorts: [7401, 0], sickness: undefined, isLate: true },
+    { hostPorts: [7401, 0], sickness: 'sick', isLate: undefined },
+    { hostPorts: [7401, 0], sickness: undefined, isLate: undefined },
   ] as const
   for (const meta of cases) {
     n1.setMeta(meta)
     await until(`n1 is ${meta.sickness}`, () => n2.member('n1')!.meta.sickness === meta.sickness)
-    t.same(n2.member('n1')!.meta.hostPorts, meta.hostPorts)
+    const { hostPorts, sickness, isLate } = n2.member('n1')!.meta
+    t.same({ hostPorts, sickness, isLate }, meta)
   }
   await until('a probe comes back', async () => Number.isFinite(await n1.probe('n2')))
   await n2.stop()

@@ -8,7 +8,6 @@ const FREE: Situation = {
   obstacle: undefined,
   isNeeded: false,
   passesProbes: true,
-  isStarved: false,
 }
 
 function member() {

@@ -2,6 +2,7 @@ import {
   LIMIT_METRICS,
   MEMBER_CERTIFICATE_METRICS,
   MEMBER_METRICS,
+  SICKNESS_METRICS,
 } from '../../../src/admin/member-metrics.ts'
 import type { MetricRow } from '../../../src/admin/metrics.ts'
 import { FRONT_METRICS } from '../../../src/front/metric-tables.ts'
@@ -17,7 +18,11 @@ export function metricsPage(): string {
     '## Nodes',
     table(NODE_METRICS.map(([row]) => row)),
     '## Both',
-    table([...MEMBER_METRICS, ...MEMBER_CERTIFICATE_METRICS, ...LIMIT_METRICS].map(([row]) => row)),
+    table(
+      [...MEMBER_METRICS, ...SICKNESS_METRICS, ...MEMBER_CERTIFICATE_METRICS, ...LIMIT_METRICS].map(
+        ([row]) => row,
+      ),
+    ),
   ])
 }
 

@@ -141,13 +141,14 @@ export class Adverts {
 
   /** Resolves when the system has the datagrams. */
   async send(advert: Advert, to?: string): Promise<void> {
-    const { pauseMs = 0, rows, forcedOut = [], isDraining = false } = advert
+    const { pauseMs = 0, rows, forcedOut = [], isDraining = false, starved = [] } = advert
     const packed: PackedAdvert = [
       pauseMs,
       rows.map(packedRow),
       ++this.#serial,
       forcedOut,
       isDraining,
+      starved,
     ]
     const payload = pack(packed)
     const sealFor = (id: string) => this.#envelope.seal(id, this.#boots.get(id) ?? 0, payload)
@@ -188,13 +189,14 @@ export class Adverts {
     }
     if (!opened.current) return undefined
     const packed = unpack(opened.payload) as PackedAdvert
-    const [pauseMs, rows, serial = 0, forcedOut = [], isDraining = false] = packed
+    const [pauseMs, rows, serial = 0, forcedOut = [], isDraining = false, starved = []] = packed
     if (serial >= (this.#serials.get(id) ?? 0)) {
       this.#serials.set(id, serial)
       this.#deps.onAdvert(id, {
         rows: rows.map(rowOf),
         forcedOut,
         isDraining,
+        ...(starved.length > 0 && { starved }),
         ...(pauseMs > 0 && { pauseMs }),
       })
     }
@@ -216,6 +218,7 @@ type PackedAdvert = [
   serial?: number,
   forcedOut?: readonly string[],
   isDraining?: boolean,
+  starved?: readonly string[],
 ]
 
 /** Arrays, so that the largest map fits into a datagram. Later releases may append to them. */

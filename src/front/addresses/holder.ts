@@ -54,6 +54,8 @@ export interface Condition {
   readonly isDraining: boolean
   /** The front returns from a sickness: while it holds an address, fitter fronts get the others. */
   readonly takesOnlyOne?: boolean
+  /** See `Holding.starved`. */
+  readonly starved?: readonly string[]
   /** The addresses at which this front has connections. */
   readonly withClients: readonly string[]
 }
@@ -137,7 +139,9 @@ export class Holder {
       this.#configure(config)
       this.#step(true)
     },
-    condition: ({ fitness, isDraining, takesOnlyOne = false, withClients }: Condition): void => {
+    condition: (condition: Condition): void => {
+      const { fitness, isDraining, takesOnlyOne = false, starved = [], withClients } = condition
+      this.#core.starved = starved
       this.#toldMs = performance.now()
       this.#fitness = fitness
       this.#takesOnlyOne = takesOnlyOne

@@ -46,6 +46,8 @@ export interface Advert {
   readonly pauseMs?: number
   /** The fronts that an operator has drained by force through the sender, and that have not confirmed it. */
   readonly forcedOut?: readonly string[]
+  /** The fronts that the sender treats as dead, because they get too little CPU time. */
+  readonly starved?: readonly string[]
   /** The sender is drained. Absent before 0.7.0. */
   readonly isDraining?: boolean
 }
@@ -159,6 +161,10 @@ export class Holding {
   isDraining = false
   /** The fronts that an operator has drained by force, as long as they have not confirmed it. `step` sets it. */
   forcedOut: readonly string[] = []
+  /** The fronts that this one finds starved. They lose their addresses as in a forced drain, but only while that lasts. */
+  starved: readonly string[] = []
+  /** `forcedOut`, and the fronts that any front finds starved. */
+  #ousted: readonly string[] = []
   readonly #self: string
   readonly #times: AddressTimes
   #addresses = new Map<string, Address>()
@@ -286,6 +292,8 @@ export class Holding {
     for (const [id, peer] of this.#peers) if (!this.#isAlive(peer, nowMs)) this.#peers.delete(id)
     const heard = [...this.#peers.values()].flatMap(({ advert }) => advert.forcedOut ?? [])
     this.forcedOut = [...this.#forcedHere, ...heard]
+    const starved = [...this.#peers.values()].flatMap(({ advert }) => advert.starved ?? [])
+    this.#ousted = [...this.forcedOut, ...this.starved, ...starved]
     const states = [...this.#addresses.values()]
     for (const state of states) {
       const rows = this.#rows(state)
@@ -326,6 +334,7 @@ export class Holding {
       rows,
       pauseMs: this.#times.deadMs,
       ...(this.#forcedHere.size > 0 && { forcedOut: [...this.#forcedHere] }),
+      ...(this.starved.length > 0 && { starved: this.starved }),
       ...(this.isDraining && { isDraining: true }),
     }
   }
@@ -413,6 +422,7 @@ export class Holding {
     const { deadMs, lifetimeMs } = this.#times
     if (state.fitness === UNABLE) return 'this front is unable to hold it'
     if (this.forcedOut.includes(this.#self)) return 'an operator has drained this front by force'
+    if (this.#ousted.includes(this.#self)) return 'this front gets too little CPU time'
     const own = { ...claim, hasClients: state.hasClients }
     const isStubborn = nowMs - (claim.rivalSinceMs ?? nowMs) > 2 * deadMs
     for (const [id, rival] of this.#validClaims(state)) {
@@ -561,7 +571,7 @@ export class Holding {
 
   /** Whether that front is forced out, or cut off while another one is not. No move may reach it, so its claim does not count. */
   #isOverruled(state: Address, id: string): boolean {
-    if (this.forcedOut.includes(id)) return true
+    if (this.#ousted.includes(id)) return true
     const fronts = this.#fronts(state)
     const lasts = ({ fitSinceMs }: Standing, ms: number) => this.#steppedMs - fitSinceMs >= ms
     return (
@@ -600,7 +610,7 @@ export class Holding {
     })
     const self = { id: this.#self, fitness: this.#toldFitness(state), fitSinceMs: state.fitSinceMs }
     const fronts = [self, ...others]
-    for (const front of fronts) if (this.forcedOut.includes(front.id)) front.fitness = UNABLE
+    for (const front of fronts) if (this.#ousted.includes(front.id)) front.fitness = UNABLE
     return fronts.sort((a, b) => (a.id < b.id ? -1 : 1))
   }
 }

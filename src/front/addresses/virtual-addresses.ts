@@ -73,6 +73,13 @@ export interface AddressesDeps {
   readonly onUndrain?: () => void
 }
 
+/** See `Checkup`. */
+interface Health {
+  readonly sickness: Sickness | undefined
+  readonly givesUp: boolean
+  readonly starved: readonly string[]
+}
+
 interface ListMethods {
   clients(params: Changes & { readonly from: string; readonly isWhole?: true }): void
 }
@@ -107,6 +114,7 @@ export class VirtualAddresses {
   #sickness: Sickness | undefined
   /** This front is sick and could not move its addresses, so it lets the others take them. */
   #givesUp = false
+  #starved: readonly string[] = []
   readonly #backoff = new Backoff({ firstMs: 10_000, maxMs: 600_000, stableMs: 3_600_000 })
   #failure: { readonly text: string; readonly atMs: number; readonly retryMs: number } | undefined
   /** Since when gossip hears a front that the adverts or the links do not reach. */
@@ -306,7 +314,7 @@ export class VirtualAddresses {
   }
 
   /** Call it after each round of the checkup. */
-  setSickness(sickness: Sickness | undefined, givesUp: boolean): void {
+  setSickness({ sickness, givesUp, starved }: Health): void {
     if (givesUp && !this.#givesUp) {
       this.#deps.log.warn('this sick front could not move its addresses, and gives them up')
     }
@@ -314,6 +322,7 @@ export class VirtualAddresses {
     if (sickness === 'out' && this.#sickness !== 'out') this.#failure = undefined
     this.#sickness = sickness
     this.#givesUp = givesUp
+    this.#starved = starved.filter((id) => this.#otherFronts().some((front) => front.id === id))
     if (this.#timer !== undefined && this.#thread !== undefined) this.#tellCondition()
   }
 
@@ -568,6 +577,7 @@ export class VirtualAddresses {
     this.#holder.tell('condition', {
       fitness: this.#givesUp ? UNABLE : able,
       isDraining: this.#isDraining,
+      starved: this.#starved,
       takesOnlyOne: this.#sickness === 'returning',
       withClients,
     })

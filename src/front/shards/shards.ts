@@ -202,13 +202,9 @@ export class Shards {
 
   /** False while a shard hangs, or is started again. */
   get areServing(): boolean {
-    return this.running().areAll && this.silenceMs < SILENT_MS_MAX
-  }
-
-  /** The longest time since the last report of a shard. */
-  get silenceMs(): number {
-    const reported = Array.from(this.#handles.values(), ({ reportedMs }) => reportedMs)
-    return performance.now() - Math.min(...reported)
+    const sinceMs = performance.now() - SILENT_MS_MAX
+    const handles = [...this.#handles.values()]
+    return this.running().areAll && handles.every(({ reportedMs }) => reportedMs > sinceMs)
   }
 
   get isWarmingUp(): boolean {

@@ -6,6 +6,7 @@ import type { ClusterMap } from '../../config/schema.ts'
 import { checkCluster, type GossipInit, nextBoot, notifyAll } from '../gossip.ts'
 import { changedMeta } from '../member-meta.ts'
 import { NO_META, ownPlace, placesOf } from '../member-table.ts'
+import { isSeen } from '../quorum.ts'
 import type {
   GossipDriver,
   GossipReport,
@@ -40,6 +41,8 @@ class MemberView {
   /** Meta and load of this member. This process uses them at once; the others learn them by gossip. */
   meta: MemberMeta = NO_META
   load: LoadVector | undefined
+  /** See `GossipDriver.setStarved`. */
+  starved: ReadonlySet<string> = new Set()
   #loadMs = Number.NEGATIVE_INFINITY
 
   constructor(init: { selfId: string; places: readonly Place[] }) {
@@ -86,6 +89,9 @@ class MemberView {
   }
 
   #describe({ member, loadMs }: ReportedMember, nowMs: number): KnownMember {
+    if (this.starved.has(member.id) && member.meta.isLate && isSeen(member)) {
+      return { ...member, state: 'unreachable', loadAgeMs: nowMs - loadMs }
+    }
     if (member.id !== this.#selfId) return { ...member, loadAgeMs: nowMs - loadMs }
     // The thread may report them with a delay.
     return { ...member, meta: this.meta, load: this.load, loadAgeMs: nowMs - this.#loadMs }
@@ -262,6 +268,16 @@ export class ThreadedGossip implements GossipDriver {
     return (await this.#thread?.call('probe', { id })) ?? Number.POSITIVE_INFINITY
   }
 
+  setStarved(ids: readonly string[]): void {
+    const affected = [...new Set([...this.#view.starved, ...ids])]
+    const statesBefore = affected.map((id) => this.#view.get(id)?.state)
+    this.#view.starved = new Set(ids)
+    for (const [i, id] of affected.entries()) {
+      const [member, before] = [this.#view.get(id), statesBefore[i]]
+      if (member && member.state !== before) this.#notify({ member, before })
+    }
+  }
+
   #tick(): void {
     this.#thread?.tell('beat')
     this.#heartbeat = this.#world.clock.after(BEAT_INTERVAL_MS, () => this.#tick())
@@ -301,7 +317,9 @@ export class ThreadedGossip implements GossipDriver {
     this.#report = news.report
     for (const load of news.loads)
       if (!this.#seeded.has(load.id)) this.#view.setReportedLoad(load, atMs)
-    for (const { member, before, isGone } of news.changes) {
+    for (const { member, isGone, ...change } of news.changes) {
+      const isStarved = this.#view.starved.has(member.id)
+      const before = isStarved ? this.#view.get(member.id)?.state : change.before
       this.#seeded.delete(member.id)
       if (isGone) this.#view.forget(member.id)
       else this.#view.set(member, atMs)
