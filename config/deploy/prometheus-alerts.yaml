@@ -91,6 +91,13 @@ groups:
         annotations:
           summary: "The path between {{ $labels.id }} and {{ $labels.node }} is bad"
           description: See the network between their machines. `aries status` shows the evidence.
+      - alert: AriesMembersDiffer
+        expr: max by (job, in) (aries_members_differ) == 1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The members of {{ $labels.job }} differ in their {{ $labels.in }}"
+          description: "A copy or a deploy has not reached all machines. `aries status` shows which differ."
 
       # Virtual IPs
       - alert: AriesAddressNotHeld

@@ -35,6 +35,8 @@ interface ClusterViewInit {
   readonly config: () => Config
   readonly status: () => NodeStatusInfo
   readonly verdictOf?: (member: KnownMember) => ClusterMember['sickness']
+  /** Of the cluster as a whole. */
+  readonly warnings: () => readonly string[]
 }
 
 /**
@@ -143,7 +145,7 @@ export class ClusterView {
       ),
       routes: describeRoutes(config),
       ...(virtualAddresses.length > 0 && { virtualAddresses }),
-      notes: this.#init.status().notes,
+      notes: [...this.#init.status().notes, ...this.#init.warnings()],
     }
   }
 

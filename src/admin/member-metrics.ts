@@ -105,6 +105,18 @@ export const MEMBER_CERTIFICATE_METRICS: MetricTable<Pick<ClusterKeys, 'untilMs'
   ],
 ]
 
+export const RELEASE_METRICS: MetricTable<Readonly<Record<string, boolean>>> = [
+  [
+    {
+      name: 'aries_members_differ',
+      help: '1 while live members have run different `code` or a different `config` for longer than a change takes. Members of 0.6.0 are not compared.',
+      kind: 'gauge',
+      labels: ['in'],
+    },
+    (parts) => Object.entries(parts).map(([part, differs]) => [{ in: part }, Number(differs)]),
+  ],
+]
+
 export const LIMIT_METRICS: MetricTable<readonly LimitCount[]> = [
   [
     {

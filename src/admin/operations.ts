@@ -498,18 +498,26 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   deploy: operation({
     http: 'POST /api/nodes/{id}/deploy',
     place: 'named-node',
-    does: 'Deploys the code of workers and tasks that is on disk, in new processes. Responds when the deploy is complete. A new version of a class is first tried on its stored states; with `"ownStatesOnly":true`, only on those of this node.',
+    does: 'Deploys the code of workers and tasks that is on disk, in new processes. Responds when the deploy is complete. A new version of a class is first tried on its stored states; with `"ownStatesOnly":true`, only on those of this node. With `"holdsTasks":true`, the old tasks serve until `deploy-tasks`, or until no node has deployed for 10 s.',
     answers: answer<DeployReport>(
       'The number of workers moved to the new process, and the reason if the deploy stopped.',
     ),
     body: '{"generation":2}',
     errors: onNode,
-    params: ({ body: { generation = 0, ownStatesOnly } }) => ({
+    params: ({ body: { generation = 0, ownStatesOnly, holdsTasks } }) => ({
       generation: wholeNumberOf(generation, 'generation must be a whole number: {"generation":2}'),
       ...(ownStatesOnly === true && { ownStatesOnly }),
+      ...(holdsTasks === true && { holdsTasks }),
     }),
     // A new version of a class is tried on all its stored states.
     timeoutMs: 6 * 3_600_000,
+  }),
+  deploytasks: operation({
+    http: 'POST /api/nodes/{id}/deploy-tasks',
+    place: 'named-node',
+    does: 'Completes a deploy with `holdsTasks`: the new tasks serve from now on.',
+    answers: answer<Empty>('An empty object.'),
+    errors: onNode,
   }),
   restart: operation({
     http: 'POST /api/nodes/{id}/restart',

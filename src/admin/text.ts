@@ -117,11 +117,11 @@ export function stateOf(member: ClusterMember): string {
 export function notesOf(
   cluster: Pick<ClusterInfo, 'notes'> & Partial<Pick<ClusterInfo, 'members'>>,
   statuses: readonly (StoreSpeed &
-    Pick<NodeStatusInfo, 'id' | 'notes' | 'limits' | 'storeOutage'>)[],
+    Pick<NodeStatusInfo, 'id' | 'notes' | 'limits' | 'storeOutage' | 'codeWarnings'>)[],
 ): string[] {
   const own = cluster.notes.filter((note) => !statuses.some(({ notes }) => notes.includes(note)))
-  const ofMembers = statuses.flatMap(({ id, notes, limits = [] }) =>
-    [...notes, ...limitWarnings(limits)].map((note) => `${id}: ${note}`),
+  const ofMembers = statuses.flatMap(({ id, notes, codeWarnings = [], limits = [] }) =>
+    [...notes, ...codeWarnings, ...limitWarnings(limits)].map((note) => `${id}: ${note}`),
   )
   const sick = (cluster.members ?? []).flatMap(sicknessWarnings)
   return [

@@ -77,6 +77,17 @@ export function withSettings(text: string, project: CloudflareProject): string {
   return text.replace(SETTINGS, () => `${JSON.stringify(project)}, ${JSON.stringify(version)}`)
 }
 
+/** Leaves out what names the folder of the project or of Aries: comments of esbuild, the source map, and imports. */
+export function hashOf(text: string, project: CloudflareProject): string {
+  const { file, classes, objects, services, stores, compatibility } = project
+  const code = text
+    .replace(/^\/\/.*\n?|"file:\/\/[^"]*"/gm, '')
+    .replace(/(?<=ariesRequire\().*/, '')
+    .replaceAll(`${FILES}:${realpathSync(dirname(file))}`, '')
+  const settings = JSON.stringify([classes, objects, services, stores, compatibility])
+  return createHash('sha256').update(code).update(settings).digest('hex')
+}
+
 function mainProblem(
   { bundle: { main }, build }: CloudflareProject,
   folder: string,

@@ -33,6 +33,11 @@ export const platform: ProjectPlatform = {
     return withSettings(text, project)
   },
 
+  async hashOf(text, project: CloudflareProject) {
+    const { hashOf } = await import('./bundle.ts')
+    return hashOf(text, project)
+  },
+
   async checkFiles({ assets }: CloudflareProject) {
     if (!assets) return []
     const { ruleMistakes } = await import('./assets/folder.ts')

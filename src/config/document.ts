@@ -2,6 +2,7 @@ import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import {
   type Document,
+  isAlias,
   isMap,
   isPair,
   isScalar,
@@ -12,6 +13,7 @@ import {
   type Scalar,
   visit,
 } from 'yaml'
+import { fingerprintOf } from '../base/fingerprint.ts'
 import { decodeText, UNREADABLE, UNREADABLE_MESSAGE, ZERO_MESSAGE } from '../base/text.ts'
 import { DATA_FOLDER, GENERATED_MAP, isProjectFile } from './project.ts'
 import { loadPlatform } from './project-platform.ts'
@@ -41,6 +43,8 @@ export class ConfigDocument {
   /** The scalars with variables, and their text with the values exactly as the environment has them. */
   readonly #interpolated = new Map<Scalar, string>()
   #data: unknown
+  /** Of the settings as they are written: without comments, the values of variables, and the cluster key. */
+  fingerprint = 0
 
   private constructor(file: string, text: string, problems: Problems) {
     this.file = file
@@ -85,6 +89,7 @@ export class ConfigDocument {
     const document = new ConfigDocument(file, text, problems)
     const before = problems.count
     document.#checkSyntax()
+    document.fingerprint = fingerprintOf(writtenSettings(document.#doc))
     if (problems.count === before) document.#interpolate(env)
     if (problems.count === before) document.#inlineAliases()
     return problems.count === before ? document : undefined
@@ -286,6 +291,18 @@ export class ConfigDocument {
     const { line, col } = this.#lines.linePos(offset)
     return { line: Math.max(line, 1), column: Math.max(col, 1) }
   }
+}
+
+/** Each key and value with its depth. Members have different cluster keys while those are rotated. */
+function writtenSettings(doc: Document.Parsed): string[] {
+  const parts: string[] = []
+  visit(doc, (role, node, { length: depth }) => {
+    if (isPair(node) && depth === 2 && String(node.key) === 'key') return visit.SKIP
+    const text = isScalar(node) ? String(node.value) : isAlias(node) ? `*${node.source}` : ''
+    parts.push(`${depth} ${typeof role === 'string' ? role : ''} ${text}`)
+    return undefined
+  })
+  return parts
 }
 
 /** A project file stands for a generated configuration, whose map is generated until `aries dev` writes one. */

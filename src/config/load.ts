@@ -154,6 +154,7 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
     ...settings,
     ...keys,
     file: configFile,
+    fingerprint: document.fingerprint,
     mapFile,
     ...(standalone && { isStandalone: true }),
     userFiles: [...userFiles.fingerprints.keys()],

@@ -24,6 +24,8 @@ export interface ProjectPlatform {
   bundle(project: Project, problems: Problems): Promise<Bundle | undefined>
   /** The module that hosts and pools run. It exports `classes`, and the task as its default. */
   withSettings(bundleText: string, project: Project): Promise<string>
+  /** The same for the same code and bindings, in any folder and with any variables. */
+  hashOf(bundleText: string, project: Project): Promise<string>
   /** Warnings about the files that members read only when they serve. */
   checkFiles(project: Project): Promise<readonly string[]>
   /** The packages that a project with these dependencies has to install to be bundled. */

@@ -194,6 +194,8 @@ export interface Config
   readonly userFileWarnings?: readonly string[]
   /** Absolute path of the configuration file. */
   readonly file: string
+  /** See `ConfigDocument.fingerprint`. */
+  readonly fingerprint?: number
   readonly mapFile: string
   /** `mapFile` does not exist, and the cluster is one front. */
   readonly isStandalone?: boolean

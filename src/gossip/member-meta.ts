@@ -1,5 +1,5 @@
 import { HOST_PORTS_MAX, SICK_HOST_PORTS_MAX } from './packet.ts'
-import type { MemberMeta } from './types.ts'
+import type { MemberMeta, Release } from './types.ts'
 
 /** Returns `meta` with the change applied; undefined if nothing changes. */
 export function changedMeta(meta: MemberMeta, change: Partial<MemberMeta>): MemberMeta | undefined {
@@ -7,9 +7,29 @@ export function changedMeta(meta: MemberMeta, change: Partial<MemberMeta>): Memb
   if (changed.hostPorts.length > HOST_PORTS_MAX) {
     throw new RangeError(`a member has at most ${HOST_PORTS_MAX} host ports`)
   }
-  return sameMeta(changed, meta) ? undefined : changed
+  return sameMeta(changed, meta) && sameAdvert(changed.release, meta.release) ? undefined : changed
 }
 
+/** Whether two members of one role are known to run the same code and configuration. */
+export function haveSameRelease(a: MemberMeta, b: MemberMeta): boolean {
+  const [one, other] = [a.release, b.release]
+  if (!one || !other || one.deploying || other.deploying) return false
+  // Only nodes register in the store, and only nodes run code.
+  if (a.incarnation !== 0 && one.code === undefined) return false
+  return one.config === other.config && one.code === other.code
+}
+
+function sameAdvert(a: Release | undefined, b: Release | undefined): boolean {
+  return (
+    a?.config === b?.config &&
+    a?.code === b?.code &&
+    a?.deploying === b?.deploying &&
+    a?.trialPool?.port === b?.trialPool?.port &&
+    a?.trialPool?.percent === b?.trialPool?.percent
+  )
+}
+
+/** Ignores `release`, which members of 0.6.0 drop when they pass a claim on. */
 export function sameMeta(a: MemberMeta, b: MemberMeta): boolean {
   return (
     a.incarnation === b.incarnation &&

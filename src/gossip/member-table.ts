@@ -247,6 +247,14 @@ export function applyClaim(entry: Entry, claim: Claim, nowMs: number): boolean {
   return true
 }
 
+/** Adds the release to a claim that first came through a member of 0.6.0. Returns whether it was missing. */
+export function completeMeta(entry: Entry, { boot, version, meta }: Claim): boolean {
+  const isSameVersion = entry.boot === boot && entry.version === version
+  if (!isSameVersion || entry.meta.release || !meta.release) return false
+  entry.meta = meta
+  return true
+}
+
 /** The state that this member acts on: the one in the claim, or our private doubt. */
 export function effectiveState(entry: Entry): MemberState {
   return entry.doubt && isSeen(entry) ? entry.doubt.state : entry.state

@@ -10,6 +10,7 @@ import {
   type MemberState,
   type Place,
   SICKNESSES,
+  type Release,
 } from './types.ts'
 
 /** The newest load of a member, in transit. Packets carry ages, never timestamps. */
@@ -77,7 +78,7 @@ const FLAG = { ping: 1, ask: 2, ack: 4, nack: 8, syncAsk: 16, syncAnswer: 32 }
 const PROBES = FLAG.ping | FLAG.ask
 const ANSWERS = FLAG.ack | FLAG.nack
 const SYNCS = FLAG.syncAsk | FLAG.syncAnswer
-const ITEM = { padding: 0, claim: 1, load: 2, rows: 3, notice: 129 }
+const ITEM = { padding: 0, claim: 1, load: 2, rows: 3, release: 128, notice: 129 }
 /**
  * From this type on, an item begins with the number of its further bytes, and members skip types that they do not know.
  * Members of 0.4.0 and earlier reject the whole packet, so only 0.6.0 and later may send such items.
@@ -85,6 +86,7 @@ const ITEM = { padding: 0, claim: 1, load: 2, rows: 3, notice: 129 }
 const SKIPPABLE_ITEM_MIN = 128
 /** Most rows in one section. The count is one byte. */
 const ROWS_MAX = 255
+const RELEASE = { code: 1, workers: 2, tasks: 4, trialPool: 8 }
 
 export class PacketWriter {
   readonly #writer: Writer
@@ -173,6 +175,7 @@ function readPacket(reader: Reader): Packet {
     if (item === ITEM.claim) claims.push(readClaim(reader))
     else if (item === ITEM.load) loads.push(readLoad(reader))
     else if (item === ITEM.notice) notice = reader.utf8(reader.varint())
+    else if (item === ITEM.release) addRelease(reader, claims)
     else if (item >= SKIPPABLE_ITEM_MIN) reader.skip(reader.varint())
     else {
       reader.ensure(item === ITEM.rows)
@@ -225,6 +228,38 @@ function writeClaim(writer: Writer, claim: Claim): void {
   writer.u8(accusers)
   for (let i = 0; i < accusers; i++) writer.text(claim.accusers[i]!)
   if (claim.place) writePlace(writer, claim.place)
+  if (claim.meta.release) writeRelease(writer, claim.meta.release)
+}
+
+/** An item of its own that belongs to the claim before it, because claims have no room for new fields. */
+function writeRelease(writer: Writer, { config, code, deploying, trialPool }: Release): void {
+  writer.u8(ITEM.release)
+  writer.u8(5 + (code === undefined ? 0 : 4) + (trialPool ? 3 : 0))
+  const has = (code === undefined ? 0 : RELEASE.code) | (trialPool ? RELEASE.trialPool : 0)
+  writer.u8(has | (deploying ? RELEASE[deploying] : 0))
+  writer.u32(config)
+  if (code !== undefined) writer.u32(code)
+  if (!trialPool) return
+  writer.u16(trialPool.port)
+  writer.u8(trialPool.percent)
+}
+
+/** Skips the fields that later releases add at the end. */
+function addRelease(reader: Reader, claims: Claim[]): void {
+  const end = reader.varint() + reader.at
+  const bits = reader.u8()
+  const release: Release = {
+    config: reader.u32(),
+    ...((bits & RELEASE.code) !== 0 && { code: reader.u32() }),
+    ...((bits & RELEASE.workers) !== 0 && { deploying: 'workers' }),
+    ...((bits & RELEASE.tasks) !== 0 && { deploying: 'tasks' }),
+    ...((bits & RELEASE.trialPool) !== 0 && {
+      trialPool: { port: readPort(reader), percent: reader.atMost(reader.u8(), 100) },
+    }),
+  }
+  reader.skip(end - reader.atMost(reader.at, end))
+  const claim = claims.pop()
+  if (claim) claims.push({ ...claim, meta: { ...claim.meta, release } })
 }
 
 function writePlace(writer: Writer, { host, gossipPort, dataPort, adminPort }: Place): void {

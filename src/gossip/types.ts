@@ -88,6 +88,25 @@ export interface MemberMeta {
   readonly capacity?: Capacity
   /** Identifies its store: see `Store.id`. A front has none. */
   readonly store?: number
+  /** Absent before 0.7.0, and in claims that a member of 0.6.0 has passed on. */
+  readonly release?: Release | undefined
+}
+
+/** What a member runs. The numbers are fingerprints: see `haveSameRelease`. */
+export interface Release {
+  /** Of the configuration file as it is written, without the values of variables. */
+  readonly config: number
+  /** Of the modules of workers and tasks. Absent for a front, and until the node has loaded all of them. */
+  readonly code?: number | undefined
+  /** `workers`: the node starts new code, or has it on trial. `tasks`: its new tasks wait for the workers of other nodes. */
+  readonly deploying?: 'workers' | 'tasks' | undefined
+  /** The pool with the code on trial, and its share of the node's tasks. */
+  readonly trialPool?: TrialPool | undefined
+}
+
+export interface TrialPool {
+  readonly port: number
+  readonly percent: number
 }
 
 /** The addresses of a member. */

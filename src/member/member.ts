@@ -8,7 +8,7 @@ import { KeyRing } from '../config/key-ring.ts'
 import { restartNote } from '../config/restart.ts'
 import type { Config, FrontEntry, NodeEntry } from '../config/schema.ts'
 import { gossipNotes } from '../gossip/notes.ts'
-import type { GossipDriver } from '../gossip/types.ts'
+import type { GossipDriver, Release } from '../gossip/types.ts'
 import type { ClusterKeys } from '../wire/keys/cluster-keys.ts'
 import { credentialsFor, linkKind, plainLinkNotes } from '../wire/keys/encryption.ts'
 import { Peers } from '../wire/peers.ts'
@@ -17,6 +17,7 @@ import { Joiner } from './joiner.ts'
 import { MapHandover } from './map-handover.ts'
 import { ReachedLimits } from './reached-limits.ts'
 import { SickWatch } from './sick-watch.ts'
+import { ReleaseDifferences } from './release-differences.ts'
 
 export type Role = 'front' | 'node'
 
@@ -36,6 +37,7 @@ type OwnStatus = Pick<
   | 'latencyTargets'
   | 'commitMs'
   | 'oldSnapshot'
+  | 'codeWarnings'
 > & {
   readonly notes: Notes
   /** They follow the notes about the cluster. */
@@ -52,6 +54,7 @@ export class Member<Driver extends GossipDriver = GossipDriver> {
   readonly keyRing: KeyRing
   readonly tokens: Tokens
   readonly limits: ReachedLimits
+  readonly differences: ReleaseDifferences
   readonly peers: Peers<NodeCalls>
   readonly sickWatch: SickWatch
   /** Undefined: the map declares the member. */
@@ -67,6 +70,7 @@ export class Member<Driver extends GossipDriver = GossipDriver> {
   readonly #started: Config
   readonly #startedMs: number
   #keys: readonly string[]
+  #code: Omit<Release, 'config'> = {}
 
   /** Nothing runs yet. `joining`: the addresses of a member that the map does not declare. */
   constructor(
@@ -88,6 +92,9 @@ export class Member<Driver extends GossipDriver = GossipDriver> {
     this.#keys = config.keys
     this.tokens = new Tokens(credentialsFor(config, gossip.members()))
     gossip.onChange(() => void this.#renewTokens())
+    this.differences = new ReleaseDifferences({ membership: gossip, clock: world.clock })
+    gossip.onChange(() => this.differences.update())
+    this.announce()
     const peers = new Peers<NodeCalls>({ membership: gossip }, { tokens: this.tokens })
     this.peers = peers
     this.sickWatch = new SickWatch(
@@ -124,8 +131,15 @@ export class Member<Driver extends GossipDriver = GossipDriver> {
       this.config = changed
       void this.#renewTokens()
       this.#map.set(changed.map)
+      this.announce()
     }
     return this.keyRing.setConfig(changed)
+  }
+
+  /** Tells the other members what this one runs. `code`: what a node says of its code, if that has changed. */
+  announce(code = this.#code): void {
+    this.#code = code
+    this.gossip.setMeta({ release: { ...code, config: this.config.fingerprint ?? 0 } })
   }
 
   /** Follows the map no longer, and does not join again. Gossip and `peers` go on: each role knows when they may end. */

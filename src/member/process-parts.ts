@@ -6,6 +6,7 @@ import {
   LIMIT_METRICS,
   MEMBER_CERTIFICATE_METRICS,
   MEMBER_METRICS,
+  RELEASE_METRICS,
   SICKNESS_METRICS,
 } from '../admin/member-metrics.ts'
 import { Metrics, type MetricTable } from '../admin/metrics.ts'
@@ -75,11 +76,15 @@ export function createAdminServer<Figures>(
   metrics.add(table, figures)
   metrics.add(MEMBER_METRICS, () => gossip)
   metrics.add(MEMBER_CERTIFICATE_METRICS, () => clusterKeys)
+  metrics.add(RELEASE_METRICS, () => member.differences.lasting)
   metrics.add(SICKNESS_METRICS, () => gossip.members().map((m) => [m.id, !!verdictOf(m)] as const))
   metrics.add(LIMIT_METRICS, () => member.limits.list())
   return new AdminServer({
     ...handlers,
-    view: new ClusterView({ membership: gossip, peers }, { config, status, verdictOf }),
+    view: new ClusterView(
+      { membership: gossip, peers },
+      { config, status, verdictOf, warnings: () => member.differences.warnings },
+    ),
     keys: keyRing,
     clusterKeys,
     terms: config,

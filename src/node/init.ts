@@ -4,7 +4,7 @@ import type { World } from '../base/world.ts'
 import type { NodeEntry } from '../config/schema.ts'
 import type { Member } from '../member/member.ts'
 import type { Store } from '../store/store.ts'
-import type { DeployReport, DrainReport, NodeStatusInfo } from '../wire/rpc.ts'
+import type { DrainReport, NodeStatusInfo } from '../wire/rpc.ts'
 import type { StoreCheck } from './ownership/one-store.ts'
 import type { CodeImages } from './processes/code-images.ts'
 
@@ -39,7 +39,7 @@ export interface NodeInit {
 export interface NodeControl {
   readonly id: string
   drain(): Promise<DrainReport>
-  deploy(generation: number, ownStatesOnly: boolean): Promise<DeployReport>
+  readFiles(): Promise<void>
   setFlags(flags: { draining?: boolean; cordoned?: boolean }): void
   status(): NodeStatusInfo
 }

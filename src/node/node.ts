@@ -8,7 +8,7 @@ import { storeAtStart } from '../config/store.ts'
 import { bindOf } from '../config/text/places.ts'
 import { wasReleasedBy } from '../store/released.ts'
 import type { Peers } from '../wire/peers.ts'
-import type { DeployReport, DrainReport, NodeStatusInfo } from '../wire/rpc.ts'
+import type { DrainReport, NodeStatusInfo } from '../wire/rpc.ts'
 import type { NodeDeps, NodeInit } from './init.ts'
 import { recoveryFiles } from './ownership/recovery.ts'
 import { type NodeParts, nodeParts } from './parts.ts'
@@ -148,8 +148,8 @@ export class Node {
     scheduled.set(classes)
   }
 
-  /** Runs the code that is on disk now, in processes of at least this generation. */
-  async deploy(generation: number, ownStatesOnly: boolean): Promise<DeployReport> {
+  /** Reads what belongs to the code on disk, before a deploy. */
+  async readFiles(): Promise<void> {
     // The new processes get what the environment file has now, also if its change was not noticed yet.
     await currentEnvironment()
     // The new code may lack a class whose removal from the configuration still waits for the end of a copy.
@@ -159,7 +159,6 @@ export class Node {
       const { refusal } = this.#deps.member
       if (refusal) throw new AriesError('ARIES_E_CONFIG', refusal)
     }
-    return this.#parts.deploy.run(generation, ownStatesOnly)
   }
 
   async drain(): Promise<DrainReport> {
@@ -228,6 +227,7 @@ export class Node {
       runningJobs: jobs.counts.running,
       ...(commitMs !== undefined && { commitMs }),
       ...(oldSnapshot && { oldSnapshot }),
+      ...(deploy.warnings.length > 0 && { codeWarnings: deploy.warnings }),
       ...(lease.trouble !== undefined && { storeOutage: this.#parts.outage.status }),
       processes: [...children.infos, ...jobs.infos],
     })

@@ -67,9 +67,18 @@ const FUNCTIONS: NodeFunctions = {
   jobkill: async ({ jobs }, { id, signal }) =>
     jobs.kill(jobId(id), signal === undefined ? undefined : signalOf(signal)),
   drain: async ({ node }) => node.drain(),
-  deploy: async ({ node }, { generation, ownStatesOnly }) => {
-    if (Number.isSafeInteger(generation)) return node.deploy(generation, ownStatesOnly === true)
-    throw new AriesError('ARIES_E_BAD_REQUEST', 'generation must be an integer')
+  deploy: async ({ node, deploy }, { generation, ownStatesOnly, holdsTasks }) => {
+    if (!Number.isSafeInteger(generation))
+      throw new AriesError('ARIES_E_BAD_REQUEST', 'generation must be an integer')
+    await node.readFiles()
+    return deploy.run(generation, {
+      ownStatesOnly: ownStatesOnly === true,
+      holdsTasks: holdsTasks === true,
+    })
+  },
+  deploytasks: async ({ deploy }) => {
+    deploy.releaseTasks()
+    return {}
   },
   restart: async ({ restart }) => {
     await restart()

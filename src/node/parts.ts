@@ -150,6 +150,8 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
         hosts.closeSleepers()
         releases.round()
         void scaler.fill()
+        // The nodes of `aries dev` read the same files.
+        if (!init.isDev) void deploy.round()
       },
     },
   )
@@ -355,15 +357,8 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
     },
   )
   const deploy: Deploy = new Deploy(
-    { hosts, pools, images, open, mover, ownership, releases, scaler, store, log, world },
-    {
-      node,
-      project: () => config().project,
-      classes,
-      concurrency,
-      copyTimeoutMs: () => config().move.copyTimeoutMs,
-      loadTimeoutMs: () => config().host.requestTimeoutMs,
-    },
+    { hosts, pools, images, open, mover, ownership, releases, scaler, store, member, log, world },
+    { node, config },
   )
   const balancer = new Balancer(
     { placer, mover, hosts, affinities, world },

@@ -231,6 +231,12 @@ export interface DeployReport {
   /** Why the deploy stopped; null when the new code is active. */
   readonly failure: string | null
   readonly ms: number
+  /** The fingerprint of the new code. Absent: it is not known, as before 0.7.0. */
+  readonly fingerprint?: number
+  /** The new code has the same modules as the old. */
+  readonly isUnchanged?: boolean
+  /** The old tasks still serve, as `holdsTasks` has asked. */
+  readonly holdsTasks?: boolean
 }
 
 /**
@@ -353,6 +359,8 @@ export interface NodeStatusInfo {
   readonly ready: boolean
   /** Why it is not ready, and other problems: a rejected configuration, a lost store. */
   readonly notes: readonly string[]
+  /** Problems with the code of a node. They may quote its errors, so `/readyz` does not show them. */
+  readonly codeWarnings?: readonly string[]
   /** A front that has just started: it serves, but is not ready yet. That is no problem, so it has no note. */
   readonly isWarmingUp?: boolean
   readonly mapEpoch: number

@@ -6,7 +6,11 @@ import { fileURLToPath } from 'node:url'
 import { collectDefaultMetrics, Registry } from 'prom-client'
 import t from 'tap'
 import { parse } from 'yaml'
-import { MEMBER_METRICS, SICKNESS_METRICS } from '../../src/admin/member-metrics.ts'
+import {
+  MEMBER_METRICS,
+  RELEASE_METRICS,
+  SICKNESS_METRICS,
+} from '../../src/admin/member-metrics.ts'
 import type { MetricRow } from '../../src/admin/metrics.ts'
 import { FRONT_METRICS } from '../../src/front/metric-tables.ts'
 import { NODE_METRICS } from '../../src/node/metrics.ts'
@@ -22,7 +26,7 @@ const COMMON = ['job', 'instance', 'role', 'id']
 function knownMetrics(): Map<string, readonly string[]> {
   const registry = new Registry()
   collectDefaultMetrics({ register: registry })
-  const tables = [FRONT_METRICS, NODE_METRICS, MEMBER_METRICS, SICKNESS_METRICS]
+  const tables = [FRONT_METRICS, NODE_METRICS, MEMBER_METRICS, RELEASE_METRICS, SICKNESS_METRICS]
   const rows = tables.flatMap((table) => table.map(([row]): MetricRow => row))
   return new Map<string, readonly string[]>([
     ['up', ['job', 'instance']],

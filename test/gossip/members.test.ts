@@ -79,6 +79,22 @@ t.test('refutes false claims about itself', async (t) => {
   }
 })
 
+t.test('a claim that has lost its release at a member of 0.6.0 does no harm', async (t) => {
+  const bench = new Bench(3)
+  const trialPool = { port: 4_000, percent: 5 }
+  const release = { config: 2 ** 32 - 1, code: 7, deploying: 'workers', trialPool } as const
+  bench.hear('n2', { claims: [claim('n3')] })
+  const writer = new PacketWriter(1_000)
+  writer.begin({}, 1_000)
+  writer.claim(claim('n3', { meta: { ...NO_META, release } }))
+  bench.hear('n3', decodePacket(writer.finish())!)
+  t.same(bench.core.member('n3', 0)?.meta.release, release)
+
+  bench.handle({ type: 'meta', meta: { release } })
+  bench.hear('n2', { claims: [claim('n1', { version: 2 })] })
+  t.equal(bench.state('n1'), 'alive 0.2', 'its own claim is not taken for that of another process')
+})
+
 t.test('the same boot with other metadata was another process', async (t) => {
   const bench = new Bench(3)
   const meta = { incarnation: 9, poolPort: 0, hostPorts: [], cordoned: false, draining: false }

@@ -113,7 +113,7 @@ t.test('a node always gets a current and a spare host again', async (t) => {
   const old = hosts.current!
   hosts.promote(failed)
   old.retiring = true
-  hosts.giveUp(failed, old)
+  hosts.giveUp(failed.generation, old)
   t.not(hosts.current, old)
   await ended(failed)
   await whole()

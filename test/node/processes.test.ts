@@ -153,14 +153,15 @@ t.test('continues with the lines of a restarted node', async (t) => {
 t.test('a deploy gets a new generation while no process runs, as in `aries dev`', async (t) => {
   const begin = () => Promise.reject(new Error('this test starts none'))
   const deps = {
-    hosts: { all: [], generation: 1, begin },
+    hosts: { all: [], generation: 1, begin, serving: [], giveUp() {} },
     pools: { all: [] },
-    images: { bundle() {}, settle() {} },
+    images: { bundle() {}, settle() {}, read() {} },
+    member: { announce() {} },
     open: new OpenWorkers(),
     world: realWorld,
     log: pino({ level: 'silent' }),
   }
-  const init = { project: () => undefined, loadTimeoutMs: () => 1 }
+  const init = { config: () => ({ host: {}, classes: new Map(), tasks: new Map() }) }
   for (const requested of [0, 1]) {
     const report = await new Deploy(deps as never, init as never).run(requested)
     t.match(report, { generation: 2, failure: /starts none/ })

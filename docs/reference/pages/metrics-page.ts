@@ -2,6 +2,7 @@ import {
   LIMIT_METRICS,
   MEMBER_CERTIFICATE_METRICS,
   MEMBER_METRICS,
+  RELEASE_METRICS,
   SICKNESS_METRICS,
 } from '../../../src/admin/member-metrics.ts'
 import type { MetricRow } from '../../../src/admin/metrics.ts'
@@ -19,9 +20,13 @@ export function metricsPage(): string {
     table(NODE_METRICS.map(([row]) => row)),
     '## Both',
     table(
-      [...MEMBER_METRICS, ...SICKNESS_METRICS, ...MEMBER_CERTIFICATE_METRICS, ...LIMIT_METRICS].map(
-        ([row]) => row,
-      ),
+      [
+        ...MEMBER_METRICS,
+        ...RELEASE_METRICS,
+        ...SICKNESS_METRICS,
+        ...MEMBER_CERTIFICATE_METRICS,
+        ...LIMIT_METRICS,
+      ].map(([row]) => row),
     ),
   ])
 }

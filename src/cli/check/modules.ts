@@ -77,7 +77,7 @@ async function bundleInto(
   const bundle = await buildProject(project, problems)
   if (!bundle) return undefined
   const platform = await loadPlatform()
-  storeBundle(image, project.file, await platform.withSettings(bundle.text, project))
+  storeBundle(image, project.file, { text: await platform.withSettings(bundle.text, project) })
   return bundle
 }
 

@@ -35,19 +35,52 @@ export async function* rollOut(
       'nothing to deploy: the cluster has no nodes, and fronts reload a saved configuration by themselves',
     )
   }
-  const statuses = await client.call('status')
-  const processes = statuses.flatMap((status) => status.processes)
-  const generation = Math.max(1, ...processes.map((each) => each.generation)) + 1
-  for (const id of nodes) {
-    if (cancelSignal?.aborted) return
-    const report = await withProgress(
-      () => noteOf(client, id),
-      () =>
-        client.call('deploy', { id, generation, ...(id !== nodes[0] && { ownStatesOnly: true }) }),
-    )
-    yield report
-    if (report.failure !== null) return
+  const generation = await nextGeneration(client)
+  /** The first report with changed code. */
+  let newest: DeployReport | undefined
+  /** Whether unchanged code is the new or a stale one shows only at a node that has changed. */
+  const unjudged: DeployReport[] = []
+  const holding: string[] = []
+  try {
+    for (const id of nodes) {
+      if (cancelSignal?.aborted) break
+      const how = {
+        ...(id !== nodes[0] && { ownStatesOnly: true }),
+        ...(id !== nodes.at(-1) && { holdsTasks: true }),
+      }
+      const { holdsTasks, ...report } = await withProgress(
+        () => noteOf(client, id),
+        () => client.call('deploy', { id, generation, ...how }),
+      )
+      if (holdsTasks) holding.push(id)
+      unjudged.push(report)
+      if (report.failure !== null) break
+      if (report.isUnchanged === false) newest ??= report
+      if (newest || report.isUnchanged === undefined)
+        yield* unjudged.splice(0).map((each) => compared(each, newest))
+    }
+  } finally {
+    // A node that is not told goes on by itself.
+    await Promise.allSettled(holding.map((id) => client.call('deploytasks', { id })))
   }
+  yield* unjudged.map((each) => compared(each, newest ?? unjudged[0]))
+}
+
+export async function nextGeneration(client: AdminClient): Promise<number> {
+  const processes = (await client.call('status')).flatMap((status) => status.processes)
+  return Math.max(1, ...processes.map((each) => each.generation)) + 1
+}
+
+const OTHER_CODE = 'runs other code than'
+
+/** A node whose disk has other code than that of `newest` has failed. */
+function compared(report: DeployReport, newest: DeployReport | undefined): DeployReport {
+  const { failure, fingerprint, isUnchanged } = report
+  const wanted = newest?.fingerprint ?? fingerprint
+  if (failure !== null || fingerprint === undefined || fingerprint === wanted) return report
+  const why = isUnchanged ? 'its files have not changed' : 'its files differ'
+  const todo = 'give all machines the same files, then deploy again'
+  return { ...report, failure: `${OTHER_CODE} ${newest!.node}: ${why}; ${todo}` }
 }
 
 async function noteOf(client: AdminClient, id: string): Promise<string | undefined> {
@@ -61,14 +94,17 @@ async function noteOf(client: AdminClient, id: string): Promise<string | undefin
 export function reportText(report: DeployReport, before: readonly DeployReport[]): string {
   const { node, generation, moved, left, failure, ms } = report
   if (failure === null) {
-    return `${node} runs the new code (generation ${generation}): ${count(moved, 'worker')} moved in ${milliseconds(ms)}`
+    const same = report.isUnchanged ? '; its modules are the same as before' : ''
+    return `${node} runs the new code (generation ${generation}): ${count(moved, 'worker')} moved in ${milliseconds(ms)}${same}`
   }
+  if (failure.startsWith(OTHER_CODE)) return `${node} ${failure}`
   const stays =
     moved === 0
       ? 'with all workers'
       : `with ${count(left, 'worker')}, ${count(moved, 'worker')} moved`
   const summary = `${node} stays on the old code ${stays}: ${harmless(failure)}`
-  if (before.length === 0) return summary
-  const ahead = before.map((each) => each.node).join(', ')
+  const done = before.filter((each) => each.failure === null && !each.isUnchanged)
+  if (done.length === 0) return summary
+  const ahead = done.map((each) => each.node).join(', ')
   return `${summary}\nthe new code is already on ${ahead}: fix it or restore the old files, then deploy again`
 }

@@ -6,7 +6,7 @@
 
 import type { Logger } from '../../base/log.ts'
 import { isSeen } from '../../gossip/quorum.ts'
-import type { KnownMember, MemberState } from '../../gossip/types.ts'
+import type { KnownMember, MemberState, TrialPool } from '../../gossip/types.ts'
 import { meanLoad } from '../../placement/cost.ts'
 import { CONNECTIONS_PER_LOOP } from '../../placement/limits.ts'
 import { RequestPrices } from '../../placement/request-prices.ts'
@@ -98,7 +98,7 @@ export class BoardWriter {
       const entry = member.role === 'node' ? this.#entry(member.id) : undefined
       if (entry === undefined) return []
       const { id, host, dataPort, meta } = member
-      const { poolPort, hostPorts } = meta
+      const { poolPort, hostPorts, release } = meta
       const hasSiblings = (meta.capacity?.connections ?? 0) > CONNECTIONS_PER_LOOP
       return [
         {
@@ -111,6 +111,8 @@ export class BoardWriter {
           ...(hasSiblings && { hasSiblings }),
           ...(isAway(meta.sickness) && { isSick: true }),
           ...(isVacated(member) && { isVacated: true }),
+          ...(release?.deploying && { isDeploying: true }),
+          ...(release?.trialPool && { trialPool: release.trialPool }),
         },
       ]
     })
@@ -236,4 +238,7 @@ export interface NodeView {
   readonly isSick?: boolean
   /** See `isVacated`. */
   readonly isVacated?: boolean
+  /** Some of its hosts may have newer code than its pool. */
+  readonly isDeploying?: boolean
+  readonly trialPool?: TrialPool
 }

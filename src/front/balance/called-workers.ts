@@ -113,16 +113,17 @@ export class CalledWorkerPicker implements Picker {
     const { owners } = this.#balance
     const owner = owners.get(called.name)
     if (owner === undefined) this.#lookUp(called)
-    if (owner === undefined || this.#isCrowded(owner.node)) return undefined
+    if (owner === undefined || this.#needsPool(owner.node)) return undefined
     this.#calledName = called.name
     this.#owner = owner
     return owner
   }
 
-  #isCrowded(node: string): boolean {
+  /** During a deploy, the task in a new host could call a method that the workers of other nodes do not have yet. */
+  #needsPool(node: string): boolean {
     const { board, nodes } = this.#places
     const slot = nodes.slotOf(node)
-    return slot !== undefined && board.isCrowded(slot)
+    return slot !== undefined && (board.isCrowded(slot) || nodes.bySlot[slot]?.isDeploying === true)
   }
 
   /** For later requests: this one does not wait for the answer. */

@@ -5,6 +5,7 @@
 
 import { fstatSync, readSync, writeSync } from 'node:fs'
 import Module, {
+  createRequire,
   type LoadFnOutput,
   type LoadHookContext,
   type ResolveFnOutput,
@@ -39,6 +40,15 @@ export class CodeImage {
   /** `file` is the file descriptor. */
   constructor(file: number) {
     this.#file = file
+  }
+
+  get bytes(): number {
+    return fstatSync(this.#file).size
+  }
+
+  keys(): Iterable<string> {
+    this.#indexNewRecords()
+    return this.#records.keys()
   }
 
   has(key: string): boolean {
@@ -87,29 +97,34 @@ export class CodeImage {
 }
 
 /** Makes the bundle of a project the code of its project file. `file` is the descriptor of the image. */
-export function storeBundle(file: number, projectFile: string, text: string): void {
+export function storeBundle(file: number, projectFile: string, module: ProjectModule): void {
   new CodeImage(file).put(pathToFileURL(projectFile).href, {
     format: 'module',
-    text,
+    ...module,
     hasMap: true,
   })
 }
 
 type Resolve = (specifier: string, context: ResolveHookContext) => ResolveFnOutput
 type Load = (url: string, context: LoadHookContext) => LoadFnOutput
+type Parent = { readonly filename?: string | null; readonly loaded?: boolean }
 type Find = (
   request: string,
-  parent: { readonly filename?: string | null } | null | undefined,
+  parent: Parent | null | undefined,
   isMain: boolean,
   options?: { readonly paths?: readonly string[] },
 ) => string
 
-interface Source {
+export type ProjectModule = Pick<Source, 'text' | 'bundle'>
+
+export interface Source {
   /** Undefined: Node detects the format from the text, as it did at the first load. */
   readonly format?: string
   readonly text: string
   /** The text ends with a source map. */
   readonly hasMap?: boolean
+  /** Of a project: a hash that ignores its folder and variables, and the files that it was made of. */
+  readonly bundle?: { readonly hash: string; readonly files: readonly string[] }
 }
 
 /** The node passes the descriptor of the image as the first argument. Without it no code is kept. */
@@ -127,8 +142,15 @@ export function installCodeHooks(): void {
   loader._resolveFilename = (request, parent, isMain, options) => {
     const search = (): string => find.call(loader, request, parent, isMain, options)
     const from = parent?.filename
-    return from ? kept.find(from, [request, options?.paths], search) : search()
+    return from ? kept.find(from, [request, options?.paths], search, isLoading(parent)) : search()
   }
+}
+
+const { cache: requireCache } = createRequire(import.meta.url)
+
+/** Whether the top level of the module runs. The parent of `createRequire` never counts as loaded, and is in no cache. */
+function isLoading(module: Parent): boolean {
+  return module.loaded === false && requireCache[module.filename!] === module
 }
 
 class KeptCode {
@@ -160,10 +182,10 @@ class KeptCode {
     return { ...found, shortCircuit: true }
   }
 
-  /** The file that `require` or `require.resolve` finds for these arguments in the file `from`. */
-  find(from: string, args: readonly unknown[], search: () => string): string {
+  /** The file that `require` or `require.resolve` finds for these arguments in the file `from`. `isEarly`: while that loads. */
+  find(from: string, args: readonly unknown[], search: () => string, isEarly: boolean): string {
     if (!this.#authorModules.has(pathToFileURL(from).href)) return search()
-    return this.#findOnce(JSON.stringify([from, ...args]), search, isAbsolute)
+    return this.#findOnce(JSON.stringify([from, ...args]), search, isAbsolute, isEarly)
   }
 
   load(url: string, context: LoadHookContext, next: Load): LoadFnOutput {
@@ -194,11 +216,12 @@ class KeptCode {
     key: string,
     search: () => T,
     isKept: (found: T) => boolean,
+    isEarly?: boolean,
   ): T {
     const kept = this.#image.get(key) as { found: T } | undefined
     if (kept) return kept.found
     const found = search()
-    if (isKept(found)) this.#image.put(key, { found })
+    if (isKept(found)) this.#image.put(key, { found, isEarly })
     return found
   }
 }

@@ -3,7 +3,7 @@ import { openTemporary } from '../../base/files.ts'
 import type { Logger } from '../../base/log.ts'
 import type { World } from '../../base/world.ts'
 import type { Project } from '../../config/project.ts'
-import { storeBundle } from '../../host/authors/code-image.ts'
+import { CodeImage, storeBundle } from '../../host/authors/code-image.ts'
 
 /** The dependencies of processes that run user code. */
 export interface StartDeps {
@@ -36,6 +36,12 @@ export class CodeImages {
   of(generation: number): number | undefined {
     if (!this.#files.has(generation)) this.#files.set(generation, this.#open('ax+'))
     return this.#files.get(generation)
+  }
+
+  /** Undefined: no code of that generation is kept. */
+  read(generation: number): CodeImage | undefined {
+    const file = this.#files.get(generation)
+    return file === undefined ? undefined : new CodeImage(file)
   }
 
   /** Bundles the project for the processes of that generation, as if it were one module of their authors. */

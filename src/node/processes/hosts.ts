@@ -309,9 +309,10 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
   }
 
   /** The deploy failed: new workers open in `before` again, or in its replacement. */
-  giveUp(host: HostProcess, before: HostProcess | undefined): void {
-    this.#isolated.giveUp(host.generation)
-    if (this.current !== host) return
+  giveUp(generation: number, before: HostProcess | undefined): void {
+    this.#isolated.giveUp(generation)
+    const host = this.current
+    if (host?.generation !== generation) return
     this.current = undefined
     if (before?.isUsable) this.promote(before)
     else this.startMissing()

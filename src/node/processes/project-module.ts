@@ -5,6 +5,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { Project } from '../../config/project.ts'
 import { loadPlatform } from '../../config/project-platform.ts'
 import { Problems } from '../../config/text/problems.ts'
+import type { ProjectModule } from '../../host/authors/code-image.ts'
 
 /** Environment variable with the path of the bundle that all nodes of `aries dev` share. */
 export const SHARED_BUNDLE = 'ARIES_DEV_BUNDLE'
@@ -19,17 +20,21 @@ export function failureFile(shared: string): string {
 export async function moduleOfProject(
   project: Project,
   { isDeploy = false } = {},
-): Promise<string> {
+): Promise<ProjectModule> {
   const platform = await loadPlatform()
+  const moduleOf = async (text: string, files: readonly string[]): Promise<ProjectModule> => ({
+    text: await platform.withSettings(text, project),
+    bundle: { hash: await platform.hashOf(text, project), files },
+  })
   const shared = process.env[SHARED_BUNDLE]
   if (shared) {
     const failure = failureFile(shared)
-    if (isDeploy && existsSync(failure)) return readFile(failure, 'utf8')
-    return platform.withSettings(await written(shared), project)
+    if (isDeploy && existsSync(failure)) return { text: await readFile(failure, 'utf8') }
+    return moduleOf(await written(shared), [])
   }
   const problems = new Problems(project.file)
   const bundle = await platform.bundle(project, problems)
-  return bundle ? platform.withSettings(bundle.text, project) : failingModule(problems)
+  return bundle ? moduleOf(bundle.text, bundle.files) : { text: failingModule(problems) }
 }
 
 export function failingModule(problems: Problems): string {
