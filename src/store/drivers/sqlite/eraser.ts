@@ -28,7 +28,7 @@ export class Eraser {
     const delayMs = Math.max(DELAY_MS, this.#erasedMs + INTERVAL_MS - performance.now())
     this.#timer = setTimeout(() => {
       this.#timer = undefined
-      if (!this.#erase()) this.eraseSoon()
+      if (this.#isLogHeld() || !this.#erase()) this.eraseSoon()
     }, delayMs)
   }
 
@@ -50,6 +50,16 @@ export class Eraser {
       retryWhileLocked(() => this.#db.exec('VACUUM'))
     } catch {
       // The disk is full, for example. The file is as it was.
+    }
+  }
+
+  /** Whether a reader, such as a backup, still needs the log. Waiting for it would only hold up commits. */
+  #isLogHeld(): boolean {
+    try {
+      const pages = this.#db.prepare('PRAGMA wal_checkpoint(PASSIVE)').get()
+      return pages?.['checkpointed'] !== pages?.['log']
+    } catch {
+      return false
     }
   }
 
