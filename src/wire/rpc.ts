@@ -370,7 +370,7 @@ export interface NodeStatusInfo {
   readonly runningJobs?: number
   /** Of a node: the median time of its commits in the last seconds. Absent: it had none. */
   readonly commitMs?: number
-  /** Of a node: a snapshot that has kept PostgreSQL from removing old versions of rows for several seconds. */
+  /** Of a node: a snapshot that has kept PostgreSQL from removing old versions of rows for at least 15 s. */
   readonly oldSnapshot?: {
     readonly holder: string
     readonly transactions: number

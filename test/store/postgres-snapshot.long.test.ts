@@ -25,6 +25,15 @@ async function holdSnapshot(t: Test): Promise<() => Promise<unknown>> {
   return () => backup.query('COMMIT')
 }
 
+/** Advances the clock by which the store tells how long it has known a snapshot. */
+function letSnapshotAge(t: Test): void {
+  const now = performance.now.bind(performance)
+  performance.now = () => now() + 15_000
+  t.teardown(() => {
+    performance.now = now
+  })
+}
+
 /** The server publishes the counts of a connection at the latest when it ends. */
 async function pagesSoFar(store: Store): Promise<number> {
   await admin.query(`SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity
@@ -73,7 +82,9 @@ t.test('an old snapshot does not make steady calls read more and more pages', as
   const store = await storeOf(t, postgres.url)
   const { node, ids, commit } = await counters(store, 20)
   const endSnapshot = await holdSnapshot(t)
-  await commit(1_024)
+  await commit(768)
+  letSnapshotAge(t)
+  await commit(256)
   const early = await pagesFor(store, () => commit(256))
   await commit(1_792)
   const late = await pagesFor(store, () => commit(256))
@@ -103,7 +114,6 @@ t.test('an old snapshot does not make steady calls read more and more pages', as
 
 t.test('workers keep their state and alarms under new ids, also through VACUUM FULL', async (t) => {
   const store = await storeOf(t, postgres.url)
-  await admin.query('ALTER TABLE aries_workers SET (fillfactor = 70)')
   const [small, large] = [await counters(store, 2), await counters(store, 1)]
   const kept = { long: 'x'.repeat(20_000), short: 'y' }
   const many = Object.fromEntries(Array.from({ length: 100 }, (_, i) => [`s${i}`, String(i)]))
@@ -122,6 +132,8 @@ t.test('workers keep their state and alarms under new ids, also through VACUUM F
   await large.commit(200)
   t.not((await rowIds())[0], first[0])
   t.equal((await rowIds())[1], first[1], 'a larger state waits longer')
+  await admin.query('ALTER TABLE aries_workers SET (fillfactor = 70)')
+  letSnapshotAge(t)
   await admin.query('VACUUM FULL aries_workers, aries_sections, aries_nodes')
   await small.commit(200)
   await large.commit(100)

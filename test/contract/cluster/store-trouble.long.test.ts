@@ -43,6 +43,10 @@ const postgres = await startPostgres()
 t.teardown(() => postgres.stop())
 
 t.test('a PostgreSQL in trouble', async (t) => {
+  // It grows old during the first cases.
+  const backup = await adminOf(t, postgres)
+  await backup.query('SET application_name = pg_dump')
+  await backup.query('BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1')
   const cluster = await TestCluster.start({
     times: 'production',
     nodes: 1,
@@ -94,9 +98,6 @@ t.test('a PostgreSQL in trouble', async (t) => {
   })
 
   await t.test('it is slow, and the status names an old snapshot', async (t) => {
-    const backup = await adminOf(t, postgres)
-    await backup.query('SET application_name = pg_dump')
-    await backup.query('BEGIN ISOLATION LEVEL REPEATABLE READ; SELECT 1')
     await administer(
       postgres,
       'DO $$ BEGIN FOR i IN 1..1000 LOOP PERFORM pg_current_xact_id(); COMMIT; END LOOP; END $$',

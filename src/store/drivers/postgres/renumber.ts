@@ -61,7 +61,7 @@ interface Count {
   step: number
 }
 
-/** Counts the commits of each worker while there is an old snapshot, and does nothing else without one. */
+/** Counts the commits of each worker while a snapshot keeps old versions. */
 export class Renumbering {
   readonly #snapshots: SnapshotWatch
   readonly #log: Logger
@@ -83,7 +83,7 @@ export class Renumbering {
     if (++this.#commits % CHECK_COMMITS === 0) {
       void this.#snapshots.check(this.#hasBusyWorker ? 'lower' : 'keep')
     }
-    if (this.#snapshots.old === undefined) {
+    if (!this.#snapshots.keepsVersions) {
       if (this.#counts.size > 0) this.#counts.clear()
       this.#hasBusyWorker = false
       return

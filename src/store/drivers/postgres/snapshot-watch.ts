@@ -5,7 +5,9 @@ import type { OldSnapshot } from '../../store.ts'
 import type { Row, Session } from './session.ts'
 
 /** A younger snapshot keeps too few versions to slow anything down. */
-const OLD_TRANSACTIONS_MIN = 500
+const TRANSACTIONS_MIN = 500
+/** An idle standby with `hot_standby_feedback` always holds a snapshot, which it renews every 10 s. */
+const OLD_MS_MIN = 15_000
 
 /** Percent of a page of `aries_workers` that arriving rows may fill. The rest is for new versions of these rows. */
 const FILLFACTOR = { usual: 80, low: 10 }
@@ -46,12 +48,16 @@ const OLDEST = {
  * has chosen is left alone.
  */
 export class SnapshotWatch {
-  /** As of the last check. */
+  /** Whether a snapshot has been held through the last two checks, and through many transactions. */
+  keepsVersions = false
+  /** Such a snapshot, if it is also many seconds old. */
   old: OldSnapshot | undefined
   readonly #session: Session
   readonly #log: Logger
   /** The first transaction after the last check. */
   #nextXid = 0
+  /** The first check that has found the oldest snapshot of now. */
+  #firstSeen = { atMs: 0, nextXid: 0 }
   #isChecking = false
   #mayAlter = true
 
@@ -61,8 +67,8 @@ export class SnapshotWatch {
   }
 
   /**
-   * A snapshot is old if it was held at the last check, too. `lower` sets the low fillfactor while there is an old snapshot,
-   * and `restore` the usual one after that snapshot has ended. Never rejects.
+   * `lower` sets the low fillfactor while there is an old snapshot, and `restore` the usual one after that snapshot has
+   * ended. Never rejects.
    */
   async check(fillfactor: 'lower' | 'restore' | 'keep'): Promise<void> {
     if (this.#isChecking) return
@@ -78,6 +84,7 @@ export class SnapshotWatch {
         await this.#set(FILLFACTOR.usual)
       }
     } catch (error) {
+      this.keepsVersions = false
       this.old = undefined
       this.#log.debug({ err: error }, 'could not look for an old snapshot')
     }
@@ -86,9 +93,13 @@ export class SnapshotWatch {
 
   #read(row: Row): void {
     const [nextXid, transactions] = [Number(row['next_xid']), Number(row['age'])]
-    const isOld = transactions >= OLD_TRANSACTIONS_MIN && nextXid - transactions <= this.#nextXid
+    const oldestXid = nextXid - transactions
+    this.keepsVersions = transactions >= TRANSACTIONS_MIN && oldestXid <= this.#nextXid
     this.#nextXid = nextXid
+    const nowMs = performance.now()
+    if (transactions === 0 || oldestXid > this.#firstSeen.nextXid) this.#firstSeen = { atMs: nowMs, nextXid }
     const ageMs = (row['age_ms'] as number | null) ?? undefined
+    const isOld = this.keepsVersions && Math.max(ageMs ?? 0, nowMs - this.#firstSeen.atMs) >= OLD_MS_MIN
     this.old = isOld ? { holder: String(row['holder']), transactions, ageMs } : undefined
   }
 
