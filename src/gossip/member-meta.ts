@@ -10,15 +10,6 @@ export function changedMeta(meta: MemberMeta, change: Partial<MemberMeta>): Memb
   return sameMeta(changed, meta) && sameAdvert(changed.release, meta.release) ? undefined : changed
 }
 
-/** Whether two members of one role are known to run the same code and configuration. */
-export function haveSameRelease(a: MemberMeta, b: MemberMeta): boolean {
-  const [one, other] = [a.release, b.release]
-  if (!one || !other || one.deploying || other.deploying) return false
-  // Only nodes register in the store, and only nodes run code.
-  if (a.incarnation !== 0 && one.code === undefined) return false
-  return one.config === other.config && one.code === other.code
-}
-
 function sameAdvert(a: Release | undefined, b: Release | undefined): boolean {
   return (
     a?.config === b?.config &&

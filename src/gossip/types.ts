@@ -92,7 +92,7 @@ export interface MemberMeta {
   readonly release?: Release | undefined
 }
 
-/** What a member runs. The numbers are fingerprints: see `haveSameRelease`. */
+/** What a member runs. The numbers are fingerprints. */
 export interface Release {
   /** Of the configuration file as it is written, without the values of variables. */
   readonly config: number

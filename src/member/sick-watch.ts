@@ -195,10 +195,11 @@ function otherOf(member: KnownMember): Other {
     sickness: isSeen(member) ? meta.sickness : undefined,
     isLate: meta.isLate && member.state !== 'left' && !member.refused,
     release: releaseOf(member),
-    answersProbes: isSeen(member),
+    answersProbes: isSeen(member) && meta.release !== undefined,
   }
 }
 
-function releaseOf({ role }: KnownMember): string | undefined {
-  return role
+function releaseOf({ role, meta: { release } }: KnownMember): string | undefined {
+  const isKnown = release !== undefined && (role === 'front' || release.code !== undefined)
+  return isKnown && !release.deploying ? `${release.config} ${release.code}` : undefined
 }
