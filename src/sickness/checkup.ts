@@ -27,6 +27,8 @@ const STUCK_MS = 4_000
 const STUCK_WITHOUT_PROBES_MS = 1_000
 /** Clients suffer if there was bad work within this time. */
 const SUFFERING_MS = 1_500
+/** The first work of a node is slow on any machine: its code is not compiled yet, and it has no connections. */
+const COLD_MS = 5_000
 /** The warning of a bad path outlasts its evidence by this time. */
 const PATH_MS = 10_000
 
@@ -89,6 +91,7 @@ export class Checkup {
   #obstacle: string | undefined
   #movable = 0
   #progressMs = 0
+  #firstWorkMs: number | undefined
   #sufferedMs = Number.NEGATIVE_INFINITY
 
   constructor(self: Self) {
@@ -292,8 +295,10 @@ export class Checkup {
       own.mustStay ?? obstacleOf(peers, evidence.isLasting ? undefined : work, spares)
     // Peers without work report their room only when they have heard of the sickness.
     this.#obstacle = this.sickness === undefined ? undefined : obstacle
+    if (evidence.excess !== undefined) this.#firstWorkMs ??= nowMs
+    const isCold = this.#self.role === 'node' && nowMs - (this.#firstWorkMs ?? nowMs) < COLD_MS
     const situation = {
-      isExcused: own.isExcused,
+      isExcused: own.isExcused || isCold,
       obstacle,
       isNeeded: own.mustStay !== undefined || isNeeded(this.#self.id, peers),
       passesProbes: partners.length === 0 || this.#probes.havePassed,

@@ -40,7 +40,8 @@ export function compare(
   { work, others, weight }: Comparison,
 ): Finding | undefined {
   if (!own.hasWorseThan(LATE_MS_MIN / weight)) return WELL
-  const peers = yardstickOf(peersOf())
+  const all = peersOf()
+  const peers = yardstickOf(all)
   if (sum(peers.rounds) === 0) return undefined
   const lateMs = Math.max(LATE_MS_MIN, LATE_FACTOR * usualMs(peers)) / weight
   const { rounds, units, timesMs } = own.figures
@@ -49,10 +50,12 @@ export function compare(
   const allowed = ALLOWED_SHARE_MIN + (1 - ALLOWED_SHARE_MIN) * odds
   if (badShare(rounds, lateMs) <= allowed) return WELL
   const newest = timesMs.at(-1)!
-  const chance = chanceOf(
-    { bad: badCount(units, lateMs), all: sum(units) },
-    { bad: badCount(peers.units, lateMs), all: sum(peers.units) },
-  )
+  const tallyOf = (lists: readonly (readonly number[])[]): Tally => ({
+    bad: sum(lists.map((counts) => badCount(counts, lateMs))),
+    all: sum(lists.map(sum)),
+  })
+  // With all peers: without those that have had bad luck, chance would look less likely than it is.
+  const chance = chanceOf(tallyOf([units]), tallyOf(all.map((peer) => peer.units)))
   const recent = timesMs.slice(-DESCRIBED_ROUNDS).flat()
   const described = recent.some((ms) => ms > lateMs) ? recent : timesMs.flat()
   return {

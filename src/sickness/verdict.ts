@@ -1,5 +1,6 @@
 /** Whether a member is sick, when it leaves, and when it returns: see docs/internals/sick-members.md. */
 import type { Sickness } from '../gossip/types.ts'
+import { isAway } from './room.ts'
 
 export const ROUND_MS = 500
 /** The score rises by at most 1 in a round, so that a single short stall never reaches this. */
@@ -36,7 +37,7 @@ export interface Situation {
   readonly isExcused: boolean
   /** Why the member cannot leave now. Undefined: it can. */
   readonly obstacle: string | undefined
-  /** Whether it has to end its pause, because too many are out or an operator says so. */
+  /** Whether it has to end its pause or its probation, because too many are out or an operator says so. */
   readonly isNeeded: boolean
   /** Whether its probes have passed for some time. */
   readonly passesProbes: boolean
@@ -59,8 +60,11 @@ export class Verdict {
     // The rounds of a member without CPU time are late.
     const rounds = Math.min(2, (nowMs - (this.#roundMs ?? nowMs - ROUND_MS)) / ROUND_MS)
     this.#roundMs = nowMs
+    const isWanted = isAway(this.sickness) && situation.isNeeded
+    this.#neededSinceMs = isWanted ? (this.#neededSinceMs ?? nowMs) : undefined
+    const mustReturn = nowMs - (this.#neededSinceMs ?? nowMs) >= NEEDED_MS
     if (this.sickness === 'out') {
-      this.#pause(situation, nowMs)
+      this.#pause(situation, mustReturn, nowMs)
       return
     }
     this.#count(situation.isExcused ? undefined : evidence, rounds)
@@ -69,7 +73,7 @@ export class Verdict {
     if (isClear || (isAccused && this.sickness === 'returning')) this.words = evidence.words
     if (this.sickness === 'returning') {
       if (isAccused && this.score >= RELAPSE_SCORE) this.#relapse(situation, nowMs)
-      else if (nowMs >= this.untilMs) this.#recover(nowMs)
+      else if (mustReturn || nowMs >= this.untilMs) this.#recover(nowMs)
     } else if (isClear && evidence.isLasting && situation.obstacle === undefined) this.#leave(nowMs)
     else if (this.sickness === undefined) {
       // It leaves in the next round at the earliest, when it has heard who else is sick.
@@ -90,8 +94,10 @@ export class Verdict {
     if (evidence === undefined && this.sickness === undefined) this.score = 0
     else if (evidence?.isLasting) this.score = SCORE_MAX
     else if (excess === undefined) this.score -= IDLE_FADE_PER_ROUND * rounds
-    else if (excess <= 0) this.score -= FADE_PER_ROUND * rounds
-    else {
+    // Bad work for which the member is not at fault must not keep it sick.
+    else if (excess <= 0 || (evidence?.level === 'well' && this.score > DOUBT_SCORE)) {
+      this.score -= FADE_PER_ROUND * rounds
+    } else {
       const most = evidence?.level === 'clear' ? SCORE_MAX : Math.max(this.score, DOUBT_SCORE)
       this.score = Math.min(most, this.score + Math.min(excess, rounds))
     }
@@ -106,9 +112,8 @@ export class Verdict {
     this.sickness = 'out'
   }
 
-  #pause({ isNeeded, passesProbes }: Situation, nowMs: number): void {
-    this.#neededSinceMs = isNeeded ? (this.#neededSinceMs ?? nowMs) : undefined
-    if (nowMs - (this.#neededSinceMs ?? nowMs) >= NEEDED_MS) {
+  #pause({ passesProbes }: Situation, mustReturn: boolean, nowMs: number): void {
+    if (mustReturn) {
       this.sickness = 'sick'
       this.score = SICK_SCORE
       return

@@ -70,6 +70,13 @@ t.test('a few keys that begin to fail are no clear evidence', async (t) => {
   t.equal(finding?.level, 'worse')
 })
 
+t.test('the chance of bad keys is judged by all peers, also by the worst ones', async (t) => {
+  const failing = (keys: number) =>
+    windowOf((worker, round) => (worker < keys && round > 5 ? FAILS : 2))
+  const peers = [0, 0, 0, 0, 4, 5].map((keys) => failing(keys).figures)
+  t.equal(compare(failing(6), () => peers, HOW)?.level, 'worse')
+})
+
 t.test('without a peer that has such work, nothing is said', async (t) => {
   const failing = windowOf(() => FAILS)
   t.equal(

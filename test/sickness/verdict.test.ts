@@ -70,3 +70,17 @@ t.test('failing probes prolong a pause, and a cluster in need ends it', async (t
   t.equal(needed.pass(2, GOOD, { isNeeded: true }), 'out')
   t.equal(needed.pass(2, GOOD, { isNeeded: true }), 'sick')
 })
+
+t.test('a cluster in need also ends a probation', async (t) => {
+  const { pass, lasts } = member()
+  pass(4, BAD)
+  lasts(GOOD)
+  t.equal(pass(2, GOOD, { isNeeded: true }), 'returning')
+  t.equal(pass(2, GOOD, { isNeeded: true }), undefined)
+})
+
+t.test('bad work for which a sick member is not at fault does not keep it sick', async (t) => {
+  const { pass } = member()
+  t.equal(pass(10, BAD, { obstacle: 'no room' }), 'sick')
+  t.equal(pass(60, { ...BAD, level: 'well' }), undefined)
+})
