@@ -61,6 +61,18 @@ t.test('forced drains keep every invariant', async (t) => {
   t.ok(forcedDrains > 0, `${forcedDrains} forced drains were completed`)
 })
 
+t.test('nodes that leave because they are sick keep every invariant', async (t) => {
+  let left = 0
+  await runSeeds(
+    { area: 'leave', quick: false, from: 1, seeds: 4, threads: 1 },
+    (seed, { violations, stats }) => {
+      left += stats['left'] ?? 0
+      return t.same(violations, [], `npm run sim -- --area leave --seeds 1 --from ${seed}`)
+    },
+  )
+  t.ok(left > 0, `a node left in ${left} seeds`)
+})
+
 for (const [area, what] of [
   ['failed-wake', 'a session outlives a wake that fails for the store'],
   ['unheard-drain', 'a node that is drained by force answers no read with old state'],

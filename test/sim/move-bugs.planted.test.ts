@@ -25,6 +25,23 @@ t.test('the simulation finds wrong rules for an outage', { timeout }, async (t) 
   await findAll(t, OUTAGE_BUGS, { area: 'outage', report: /^I\d+ /, seedsMax: 300 })
 })
 
+t.test(
+  'the simulation finds a sick node that frees its workers too early',
+  { timeout },
+  async (t) => {
+    const bug = {
+      name: 'a sick node ends its incarnation in the store, and goes on answering reads',
+      file: 'node/ownership/lease.ts',
+      in: 'Lease.resign',
+      instead: `() => {
+      this.#deps.store.leave(this.#init.node, this.#incarnation).catch(() => undefined)
+      this.#renewalTimer?.cancel()
+    }`,
+    }
+    await findAll(t, [bug], { area: 'leave', report: /^I\d+ /, seedsMax: 300 })
+  },
+)
+
 const SCRIPTED_BUGS = {
   'failed-wake': {
     name: 'a wake that fails forgets the sessions',

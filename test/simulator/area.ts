@@ -15,6 +15,8 @@ export interface SeedResult {
   readonly standing?: { readonly loss: number; readonly text: string }
   /** Our figures as multiples of the best rival's, for `SimArea.ratiosMax`. */
   readonly ratios?: Readonly<Record<string, number>>
+  /** Seconds until something happened; Infinity: it did not. The command prints their distribution. */
+  readonly times?: Readonly<Record<string, number>>
 }
 
 /** The geometric means of a ratio over all seeds, and over the worst twentieth of them. */

@@ -1,10 +1,18 @@
 import { addressesArea } from './addresses-area.ts'
 import type { SimArea } from './area.ts'
 import { gossipArea } from './gossip-area.ts'
-import { forceArea, moveArea, outageArea, releaseArea, scriptedAreas } from './move-area.ts'
+import {
+  forceArea,
+  leaveArea,
+  moveArea,
+  outageArea,
+  releaseArea,
+  scriptedAreas,
+} from './move-area.ts'
 import { placementArea } from './placement-area.ts'
 import { rebalanceArea } from './rebalance-area.ts'
 import { requestsArea } from './requests-area.ts'
+import { healthyArea, sicknessArea } from './sickness-area.ts'
 
 /** All areas of `npm run sim`. */
 export const areas: readonly SimArea[] = [
@@ -16,6 +24,9 @@ export const areas: readonly SimArea[] = [
   releaseArea,
   outageArea,
   forceArea,
+  leaveArea,
   ...scriptedAreas,
   addressesArea,
+  healthyArea,
+  sicknessArea,
 ]

@@ -24,6 +24,22 @@ export function judgeRatios(
   })
 }
 
+/** A line for each name. */
+export function describeTimes(seeds: readonly SeedResult['times'][]): string[] {
+  const all = seeds.flatMap((times) => Object.entries(times ?? {}))
+  const lines = Array.from(
+    Map.groupBy(all, ([name]) => name),
+    ([name, entries]) => {
+      const times = entries.map(([, seconds]) => seconds).filter(Number.isFinite)
+      times.sort((a, b) => a - b)
+      const at = (share: number): string =>
+        times[Math.ceil(share * times.length) - 1]?.toFixed(1) ?? '-'
+      return `${name}: in ${times.length} of ${entries.length} seeds; median ${at(0.5)} s, p90 ${at(0.9)} s, longest ${at(1)} s`
+    },
+  )
+  return lines.sort()
+}
+
 function geometricMean(values: readonly number[]): number {
   return Math.exp(values.reduce((sum, value) => sum + Math.log(value), 0) / values.length)
 }

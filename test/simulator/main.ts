@@ -3,7 +3,7 @@ import { Command, InvalidArgumentError, Option } from 'commander'
 import { writableFile, writeReport } from '../../src/cli/terminal/report-file.ts'
 import type { SeedResult, SimArea } from './area.ts'
 import { areas } from './areas.ts'
-import { judgeRatios } from './distribution.ts'
+import { describeTimes, judgeRatios } from './distribution.ts'
 import { gossipTable, ROW_KINDS, type RowKind } from './gossip-table.ts'
 import type { TableRow } from './gossip-table-row.ts'
 import { runSeeds } from './seeds.ts'
@@ -100,6 +100,7 @@ async function run(area: SimArea): Promise<number> {
   const seeds = quick ? Math.min(options.seeds, QUICK_SEEDS) : options.seeds
   const results = new Map<number, SeedResult['stats']>()
   const ratios: SeedResult['ratios'][] = []
+  const times: SeedResult['times'][] = []
   const failedSeeds: number[] = []
   let violations = 0
   let worst: Row['worst']
@@ -108,6 +109,7 @@ async function run(area: SimArea): Promise<number> {
   await runSeeds({ area: area.name, quick, from, seeds, threads }, (seed, result) => {
     results.set(seed, result.stats)
     ratios.push(result.ratios)
+    times.push(result.times)
     const { standing } = result
     if (standing && standing.loss > (worst?.loss ?? 0)) worst = { seed, ...standing }
     if (result.violations.length > 0) {
@@ -128,6 +130,7 @@ async function run(area: SimArea): Promise<number> {
     console.log(`${isViolated ? '!' : ' '} ${text}`)
     violations += Number(isViolated)
   }
+  for (const line of describeTimes(times)) console.log(`  ${line}`)
   failedSeeds.sort((a, b) => a - b)
   const seconds = (performance.now() - beganMs) / 1_000
   finish({

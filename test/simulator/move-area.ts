@@ -6,7 +6,7 @@
  */
 
 import { VirtualClock } from '../../src/base/virtual-clock.ts'
-import { type Random, randomInt, seededRandom } from '../../src/base/world.ts'
+import { type Random, randomInt, sample, seededRandom } from '../../src/base/world.ts'
 import { WAKE_AHEAD_MS } from '../../src/store/released.ts'
 import type { SeedResult, SimArea } from './area.ts'
 import { Checks, type Invariant } from './cluster/checks.ts'
@@ -40,6 +40,17 @@ const RELEASE_LOAD_MS = 2_000
 const OUTAGE_LOAD_MS = 7 * LEASE_MS
 /** Its seeds are long, so all events are this many times rarer. */
 const OUTAGE_PACE = 5
+/** A machine becomes sick when the nodes are warm. The full load lasts until a node whose moves fail has given up. */
+const SICK = { afterMs: 4_500, namedMsMax: 13_000, loadMs: 5_500, workers: 18, pace: 4 }
+/** Its pause, if no probe passes, and the probation. */
+const RETURN_MS_MAX = 160_000
+/** What members log when their verdict changes, by the name of its count. */
+const VERDICT_LINES = {
+  named: 'this node is sick {',
+  left: 'this sick node leaves service',
+  resigned: 'its workers could not be moved away',
+  returned: 'this node tries a little work again',
+}
 /** After this time, the scan for overdue alarms steps in. Without a fault it is not needed. */
 const ALARM_DELAY_MS_MAX = 1_000
 const REST_MS_MAX = 16_000
@@ -101,6 +112,17 @@ export const forceArea: SimArea = {
   },
 }
 
+export const leaveArea: SimArea = {
+  name: 'leave',
+  about: 'the cluster of `move` with slow and lossy links, so that nodes leave service and return',
+  async runSeed(seed): Promise<SeedResult> {
+    installRuntime()
+    const weather = seed % 3 === 2 ? 'stormy' : 'aimed'
+    const sickness = seed % 7 === 0 ? 'returns' : 'undrained'
+    return new MoveRun(seed, SICK.loadMs, { weather, sickness }).run()
+  },
+}
+
 export const scriptedAreas = Object.entries(SCRIPTS).map(
   ([name, script]): SimArea => ({
     name,
@@ -118,6 +140,8 @@ interface RunOptions {
   readonly script?: Script
   /** Default: by the seed. */
   readonly weather?: Weather
+  /** A machine becomes sick. After the repair it `returns` by itself, which takes long, or is `undrained`. */
+  readonly sickness?: 'returns' | 'undrained'
 }
 
 class MoveRun {
@@ -127,6 +151,8 @@ class MoveRun {
   /** Whether workers sleep and are released. */
   readonly #sleeps: boolean
   readonly #hasOutage: boolean
+  readonly #sickness: RunOptions['sickness']
+  readonly #verdicts: Record<string, number> = {}
   #releases = 0
   #drains = 0
   #forcedDrains = 0
@@ -157,8 +183,9 @@ class MoveRun {
   constructor(
     seed: number,
     loadMs: number,
-    { sleeps = false, hasOutage = false, script, weather }: RunOptions = {},
+    { sleeps = false, hasOutage = false, script, weather, sickness }: RunOptions = {},
   ) {
+    this.#sickness = sickness
     this.#hasOutage = hasOutage
     this.#script = script
     this.#sleeps = sleeps
@@ -172,7 +199,12 @@ class MoveRun {
     Ledger.sessions = script || seed % 2 === 0 ? 'durable' : undefined
     Ledger.schema = seed % 4 < 2 ? SCHEMA : undefined
     useDisk({ isShared: seed % 8 < 4 })
-    const say = (text: string): void => this.#step(text, false, true)
+    const say = (text: string): void => {
+      for (const [name, line] of sickness ? Object.entries(VERDICT_LINES) : []) {
+        if (text.includes(line)) this.#verdicts[name] = 1
+      }
+      this.#step(text, false, true)
+    }
     this.#checks = new Checks(
       { clock },
       {
@@ -290,6 +322,7 @@ class MoveRun {
     this.#cloud()
     await (this.#script ? this.#play(this.#script) : this.#load())
     this.#faults.heal()
+    if (this.#sickness) await this.#awaitReturn()
     await this.#rest()
     const result = {
       violations: this.#checks.violations,
@@ -303,8 +336,9 @@ class MoveRun {
   }
 
   async #load(): Promise<void> {
-    const endMs = BOOT_MS + this.#loadMs
-    const pace = this.#hasOutage ? OUTAGE_PACE : 1
+    if (this.#sickness) await this.#sicken()
+    const endMs = this.#clock.nowMs() + this.#loadMs
+    const pace = this.#hasOutage ? OUTAGE_PACE : this.#sickness ? SICK.pace : 1
     this.#every(pace * REQUEST_EVERY_MS, endMs, () => this.#request())
     this.#every(pace * NEWCOMER_EVERY_MS, endMs, () => this.#newcomer())
     this.#every(pace * MESSAGE_EVERY_MS, endMs, () => this.#session())
@@ -322,6 +356,45 @@ class MoveRun {
       this.#clock.after(0.9 * this.#loadMs, () => this.#strikeSessions())
     }
     await this.#until(endMs)
+  }
+
+  /** A light load runs until a node is named, so that the full load and its faults meet the node as it leaves. */
+  async #sicken(): Promise<void> {
+    const random = this.#random
+    const { store, nodes, fronts } = this.#cluster
+    const untilMs = this.#clock.nowMs() + SICK.namedMsMax
+    this.#faults.disturbAlways()
+    // Members are compared by their workers, so each node needs several.
+    for (let i = 0; i < SICK.workers; i++) this.#newcomer()
+    this.#clock.after(SICK.afterMs, () => {
+      this.#sessions.connectAll()
+      this.#faults.sicken(store.owner({ class: CLASS, key: KEYS[0]! })?.node ?? nodes[0]!)
+      if (random.next() < 0.25) this.#faults.sicken(sample(random, [...nodes, ...fronts], 1)[0]!)
+    })
+    if (this.#weather === 'stormy')
+      this.#clock.after(2 * random.next() * SICK.afterMs, () => this.#storm())
+    while (!this.#verdicts['named'] && this.#clock.nowMs() < untilMs) {
+      const isSick = this.#faults.count > 0
+      this.#requests.change(this.#anyKey(), false, {})
+      await this.#until(this.#clock.nowMs() + (isSick ? 4 : 20) * REQUEST_EVERY_MS)
+    }
+    // Reads are what the store does not fence.
+    const endMs = this.#clock.nowMs() + this.#loadMs
+    this.#every(2 * REQUEST_EVERY_MS, endMs, () => void this.#requests.read(this.#anyKey()))
+  }
+
+  async #awaitReturn(): Promise<void> {
+    const { nodes, gossip } = this.#cluster
+    const sick = (): string[] => nodes.filter((id) => gossip.running.get(id)?.meta.sickness)
+    const untilMs = this.#clock.nowMs() + RETURN_MS_MAX
+    while (sick().length > 0 && this.#clock.nowMs() < untilMs) {
+      for (const id of this.#sickness === 'undrained' ? sick() : []) {
+        void this.#cluster.call(id, ({ peers }) => peers.call(id, 'undrain', {}))
+      }
+      this.#request()
+      await this.#until(this.#clock.nowMs() + 3 * LOOK_MS)
+    }
+    for (const id of sick()) this.#checks.fail('I16', `${id} has not returned after the repair`)
   }
 
   async #play(script: Script): Promise<void> {
@@ -483,7 +556,9 @@ class MoveRun {
     this.#moving.set(move, { key, beganMs: this.#clock.nowMs() })
     this.#trace.add(`${this.#clock.nowMs().toFixed(2)} move ${move}: ${key} from ${owner} to ${to}`)
     // A released worker needs a node that takes workers.
-    const drains = random.next() < 0.15 && (!this.#sleeps || this.#drains < NODES - 1)
+    // The end of a drain also ends a sickness.
+    const drainShare = this.#sickness ? 0.02 : 0.15
+    const drains = random.next() < drainShare && (!this.#sleeps || this.#drains < NODES - 1)
     if (drains) this.#drains++
     void this.#cluster
       .call(by, (node) =>
@@ -620,6 +695,7 @@ class MoveRun {
       closes: this.#sessions.closes,
       claims: this.#claims,
       ...(this.#sleeps && { releases: this.#releases }),
+      ...this.#verdicts,
       moves: this.#moves,
       forcedDrains: this.#forcedDrains,
       moved: this.#moved,

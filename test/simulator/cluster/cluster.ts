@@ -8,6 +8,7 @@ import { resolveClasses } from '../../../src/config/schema/classes.ts'
 import { type Config, configSchema } from '../../../src/config/schema.ts'
 import { Front } from '../../../src/front/front.ts'
 import { Member } from '../../../src/member/member.ts'
+import { type Patient, SickWatch } from '../../../src/member/sick-watch.ts'
 import { Node } from '../../../src/node/node.ts'
 import { CodeImages } from '../../../src/node/processes/code-images.ts'
 import type { WorkerInfo } from '../../../src/wire/rpc.ts'
@@ -40,6 +41,19 @@ const OWNER_TIMEOUT_MS = 6_000
 const RESPONSE_TIMEOUT_MS = 4_000
 const TURN_TIMEOUT_MS = 600
 const WORKERS_MAX = 100
+
+/** The fronts share no virtual IP, so they only bear witness. */
+const FRONT_PATIENT: Patient = {
+  condition: () => ({
+    isExcused: false,
+    mustStay: 'it shares no virtual IP',
+    isDrained: false,
+    movable: 0,
+    work: { cores: 0, bytes: 0 },
+    spare: { cores: 1, bytes: 0 },
+  }),
+  onRound: () => undefined,
+}
 
 export interface ClusterDeps {
   readonly clock: VirtualClock
@@ -131,8 +145,13 @@ export class Cluster {
     const config = this.#config
     process.run(() => {
       if (this.fronts.includes(id)) {
-        const deps = { log, world: realWorld, membership: gossip }
+        const sickWatch = new SickWatch(
+          { gossip, log, world: realWorld },
+          { id, role: 'front', host: '127.0.0.1', setting: () => config.sickMembers },
+        )
+        const deps = { log, world: realWorld, membership: gossip, sickWatch }
         member.front = new Front(deps, { config, id })
+        sickWatch.start(FRONT_PATIENT)
         void this.#started(member, member.front.start())
         return
       }

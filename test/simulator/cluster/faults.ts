@@ -3,6 +3,7 @@
 import type { VirtualClock } from '../../../src/base/virtual-clock.ts'
 import { type Random, randomInt, sample } from '../../../src/base/world.ts'
 import type { VirtualProcess } from '../runtime/process.ts'
+import type { BadLink } from '../runtime/tcp.ts'
 import type { Cluster } from './cluster.ts'
 import { STORE_MACHINE } from './store.ts'
 
@@ -36,6 +37,16 @@ const FAULTS = {
 
 export type FaultKind = keyof typeof FAULTS
 export const FAULT_KINDS = Object.keys(FAULTS) as FaultKind[]
+
+/** What makes a machine sick. Each lasts until `heal`. `share`: a drawn number below 1. */
+const BAD_LINKS = {
+  'slow link': (share) => ({ delayMs: 120 + 150 * share }),
+  'lossy link': (share) => ({ loss: 0.2 + 0.3 * share }),
+  'link that drops large packets': () => ({ dropsLarge: true }),
+  'slow path to the store': (share) => ({ onlyTo: STORE_MACHINE, delayMs: 170 + 100 * share }),
+  'path to the store that drops large packets': () => ({ onlyTo: STORE_MACHINE, dropsLarge: true }),
+  'slow path to a front': (share) => ({ onlyTo: 'f1', delayMs: 300 + 300 * share }),
+} satisfies Record<string, (share: number) => BadLink>
 
 export interface FaultsDeps {
   readonly clock: VirtualClock
@@ -79,11 +90,35 @@ export class Faults {
     fault(this, at, other)
   }
 
+  /** Gives the machine a bad link of a random kind, or too little CPU time. */
+  sicken(machine: string): void {
+    const { cluster, random, say } = this.#deps
+    const kinds = Object.entries(BAD_LINKS)
+    const [kind, linkOf] = kinds[randomInt(random, kinds.length + 1)] ?? ['starved machine']
+    this.count++
+    if (cluster.fronts.includes(machine)) this.hasHitFront = true
+    say(`FAULT ${kind}: ${machine}`)
+    if (linkOf) cluster.tcp.spoil(machine, linkOf(random.next()))
+    else this.#starve(machine)
+  }
+
+  /** Its processes run only for moments. */
+  #starve(machine: string): void {
+    if (this.#calm) return
+    const processes = this.#deps.cluster.processesOf(machine)
+    for (const process of processes) process.pause()
+    this.#later(300, 1_000, () => {
+      for (const process of processes) process.resume()
+      this.#later(5, 60, () => this.#starve(machine))
+    })
+  }
+
   /** Ends all faults and prevents new ones. */
   heal(): void {
     this.#calm = true
     const { cluster } = this.#deps
     cluster.tcp.heal()
+    cluster.tcp.repairLinks()
     cluster.store.up()
     const calm = { cut: 0, late: 0 }
     Object.assign(cluster.tcp.faults, calm)

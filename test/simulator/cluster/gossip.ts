@@ -14,6 +14,7 @@ import type {
   MemberChange,
   MemberMeta,
   MemberState,
+  Notice,
 } from '../../../src/gossip/types.ts'
 import type { VirtualProcess } from '../runtime/process.ts'
 import type { VirtualTcp } from '../runtime/tcp.ts'
@@ -22,6 +23,8 @@ const LOOK_MS = 40
 const NOTICED_MS_MIN = 80
 const NOTICED_MS_MAX = 250
 const NEWS_MS_MAX = 30
+const PROBE_BYTES = 4_096
+const PROBE_MS_MAX = 1_000
 
 const LOAD: LoadVector = {
   cpu: 1,
@@ -102,12 +105,14 @@ interface Seen {
 class GossipMember {
   readonly selfId: string
   readonly owner: VirtualProcess
+  onNotice: (notice: Notice) => void = () => undefined
   readonly #gossip: VirtualGossip
   readonly #seen = new Map<string, Seen>()
   readonly #listeners = new Set<(change: MemberChange) => void>()
   #meta: MemberMeta = META
   readonly #boot: number
   #left = false
+  #starved: readonly string[] = []
 
   constructor(gossip: VirtualGossip, id: string, owner: VirtualProcess) {
     this.#gossip = gossip
@@ -170,10 +175,35 @@ class GossipMember {
 
   setMap(): void {}
 
-  tell(): void {}
+  setStarved(ids: readonly string[]): void {
+    this.#starved = ids
+  }
 
-  async probe(): Promise<number> {
-    return 0
+  /** A notice takes the direct way only, and is not sent again. */
+  tell(notices: readonly Notice[]): void {
+    const { clock, random, running, tcp } = this.#gossip
+    for (const [id, text] of notices) {
+      const to = running.get(id)
+      const { loss = 0, delayMs = 0 } = tcp.badLink(this.selfId, id) ?? {}
+      if (!to || tcp.isCut(this.selfId, id) || random.next() < loss) continue
+      clock.after(delayMs + random.next() * NEWS_MS_MAX, () => {
+        to.owner.run(() => to.onNotice([this.selfId, text]))
+      })
+    }
+  }
+
+  probe(id: string): Promise<number> {
+    const { clock, running, tcp } = this.#gossip
+    const { dead = true, paused = false } = running.get(id)?.owner ?? {}
+    const passes =
+      tcp.passes(this.selfId, id, PROBE_BYTES) && tcp.passes(id, this.selfId, PROBE_BYTES)
+    // Two round trips: the connection, and the echo.
+    let ms = 1
+    for (let way = 0; way < 4; way++) ms += tcp.slownessMs(this.selfId, id)
+    if (dead || paused || !passes || ms > PROBE_MS_MAX) ms = Number.POSITIVE_INFINITY
+    return new Promise((resolve) => {
+      clock.after(Math.min(ms, PROBE_MS_MAX), () => this.owner.run(() => resolve(ms)))
+    })
   }
 
   report(): Pick<GossipReport, 'mapCensus'> {
@@ -206,7 +236,8 @@ class GossipMember {
   #hear(from: GossipMember): void {
     if (from.#left) return
     const { meta } = from
-    this.#set(from.selfId, { state: 'alive', refused: false, boot: from.#boot, meta, load: LOAD })
+    const state = meta.isLate && this.#starved.includes(from.selfId) ? 'unreachable' : 'alive'
+    this.#set(from.selfId, { state, refused: false, boot: from.#boot, meta, load: LOAD })
   }
 
   get meta(): MemberMeta {

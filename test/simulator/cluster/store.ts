@@ -82,6 +82,8 @@ export interface StoreFaults {
 
 /** A driver tries to connect for a while, and more turns run meanwhile. */
 const CONNECTING_MS_MAX = 400
+/** Commits fill packets, and other calls do not. */
+const COMMIT_BYTES = 4_096
 const UNHEARD = { lostCalls: 0.5, lostAnswers: 1 }
 
 export class VirtualStore {
@@ -162,7 +164,8 @@ export class VirtualStore {
 
   /** Simulates a call from a process: the request, the operation and the response. */
   call<T>(by: VirtualProcess, what: string, run: () => T): Promise<T> {
-    const { random, clock, watcher } = this.#deps
+    const { random, clock, watcher, tcp } = this.#deps
+    const wayMs = (): number => this.#delayMs() + tcp.slownessMs(by.machine, STORE_MACHINE)
     return new Promise<T>((resolve, reject) => {
       if (by.dead) return
       watcher.step(`${by.name} asks ${what}`)
@@ -181,7 +184,10 @@ export class VirtualStore {
       }
       const doIt = (): void => {
         const { lostCalls, lostAnswers } = isUnheard ? UNHEARD : this.faults
-        if (this.#deps.tcp.isCut(by.machine, STORE_MACHINE) || this.#state === 'stuck') {
+        if (
+          !tcp.passes(by.machine, STORE_MACHINE, isCommit ? COMMIT_BYTES : 0) ||
+          this.#state === 'stuck'
+        ) {
           this.#wait(doIt)
         } else if (this.#state === 'stopped') {
           const away = new StoreAway('the store is stopped')
@@ -195,14 +201,14 @@ export class VirtualStore {
           watcher.step(`${what} of ${by.name} is done`)
           const result = run()
           const answer = (): void => {
-            if (this.#deps.tcp.isCut(STORE_MACHINE, by.machine)) this.#wait(answer)
+            if (tcp.isCut(STORE_MACHINE, by.machine)) this.#wait(answer)
             else by.run(() => resolve(result))
           }
           if (random.next() < lostAnswers) lost('the answer was lost')
-          else clock.after(this.#delayMs(), answer)
+          else clock.after(wayMs(), answer)
         }
       }
-      clock.after(this.#delayMs(), doIt)
+      clock.after(wayMs(), doIt)
     })
   }
 

@@ -22,6 +22,23 @@ export interface TcpFaults {
   lateMs: number
 }
 
+/** What is wrong with the link of a machine. */
+export interface BadLink {
+  /** Absent: the paths to all machines are bad. */
+  readonly onlyTo?: string | undefined
+  /** The share of the packets that is lost. */
+  readonly loss?: number
+  readonly delayMs?: number
+  /** Full packets vanish, so their connection hangs until the repair. */
+  readonly dropsLarge?: boolean
+}
+
+/** More bytes than these fill a packet. */
+const SMALL_BYTES_MAX = 1_400
+/** A lost packet is sent again after this time, which doubles with each further loss. */
+const RESEND_MS = 200
+const RESEND_MS_MAX = 1_600
+
 type Item = Buffer | 'end' | 'reset'
 
 /** Bytes in flight before a sender must wait: the send and receive buffers of both systems. */
@@ -64,6 +81,7 @@ export class VirtualTcp {
   readonly #random: Random
   readonly #listening = new Map<string, Listening>()
   readonly #cuts = new Set<string>()
+  readonly #badLinks = new Map<string, BadLink>()
   readonly #ends = new Set<End>()
   /** Sockets that Node still references, including those of dead processes. */
   readonly #sockets = new Set<Own>()
@@ -83,6 +101,45 @@ export class VirtualTcp {
 
   heal(): void {
     this.#cuts.clear()
+    this.#sendHeld()
+  }
+
+  spoil(machine: string, link: BadLink): void {
+    this.#badLinks.set(machine, link)
+  }
+
+  repairLinks(): void {
+    this.#badLinks.clear()
+    this.#sendHeld()
+  }
+
+  badLink(a: string, b: string): BadLink | undefined {
+    if (this.#badLinks.size === 0 || a === b) return undefined
+    const of = (own: string, other: string): BadLink | undefined => {
+      const link = this.#badLinks.get(own)
+      return (link?.onlyTo ?? other) === other ? link : undefined
+    }
+    return of(a, b) ?? of(b, a)
+  }
+
+  /** What a bad link adds to the way of a packet. */
+  slownessMs(from: string, to: string): number {
+    const { loss = 0, delayMs = 0 } = this.badLink(from, to) ?? {}
+    let ms = delayMs
+    for (let waitMs = RESEND_MS; loss > 0 && waitMs <= RESEND_MS_MAX; waitMs *= 2) {
+      if (this.#random.next() >= loss) break
+      ms += waitMs
+    }
+    return ms
+  }
+
+  /** Whether so many bytes at once get through now. */
+  passes(from: string, to: string, bytes: number): boolean {
+    if (this.isCut(from, to)) return false
+    return bytes <= SMALL_BYTES_MAX || this.badLink(from, to)?.dropsLarge !== true
+  }
+
+  #sendHeld(): void {
     for (const go of this.#held.splice(0)) this.#clock.after(0, go)
   }
 
@@ -221,7 +278,8 @@ export class VirtualTcp {
   #enqueue(end: End, item: Item, sent: (() => void) | undefined): void {
     const { late, lateMs } = this.faults
     const extraMs = this.#random.next() < late ? this.#random.next() * lateMs : 0
-    const atMs = Math.max(end.lastMs, this.#clock.nowMs() + this.#delayMs() + extraMs)
+    const slowMs = end.peer ? this.slownessMs(end.owner.machine, end.peer.owner.machine) : 0
+    const atMs = Math.max(end.lastMs, this.#clock.nowMs() + this.#delayMs() + extraMs + slowMs)
     end.lastMs = atMs
     const waits = typeof item !== 'string' && end.queuedBytes > WINDOW_BYTES
     if (typeof item !== 'string') end.queuedBytes += item.length
@@ -239,7 +297,7 @@ export class VirtualTcp {
       end.queue.length = 0
       return
     }
-    if (this.isCut(end.owner.machine, to.owner.machine)) {
+    if (!this.passes(end.owner.machine, to.owner.machine, first.item.length)) {
       this.#held.push(() => this.#next(end))
       return
     }

@@ -1,0 +1,27 @@
+import t from 'tap'
+import { healthyArea, runSmallSite, sicknessArea } from '../simulator/sickness-area.ts'
+
+t.test('no member of a healthy cluster leaves', async (t) => {
+  for (let seed = 1; seed <= 8; seed++) {
+    const { violations } = healthyArea.runSeed(seed)
+    t.same(violations, [], `npm run sim -- --area healthy --seeds 1 --from ${seed}`)
+  }
+})
+
+t.test('sick members leave, never more than half, and return after the repair', async (t) => {
+  let left = 0
+  for (let seed = 1; seed <= 6; seed++) {
+    const { violations, stats } = sicknessArea.runSeed(seed)
+    t.same(violations, [], `npm run sim -- --area sickness --seeds 1 --from ${seed}`)
+    left += stats['left']!
+  }
+  t.ok(left > 0, `members left ${left} times`)
+})
+
+t.test('one sick machine of three is named within 10 s', async (t) => {
+  const sizes = { mtu: 1, disk: 1, delay: 200, flap: 2_000, loss: 20, 'store-delay': 500 }
+  for (const [kind, size] of Object.entries(sizes)) {
+    const { named } = runSmallSite(1, kind as keyof typeof sizes, size)
+    t.ok(named! <= 10, `${kind}: after ${named!.toFixed(1)} s`)
+  }
+})

@@ -1,0 +1,133 @@
+/** The production `Checkup` of all members on a model of traffic, queues and gossip (`sickness/`). */
+import { seededRandom } from '../../src/base/world.ts'
+import type { SeedResult, SimArea } from './area.ts'
+import { ACCIDENTS, FAULTS, type FaultKind } from './sickness/faults.ts'
+import type { Machine } from './sickness/network.ts'
+import { Run } from './sickness/run.ts'
+import { Draw, describe, drawSituation, SMALL_SITE } from './sickness/situation.ts'
+import { TROUBLES } from './sickness/troubles.ts'
+
+const HEALTHY_MS = 60_000
+const WARM_MS = 12_000
+const FAULT_MS = 30_000
+/** Long enough for a relapse, also if the probes prolong the first pause. */
+const LONG_FAULT_MS = 170_000
+/** The third pause, prolonged by probes that fail, and the probation. */
+const RETURN_MS_MAX = 520_000
+/** A fault that does less harm to clients, in outage seconds of the machine's share, need not be found. */
+const HARM_MIN = 2
+
+function namesOf<T extends object>(table: T): (keyof T)[] {
+  return Object.keys(table) as (keyof T)[]
+}
+
+export const healthyArea = {
+  name: 'healthy',
+  about: 'unequal clusters with bad keys, surges and slow stores, in which no member may leave',
+  runSeed(seed: number): SeedResult {
+    const draw = new Draw(seededRandom(seed))
+    const run = new Run(draw, drawSituation(draw, 12, 3))
+    run.say(describe(run.situation))
+    for (let left = draw.whole(1, 3); left > 0; left--) {
+      const name = draw.one(namesOf(TROUBLES))
+      run.clock.after(draw.chance(0.25) ? 0 : draw.between(5_000, 30_000), () => {
+        run.say(name)
+        TROUBLES[name](run)
+      })
+    }
+    const first = (sickness: string) => run.changes.find((change) => change.sickness === sickness)
+    run.pass(HEALTHY_MS, () => first('out') !== undefined)
+    const out = first('out')
+    if (out) run.fail(`${out.member.id} has left`)
+    return resultOf(run, {
+      named: Number(first('sick') !== undefined),
+      left: Number(out !== undefined),
+    })
+  },
+} satisfies SimArea
+
+export const sicknessArea = {
+  name: 'sickness',
+  about: 'slow, lossy and half broken machines, among crashes, drains and partitions',
+  runSeed(seed: number): SeedResult {
+    const draw = new Draw(seededRandom(seed))
+    const run = new Run(draw, drawSituation(draw, 6, 40))
+    run.say(describe(run.situation))
+    run.pass(WARM_MS)
+    const kind = draw.one(namesOf(FAULTS))
+    const { machine } = draw.one(run.members.nodes)
+    const repairs = [begin(run, machine, kind)]
+    const isAlone = seed % 2 === 0
+    const faultMs = seed % 8 < 2 ? LONG_FAULT_MS : FAULT_MS
+    for (let left = isAlone ? 0 : draw.whole(1, 3); left > 0; left--) {
+      const name = draw.one([...namesOf(ACCIDENTS), 'fault' as const])
+      run.clock.after(draw.between(0, faultMs - 1), () => {
+        run.say(name)
+        if (name !== 'fault') ACCIDENTS[name](run, draw.scale(2_000, 60_000))
+        else repairs.push(begin(run, draw.one(run.members.machines), draw.one(namesOf(FAULTS))))
+      })
+    }
+    run.pass(faultMs)
+    const times = isAlone ? timesOf(run, machine, kind) : {}
+    run.say('repair')
+    for (const repair of repairs) repair()
+    // The return is the same for all, and most of the effort.
+    if (seed % 4 < 2) awaitReturn(run)
+    const left = run.changes.filter(({ sickness }) => sickness === 'out').length
+    return {
+      ...resultOf(run, { left, relapses: run.relapses, givenUp: run.members.givenUp }),
+      times,
+    }
+  },
+} satisfies SimArea
+
+/** One machine of three has the fault. Returns the figures of `SeedResult.times`. */
+export function runSmallSite(seed: number, kind: FaultKind, size: number): Record<string, number> {
+  const run = new Run(new Draw(seededRandom(seed)), SMALL_SITE)
+  const [machine] = run.members.machines
+  run.pass(WARM_MS)
+  begin(run, machine!, kind, size)
+  run.pass(FAULT_MS, () => run.members.nodes[0]!.checkup.sickness === 'out')
+  return { named: secondsUntil(run, machine!, 'sick'), left: secondsUntil(run, machine!, 'out') }
+}
+
+function begin(run: Run, machine: Machine, kind: FaultKind, size?: number): () => void {
+  const fault = FAULTS[kind]
+  const drawn = size ?? run.draw.scale(fault.sizes[0], fault.sizes[1])
+  run.say(`${kind} ${Math.round(drawn)} on ${machine.name}`)
+  return fault.begin(machine, drawn, run)
+}
+
+/** Also checks that only members of the sick machine have left. */
+function timesOf(run: Run, machine: Machine, kind: FaultKind): Record<string, number> {
+  const { members, changes, traffic } = run
+  const wrong = changes.find((each) => each.sickness === 'out' && each.member.machine !== machine)
+  if (wrong) run.fail(`${wrong.member.id} has left, but the fault is on ${machine.name}`)
+  const seconds = traffic.seconds.slice(WARM_MS / 1_000, (WARM_MS + FAULT_MS) / 1_000)
+  const harm = seconds.reduce((sum, { all, bad }) => sum + bad / Math.max(1, all), 0)
+  const [named, left] = (['sick', 'out'] as const).map((each) => secondsUntil(run, machine, each))
+  if (named === Number.POSITIVE_INFINITY && harm * members.nodes.length < HARM_MIN) return {}
+  return { [`named: ${kind}`]: named!, 'named: all': named!, 'left: all': left! }
+}
+
+function secondsUntil({ changes }: Run, machine: Machine, sickness: 'sick' | 'out'): number {
+  const change = changes.find(
+    (each) =>
+      each.member.machine === machine && (each.sickness === sickness || each.sickness === 'out'),
+  )
+  return ((change?.atMs ?? Number.POSITIVE_INFINITY) - WARM_MS) / 1_000
+}
+
+function awaitReturn(run: Run): void {
+  const sick = () =>
+    run.members.all.filter((each) => each.checkup.sickness && each.deadSinceMs === undefined)
+  // The pauses are long, and requests are most of the effort.
+  run.traffic.surge = 0.1
+  run.pass(RETURN_MS_MAX, () => sick().length === 0)
+  for (const { id } of sick()) run.fail(`${id} has not returned after the repair`)
+}
+
+function resultOf({ violations, trace }: Run, stats: SeedResult['stats']): SeedResult {
+  if (violations.length === 0) trace.keep()
+  return { violations, stats, traceHash: trace.hash(), trace: trace.kept }
+}
