@@ -1,8 +1,15 @@
 /** `npm run bench -- availability`: what upgrades, maintenance and failures cost clients, in network namespaces. */
 import { setTimeout as sleep } from 'node:timers/promises'
+import { Option } from 'commander'
 import { isInstalled } from '../test/addresses/programs.ts'
 import { until } from '../test/helpers/until.ts'
 import { type Event, SCENES, type Scene } from './availability/scenes.ts'
+import {
+  playSickness,
+  SICK_EVENTS,
+  type SickEvent,
+  type SickRow,
+} from './availability/sick-machine.ts'
 import { type Harm, PATIENCE_MS, Traffic } from './availability/traffic.ts'
 import { type Outcome, type RunOptions, runBenchmark } from './benchmark.ts'
 import { besideOption } from './beside.ts'
@@ -13,7 +20,7 @@ import { formatTable, progress } from './report.ts'
 import { inRounds } from './rounds.ts'
 
 type Part = keyof typeof SCENES
-const PARTS = Object.keys(SCENES) as Part[]
+const PARTS = [...(Object.keys(SCENES) as Part[]), 'sickness' as const]
 const SYSTEMS = ['lan', 'local', 'haproxy']
 /** Each failure lasts at least this long, and then until all clients are served. */
 const FAILURE_MS = 8_000
@@ -21,7 +28,9 @@ const FAILURE_MS = 8_000
 const SETTLE_MS = 6_000
 
 interface Options extends RunOptions {
-  readonly only?: readonly Part[]
+  readonly only?: typeof PARTS
+  readonly sickness?: readonly SickEvent[]
+  readonly warn?: boolean
   readonly systems?: readonly string[]
   readonly beside?: string
 }
@@ -91,6 +100,24 @@ async function play(part: Part, system: string, { beside }: Options, faults: str
   return rows
 }
 
+function measureSickness(options: Options, faults: string[]) {
+  const { systems = SYSTEMS, sickness = SICK_EVENTS, warn = false } = options
+  return inRounds(options.rounds, async () => {
+    const round: SickRow[] = []
+    for (const preset of systems.filter((system) => system !== 'haproxy')) {
+      for (const event of sickness) {
+        progress(`${preset}: ${event}`)
+        try {
+          round.push(await playSickness({ event, preset, onlyWarns: warn }))
+        } catch (error) {
+          faults.push(`${preset}, ${event}: ${(error as Error).message}`)
+        }
+      }
+    }
+    return round
+  })
+}
+
 async function run(options: Options): Promise<Outcome> {
   await enterOwnNetwork()
   const hasPeer = ['haproxy', 'keepalived'].every(isInstalled)
@@ -100,11 +127,12 @@ async function run(options: Options): Promise<Outcome> {
   const faults: string[] = []
   const rows = await inRounds(options.rounds, async () => {
     const round: AvailabilityRow[] = []
-    for (const part of only) {
+    for (const part of only.filter((each) => each !== 'sickness')) {
       for (const system of possible) round.push(...(await play(part, system, options, faults)))
     }
     return round
   })
+  const sickRows = only.includes('sickness') ? await measureSickness(options, faults) : []
   origin.kill()
   const keys = ['system', 'event', 'traffic', 'failed', 'closed', 'hung'] as const
   const table = formatTable(rows, [
@@ -114,13 +142,26 @@ async function run(options: Options): Promise<Outcome> {
   ])
   const hint =
     possible.length < systems.length ? 'for the peer: apt-get install haproxy keepalived' : ''
-  return { rows, paragraphs: [table, hint], faults }
+  const sickTable = formatTable(sickRows, [
+    { key: 'system', title: 'system' },
+    { key: 'event', title: 'one machine of three' },
+    { key: 'outageSeconds', title: 'outage seconds', spread: true },
+    { key: 'badPercent', title: 'failed or late after 15 s, %', spread: true },
+    { key: 'namedMs', title: 'named after ms', spread: true },
+    { key: 'workersBefore', title: 'its workers before' },
+    { key: 'workersAfter', title: 'after' },
+    { key: 'closed', title: 'WebSockets closed' },
+  ])
+  const tables = [rows.length > 0 ? table : '', sickRows.length > 0 ? sickTable : '']
+  return { rows: [...rows, ...sickRows], paragraphs: [...tables, hint], faults }
 }
 
 await runBenchmark<Options>({
   options: [
     listOption('--only', 'what fails', PARTS),
     listOption('--systems', 'Aries with a preset of gossip, or HAProxy with keepalived', SYSTEMS),
+    listOption('--sickness', 'what is wrong with the sick machine', SICK_EVENTS),
+    new Option('--warn', 'the sick machine stays in service, as with `sickMembers: warn`'),
     besideOption('the release from which the cluster is upgraded'),
   ],
   rounds: 1,

@@ -59,7 +59,12 @@ export const BENCHMARKS: readonly (Program & { readonly minutes: number })[] = [
 /** They search for faults. */
 export const CHECKS: readonly Program[] = [
   { name: 'chaos', file: 'chaos.ts', about: 'breaks real processes at random' },
-  { name: 'soak', file: 'soak.ts', about: 'checks that memory and open files do not grow' },
+  {
+    name: 'soak',
+    file: 'soak.ts',
+    about:
+      'checks that memory and open files do not grow, and that no member leaves service as sick',
+  },
   { name: 'storm', file: 'storm.ts', about: 'opens many connections, most of them broken' },
   { name: 'fuzz', file: 'fuzz.ts', about: 'runs the fuzz tests with new seeds' },
   { name: 'upgrade', file: 'upgrade.ts', about: 'upgrades a cluster under load, and back' },

@@ -1,8 +1,8 @@
 /**
  * `npm run bench -- soak`: runs a mixed load on a real cluster for any length of time while workers move.
  * Samples the memory and open files of every process, which must not grow: the last third of the
- * run is compared with the first one after a warm-up. Exits with 1 when a request failed or, in a
- * run of ten minutes or more, when something grew.
+ * run is compared with the first one after a warm-up. Exits with 1 when a request failed, when a
+ * member left service as sick or, in a run of ten minutes or more, when something grew.
  */
 import { readdirSync, readFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -33,6 +33,11 @@ interface Options {
 interface Sample {
   readonly memoryMb: number
   readonly files: number
+}
+
+interface Verdict {
+  readonly hasLeft: boolean
+  readonly evidence: string | null
 }
 
 interface Row {
@@ -139,12 +144,27 @@ async function moveSome(cluster: TestCluster): Promise<number> {
   return moved
 }
 
+/** Adds what gossip says of sick members. A member that leaves is out for a minute, so no sample misses that. */
+async function noteSickness(cluster: TestCluster, verdicts: Map<string, Verdict>): Promise<void> {
+  for (const { id, sickness } of (await cluster.get('/api/cluster')).members) {
+    if (sickness === undefined || verdicts.get(id)?.hasLeft) continue
+    const verdict = { hasLeft: sickness.state !== 'sick', evidence: sickness.evidence }
+    verdicts.set(id, verdict)
+    progress(describeVerdict(id, verdict))
+  }
+}
+
+function describeVerdict(id: string, { hasLeft, evidence }: Verdict): string {
+  return `${id} ${hasLeft ? 'left service as sick' : 'was named sick'}: ${evidence ?? 'see its log'}`
+}
+
 async function main(options: Options): Promise<number> {
   const minutes = options.quick ? QUICK_MINUTES : options.minutes
   const cluster = await TestCluster.start({ times: 'production', legacy: true, spareHosts: true })
   const load = new SoakLoad(cluster.url, options.rate, (fault) => progress(`fault: ${fault}`))
   const watch = new Watch(cluster)
   const latencies: { p50Ms: number; p99Ms: number }[] = []
+  const verdicts = new Map<string, Verdict>()
   let moved = 0
   try {
     const beganMs = performance.now()
@@ -154,6 +174,7 @@ async function main(options: Options): Promise<number> {
     while (performance.now() < endMs) {
       await sleep(Math.min(SAMPLE_MS, Math.max(0, endMs - performance.now())))
       moved += await moveSome(cluster)
+      await noteSickness(cluster, verdicts)
       const times = load.takeLatencies()
       const figures = { p50Ms: quantile(times, 0.5), p99Ms: quantile(times, 0.99) }
       const isWarm = performance.now() > warmMs
@@ -167,18 +188,25 @@ async function main(options: Options): Promise<number> {
       )
     }
     await load.stop()
-    return report(options, minutes, { watch, load, latencies, moved })
+    return report(options, minutes, { watch, load, latencies, moved, verdicts })
   } finally {
     await load.stop()
-    await cluster.stop({ keep: faultsOf(load) > 0 })
-    if (faultsOf(load) > 0) progress(`logs are kept in ${cluster.dir}`)
+    const keep = faultsOf(load) > 0 || verdicts.size > 0
+    await cluster.stop({ keep })
+    if (keep) progress(`logs are kept in ${cluster.dir}`)
   }
 }
 
 function report(
   options: Options,
   minutes: number,
-  run: { watch: Watch; load: SoakLoad; latencies: readonly { p99Ms: number }[]; moved: number },
+  run: {
+    watch: Watch
+    load: SoakLoad
+    latencies: readonly { p99Ms: number }[]
+    moved: number
+    verdicts: ReadonlyMap<string, Verdict>
+  },
 ): number {
   const rows = run.watch.rows()
   console.log(`\n${machineLine()}; shared by load and cluster`)
@@ -193,13 +221,16 @@ function report(
     `${run.load.sent} requests, ${run.load.onMessage} messages received, ${run.moved} moves; p99 ${p99(run.latencies.slice(0, third))} ms in the first third, ${p99(run.latencies.slice(-third))} ms in the last`,
   )
   for (const [what, count] of run.load.faults) console.log(`  ${count} × ${what}`)
+  for (const [id, verdict] of run.verdicts) console.log(describeVerdict(id, verdict))
+  const hasLeft = [...run.verdicts.values()].some((verdict) => verdict.hasLeft)
+  if (!hasLeft) console.log('no member left service')
   const grew = rows.filter((row) => row.grew !== '')
   const decides = minutes >= DECIDES_MINUTES
   if (grew.length > 0 && !decides) {
     console.log(`growth does not fail a run of less than ${DECIDES_MINUTES} minutes`)
   }
   if (options.json) writeJson(options.json, rows)
-  return faultsOf(run.load) > 0 || (decides && grew.length > 0) ? 1 : 0
+  return faultsOf(run.load) > 0 || hasLeft || (decides && grew.length > 0) ? 1 : 0
 }
 
 function faultsOf(load: SoakLoad): number {

@@ -1,5 +1,12 @@
 /** The faults of a chaos run, chosen by the seed. */
 
+import {
+  delayPackets,
+  dropLargePackets,
+  flapLink,
+  losePackets,
+  type Repair,
+} from '../helpers/bad-links.ts'
 import type { TestCluster } from '../helpers/cluster.ts'
 import type { Machines } from '../helpers/machines.ts'
 import type { Ending } from '../helpers/postgres.ts'
@@ -13,6 +20,8 @@ const PAUSE_MS_MIN = 200
 /** Back at once, or after everyone has noticed. */
 const AWAY_MS = [0, 500, 2_500]
 const MOVES_AT_ONCE = 6
+/** A sickness lasts up to this many of the longest pauses, so that a node has time to leave. */
+const SICK_PAUSES_MAX = 2
 
 export interface NemesisDeps {
   readonly cluster: TestCluster
@@ -97,6 +106,16 @@ export class Nemesis {
             fault('cut off a machine', () => this.#cutOff()),
             fault('moves to a machine that is cut off', () => this.#movesAndCut('to')),
             fault('moves from a machine that is cut off', () => this.#movesAndCut('from')),
+            fault('sick machine: large packets vanish', () => this.#sicken(dropLargePackets)),
+            fault('sick machine: slow link', () =>
+              this.#sicken((machine) => delayPackets(machine, 150 + this.#int(200))),
+            ),
+            fault('sick machine: lossy link', () =>
+              this.#sicken((machine) => losePackets(machine, 15 + this.#int(20))),
+            ),
+            fault('sick machine: link comes and goes', () =>
+              this.#sicken((machine) => flapLink(machine, 1_000 + this.#int(2_000))),
+            ),
           ]
         : []),
     ]
@@ -297,6 +316,16 @@ export class Nemesis {
     } finally {
       machines!.mend(cluster.machineOf(node))
     }
+  }
+
+  async #sicken(spoil: (machine: number) => Promise<Repair>): Promise<void> {
+    const { cluster, report } = this.#deps
+    const node = await this.#owner()
+    const ms = this.#pauseMsMax + this.#int((SICK_PAUSES_MAX - 1) * this.#pauseMsMax)
+    report.event(`the link of ${node} is bad for ${ms} ms`)
+    const repair = await spoil(cluster.machineOf(node))
+    await sleep(ms)
+    await repair()
   }
 
   async #movesAndCut(where: 'from' | 'to'): Promise<void> {

@@ -72,6 +72,8 @@ export interface ChaosResult {
   readonly said: number
   readonly reconnects: number
   readonly events: number
+  /** The faults after which a node had left service because it was sick. */
+  readonly sickLeaves: number
   readonly recoveriesMs: readonly number[]
   readonly failoversMs: FailoverTimes
   /** What failed while something was broken, and how often. */
@@ -156,6 +158,7 @@ class Run {
   readonly #crowds: readonly Crowd[]
   readonly #nemesis: Nemesis
   #events = 0
+  readonly #eventsWithSickLeave = new Set<number>()
 
   constructor(deps: RunDeps, options: ChaosOptions) {
     const { cluster, report, failovers } = deps
@@ -213,6 +216,7 @@ class Run {
       said: this.#crowds.reduce((sum, { said }) => sum + said, 0),
       reconnects: this.#crowds.reduce((sum, { reconnects }) => sum + reconnects, 0),
       events: this.#events,
+      sickLeaves: this.#eventsWithSickLeave.size,
       recoveriesMs,
       failoversMs: this.#failovers.times,
       failures,
@@ -279,6 +283,12 @@ class Run {
     for (const id of cluster.nodeIds) {
       const member = members.find((one) => one.id === id)
       if (member?.state !== 'alive' || member.draining) return `${id} is ${member?.state}`
+      if (member.sickness) {
+        // As an operator does after a repair. The node would otherwise pause for minutes.
+        if (member.sickness.state === 'out') this.#eventsWithSickLeave.add(this.#events)
+        await cluster.post(`/api/nodes/${id}/undrain`)
+        return `${id} is sick`
+      }
       const ready = await fetch(`${cluster.adminUrl(id)}/readyz`)
       if (ready.status !== 200) return `${id}: ${await ready.text()}`
     }

@@ -22,6 +22,7 @@ export interface ClusterMember extends Fields {
   incarnation: number
   cordoned: boolean
   draining: boolean
+  sickness?: { state: string; evidence: string | null }
   workers: number
   load: Record<'cpu' | 'loop' | 'lagMs' | 'memoryBytes' | 'requests' | 'workers', number> | null
 }
