@@ -1,5 +1,13 @@
 /** The one rule for all faults: does this work fare far worse here than the same work at the peers? */
-import { BUCKETS, bucketOf, type Figures, LATE_MS_MIN, median, type Window } from './figures.ts'
+import {
+  BUCKETS,
+  bucketOf,
+  type Figures,
+  LATE_MS_MIN,
+  median,
+  type Window,
+  withLeftOut,
+} from './figures.ts'
 
 /** Work is late if it takes this many times as long as nine in ten do at the peers. */
 const LATE_FACTOR = 8
@@ -40,7 +48,8 @@ export function compare(
   { work, others, weight }: Comparison,
 ): Finding | undefined {
   if (!own.hasWorseThan(LATE_MS_MIN / weight)) return WELL
-  const all = peersOf()
+  // Otherwise a member with a few more bad keys than half would be compared with peers that seem to have none.
+  const all = own.figures.isChronic ? peersOf().map(withLeftOut) : peersOf()
   const peers = yardstickOf(all)
   if (sum(peers.rounds) === 0) return undefined
   const lateMs = Math.max(LATE_MS_MIN, LATE_FACTOR * usualMs(peers)) / weight

@@ -18,11 +18,23 @@ export interface Figures {
   readonly units: readonly number[]
   /** The median of the work that has not failed. */
   readonly typicalMs: number
+  /** What the workers that are always bad would add to both lists. Absent: nothing. */
+  readonly leftOut?: readonly [rounds: number, units: number]
 }
 
 export interface OwnFigures extends Figures {
   /** The worst time of each unit in each round, the newest round last. Infinity: it has failed. */
   readonly timesMs: readonly (readonly number[])[]
+  /** Most workers are always bad, so they are not left out. */
+  readonly isChronic: boolean
+}
+
+/** The figures as if no worker were left out. */
+export function withLeftOut(figures: Figures): Figures {
+  const { rounds, units, leftOut = [0, 0] } = figures
+  const added = (counts: readonly number[], bad: number): number[] =>
+    counts.with(-1, counts.at(-1)! + bad)
+  return { ...figures, rounds: added(rounds, leftOut[0]), units: added(units, leftOut[1]) }
 }
 
 export function bucketOf(ms: number): number {
@@ -78,7 +90,8 @@ function timeOf({ ms, result }: Outcome): number {
 
 function figuresOf(rounds: readonly Round[]): OwnFigures {
   const all = rounds.flatMap(({ outcomes }) => outcomes)
-  const ignored = chronicUnits(all)
+  const { chronic, isChronic } = chronicUnits(all)
+  const ignored = isChronic ? new Set<number>() : chronic
   const worstOf = (outcomes: readonly Outcome[]): number[] => {
     const worst = new Map<number, number>()
     for (const each of outcomes) {
@@ -90,11 +103,25 @@ function figuresOf(rounds: readonly Round[]): OwnFigures {
   const timesMs = rounds.map(({ outcomes }) => worstOf(outcomes))
   const flat = timesMs.flat()
   const typicalMs = Math.round(10 * median(flat.filter((ms) => ms !== FAILED))) / 10
-  return { rounds: histogramOf(flat), units: histogramOf(worstOf(all)), typicalMs, timesMs }
+  const ignoredIn = ({ outcomes }: Round): number =>
+    new Set(outcomes.map(({ unit }) => unit).filter((unit) => ignored.has(unit))).size
+  return {
+    rounds: histogramOf(flat),
+    units: histogramOf(worstOf(all)),
+    typicalMs,
+    ...(ignored.size > 0 && {
+      leftOut: [rounds.reduce((sum, round) => sum + ignoredIn(round), 0), ignored.size],
+    }),
+    timesMs,
+    isChronic,
+  }
 }
 
 /** The workers that always fail or are late. They say nothing about their machine, unless they are the majority. */
-function chronicUnits(outcomes: readonly Outcome[]): ReadonlySet<number> {
+function chronicUnits(outcomes: readonly Outcome[]): {
+  chronic: ReadonlySet<number>
+  isChronic: boolean
+} {
   const badCounts = new Map<number, number>()
   for (const each of outcomes) {
     const isGood = timeOf(each) <= LATE_MS_MIN
@@ -102,7 +129,7 @@ function chronicUnits(outcomes: readonly Outcome[]): ReadonlySet<number> {
     badCounts.set(each.unit, (badCounts.get(each.unit) ?? 0) + step)
   }
   const chronic = [...badCounts].flatMap(([unit, bad]) => (bad >= CHRONIC_OUTCOMES ? [unit] : []))
-  return new Set(2 * chronic.length < badCounts.size ? chronic : [])
+  return { chronic: new Set(chronic), isChronic: 2 * chronic.length >= badCounts.size }
 }
 
 function histogramOf(timesMs: readonly number[]): number[] {

@@ -57,10 +57,11 @@ export function decodeReport(text: string): Report | undefined {
   }
 }
 
-function areFigures({ rounds, units, typicalMs }: Figures): boolean {
-  const isHistogram = (counts: readonly number[]): boolean =>
-    counts.length === BUCKETS && counts.every((n) => Number.isInteger(n) && n >= 0 && n < 2 ** 20)
-  return isHistogram(rounds) && isHistogram(units) && Number.isFinite(typicalMs)
+function areFigures({ rounds, units, typicalMs, leftOut = [0, 0] }: Figures): boolean {
+  const areCounts = (counts: readonly number[], length: number): boolean =>
+    counts.length === length && counts.every((n) => Number.isInteger(n) && n >= 0 && n < 2 ** 20)
+  const areHistograms = areCounts(rounds, BUCKETS) && areCounts(units, BUCKETS)
+  return areHistograms && areCounts(leftOut, 2) && Number.isFinite(typicalMs)
 }
 
 function isFinding({ level, excess, words }: Finding): boolean {

@@ -49,8 +49,8 @@ export class OwnWork {
 
   get report(): NonNullable<Report['figures']> {
     return this.#reported().map(([name, { figures }]) => {
-      const { rounds, units, typicalMs } = figures
-      return [hashText(name), { rounds, units, typicalMs }]
+      const { rounds, units, typicalMs, leftOut } = figures
+      return [hashText(name), { rounds, units, typicalMs, ...(leftOut && { leftOut }) }]
     })
   }
 

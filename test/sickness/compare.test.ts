@@ -56,6 +56,10 @@ t.test('a member is well if its clients are, or if its peers fare as badly', asy
     'a store that is slow for all': [() => 1_200, () => 900],
     'a dependency that fails for all': [sometimes, sometimes],
     'many keys that always fail': [(worker: number) => (worker < 9 ? FAILS : 2), () => 2],
+    'half of all keys always fail': [
+      (worker: number) => (worker < 11 ? FAILS : 2),
+      (worker: number) => (worker < 9 ? FAILS : 2),
+    ],
   } as const
   for (const [name, [own, ofPeers]] of Object.entries(cases)) {
     t.equal(findingOf(own, ofPeers)?.level, 'well', name)

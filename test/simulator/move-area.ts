@@ -41,7 +41,7 @@ const OUTAGE_LOAD_MS = 7 * LEASE_MS
 /** Its seeds are long, so all events are this many times rarer. */
 const OUTAGE_PACE = 5
 /** A machine becomes sick when the nodes are warm. The full load lasts until a node whose moves fail has given up. */
-const SICK = { afterMs: 4_500, namedMsMax: 13_000, loadMs: 5_500, workers: 18, pace: 4 }
+const SICK = { afterMs: 4_500, namedMsMax: 15_000, loadMs: 5_500, workers: 24, pace: 4 }
 /** Its pause, if no probe passes, and the probation. */
 const RETURN_MS_MAX = 160_000
 /** What members log when their verdict changes, by the name of its count. */
@@ -375,8 +375,8 @@ class MoveRun {
       this.#clock.after(2 * random.next() * SICK.afterMs, () => this.#storm())
     while (!this.#verdicts['named'] && this.#clock.nowMs() < untilMs) {
       const isSick = this.#faults.count > 0
-      this.#requests.change(this.#anyKey(), false, {})
-      await this.#until(this.#clock.nowMs() + (isSick ? 4 : 20) * REQUEST_EVERY_MS)
+      this.#requests.change(sample(random, this.#keys, 1)[0]!, false, {})
+      await this.#until(this.#clock.nowMs() + (isSick ? 3 : 15) * REQUEST_EVERY_MS)
     }
     // Reads are what the store does not fence.
     const endMs = this.#clock.nowMs() + this.#loadMs

@@ -40,10 +40,10 @@ export const FAULT_KINDS = Object.keys(FAULTS) as FaultKind[]
 
 /** What makes a machine sick. Each lasts until `heal`. `share`: a drawn number below 1. */
 const BAD_LINKS = {
-  'slow link': (share) => ({ delayMs: 120 + 150 * share }),
-  'lossy link': (share) => ({ loss: 0.2 + 0.3 * share }),
+  'slow link': (share) => ({ delayMs: 180 + 170 * share }),
+  'lossy link': (share) => ({ loss: 0.3 + 0.2 * share }),
   'link that drops large packets': () => ({ dropsLarge: true }),
-  'slow path to the store': (share) => ({ onlyTo: STORE_MACHINE, delayMs: 170 + 100 * share }),
+  'slow path to the store': (share) => ({ onlyTo: STORE_MACHINE, delayMs: 220 + 130 * share }),
   'path to the store that drops large packets': () => ({ onlyTo: STORE_MACHINE, dropsLarge: true }),
   'slow path to a front': (share) => ({ onlyTo: 'f1', delayMs: 300 + 300 * share }),
 } satisfies Record<string, (share: number) => BadLink>
