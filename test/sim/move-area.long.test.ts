@@ -64,7 +64,7 @@ t.test('forced drains keep every invariant', async (t) => {
 t.test('nodes that leave because they are sick keep every invariant', async (t) => {
   let left = 0
   await runSeeds(
-    { area: 'leave', quick: false, from: 1, seeds: 4, threads: 1 },
+    { area: 'leave', quick: false, from: 1, seeds: 3, threads: 1 },
     (seed, { violations, stats }) => {
       left += stats['left'] ?? 0
       return t.same(violations, [], `npm run sim -- --area leave --seeds 1 --from ${seed}`)

@@ -373,7 +373,7 @@ class MoveRun {
     })
     if (this.#weather === 'stormy')
       this.#clock.after(2 * random.next() * SICK.afterMs, () => this.#storm())
-    while (!this.#verdicts['named'] && this.#clock.nowMs() < untilMs) {
+    while (Object.keys(this.#verdicts).length === 0 && this.#clock.nowMs() < untilMs) {
       const isSick = this.#faults.count > 0
       this.#requests.change(sample(random, this.#keys, 1)[0]!, false, {})
       await this.#until(this.#clock.nowMs() + (isSick ? 3 : 15) * REQUEST_EVERY_MS)

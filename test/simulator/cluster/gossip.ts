@@ -42,12 +42,16 @@ const LOAD: LoadVector = {
   lagMs: 0,
 }
 
+/** All members run the same, although simulated nodes load no files of which they could take a fingerprint. */
+const RELEASE = { config: 1, code: 1 }
+
 const META: MemberMeta = {
   incarnation: 0,
   poolPort: 0,
   hostPorts: [],
   cordoned: false,
   draining: false,
+  release: RELEASE,
 }
 
 export interface MemberPlace {
@@ -211,7 +215,7 @@ class GossipMember {
   }
 
   setMeta(meta: Partial<MemberMeta>): void {
-    this.#meta = { ...this.#meta, ...meta }
+    this.#meta = { ...this.#meta, ...meta, release: RELEASE }
     this.#set(this.selfId, { meta: this.#meta })
     for (const other of this.#gossip.running.values()) {
       if (other !== this) this.#tell(other, this.#meta)
