@@ -229,6 +229,13 @@ groups:
           description: >-
             Its workers open again with their committed state, and their clients have to reconnect.
             The log of the node has the reason.
+      - alert: AriesTurnsFail
+        expr: sum by (job, kind) (increase(aries_node_failed_turns_total{kind=~"message|alarm"}[10m])) > 10
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "Turns of the kind {{ $labels.kind }} fail in {{ $labels.job }}"
+          description: "No route counts these failures. The logs of the nodes have the errors, and `aries status` those that began with a deploy."
       - alert: AriesShardCrashed
         expr: increase(aries_front_shard_restarts_total[10m]) > 0
         labels: { severity: warning }

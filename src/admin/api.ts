@@ -53,6 +53,8 @@ export interface ClusterInfo {
   readonly routes: readonly RouteInfo[]
   /** Absent: the cluster file has none. */
   readonly virtualAddresses?: readonly string[]
+  /** `deploy.trialMs`. Absent: a deploy has no trial unless its command asks for one. */
+  readonly trialMs?: number
   /** Problems that an operator should know about: a refused configuration, a lost store. */
   readonly notes: readonly string[]
 }

@@ -2,6 +2,7 @@ import type { Readable } from 'node:stream'
 import { formatAddress } from '../base/address.ts'
 import { AriesError } from '../base/errors.ts'
 import { formatWorkerId, type WorkerId } from '../base/identity.ts'
+import { DEV } from '../config/running.ts'
 import type { Config } from '../config/schema.ts'
 import { virtualAddressesOf } from '../config/virtual-addresses.ts'
 import { isSeen } from '../gossip/quorum.ts'
@@ -145,6 +146,8 @@ export class ClusterView {
       ),
       routes: describeRoutes(config),
       ...(virtualAddresses.length > 0 && { virtualAddresses }),
+      ...(config.deploy.trialMs > 0 &&
+        process.env[DEV] !== '1' && { trialMs: config.deploy.trialMs }),
       notes: [...this.#init.status().notes, ...this.#init.warnings()],
     }
   }

@@ -24,6 +24,7 @@ import {
   type WorkerInfo,
 } from '../wire/rpc.ts'
 import type { ScheduleInfo, StoredState, StoredWorkers } from '../wire/stored.ts'
+import { TRIAL_MS_MAX, type TrialInfo } from '../wire/trial.ts'
 import type { ForcedFrontDrainReport, FrontDrainReport } from './address-info.ts'
 import type {
   ClusterInfo,
@@ -45,6 +46,7 @@ import {
   limitIn,
   logQuery,
   outputQuery,
+  refuse,
   stateQuery,
   storedQuery,
   textOf,
@@ -80,6 +82,14 @@ const onJob: readonly ErrorCode[] = [
 function atNewestOwners(workers: readonly WorkerInfo[]): Iterable<WorkerInfo> {
   const oldestFirst = workers.toSorted((a, b) => a.epoch - b.epoch)
   return new Map(oldestFirst.map((worker) => [formatWorkerId(worker), worker])).values()
+}
+
+/** Each node of a trial reports it, as its leader has last described it. */
+function newestOfEach(trials: readonly TrialInfo[]): readonly TrialInfo[] {
+  const oldestFirst = trials.toSorted(
+    (a, b) => Number(a.isOver) - Number(b.isOver) || a.term - b.term,
+  )
+  return [...new Map(oldestFirst.map((trial) => [trial.id, trial])).values()]
 }
 
 export const OPERATIONS = {
@@ -518,6 +528,44 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
     does: 'Completes a deploy with `holdsTasks`: the new tasks serve from now on.',
     answers: answer<Empty>('An empty object.'),
     errors: onNode,
+  }),
+  starttrial: operation({
+    http: 'POST /api/nodes/{id}/trial',
+    place: 'named-node',
+    does: 'Puts the code that is on disk on trial, on this node and on `nodes`. Responds at once.',
+    answers: answer<TrialInfo>('The trial. `/api/trials` shows how it goes on.'),
+    body: '{"nodes":["n1","n2"],"durationMs":60000}',
+    errors: [...onNode, 'ARIES_E_TRIAL_RUNS'],
+    params: ({ body: { nodes, durationMs, generation = 0 }, knownNode }) => ({
+      nodes: Array.isArray(nodes)
+        ? nodes.map((id) => knownNode(String(id)))
+        : refuse('nodes must be a list: {"nodes":["n1","n2"]}'),
+      durationMs: wholeNumberOf(
+        durationMs,
+        `durationMs must be a whole number up to ${TRIAL_MS_MAX}`,
+        TRIAL_MS_MAX,
+      ),
+      generation: wholeNumberOf(generation, 'generation must be a whole number: {"generation":2}'),
+    }),
+  }),
+  trials: operation({
+    http: 'GET /api/trials',
+    place: 'all-nodes',
+    does: 'Lists the running trial of new code and the last ones.',
+    answers: answer<readonly TrialInfo[]>(
+      'Stage, counts of turns and result of each. A trial has ended when it has `isOver`, with the `stage` `accepted` or `undone`.',
+    ),
+    errors: [],
+    narrow: newestOfEach,
+    isPrivate: true,
+  }),
+  canceltrial: operation({
+    http: 'POST /api/trials/cancel',
+    place: 'all-nodes',
+    does: 'Undoes the code that is on trial. Responds at once.',
+    answers: answer<readonly TrialInfo[]>('The trial, or an empty list if none runs.'),
+    errors: [],
+    narrow: newestOfEach,
   }),
   restart: operation({
     http: 'POST /api/nodes/{id}/restart',

@@ -438,6 +438,11 @@ const rows = {
     means: 'A front could not hand over to a new process. The old process continues to serve.',
     todo: 'The message gives the reason, often the configuration or the new version. Fix it and try again.',
   },
+  ARIES_E_TRIAL_RUNS: {
+    status: 409,
+    means: 'A node has other code on trial, and takes part in one trial at a time.',
+    todo: 'Wait for the end of that trial, or undo it with `aries deploy --cancel`.',
+  },
   ARIES_E_MOVE_REFUSED: {
     status: 409,
     means: 'The move did not start: the target refused it, or there is nothing to move.',

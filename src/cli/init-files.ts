@@ -39,6 +39,7 @@ export const PROJECT_FILES: Readonly<Record<string, string>> = {
   'config/aries.yaml': `store: sqlite:../data/aries.db
 encryption: required
 host: { processes: auto }
+deploy: { trialMs: 1m }
 listeners:
   - { http: 127.0.0.1:8080 }
 routes:
@@ -90,6 +91,7 @@ export const CLUSTER_FILES: Readonly<Record<string, string>> = {
   'config/aries.yaml': `${PROJECT_SETTING}: ..
 store: sqlite:../.aries/aries.db
 host: { processes: auto }
+deploy: { trialMs: 1m }
 listeners:
   - { http: 127.0.0.1:8080 }
 `,

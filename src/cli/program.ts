@@ -11,6 +11,7 @@ import { formatWorkerId, parseWorkerId, type WorkerId } from '../base/identity.t
 import { VERSION } from '../base/version.ts'
 import { formatQuantity, quantityForms, readQuantity, type Unit } from '../config/text/units.ts'
 import { WORKER_ORDERS, WORKERS_LIMIT_MAX } from '../wire/rpc.ts'
+import { TRIAL_MS_MAX } from '../wire/trial.ts'
 import { completion, SHELLS } from './completion.ts'
 import { ADMIN_DEFAULT, type ReadOptions } from './terminal/options.ts'
 import { writableFile } from './terminal/report-file.ts'
@@ -320,12 +321,24 @@ request begins a new worker. \`aries checkpoint\` saves the state first.`)
     .runs(async () => (await import('./checkpoints/checkpoint.ts')).recover)
   reading(program, 'deploy', 'load the current code of workers and tasks from disk')
     .option('--node <id...>', 'only these nodes, in this order (default: all live nodes)')
+    .option(
+      '--trial <duration>',
+      'judge the new code by real traffic for this long, and undo it if it is worse; 0: no trial (default: deploy.trialMs)',
+      trialOption,
+    )
+    .addOption(
+      new Option('--cancel', 'undo the code that is on trial').conflicts(['trial', 'node']),
+    )
     .notes(`
 New processes load the modules, and the workers move into them while they serve. No request is lost.
-Nodes are deployed one after another, and on each node one worker of each class moves first. The deploy
-stops at the first failure, and workers that have not moved stay on the old code. If another deploy is
-running, it waits for it.`)
-    .example('aries deploy')
+New tasks serve when the workers of all nodes have the new code. If another deploy runs, it waits for it.
+
+Without a trial, nodes are deployed one after another, and on each node one worker of each class moves
+first. The deploy stops at the first failure, and workers that have not moved stay on the old code.
+
+With a trial, a twentieth of the workers gets the new code first, then all work. Ctrl-C undoes it.
+The trial goes on if the command ends otherwise. See docs/reference/deploys.md.`)
+    .example('aries deploy', 'aries deploy --trial 2m')
     .runs(async () => (await import('./deploy/deploy.ts')).deploy)
   reading(program, 'restart', 'restart members without losing requests (rolling upgrade)')
     .argument(
@@ -565,6 +578,13 @@ function quantityOption(unit: Unit, min: number, max: number): (text: string) =>
     const [least, most] = [min, max].map((each) => formatQuantity(each, unit))
     throw new InvalidArgumentError(`It must be ${quantityForms(unit)}, from ${least} to ${most}.`)
   }
+}
+
+/** `60` could be meant as seconds, and would be no trial at all. */
+function trialOption(text: string): number {
+  if (/^[\d.]+$/.test(text.trim()) && Number(text) !== 0)
+    throw new InvalidArgumentError(`It needs a unit, as in ${text.trim()}s.`)
+  return Math.round(quantityOption('ms', 0, TRIAL_MS_MAX)(text))
 }
 
 function countOption(max: number): (text: string) => number {

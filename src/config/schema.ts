@@ -16,6 +16,7 @@ import type { frontEntrySchema, mapSchema, nodeEntrySchema } from './schema/map.
 import {
   adminSchema,
   callsSchema,
+  deploySchema,
   devSchema,
   hostSchema,
   jobsSchema,
@@ -116,6 +117,7 @@ export const configSchema = z
     schedules: schedulesSchema,
     calls: callsSchema,
     move: moveSchema,
+    deploy: deploySchema,
     placement: placementSchema,
     jobs: jobsSchema,
     dev: devSchema,

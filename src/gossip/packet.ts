@@ -9,8 +9,8 @@ import {
   type MemberMeta,
   type MemberState,
   type Place,
-  SICKNESSES,
   type Release,
+  SICKNESSES,
 } from './types.ts'
 
 /** The newest load of a member, in transit. Packets carry ages, never timestamps. */

@@ -37,6 +37,7 @@ import { deleteWorker } from './worker/alarms/schedules.ts'
 import { ClassLoader } from './worker/class-loader.ts'
 import { operatorMail, setFrozen, stopMail } from './worker/lifecycle-mail.ts'
 import { versionOf } from './worker/migrate.ts'
+import { ObservedTurns, type ObserveOrder } from './worker/observed-turns.ts'
 import type { DropReason, OpenWorker } from './worker/open-worker.ts'
 import type { LastTurn } from './worker/state-reader.ts'
 import { Committer } from './worker/turns/committer.ts'
@@ -91,6 +92,7 @@ export class Host {
   readonly #standbys: Standbys
   readonly #feeds: StandbyFeeds
   readonly #stats: StatsSampler
+  readonly #observed: ObservedTurns
   readonly #tokens: Tokens
   readonly #links: Links
   #stopped = false
@@ -133,6 +135,7 @@ export class Host {
       { node, freezeState: limits.freezeState === true },
     )
     this.#table = table
+    this.#observed = new ObservedTurns(table.work.counts)
     this.#newWorkers = new NewWorkers(
       { store, table, classes, committer: this.#committer, log, controlLoop },
       { node, host: setup.host },
@@ -172,6 +175,7 @@ export class Host {
         log,
         classes,
         calls: this.#calls.outside,
+        counts: table.work.counts,
         ownerOf: (name) => (table.has(name) ? undefined : owners.get(name)),
       },
       { node, limits: setup.pool },
@@ -289,8 +293,10 @@ export class Host {
     schema: async (of: { class: string }) => schemaOf(await this.#classes.load(of.class)) ?? [],
     /** Loads every class now. Rejects with the error of one that fails to load. */
     load: () => this.#classes.loadAll(),
-    /** Runs the `BEFORE_DEPLOY` of each class. Rejects if one finds that its new code does not fit the stored data. */
+    /** Runs the `BEFORE_DEPLOY` of each class. Rejects if one finds that its new code does not fit the stored data. Resolves with the workers whose data it will migrate. */
     'check-deploy': () => this.#checkDeploy(),
+    /** New code is on trial, so all turns are counted for a while. */
+    observe: (order: ObserveOrder) => this.#observed.observe(order, this.#deps.clock.nowMs()),
     'try-migration': ({ id }: { id: WorkerId }) => this.#table.tryMigration(id),
     /** Whether the worker is here, and could try new code. */
     'may-start': ({ id }: { id: WorkerId }) => this.#table.mayStart(formatWorkerId(id)),
@@ -366,11 +372,14 @@ export class Host {
       this.#calls.caller.setDead(node, dead),
   }
 
-  async #checkDeploy(): Promise<void> {
+  async #checkDeploy(): Promise<string[]> {
+    const migrated: string[] = []
     const { call, list } = this.#calls.outside
     for (const name of this.#classes.configs.keys()) {
-      await this.#classes.loaded(name)?.[BEFORE_DEPLOY]?.(workersBy(call, list))
+      const keys = await this.#classes.loaded(name)?.[BEFORE_DEPLOY]?.(workersBy(call, list))
+      for (const key of keys ?? []) migrated.push(formatWorkerId({ class: name, key }))
     }
+    return migrated
   }
 
   /** Runs an operator's command as a turn of the worker. */
@@ -455,11 +464,19 @@ export class Host {
     outcomes.push(...this.#table.work.sampler.take(this.#deps.clock.nowMs()))
     const samples = { outcomes, commits }
     this.#deps.controlLoop.tell('stats', { stats, samples, unloaded: this.#classes.failed.reasons })
+    const tallies = this.#table.work.counts.take()
+    if (tallies.length > 0) this.#deps.controlLoop.tell('turns', { tallies })
     this.#deps.memoryReclaimer?.onReport(stats)
   }
 
   #sweep(): void {
-    for (const name of this.#table.active.keys()) this.#table.awake.get(name)?.expire()
+    const nowMs = this.#deps.clock.nowMs()
+    const isObserved = this.#observed.goesOn(nowMs)
+    for (const name of this.#table.active.keys()) {
+      const worker = this.#table.awake.get(name)
+      if (worker && isObserved) this.#observed.sweep(worker, nowMs)
+      worker?.expire()
+    }
     this.#sessions.sweep()
   }
 

@@ -16,8 +16,8 @@ import type { NodeStatusInfo } from '../wire/rpc.ts'
 import { Joiner } from './joiner.ts'
 import { MapHandover } from './map-handover.ts'
 import { ReachedLimits } from './reached-limits.ts'
-import { SickWatch } from './sick-watch.ts'
 import { ReleaseDifferences } from './release-differences.ts'
+import { SickWatch } from './sick-watch.ts'
 
 export type Role = 'front' | 'node'
 

@@ -131,6 +131,12 @@ export const NODE_METRICS: MetricTable<NodeFigures> = [
     'process',
   ),
   counter(
+    'aries_node_failed_turns_total',
+    'Turns of workers and runs of tasks that threw or timed out, by kind: `request`, `call`, `message`, `alarm`, `task`, or `other`, such as `start`.',
+    (f) => by('kind', f.failedTurns),
+    'kind',
+  ),
+  counter(
     'aries_node_tasks_total',
     'Tasks that ended, by result.',
     (f) => by('result', { completed: f.pool.completed, failed: f.pool.failed }),

@@ -38,7 +38,7 @@ export class Node {
     this.#config = member.config
     this.#storeUrl = member.config.store
     const config = (): Config => this.#config
-    const parts = nodeParts(deps, init, config)
+    const parts = nodeParts(deps, init, config, () => this.readFiles())
     this.#parts = parts
     this.#rpc = new RpcServer(
       {
@@ -104,6 +104,7 @@ export class Node {
     const parts = this.#parts
     parts.admission.stop()
     parts.balancer.stop()
+    parts.trials.stop()
     for (const scan of parts.alarmScans) scan.stop()
     parts.scheduled.stop()
     parts.leaseHeartbeat.stop()
@@ -243,6 +244,7 @@ export class Node {
       processes,
       workers: open.count,
       moves: mover.counts,
+      failedTurns: this.#parts.failedTurns.totals,
       takeovers: takeover.count,
       releases: this.#parts.releases.count,
       failovers: ownership.times,

@@ -80,6 +80,9 @@ const FUNCTIONS: NodeFunctions = {
     deploy.releaseTasks()
     return {}
   },
+  starttrial: async ({ trials }, plan) => trials.start(plan),
+  trials: async ({ trials }) => trials.infos,
+  canceltrial: async ({ trials }) => trials.cancel(),
   restart: async ({ restart }) => {
     await restart()
     return {}

@@ -8,8 +8,10 @@ import { ForcedOut } from '../gossip/forced-out.ts'
 import type { KnownMember } from '../gossip/types.ts'
 import { listKeys } from '../host/calls/key-lists.ts'
 import type { StoreTrouble } from '../store/store.ts'
+import type { Tally } from '../wire/trial.ts'
 import { Admission } from './admission.ts'
 import { Deploy } from './deploy/deploy.ts'
+import { FailedTurns } from './deploy/failed-turns.ts'
 import { Drain } from './drain.ts'
 import type { NodeDeps, NodeInit } from './init.ts'
 import { Jobs } from './jobs/jobs.ts'
@@ -38,6 +40,7 @@ import { storeConnectionsOf } from './processes/host-room.ts'
 import { HostWatch } from './processes/host-watch.ts'
 import { OpenWorkers } from './processes/open-workers.ts'
 import { SickLeave } from './sick-leave.ts'
+import { Trials } from './trial/trials.ts'
 import { WorkerTracker } from './worker-tracker.ts'
 
 /** The moves of a sick node mostly wait, so more of them at a time end sooner. */
@@ -46,7 +49,12 @@ const SICK_CONCURRENCY_FACTOR = 4
 export type NodeParts = ReturnType<typeof nodeParts>
 
 /** Creates the parts of a node and connects them. Nothing runs yet. `config`: the configuration in force. */
-export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) {
+export function nodeParts(
+  deps: NodeDeps,
+  init: NodeInit,
+  config: () => Config,
+  readFiles: () => Promise<void>,
+) {
   const { member, images, store, storeCheck, log, world } = deps
   const { gossip, tokens, peers, config: started } = member
   const { entry } = init
@@ -87,8 +95,13 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
     gossip
       .members()
       .some(({ id, state, meta }) => id !== node && state === 'alive' && meta.poolPort > 0)
+  const failedTurns = new FailedTurns(world.clock)
+  const onTurns = (generation: number, tallies: readonly Tally[]): void => {
+    failedTurns.add(generation, tallies)
+    trials.addTurns(generation, tallies)
+  }
   const children: Children = new Children(
-    { images, log, world },
+    { images, log, world, onTurns },
     {
       entry,
       started,
@@ -96,7 +109,7 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
       incarnation: () => lease.keptIncarnation,
       tokens,
       poolWarmsUp: () => warmsUp() && !init.isDev && config().tasks.size > 0 && othersRunTasks(),
-      mayClaim: () => admission.acceptsAll,
+      mayClaim: () => admission.acceptsAll && !trials.dividesNewWorkers,
       isDev: init.isDev,
     },
     {
@@ -357,8 +370,32 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
     },
   )
   const deploy: Deploy = new Deploy(
-    { hosts, pools, images, open, mover, ownership, releases, scaler, store, member, log, world },
+    {
+      hosts,
+      pools,
+      images,
+      open,
+      mover,
+      ownership,
+      releases,
+      scaler,
+      store,
+      member,
+      failedTurns,
+      log,
+      world,
+    },
     { node, config },
+  )
+  const trials: Trials = new Trials(
+    { hosts, pools, open, mover, releases, deploy, peers, log, world },
+    {
+      node,
+      config,
+      readFiles,
+      hasStoreTrouble: () =>
+        lease.incarnation === 0 || (lease.trouble ?? writeTest.refusal) !== undefined,
+    },
   )
   const balancer = new Balancer(
     { placer, mover, hosts, affinities, world },
@@ -436,6 +473,8 @@ export function nodeParts(deps: NodeDeps, init: NodeInit, config: () => Config) 
     drain,
     sickLeave,
     deploy,
+    trials,
+    failedTurns,
     balancer,
     scaler,
     alarmScans,

@@ -78,6 +78,10 @@ export function rpcHandlers(deps: CallDeps): RpcHandlers {
       const most = Number.isInteger(limit) && limit > 0 ? limit : JOBS_LIMIT_MAX
       return deps.jobs.list(past === true, Math.min(most, JOBS_LIMIT_MAX))
     },
+    trialround: async (order) => {
+      const report = deps.trials.follow(order)
+      return report ? { report } : {}
+    },
     jobusage: async () => deps.jobs.usages,
     status: async () => deps.node.status(),
   }

@@ -10,6 +10,7 @@ import type { Caution, Decision } from '../placement/types.ts'
 import type { ChangedNotes, KnownNotes, NoteChange } from './front-notes.ts'
 import type { JobInfo, JobUsage } from './job.ts'
 import type { PrintedLine, PrintedQuery } from './printed.ts'
+import type { NodeReport, TrialOrder } from './trial.ts'
 
 type Figures = Omit<WorkerInfo, 'node'>
 type Compare = (a: Figures, b: Figures) => number
@@ -305,6 +306,8 @@ export interface Rpc {
   jobs: { params: { readonly past: boolean; readonly limit: number }; result: readonly JobInfo[] }
   /** The node itself: resource usage of its jobs, by id. */
   jobusage: { params: Record<string, never>; result: readonly JobUsage[] }
+  /** A node in a trial: the order of its leader. No report: the node takes no part in that trial. */
+  trialround: { params: TrialOrder; result: { readonly report?: NodeReport } }
   /** The node's own view, for `aries status`. */
   status: { params: Record<string, never>; result: NodeStatusInfo }
 }

@@ -299,5 +299,5 @@ export interface WorkerClass {
   readonly sqlFunctions?: unknown
   readonly [SQL_DIALECT]?: SqlDialect
   readonly [ANSWER_METHOD]?: string
-  readonly [BEFORE_DEPLOY]?: (workers: Workers) => Promise<void>
+  readonly [BEFORE_DEPLOY]?: (workers: Workers) => Promise<readonly string[]>
 }

@@ -1,26 +1,45 @@
 import { count, harmless, milliseconds } from '../../admin/text.ts'
 import { DEPLOYING, type DeployReport } from '../../wire/rpc.ts'
-import type { AdminClient } from '../admin/client.ts'
+import { type AdminClient, withClient } from '../admin/client.ts'
 import { nodesInOrder } from '../admin/node-order.ts'
 import { printReports } from '../admin/reports.ts'
 import type { ReadOptions } from '../terminal/options.ts'
-import { remark } from '../terminal/output.ts'
+import { EXIT, remark } from '../terminal/output.ts'
 import { withProgress } from '../terminal/progress.ts'
 import { runCancellable } from '../terminal/signals.ts'
 import { buildHere } from './build-project.ts'
+import { cancelTrial, deployOnTrial } from './trial.ts'
 
 export interface DeployOptions extends ReadOptions {
   readonly node?: readonly string[]
+  readonly trial?: number
+  readonly cancel?: boolean
 }
 
 /** `aries deploy`. Resolves with the exit code: 1 when a node failed. */
 export async function deploy(options: DeployOptions): Promise<number> {
+  if (options.cancel) return cancelTrial(options)
   await buildHere(options.admin)
-  return runCancellable(
+  let durationMs = options.trial
+  const code = await runCancellable(
     'cancelled: the current node finishes its deploy, and no other starts; run `aries deploy` again to complete it',
-    (cancelSignal) =>
-      printReports(options, (client) => rollOut(client, options.node, cancelSignal), reportText),
+    async (cancelSignal) => {
+      durationMs ??= await configuredTrialMs(options)
+      if (durationMs > 0 && !cancelSignal.aborted) return EXIT.ok
+      return printReports(
+        options,
+        (client) => rollOut(client, options.node, cancelSignal),
+        reportText,
+      )
+    },
   )
+  if (!durationMs || code !== EXIT.ok) return code
+  return deployOnTrial(options, { nodes: options.node, durationMs, generation: nextGeneration })
+}
+
+async function configuredTrialMs(options: ReadOptions): Promise<number> {
+  const { trialMs = 0, members } = await withClient(options, (client) => client.call('cluster'))
+  return members.some(({ role }) => role === 'node') ? trialMs : 0
 }
 
 /** Deploys one node after another, until one fails or it is cancelled. `wanted` absent: all live nodes. */
@@ -66,7 +85,7 @@ export async function* rollOut(
   yield* unjudged.map((each) => compared(each, newest ?? unjudged[0]))
 }
 
-export async function nextGeneration(client: AdminClient): Promise<number> {
+async function nextGeneration(client: AdminClient): Promise<number> {
   const processes = (await client.call('status')).flatMap((status) => status.processes)
   return Math.max(1, ...processes.map((each) => each.generation)) + 1
 }

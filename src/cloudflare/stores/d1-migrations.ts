@@ -51,30 +51,25 @@ export function migrate(sql: Sql, { table, migrations }: DatabaseSettings): stri
   return undefined
 }
 
-/** Throws if a migration fails in the database as it is now. Changes nothing. */
+/** Throws if a migration fails in the database as it is now. Changes nothing. Returns whether any is pending. */
 export async function checkMigrations(
   workers: Workers,
   key: string,
   settings: DatabaseSettings,
-): Promise<void> {
-  if (settings.migrations.length === 0) return
+): Promise<boolean> {
+  const { table, migrations } = settings
+  if (migrations.length === 0) return false
   const [first] = await workers.list(STORE_CLASSES.database, { prefix: key, limit: 1 })
-  const why = first === key ? await tryInWorker(workers, key, settings) : tryInBlank(settings)
-  if (why !== undefined) throw new AriesError('ARIES_E_MIGRATE_FAILED', `D1 ${key}: ${why}`)
-}
-
-async function tryInWorker(
-  workers: Workers,
-  key: string,
-  { table, migrations }: DatabaseSettings,
-): Promise<string | undefined> {
   const database = workers.get<MigrationCalls>(STORE_CLASSES.database, key)
   // A database that the running code cannot open must not keep out the deploy that repairs it.
-  const done = await database.call.migrated(table).catch(() => undefined)
+  const done = first === key ? await database.call.migrated(table).catch(() => undefined) : []
   const pending = done ? without(migrations, done) : []
-  if (pending.length === 0) return undefined
+  if (pending.length === 0) return false
   const { call } = database.with({ timeoutMs: TRIAL_MS_MAX })
-  return call.tryMigrations({ table, migrations: pending })
+  const why =
+    first === key ? await call.tryMigrations({ table, migrations: pending }) : tryInBlank(settings)
+  if (why !== undefined) throw new AriesError('ARIES_E_MIGRATE_FAILED', `D1 ${key}: ${why}`)
+  return true
 }
 
 /** For a new database, whose class the running code may not have. */

@@ -63,10 +63,12 @@ export function databaseWorker(databases: Readonly<Record<string, DatabaseSettin
     static readonly [SQL_DIALECT] = ownDialect
     #migrationFailure: string | undefined
 
-    static async [BEFORE_DEPLOY](workers: Workers): Promise<void> {
+    static async [BEFORE_DEPLOY](workers: Workers): Promise<string[]> {
+      const migrated: string[] = []
       for (const [key, settings] of Object.entries(databases)) {
-        await checkMigrations(workers, key, settings)
+        if (await checkMigrations(workers, key, settings)) migrated.push(key)
       }
+      return migrated
     }
 
     /** As at Cloudflare, the database serves on if a migration fails. A start of nodes has no old code to go back to. */

@@ -2,7 +2,16 @@
 import { z } from 'zod'
 import { isLoopback, parseUpstream } from '../../base/address.ts'
 import { sleepAfterMs } from './classes.ts'
-import { certificateFiles, integer, ms, port, quantity, stateBytes, text } from './values.ts'
+import {
+  certificateFiles,
+  integer,
+  ms,
+  msOrNone,
+  port,
+  quantity,
+  stateBytes,
+  text,
+} from './values.ts'
 
 /** Section of the jobs: `aries run`. */
 export const jobsSchema = z
@@ -119,6 +128,17 @@ export const devSchema = z
   })
   .prefault({})
   .describe('What `aries dev` starts in addition to the members.')
+
+export const deploySchema = z
+  .strictObject({
+    trialMs: msOrNone
+      .default(0)
+      .describe(
+        'How long `aries deploy` keeps new code on trial, and undoes it if it is clearly worse than the old (docs/reference/deploys.md). 0: no trial. `--trial` overrides it, and it does not apply under `aries dev`.',
+      ),
+  })
+  .prefault({})
+  .describe('Deploys of new code.')
 
 export const poolSchema = z
   .strictObject({

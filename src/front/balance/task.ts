@@ -80,23 +80,29 @@ export class TaskTargets {
   }
 
   at(slot: number): Target | undefined {
-    const { nodes, meters } = this.#balance
-    const node = nodes.bySlot[slot]
+    const node = this.#balance.nodes.bySlot[slot]
     if (node === undefined) return undefined
+    const { trialPool } = node
+    if (trialPool && Math.random() * 100 < trialPool.percent)
+      return this.#targetAt(node, trialPool.port)
     const known = this.#bySlot[slot]
     if (known?.node === node) return known.target
-    const target: Target = {
-      id: node.id,
-      process: 'pool',
-      poolKey: `${node.host}:${node.poolPort}`,
-      host: node.host,
-      port: node.poolPort,
-      lines: this.#lines,
-      token: this.#token,
-      meter: meters.target(node.id),
-    }
+    const target = this.#targetAt(node, node.poolPort)
     this.#bySlot[slot] = { node, target }
     return target
+  }
+
+  #targetAt({ id, host }: NodeView, port: number): Target {
+    return {
+      id,
+      process: 'pool',
+      poolKey: `${host}:${port}`,
+      host,
+      port,
+      lines: this.#lines,
+      token: this.#token,
+      meter: this.#balance.meters.target(id),
+    }
   }
 }
 

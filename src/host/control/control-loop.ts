@@ -8,6 +8,7 @@ import type { Clock } from '../../base/world.ts'
 import type { StoreTrouble } from '../../store/store.ts'
 import type { OwnerAddress } from '../../wire/headers.ts'
 import type { PrintedLine } from '../../wire/printed.ts'
+import type { Tally } from '../../wire/trial.ts'
 import type { KeyPage } from '../../worker/workers.ts'
 import type { HostSamples, HostStats, PoolStats } from './child-ipc.ts'
 
@@ -30,6 +31,8 @@ interface ServedToChild<Stats, More = unknown> {
   }): Promise<OwnerAddress>
   printed(params: { readonly lines: readonly PrintedLine[] }): void
   limit(counted: LimitCount): void
+  /** See `TurnCounts`. */
+  turns(params: { readonly tallies: readonly Tally[] }): void
   /** `unloaded`: why author modules failed to load. */
   stats(params: { readonly stats: Stats; readonly unloaded: readonly string[] } & More): void
 }

@@ -4,7 +4,7 @@ import { takeRelayed } from './relay.ts'
 import { bodyOf } from './task-body.ts'
 import type { UnloadedError } from './task-modules.ts'
 import type { RunUsage } from './task-profiles.ts'
-import { prepareThread, startTaskThread, type TaskThread } from './task-thread.ts'
+import { prepareThread, reportTurns, startTaskThread, type TaskThread } from './task-thread.ts'
 import type { ExclusiveCall, ThreadSetup } from './task-thread-ipc.ts'
 import { RunHeartbeat } from './thread-board.ts'
 
@@ -48,6 +48,7 @@ export default async function run(call: ExclusiveCall): Promise<RunUsage> {
     })
   })
   clearInterval(beating)
+  reportTurns()
   return usage()
 }
 

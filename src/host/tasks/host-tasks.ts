@@ -8,6 +8,7 @@ import { moduleName } from '../../config/module-name.ts'
 import { ENTRY_CLASS } from '../../config/project.ts'
 import { formatOwner, HEADER, type OwnerAddress } from '../../wire/headers.ts'
 import type { Task } from '../../worker/task.ts'
+import type { CountedTurn, TurnCounts } from '../authors/turn-counts.ts'
 import type { ServerExchange } from '../http/server-exchange.ts'
 import { type ClassLoader, importedFile } from '../worker/class-loader.ts'
 import { bodyOf } from './task-body.ts'
@@ -23,6 +24,7 @@ interface HostTasksDeps {
   readonly log: Logger
   readonly classes: Pick<ClassLoader, 'configs'>
   readonly calls: Calls
+  readonly counts: TurnCounts
   /** The owner of a worker that is not here, if it is known. */
   readonly ownerOf: (worker: string) => OwnerAddress | undefined
 }
@@ -55,7 +57,12 @@ export class HostTasks {
       const owner = called === undefined ? undefined : deps.ownerOf(called)
       return owner ? `${HEADER.owner}: ${formatOwner(owner)}\r\n` : ''
     }
-    this.runs = new TaskRuns({ node, calls: deps.calls, events, lines, isBlocked, note }, limits)
+    // During a trial, fronts send the tasks to the pools.
+    const counting = { isObserved: () => false, count: (run: CountedTurn) => deps.counts.add(run) }
+    this.runs = new TaskRuns(
+      { node, calls: deps.calls, events, lines, isBlocked, note, ...counting },
+      limits,
+    )
   }
 
   /** Throws when the task is not here. */

@@ -12,6 +12,7 @@ import type { Logger } from '../../base/log.ts'
 import { Port } from '../../base/port.ts'
 import { residentBytes, threadsByDefault } from '../../base/resources.ts'
 import { FailedModules } from '../authors/author-errors.ts'
+import { OBSERVED_MS, TurnCounts } from '../authors/turn-counts.ts'
 import type { PoolSetup, PoolStats } from '../control/child-ipc.ts'
 import type { ServedToPool } from '../control/control-loop.ts'
 import { type ExclusiveRun, ExclusiveRunner } from './exclusive-runner.ts'
@@ -58,6 +59,9 @@ export class Pool {
   #sharedBusy = 0
   #tokens: PoolSetup['tokens']
   readonly #exclusiveDone = { completed: 0, failed: 0 }
+  /** Runs that their threads could not count, because those were ended. */
+  readonly #lostRuns = new TurnCounts()
+  #observedUntilMs = 0
   readonly #timers: NodeJS.Timeout[] = []
   /** Totals at the last report. */
   #last = { usage: process.cpuUsage(), atMs: performance.now(), done: 0 }
@@ -132,6 +136,11 @@ export class Pool {
       this.#load(classes, everywhere),
     /** After `load`, and before the first request of a front. */
     'warm-up': () => this.#warmUp(),
+    /** New code is on trial, so all runs are counted for a while. */
+    observe: () => {
+      this.#observedUntilMs = performance.now() + OBSERVED_MS
+      this.#board.setObserved(true)
+    },
     /** The routes changed. These tasks replace the previous ones. */
     declare: ({ tasks }: Pick<PoolSetup, 'tasks'>) => this.#declare(tasks),
     tokens: ({ tokens }: Pick<PoolSetup, 'tokens'>) => {
@@ -207,6 +216,8 @@ export class Pool {
       requestsPerSecond: ((this.#last.done - done) * 1_000) / elapsedMs,
     }
     this.#deps.controlLoop.tell('stats', { stats, unloaded: this.#unloaded.reasons })
+    const tallies = this.#lostRuns.take()
+    if (tallies.length > 0) this.#deps.controlLoop.tell('turns', { tallies })
   }
 
   /** Accepts no new connections. Resolves when all requests and `waitUntil` work are done. */
@@ -243,6 +254,10 @@ export class Pool {
   readonly #servedToThread: ServedToThread = {
     calls: ({ calls }) => this.#questions.connect(calls),
     limit: addLimitCount,
+    turns: ({ tallies }) =>
+      this.#deps.controlLoop.tell('turns', {
+        tallies: tallies.filter(({ name }) => name !== WARM_UP_TASK[0]),
+      }),
     printed: ({ lines }) => this.#deps.controlLoop.tell('printed', { lines }),
     loads: (loaded) => {
       for (const { name, file } of this.#tasks)
@@ -259,6 +274,7 @@ export class Pool {
   #ended({ from, request }: ExclusiveRun, error: AriesError | undefined): void {
     if (request.task.name !== WARM_UP_TASK[0])
       this.#exclusiveDone[error === undefined ? 'completed' : 'failed']++
+    if (error) this.#lostRuns.add({ name: request.task.name, kind: 'task', ms: 0, error })
     from.tell('ended', { run: request.run, error: error?.toBody() })
   }
 
@@ -283,10 +299,13 @@ export class Pool {
     const tasks = this.#tasks.filter(({ number }) => numbers.includes(number))
     const names = tasks.map(({ name }) => name)
     this.#deps.log.error({ tasks: names }, `a thread with several tasks ${why}`)
+    const error = new AriesError('ARIES_E_TASK_FAILED', `its thread ${why}`)
+    for (const name of names) this.#lostRuns.add({ name, kind: 'task', ms: 0, error })
     this.#blocked(names, 'may have ended a thread that it shared')
   }
 
   #check(): void {
+    this.#board.setObserved(performance.now() < this.#observedUntilMs)
     this.#shared.check(this.#setup.limits.taskTimeoutMs)
     this.#sharedBusy = this.#shared.busy()
     this.#estimateCapacity()

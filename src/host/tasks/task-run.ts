@@ -14,6 +14,7 @@ import { abortRequest, ReceivedRequest } from '../../worker/request.ts'
 import { SURVIVES_ERRORS, type Task, type TaskContext } from '../../worker/task.ts'
 import { forRequest, type ListKeys, type MakeCall, workersBy } from '../../worker/workers.ts'
 import { kindOf, messageOf } from '../authors/author-errors.ts'
+import { type CountedTurn, OVERDUE_MS } from '../authors/turn-counts.ts'
 import { type ServerExchange, sendError, sendLean, sendResponse } from '../http/server-exchange.ts'
 import type { TaskBody } from './task-body.ts'
 import { UnloadedError } from './task-modules.ts'
@@ -28,6 +29,9 @@ interface PlaceInit {
   /** Whether the running code has blocked the thread for too long. */
   readonly isBlocked?: () => boolean
   readonly note: (note: TaskNote) => void
+  readonly isObserved: () => boolean
+  /** Gets each run that fails, and while `isObserved` all others. */
+  readonly count: (run: CountedTurn) => void
 }
 
 /** How tasks reach workers. */
@@ -71,6 +75,7 @@ export class TaskRun implements TaskContext {
   /** The response was returned, or there will be none. */
   #isResponseOver = false
   #isFailed = false
+  #counted: 'overdue' | 'ended' | undefined
   /** Uncaught errors are only logged: see `SURVIVES_ERRORS`. */
   #survivesErrors = false
 
@@ -106,6 +111,21 @@ export class TaskRun implements TaskContext {
   isOverdue(nowMs: number): boolean {
     const sinceMs = Math.max(this.#beganMs, this.#body?.servedMs ?? 0)
     return !this.needsNoResponse && nowMs - sinceMs >= this.#place.timeoutMs
+  }
+
+  /** Counts a run that may never end. */
+  countIfOverdue(nowMs: number): void {
+    if (this.#counted || nowMs - this.#beganMs < OVERDUE_MS) return
+    this.#count({})
+    this.#counted = 'overdue'
+  }
+
+  #count(result: Pick<CountedTurn, 'status' | 'error'>): void {
+    if (this.#counted === 'ended') return
+    this.#counted = 'ended'
+    if (!result.error && !this.#place.isObserved()) return
+    const ms = performance.now() - Math.max(this.#beganMs, this.#body?.servedMs ?? 0)
+    this.#place.count({ name: this.task, kind: 'task', ms, ...result })
   }
 
   waitUntil(promise: Promise<unknown>): void {
@@ -178,8 +198,10 @@ export class TaskRun implements TaskContext {
     if (this.#isResponseOver) return
     this.#isFailed = true
     this.note(thrown, 'task failed')
+    const error = toAriesError(thrown, 'ARIES_E_TASK_FAILED')
+    this.#count({ error })
     if (this.#http.answered) this.#http.destroy()
-    else sendError(this.#http, this.node, toAriesError(thrown, 'ARIES_E_TASK_FAILED'))
+    else sendError(this.#http, this.node, error)
     this.#responseOver()
   }
 
@@ -203,6 +225,7 @@ export class TaskRun implements TaskContext {
   async #answer(returned: unknown): Promise<void> {
     const lean = leanParts(returned)
     if (lean) {
+      if (this.#place.isObserved()) this.#count({ status: lean.status })
       if (this.#http.head.upgrade !== undefined) this.#noteStatus(lean.status)
       // Does nothing if the response is too late.
       sendLean(this.#http, lean, this.node, this.#headerLines())
@@ -216,6 +239,7 @@ export class TaskRun implements TaskContext {
     const fault = faultOf(returned)
     if (fault) throw new Error(`the task returned ${kindOf(returned)}: ${fault}`)
     const response = responseOf(returned)
+    this.#count({ status: response.status })
     // The response is too late, or the client has disconnected.
     if (this.needsNoResponse || this.#isResponseOver) {
       void response.body?.cancel().catch(() => undefined)
@@ -242,6 +266,7 @@ export class TaskRun implements TaskContext {
       throw new Error('the task handed a WebSocket on, but the client did not ask for one')
     }
     if (this.needsNoResponse || this.#isResponseOver) return
+    this.#count({})
     let lines = `${HEADER.worker}: ${formatWorkerId(id)}\r\n${HEADER.target}: ${url}\r\n`
     for (const [name, value] of headers) lines += `${name}: ${value}\r\n`
     this.#http.send(MISDIRECTED, lines + this.#place.lines(undefined))
@@ -348,6 +373,7 @@ export class TaskRuns {
     const nowMs = performance.now()
     for (const { run } of this.#runs) {
       if (run.isOverdue(nowMs)) run.timedOut()
+      else if (!run.needsNoResponse && this.#place.isObserved()) run.countIfOverdue(nowMs)
     }
     if (this.#runs.size > 0) return
     clearInterval(this.#checking)

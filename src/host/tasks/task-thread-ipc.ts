@@ -48,7 +48,7 @@ export interface TaskNote {
 }
 
 /** What the main thread serves to every task thread. */
-export interface ServedToThread extends Pick<ServedToPool, 'printed' | 'limit'> {
+export interface ServedToThread extends Pick<ServedToPool, 'printed' | 'limit' | 'turns'> {
   /** The thread makes its first call to a worker. It gets `ServedToCaller` over that port. */
   calls(params: { readonly calls: MessagePort }): void
   note(note: TaskNote): void

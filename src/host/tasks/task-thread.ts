@@ -11,11 +11,14 @@ import { useLeanRequest } from '../../worker/request.ts'
 import { messageOf } from '../authors/author-errors.ts'
 import { installCodeHooks } from '../authors/code-image.ts'
 import { copyPrinted } from '../authors/printed.ts'
+import { type CountedTurn, TurnCounts } from '../authors/turn-counts.ts'
 import { TaskModules } from './task-modules.ts'
 import { type RunEvents, TaskRuns } from './task-run.ts'
 import type { ServedToThread, TaskNote, ThreadSetup } from './task-thread-ipc.ts'
 import { PoolBoard } from './thread-board.ts'
 import { threadCalls } from './thread-calls.ts'
+
+const REPORT_DELAY_MS = 250
 
 const mainThread = new Port<ServedToThread>(parentPort!)
 
@@ -42,9 +45,9 @@ export function startTaskThread(
   { node, limits, board }: ThreadSetup,
   events: RunEvents,
 ): TaskThread {
-  const { loadLine } = new PoolBoard(board)
+  const { loadLine, isObserved } = new PoolBoard(board)
   const runs = new TaskRuns(
-    { node, calls: threadCalls(mainThread), events, lines: loadLine, note },
+    { node, calls: threadCalls(mainThread), events, lines: loadLine, note, isObserved, count },
     limits,
   )
   reportLimitsTo((counted) => mainThread.tell('limit', counted))
@@ -64,6 +67,22 @@ export function startTaskThread(
     })
   }
   return { modules: new TaskModules((file) => mainThread.tell('loads', { file })), runs }
+}
+
+const counts = new TurnCounts()
+let reporting: NodeJS.Timeout | undefined
+
+function count(run: CountedTurn): void {
+  counts.add(run)
+  reporting ??= setTimeout(reportTurns, REPORT_DELAY_MS).unref()
+}
+
+/** Sends what was counted. A thread calls it before it blocks to wait for work. */
+export function reportTurns(): void {
+  if (reporting === undefined) return
+  clearTimeout(reporting)
+  reporting = undefined
+  mainThread.tell('turns', { tallies: counts.take() })
 }
 
 function note(note: TaskNote): void {

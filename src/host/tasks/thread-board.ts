@@ -10,8 +10,8 @@ import type { RunUsage } from './task-profiles.ts'
 const TASKS_MAX = 1_024
 const NO_TASK = -1
 
-const POOL = { requests: 0, capacity: 1 } as const
-const POOL_FIELDS = 2
+const POOL = { requests: 0, capacity: 1, isObserved: 2 } as const
+const POOL_FIELDS = 3
 
 const ROW = { beats: 0, running: 1, closed: 2, completed: 3, failed: 4, current: 5 } as const
 const ROW_FIELDS = 6
@@ -85,6 +85,13 @@ export class PoolBoard {
 
   set capacity(requests: number) {
     Atomics.store(this.#fields, POOL.capacity, requests)
+  }
+
+  /** Whether all runs are counted, because new code is on trial. */
+  readonly isObserved = (): boolean => this.#fields[POOL.isObserved] === 1
+
+  setObserved(isObserved: boolean): void {
+    Atomics.store(this.#fields, POOL.isObserved, Number(isObserved))
   }
 
   /** The header line that tells fronts both, in the format of `parseLoad`. */

@@ -31,6 +31,7 @@ import { Replies } from './turns/replies.ts'
 import {
   currentTurn,
   EXPLAINED_IN_LOG,
+  GivenUp,
   isPromise,
   NOT_THE_WORKERS,
   type Output,
@@ -357,6 +358,7 @@ export class LiveInstance {
 
   /** The error that the sender of the mail gets for an error thrown by the author's code. */
   failure(cause: unknown, { requestId }: Mail): AriesError {
+    if (cause instanceof GivenUp) return cause
     const isCall = cause instanceof CallError
     const isOurs = cause instanceof AriesError && !isCall && NOT_THE_WORKERS.has(cause.code)
     if (isOurs && !EXPLAINED_IN_LOG.has(cause.code)) return cause

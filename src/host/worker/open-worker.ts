@@ -409,7 +409,10 @@ export class OpenWorker {
     turn.sample?.end(this.turnEndedMs, error !== undefined)
     const { concurrent } = this.running
     if (kind === 'read' || kind === 'event') concurrent.splice(concurrent.indexOf(turn), 1)
-    if (kind === 'event') return this.#events!.endEvent(turn, value, error)
+    if (kind === 'event') {
+      this.#count(turn, value, error)
+      return this.#events!.endEvent(turn, value, error)
+    }
     let finished: FinishedTurn
     if (kind === 'read')
       finished = this.instance.endRead(turn, value, error, concurrent.length === 0)
@@ -417,6 +420,7 @@ export class OpenWorker {
       this.running.exclusive = undefined
       finished = this.instance.end(turn, value, error)
     }
+    this.#count(turn, value, finished.error)
     if (turn.starts) this.#startNeedsStore = finished.error?.code === 'ARIES_E_STORE'
     if (turn.deletes) turn.outputs.push(this.#resetAfterDelete())
     if (turn.deletes || mail.whenFrozen === 'runs') {
@@ -437,6 +441,21 @@ export class OpenWorker {
     if (isStale) this.commits.reloadIfDue()
     if (this.#onQuiet) this.#checkQuiet()
     return finished.error
+  }
+
+  #count({ mail, startedMs }: Turn, value: unknown, error: AriesError | undefined): void {
+    const { counts } = this.#deps.work
+    if (!error && !(counts.isObserved && mail.kind)) return
+    const status = error ? undefined : mail.statusOf?.(value)
+    const ms = this.turnEndedMs - startedMs
+    counts.add({
+      name: this.id.class,
+      kind: mail.kind ?? 'other',
+      worker: this.name,
+      ms,
+      error,
+      status,
+    })
   }
 
   #onFrozenOrThawed(): void {

@@ -85,6 +85,10 @@ export abstract class RequestMail implements Mail {
     return this.incoming.calls
   }
 
+  get kind(): 'request' | 'call' {
+    return this.incoming.calls === undefined ? 'request' : 'call'
+  }
+
   get keyed(): KeyedRequest | undefined {
     const { key, target, holder } = this.incoming
     return key === undefined ? undefined : { key, target, holder }
@@ -120,6 +124,10 @@ export abstract class RequestMail implements Mail {
     if (leanParts(result) || result instanceof Reply) return undefined
     const why = faultOf(result)
     return why === undefined ? undefined : new AriesError('ARIES_E_WORKER_FAILED', why)
+  }
+
+  statusOf(result: unknown): number {
+    return (result instanceof Reply ? result.saved : (result as Response)).status
   }
 
   undone(): void {

@@ -11,6 +11,8 @@ import type { Canary } from './canaries.ts'
 /** How often a failed move is tried before the worker stays. */
 const TRIES_MAX = 5
 const RETRY_MS = 100
+/** Moves at a time when bad code is undone. Each may have to wait for a hung turn. */
+const URGENT_CONCURRENCY = 64
 /** Failures of `start` that the new code may have caused. */
 const CODE_FAULTS = new Set(['ARIES_E_WORKER_FAILED', 'ARIES_E_TIMEOUT', 'ARIES_E_NO_TARGET'])
 
@@ -103,6 +105,32 @@ export class DeployMoves {
       busy.delete(name)
     })
     return moved
+  }
+
+  /** Moves these workers to the code of `host`, which may be the older one. Returns why some have stayed, by their names. */
+  async these(
+    workers: readonly OpenEntry[],
+    host: HostProcess,
+    { stop = new Stop(), endsAtFailure = false, isUrgent = false } = {},
+  ): Promise<Map<string, string>> {
+    const { mover } = this.#deps
+    const stayed = new Map<string, string>()
+    const queue = workers.toReversed()
+    const isOver = (): boolean => stop.why !== undefined || (endsAtFailure && stayed.size > 0)
+    const concurrency = isUrgent ? URGENT_CONCURRENCY : this.#concurrency()
+    await workConcurrently(
+      concurrency,
+      () => (isOver() ? undefined : queue.pop()),
+      async (worker) => {
+        const { id } = worker
+        const why = await this.#move(worker, host, async () => {
+          if (!(await mover.closeUndeclared(id)))
+            await mover.moveInto(await this.#successor(worker, host), id)
+        })
+        if (why !== undefined) stayed.set(formatWorkerId(id), why)
+      },
+    )
+    return stayed
   }
 
   /** The workers of an old host stay together if there are enough new ones, which then are balanced from the start. */

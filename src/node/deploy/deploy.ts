@@ -1,7 +1,8 @@
 import { toAriesError } from '../../base/errors.ts'
+import { formatWorkerId } from '../../base/identity.ts'
 import type { Logger } from '../../base/log.ts'
 import { sleep } from '../../base/world.ts'
-import type { Release } from '../../gossip/types.ts'
+import type { Release, TrialPool } from '../../gossip/types.ts'
 import type { Member } from '../../member/member.ts'
 import { DEPLOYING, type DeployReport } from '../../wire/rpc.ts'
 import type { HostProcess } from '../processes/host-process.ts'
@@ -15,6 +16,7 @@ const PROBATION_MS = 1_000
 /** New tasks that wait for other nodes serve when none has deployed for this long: the command has ended. */
 const HOLD_MS = 10_000
 const HOLD_CHECK_MS = 500
+const NAMED_MAX = 5
 
 interface DeployDeps extends Omit<RolloutDeps, 'code'> {
   readonly member: Pick<Member, 'announce' | 'gossip'>
@@ -53,8 +55,8 @@ export class Deploy {
   /** The note for `aries status` while a deploy runs. */
   get note(): string | undefined {
     if (!this.#rollout) return undefined
-    const { progress, moves } = this.#rollout
-    if (progress) return `${DEPLOYING}, ${progress}`
+    const { note, moves } = this.#rollout
+    if (note) return `${DEPLOYING}, ${note}`
     const { current } = this.#deps.hosts
     const left = current ? moves.old(current.generation).length : 0
     return left === 0 ? DEPLOYING : `${DEPLOYING}, workers left with the old: ${left}`
@@ -62,7 +64,27 @@ export class Deploy {
 
   get warnings(): string[] {
     if (this.running) return []
-    return [this.#deps.code.warning].filter((warning) => warning !== undefined)
+    const { code, failedTurns } = this.#deps
+    const all = [this.#strandedWarning() ?? code.warning, ...failedTurns.warnings]
+    return all.filter((warning) => warning !== undefined)
+  }
+
+  #strandedWarning(): string | undefined {
+    const { hosts } = this.#deps
+    const stranded = hosts.serving.filter(
+      ({ generation, retiring }) => generation > hosts.generation && !retiring,
+    )
+    const count = stranded.reduce((sum, { stats }) => sum + stats.awake + stats.asleep, 0)
+    if (count === 0) return undefined
+    const names: string[] = []
+    for (const { workers } of stranded) {
+      for (const worker of workers.all()) {
+        if (names.length === NAMED_MAX) break
+        names.push(formatWorkerId(worker))
+      }
+    }
+    const more = count > names.length ? ` and ${count - names.length} more` : ''
+    return `a deploy has stopped, and left ${names.join(', ')}${more} with its code: fix that code, keep its \`version\`, and run \`aries deploy\``
   }
 
   get running(): boolean {
@@ -86,12 +108,11 @@ export class Deploy {
     this.#requestedGeneration = Math.max(this.#requestedGeneration, generation)
     const own = { ...options, ownStatesOnly: options.ownStatesOnly === true && !this.running }
     this.#next ??= new Promise((answer, fail) => {
-      this.#enqueue((rollout) => {
+      this.enqueue(generation, (rollout) => {
         this.#next = undefined
         return this.#run(rollout, own, answer)
       }).catch(fail)
     })
-    this.#endHold?.()
     return this.#next
   }
 
@@ -99,7 +120,14 @@ export class Deploy {
     this.#endHold?.()
   }
 
-  #enqueue(work: (rollout: Rollout) => Promise<void>): Promise<void> {
+  announceTrial(trialPool: TrialPool | undefined): void {
+    this.#announce({ deploying: 'workers', trialPool })
+  }
+
+  /** Runs a deploy or a trial when the earlier ones have ended. */
+  enqueue(generation: number, work: (rollout: Rollout) => Promise<void>): Promise<void> {
+    this.#requestedGeneration = Math.max(this.#requestedGeneration, generation)
+    this.#endHold?.()
     const done = this.#queue.then(async () => {
       this.#rollout = new Rollout(this.#deps, this.#init, this.#requestedGeneration)
       this.#announce({ deploying: 'workers' })
@@ -173,7 +201,7 @@ export class Deploy {
   /** Waits until the workers of the other nodes have the new code. */
   async #hold(rollout: Rollout): Promise<void> {
     const { member, world } = this.#deps
-    rollout.progress = 'its tasks wait for the workers of other nodes'
+    rollout.note = 'its tasks wait for the workers of other nodes'
     this.#announce({ deploying: 'tasks' })
     const released = new Promise<true>((resolve) => {
       this.#endHold = () => resolve(true)

@@ -10,6 +10,7 @@ import type { PoolProcess } from '../processes/pool-process.ts'
 import type { Pools } from '../processes/pools.ts'
 import { type CanariesDeps, type Canary, findCanaries } from './canaries.ts'
 import { DeployMoves, type DeployMovesDeps, Stop } from './deploy-moves.ts'
+import type { FailedTurns } from './failed-turns.ts'
 import type { RunningCode } from './running-code.ts'
 import { checkStoredStates, type StoredStatesDeps } from './stored-states.ts'
 
@@ -25,6 +26,7 @@ export interface RolloutDeps
   readonly releases: Pick<Releases, 'finish'>
   readonly images: CodeImages
   readonly code: RunningCode
+  readonly failedTurns: FailedTurns
 }
 
 export interface RolloutInit {
@@ -38,8 +40,8 @@ export class Rollout {
   readonly moves: DeployMoves
   /** Names of the workers that must not be released meanwhile. */
   readonly held = new Set<string>()
-  /** What the check of stored states has done, while it runs. */
-  progress: string | undefined
+  /** What is going on, for `aries status`. */
+  note: string | undefined
   /** Known after `start`. */
   fingerprint: number | undefined
   isUnchanged = false
@@ -62,21 +64,23 @@ export class Rollout {
     return this.#init.config().host.requestTimeoutMs
   }
 
-  /** Starts the processes with everything loaded. After an error, call `giveUp`. */
-  async start(ownStatesOnly: boolean): Promise<{ host: HostProcess; pool: PoolProcess }> {
+  /** Starts the processes with everything loaded. After an error, call `giveUp`. `migrated`: see `TrialInfo`. */
+  async start(
+    ownStatesOnly: boolean,
+  ): Promise<{ host: HostProcess; pool: PoolProcess; migrated: readonly string[] }> {
     const { hosts, pools, images, code } = this.#deps
     const { generation } = this
     await images.bundle(generation, this.#init.config().project, { isDeploy: true })
     try {
       const host = await this.startHost()
       await this.#checkStoredStates(host, ownStatesOnly)
-      await host.call('check-deploy')
+      const migrated = await host.call('check-deploy')
       const pool = await pools.begin(generation)
       await this.#startSiblings()
       this.fingerprint = await code.fingerprintOf(generation)
       const before = await code.fingerprintOf(hosts.generation)
       this.isUnchanged = before !== undefined && before === this.fingerprint
-      return { host, pool }
+      return { host, pool, migrated }
     } catch (error) {
       for (const each of hosts.all) if (each.generation === generation) hosts.discard(each)
       throw error
@@ -112,12 +116,12 @@ export class Rollout {
     const check = { node, next, ownStatesOnly, held: this.held, concurrency: move.concurrency }
     for (const [name, { requestTimeoutMs }] of classes) {
       const onProgress = (tried: number): void => {
-        this.progress = `stored states of ${name} tried: ${tried}`
+        this.note = `stored states of ${name} tried: ${tried}`
       }
       const timeoutMs = move.copyTimeoutMs + requestTimeoutMs
       await checkStoredStates(this.#deps, { ...check, timeoutMs, onProgress }, name)
     }
-    this.progress = undefined
+    this.note = undefined
   }
 
   /** `isPreferred`: the workers that are taken first. */
@@ -141,7 +145,8 @@ export class Rollout {
 
   /** All workers are in the new hosts. The old ones end. */
   acceptWorkers(host: HostProcess): void {
-    const { hosts, code } = this.#deps
+    const { hosts, code, failedTurns } = this.#deps
+    failedTurns.deployed(this.generation, hosts.generation)
     hosts.settle(this.generation)
     code.accepted(this.fingerprint)
     for (const old of hosts.serving) {
@@ -167,10 +172,12 @@ export class Rollout {
   }
 
   /** New workers open in `before` again. New hosts end unless workers are left in them. */
-  giveUp(before: HostProcess | undefined): void {
+  giveUp(before: HostProcess | undefined, { hasServed = false } = {}): void {
     const { hosts, pools, open, images, code } = this.#deps
     for (const pool of pools.all) {
-      if (pool.generation === this.generation && !pool.retiring) pools.discard(pool)
+      if (pool.generation !== this.generation || pool.retiring) continue
+      if (hasServed) void pools.retire(pool, { graceMs: GRACE_MS })
+      else pools.discard(pool)
     }
     hosts.giveUp(this.generation, before)
     // Includes processes that an earlier deploy left behind and that this one has emptied.

@@ -58,6 +58,8 @@ export class Child<Methods> {
   #process: ChildProcess | undefined
   /** The port that it listens on. 0 before it listens and after it has ended. */
   port = 0
+  /** How it has ended. */
+  ending: string | undefined
 
   constructor(deps: Omit<StartDeps, 'images'>, init: ChildInit) {
     this.#log = deps.log
@@ -181,6 +183,7 @@ export class Child<Methods> {
     const end = (how: string, signal: NodeJS.Signals | null): void => {
       this.port = 0
       this.#process = undefined
+      this.ending = how
       this.#ended.resolve(how)
       this.ipc.close(new AriesError('ARIES_E_NO_TARGET', `the ${this.#init.role} process ${how}`))
       this.#init.onExit(how, this.#world.clock.nowMs() - startedMs, signal)

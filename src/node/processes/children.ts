@@ -69,7 +69,7 @@ export class Children {
   constructor(deps: StartDeps, init: ChildrenInit, events: ChildrenEvents) {
     this.#deps = deps
     this.#events = events
-    const { images, log, world } = deps
+    const { log } = deps
     const { entry, started, config, incarnation, tokens } = init
     const setup = {
       node: entry.id,
@@ -88,7 +88,7 @@ export class Children {
     this.#project = started.project?.file
     this.#store = started.store
     this.pools = new Pools(
-      { images, log: log.child({ component: 'pool' }), world, environment },
+      { ...deps, log: log.child({ component: 'pool' }), environment },
       {
         mayRest: init.isDev,
         warmsUp: init.poolWarmsUp,
@@ -105,7 +105,7 @@ export class Children {
     )
     const max = hostsMaxOf(started.host)
     this.hosts = new Hosts(
-      { images, log: log.child({ component: 'host' }), world, environment },
+      { ...deps, log: log.child({ component: 'host' }), environment },
       {
         memoryMb: heapMb(started, log),
         max,

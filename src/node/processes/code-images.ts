@@ -4,6 +4,7 @@ import type { Logger } from '../../base/log.ts'
 import type { World } from '../../base/world.ts'
 import type { Project } from '../../config/project.ts'
 import { CodeImage, storeBundle } from '../../host/authors/code-image.ts'
+import type { Tally } from '../../wire/trial.ts'
 
 /** The dependencies of processes that run user code. */
 export interface StartDeps {
@@ -12,6 +13,8 @@ export interface StartDeps {
   readonly world: World
   /** Variables that a process gets besides those of the node. */
   readonly environment?: () => NodeJS.ProcessEnv
+  /** Gets what the processes of a generation have counted. */
+  readonly onTurns?: (generation: number, tallies: readonly Tally[]) => void
 }
 
 export const FIRST_GENERATION = 1

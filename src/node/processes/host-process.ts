@@ -216,6 +216,7 @@ export class HostProcess extends ServerProcess<HostMethods> {
       },
       'store-trouble': ({ trouble }) => events.storeTrouble(trouble),
       limit: addLimitCount,
+      turns: ({ tallies }) => deps.onTurns?.(init.generation, tallies),
       printed: ({ lines }) => events.printed(lines),
     })
   }

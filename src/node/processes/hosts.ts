@@ -59,6 +59,10 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
   readonly max: number
   /** By the number of a crashed process. One of its workers may crash the next process, too, so that has no others. */
   readonly #replacements = new Map<number, Promise<HostProcess | undefined>>()
+  /** A trial of new code says with which code a worker opens. Undefined: with that of the current process. */
+  chooseHost: (id: WorkerId) => HostProcess | undefined = () => undefined
+  /** When a process with the accepted code has last crashed. */
+  crashedMs = Number.NEGATIVE_INFINITY
   #hasHadWorker = false
   /** When the incarnation was last confirmed, by the machine's clock. */
   #readLeaseMs: number | undefined
@@ -195,7 +199,9 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
 
   /** The process in which to open a worker that is not in one already. `lastHost`: the one here that has had it. */
   async hostFor(id: WorkerId, lastHost = 0): Promise<HostProcess | undefined> {
-    if (this.isIsolated(id)) return this.#isolated.get(id, this.generation)
+    const chosen = this.chooseHost(id)
+    if (this.isIsolated(id)) return this.#isolated.get(id, chosen?.generation ?? this.generation)
+    if (chosen) return this.cheapest(chosen)
     const replacement = await this.#replacements.get(lastHost)
     if (replacement && this.siblings().includes(replacement) && !replacement.isSilent)
       return replacement
@@ -386,6 +392,8 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
   #down(host: HostProcess, how: string, ranMs: number): void {
     if (host.crashed)
       this.quarantine.crashed(host, host === this.current ? undefined : this.current)
+    if (host.crashed && host.generation === this.generation)
+      this.crashedMs = this.deps.world.clock.nowMs()
     if (host.onlyWorker) this.#isolated.down(host, ranMs)
     const hasSiblings = this.max > 1 && this.shared.some(({ isUsable }) => isUsable)
     const isReplaced =

@@ -38,6 +38,8 @@ export interface PoolEvents {
 /** The control loop's side of one pool process. */
 export class PoolProcess extends ServerProcess<PoolMethods> {
   stats: PoolStats = IDLE
+  /** It has ended by itself. */
+  crashed = false
 
   constructor(deps: StartDeps, { setup, generation }: PoolInit, events: PoolEvents) {
     super(deps, generation, {
@@ -45,12 +47,16 @@ export class PoolProcess extends ServerProcess<PoolMethods> {
       entry: entryUrl('host/tasks/main.ts'),
       files: [deps.images.of(generation)],
       setup,
-      onExit: (how, ranMs) => events.down(this, how, ranMs),
+      onExit: (how, ranMs, signal) => {
+        this.crashed = !this.retiring && signal !== 'SIGKILL'
+        events.down(this, how, ranMs)
+      },
     })
     this.ipc.serve<Omit<ServedToPool, 'ready'>>({
       resolve: ({ id, suspect }) => events.resolve(id, suspect),
       list: ({ page }) => events.list(page),
       limit: addLimitCount,
+      turns: ({ tallies }) => deps.onTurns?.(generation, tallies),
       printed: ({ lines }) => events.printed(lines),
       stats: ({ stats, unloaded }) => {
         this.stats = stats

@@ -302,7 +302,7 @@ function ringMail(deps: AlarmClockDeps, onEnd: EndHandler, choose: ChooseAlarm):
     if (ringingIn) endRinging(ringingIn, 0, true)
     onEnd(error, attempted)
   }
-  return alarmMail(deps, onEnd, { run, fail })
+  return alarmMail(deps, onEnd, { kind: 'alarm', run, fail })
 }
 
 function callAlarm(instance: Worker, alarm: StoredAlarm, log: Logger): unknown {

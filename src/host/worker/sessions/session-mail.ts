@@ -21,6 +21,10 @@ export abstract class SessionMail implements Mail {
     this.arrivedMs = arrivedMs
   }
 
+  get kind(): 'message' {
+    return 'message'
+  }
+
   get abandoned(): boolean {
     return this.session.closing
   }

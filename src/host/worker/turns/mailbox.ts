@@ -8,12 +8,15 @@ import type { AriesError } from '../../../base/errors.ts'
 import type { Clock } from '../../../base/world.ts'
 import type { OwnerAddress } from '../../../wire/headers.ts'
 import type { KeyedRequest } from '../../../wire/idempotency-holder.ts'
+import type { EventKind } from '../../../wire/trial.ts'
 import type { Worker } from '../../../worker/index.ts'
 import { WAITING_BYTES } from './outage-memory.ts'
 
 /** An event for a worker, such as a request or a message of a session. It runs as one turn. */
 export interface Mail {
   readonly arrivedMs: number
+  /** For the counts of turns. Undefined: `other`. */
+  readonly kind?: EventKind
   /** The workers that wait for its result, outermost first. Undefined: none. */
   readonly chain?: readonly string[]
   /** The method of the class to call, if it is a method call. */
@@ -46,6 +49,8 @@ export interface Mail {
   run(instance: Worker): unknown
   /** Checks the result of `run`. The turn fails if this returns an error. */
   fault?(result: unknown): AriesError | undefined
+  /** The HTTP status of a result of `run`. */
+  statusOf?(result: unknown): number
   /** The turn is committed. `result` is the result of `run`. */
   succeed(result: unknown): void
   /** The turn was undone. `fail` follows when the turns before it are committed. */

@@ -1,6 +1,7 @@
 import type { Clock } from '../../../base/world.ts'
 import { Sampler } from '../../../sickness/sampler.ts'
 import type { WorkerTraffic } from '../../../wire/rpc.ts'
+import { TurnCounts } from '../../authors/turn-counts.ts'
 import { LoopRound } from './mailbox.ts'
 
 /** How many peers of a worker are tracked, and how many of them are reported. */
@@ -103,6 +104,7 @@ export class HostWork {
   measuredMs = 0
   readonly round = new LoopRound()
   readonly sampler = new Sampler()
+  readonly counts = new TurnCounts()
   #lastTurns = 0
   #lastBusyMs = 0
 

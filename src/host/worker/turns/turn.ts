@@ -136,6 +136,13 @@ export function timeout(message: string): AriesError {
   return new AriesError('ARIES_E_TIMEOUT', message)
 }
 
+/** The error of a turn whose mail the next owner of the worker handles again. */
+export class GivenUp extends AriesError {
+  constructor(message: string) {
+    super('ARIES_E_NOT_OWNER', message)
+  }
+}
+
 /** The running turns of one worker: either an exclusive one, or concurrent ones. */
 export class RunningTurns {
   /** Whether the worker is an interleaving one. */

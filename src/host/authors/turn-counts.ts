@@ -1,0 +1,89 @@
+/** Counts the turns of a host or a task thread: always those that fail, and all of them while new code is on trial. */
+
+import { isOwnModule } from '../../base/child-process.ts'
+import { AriesError } from '../../base/errors.ts'
+import { addDuration, bucketOf, type EventKind, noTurns, type Tally } from '../../wire/trial.ts'
+import { messageOf } from './author-errors.ts'
+
+/** Workers with tallies of their own in one report. The turns of the others are counted together. */
+const WORKERS_MAX = 300
+const ERROR_LENGTH_MAX = 2_000
+/** A process counts all turns for this long after the node has asked for it. */
+export const OBSERVED_MS = 3_000
+/** A turn that has run for this long is counted at once, and again when it ends: it may never end. */
+export const OVERDUE_MS = 1_000
+
+/** Failures for which the code is not to blame. */
+const NOT_OF_CODE: ReadonlySet<string> = new Set([
+  'ARIES_E_STORE',
+  'ARIES_E_DATABASE_FILE',
+  'ARIES_E_NOT_OWNER',
+  'ARIES_E_OVERLOADED',
+  'ARIES_E_BAD_REQUEST',
+  'ARIES_E_KEY_REUSED',
+])
+
+export interface CountedTurn {
+  readonly name: string
+  readonly kind: EventKind
+  readonly worker?: string
+  readonly ms: number
+  /** Undefined: the turn has not failed. */
+  readonly error?: AriesError | undefined
+  readonly status?: number | undefined
+}
+
+export class TurnCounts {
+  /** While this is false, only failed turns need to be added. */
+  isObserved = false
+  /** Workers that always get a tally of their own. */
+  watched: ReadonlySet<string> = new Set()
+  #tallies = new Map<string, Tally>()
+
+  add({ name, kind, worker, ms, error, status = 0 }: CountedTurn): void {
+    if (error && NOT_OF_CODE.has(error.code)) return
+    const tally = this.#tallyOf(name, kind, worker)
+    tally.turns++
+    addDuration(tally, bucketOf(ms), 1)
+    if (error) {
+      tally.failed++
+      if (error.code.endsWith('_TIMEOUT')) tally.timeouts++
+      tally.error ??= describe(error)
+    } else if (status >= 500) {
+      tally.serverErrors++
+      tally.error ??= `${worker ?? name} responded with ${status}`
+    }
+  }
+
+  /** Returns what was counted since the last call. */
+  take(): Tally[] {
+    const tallies = [...this.#tallies.values()]
+    this.#tallies.clear()
+    return tallies
+  }
+
+  #tallyOf(name: string, kind: EventKind, worker: string | undefined): Tally {
+    const tallies = this.#tallies
+    const known = worker === undefined ? undefined : tallies.get(`${kind} ${worker}`)
+    if (known) return known
+    const hasRoom = this.isObserved && tallies.size < WORKERS_MAX
+    const own =
+      worker !== undefined && (hasRoom || this.watched.has(worker)) ? { worker } : undefined
+    const key = `${kind} ${own?.worker ?? name}`
+    const tally = tallies.get(key) ?? { name, kind, ...own, ...noTurns() }
+    tallies.set(key, tally)
+    return tally
+  }
+}
+
+/** The message, and the places in the code of authors. */
+function describe(error: AriesError): string {
+  const thrown = error.cause ?? error
+  const stack =
+    thrown instanceof Error && !(thrown instanceof AriesError) ? String(thrown.stack) : ''
+  const places = stack.split('\n').filter((line) => {
+    const place = /^\s+at .*?((?:file:\/\/|node:|\/)[^\s)]+)/.exec(line)?.[1]
+    return place !== undefined && !place.startsWith('node:') && !isOwnModule(place)
+  })
+  return [messageOf(error), ...places].join('\n').slice(0, ERROR_LENGTH_MAX)
+}

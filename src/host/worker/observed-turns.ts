@@ -1,0 +1,80 @@
+/** What a host does for a trial of new code, besides counting: it finds turns that hang. */
+import { OBSERVED_MS, OVERDUE_MS, type TurnCounts } from '../authors/turn-counts.ts'
+import type { OpenWorker } from './open-worker.ts'
+import type { Mail } from './turns/mailbox.ts'
+import { GivenUp, type Turn, timeout } from './turns/turn.ts'
+
+/** A turn that has run for this long counts as hung. */
+const HUNG_MS = 5_000
+
+export interface ObserveOrder {
+  /** See `TurnCounts`. */
+  readonly watched: readonly string[]
+  /**
+   * The hung turns that a move does not wait for. `lost`: only those whose sender has gone, or whose worker has timed out
+   * before, so that code that is merely slow fails no request.
+   */
+  readonly givesUp: 'none' | 'lost' | 'hung'
+}
+
+export class ObservedTurns {
+  readonly #counts: TurnCounts
+  readonly #counted = new WeakSet<Mail>()
+  /** Watched workers with a turn that has reached its time limit. */
+  readonly #timedOut = new Set<string>()
+  #givesUp: ObserveOrder['givesUp'] = 'none'
+  #untilMs = 0
+
+  constructor(counts: TurnCounts) {
+    this.#counts = counts
+  }
+
+  observe({ watched, givesUp }: ObserveOrder, nowMs: number): void {
+    this.#counts.isObserved = true
+    this.#counts.watched = new Set(watched)
+    this.#givesUp = givesUp
+    this.#untilMs = nowMs + OBSERVED_MS
+  }
+
+  /** Returns whether the host is still observed. */
+  goesOn(nowMs: number): boolean {
+    if (this.#counts.isObserved && nowMs > this.#untilMs) {
+      this.#counts.isObserved = false
+      this.#counts.watched = new Set()
+      this.#timedOut.clear()
+    }
+    return this.#counts.isObserved
+  }
+
+  /** Call it before `expire` of the worker. */
+  sweep(worker: OpenWorker, nowMs: number): void {
+    const { turnMs, name } = worker
+    if (turnMs < OVERDUE_MS) return
+    const count = (mail: Mail): boolean => {
+      const { kind } = mail
+      if (kind && !this.#counted.has(mail))
+        this.#counts.add({ name: worker.id.class, kind, worker: name, ms: turnMs })
+      this.#counted.add(mail)
+      return false
+    }
+    const turns = worker.running.all
+    for (const { mail, startedMs } of turns) if (nowMs - startedMs >= OVERDUE_MS) count(mail)
+    worker.mailbox.find(count)
+    if (turnMs > worker.config.requestTimeoutMs && this.#counts.watched.has(name))
+      this.#timedOut.add(name)
+    if (!worker.isPaused || this.#givesUp === 'none') return
+    const isLost = ({ mail }: Turn): boolean => mail.abandoned || this.#timedOut.has(name)
+    const hung = turns.filter(
+      (turn) => nowMs - turn.startedMs >= HUNG_MS && (this.#givesUp === 'hung' || isLost(turn)),
+    )
+    // Reads share an instance, so one cannot be given up alone.
+    if (hung.length > 0) giveUp(worker, worker.running.interleaves ? hung : turns)
+  }
+}
+
+/** The next owner handles a message again, so its session stays open. A request may have had effects, and is not repeated. */
+function giveUp(worker: OpenWorker, turns: readonly Turn[]): void {
+  const words = `a turn of ${worker.name} hung with the new code, and was given up`
+  const isMessage = turns.every(({ mail }) => mail.kind === 'message')
+  worker.abort(turns, isMessage ? new GivenUp(words) : timeout(words))
+}

@@ -1,0 +1,93 @@
+/** Leads a trial: exchanges orders and reports with all its nodes, this one included. `Course` decides. */
+import { toAriesError } from '../../base/errors.ts'
+import { sleep, type World } from '../../base/world.ts'
+import type { Peers } from '../../wire/peers.ts'
+import { EMPTY_REPORT, type NodeReport, type TrialInfo, type TrialOrder } from '../../wire/trial.ts'
+import { Course } from './course.ts'
+
+const ROUND_MS = 500
+const CALL_TIMEOUT_MS = 3_000
+/** The trial goes on without a node that has not responded for this long. */
+const LOST_MS = 10_000
+
+export interface LeaderDeps {
+  readonly peers: Pick<Peers, 'call'>
+  readonly world: World
+}
+
+export class Leader {
+  readonly #deps: LeaderDeps
+  readonly #info: TrialInfo
+  readonly #reports: NodeReport[] = []
+  readonly #asked = new Set<string>()
+  /** When each node has last reported. */
+  readonly #heardMs = new Map<string, number>()
+  #isStopped = false
+
+  constructor(deps: LeaderDeps, info: TrialInfo) {
+    this.#deps = deps
+    this.#info = info
+    for (const node of info.nodes) this.#heardMs.set(node, deps.world.clock.nowMs())
+  }
+
+  stop(): void {
+    this.#isStopped = true
+  }
+
+  /** Resolves when the trial is over, or another node leads it. */
+  async run(): Promise<void> {
+    const { clock } = this.#deps.world
+    const { nodes, leader } = this.#info
+    const course = new Course(this.#info)
+    while (!this.#isStopped) {
+      const nowMs = clock.nowMs()
+      const lost = nodes.filter(
+        (node) => node !== leader && nowMs - this.#heardMs.get(node)! > LOST_MS,
+      )
+      const order = course.round(this.#reports.splice(0), lost, nowMs)
+      const asking = nodes
+        .filter((node) => order.info.isOver || !this.#asked.has(node))
+        .map((node) => this.#ask(node, order))
+      if (order.info.isOver) {
+        await Promise.all(asking)
+        return
+      }
+      await sleep(clock, ROUND_MS)
+    }
+  }
+
+  async #ask(node: string, order: TrialOrder): Promise<void> {
+    const { peers, world } = this.#deps
+    this.#asked.add(node)
+    try {
+      const { report } = await peers.call(node, 'trialround', order, { timeoutMs: CALL_TIMEOUT_MS })
+      if (!report) return
+      const { term, leader } = report.follows
+      if (term !== this.#info.term || leader !== this.#info.leader) this.stop()
+      this.#heardMs.set(node, world.clock.nowMs())
+      this.#reports.push(report)
+    } catch (thrown) {
+      const { code, message } = toAriesError(thrown)
+      if (code === 'ARIES_E_NO_ENDPOINT')
+        this.#refuse(
+          node,
+          `${node} runs a release of Aries without trials; upgrade it, or deploy with --trial 0`,
+        )
+      else if (code === 'ARIES_E_TRIAL_RUNS') this.#refuse(node, message)
+    } finally {
+      this.#asked.delete(node)
+    }
+  }
+
+  /** The node takes no part, so the trial ends before anything has moved. */
+  #refuse(node: string, failure: string): void {
+    const { leader, term } = this.#info
+    this.#heardMs.set(node, Number.NEGATIVE_INFINITY)
+    this.#reports.push({
+      ...EMPTY_REPORT,
+      node,
+      follows: { leader, term, stage: 'starting' },
+      failure,
+    })
+  }
+}

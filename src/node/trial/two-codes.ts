@@ -1,0 +1,319 @@
+/** Divides the workers and tasks of a node between the old code and the code on trial. */
+import { formatWorkerId, parseWorkerId, type WorkerId } from '../../base/identity.ts'
+import type { Config } from '../../config/schema.ts'
+import type { TrialPool } from '../../gossip/types.ts'
+import { isOlder } from '../../store/class-version.ts'
+import {
+  isAtLeast,
+  isUndoing,
+  type Placements,
+  type ReleaseFacts,
+  type Side,
+  type Stage,
+} from '../../wire/trial.ts'
+import { Stop } from '../deploy/deploy-moves.ts'
+import type { Rollout, RolloutDeps } from '../deploy/rollout.ts'
+import type { HostProcess } from '../processes/host-process.ts'
+import type { OpenEntry } from '../processes/open-workers.ts'
+import type { PoolProcess } from '../processes/pool-process.ts'
+import { firstShare, isDrawn, SHARE_DIVISOR } from './first-share.ts'
+import type { Observer } from './observer.ts'
+
+/** Most workers of a class that return to the old code for a comparison, besides the suspects. */
+const COMPARED_MAX = 50
+/** Nothing can move out of a new host that has been blocked for this long. */
+const BLOCKED_MS = 5_000
+
+export type TwoCodesDeps = Pick<RolloutDeps, 'hosts' | 'pools' | 'open' | 'mover' | 'releases'>
+
+interface TwoCodesInit {
+  readonly id: string
+  readonly rollout: Rollout
+  readonly observer: Observer
+  readonly config: () => Config
+}
+
+export class TwoCodes {
+  readonly #deps: TwoCodesDeps
+  readonly #init: TwoCodesInit
+  /** Ends the moves to the new code. */
+  readonly stop = new Stop()
+  #stage: Stage = 'starting'
+  #placements: Placements = { onOld: [], onNew: [], compared: [] }
+  #oneWay: readonly string[] = []
+  #host: HostProcess | undefined
+  #pool: PoolProcess | undefined
+  #oldHost: Promise<HostProcess> | undefined
+  /** The workers that have had the new code during the first share. */
+  readonly #share = new Set<string>()
+  /** Workers that run the old code for a probe, and have to return after it. */
+  readonly #sentBack = new Set<string>()
+  /** By class: the workers that a comparison has drawn. */
+  readonly #compared = new Map<string, readonly string[]>()
+  readonly #moving = new Set<string>()
+
+  constructor(deps: TwoCodesDeps, init: TwoCodesInit) {
+    this.#deps = deps
+    this.#init = init
+  }
+
+  /** Whether the new processes run. */
+  get isComplete(): boolean {
+    return this.#host?.isUsable === true && this.#pool?.isUsable === true
+  }
+
+  get trialPool(): TrialPool | undefined {
+    const stage = this.#stage
+    if (!this.#pool?.isUsable || !isAtLeast(stage, 'task-share') || isUndoing(stage))
+      return undefined
+    const { tasks } = this.#init.config()
+    const isCompared = this.#placements.compared.some((name) => tasks.has(name))
+    const percent = stage === 'task-share' ? 100 / SHARE_DIVISOR : isCompared ? 50 : 100
+    return { port: this.#pool.port, percent }
+  }
+
+  /** Whether the control loop has to choose the process of each worker that opens. */
+  get dividesNewWorkers(): boolean {
+    return this.#stage === 'share' || this.#placements.compared.length > 0
+  }
+
+  /** Some worker is on its way to the other code. */
+  get isMoving(): boolean {
+    return this.#moving.size > 0
+  }
+
+  /** The process for a worker that opens now. Undefined: the current one. */
+  hostFor(id: WorkerId): HostProcess | undefined {
+    if (this.#stage === 'starting' || isUndoing(this.#stage)) return undefined
+    const name = formatWorkerId(id)
+    const isLot = isDrawn(name, this.#init.id)
+    const host = this.#host?.isUsable ? this.#host : undefined
+    if (this.#stage === 'share') return isLot || this.#share.has(name) ? host : undefined
+    const isCompared =
+      this.#placements.compared.includes(id.class) && !this.#oneWay.includes(id.class)
+    if (!isLot || !isCompared) return host
+    this.#sentBack.add(name)
+    return this.#runningOldHost
+  }
+
+  async start(ownStatesOnly: boolean): Promise<ReleaseFacts> {
+    const { rollout, config } = this.#init
+    const old = await this.#deps.hosts.started()
+    const { host, pool, migrated } = await rollout.start(ownStatesOnly)
+    this.#host = host
+    this.#pool = pool
+    const classes = [...config().classes.keys()]
+    const oneWay: string[] = []
+    for (const name of classes) {
+      const before = await old?.classVersion(name).catch(() => undefined)
+      if (before !== undefined && isOlder(before, await host.classVersion(name))) oneWay.push(name)
+    }
+    this.#oneWay = oneWay
+    return {
+      fingerprint: rollout.fingerprint,
+      classes,
+      tasks: [...config().tasks.keys()],
+      oneWay,
+      migrated,
+    }
+  }
+
+  /** Makes the changes of a stage in which new code serves. Throws why that has failed. `first`: see `TrialInfo.migrated`. */
+  async enter(stage: Stage, first: readonly string[]): Promise<void> {
+    const { hosts, pools, releases } = this.#deps
+    const { rollout } = this.#init
+    // Something else than their code may have ended them.
+    if (!this.#host?.isUsable) this.#host = await rollout.startHost()
+    if (!this.#pool?.isUsable) this.#pool = await pools.begin(rollout.generation)
+    if (this.stop.why !== undefined || stage === 'starting') return
+    this.#stage = stage
+    if (stage === 'share') return this.#moveFirstShare(first)
+    if (hosts.current?.generation !== rollout.generation) hosts.promote(this.#host)
+    await releases.finish()
+    await this.#moveAll(
+      rollout.moves
+        .old(rollout.generation)
+        .filter(({ id }) => !this.#sentBack.has(formatWorkerId(id))),
+    )
+  }
+
+  /** Begins the moves that the probes ask for. */
+  place(placements: Placements): void {
+    if (this.#stage === 'starting' || isUndoing(this.#stage)) return
+    this.#placements = placements
+    const onOld = new Set([...placements.onOld, ...this.#comparedWorkers(placements)])
+    for (const name of placements.onNew) onOld.delete(name)
+    for (const name of onOld) this.#move(name, 'old')
+    for (const name of placements.onNew) this.#move(name, 'new')
+    const compared = new Set(placements.compared)
+    for (const name of this.#sentBack) {
+      const isOpenedForComparison =
+        isDrawn(name, this.#init.id) && compared.has(parseWorkerId(name).class)
+      if (!onOld.has(name) && !isOpenedForComparison) this.#move(name, 'new')
+    }
+  }
+
+  /** No more tasks and workers get the new code. */
+  recall(): void {
+    this.stop.because('the trial is undone')
+    this.#stage = 'undoing'
+    this.#placements = { onOld: [], onNew: [], compared: [] }
+  }
+
+  /** Ends new hosts that are blocked. Their workers open with the old code. */
+  endBlockedHosts(): void {
+    const { hosts } = this.#deps
+    for (const host of hosts.serving) {
+      if (host.generation === this.#init.rollout.generation && host.silentMs >= BLOCKED_MS)
+        hosts.discard(host)
+    }
+  }
+
+  /** Moves all workers to the old code. Returns why some have stayed, by their names. */
+  async moveBack(): Promise<Map<string, string>> {
+    const { hosts, open } = this.#deps
+    const { generation, moves } = this.#init.rollout
+    if (!this.#host) return new Map()
+    const old = await this.#old()
+    if (hosts.current?.generation === generation) hosts.promote(old)
+    await Promise.all(
+      hosts.serving
+        .filter((host) => host.generation === generation)
+        .map((host) => host.claimNone()),
+    )
+    const workers = Array.from(open.all()).filter(({ host }) => host.generation === generation)
+    return moves.these(workers, old, { isUrgent: true })
+  }
+
+  giveUp(): void {
+    this.#init.rollout.giveUp(this.#runningOldHost, { hasServed: true })
+  }
+
+  async accept(): Promise<void> {
+    const { rollout } = this.#init
+    this.#placements = { onOld: [], onNew: [], compared: [] }
+    this.#sentBack.clear()
+    // The other nodes have accepted the code, so there is no way back. A worker that has not moved is tried again.
+    await this.enter('accepted', []).catch(() => undefined)
+    if (!this.isComplete) throw new Error('the new processes have ended')
+    rollout.acceptWorkers(this.#host!)
+    rollout.acceptTasks(this.#pool!)
+  }
+
+  async #moveFirstShare(first: readonly string[]): Promise<void> {
+    const { hosts, open } = this.#deps
+    const { rollout } = this.#init
+    const isRepeated = this.#share.size > 0
+    const chosen = isRepeated ? [...this.#share] : this.#chooseShare()
+    for (const name of [...first, ...chosen]) this.#share.add(name)
+    const entries = (names: Iterable<string>): OpenEntry[] =>
+      Array.from(names).flatMap((name) => open.get(parseWorkerId(name)) ?? [])
+    // The other workers may need the migrations when they start.
+    await this.#moveAll(entries(first))
+    if (!isRepeated) {
+      const canaries = await rollout.findCanaries(({ id }) => this.#share.has(formatWorkerId(id)))
+      const stop = new Stop()
+      const untried = canaries.filter(
+        ([one]) => !first.some((name) => parseWorkerId(name).class === one?.id.class),
+      )
+      await rollout.moves.canaries(untried, this.#host!, stop)
+      if (stop.why !== undefined) throw new Error(stop.why)
+    }
+    // An earlier deploy has left them behind, and they may be failing.
+    const stranded = rollout.moves
+      .old(rollout.generation)
+      .filter(({ host }) => host.generation > hosts.generation)
+    await this.#moveAll([...new Set([...entries(this.#share), ...stranded])])
+  }
+
+  #chooseShare(): string[] {
+    const { rollout, observer, id: trialId } = this.#init
+    const byClass = Map.groupBy(rollout.moves.old(rollout.generation), ({ id }) => id.class)
+    return [...byClass.values()].flatMap((workers) => {
+      const candidates = workers.map(({ id, host }) => {
+        const name = formatWorkerId(id)
+        const [seen, figures] = [observer.seen.get(name), host.workers.get(name)]
+        const kinds = new Set(seen?.kinds)
+        if (figures?.sessions) kinds.add('message')
+        return {
+          name,
+          kinds,
+          isUnfit: Boolean(
+            seen?.hasFailed || figures?.frozen || figures?.vacant || figures?.cannotMove,
+          ),
+        }
+      })
+      return firstShare(candidates, trialId)
+    })
+  }
+
+  async #moveAll(workers: readonly OpenEntry[]): Promise<void> {
+    const { moves, generation } = this.#init.rollout
+    const old = workers.filter(({ host }) => host.generation !== generation)
+    const [stayed] = await moves.these(old, this.#host!, { stop: this.stop, endsAtFailure: true })
+    if (stayed) throw new Error(`${stayed[0]} did not move: ${stayed[1]}`)
+  }
+
+  /** A twentieth of the busy workers of each class that is compared. During the first share, the old code has enough. */
+  #comparedWorkers({ compared, onNew }: Placements): string[] {
+    const classes =
+      this.#stage === 'share' ? [] : compared.filter((name) => !this.#oneWay.includes(name))
+    for (const name of this.#compared.keys())
+      if (!classes.includes(name)) this.#compared.delete(name)
+    for (const name of classes) {
+      if (this.#compared.has(name)) continue
+      const candidates = this.#deps.hosts.workers
+        .sample(0)
+        .filter(
+          (worker) =>
+            worker.class === name && !worker.cannotMove && !onNew.includes(formatWorkerId(worker)),
+        )
+        .map((worker) => ({
+          name: formatWorkerId(worker),
+          kinds: new Set<never>(),
+          isUnfit: false,
+        }))
+      this.#compared.set(
+        name,
+        firstShare(candidates, `${this.#init.id} again`).slice(0, COMPARED_MAX),
+      )
+    }
+    return [...this.#compared.values()].flat()
+  }
+
+  /** A move that fails is tried again with the next order. */
+  #move(name: string, side: Side): void {
+    if (this.#moving.has(name)) return
+    const worker = this.#deps.open.get(parseWorkerId(name))
+    const isThere = !worker || this.#init.observer.sideOf(worker.host) === side
+    if (isThere && side === 'new') this.#sentBack.delete(name)
+    if (isThere || !this.#host?.isUsable) return
+    if (side === 'old') this.#sentBack.add(name)
+    this.#moving.add(name)
+    void (side === 'old' ? this.#old() : Promise.resolve(this.#host))
+      .then((host) => this.#init.rollout.moves.these([worker], host))
+      .catch(() => undefined)
+      .finally(() => this.#moving.delete(name))
+  }
+
+  get #runningOldHost(): HostProcess | undefined {
+    const { hosts } = this.#deps
+    return hosts.serving.find(
+      (host) =>
+        host.generation === hosts.generation &&
+        host.isUsable &&
+        !host.onlyWorker &&
+        !host.isLoading,
+    )
+  }
+
+  /** A host with the old code. One is started if the last has ended. */
+  #old(): Promise<HostProcess> {
+    const running = this.#runningOldHost
+    if (running) return Promise.resolve(running)
+    this.#oldHost ??= this.#deps.hosts.addSibling().finally(() => {
+      this.#oldHost = undefined
+    })
+    return this.#oldHost
+  }
+}

@@ -1,0 +1,213 @@
+/** What the processes of a node, the nodes, and the command tell each other about a trial of new code. */
+
+export const TRIAL_MS_MAX = 86_400_000
+
+export const EVENT_KINDS = ['request', 'call', 'message', 'alarm', 'task', 'other'] as const
+/** `message` includes the opening and closing of sessions. `other`: `start`, `stop`, and work of Aries itself. */
+export type EventKind = (typeof EVENT_KINDS)[number]
+
+export interface TurnTotals {
+  turns: number
+  /** Turns that threw or timed out. */
+  failed: number
+  timeouts: number
+  /** Turns that returned a status of 500 or more. */
+  serverErrors: number
+  /** The number of turns in each `bucketOf`. */
+  durations: number[]
+}
+
+const BUCKET_MAX = 13
+
+/** Bucket 0 ends at 8 ms, and each further bucket at twice the time. */
+export function bucketOf(ms: number): number {
+  return Math.min(BUCKET_MAX, Math.max(0, Math.floor(Math.log2(ms)) - 2))
+}
+
+export function bucketEndMs(bucket: number): number {
+  return 2 ** (bucket + 3)
+}
+
+/** The bucket up to which this part of the turns lies. */
+export function quantileBucket({ durations, turns }: TurnTotals, part: number): number {
+  let below = 0
+  return durations.findIndex((count) => {
+    below += count
+    return below >= part * turns
+  })
+}
+
+export function noTurns(): TurnTotals {
+  return { turns: 0, failed: 0, timeouts: 0, serverErrors: 0, durations: [] }
+}
+
+export function addTurns(sum: TurnTotals, more: TurnTotals): void {
+  sum.turns += more.turns
+  sum.failed += more.failed
+  sum.timeouts += more.timeouts
+  sum.serverErrors += more.serverErrors
+  for (const [bucket, turns] of more.durations.entries()) addDuration(sum, bucket, turns)
+}
+
+export function addDuration({ durations }: TurnTotals, bucket: number, turns: number): void {
+  while (durations.length <= bucket) durations.push(0)
+  durations[bucket]! += turns
+}
+
+/** The turns of one kind, since the last report. */
+export interface Tally extends TurnTotals {
+  /** Of the class or task. */
+  readonly name: string
+  readonly kind: EventKind
+  /** `formatWorkerId`. Absent: the turns of a task, or of all workers that did not fit into the report. */
+  readonly worker?: string
+  /** The first error, with its stack. */
+  error?: string
+}
+
+/** In their order. A trial ends with `undone` or with `accepted`. */
+export const STAGES = [
+  'starting',
+  'share',
+  'workers',
+  'task-share',
+  'tasks',
+  'undoing-tasks',
+  'undoing',
+  'checking',
+  'undone',
+  'accepted',
+] as const
+export type Stage = (typeof STAGES)[number]
+
+export function isAtLeast(stage: Stage, least: Stage): boolean {
+  return STAGES.indexOf(stage) >= STAGES.indexOf(least)
+}
+
+export function isUndoing(stage: Stage): boolean {
+  return isAtLeast(stage, 'undoing-tasks') && stage !== 'accepted'
+}
+
+export const STAGE_TEXTS: Readonly<Record<Stage, string>> = {
+  starting: 'the new processes start',
+  share: 'a twentieth of the workers runs the new code',
+  workers: 'all workers run the new code',
+  'task-share': 'a twentieth of the tasks runs the new code',
+  tasks: 'all workers and tasks run the new code',
+  'undoing-tasks': 'the tasks return to the old code',
+  undoing: 'the workers return to the old code',
+  checking: 'the old code is watched after its return',
+  undone: 'the new processes end',
+  accepted: 'the old processes end',
+}
+
+/** The turns of one kind of a class or task, with the old and with the new code. */
+export interface Comparison {
+  readonly name: string
+  readonly kind: EventKind
+  readonly old: TurnTotals
+  readonly new: TurnTotals
+}
+
+/** Why new code is not accepted. */
+export interface Finding {
+  readonly reason: string
+  /** The first error of that kind, with its stack. */
+  readonly error?: string
+}
+
+export interface StayingWorkers {
+  readonly count: number
+  /** The first of them. */
+  readonly names: readonly string[]
+}
+
+export interface TrialInfo {
+  readonly id: string
+  /** The node that leads the trial. `term` rises when another node takes over. */
+  readonly leader: string
+  readonly term: number
+  readonly nodes: readonly string[]
+  /** Nodes that have failed or restarted meanwhile. They run what their disks have. */
+  readonly lostNodes: readonly string[]
+  readonly generation: number
+  readonly durationMs: number
+  readonly stage: Stage
+  /** All nodes have accepted or undone the new code. */
+  readonly isOver: boolean
+  /** About how long the trial goes on if the new code does well. */
+  readonly leftMs: number
+  /** What the trial waits for besides time. */
+  readonly waitsFor?: string
+  readonly comparisons: readonly Comparison[]
+  /** Why the new code is undone. */
+  readonly finding?: Finding
+  /** What the new code has hardly met. */
+  readonly unseen: readonly string[]
+  /** Workers that stay with the new code after an undo. */
+  readonly staying: StayingWorkers
+  /** Workers whose databases the new code migrates for good, although they can return to the old code. */
+  readonly migrated: readonly string[]
+  /** The old code does worse after the undo than before the trial. */
+  readonly relapse?: Finding
+}
+
+/** Where the workers and tasks that are under suspicion run. */
+export interface Placements {
+  readonly onOld: readonly string[]
+  readonly onNew: readonly string[]
+  /** Classes and tasks of which a share runs the old code again, for comparison. */
+  readonly compared: readonly string[]
+}
+
+/** The leader sends it to each node twice a second. */
+export interface TrialOrder extends Placements {
+  readonly info: TrialInfo
+  /** The first node has tried the new code on all stored states, so the others may start it. */
+  readonly isChecked: boolean
+}
+
+export interface MemoryUse {
+  readonly bytes: number
+  readonly workers: number
+}
+
+export interface NodeReport {
+  readonly node: string
+  /** What the node follows, which may come from another leader. */
+  readonly follows: Pick<TrialInfo, 'leader' | 'term' | 'stage' | 'finding'>
+  /** The last stage whose changes are complete on the node. */
+  readonly reached?: Stage
+  /** Why the new code cannot run on the node, or that an operator has cancelled the trial. */
+  readonly failure?: string
+  readonly hasStoreTrouble: boolean
+  readonly release?: ReleaseFacts
+  readonly tallies: Readonly<Record<Side, readonly Tally[]>>
+  /** How processes have crashed since the trial began. For the old code, also shortly before. */
+  readonly crashes: Readonly<Record<Side, readonly string[]>>
+  readonly memory: Readonly<Record<'host' | 'pool', Readonly<Record<Side, MemoryUse>>>>
+  readonly staying: StayingWorkers
+}
+
+const NO_MEMORY = { old: { bytes: 0, workers: 0 }, new: { bytes: 0, workers: 0 } }
+
+export const EMPTY_REPORT: Omit<NodeReport, 'node' | 'follows'> = {
+  hasStoreTrouble: false,
+  tallies: { old: [], new: [] },
+  crashes: { old: [], new: [] },
+  memory: { host: NO_MEMORY, pool: NO_MEMORY },
+  staying: { count: 0, names: [] },
+}
+
+export type Side = 'old' | 'new'
+
+/** What a node knows when it has started the new code. */
+export interface ReleaseFacts {
+  readonly fingerprint?: number | undefined
+  readonly classes: readonly string[]
+  readonly tasks: readonly string[]
+  /** Classes with a new version: their workers cannot return to the old code. */
+  readonly oneWay: readonly string[]
+  /** See `TrialInfo`. */
+  readonly migrated: readonly string[]
+}

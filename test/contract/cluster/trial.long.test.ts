@@ -1,0 +1,222 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import t, { type Test } from 'tap'
+import { WebSocket } from 'ws'
+import { aries, startAries } from '../../helpers/aries.ts'
+import { until } from '../../helpers/until.ts'
+import { Deploying, greet } from './deploying.ts'
+
+const KEYS = 12
+const PAUSE_MS = 150
+const PATIENCE_MS = 120_000
+const BUG = "throw new Error('a bug')"
+
+/** `k0` has always failed. */
+const room = (
+  code: string,
+  { members = '', fetch = '', message = '' } = {},
+): string => `import { Worker } from 'aries'
+export default class Room extends Worker {
+  ${members}
+  async fetch() {
+    if (this.key === 'k0') throw new Error('an old bug')
+    ${fetch}
+    const value = (this.state.get('value') ?? 0) + 1
+    this.state.set('value', value)
+    return Response.json({ value, code: '${code}' })
+  }
+  async webSocketMessage(socket, text) {
+    ${message}
+    socket.send(text)
+  }
+}
+`
+
+const deploying = await Deploying.start(t, { deploy: { trialMs: '6s' } }, { room: room('first') })
+const { cluster } = deploying
+const admin = ['--admin', cluster.adminAddress]
+const status = async (): Promise<string> => (await aries(['status', ...admin])).stdout
+
+/** The code that has last responded for each path, or the status of its error. */
+const latest = new Map<string, string | number>()
+const values = new Map<string, number>()
+let failures = 0
+let hasLostWrite = false
+let isOver = false
+async function keepAsking(path: string, pauseMs: number): Promise<void> {
+  while (!isOver) {
+    const response = await fetch(cluster.url + path, { method: 'POST' }).catch(() => undefined)
+    const { code, value } = ((await response?.json().catch(() => ({}))) ?? {}) as {
+      code: string
+      value?: number
+    }
+    if (value !== undefined) {
+      hasLostWrite ||= value <= (values.get(path) ?? 0)
+      values.set(path, value)
+    }
+    if (path !== '/room/k0') {
+      latest.set(path, response?.ok ? code : (response?.status ?? 0))
+      if (!response?.ok) failures++
+    }
+    await sleep(pauseMs)
+  }
+}
+const rooms = Array.from({ length: KEYS }, (_, i) => `/room/k${i}`)
+for (const [i, path] of rooms.entries()) {
+  await fetch(cluster.url + path)
+  await cluster.post(`/api/workers${path}/move`, { to: `n${1 + (i % 2)}` })
+  void keepAsking(path, PAUSE_MS)
+}
+void keepAsking('/greet', 20)
+t.teardown(() => {
+  isOver = true
+})
+
+const allRun = (code: string): Promise<void> =>
+  until(
+    `all rooms run the code "${code}"`,
+    () => rooms.slice(1).every((path) => latest.get(path) === code),
+    PATIENCE_MS,
+  )
+const stageIs = (stage: string): Promise<void> =>
+  until(
+    `the trial has the stage ${stage}`,
+    async () =>
+      ((await cluster.get('/api/trials')) as { stage: string }[]).some(
+        (each) => each.stage === stage,
+      ),
+    PATIENCE_MS,
+  )
+function test(name: string, run: (t: Test) => Promise<void>): void {
+  t.test(name, async (t) => {
+    await run(t)
+    t.notOk(hasLostWrite, 'no write is lost')
+    if (!t.passing()) t.comment(cluster.logs())
+  })
+}
+
+test('the setting puts code on trial, and good code is accepted without a failed request', async (t) => {
+  deploying.write('room.js', room('good'))
+  deploying.write('greet.js', greet('good'))
+  const { code, stdout, stderr } = await aries(['deploy', ...admin])
+  t.equal(code, 0)
+  t.match(stderr, /a twentieth of the workers runs.*a twentieth of the tasks runs/s)
+  t.match(stdout, /accepted on n1, n2 \(generation 2\) after a trial of 6s\n.*no event for tally/)
+  await allRun('good')
+  await until('the new task responds', () => latest.get('/greet') === 'good')
+  t.equal(failures, 0)
+})
+
+test('code that throws is undone, and the command shows the error', async (t) => {
+  deploying.write('room.js', room('bad', { fetch: BUG }))
+  const { code, stdout } = await aries(['deploy', '--trial', '1h', ...admin])
+  t.equal(code, 1)
+  t.match(stdout, /room +request +new +\d+ +[1-9]/)
+  t.match(
+    stdout,
+    /is undone on n1, n2: \d+ of \d+ requests to room have failed.*\n.*a bug\n +at .*room\.js:6/,
+  )
+  await allRun('good')
+  t.match(await status(), /n2: the code on its disk was refused/)
+})
+
+test('hung messages are handled by the old code, and their WebSockets stay open', async (t) => {
+  const sockets = rooms.map((path) => new WebSocket(cluster.url.replace('http', 'ws') + path))
+  const echoes = sockets.map(() => 0)
+  for (const [i, socket] of sockets.entries()) {
+    socket.on('open', () => socket.send('ping')).on('error', () => undefined)
+    socket.on('message', () => {
+      echoes[i]!++
+      setTimeout(() => socket.send('ping', () => undefined), PAUSE_MS)
+    })
+  }
+  await until('all sockets echo', () => echoes.every((count) => count > 0))
+  deploying.write(
+    'room.js',
+    room('bad', {
+      members: "start() { console.log('begun') }",
+      message: "console.log('hangs'); await new Promise(() => {})",
+    }),
+  )
+  const command = startAries(['deploy', '--trial', '1h', '--json', ...admin])
+  await until(
+    'a message hangs',
+    async () => JSON.stringify(await cluster.get('/api/logs')).includes('hangs'),
+    PATIENCE_MS,
+  )
+  t.match(await aries(['deploy', '--cancel', ...admin]), { code: 0, stdout: /is undone on n1, n2/ })
+  const { code, stdout } = await command.ended
+  t.equal(code, 1)
+  t.match(JSON.parse(stdout), {
+    stage: 'undone',
+    finding: { reason: /cancelled/ },
+    staying: { count: 0 },
+  })
+  echoes.fill(0)
+  await until('all sockets echo again', () => echoes.every((count) => count > 0))
+  for (const socket of sockets) socket.terminate()
+})
+
+test('a task that responds with 500 is undone together with its workers', async (t) => {
+  deploying.write('room.js', room('bad'))
+  deploying.write('greet.js', "export default () => new Response('sorry', { status: 500 })")
+  const { code, stdout } = await aries(['deploy', '--trial', '12s', ...admin])
+  t.equal(code, 1)
+  t.match(stdout, /requests to the task greet have failed.*\n +greet responded with 500/)
+  await allRun('good')
+  await until('the old task responds', () => latest.get('/greet') === 'good')
+  deploying.write('greet.js', greet('good'))
+})
+
+test('migrated workers stay and are named, and the advice works', async (t) => {
+  const members = 'static version = 2; static migrate() {}'
+  deploying.write('room.js', room('bad', { members, fetch: BUG }))
+  const { code, stdout } = await aries(['deploy', '--trial', '1h', ...admin])
+  t.equal(code, 1)
+  t.match(stdout, /stay with the new code.*: room\/k\d+, room\/k\d+\n.*keep its `version`/)
+  t.equal(rooms.filter((path) => latest.get(path) === 'good').length, KEYS - 3)
+  t.match(await status(), /n1: a deploy has stopped, and left room\/k\d+ with its code/)
+
+  deploying.write('room.js', room('fixed', { members, fetch: `if (this.key === 'other') ${BUG}` }))
+  t.match(await aries(['deploy', '--trial', '0', ...admin]), {
+    code: 0,
+    stdout: /^n1 runs the new code/,
+  })
+  await allRun('fixed')
+})
+
+test('turns that fail since a deploy have a metric and a warning', async (t) => {
+  deploying.write('greet.js', `export default () => { ${BUG} }`)
+  t.match(await aries(['deploy', '--trial', '0', ...admin]), { code: 0 })
+  await until('the status warns', async () =>
+    /requests of greet have failed since the last deploy, the first with: a bug/.test(
+      await status(),
+    ),
+  )
+  t.notMatch(await status(), /an old bug/)
+  const metrics = await Promise.all(
+    ['n1', 'n2'].map(async (id) => (await fetch(`${cluster.adminUrl(id)}/metrics`)).text()),
+  )
+  t.match(metrics.join(''), /^aries_node_failed_turns_total\{kind="task".* [1-9]/m)
+})
+
+test('a trial outlives its command and its leader', async (t) => {
+  deploying.write('greet.js', greet('last'))
+  deploying.write('room.js', room('last', { members: 'static version = 2' }))
+  const command = startAries(['deploy', ...admin])
+  await stageIs('share')
+  t.match(await cluster.post('/api/nodes/n2/trial', { nodes: [], durationMs: 1 }), {
+    body: { error: { code: 'ARIES_E_TRIAL_RUNS' } },
+  })
+  command.kill('SIGKILL')
+  await cluster.kill('n1')
+  await until('the new task responds', () => latest.get('/greet') === 'last', PATIENCE_MS)
+  await allRun('last')
+  await until(
+    'n2 has accepted the code',
+    async () => {
+      const trials = (await cluster.get('/api/trials')) as { leader: string; stage: string }[]
+      return trials.some(({ leader, stage }) => leader === 'n2' && stage === 'accepted')
+    },
+    PATIENCE_MS,
+  )
+})
