@@ -11,11 +11,11 @@ const PATIENCE_MS = 120_000
 const BUG = "throw new Error('a bug')"
 
 /** `k0` has always failed. */
-const room = (
+const desk = (
   code: string,
   { members = '', fetch = '', message = '' } = {},
 ): string => `import { Worker } from 'aries'
-export default class Room extends Worker {
+export default class Desk extends Worker {
   ${members}
   async fetch() {
     if (this.key === 'k0') throw new Error('an old bug')
@@ -31,7 +31,7 @@ export default class Room extends Worker {
 }
 `
 
-const deploying = await Deploying.start(t, { deploy: { trialMs: '6s' } }, { room: room('first') })
+const deploying = await Deploying.start(t, { deploy: { trialMs: '6s' } }, { desk: desk('first') })
 const { cluster } = deploying
 const admin = ['--admin', cluster.adminAddress]
 const status = async (): Promise<string> => (await aries(['status', ...admin])).stdout
@@ -53,15 +53,15 @@ async function keepAsking(path: string, pauseMs: number): Promise<void> {
       hasLostWrite ||= value <= (values.get(path) ?? 0)
       values.set(path, value)
     }
-    if (path !== '/room/k0') {
+    if (path !== '/desk/k0') {
       latest.set(path, response?.ok ? code : (response?.status ?? 0))
       if (!response?.ok) failures++
     }
     await sleep(pauseMs)
   }
 }
-const rooms = Array.from({ length: KEYS }, (_, i) => `/room/k${i}`)
-for (const [i, path] of rooms.entries()) {
+const desks = Array.from({ length: KEYS }, (_, i) => `/desk/k${i}`)
+for (const [i, path] of desks.entries()) {
   await fetch(cluster.url + path)
   await cluster.post(`/api/workers${path}/move`, { to: `n${1 + (i % 2)}` })
   void keepAsking(path, PAUSE_MS)
@@ -73,8 +73,8 @@ t.teardown(() => {
 
 const allRun = (code: string): Promise<void> =>
   until(
-    `all rooms run the code "${code}"`,
-    () => rooms.slice(1).every((path) => latest.get(path) === code),
+    `all desks run the code "${code}"`,
+    () => desks.slice(1).every((path) => latest.get(path) === code),
     PATIENCE_MS,
   )
 const stageIs = (stage: string): Promise<void> =>
@@ -94,8 +94,10 @@ function test(name: string, run: (t: Test) => Promise<void>): void {
   })
 }
 
+await allRun('first')
+
 test('the setting puts code on trial, and good code is accepted without a failed request', async (t) => {
-  deploying.write('room.js', room('good'))
+  deploying.write('desk.js', desk('good'))
   deploying.write('greet.js', greet('good'))
   const { code, stdout, stderr } = await aries(['deploy', ...admin])
   t.equal(code, 0)
@@ -107,20 +109,20 @@ test('the setting puts code on trial, and good code is accepted without a failed
 })
 
 test('code that throws is undone, and the command shows the error', async (t) => {
-  deploying.write('room.js', room('bad', { fetch: BUG }))
+  deploying.write('desk.js', desk('bad', { fetch: BUG }))
   const { code, stdout } = await aries(['deploy', '--trial', '1h', ...admin])
   t.equal(code, 1)
-  t.match(stdout, /room +request +new +\d+ +[1-9]/)
+  t.match(stdout, /desk +request +new +\d+ +[1-9]/)
   t.match(
     stdout,
-    /is undone on n1, n2: \d+ of \d+ requests to room have failed.*\n.*a bug\n +at .*room\.js:6/,
+    /is undone on n1, n2: \d+ of \d+ requests to desk have failed.*\n.*a bug\n +at .*desk\.js:6/,
   )
   await allRun('good')
   t.match(await status(), /n2: the code on its disk was refused/)
 })
 
 test('hung messages are handled by the old code, and their WebSockets stay open', async (t) => {
-  const sockets = rooms.map((path) => new WebSocket(cluster.url.replace('http', 'ws') + path))
+  const sockets = desks.map((path) => new WebSocket(cluster.url.replace('http', 'ws') + path))
   const echoes = sockets.map(() => 0)
   for (const [i, socket] of sockets.entries()) {
     socket.on('open', () => socket.send('ping')).on('error', () => undefined)
@@ -131,8 +133,8 @@ test('hung messages are handled by the old code, and their WebSockets stay open'
   }
   await until('all sockets echo', () => echoes.every((count) => count > 0))
   deploying.write(
-    'room.js',
-    room('bad', {
+    'desk.js',
+    desk('bad', {
       members: "start() { console.log('begun') }",
       message: "console.log('hangs'); await new Promise(() => {})",
     }),
@@ -157,7 +159,7 @@ test('hung messages are handled by the old code, and their WebSockets stay open'
 })
 
 test('a task that responds with 500 is undone together with its workers', async (t) => {
-  deploying.write('room.js', room('bad'))
+  deploying.write('desk.js', desk('bad'))
   deploying.write('greet.js', "export default () => new Response('sorry', { status: 500 })")
   const { code, stdout } = await aries(['deploy', '--trial', '12s', ...admin])
   t.equal(code, 1)
@@ -168,15 +170,16 @@ test('a task that responds with 500 is undone together with its workers', async 
 })
 
 test('migrated workers stay and are named, and the advice works', async (t) => {
+  const before = latest.get('/desk/k1')
   const members = 'static version = 2; static migrate() {}'
-  deploying.write('room.js', room('bad', { members, fetch: BUG }))
-  const { code, stdout } = await aries(['deploy', '--trial', '1h', ...admin])
+  deploying.write('desk.js', desk('bad', { members, fetch: BUG }))
+  const { code, stdout } = await aries(['deploy', '--trial', '12s', ...admin])
   t.equal(code, 1)
-  t.match(stdout, /stay with the new code.*: room\/k\d+, room\/k\d+\n.*keep its `version`/)
-  t.equal(rooms.filter((path) => latest.get(path) === 'good').length, KEYS - 3)
-  t.match(await status(), /n1: a deploy has stopped, and left room\/k\d+ with its code/)
+  t.match(stdout, /stay with the new code.*: desk\/k\d+, desk\/k\d+\n.*keep its `version`/)
+  t.equal(desks.filter((path) => latest.get(path) === before).length, KEYS - 3)
+  t.match(await status(), /n1: a deploy has stopped, and left desk\/k\d+ with its code/)
 
-  deploying.write('room.js', room('fixed', { members, fetch: `if (this.key === 'other') ${BUG}` }))
+  deploying.write('desk.js', desk('fixed', { members, fetch: `if (this.key === 'other') ${BUG}` }))
   t.match(await aries(['deploy', '--trial', '0', ...admin]), {
     code: 0,
     stdout: /^n1 runs the new code/,
@@ -201,7 +204,7 @@ test('turns that fail since a deploy have a metric and a warning', async (t) => 
 
 test('a trial outlives its command and its leader', async (t) => {
   deploying.write('greet.js', greet('last'))
-  deploying.write('room.js', room('last', { members: 'static version = 2' }))
+  deploying.write('desk.js', desk('last', { members: 'static version = 2' }))
   const command = startAries(['deploy', ...admin])
   await stageIs('share')
   t.match(await cluster.post('/api/nodes/n2/trial', { nodes: [], durationMs: 1 }), {
