@@ -67,4 +67,9 @@ t.test('a deploy whose migration fails is refused and changes nothing', async (t
   )
   t.same(await ask(stored), ['Ann', '1.sql', '2.sql', '3.sql'])
   t.same(await ask('PRAGMA quick_check'), ['ok'])
+
+  writeFileSync(join(folder, 'migrations/4.sql'), 'ALTER TABLE people ADD age DEFAULT 7')
+  const trial = await aries(['deploy', '--trial', '1s', '--json', '--admin', cluster.adminAddress])
+  t.match(JSON.parse(trial.stdout), { stage: 'accepted', migrated: ['cloudflare-d1/DB'] })
+  t.same(await ask('SELECT age FROM people'), [7])
 })
