@@ -3,8 +3,6 @@
  * processes on the same store. Every figure comes from separate processes, like the hosts of a
  * node.
  */
-import { type ChildProcess, fork } from 'node:child_process'
-import { once } from 'node:events'
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -15,7 +13,8 @@ import { namesOption } from './options.ts'
 import { type Cpu, meterCpu } from './processes.ts'
 import { type Column, cpuColumns, formatTable, progress } from './report.ts'
 import { inRounds } from './rounds.ts'
-import type { Drive, Driven } from './store-driver.ts'
+import type { Drive } from './store-driver.ts'
+import { drive, endDriver, startDriver } from './store-drivers.ts'
 
 interface Scenario extends Drive {
   readonly name: string
@@ -67,19 +66,14 @@ async function measure(
   scenario: Scenario,
   seconds: number,
 ): Promise<Row> {
-  const { name, processes, ...drive } = scenario
+  const { name, processes, ...load } = scenario
   progress(`${store}: ${name}, ${processes} process${processes > 1 ? 'es' : ''}`)
   const drivers = await Promise.all(
     Array.from({ length: processes }, (_, i) => startDriver(url, i)),
   )
   try {
     const cpuFor = meterCpu()
-    const driven = await Promise.all(
-      drivers.map(async (driver): Promise<Driven> => {
-        driver.send({ ...drive, seconds })
-        return (await once(driver, 'message'))[0] as Driven
-      }),
-    )
+    const driven = await Promise.all(drivers.map((driver) => drive(driver, load, seconds)))
     const latencies = driven.flatMap(({ latenciesMs }) => latenciesMs)
     const cpu = cpuFor(latencies.length)
     const at = (part: number): number => quantile(latencies, part)
@@ -97,26 +91,6 @@ async function measure(
   } finally {
     await Promise.all(drivers.map(endDriver))
   }
-}
-
-/** Starts a process that opens the store. Resolves when it is ready. */
-async function startDriver(url: string, number: number): Promise<ChildProcess> {
-  const file = new URL('./store-driver.ts', import.meta.url)
-  const driver = fork(file, [url, `bench-${number}`], { execArgv: [] })
-  await Promise.race([
-    once(driver, 'message'),
-    once(driver, 'exit').then(() => {
-      throw new Error('a driver ended before it was ready')
-    }),
-  ])
-  return driver
-}
-
-async function endDriver(driver: ChildProcess): Promise<void> {
-  if (driver.exitCode !== null) return
-  const ended = once(driver, 'exit')
-  driver.disconnect()
-  await ended
 }
 
 async function measureRound(options: Options): Promise<Row[]> {

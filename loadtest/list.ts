@@ -40,6 +40,8 @@ export const BENCHMARKS: readonly (Program & { readonly minutes: number })[] = [
   bench('objects', 6, 'a project with Durable Objects, beside workerd'),
   bench('rooms', 1, 'messages between WebSocket clients, beside a plain server of ws'),
   bench('store', 3, 'commits to SQLite and PostgreSQL, alone and contended'),
+  bench('ceiling', 3, 'writes that one PostgreSQL with a standby carries, beside pgbench'),
+  bench('backup', 13, 'commits during a backup and beside a large neighbour, in both stores'),
   bench('outage', 2, '10,000 open workers and 5,000 WebSockets while PostgreSQL is away'),
   bench('moves', 25, 'live moves, their neighbours, and workers whose process is killed'),
   bench('unequal', 3, 'throughput of unequal nodes without moves, with them, and placed by hand'),

@@ -45,6 +45,7 @@ export function figureFiles(folder = join(ROOT, 'docs/figures')): GeneratedFile[
     }),
     filled('docs/reference/sizing.md', {
       sizing: plainTables(folder, 'sizing'),
+      ceiling: plainTables(folder, 'ceiling'),
       hosts: plainTables(folder, 'hosts'),
     }),
     filled('docs/reference/stores.md', { outage: plainTables(folder, 'outage') }),

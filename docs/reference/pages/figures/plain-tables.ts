@@ -33,6 +33,14 @@ const COLUMNS = {
     writes: 'writes',
     singleWrites: 'writes of one client',
   },
+  ceiling: {
+    workers: 'active workers',
+    perSecond: 'writes a second',
+    plainPerSecond: 'pgbench',
+    perCpuSecond: 'writes for a second of CPU',
+    plainPerCpuSecond: 'pgbench',
+    times: '× pgbench',
+  },
   outage: {
     size: 'outage',
     restarted: 'instances lost',
