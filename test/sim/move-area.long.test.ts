@@ -64,18 +64,21 @@ t.test('forced drains keep every invariant', async (t) => {
 t.test('nodes that leave because they are sick keep every invariant', async (t) => {
   let left = 0
   await runSeeds(
-    { area: 'leave', quick: false, from: 1, seeds: 3, threads: 1 },
+    { area: 'leave', quick: false, from: 1, seeds: 20, threads: 1 },
     (seed, { violations, stats }) => {
       left += stats['left'] ?? 0
-      return t.same(violations, [], `npm run sim -- --area leave --seeds 1 --from ${seed}`)
+      t.same(violations, [], `npm run sim -- --area leave --seeds 1 --from ${seed}`)
+      // Seeds are expensive, and in some of them no node leaves.
+      return left < 2
     },
   )
-  t.ok(left > 0, `a node left in ${left} seeds`)
+  t.ok(left >= 2, `a node left in ${left} seeds`)
 })
 
 for (const [area, what] of [
   ['failed-wake', 'a session outlives a wake that fails for the store'],
   ['unheard-drain', 'a node that is drained by force answers no read with old state'],
+  ['resigned-node', 'a node that gives up its lease answers no read with old state'],
   ['late-move', 'a late move leaves a worker alone that already sleeps at its target'],
 ] as const) {
   t.test(what, async (t) => {

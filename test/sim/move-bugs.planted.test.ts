@@ -25,23 +25,6 @@ t.test('the simulation finds wrong rules for an outage', { timeout }, async (t) 
   await findAll(t, OUTAGE_BUGS, { area: 'outage', report: /^I\d+ /, seedsMax: 300 })
 })
 
-t.test(
-  'the simulation finds a sick node that frees its workers too early',
-  { timeout },
-  async (t) => {
-    const bug = {
-      name: 'a sick node ends its incarnation in the store, and goes on answering reads',
-      file: 'node/ownership/lease.ts',
-      in: 'Lease.resign',
-      instead: `() => {
-      this.#deps.store.leave(this.#init.node, this.#incarnation).catch(() => undefined)
-      this.#renewalTimer?.cancel()
-    }`,
-    }
-    await findAll(t, [bug], { area: 'leave', report: /^I\d+ /, seedsMax: 300 })
-  },
-)
-
 const SCRIPTED_BUGS = {
   'failed-wake': {
     name: 'a wake that fails forgets the sessions',
@@ -54,6 +37,12 @@ const SCRIPTED_BUGS = {
     file: 'node/ownership/forced-drain.ts',
     in: 'ForcedDrain.#endIncarnation',
     instead: '(_original, { id, incarnation }) => this.#deps.store.evict(id, incarnation)',
+  },
+  'resigned-node': {
+    name: 'a sick node frees its workers in the store while its hosts still answer reads',
+    file: 'node/ownership/lease.ts',
+    in: 'Lease.resign',
+    instead: '() => void this.#deps.store.leave(this.#init.node, this.#incarnation)',
   },
   'late-move': {
     name: 'a move overlooks that its worker sleeps at the target',

@@ -11,6 +11,7 @@ import { controlLoopPort, type ServedToHost } from '../../../src/host/control/co
 import { Host } from '../../../src/host/host.ts'
 import { WorkerTable } from '../../../src/host/worker/worker-table.ts'
 import { nodeTransport } from '../../../src/net/node-transport.ts'
+import { Lease } from '../../../src/node/ownership/lease.ts'
 import { Mover } from '../../../src/node/placement/mover.ts'
 import { Hosts } from '../../../src/node/processes/hosts.ts'
 import type { Store } from '../../../src/store/store.ts'
@@ -58,6 +59,14 @@ Mover.prototype.move = async function moveTwice(id, ...rest) {
     await this.moveInto(sibling, id, 'rebalance').catch(() => undefined)
   }
   return move.call(this, id, ...rest)
+}
+
+/** A script lets a node resign at a moment of its choice, which a verdict would not keep. */
+export const leasesOfNodes = new WeakMap<VirtualProcess, Lease>()
+const { start: startLease } = Lease.prototype
+Lease.prototype.start = function startKnown() {
+  leasesOfNodes.set(currentProcess()!, this)
+  return startLease.call(this)
 }
 
 function hostProgram(c: ProgramDeps): Program {

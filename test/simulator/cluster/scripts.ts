@@ -2,6 +2,7 @@
 import type { Checks } from './checks.ts'
 import { CLASS, type Cluster } from './cluster.ts'
 import { LARGE_KEY, MORTAL_KEY } from './ledger.ts'
+import { leasesOfNodes } from './programs.ts'
 import type { Requests } from './requests.ts'
 import type { Sessions } from './sessions.ts'
 import { STORE_MACHINE } from './store.ts'
@@ -76,10 +77,31 @@ async function lateMove(stage: Stage): Promise<void> {
   await stage.untilTraced(new RegExp(`${target}/host asks claim \\(handover\\)`))
 }
 
-/** A node that is drained by force hears nothing of it, and one front goes on reading from it. */
-async function unheardDrain(stage: Stage): Promise<void> {
+/** A node that is drained by force hears nothing of it. */
+function unheardDrain(stage: Stage): Promise<void> {
+  const { cluster } = stage
+  return readWhileOwnerEnds(stage, (sick, by) => {
+    cluster.tcp.cut(sick, STORE_MACHINE)
+    cluster.tcp.cut(by, sick)
+    void cluster.call(by, ({ peers }) => peers.call(by, 'forcedrain', { node: sick }))
+  })
+}
+
+/** A sick node gives up its lease. */
+function resignedNode(stage: Stage): Promise<void> {
+  return readWhileOwnerEnds(stage, (sick) => {
+    const process = stage.cluster.process(sick)
+    process.run(() => leasesOfNodes.get(process)!.resign('the script says so'))
+  })
+}
+
+/** One front goes on reading from a node whose incarnation is ended by `end`, while another node deletes the worker. */
+async function readWhileOwnerEnds(
+  stage: Stage,
+  end: (sick: string, by: string) => void,
+): Promise<void> {
   const { cluster, requests } = stage
-  const { tcp, store, nodes } = cluster
+  const { store, nodes } = cluster
   const id = { class: CLASS, key: MORTAL_KEY }
   requests.change(id.key, true, {})
   await stage.until('the worker has a state', () => requests.pending === 0)
@@ -91,9 +113,7 @@ async function unheardDrain(stage: Stage): Promise<void> {
     while (isReading) await requests.read(id.key, 1)
   }
   const reading = read()
-  tcp.cut(sick, STORE_MACHINE)
-  tcp.cut(by, sick)
-  void cluster.call(by, ({ peers }) => peers.call(by, 'forcedrain', { node: sick }))
+  end(sick, by)
   await stage.until('the node is evicted', () => !store.owner(id)!.ownerActive)
   // Through another node, because a write through the reading front would show the sick node its eviction.
   const deleted = stage.checks.deleting(id.key)
@@ -108,5 +128,6 @@ async function unheardDrain(stage: Stage): Promise<void> {
 export const SCRIPTS = {
   'failed-wake': failedWake,
   'late-move': lateMove,
+  'resigned-node': resignedNode,
   'unheard-drain': unheardDrain,
 } satisfies Record<string, Script>
