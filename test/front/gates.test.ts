@@ -2,7 +2,9 @@ import t from 'tap'
 import { VirtualClock } from '../../src/base/virtual-clock.ts'
 import { ClientWeights, NEW } from '../../src/front/overload/client-weights.ts'
 import { FrontGates, ShardAtGates } from '../../src/front/overload/front-gates.ts'
+import type { GateEntry } from '../../src/front/overload/gate-entry.ts'
 import { type Arrival, type Decision, gateId } from '../../src/front/overload/gate-messages.ts'
+import { LatencyGate } from '../../src/front/overload/latency-gate.ts'
 import { kindsOfPath, RequestKinds } from '../../src/front/overload/request-kinds.ts'
 
 const GATE = gateId(1_000, 'servers')
@@ -53,6 +55,37 @@ t.test('a successor begins with the limit of its predecessor', async (t) => {
   const successor = new FrontGates(new VirtualClock(), 2, structuredClone(taught().learned))
   t.equal((await burstAt(successor, 20)).decisions.length, 5)
   t.equal((await burstAt(new FrontGates(new VirtualClock(), 2), 20)).decisions.length, 20)
+})
+
+t.test('a successor refuses nothing for long on the word of its predecessor', async (t) => {
+  // A gate of 0.6.0 took slow servers for full ones, and had a limit of two.
+  const slow = { ms: 2_000, baseMs: 60, inFlight: 2 }
+  const model = {
+    kinds: [],
+    ordinary: slow,
+    heavy: slow,
+    calmInFlight: 2,
+    slowdowns: 0,
+    isCongested: true,
+  }
+  const clock = new VirtualClock()
+  const gate = new LatencyGate(clock, 1_000)
+  gate.assume({ model, clients: new Map() })
+  const refusedMs: number[] = []
+  let served = 0
+  const onDecided = (isAdmitted: boolean, entry: GateEntry): void => {
+    if (!isAdmitted) refusedMs.push(clock.nowMs())
+    else clock.after(2_000, () => gate.answered(entry, 2_000))
+    served += Number(isAdmitted)
+  }
+  for (let ms = 0; ms < 40_000; ms += 50)
+    clock.after(ms, () => gate.enter({ priority: 'normal', client: '', kinds: ['/*'], onDecided }))
+  while (clock.step());
+  t.same(
+    refusedMs.filter((ms) => ms > 20_000),
+    [],
+  )
+  t.ok(served >= 400, `${served} of 800 were served`)
 })
 
 t.test('a flood of new addresses fills no memory, and pushes out no known client', async (t) => {

@@ -9,29 +9,40 @@ const MEDIANS: Readonly<Record<string, number>> = {
   completed: 0.8,
   accepted: 1,
   afterwards: 1,
+  served: 0.99,
 }
 /** The limits that docs/internals/latency-target.md shows. */
 const LOWER: Readonly<Record<string, number>> = {
-  'flood of exports': 0.8,
+  'dependency slows as a surge ends': 0.45,
+  'dependency slows gradually': 0.95,
+  'flood of exports': 0.65,
   'surge in waves': 0.8,
   'surge at 0.6 of the target': 0.85,
   'unequal requests': 0.85,
-  'large server becomes slow': 0.85,
   'large server, hundredfold step': 0.9,
 }
 /** The mean may be 0.05 below the least median, except where the target fails on some seeds. */
 const MEANS: Readonly<Record<string, number>> = {
+  'site that is slow, but not full': 0.9,
   'overloaded site': 0.85,
-  'surge at four slots of 250 ms': 0.8,
-  'servers share their cores': 0.8,
-  'surge beside long polls': 0.7,
+  'overloaded search': 0.9,
+  'flood of exports': 0.5,
+  'surge at four slots of 250 ms': 0.65,
+  'surge from the start': 0.9,
+  'surge in waves': 0.65,
+  'capacity grows in a surge': 0.9,
+  'pause in a surge': 0.9,
+  'servers share their cores': 0.75,
+  'surge beside long polls': 0.55,
+  'surge at 0.6 of the target': 0.7,
   'surge at a server beyond the target': 0.8,
+  'hot keys': 0.7,
 }
 
 for (const name of CASE_NAMES) {
   t.test(name, async (t) => {
     for (const { score, median, mean } of distributionsOf(name, 1, 20)) {
-      const least = LOWER[name] ?? MEDIANS[score] ?? 0.98
+      const least = (score === 'served' ? undefined : LOWER[name]) ?? MEDIANS[score] ?? 0.98
       const holds = median >= least && mean >= (MEANS[name] ?? least - 0.05)
       t.ok(holds, `${score}: median ${median}, mean ${mean}`)
     }

@@ -19,6 +19,9 @@ export class GateEntry {
   state: 'waiting' | 'sent' | 'over' = 'waiting'
   /** When it began to wait, and then when it was sent. */
   sinceMs = 0
+  /** The time that it has spent at the servers, once it is over, and whether it got a response. */
+  spentMs: number | undefined
+  isAnswered = false
 
   // As it was when the request was sent:
   /** The requests in flight and those of heavy clients and of its kind, itself included; `InFlight.overtaken`. */

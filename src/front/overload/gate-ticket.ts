@@ -110,7 +110,8 @@ export class GateTicket implements Ticket {
   onEnd(status: number): void {
     clearTimeout(this.#queueTimer)
     this.#endWait()
-    const isAtServer = this.#attemptMs !== undefined
+    // A wait for the capacity of a server is a part of its queue.
+    const isAtServer = this.#attemptMs !== undefined || this.#queueTimer !== undefined
     this.#end(['left', this.#id, isAtServer && (status === 499 || status === 504)])
   }
 

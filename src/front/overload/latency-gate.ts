@@ -9,8 +9,7 @@ import { PRIORITIES } from '../../route/step.ts'
 import { CLASSES, ClientWeights, HEAVY, type KnownClient } from './client-weights.ts'
 import { type GatedRequest, GateEntry } from './gate-entry.ts'
 import { GateQueue } from './gate-queue.ts'
-import { LatencyModel, type LearnedModel, LONG_TARGETS } from './latency-model.ts'
-import { PERIODS_MAX } from './relief-trial.ts'
+import { LatencyModel, type LearnedModel, LONG_TARGETS, PERIODS_MAX } from './latency-model.ts'
 import { FEW_SAMPLES, type Kind } from './request-kinds.ts'
 
 /** What a gate hands to its successor. */
@@ -54,7 +53,7 @@ export class LatencyGate {
 
   /** Whether the servers have a queue, and one here has not drained for some time. */
   get isOverloaded(): boolean {
-    return this.#queues.some(({ isOverloaded }) => isOverloaded)
+    return this.model.judge.isFull && this.#queues.some(({ isOverloaded }) => isOverloaded)
   }
 
   get learned(): LearnedGate {
@@ -84,7 +83,7 @@ export class LatencyGate {
     if (wasSent || isExempt || isProbe || isFirst) {
       this.#send(entry, nowMs, isExempt)
       if (!wasSent) request.onDecided(true, entry)
-    } else if (this.#refuses(rankOf(entry)) && queue.size > model.ordinary.rate * this.#spareMs) {
+    } else if (this.#refuses(rankOf(entry)) && queue.size > model.rate * this.#spareMs) {
       queue.onRefused()
       this.#refuse(entry)
     } else {
@@ -114,6 +113,7 @@ export class LatencyGate {
     if (entry.state === 'over') return
     if (entry.state === 'waiting') this.#dequeue(entry)
     else {
+      entry.spentMs = this.#clock.nowMs() - entry.sinceMs
       if (hasGivenUp && inFlight.all.has(entry)) {
         inFlight.abandoned.add(entry)
         this.#queueOf(entry).onAbandoned()
@@ -143,7 +143,7 @@ export class LatencyGate {
     const mayHaveDrifted = rank % CLASSES >= HEAVY && rank % CLASSES < CLASSES - 1
     const isOverloaded =
       this.#queues[rank]!.isOverloaded || (mayHaveDrifted && this.#queues[rank + 1]!.isOverloaded)
-    return isOverloaded && this.model.trial.hasHelped
+    return isOverloaded && this.model.judge.isFull
   }
 
   #sendWaiting(nowMs: number): void {
@@ -151,7 +151,7 @@ export class LatencyGate {
       const queue = this.#queues[rank]!
       while (queue.size > 0 && this.model.hasRoom(rank % CLASSES, nowMs))
         this.#admit(queue.take(), nowMs)
-      if (queue.size > 0 && this.model.isCongested) return
+      if (queue.size > 0) return
     }
   }
 
@@ -196,20 +196,20 @@ export class LatencyGate {
   #advance(nowMs: number): void {
     const { model, targetMs } = this
     this.#clients.age(nowMs)
-    model.advance(nowMs, this.#waiting > 0)
+    model.advance(nowMs, this.#waiting)
     if (nowMs < this.#periodEndMs) return
     const periodMs = targetMs * 2 ** Math.round(Math.log2(model.deadlineMs / targetMs))
     const wallMs = this.#clock.wallMs()
     this.#periodEndMs = nowMs + periodMs - (wallMs % periodMs)
     const drains = this.#queues.reduce((sum, { surplus }) => sum + surplus, 0) > 0
     for (const queue of this.#queues) queue.endPeriod(drains || !model.isCongested)
-    model.beginPeriod(Math.floor(wallMs / periodMs), nowMs, this.#waiting > 0)
+    if (this.#waiting > 0 && Math.floor(wallMs / periodMs) % PERIODS_MAX === 0)
+      model.judge.renew(nowMs)
   }
 
   #expire(rank: number, nowMs: number): void {
     const { model } = this
     const queue = this.#queues[rank]!
-    const isHeavy = rank % CLASSES >= HEAVY
     const spareMs = this.#spareMs
     for (const entry of queue.fresh) {
       if (nowMs - entry.sinceMs < spareMs / 2) break
@@ -217,22 +217,17 @@ export class LatencyGate {
       else queue.markLate(entry)
     }
     const waitMsMax = this.#refuses(rank) ? spareMs : PERIODS_MAX * model.deadlineMs
-    // Without a sign of a queue, a request is sent after half the target.
-    const doubtMs = this.targetMs / (model.ordinary.hasDelay ? 1 : 2)
+    // Without a sign of a queue, a request is sent soon. The flood of a heavy client gives the sign more time to appear.
+    const isHeavy = rank % CLASSES >= HEAVY
+    const isCalm = model.judge.isCalm(nowMs) || (model.judge.hasGap && !isHeavy)
     for (const entry of queue.late) {
-      const waitedMs = nowMs - entry.sinceMs
-      if (waitedMs < waitMsMax) {
-        if (model.isCongested || isHeavy || waitedMs < doubtMs) break
-        // The backlog of a congestion that has just ended would bring it back. It goes as the limit grows.
-        if (waitedMs > 2 * doubtMs + this.targetMs) continue
-      }
-      // Heavy clients go only as their limit grows.
-      if (isHeavy && !model.isCongested) break
-      if (model.isExempt(entry)) this.#admit(entry, nowMs, true)
-      else if (isHeavy || model.trial.hasHelped) {
+      if (nowMs - entry.sinceMs < (isCalm ? this.targetMs / (isHeavy ? 1 : 2) : waitMsMax)) break
+      const isExempt = model.isExempt(entry)
+      if (isExempt || !model.judge.isFull) this.#admit(entry, nowMs, isExempt)
+      else {
         this.#dequeue(entry)
         this.#refuse(entry)
-      } else this.#admit(entry, nowMs)
+      }
     }
   }
 

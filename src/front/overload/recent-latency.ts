@@ -41,6 +41,16 @@ export class RecentLatency {
     return this.ms === 0 ? Number.POSITIVE_INFINITY : this.inFlight / this.ms
   }
 
+  /** The latency that the limit aims at. */
+  get goalMs(): number {
+    return this.baseMs + slackMs(this.#targetMs, this.baseMs)
+  }
+
+  /** The target, unless the servers are too slow for it. They need a queue, too, to be used fully. */
+  get deadlineMs(): number {
+    return Math.max(this.#targetMs, 2 * this.goalMs - this.baseMs)
+  }
+
   /** Whether nearly all requests are delayed, which is CoDel's test for a standing queue. */
   get showsQueue(): boolean {
     return this.#delayedShare > DELAYED_SHARE
@@ -68,10 +78,9 @@ export class RecentLatency {
       ((delayed - this.#delayedShare) * weight) / Math.min(samples, MANY_SAMPLES)
   }
 
-  /** The servers are slow by themselves: what they take now is their base, and they can take more requests. */
+  /** The servers are slow by themselves: what they take now is their base. */
   rebase(): void {
     this.baseMs = this.ms
-    this.inFlight *= 2
     this.#delayedShare = 0
   }
 

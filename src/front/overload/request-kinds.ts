@@ -32,11 +32,6 @@ export class Kind {
   healthyShare = 0
   /** The share of its recent requests that far later ones have overtaken, as with long polls. */
   longShare = 0
-  /** The shares of its recent requests that had no delay, and that were late although a later one had none. */
-  quickShare = 0
-  passedShare = 0
-  /** When the last one without a delay was sent. */
-  quickSentMs = 0
   /** How often the servers had become slower when it had its last response. */
   slowdowns = 0
 
@@ -46,11 +41,6 @@ export class Kind {
 
   get isLong(): boolean {
     return this.longShare > 0.5
-  }
-
-  /** Whether only a part of its requests meet a queue, as at one path for all of GraphQL. The others must not suffer. */
-  get isMixed(): boolean {
-    return this.quickShare > 1 / FEW_SAMPLES && this.passedShare > 1 / FEW_SAMPLES ** 2
   }
 
   addBase(ms: number): void {
@@ -69,7 +59,7 @@ export interface KindOfRequest {
   readonly key?: string | undefined
 }
 
-export type LearnedKind = Omit<Kind, 'addBase' | 'isMixed'>
+export type LearnedKind = Omit<Kind, 'addBase'>
 
 export class RequestKinds {
   /** Kinds that have had enough responses are kept apart, so that a flood of new paths does not push them out. */
@@ -85,10 +75,7 @@ export class RequestKinds {
 
   assume(learned: readonly LearnedKind[]): void {
     for (const kind of learned)
-      this.#known.set(
-        kind.name,
-        Object.assign(new Kind(kind.name), kind, { inFlight: 0, quickSentMs: 0 }),
-      )
+      this.#known.set(kind.name, Object.assign(new Kind(kind.name), kind, { inFlight: 0 }))
   }
 
   /** Returns the kind of a request. `end` must follow. */

@@ -151,6 +151,25 @@ t.test('makes no hedges during an overload', async (t) => {
   await surge.stop()
 })
 
+t.test(
+  'refuses nobody when a server with room becomes slow, not even a heavy client',
+  async (t) => {
+    let delayMs = 5
+    const { url } = await serve(t, (_, response) => void setTimeout(() => response.end(), delayMs))
+    const rateLimits = [{ by: 'header:x-key', requests: 1_000_000 }]
+    const front = await frontOf([
+      { path: '/*', upstreams: [url], latencyTargetMs: 200, rateLimits },
+    ])
+    for (let i = 0; i < 40; i++)
+      await front.ask('/page', { headers: { 'x-key': `home ${i % 10}` } })
+    delayMs = 2_000
+    const office = new Surge(front.url, () => '/page', 'GET', { 'x-key': 'office' })
+    await until('the office has many responses', () => office.responses.size >= 300)
+    await office.stop()
+    t.equal(office.numbersWith(200).length, office.count)
+  },
+)
+
 t.test('passes a burst of long polls on', async (t) => {
   const held: ServerResponse[] = []
   const { url } = await serve(

@@ -12,10 +12,66 @@ import {
   share,
   TO_MS,
 } from './draw.ts'
-import { anyone, calmSite, crawler, named, numbered, oneOf, overloadedSite } from './sites.ts'
+import type { Flow } from './run.ts'
+import {
+  anyone,
+  calmSite,
+  crawler,
+  named,
+  numbered,
+  oneOf,
+  openCalls,
+  overloadedSite,
+  slowDependency,
+  slowSite,
+} from './sites.ts'
+
+/** A large server gets 30 pages of 60 ms a second, from clients that wait 5 s. */
+function pagesOf(d: Draw, more: Partial<Flow> = {}): Flow {
+  d.use(1_000, 60, 0.3).patienceMs = 5_000
+  return { ...d.flow(0), perSecond: 30, client: oneOf(200), path: numbered('/products'), ...more }
+}
 
 const CASES: Readonly<Record<string, (draw: Draw) => Scores>> = {
   'site below its capacity': calmSite,
+  'site that is slow, but not full': slowSite,
+  'dependency slows to 2 s': (d) => d.servesAll([pagesOf(d, slowDependency(2_000, 0, 0.3))]),
+  'dependency slows to 700 ms': (d) => d.servesAll([pagesOf(d, slowDependency(640, 0, 0.3))]),
+  'dependency slows gradually': (d) =>
+    d.servesAll([pagesOf(d, slowDependency(2_000, 10_000, 0.3))]),
+  'dependency slows for an office'(d) {
+    const pages = pagesOf(d, slowDependency(2_000, 0, 0.3))
+    return d.servesAll([
+      { ...pages, perSecond: 5 },
+      { ...pages, perSecond: 20, client: () => 'office' },
+    ])
+  },
+  'dependency of payments slows'(d) {
+    const payments = pagesOf(d, {
+      ...slowDependency(4_000, 0, 0.3),
+      perSecond: 8,
+      path: () => '/pay',
+    })
+    const flows = [pagesOf(d), payments]
+    d.patienceMs = 10_000
+    return d.servesAll(flows)
+  },
+  'dependency slows as a surge ends'(d) {
+    const dependency = { sigma: 0.3, msAt: (sentMs: number) => (sentMs < 12_000 ? 0 : 2_000) }
+    d.patienceMs = 5_000
+    const all = d.run([
+      d.flow(0.5, 0, END_MS, { dependency }),
+      d.flow(d.overload - 0.5, FROM_MS, 12_000),
+    ])
+    const served = (fromMs: number, toMs: number): number =>
+      share(between(all, fromMs, toMs), ({ end }) => end === 'answered')
+    return {
+      'served in the first 10 s': served(12_000, 22_000),
+      'served later': served(22_000, END_MS),
+    }
+  },
+  'customer with 30 open calls': (d) =>
+    d.servesAll([pagesOf(d, { perSecond: 10 }), openCalls(d, 30, 400, 0.9)]),
   'overloaded site': overloadedSite,
   'page of thumbnails'(d) {
     const width = Math.round(d.capacity * d.within(1, 3))

@@ -115,6 +115,17 @@ export class Draw {
     }
   }
 
+  /** `served`: the responses, as a share of those without a target. */
+  servesAll(flows: Flow[]): Scores {
+    const [all, without] = [this.run(flows), this.run(flows, [], false)]
+    const responses = (some: Outcome[]): number =>
+      some.filter(({ end }) => end === 'answered').length
+    return {
+      served: responses(all) / responses(without),
+      'not made late': 1 - share(without, isInTime) + share(all, isInTime),
+    }
+  }
+
   harmless(flows: Flow[], troubles?: Trouble[]): Scores {
     const all = this.run(flows, troubles)
     const without = this.run(flows, troubles, false)

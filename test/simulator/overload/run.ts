@@ -1,13 +1,19 @@
 /** Runs the gates of a latency target before simulated servers, in virtual time. */
 import assert from 'node:assert'
 import { Server } from '../../../loadtest/balance/server.ts'
-import type { ServerKind, Situation, Trouble } from '../../../loadtest/balance/situation.ts'
+import {
+  normal,
+  type ServerKind,
+  type Situation,
+  type Trouble,
+} from '../../../loadtest/balance/situation.ts'
 import { VirtualClock } from '../../../src/base/virtual-clock.ts'
 import { type Random, seededRandom } from '../../../src/base/world.ts'
 import type { GateEntry } from '../../../src/front/overload/gate-entry.ts'
 import { LatencyGate } from '../../../src/front/overload/latency-gate.ts'
 import { kindsOfPath } from '../../../src/front/overload/request-kinds.ts'
 import type { Priority } from '../../../src/route/step.ts'
+import { OpenGateCheck } from './open-gate.ts'
 
 export const TARGET_MS = 1_000
 
@@ -21,6 +27,8 @@ export interface Flow {
   readonly workMs: (random: Random) => number
   /** They take no slot of a server, as long polls and cached responses do. */
   readonly isIdle?: boolean
+  /** How long a request that is sent at `sentMs` waits for a dependency after its work. That takes no slot. */
+  readonly dependency?: { readonly msAt: (sentMs: number) => number; readonly sigma: number }
   /** Draws the number of a worker, which has its server. */
   readonly key?: (random: Random) => number
   /** The server that they need. Default: the one with the fewest requests. */
@@ -61,7 +69,7 @@ export interface Outcome {
   readonly isLast: boolean
 }
 
-/** Throws if a gate loses a request or decides twice. `hasTarget`: false runs the same visits without gates. */
+/** Throws if a gate loses a request, decides twice, or is closed without evidence. `hasTarget`: false runs the same visits without gates. */
 export function run(scene: Scene, seed: number, hasTarget = true): Outcome[] {
   const clock = new VirtualClock()
   const situation = { troubles: [], ...scene, kinds: [{ path: '/' }] } as unknown as Situation
@@ -70,6 +78,14 @@ export function run(scene: Scene, seed: number, hasTarget = true): Outcome[] {
     Array.from({ length: scene.fronts }, () => new LatencyGate(clock, TARGET_MS))
   let gates = newGates()
   const outcomes: Outcome[] = []
+  const checks = new Map<LatencyGate, OpenGateCheck>()
+  let lookMs = 0
+
+  function look(): void {
+    lookMs = clock.nowMs() + TARGET_MS / 20
+    const hasQueue = servers.some(({ requests, slots }) => requests > slots)
+    for (const check of checks.values()) check.look(clock.nowMs(), hasQueue)
+  }
 
   function atFront(act: () => void): void {
     const { fromMs = 0, toMs = 0 } = scene.stall ?? {}
@@ -85,6 +101,9 @@ export function run(scene: Scene, seed: number, hasTarget = true): Outcome[] {
     const key = flow.key?.(random)
     const path = flow.path?.(random) ?? (flow.isIdle ? '/idle' : '/work')
     const kinds = [...kindsOfPath('GET', path, 'route'), 'route']
+    const luck = flow.dependency ? Math.exp(flow.dependency.sigma * normal(random)) : 0
+    const check = checks.get(gate) ?? new OpenGateCheck(gate)
+    checks.set(gate, check)
     let entry: GateEntry | undefined
     let sentMs: number | undefined
     let isOver = false
@@ -93,6 +112,9 @@ export function run(scene: Scene, seed: number, hasTarget = true): Outcome[] {
       assert.ok(end !== 'refused' || isUnsent, 'a refused request was sent, or had ended')
       if (isOver) return
       isOver = true
+      if (sentMs === undefined) check.waiting--
+      else check.onLeftServers(clock.nowMs() - sentMs)
+      if (end === 'refused') check.onRefused()
       if (entry && end === 'answered') gate.answered(entry, clock.nowMs() - sentMs!)
       if (entry && end === 'left') gate.leave(entry, true)
       done({ flow, atMs, end, ms: clock.nowMs() - atMs, isLast: false })
@@ -100,8 +122,9 @@ export function run(scene: Scene, seed: number, hasTarget = true): Outcome[] {
     const send = (): void => {
       assert.ok(sentMs === undefined && !isOver, 'a request was sent twice, or after its end')
       sentMs = clock.nowMs()
-      const head = () =>
-        clock.after(flow.isIdle ? workMs : 0, () => atFront(() => finish('answered')))
+      check.waiting--
+      const waitMs = flow.isIdle ? workMs : luck * (flow.dependency?.msAt(sentMs) ?? 0)
+      const head = () => clock.after(waitMs, () => atFront(() => finish('answered')))
       const number = key ?? flow.server
       const server =
         number !== undefined
@@ -120,6 +143,7 @@ export function run(scene: Scene, seed: number, hasTarget = true): Outcome[] {
         key: key?.toString(),
         onDecided,
       }
+      check.waiting++
       if (hasTarget) entry = gate.enter(request, isOpen)
       if (!hasTarget || isOpen) send()
       if (!isOver && !flow.isIdle) clock.after(scene.patienceMs, () => finish('left'))
@@ -174,7 +198,7 @@ export function run(scene: Scene, seed: number, hasTarget = true): Outcome[] {
       })
     })
   }
-  while (clock.step());
+  while (clock.step()) if (hasTarget && clock.nowMs() >= lookMs) look()
   assert.ok(
     [...replaced, ...gates].every(({ requests }) => requests === 0),
     'a gate has kept a request',

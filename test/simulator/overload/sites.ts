@@ -111,6 +111,57 @@ export function calmSite(d: Draw): Scores {
   }
 }
 
+/** From `FROM_MS` to `TO_MS`, a dependency takes up to `slowMs`. It gets there within `rampMs`. */
+export function slowDependency(
+  slowMs: number,
+  rampMs: number,
+  sigma: number,
+): Pick<Flow, 'dependency'> {
+  const msAt = (sentMs: number): number =>
+    sentMs < FROM_MS || sentMs >= TO_MS
+      ? 0
+      : slowMs * Math.min(1, (sentMs - FROM_MS + 1) / (rampMs + 1))
+  return { dependency: { msAt, sigma } }
+}
+
+/** One customer's program, which keeps so many calls open. They wait for a dependency, and need little of the servers. */
+export function openCalls(d: Draw, calls: number, medianMs: number, sigma: number): Flow {
+  const dependency = { msAt: () => medianMs, sigma }
+  const own = crawler(d, calls, { workMs: () => 0.1, path: () => '/api/import', dependency })
+  return { ...own, pauseMs: 20 }
+}
+
+/** Used up to 60 %, with an event that makes responses slow and fills no server. The first score is 1 unless 2 % fewer are served. */
+export function slowSite(d: Draw): Scores {
+  const flows = drawSite(d, 0.6).map(({ flow }) => flow)
+  const event = d.oneOf('all paths', 'all paths', 'one path', 'one path', 'open calls', 'polls')
+  const slow = slowDependency(
+    d.oneOf(300, 700, 2_000, 3_000),
+    d.oneOf(0, 0, 3_000, 10_000, 20_000),
+    d.oneOf(0.1, 0.3, 0.7),
+  )
+  const slowed = event === 'all paths' ? flows : event === 'one path' ? [d.oneOf(...flows)] : []
+  const all = flows.map((flow) => (slowed.includes(flow) ? { ...flow, ...slow } : flow))
+  if (event === 'open calls')
+    all.push(openCalls(d, d.oneOf(10, 30, 100), d.oneOf(200, 400, 1_500), d.oneOf(0.3, 0.9)))
+  if (event === 'polls') {
+    const longestMs = d.oneOf(3_000, 10_000, 30_000)
+    const polls = {
+      workMs: (random: Random) => longestMs * random.next(),
+      isIdle: true,
+      client: anyone,
+    }
+    const again = { count: d.oneOf(20, 300), perSecond: 0, insistsUntilMs: END_MS }
+    all.push({
+      ...d.flow(0, FROM_MS),
+      ...polls,
+      ...d.oneOf<Partial<Flow>>(again, { perSecond: d.oneOf(5, 50) }),
+    })
+  }
+  const { served, ...rest } = d.servesAll(all)
+  return { 'no worse': Number(served! >= 0.98), served: served!, ...rest }
+}
+
 /** One kind surges, from ordinary clients or from a crawler. The score is 1 unless 2 % fewer of their requests are in time. */
 export function overloadedSite(d: Draw): Scores {
   const parts = drawSite(d, 0.6)

@@ -1,0 +1,332 @@
+/**
+ * Tells full servers from slow ones, and sets the limit of the requests in flight. Without evidence, the limit doubles in each
+ * round trip. If the latency has grown with the requests in flight, a trial cuts the limit for a moment. The servers are full
+ * only if the latency then falls, which means that the further requests had brought no further responses.
+ */
+import { HEAVY } from './client-weights.ts'
+import type { GateEntry } from './gate-entry.ts'
+import type { InFlight } from './in-flight.ts'
+import { COMPARED_MIN, LatencySamples } from './latency-samples.ts'
+import type { RecentLatency } from './recent-latency.ts'
+
+/** Numbers in flight and rates differ clearly if one is so many times the other. */
+const CLEAR_FACTOR = 1.5
+/** Requests are sent with about the same number in flight if they have this part of it. */
+const SAME_PART = 0.75
+/** A trial leaves between these parts of the requests in flight. */
+const [CUT_MIN, CUT_MAX] = [1 / 3, 1 / 2]
+/** A trial fails after so many targets at the earliest, because other fronts may cut their limits later. */
+const TRIAL_TARGETS = 1.75
+/** After a short delay, it fails after so many at the latest, because slow servers would serve those who wait. */
+const SHORT_TRIAL_TARGETS = 2
+/** A pause extends a trial by at most so many targets. Slow servers under a low limit seem to pause again and again. */
+const PAUSE_TARGETS = 3
+/** After a failed trial, the requests in flight may leap to so many times their number before it. */
+const BACKLOG_FACTOR = 6
+/** A delay is short below this part of the target. */
+const SHORT_DELAY_PART = 0.75
+/** A round trip is over when this part of the requests in flight has been both sent and answered in it. */
+const ROUND_PART = 0.25
+/** Lighter responses, see `RecentLatency.weightOf`, have passed the delay by, and say nothing about it. */
+const WEIGHT_MIN = 0.25
+/** The share of the requests whose clients gave up covers about so many requests. */
+const LOST_SAMPLES = 8
+/** A delay that has led to no trial for so many targets becomes the base. A congestion is remembered for half as long. */
+const STEADY_TARGETS = 10
+
+interface Trial {
+  readonly limit: number
+  /** The limit under which the servers have lately given the most responses, and samples from before the cut. */
+  readonly uncutLimit: number
+  readonly before: readonly GateEntry[]
+  readonly isRenewal: boolean
+  /** Further time: a pause, or the long requests of heavy clients, must end before the others can feel relief. */
+  graceMs: number
+  /** If the delay was short, a queue must show itself within this time. */
+  readonly shortMs: number | undefined
+  sinceMs: number
+}
+
+export class CapacityJudge {
+  /** Whether the last trial has shown that fewer requests in flight bring as many responses. */
+  isFull = false
+  /** So many requests in flight have had no queue. Bases are measured with no more. */
+  calmInFlight = 0
+  /** How often the servers have proved slower than their base. */
+  slowdowns = 0
+  readonly #targetMs: number
+  readonly #recent: RecentLatency
+  readonly #inFlight: InFlight
+  readonly #samples: LatencySamples
+  #trial: Trial | undefined
+  /** The open limit of this round trip, and the requests in flight that the next one doubles. */
+  #round = { limit: 0, inFlight: 0, sinceMs: 0, responses: 0 }
+  #lostShare = 0
+  /** The responses for each millisecond, over the last half target and over the last few targets. */
+  #shortRate = 0
+  #longRate = 0
+  /** The responses since the judge last looked. */
+  #responses = 0
+  /** The responses for each millisecond when the servers proved full, and whether they have fallen with the limit before. */
+  #provenRate = 0
+  #hasFallen = false
+  /** After a failed trial, the next one needs so many requests in flight. */
+  #trialInFlightMin = 0
+  /** When the last response came, and when the newest request with a response was sent. */
+  #heardMs = 0
+  #heardSentMs = 0
+  /** When the judge last looked, ended a trial, held requests back for a congestion, and saw a delay or none. */
+  #judgedMs = Number.NEGATIVE_INFINITY
+  #triedMs = Number.NEGATIVE_INFINITY
+  #congestedMs = Number.NEGATIVE_INFINITY
+  #delayedMs: number | undefined
+  #calmMs = 0
+
+  constructor(targetMs: number, recent: RecentLatency, inFlight: InFlight) {
+    this.#targetMs = targetMs
+    this.#recent = recent
+    this.#inFlight = inFlight
+    this.#samples = new LatencySamples(targetMs)
+  }
+
+  assume(calmInFlight: number, slowdowns: number, isFull: boolean): void {
+    Object.assign(this, { calmInFlight, slowdowns, isFull })
+    this.#provenRate = this.#recent.rate
+  }
+
+  get isCutting(): boolean {
+    return this.#trial !== undefined
+  }
+
+  /** The most requests in flight. The limits of several fronts converge by the 1. */
+  get limit(): number {
+    const { rate, ms, goalMs } = this.#recent
+    if (this.#trial !== undefined) return this.#trial.limit
+    if (this.isFull) return rate * goalMs + 1
+    return Math.max(rate * Math.max(goalMs, 2 * ms) + 1, this.#round.limit)
+  }
+
+  /** Whether the responses of an open gate have just become fewer. Full servers would go on responding. */
+  get hasGap(): boolean {
+    const hasFallen = CLEAR_FACTOR * this.#shortRate < this.#longRate
+    return hasFallen && !this.isFull && !this.isCutting && this.#lostShare <= 0.5
+  }
+
+  /** Whether nothing points to a queue. The backlog of a congestion that has just ended would bring the queue back. */
+  isCalm(nowMs: number): boolean {
+    return (
+      !this.#recent.hasDelay && nowMs - this.#congestedMs > (STEADY_TARGETS / 2) * this.#targetMs
+    )
+  }
+
+  onSent(entry: GateEntry): void {
+    const recent = this.#recent
+    if (!recent.hasDelay || recent.weightOf(entry.kind.recentMs || recent.ms) > WEIGHT_MIN)
+      this.#samples.onSent(entry)
+  }
+
+  /** Of any kind. */
+  onResponse(): void {
+    this.#responses++
+  }
+
+  /** A request that counts has a response, or its client has given up. */
+  onEnd(entry: GateEntry, weight: number, nowMs: number): void {
+    const recent = this.#recent
+    if (entry.isAnswered && (weight > WEIGHT_MIN || entry.wasCut)) {
+      this.#heardMs = nowMs
+      this.#heardSentMs = Math.max(this.#heardSentMs, entry.sinceMs)
+      if (entry.sinceMs >= this.#round.sinceMs) this.#round.responses++
+    }
+    this.#lostShare += (weight * (Number(!entry.isAnswered) - this.#lostShare)) / LOST_SAMPLES
+    if (recent.hasDelay) this.#delayedMs = nowMs
+    if (recent.hasDelay || this.isFull || this.isCutting || entry.wasCut) return
+    if (recent.ms <= recent.baseMs) this.calmInFlight = recent.inFlight
+    this.#trialInFlightMin = 0
+  }
+
+  /** Lets time pass. `waiting`: the requests that wait for the limit. */
+  advance(nowMs: number, waiting: number): void {
+    if (nowMs - this.#judgedMs < this.#targetMs / 20) return
+    const ms = Math.min(nowMs - this.#judgedMs, STEADY_TARGETS * this.#targetMs)
+    const follow = (rate: number, targets: number): number =>
+      rate + (this.#responses / ms - rate) * (1 - Math.exp(-ms / (targets * this.#targetMs)))
+    this.#shortRate = follow(this.#shortRate, 0.5)
+    this.#longRate = follow(this.#longRate, 3)
+    this.#responses = 0
+    this.#judgedMs = nowMs
+    if (this.isFull || this.isCutting) this.#congestedMs = nowMs
+    if (this.isFull || this.isCutting || !this.#recent.showsQueue) this.#calmMs = nowMs
+    if (this.#trial !== undefined) this.#watchTrial(this.#trial, nowMs, waiting)
+    else if (this.isFull) this.#watchFull(nowMs, waiting > 0)
+    else this.#watchOpen(nowMs, waiting > 0)
+  }
+
+  /** Repeats the trial, because a slow dependency can keep the latency at the goal by chance. */
+  renew(nowMs: number): void {
+    const isFresh = nowMs - this.#triedMs < 2 * TRIAL_TARGETS * this.#targetMs
+    if (this.isFull && !this.isCutting && !isFresh) this.#beginTrial(nowMs, true)
+  }
+
+  get #isDelayShort(): boolean {
+    return this.#recent.ms - this.#recent.baseMs < SHORT_DELAY_PART * this.#targetMs
+  }
+
+  #watchOpen(nowMs: number, isHolding: boolean): void {
+    const { ms, goalMs, showsQueue } = this.#recent
+    const { size } = this.#inFlight.all
+    const { limit, inFlight, sinceMs, responses } = this.#round
+    const lasts = (fromMs: number, latencies: number): boolean =>
+      nowMs - fromMs > Math.max(this.#targetMs / 2, latencies * ms)
+    const isSilent = lasts(Math.max(this.#heardMs, sinceMs), 1)
+    const isRoundOver = responses >= ROUND_PART * size || lasts(sinceMs, 2)
+    // The long requests of a heavy client hide a queue from the means for seconds.
+    const mayHaveQueue =
+      (showsQueue && ms > goalMs && !this.hasGap) ||
+      (isHolding && this.#inFlight.heavy >= CUT_MIN * size)
+    if (mayHaveQueue && size >= COMPARED_MIN && this.#isSuspect(nowMs))
+      this.#beginTrial(nowMs, false)
+    else if (nowMs - this.#calmMs > STEADY_TARGETS * this.#targetMs) this.#rebase()
+    else if (isSilent) this.#beginRound(2 * size, nowMs)
+    else if (isHolding && isRoundOver)
+      this.#beginRound(Math.max(size, 2 * Math.min(size, inFlight)), nowMs)
+    else if (!isHolding && !lasts(this.#heardMs, 0))
+      this.#beginRound(Math.min(2 * size, limit), nowMs)
+  }
+
+  /** Whether the latency has grown with the requests in flight. A dependency that slows gradually looks the same. */
+  #isSuspect(nowMs: number): boolean {
+    if (this.#lostShare > 0.5) return true
+    const samples = this.#samples
+    const sent = samples.latest(({ sinceMs }) => sinceMs <= this.#heardSentMs)
+    const inFlight = sent.find(({ isAnswered }) => isAnswered)?.inFlight ?? 0
+    if (inFlight < this.#trialInFlightMin || this.#heardSentMs < this.#triedMs) return false
+    // A trial holds requests back for about one latency. If that is long, the requests in flight must still be piling up.
+    const isCheap = this.#isDelayShort
+    const growth = this.#trialInFlightMin > 0 ? 2 : CLEAR_FACTOR
+    if (!isCheap && this.#inFlight.all.size < growth * inFlight) return false
+    const more = sent
+      .filter((entry) => entry.inFlight >= SAME_PART * inFlight)
+      .slice(0, Math.max(6, inFlight / 2))
+    // Where requests share the cores, later ones delay earlier ones, so only a wider comparison shows the growth.
+    const isEarly = this.#recent.ms - this.#recent.baseMs < this.#targetMs / 2
+    return (isEarly ? [CLEAR_FACTOR, 2 * CLEAR_FACTOR] : [CLEAR_FACTOR]).some((factor) => {
+      const fewer = samples.latest((entry) => factor * entry.inFlight <= inFlight)
+      return samples.showRelief(fewer.slice(0, Math.max(8, more.length)), more, nowMs)
+    })
+  }
+
+  #watchFull(nowMs: number, isHolding: boolean): void {
+    const { rate, ms, goalMs, deadlineMs } = this.#recent
+    const hasFallen = CLEAR_FACTOR * rate < this.#provenRate && ms > goalMs
+    // A successor begins with the congestion of its predecessor. A pause of the servers does not end it.
+    this.#delayedMs ??= nowMs
+    if ((isHolding ? this.#heardMs : nowMs) - this.#delayedMs > 2 * deadlineMs) {
+      this.isFull = this.#hasFallen = false
+    } else if (isHolding && hasFallen && nowMs - this.#triedMs > this.#targetMs)
+      this.#beginTrial(nowMs, false)
+  }
+
+  #beginTrial(nowMs: number, isRenewal: boolean): void {
+    const { size } = this.#inFlight.all
+    const { rate, ms, baseMs, goalMs } = this.#recent
+    const oldMs = nowMs - 2 * Math.max(ms, this.#targetMs)
+    let graceMs = 0
+    for (const { clientClass, expectedMs } of this.#inFlight.all)
+      if (clientClass >= HEAVY) graceMs = Math.max(graceMs, 2 * expectedMs)
+    this.#trial = {
+      graceMs,
+      limit: Math.max(1, CUT_MIN * size, Math.min(CUT_MAX * size, rate * baseMs)),
+      uncutLimit: Math.max(size, this.isFull ? this.#provenRate * goalMs : 0),
+      before: this.#samples.latest(
+        ({ inFlight, sinceMs }) => inFlight >= SAME_PART * size && sinceMs > oldMs,
+      ),
+      isRenewal,
+      shortMs:
+        this.isFull || !this.#isDelayShort
+          ? undefined
+          : Math.min((CLEAR_FACTOR * size) / rate, SHORT_TRIAL_TARGETS * this.#targetMs),
+      sinceMs: nowMs,
+    }
+  }
+
+  #watchTrial(trial: Trial, nowMs: number, waiting: number): void {
+    const { before, limit, sinceMs } = trial
+    const { ms } = this.#recent
+    // While the servers pause, or work only for clients that have left, the cut harms nobody, and shows nothing.
+    const isPaused = this.isFull && nowMs - this.#heardMs > this.#targetMs
+    const isDrowned = this.#lostShare > 0.5 && 2 * before.filter(isLost).length > before.length
+    const showsRelief = (untilMs: number): boolean | undefined => {
+      const after = this.#samples.latest(
+        (entry) =>
+          entry.wasCut &&
+          entry.inFlight <= limit + 1 &&
+          entry.sinceMs >= sinceMs &&
+          entry.sinceMs <= untilMs &&
+          !(isDrowned && isLost(entry)),
+      )
+      return this.#samples.showRelief(after, before, nowMs)
+    }
+    const spentMs = nowMs - sinceMs - trial.graceMs
+    const overtimeMs = spentMs - TRIAL_TARGETS * this.#targetMs
+    const isOver =
+      trial.shortMs === undefined ? overtimeMs > CLEAR_FACTOR * ms : spentMs > trial.shortMs
+    if (showsRelief(this.#heardSentMs)) this.#endTrial(trial, true, nowMs, waiting)
+    else if (isDrowned && this.#heardSentMs < sinceMs)
+      trial.sinceMs = Math.max(sinceMs, nowMs - this.#targetMs)
+    else if (isPaused)
+      trial.graceMs = Math.max(
+        trial.graceMs,
+        Math.min(nowMs - sinceMs, PAUSE_TARGETS * this.#targetMs),
+      )
+    else if (overtimeMs > 0 && (isOver || showsRelief(nowMs - ms / 2) === false))
+      this.#endTrial(trial, false, nowMs, waiting)
+  }
+
+  #endTrial(
+    { uncutLimit, isRenewal }: Trial,
+    isFull: boolean,
+    nowMs: number,
+    waiting: number,
+  ): void {
+    // A base that is too high would last, so one trial, which another front may have disturbed, does not raise it.
+    if (this.isFull && !isFull && !isRenewal) {
+      if (this.#hasFallen) this.#rebase()
+      this.#hasFallen = !this.#hasFallen
+    }
+    this.#trial = undefined
+    this.isFull = isFull
+    this.#provenRate = this.#recent.rate
+    this.#delayedMs = this.#triedMs = nowMs
+    this.#trialInFlightMin = isFull || isRenewal ? 0 : CLEAR_FACTOR * uncutLimit
+    this.#lostShare = 0
+    // Slow servers get the backlog of the trial at once. A far larger backlog is a surge, whatever the trial has shown.
+    const wanted = this.#inFlight.all.size + waiting
+    this.#beginRound(
+      isFull
+        ? 0
+        : wanted <= BACKLOG_FACTOR * uncutLimit && !isRenewal
+          ? Math.max(2 * uncutLimit, CLEAR_FACTOR * wanted)
+          : 2 * uncutLimit,
+      nowMs,
+    )
+  }
+
+  #beginRound(limit: number, nowMs: number): void {
+    this.#round = {
+      limit,
+      inFlight: Math.max(limit, this.#inFlight.all.size),
+      sinceMs: nowMs,
+      responses: 0,
+    }
+  }
+
+  #rebase(): void {
+    this.slowdowns++
+    this.#recent.rebase()
+  }
+}
+
+function isLost({ spentMs, isAnswered }: GateEntry): boolean {
+  return spentMs !== undefined && !isAnswered
+}
