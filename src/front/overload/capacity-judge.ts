@@ -23,6 +23,8 @@ const SHORT_TRIAL_TARGETS = 2
 const PAUSE_TARGETS = 3
 /** After a failed trial, the requests in flight may leap to so many times their number before it. */
 const BACKLOG_FACTOR = 6
+/** A backlog is deep if the servers need so many targets for it. */
+const DEEP_TARGETS = 10
 /** A delay is short below this part of the target. */
 const SHORT_DELAY_PART = 0.75
 /** A round trip is over when this part of the requests in flight has been both sent and answered in it. */
@@ -75,6 +77,8 @@ export class CapacityJudge {
   /** When the last response came, and when the newest request with a response was sent. */
   #heardMs = 0
   #heardSentMs = 0
+  /** The requests in flight at that time. */
+  #heardInFlight = 0
   /** When the judge last looked, ended a trial, held requests back for a congestion, and saw a delay or none. */
   #judgedMs = Number.NEGATIVE_INFINITY
   #triedMs = Number.NEGATIVE_INFINITY
@@ -109,7 +113,7 @@ export class CapacityJudge {
   /** Whether the responses of an open gate have just become fewer. Full servers would go on responding. */
   get hasGap(): boolean {
     const hasFallen = CLEAR_FACTOR * this.#shortRate < this.#longRate
-    return hasFallen && !this.isFull && !this.isCutting && this.#lostShare <= 0.5
+    return hasFallen && !this.isFull && !this.isCutting && !this.#isDeep && this.#lostShare <= 0.5
   }
 
   /** Whether nothing points to a queue. The backlog of a congestion that has just ended would bring the queue back. */
@@ -135,6 +139,7 @@ export class CapacityJudge {
     const recent = this.#recent
     if (entry.isAnswered && (weight > WEIGHT_MIN || entry.wasCut)) {
       this.#heardMs = nowMs
+      if (entry.sinceMs >= this.#heardSentMs) this.#heardInFlight = entry.inFlight
       this.#heardSentMs = Math.max(this.#heardSentMs, entry.sinceMs)
       if (entry.sinceMs >= this.#round.sinceMs) this.#round.responses++
     }
@@ -166,6 +171,10 @@ export class CapacityJudge {
   renew(nowMs: number): void {
     const isFresh = nowMs - this.#triedMs < 2 * TRIAL_TARGETS * this.#targetMs
     if (this.isFull && !this.isCutting && !isFresh) this.#beginTrial(nowMs, true)
+  }
+
+  get #isDeep(): boolean {
+    return this.#inFlight.all.size > DEEP_TARGETS * this.#targetMs * this.#longRate
   }
 
   get #isDelayShort(): boolean {
@@ -231,6 +240,11 @@ export class CapacityJudge {
     const { size } = this.#inFlight.all
     const { rate, ms, baseMs, goalMs } = this.#recent
     const oldMs = nowMs - 2 * Math.max(ms, this.#targetMs)
+    // A deep backlog that has doubled within one round trip is evidence by itself, and its trial would come too late.
+    if (!this.isFull && this.#isDeep && size >= 2 * this.#heardInFlight) {
+      this.isFull = true
+      this.#provenRate = 0
+    }
     let graceMs = 0
     for (const { clientClass, expectedMs } of this.#inFlight.all)
       if (clientClass >= HEAVY) graceMs = Math.max(graceMs, 2 * expectedMs)
