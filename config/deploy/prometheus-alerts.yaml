@@ -230,7 +230,7 @@ groups:
             Its workers open again with their committed state, and their clients have to reconnect.
             The log of the node has the reason.
       - alert: AriesTurnsFail
-        expr: sum by (job, kind) (increase(aries_node_failed_turns_total{kind=~"message|alarm"}[10m])) > 10
+        expr: sum by (job, kind) (increase(aries_node_failed_turns_total{kind=~"message|session|alarm"}[10m])) > 10
         for: 5m
         labels: { severity: warning }
         annotations:

@@ -2,8 +2,16 @@
 
 export const TRIAL_MS_MAX = 86_400_000
 
-export const EVENT_KINDS = ['request', 'call', 'message', 'alarm', 'task', 'other'] as const
-/** `message` includes the opening and closing of sessions. `other`: `start`, `stop`, and work of Aries itself. */
+export const EVENT_KINDS = [
+  'request',
+  'call',
+  'message',
+  'session',
+  'alarm',
+  'task',
+  'other',
+] as const
+/** `session`: its opening and closing. `other`: `start`, `stop`, and work of Aries itself. */
 export type EventKind = (typeof EVENT_KINDS)[number]
 
 export interface TurnTotals {

@@ -75,6 +75,6 @@ export class ObservedTurns {
 /** The next owner handles a message again, so its session stays open. A request may have had effects, and is not repeated. */
 function giveUp(worker: OpenWorker, turns: readonly Turn[]): void {
   const words = `a turn of ${worker.name} hung with the new code, and was given up`
-  const isMessage = turns.every(({ mail }) => mail.kind === 'message')
+  const isMessage = turns.every(({ mail }) => mail.kind === 'message' || mail.kind === 'session')
   worker.abort(turns, isMessage ? new GivenUp(words) : timeout(words))
 }

@@ -37,6 +37,7 @@ const NOUNS: Readonly<Record<EventKind, string>> = {
   request: 'requests to',
   call: 'calls of',
   message: 'messages to',
+  session: 'openings and closings of sessions of',
   alarm: 'alarms of',
   task: 'requests to the task',
   other: 'other turns of',

@@ -100,6 +100,10 @@ class MessageMail extends SessionMail implements ChangesSessions, Output {
     this.#message = message
   }
 
+  override get kind(): 'message' {
+    return 'message'
+  }
+
   override get abandoned(): boolean {
     return this.session.closing || this.#inbox.round !== this.#round
   }

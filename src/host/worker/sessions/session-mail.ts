@@ -21,8 +21,8 @@ export abstract class SessionMail implements Mail {
     this.arrivedMs = arrivedMs
   }
 
-  get kind(): 'message' {
-    return 'message'
+  get kind(): 'session' | 'message' {
+    return 'session'
   }
 
   get abandoned(): boolean {
