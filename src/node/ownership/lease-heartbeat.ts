@@ -16,7 +16,7 @@ const IDLE_INTERVAL_MS = 500
 interface LeaseHeartbeatDeps {
   readonly lease: Lease
   readonly hosts: Hosts
-  readonly gossip: Pick<Membership, 'members' | 'selfId'>
+  readonly gossip: Pick<Membership, 'member' | 'members' | 'selfId'>
   readonly world: World
 }
 
@@ -63,14 +63,17 @@ export class LeaseHeartbeat {
     // A paused virtual machine notices the pause when its wall clock is corrected.
     const wallMs = this.#deps.world.clock.wallMs()
     const elapsedMs = Math.max(nowMs - this.#lastMs, wallMs - this.#lastWallMs)
-    if (elapsedMs - this.#intervalMs + READ_LEASE_INTERVAL_MS > PAUSED_MS)
+    // Other nodes may evict a node that has announced that it is late, although gossip still reaches it.
+    const { gossip } = this.#deps
+    const isLate = gossip.member(gossip.selfId)?.meta.isLate
+    if (isLate || elapsedMs - this.#intervalMs + READ_LEASE_INTERVAL_MS > PAUSED_MS)
       this.#doubtUntilMs = nowMs + DOUBT_MS
     this.#lastMs = nowMs
     this.#lastWallMs = wallMs
     if (nowMs < this.#doubtUntilMs || this.#deps.lease.isPaused) {
       // The store reports an eviction early here. A positive answer does not end the doubt.
       await this.#deps.lease.confirm()
-    } else if (this.#deps.lease.incarnation !== 0 && !isAlone(this.#deps.gossip, 'node')) {
+    } else if (this.#deps.lease.incarnation !== 0 && !isAlone(gossip, 'node')) {
       // When a node reaches no other node, they may consider it dead.
       this.#deps.hosts.renewReadLease(nowMs)
     }
