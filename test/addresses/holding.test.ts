@@ -1,6 +1,6 @@
 /** A front has held an address behind a dead switch port. What it hears first when the port returns is a matter of chance. */
 import t from 'tap'
-import { type AdvertRow, FIT, Holding } from '../../src/front/addresses/holding.ts'
+import { type AdvertRow, FIT, Holding, UNABLE } from '../../src/front/addresses/holding.ts'
 import { TIMES } from '../../src/front/addresses/times.ts'
 
 const address = '10.0.0.100'
@@ -42,3 +42,20 @@ for (const [whom, row] of Object.entries(FIRST_HEARD)) {
     t.equal(announcedMs.length, 1, 'it does if no holder responds, which may be deaf')
   })
 }
+
+t.test('a starved front keeps its address unless another one is fit to take it', async (t) => {
+  const holds = (fitness: AdvertRow['fitness'], starvedHere: string[] = []): boolean => {
+    const core = new Holding('f1', TIMES.lan, 0)
+    core.setAddresses([address], 0)
+    core.setFitness(address, FIT, 0)
+    core.inherit([{ address, term: 2, heldMs: 0 }], 0)
+    core.starved = starvedHere
+    const row = { ...ROW, fitness, term: 2, claim: undefined, seesHolder: true }
+    core.heard('f2', { rows: [row], starved: ['f1'] }, 0)
+    core.step(0)
+    return core.holds(address)
+  }
+  t.equal(holds(FIT), false)
+  t.equal(holds(UNABLE), true)
+  t.equal(holds(FIT, ['f2']), true, 'each finds the other starved')
+})

@@ -163,8 +163,8 @@ export class Holding {
   forcedOut: readonly string[] = []
   /** The fronts that this one finds starved. They lose their addresses as in a forced drain, but only while that lasts. */
   starved: readonly string[] = []
-  /** `forcedOut`, and the fronts that any front finds starved. */
-  #ousted: readonly string[] = []
+  /** The fronts that any front finds starved. */
+  #starvedForAny: readonly string[] = []
   readonly #self: string
   readonly #times: AddressTimes
   #addresses = new Map<string, Address>()
@@ -293,7 +293,7 @@ export class Holding {
     const heard = [...this.#peers.values()].flatMap(({ advert }) => advert.forcedOut ?? [])
     this.forcedOut = [...this.#forcedHere, ...heard]
     const starved = [...this.#peers.values()].flatMap(({ advert }) => advert.starved ?? [])
-    this.#ousted = [...this.forcedOut, ...this.starved, ...starved]
+    this.#starvedForAny = [...this.starved, ...starved]
     const states = [...this.#addresses.values()]
     for (const state of states) {
       const rows = this.#rows(state)
@@ -422,7 +422,7 @@ export class Holding {
     const { deadMs, lifetimeMs } = this.#times
     if (state.fitness === UNABLE) return 'this front is unable to hold it'
     if (this.forcedOut.includes(this.#self)) return 'an operator has drained this front by force'
-    if (this.#ousted.includes(this.#self)) return 'this front gets too little CPU time'
+    if (this.#ousted(state).includes(this.#self)) return 'this front gets too little CPU time'
     const own = { ...claim, hasClients: state.hasClients }
     const isStubborn = nowMs - (claim.rivalSinceMs ?? nowMs) > 2 * deadMs
     for (const [id, rival] of this.#validClaims(state)) {
@@ -571,7 +571,7 @@ export class Holding {
 
   /** Whether that front is forced out, or cut off while another one is not. No move may reach it, so its claim does not count. */
   #isOverruled(state: Address, id: string): boolean {
-    if (this.#ousted.includes(id)) return true
+    if (this.#ousted(state).includes(id)) return true
     const fronts = this.#fronts(state)
     const lasts = ({ fitSinceMs }: Standing, ms: number) => this.#steppedMs - fitSinceMs >= ms
     return (
@@ -579,6 +579,15 @@ export class Holding {
         (each) => each.id === id && each.fitness === CUT_OFF && lasts(each, CUT_OFF_MS),
       ) && fronts.some((each) => each.fitness > CUT_OFF && lasts(each, STEADY_MS_MIN))
     )
+  }
+
+  /** The fronts that may not hold the address. A starved one is better than none, so it may unless another one is fit. */
+  #ousted(state: Address): readonly string[] {
+    if (this.#starvedForAny.length === 0) return this.forcedOut
+    const all = [...this.forcedOut, ...this.#starvedForAny]
+    const fit = [...this.#rows(state)].flatMap(([id, { fitness }]) => (fitness === FIT ? [id] : []))
+    if (this.#toldFitness(state) === FIT) fit.push(this.#self)
+    return fit.some((id) => !all.includes(id)) ? all : this.forcedOut
   }
 
   #toldFitness({ fitness }: Address): Fitness {
@@ -610,7 +619,8 @@ export class Holding {
     })
     const self = { id: this.#self, fitness: this.#toldFitness(state), fitSinceMs: state.fitSinceMs }
     const fronts = [self, ...others]
-    for (const front of fronts) if (this.#ousted.includes(front.id)) front.fitness = UNABLE
+    const ousted = this.#ousted(state)
+    for (const front of fronts) if (ousted.includes(front.id)) front.fitness = UNABLE
     return fronts.sort((a, b) => (a.id < b.id ? -1 : 1))
   }
 }
