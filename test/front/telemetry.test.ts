@@ -142,3 +142,17 @@ t.test('nothing in a request ends its quotes or steers a terminal', (t) => {
   )
   t.end()
 })
+
+t.test('the samples of all shards together stay few', async (t) => {
+  const shardCount = 16
+  const meters = new Meters()
+  const round = (): number => {
+    for (let i = 0; i < 10_000; i++) {
+      const { sampler } = meters.target(`n${i % 20}`)
+      if (sampler.isDue()) sampler.begin({ kind: '' }, 0).end(1)
+    }
+    return meters.takeOutcomes(1, shardCount).flatMap(([, outcomes]) => outcomes).length
+  }
+  round()
+  t.ok(shardCount * round() <= 2_000)
+})

@@ -20,9 +20,9 @@ import {
 /** Name of the row that routes or targets without their own share. */
 export const OTHERS = '(others)'
 
-/** With many targets, each has fewer samples in a round, so that the effort of the main thread stays small. */
+/** With many targets and shards, each has fewer samples in a round, so that the effort of the main thread stays small. */
 const SAMPLES_IN_ALL = 1_000
-const SAMPLES_MIN = 2
+const SAMPLES_MIN = 1
 
 /** Counts one answered request. */
 export function countAnswer({ requests }: ShardStats, kind: RouteKind, status: number): void {
@@ -176,9 +176,12 @@ export class Meters {
   }
 
   /** Ends a round of the samples of all targets. */
-  takeOutcomes(nowMs: number): [target: string, outcomes: Outcome[]][] {
+  takeOutcomes(nowMs: number, shardCount: number): [target: string, outcomes: Outcome[]][] {
     const used = [...this.#targets].filter(([, { sampler }]) => !sampler.isIdle)
-    const share = Math.min(SAMPLES_PER_ROUND, Math.max(SAMPLES_MIN, SAMPLES_IN_ALL / used.length))
+    const share = Math.min(
+      SAMPLES_PER_ROUND,
+      Math.max(SAMPLES_MIN, SAMPLES_IN_ALL / shardCount / used.length),
+    )
     return used.map(([id, { sampler }]) => [id, sampler.take(nowMs, share)])
   }
 

@@ -65,6 +65,7 @@ interface ShardDeps {
 export class Shard {
   readonly #deps: ShardDeps
   readonly #index: number
+  readonly #shardCount: number
   #config: ShardConfig
   #table: RouteTable
   readonly #stats: ShardStats = emptyStats()
@@ -141,6 +142,7 @@ export class Shard {
     )
     this.#balancing.upstreams.setRules(config.outliers, config.health)
     this.#index = setup.shard
+    this.#shardCount = setup.shardCount ?? 1
     this.#sessions = new ClientSessions(
       { log, links, owners: this.#owners, stats },
       { front: setup.front, shard: setup.shard, boot: setup.boot },
@@ -263,7 +265,7 @@ export class Shard {
 
   /** The timer only runs while there are requests. */
   #reportSamples(): void {
-    const targets = this.#meters.takeOutcomes(cachedNowMs())
+    const targets = this.#meters.takeOutcomes(cachedNowMs(), this.#shardCount)
     this.#sampling = undefined
     if (targets.length === 0) return
     this.#deps.mainThread.tell('samples', { targets })
