@@ -204,6 +204,17 @@ t.test('a node that only fronts reach loses its workers when it has lost the sto
   t.equal(await ownership.evictions.hasDied(next), false, 'it has registered again')
 })
 
+t.test('the workers of a sick node are taken over also if it has registered again', async (t) => {
+  const { ownership, told, store } = await ownershipOf(t)
+  for (const incarnation of [await store.register('n2', 600_000), 0]) {
+    const meta = { ...NO_META, incarnation }
+    ownership.evictions.incarnationAnnounced({ id: 'n2', boot: 1, state: 'alive', meta })
+  }
+  await store.register('n2', 600_000)
+  await ownership.evictions.evictResigned('n2')
+  t.same(told, ['n2'])
+})
+
 t.test('a node that loses the store sends waiting requests to other nodes', async (t) => {
   const { ownership, lease, link } = await ownershipOf(t)
   const { incarnation } = lease

@@ -41,7 +41,7 @@ export class Evictions {
   readonly #ping: EvictionPing
   /** When gossip began to suspect a node. */
   readonly #suspectedMs = new Map<string, number>()
-  readonly #evicting = new Map<string, Promise<void>>()
+  readonly #evicting = new Map<string, Promise<boolean>>()
   readonly #announced = new Map<string, AnnouncedIncarnation>()
   /** The last incarnation of each node that this node has ended in the store. */
   readonly #evictedIncarnations = new Map<string, number>()
@@ -120,7 +120,11 @@ export class Evictions {
   async evictResigned(node: string): Promise<void> {
     const { incarnation } = this.#announced.get(node) ?? { incarnation: 0 }
     await sleep(this.#deps.world.clock, EVICTION_PING_MS + 1)
-    if (this.#hasReleased({ node, incarnation })) await this.evict(node, incarnation, 'a sick node')
+    const isDue = this.#hasReleased({ node, incarnation })
+    // Its next incarnation may have ended that one already, and left the workers without an owner, too.
+    if (!isDue || !(await this.evict(node, incarnation, 'a sick node'))) {
+      this.#init.onNodeEvicted(node)
+    }
   }
 
   /** Evicts a node that gossip reports as unreachable, unless it still answers. */
@@ -138,9 +142,9 @@ export class Evictions {
 
   /**
    * Ends a dead node's incarnation in the store, unless this node's own one is over: it may be the one that is cut off.
-   * `what` describes the node in the log.
+   * `what` describes the node in the log. False: the incarnation had ended already.
    */
-  evict(node: string, incarnation: number, what = 'a dead node'): Promise<void> {
+  evict(node: string, incarnation: number, what = 'a dead node'): Promise<boolean> {
     const name = `${node} ${incarnation}`
     let evicting = this.#evicting.get(name)
     if (!evicting) {
@@ -150,19 +154,20 @@ export class Evictions {
     return evicting
   }
 
-  async #evict(node: string, incarnation: number, what: string): Promise<void> {
+  async #evict(node: string, incarnation: number, what: string): Promise<boolean> {
     const by = { node: this.#init.node, incarnation: this.#init.lease.incarnation }
     if (by.incarnation === 0) throw noTarget('this node is not registered in the store')
     const { nowMs } = this.#deps.world.clock
     const askedMs = nowMs()
     const did = await this.#deps.store.evict(node, incarnation, by)
     this.#evictedIncarnations.set(node, incarnation)
-    if (!did) return
+    if (!did) return false
     const detectMs = askedMs - (this.#suspectedMs.get(node) ?? askedMs)
     const evictMs = nowMs() - askedMs
     this.#deps.times.add('detect', detectMs)
     this.#deps.times.add('evict', evictMs)
     this.#deps.log.warn({ node, incarnation, detectMs, evictMs }, `evicted ${what}`)
     this.#init.onNodeEvicted(node)
+    return true
   }
 }
