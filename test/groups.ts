@@ -14,7 +14,7 @@ const GROUPS = [
   'test/host/moves/+([a-z-]).test.ts',
   'test/host/{body,committer,flight-recorder,forwarder,new-workers,replies,session-log,state-reader}.test.ts',
   'test/host/worker/sql/{memory-database,page-sections,recent-pages,schema}.test.ts',
-  'test/node/{admission,eviction,eviction-ping,lease,load,recovery}.test.ts',
+  'test/node/{admission,eviction,eviction-ping,lease,load,recovery,sick-leave}.test.ts',
   'test/wire/{client-sessions,owner-client,owners,sessions,stream-list,http2/frames,http2/hpack,http2/messages}.test.ts',
   'test/worker/{client-values,content-coding,counter,memory-socket,request,result-stream,shop,state,value-text}.test.ts',
 ]

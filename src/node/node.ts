@@ -90,7 +90,7 @@ export class Node {
 
   /** True when no other node could take a worker now. */
   get isAlone(): boolean {
-    return !this.#parts.placer.hasOtherNode
+    return !this.#parts.placer.hasNodeBesides(this.id)
   }
 
   /** Shuts down in order. `planned`: clients wait for the node to come back, or for new owners of its workers. */

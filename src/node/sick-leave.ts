@@ -7,6 +7,7 @@ import { MEMORY_FULL } from '../placement/limits.ts'
 import { roomBelow } from '../placement/memory-limits.ts'
 import type { Condition } from '../sickness/checkup.ts'
 import { addCommitTimes, noCommitTimes } from '../sickness/commit-times.ts'
+import { isAway } from '../sickness/room.ts'
 import { COMPUTING_CORES_MIN } from '../sickness/starvation.ts'
 import type { Store } from '../store/store.ts'
 import type { Admission } from './admission.ts'
@@ -29,6 +30,8 @@ const USABLE_SHARE = 0.9
 const EXCUSED_MS = 3_000
 /** Workers that have stayed, or that an operator has moved here, are tried again after this time. */
 const DRAIN_AGAIN_MS = 2_000
+/** A node lacks the store if its test has had no answer for so long. */
+const STORE_SILENT_MS = 1_000
 
 interface SickLeaveDeps {
   readonly watch: SickWatch
@@ -57,9 +60,13 @@ export class SickLeave implements Patient {
   readonly #deps: SickLeaveDeps
   readonly #init: SickLeaveInit
   #excusedUntilMs = 0
-  #drainAtMs = 0
-  /** The workers that no other node took in the last drain. */
-  #stranded = 0
+  /** When the last drain ended. Infinity: it still runs. */
+  #drainedMs = Number.NEGATIVE_INFINITY
+  /** The other nodes that take workers, and how many workers none of these took in the last drain. */
+  #offer = { takers: '', stranded: 0 }
+  #hasResigned = false
+  /** When the running test of the store began. */
+  #testedMs: number | undefined
 
   constructor(deps: SickLeaveDeps, init: SickLeaveInit) {
     this.#deps = deps
@@ -82,7 +89,7 @@ export class SickLeave implements Patient {
   }
 
   condition(): Omit<Condition, 'release'> {
-    const { admission, hosts, pools, load, clock } = this.#deps
+    const { admission, hosts, pools, load, lease, clock } = this.#deps
     const { own, speed, stretch } = load
     const cores = hosts.stats.cpu + pools.stats.cpu
     const isBlocked = hosts.serving.some(({ blocker }) => blocker !== undefined)
@@ -98,10 +105,12 @@ export class SickLeave implements Patient {
           speed * (USABLE_SHARE * (own.loops ?? 1) - hosts.stats.cpu),
         )
       : 0
+    const silentMs = clock.nowMs() - (this.#testedMs ?? Number.POSITIVE_INFINITY)
     return {
       isExcused: clock.nowMs() < this.#excusedUntilMs,
       mustStay: undefined,
       isDrained: admission.draining,
+      lacksStore: lease.trouble !== undefined || silentMs >= STORE_SILENT_MS,
       movable: this.#movable(),
       work: {
         cores: cores * speed,
@@ -115,30 +124,46 @@ export class SickLeave implements Patient {
   }
 
   onRound(givesUp: boolean): void {
-    const { admission, drain, hosts, lease, open, clock } = this.#deps
+    const { admission, hosts, lease, placer, clock } = this.#deps
+    const { checkup } = this.#deps.watch
     const wasSick = admission.isSick
-    const { sickness } = this.#deps.watch.checkup
-    admission.isSick = sickness === 'out' || sickness === 'returning'
+    admission.isSick = isAway(checkup.sickness)
     if (admission.isSick && !wasSick) void hosts.claimNone()
-    if (!this.isOut) {
-      this.#stranded = 0
-      return
+    if (checkup.hasSuspectPeer(clock.nowMs())) void this.#testStore()
+    const takers = this.isOut
+      ? placer
+          .standbyHosts()
+          .map(({ node }) => node)
+          .join()
+      : ''
+    if (takers !== this.#offer.takers) this.#offer = { takers, stranded: 0 }
+    if (!this.isOut) this.#hasResigned = false
+    // The workers that come back are those that no other node takes, so a second time would only close them again.
+    if (givesUp && !this.#hasResigned) {
+      this.#hasResigned = true
+      lease.resign('this node is sick, and its workers could not be moved away')
     }
-    if (givesUp) lease.resign('this node is sick, and its workers could not be moved away')
-    if (open.count === 0 || clock.nowMs() < this.#drainAtMs) return
-    this.#drainAtMs = Number.POSITIVE_INFINITY
-    void drain
-      .run(() => this.isOut && !admission.stopping)
-      .then(
-        ({ left }) => left.filter(({ isOnlyHere }) => isOnlyHere).length,
-        () => 0,
-      )
-      .then((stranded) => {
-        this.#stranded = stranded
-        // Pinned workers stay for good, and each drain is logged.
-        const isFinal = stranded > 0 && stranded === open.count
-        this.#drainAtMs = clock.nowMs() + (isFinal ? 30 : 1) * DRAIN_AGAIN_MS
-      })
+    if (takers !== '') void this.#drainIfDue()
+  }
+
+  async #drainIfDue(): Promise<void> {
+    const { admission, drain, open, clock } = this.#deps
+    const offer = this.#offer
+    // Pinned workers stay for good, and each drain is logged.
+    const pauseMs = (open.count > offer.stranded ? 1 : 30) * DRAIN_AGAIN_MS
+    if (open.count === 0 || clock.nowMs() < this.#drainedMs + pauseMs) return
+    this.#drainedMs = Number.POSITIVE_INFINITY
+    const report = await drain.run(() => this.isOut && !admission.stopping).catch(() => undefined)
+    offer.stranded = report?.left.filter(({ isOnlyHere }) => isOnlyHere).length ?? 0
+    this.#drainedMs = offer === this.#offer ? clock.nowMs() : Number.NEGATIVE_INFINITY
+  }
+
+  /** Without writes of its own, this node would learn of an outage only when its lease is due. */
+  async #testStore(): Promise<void> {
+    if (this.#testedMs !== undefined) return
+    this.#testedMs = this.#deps.clock.nowMs()
+    await this.#deps.lease.confirm()
+    this.#testedMs = undefined
   }
 
   probeOwn(): Promise<unknown> {
@@ -154,6 +179,6 @@ export class SickLeave implements Patient {
       const pin = this.#init.config().classes.get(name)?.pin
       if (others.some(({ node }) => pin?.includes(node) ?? true)) movable += workers
     }
-    return Math.max(0, Math.min(movable, open.count - this.#stranded))
+    return Math.max(0, Math.min(movable, open.count - this.#offer.stranded))
   }
 }

@@ -29,6 +29,8 @@ const STUCK_WITHOUT_PROBES_MS = 1_000
 const SUFFERING_MS = 1_500
 /** The first work of a node is slow on any machine: its code is not compiled yet, and it has no connections. */
 const COLD_MS = 5_000
+/** The requests that an outage of the store has held up are all reported within this time after it. */
+const OUTAGE_MS = 3_000
 /** The warning of a bad path outlasts its evidence by this time. */
 const PATH_MS = 10_000
 
@@ -43,6 +45,8 @@ export interface Condition {
   /** Why it never leaves. */
   readonly mustStay: string | undefined
   readonly isDrained: boolean
+  /** See `Report.lacksStore`. */
+  readonly lacksStore?: boolean
   /** The workers or addresses here that another member could take. */
   readonly movable: number
   readonly work: Room
@@ -93,6 +97,7 @@ export class Checkup {
   #progressMs = 0
   #firstWorkMs: number | undefined
   #sufferedMs = Number.NEGATIVE_INFINITY
+  #outageMs = Number.NEGATIVE_INFINITY
 
   constructor(self: Self) {
     this.#self = self
@@ -133,9 +138,11 @@ export class Checkup {
   }
 
   /** Call it every `ROUND_MS`. `others`: all other members of the cluster. */
-  round(others: readonly Other[], condition: Condition, nowMs: number): Effects {
+  round(others: readonly Other[], given: Condition, nowMs: number): Effects {
     this.#round++
     this.#setOthers(others)
+    const isOutage = this.#isOutage(nowMs)
+    const condition = isOutage ? { ...given, isExcused: true, movable: 0 } : given
     this.#lateness.round(condition.work.cores, condition.movable > 0 || !this.#own.isEmpty, nowMs)
     const partners = this.#partners()
     const places = new Set(partners.map(this.#placeOf)).size
@@ -194,6 +201,13 @@ export class Checkup {
     return heard?.report.isSuspect === true && nowMs - heard.atMs < WINDOW_MS
   }
 
+  /** Whether a peer has just said that it is probably sick. A node then tests the store, which may be away for all. */
+  hasSuspectPeer(nowMs: number): boolean {
+    return [...this.#heard.values()].some(
+      ({ report, atMs }) => report.isSuspect && nowMs - atMs < FRESH_MS,
+    )
+  }
+
   /** The end of the pause or of the probation. */
   get untilMs(): number {
     return this.#verdict.untilMs
@@ -232,6 +246,14 @@ export class Checkup {
     })
   }
 
+  /** When the store is away for all, only the clients of the nodes that write suffer, and no other node could help them. */
+  #isOutage(nowMs: number): boolean {
+    const peers = this.#fresh(this.#self.role, nowMs)
+    const lacking = peers.filter(([, { report }]) => report.lacksStore).length
+    if (lacking > 0 && 2 * lacking >= peers.length) this.#outageMs = nowMs
+    return nowMs - this.#outageMs < OUTAGE_MS
+  }
+
   #yardsticks({ release }: Condition, nowMs: number): Report[] {
     return this.#fresh(this.#self.role, nowMs)
       .filter(([peer]) => release !== undefined && peer.release === release)
@@ -251,13 +273,14 @@ export class Checkup {
   #evidenceOfStarvation(): Evidence | undefined {
     if (!this.#lateness.isStarved) return undefined
     const peers = this.#peers().filter(({ isInService }) => isInService)
-    if (peers.every(({ isLate }) => isLate)) return undefined
+    if (peers.every(({ id, isLate }) => isLate || this.#heard.get(id)?.report.lags))
+      return undefined
     return { level: 'clear', excess: 0, words: STARVED_WORDS, isLasting: true }
   }
 
   #watchLateOthers({ isDrained, onlyWarns }: Condition, nowMs: number): string[] {
-    const { sickness, isLate } = this
-    const self = { ...this.#self, isInService: !isDrained, sickness, isLate }
+    const { sickness } = this
+    const self = { ...this.#self, isInService: !isDrained, sickness, isLate: this.#lateness.lags }
     const others = [...this.#others.values()].filter((m) => m.role !== self.role)
     const all = onlyWarns ? [] : [...others, ...this.#peers()]
     return this.#lateOthers.round(all, { ...self, release: undefined, answersProbes: true }, nowMs)
@@ -342,18 +365,19 @@ export class Checkup {
     return this.#movable > 0 || untilMs - nowMs <= WINDOW_MS
   }
 
-  #givesUp({ excess = 0 }: Evidence, { movable }: Condition, nowMs: number): boolean {
+  #givesUp({ excess = 0 }: Evidence, { movable, mustStay }: Condition, nowMs: number): boolean {
     if (excess > 0) this.#sufferedMs = nowMs
     const isMoving = this.sickness !== 'out' || movable === 0 || movable < this.#movable
     if (isMoving) this.#progressMs = this.sickness === 'out' ? nowMs : nowMs + ROUND_MS
     this.#movable = movable
     const patienceMs = this.#probes.areLost ? STUCK_WITHOUT_PROBES_MS : STUCK_MS
     const isSuffering = nowMs - this.#sufferedMs <= SUFFERING_MS
-    return isSuffering && nowMs - this.#progressMs >= patienceMs
+    return isSuffering && mustStay === undefined && nowMs - this.#progressMs >= patienceMs
   }
 
   #reports(own: Condition, isAccused: boolean): Effects['reports'] {
-    const { spare, isDrained } = own
+    const { spare, isDrained, lacksStore } = own
+    const { lags } = this.#lateness
     const isSuspect = isAccused && !own.isExcused && own.mustStay === undefined
     const reports = new Map<string, Report>()
     const add = (to: string, part: Report): void =>
@@ -362,7 +386,7 @@ export class Checkup {
     const peers = reachable.filter(({ role }) => role === this.#self.role)
     const sickPeers = peers.filter(({ sickness, isLate }) => sickness !== undefined || isLate)
     const receivers = [
-      ...(this.#own.isEmpty && !isSuspect ? [] : this.#inTurn(peers)),
+      ...(this.#own.isEmpty && !isSuspect && !lacksStore ? [] : this.#inTurn(peers)),
       ...this.#inTurn(sickPeers),
     ]
     if (receivers.length > 0) {
@@ -371,6 +395,8 @@ export class Checkup {
         spare,
         ...(isDrained && { isDrained }),
         ...(isSuspect && { isSuspect }),
+        ...(lacksStore && { lacksStore }),
+        ...(lags && { lags }),
       }
       for (const { id } of receivers) add(id, part)
     }

@@ -20,6 +20,10 @@ export interface Report {
   readonly isDrained?: boolean
   /** The sender is a node that is probably sick, so workers should not move there. */
   readonly isSuspect?: boolean
+  /** The sender is a node that the store does not answer. */
+  readonly lacksStore?: boolean
+  /** The rounds of the sender are late, which it announces to all only if it has work. */
+  readonly lags?: boolean
   /** From a front to a node: how its requests fare there. */
   readonly finding?: Finding
   /** Why the sender is sick. */

@@ -24,7 +24,7 @@ export class Lateness {
   beforeMs = Number.NEGATIVE_INFINITY
   #roundMs: number | undefined
   #sinceMs: number | undefined
-  #punctual = 0
+  #punctual = PUNCTUAL_ROUNDS
 
   /** `cores`: those that the work of the member uses. Without work, it may be as late as it likes. */
   round(cores: number, hasWork: boolean, nowMs: number): void {
@@ -33,7 +33,12 @@ export class Lateness {
     const isLate = nowMs - this.beforeMs - ROUND_MS >= LATE_MS && cores < COMPUTING_CORES_MIN
     this.#punctual = isLate ? 0 : this.#punctual + 1
     if (isLate && hasWork) this.#sinceMs ??= nowMs
-    else if (this.#punctual >= PUNCTUAL_ROUNDS) this.#sinceMs = undefined
+    else if (!this.lags) this.#sinceMs = undefined
+  }
+
+  /** Like `isLate`, but also without work. Such a member is no yardstick for others. */
+  get lags(): boolean {
+    return this.#punctual < PUNCTUAL_ROUNDS
   }
 
   get isLate(): boolean {

@@ -42,7 +42,7 @@ export class ForcedDrain {
     if (node === this.#self || lease.incarnation === 0) {
       throw noTarget(`${this.#self} cannot take the workers of ${node}; ask another member`)
     }
-    if (!placer.candidates().some(({ id }) => id !== node && !placer.exclusion(id))) {
+    if (!placer.hasNodeBesides(node)) {
       const words = `no other node takes workers now, so ${node} stays in use; \`aries status\` says why`
       throw new AriesError('ARIES_E_MOVE_REFUSED', words)
     }

@@ -1,7 +1,7 @@
 import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
 import { rendezvous } from '../../base/rendezvous.ts'
 import type { World } from '../../base/world.ts'
-import type { LoadVector, Membership } from '../../gossip/types.ts'
+import type { KnownMember, LoadVector, Membership } from '../../gossip/types.ts'
 import { choose } from '../../placement/choose.ts'
 import { WORKER_DEMAND, withDemand, withLoops } from '../../placement/cost.ts'
 import type { SentWork, Work } from '../../placement/sent-work.ts'
@@ -174,11 +174,11 @@ export class Placer {
     return workers < RETURNING_WORKERS_MAX ? undefined : SICK
   }
 
-  /** Whether another node could take a worker now. A sick one does if no other does. */
-  get hasOtherNode(): boolean {
+  /** Whether a node besides that one could take a worker now. A sick one does if no other does. */
+  hasNodeBesides(node: string): boolean {
     return this.#deps.membership
       .members()
-      .filter(({ id, role }) => role === 'node' && id !== this.#init.node)
+      .filter(({ id, role }) => role === 'node' && id !== node)
       .some(({ id }) => (this.exclusion(id) ?? SICK) === SICK)
   }
 
@@ -238,24 +238,30 @@ export class Placer {
     return this.#countSent(id, returns ? { ...decision, why: 'return', chosen: last } : decision)
   }
 
-  /** The hosts of other nodes that may accept workers now; see `rendezvous`. */
+  /** The hosts of other nodes that may accept any number of workers now; see `rendezvous`. */
   standbyHosts(): HostAddress[] {
     const hosts: HostAddress[] = []
-    for (const { role, id, host, meta } of this.#deps.membership.members()) {
-      if (role !== 'node' || id === this.#init.node || this.exclusion(id) !== undefined) continue
+    for (const { id, host, meta } of this.#openNodes()) {
+      if (id === this.#init.node) continue
       hosts.push({ node: id, host, port: meta.hostPorts[0]! })
     }
     return hosts
   }
 
+  /** A node that returns from a sickness would get its whole share of standbys, and lose it with its third worker. */
+  #openNodes(): KnownMember[] {
+    return this.#deps.membership
+      .members()
+      .filter(({ role, meta }) => role === 'node' && meta.sickness !== 'returning')
+      .filter(({ id }) => this.exclusion(id) === undefined)
+  }
+
   /** The node where the last owner had its standby, if any. Both choose it from the same nodes. */
   #standbyOf(id: WorkerId, lastOwner: string, refused: Refusals): string | undefined {
     const affinity = this.#deps.affinities.of(id)
-    const nodes = this.#deps.membership
-      .members()
-      .filter(({ role, id: node }) => role === 'node' && node !== lastOwner)
-      .filter(({ id: node }) => this.#init.mayStandBy(id.class, node))
-      .filter(({ id: node }) => this.exclusion(node) === undefined)
+    const nodes = this.#openNodes().filter(
+      ({ id: node }) => node !== lastOwner && this.#init.mayStandBy(id.class, node),
+    )
     const standby = rendezvous(formatWorkerId(id), nodes, (member) => member.id)?.id
     if (standby === undefined || refused.has(standby)) return undefined
     return affinity?.whyNot?.(standby) === undefined ? standby : undefined

@@ -1,0 +1,144 @@
+/** What a node does about its own verdict, and about that of another node. */
+import { setImmediate as turn } from 'node:timers/promises'
+import t from 'tap'
+import { VirtualClock } from '../../src/base/virtual-clock.ts'
+import { realWorld } from '../../src/base/world.ts'
+import { NO_META } from '../../src/gossip/member-table.ts'
+import type { MemberMeta } from '../../src/gossip/types.ts'
+import { ForcedDrain } from '../../src/node/ownership/forced-drain.ts'
+import { LeaseHeartbeat } from '../../src/node/ownership/lease-heartbeat.ts'
+import { Placer } from '../../src/node/placement/placer.ts'
+import { SickLeave } from '../../src/node/sick-leave.ts'
+import { log } from '../helpers/log.ts'
+import { until } from '../helpers/until.ts'
+import { candidate } from '../placement/loads.ts'
+
+/** A node that is out. Its drains move nothing, and report that no other node takes its workers. */
+function sickNode() {
+  const clock = new VirtualClock()
+  const checkup = { sickness: 'out', hasSuspectPeer: () => false }
+  const scene = { checkup, takers: ['n2'], open: { count: 2, classes: [] }, drains: 0, resigns: 0 }
+  const run = async () => {
+    scene.drains++
+    return { left: Array.from({ length: scene.open.count }, () => ({ isOnlyHere: true })) }
+  }
+  const idle = { stats: { cpu: 0 }, serving: [], claimNone: () => undefined }
+  const leave = new SickLeave(
+    {
+      watch: { checkup },
+      admission: {},
+      drain: { run },
+      hosts: idle,
+      pools: idle,
+      load: { speed: 1 },
+      open: scene.open,
+      placer: { standbyHosts: () => scene.takers.map((node) => ({ node })) },
+      lease: { resign: () => scene.resigns++, confirm: () => new Promise(() => {}) },
+      clock,
+    } as never,
+    { node: 'n1', config: () => ({ pool: {} }) as never, isDeploying: () => false },
+  )
+  const pass = async (seconds: number, givesUp = false): Promise<void> => {
+    for (let round = 0; round < 2 * seconds; round++) {
+      clock.runUntil(clock.nowMs() + 500)
+      leave.onRound(givesUp)
+      await turn()
+    }
+  }
+  return { scene, leave, pass }
+}
+
+const NEWS: Record<string, (node: ReturnType<typeof sickNode>) => unknown> = {
+  'a worker has arrived': ({ scene }) => scene.open.count++,
+  'another node takes workers again': ({ scene }) => scene.takers.push('n3'),
+  'it leaves a second time': async ({ scene, pass }) => {
+    scene.checkup.sickness = 'sick'
+    await pass(1)
+    scene.checkup.sickness = 'out'
+  },
+}
+
+for (const [news, happen] of Object.entries(NEWS)) {
+  t.test(`a node whose workers had to stay drains again when ${news}`, async (t) => {
+    const node = sickNode()
+    await node.pass(10)
+    t.equal(node.scene.drains, 1)
+    await happen(node)
+    await node.pass(0.5)
+    t.equal(node.scene.drains, 2)
+  })
+}
+
+t.test('a node gives up its lease once in a pause', async (t) => {
+  const { scene, pass } = sickNode()
+  await pass(20, true)
+  t.equal(scene.resigns, 1)
+  await NEWS['it leaves a second time']!({ scene, pass } as never)
+  await pass(20, true)
+  t.equal(scene.resigns, 2)
+})
+
+t.test('a node without writes tests the store when a peer is probably sick', async (t) => {
+  const { scene, leave, pass } = sickNode()
+  await pass(2)
+  t.equal(leave.condition().lacksStore, false)
+  scene.checkup.hasSuspectPeer = () => true
+  await pass(2)
+  t.equal(leave.condition().lacksStore, true)
+})
+
+/** Nodes n1, n2 and so on, as n1 sees them. */
+function membershipOf(...metas: Partial<MemberMeta>[]) {
+  const members = metas.map((meta, i) => ({
+    ...candidate(`n${i + 1}`, {}),
+    role: 'node',
+    state: 'alive',
+    meta: { ...NO_META, hostPorts: [1], incarnation: 1, ...meta },
+  }))
+  const member = (id: string) => members.find((each) => each.id === id)
+  return { selfId: 'n1', members: () => members, member }
+}
+
+function placerOf(...metas: Partial<MemberMeta>[]): Placer {
+  return new Placer(
+    { membership: membershipOf(...metas), unreportedWorkers: { count: () => 0 } } as never,
+    { node: 'n1', candidates: () => 3, mayStandBy: () => true },
+  )
+}
+
+t.test('a node that returns gets a few workers, but no standbys', async (t) => {
+  const placer = placerOf({}, { sickness: 'returning' }, {})
+  t.equal(placer.exclusion('n2'), undefined)
+  t.same(
+    placer.standbyHosts().map(({ node }) => node),
+    ['n3'],
+  )
+})
+
+t.test('an operator can force a node out while the only other one is in its pause', async (t) => {
+  const drain = new ForcedDrain(
+    {
+      store: { revoke: () => Promise.reject(new Error('the lease is revoked')) },
+      lease: { incarnation: 1 },
+      placer: placerOf({ sickness: 'out' }, {}),
+      log,
+      world: realWorld,
+    } as never,
+    'n1',
+  )
+  await t.rejects(drain.run('n2'), /the lease is revoked/)
+})
+
+t.test('a late node confirms its reads with the store, because it may be evicted', async (t) => {
+  const counts = { confirms: 0, readLeases: 0 }
+  const heartbeat = new LeaseHeartbeat({
+    lease: { incarnation: 1, confirm: async () => counts.confirms++ },
+    hosts: { renewReadLease: () => counts.readLeases++ },
+    gossip: membershipOf({ isLate: true }, {}),
+    world: realWorld,
+  } as never)
+  heartbeat.start()
+  await until('it has beaten twice', () => counts.confirms + counts.readLeases >= 2)
+  heartbeat.stop()
+  t.equal(counts.readLeases, 0)
+})

@@ -1,0 +1,78 @@
+/** Troubles that all nodes share, but that only one of them shows, because only it has such work. */
+import t from 'tap'
+import { Checkup, type Condition } from '../../src/sickness/checkup.ts'
+import { COMMITS } from '../../src/sickness/sampler.ts'
+import { ROUND_MS } from '../../src/sickness/verdict.ts'
+
+const IDS = ['n1', 'n2', 'n3']
+const IDLE: Condition = {
+  release: 'same',
+  isExcused: false,
+  mustStay: undefined,
+  isDrained: false,
+  movable: 0,
+  work: { cores: 0, bytes: 0 },
+  spare: { cores: 1, bytes: 0 },
+}
+
+/** What differs from an idle, punctual node. */
+interface Plan extends Partial<Condition> {
+  readonly commitMs?: number
+  readonly isSlow?: boolean
+}
+
+function cluster() {
+  const checkups = new Map(IDS.map((id) => [id, new Checkup({ id, role: 'node', host: id })]))
+  const seen = new Set<string | undefined>()
+  let nowMs = 0
+  let serial = 0
+  const round = (id: string, { commitMs, isSlow, ...own }: Plan): void => {
+    if (isSlow && nowMs % (2 * ROUND_MS) !== 0) return
+    const checkup = checkups.get(id)!
+    for (let i = 0; commitMs !== undefined && i < 20; i++) {
+      checkup.observe([{ id: ++serial, unit: serial, kind: COMMITS, ms: commitMs, result: 'done' }])
+    }
+    const others = [...checkups]
+      .filter(([other]) => other !== id)
+      .map(([other, { sickness, isLate }]) => {
+        const place = { id: other, role: 'node', host: other } as const
+        return {
+          ...place,
+          sickness,
+          isLate,
+          isInService: true,
+          release: 'same',
+          answersProbes: true,
+        }
+      })
+    const { reports, lateProbes, givesUp } = checkup.round(others, { ...IDLE, ...own }, nowMs)
+    for (const [to, report] of reports) checkups.get(to)!.hear(id, report, nowMs)
+    for (const late of lateProbes) checkup.probed(late, Number.POSITIVE_INFINITY, nowMs)
+    seen.add(checkup.sickness)
+    if (givesUp) seen.add('gives up')
+    if (checkup.starved.length > 0) seen.add('starved')
+  }
+  /** Returns all verdicts so far. */
+  return (seconds: number, ofN1: Plan, ofOthers: Plan): string[] => {
+    for (const untilMs = nowMs + 1_000 * seconds; nowMs < untilMs; nowMs += ROUND_MS) {
+      for (const id of IDS) round(id, id === 'n1' ? { movable: 10, ...ofN1 } : ofOthers)
+    }
+    return [...seen].filter((each) => each !== undefined).sort()
+  }
+}
+
+t.test('the only node that writes during an outage of the store is not sick', async (t) => {
+  for (const lacksStore of [true, false]) {
+    const pass = cluster()
+    pass(10, { commitMs: 2 }, { commitMs: 2 })
+    pass(2, { commitMs: 3_000 }, {})
+    pass(20, { commitMs: 3_000 }, { lacksStore })
+    const verdicts = pass(20, { commitMs: 2 }, {})
+    t.same(verdicts, lacksStore ? [] : ['gives up', 'out', 'sick'])
+  }
+})
+
+t.test('the only node with work is not starved if its idle peers are as late', async (t) => {
+  t.same(cluster()(20, { isSlow: true }, { isSlow: true }), [])
+  t.same(cluster()(20, { isSlow: true }, {}), ['out', 'starved'])
+})
