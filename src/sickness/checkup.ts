@@ -271,7 +271,7 @@ export class Checkup {
 
   /** A starved member has no samples. Its verdict keeps it out when it has CPU time again. */
   #evidenceOfStarvation(): Evidence | undefined {
-    if (!this.#lateness.isStarved) return undefined
+    if (!this.#lateness.isStarved || this.#lateOthers.isCommon) return undefined
     const peers = this.#peers().filter(({ isInService }) => isInService)
     if (peers.every(({ id, isLate }) => isLate || this.#heard.get(id)?.report.lags))
       return undefined
@@ -282,7 +282,10 @@ export class Checkup {
     const { sickness } = this
     const self = { ...this.#self, isInService: !isDrained, sickness, isLate: this.#lateness.lags }
     const others = [...this.#others.values()].filter((m) => m.role !== self.role)
-    const all = onlyWarns ? [] : [...others, ...this.#peers()]
+    // Members that cannot be probed are never treated as dead.
+    const all = [...others, ...this.#peers()].map((m) =>
+      onlyWarns ? { ...m, answersProbes: false } : m,
+    )
     return this.#lateOthers.round(all, { ...self, release: undefined, answersProbes: true }, nowMs)
   }
 

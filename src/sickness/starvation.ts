@@ -2,7 +2,7 @@
  * A member that gets almost no CPU time, as under a quota or on a machine that swaps, soon measures and moves nothing. All
  * that it can do is to announce that its rounds are late. If that lasts, the others treat it as dead.
  */
-import { LATE_MS_MIN } from './figures.ts'
+import { LATE_MS_MIN, WINDOW_MS } from './figures.ts'
 import { isAway, type Other } from './room.ts'
 import { ROUND_MS } from './verdict.ts'
 
@@ -17,6 +17,10 @@ const STARVED_MS = 3_000
 /** Another member also wants so many slow probes in a row, as evidence of its own. */
 const SLOW_PROBES = 3
 const PROBED_MAX = 4
+/** By its own account, a starved member has also lost so much time. */
+const LOST_MS_MIN = 2_000
+/** Lateness is common if more than one machine, and more than this share of them, was late in the last seconds. */
+const COMMON_SHARE = 1 / 4
 
 /** Whether the rounds of this member are late. */
 export class Lateness {
@@ -25,12 +29,15 @@ export class Lateness {
   #roundMs: number | undefined
   #sinceMs: number | undefined
   #punctual = PUNCTUAL_ROUNDS
+  #lostMs = 0
 
   /** `cores`: those that the work of the member uses. Without work, it may be as late as it likes. */
   round(cores: number, hasWork: boolean, nowMs: number): void {
     this.beforeMs = this.#roundMs ?? nowMs - ROUND_MS
     this.#roundMs = nowMs
-    const isLate = nowMs - this.beforeMs - ROUND_MS >= LATE_MS && cores < COMPUTING_CORES_MIN
+    const lateMs = nowMs - this.beforeMs - ROUND_MS
+    const isLate = lateMs >= LATE_MS && cores < COMPUTING_CORES_MIN
+    this.#lostMs = this.isLate ? this.#lostMs + lateMs : 0
     this.#punctual = isLate ? 0 : this.#punctual + 1
     if (isLate && hasWork) this.#sinceMs ??= nowMs
     else if (!this.lags) this.#sinceMs = undefined
@@ -46,7 +53,8 @@ export class Lateness {
   }
 
   get isStarved(): boolean {
-    return this.#sinceMs !== undefined && this.#roundMs! - this.#sinceMs >= STARVED_MS
+    if (this.#sinceMs === undefined || this.#lostMs < LOST_MS_MIN) return false
+    return this.#roundMs! - this.#sinceMs >= STARVED_MS
   }
 }
 
@@ -59,7 +67,11 @@ interface Late {
 export class LateOthers {
   /** Those that this member treats as dead. */
   starved: readonly string[] = []
+  /** Several machines are late now and then, as on an overloaded hypervisor. No member is starved by that. */
+  isCommon = false
   readonly #late = new Map<string, Late>()
+  /** When a member of each machine was last late. */
+  readonly #lateMs = new Map<string, number>()
 
   has(id: string): boolean {
     return this.#late.has(id)
@@ -72,6 +84,7 @@ export class LateOthers {
 
   /** Returns the members to probe. `self`: this member, as the others see it. */
   round(others: readonly Other[], self: Other, nowMs: number): string[] {
+    this.#noteMachines([self, ...others], nowMs)
     const late = others.filter(({ isLate }) => isLate)
     for (const id of this.#late.keys()) if (!late.some((m) => m.id === id)) this.#late.delete(id)
     for (const { id } of late)
@@ -80,7 +93,7 @@ export class LateOthers {
       const { sinceMs, slowProbes } = this.#late.get(id)!
       const wasStarved = this.starved.includes(id)
       const isDue = nowMs - sinceMs >= STARVED_MS - ROUND_MS && slowProbes >= SLOW_PROBES
-      if (!wasStarved && (!isDue || self.isLate)) return false
+      if (!wasStarved && (!isDue || self.isLate || this.isCommon)) return false
       // A short delay of a further member must not bring a starved one back.
       const isOut = (m: Other): boolean =>
         !m.isInService || isAway(m.sickness) || m.id === id || (!wasStarved && m.isLate === true)
@@ -92,5 +105,16 @@ export class LateOthers {
       ({ id, answersProbes }) => answersProbes && !this.starved.includes(id),
     )
     return self.isLate ? [] : unproven.slice(0, PROBED_MAX).map(({ id }) => id)
+  }
+
+  #noteMachines(members: readonly Other[], nowMs: number): void {
+    // Where all members share an address, each counts as a machine.
+    const isOneHost = members.every(({ host }) => host === members[0]!.host)
+    const placeOf = ({ id, host }: Other): string => (isOneHost ? id : host)
+    for (const member of members) if (member.isLate) this.#lateMs.set(placeOf(member), nowMs)
+    for (const [place, atMs] of this.#lateMs)
+      if (nowMs - atMs > WINDOW_MS) this.#lateMs.delete(place)
+    const places = new Set(members.map(placeOf)).size
+    this.isCommon = this.#lateMs.size > Math.max(1, COMMON_SHARE * places)
   }
 }

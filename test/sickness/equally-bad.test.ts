@@ -76,3 +76,12 @@ t.test('the only node with work is not starved if its idle peers are as late', a
   t.same(cluster()(20, { isSlow: true }, { isSlow: true }), [])
   t.same(cluster()(20, { isSlow: true }, {}), ['out', 'starved'])
 })
+
+t.test('no node is starved while other machines are late now and then, too', async (t) => {
+  const pass = cluster()
+  for (let i = 0; i < 5; i++) {
+    pass(2, { isSlow: true }, { isSlow: true, movable: 10 })
+    t.same(pass(6, { isSlow: true }, {}), [])
+  }
+  t.same(pass(10, { isSlow: true }, {}), ['out', 'starved'])
+})
