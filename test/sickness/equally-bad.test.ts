@@ -83,5 +83,5 @@ t.test('no node is starved while other machines are late now and then, too', asy
     pass(2, { isSlow: true }, { isSlow: true, movable: 10 })
     t.same(pass(6, { isSlow: true }, {}), [])
   }
-  t.same(pass(10, { isSlow: true }, {}), ['out', 'starved'])
+  t.same(pass(20, { isSlow: true }, {}), ['out', 'starved'])
 })

@@ -408,7 +408,10 @@ export class VirtualAddresses {
       const retryMs = this.#backoff.delayMs(
         atMs - (this.#failure?.atMs ?? Number.NEGATIVE_INFINITY),
       )
-      this.#failure = { text: `${address} was not moved: ${message}`, atMs, retryMs }
+      // A sick front may have given the address up meanwhile.
+      if (this.#sickness !== 'out' || this.#held().includes(address)) {
+        this.#failure = { text: `${address} was not moved: ${message}`, atMs, retryMs }
+      }
       this.counts.failedMoves++
       log.warn({ address, to, why: message }, 'address not moved')
       return failedMove(address, to, message)
