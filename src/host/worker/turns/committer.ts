@@ -48,6 +48,8 @@ interface Lane {
   batch: readonly Entry[]
   sentMs: number
   /** How long the running transaction has had no answer, without the delays of this event loop. */
+  lateMs: number
+  /** The part of `lateMs` in which the store has given no sign of life. */
   silentMs: number
 }
 
@@ -74,8 +76,8 @@ export class Committer {
   #back: Promise<void> | undefined
   #checking: Promise<void> | undefined
   readonly #queue = new CommitQueue<Entry>()
-  readonly #small: Lane = { batch: [], sentMs: 0, silentMs: 0 }
-  readonly #large: Lane = { batch: [], sentMs: 0, silentMs: 0 }
+  readonly #small: Lane = { batch: [], sentMs: 0, lateMs: 0, silentMs: 0 }
+  readonly #large: Lane = { batch: [], sentMs: 0, lateMs: 0, silentMs: 0 }
   #isScheduled = false
   #failures = 0
   #isCounting = false
@@ -100,6 +102,11 @@ export class Committer {
       this.#large.silentMs > this.#small.silentMs ? this.#large : this.#small
     if (silentMs <= ANSWER_TIMEOUT_MS) return undefined
     return `the store has not answered for ${Math.round(this.#clock.nowMs() - sentMs)} ms`
+  }
+
+  /** Whether records pile up: in an outage, or behind a large transaction that is stuck while small ones get answers. */
+  get isStalled(): boolean {
+    return this.outage !== undefined || this.#large.lateMs > ANSWER_TIMEOUT_MS
   }
 
   /** Whether the last commit failed and the store has not answered since. */
@@ -223,7 +230,7 @@ export class Committer {
       this.#failed(lane, error instanceof Error ? error : new Error(String(error)))
     }
     lane.batch = []
-    lane.silentMs = 0
+    lane.lateMs = lane.silentMs = 0
     if (!this.#isCounting) this.#countSilence()
     this.#schedule()
     this.#tellIfBack()
@@ -248,6 +255,7 @@ export class Committer {
     this.#clock.after(PROBE_MS, () => {
       for (const lane of lanes) {
         const waitedMs = lane.batch.length === 0 ? 0 : this.#clock.nowMs() - lane.sentMs
+        lane.lateMs = Math.min(waitedMs, lane.lateMs + PROBE_MS)
         lane.silentMs = Math.min(waitedMs, lane.silentMs + PROBE_MS)
       }
       this.#countSilence()

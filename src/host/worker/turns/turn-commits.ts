@@ -240,7 +240,7 @@ export class TurnCommits implements CommitOwner, Holder {
     const backlog = this.#backlog ?? this.#doubt?.backlog
     if (backlog) backlog.submit(record)
     else committer.submit(record, this)
-    if (committer.outage !== undefined) this.#countUntilDurable(bytesOf(record))
+    if (committer.isStalled) this.#countUntilDurable(bytesOf(record))
   }
 
   /** Counts memory that is held because the store is away; see `OutageMemory`. */
@@ -275,7 +275,7 @@ export class TurnCommits implements CommitOwner, Holder {
     } else if (this.#failsAtOnce(turn)) release(turn)
     else {
       this.#finished.push({ turn, seq: this.seq, afterSeq })
-      if (this.#deps.committer.outage !== undefined) this.#waitInOutage(turn)
+      if (this.#deps.committer.isStalled) this.#waitInOutage(turn)
     }
   }
 
