@@ -183,3 +183,20 @@ t.test('a commit that waits for a claim of its worker is fenced', async (t) => {
   t.strictSame(await commit, ['fenced'])
   t.strictSame(await stateOf(store, id), {})
 })
+
+t.test('a user who may not see snapshots asks for them only once', async (t) => {
+  await admin.query("CREATE ROLE plain LOGIN PASSWORD 'plain'")
+  await admin.query('CREATE DATABASE plain OWNER plain')
+  const url = new URL('/plain', postgres.url)
+  await administer({ ...postgres, url: url.href }, 'REVOKE SELECT ON pg_stat_activity FROM PUBLIC')
+  url.username = url.password = 'plain'
+  const store = await storeOf(t, url.href)
+  await (await counters(store, 1)).commit(1_000)
+  await store.close()
+  const sessions = "SELECT FROM pg_stat_activity WHERE datname = 'plain'"
+  await until('the counts are published', async () => (await admin.query(sessions)).rowCount === 0)
+  const { rows } = await admin.query(
+    "SELECT xact_rollback::int FROM pg_stat_database WHERE datname = 'plain'",
+  )
+  t.equal(rows[0].xact_rollback, 1, 'each error costs a connection and a line in the log')
+})

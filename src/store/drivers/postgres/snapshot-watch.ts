@@ -11,7 +11,7 @@ const OLD_MS_MIN = 15_000
 
 /** Percent of a page of `aries_workers` that arriving rows may fill. The rest is for new versions of these rows. */
 const FILLFACTOR = { usual: 80, low: 10 }
-const NOT_OWNER = '42501'
+const NO_PRIVILEGE = '42501'
 
 /**
  * Every user may see the transaction ids and application names of all sessions, but only some may see their times. A
@@ -59,6 +59,7 @@ export class SnapshotWatch {
   /** The first check that has found the oldest snapshot of now. */
   #firstSeen = { atMs: 0, nextXid: 0 }
   #isChecking = false
+  #mayLook = true
   #mayAlter = true
 
   constructor(deps: { session: Session; log: Logger }) {
@@ -71,10 +72,10 @@ export class SnapshotWatch {
    * ended. Never rejects.
    */
   async check(fillfactor: 'lower' | 'restore' | 'keep'): Promise<void> {
-    if (this.#isChecking) return
+    if (this.#isChecking || !this.#mayLook) return
     this.#isChecking = true
     try {
-      const row = (await this.#session.query(OLDEST, []))[0]!
+      const row = await this.#session.use((client) => this.#look(client))
       this.#read(row)
       const has = (percent: number): boolean =>
         (row['reloptions'] as string[] | null)?.includes(`fillfactor=${percent}`) === true
@@ -91,15 +92,33 @@ export class SnapshotWatch {
     this.#isChecking = false
   }
 
+  /** An operator can take the right to read these views away. Each error would then cost a connection. */
+  async #look(client: pg.ClientBase): Promise<Row> {
+    try {
+      return (await client.query<Row>({ ...OLDEST, values: [] })).rows[0]!
+    } catch (error) {
+      if (error instanceof pg.DatabaseError && error.code === NO_PRIVILEGE) {
+        this.#mayLook = false
+        this.#log.warn(
+          { reason: error.message },
+          'may not look for old snapshots, so commits can be slow during a backup; grant the right and restart',
+        )
+      }
+      throw error
+    }
+  }
+
   #read(row: Row): void {
     const [nextXid, transactions] = [Number(row['next_xid']), Number(row['age'])]
     const oldestXid = nextXid - transactions
     this.keepsVersions = transactions >= TRANSACTIONS_MIN && oldestXid <= this.#nextXid
     this.#nextXid = nextXid
     const nowMs = performance.now()
-    if (transactions === 0 || oldestXid > this.#firstSeen.nextXid) this.#firstSeen = { atMs: nowMs, nextXid }
+    if (transactions === 0 || oldestXid > this.#firstSeen.nextXid)
+      this.#firstSeen = { atMs: nowMs, nextXid }
     const ageMs = (row['age_ms'] as number | null) ?? undefined
-    const isOld = this.keepsVersions && Math.max(ageMs ?? 0, nowMs - this.#firstSeen.atMs) >= OLD_MS_MIN
+    const isOld =
+      this.keepsVersions && Math.max(ageMs ?? 0, nowMs - this.#firstSeen.atMs) >= OLD_MS_MIN
     this.old = isOld ? { holder: String(row['holder']), transactions, ageMs } : undefined
   }
 
@@ -113,7 +132,7 @@ export class SnapshotWatch {
         this.#log.info({ fillfactor, snapshot: this.old }, 'set the fillfactor of aries_workers')
       } catch (error) {
         if (!(error instanceof pg.DatabaseError)) throw error
-        this.#mayAlter = error.code !== NOT_OWNER
+        this.#mayAlter = error.code !== NO_PRIVILEGE
         const level = this.#mayAlter ? 'debug' : 'warn'
         this.#log[level]({ reason: error.message }, 'could not set the fillfactor of aries_workers')
       }
