@@ -33,7 +33,7 @@ listeners:
 routes:
   # Tasks are stateless. Each request runs on the node with the lowest cost.
   - { path: /hello, task: ../workers/hello.ts }
-  # Under overload, requests that would take over a second get 503 at once.
+  # Under overload, requests wait their turn, and those that would take over a second get 503.
   - { path: /primes, task: ../workers/primes.ts, latencyTargetMs: 1s }
 
   # Workers are stateful: one per key, each on exactly one node. /room/:key also accepts WebSockets.
