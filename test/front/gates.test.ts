@@ -1,5 +1,6 @@
 import t from 'tap'
 import { VirtualClock } from '../../src/base/virtual-clock.ts'
+import { seededRandom } from '../../src/base/world.ts'
 import { ClientWeights, NEW } from '../../src/front/overload/client-weights.ts'
 import { FrontGates, ShardAtGates } from '../../src/front/overload/front-gates.ts'
 import type { GateEntry } from '../../src/front/overload/gate-entry.ts'
@@ -86,6 +87,36 @@ t.test('a successor refuses nothing for long on the word of its predecessor', as
     [],
   )
   t.ok(served >= 400, `${served} of 800 were served`)
+})
+
+t.test('a surge does not swamp a thread that responds in batches', async (t) => {
+  for (let seed = 1; seed <= 20; seed++) {
+    const random = seededRandom(seed)
+    const clock = new VirtualClock()
+    const gate = new LatencyGate(clock, 1_000)
+    const arrived: GateEntry[] = []
+    let [isBusy, largest, refused] = [false, 0, 0]
+    // A turn of the event loop runs all tasks that have arrived, and then writes their responses.
+    const turn = (): void => {
+      if (isBusy || arrived.length === 0) return
+      const batch = arrived.splice(0)
+      isBusy = true
+      largest = Math.max(largest, batch.length)
+      clock.after(batch.length * (50 + 50 * random.next()), () => {
+        isBusy = false
+        for (const entry of batch) gate.answered(entry, clock.nowMs() - entry.sinceMs)
+      })
+    }
+    const onDecided = (isAdmitted: boolean, entry: GateEntry): void => {
+      if (isAdmitted) arrived.push(entry)
+      else refused++
+    }
+    const enter = () => gate.enter({ priority: 'normal', client: '', kinds: ['/*'], onDecided })
+    for (let ms = 0; ms < 9_000; ms += ms < 1_200 ? 120 : 10) clock.after(ms, enter)
+    while (clock.step()) turn()
+    // A thread that runs 40 such tasks in one turn counts as blocked.
+    t.ok(refused > 0 && largest < 40, `${refused} refusals, and a batch of ${largest}`)
+  }
 })
 
 t.test('a flood of new addresses fills no memory, and pushes out no known client', async (t) => {

@@ -7,7 +7,7 @@ import { HEAVY } from './client-weights.ts'
 import type { GateEntry } from './gate-entry.ts'
 import type { InFlight } from './in-flight.ts'
 import { COMPARED_MIN, LatencySamples } from './latency-samples.ts'
-import type { RecentLatency } from './recent-latency.ts'
+import { isDelayed, type RecentLatency } from './recent-latency.ts'
 
 /** Numbers in flight and rates differ clearly if one is so many times the other. */
 const CLEAR_FACTOR = 1.5
@@ -27,6 +27,8 @@ const BACKLOG_FACTOR = 6
 const DEEP_TARGETS = 10
 /** A delay is short below this part of the target. */
 const SHORT_DELAY_PART = 0.75
+/** Requests are quick if their base is below this part of the target. */
+const QUICK_PART = 0.3
 /** A round trip is over when this part of the requests in flight has been both sent and answered in it. */
 const ROUND_PART = 0.25
 /** Lighter responses, see `RecentLatency.weightOf`, have passed the delay by, and say nothing about it. */
@@ -50,7 +52,7 @@ interface Trial {
 }
 
 export class CapacityJudge {
-  /** Whether the last trial has shown that fewer requests in flight bring as many responses. */
+  /** Whether more requests in flight have brought no more responses. A trial has shown that, or is about to check it. */
   isFull = false
   /** So many requests in flight have had no queue. Bases are measured with no more. */
   calmInFlight = 0
@@ -67,8 +69,15 @@ export class CapacityJudge {
   /** The responses for each millisecond, over the last half target and over the last few targets. */
   #shortRate = 0
   #longRate = 0
-  /** The responses since the judge last looked. */
+  /** The same over the last target, its highest recent value, and the requests that have come in that target. */
+  #rate = 0
+  #peakRate = 0
+  #demand = 0
+  /** The requests and the responses since the judge last looked. */
+  #requests = 0
   #responses = 0
+  /** Whether the servers count as full because they are overrun, and no trial has confirmed that yet. */
+  #awaitsTrial = false
   /** The responses for each millisecond when the servers proved full, and whether they have fallen with the limit before. */
   #provenRate = 0
   #hasFallen = false
@@ -77,8 +86,9 @@ export class CapacityJudge {
   /** When the last response came, and when the newest request with a response was sent. */
   #heardMs = 0
   #heardSentMs = 0
-  /** The requests in flight at that time. */
+  /** The requests in flight at that time, and whether the last response was clearly delayed. */
   #heardInFlight = 0
+  #hasHeardDelay = false
   /** When the judge last looked, ended a trial, held requests back for a congestion, and saw a delay or none. */
   #judgedMs = Number.NEGATIVE_INFINITY
   #triedMs = Number.NEGATIVE_INFINITY
@@ -118,6 +128,8 @@ export class CapacityJudge {
 
   /** Whether nothing points to a queue. The backlog of a congestion that has just ended would bring the queue back. */
   isCalm(nowMs: number): boolean {
+    // In a surge, the means would show the delay only after the backlog has been sent.
+    if (this.#hasLeapt && this.#hasHeardDelay) return false
     return (
       !this.#recent.hasDelay && nowMs - this.#congestedMs > (STEADY_TARGETS / 2) * this.#targetMs
     )
@@ -130,6 +142,11 @@ export class CapacityJudge {
   }
 
   /** Of any kind. */
+  onRequest(): void {
+    this.#requests++
+  }
+
+  /** Of any kind. */
   onResponse(): void {
     this.#responses++
   }
@@ -139,6 +156,7 @@ export class CapacityJudge {
     const recent = this.#recent
     if (entry.isAnswered && (weight > WEIGHT_MIN || entry.wasCut)) {
       this.#heardMs = nowMs
+      this.#hasHeardDelay = this.#isClearlyDelayed(entry.kind.baseMs, entry.spentMs!)
       if (entry.sinceMs >= this.#heardSentMs) this.#heardInFlight = entry.inFlight
       this.#heardSentMs = Math.max(this.#heardSentMs, entry.sinceMs)
       if (entry.sinceMs >= this.#round.sinceMs) this.#round.responses++
@@ -154,16 +172,20 @@ export class CapacityJudge {
   advance(nowMs: number, waiting: number): void {
     if (nowMs - this.#judgedMs < this.#targetMs / 20) return
     const ms = Math.min(nowMs - this.#judgedMs, STEADY_TARGETS * this.#targetMs)
-    const follow = (rate: number, targets: number): number =>
-      rate + (this.#responses / ms - rate) * (1 - Math.exp(-ms / (targets * this.#targetMs)))
+    const follow = (rate: number, targets: number, count = this.#responses): number =>
+      rate + (count / ms - rate) * (1 - Math.exp(-ms / (targets * this.#targetMs)))
     this.#shortRate = follow(this.#shortRate, 0.5)
     this.#longRate = follow(this.#longRate, 3)
-    this.#responses = 0
+    this.#rate = follow(this.#rate, 1)
+    this.#peakRate = Math.max(this.#rate, follow(this.#peakRate, STEADY_TARGETS))
+    this.#demand = follow(this.#demand, 1, this.#requests)
+    this.#requests = this.#responses = 0
     this.#judgedMs = nowMs
     if (this.isFull || this.isCutting) this.#congestedMs = nowMs
     if (this.isFull || this.isCutting || !this.#recent.showsQueue) this.#calmMs = nowMs
     if (this.#trial !== undefined) this.#watchTrial(this.#trial, nowMs, waiting)
     else if (this.isFull) this.#watchFull(nowMs, waiting > 0)
+    else if (this.#isOverrun(waiting)) this.#presumeFull(nowMs)
     else this.#watchOpen(nowMs, waiting > 0)
   }
 
@@ -177,8 +199,37 @@ export class CapacityJudge {
     return this.#inFlight.all.size > DEEP_TARGETS * this.#targetMs * this.#longRate
   }
 
+  /** Whether far more requests come than the servers have lately answered. */
+  get #hasLeapt(): boolean {
+    return this.#demand > CLEAR_FACTOR * this.#peakRate
+  }
+
   get #isDelayShort(): boolean {
     return this.#recent.ms - this.#recent.baseMs < SHORT_DELAY_PART * this.#targetMs
+  }
+
+  /**
+   * Whether a leap of the requests has brought delay instead of responses. A dependency that slows causes no such leap.
+   * Servers that respond in batches, as threads for tasks do, give too few samples for a comparison before the doubling
+   * limit has swamped them.
+   */
+  #isOverrun(waiting: number): boolean {
+    const { baseMs, ms, rate } = this.#recent
+    if (!this.#isClearlyDelayed(baseMs, ms) || !this.#isDelayShort || this.#trialInFlightMin > 0)
+      return false
+    const hasFallen = CLEAR_FACTOR * rate <= this.#peakRate
+    return this.#hasLeapt && !hasFallen && waiting >= this.#inFlight.all.size
+  }
+
+  /** Only quick requests show a delay clearly. Long ones often seem delayed by chance. */
+  #isClearlyDelayed(baseMs: number, ms: number): boolean {
+    return baseMs < QUICK_PART * this.#targetMs && isDelayed(this.#targetMs, baseMs, ms)
+  }
+
+  #presumeFull(nowMs: number): void {
+    this.isFull = this.#awaitsTrial = true
+    this.#provenRate = this.#recent.rate
+    this.#delayedMs = this.#triedMs = nowMs
   }
 
   #watchOpen(nowMs: number, isHolding: boolean): void {
@@ -231,8 +282,12 @@ export class CapacityJudge {
     // A successor begins with the congestion of its predecessor. A pause of the servers does not end it.
     this.#delayedMs ??= nowMs
     if ((isHolding ? this.#heardMs : nowMs) - this.#delayedMs > 2 * deadlineMs) {
-      this.isFull = this.#hasFallen = false
-    } else if (isHolding && hasFallen && nowMs - this.#triedMs > this.#targetMs)
+      this.isFull = this.#hasFallen = this.#awaitsTrial = false
+    } else if (
+      isHolding &&
+      (hasFallen || this.#awaitsTrial) &&
+      nowMs - this.#triedMs > this.#targetMs
+    )
       this.#beginTrial(nowMs, false)
   }
 
@@ -309,6 +364,7 @@ export class CapacityJudge {
       this.#hasFallen = !this.#hasFallen
     }
     this.#trial = undefined
+    this.#awaitsTrial = false
     this.isFull = isFull
     this.#provenRate = this.#recent.rate
     this.#delayedMs = this.#triedMs = nowMs

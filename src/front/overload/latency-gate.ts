@@ -70,6 +70,7 @@ export class LatencyGate {
     const { model } = this
     const nowMs = this.#clock.nowMs()
     this.#advance(nowMs)
+    model.judge.onRequest()
     const kind = model.kinds.begin(request)
     const clientClass = this.#clients.classOf(request.client)
     const entry = new GateEntry(request, kind, clientClass, this.#capped(kind.baseMs))

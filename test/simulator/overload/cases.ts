@@ -46,6 +46,10 @@ const CASES: Readonly<Record<string, (draw: Draw) => Scores>> = {
       { ...pages, perSecond: 20, client: () => 'office' },
     ])
   },
+  'dependency slows as the load leaps'(d) {
+    const pages = pagesOf(d, slowDependency(d.oneOf(640, 2_000), d.oneOf(0, 3_000), 0.3))
+    return d.servesAll([pages, { ...pages, fromMs: FROM_MS, perSecond: d.oneOf(30, 100) }])
+  },
   'dependency of payments slows'(d) {
     const payments = pagesOf(d, {
       ...slowDependency(4_000, 0, 0.3),
