@@ -18,7 +18,7 @@ t.test('does not wait for a backup, and empties the log after it', async (t) => 
   })
   eraser.eraseSoon()
   await until('it has tried', () => prepared.calls.length > 0)
-  t.notMatch(prepared.args().join(), /TRUNCATE/)
+  t.notMatch(JSON.stringify(prepared.args()), /TRUNCATE/)
   backup.exec('COMMIT')
   await until('the log is empty', () => statSync(`${path}-wal`).size === 0)
 })
