@@ -234,8 +234,8 @@ export interface DeployReport {
   readonly ms: number
   /** The fingerprint of the new code. Absent: it is not known, as before 0.7.0. */
   readonly fingerprint?: number
-  /** The new code has the same modules as the old. */
-  readonly isUnchanged?: boolean
+  /** The same for the old code. */
+  readonly oldFingerprint?: number
   /** The old tasks still serve, as `holdsTasks` has asked. */
   readonly holdsTasks?: boolean
 }

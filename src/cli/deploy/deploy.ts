@@ -16,6 +16,11 @@ export interface DeployOptions extends ReadOptions {
   readonly cancel?: boolean
 }
 
+interface ComparedReport extends DeployReport {
+  /** Set if the node runs other code than another node, which may be intended. */
+  readonly warning?: string
+}
+
 /** `aries deploy`. Resolves with the exit code: 1 when a node failed. */
 export async function deploy(options: DeployOptions): Promise<number> {
   if (options.cancel) return cancelTrial(options)
@@ -47,7 +52,7 @@ export async function* rollOut(
   client: AdminClient,
   wanted: readonly string[] | undefined,
   cancelSignal?: AbortSignal,
-): AsyncGenerator<DeployReport> {
+): AsyncGenerator<ComparedReport> {
   const nodes = await nodesInOrder(client, wanted)
   if (nodes.length === 0) {
     remark(
@@ -74,15 +79,17 @@ export async function* rollOut(
       if (holdsTasks) holding.push(id)
       unjudged.push(report)
       if (report.failure !== null) break
-      if (report.isUnchanged === false) newest ??= report
-      if (newest || report.isUnchanged === undefined)
+      const isKnown = report.fingerprint !== undefined
+      if (isKnown && !isUnchanged(report)) newest ??= report
+      if (newest || !isKnown)
         yield* unjudged.splice(0).map((each) => compared(each, newest))
     }
   } finally {
     // A node that is not told goes on by itself.
     await Promise.allSettled(holding.map((id) => client.call('deploytasks', { id })))
+    // Also if a later node cannot be reached.
+    yield* unjudged.map((each) => compared(each, newest ?? unjudged[0]))
   }
-  yield* unjudged.map((each) => compared(each, newest ?? unjudged[0]))
 }
 
 async function nextGeneration(client: AdminClient): Promise<number> {
@@ -92,14 +99,23 @@ async function nextGeneration(client: AdminClient): Promise<number> {
 
 const OTHER_CODE = 'runs other code than'
 
-/** A node whose disk has other code than that of `newest` has failed. */
-function compared(report: DeployReport, newest: DeployReport | undefined): DeployReport {
-  const { failure, fingerprint, isUnchanged } = report
+function isUnchanged({ fingerprint, oldFingerprint }: DeployReport): boolean {
+  return fingerprint !== undefined && fingerprint === oldFingerprint
+}
+
+/**
+ * A node has failed if it has loaded the very code that `newest` has replaced. Other differences get a warning, because
+ * each machine may have a module of its own.
+ */
+function compared(report: DeployReport, newest: DeployReport | undefined): ComparedReport {
+  const { failure, fingerprint } = report
   const wanted = newest?.fingerprint ?? fingerprint
   if (failure !== null || fingerprint === undefined || fingerprint === wanted) return report
-  const why = isUnchanged ? 'its files have not changed' : 'its files differ'
+  const why = isUnchanged(report) ? 'its files have not changed' : 'its files differ'
   const todo = 'give all machines the same files, then deploy again'
-  return { ...report, failure: `${OTHER_CODE} ${newest!.node}: ${why}; ${todo}` }
+  const words = `${OTHER_CODE} ${newest!.node}: ${why}; ${todo}`
+  const isStale = isUnchanged(report) && fingerprint === newest!.oldFingerprint
+  return isStale ? { ...report, failure: words } : { ...report, warning: words }
 }
 
 async function noteOf(client: AdminClient, id: string): Promise<string | undefined> {
@@ -110,11 +126,13 @@ async function noteOf(client: AdminClient, id: string): Promise<string | undefin
 }
 
 /** Report of one node as text. `before`: the reports of the nodes before it. */
-export function reportText(report: DeployReport, before: readonly DeployReport[]): string {
-  const { node, generation, moved, left, failure, ms } = report
+export function reportText(report: ComparedReport, before: readonly DeployReport[]): string {
+  const { node, generation, moved, left, failure, ms, warning } = report
   if (failure === null) {
-    const same = report.isUnchanged ? '; its modules are the same as before' : ''
-    return `${node} runs the new code (generation ${generation}): ${count(moved, 'worker')} moved in ${milliseconds(ms)}${same}`
+    const figures = `(generation ${generation}): ${count(moved, 'worker')} moved in ${milliseconds(ms)}`
+    if (warning) return `${node} runs the code on its disk ${figures}\nwarning: ${node} ${warning}`
+    const same = isUnchanged(report) ? '; its modules are the same as before' : ''
+    return `${node} runs the new code ${figures}${same}`
   }
   if (failure.startsWith(OTHER_CODE)) return `${node} ${failure}`
   const stays =
@@ -122,7 +140,7 @@ export function reportText(report: DeployReport, before: readonly DeployReport[]
       ? 'with all workers'
       : `with ${count(left, 'worker')}, ${count(moved, 'worker')} moved`
   const summary = `${node} stays on the old code ${stays}: ${harmless(failure)}`
-  const done = before.filter((each) => each.failure === null && !each.isUnchanged)
+  const done = before.filter((each) => each.failure === null && !isUnchanged(each))
   if (done.length === 0) return summary
   const ahead = done.map((each) => each.node).join(', ')
   return `${summary}\nthe new code is already on ${ahead}: fix it or restore the old files, then deploy again`

@@ -180,7 +180,7 @@ export class Deploy {
     else rollout.giveUp(before)
     const { classes, tasks } = this.#init.config()
     const holds = accepted && holdsTasks && !this.#next && classes.size > 0 && tasks.size > 0
-    const { fingerprint, isUnchanged } = rollout
+    const { fingerprint, oldFingerprint } = rollout
     const report = {
       node: this.#init.node,
       generation,
@@ -188,7 +188,8 @@ export class Deploy {
       left: accepted ? 0 : moves.old(generation).length,
       failure: stop.why ?? null,
       ms: Math.round(world.clock.nowMs() - beganMs),
-      ...(fingerprint !== undefined && { fingerprint, isUnchanged }),
+      ...(fingerprint !== undefined && { fingerprint }),
+      ...(oldFingerprint !== undefined && { oldFingerprint }),
       ...(holds && { holdsTasks }),
     }
     if (accepted) log.info(report, 'deployed')

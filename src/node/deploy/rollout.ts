@@ -44,7 +44,7 @@ export class Rollout {
   note: string | undefined
   /** Known after `start`. */
   fingerprint: number | undefined
-  isUnchanged = false
+  oldFingerprint: number | undefined
   readonly #deps: RolloutDeps
   readonly #init: RolloutInit
   #changedFiles: ReadonlyMap<string, string> = new Map()
@@ -78,8 +78,7 @@ export class Rollout {
       const pool = await pools.begin(generation)
       await this.#startSiblings()
       this.fingerprint = await code.fingerprintOf(generation)
-      const before = await code.fingerprintOf(hosts.generation)
-      this.isUnchanged = before !== undefined && before === this.fingerprint
+      this.oldFingerprint = await code.fingerprintOf(hosts.generation)
       return { host, pool, migrated }
     } catch (error) {
       for (const each of hosts.all) if (each.generation === generation) hosts.discard(each)

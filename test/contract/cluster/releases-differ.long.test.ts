@@ -70,6 +70,20 @@ t.test('a node with stale files is not said to run the new code', async (t) => {
   t.equal(await metric('code'), '0')
 })
 
+t.test('machines with modules of their own get a warning, and the deploy succeeds', async (t) => {
+  copy('cart.mjs', cart('gross() { return 121 }'), ['n1'])
+  copy('cart.mjs', cart('gross() { return 122 }'), ['n2'])
+  t.match(await run('deploy'), {
+    code: 0,
+    stdout: /\nwarning: n2 runs other code than n1: its files differ/,
+  })
+  copy('cart.mjs', cart('gross() { return 120 }'), ['n1'])
+  t.match(await run('deploy'), {
+    code: 0,
+    stdout: /\nwarning: n2 runs other code than n1: its files have not changed/,
+  })
+})
+
 t.test('the status warns of refused code until the files are restored', async (t) => {
   const warns = async (): Promise<boolean> =>
     (await run('status')).stdout.includes('n1: the code on its disk was refused')
