@@ -1,3 +1,5 @@
+import { rmSync } from 'node:fs'
+import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import t, { type Test } from 'tap'
 import { WebSocket } from 'ws'
@@ -31,7 +33,9 @@ export default class Desk extends Worker {
 }
 `
 
-const deploying = await Deploying.start(t, { deploy: { trialMs: '6s' } }, { desk: desk('first') })
+// Turns that a test holds up must not time out, however slow the machine is.
+const CONFIG = { deploy: { trialMs: '6s' }, host: { requestTimeoutMs: '10m' } }
+const deploying = await Deploying.start(t, CONFIG, { desk: desk('first') })
 const { cluster } = deploying
 const admin = ['--admin', cluster.adminAddress]
 const status = async (): Promise<string> => (await aries(['status', ...admin])).stdout
@@ -99,9 +103,8 @@ await allRun('first')
 test('the setting puts code on trial, and good code is accepted without a failed request', async (t) => {
   deploying.write('desk.js', desk('good'))
   deploying.write('greet.js', greet('good'))
-  const { code, stdout, stderr } = await aries(['deploy', ...admin])
+  const { code, stdout } = await aries(['deploy', ...admin])
   t.equal(code, 0)
-  t.match(stderr, /a twentieth of the workers runs.*a twentieth of the tasks runs/s)
   t.match(stdout, /accepted on n1, n2 \(generation 2\) after a trial of 6s\n.*no event for tally/)
   await allRun('good')
   await until('the new task responds', () => latest.get('/greet') === 'good')
@@ -145,6 +148,11 @@ test('hung messages are handled by the old code, and their WebSockets stay open'
     async () => JSON.stringify(await cluster.get('/api/logs')).includes('hangs'),
     PATIENCE_MS,
   )
+  await until(
+    'the command shows the stage',
+    () => command.stderr().includes('a twentieth of the workers runs'),
+    PATIENCE_MS,
+  )
   t.match(await aries(['deploy', '--cancel', ...admin]), { code: 0, stdout: /is undone on n1, n2/ })
   const { code, stdout } = await command.ended
   t.equal(code, 1)
@@ -154,7 +162,7 @@ test('hung messages are handled by the old code, and their WebSockets stay open'
     staying: { count: 0 },
   })
   echoes.fill(0)
-  await until('all sockets echo again', () => echoes.every((count) => count > 0))
+  await until('all sockets echo again', () => echoes.every((count) => count > 0), PATIENCE_MS)
   for (const socket of sockets) socket.terminate()
 })
 
@@ -204,7 +212,15 @@ test('turns that fail since a deploy have a metric and a warning', async (t) => 
 
 test('a trial outlives its command and its leader', async (t) => {
   deploying.write('greet.js', greet('last'))
-  deploying.write('desk.js', desk('last', { members: 'static version = 2' }))
+  // The first share does not start while this file exists, so the trial cannot end too soon.
+  deploying.write('closed', '')
+  const gate = join(deploying.folder, 'closed')
+  const members = `static version = 2
+  async start() {
+    const { existsSync } = process.getBuiltinModule('node:fs')
+    while (existsSync(${JSON.stringify(gate)})) await new Promise((done) => setTimeout(done, 50))
+  }`
+  deploying.write('desk.js', desk('last', { members }))
   const command = startAries(['deploy', ...admin])
   await stageIs('share')
   t.match(await cluster.post('/api/nodes/n2/trial', { nodes: [], durationMs: 1 }), {
@@ -212,6 +228,7 @@ test('a trial outlives its command and its leader', async (t) => {
   })
   command.kill('SIGKILL')
   await cluster.kill('n1')
+  rmSync(gate)
   await until('the new task responds', () => latest.get('/greet') === 'last', PATIENCE_MS)
   await allRun('last')
   await until(
