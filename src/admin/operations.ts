@@ -525,7 +525,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   deploytasks: operation({
     http: 'POST /api/nodes/{id}/deploy-tasks',
     place: 'named-node',
-    does: 'Completes a deploy with `holdsTasks`: the new tasks serve from now on.',
+    does: 'Completes a deploy with `holdsTasks`: the new tasks serve from now on. If they get requests, it responds when they are warm, after 5 s at the latest.',
     answers: answer<Empty>('An empty object.'),
     errors: onNode,
   }),

@@ -77,7 +77,7 @@ const FUNCTIONS: NodeFunctions = {
     })
   },
   deploytasks: async ({ deploy }) => {
-    deploy.releaseTasks()
+    await deploy.releaseTasks()
     return {}
   },
   starttrial: async ({ trials }, plan) => trials.start(plan),

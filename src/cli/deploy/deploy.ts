@@ -65,6 +65,7 @@ export async function* rollOut(
   /** Whether unchanged code is the new or a stale one shows only at a node that has changed. */
   const unjudged: DeployReport[] = []
   const holding: string[] = []
+  let switched: string | undefined
   try {
     for (const id of nodes) {
       if (cancelSignal?.aborted) break
@@ -77,16 +78,17 @@ export async function* rollOut(
         () => client.call('deploy', { id, generation, ...how }),
       )
       if (holdsTasks) holding.push(id)
+      else if (report.failure === null) switched = id
       unjudged.push(report)
       if (report.failure !== null) break
       const isKnown = report.fingerprint !== undefined
       if (isKnown && !isUnchanged(report)) newest ??= report
-      if (newest || !isKnown)
-        yield* unjudged.splice(0).map((each) => compared(each, newest))
+      if (newest || !isKnown) yield* unjudged.splice(0).map((each) => compared(each, newest))
     }
   } finally {
-    // A node that is not told goes on by itself.
-    await Promise.allSettled(holding.map((id) => client.call('deploytasks', { id })))
+    // One by one, because the warm pools take the requests that a cold one cannot. A node that is not told goes on by itself.
+    if (switched !== undefined && holding.length > 0) holding.unshift(switched)
+    for (const id of holding) await client.call('deploytasks', { id }).catch(() => undefined)
     // Also if a later node cannot be reached.
     yield* unjudged.map((each) => compared(each, newest ?? unjudged[0]))
   }

@@ -60,6 +60,8 @@ export interface HostSetup extends ChildSetup {
 export interface PoolSetup extends ChildSetup {
   readonly tasks: readonly (readonly [name: string, file: string])[]
   readonly limits: ConfigFile['pool']
+  /** The tasks of an earlier pool have called workers. */
+  readonly expectsCalls?: boolean
 }
 
 /** The statistics of one worker that a host reports. */

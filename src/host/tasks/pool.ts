@@ -76,9 +76,9 @@ export class Pool {
     const board = newBoard(threads)
     this.#board = new PoolBoard(board)
     this.#board.capacity = threads
-    const { node, limits, calls } = setup
+    const { node, limits, calls, expectsCalls = false } = setup
     this.#questions = new ThreadQuestions(deps.controlLoop, { node, calls }, setup.tokens)
-    const own: ThreadSetup = { node, limits, board }
+    const own: ThreadSetup = { node, limits, board, expectsCalls }
     this.#shared = new SharedThreads(
       deps,
       {

@@ -17,6 +17,8 @@ export interface ThreadSetup {
   readonly node: string
   readonly limits: ConfigFile['pool']
   readonly board: SharedArrayBuffer
+  /** See `PoolSetup`. */
+  readonly expectsCalls?: boolean
 }
 
 export interface SharedThreadSetup extends ThreadSetup {

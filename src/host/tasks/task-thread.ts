@@ -42,12 +42,13 @@ export interface TaskThread {
 
 /** Call it once. From then on, what tasks print and throw is reported to the main thread. */
 export function startTaskThread(
-  { node, limits, board }: ThreadSetup,
+  { node, limits, board, expectsCalls = false }: ThreadSetup,
   events: RunEvents,
 ): TaskThread {
   const { loadLine, isObserved } = new PoolBoard(board)
+  const calls = threadCalls(mainThread, expectsCalls)
   const runs = new TaskRuns(
-    { node, calls: threadCalls(mainThread), events, lines: loadLine, note, isObserved, count },
+    { node, calls, events, lines: loadLine, note, isObserved, count },
     limits,
   )
   reportLimitsTo((counted) => mainThread.tell('limit', counted))

@@ -5,7 +5,8 @@ import type { Calls } from './task-run.ts'
 import type { ServedToThread } from './task-thread-ipc.ts'
 import type { ThreadCaller } from './thread-caller.ts'
 
-export function threadCalls(mainThread: Port<ServedToThread>): Calls {
+/** `isExpected`: the code for calls loads now, so that the first requests after a deploy do not wait for it. */
+export function threadCalls(mainThread: Port<ServedToThread>, isExpected: boolean): Calls {
   let caller: ThreadCaller | undefined
   let opening: Promise<ThreadCaller> | undefined
   // Most threads run tasks that call nobody, and need none of the code for that.
@@ -20,6 +21,8 @@ export function threadCalls(mainThread: Port<ServedToThread>): Calls {
     opening ??= connect()
     return opening
   }
+  // A failure shows at the first call.
+  if (isExpected) open().catch(() => undefined)
   return {
     call: async (call, signal) => {
       signal?.throwIfAborted()

@@ -116,8 +116,13 @@ export class Deploy {
     return this.#next
   }
 
-  releaseTasks(): void {
-    this.#endHold?.()
+  /** Resolves when the new tasks serve at their usual speed, so that the next node may follow. */
+  async releaseTasks(): Promise<void> {
+    if (this.#endHold) {
+      this.#endHold()
+      await this.#queue
+    }
+    await this.#deps.pools.untilWarm()
   }
 
   announceTrial(trialPool: TrialPool | undefined): void {

@@ -1,5 +1,5 @@
 import { WARM_UP_MS_MAX, warmsUp } from '../../base/warm-up.ts'
-import type { TimerHandle } from '../../base/world.ts'
+import { sleep, type TimerHandle } from '../../base/world.ts'
 import type { PoolSetup, PoolStats } from '../../host/control/child-ipc.ts'
 import type { PoolMethods } from '../../host/tasks/main.ts'
 import type { StartDeps } from './code-images.ts'
@@ -10,6 +10,10 @@ import { Supervisor } from './supervisor.ts'
 const FIRST_LOAD_DELAY_MS = 3_000
 /** A process that may rest ends after this time without a connection. */
 const REST_AFTER_MS = 1_000
+/** Less than the time after which a pool ends its idle threads. */
+const RELOAD_MS = 10_000
+/** A process is warm after this many requests. The first check leaves fronts the time to hear of it. */
+const WARM = { requests: 20, checkMs: 750, checksMax: 6 }
 
 /** `changed`: the port has changed and must be announced. */
 export interface PoolsEvents extends Pick<PoolEvents, 'resolve' | 'list' | 'printed'> {
@@ -34,6 +38,7 @@ export class Pools extends Supervisor<PoolMethods, PoolProcess> {
   #firstLoad: TimerHandle | undefined
   /** Totals of processes that have ended. */
   readonly #endedTotals = { completed: 0, failed: 0 }
+  #hasCalled = false
 
   constructor(deps: StartDeps, init: PoolsInit, events: PoolsEvents) {
     super(deps, {
@@ -75,6 +80,19 @@ export class Pools extends Supervisor<PoolMethods, PoolProcess> {
     return this.startNext(generation, async (pool) => {
       await pool.call('load', { classes: [], everywhere: true })
       if (warmsUp() && !this.#init.mayRest) await pool.call('warm-up')
+      this.#keepLoaded(pool)
+    })
+  }
+
+  /** A new process may wait long for its first request, for other nodes or in a trial. Its threads must not end meanwhile. */
+  #keepLoaded(pool: PoolProcess): void {
+    this.deps.world.clock.after(RELOAD_MS, () => {
+      const hasServed = pool.stats.completed + pool.stats.failed > 0
+      if (!pool.isUsable || pool.generation <= this.generation || hasServed) return
+      pool.call('load', { classes: [], everywhere: true }).then(
+        () => this.#keepLoaded(pool),
+        () => undefined,
+      )
     })
   }
 
@@ -95,9 +113,24 @@ export class Pools extends Supervisor<PoolMethods, PoolProcess> {
     }
   }
 
+  /** Resolves when the current process has become warm or has no requests, or after some seconds. */
+  async untilWarm(): Promise<void> {
+    for (let checks = 0; checks < WARM.checksMax; checks++) {
+      const { completed, failed } = this.current?.stats ?? IDLE
+      const { requests, requestsPerSecond } = this.stats
+      if (completed + failed >= WARM.requests || requests + requestsPerSecond === 0) return
+      await sleep(this.deps.world.clock, WARM.checkMs)
+    }
+  }
+
   protected create(generation: number): PoolProcess {
-    const events = { ...this.#events, down: this.#down.bind(this) }
-    return new PoolProcess(this.deps, { setup: this.#init.setup(), generation }, events)
+    const resolve: PoolEvents['resolve'] = (id, suspect) => {
+      this.#hasCalled = true
+      return this.#events.resolve(id, suspect)
+    }
+    const events = { ...this.#events, resolve, down: this.#down.bind(this) }
+    const setup = { ...this.#init.setup(), expectsCalls: this.#hasCalled }
+    return new PoolProcess(this.deps, { setup, generation }, events)
   }
 
   /** The code on disk may have changed by the first request. */
