@@ -3,8 +3,12 @@
 const CLIENTS_MAX = 10_000
 /** Weights fall to a half in this time. A visit is over when its client was not served for three times as long. */
 const HALF_LIFE_MS = 10_000
-/** A client is heavy if it weighs so many times the median client, or a client with so many mean requests if that is more. */
+/** A client is heavy if it weighs more than so many usual clients. */
 const HEAVY_FACTOR = 4
+/** The usual client is the median one, but it weighs at least so many mean requests. */
+const USUAL_REQUESTS_MIN = 4
+/** The mean time of a request covers about so many responses. */
+const MEAN_REQUEST_SAMPLES = 64
 
 /** The classes of clients in their order. Each one after `HEAVY` weighs twice as much as the one before. */
 const BEGUN = 0
@@ -30,7 +34,7 @@ export class ClientWeights {
   #agedMs: number | undefined
 
   classOf(client: string): number {
-    const usualMs = Math.max(this.#weightOf(this.#median ?? client), HEAVY_FACTOR * this.#requestMs)
+    const usualMs = Math.max(this.#weightOf(this.#median ?? client), USUAL_REQUESTS_MIN * this.#requestMs)
     const times = this.#weightOf(client) / (HEAVY_FACTOR * usualMs)
     if (times > 1) return Math.min(CLASSES - 1, HEAVY + Math.floor(Math.log2(times)))
     return this.known.has(client) ? BEGUN : NEW
@@ -59,7 +63,7 @@ export class ClientWeights {
     } else if (this.known.size < CLIENTS_MAX)
       this.known.set(client, { weightMs: ms, idleMs: 0, responses: 1 })
     this.#requestMs ||= ms
-    this.#requestMs += (ms - this.#requestMs) / HEAVY_FACTOR ** 3
+    this.#requestMs += (ms - this.#requestMs) / MEAN_REQUEST_SAMPLES
   }
 
   /** Lets time pass. */

@@ -10,7 +10,10 @@ import { CLASSES, ClientWeights, HEAVY, type KnownClient } from './client-weight
 import { type GatedRequest, GateEntry } from './gate-entry.ts'
 import { GateQueue } from './gate-queue.ts'
 import { LatencyModel, type LearnedModel, LONG_TARGETS, PERIODS_MAX } from './latency-model.ts'
-import { FEW_SAMPLES, type Kind } from './request-kinds.ts'
+import type { Kind } from './request-kinds.ts'
+
+/** A few kinds fill the gate when they have so many requests each, on average. */
+const FILLING_REQUESTS_PER_KIND = 4
 
 /** What a gate hands to its successor. */
 export interface LearnedGate {
@@ -76,7 +79,7 @@ export class LatencyGate {
     const entry = new GateEntry(request, kind, clientClass, this.#capped(kind.baseMs))
     entry.sinceMs = nowMs
     // If a few kinds fill the gate, one request of each other kind tries whether it meets their queue.
-    const isProbe = !this.#byKind.has(kind) && FEW_SAMPLES * this.#byKind.size <= this.#requests
+    const isProbe = !this.#byKind.has(kind) && FILLING_REQUESTS_PER_KIND * this.#byKind.size <= this.#requests
     this.#count(entry, 1)
     const isExempt = model.isExempt(entry)
     const isFirst = this.#waiting === 0 && model.hasRoom(clientClass, nowMs)

@@ -6,7 +6,7 @@ import type { GateEntry } from './gate-entry.ts'
 import { InFlight } from './in-flight.ts'
 import { isDelayed, type LearnedLatency, RecentLatency, slackMs } from './recent-latency.ts'
 import {
-  FEW_SAMPLES,
+  BASE_SAMPLES_MIN,
   type Kind,
   type LearnedKind,
   MANY_SAMPLES,
@@ -20,6 +20,10 @@ export const PERIODS_MAX = 10
 /** Heavy clients may fill this part of the queue at the servers. */
 const HEAVY_PART = 0.6
 const LATENCY_MS_MIN = 0.01
+/** The recent latency and concurrency of a kind are moving averages over about so many responses. */
+const RECENT_SAMPLES = 4
+/** The shares of a kind's healthy and long responses cover about so many responses. */
+const SHARE_SAMPLES = 4
 
 export interface LearnedModel {
   readonly kinds: readonly LearnedKind[]
@@ -197,7 +201,7 @@ export class LatencyModel {
     const recent = this.#recent
     const queueMs = entry.wasCongested ? Math.max(0, recent.ms - recent.baseMs) : 0
     // The first responses of a kind are its quickest, so a few do not tell its base.
-    const firstSamples = entry.wasCongested ? FEW_SAMPLES : MANY_SAMPLES / 2
+    const firstSamples = entry.wasCongested ? BASE_SAMPLES_MIN : MANY_SAMPLES / 2
     const wasRelieved = entry.wasCut && this.judge.isFull
     return this.kinds.teach(entry.request, entry.kind, (kind) => {
       if (kind.slowdowns !== this.judge.slowdowns)
@@ -206,12 +210,12 @@ export class LatencyModel {
       if (wasRelieved && kind.recentMs < kind.baseMs) kind.addBase(ms)
       else if (entry.state === 'sent' && (isCalm || kind.samples < firstSamples))
         kind.addBase(Math.max(ms - queueMs, LATENCY_MS_MIN))
-      kind.recentMs += (ms - kind.recentMs) / (kind.recentMs === 0 ? 1 : FEW_SAMPLES)
-      kind.recentInFlight += (entry.kindInFlight - kind.recentInFlight) / FEW_SAMPLES
+      kind.recentMs += (ms - kind.recentMs) / (kind.recentMs === 0 ? 1 : RECENT_SAMPLES)
+      kind.recentInFlight += (entry.kindInFlight - kind.recentInFlight) / RECENT_SAMPLES
       const isHealthy = !isDelayed(this.#targetMs, kind.baseMs, ms)
       if (hasPassed || !isHealthy)
-        kind.healthyShare += (Number(isHealthy) - kind.healthyShare) / FEW_SAMPLES
-      if (isCounted || ms < this.#targetMs) kind.longShare -= kind.longShare / FEW_SAMPLES
+        kind.healthyShare += (Number(isHealthy) - kind.healthyShare) / SHARE_SAMPLES
+      if (isCounted || ms < this.#targetMs) kind.longShare -= kind.longShare / SHARE_SAMPLES
     })
   }
 
@@ -226,7 +230,7 @@ export class LatencyModel {
   }
 
   #isQuick({ samples, baseMs }: Kind): boolean {
-    return samples >= FEW_SAMPLES && baseMs < this.#targetMs
+    return samples >= BASE_SAMPLES_MIN && baseMs < this.#targetMs
   }
 
   #onOvertaken(entry: GateEntry, nowMs: number): void {
@@ -234,9 +238,9 @@ export class LatencyModel {
     this.inFlight.overtaken++
     this.#recent.inFlight *= 1 - 1 / (this.inFlight.all.size + 2)
     this.kinds.teach(entry.request, entry.kind, (kind) => {
-      if (kind.samples < FEW_SAMPLES) kind.addBase(nowMs - entry.sinceMs)
+      if (kind.samples < BASE_SAMPLES_MIN) kind.addBase(nowMs - entry.sinceMs)
       else if (this.#isQuick(kind)) return
-      kind.longShare += (1 - kind.longShare) / FEW_SAMPLES
+      kind.longShare += (1 - kind.longShare) / SHARE_SAMPLES
     })
   }
 }

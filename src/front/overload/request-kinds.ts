@@ -6,8 +6,11 @@ const VALUES = /\/[^/?\d]*\d[^/?]*|=[^&]*/g
 const FIRST_SEGMENTS = /^((\/[^/?]*)(?:\/[^/?]*)?)/
 const NAME_LENGTH_MAX = 100
 const KINDS_MAX = 2_048
-/** A kind with fewer responses goes by the more general one. Shares cover about as many. */
-export const FEW_SAMPLES = 4
+/** A kind with fewer responses has no base of its own yet, and uses that of the more general kind. */
+export const BASE_SAMPLES_MIN = 4
+/** A key becomes a kind of its own when it has so many open requests, and this share of all open requests. */
+const HOT_KEY_REQUESTS_MIN = 4
+const HOT_KEY_SHARE_MIN = 1 / 8
 export const MANY_SAMPLES = 32
 
 /** The names of a request's kind, the most specific first: its path without ids, its first two segments, and its first. */
@@ -85,7 +88,7 @@ export class RequestKinds {
     if (key === undefined) return kind
     const own = this.#keys.get(key) ?? { requests: 0 }
     this.#keys.set(key, own)
-    if (++own.requests >= FEW_SAMPLES && 2 * FEW_SAMPLES * own.requests >= this.#requests)
+    if (++own.requests >= HOT_KEY_REQUESTS_MIN && own.requests >= HOT_KEY_SHARE_MIN * this.#requests)
       own.hot ??= Object.assign(new HotKey(key), kind, { name: key, healthyShare: 0, inFlight: 0 })
     return own.hot ?? kind
   }
@@ -108,7 +111,7 @@ export class RequestKinds {
         kind = known ?? this.#open(name)
         lesson(kind)
         if (known !== undefined) break
-        if (kind.samples < FEW_SAMPLES) continue
+        if (kind.samples < BASE_SAMPLES_MIN) continue
         this.#new.delete(name)
         this.#known.set(name, kind)
       }

@@ -1,12 +1,14 @@
 /** What the gates have done to the requests of one route, in the words of `aries status` and `aries explain`. */
 import { HEAVY, NEW } from './client-weights.ts'
 import type { GateEntry } from './gate-entry.ts'
-import { FEW_SAMPLES, type Kind } from './request-kinds.ts'
+import type { Kind } from './request-kinds.ts'
 
 /** An overload is over after this time without a refusal. */
 const OVERLOAD_MS = 60_000
 const COUNTED_MAX = 100
 const SHOWN_MAX = 3
+/** The mean of the bases covers about so many responses. */
+const BASE_SHARE_SAMPLES = 16
 
 interface Capacity {
   readonly capacityPerSecond: number
@@ -35,7 +37,7 @@ export class RouteRecord {
 
   onResponse({ baseMs, isLong }: Kind, targetMs: number): void {
     if (isLong) return
-    this.#responses = Math.min(FEW_SAMPLES ** 2, this.#responses + 1)
+    this.#responses = Math.min(BASE_SHARE_SAMPLES, this.#responses + 1)
     this.#baseShare += (baseMs / targetMs - this.#baseShare) / this.#responses
   }
 
