@@ -1,7 +1,7 @@
 /** `aries init`: creates a small project, or the configuration for one that has a project file. */
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
 import { findPackageJSON } from 'node:module'
-import { basename, dirname, join, relative, resolve } from 'node:path'
+import { basename, delimiter, dirname, join, relative, resolve } from 'node:path'
 import { AriesError } from '../base/errors.ts'
 import { ensureFolder } from '../base/files.ts'
 import { decodeText } from '../base/text.ts'
@@ -109,7 +109,21 @@ function readJson(file: string): unknown {
   }
 }
 
+/** The Debian package and the archive bring Node, but no npm. */
+function hasNpm(): boolean {
+  const folders = (process.env['PATH'] ?? '').split(delimiter)
+  return folders.some((each) => existsSync(join(each, 'npm')))
+}
+
 async function commandsForProject(folder: string): Promise<string[]> {
+  if (!hasNpm()) {
+    return [
+      ...changeFolder(folder),
+      '  aries check',
+      '  aries dev      # then: curl http://127.0.0.1:8080/',
+      '\nnpm was not found. You need it to install the packages of the project, such as esbuild.',
+    ]
+  }
   const has = dependenciesIn(folder)
   const missing = [
     ...('aries' in has ? [] : [quoted(`aries@${ariesSource()}`)]),
@@ -144,9 +158,19 @@ function nextCommands(folder: string): string[] {
   const missing = Object.entries({ ...wanted.dependencies, ...wanted.devDependencies })
     .filter(([name]) => !(name in has))
     .map(([name, source]) => ` ${quoted(`${name}@${source}`)}`)
-  return [
+  const first = [
     ...changeFolder(folder),
     ...(ignoresData(folder) ? [] : [`  printf '\\ndata/\\n' >> .gitignore`]),
+  ]
+  if (!hasNpm()) {
+    return [
+      ...first,
+      '  aries dev      # then: curl http://127.0.0.1:8080/counter/a',
+      '\nnpm was not found. The project runs without it, but its test and type check need `npm install`.',
+    ]
+  }
+  return [
+    ...first,
     `  npm install${missing.join('')}`,
     '  node --test',
     '  npx aries dev      # then: curl http://127.0.0.1:8080/counter/a',

@@ -72,6 +72,13 @@ t.test('the project passes its test and serves', async (t) => {
   t.equal(await (await fetch(`${url}/counter/a`)).json(), 2)
 })
 
+t.test('on a machine without npm, it advises commands that work there', async (t) => {
+  const cwd = t.testdir({})
+  const { stdout } = await aries(['init', 'visits'], { cwd, env: { PATH: cwd } })
+  t.match(stdout, 'next:\n  cd visits\n  aries dev ')
+  t.notMatch(stdout, /^ +np[mx] /m)
+})
+
 t.test('it changes no existing file', async (t) => {
   const manifest = '{ "type": "commonjs", "dependencies": { "aries": "1" } }'
   const cwd = t.testdir({ 'package.json': manifest, '.gitignore': 'mine' })
