@@ -75,13 +75,13 @@ export function promisesTable(folder: string): string {
         `${missed('HAProxy')}, HAProxy with limits set by hand`,
       ],
       [
-        `${link('Maintenance', 'high-availability.md')} of a front: closed of 10,000 WebSockets to workers, each time`,
+        `${link('Maintenance', 'high-availability.md')} of a front: of 10,000 WebSockets to workers without TLS, the mean number closed`,
         closed('Aries'),
         `${closed('HAProxy with keepalived')}, HAProxy with keepalived`,
       ],
       [
-        `${link('Power cut', 'high-availability.md')} of a front: outage of upstreams, with the default times`,
-        outage('local'),
+        `${link('Power cut', 'high-availability.md')} of a front: how long your servers are unreachable`,
+        `${outage('lan')} with the recommended preset \`lan\`, ${outage('local')} by default`,
         `${outage('haproxy')}, HAProxy with keepalived`,
       ],
       [
