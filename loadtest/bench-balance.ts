@@ -1,7 +1,7 @@
 /**
  * `npm run bench -- balance`: Aries beside HAProxy and nginx (`apt-get install haproxy nginx`; a missing
  * one is skipped) in the situations that operators meet, with real sockets and the same requests.
- * docs/reference/balancing.md has the method.
+ * docs/results/balancing.md has the method.
  */
 
 import { runJoins } from './balance/joins.ts'

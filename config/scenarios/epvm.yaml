@@ -5,7 +5,7 @@ about: |
   The paper on the cost function (Amir et al. 2000), with the work of a batch divided among its jobs,
   as in its text. Round robin thrashes more than in the published figures, so the other policies are
   further ahead of it. No interpretation reproduces the absolute figures; only the ratios are
-  comparable. See docs/reference/scenarios.md.
+  comparable. See docs/results/scenarios.md.
 beside: [epvm-each]
 machines:
   - { id: pentium-pro-200, count: 3, speed: 1, memoryMb: 64 }

@@ -1,13 +1,13 @@
 /**
  * `node docs/reference/generate.ts [--check]` writes `docs/reference/` from tables in the source, and the
- * figures of the README and of other pages from `docs/figures/`.
+ * figures of the README and of `docs/results/` from `docs/figures/`.
  */
 import { fileURLToPath } from 'node:url'
 import { type GeneratedFile, runGenerator } from '../generated.ts'
+import { figureFiles } from '../results/pages/pages.ts'
 import { cliPage } from './pages/cli-page.ts'
 import { configPage } from './pages/config-page.ts'
 import { errorsPage } from './pages/errors-page.ts'
-import { figureFiles } from './pages/figures/pages.ts'
 import { httpApiPage } from './pages/http-api-page.ts'
 import { metricsPage } from './pages/metrics-page.ts'
 

@@ -427,7 +427,7 @@ With the same seed, every policy gets the same jobs. Slowdown: how many times lo
 alone on the fastest machine. Included scenarios: epvm (the paper on whose cost function Aries is based),
 epvm-each, epvm-long, failures, late-news; and scaling (throughput per node and p99 of the production
 core at 1 to 1,024 nodes). Policies: round-robin, least-loaded, e-pvm, mosix, e-mosix,
-aries (the production core). Format of scenario files: docs/reference/scenarios.md.`)
+aries (the production core). Format of scenario files: docs/results/scenarios.md.`)
     .example('aries simulate --scenario epvm --policy round-robin aries --seeds 50')
     .runs(async () => (await import('./simulate.ts')).simulate)
 }

@@ -1,6 +1,6 @@
 /**
  * Chooses the target of a request, a stream or a connection: the cheapest of a random few, and among equal ones the
- * one that has waited longest. `#cost` is the formula, which docs/reference/cost.md explains.
+ * one that has waited longest. `#cost` is the formula, which docs/internals/placement.md explains.
  *
  * A shard does this many thousand times a second, so a choice allocates nothing, and costs are cached. A cost is
  * recomputed when its target is compared after a change. Because costs also change with time, each choice recomputes

@@ -74,7 +74,7 @@ t.test('the guides name error codes and metrics that exist', async (t) => {
 t.test('a link leads to each page for users', async (t) => {
   const linked = new Set(pages.flatMap(linksOf))
   t.same(
-    filesOf('docs/{guides,reference}/*.md').filter((page) => !linked.has(page)),
+    filesOf('docs/{guides,reference,results}/*.md').filter((page) => !linked.has(page)),
     [],
   )
 })

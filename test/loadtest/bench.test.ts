@@ -2,7 +2,7 @@ import { spawnSync } from 'node:child_process'
 import { cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import t, { type Test } from 'tap'
-import { figureFiles } from '../../docs/reference/pages/figures/pages.ts'
+import { figureFiles } from '../../docs/results/pages/pages.ts'
 import { PROGRAMS } from '../../loadtest/list.ts'
 import { cpuColumns, formatTable, writeJson } from '../../loadtest/report.ts'
 import { inRounds } from '../../loadtest/rounds.ts'
@@ -80,11 +80,12 @@ t.test('a new file of --json changes the README and the pages', async (t) => {
     setup: { beside: '0.1.0' },
   })
   const row = '1,000 objects | 5,400 (4,300–6,500) | – | – |'
-  add('site', [{ proxy: 'Aries', memoryMb: 1_234 }])
+  add('site', [{ proxy: 'Aries', memoryMb: 1_234 }, { proxy: 'Aries 0.1.0' }])
   t.match(page('README.md'), '| 1,234 MiB |')
   const comparison = page('comparison.md')
   t.match(comparison, row)
-  t.match(comparison, 'HTTP/1.1 without TLS | 77.0 | HAProxy; Aries 0.1.0: 88.0 |')
+  t.match(comparison, 'HTTP/1.1 without TLS | 77.0 | HAProxy |')
+  t.notMatch(comparison, /88\.0|0\.1\.0/, 'an earlier release is not published')
   t.match(
     comparison,
     /`npm run bench -- peers`; \d+ cores .*[\d.] µs for a system call.*2999-01-01/,

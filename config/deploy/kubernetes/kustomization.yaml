@@ -1,4 +1,4 @@
-# Two fronts and three nodes. See docs/reference/kubernetes.md.
+# Two fronts and three nodes. See docs/reference/joining.md#kubernetes.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [fronts.yaml, nodes.yaml]

@@ -34,7 +34,10 @@ export class ClientWeights {
   #agedMs: number | undefined
 
   classOf(client: string): number {
-    const usualMs = Math.max(this.#weightOf(this.#median ?? client), USUAL_REQUESTS_MIN * this.#requestMs)
+    const usualMs = Math.max(
+      this.#weightOf(this.#median ?? client),
+      USUAL_REQUESTS_MIN * this.#requestMs,
+    )
     const times = this.#weightOf(client) / (HEAVY_FACTOR * usualMs)
     if (times > 1) return Math.min(CLASSES - 1, HEAVY + Math.floor(Math.log2(times)))
     return this.known.has(client) ? BEGUN : NEW

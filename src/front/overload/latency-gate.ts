@@ -79,7 +79,8 @@ export class LatencyGate {
     const entry = new GateEntry(request, kind, clientClass, this.#capped(kind.baseMs))
     entry.sinceMs = nowMs
     // If a few kinds fill the gate, one request of each other kind tries whether it meets their queue.
-    const isProbe = !this.#byKind.has(kind) && FILLING_REQUESTS_PER_KIND * this.#byKind.size <= this.#requests
+    const isProbe =
+      !this.#byKind.has(kind) && FILLING_REQUESTS_PER_KIND * this.#byKind.size <= this.#requests
     this.#count(entry, 1)
     const isExempt = model.isExempt(entry)
     const isFirst = this.#waiting === 0 && model.hasRoom(clientClass, nowMs)

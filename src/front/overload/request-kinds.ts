@@ -88,7 +88,10 @@ export class RequestKinds {
     if (key === undefined) return kind
     const own = this.#keys.get(key) ?? { requests: 0 }
     this.#keys.set(key, own)
-    if (++own.requests >= HOT_KEY_REQUESTS_MIN && own.requests >= HOT_KEY_SHARE_MIN * this.#requests)
+    if (
+      ++own.requests >= HOT_KEY_REQUESTS_MIN &&
+      own.requests >= HOT_KEY_SHARE_MIN * this.#requests
+    )
       own.hot ??= Object.assign(new HotKey(key), kind, { name: key, healthyShare: 0, inFlight: 0 })
     return own.hot ?? kind
   }

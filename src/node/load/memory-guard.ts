@@ -65,7 +65,7 @@ function partThatFits(bytes: number, use: MemoryUse): number {
   return bytes > 0 ? Math.max(0, SLEEPERS_PART * freeBytes(use)) / bytes : 1
 }
 
-/** Keeps the processes of a node from running out of memory: see docs/reference/memory.md. */
+/** Keeps the processes of a node from running out of memory: see docs/internals/placement.md. */
 export class MemoryGuard {
   readonly #deps: MemoryGuardDeps
   readonly #short = new WeakSet<HostProcess>()

@@ -1,4 +1,4 @@
-/** Schema of a scenario file. docs/reference/scenarios.md describes the keys. */
+/** Schema of a scenario file. docs/results/scenarios.md describes the keys. */
 import { z } from 'zod'
 import { withUnits } from '../../config/schema/values.ts'
 

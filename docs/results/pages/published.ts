@@ -1,8 +1,8 @@
 /** Reads the files of `--json` in docs/figures. A benchmark has `NAME.json`, and any number of `NAME-….json`. */
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import type { Report } from '../../../../loadtest/report.ts'
-import { type Summary, spreadOf, withSpread } from '../../../../loadtest/rounds.ts'
+import type { Report } from '../../../loadtest/report.ts'
+import { type Summary, spreadOf, withSpread } from '../../../loadtest/rounds.ts'
 
 export interface Published<Row> extends Report<Summary<Row>> {
   readonly file: string
@@ -54,7 +54,7 @@ function read<Row>(folder: string, file: string, name: string): Published<Row> {
   }
 }
 
-/** Where figures come from, for a page of docs/reference: a line for each report. */
+/** Where figures come from, for a page of docs/results: a line for each report. */
 export function originsOf(reports: readonly Published<unknown>[]): string {
   const lines = reports.map(({ file, command, machine, aries, date, note }) => {
     const { cpu, cores, node, systemCallUs } = machine

@@ -1,7 +1,7 @@
 /** The tables and the plot of the benchmark `overload`. */
-import type { BesideRow } from '../../../../loadtest/overload/beside-haproxy.ts'
-import { KINDS, LOADS, type SweepRow } from '../../../../loadtest/overload/sweep.ts'
-import { figuresTable } from '../markdown.ts'
+import type { BesideRow } from '../../../loadtest/overload/beside-haproxy.ts'
+import { KINDS, LOADS, type SweepRow } from '../../../loadtest/overload/sweep.ts'
+import { figuresTable } from '../../reference/pages/markdown.ts'
 import { INK, scale, svgOf, text } from './plot.ts'
 import { cellOf, originsOf, Results, whole } from './published.ts'
 

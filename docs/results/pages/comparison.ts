@@ -1,12 +1,12 @@
 /** The figures of the benchmarks `peers`, `front`, `sql`, `tasks`, `objects`, `examples` and `moves`. */
-import type { Row as Example } from '../../../../loadtest/bench-examples.ts'
-import type { Row as Forwarding } from '../../../../loadtest/bench-front.ts'
-import type { Row as Moves } from '../../../../loadtest/bench-moves.ts'
-import type { Row as Peers } from '../../../../loadtest/bench-peers.ts'
-import type { Row as Tasks } from '../../../../loadtest/bench-tasks.ts'
-import type { Row as Writes } from '../../../../loadtest/keyed-writes.ts'
-import type { Killed } from '../../../../loadtest/moves/killed.ts'
-import { figuresTable } from '../markdown.ts'
+import type { Row as Example } from '../../../loadtest/bench-examples.ts'
+import type { Row as Forwarding } from '../../../loadtest/bench-front.ts'
+import type { Row as Moves } from '../../../loadtest/bench-moves.ts'
+import type { Row as Peers } from '../../../loadtest/bench-peers.ts'
+import type { Row as Tasks } from '../../../loadtest/bench-tasks.ts'
+import type { Row as Writes } from '../../../loadtest/keyed-writes.ts'
+import type { Killed } from '../../../loadtest/moves/killed.ts'
+import { figuresTable } from '../../reference/pages/markdown.ts'
 import { cellOf, originsOf, type Published, Results, whole } from './published.ts'
 
 const seconds = (ms: number): string => (ms / 1_000).toFixed(ms < 10_000 ? 1 : 0)
@@ -52,16 +52,10 @@ const CASES = {
 
 /** All of one run, because only that compares. */
 function frontRows(report: Published<Forwarding>): string[][] {
-  const ratio = (name: string, proxy: string): string => {
-    const row = report.rows.find((one) => one.case === name && one.proxy === proxy)
-    return cellOf(row, 'timesHaproxy', tenths)
-  }
-  const release = report.setup?.['beside']
-  return Object.entries(CASES).map(([name, title]) => [
-    title,
-    ratio(name, 'aries'),
-    release === undefined ? 'HAProxy' : `HAProxy; Aries ${release}: ${ratio(name, 'beside')}`,
-  ])
+  return Object.entries(CASES).map(([name, title]) => {
+    const row = report.rows.find((one) => one.case === name && one.proxy === 'aries')
+    return [title, cellOf(row, 'timesHaproxy', tenths), 'HAProxy']
+  })
 }
 
 export function otherParts(folder: string): string[] {

@@ -1,6 +1,6 @@
 /** The tables and the plot of the benchmark `site`. */
-import { type RestartRow, SITE_FIGURES, type SiteRow } from '../../../../loadtest/site/rows.ts'
-import { figuresTable } from '../markdown.ts'
+import { type RestartRow, SITE_FIGURES, type SiteRow } from '../../../loadtest/site/rows.ts'
+import { figuresTable } from '../../reference/pages/markdown.ts'
 import { INK, scale, svgOf, text } from './plot.ts'
 import { cellOf, originsOf, Results, whole } from './published.ts'
 
@@ -14,7 +14,8 @@ const BOX = { left: 70, right: 620, top: 40, bottom: 220 }
 
 export function siteParts(folder: string) {
   const { report } = new Results<SiteRow>(folder, 'site').newest('rows', (row) => 'proxy' in row)
-  const proxies = report.rows.filter((row) => 'proxy' in row)
+  // `--beside` adds an earlier release under its version, which is for the developer.
+  const proxies = report.rows.filter((row) => 'proxy' in row && !/^Aries \d/.test(row.proxy))
   const table = figuresTable([
     ['', ...proxies.map(({ proxy }) => proxy)],
     ...(Object.keys(SITE_FIGURES) as Figure[]).map((key) => [

@@ -1,6 +1,6 @@
 /** The figures of the benchmark `handover`. */
-import type { FailureRow, PlannedRow } from '../../../../loadtest/bench-handover.ts'
-import { figuresTable } from '../markdown.ts'
+import type { FailureRow, PlannedRow } from '../../../loadtest/bench-handover.ts'
+import { figuresTable } from '../../reference/pages/markdown.ts'
 import { cellOf, originsOf, Results, whole } from './published.ts'
 
 const seconds = (ms: number): string => (ms / 1_000).toFixed(2)

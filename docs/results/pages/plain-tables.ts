@@ -1,5 +1,5 @@
 /** Benchmarks whose rows are published as they are. */
-import { figuresTable } from '../markdown.ts'
+import { figuresTable } from '../../reference/pages/markdown.ts'
 import { cellOf, originsOf, Results, whole } from './published.ts'
 
 /** The titles of the columns, by benchmark and key. */

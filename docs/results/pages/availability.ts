@@ -1,6 +1,6 @@
 /** The results of the benchmark `availability`. */
-import type { AvailabilityRow } from '../../../../loadtest/bench-availability.ts'
-import { markdownTable } from '../markdown.ts'
+import type { AvailabilityRow } from '../../../loadtest/bench-availability.ts'
+import { markdownTable } from '../../reference/pages/markdown.ts'
 import { originsOf, Results, whole } from './published.ts'
 
 /** The 0.001 % of a year that 99.999 % leave. */

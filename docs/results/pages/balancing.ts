@@ -1,16 +1,16 @@
 /** The figures and the plot of the benchmark `balance`. */
 
-import { compare } from '../../../../loadtest/balance/figures.ts'
+import { compare } from '../../../loadtest/balance/figures.ts'
 import {
   LATE_MS_MAX,
   type Result,
   rivalsOf,
   tableOf,
-} from '../../../../loadtest/balance/real/results.ts'
-import { ALL } from '../../../../loadtest/balance/real/run.ts'
-import { BESIDE } from '../../../../loadtest/beside.ts'
-import { quantile } from '../../../../test/helpers/load.ts'
-import { figuresTable } from '../markdown.ts'
+} from '../../../loadtest/balance/real/results.ts'
+import { ALL } from '../../../loadtest/balance/real/run.ts'
+import { BESIDE } from '../../../loadtest/beside.ts'
+import { quantile } from '../../../test/helpers/load.ts'
+import { figuresTable } from '../../reference/pages/markdown.ts'
 import { type Curve, type Panel, plot } from './plot.ts'
 import { originsOf, Results, rangeOf } from './published.ts'
 

@@ -1,16 +1,16 @@
 /** The table of the README: one figure for each promise, beside that of the best rival. */
-import { type Result, rivalsOf } from '../../../../loadtest/balance/real/results.ts'
-import type { AvailabilityRow } from '../../../../loadtest/bench-availability.ts'
-import type { PlannedRow } from '../../../../loadtest/bench-handover.ts'
-import type { Row as PeersRow } from '../../../../loadtest/bench-peers.ts'
-import type { BesideRow } from '../../../../loadtest/overload/beside-haproxy.ts'
-import type { SiteRow } from '../../../../loadtest/site/rows.ts'
-import { markdownTable } from '../markdown.ts'
+import { type Result, rivalsOf } from '../../../loadtest/balance/real/results.ts'
+import type { AvailabilityRow } from '../../../loadtest/bench-availability.ts'
+import type { PlannedRow } from '../../../loadtest/bench-handover.ts'
+import type { Row as PeersRow } from '../../../loadtest/bench-peers.ts'
+import type { BesideRow } from '../../../loadtest/overload/beside-haproxy.ts'
+import type { SiteRow } from '../../../loadtest/site/rows.ts'
+import { markdownTable } from '../../reference/pages/markdown.ts'
 import { Results, whole } from './published.ts'
 
 type Cells = [ours: string, theirs: string]
 
-const link = (text: string, page: string): string => `[${text}](docs/reference/${page})`
+const link = (text: string, page: string): string => `[${text}](docs/results/${page})`
 
 export function promisesTable(folder: string): string {
   const find = <Row>(name: string, what: string, isIt: (row: Row) => boolean) =>
@@ -75,14 +75,24 @@ export function promisesTable(folder: string): string {
         `${missed('HAProxy')}, HAProxy with limits set by hand`,
       ],
       [
-        `${link('Maintenance', 'high-availability.md')} of a front: of 10,000 WebSockets to workers without TLS, the mean number closed`,
+        `${link('Maintenance', 'availability.md')} of a front: of 10,000 WebSockets to workers without TLS, the mean number closed`,
         closed('Aries'),
         `${closed('HAProxy with keepalived')}, HAProxy with keepalived`,
       ],
       [
-        `${link('Power cut', 'high-availability.md')} of a front: how long your servers are unreachable`,
+        `${link('Power cut', 'availability.md')} of a front: how long your servers are unreachable`,
         `${outage('lan')} with the recommended preset \`lan\`, ${outage('local')} by default`,
         `${outage('haproxy')}, HAProxy with keepalived`,
+      ],
+      [
+        '[A sick machine](docs/reference/sick-members.md), whose network, disk or CPU fails',
+        'leaves service by itself',
+        '–',
+      ],
+      [
+        '[A bad release](docs/reference/deploys.md) that fails, hangs, crashes or leaks',
+        'is undone by its trial',
+        '–',
       ],
       [
         `${link('Live move', 'comparison.md')}: pause; closed of 20 WebSockets`,
@@ -90,7 +100,7 @@ export function promisesTable(folder: string): string {
         `${move('rivet')}, Rivet`,
       ],
       [
-        `${link('Scaling', 'rebalancing.md')}: workers on 8 nodes of 0.15 cores`,
+        `${link('Scaling', 'scaling.md#equal-nodes')}: workers on 8 nodes of 0.15 cores`,
         `${times.toFixed(1)} × one node`,
         '–',
       ],

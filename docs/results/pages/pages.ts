@@ -1,9 +1,9 @@
 /** Pages that people write, with parts between `<!-- generated: NAME -->` and `<!-- end -->` that come from docs/figures. */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { BENCHMARKS, CHECKS } from '../../../../loadtest/list.ts'
-import type { GeneratedFile } from '../../../generated.ts'
-import { figuresTable } from '../markdown.ts'
+import { BENCHMARKS, CHECKS } from '../../../loadtest/list.ts'
+import type { GeneratedFile } from '../../generated.ts'
+import { figuresTable } from '../../reference/pages/markdown.ts'
 import { availabilityParts } from './availability.ts'
 import { balancingParts } from './balancing.ts'
 import { killedParts, otherParts, peersParts } from './comparison.ts'
@@ -16,7 +16,7 @@ import { siteParts } from './site.ts'
 /** The paragraphs of each part, by its name. */
 type Parts = Readonly<Record<string, readonly string[]>>
 
-const ROOT = join(import.meta.dirname, '../../../..')
+const ROOT = join(import.meta.dirname, '../../..')
 
 export function figureFiles(folder = join(ROOT, 'docs/figures')): GeneratedFile[] {
   const site = siteParts(folder)
@@ -30,38 +30,38 @@ export function figureFiles(folder = join(ROOT, 'docs/figures')): GeneratedFile[
   const checks = CHECKS.map(({ name, about }) => [`\`${name}\``, about])
   return [
     filled('README.md', { results: [promisesTable(folder)] }),
-    filled('docs/reference/comparison.md', {
+    filled('docs/results/comparison.md', {
       site: site.table,
       peers: peersParts(folder),
       others: otherParts(folder),
     }),
-    { file: join(ROOT, 'docs/reference/restart.svg'), text: site.svg },
-    filled('docs/reference/staying-up.md', { troubles: plainTables(folder, 'troubles') }),
-    filled('docs/reference/front-restart.md', { tasks: plainTables(folder, 'first-tasks') }),
-    filled('docs/reference/memory.md', {
+    filled('docs/results/fronts.md', {
+      troubles: plainTables(folder, 'troubles'),
+      tasks: plainTables(folder, 'first-tasks'),
+    }),
+    { file: join(ROOT, 'docs/results/restart.svg'), text: site.svg },
+    filled('docs/results/memory.md', {
       keys: plainTables(folder, 'keys', (rows) => [rows[0]!, rows.at(-1)!]),
       sleepers: plainTables(folder, 'sleepers'),
       growth: plainTables(folder, 'growth'),
     }),
-    filled('docs/reference/sizing.md', {
+    filled('docs/results/scaling.md', {
       sizing: plainTables(folder, 'sizing'),
       ceiling: plainTables(folder, 'ceiling'),
       hosts: plainTables(folder, 'hosts'),
-    }),
-    filled('docs/reference/stores.md', { outage: plainTables(folder, 'outage') }),
-    filled('docs/reference/rebalancing.md', {
       unequal: plainTables(folder, 'unequal'),
       scaling: plainTables(folder, 'scaling'),
     }),
-    filled('docs/internals/chaos.md', { killed: killedParts(folder) }),
-    filled('docs/reference/high-availability.md', {
+    filled('docs/results/availability.md', {
       ...availabilityParts(folder),
       handover: handoverParts(folder),
+      killed: killedParts(folder),
+      outage: plainTables(folder, 'outage'),
     }),
-    filled('docs/reference/balancing.md', balancing),
-    { file: join(ROOT, 'docs/reference/balancing.svg'), text: svg },
-    filled('docs/reference/overload.md', { results: overload.results }),
-    { file: join(ROOT, 'docs/reference/overload.svg'), text: overload.svg },
+    filled('docs/results/balancing.md', balancing),
+    { file: join(ROOT, 'docs/results/balancing.svg'), text: svg },
+    filled('docs/results/overload.md', { results: overload.results }),
+    { file: join(ROOT, 'docs/results/overload.svg'), text: overload.svg },
     filled('docs/internals/benchmarks.md', {
       list: [
         figuresTable([['benchmark', 'measures', 'minutes'], ...benchmarks]),
