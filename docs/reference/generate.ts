@@ -9,6 +9,7 @@ import { cliPage } from './pages/cli-page.ts'
 import { configPage } from './pages/config-page.ts'
 import { errorsPage } from './pages/errors-page.ts'
 import { httpApiPage } from './pages/http-api-page.ts'
+import { limitsPage } from './pages/limits-page.ts'
 import { metricsPage } from './pages/metrics-page.ts'
 
 export function referenceFiles(): GeneratedFile[] {
@@ -17,6 +18,7 @@ export function referenceFiles(): GeneratedFile[] {
     { file: target('config.md'), text: configPage() },
     { file: target('errors.md'), text: errorsPage() },
     { file: target('http-api.md'), text: httpApiPage() },
+    { file: target('limits.md'), text: limitsPage() },
     { file: target('metrics.md'), text: metricsPage() },
     ...figureFiles(),
   ]

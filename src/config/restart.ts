@@ -4,10 +4,16 @@ import type { Config } from './schema.ts'
 import { storeAtStart } from './store.ts'
 
 /** The sections that a running member does not reload. */
-const AT_START = {
+export const AT_START = {
   node: ['store', 'gossip', 'pool', 'host', 'calls', 'move', 'jobs', 'log', 'locale'],
   front: ['gossip', 'log'],
 } as const satisfies Record<string, readonly (keyof Config)[]>
+
+/** The keys of `front` that a front does not reload. */
+export const FRONT_AT_START = ['shards', 'sockets'] as const
+
+/** The keys of `host` that a node does reload, because they are defaults for classes. */
+export const HOST_RELOADED: readonly string[] = ['queueMax', 'requestTimeoutMs']
 
 /** A note for `aries status` if a change needs a restart to take effect. */
 export function restartNote(
@@ -23,7 +29,7 @@ export function restartNote(
   )
   if (hasKeys(started) !== hasKeys(current)) changed.push('key')
   if (role === 'front') {
-    for (const name of ['shards', 'sockets'] as const) {
+    for (const name of FRONT_AT_START) {
       if (started.front[name] !== current.front[name]) changed.push(`front.${name}`)
     }
   }
@@ -39,7 +45,7 @@ export function restartNote(
 function atStart(config: Config, name: keyof Config): unknown {
   if (name === 'store') return storeAtStart(config.store)
   if (name !== 'host') return config[name]
-  // These are defaults for classes, which are reloaded at runtime.
-  const { queueMax: _, requestTimeoutMs: __, ...rest } = config.host
-  return rest
+  return Object.fromEntries(
+    Object.entries(config.host).filter(([key]) => !HOST_RELOADED.includes(key)),
+  )
 }

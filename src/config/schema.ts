@@ -35,7 +35,7 @@ export const configSchema = z
       .string()
       .default('./cluster.yaml')
       .describe(
-        'The cluster file, relative to this file. If none is named, the default does not exist and nothing needs a node, the cluster is one front, `f1`.',
+        'Path of the cluster file. A single front without tasks or workers needs none, and is then called `f1`.',
       ),
     key: z
       .union([z.string(), z.array(z.string()).min(1).max(KEYS_MAX)])
@@ -54,7 +54,7 @@ export const configSchema = z
       .enum(['preferred', 'required'])
       .default('preferred')
       .describe(
-        'Encryption of connections between members on different machines, by the cluster key. `preferred`: as soon as all nodes support it, which members of release 0.2.0 do not. `required`: members also refuse plain connections from other machines.',
+        'Encryption of connections between members on different machines, by the cluster key. `preferred`: as soon as all nodes support it. `required`: members also refuse plain connections from other machines.',
       ),
     store: z
       .string()
@@ -103,7 +103,7 @@ export const configSchema = z
       .enum(['leave', 'warn'])
       .default('leave')
       .describe(
-        'What a node or front does whose clients fare far worse than those of its peers. `leave`: it hands over its workers or virtual IPs, and returns after a pause. `warn`: it stays in service, and is only named by `aries status` and the metrics (docs/reference/sick-members.md).',
+        'What a node or front does when it serves far slower, or fails far more often, than its peers. `leave`: it hands over its workers or virtual IPs, and returns after a pause. `warn`: it stays in service, and is only named by `aries status` and the metrics (docs/reference/sick-members.md).',
       ),
     front: frontSchema,
     balance: balanceSchema,

@@ -3,6 +3,7 @@ import { globSync } from 'node:fs'
 import { basename, join } from 'node:path'
 import t from 'tap'
 import { parse, stringify } from 'yaml'
+import { EXAMPLES } from '../../docs/reference/pages/config-examples.ts'
 import { PROJECT_FILES } from '../../src/cli/init-files.ts'
 import { useCloudflarePlatform } from '../../src/cli/members/platform.ts'
 import { buildProgram } from '../../src/cli/program.ts'
@@ -61,3 +62,55 @@ for (const page of globSync(['README.md', 'docs/guides/*.md'], { cwd: ROOT })) {
     }
   })
 }
+
+/** Whether `value` has the keys of a section's name, such as `routes[].auth.jwt` or `listeners[] with tcp, sni`. */
+function hasSection(value: unknown, name: string): boolean {
+  const [path = '', marks] = name.split(' with ')
+  let found = [value]
+  for (const step of path.match(/\[\]|[^.[]+/g)!) {
+    const isAny = step === '[]' || step === '<name>'
+    const objects = found.map((each) => Object(each) as Record<string, unknown>)
+    found = objects.flatMap((each) => (isAny ? Object.values(each) : [each[step]]))
+  }
+  const keys = marks?.split(', ') ?? []
+  return found.some((each) => each !== undefined && keys.every((key) => key in Object(each)))
+}
+
+t.test(
+  'each section of the configuration reference begins with a valid example of it',
+  async (t) => {
+    const folder = writeFiles(t.testdir({}), { ...PROJECT_FILES, ...OWN_FILES })
+    const variables = { ...env, ACME_KEY: 'c2VjcmV0', ADMIN_PASSWORD: 'a long password' }
+    const cluster = parse(EXAMPLES['config/cluster.yaml']!) as object
+    const nodes = parse(EXAMPLES['nodes[]']!) as object
+    const sections = read('docs/reference/config.md').split(/^(?=### |## config\/)/m)
+    const names: string[] = []
+    let isCluster = false
+    for (const section of sections.slice(1)) {
+      const [, name = '', code = ''] = /^#+ `?(.*?)`?\n\n```yaml\n(.*?)^```/ms.exec(section) ?? []
+      names.push(name)
+      isCluster ||= name === 'config/cluster.yaml'
+      const example = parse(code) as Record<string, unknown>
+      t.ok(name.endsWith('.yaml') || hasSection(example, name), `${name} is in its example`)
+      const key = 'certificate' in example ? {} : { key: env.ARIES_CLUSTER_KEY }
+      const store = 'postgres://aries@db.internal/aries'
+      const listeners = [{ http: '0.0.0.0:8080' }]
+      const rest =
+        name.includes('tcp') || name.startsWith('listeners[].s') ? {} : { ...REST, listeners }
+      writeFiles(folder, {
+        'config/aries.yaml': stringify({ ...rest, ...key, store, ...(!isCluster && example) }),
+        'config/cluster.yaml': stringify({ ...cluster, ...nodes, ...(isCluster && example) }),
+      })
+      const warnings: string[] = []
+      await loadConfig(join(folder, 'config/aries.yaml'), { env: variables, warnings }).catch(
+        (error: Error) => warnings.push(error.message),
+      )
+      t.same(
+        warnings.filter((each) => !each.includes('no route or listener uses it')),
+        [],
+        `${name} is valid`,
+      )
+    }
+    t.same(names.toSorted(), Object.keys(EXAMPLES).toSorted(), 'each example is on the page')
+  },
+)

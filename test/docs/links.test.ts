@@ -80,7 +80,7 @@ t.test('a link leads to each page for users', async (t) => {
 })
 
 t.test('the configuration reference prints each description once', async (t) => {
-  const meanings = read('docs/reference/config.md').match(/(?<= \| )[^|\n]{60,}(?= \|$)/gm)!
+  const meanings = read('docs/reference/config.md').match(/(?<=^- \S+( \(.*?\))?: ).{60,}/gm)!
   t.same(
     meanings.filter((meaning, i) => meanings.indexOf(meaning) < i),
     [],

@@ -3,14 +3,24 @@ import { buildProgram } from '../../../src/cli/program.ts'
 import { code, page } from './markdown.ts'
 
 const WIDTH = 90
+/** Options that the page explains once. */
+const SHARED = ['--admin <host:port>', '--json', '--config <file>']
 
 /** Generates `docs/reference/cli.md` from the help texts of commander. */
 export function cliPage(): string {
   const program = buildProgram()
   const commands = program.commands.filter((command) => command.name() !== 'help')
+  const options = commands.flatMap((command) => command.options)
+  const help = program.createHelp()
+  const shared = SHARED.map((flags) => {
+    const option = options.find((each) => each.flags === flags)!
+    return `- \`${flags}\`: ${help.optionDescription(option)}`
+  })
   return page('Command line', [
     'Run `npx aries <command>`, or `npm run aries -- <command>` in the repository. Commands that read or change a running cluster use the admin API of any of its members (see [http-api.md](http-api.md)).',
     code(helpOf(program)),
+    'Many commands share these options:',
+    shared.join('\n'),
     ...commands.flatMap((command) => section(command, `aries ${command.name()}`)),
   ])
 }
@@ -23,6 +33,14 @@ function section(command: Command, name: string): string[] {
 
 function helpOf(command: Command): string {
   let text = ''
+  const help = command.createHelp()
+  command.configureHelp({
+    ...command.configureHelp(),
+    optionDescription: (option) =>
+      SHARED.includes(option.flags) || option.long === '--help'
+        ? ''
+        : help.optionDescription(option),
+  })
   command.configureOutput({
     writeOut: (part) => {
       text += part
@@ -31,5 +49,5 @@ function helpOf(command: Command): string {
     getOutHasColors: () => false,
   })
   command.outputHelp()
-  return text.trimEnd()
+  return text.replaceAll(/ +$/gm, '').trimEnd()
 }

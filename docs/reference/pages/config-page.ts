@@ -1,7 +1,9 @@
 import { z } from 'zod'
+import { AT_START, FRONT_AT_START, HOST_RELOADED } from '../../../src/config/restart.ts'
 import { mapSchema } from '../../../src/config/schema/map.ts'
 import { configSchema } from '../../../src/config/schema.ts'
-import { anchorOf, markdownTable, page } from './markdown.ts'
+import { EXAMPLES } from './config-examples.ts'
+import { anchorOf, code, page, withLinks, withUnit } from './markdown.ts'
 
 /** The parts of a JSON schema that appear on the page. */
 interface Schema {
@@ -23,44 +25,85 @@ interface Schema {
 
 type Entry = readonly [key: string, schema: Schema]
 
-/** The section that describes each key, by `identityOf`, and each section by its name. */
+/** The section that describes each key, by `identityOf`. The names of the sections are keys, too. */
 type Printed = Map<string, string>
+
+/** The sections of a value, and the sentence that leads to them from its key. */
+interface Nested {
+  readonly parts: readonly string[]
+  readonly pointer: string
+}
 
 /** Sections that come first, because many others repeat their keys. */
 const FIRST = ['health', 'outliers', 'backends', 'routes', 'listeners']
+const DAY_MS = 86_400_000
 
-/** Generates `docs/reference/config.md`: every key with its type, default and meaning. */
+const SYNTAX = `- Unknown keys are errors, and a member that finds a mistake keeps its last valid configuration. \`aries check\` validates both files.
+- A *duration* is written \`500ms\`, \`30s\`, \`1h30m\` or \`1d\`, and is at most a day unless its key says otherwise. A *size* is written \`10MB\` (10⁶ bytes each) or \`10MiB\` (2²⁰). A bare number has the unit that ends the name of its key, such as milliseconds for \`timeoutMs\`.
+- \`\${VAR}\` and \`\${VAR:-default}\` are replaced with environment variables. Write \`$\${\` for a literal \`\${\`.
+- Paths are relative to the file that contains them.
+- Entries can share settings by YAML aliases (\`*name\`) and merge keys (\`<<: *name\`). Top-level keys that begin with \`x-\` can hold them.`
+
+/** Generates `docs/reference/config.md`: every section with an example, and every key with its type, default and meaning. */
 export function configPage(): string {
   const printed: Printed = new Map()
   return page('Configuration', [
-    `Aries reads two YAML files: the configuration, \`config/aries.yaml\`, and the cluster file that it names, \`config/cluster.yaml\`. A single front needs only the first. Unknown keys are errors. Entries can share settings by YAML aliases (\`*name\`) and merge keys (\`<<: *name\`), also those of a top-level key that begins with \`x-\`. \`\${VAR}\` and \`\${VAR:-default}\` in a value are replaced with environment variables; write \`$\${\` for a literal \`\${\`. Relative paths are relative to the file that contains them. Where the type has \`units\`, a value can be a text with units: \`500ms\`, \`30s\`, \`1h30m\`, \`2d\`; \`10MB\` (10⁶ bytes each), \`10MiB\` (2²⁰). \`aries check\` validates both files. A running cluster applies valid changes and rejects an invalid file as a whole.`,
-    ...section('config/aries.yaml', jsonOf(configSchema), printed),
-    ...section('config/cluster.yaml', jsonOf(mapSchema), printed),
+    'Aries reads two YAML files: [the configuration](#configariesyaml) says what to serve, and [the cluster file](#configclusteryaml) lists the members. A single front needs only the first. Each section below begins with an example, which is a part of such a file.',
+    SYNTAX,
+    ...restartParts(),
+    ...section('config/aries.yaml', jsonOf(configSchema), printed).parts,
+    ...section('config/cluster.yaml', jsonOf(mapSchema), printed).parts,
   ])
+}
+
+const quoted = (keys: readonly string[]): string => keys.map((key) => `\`${key}\``).join(', ')
+
+function restartParts(): string[] {
+  const ofFront = [...AT_START.front, ...FRONT_AT_START.map((key) => `front.${key}`)]
+  return [
+    '## Settings that need a restart',
+    'Members apply a saved file while they serve, except for these settings. `aries status` names a change that waits for `aries restart`.',
+    [
+      `- **Fronts:** ${quoted(ofFront)}.`,
+      `- **Nodes:** ${quoted(AT_START.node)}. But ${quoted(HOST_RELOADED.map((key) => `host.${key}`))}, and the user, password and TLS settings of \`store\` apply at once.`,
+      '- **Both:** their own entry in the cluster file, and adding the first cluster key or removing the last.',
+    ].join('\n'),
+  ]
 }
 
 function jsonOf(schema: z.ZodType): Schema {
   return z.toJSONSchema(schema, { io: 'input', target: 'draft-07' }) as Schema
 }
 
-const linkTo = (name: string): string => `[\`${name}\`](#${anchorOf(name)})`
+const linkTo = (name: string, text = `\`${name}\``): string => `[${text}](#${anchorOf(name)})`
 const identityOf = ([key, { description }]: Entry): string => `${key} ${description}`
 const entriesOf = (schema: Schema): Entry[] => Object.entries(schema.properties ?? {})
 
-/** The table of one object, and the sections of the objects in it. The keys of `without` are described above. */
+/**
+ * The keys of one object, and the sections of the objects in it. The keys of `without` are described above. An object gets no
+ * section if other sections describe all its keys, unless it is one of several alternatives, which have an `intro`.
+ */
 function section(
   name: string,
   schema: Schema,
   printed: Printed,
-  without: readonly Entry[] = [],
-): string[] {
-  if (printed.has(name)) return []
-  printed.set(name, name)
+  { without = [], intro }: { without?: readonly Entry[]; intro?: string } = {},
+): Nested {
+  if (printed.has(name)) return { parts: [], pointer: '' }
+  printed.set(name, '')
   const isFile = name.endsWith('.yaml')
   const entries = entriesOf(schema).filter(([key]) => !without.some(([other]) => other === key))
   const byPlace = Map.groupBy(entries, (entry) => printed.get(identityOf(entry)) ?? name)
   const own = byPlace.get(name) ?? []
   byPlace.delete(name)
+  const shared = Array.from(byPlace, ([place, keys]) => {
+    const count = [...printed.values()].filter((each) => each === place).length
+    const isAll = keys.length === count && count > 1
+    return `${isAll ? 'all keys' : quoted(keys.map(([key]) => key))} of ${linkTo(place)}`
+  }).join('; ')
+  if (own.length === 0 && intro === undefined) {
+    return { parts: [], pointer: shared && `Takes ${shared}.` }
+  }
   for (const entry of own) printed.set(identityOf(entry), name)
   const pathOf = (key: string): string => (isFile ? key : `${name.replace(/ with .*/, '')}.${key}`)
   const rank = ([key]: Entry): number =>
@@ -70,78 +113,102 @@ function section(
       .toSorted((a, b) => rank(a) - rank(b))
       .map(([key, each]) => [key, nested(pathOf(key), each, printed)]),
   )
-  const rows = own.map(([key, each]) => {
-    const heading = below.get(key)![0]?.replace('### ', '')
-    const type = heading ? `[${typeOf(each)}](#${anchorOf(heading)})` : typeOf(each)
-    return [`\`${key}\``, type, ...defaultAndMeaning(each, schema.required?.includes(key))]
-  })
-  const shared = Array.from(
-    byPlace,
-    ([place, keys]) => `As in ${linkTo(place)}: ${keys.map(([key]) => `\`${key}\``).join(', ')}.`,
+  const items = own.map((entry) =>
+    itemOf(entry, below.get(entry[0])!, schema.required?.includes(entry[0])),
   )
-  return [
+  const sections = [...below.values()].flatMap(({ parts }) => parts)
+  // An alternative such as `auth: { basic: … }` only wraps one object, whose section stands for it.
+  if (intro && entries.length === 1 && sections.length > 0) {
+    return { parts: sections.toSpliced(2, 0, intro), pointer: '' }
+  }
+  const example = EXAMPLES[name]
+  if (!example) throw new Error(`add an example of "${name}" to config-examples.ts`)
+  const parts = [
     isFile ? `## ${name}` : `### \`${name}\``,
-    ...(rows.length > 0 ? [markdownTable(['key', 'type', 'default', 'meaning'], rows)] : []),
-    ...shared,
-    ...[...below.values()].flat(),
+    code(example, 'yaml'),
+    intro,
+    items.join('\n'),
+    shared && `It also takes ${shared}.`,
   ]
+  return { parts: [...parts.filter((part): part is string => !!part), ...sections], pointer: '' }
 }
 
 /** The sections of a value. Alternatives get one for their common keys, and one each for the rest. */
-function nested(name: string, schema: Schema, printed: Printed): string[] {
+function nested(name: string, schema: Schema, printed: Printed): Nested {
   const { items, additionalProperties: named, anyOf = [] } = schema
   if (schema.properties) return section(name, schema, printed)
   if (typeof named === 'object') return nested(`${name}.<name>`, named, printed)
   if (items) return nested(`${name}[]`, items, printed)
   const branches = anyOf.filter((branch) => branch.properties)
   const [first] = branches
-  if (first === undefined) return []
+  if (first === undefined) return { parts: [], pointer: '' }
+  if (branches.length === 1) return section(name, first, printed)
+  const all = branches.flatMap(entriesOf)
+  if (all.length === branches.length && all.every(([, { type }]) => type === 'string')) {
+    const properties = Object.fromEntries(all)
+    return section(name, { properties }, printed, { intro: 'Set one of these keys.' })
+  }
   const common = entriesOf(first).filter((entry) =>
     branches.every((branch) => entriesOf(branch).map(identityOf).includes(identityOf(entry))),
   )
-  const shared = section(name, { ...first, properties: Object.fromEntries(common) }, printed)
-  if (branches.length === 1) return shared
-  const names = branches.map(({ required = [] }) => {
-    const marks = required.filter((key) => !common.some(([other]) => other === key))
-    return `${name} with ${marks.join(', ')}`
+  const shared = section(name, { ...first, properties: Object.fromEntries(common) }, printed).parts
+  const kinds = branches.map((branch) => {
+    const marks = (branch.required ?? []).filter((key) => !common.some(([other]) => other === key))
+    const options = { without: common, intro: branch.description ?? '' }
+    const { parts } = section(`${name} with ${marks.join(', ')}`, branch, printed, options)
+    return {
+      parts,
+      link: linkTo(headingOf(parts), marks.map((key) => `\`${key}\``).join(' with ')),
+    }
   })
-  return [
-    ...shared.toSpliced(1, 0, `One of: ${names.map(linkTo).join(', ')}.`),
-    ...branches.flatMap((branch, i) =>
-      section(names[i]!, branch, printed, common).toSpliced(
-        1,
-        0,
-        ...(branch.description ? [branch.description] : []),
-      ),
-    ),
+  const choice = `one of ${kinds.map(({ link }) => link).join(', ')}`
+  const parts = kinds.flatMap((kind) => kind.parts)
+  if (shared.length === 0) return { parts, pointer: `Takes ${choice}.` }
+  const intro = `Each entry needs ${choice}. These keys work with all of them:`
+  return { parts: [...shared.toSpliced(2, 0, intro), ...parts], pointer: '' }
+}
+
+const headingOf = (parts: readonly string[]): string => parts[0]!.replace('### ', '')
+
+function itemOf([key, schema]: Entry, { parts, pointer }: Nested, isRequired = false): string {
+  const type = typeOf(key, schema)
+  const name = `**\`${key}\`**`
+  const isLinked = parts.length > 0 && pointer === ''
+  const facts = [
+    ...(type === 'section' ? [] : [type]),
+    ...(isRequired ? ['required'] : defaultOf(key, schema)),
   ]
+  // The type says the unit, which editors learn from the description.
+  const meaning = (schema.description ?? '').replace(/,? in (milliseconds|bytes)(?=[ ,.:;])/, '')
+  return [
+    `- ${isLinked ? linkTo(headingOf(parts), name) : name}${facts.length > 0 ? ` (${facts.join('; ')})` : ''}:`,
+    withLinks(meaning.replace('Absent:', 'Default:')),
+    pointer,
+  ]
+    .join(' ')
+    .trim()
 }
 
-function typeOf(schema: Schema): string {
+/** A default that is no fixed value stands in the description. */
+function defaultOf(key: string, { default: value, properties }: Schema): string[] {
+  const text = typeof value === 'string' ? value : JSON.stringify(value)
+  if (value === undefined || properties || ['', '[]', '{}'].includes(text)) return []
+  return [`default \`${typeof value === 'number' ? withUnit(key, value) : text}\``]
+}
+
+function typeOf(key: string, schema: Schema): string {
   const choices = schema.enum ?? [schema.const ?? []].flat()
-  if (choices.length > 0) return choices.map((value) => `\`${String(value)}\``).join(', ')
-  if (schema.anyOf) return [...new Set(schema.anyOf.map(typeOf))].join(' or ')
-  if (schema.type === 'array') return schema.items?.type === 'string' ? 'list of strings' : 'list'
-  if (schema.type === 'object') return schema.properties ? 'section' : 'names and values'
-  const { minimum, maximum } = schema
-  const [type = 'any', withUnits] = [schema.type ?? []].flat()
-  if (minimum === undefined) return type
-  const top = maximum === undefined || maximum >= Number.MAX_SAFE_INTEGER ? '' : ` to ${maximum}`
-  return `${type}, ${minimum}${top === '' ? ' or more' : top}${withUnits ? '; units' : ''}`
-}
-
-/** A default that is no fixed value stands in the description, where editors show it. Here it moves to its column. */
-function defaultAndMeaning(schema: Schema, isRequired = false): [string, string] {
-  const { description = '' } = schema
-  if (isRequired) return ['required', description]
-  if (schema.default !== undefined) {
-    return [
-      schema.properties ? 'those of its keys' : `\`${JSON.stringify(schema.default)}\``,
-      description,
-    ]
+  if (choices.length > 0) return quoted(choices.map(String))
+  if (schema.anyOf) return [...new Set(schema.anyOf.map((each) => typeOf(key, each)))].join(' or ')
+  if (schema.type === 'array') return 'list'
+  if (schema.type === 'object') return schema.properties ? 'section' : 'map'
+  const { minimum, maximum = Number.MAX_SAFE_INTEGER } = schema
+  const [plain = 'any', hasUnits] = [schema.type ?? []].flat()
+  if (minimum === undefined) return plain
+  const type = hasUnits ? (/Bytes|^bytes|Mb$|Buffers$/.test(key) ? 'size' : 'duration') : plain
+  const [from, to] = [minimum, maximum].map((value) => (hasUnits ? withUnit(key, value) : value))
+  if (maximum >= Number.MAX_SAFE_INTEGER || (type === 'duration' && maximum === DAY_MS)) {
+    return minimum > 1 || (minimum === 1 && !hasUnits) ? `${type} from ${from}` : type
   }
-  const [sentence, stated] = /(?:Default|Absent): (.*?)\.(?: |$)/.exec(description) ?? []
-  if (sentence) return [stated!, description.replace(sentence, '').trim()]
-  const named = /`\w+`(?= \(default\))|(?<=^Overrides )`\S+`/.exec(description)?.[0]
-  return [named ?? 'none', description.replace(' (default)', '')]
+  return `${type}, ${from} to ${to}`
 }

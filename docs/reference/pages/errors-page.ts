@@ -1,5 +1,5 @@
 import { ERRORS } from '../../../src/base/errors.ts'
-import { code, markdownTable, page } from './markdown.ts'
+import { code, markdownTable, page, withLinks } from './markdown.ts'
 
 const BODY =
   '{ "error": { "code": "ARIES_E_…", "message": "what and where", "todo": "what to do" } }'
@@ -16,7 +16,7 @@ export function errorsPage(): string {
         `\`${name}\``,
         String(status),
         means,
-        todo,
+        withLinks(todo),
       ]),
     ),
   ])

@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs'
 import { OPERATION_ROWS } from '../../../src/admin/operations.ts'
-import { code, markdownTable, page } from './markdown.ts'
+import { code, page } from './markdown.ts'
 
 /** The source files that name or declare the response types, relative to this file. */
 const SOURCES = [
@@ -54,26 +54,26 @@ export function httpApiPage(): string {
     '\n',
   )
   return page('Admin API', [
-    'Every front and node serves the admin API on its `admin` port from the cluster file. Any member can answer for the whole cluster. If nodes do not respond to it, the response header `aries-partial` lists them, and the result lacks their part. Requests and responses are JSON. Requests that change something must have the header `content-type: application/json`, which prevents other web pages from sending them. For access control see [the admin port](../reference/admin.md), for errors [errors.md](errors.md).',
-    markdownTable(
-      ['endpoint', 'does'],
-      OPERATION_ROWS.map(([, { http, does }]) => [`\`${http}\``, does]),
+    code(
+      `curl http://127.0.0.1:7300/api/status
+curl -H 'content-type: application/json' -d '{"to":"n3"}' http://127.0.0.1:7300/api/workers/counter/a/move`,
+      'sh',
     ),
+    'Every front and node serves the admin API on its `admin` port, and can answer for the whole cluster. If some nodes do not respond, the result lacks their part, and the header `aries-partial` lists them. Requests and responses are JSON, and [the shapes](#shapes) are at the end of this page. A POST needs the header `content-type: application/json`, which keeps other web pages from sending it. See also [access control](admin.md) and [error codes](errors.md).',
     ...OPERATION_ROWS.flatMap(([, info]) => [
       `## ${info.http}`,
-      `${info.does} ${info.answers.description}`,
+      info.does,
       [
-        `- answers: \`${typeOf(info.http, source)}\``,
+        `- returns \`${typeOf(info.http, source)}\`: ${info.answers.description}`,
         ...(info.query ? [`- query: ${info.query}`] : []),
-        ...(info.body ? [`- body: \`${info.body}\``] : []),
+        ...(info.body ? [`- body: ${info.body.replace(/^\{.*\}/, '`$&`')}`] : []),
         ...(info.errors.length > 0
           ? [`- errors: ${[...new Set(info.errors)].map((each) => `\`${each}\``).join(', ')}`]
           : []),
-        `- \`${curlOf(info.http, info.body)}\``,
       ].join('\n'),
     ]),
     '## Shapes',
-    ...SHAPES.map((shape) => code(declarationOf(shape, source), 'ts')),
+    code(SHAPES.map((shape) => declarationOf(shape, source)).join('\n\n'), 'ts'),
   ])
 }
 
@@ -81,15 +81,6 @@ export function httpApiPage(): string {
 function typeOf(endpoint: string, source: string): string {
   const [, type] = /answer<(.+?)>\(/s.exec(source.slice(source.indexOf(`http: '${endpoint}'`)))!
   return type === 'Empty' ? '{}' : type!.replaceAll('readonly ', '')
-}
-
-function curlOf(endpoint: string, body: string | undefined): string {
-  const [method, path] = endpoint.split(' ') as [string, string]
-  const filled = path.replace('{class}', 'counter').replace('{key}', 'a').replace('{id}', 'n2')
-  const url = `http://127.0.0.1:7300${filled}`
-  if (method === 'GET') return `curl ${url}`
-  const data = body === undefined ? '' : ` -d '${body}'`
-  return `curl -X POST -H 'content-type: application/json'${data} ${url}`
 }
 
 /** Returns the declaration of an interface with its comment from the source. */

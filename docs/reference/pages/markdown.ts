@@ -40,6 +40,33 @@ export function code(text: string, language = ''): string {
   return `\`\`\`${language}\n${text}\n\`\`\``
 }
 
+/** Turns the paths of the manual, which messages and help texts name, into links from a page of docs/reference. */
+export function withLinks(text: string): string {
+  return text.replaceAll(/\bdocs\/(\w+)\/([\w-]+\.md)/g, (_, folder: string, file: string) => {
+    return `[${file}](${folder === 'reference' ? '' : `../${folder}/`}${file})`
+  })
+}
+
+const DURATIONS = { d: 86_400_000, h: 3_600_000, m: 60_000, s: 1_000, ms: 1 }
+const SIZES = { GiB: 2 ** 30, MiB: 2 ** 20, KiB: 2 ** 10, B: 1 }
+/** By a pattern for the name of a key: the units that its value can have, and the unit of a bare number. */
+const UNITS = [
+  [/Ms(Max)?$/, DURATIONS, DURATIONS.ms],
+  [/S$/, DURATIONS, DURATIONS.s],
+  [/Hours$/, DURATIONS, DURATIONS.h],
+  [/Bytes|^bytes|Buffers$/, SIZES, SIZES.B],
+  [/^sessionMemoryMb$/, { MB: 1 }, 1],
+  [/Mb$/, SIZES, SIZES.MiB],
+] as const
+
+/** The value of a key in the largest unit that keeps it whole: `30s` for 30000 of `timeoutMs`. */
+export function withUnit(key: string, value: number): string {
+  const [, units, bare] = UNITS.find(([pattern]) => pattern.test(key)) ?? []
+  if (units === undefined || value === 0) return String(value)
+  const [unit, size] = Object.entries(units).find(([, each]) => (value * bare!) % each === 0)!
+  return `${(value * bare!) / size}${unit}`
+}
+
 function cell(text: string): string {
   return text.replaceAll('|', '\\|').replaceAll('\n', ' ')
 }

@@ -4,15 +4,11 @@ import { fraction, integer, ms } from './values.ts'
 
 export const balanceSchema = z
   .strictObject({
-    candidates: integer(1, 4_096)
-      .default(64)
-      .describe(
-        'Random targets compared for each request. The default compares all targets of a typical route, and on a route with thousands keeps the choice below a microsecond.',
-      ),
+    candidates: integer(1, 4_096).default(64).describe('Random targets compared for each request.'),
     slowStartMs: ms
       .optional()
       .describe(
-        'Milliseconds over which a new or recovered target ramps up to its full share of requests, starting at a tenth of it. Absent: it gets as many as it keeps up with.',
+        'Milliseconds over which a new or recovered target ramps up to its full share of requests, starting at a tenth of it. Absent: no slow start.',
       ),
     panicBelow: fraction
       .default(0.5)

@@ -16,7 +16,7 @@ const nearSchema = z
     z.strictObject({ resource: z.string().describe('Near a node that has the resource.') }),
   ])
   .describe(
-    'Preferred place of each worker. The preference weighs as much as half a machine. `{ class: room }`: near the worker of that class with the same key. `{ worker: room/lobby }`: near one worker. `{ node: n1 }`: on that node. `{ resource: photos }`: on a node that has the resource (`resources`).',
+    'Preferred place of each worker. A worker goes elsewhere if that node is busier than others by half of its capacity.',
   )
 
 const pinSchema = z
@@ -31,7 +31,7 @@ const placeShape = {
     .boolean()
     .default(false)
     .describe(
-      'Spreads the workers of the class over the nodes: each one on a node adds half a machine to the cost of placing another there.',
+      'Spreads the workers of the class evenly over the nodes, unless their loads differ much.',
     ),
   stay: z
     .boolean()
@@ -87,13 +87,13 @@ export const classSchema = z
     memoryMb: quantity('MiB', 64)
       .optional()
       .describe(
-        'Heap limit of that process, in MiB; only with `isolation: process`. Default: `host.memoryMb`.',
+        'With `isolation: process`: heap limit of the process of each worker, in MiB. Default: `host.memoryMb`.',
       ),
     sessions: z
       .literal('durable')
       .optional()
       .describe(
-        '`durable`: WebSockets stay open when the process or node of their worker fails, as with `static sessions` of the class. A change takes effect when a worker opens again. Default: what the class says.',
+        '`durable`: WebSockets stay open when the process or node of their worker fails, as with `static sessions` of the class. A change takes effect when a worker opens again. Default: `static sessions` of the class.',
       ),
     ...placeShape,
     sleepAfterMs: sleepAfterMs

@@ -27,7 +27,7 @@ export const filesTerms = {
   fallback: name
     .optional()
     .describe(
-      'File that is served for pages that do not exist, for apps that have their own routes in the browser, such as `index.html`. Absent: 404.',
+      'File that is served for pages that do not exist, for apps that have their own routes in the browser, such as `index.html`. Absent: such requests get 404.',
     ),
   extensions: z
     .array(
@@ -43,7 +43,7 @@ export const filesTerms = {
     .boolean()
     .optional()
     .describe(
-      'Lists the files of a folder that has no `index`, as a page or as JSON. Absent: 404.',
+      'Lists the files of a folder that has no `index`, as a page or as JSON. Absent: such requests get 404.',
     ),
   fileHeaders: z
     .record(

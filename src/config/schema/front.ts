@@ -14,13 +14,11 @@ export const frontSchema = z
       .enum(['node', 'io_uring', 'auto'])
       .default('auto')
       .describe(
-        "What carries the connections: Node's sockets, or io_uring, which needs less CPU for small requests (Linux 6.0, Node 26.1). HTTP/2 always uses Node's sockets. `auto`: io_uring where it is available. Where it is not, Node's sockets are used in any case, and the log of the front says why. `aries status` says which are used. Read at startup.",
+        "What carries the connections: Node's sockets, or io_uring, which needs less CPU for small requests (Linux 6.0, Node 26.1). HTTP/2 always uses Node's sockets. Where io_uring is not available, the front uses Node's sockets, and `aries status` says so.",
       ),
     headBytesMax: quantity('B', 1_024, 1_048_576)
       .default(32_768)
-      .describe(
-        'Maximum size of a request head, in bytes. The default is twice what browsers send at most.',
-      ),
+      .describe('Maximum size of a request head, in bytes.'),
     uriBytesMax: quantity('B', 1_024, 65_536)
       .default(8_192)
       .describe('Maximum length of path and query, in bytes. They also count for `headBytesMax`.'),
@@ -38,7 +36,7 @@ export const frontSchema = z
     replayBytesMax: quantity('B', 0)
       .default(65_536)
       .describe(
-        'Maximum size of a request body, in bytes, that is buffered so that the request can be retried. Requests with larger bodies are not retried.',
+        'Request bodies up to this size in bytes are buffered, so that their requests can be retried.',
       ),
     keptBytesMax: quantity('B', 0)
       .default(67_108_864)
@@ -58,12 +56,12 @@ export const frontSchema = z
     headTimeoutMs: ms
       .default(15_000)
       .describe(
-        'Maximum time in milliseconds from the first to the last byte of a request head, and for a TLS handshake. Protects against clients that send slowly on purpose.',
+        'Maximum time in milliseconds from the first to the last byte of a request head, and for a TLS handshake.',
       ),
     idleTimeoutMs: ms
       .default(75_000)
       .describe(
-        'Maximum time in milliseconds that a client connection stays open without a request. Longer than the keep-alive time of common load balancers.',
+        'Maximum time in milliseconds that a client connection stays open without a request.',
       ),
     bodyIdleTimeoutMs: ms
       .default(30_000)
@@ -88,12 +86,12 @@ export const frontSchema = z
     requestTimeoutMs: msOrNone
       .default(21_600_000)
       .describe(
-        'Maximum total time of a request in milliseconds, including both bodies. The default leaves time for large downloads. Does not apply to tunnels, or to the wait for authentication. 0: no limit.',
+        'Maximum total time of a request in milliseconds, including both bodies. Does not apply to tunnels, or to the wait for authentication. 0: no limit.',
       ),
     ownerTimeoutMs: ms
       .default(10_000)
       .describe(
-        'Maximum time in milliseconds that a request waits until its worker has an owner, or until a node can take its task. The default is far longer than a failover, and longer than a restart of a single node.',
+        'Maximum time in milliseconds that a request waits until its worker has an owner, or until a node can take its task.',
       ),
     tunnelIdleTimeoutMs: msOrNone
       .default(3_600_000)
@@ -123,12 +121,12 @@ export const frontSchema = z
         resetsPerSecond: integer(1)
           .default(33)
           .describe(
-            'Sustained rate of streams per second that one connection may open and cancel at once, in addition to one for each request that was answered. Streams that it cancels later, within their first second, may have 30 times the rate. A connection above the rate gets no new streams, and is closed after its running ones (rapid reset, CVE-2023-44487).',
+            'Streams per second that one connection may open and cancel at once, in addition to one for each answered request. A connection above this rate is closed when its running streams have ended (rapid reset, CVE-2023-44487).',
           ),
         resetsBurst: integer(1)
           .default(1_000)
           .describe(
-            'Number of streams that it may cancel at once, for example when the user leaves a page.',
+            'Number of streams that one connection may cancel at once, for example when the user leaves a page.',
           ),
       })
       .prefault({})
@@ -214,7 +212,7 @@ export const frontSchema = z
     drainTimeoutMs: ms
       .default(25_000)
       .describe(
-        'Maximum time in milliseconds for requests in flight to finish when the front stops. Tunnels and event streams, which may never finish, get 3 s. The default is below the 30 s that container supervisors usually wait.',
+        'Maximum time in milliseconds for requests in flight to finish when the front stops. Tunnels and event streams, which may never finish, get 3 s.',
       ),
     handoverTimeoutMs: ms
       .default(60_000)
@@ -224,7 +222,7 @@ export const frontSchema = z
     handoverSpreadMs: ms
       .default(10_000)
       .describe(
-        'Time in milliseconds over which the WebSockets of workers are then closed with code 1012. Spreading them keeps the clients from all reconnecting at once.',
+        'Time in milliseconds over which a replaced process closes the WebSockets of workers (code 1012), so that their clients do not all reconnect at once.',
       ),
     moveTimeoutMs: ms
       .default(3_000)
@@ -239,7 +237,7 @@ export const frontSchema = z
       ),
   })
   .prefault({})
-  .describe('Limits of the fronts. Sizes are in bytes, times in milliseconds.')
+  .describe('Limits and timeouts of the fronts.')
 
 export const accessLogSchema = z
   .strictObject({
@@ -262,9 +260,7 @@ export const accessLogSchema = z
     tcp: z
       .boolean()
       .optional()
-      .describe(
-        'Also logs each connection of a TCP listener, when it ends. Absent: only HTTP requests.',
-      ),
+      .describe('Also logs each connection of a TCP listener, when it ends. Absent: `false`.'),
   })
   .optional()
   .describe('Access log: one line for each HTTP request. Absent: no access log.')

@@ -6,7 +6,7 @@ const check = {
   kind: z
     .enum(['http', 'tcp', 'grpc', 'none'])
     .describe(
-      '`http`: sends a request for `path`. `tcp`: only opens a connection. `grpc`: calls `grpc.health.v1.Health/Check` of `h2://` and `h2c://` upstreams, and opens a connection to others. `none`: no checks; an upstream that cannot be reached is out for `intervalMs`. Default: `http` if `path`, `host` or `expect` is set, else `tcp`. The servers of TCP listeners get requests only by the `health` of their listener or backend.',
+      '`http`: sends a request for `path`. `tcp`: only opens a connection. `grpc`: calls `grpc.health.v1.Health/Check` of `h2://` and `h2c://` upstreams, and opens a connection to others. `none`: no checks; an upstream that cannot be reached is out for `intervalMs`. Default: `http` if `path`, `host` or `expect` is set, else `tcp`. The servers of a TCP listener are only connected to, unless the listener or backend has its own `health`.',
     ),
   service: z
     .string()
@@ -36,9 +36,7 @@ const check = {
   rise: integer(1).describe(
     'Successful checks in a row after which an unhealthy upstream is healthy again.',
   ),
-  fall: integer(1).describe(
-    'Failed checks in a row after which an upstream is unhealthy. The default tolerates one failure.',
-  ),
+  fall: integer(1).describe('Failed checks in a row after which an upstream is unhealthy.'),
 }
 
 export const healthSchema = z
@@ -68,7 +66,7 @@ export const ownHealthSchema = z
     tls: z
       .union([z.boolean(), upstreamTls])
       .describe(
-        'Whether the check uses TLS, or its own TLS options, such as `{ verify: false }`. Absent: as requests to the server do.',
+        'Whether the check uses TLS, or its own TLS options, such as `{ verify: false }`. Absent: the same as for requests.',
       ),
     port: port.describe(
       'Port of the check, which then has no PROXY header, and uses HTTP/1.1 for the kind `http`. Absent: that of the server.',
@@ -90,11 +88,11 @@ const rules = {
     'Consecutive 5xx responses or failed requests, as seen by one shard, after which an upstream is ejected. 0: disabled.',
   ),
   consecutiveGateway: integer(0).describe(
-    'The same for 502, 503, 504 and failed requests. 0: disabled, because `consecutive5xx` covers them.',
+    'Like `consecutive5xx`, but counts only 502, 503, 504 and failed requests. 0: disabled.',
   ),
   intervalMs: ms.describe('Interval in milliseconds over which success rates are measured.'),
   ejectionMs: ms.describe(
-    'Ejection time in milliseconds, multiplied by the number of times that the upstream was ejected. Absent: the ejected upstream gets a request about every two seconds, and is back after three successes in a row, or else after 30 seconds times that number.',
+    'Ejection time in milliseconds, multiplied by the number of times that the upstream was ejected. Absent: the ejected upstream gets a request about every two seconds, and is back after three successes in a row, or at the latest after 30 seconds for each ejection.',
   ),
   ejectionMsMax: ms.describe('Maximum ejection time in milliseconds.'),
   ejectedMax: fraction.describe(
@@ -139,7 +137,7 @@ export const outliersSchema = z
   })
   .prefault({})
   .describe(
-    'Outlier detection: an upstream whose responses to clients are worse than those of the others is ejected for a while. The rules are those of Envoy, except for the defaults of `ejectionMs`, `ejectedMax` and `endedByCheck`. A route can override them.',
+    'Outlier detection: an upstream whose responses to clients are worse than those of the others is ejected for a while. A route can override them.',
   )
 
 export const routeOutliersSchema = z

@@ -127,7 +127,7 @@ const tlsSettings = z.strictObject({
     .boolean()
     .default(false)
     .describe(
-      'Redirects requests that come to this port without TLS to the same URL with `https`. Default: they get 400.',
+      'Redirects requests that come to this port without TLS to the same URL with `https`. Default: such requests get 400.',
     ),
 })
 
@@ -170,7 +170,7 @@ const tcpTls = tlsSettings
   })
   .refine(hasCertificate, NO_CERTIFICATE)
   .describe(
-    'Terminates TLS: the target gets the decrypted bytes. It has the keys of an HTTP listener, without `redirectHttp` and the headers of `clientAuth`. `alpn` lists the ALPN protocols, such as `[postgresql]`. Absent: they pass unchanged.',
+    'Terminates TLS: the target gets the decrypted bytes. It has the keys of an HTTP listener, without `redirectHttp` and the headers of `clientAuth`. `alpn` lists the ALPN protocols, such as `[postgresql]`. Absent: the bytes pass unchanged.',
   )
   .optional()
 

@@ -78,7 +78,7 @@ export const virtualAddressSchema = z.union([
       .boolean()
       .optional()
       .describe(
-        '`false`: it stays with its holder when another front has fewer addresses. Absent: it moves, with its connections.',
+        '`false`: it stays with its holder when another front has fewer addresses. Absent: it moves to even out the shares.',
       ),
     command: z
       .array(text)

@@ -189,12 +189,12 @@ export const hostSchema = z
     sleepAfterMs: sleepAfterMs
       .default(60_000)
       .describe(
-        'Idle time in milliseconds after which a worker is unloaded from memory; 0: never. The default is longer than the usual pauses of an active user, and far longer than it takes to load the worker again.',
+        'Idle time in milliseconds after which a worker is unloaded from memory; 0: never.',
       ),
     sleepersMax: integer(0)
       .default(10_000)
       .describe(
-        'Most sleeping workers that a node keeps, at about 3 KB each. It releases those that have slept longest: they stay in the store, and open again at their next event. Sleepers with WebSockets do not count.',
+        'Maximum sleeping workers that a node keeps, at about 3 KB each. Older ones stay only in the store, and open again at their next event. Workers with WebSockets do not count.',
       ),
     queueMax: integer(1)
       .default(1_000)
@@ -271,17 +271,17 @@ export const moveSchema = z
     fenceTimeoutMs: ms
       .default(500)
       .describe(
-        'Maximum time in milliseconds between closing the mailbox and the commit. After that the move is aborted. The target has as long to accept the connection, and at least 2 s.',
+        'Maximum time in milliseconds that a moving worker is paused. After that the move is aborted. The target has as long to accept the connection, and at least 2 s.',
       ),
     copyTimeoutMs: ms
       .default(60_000)
       .describe(
-        'Maximum time of the COPY phase, in milliseconds for each 256 MB of state. The worker continues to serve during this phase.',
+        'Maximum time in milliseconds to copy each 256 MB of state. The worker serves meanwhile.',
       ),
     turnBudgetMs: ms
       .default(2_000)
       .describe(
-        'Maximum time in milliseconds that the fence waits for the running turn. After that the move is aborted. The `stop` of the worker may take half of this time. After that its changes are undone, and the worker moves without them.',
+        'Maximum time in milliseconds that a move waits for the running turn. After that the move is aborted. The `stop` of the worker may take half of this time. After that its changes are undone, and the worker moves without them.',
       ),
     concurrency: integer(1, 64)
       .default(8)
@@ -297,7 +297,7 @@ export const placementSchema = z
     candidates: integer(1, 64)
       .default(3)
       .describe(
-        'Nodes compared when a worker is placed. A small number prevents all members from choosing the same node.',
+        'Number of nodes that are compared when a worker is placed. A small number prevents all members from choosing the same node.',
       ),
     rebalanceIntervalMs: ms
       .default(1_000)

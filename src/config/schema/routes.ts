@@ -90,7 +90,7 @@ const routeBase = {
   listener: oneOrMore(label, 100)
     .optional()
     .describe(
-      'Matches only requests at the listeners with this `name`, or with one of a list. Absent: at all.',
+      'Matches only requests at the listeners with this `name`, or with one of a list. Absent: every listener.',
     ),
   scheme: z
     .enum(['http', 'https'])
@@ -109,7 +109,12 @@ const routeBase = {
     .describe(
       'Matches only requests that have these headers with these values; `*` matches any value, and `{ regex: … }` is a regular expression.',
     ),
-  cookies: z.record(fieldName, wantedValue).optional().describe('The same for cookies.'),
+  cookies: z
+    .record(fieldName, wantedValue)
+    .optional()
+    .describe(
+      'Matches only requests that have these cookies with these values, written as in `headers`.',
+    ),
   query: z
     .record(text, wantedValue)
     .optional()

@@ -80,7 +80,7 @@ export const backendKeys = {
   health: ownHealthSchema
     .optional()
     .describe(
-      'Overrides `health` for these servers. Those of a TCP listener that do not give an expected text or status get no clients, even when all fail.',
+      'Overrides `health` for these servers. A TCP listener sends no clients to a server that fails `expect` or `expectText`, even when all servers fail.',
     ),
   outliers: routeOutliersSchema.optional(),
   ...optionKeys('backend'),
@@ -88,13 +88,13 @@ export const backendKeys = {
     .boolean()
     .optional()
     .describe(
-      'Closes the TCP connections, WebSockets and requests of a server that its checks find down, and sends it no clients even when all are down. With `activeStandby`, also closes those of a standby when an earlier server is back. Absent: they stay.',
+      'Closes the TCP connections, WebSockets and requests of a server that its checks find down, and sends it no clients even when all are down. With `activeStandby`, also closes those of a standby when an earlier server is back. Absent: `false`.',
     ),
   activeStandby: z
     .boolean()
     .optional()
     .describe(
-      'Uses one server at a time, the same on all shards: the first of the list that neither is down by its checks nor drains. Absent: balances.',
+      'Sends all clients to one server: the first of the list that is healthy and not drained. Absent: `false`.',
     ),
   panicBelow: fraction
     .optional()
@@ -102,7 +102,7 @@ export const backendKeys = {
       'Overrides `balance.panicBelow`. Write 0 if servers fail their check on purpose. Default for TCP: 0.',
     ),
   sendProxyProtocol: proxyVersion.describe(
-    'Sends the client address to the servers in a PROXY header of this version. Absent: as each entry says.',
+    'Sends the client address to the servers in a PROXY header of this version. Absent: that of each entry of `upstreams`.',
   ),
 }
 
@@ -114,7 +114,7 @@ export const backendsSchema = z
   .record(label, backendSchema)
   .optional()
   .describe(
-    'Groups of servers by name, for the `backend` of routes and TCP listeners. A server that backends check differently has a health, a capacity and a name for each of them: `tcp://10.0.0.5:5432#primary`.',
+    'Groups of servers by name, for the `backend` of routes and TCP listeners. If two backends check one server differently, it counts as two upstreams, with names like `tcp://10.0.0.5:5432#primary`.',
   )
 
 export const backendName = label.describe(
@@ -138,6 +138,6 @@ export const tcpBackendKeys = {
     })
     .optional()
     .describe(
-      'Sends the connections of a client to the same server. Absent: to the one with the fewest.',
+      'Sends the connections of a client to the same server. Absent: each goes to the server with the fewest connections.',
     ),
 }

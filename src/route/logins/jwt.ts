@@ -30,9 +30,11 @@ export function jwtSchema(values: Values) {
     jwks: urlSchema.describe(
       'URL of the public keys of the issuer (a JSON Web Key Set). They are loaded at the first request, and again when they are 10 minutes old.',
     ),
-    issuer: oneOf.describe('Required `iss` of the tokens, or a list of which one is. Absent: any.'),
+    issuer: oneOf.describe(
+      'Required `iss` of the tokens, or a list of allowed values. Absent: any.',
+    ),
     audience: oneOf.describe(
-      'Required `aud` of the tokens, or a list of which one is. Absent: any, also tokens for other services.',
+      'Required `aud` of the tokens, or a list of allowed values. Absent: any, also tokens for other services.',
     ),
     claims: z
       .record(text, z.string())

@@ -15,7 +15,7 @@ export const grpcWeb = routeOption({
       .boolean()
       .optional()
       .describe(
-        'Translates gRPC-Web of browsers to gRPC, for `h2://` and `h2c://` upstreams that only speak that. Absent: passes it on.',
+        'Translates gRPC-Web of browsers to gRPC, for `h2://` and `h2c://` upstreams that only speak that. Absent: `false`.',
       ),
   }),
   check({ grpcWeb }, problems) {

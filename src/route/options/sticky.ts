@@ -47,7 +47,7 @@ const schema = ({ z, fieldName, quantity }: Values) => {
           .boolean()
           .optional()
           .describe(
-            'Whether clients leave a server with `backup: true`, or a backup in SRV records, when another server is healthy. Absent: they stay, and `aries check` warns.',
+            'Whether clients leave a server with `backup: true`, or a backup in SRV records, when another server is healthy. Absent: clients stay, and `aries check` warns.',
           ),
         secret,
       })
@@ -81,7 +81,7 @@ const schema = ({ z, fieldName, quantity }: Values) => {
           .max(100)
           .optional()
           .describe(
-            'An upstream whose requests in flight exceed the mean by this factor is skipped in favour of the next in hash order, so requests with the same value may go to several upstreams. For WebSockets, open WebSockets are counted instead. Absent: none is skipped.',
+            'An upstream whose requests in flight exceed the mean by this factor is skipped in favour of the next in hash order, so requests with the same value may go to several upstreams. For WebSockets, open WebSockets are counted instead. Absent: no upstream is skipped.',
           ),
       })
       .describe(
