@@ -99,25 +99,18 @@ async function nextGeneration(client: AdminClient): Promise<number> {
   return Math.max(1, ...processes.map((each) => each.generation)) + 1
 }
 
-const OTHER_CODE = 'runs other code than'
-
 function isUnchanged({ fingerprint, oldFingerprint }: DeployReport): boolean {
   return fingerprint !== undefined && fingerprint === oldFingerprint
 }
 
-/**
- * A node has failed if it has loaded the very code that `newest` has replaced. Other differences get a warning, because
- * each machine may have a module of its own.
- */
+/** A difference is only a warning: each machine may have a module of its own, or get its files later on purpose. */
 function compared(report: DeployReport, newest: DeployReport | undefined): ComparedReport {
   const { failure, fingerprint } = report
   const wanted = newest?.fingerprint ?? fingerprint
   if (failure !== null || fingerprint === undefined || fingerprint === wanted) return report
   const why = isUnchanged(report) ? 'its files have not changed' : 'its files differ'
   const todo = 'give all machines the same files, then deploy again'
-  const words = `${OTHER_CODE} ${newest!.node}: ${why}; ${todo}`
-  const isStale = isUnchanged(report) && fingerprint === newest!.oldFingerprint
-  return isStale ? { ...report, failure: words } : { ...report, warning: words }
+  return { ...report, warning: `runs other code than ${newest!.node}: ${why}; ${todo}` }
 }
 
 async function noteOf(client: AdminClient, id: string): Promise<string | undefined> {
@@ -136,7 +129,6 @@ export function reportText(report: ComparedReport, before: readonly DeployReport
     const same = isUnchanged(report) ? '; its modules are the same as before' : ''
     return `${node} runs the new code ${figures}${same}`
   }
-  if (failure.startsWith(OTHER_CODE)) return `${node} ${failure}`
   const stays =
     moved === 0
       ? 'with all workers'

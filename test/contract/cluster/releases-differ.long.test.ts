@@ -58,8 +58,9 @@ t.test('a node with stale files is not said to run the new code', async (t) => {
   t.same([await metric('code'), await metric('config')], ['0', '0'])
   copy('cart.mjs', cart('gross() { return 120 }'), ['n2'])
   t.match(await run('deploy'), {
-    code: 1,
-    stdout: /^n1 runs other code than n2: its files have not changed.*\nn2 runs the new code/,
+    code: 0,
+    stdout:
+      /^n1 runs the code on its disk.*\nwarning: n1 runs other code than n2: its files have not changed.*\nn2 runs the new code/,
   })
   await until('the metric shows it', async () => (await metric('code')) === '1')
   await until('the status shows it', async () =>
