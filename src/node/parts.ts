@@ -407,6 +407,8 @@ export function nodeParts(
       stretch: () => load.stretch,
       isSuspect: (id) => member.sickWatch.checkup.isSuspect(id, world.clock.nowMs()),
       ...moving,
+      // A move holds up its worker until the store has answered several times.
+      isPaused: () => moving.isPaused() || lease.isStoreSlow,
       beforeRound: () => {
         scaler.round()
         hostBalancer.round()

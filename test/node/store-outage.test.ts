@@ -127,6 +127,14 @@ t.test('no node gives up while the store is slow for all', async (t) => {
   t.strictSame(nodes.lost, [])
 })
 
+t.test('does not believe a node whose renewals are in time, but slow', async (t) => {
+  const nodes = new Nodes(t, { n1: 10_000, n2: 10_000 })
+  await nodes.run(4 * LEASE_MS)
+  nodes.delayMs = (node) => (node === 'n3' ? 3 * LEASE_MS : 700)
+  await nodes.run(3 * LEASE_MS)
+  t.strictSame([[...nodes.paused], nodes.lost], [['n3'], []])
+})
+
 t.test('a node gives up if the store comes back for the others only', async (t) => {
   const nodes = new Nodes(t)
   await nodes.run(2 * LEASE_MS)

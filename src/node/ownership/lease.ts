@@ -14,6 +14,8 @@ const RETRY_MS = 500
 const REPLACED_MAX = 2
 /** For this many leases, a node remembers a renewal that was late or failed. */
 const RECENT_LEASES = 12
+/** A store that takes so long for a renewal is slow, although the lease is not in danger yet. */
+const SLOW_RENEWAL_MS = 500
 
 interface LeaseEvents {
   /** The store gave this node an incarnation, under which it may own workers. */
@@ -62,6 +64,8 @@ export class Lease {
   #startedMs: number | undefined
   /** When a renewal last failed or arrived late. */
   #lateMs = Number.NEGATIVE_INFINITY
+  /** When the answer to a slow renewal last arrived. */
+  #slowMs = Number.NEGATIVE_INFINITY
   /** When the lease expired. Undefined while it holds, and without an incarnation. */
   pausedSinceMs: number | undefined
 
@@ -105,8 +109,15 @@ export class Lease {
     return machineMs() - Math.max(this.#startedMs, this.#lateMs) >= this.#init.leaseMs
   }
 
+  /** Whether the pending renewal is slow, or another renewal within the last lease. */
+  get isStoreSlow(): boolean {
+    const nowMs = machineMs()
+    const isWaiting = this.#askedMs !== 0 && nowMs - this.#askedMs > SLOW_RENEWAL_MS
+    return isWaiting || nowMs - this.#slowMs < this.#init.leaseMs
+  }
+
   get wasLateRecently(): boolean {
-    return machineMs() - this.#lateMs < RECENT_LEASES * this.#init.leaseMs
+    return this.isStoreSlow || machineMs() - this.#lateMs < RECENT_LEASES * this.#init.leaseMs
   }
 
   /** Time since the last confirmation arrived. `ageMs` counts from its request. */
@@ -245,6 +256,7 @@ export class Lease {
       this.#trouble = trouble
       this.#lateMs = machineMs()
     } finally {
+      if (incarnation !== 0 && machineMs() - askedMs > SLOW_RENEWAL_MS) this.#slowMs = machineMs()
       this.#askedMs = 0
     }
   }
