@@ -2,11 +2,9 @@
 import { availableParallelism } from 'node:os'
 import type { Patient, SickWatch } from '../member/sick-watch.ts'
 import type { Condition } from '../sickness/checkup.ts'
+import { USABLE_SHARE } from '../sickness/room.ts'
 import type { VirtualAddresses } from './addresses/virtual-addresses.ts'
 import type { Front } from './front.ts'
-
-/** Peers have room up to this share of their shards. */
-const USABLE_SHARE = 0.9
 
 interface SickFrontDeps {
   readonly watch: SickWatch

@@ -7,7 +7,7 @@ import { MEMORY_FULL } from '../placement/limits.ts'
 import { roomBelow } from '../placement/memory-limits.ts'
 import type { Condition } from '../sickness/checkup.ts'
 import { addCommitTimes, noCommitTimes } from '../sickness/commit-times.ts'
-import { isAway } from '../sickness/room.ts'
+import { isAway, USABLE_SHARE } from '../sickness/room.ts'
 import { COMPUTING_CORES_MIN } from '../sickness/starvation.ts'
 import type { Store } from '../store/store.ts'
 import type { Admission } from './admission.ts'
@@ -24,8 +24,6 @@ import type { Pools } from './processes/pools.ts'
 const FULL_LOOP_MIN = 0.95
 /** The same for the threads of tasks, or for the cores of the machine. */
 const FULL_CORES_SHARE = 0.8
-/** Peers have room up to this share of their cores and event loops. */
-const USABLE_SHARE = 0.9
 /** The requests that a known cause has delayed are all reported within this time. */
 const EXCUSED_MS = 3_000
 /** Workers that have stayed, or that an operator has moved here, are tried again after this time. */

@@ -4,6 +4,7 @@
  */
 import type { Sickness } from '../gossip/types.ts'
 import { type Finding, worstOf } from './compare.ts'
+import { CutOffs } from './cut-offs.ts'
 import { WINDOW_MS } from './figures.ts'
 import { Probes } from './probes.ts'
 import type { Report, Room } from './report.ts'
@@ -25,6 +26,8 @@ const WORK_WEIGHT = 0.2
 /** A member gives up if nothing has left it for so long, or for the shorter time if no probe gets through either. */
 const STUCK_MS = 4_000
 const STUCK_WITHOUT_PROBES_MS = 1_000
+/** A front whose probes all come back waits longer: its move needs a dozen round trips, but it will get through. */
+const STUCK_FRONT_WITH_PROBES_MS = 7_000
 /** Clients suffer if there was bad work within this time. */
 const SUFFERING_MS = 1_500
 /** The first work of a node is slow on any machine: its code is not compiled yet, and it has no connections. */
@@ -84,6 +87,7 @@ export class Checkup {
   readonly #own: OwnWork
   readonly #nodes = new NodeWork()
   readonly #probes = new Probes()
+  readonly #cutOffs = new CutOffs()
   readonly #lateness = new Lateness()
   readonly #lateOthers = new LateOthers()
   readonly #heard = new Map<string, Heard>()
@@ -98,6 +102,8 @@ export class Checkup {
   #firstWorkMs: number | undefined
   #sufferedMs = Number.NEGATIVE_INFINITY
   #outageMs = Number.NEGATIVE_INFINITY
+  /** When another member last found this one starved. */
+  #accusedMs = Number.NEGATIVE_INFINITY
 
   constructor(self: Self) {
     this.#self = self
@@ -120,6 +126,8 @@ export class Checkup {
   }
 
   hear(from: string, report: Report, nowMs: number): void {
+    if (this.#isRemote(from)) this.#cutOffs.onHeard(nowMs)
+    if (report.findsStarved) this.#accusedMs = nowMs
     if (report.why !== undefined) this.#reasons.set(from, report.why)
     const hasMore = report.finding !== undefined || report.spare !== undefined
     if (hasMore) this.#heard.set(from, { report, atMs: nowMs, isNew: true })
@@ -146,13 +154,14 @@ export class Checkup {
     this.#lateness.round(condition.work.cores, condition.movable > 0 || !this.#own.isEmpty, nowMs)
     const partners = this.#partners()
     const places = new Set(partners.map(this.#placeOf)).size
-    const isImplicated = this.#probes.implicate(places)
+    // Probes are also slow if their partners lack CPU time.
+    const isImplicated = this.#probes.implicate(places) && !this.#lateOthers.isCommon
     this.#own.endRound(nowMs, isImplicated || this.sickness !== undefined)
     this.#nodes.endRound(nowMs)
     this.#probes.endRound(nowMs)
     const own = this.#own.findings(this.#yardsticks(condition, nowMs))
     const evidence =
-      this.#evidenceOfStarvation() ??
+      this.#evidenceOfStarvation(nowMs) ??
       (this.#self.role === 'node'
         ? evidenceOfNode(own, vote(this.#findingsOfFronts(nowMs)))
         : this.#evidenceOfFront(own, isImplicated, places))
@@ -161,10 +170,11 @@ export class Checkup {
     const isSuspect = evidence.level === 'clear' || own.get(COMMITS)?.level === 'worse'
     const suspects = this.#notePaths(own, isImplicated, nowMs)
     const probed = this.#needsProbes(nowMs) ? [...new Set([...partners, ...suspects])] : []
+    const lateProbes = this.#watchLateOthers(condition, nowMs)
     return {
       reports: this.#reports(condition, isSuspect),
       probe: probed[this.#round % probed.length]?.id,
-      lateProbes: this.#watchLateOthers(condition, nowMs),
+      lateProbes,
       givesUp: this.#givesUp(evidence, condition, nowMs),
     }
   }
@@ -269,9 +279,13 @@ export class Checkup {
     })
   }
 
-  /** A starved member has no samples. Its verdict keeps it out when it has CPU time again. */
-  #evidenceOfStarvation(): Evidence | undefined {
-    if (!this.#lateness.isStarved || this.#lateOthers.isCommon) return undefined
+  /**
+   * A starved member has no samples. Its verdict keeps it out when it has CPU time again. It needs a punctual witness,
+   * because it is too slow to read in time that the others are late, too.
+   */
+  #evidenceOfStarvation(nowMs: number): Evidence | undefined {
+    const hasWitness = nowMs - this.#accusedMs < WINDOW_MS
+    if (!this.#lateness.isStarved || !hasWitness || this.#lateOthers.isCommon) return undefined
     const peers = this.#peers().filter(({ isInService }) => isInService)
     if (peers.every(({ id, isLate }) => isLate || this.#heard.get(id)?.report.lags))
       return undefined
@@ -329,7 +343,10 @@ export class Checkup {
       isNeeded: own.mustStay !== undefined || isNeeded(this.#self.id, peers),
       passesProbes: partners.length === 0 || this.#probes.havePassed,
     }
-    this.#verdict.round(evidence, situation, nowMs)
+    if (this.#lateness.lags) this.#cutOffs.onOwnPause()
+    const isHarmed = evidence.level === 'clear' && !situation.isExcused
+    const isRepeated = this.#cutOffs.endRound(isHarmed, nowMs)
+    this.#verdict.round({ ...evidence, isRepeated }, situation, nowMs)
   }
 
   /** Returns the nodes whose paths are worth a probe. */
@@ -359,6 +376,10 @@ export class Checkup {
     return [...byPlace.values()].slice(0, PARTNERS_MAX)
   }
 
+  #isRemote(id: string): boolean {
+    return this.#others.get(id)?.host !== this.#self.host
+  }
+
   /** Where all members share an address, each counts as a machine. */
   readonly #placeOf = ({ id, host }: Other): string => (host === this.#self.host ? id : host)
 
@@ -373,9 +394,14 @@ export class Checkup {
     const isMoving = this.sickness !== 'out' || movable === 0 || movable < this.#movable
     if (isMoving) this.#progressMs = this.sickness === 'out' ? nowMs : nowMs + ROUND_MS
     this.#movable = movable
-    const patienceMs = this.#probes.areLost ? STUCK_WITHOUT_PROBES_MS : STUCK_MS
     const isSuffering = nowMs - this.#sufferedMs <= SUFFERING_MS
-    return isSuffering && mustStay === undefined && nowMs - this.#progressMs >= patienceMs
+    return isSuffering && mustStay === undefined && nowMs - this.#progressMs >= this.#patienceMs
+  }
+
+  get #patienceMs(): number {
+    if (this.#probes.areLost) return STUCK_WITHOUT_PROBES_MS
+    const isOnlySlow = this.#self.role === 'front' && this.#probes.comeBack
+    return isOnlySlow ? STUCK_FRONT_WITH_PROBES_MS : STUCK_MS
   }
 
   #reports(own: Condition, isAccused: boolean): Effects['reports'] {
@@ -411,6 +437,7 @@ export class Checkup {
     for (const [node, finding] of this.#nodes.findings(isPeer)) {
       if (this.#others.get(node)?.answersProbes) add(node, { finding })
     }
+    for (const id of this.#lateOthers.accused) add(id, { findsStarved: true })
     const why = this.reasonOf(this.#self.id)
     if (why !== undefined) for (const { id } of this.#inTurn(reachable, 2)) add(id, { why })
     return [...reports]

@@ -49,8 +49,17 @@ export class Probes {
 
   get areLost(): boolean {
     const last = this.#probes.slice(-LOST_IN_ROW)
-    return last.length === LOST_IN_ROW && last.every(({ ms }) => ms === Number.POSITIVE_INFINITY)
+    return last.length === LOST_IN_ROW && last.every(isLost)
   }
+
+  /** Whether all recent probes have come back, however slowly. */
+  get comeBack(): boolean {
+    return this.#probes.length > 0 && !this.#probes.some(isLost)
+  }
+}
+
+function isLost({ ms }: Probe): boolean {
+  return ms === Number.POSITIVE_INFINITY
 }
 
 function isSlow({ ms }: Probe): boolean {

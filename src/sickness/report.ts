@@ -24,6 +24,8 @@ export interface Report {
   readonly lacksStore?: boolean
   /** The rounds of the sender are late, which it announces to all only if it has work. */
   readonly lags?: boolean
+  /** The receiver has been late for long, while the sender and the other machines were punctual. */
+  readonly findsStarved?: boolean
   /** From a front to a node: how its requests fare there. */
   readonly finding?: Finding
   /** Why the sender is sick. */

@@ -5,6 +5,9 @@ import type { Room } from './report.ts'
 /** Less work than this fits anywhere. */
 const NEGLIGIBLE: Room = { cores: 0.1, bytes: 2 ** 20 }
 
+/** Peers have room up to this share of their cores, event loops and shards. */
+export const USABLE_SHARE = 0.9
+
 /** Another member, as far as the checkup needs to know it. */
 export interface Other {
   readonly id: string

@@ -67,6 +67,8 @@ interface Late {
 export class LateOthers {
   /** Those that this member treats as dead. */
   starved: readonly string[] = []
+  /** Those that have been late for long, while this member and the other machines were punctual. */
+  accused: readonly string[] = []
   /** Several machines are late now and then, as on an overloaded hypervisor. No member is starved by that. */
   isCommon = false
   readonly #late = new Map<string, Late>()
@@ -89,11 +91,13 @@ export class LateOthers {
     for (const id of this.#late.keys()) if (!late.some((m) => m.id === id)) this.#late.delete(id)
     for (const { id } of late)
       if (!this.has(id)) this.#late.set(id, { sinceMs: nowMs, slowProbes: 0 })
+    const isLasting = (id: string): boolean =>
+      nowMs - this.#late.get(id)!.sinceMs >= STARVED_MS - ROUND_MS
+    this.accused = self.isLate || this.isCommon ? [] : late.map(({ id }) => id).filter(isLasting)
     const isStarved = ({ id, role }: Other): boolean => {
-      const { sinceMs, slowProbes } = this.#late.get(id)!
       const wasStarved = this.starved.includes(id)
-      const isDue = nowMs - sinceMs >= STARVED_MS - ROUND_MS && slowProbes >= SLOW_PROBES
-      if (!wasStarved && (!isDue || self.isLate || this.isCommon)) return false
+      const isDue = this.accused.includes(id) && this.#late.get(id)!.slowProbes >= SLOW_PROBES
+      if (!wasStarved && !isDue) return false
       // A short delay of a further member must not bring a starved one back.
       const isOut = (m: Other): boolean =>
         !m.isInService || isAway(m.sickness) || m.id === id || (!wasStarved && m.isLate === true)

@@ -30,6 +30,8 @@ export interface Evidence {
   readonly words: string
   /** The trouble has lasted long enough already. */
   readonly isLasting?: boolean
+  /** The member was cut off, and not for the first time: see `CutOffs`. */
+  readonly isRepeated?: boolean
 }
 
 export interface Situation {
@@ -92,7 +94,7 @@ export class Verdict {
   #count(evidence: Evidence | undefined, rounds: number): void {
     const excess = evidence?.excess
     if (evidence === undefined && this.sickness === undefined) this.score = 0
-    else if (evidence?.isLasting) this.score = SCORE_MAX
+    else if (evidence?.isLasting || evidence?.isRepeated) this.score = SCORE_MAX
     else if (excess === undefined) this.score -= IDLE_FADE_PER_ROUND * rounds
     // Bad work for which the member is not at fault must not keep it sick.
     else if (excess <= 0 || (evidence?.level === 'well' && this.score > DOUBT_SCORE)) {

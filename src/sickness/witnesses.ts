@@ -10,8 +10,11 @@ import type { Evidence } from './verdict.ts'
 const PEERS_MAX = 8
 /** No more figures than these fit into a report. */
 const REPORTED_MAX = 8
-/** A front sees only the half of its bad network that leads to the targets. Its clients meet the other half, too. */
-const FRONT_WEIGHT = 2
+/**
+ * A front measures one round trip of its bad network, to the target. Its clients also connect and send through that
+ * network, and each further loss doubles their wait. So a single retransmission, of 200 ms, has to count as late.
+ */
+const FRONT_WEIGHT = 4
 
 /** The work that a member measures itself, and compares with what its peers report. */
 export class OwnWork {

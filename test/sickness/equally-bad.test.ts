@@ -1,4 +1,4 @@
-/** Troubles that all nodes share, but that only one of them shows, because only it has such work. */
+/** Troubles that all nodes share, beside the same troubles of a single node. */
 import t from 'tap'
 import { Checkup, type Condition } from '../../src/sickness/checkup.ts'
 import { COMMITS } from '../../src/sickness/sampler.ts'
@@ -19,6 +19,8 @@ const IDLE: Condition = {
 interface Plan extends Partial<Condition> {
   readonly commitMs?: number
   readonly isSlow?: boolean
+  /** It learns nothing about the others. */
+  readonly isDeaf?: boolean
 }
 
 function cluster() {
@@ -26,7 +28,10 @@ function cluster() {
   const seen = new Set<string | undefined>()
   let nowMs = 0
   let serial = 0
-  const round = (id: string, { commitMs, isSlow, ...own }: Plan): void => {
+  const deaf = new Set<string>()
+  const round = (id: string, { commitMs, isSlow, isDeaf, ...own }: Plan): void => {
+    if (isDeaf) deaf.add(id)
+    else deaf.delete(id)
     if (isSlow && nowMs % (2 * ROUND_MS) !== 0) return
     const checkup = checkups.get(id)!
     for (let i = 0; commitMs !== undefined && i < 20; i++) {
@@ -39,14 +44,16 @@ function cluster() {
         return {
           ...place,
           sickness,
-          isLate,
+          isLate: isLate && !isDeaf,
           isInService: true,
           release: 'same',
           answersProbes: true,
         }
       })
     const { reports, lateProbes, givesUp } = checkup.round(others, { ...IDLE, ...own }, nowMs)
-    for (const [to, report] of reports) checkups.get(to)!.hear(id, report, nowMs)
+    for (const [to, report] of reports) {
+      if (!deaf.has(to)) checkups.get(to)!.hear(id, report, nowMs)
+    }
     for (const late of lateProbes) checkup.probed(late, Number.POSITIVE_INFINITY, nowMs)
     seen.add(checkup.sickness)
     if (givesUp) seen.add('gives up')
@@ -84,4 +91,32 @@ t.test('no node is starved while other machines are late now and then, too', asy
     t.same(pass(6, { isSlow: true }, {}), [])
   }
   t.same(pass(20, { isSlow: true }, {}), ['out', 'starved'])
+})
+
+t.test(
+  'a node that is too slow to read that all are late does not find itself starved',
+  async (t) => {
+    t.same(cluster()(20, { isSlow: true, isDeaf: true }, { isSlow: true, movable: 10 }), [])
+  },
+)
+
+t.test('a node leaves when it is cut off a second time, unless all nodes are', async (t) => {
+  const WELL = { commitMs: 2, movable: 0 }
+  for (const isCommon of [false, true]) {
+    const pass = cluster()
+    const cutOff = (): string[] => {
+      const [cut, back] = [
+        { isDeaf: true, movable: 0 },
+        { commitMs: 3_000, movable: 0 },
+      ]
+      pass(3, cut, isCommon ? cut : WELL)
+      pass(0.5, back, isCommon ? back : WELL)
+      return pass(20, WELL, WELL)
+    }
+    pass(10, WELL, WELL)
+    t.same(cutOff(), [])
+    pass(60, WELL, WELL)
+    t.same(cutOff(), [], 'the first time was long ago')
+    t.same(cutOff(), isCommon ? [] : ['out', 'sick'])
+  }
 })

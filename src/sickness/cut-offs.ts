@@ -1,0 +1,41 @@
+/**
+ * A member whose link comes and goes hears nothing while its clients suffer, and may have lost its workers when it hears
+ * again. So its score hardly rises. It counts the times that it was cut off instead.
+ */
+
+/** A member that hears no other machine for so long, although its own rounds are punctual, was cut off or has no work. */
+const SILENCE_MS = 1_200
+/** After a silence, the evidence of the harm arrives within this time. */
+const EVIDENCE_MS = 3_000
+/** A single interruption is an accident. A second interruption within this time shows a bad link. */
+const REPEATED_MS = 60_000
+
+export class CutOffs {
+  #heardMs: number | undefined
+  /** When the last silence ended. Undefined: that silence has been counted. */
+  #backMs: number | undefined
+  #harmedMs = Number.NEGATIVE_INFINITY
+
+  /** A report of another machine has arrived. */
+  onHeard(nowMs: number): void {
+    if (nowMs - (this.#heardMs ?? nowMs) > SILENCE_MS) this.#backMs = nowMs
+    this.#heardMs = nowMs
+  }
+
+  /** The member itself has stood still, so its silence says nothing about its link. */
+  onOwnPause(): void {
+    this.#heardMs = this.#backMs = undefined
+  }
+
+  /**
+   * Ends a round. `isHarmed`: the member's work has clearly fared worse than that of its peers. Returns true if that
+   * follows a silence, and not for the first time.
+   */
+  endRound(isHarmed: boolean, nowMs: number): boolean {
+    if (!isHarmed || this.#backMs === undefined || nowMs - this.#backMs > EVIDENCE_MS) return false
+    const isRepeated = nowMs - this.#harmedMs < REPEATED_MS
+    this.#backMs = undefined
+    this.#harmedMs = nowMs
+    return isRepeated
+  }
+}

@@ -1,0 +1,62 @@
+/** A front whose requests and probes are slow. It compares with its own past, because the other front stands by. */
+import t from 'tap'
+import { Checkup } from '../../src/sickness/checkup.ts'
+import type { Other } from '../../src/sickness/room.ts'
+import { ROUND_MS } from '../../src/sickness/verdict.ts'
+
+const IDLE = { cores: 0, bytes: 0 }
+
+interface Trouble {
+  readonly requestMs: number
+  /** Taken in turn. */
+  readonly probesMs: readonly number[]
+  readonly areNodesLate?: boolean
+}
+
+function othersOf(isLate: boolean): Other[] {
+  const well = { isInService: true, sickness: undefined, release: 'same', answersProbes: true }
+  const nodes = ['n1', 'n2'].map((id): Other => ({ ...well, id, role: 'node', host: id, isLate }))
+  return [...nodes, { ...well, id: 'f2', role: 'front', host: 'f2' }]
+}
+
+/** The seconds of the trouble after which the front leaves, and gives up its address. Absent: it does not within 30 s. */
+function suffer({ requestMs, probesMs, areNodesLate = false }: Trouble) {
+  const checkup = new Checkup({ id: 'f1', role: 'front', host: 'f1' })
+  const condition = { release: 'same', isExcused: false, mustStay: undefined, isDrained: false }
+  const seconds: { leaves?: number; givesUp?: number } = {}
+  let id = 0
+  for (let round = -60; round < 60; round++) {
+    const nowMs = (60 + round) * ROUND_MS
+    const ms = round < 0 ? 2 : requestMs
+    for (let i = 0; i < 20; i++) {
+      checkup.observe([{ id: ++id, unit: id, kind: '', ms, result: 'done' }], `n${1 + (i % 2)}`)
+    }
+    checkup.hear('f2', { spare: { cores: 1, bytes: 0 } }, nowMs)
+    // Members announce that they are late only now and then.
+    const others = othersOf(areNodesLate && round >= 0 && round % 8 === 0)
+    const own = { ...condition, movable: 1, work: IDLE, spare: IDLE }
+    const { probe, givesUp } = checkup.round(others, own, nowMs)
+    if (probe !== undefined) checkup.probed(probe, probesMs.at(round % probesMs.length)!, nowMs)
+    if (checkup.sickness === 'out') seconds.leaves ??= round / 2
+    if (givesUp) seconds.givesUp ??= round / 2
+  }
+  return seconds
+}
+
+t.test('a single retransmission counts as late, if probes are lost, too', async (t) => {
+  t.ok(suffer({ requestMs: 205, probesMs: [1, Number.POSITIVE_INFINITY] }).leaves! <= 10)
+  t.same(suffer({ requestMs: 205, probesMs: [410] }), {}, 'this front is only far away')
+})
+
+t.test('slow probes say nothing while several other machines lack CPU time', async (t) => {
+  t.same(suffer({ requestMs: 900, probesMs: [800], areNodesLate: true }), {})
+})
+
+t.test('the better its probes get through, the longer a front waits for its move', async (t) => {
+  const LOST = Number.POSITIVE_INFINITY
+  const waits = [[LOST], [LOST, 800], [800]].map((probesMs) => {
+    const { leaves, givesUp } = suffer({ requestMs: 900, probesMs })
+    return givesUp! - leaves!
+  })
+  t.same(waits, [1, 4, 7])
+})
