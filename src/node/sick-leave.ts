@@ -8,6 +8,7 @@ import { roomBelow } from '../placement/memory-limits.ts'
 import type { Condition } from '../sickness/checkup.ts'
 import { addCommitTimes, noCommitTimes } from '../sickness/commit-times.ts'
 import { isAway, USABLE_SHARE } from '../sickness/room.ts'
+import { COMMITS, type Outcome } from '../sickness/sampler.ts'
 import { COMPUTING_CORES_MIN } from '../sickness/starvation.ts'
 import type { Store } from '../store/store.ts'
 import type { Admission } from './admission.ts'
@@ -78,6 +79,9 @@ export class SickLeave implements Patient {
   onSamples({ stats }: HostProcess, { outcomes, commits }: HostSamples): void {
     addCommitTimes(this.commitTimes, commits)
     this.#deps.watch.observe(outcomes)
+    // The next renewal would show a slow store only after seconds, in which workers would move for balance.
+    const waits = ({ kind, result }: Outcome): boolean => kind === COMMITS && result === 'open'
+    if (outcomes.some(waits)) void this.#testStore()
     if (stats.loop >= FULL_LOOP_MIN && stats.cpu >= COMPUTING_CORES_MIN) this.excuse()
   }
 

@@ -9,6 +9,8 @@ import { ForcedDrain } from '../../src/node/ownership/forced-drain.ts'
 import { LeaseHeartbeat } from '../../src/node/ownership/lease-heartbeat.ts'
 import { Placer } from '../../src/node/placement/placer.ts'
 import { SickLeave } from '../../src/node/sick-leave.ts'
+import { noCommitTimes } from '../../src/sickness/commit-times.ts'
+import { COMMITS } from '../../src/sickness/sampler.ts'
 import { log } from '../helpers/log.ts'
 import { until } from '../helpers/until.ts'
 import { candidate } from '../placement/loads.ts'
@@ -25,7 +27,7 @@ function sickNode() {
   const idle = { stats: { cpu: 0 }, serving: [], claimNone: () => undefined }
   const leave = new SickLeave(
     {
-      watch: { checkup },
+      watch: { checkup, observe: () => undefined },
       admission: {},
       drain: { run },
       hosts: idle,
@@ -85,6 +87,16 @@ t.test('a node without writes tests the store when a peer is probably sick', asy
   scene.checkup.hasSuspectPeer = () => true
   await pass(2)
   t.equal(leave.condition().lacksStore, true)
+})
+
+t.test('a node tests the store at once when a commit waits for it', async (t) => {
+  const { leave, pass } = sickNode()
+  for (const result of ['done', 'open'] as const) {
+    const outcomes = [{ id: 1, unit: 1, kind: COMMITS, ms: 300, result }]
+    leave.onSamples({ stats: {} } as never, { outcomes, commits: noCommitTimes() })
+    await pass(2)
+    t.equal(leave.condition().lacksStore, result === 'open')
+  }
 })
 
 /** Nodes n1, n2 and so on, as n1 sees them. */
