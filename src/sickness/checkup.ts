@@ -4,7 +4,7 @@
  */
 import type { Sickness } from '../gossip/types.ts'
 import { type Finding, worstOf } from './compare.ts'
-import { CutOffs } from './cut-offs.ts'
+import { CutOffs, EVIDENCE_MS } from './cut-offs.ts'
 import { WINDOW_MS } from './figures.ts'
 import { Probes } from './probes.ts'
 import type { Report, Room } from './report.ts'
@@ -77,6 +77,8 @@ interface Heard {
   readonly atMs: number
   /** A finding raises the score only once. */
   isNew: boolean
+  /** When the reports of the sender last came again after an interruption. */
+  readonly resumedMs: number
 }
 
 export class Checkup {
@@ -94,6 +96,7 @@ export class Checkup {
   /** The last reason that each sick member has given. */
   readonly #reasons = new Map<string, string>()
   #others = new Map<string, Other>()
+  #peerCount = 0
   #round = 0
   #cores = 0
   #obstacle: string | undefined
@@ -130,7 +133,15 @@ export class Checkup {
     if (report.findsStarved) this.#accusedMs = nowMs
     if (report.why !== undefined) this.#reasons.set(from, report.why)
     const hasMore = report.finding !== undefined || report.spare !== undefined
-    if (hasMore) this.#heard.set(from, { report, atMs: nowMs, isNew: true })
+    if (!hasMore) return
+    const before = this.#heard.get(from)
+    const resumedMs = before && this.#isInterrupted(before, nowMs) ? nowMs : before?.resumedMs
+    this.#heard.set(from, {
+      report,
+      atMs: nowMs,
+      isNew: true,
+      resumedMs: resumedMs ?? Number.NEGATIVE_INFINITY,
+    })
   }
 
   /** `ms`: Infinity if the probe has not come back. */
@@ -208,7 +219,10 @@ export class Checkup {
   isSuspect(id: string, nowMs: number): boolean {
     if (this.#lateOthers.has(id)) return true
     const heard = this.#heard.get(id)
-    return heard?.report.isSuspect === true && nowMs - heard.atMs < WINDOW_MS
+    if (heard === undefined) return false
+    // A node that was cut off reports little load, and learns only later that its clients have suffered.
+    if (this.#isInterrupted(heard, nowMs) || nowMs - heard.resumedMs < EVIDENCE_MS) return true
+    return heard.report.isSuspect === true && nowMs - heard.atMs < WINDOW_MS
   }
 
   /** Whether a peer has just said that it is probably sick. A node then tests the store, which may be away for all. */
@@ -232,6 +246,7 @@ export class Checkup {
 
   #setOthers(others: readonly Other[]): void {
     this.#others = new Map(others.map((other) => [other.id, other]))
+    this.#peerCount = others.filter(({ role }) => role === this.#self.role).length
     for (const id of this.#heard.keys()) if (!this.#others.has(id)) this.#heard.delete(id)
     for (const id of this.#reasons.keys()) if (!this.#others.has(id)) this.#reasons.delete(id)
   }
@@ -254,6 +269,14 @@ export class Checkup {
       const counts = other.role === role && isWell(other) && !heard.report.isDrained
       return counts && heard.atMs >= sinceMs ? [[other, heard]] : []
     })
+  }
+
+  /** Whether the reports of a peer have stopped in the middle of its work. */
+  #isInterrupted({ report, atMs }: Heard, nowMs: number): boolean {
+    // Many peers get the reports in turn.
+    const turns = Math.max(1, Math.ceil(this.#peerCount / RECEIVERS_MAX))
+    const ageMs = nowMs - atMs
+    return report.isWorking === true && ageMs > turns * FRESH_MS && ageMs < WINDOW_MS
   }
 
   /** When the store is away for all, only the clients of the nodes that write suffer, and no other node could help them. */
@@ -422,6 +445,7 @@ export class Checkup {
       const part = {
         figures: this.#own.report,
         spare,
+        ...(this.#own.isWorking && { isWorking: true }),
         ...(isDrained && { isDrained }),
         ...(isSuspect && { isSuspect }),
         ...(lacksStore && { lacksStore }),

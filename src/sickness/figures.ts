@@ -73,6 +73,10 @@ export class Window {
     return this.#rounds.every(({ outcomes }) => outcomes.length === 0)
   }
 
+  get hasNewWork(): boolean {
+    return (this.#rounds.at(-1)?.outcomes.length ?? 0) > 0
+  }
+
   /** Whether anything has failed or has taken longer than that. Much cheaper than `figures`. */
   hasWorseThan(ms: number): boolean {
     return this.#rounds.some(({ outcomes }) => outcomes.some((each) => timeOf(each) > ms))

@@ -16,6 +16,8 @@ export interface Report {
   readonly figures?: readonly (readonly [hash: number, figures: Figures])[]
   /** For members of the same role: how much more work the sender could take. */
   readonly spare?: Room
+  /** The sender has had work in its last round, so further reports will follow. */
+  readonly isWorking?: boolean
   /** The sender is a front that an operator has drained. */
   readonly isDrained?: boolean
   /** The sender is a node that is probably sick, so workers should not move there. */

@@ -46,6 +46,11 @@ export class OwnWork {
     return this.#windows.byName.size === 0
   }
 
+  /** Whether the last round has had work. */
+  get isWorking(): boolean {
+    return this.#windows.byName.values().some(({ hasNewWork }) => hasNewWork)
+  }
+
   typicalMsOf(name: string): number | undefined {
     return this.#windows.byName.get(name)?.figures.typicalMs
   }

@@ -120,3 +120,15 @@ t.test('a node leaves when it is cut off a second time, unless all nodes are', a
     t.same(cutOff(), isCommon ? [] : ['out', 'sick'])
   }
 })
+
+t.test('a node whose reports were interrupted attracts no workers for a moment', async (t) => {
+  for (const isWorking of [true, false]) {
+    const checkup = new Checkup({ id: 'n1', role: 'node', host: 'n1' })
+    const report = { spare: IDLE.spare, isWorking }
+    const suspicions = (...timesMs: number[]) => timesMs.map((ms) => checkup.isSuspect('n2', ms))
+    checkup.hear('n2', report, 0)
+    t.same(suspicions(1_000, 2_000), [false, isWorking])
+    checkup.hear('n2', { spare: IDLE.spare }, 2_200)
+    t.same(suspicions(2_300, 5_000, 5_500), [isWorking, isWorking, false])
+  }
+})
