@@ -15,6 +15,7 @@ function sameAdvert(a: Release | undefined, b: Release | undefined): boolean {
     a?.config === b?.config &&
     a?.code === b?.code &&
     a?.deploying === b?.deploying &&
+    a?.deployed === b?.deployed &&
     a?.trialPool?.port === b?.trialPool?.port &&
     a?.trialPool?.percent === b?.trialPool?.percent
   )

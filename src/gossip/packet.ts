@@ -86,7 +86,7 @@ const ITEM = { padding: 0, claim: 1, load: 2, rows: 3, release: 128, notice: 129
 const SKIPPABLE_ITEM_MIN = 128
 /** Most rows in one section. The count is one byte. */
 const ROWS_MAX = 255
-const RELEASE = { code: 1, workers: 2, tasks: 4, trialPool: 8 }
+const RELEASE = { code: 1, workers: 2, tasks: 4, trialPool: 8, deployed: 16 }
 
 export class PacketWriter {
   readonly #writer: Writer
@@ -232,13 +232,15 @@ function writeClaim(writer: Writer, claim: Claim): void {
 }
 
 /** An item of its own that belongs to the claim before it, because claims have no room for new fields. */
-function writeRelease(writer: Writer, { config, code, deploying, trialPool }: Release): void {
+function writeRelease(writer: Writer, release: Release): void {
+  const { config, code, deploying, trialPool, deployed } = release
   writer.u8(ITEM.release)
-  writer.u8(5 + (code === undefined ? 0 : 4) + (trialPool ? 3 : 0))
+  writer.u8(5 + (code === undefined ? 0 : 4) + (trialPool ? 3 : 0) + (deployed ? 4 : 0))
   const has = (code === undefined ? 0 : RELEASE.code) | (trialPool ? RELEASE.trialPool : 0)
-  writer.u8(has | (deploying ? RELEASE[deploying] : 0))
+  writer.u8(has | (deploying ? RELEASE[deploying] : 0) | (deployed ? RELEASE.deployed : 0))
   writer.u32(config)
   if (code !== undefined) writer.u32(code)
+  if (deployed) writer.u32(deployed)
   if (!trialPool) return
   writer.u16(trialPool.port)
   writer.u8(trialPool.percent)
@@ -251,6 +253,7 @@ function addRelease(reader: Reader, claims: Claim[]): void {
   const release: Release = {
     config: reader.u32(),
     ...((bits & RELEASE.code) !== 0 && { code: reader.u32() }),
+    ...((bits & RELEASE.deployed) !== 0 && { deployed: reader.u32() }),
     ...((bits & RELEASE.workers) !== 0 && { deploying: 'workers' }),
     ...((bits & RELEASE.tasks) !== 0 && { deploying: 'tasks' }),
     ...((bits & RELEASE.trialPool) !== 0 && {

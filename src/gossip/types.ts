@@ -100,6 +100,8 @@ export interface Release {
   readonly code?: number | undefined
   /** `workers`: the node starts new code, or has it on trial. `tasks`: its new tasks wait for the workers of other nodes. */
   readonly deploying?: 'workers' | 'tasks' | undefined
+  /** The generation of the last deploy that has ended on the node, whatever its outcome, in 32 bits. */
+  readonly deployed?: number | undefined
   /** The pool with the code on trial, and its share of the node's tasks. */
   readonly trialPool?: TrialPool | undefined
 }

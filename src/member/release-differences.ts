@@ -1,5 +1,6 @@
 /** Notices that members run different code or configurations. */
 import type { Clock } from '../base/world.ts'
+import { isSeen } from '../gossip/quorum.ts'
 import type { KnownMember, Membership } from '../gossip/types.ts'
 
 const PARTS = ['code', 'config'] as const
@@ -40,7 +41,8 @@ export class ReleaseDifferences {
     const nowMs = this.#clock.nowMs()
     const lasts = (part: Part): boolean =>
       nowMs - (this.#sinceMs.get(part) ?? nowMs) >= TOLERATED_MS[part]
-    return { code: lasts('code'), config: lasts('config') }
+    const isFinal = this.#sinceMs.has('code') && haveSameDeploy(this.#membership.members())
+    return { code: isFinal || lasts('code'), config: lasts('config') }
   }
 
   /** They name no fingerprint, which would let a reader test guesses of a password in the configuration. */
@@ -53,9 +55,16 @@ export class ReleaseDifferences {
   }
 }
 
+/** Whether one deploy has ended on all live nodes. A difference is then no delay of gossip, and will not go away. */
+function haveSameDeploy(members: readonly KnownMember[]): boolean {
+  const nodes = members.filter((member) => isSeen(member) && member.role === 'node')
+  const generations = new Set(nodes.map(({ meta }) => meta.release?.deployed))
+  return generations.size === 1 && !generations.has(undefined)
+}
+
 /** The ids of the live members by their fingerprint, the largest group first. Those that announce none are left out. */
 function groupsOf(members: readonly KnownMember[], part: Part): string[][] {
-  const live = members.filter(({ state }) => state === 'alive' || state === 'suspect')
+  const live = members.filter(isSeen)
   if (part === 'code' && live.some(({ meta }) => meta.release?.deploying)) return []
   const groups = Map.groupBy(live, ({ meta }) => meta.release?.[part])
   groups.delete(undefined)

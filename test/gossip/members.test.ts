@@ -82,7 +82,13 @@ t.test('refutes false claims about itself', async (t) => {
 t.test('a claim that has lost its release at a member of 0.6.0 does no harm', async (t) => {
   const bench = new Bench(3)
   const trialPool = { port: 4_000, percent: 5 }
-  const release = { config: 2 ** 32 - 1, code: 7, deploying: 'workers', trialPool } as const
+  const release = {
+    config: 2 ** 32 - 1,
+    code: 7,
+    deployed: 3,
+    deploying: 'workers',
+    trialPool,
+  } as const
   bench.hear('n2', { claims: [claim('n3')] })
   const writer = new PacketWriter(1_000)
   writer.begin({}, 1_000)

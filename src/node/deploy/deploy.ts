@@ -43,6 +43,8 @@ export class Deploy {
   /** The deploy that has not begun yet. All that ask meanwhile share it. */
   #next: Promise<DeployReport> | undefined
   /** The highest generation that was requested. */
+  /** See `Release.deployed`. */
+  #deployed: number | undefined
   #requestedGeneration = 0
   /** Set while new tasks wait. */
   #endHold: (() => void) | undefined
@@ -139,6 +141,7 @@ export class Deploy {
       try {
         await work(this.#rollout)
       } finally {
+        this.#deployed = this.#rollout.generation % 2 ** 32
         this.#rollout = undefined
         this.#announce()
       }
@@ -148,7 +151,8 @@ export class Deploy {
   }
 
   #announce(state: Pick<Release, 'deploying' | 'trialPool'> = {}): void {
-    this.#deps.member.announce({ code: this.#deps.code.fingerprint, ...state })
+    const { member, code } = this.#deps
+    member.announce({ code: code.fingerprint, deployed: this.#deployed, ...state })
   }
 
   async #run(
