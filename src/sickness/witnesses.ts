@@ -48,7 +48,7 @@ export class OwnWork {
 
   /** Whether the last round has had work. */
   get isWorking(): boolean {
-    return this.#windows.byName.values().some(({ hasNewWork }) => hasNewWork)
+    return [...this.#windows.byName.values()].some(({ hasNewWork }) => hasNewWork)
   }
 
   typicalMsOf(name: string): number | undefined {
