@@ -18,7 +18,7 @@ const ENDED = {
     'closed after a response or with code 1012; `front.moveTls` moves TLS 1.3',
   ],
   stream: ['event stream', 'ended; other endless responses are reset'],
-  tunnel: ['tunnel', 'closed with code 1012, or reset if it is no WebSocket'],
+  tunnel: ['tunnel', 'closed with code 1012, or reset if it is not a WebSocket'],
   response: ['running response', 'reset after `front.moveTimeoutMs`'],
   other: ['other connection', 'closed'],
 } as const
@@ -116,7 +116,7 @@ export function addressRows(statuses: readonly NodeStatusInfo[]): AddressRow[] {
       others:
         others
           .map(({ id, whyNot }) => `${id}: ${whyNot?.split('. ')[0] ?? 'stands by'}`)
-          .join('; ') || 'none stands by',
+          .join('; ') || 'no front stands by',
     }
   })
 }

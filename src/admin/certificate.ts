@@ -52,7 +52,11 @@ export class AdminCertificate {
       this.#lastError = undefined
     } catch (thrown) {
       const { message: why } = thrown as Error
-      if (why !== this.#lastError) this.#deps.log.warn({ why }, 'the certificate is not replaced')
+      if (why !== this.#lastError)
+        this.#deps.log.warn(
+          { why },
+          'the certificate of the admin port is not replaced, because the changed one cannot be used',
+        )
       this.#lastError = why
     }
   }

@@ -85,7 +85,8 @@ export function handlersOf(
   }: HandlerDeps,
   { terms, canReadState }: HandlerInit,
 ): Handlers {
-  const ofFront = () => upstreams ?? refuse('a node has no upstreams: ask a front')
+  const ofFront = () =>
+    upstreams ?? refuse('a node has no upstreams: send this request to the admin port of a front')
   /** Applies to each name that the configuration has for the server. */
   const drainUpstream = (given: unknown, boundMs: () => number | undefined): UpstreamInfo => {
     const names = ofFront()
@@ -146,9 +147,12 @@ export function handlersOf(
       return relayed(view.jobStream(id, `/output/${id}${query}`))
     },
     jobInput: ({ id }, request) => relayed(view.jobStream(id, `/input/${id}`, request)),
-    front: () => front() ?? refuse('this is a node: ask a front'),
+    front: () =>
+      front() ?? refuse('this is a node: send this request to the admin port of a front'),
     upstreams: () => ofFront().list(),
-    requests: ({ id }) => requests?.list(id) ?? refuse('a node records no requests: ask a front'),
+    requests: ({ id }) =>
+      requests?.list(id) ??
+      refuse('a node records no requests: send this request to the admin port of a front'),
     drainUpstream: ({ url, boundMs }) => {
       const refusal = `boundMs must be a whole number from 0 to ${BOUND_MS_MAX}`
       return drainUpstream(url, () => wholeNumberOf(boundMs, refusal, BOUND_MS_MAX))

@@ -113,7 +113,8 @@ export class AdminServer {
       }
     } catch (thrown) {
       const error = toAriesError(thrown)
-      if (error.code === 'ARIES_E_INTERNAL') this.#log.error({ err: thrown }, 'admin call failed')
+      if (error.code === 'ARIES_E_INTERNAL')
+        this.#log.error({ err: thrown }, 'a request to the admin API failed with an internal error')
       if (response.headersSent) return
       closeUnread(request, response)
       response.writeHead(error.status, { 'content-type': 'application/json' })

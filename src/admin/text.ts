@@ -136,7 +136,7 @@ export function notesOf(
 const SICKNESS_WORDS = {
   sick: 'is sick',
   out: 'is sick, and has left service for a while',
-  returning: 'was sick, and tries a little work again',
+  returning: 'was sick, and now gets a little work as a test',
 }
 
 function sicknessWarnings({ id, role, sickness }: ClusterMember): string[] {
@@ -226,10 +226,10 @@ export function workerNotes(worker: WorkerInfo): string[] {
   const { asleep, frozen, vacant, quarantined, cannotMove } = worker
   const notes = [
     asleep && 'asleep',
-    worker.released && 'released to the store',
+    worker.released && 'released: asleep, and kept only in the store',
     frozen && 'frozen',
-    vacant && 'without state; its replies are kept',
-    quarantined && 'quarantined: a host process crashed under it',
+    vacant && 'has no state, only stored replies for Idempotency-Key',
+    quarantined && 'quarantined: a host process crashed while it was running',
     cannotMove,
   ]
   return notes.filter((note) => typeof note === 'string')

@@ -177,7 +177,7 @@ const rows = {
   ARIES_E_OUTCOME_UNKNOWN: {
     status: 502,
     means:
-      'The node failed after it received the request, and the request could not be retried safely. It may or may not have been applied.',
+      'The target failed after it received the request, and the request could not be retried safely. It may or may not have been applied.',
     todo: 'Check the state before you retry. With an `Idempotency-Key`, a retry is never applied twice, except for what a class with `interleaving` changed before a wait.',
   },
   ARIES_E_ADDRESS_REFUSED: {
@@ -204,7 +204,7 @@ const rows = {
   ARIES_E_AUTH_UNAVAILABLE: {
     status: 503,
     means:
-      'The service that knows the users of the route did not respond. Nothing was sent to a target.',
+      'The identity provider or forward auth service of the route did not respond. Nothing was sent to a target.',
     todo: 'The log has the reason. Check the `url` or `jwks` in `auth` of the route.',
   },
   ARIES_E_RATE_LIMITED: {
@@ -214,7 +214,7 @@ const rows = {
   },
   ARIES_E_OVERLOADED: {
     status: 503,
-    means: 'A queue is full. The request was not started.',
+    means: 'A queue is full, or a member is overloaded. The request was not started.',
     todo: 'Try again after `Retry-After`.',
   },
   ARIES_E_LATENCY_TARGET: {
@@ -323,7 +323,8 @@ const rows = {
   },
   ARIES_E_FENCED: {
     status: 503,
-    means: 'The write was rejected because the worker or its node has a newer epoch.',
+    means:
+      'The write was rejected, because the worker has a new owner or its node has lost its lease.',
     todo: 'Nothing was applied. Send the request again.',
   },
   ARIES_E_STORE: {
@@ -399,7 +400,7 @@ const rows = {
   // Cluster operations.
   ARIES_E_NODE_UNKNOWN: {
     status: 404,
-    means: 'The cluster file has no node with this id.',
+    means: 'The cluster has no node with this id.',
     todo: 'List the nodes with `aries nodes`.',
   },
   ARIES_E_REQUEST_UNKNOWN: {
@@ -462,7 +463,7 @@ const rows = {
   },
   ARIES_E_KEYS: {
     status: 409,
-    means: 'The keys of a member cannot be changed in this way at the moment.',
+    means: 'The cluster keys of a member cannot be changed in this way at the moment.',
     todo: 'Check `aries keys status`, then run `aries keys rotate` again. It continues from any state.',
   },
   ARIES_E_CERTIFICATE: {

@@ -176,7 +176,8 @@ export function applyKeyOrder(
       ? `it has no key ${order.id}`
       : [key, ...keys.filter((each) => each !== key)]
   }
-  if (key !== undefined && key === keys[0]) return `${order.id} is the key that it encrypts with`
+  if (key !== undefined && key === keys[0])
+    return `${order.id} is the key that it currently encrypts with`
   return keys.filter((each) => each !== key)
 }
 

@@ -33,3 +33,12 @@ export function suggest(
   }
   return best
 }
+
+/** The `count` candidates that are most like the word, the nearest first. */
+export function nearest(word: string, candidates: readonly string[], count: number): string[] {
+  const small = word.slice(0, 64).toLowerCase()
+  // Relative to the length, or short names would be near to every word.
+  const gap = (name: string): number =>
+    distance(small, name.toLowerCase()) / Math.max(small.length, name.length)
+  return candidates.toSorted((a, b) => gap(a) - gap(b)).slice(0, count)
+}

@@ -49,7 +49,8 @@ export async function explainRequests(options: ExplainRequestsOptions): Promise<
   }
   if (json) printJson(details)
   else if (request !== undefined) print(details.map(detailText).join('\n\n'))
-  else if (details.length === 0) print('no requests are recorded; front.explain selects which are')
+  else if (details.length === 0)
+    print('no requests are recorded; front.explain selects which requests are')
   else print(table(LIST, details))
 }
 
@@ -78,7 +79,11 @@ function detailText(detail: RequestDetail): string {
     lines.push('', `candidates of attempt ${i + 1}`, candidatesText(candidates, chosen))
   }
   if (unchosen !== undefined && unchosen.length > 0) {
-    lines.push('', 'candidates of the last choice, which chose none', candidatesText(unchosen))
+    lines.push(
+      '',
+      'targets that were considered last, of which none could be chosen',
+      candidatesText(unchosen),
+    )
   }
   return lines.join('\n')
 }

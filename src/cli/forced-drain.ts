@@ -54,7 +54,7 @@ function nodeLines({ node, isConfirmed, left, ms }: ForcedDrainReport): string[]
     `${node} is drained by force after ${milliseconds(ms)}`,
     isConfirmed
       ? '  it has closed its workers'
-      : '  it has not confirmed that, but its lease is over',
+      : '  the node has not confirmed the drain, but its lease has expired, so it can no longer write',
     ...left.map(
       ({ worker, why }) => `  ${worker} has no node, and does not serve: ${harmless(why)}`,
     ),
@@ -70,6 +70,6 @@ function frontLines({ front, isConfirmed, addresses, ms }: ForcedFrontDrainRepor
     ),
     isConfirmed
       ? '  its machine can be stopped; `aries undrain` puts it back into use'
-      : `  ${front} has not confirmed that, and may still draw clients until its process is stopped`,
+      : `  ${front} has not confirmed the drain, and may still receive clients until its process is stopped`,
   ]
 }

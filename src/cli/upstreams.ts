@@ -90,7 +90,9 @@ function leftText(infos: readonly UpstreamAtFront[]): string {
   const inFlight = infos.reduce((sum, one) => sum + one.inFlight, 0)
   const leftMs = Math.max(0, ...infos.map((one) => one.leftMs ?? 0))
   const bound =
-    leftMs > 0 ? `bound clients may stay ${age(leftMs)}` : 'bound clients move to other upstreams'
+    leftMs > 0
+      ? `clients with a sticky cookie may stay ${age(leftMs)}`
+      : 'clients with a sticky cookie move to other upstreams'
   return `${infos[0]?.url ?? ''}: ${count(inFlight, 'request')} in flight, ${bound}`
 }
 

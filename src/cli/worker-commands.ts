@@ -21,7 +21,7 @@ export async function deleteWorker(id: WorkerId, options: DeleteOptions): Promis
     return EXIT.failed
   }
   if (options.json) printJson(answer)
-  else print(`${harmless(name)} is deleted; its next request begins a new one`)
+  else print(`${harmless(name)} is deleted; the next request for it creates a new worker`)
   return EXIT.ok
 }
 

@@ -188,7 +188,7 @@ function describe(
     )
 }
 
-const NO_REWRITER = 'the project uses HTMLRewriter, which it does not have here'
+const NO_REWRITER = 'the project uses HTMLRewriter, which Aries does not support'
 
 const NO_ESBUILD =
   'its project needs esbuild to be bundled: run `npm install --save-dev esbuild` there'

@@ -73,7 +73,11 @@ export class Backends {
     if (!('sni' in listener)) return { ...listener, ...own }
     const inherited = settingsOf(listener)
     for (const key of listener.backend === undefined ? [] : Object.keys(inherited)) {
-      this.#document.add([...path, key], 'cannot be used with `backend`; set it there', 'key')
+      this.#document.add(
+        [...path, key],
+        'cannot be used with `backend`; set it in that backend',
+        'key',
+      )
     }
     const sni = listener.sni.map((rule, i) => ({
       ...rule,

@@ -61,7 +61,8 @@ function nearProblem(
     return `is not under \`resources\`; ${hint(near.resource, resources, 'resource')}`
   }
   if ('class' in near) {
-    if (near.class === name) return 'is the class itself: a worker is always near itself'
+    if (near.class === name)
+      return 'is the class itself: a worker is always near itself; name another class'
     if (!classes.has(near.class)) {
       return `is not a worker class of a route; ${hint(near.class, classes.keys(), 'worker')}`
     }

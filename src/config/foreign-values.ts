@@ -125,7 +125,7 @@ function textWarning(text: string, path: KeyPath): string | undefined {
     return 'is the name of one file, not a list, a location or a status'
   }
   if (setting === 'accessLog.file' && /^(?:off$|syslog:)/.test(text)) {
-    return 'is taken as the name of a file; without `accessLog`, no log is written'
+    return 'is taken as the name of a file; to write no access log, remove `accessLog`'
   }
   if (text === '' && setting.includes('Headers.set.')) {
     return 'sends an empty header, where nginx sends none; to send none, list it in `remove`'

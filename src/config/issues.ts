@@ -1,6 +1,6 @@
 /** Turns zod issues into messages for people who know the file but not the schema. */
 import { z } from 'zod'
-import { suggest } from '../base/suggest.ts'
+import { nearest, suggest } from '../base/suggest.ts'
 import type { ConfigDocument } from './document.ts'
 import { adviceForKey } from './misplaced-keys.ts'
 import { units } from './schema/values.ts'
@@ -90,6 +90,7 @@ const PARSING = { jitless: true }
 export function validate<S extends z.ZodType>(
   schema: S,
   document: ConfigDocument,
+  manual = 'docs/reference/config.md',
 ): z.output<S> | undefined {
   let result = schema.safeParse(document.data, PARSING)
   while (!result.success && coerceAll(result.error.issues, [], schema, document)) {
@@ -99,7 +100,7 @@ export function validate<S extends z.ZodType>(
     document.recordConversions(document.data, result.data)
     return result.data
   }
-  const reader = new IssueReader(document, shapeOf(schema))
+  const reader = new IssueReader(document, shapeOf(schema), manual)
   for (const issue of result.error.issues) reader.read(issue, [])
   return undefined
 }
@@ -141,9 +142,12 @@ function wantedType(issue: Issue): 'number' | 'boolean' | 'string' | undefined {
 class IssueReader {
   readonly #document: ConfigDocument
   readonly #shape: Shape
+  /** The page that describes the keys. */
+  readonly #manual: string
   readonly #notIndented = new Set<string>()
 
-  constructor(document: ConfigDocument, shape: Shape) {
+  constructor(document: ConfigDocument, shape: Shape, manual: string) {
+    this.#manual = manual
     this.#document = document
     this.#shape = shape
   }
@@ -280,10 +284,25 @@ class IssueReader {
       ? `indent it to put it in \`${section}\``
       : meant
         ? `did you mean \`${meant}\`?`
-        : `known are ${[...new Set(known)].map((name) => `\`${name}\``).join(', ')}`
+        : knownKeysText(key, [...new Set(known)], path, this.#manual)
     const advice = section ? undefined : adviceForKey([...path, key])
     this.#document.add([...path, key], `is not a known key; ${advice ?? hint}`, 'key')
   }
+}
+
+const KEYS_SHOWN_MAX = 8
+
+/** All keys of a small section. Of a large one, the nearest few and where the others are described. */
+function knownKeysText(
+  key: string,
+  known: readonly string[],
+  path: KeyPath,
+  manual: string,
+): string {
+  const list = (names: readonly string[]): string => names.map((name) => `\`${name}\``).join(', ')
+  if (known.length <= KEYS_SHOWN_MAX) return `known are ${list(known)}`
+  const section = path.length === 0 ? '' : ` under \`${path[0]}\``
+  return `the most similar are ${list(nearest(key, known, 3))}; ${manual} lists all keys${section}`
 }
 
 /** Whether the issue is that the whole value has the wrong type. */

@@ -84,7 +84,10 @@ function checkVirtualAddresses(
       document.add(path, `${address} is no address at which clients can reach a machine`)
     }
     if ('command' in entry && 'interface' in entry) {
-      document.add([...path, 'interface'], 'has no effect with `command`, which does all the work')
+      document.add(
+        [...path, 'interface'],
+        'has no effect with `command`, which moves the address by itself',
+      )
     } else if ('timeoutMs' in entry && !('command' in entry)) {
       document.add([...path, 'timeoutMs'], 'is the time limit of `command`, which is not set')
     }
@@ -94,7 +97,7 @@ function checkVirtualAddresses(
   if (document.list('fronts').length === 0) {
     document.add(
       ['virtualAddresses'],
-      'needs fronts in the cluster file: those that join hold none',
+      'needs fronts in the cluster file, because fronts that join by themselves hold no virtual IPs',
     )
   }
   for (const { host, path } of fronts) {

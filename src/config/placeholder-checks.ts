@@ -45,7 +45,7 @@ export function hasPlaceholder(key: string, place: string, path: string): boolea
 function* keyProblems(key: string, path: string): Generator<string> {
   yield* foreignProblems(key, path)
   if (isRegexPath(path) && /\$[1-9]/.test(key))
-    yield 'takes only named groups; write `(?<id>…)` and `:id`'
+    yield 'can use only named groups of the regular expression; write `(?<id>…)` and `:id`'
   const known = placesIn(path)
   let before = ''
   for (const part of keyParts(key, path)) {

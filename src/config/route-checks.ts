@@ -164,7 +164,7 @@ function checkRules(
         const other = rules.get(rule)
         if (other === undefined) rules.set(rule, { at: path, text })
         else if (other.text !== text) {
-          const words = `differs from that of ${url} in routes[${other.at[1]}]; all routes must use the same for an upstream`
+          const words = `differs from that of ${url} in routes[${other.at[1]}]; all routes must use the same value for one upstream`
           document.add([...path, name], words)
           break
         }

@@ -147,7 +147,9 @@ export class Gossip implements GossipDriver {
     )
     this.#socket = await this.#listenOrThrow('UDP', () => this.#bind())
     this.#socket.on('message', (bytes, from) => this.#receive(bytes, from))
-    this.#socket.on('error', (error) => this.#log.warn({ err: error }, 'gossip socket'))
+    this.#socket.on('error', (error) =>
+      this.#log.warn({ err: error }, 'the UDP socket for gossip reported an error'),
+    )
     this.#handle({ type: 'start' })
   }
 
@@ -331,7 +333,7 @@ export class Gossip implements GossipDriver {
     this.#warnedMs = nowMs
     this.#log.warn(
       { member },
-      'datagrams from the address of a member cannot be used: does it have another key or cluster, or another date?',
+      'gossip datagrams from the address of a member cannot be used; check whether it has another key or cluster name, or a wrong clock',
     )
   }
 
@@ -417,7 +419,10 @@ export function notifyAll(
     try {
       listener(change)
     } catch (error) {
-      log.error({ err: error, member: change.member.id }, 'a member listener threw an error')
+      log.error(
+        { err: error, member: change.member.id },
+        'internal error while handling a change of a member',
+      )
     }
   }
 }

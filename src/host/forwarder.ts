@@ -93,7 +93,10 @@ export class Forwarder {
       if (!http.over) http.destroy()
       return
     }
-    this.#log.warn({ err: error, to: formatOwner(owner) }, 'failed to forward a request')
+    this.#log.warn(
+      { err: error, to: formatOwner(owner) },
+      'failed to forward a request to the node that its worker has moved to',
+    )
     if (isUnsent(error) || SAFE_METHODS.has(http.head.method)) {
       request.fail(new AriesError('ARIES_E_NOT_OWNER', `the worker moved to ${owner.node}`))
     } else {

@@ -121,7 +121,10 @@ class WorkerRequest extends RequestMail implements RequestForMovedWorker {
     )
     sent.catch((error: unknown) => {
       const { requestId } = this
-      log.warn({ err: error, url: this.http.head.target, requestId }, 'response body failed')
+      log.warn(
+        { err: error, url: this.http.head.target, requestId },
+        'the response body of a worker failed after its turn was committed',
+      )
       const message = 'the turn is committed, but the body of its response failed'
       if (this.http.answered) this.http.destroy()
       else this.fail(new AriesError('ARIES_E_WORKER_FAILED', message, { isForClients: true }))
@@ -132,7 +135,10 @@ class WorkerRequest extends RequestMail implements RequestForMovedWorker {
   fail(error: AriesError, owner?: OwnerAddress): void {
     const { node, log, forwarder } = this.#deps
     if (error.code === 'ARIES_E_STORE') {
-      log.warn({ err: error, requestId: this.requestId }, 'request refused')
+      log.warn(
+        { err: error, requestId: this.requestId },
+        'a request was refused, because the store is not available',
+      )
     }
     const refuse = (): void => {
       const headers = owner && { [HEADER.owner]: formatOwner(owner) }
@@ -247,7 +253,7 @@ export class HostServer implements ServerHandlers {
     const error = toAriesError(thrown)
     if (error.code === 'ARIES_E_INTERNAL') {
       const requestId = requestIdOf(http.head.fields.get(REQUEST_ID))
-      this.#deps.log.error({ err: thrown, requestId }, 'request failed')
+      this.#deps.log.error({ err: thrown, requestId }, 'a request failed with an internal error')
     }
     sendError(http, this.#deps.node, error)
   }
@@ -302,7 +308,7 @@ export class HostServer implements ServerHandlers {
     })
     if (worker) {
       if (fields.get(HEADER.ifNew) !== undefined && worker.hadTurns) {
-        const why = `another host may have applied the request before ${name} opened here`
+        const why = `${name} has just failed over, and its previous host may have applied the request`
         request.fail(new AriesError('ARIES_E_OUTCOME_UNKNOWN', why))
         return
       }

@@ -218,7 +218,11 @@ export class Host {
     })
     controlLoop.serve(this.methods)
     controlLoop.onCallFailed = (error) => {
-      if (toAriesError(error).code === 'ARIES_E_INTERNAL') log.error({ err: error }, 'call failed')
+      if (toAriesError(error).code === 'ARIES_E_INTERNAL')
+        log.error(
+          { err: error },
+          'a call from the node to its host process failed with an internal error',
+        )
     }
   }
 
@@ -272,7 +276,10 @@ export class Host {
     const worker = this.#table.awake.get(turn.worker)
     if (worker?.running.has(turn)) worker.abort([turn], thrown ?? new Error(messageOf(thrown)))
     else
-      this.#deps.log.error({ err: thrown, worker: turn.worker }, 'uncaught exception after a turn')
+      this.#deps.log.error(
+        { err: thrown, worker: turn.worker },
+        'uncaught exception after a turn: code that a worker left running, such as a timer, threw an error',
+      )
   }
 
   /** The worker whose code is running. */
@@ -352,7 +359,9 @@ export class Host {
     'claim-none': () => this.#newWorkers.stop(),
     /** The incarnation is void: nothing may be acknowledged any more. */
     fenced: () => {
-      this.#deps.log.warn('fenced: dropping all workers')
+      this.#deps.log.warn(
+        'this node has lost its lease in the store, so this host closes all its workers',
+      )
       this.#table.fence()
     },
     /** The node has a new incarnation. Only for a process that has never had a worker. */
@@ -404,7 +413,7 @@ export class Host {
       if ((error as AriesError).code === 'ARIES_E_DATABASE_FILE') {
         this.#deps.log.warn(
           { err: error, worker: formatWorkerId(id) },
-          'the worker cannot open here',
+          'the worker cannot open here, because this node cannot write the file for its database',
         )
       }
       throw error
@@ -439,7 +448,10 @@ export class Host {
       this.#gone(worker.id, 'closed')
       return
     }
-    this.#deps.log.warn({ worker: worker.name, epoch: worker.epoch, why }, 'worker dropped')
+    this.#deps.log.warn(
+      { worker: worker.name, epoch: worker.epoch, why },
+      'worker dropped: it was closed on this node, and opens again from the store at its next event',
+    )
     this.#sessions.abandon(worker, 'the worker is restarted elsewhere')
     this.#gone(worker.id, why)
   }

@@ -60,7 +60,7 @@ async function start(setup: HostSetup): Promise<void> {
   log = childLog('host', setup)
   try {
     const beside = entryUrl('host/blocked-thread.ts')
-    const refusal = async (): Promise<string> => 'the node already has it open'
+    const refusal = async (): Promise<string> => 'the worker is already open on this node'
     const store = await openStore(
       { log, beside, connectionsMax: setup.storeConnections },
       setup.store,

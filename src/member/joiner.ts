@@ -81,7 +81,7 @@ export class Joiner {
     const isKnown = this.#seeds().some(isSeen)
     try {
       if (!isKnown && (await this.#join()))
-        this.#log.warn('no node of the cluster file was reachable: joined again')
+        this.#log.warn('no node of the cluster file was reachable, so this member has joined again')
     } catch (error) {
       this.#log.warn(
         { err: error },

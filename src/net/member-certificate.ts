@@ -145,7 +145,7 @@ function faultOfMember(
   files: MemberCertificateFiles,
 ): string | undefined {
   if (usages && !usages.some((usage) => CLIENT_USAGES.includes(usage))) {
-    return 'it is not for clients (extended key usage), and a member is client and server'
+    return 'it is not for clients (extended key usage), but each member is both client and server'
   }
   if (isCertified(partsOf(cert), partsOf(ca))) return undefined
   return `no authority in ${files.ca} has issued it`

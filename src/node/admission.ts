@@ -109,7 +109,7 @@ export class Admission {
     if (!config) return `class "${id.class}" is not configured here`
     const isOwn = host.onlyWorker?.class === id.class && host.onlyWorker.key === id.key
     if (host.onlyWorker ? !isOwn : isIsolated(config))
-      return 'that host process is not for this worker'
+      return 'the worker cannot open in that host process'
     if (incarnation() === 0) return `node ${node} is not registered`
     const load = isHere ? undefined : this.#deps.gossip.member(node)?.load
     if (!load) return undefined

@@ -433,7 +433,10 @@ export function nodeParts(
     if (meta.incarnation !== 0) void takeover.run(id)
     else {
       ownership.evictions.evictResigned(id).catch((error: unknown) => {
-        log.warn({ err: error, node: id }, 'could not evict')
+        log.warn(
+          { err: error, node: id },
+          'could not evict a node that has given up its lease, so its workers are not taken over yet',
+        )
       })
     }
   }

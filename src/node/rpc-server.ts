@@ -124,7 +124,11 @@ export class RpcServer {
 
   #failure(thrown: unknown): AriesError {
     const error = toAriesError(thrown)
-    if (error.code === 'ARIES_E_INTERNAL') this.#deps.log.error({ err: thrown }, 'call failed')
+    if (error.code === 'ARIES_E_INTERNAL')
+      this.#deps.log.error(
+        { err: thrown },
+        'a call from another member failed with an internal error',
+      )
     return error
   }
 

@@ -144,7 +144,7 @@ class RunningNode implements Running {
 
   async #mustEnd(thrown: unknown): Promise<void> {
     if (this.#stopping) return
-    this.#init.log.fatal({ err: toAriesError(thrown) }, 'node must stop')
+    this.#init.log.fatal({ err: toAriesError(thrown) }, 'this node must stop because of an error')
     await this.stop(MUST_END, 1)
   }
 

@@ -224,7 +224,7 @@ export function pageBounds({ class: name, prefix = '', after, limit }: WorkerPag
   if ((name ?? after.class) !== after.class || !after.key.startsWith(prefix)) {
     throw new AriesError(
       'ARIES_E_BAD_REQUEST',
-      `${formatWorkerId(after)} is not one of the listed workers, so none comes after it`,
+      `${formatWorkerId(after)} is not among the listed workers, so the list cannot continue after it`,
     )
   }
   return [after.class, after.key, ...end, after.class, after.key]

@@ -42,7 +42,7 @@ export class OwnerClient {
   send(owner: OwnerAddress, request: OwnerRequest): Promise<OwnerResponse> {
     const { kind, headers, signal } = request
     if (this.#deadNodes.has(owner.node)) {
-      return Promise.reject(new NodeDead(`node ${owner.node} is dead`))
+      return Promise.reject(new NodeDead(`node ${owner.node} has failed`))
     }
     if (signal.aborted) return Promise.reject(signal.reason as Error)
     // A host forwards a request only to a newer epoch than the one named here. This prevents forwarding loops.

@@ -168,7 +168,7 @@ export class Owners {
         limitError(
           this.#init.settings.waitingMax,
           'ARIES_E_OVERLOADED',
-          `${this.#waiting} requests are already waiting for an owner (${this.#init.settings.waitingMax})`,
+          `${this.#waiting} requests are already waiting for a node to open their worker (${this.#init.settings.waitingMax})`,
         ),
       )
     }

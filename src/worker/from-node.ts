@@ -64,7 +64,9 @@ export function contextOf(request: Pick<IncomingMessage, 'socket'>): TaskContext
 export function currentContext(): TaskContext {
   const context = running.getStore()
   if (context) return context
-  throw new TypeError('this only works in a request that runs by `fromNode` or `workerFromNode`')
+  throw new TypeError(
+    'this function works only during a request that `fromNode` or `workerFromNode` handles',
+  )
 }
 
 export async function sendRequest(request: Request, client: MemorySocket): Promise<Response> {

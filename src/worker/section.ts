@@ -26,7 +26,9 @@ export function isOfDatabase(name: string): boolean {
 }
 
 /** msgpackr would write these as an empty object or without their content. */
-const NOT_PLAIN = new TypeError('boxed values, blobs and shared memory are not data')
+const NOT_PLAIN = new TypeError(
+  'boxed values, blobs and shared memory are not data that can be stored',
+)
 
 /** Refuses functions, as structured clone does. msgpackr would silently drop them. */
 class SectionPackr extends Packr {

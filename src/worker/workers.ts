@@ -113,7 +113,7 @@ function pageOf(className: string, options: ListOptions): KeyPage {
     refuse('the name of the class to list is not valid')
   for (const [name, text] of Object.entries({ prefix, after })) {
     if (typeof text !== 'string' || (text !== '' && !isWorkerKey(text))) {
-      refuse(`\`${name}\` is not a text that a key can have`)
+      refuse(`\`${name}\` is not text that can occur in a worker key`)
     }
   }
   if (!after.startsWith(prefix) && after !== '') {

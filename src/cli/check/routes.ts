@@ -63,7 +63,7 @@ function impossible(
   }
   const user = Object.keys(route.headers ?? {}).find((name) => users.has(name.toLowerCase()))
   if (user !== undefined) {
-    return `authentication sets the header ${user}, but only when the route is known`
+    return `authentication sets the header ${user} only after the route has been chosen`
   }
   const schemes = listeners.flatMap((one) => {
     if (!('http' in one) || !coversListeners(route.listener, one.name)) return []

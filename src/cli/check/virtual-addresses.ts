@@ -15,7 +15,7 @@ export function virtualAddressWarnings(config: Config): string[] {
   const entries = virtualAddressesOf(map)
   if (entries.length === 0) {
     return front.moveTls
-      ? ['front.moveTls: nothing moves, because the cluster file has no virtualAddresses']
+      ? ['front.moveTls: has no effect, because the cluster file has no virtualAddresses']
       : []
   }
   const alone = 'virtualAddresses: the cluster file has one front, so no other can take over'
@@ -25,7 +25,7 @@ export function virtualAddressWarnings(config: Config): string[] {
       const { address, command: [program = ''] = [] } = entry
       const [wildcard, setting] = isIPv6(address) ? ['[::]', 'ipv6'] : ['0.0.0.0', 'ipv4']
       if (listenerHosts(config).includes(address)) {
-        return `virtualAddresses: a listener at ${address} can only be opened with the sysctl net.${setting}.ip_nonlocal_bind=1; one at ${wildcard} needs nothing`
+        return `virtualAddresses: a listener at ${address} can only be opened with the sysctl net.${setting}.ip_nonlocal_bind=1; set that, or listen at ${wildcard}`
       }
       if (program.includes('/') && !existsSync(resolve(dirname(mapFile), program))) {
         return `virtualAddresses: the command of ${address} cannot run on this machine: there is no ${program}`

@@ -28,7 +28,10 @@ export async function checkpoint(
   const { all, output, sqlite, json } = options
   if (all) {
     if (id || sqlite || !output) {
-      throw new AriesError('ARIES_E_USAGE', '--all needs a folder in --output, and nothing else')
+      throw new AriesError(
+        'ARIES_E_USAGE',
+        '--all needs a folder in --output, and takes neither a worker nor --sqlite',
+      )
     }
     await (await import('./folder.ts')).checkpointAll(output, options)
     return

@@ -56,7 +56,9 @@ export async function checkpointsIn(path: string): Promise<string[]> {
   if (strays.length > 0) remark(`not part of the backup, and not recovered: ${some(strays)}`)
   const loose = unlisted.filter((file) => !isOfBackup(file))
   if (loose.length > 0)
-    remark(`no ${MANIFEST} lists ${some(loose)}, so nothing shows whether workers are missing`)
+    remark(
+      `no ${MANIFEST} lists ${some(loose)}, so it is unknown whether workers are missing from the backup`,
+    )
   if (backups.length === 0 && loose.length === 0) {
     throw new AriesError('ARIES_E_FILE', `${folder} has no files that end with ${ENDING}`)
   }

@@ -85,7 +85,11 @@ async function saveAll(
 
 /** `aries recover FOLDER`. Recovers what it can, and then throws the first error. */
 export async function recoverAll(folder: string, options: RecoverOptions): Promise<void> {
-  if (options.as) throw new AriesError('ARIES_E_USAGE', '--as needs the file of one worker')
+  if (options.as)
+    throw new AriesError(
+      'ARIES_E_USAGE',
+      '--as works only with the file of one worker, not with a folder',
+    )
   const files = await checkpointsIn(folder)
   let recovered = 0
   const errors: AriesError[] = []

@@ -119,7 +119,7 @@ async function follow(
     } else if (nowMs - heardMs > SILENCE_MS_MAX) {
       throw new AriesError(
         'ARIES_E_ADMIN_UNREACHABLE',
-        `no node tells of the trial any more; if one is alive, ${GOES_ON}`,
+        `no node reports the trial any more; if a node is still alive, ${GOES_ON}`,
       )
     }
     await sleep(POLL_MS)
@@ -182,7 +182,7 @@ function acceptedLines({ generation, durationMs, unseen }: TrialInfo, nodes: str
   const accepted = `the new code is accepted on ${nodes} (generation ${generation}) after a trial of ${formatQuantity(durationMs, 'ms')}`
   return unseen.length === 0
     ? [accepted]
-    : [accepted, `the trial says little where the new code met ${unseen.join(', ')}`]
+    : [accepted, `the trial may have missed faults, because the new code met ${unseen.join(', ')}`]
 }
 
 function undoneLines(

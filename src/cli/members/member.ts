@@ -117,7 +117,7 @@ async function runLoaded(
     watch?.close()
     removeHandlers()
     const linger = setTimeout(() => {
-      log.warn('open handles keep the stopped process alive; exiting')
+      log.warn('the member has stopped, but open handles keep its process alive; exiting anyway')
       exitDespiteThreads()
     }, LINGER_MS)
     linger.unref()
@@ -189,7 +189,7 @@ async function stop(running: Running, reason: string, log: Logger): Promise<void
   try {
     await running.stop(reason)
   } catch (thrown) {
-    log.error({ err: toAriesError(thrown) }, 'shutdown failed')
+    log.error({ err: toAriesError(thrown) }, 'the member could not shut down cleanly')
     process.exit(EXIT.failed)
   }
 }

@@ -123,7 +123,12 @@ export class BucketStore {
     return repeated(request, async () => {
       const xml = await resultIn(request, (await this.#request(request)).body)
       if (isWhole(xml)) return xml
-      throw new StoreError(request.name, 'InternalError', 'the store has sent no result', 200)
+      throw new StoreError(
+        request.name,
+        'InternalError',
+        'the S3 store sent a response without a result',
+        200,
+      )
     })
   }
 

@@ -65,7 +65,7 @@ export class R2MultipartUpload {
       // The result has no size and no metadata.
       const stored = await headOf(this.#store, COMPLETE, this.key)
       if (stored?.etag === etag) return new R2Object(this.key, stored)
-      const why = 'the upload has ended, but the key has another object by now, or none'
+      const why = 'the upload has ended, but meanwhile its key got another object, or was deleted'
       throw new StoreError(COMPLETE, 'ObjectChanged', why)
     })
   }

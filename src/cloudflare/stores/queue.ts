@@ -152,7 +152,10 @@ export function queueWorker({ settingsOf, run }: Consumer): WorkerClass {
         const { done, again, dead: failed } = MessageBatch.settle(batch, hasFailed)
         const dead = [...spent, ...failed]
         if (dead.length > 0) {
-          limitReached('queues.consumers[].max_retries', `queue ${this.key} gave up messages`)
+          limitReached(
+            'queues.consumers[].max_retries',
+            `the queue ${this.key} gave up on messages that had used up their retries`,
+          )
         }
         if (dead.length > 0 && settings.deadLetters) {
           const letters = this.workers.get<QueueCalls>(this.className, settings.deadLetters)

@@ -3,6 +3,8 @@ import { Worker } from '../../worker/worker.ts'
 /** A worker that only the bindings of the project use. */
 export abstract class StoreWorker extends Worker {
   override fetch(): Response {
-    return new Response(`${this.className} is for the project`, { status: 404 })
+    return new Response(`${this.className} can only be used through its binding in the project`, {
+      status: 404,
+    })
   }
 }

@@ -140,9 +140,9 @@ export function isNotInherited(key: string): boolean {
 /** Compatibility flags with behaviour that is not supported. All others work or make no difference. */
 export const FLAGS: Readonly<Record<string, string>> = {
   fetcher_has_get_put_delete: 'stubs have no `get`, `put` and `delete` for URLs; use `fetch`',
-  formdata_parser_converts_files_to_strings: 'files in forms stay files',
+  formdata_parser_converts_files_to_strings: 'Aries always parses files in forms as files',
   python_workers: 'Python is not supported',
   unsafe_module: '`workerd:unsafe` is not supported',
-  url_original: 'URLs are parsed as in browsers',
+  url_original: 'Aries always parses URLs as browsers do',
   webgpu: 'WebGPU is not supported',
 }

@@ -168,7 +168,7 @@ class ProjectReader {
       if (isKnown || isEmpty(value)) continue
       const meant = suggest(key, Object.keys(KEYS))
       const hint = meant && meant !== key ? `; did you mean ${meant}?` : ''
-      const why = key in KEYS ? 'belongs to the top of the file' : 'is not known here'
+      const why = key in KEYS ? 'belongs at the top level of the file' : 'is not known here'
       this.#problemAt(this.#warnings, [...at, key], `${why}, so it has no effect${hint}`)
     }
   }
@@ -246,7 +246,7 @@ class ProjectReader {
     }
     for (const [i, { transferred_classes = [] }] of (data.migrations ?? []).entries()) {
       for (const { to, from_script } of transferred_classes) {
-        const why = `the objects that ${to} got from ${from_script} begin without their data`
+        const why = `the objects that ${to} got from ${from_script} start without their data`
         this.#warn(['migrations', i], why)
       }
     }

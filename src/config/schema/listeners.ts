@@ -149,7 +149,7 @@ const tcpTls = tlsSettings
           .regex(/^[!-~]{1,255}$/, 'must be the name of one ALPN protocol, such as `postgresql`')
           .refine(
             (name) => name !== 'acme-tls/1',
-            'is only for challenges, which `acme` answers by itself',
+            'is reserved for ACME challenges, which `acme` answers by itself',
           ),
       )
       .min(1)

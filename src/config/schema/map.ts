@@ -28,7 +28,7 @@ export const nodeEntrySchema = z.strictObject({
   adminHost,
   ports: z
     .string()
-    .regex(/^\d{1,5}-\d{1,5}$/, 'are a first and a last port, as in 7400-7431')
+    .regex(/^\d{1,5}-\d{1,5}$/, 'must be a first and a last port, as in 7400-7431')
     .refine((text) => portsOf(text) !== undefined, 'must be 8 ports or more, the last up to 65535')
     .optional()
     .describe(
@@ -143,6 +143,6 @@ export const mapSchema = z
   .refine(({ nodes, fronts }) => nodes.length + fronts.length > 0, 'must have a node or a front')
   .refine(({ nodes, join }) => nodes.length > 0 || !join, {
     path: ['join'],
-    message: 'needs a node in the cluster file, which admits the others',
+    message: 'needs a node in the cluster file, because only such a node can admit joining members',
   })
   .describe('The cluster file: the declared membership of the cluster.')

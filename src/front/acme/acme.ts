@@ -243,7 +243,10 @@ export class Acme {
     } catch (thrown) {
       const { message } = thrown as Error
       if (this.#fault === undefined)
-        this.#deps.log.warn({ why: message }, 'certificates cannot be read')
+        this.#deps.log.warn(
+          { why: message },
+          'the certificates obtained by ACME cannot be read from the store',
+        )
       this.#fault = message
       return false
     }
@@ -353,7 +356,10 @@ export class Acme {
       const untilMs = waitMs && atMs + waitMs
       const failed = afterFailure(domain.note, { directory, atMs, why, untilMs })
       const retryMs = retryMsOf(failed.failed!, this.#startedMs)
-      log.error({ ...context, why, retryMs }, 'no certificate obtained')
+      log.error(
+        { ...context, why, retryMs },
+        'could not obtain a certificate by ACME; the front will try again',
+      )
       await this.#write(domain, failed).catch(() => {
         // The other fronts do not see the failure, but this one does.
         domain.note = failed

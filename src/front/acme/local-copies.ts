@@ -51,7 +51,10 @@ class LocalCopies {
       const wanted = this.#wanted
       this.#wanted = undefined
       await this.#write(wanted).catch(({ message: why }: Error) => {
-        this.#log.warn({ why }, 'no local copy of the certificates is kept; see STATE_DIRECTORY')
+        this.#log.warn(
+          { why },
+          'no local copy of the certificates can be kept for an outage of the store; set STATE_DIRECTORY to a writable folder',
+        )
       })
     }
     this.#isSaving = false

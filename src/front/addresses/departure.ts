@@ -309,7 +309,10 @@ export class Departure {
       else tracker.remove(tracked)
     }
     const failed = (err: unknown): void => {
-      log.warn({ err, client: tracked.ends.client }, 'a connection could not be moved')
+      log.warn(
+        { err, client: tracked.ends.client },
+        'a connection could not be moved with its virtual IP, and was closed',
+      )
       this.#failed.push(tracked)
       stream.destroy()
       tracker.remove(tracked)

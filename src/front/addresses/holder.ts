@@ -312,7 +312,10 @@ export class Holder {
       if (isNew) this.#log.info({ address }, 'address taken')
       this.#mainThread.tell('taken', { address, isNew })
     } catch (thrown) {
-      this.#log.error({ address, why: (thrown as Error).message }, 'address could not be taken')
+      this.#log.error(
+        { address, why: (thrown as Error).message },
+        'this front could not take a virtual IP',
+      )
       if (!attachment.isInDoubt) this.#core.setFitness(address, UNABLE, performance.now())
     }
     // A failure ends the claim first, because a command that fails may have had its effect.
@@ -327,7 +330,9 @@ export class Holder {
     attached.vacatedUntilMs = undefined
     this.#log.info({ address, why: unable ?? reason }, 'address released')
     const releasing = (async () => attachment.release())()
-      .catch((err: unknown) => this.#log.error({ address, err }, 'address could not be released'))
+      .catch((err: unknown) =>
+        this.#log.error({ address, err }, 'this front could not release a virtual IP'),
+      )
       .finally(() => this.#releasing.delete(releasing))
     this.#releasing.add(releasing)
   }

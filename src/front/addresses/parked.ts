@@ -147,7 +147,8 @@ async function takeFile(
   if (below.destroyed || !isFlushed()) {
     const isCut = !below.destroyed
     reset(stream)
-    if (isCut) throw new Error('the kernel does not take all that its client has yet to read')
+    if (isCut)
+      throw new Error('the kernel cannot hold all the data that the client has not read yet')
     return undefined
   }
   const tls =

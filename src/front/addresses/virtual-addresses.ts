@@ -53,7 +53,7 @@ const UNSENT_BYTES_MAX = 256 * 1024 * 1024
 /** A front that has just started is heard and connected after this. */
 const TARGET_WAIT_MS = 3_000
 const POLL_MS = 20
-const STAYS = 'it stays with its slow responses, which a move would cut'
+const STAYS = 'the address stays here, because a move would cut off slow responses'
 const NOT_TAKEN = 'no other front has taken it; fronts of a release before 0.7.0 do not'
 const NO_VIEW: HolderView = { addresses: [], peers: [], forcedOut: [] }
 
@@ -163,9 +163,13 @@ export class VirtualAddresses {
       taken: ({ address, isNew }) => this.#taken(address, isNew),
     })
     thread.on('message', port.receive)
-    thread.on('error', (err) => log.error({ err }, 'the thread of the addresses crashed'))
+    thread.on('error', (err) =>
+      log.error({ err }, 'the thread that manages virtual IPs has crashed'),
+    )
     thread.once('exit', () => {
-      port.close(new AriesError('ARIES_E_INTERNAL', 'the thread of the addresses has ended'))
+      port.close(
+        new AriesError('ARIES_E_INTERNAL', 'the thread that manages virtual IPs has ended'),
+      )
       // The next tick starts another.
       if (this.#thread === thread) this.#thread = undefined
     })
@@ -280,7 +284,7 @@ export class VirtualAddresses {
   async forceOut(front: string): Promise<ForcedFrontDrainReport> {
     const startMs = performance.now()
     if (!this.#otherFronts().some(({ id }) => id === front)) {
-      const words = `"${front}" is no other front of the cluster file; a front is drained by force through one of its peers`
+      const words = `"${front}" is not another front of the cluster file; a front is drained by force through one of the other fronts`
       throw new AriesError('ARIES_E_BAD_REQUEST', words)
     }
     const needed = withoutSuccessor(this.#view.addresses, front)
@@ -316,7 +320,9 @@ export class VirtualAddresses {
   /** Call it after each round of the checkup. */
   setSickness({ sickness, givesUp, starved }: Health): void {
     if (givesUp && !this.#givesUp) {
-      this.#deps.log.warn('this sick front could not move its addresses, and gives them up')
+      this.#deps.log.warn(
+        'this front is sick and could not move its virtual IPs with their connections, so it releases them',
+      )
     }
     // The pause after an earlier failure was meant for moves that can wait.
     if (sickness === 'out' && this.#sickness !== 'out') this.#failure = undefined
@@ -413,7 +419,7 @@ export class VirtualAddresses {
         this.#failure = { text: `${address} was not moved: ${message}`, atMs, retryMs }
       }
       this.counts.failedMoves++
-      log.warn({ address, to, why: message }, 'address not moved')
+      log.warn({ address, to, why: message }, 'a virtual IP could not be moved to another front')
       return failedMove(address, to, message)
     } finally {
       this.#cutIfLost(address)
@@ -647,13 +653,13 @@ export class VirtualAddresses {
         if (stranger === undefined || holder !== undefined)
           return note ? [`${address}: ${note}`] : []
         return [
-          `${address} is in use by the machine ${stranger}, which is no front that this one hears`,
+          `${address} is in use by the machine ${stranger}, which is no front that this front can reach; remove the address there`,
         ]
       }),
       ...this.#view.addresses.flatMap(({ address, apart }) =>
         apart.map(
           (id) =>
-            `${id} is alive, but silent in the network of ${address}; see the cables and switches`,
+            `${id} is alive, but silent in the network of ${address}; check the cables and switches`,
         ),
       ),
       ...(this.#reach.whyCutOff ? [`this front is cut off: ${this.#reach.whyCutOff}`] : []),
@@ -668,7 +674,7 @@ export class VirtualAddresses {
   #unreachedNote(id: string): string {
     const port = this.#otherFronts().find((each) => each.id === id)?.port
     const by = this.#view.peers.includes(id) ? 'TCP' : 'UDP'
-    return `${id} is alive, but ${by} between the fronts does not get through at port ${port} (addressPort); see the firewalls`
+    return `${id} is alive, but ${by} between the fronts does not get through at port ${port} (addressPort); check the firewalls`
   }
 
   // Small questions.

@@ -267,7 +267,11 @@ export abstract class BalancedPicker implements Picker, BalancedRequest {
 
   #refusedByQueue(): void {
     if (this.#turn !== undefined) this.#balance.capacities!.leave(this.#turn)
-    if (this.#lacksCapacity) limitReached('upstreams[].capacity', 'a request got no free slot')
+    if (this.#lacksCapacity)
+      limitReached(
+        'upstreams[].capacity',
+        'a request was refused, because all its upstreams stayed at their `capacity`',
+      )
   }
 
   #chooseOnce(): number {

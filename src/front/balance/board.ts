@@ -133,7 +133,10 @@ export class BoardWriter {
     const known = this.#entries.get(id)
     if (known !== undefined) return known
     if (this.#entries.size >= SLOTS_MAX) {
-      this.#log.warn({ node: id, slotsMax: SLOTS_MAX }, 'the board is full, node not used')
+      this.#log.warn(
+        { node: id, slotsMax: SLOTS_MAX },
+        `this front tracks at most ${SLOTS_MAX} nodes, so ${id} gets no requests`,
+      )
       return undefined
     }
     const entry: Entry = {

@@ -174,7 +174,7 @@ export class TaskPicker extends BalancedPicker {
   }
 
   protected get noneMessage(): string {
-    return 'no node has a pool for tasks now'
+    return 'no node can run tasks at the moment'
   }
 
   /** A pool with a full queue has not begun the task, so any method is safe to repeat. */

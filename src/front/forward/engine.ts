@@ -230,10 +230,13 @@ export class Engine implements ClientTracker {
         for (const tunnel of this.#tunnels) tunnel.destroy()
       }, lastingMs)
       const timer = setTimeout(() => {
-        log.warn({ connections: this.#clients.size, graceMs }, 'cutting requests that still run')
+        log.warn(
+          { connections: this.#clients.size, graceMs },
+          'the front is stopping, and cuts off the requests that still run',
+        )
         limitReached(
           isGraceful ? 'front.handoverTimeoutMs' : 'front.drainTimeoutMs',
-          `requests still ran after ${graceMs} ms`,
+          `requests were cut off, because they still ran ${graceMs} ms after the front began to stop`,
         )
         for (const client of this.#clients) client.destroy(stopped(graceMs))
       }, graceMs)

@@ -58,7 +58,7 @@ export function linkLost(
 }
 
 export function nodeDead(target: Target, phase: SentPhase): Verdict {
-  const error = badGateway(target, 'failed: gossip found its node dead')
+  const error = badGateway(target, 'failed: its node was found dead')
   return { phase, error, how: 'again', blameless: true }
 }
 
@@ -131,7 +131,7 @@ export function notOwner(target: Target, owner: string | undefined): Verdict {
 
 /** The host did not learn from its store whether the request was applied. It is repeated if that is safe. */
 export function outcomeUnknownAt(target: Target, phase: SentPhase): Verdict {
-  const message = `${nameOf(target)} does not know whether it was applied`
+  const message = `${nameOf(target)} does not know whether the request was applied`
   const error = new AriesError('ARIES_E_OUTCOME_UNKNOWN', message)
   return { phase, error, how: 'again' }
 }
@@ -225,7 +225,7 @@ export function stillUnknown(doubt: AriesError, last: AriesError): AriesError {
 export function bodyDropped(failure: AttemptFailure): AriesError {
   limitReached(
     'front.replayBytesMax',
-    'a failed request was not retried, because its body was not kept',
+    'a failed request was not retried, because its body was too large to keep',
   )
   if (failure.phase !== 'not-owner') return failure.error
   return new AriesError(
@@ -236,12 +236,12 @@ export function bodyDropped(failure: AttemptFailure): AriesError {
 
 export function tooManyAttempts(failure: AttemptFailure): AriesError {
   if (failure.phase !== 'not-owner') {
-    limitReached('routes[].retry.attemptsMax', 'a request failed in its last attempt')
+    limitReached('routes[].retry.attemptsMax', 'a request failed, and had used all its attempts')
     return failure.error
   }
   return limitError(
     'fixed.attempts',
     'ARIES_E_NO_TARGET',
-    `no owner of the worker in ${ATTEMPTS_MAX} attempts`,
+    `no node accepted the request for this worker in ${ATTEMPTS_MAX} attempts`,
   )
 }

@@ -122,7 +122,7 @@ export class FileAttempt implements Timed {
   #transfer({ file }: LargeBody): boolean {
     const length = Math.min(TRANSFER_BYTES, this.#end + 1 - this.#at)
     const done = (): void => file.release()
-    const truncated = (): void => this.#abort('the file became shorter')
+    const truncated = (): void => this.#abort('the file became shorter while it was being sent')
     file.use()
     const piece = { fd: file.fd, start: this.#at, length, done, truncated }
     if (this.#exchange.responseFile(piece)) {
@@ -162,7 +162,7 @@ export class FileAttempt implements Timed {
       this.#isReading = false
       if (this.#isDone) file.release()
       else if (piece instanceof Error) this.#abort(`the file could not be read: ${piece.message}`)
-      else if (piece.length === 0) this.#abort('the file became shorter')
+      else if (piece.length === 0) this.#abort('the file became shorter while it was being sent')
       else this.#send(piece)
     }
     file.read(this.#at, bytes).then(onRead, onRead)

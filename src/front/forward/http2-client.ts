@@ -276,7 +276,10 @@ export class Http2Connection
     const session = this.#session
     if (session.isOver) this.#closeWhenReceived()
     else if (this.#untilMs > this.#engine.deadlines.nowMs) {
-      limitReached('front.headTimeoutMs', 'HTTP/2: a connection was closed: a head did not arrive')
+      limitReached(
+        'front.headTimeoutMs',
+        'HTTP/2: a connection was closed: a request head did not arrive in time',
+      )
       session.fail(ENHANCE_YOUR_CALM, 'a head did not arrive within front.headTimeoutMs')
     } else if (session.streamCount === 0) session.end()
     else if (!session.awaitsAck) this.#probe()

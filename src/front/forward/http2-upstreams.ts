@@ -215,7 +215,7 @@ class UpstreamSession implements Timed {
     if (!this.#resets.delayed.has(stream)) return
     limitReached(
       'fixed.http2UpstreamResets',
-      `HTTP/2: ${nameOf(this.target)} learns late of a cancelled request`,
+      `HTTP/2: clients cancel so many requests that ${nameOf(this.target)} is told of them with a delay`,
     )
     this.#changed()
   }

@@ -21,7 +21,10 @@ export class TruncationLog {
       return
     }
     const others = this.#suppressed === 0 ? undefined : { others: this.#suppressed }
-    this.#log.warn({ request, ...(target && { target }), why, ...others }, 'response was cut')
+    this.#log.warn(
+      { request, ...(target && { target }), why, ...others },
+      'response was cut off before its end',
+    )
     this.#lastMs = nowMs
     this.#suppressed = 0
   }

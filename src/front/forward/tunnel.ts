@@ -87,7 +87,11 @@ export class Tunnel implements Timed {
   }
 
   expired(): void {
-    reportTimeout(this.#times, 'tunnelIdleTimeoutMs', 'a tunnel carried no data')
+    reportTimeout(
+      this.#times,
+      'tunnelIdleTimeoutMs',
+      'a tunnel was closed, because it carried no data for too long',
+    )
     this.destroy()
   }
 

@@ -265,7 +265,7 @@ export class UpstreamConnection implements StreamHandler, Timed, UpstreamLink {
   /** Gossip found the target dead. TCP may not detect that for a long time. */
   targetDown(): void {
     if (this.#user !== undefined) this.#user.upstreamDown()
-    else this.#notifyLost(new Error('gossip found its node dead'))
+    else this.#notifyLost(new Error('its node was found dead'))
   }
 
   targetSilent(silence: Silence): void {

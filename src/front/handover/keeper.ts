@@ -91,7 +91,7 @@ export class Keeper {
     const silence = new Silence()
     let inherited: readonly ListeningSocket[] = []
     const onError = ({ message }: Error): void =>
-      logError('a process was not started', { why: message })
+      logError('could not start a process for the front', { why: message })
     let spawned: Child['process']
     try {
       spawned = new FrontProcess(({ serialization, env }) => {

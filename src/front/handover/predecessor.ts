@@ -124,7 +124,7 @@ export class Predecessor {
     const freeMb = Math.floor(measureMemory().freeBytes / 2 ** 20)
     if (freeMb >= neededMb) return
     const error = notReplaced(
-      `a new process needs ${neededMb} MiB of memory, and ${freeMb} are free; raise the limit`,
+      `a new process needs ${neededMb} MiB of memory, and ${freeMb} are free; raise the memory limit of the front`,
     )
     this.#deps.log.error(error.message)
     throw error

@@ -40,7 +40,7 @@ export function requestText(request: RequestFields, isWhole: boolean): string {
     authority !== '' &&
     normalHost(host, scheme) !== normalHost(authority, scheme)
   ) {
-    throw bad('Host is not :authority')
+    throw bad('the Host header differs from :authority')
   }
   const requestedHost = authority === '' ? host : authority
   if (!isHost(requestedHost)) throw bad('bad :authority')

@@ -237,7 +237,10 @@ export class Certificates {
         }
       } catch (thrown) {
         const { message } = thrown as Error
-        this.#deps.log.warn({ why: message }, 'certificates not replaced, keeping the old ones')
+        this.#deps.log.warn(
+          { why: message },
+          'the certificates are not replaced, because the changed ones cannot be used; the old ones stay in use',
+        )
       }
     }
     if (Date.now() >= this.#warnAgainMs) this.#warnOfExpiry()

@@ -48,15 +48,15 @@ function messageOf(bytes: Buffer): Buffer | undefined {
   let at = 0
   for (let records = 0; have < need; records++) {
     if (records === RECORDS_MAX) throw fault('it is in too many records')
-    if (at < bytes.length && bytes[at] !== HANDSHAKE) throw fault('it is no TLS handshake')
-    if (at + 1 < bytes.length && bytes[at + 1] !== 3) throw fault('it is of no version of TLS')
+    if (at < bytes.length && bytes[at] !== HANDSHAKE) throw fault('it is not a TLS handshake')
+    if (at + 1 < bytes.length && bytes[at + 1] !== 3) throw fault('it has an unknown TLS version')
     if (at + RECORD_HEAD_BYTES > bytes.length) return undefined
     const length = bytes.readUInt16BE(at + 3)
     if (length === 0 || length > RECORD_BYTES_MAX) throw fault('a record has a wrong length')
     const begin = at + RECORD_HEAD_BYTES
     const part = bytes.subarray(begin, begin + length)
     if (have === 0 && part.length > 0 && part[0] !== CLIENT_HELLO) {
-      throw fault('it is no ClientHello')
+      throw fault('it is not a ClientHello')
     }
     parts.push(part)
     have += part.length
@@ -75,7 +75,7 @@ function messageOf(bytes: Buffer): Buffer | undefined {
 
 function parseMessage(message: Buffer): ClientHello {
   const reader = new Reader(message)
-  if (reader.uint(1) !== 3) throw fault('it is of no version of TLS')
+  if (reader.uint(1) !== 3) throw fault('it has an unknown TLS version')
   reader.take(1 + 32)
   const sessionId = reader.vector(1)
   if (sessionId.length > 32) throw fault('its session is too long')

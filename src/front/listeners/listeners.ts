@@ -199,7 +199,10 @@ export class Listeners {
       open.entrance.intake.accept(client, open.entrance.address)
     }
     const failed = ({ message }: Error): void => {
-      log.error({ listener: address.name, error: message }, 'accept failed')
+      log.error(
+        { listener: address.name, error: message },
+        'a listener could not accept a connection',
+      )
     }
     const sockets = servers.map((server) => transport.accept(server, accepted, failed))
     const open: Open = { sockets, inode, entrance }

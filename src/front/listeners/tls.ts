@@ -326,7 +326,7 @@ export class TlsTerminator {
     } catch (thrown) {
       this.#deps.log.warn(
         { name: lower, why: (thrown as Error).message },
-        'certificate cannot be used',
+        'certificate cannot be used, so TLS handshakes for its name may fail',
       )
       return undefined
     }

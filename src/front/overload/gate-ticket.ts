@@ -141,7 +141,7 @@ export class GateTicket implements Ticket {
 
   #refusal(why: string): AriesError {
     const { name, targetMs, meter } = this.#route
-    const rate = `its servers give this front ${this.#view.state.capacityPerSecond.toFixed(1)} responses a second`
+    const rate = `its servers manage ${this.#view.state.capacityPerSecond.toFixed(1)} responses a second for this front`
     const waitedMs = Math.round(performance.now() - this.#enteredMs)
     const message = `route ${name} is overloaded, and cannot respond within ${targetMs} ms: ${rate}, and ${why}; the request waited ${waitedMs} ms`
     meter.refusedAsLate()

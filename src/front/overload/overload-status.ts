@@ -41,7 +41,7 @@ export class OverloadStatus {
       if (refusals !== undefined) notes.push(`route ${route} is overloaded: ${refusals}`)
       if (targetMs !== undefined && row[ROUTE.tooSlow]! > 0) {
         notes.push(
-          `route ${route}: the latency target of ${targetMs} ms cannot be met, because responses take longer even without a queue; raise latencyTargetMs, or make them faster`,
+          `route ${route}: the latency target of ${targetMs} ms cannot be met, because responses take longer even without a queue; raise latencyTargetMs, or make the servers faster`,
         )
       }
       if (
@@ -49,7 +49,7 @@ export class OverloadStatus {
         left >= Math.max(LEFT_MIN, LEFT_SHARE_MIN * countOf(recent, ROUTE.duration))
       ) {
         notes.push(
-          `route ${route}: ${left} clients left in the last minute while they waited for a response; if it is overloaded, set latencyTargetMs to the time that they wait`,
+          `route ${route}: ${left} clients left in the last minute while they waited for a response; if the route is overloaded, set latencyTargetMs to the time that its clients are willing to wait`,
         )
       }
     }

@@ -52,7 +52,7 @@ export class RouteRecord {
         ? `the heavy client ${request.client}`
         : clientClass === NEW
           ? 'new clients'
-          : 'clients in a visit'
+          : 'recently served clients'
     this.#refusedMs = nowMs
     this.#refused++
     this.#gates.add(gate)

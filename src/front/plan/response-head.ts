@@ -109,7 +109,8 @@ function fieldsOf(lines: readonly string[]): [name: string, value: string][] {
     const colon = line.indexOf(':')
     const name = trimmed(colon < 0 ? line : line.slice(0, colon))
     const isField = colon > 0 && isToken(name)
-    if (!isField && FRAMING.test(name)) throw bad('a line that may frame the body')
+    if (!isField && FRAMING.test(name))
+      throw bad('a malformed header line that may concern the length of the body')
     fields.push([isField ? name : '', trimmed(line.slice(colon + 1))])
   }
   return fields.filter(([name]) => name !== '')

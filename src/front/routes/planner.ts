@@ -310,7 +310,7 @@ export class RoutePlanner implements Planner {
     const { shedder, stats } = this.#deps
     if (!shedder.refuses(priority)) return undefined
     stats.shed += 1
-    const message = `the event loop lags by ${Math.round(shedder.lagMs)} ms (front.shedLagMs)`
+    const message = `the front is overloaded: its event loop lags by ${Math.round(shedder.lagMs)} ms (front.shedLagMs)`
     return { refusal: replyError(limitError('front.shedLagMs', 'ARIES_E_OVERLOADED', message)) }
   }
 
@@ -525,7 +525,10 @@ export class RoutePlanner implements Planner {
   #redirect({ status, redirect, anyHost }: RouteOf<'redirect'>, steps: RouteSteps): Serve {
     return (head, { taken }, answerHeaders = NO_HEADERS) => {
       if (anyHost && head.publicHost === '')
-        return this.#fail(new AriesError('ARIES_E_BAD_REQUEST', 'the request names no host'), steps)
+        return this.#fail(
+          new AriesError('ARIES_E_BAD_REQUEST', 'the request has no Host header'),
+          steps,
+        )
       const location = fillTemplate(redirect, taken, head.target).replace(
         /(?<=^https?:\/\/)\{host\}/,
         () => bareHost(head.publicHost),

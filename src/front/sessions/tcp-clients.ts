@@ -40,7 +40,10 @@ export class TcpClients {
     const key = keyOf(socket, worker)
     const fault = sessions.fault()
     if (fault !== undefined || !isWorkerKey(key)) {
-      log.warn({ client: socket.remoteAddress, code: fault?.code }, 'TCP client reset')
+      log.warn(
+        { client: socket.remoteAddress, code: fault?.code },
+        'a TCP connection to a worker was refused and reset',
+      )
       reset(socket)
       return
     }
@@ -116,7 +119,10 @@ export class TcpClient implements Opening, ClientEnd {
 
   refuse(status: number, error: Error): void {
     const client = this.socket.remoteAddress
-    this.#deps.log.warn({ client, status, why: error.message }, 'TCP client reset')
+    this.#deps.log.warn(
+      { client, status, why: error.message },
+      'a TCP connection to a worker was refused and reset',
+    )
     reset(this.socket)
   }
 

@@ -102,7 +102,10 @@ class ShardHandle {
     })
     this.#thread.on('message', this.port.receive)
     this.#thread.on('error', (error) => {
-      deps.log.error({ shard: setup.shard, err: error }, 'shard crashed')
+      deps.log.error(
+        { shard: setup.shard, err: error },
+        'a shard crashed: one of the threads that serve clients has failed',
+      )
     })
     this.#exited = new Promise((resolve) => {
       this.#thread.once('exit', () => {
@@ -338,7 +341,10 @@ export class Shards {
     const { log, world, onRestart } = this.#deps
     const livedMs = performance.now() - handle.startedAtMs
     const delayMs = this.#backoff.delayMs(livedMs)
-    log.error({ shard, livedMs: Math.round(livedMs), delayMs }, 'shard ended, starting it again')
+    log.error(
+      { shard, livedMs: Math.round(livedMs), delayMs },
+      'shard ended, starting it again; its clients were disconnected',
+    )
     const timer = world.clock.after(delayMs, () => {
       this.#restarts += 1
       // Only the first shard has all listeners.

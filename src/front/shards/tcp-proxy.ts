@@ -160,7 +160,10 @@ export class TcpProxy {
       }
       this.#deps.stats.sniFailures += 1
       outcome.error = hasHello
-        ? new AriesError('ARIES_E_NO_ROUTE', 'no entry of sni matches')
+        ? new AriesError(
+            'ARIES_E_NO_ROUTE',
+            'no entry of `sni` matches the server name of the client',
+          )
         : hello
       if (hasHello && hello.isTls) client.end(UNRECOGNIZED_NAME, () => client.destroySoon())
       else reset(client)

@@ -151,7 +151,10 @@ class AccessFile {
       this.#destination.reopen()
     } catch (thrown) {
       this.#isOpening = false
-      this.#warn((thrown as Error).message, 'the access log cannot be opened again yet')
+      this.#warn(
+        (thrown as Error).message,
+        'the access log cannot be opened again yet; the front keeps trying',
+      )
     }
   }
 

@@ -56,7 +56,10 @@ export class Failures {
   /** Returns the failures since the last call. Call once a second. */
   take(): Failed {
     if (this.#unlogged > 0) {
-      this.#log.warn({ requests: this.#unlogged }, 'more requests failed than are logged')
+      this.#log.warn(
+        { requests: this.#unlogged },
+        'more requests failed than are logged; only the access log has them all',
+      )
     }
     const taken = { refused: this.#refused, failed: this.#failed }
     this.#refused = []

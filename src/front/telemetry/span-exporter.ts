@@ -70,7 +70,11 @@ export class SpanExporter {
     const count = dropped + Math.max(0, requests.length - room)
     this.#drop(count)
     if (count > 0)
-      addLimitCount({ limit: 'front.trace.export.queueMax', count, message: 'spans were dropped' })
+      addLimitCount({
+        limit: 'front.trace.export.queueMax',
+        count,
+        message: 'trace spans were dropped, because too many waited to be exported',
+      })
     this.#next()
   }
 
@@ -111,7 +115,11 @@ export class SpanExporter {
     if (fault.isRetried) this.#queue.unshift(...batch)
     else this.#drop(batch.length)
     this.#drop(this.#queue.splice(queueMax).length)
-    if (this.#pauseMs === 0) this.#deps.log.warn({ why: fault.why }, 'span export failed')
+    if (this.#pauseMs === 0)
+      this.#deps.log.warn(
+        { why: fault.why },
+        'span export failed: the trace collector cannot be reached or returned an error',
+      )
     this.#pauseMs = Math.min(PAUSE_MAX_MS, Math.max(PAUSE_FIRST_MS, 2 * this.#pauseMs))
     if (this.#isStopped) return
     this.#pause = this.#deps.world.clock.after(fault.afterMs ?? this.#pauseMs, () => {

@@ -200,7 +200,7 @@ export class ThreadedGossip implements GossipDriver {
     // A member without gossip is useless. So a crash of the thread ends the process, as it would
     // without a thread.
     worker.on('error', (error) => {
-      this.#log.fatal({ err: error }, 'the gossip thread crashed')
+      this.#log.fatal({ err: error }, 'the gossip thread crashed, so this member exits')
       throw error
     })
     await started.promise

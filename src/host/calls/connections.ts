@@ -177,7 +177,10 @@ export class OpenConnection implements Connection, Opening, ClientEnd {
     this.#unacknowledged.push(said.length)
     this.#unacknowledgedBytes += said.length
     if (this.#unacknowledgedBytes > UNACKNOWLEDGED_BYTES_MAX) {
-      limitReached('fixed.waitingMessages', 'a worker did not take its messages')
+      limitReached(
+        'fixed.waitingMessages',
+        'a worker did not handle the messages of a client fast enough',
+      )
       this.#send({ code: 1013, reason: 'the worker does not take the messages' })
     } else this.#handlers!.data(said)
   }

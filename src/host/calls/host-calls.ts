@@ -265,7 +265,7 @@ export class HostCalls {
     // sleeps.
     const isDurable = (turn?.isOver ? turn.seq : from.seq) <= from.commits.committedSeq
     if (turn?.isAborted || (from.dropped && !isDurable)) {
-      const message = `the turn of ${from.name} was given up or not committed, so it can make no calls`
+      const message = `the turn of ${from.name} was aborted or not committed, so it can make no calls`
       throw new CallError('ARIES_E_NOT_OWNER', callee, message)
     }
     const { perWorkerMax } = this.#init.calls

@@ -206,7 +206,7 @@ export class MoveTarget {
       const { message } = toAriesError(thrown)
       this.#deps.log.warn(
         { err: thrown, worker: formatWorkerId(this.#id!), from },
-        'migrate failed before a move',
+        '`migrate` failed before a move, so the worker stays with its old code',
       )
       this.#handle({
         type: 'failed',
@@ -227,7 +227,8 @@ export class MoveTarget {
       // missed its messages since then, so their fronts are informed that the sessions are lost.
       if (existing && existing.epoch >= epoch) return
       // In that case the control loop opens the worker from the store on the next request.
-      if (!sections) throw new Error('the received state is not that of the store')
+      if (!sections)
+        throw new Error('the state that arrived in the move differs from the state in the store')
       const state = { epoch, seq, version, sections, migrated }
       const worker = table.add(id, this.#class!, state)
       sessions.add(worker, carried)

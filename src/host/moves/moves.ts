@@ -74,7 +74,7 @@ export class Moves {
     if (turnMs >= turnBudgetMs) return `a turn has run for ${seconds(turnMs)}`
     const workMs = background.runningMs(this.#deps.clock.nowMs())
     if (workMs < turnBudgetMs) {
-      const closes = 'a move closes WebSockets, whose listeners are in memory'
+      const closes = 'a move would close WebSockets whose listeners are in memory'
       return this.#whyLeaving(name) ?? (sessions.needMemory ? closes : undefined)
     }
     return `work of waitUntil has run for ${seconds(workMs)}; a move waits for it up to ${seconds(background.limitMs)}`

@@ -106,7 +106,11 @@ export class StandbyLink {
       link.handlers = {
         message: (message) => this.#onMessage(message, link),
         closed: () =>
-          this.#lost(link.hasOverflowed ? 'the standby does not keep up' : 'the connection closed'),
+          this.#lost(
+            link.hasOverflowed
+              ? 'the standby does not keep up with the changes of the worker'
+              : 'the connection closed',
+          ),
       }
       if (!link.isOpen) throw new Error('the connection closed')
       for (const { offer } of this.#byWorker.values()) link.send(offer)

@@ -311,7 +311,10 @@ export class HostSessions {
       .catch((thrown: unknown) => {
         const error = toAriesError(thrown)
         const requestId = requestIdIn(frame.headers)
-        this.#deps.log.warn({ err: error, worker: frame.worker, requestId }, 'session refused')
+        this.#deps.log.warn(
+          { err: error, worker: frame.worker, requestId },
+          'a WebSocket or TCP connection to a worker was refused',
+        )
         const { status, message } = forClient(error, requestId)
         if (this.#links.has(link)) refuse(link, frame.sid, status, message)
         this.#waking.delete(frame.sid)
@@ -395,7 +398,10 @@ export class HostSessions {
       limitReached('host.messageBytesMax', 'a message was too large')
       this.#end(session, 1009, 'the message is too large')
     } else if (n - session.lastApplied > UNAPPLIED_MAX) {
-      limitReached('fixed.waitingMessages', 'a worker did not take its messages')
+      limitReached(
+        'fixed.waitingMessages',
+        'a worker did not handle the messages of a client fast enough',
+      )
       this.#end(session, 1013, 'too many messages are waiting')
     } else {
       session.lastReceived = n

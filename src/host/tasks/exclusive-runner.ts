@@ -163,7 +163,9 @@ export class ExclusiveRunner {
       recordTiming: false,
       ...options,
     })
-    threads.on('error', (error) => this.#log.error({ err: error }, 'task thread failed'))
+    threads.on('error', (error) =>
+      this.#log.error({ err: error }, 'a thread that runs tasks has crashed'),
+    )
     threads.on('message', this.#events.message)
     return threads
   }
@@ -335,7 +337,10 @@ export class ExclusiveRunner {
     await memory.check(thread)
     const { threadId } = thread
     if (memory.excess === undefined || threadId < 0) return
-    this.#log.warn({ thread: threadId }, `tasks left a thread with ${memory.excess}: replacing it`)
+    this.#log.warn(
+      { thread: threadId },
+      `a thread for tasks was left with ${memory.excess}, so it is replaced`,
+    )
     this.#retired.add(threadId)
     thread.once('exit', () => this.#retired.delete(threadId))
   }

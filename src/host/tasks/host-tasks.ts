@@ -81,7 +81,7 @@ export class HostTasks {
     if (file === undefined || moduleName(file) !== name) {
       throw new AriesError(
         'ARIES_E_NO_ROUTE',
-        `the workers here have no task "${name}" beside them`,
+        `the task "${name}" is not available in this host process`,
       )
     }
     const known = this.#declared

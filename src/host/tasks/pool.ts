@@ -247,7 +247,7 @@ export class Pool {
         if (this.#exclusive.withdraw(isGone).length > 0) thread.tell('ended', { run })
       },
       blocked: ({ task, ms }) =>
-        this.#blocked([task], `held the event loop for ${Math.round(ms)} ms`),
+        this.#blocked([task], `blocked its thread for ${Math.round(ms)} ms`),
     }
   }
 
@@ -291,7 +291,10 @@ export class Pool {
     const shared = tasks.filter((task) => this.#profiles.mayShare(task))
     if (shared.length === 0) return
     for (const task of shared) this.#profiles.blocked(task)
-    this.#deps.log.info({ tasks: shared }, `runs alone for a while: it ${why}`)
+    this.#deps.log.info(
+      { tasks: shared },
+      `the task ${shared.join(' or ')} ${why}, so each of its requests gets a thread of its own for now`,
+    )
     this.#shared.tellAll('sharing', { sharing: this.#sharing() })
   }
 
@@ -301,7 +304,7 @@ export class Pool {
     this.#deps.log.error({ tasks: names }, `a thread with several tasks ${why}`)
     const error = new AriesError('ARIES_E_TASK_FAILED', `its thread ${why}`)
     for (const name of names) this.#lostRuns.add({ name, kind: 'task', ms: 0, error })
-    this.#blocked(names, 'may have ended a thread that it shared')
+    this.#blocked(names, 'may have crashed a shared thread')
   }
 
   #check(): void {

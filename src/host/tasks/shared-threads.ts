@@ -145,7 +145,7 @@ export class SharedThreads {
         thread.beatMs = nowMs
         thread.cpuAtBeat = undefined
       } else if (nowMs - thread.beatMs >= WAITING_FACTOR * blockedMsMax) {
-        this.#end(thread, 'did not answer for long')
+        this.#end(thread, 'stopped responding')
         continue
       } else void this.#checkCpu(thread, blockedMsMax)
       if (row.running > 0) void this.#checkMemory(thread)
@@ -216,7 +216,9 @@ export class SharedThreads {
       thread.isStarting = false
     })
     worker.on('message', port.receive)
-    worker.on('error', (error) => this.#log.error({ err: error }, 'task thread failed'))
+    worker.on('error', (error) =>
+      this.#log.error({ err: error }, 'a thread that runs tasks has crashed'),
+    )
     worker.on('exit', (code) => {
       port.close(new Error('the thread has ended'))
       requests.endAll()

@@ -352,7 +352,10 @@ export class LiveInstance {
     try {
       await runOutsideTurns(this.#init.name, () => worker?.stop?.(reason))
     } catch (error) {
-      this.#deps.log.warn({ err: error, worker: this.#init.name }, 'stop threw')
+      this.#deps.log.warn(
+        { err: error, worker: this.#init.name },
+        'the `stop` method of a worker threw an error',
+      )
     }
   }
 

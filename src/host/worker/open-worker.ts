@@ -313,7 +313,9 @@ export class OpenWorker {
     const overdue = this.running.all.filter(({ startedMs }) => startedMs < beforeMs)
     if (overdue.length > 0) {
       const what =
-        overdue[0]!.kind === 'event' ? 'event took too long' : 'turn took too long and was undone'
+        overdue[0]!.kind === 'event'
+          ? 'an event of a worker took too long (requestTimeoutMs of its class)'
+          : 'turn took too long and was undone'
       this.#deps.log.warn({ worker: this.name, limitMs }, what)
       this.abort(overdue, turnTimeout(`a turn of ${this.name} took over ${limit}`))
     }
@@ -481,7 +483,10 @@ export class OpenWorker {
 
   /** The instance stays, as after any turn that is undone. A running turn fails when it ends. */
   #onWithdrawn(keptSeq: number, error: AriesError, turns: readonly FinishedTurn[]): FinishedTurn[] {
-    this.#deps.log.warn({ worker: this.name }, 'the unsent writes of the worker were undone')
+    this.#deps.log.warn(
+      { worker: this.name },
+      'the store could not be reached, so the unsent writes of the worker were undone',
+    )
     if (this.#events || this.#mayHaveTold(turns)) {
       for (const mail of this.mailbox.takeMatching((one) => one instanceof OutboundMessagesMail))
         mail.fail(error)

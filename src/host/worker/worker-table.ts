@@ -212,7 +212,8 @@ export class WorkerTable {
 
   /** Adds a worker whose state is in memory. Call `begin` before any other mail can arrive. */
   add(id: WorkerId, workerClass: WorkerClass, state: LoadedState): OpenWorker {
-    if (this.#fenced) throw new AriesError('ARIES_E_FENCED', 'the node is fenced')
+    if (this.#fenced)
+      throw new AriesError('ARIES_E_FENCED', 'this node has lost its lease in the store')
     const { committer, clock, log, call, connect, list, onDropped } = this.#deps
     const config = this.#deps.classes.configs.get(id.class)
     if (!config) throw new AriesError('ARIES_E_CLASS_UNKNOWN', `no route declares "${id.class}"`)
@@ -306,7 +307,9 @@ export class WorkerTable {
 
   /** The test of the worker is over. If the worker is here, it resumes. */
   release(name: string): void {
-    this.#testStarts.get(name)?.(new AriesError('ARIES_E_NOT_OWNER', `${name} did not arrive`))
+    this.#testStarts.get(name)?.(
+      new AriesError('ARIES_E_NOT_OWNER', `${name} did not arrive at this host after its move`),
+    )
     this.awake.get(name)?.resume()
   }
 

@@ -230,7 +230,7 @@ export class DeployMoves {
       // It may already be moving, also to another node. Both have their own time limits.
       while (mover.isMoving(id)) await sleep(world.clock, RETRY_MS)
       if (open.get(id)?.host !== from) return undefined
-      if (host.port === 0) return 'the process for it has ended'
+      if (host.port === 0) return 'the new host process has ended'
       try {
         await move()
         return undefined

@@ -61,7 +61,7 @@ export class Deploy {
     if (note) return `${DEPLOYING}, ${note}`
     const { current } = this.#deps.hosts
     const left = current ? moves.old(current.generation).length : 0
-    return left === 0 ? DEPLOYING : `${DEPLOYING}, workers left with the old: ${left}`
+    return left === 0 ? DEPLOYING : `${DEPLOYING}; ${left} workers still run the old code`
   }
 
   get warnings(): string[] {
@@ -202,7 +202,7 @@ export class Deploy {
       ...(holds && { holdsTasks }),
     }
     if (accepted) log.info(report, 'deployed')
-    else log.warn(report, 'deploy stopped')
+    else log.warn(report, 'deploy stopped: workers that have not moved keep the old code')
     answer(report)
     if (holds) await this.#hold(rollout)
     if (accepted) rollout.acceptTasks(accepted.pool)
@@ -211,7 +211,7 @@ export class Deploy {
   /** Waits until the workers of the other nodes have the new code. */
   async #hold(rollout: Rollout): Promise<void> {
     const { member, world } = this.#deps
-    rollout.note = 'its tasks wait for the workers of other nodes'
+    rollout.note = 'the new tasks wait until the workers of the other nodes have the new code'
     this.#announce({ deploying: 'tasks' })
     const released = new Promise<true>((resolve) => {
       this.#endHold = () => resolve(true)

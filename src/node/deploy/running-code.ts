@@ -11,7 +11,7 @@ const ROUNDS_BETWEEN_READS_MAX = 120
 const REFUSED_FILES_MAX = 100
 
 const REFUSED =
-  'the code on its disk was refused, and a restart of the node would load it: restore the files that run, or deploy working code'
+  'the code on its disk was refused, and a restart of the node would load it: restore the files of the running code, or deploy working code'
 
 export class RunningCode {
   readonly #images: CodeImages

@@ -139,6 +139,9 @@ export class JobStarter {
     )
     // Otherwise another node was faster.
     if (changed)
-      this.#deps.log.warn({ job: info.id, node: info.node, again }, 'the node of a job is gone')
+      this.#deps.log.warn(
+        { job: info.id, node: info.node, again },
+        'the node of a job is gone; the job runs again only if it was started with --restart',
+      )
   }
 }

@@ -125,7 +125,7 @@ export class Jobs {
     this.#own.adopt().catch((error) => {
       this.#deps.log.warn(
         { err: toAriesError(error) },
-        'the store did not accept the jobs of this node',
+        'the store did not accept the jobs of this node, so `aries jobs` may show old states',
       )
     })
   }
@@ -214,7 +214,10 @@ export class Jobs {
       const ended = { ...info, state: 'ended', endedMs, signal: signal ?? 'SIGTERM', why } as const
       if (await this.#table.change(entry, ended)) return ended
     }
-    throw new AriesError('ARIES_E_OVERLOADED', `job ${id} changes too often; try again`)
+    throw new AriesError(
+      'ARIES_E_OVERLOADED',
+      `job ${id} kept changing its state while it was being killed; try again`,
+    )
   }
 
   /** The output of a job of this node, as frames. `isRead`: whether the client is still there. */

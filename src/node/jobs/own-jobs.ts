@@ -122,7 +122,10 @@ export class OwnJobs {
   begin(info: JobInfo, { file, folder }: JobModule): void {
     const { id, args, restart, attached } = info
     const input = info.input && info.runs === 1
-    const why = info.input && !input ? 'its standard input was used by its first run' : undefined
+    const why =
+      info.input && !input
+        ? 'its standard input was used by its first run, so it cannot run again'
+        : undefined
     const job: OwnJob = {
       info,
       requeue: undefined,
@@ -191,7 +194,10 @@ export class OwnJobs {
     try {
       rmSync(this.folder(id), { recursive: true, force: true })
     } catch (error) {
-      this.#deps.log.warn({ err: error, job: id }, 'output of an earlier run cannot be removed')
+      this.#deps.log.warn(
+        { err: error, job: id },
+        'the output of an earlier run of a job cannot be removed',
+      )
     }
   }
 

@@ -75,7 +75,10 @@ export async function enterStore(
     if (world.clock.nowMs() >= heardMs + leaseMs) throw usedByUnknown(store, map.cluster, ids)
     if (!hasWarned && world.clock.nowMs() >= heardMs) {
       hasWarned = true
-      log.warn({ nodes: ids }, 'unknown nodes use the store; waiting for their leases to end')
+      log.warn(
+        { nodes: ids },
+        'unknown nodes use the store; this node waits for their leases to end before it starts',
+      )
     }
     await sleep(world.clock, POLL_MS)
   }

@@ -47,7 +47,10 @@ export class ForcedDrain {
       throw new AriesError('ARIES_E_MOVE_REFUSED', words)
     }
     const revoked = await store.revoke(node)
-    log.warn({ node }, 'an operator drains a node by force: its lease is revoked')
+    log.warn(
+      { node },
+      'an operator drains a node by force: its lease is revoked, and other nodes take over its workers',
+    )
     // This only saves time. The node also learns of it at its next renewal.
     peers.call(node, 'revoked', {}).catch(() => undefined)
     const isConfirmed = revoked !== undefined && (await this.#endIncarnation(revoked))
@@ -75,7 +78,10 @@ export class ForcedDrain {
       }
       if (isOver) {
         const by = { node: this.#self, incarnation: lease.incarnation }
-        if (by.incarnation === 0) throw noTarget(`${by.node} has lost its own lease; try again`)
+        if (by.incarnation === 0)
+          throw noTarget(
+            `${by.node} has lost its own lease in the store, so it cannot take over workers; try again`,
+          )
         if (await store.evict(id, incarnation, by)) return false
       }
       await sleep(world.clock, POLL_MS)

@@ -159,7 +159,10 @@ export class Lease {
     try {
       await this.#deps.store.leave(this.#init.node, this.#incarnation)
     } catch (error) {
-      this.#deps.log.warn({ err: error }, 'could not deregister from the store')
+      this.#deps.log.warn(
+        { err: error },
+        'could not deregister from the store; other nodes take over the workers of this node when its lease expires',
+      )
     }
   }
 
@@ -181,7 +184,7 @@ export class Lease {
       'the store has lost changes that it had confirmed, by a restore or a failover; all workers open anew',
     )
     this.#mustEvictAll = true
-    this.giveUp('the store went back')
+    this.giveUp('the store has lost confirmed changes')
     // A renewal that is under way does not register.
     void Promise.resolve(this.#renewing).then(() => (this.#stopped ? undefined : this.#renew()))
   }
@@ -324,7 +327,9 @@ export class Lease {
   #pause(): void {
     if (this.pausedSinceMs !== undefined) return
     this.pausedSinceMs = this.#deps.world.clock.nowMs()
-    this.#deps.log.warn('the lease expired without a response from the store: workers are paused')
+    this.#deps.log.warn(
+      'the lease expired without a response from the store: workers are paused until the store is back',
+    )
     this.#events.onLeasePaused()
   }
 
@@ -353,7 +358,12 @@ export class Lease {
     this.pausedSinceMs = undefined
     this.#expiryTimer?.cancel()
     this.#readTimer?.cancel()
-    this.#deps.log.warn({ incarnation: this.#incarnation, why }, 'lost the incarnation')
+    this.#deps.log.warn(
+      { incarnation: this.#incarnation, why },
+      'this node has lost its lease in the store; it closes its workers, and other nodes take them over',
+    )
+    // Scripts count the event by exactly this text.
+    this.#deps.log.info({ incarnation: this.#incarnation, why }, 'lost the incarnation')
     this.#incarnation = 0
     this.#events.onLeaseLost(why)
   }

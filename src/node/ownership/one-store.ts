@@ -131,7 +131,7 @@ export class StoreCheck {
     if (others.length === 0 || (await store.nodes()).length > 0) return
     throw new AriesError(
       'ARIES_E_STORE_OTHER',
-      `${gossip.selfId} uses ${store.description}, which is empty, and ${others.join(', ')} started earlier and may use another store: see that all nodes name and reach the same one`,
+      `${gossip.selfId} uses ${store.description}, which is empty, and ${others.join(', ')} started earlier and may use another store: check that all nodes have the same \`store\`, and can reach it`,
     )
   }
 }

@@ -382,7 +382,7 @@ export class Ownership {
     }
     const working = work()
     const closed = working.then(() => {
-      throw noTarget(`${name} was just replaced`)
+      throw noTarget(`the state of ${name} was just replaced; send the request again`)
     })
     const opening = closed.finally(() => this.#opening.delete(name))
     opening.catch(() => undefined)
@@ -395,7 +395,11 @@ export class Ownership {
     if (incarnation === 0) throw this.#cannotOpen()
     const { isFull, count } = this.#deps.open
     if (isFull)
-      throw limitError('fixed.openWorkers', 'ARIES_E_NO_TARGET', `this node has ${count} workers`)
+      throw limitError(
+        'fixed.openWorkers',
+        'ARIES_E_NO_TARGET',
+        `this node has reached its limit of ${count} open workers`,
+      )
     const { decision, startsLazily, isReturning = false } = order
     // The caller has just read the record. If it is out of date, the claim fails.
     const record = order.fromEpoch === undefined ? await this.#deps.store.owner(id) : undefined

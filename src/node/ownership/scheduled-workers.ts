@@ -84,7 +84,10 @@ export class ScheduledWorkers {
       if (this.#waiting.get(worker) === id) this.#waiting.delete(worker)
     } catch (error) {
       const { code, message } = toAriesError(error)
-      this.#deps.log.warn({ worker, code, why: message }, 'could not open a worker with a schedule')
+      this.#deps.log.warn(
+        { worker, code, why: message },
+        'could not open a worker with a schedule, so the schedule may fire late',
+      )
     }
   }
 }

@@ -53,7 +53,8 @@ export class WriteTest {
       this.refusal = undefined
     } catch (error) {
       if (this.#isStopped) return
-      if (this.refusal === undefined) log.error({ err: error }, 'the store takes no new data')
+      if (this.refusal === undefined)
+        log.error({ err: error }, 'the store takes no new data; check whether its disk is full')
       this.refusal = toAriesError(error).message
     }
   }

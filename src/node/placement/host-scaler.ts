@@ -69,7 +69,7 @@ export class HostScaler {
     if (this.#obstacle)
       return `it runs ${this.loops} of ${this.#wanted} host processes: ${this.#obstacle}`
     if (this.#rounds.saturated < LASTING_ROUNDS.saturated) return undefined
-    return 'its workers fill their host processes beside idle cores: set `host.processes: auto`, unless they share module variables'
+    return 'the host processes of this node are fully busy while other cores are idle: set `host.processes: auto`, unless your workers share module variables'
   }
 
   /** Starts the hosts that are missing. Cheap to call often. */
@@ -81,7 +81,7 @@ export class HostScaler {
     this.#nextStartMs = Number.POSITIVE_INFINITY
     const obstacle = await this.#add().catch((error: unknown) => toAriesError(error).message)
     const isNew = obstacle !== undefined && obstacle !== this.#obstacle && !this.#init.isPaused()
-    if (isNew) log.warn(`no further host process is started: ${obstacle}`)
+    if (isNew) log.warn(`this node needs a further host process, but cannot start one: ${obstacle}`)
     this.#obstacle = obstacle
     this.#nextStartMs = world.clock.nowMs() + (obstacle ? PAUSE_MS.refused : PAUSE_MS.started)
   }

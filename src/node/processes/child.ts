@@ -206,7 +206,12 @@ export class Child<Methods> {
       this.#init.onMessage?.()
       this.ipc.receive(message)
     })
-    child.on('error', (error) => this.#log.error({ err: error, role: this.#init.role }, 'child'))
+    child.on('error', (error) =>
+      this.#log.error(
+        { err: error, role: this.#init.role },
+        `could not start or signal the ${this.#init.role} process`,
+      ),
+    )
     child.once('exit', (code, signal) => {
       end(signal === null ? `ended with code ${code}` : `was ended by ${signal}`, signal)
     })

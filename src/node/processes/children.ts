@@ -23,7 +23,7 @@ function heapMb({ host }: Config, log: Logger): number {
   if (memoryMb > 0.8 * mayUseMb) {
     log.warn(
       { memoryMb, mayUseMb },
-      'host.memoryMb leaves too little memory for the other processes of the node',
+      'host.memoryMb leaves too little memory for the other processes of the node; lower it',
     )
   }
   return memoryMb

@@ -85,7 +85,8 @@ export function openFile(log: Logger, flags: Parameters<OpenFile>[0]): ReturnTyp
   try {
     return openTemporary(flags)
   } catch (error) {
-    const why = 'cannot keep a copy of the running code: restarted processes read it from disk'
+    const why =
+      'cannot keep a copy of the running code, so a process that restarts will load the files on disk'
     log.warn({ err: error }, why)
     return undefined
   }

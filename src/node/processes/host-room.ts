@@ -55,11 +55,14 @@ export function roomForHosts(
   // Gossip also carries a mark, and for a moment the port of a spare.
   limit(
     HOST_PORTS_MAX - 2 - listening.shared,
-    'too many hosts with other code run; complete the deploy',
+    'too many host processes still run the code of an unfinished deploy; complete it with `aries deploy`',
   )
   if (ports) {
     const free = ports[1] - ports[0] + 1 - listening.all - PORTS_RESERVED
-    limit(free, `the ports ${ports.join('-')} are too few; widen \`ports\` in the cluster file`)
+    limit(
+      free,
+      `the port range ${ports.join('-')} is too small; widen \`ports\` in the cluster file`,
+    )
   }
   if (connections) {
     const free = (connections.free - CONNECTIONS_RESERVED) / connections.perHost

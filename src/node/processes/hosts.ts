@@ -213,7 +213,10 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
   async started(): Promise<HostProcess | undefined> {
     if (this.#isDormant) {
       this.#firstStart ??= this.startFirst().catch((error: unknown) => {
-        this.deps.log.error({ err: error }, 'workers cannot open here')
+        this.deps.log.error(
+          { err: error },
+          'workers cannot open here, because the host process of this node did not start',
+        )
       })
       await this.#firstStart
     }

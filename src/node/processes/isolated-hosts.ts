@@ -57,7 +57,7 @@ export class IsolatedHosts {
     if (!starting) {
       // Without this limit, a client that chooses keys could fill the memory with processes.
       if (this.#count() >= this.#init.max) {
-        const words = `this node has ${this.#init.max} host processes of single workers`
+        const words = `this node already runs its maximum of ${this.#init.max} processes for workers with \`isolation: process\``
         return Promise.reject(new AriesError('ARIES_E_NO_TARGET', words))
       }
       starting = this.#start(id, generation).finally(() => this.#starting.delete(name))

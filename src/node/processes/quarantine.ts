@@ -54,6 +54,9 @@ export class Quarantine {
     this.hold(parseWorkerId(running))
     const words = `${running} was running when a host process crashed: it gets its own process for ${QUARANTINE_MS / 60_000} minutes`
     const err = new AriesError('ARIES_E_QUARANTINED', words)
-    this.#log.error({ err, worker: running, host }, 'worker in quarantine')
+    this.#log.error(
+      { err, worker: running, host },
+      'worker in quarantine: it may have crashed a host process, so it gets a process of its own',
+    )
   }
 }

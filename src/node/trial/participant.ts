@@ -81,7 +81,11 @@ export class Participant {
     const { id, finding } = this.info
     if (this.#deps.hosts.generation >= this.info.generation && this.#reached === 'accepted')
       log.info({ trial: id }, 'deployed')
-    else log.warn({ trial: id, ...finding, staying: this.#staying.count }, 'deploy undone')
+    else
+      log.warn(
+        { trial: id, ...finding, staying: this.#staying.count },
+        'deploy undone: the old code serves again',
+      )
   }
 
   /** Returns whether the order comes from the leader that the node follows. Stages never go back. */

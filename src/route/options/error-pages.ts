@@ -93,7 +93,9 @@ const pagesOfThread = new Map<string, Page>()
 function pageFor(log: Logger, file: string): Page {
   const page = pagesOfThread.get(file) ?? new Page(file)
   pagesOfThread.set(file, page)
-  page.read((err) => log.warn({ err, file }, 'an error page cannot be read'))
+  page.read((err) =>
+    log.warn({ err, file }, 'an error page cannot be read; check the files in `errorPages`'),
+  )
   return page
 }
 

@@ -68,7 +68,8 @@ class Mirror implements Step, CopyRule {
   begin(): Server | undefined {
     const servers = this.#servers()
     if (this.#inFlight >= this.#config.inFlightMax || servers.length === 0) {
-      if (servers.length > 0) limitReached('routes[].mirror.inFlightMax', 'a copy was dropped')
+      if (servers.length > 0)
+        limitReached('routes[].mirror.inFlightMax', 'a request was not copied to the `mirror`')
       this.dropped()
       return undefined
     }

@@ -27,7 +27,7 @@ export function loadScenario(nameOrFile: string): Scenario {
   const file = shipped !== undefined && existsSync(shipped) ? shipped : resolve(nameOrFile)
   const problems = new Problems(file)
   const document = read(file, nameOrFile, problems)
-  const parsed = document && validate(scenarioSchema, document)
+  const parsed = document && validate(scenarioSchema, document, 'docs/results/scenarios.md')
   const machines = parsed ? parsed.machines.flatMap(expand) : []
   if (parsed) checkWhole(parsed, machines, document)
   if (problems.count > 0) throw problems.toError()

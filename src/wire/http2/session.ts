@@ -319,7 +319,7 @@ export class Session implements FrameHandler, StreamSession {
     if (receiveWindow.bytes === 0 && flowBytes > 0)
       this.#handler.limited?.(
         'memory',
-        'all uploads of a connection wait for those that are not read',
+        'all uploads of a connection are stalled, because their targets do not read some of them',
       )
   }
 
@@ -345,7 +345,8 @@ export class Session implements FrameHandler, StreamSession {
     const { sendWindow } = this
     const stream = id === 0 ? undefined : this.#streamOf(id)
     if (id === 0) {
-      if (bytes === 0) throw new ConnectionError(PROTOCOL_ERROR, 'a window grows by nothing')
+      if (bytes === 0)
+        throw new ConnectionError(PROTOCOL_ERROR, 'a WINDOW_UPDATE has an increment of 0')
       sendWindow.bytes += bytes
       if (sendWindow.bytes > UINT31_MAX) throw tooLarge()
     } else if (stream !== undefined) {

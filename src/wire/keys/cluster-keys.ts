@@ -148,7 +148,7 @@ export class ClusterKeys {
   #activate(keys: readonly string[]): void {
     this.#keys = keys
     this.#onChange?.(this.#effectiveConfig()).catch((error: unknown) => {
-      this.#log.error({ err: error }, 'the changed keys did not take effect')
+      this.#log.error({ err: error }, 'the changed cluster keys did not take effect')
     })
   }
 
@@ -162,7 +162,7 @@ export class ClusterKeys {
     if (note !== undefined) return [`${note}; this member needs it to get the cluster key`]
     return this.#hasKeys && !hasKeys(this.#config)
       ? [
-          'its configuration has no key any more: it keeps the one that it has until it is restarted',
+          'the configuration has no key any more; this member keeps using its old cluster key until it is restarted',
         ]
       : []
   }
@@ -232,14 +232,19 @@ export class ClusterKeys {
     const [own] = this.#keys
     const key = prevailing(this.#keys, received)
     if (key === undefined) return
-    const why = 'other members have other keys than this one'
+    const why = 'the other members have a different cluster key than this member'
     if (!this.areOnlyInMemory && this.#config.keyFile === undefined) {
-      this.#warn(new AriesError('ARIES_E_KEYS', `${why}, which has its own in the configuration`))
+      this.#warn(
+        new AriesError(
+          'ARIES_E_KEYS',
+          `${why}, whose key is set in its configuration; give all members the same key`,
+        ),
+      )
       return
     }
     const keyIds = received.map(keyId)
     if (own === undefined) this.#log.info({ keyIds }, 'another member gave the cluster key')
-    else this.#log.warn({ keyIds }, `${why}, which takes theirs`)
+    else this.#log.warn({ keyIds }, `${why}, so this member now uses their key`)
     const alive = this.#aliveMembers()
     if (own === undefined || alive.length === 0) {
       this.#activateAndSave(received)
@@ -273,7 +278,12 @@ export class ClusterKeys {
     this.#activate(keys)
     if (this.areOnlyInMemory || keyFile === undefined) return
     writeKeyFile(keyFile, keys).catch((error: unknown) => {
-      this.#warn(new AriesError('ARIES_E_KEYS', `${keyFile} is not changed: ${reasonOf(error)}`))
+      this.#warn(
+        new AriesError(
+          'ARIES_E_KEYS',
+          `the key file ${keyFile} could not be updated: ${reasonOf(error)}`,
+        ),
+      )
     })
   }
 
@@ -295,7 +305,12 @@ export class ClusterKeys {
     try {
       await createKeyFile(keyFile, this.#keys)
     } catch (error) {
-      this.#warn(new AriesError('ARIES_E_KEYS', `${keyFile} is not written: ${reasonOf(error)}`))
+      this.#warn(
+        new AriesError(
+          'ARIES_E_KEYS',
+          `the key file ${keyFile} could not be written: ${reasonOf(error)}`,
+        ),
+      )
     }
   }
 
@@ -314,7 +329,8 @@ export class ClusterKeys {
     })
     if (waiting === undefined) return
     if (joins) {
-      const message = 'no member of the cluster file answers that has the cluster key'
+      const message =
+        'no member of the cluster file answers that has the cluster key; start such a member, or check the network'
       throw new AriesError('ARIES_E_NO_NODE', message)
     }
     this.#keys = [makeKey(clock.wallMs())]

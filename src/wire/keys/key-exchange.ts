@@ -174,7 +174,7 @@ export async function exchangeKeys(
     const refuses =
       refusal.code === 'ARIES_E_CERTIFICATE'
         ? `refuses certificate ${used.files.cert}`
-        : 'gives no keys'
+        : 'did not send the cluster key'
     const message = `${formatAddress(to.host, to.port)} ${refuses}: ${refusal.message}`
     throw new AriesError(refusal.code, message)
   } catch (thrown) {
@@ -255,7 +255,7 @@ async function readUntil(socket: Duplex, end: string): Promise<string> {
     const chunk = socket.read() as Buffer | null
     if (chunk !== null) bytes = Buffer.concat([bytes, chunk])
     if (bytes.subarray(-end.length).toString() === end) return bytes.toString()
-    if (bytes.length > LINE_BYTES_MAX) throw new Error('it sends too much')
+    if (bytes.length > LINE_BYTES_MAX) throw new Error('it sent too much data')
     if (socket.readableEnded || socket.destroyed) {
       throw socket.errored ?? new Error('it closed the connection')
     }
@@ -267,7 +267,7 @@ function messageOf(text: string): KeyMessage {
   const { cluster, keys } = Object(JSON.parse(text)) as { cluster?: unknown; keys?: unknown }
   const isName = cluster === undefined || typeof cluster === 'string'
   if (!isName || !Array.isArray(keys) || keys.length > KEYS_MAX || !keys.every(isKey)) {
-    throw new Error('it sent something else than keys')
+    throw new Error('it sent something other than cluster keys')
   }
   return { cluster, keys }
 }

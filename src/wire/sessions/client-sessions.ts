@@ -375,7 +375,10 @@ export class ClientSessions {
 
   #deliver(session: ClientSession, frame: FrameOf<'message'>): void {
     if (!session.deliver(frame.n, frame.data)) {
-      this.#deps.log.error({ sid: session.sid, n: frame.n }, 'session message is missing')
+      this.#deps.log.error(
+        { sid: session.sid, n: frame.n },
+        'a message from a worker to its client is missing, so the connection is closed with code 1011',
+      )
       this.#end(session, 1011, 'a message was lost')
     } else if (session.isTooSlow(frame.data.length)) {
       limitReached('fixed.slowClient', `a client of ${session.worker} read too slowly`)

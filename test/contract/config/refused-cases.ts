@@ -18,6 +18,13 @@ export const REFUSED: readonly {
     says: [/aries\.yaml:8:8: log\.colour: is not a known key; known are `level`/],
   },
   {
+    name: 'an unknown key that is like none of a large section',
+    config: `${CONFIG}front: { proxies: [10.0.0.1] }\n`,
+    says: [
+      /front\.proxies: is not a known key; the most similar are `trustedProxies`, `\w+`, `\w+`; docs\/reference\/config\.md lists all keys under `front`/,
+    ],
+  },
+  {
     name: 'a check of a listener that would ignore some of its settings',
     config: CONFIG.replace(
       'listeners:\n',

@@ -182,7 +182,10 @@ export class AlarmClock {
 
   #giveUp(alarms: readonly StoredAlarm[], alarm: StoredAlarm): void {
     const { log, state, clock } = this.#deps
-    log.error({ worker: this.#worker, alarm: figures(alarm) }, 'alarm given up')
+    log.error(
+      { worker: this.#worker, alarm: figures(alarm) },
+      'alarm given up: it has failed in all its retries',
+    )
     limitReached('fixed.alarmRetries', 'an alarm failed too often and was given up')
     saveAlarms(state(), without(alarms, alarm, clock.wallMs()))
   }
@@ -212,7 +215,10 @@ export class AlarmClock {
     if (error && isTransient(error)) this.#armAfter(TRANSIENT_RETRY_MS)
     else if (error && alarm) {
       const { code } = error
-      this.#deps.log.warn({ worker: this.#worker, alarm: figures(alarm), code }, 'alarm failed')
+      this.#deps.log.warn(
+        { worker: this.#worker, alarm: figures(alarm), code },
+        'alarm failed: the `alarm` method threw an error or timed out, and will be retried',
+      )
       this.#offer(alarmMail(this.#deps, this.#onEnd, { run: () => this.#postpone(alarm) }))
     } else if (error) this.#armAfter(backoffMs(this.#startFailures++))
     else {

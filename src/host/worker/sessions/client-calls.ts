@@ -52,7 +52,9 @@ export function answer(worker: Worker, socket: WorkerSocket, call: ClientCall): 
   }
   const reply = (result: unknown): void => {
     if (isStream(result)) {
-      throw new TypeError(`${method} returns a stream, which clients cannot get: send messages`)
+      throw new TypeError(
+        `${method} returns a stream, which clients cannot get: send messages instead`,
+      )
     }
     socket.send(CALL + (isOld ? JSON.stringify([id, result ?? null]) : pack([id, result])))
   }

@@ -50,7 +50,7 @@ function countAttempt(session: WorkerSession): void {
   }
   limitReached(
     'fixed.closeAttempts',
-    'a session ended without its close handler, in which hosts were lost',
+    'a connection ended without its close handler, because that handler kept crashing the host',
   )
   session.isKnown = false
 }

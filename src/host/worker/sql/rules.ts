@@ -52,7 +52,7 @@ export type Action = readonly [action: number, name: string | null, value: strin
 /** Why the action is refused. Undefined: it is allowed. */
 export function refusal([action, name, value]: Action, isEntry: boolean): string | undefined {
   if (action === constants.SQLITE_TRANSACTION) {
-    return 'BEGIN, COMMIT and ROLLBACK are not allowed: each turn is one transaction. SAVEPOINT is'
+    return 'BEGIN, COMMIT and ROLLBACK are not allowed: each turn is one transaction. Use SAVEPOINT instead'
   }
   if (action === constants.SQLITE_ATTACH || action === constants.SQLITE_DETACH) {
     return 'ATTACH, DETACH and VACUUM are not allowed: they use other files'

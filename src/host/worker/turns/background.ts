@@ -56,7 +56,10 @@ export class Background {
     work.then(
       () => done.resolve(),
       (thrown: unknown) => {
-        log.warn({ err: thrown, worker }, 'work of waitUntil failed')
+        log.warn(
+          { err: thrown, worker },
+          'work of waitUntil failed: a promise that a worker passed to it was rejected',
+        )
         done.resolve()
       },
     )
@@ -70,7 +73,10 @@ export class Background {
     }
     const { limitMs } = this
     const timer = clock.after(limitMs, () => {
-      log.warn({ worker, limitMs }, 'nothing waits for the work of waitUntil any longer')
+      log.warn(
+        { worker, limitMs },
+        'work of waitUntil is taking too long, so moves and deploys no longer wait for it',
+      )
       done.resolve()
     })
     const ended = done.promise.then(() => {

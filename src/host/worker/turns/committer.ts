@@ -137,7 +137,10 @@ export class Committer {
         const found = this.isStoreLost ? undefined : await read(this.#store)
         if (!this.isStoreLost) return found
       } catch (error) {
-        this.#log.warn({ err: error, worker: formatWorkerId(id) }, 'failed to read the worker')
+        this.#log.warn(
+          { err: error, worker: formatWorkerId(id) },
+          'failed to read the state of a worker from the store',
+        )
         // Waiting for the store does not help against a full disk of this host.
         if (error instanceof AriesError && error.code === 'ARIES_E_DATABASE_FILE') break
         await this.#checkStore()
@@ -281,7 +284,10 @@ export class Committer {
         if (!owner.dropped) owner.commitFailed(lastSent.get(owner) ?? 0, cause, records)
       } catch (error) {
         // A bug that concerns one worker must not stop the commits of all.
-        this.#log.error({ err: error }, 'failed to drop a worker')
+        this.#log.error(
+          { err: error },
+          'failed to drop a worker after a failed commit; this is a bug in Aries',
+        )
       }
     }
   }

@@ -95,7 +95,7 @@ class StepMail extends InternalMail {
 /** The error for an event whose earlier changes may be committed. It must not be retried, so no transient error is used. */
 export function afterChanges(error: AriesError, worker: string): AriesError {
   if (!isTransient(error)) return error
-  const message = `${worker} was lost during an event that may have changed something before`
+  const message = `${worker} crashed or was closed during an event, which may already have changed its state`
   return new AriesError('ARIES_E_OUTCOME_UNKNOWN', message, { cause: error })
 }
 
@@ -204,7 +204,7 @@ export class RunningEvents extends RunningTurns {
 
   override get sendingTurn(): Turn {
     const from = currentTurn.getStore()
-    if (from?.isAborted) throw timeout(`an event of ${from.worker} was given up`)
+    if (from?.isAborted) throw timeout(`an event of ${from.worker} was aborted`)
     return this.exclusive ?? this.ensureStep() ?? super.sendingTurn
   }
 

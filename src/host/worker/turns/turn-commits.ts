@@ -473,7 +473,10 @@ export class TurnCommits implements CommitOwner, Holder {
 
   #report(section: string, bytes: number): void {
     const level = bytes > SECTION_BYTES_WARNED ? 'warn' : 'info'
-    this.#deps.log[level]({ worker: this.#name, section, bytes }, 'large section of state')
+    this.#deps.log[level](
+      { worker: this.#name, section, bytes },
+      'large section of state: one entry is written whole at each change, so split it or use a database',
+    )
   }
 }
 

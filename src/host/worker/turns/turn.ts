@@ -177,7 +177,7 @@ export class RunningTurns {
   /** The turn that may send messages now. Throws if there is none, or if the running code was aborted. */
   get sendingTurn(): Turn {
     const from = currentTurn.getStore()
-    if (from?.isAborted) throw timeout(`the turn of ${from.worker} was given up`)
+    if (from?.isAborted) throw timeout(`the turn of ${from.worker} was aborted`)
     if (this.exclusive) return this.exclusive
     throw new AriesError(
       'ARIES_E_WORKER_FAILED',

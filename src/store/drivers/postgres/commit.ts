@@ -105,7 +105,10 @@ export async function commitRecords(
     let turns = changes.filter(hasTurns)
     for (let round = 0; turns.length > 0; round++) {
       if (round === ROUNDS_MAX) {
-        throw new AriesError('ARIES_E_STORE', 'another program keeps changing aries_workers')
+        throw new AriesError(
+          'ARIES_E_STORE',
+          'the commit failed, because another program keeps changing the table aries_workers',
+        )
       }
       const { applied, held } = await applyTurns(deps, by, { changes: turns, values })
       for (const change of applied) done.add(change)

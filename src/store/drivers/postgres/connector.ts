@@ -6,7 +6,7 @@ import { areShared, isPooled, type Pooling } from './pooler.ts'
 import { type PostgresOptions, parsePostgresUrl, postgresDescription } from './url.ts'
 
 const SHARED_CONNECTIONS =
-  'a pooler such as PgBouncer shares connections between transactions: set `pool_mode = session`, or evicted nodes learn of it late'
+  'a pooler such as PgBouncer shares connections between transactions: set `pool_mode = session` there, or a node learns late that its workers were taken over'
 
 /** The members of `pg.Client` that its types do not have. */
 interface Internals {
@@ -138,7 +138,10 @@ export class Connector {
     } catch (error) {
       const { message } = error as Error
       if (message !== this.#problem) {
-        this.#log.warn({ reason: message }, 'the store is used with its previous settings')
+        this.#log.warn(
+          { reason: message },
+          'the changed settings of the store cannot be used, so the previous settings stay in use',
+        )
       }
       this.#problem = message
     }

@@ -105,7 +105,10 @@ export class Renumbering {
       }
     } catch (error) {
       if (!(error instanceof pg.DatabaseError)) throw error
-      this.#log.warn({ reason: error.message }, 'could not give workers new ids in the store')
+      this.#log.warn(
+        { reason: error.message },
+        'could not give busy workers new row ids in PostgreSQL, so commits can be slower while an old snapshot exists',
+      )
     }
   }
 

@@ -280,7 +280,10 @@ export class Session {
   /** Records that the server is unreachable, and returns since when. */
   #markUnreachable(error: Error): number {
     if (this.#lostAtMs !== undefined) return this.#lostAtMs
-    this.#log.warn({ store: this.#description, reason: reasonOf(error) }, 'store lost')
+    this.#log.warn(
+      { store: this.#description, reason: reasonOf(error) },
+      'store lost: this process cannot reach PostgreSQL, and keeps trying',
+    )
     this.#lostAtMs = performance.now()
     return this.#lostAtMs
   }

@@ -101,7 +101,7 @@ export class SnapshotWatch {
         this.#mayLook = false
         this.#log.warn(
           { reason: error.message },
-          'may not look for old snapshots, so commits can be slow during a backup; grant the right and restart',
+          'the PostgreSQL user of Aries may not look for old snapshots, so commits can be slow during a backup; let it read pg_stat_activity, and restart this node',
         )
       }
       throw error
@@ -134,7 +134,10 @@ export class SnapshotWatch {
         if (!(error instanceof pg.DatabaseError)) throw error
         this.#mayAlter = error.code !== NO_PRIVILEGE
         const level = this.#mayAlter ? 'debug' : 'warn'
-        this.#log[level]({ reason: error.message }, 'could not set the fillfactor of aries_workers')
+        this.#log[level](
+          { reason: error.message },
+          'could not set the fillfactor of aries_workers, so commits can be slower while an old snapshot exists',
+        )
       }
     })
   }

@@ -328,7 +328,10 @@ export class PostgresStore implements Store {
     const isMoved = this.id !== 0
     this.id = id
     if (isMoved) {
-      this.#log.warn({ store: this.description }, 'the store has moved to another server')
+      this.#log.warn(
+        { store: this.description },
+        'the store has moved to another server, so this process opens new connections',
+      )
       this.#session.renew()
     }
     this.#onMoved()
