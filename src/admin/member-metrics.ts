@@ -44,7 +44,7 @@ export const MEMBER_METRICS: MetricTable<GossipDriver> = [
   [
     {
       name: 'aries_node_encrypts',
-      help: 'Whether each node takes encrypted connections (1) or runs release 0.2.0, which does not (0). Connections between machines are encrypted when all nodes take them.',
+      help: '1 for each node that accepts encrypted connections. Connections between machines are encrypted when all nodes do.',
       kind: 'gauge',
       labels: ['node'],
     },
@@ -109,7 +109,7 @@ export const RELEASE_METRICS: MetricTable<Readonly<Record<string, boolean>>> = [
   [
     {
       name: 'aries_members_differ',
-      help: '1 while live members have run different `code` or a different `config` for longer than a change takes. Members of 0.6.0 are not compared.',
+      help: '1 while live members have run different `code` or a different `config` for longer than a change takes.',
       kind: 'gauge',
       labels: ['in'],
     },

@@ -60,7 +60,7 @@ export const configSchema = z
       .string()
       .default('sqlite:../data/aries.db')
       .describe(
-        'Database for owner records and worker state. `sqlite:<file>`, relative to this file, for one machine; `postgres://user:password@host/db` for several (TLS and limits: docs/reference/postgresql.md).',
+        'The database that keeps the state of workers, and records which node owns each. `sqlite:<file>`, relative to this file, for one machine; `postgres://user:password@host/db` for several (TLS and limits: docs/reference/postgresql.md).',
       ),
     listeners: z
       .array(listenerSchema)

@@ -38,7 +38,13 @@ function table(rows: readonly MetricRow[]): string {
       `\`${row.name}\``,
       row.kind,
       (row.labels ?? []).map((label) => `\`${label}\``).join(' '),
-      row.help,
+      meaningOf(row),
     ]),
   )
+}
+
+/** The buckets of a histogram come first, and say what it measures. */
+function meaningOf({ name, kind, help }: MetricRow): string {
+  if (kind !== 'histogram' || name.endsWith('_bucket')) return help
+  return name.endsWith('_sum') ? 'Sum of these times.' : 'Number of these times.'
 }

@@ -76,7 +76,7 @@ export const frontSchema = z
     connectTimeoutMs: ms
       .optional()
       .describe(
-        'Maximum time in milliseconds to connect to a target, with its TLS handshake. Absent: 20000 for an upstream if no other one can take the request or TCP connection, else 1000.',
+        'Maximum time in milliseconds to connect to a target, with its TLS handshake. Absent: 1 s, or 20 s if no other upstream could take the request or TCP connection.',
       ),
     responseTimeoutMs: ms
       .default(60_000)

@@ -24,7 +24,7 @@ const check = {
     .min(1)
     .describe('Statuses that count as healthy, such as `204` or `200-399`. Default: `100-499`.'),
   intervalMs: ms.describe(
-    'Interval in milliseconds between two checks of an upstream. Absent: 1,000, and 200 for the first 30 seconds in which an upstream is out because it refuses connections.',
+    'Interval in milliseconds between two checks of an upstream. Absent: 1 s. An upstream that refuses connections is checked every 200 ms for the first 30 s.',
   ),
   idleIntervalMs: ms.describe(
     'Interval for a healthy upstream that received no request since its last check. Absent: `intervalMs`; for a server of a TCP listener that is only connected to, it grows fourfold with each check, because MySQL blocks an address that keeps connecting without a login.',
@@ -92,7 +92,7 @@ const rules = {
   ),
   intervalMs: ms.describe('Interval in milliseconds over which success rates are measured.'),
   ejectionMs: ms.describe(
-    'Ejection time in milliseconds, multiplied by the number of times that the upstream was ejected. Absent: the ejected upstream gets a request about every two seconds, and is back after three successes in a row, or at the latest after 30 seconds for each ejection.',
+    'Ejection time in milliseconds, multiplied by the number of times that the upstream was ejected. Absent: no fixed time. The ejected upstream gets a request about every two seconds, and is back after three successes in a row, or at the latest after 30 seconds for each ejection.',
   ),
   ejectionMsMax: ms.describe('Maximum ejection time in milliseconds.'),
   ejectedMax: fraction.describe(

@@ -65,7 +65,7 @@ export const jobsSchema = z
       .describe('Maximum time in milliseconds that a drain waits for the jobs of the node.'),
   })
   .prefault({})
-  .describe('Jobs: `aries run`.')
+  .describe('Limits of the jobs that `aries run` starts.')
 
 // Section `admin`: access to the admin API.
 
