@@ -53,6 +53,11 @@ export class FailedTurns {
     }
   }
 
+  /** New code is loaded as `generation`. Code that was refused may have had the same number. */
+  begins(generation: number): void {
+    this.#byGeneration.delete(generation)
+  }
+
   /** The code of `generation` has replaced that of `replaced`. */
   deployed(generation: number, replaced: number): void {
     const before = this.#byGeneration.get(replaced) ?? new Map<string, Failures>()

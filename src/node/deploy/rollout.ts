@@ -68,8 +68,9 @@ export class Rollout {
   async start(
     ownStatesOnly: boolean,
   ): Promise<{ host: HostProcess; pool: PoolProcess; migrated: readonly string[] }> {
-    const { hosts, pools, images, code } = this.#deps
+    const { hosts, pools, images, code, failedTurns } = this.#deps
     const { generation } = this
+    failedTurns.begins(generation)
     await images.bundle(generation, this.#init.config().project, { isDeploy: true })
     try {
       const host = await this.startHost()

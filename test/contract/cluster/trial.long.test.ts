@@ -122,6 +122,10 @@ test('code that throws is undone, and the command shows the error', async (t) =>
   )
   await allRun('good')
   t.match(await status(), /n2: the code on its disk was refused/)
+
+  deploying.write('desk.js', desk('good'))
+  t.match(await aries(['deploy', '--trial', '0', ...admin]), { code: 0 })
+  t.notMatch(await status(), /refused|a bug/, 'no warning outlasts the refused code')
 })
 
 test('hung messages are handled by the old code, and their WebSockets stay open', async (t) => {
