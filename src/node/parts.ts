@@ -407,8 +407,7 @@ export function nodeParts(
       stretch: () => load.stretch,
       isSuspect: (id) => member.sickWatch.checkup.isSuspect(id, world.clock.nowMs()),
       ...moving,
-      // A move holds up its worker until the store has answered several times.
-      isPaused: () => moving.isPaused() || lease.isStoreSlow,
+      isStoreSlow: () => lease.isStoreSlow,
       beforeRound: () => {
         scaler.round()
         hostBalancer.round()

@@ -16,6 +16,8 @@ const REPLACED_MAX = 2
 const RECENT_LEASES = 12
 /** A store that takes so long for a renewal is slow, although the lease is not in danger yet. */
 const SLOW_RENEWAL_MS = 500
+/** It counts as slow for so long afterwards. */
+const STAYS_SLOW_MS = 5_000
 
 interface LeaseEvents {
   /** The store gave this node an incarnation, under which it may own workers. */
@@ -109,11 +111,11 @@ export class Lease {
     return machineMs() - Math.max(this.#startedMs, this.#lateMs) >= this.#init.leaseMs
   }
 
-  /** Whether the pending renewal is slow, or another renewal within the last lease. */
+  /** Whether the pending renewal is slow, or a recent renewal was. */
   get isStoreSlow(): boolean {
     const nowMs = machineMs()
     const isWaiting = this.#askedMs !== 0 && nowMs - this.#askedMs > SLOW_RENEWAL_MS
-    return isWaiting || nowMs - this.#slowMs < this.#init.leaseMs
+    return isWaiting || nowMs - this.#slowMs < STAYS_SLOW_MS
   }
 
   get wasLateRecently(): boolean {

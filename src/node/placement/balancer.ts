@@ -38,6 +38,8 @@ interface BalancerInit {
   readonly classStays: (className: string) => boolean
   /** Whether the clients of that node have begun to fare badly. It has little load then, and would attract workers. */
   readonly isSuspect?: (node: string) => boolean
+  /** A move then holds up its worker for seconds, which is worth it only to relieve memory. */
+  readonly isStoreSlow?: () => boolean
   /** True while this node should start no moves of its own. */
   readonly isPaused: () => boolean
   /** Evens out the hosts of this node. Workers that it moves stay on the node in this round. */
@@ -158,7 +160,8 @@ export class Balancer {
   async #moveInTurn(batch: Batch): Promise<void> {
     const { clock } = this.#deps.world
     for (const move of batch.moves) {
-      const isOver = this.#init.isPaused() || clock.nowMs() > batch.untilMs
+      const isTooCostly = batch.why === 'rebalance' && this.#init.isStoreSlow?.()
+      const isOver = this.#init.isPaused() || isTooCostly || clock.nowMs() > batch.untilMs
       if (isOver || !this.#mayGetWorkers(move.to) || !(await this.#move(move, batch.why))) {
         this.#rebalancer.giveUp(batch)
         return

@@ -1,0 +1,66 @@
+/** When a busy node holds back its moves to an idle node. */
+import { setImmediate as turn } from 'node:timers/promises'
+import t from 'tap'
+import { AriesError } from '../../src/base/errors.ts'
+import { VirtualClock } from '../../src/base/virtual-clock.ts'
+import { seededRandom } from '../../src/base/world.ts'
+import { Balancer } from '../../src/node/placement/balancer.ts'
+import { candidate } from '../placement/loads.ts'
+
+const WORKERS = Array.from({ length: 20 }, (_, key) => ({
+  class: 'room',
+  key: `${key}`,
+  cpuShare: 0.04,
+  stateBytes: 100,
+  memoryBytes: 10_000,
+  ioBytesPerSecond: 0,
+  ageMs: 600_000,
+  sessions: 0,
+}))
+
+/** Returns the seconds at which moves begin within a minute. Each move fails. */
+async function movesOf(isStoreSlow: boolean): Promise<number[]> {
+  const clock = new VirtualClock()
+  const busy = candidate('n1', { cpu: 0.8, loop: 0.8, workers: WORKERS.length })
+  const seconds: number[] = []
+  const move = (): Promise<never> => {
+    seconds.push(clock.nowMs() / 1_000)
+    return Promise.reject(new AriesError('ARIES_E_MOVE_ABORTED', 'the target is silent'))
+  }
+  const balancer = new Balancer(
+    {
+      placer: { candidates: () => [busy, candidate('n2')], exclusion: () => undefined },
+      mover: { move, movingWorkers: () => [], isMoving: () => false },
+      hosts: { workers: { all: () => WORKERS, sample: () => WORKERS } },
+      affinities: { refresh: () => undefined, of: () => undefined },
+      world: { clock, random: seededRandom(1) },
+    } as never,
+    {
+      node: 'n1',
+      speed: () => 1,
+      stretch: () => 1,
+      limits: () => ({ rebalanceIntervalMs: 1_000, hysteresis: 0.1 }) as never,
+      load: () => busy.load,
+      classStays: () => false,
+      isStoreSlow: () => isStoreSlow,
+      isPaused: () => false,
+      beforeRound: () => undefined,
+    },
+  )
+  balancer.start()
+  while (clock.step(60_000)) await turn()
+  return seconds
+}
+
+t.test('the pause after a failed move doubles', async (t) => {
+  const seconds = await movesOf(false)
+  const pauses = seconds.slice(1).map((second, i) => second - seconds[i]!)
+  t.same(
+    pauses.map((pause) => 2 ** Math.floor(Math.log2(pause))),
+    [4, 8, 16],
+  )
+})
+
+t.test('no worker moves for balance while the store is slow', async (t) => {
+  t.same(await movesOf(true), [])
+})
