@@ -209,8 +209,14 @@ export class AdminClient {
       const message = `this command has no cluster key: ${how}. ${this.#address} says: ${fromBody(value)!.message}`
       throw new AriesError('ARIES_E_UNAUTHORIZED', message)
     }
+    const error = fromBody(value)
+    if (error?.code === 'ARIES_E_NO_ENDPOINT') {
+      const why = 'a member runs an older release of Aries than this command'
+      const todo = 'upgrade all members with `aries restart`, or ask a newer member with --admin'
+      throw new AriesError(error.code, `${error.message}, because ${why}; ${todo}`)
+    }
     throw (
-      fromBody(value) ??
+      error ??
       new AriesError(
         'ARIES_E_ADMIN_UNREACHABLE',
         `the server at ${this.#address} is not the admin API of Aries (status ${statusCode})`,
