@@ -61,7 +61,7 @@ export const frontSchema = z
     idleTimeoutMs: ms
       .default(75_000)
       .describe(
-        'Maximum time in milliseconds that a client connection stays open without a request.',
+        'Maximum time in milliseconds that a client connection stays open without a request. Keep it longer than the keep-alive time of a load balancer in front of Aries.',
       ),
     bodyIdleTimeoutMs: ms
       .default(30_000)
@@ -212,7 +212,7 @@ export const frontSchema = z
     drainTimeoutMs: ms
       .default(25_000)
       .describe(
-        'Maximum time in milliseconds for requests in flight to finish when the front stops. Tunnels and event streams, which may never finish, get 3 s.',
+        'Maximum time in milliseconds for requests in flight to finish when the front stops. Tunnels and event streams, which may never finish, get 3 s. Keep it below the time after which your service manager kills the front, usually 30 s for containers.',
       ),
     handoverTimeoutMs: ms
       .default(60_000)
