@@ -83,7 +83,7 @@ export class KeyRing {
     if (order?.member !== this.#id) {
       throw new AriesError(
         'ARIES_E_UNAUTHORIZED',
-        `the key change was not encrypted with a key that ${this.#id} has`,
+        `the key change is for another member, or was not encrypted with a key that ${this.#id} has`,
       )
     }
     const wanted = applyKeyOrder(this.#keys, order)

@@ -242,7 +242,8 @@ export class AnswerDecoder {
   push(chunk: Buffer): [n: number, answer: OwnerAddress | AriesError][] {
     const lines = (this.#rest + this.#text.write(chunk)).split('\n')
     this.#rest = lines.pop()!
-    if (this.#rest.length > LINE_CHARS_MAX) throw new Error('a line of an answer is too long')
+    if (this.#rest.length > LINE_CHARS_MAX)
+      throw new Error('a node sent too long a line when asked for the owners of workers')
     return lines.filter((line) => line !== '').map((line) => this.#read(line))
   }
 

@@ -42,7 +42,9 @@ function portOf(at: Port): number {
 }
 
 export function connectHandler(): never {
-  throw new Error('the project gets no TCP connections; a listener of Aries can lead to a worker')
+  throw new Error(
+    'a project cannot accept TCP connections; use a `tcp` listener with a `worker` instead',
+  )
 }
 
 export { connectHandler as handleAsNodeConnection }

@@ -91,7 +91,9 @@ const NOT_INHERITED: KeySupports = {
   artifacts: missing(CLOUDFLARE_ONLY),
   browser: missing('no browser is started; connect to one of your own by its URL'),
   cloudchamber: missing('no container is started; call one of your own by its URL'),
-  connect: missing('the project gets no TCP connections; a listener of Aries can lead to a worker'),
+  connect: missing(
+    'a project cannot accept TCP connections; use a `tcp` listener with a `worker` instead',
+  ),
   containers: missing('no container is started; call one of your own by its URL'),
   d1_databases: 'used',
   dispatch_namespaces: missing('Workers for Platforms is not supported'),

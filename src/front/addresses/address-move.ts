@@ -102,7 +102,7 @@ export async function moveAddress(
     const late = `the connections did not get there within ${TRANSFER_TIMEOUT_MS} ms`
     const sent = transfer(deps, address, failed.signal)
     const { kinds, lost } = await within(TRANSFER_TIMEOUT_MS, late, sent)
-    if (!link.isOpen) throw new Error('the connection to it has closed')
+    if (!link.isOpen) throw new Error('the connection to the other front has closed')
     const others = Array<EndedKind>(lost + abandoned.length).fill('other')
     const ended = [...parked.flatMap((each) => each.ended), ...others]
     return {

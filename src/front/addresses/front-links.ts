@@ -38,7 +38,7 @@ export class FrontLink<Methods> {
     keepAlive(socket)
     socket.setNoDelay(true).on('data', (chunk: Buffer) => this.#read(chunk))
     socket.on('error', () => socket.destroy()).on('end', () => socket.destroy())
-    socket.on('close', () => this.close('the connection to it has closed'))
+    socket.on('close', () => this.close('the connection to the other front has closed'))
     this.port.serve<Ping>({ ping: () => {} })
   }
 

@@ -225,7 +225,7 @@ export function stillUnknown(doubt: AriesError, last: AriesError): AriesError {
 export function bodyDropped(failure: AttemptFailure): AriesError {
   limitReached(
     'front.replayBytesMax',
-    'a failed request was not retried, because its body was too large to keep',
+    'a failed request was not retried, because its body was not kept: it was too large, or memory was short',
   )
   if (failure.phase !== 'not-owner') return failure.error
   return new AriesError(

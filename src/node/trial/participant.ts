@@ -84,7 +84,7 @@ export class Participant {
     else
       log.warn(
         { trial: id, ...finding, staying: this.#staying.count },
-        'deploy undone: the old code serves again',
+        'deploy undone: the old code serves again, except in workers that cannot return to it',
       )
   }
 

@@ -108,7 +108,8 @@ export class ReceivedDataCache {
   get(sent: MessageData | number): MessageData {
     if (typeof sent !== 'number') return sent
     const complete = this.#complete.get(sent)
-    if (!complete) throw new Error(`message without its data, ${sent}`)
+    if (!complete)
+      throw new Error(`a session message refers to data (${sent}) that has not arrived`)
     return complete.data
   }
 

@@ -217,7 +217,7 @@ export class AlarmClock {
       const { code } = error
       this.#deps.log.warn(
         { worker: this.#worker, alarm: figures(alarm), code },
-        'alarm failed: the `alarm` method threw an error or timed out, and will be retried',
+        `alarm failed: the \`alarm\` method threw an error or timed out; an alarm is retried up to ${RETRIES_MAX} times`,
       )
       this.#offer(alarmMail(this.#deps, this.#onEnd, { run: () => this.#postpone(alarm) }))
     } else if (error) this.#armAfter(backoffMs(this.#startFailures++))

@@ -95,7 +95,7 @@ class StepMail extends InternalMail {
 /** The error for an event whose earlier changes may be committed. It must not be retried, so no transient error is used. */
 export function afterChanges(error: AriesError, worker: string): AriesError {
   if (!isTransient(error)) return error
-  const message = `${worker} crashed or was closed during an event, which may already have changed its state`
+  const message = `${worker} was interrupted during an event, which may already have changed its state`
   return new AriesError('ARIES_E_OUTCOME_UNKNOWN', message, { cause: error })
 }
 
