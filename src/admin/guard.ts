@@ -34,6 +34,9 @@ export class Guard {
   admit(operation: Operation, request: GuardedRequest, response: ServerResponse): void {
     const mustEncrypt = this.#init.terms().encryption === 'required' && !this.#isForAll(operation)
     if (mustEncrypt && canBeRead(request.socket)) throw plainRefused()
+    if (isAboutReleases(operation) && canBeRead(request.socket)) {
+      throw new AriesError('ARIES_E_UNAUTHORIZED', 'releases need TLS between machines')
+    }
     const isAuthenticated = this.#hasKey(request) || this.#hasPassword(operation, request)
     const why = refusalOfPage(request, isAuthenticated || this.#hasTrustedHost(request))
     if (why !== undefined) {
@@ -84,6 +87,7 @@ export class Guard {
   #isOpen(operation: Operation, request: GuardedRequest): boolean {
     const { password, loopback } = this.#init.terms().admin
     if (this.#isForAll(operation)) return true
+    if (isAboutReleases(operation)) return false
     const hasKey = this.#init.keys().length > 0
     // Jobs run code and their output may be secret: they need the key, even from loopback.
     if (isAboutJobs(operation) && hasKey) return false
@@ -125,12 +129,17 @@ function wordsFor(operation: Operation): string {
   const how =
     'set ARIES_CLUSTER_KEY, or run `aries` where it can read the configuration and its key file'
   if (isAboutJobs(operation)) return `jobs need the key of the cluster: ${how}`
+  if (isAboutReleases(operation)) return `releases need the key of the cluster: ${how}`
   const log = isForPassword(operation) ? '; browsers log in with `admin.password`' : ''
   return `this request needs the key of the cluster: ${how}${log}`
 }
 
 function isAboutJobs(operation: Operation): boolean {
   return operation.http.includes(' /api/jobs')
+}
+
+function isAboutReleases(operation: Operation): boolean {
+  return operation.http.includes(' /api/releases')
 }
 
 /** The password shows the page and the lists, but no state of workers and no output. */

@@ -1,6 +1,7 @@
 /** The functions of the `OPERATIONS` whose place is `member`. */
 import type { IncomingMessage } from 'node:http'
 import type { Readable } from 'node:stream'
+import { AriesError } from '../base/errors.ts'
 import { formatWorkerId } from '../base/identity.ts'
 import type { KeyRing } from '../config/key-ring.ts'
 import { upstreamsNamed } from '../config/upstream-names.ts'
@@ -34,6 +35,10 @@ export interface HandlerDeps {
   readonly view: ClusterView
   readonly keys: KeyRing
   readonly metrics: () => Promise<string>
+  /** Undefined: the machine accepts no releases. */
+  readonly releases?:
+    | { answer(step: string, request: IncomingMessage): Promise<RawAnswer> }
+    | undefined
   /** Only on a front. */
   readonly upstreams?: {
     list(): UpstreamInfo[]
@@ -82,6 +87,7 @@ export function handlersOf(
     replace,
     addresses,
     refreshStatus,
+    releases,
   }: HandlerDeps,
   { terms, canReadState }: HandlerInit,
 ): Handlers {
@@ -166,6 +172,12 @@ export function handlersOf(
     undrainFront: ({ id }) => {
       addressesOf(id).undrain()
       return {}
+    },
+    releaseStep: ({ id }, request) => {
+      if (releases) return releases.answer(id, request)
+      const why =
+        'its machine accepts no releases; set `releases` in the configuration of that machine, and restart the member'
+      throw new AriesError('ARIES_E_RELEASE_REFUSED', why)
     },
     restartFront: async ({ id }) => {
       if (replace && id === view.self.id) return { pid: await replace() }

@@ -16,3 +16,18 @@ export interface TrafficSeries {
   /** Time that 99% of the responses took at most. Null: there were none. */
   readonly p99Ms: readonly (number | null)[]
 }
+
+/** What a front has counted since its start. */
+export interface TrafficCounts {
+  readonly routes: Readonly<Record<string, Counts>>
+  readonly targets: Readonly<Record<string, Counts>>
+  /** The routes that had requests in the last 15 minutes. */
+  readonly recent: readonly string[]
+}
+
+export interface Counts {
+  readonly requests: number
+  readonly errors: number
+  /** Requests that took more than a second. */
+  readonly slow: number
+}

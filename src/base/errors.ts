@@ -444,6 +444,16 @@ const rows = {
     means: 'A node has other code on trial, and takes part in one trial at a time.',
     todo: 'Wait for the end of that trial, or undo it with `aries deploy --cancel`.',
   },
+  ARIES_E_RELEASE_REFUSED: {
+    status: 422,
+    means: 'The project cannot become a release, or a member objects to the release.',
+    todo: 'Fix what the message names, and run the command again. See docs/reference/releases.md.',
+  },
+  ARIES_E_PUSH_RUNS: {
+    status: 409,
+    means: 'Another push or rollback runs, and a cluster takes one at a time.',
+    todo: 'Wait for its end, which `aries releases` shows.',
+  },
   ARIES_E_MOVE_REFUSED: {
     status: 409,
     means: 'The move did not start: the target refused it, or there is nothing to move.',

@@ -1,10 +1,10 @@
 import { harmless } from '../admin/text.ts'
 import { AriesError } from '../base/errors.ts'
 import { createLogger } from '../base/log.ts'
-import { loadConfig } from '../config/load.ts'
 import { activeNodes, clusterOf, give } from '../node/ownership/enter-store.ts'
 import { openStore } from '../store/drivers/open.ts'
 import type { Store } from '../store/store.ts'
+import { loadServedConfig } from './members/releases.ts'
 import { type ConfigOptions, configFileOf, mapFileOf } from './terminal/options.ts'
 import { print, printJson } from './terminal/output.ts'
 
@@ -23,7 +23,7 @@ interface AdoptionReport {
 export async function adoptStore(
   options: ConfigOptions & { readonly json?: boolean },
 ): Promise<void> {
-  const { store: url, map } = await loadConfig(configFileOf(options), mapFileOf(options))
+  const { store: url, map } = await loadServedConfig(configFileOf(options), mapFileOf(options))
   const log = createLogger({ role: 'node', id: 'adopt-store' }, 'silent')
   const store = await openStore({ log }, url, async () => 'there is nothing to adopt')
   try {

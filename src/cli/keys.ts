@@ -6,10 +6,10 @@ import { AriesError, toAriesError } from '../base/errors.ts'
 import { type KeyOrder, keyId, sealOrder } from '../base/keys.ts'
 import { makeKey } from '../base/made-key.ts'
 import type { KeysInfo } from '../config/key-ring.ts'
-import { loadConfig } from '../config/load.ts'
 import { isSeen } from '../gossip/quorum.ts'
 import { changing, withClient, withMember } from './admin/client.ts'
 import { type KeySource, keysByCertificate } from './admin/cluster-keys.ts'
+import { loadServedConfig } from './members/releases.ts'
 import {
   type ConfigOptions,
   configFileOf,
@@ -39,7 +39,7 @@ export async function keysStatus(options: ReadOptions): Promise<void> {
 }
 
 export async function keysRotate(options: RotateOptions): Promise<void> {
-  const config = await loadConfig(configFileOf(options), mapFileOf(options))
+  const config = await loadServedConfig(configFileOf(options), mapFileOf(options))
   const { certificate, keyFile } = config
   const isByCertificate = config.keys.length === 0 && certificate !== undefined
   const [own] = isByCertificate ? await keysByCertificate(options.admin, certificate) : config.keys

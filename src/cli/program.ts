@@ -319,6 +319,30 @@ request begins a new worker. \`aries checkpoint\` saves the state first.`)
     .option('--replace', 'overwrite the current state of the worker')
     .example('aries recover a.checkpoint --as counter/b')
     .runs(async () => (await import('./checkpoints/checkpoint.ts')).recover)
+  reading(program, 'push', 'bring the code and configuration of this project to all machines')
+    .addOption(CONFIG)
+    .option('--dry-run', 'only list the files that would go, and those that are left out')
+    .option(
+      '--trial <duration>',
+      'judge the release by real traffic for this long; 0: no trial (default: deploy.trialMs, or 30s if that is not set)',
+      trialOption,
+    )
+    .option('--yes', 'do not ask before a route or listener with traffic is removed')
+    .notes(`
+Every member receives and checks the release. If one objects, or the release fails its trial, the cluster
+keeps the release that it has. Ctrl-C undoes the push. Machines opt in: see docs/reference/releases.md.`)
+    .example('aries push', 'aries push --dry-run')
+    .runs(async () => (await import('./deploy/push.ts')).push)
+  reading(program, 'releases', 'show what was pushed when, by whom, and with which outcome')
+    .example('aries releases')
+    .runs(async () => (await import('./deploy/push.ts')).releases)
+  reading(program, 'rollback', 'return to an earlier release')
+    .argument('[release]', 'its name, or the first characters of it (default: the release before)')
+    .option('--yes', 'do not ask before a route or listener with traffic is removed')
+    .notes(`
+The machines have the last ten accepted releases. A rollback has no trial, and keeps the cluster file.`)
+    .example('aries rollback', 'aries rollback 3f9a1c')
+    .runs(async () => (await import('./deploy/push.ts')).rollback)
   reading(program, 'deploy', 'load the current code of workers and tasks from disk')
     .option('--node <id...>', 'only these nodes, in this order (default: all live nodes)')
     .option(

@@ -174,9 +174,9 @@ export class Backends {
     if ((cert === undefined) !== (key === undefined)) {
       this.#document.add([...path, 'tls'], 'needs both `cert` and `key`, or neither')
     }
-    const absolute = (file: string | undefined) =>
-      file && resolve(dirname(this.#document.file), file)
-    return { ...tls, ca: absolute(ca), cert: absolute(cert), key: absolute(key) }
+    const own = (file: string | undefined) => file && resolve(this.#document.keysFolder, file)
+    const authority = ca && resolve(dirname(this.#document.file), ca)
+    return { ...tls, ca: authority, cert: own(cert), key: own(key) }
   }
 
   /** The schema of a listener refuses the same in an unnamed backend. */

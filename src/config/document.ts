@@ -1,5 +1,6 @@
 import { existsSync } from 'node:fs'
 import { readFile } from 'node:fs/promises'
+import { dirname } from 'node:path'
 import {
   type Document,
   isAlias,
@@ -45,9 +46,12 @@ export class ConfigDocument {
   #data: unknown
   /** Of the settings as they are written: without comments, the values of variables, and the cluster key. */
   fingerprint = 0
+  /** Where relative paths of private keys and their certificates begin. */
+  keysFolder: string
 
   private constructor(file: string, text: string, problems: Problems) {
     this.file = file
+    this.keysFolder = dirname(file)
     this.problems = problems
     this.#text = text
     const options = { lineCounter: this.#lines, prettyErrors: false }

@@ -50,7 +50,17 @@ interface LoadOptions {
   readonly fingerprints?: Map<string, string>
   /** Texts to use in place of files, by absolute path. `${VAR}` is not replaced in them. */
   readonly texts?: ReadonlyMap<string, string>
+  /** Set if the file belongs to a pushed release, which has neither data nor secrets. */
+  readonly machine?: {
+    /** They replace those of the file. */
+    readonly keys: Pick<Config, 'keys' | 'keyFile' | 'certificate'>
+    readonly keysFolder: string
+    readonly dataPath: DataPath
+  }
 }
+
+/** Makes the path of a file absolute that members create. */
+type DataPath = (path: string) => string
 
 /** Reads and validates `file` and its map. Throws one `ARIES_E_CONFIG` with a line for each problem. */
 export async function loadConfig(file: string, options: LoadOptions = {}): Promise<Config> {
@@ -71,6 +81,9 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
   }
   const document = await read(configFile)
   if (document === undefined) throw problems.toError()
+  const { machine } = options
+  const dataPath: DataPath = machine?.dataPath ?? ((path) => resolve(folder, path))
+  if (machine) document.keysFolder = machine.keysFolder
   const valid = validate(configSchema, document)
   const named = document.setting('map')
   const mapFile = resolve(
@@ -81,7 +94,7 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
   const standalone = mayStandAlone
     ? standaloneMap(document, mapFile, problems, valid ?? {})
     : undefined
-  if (standalone === undefined) refuseStandalonePorts(document)
+  if (standalone === undefined && !machine) refuseStandalonePorts(document)
   const isNeeded = mayStandAlone && standalone === undefined && named === undefined
   const mapDocument = standalone ?? (await read(mapFile, isNeeded ? NO_CLUSTER_FILE : undefined))
   const map = mapDocument && validate(mapSchema, mapDocument)
@@ -102,15 +115,17 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
     nodes: map?.nodes.map((node) => node.id),
   })
   await checkSchedules(document)
-  const { listeners, listens } = checkListeners(document, backends)
+  const { listeners, listens } = checkListeners(document, backends, dataPath)
   if (parsed) checkCreatedPaths(document, parsed)
   const store = document.setting('store')
   const storeWords = typeof store === 'string' ? storeProblem(store) : undefined
   if (storeWords) document.add(['store'], storeWords)
-  const keys = await resolveKeys(document, {
-    ...Object(document.data),
-    key: document.verbatim('key'),
-  })
+  const keys =
+    machine?.keys ??
+    (await resolveKeys(document, {
+      ...Object(document.data),
+      key: document.verbatim('key'),
+    }))
   if (mapDocument !== undefined) {
     const { machines, exposed, listens: others } = checkMap(mapDocument)
     // The default is SQLite, too.
@@ -128,7 +143,7 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
     ])
   }
   const served = withUpstreamNames({
-    listeners: listeners.map((listener) => withFiles(listener, folder)),
+    listeners: listeners.map((listener) => withFiles(listener, document, dataPath)),
     routes: [...routes.routes],
   })
   if (serverCount(served) > UPSTREAMS_MAX) {
@@ -161,19 +176,21 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
     userFileWarnings: userFiles.warnings,
     map,
     host: { ...parsed.host, freezeState: parsed.host.freezeState ?? env[DEV] === '1' },
-    store: storeOf(document, parsed.store),
+    store: storeOf(document, parsed.store, dataPath),
     accessLog: parsed.accessLog && {
       ...parsed.accessLog,
-      file: parsed.accessLog.file === STDOUT ? STDOUT : resolve(folder, parsed.accessLog.file),
+      file: parsed.accessLog.file === STDOUT ? STDOUT : dataPath(parsed.accessLog.file),
     },
     ...served,
-    ...(parsed.certificate && {
-      certificate: memberFiles(parsed.certificate, folder),
-    }),
-    jobs: resolveJobs(parsed.jobs, folder),
+    ...(parsed.releases && { releases: { folder: resolve(folder, parsed.releases.folder) } }),
+    ...(parsed.certificate &&
+      !machine && {
+        certificate: memberFiles(parsed.certificate, folder),
+      }),
+    jobs: resolveJobs(parsed.jobs, folder, dataPath),
     admin: {
       ...parsed.admin,
-      ...(parsed.admin.tls && { tls: resolveFiles(parsed.admin.tls, folder) }),
+      ...(parsed.admin.tls && { tls: resolveFiles(parsed.admin.tls, document.keysFolder) }),
     },
     ...(project && { project }),
     tasks: routes.tasks,
@@ -188,10 +205,9 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
 }
 
 /** A store whose name has the carriage return of a variable keeps its data: a clean name would begin an empty one. */
-function storeOf(document: ConfigDocument, store: string): string {
-  const folder = dirname(document.file)
-  const clean = resolveStore(store, folder)
-  const given = resolveStore((document.verbatim('store') as string | undefined) ?? store, folder)
+function storeOf(document: ConfigDocument, store: string, dataPath: DataPath): string {
+  const clean = resolveStore(store, dataPath)
+  const given = resolveStore((document.verbatim('store') as string | undefined) ?? store, dataPath)
   return given !== clean && existsSync(sqliteFile(given) ?? '') ? given : clean
 }
 
@@ -212,22 +228,22 @@ function checkCreatedPaths(document: ConfigDocument, config: ConfigFile): void {
 }
 
 /** Makes the paths of certificates and Unix sockets absolute. */
-function withFiles(listener: Listener, folder: string): Listener {
+function withFiles(listener: Listener, document: ConfigDocument, dataPath: DataPath): Listener {
   const path = unixPath('http' in listener ? listener.http : listener.tcp)
   const tls = tlsOf(listener)
   return Object.assign(
     { ...listener },
     path !== undefined && {
-      ['http' in listener ? 'http' : 'tcp']: `${UNIX_PREFIX}${resolve(folder, path)}`,
+      ['http' in listener ? 'http' : 'tcp']: `${UNIX_PREFIX}${dataPath(path)}`,
     },
-    tls && { tls: withTlsFiles(tls, folder) },
+    tls && { tls: withTlsFiles(tls, document) },
   )
 }
 
-function withTlsFiles(tls: ListenerTls, folder: string): ListenerTls {
-  const certificates = tls.certificates.map((files) => resolveFiles(files, folder))
+function withTlsFiles(tls: ListenerTls, { file, keysFolder }: ConfigDocument): ListenerTls {
+  const certificates = tls.certificates.map((files) => resolveFiles(files, keysFolder))
   const { clientAuth } = tls
-  const own = clientAuth && { ...clientAuth, ca: resolve(folder, clientAuth.ca) }
+  const own = clientAuth && { ...clientAuth, ca: resolve(dirname(file), clientAuth.ca) }
   return { ...tls, certificates, clientAuth: own }
 }
 
@@ -235,9 +251,9 @@ function resolveFiles({ cert, key }: CertificateFiles, folder: string): Certific
   return { cert: resolve(folder, cert), key: resolve(folder, key) }
 }
 
-function resolveJobs(jobs: Config['jobs'], folder: string): Config['jobs'] {
+function resolveJobs(jobs: Config['jobs'], folder: string, dataPath: DataPath): Config['jobs'] {
   const folders = jobs.folders.map((each) => resolve(folder, each))
-  return { ...jobs, folders, output: resolve(folder, jobs.output) }
+  return { ...jobs, folders, output: dataPath(jobs.output) }
 }
 
 function resolveSchedules(schedules: Config['schedules'], folder: string): Config['schedules'] {
@@ -251,6 +267,7 @@ function resolveSchedules(schedules: Config['schedules'], folder: string): Confi
 function checkListeners(
   document: ConfigDocument,
   backends: Backends,
+  dataPath: DataPath,
 ): { listeners: Listener[]; listens: Listen[] } {
   const listeners: Listener[] = []
   const listens: Listen[] = []
@@ -262,7 +279,7 @@ function checkListeners(
     const scheme = 'http' in listener ? 'http' : 'tcp'
     const text = 'http' in listener ? listener.http : listener.tcp
     const isUnix = unixPath(text) !== undefined
-    if (isUnix) checkUnixPath(document, text, [...path, scheme])
+    if (isUnix) checkUnixPath(document, dataPath(unixPath(text)!), [...path, scheme])
     else if ('mode' in listener) document.add([...path, 'mode'], 'is only allowed for Unix sockets')
     if (!isUnix && parseAddress(text) === undefined) {
       document.add([...path, scheme], listenWords(text))
@@ -275,8 +292,7 @@ function checkListeners(
 /** The system limit is 107 bytes, and the socket has a longer temporary name until it listens. */
 const UNIX_PATH_BYTES_MAX = 90
 
-function checkUnixPath(document: ConfigDocument, text: string, at: KeyPath): void {
-  const path = resolve(dirname(document.file), unixPath(text)!)
+function checkUnixPath(document: ConfigDocument, path: string, at: KeyPath): void {
   if (Buffer.byteLength(path) > UNIX_PATH_BYTES_MAX) {
     document.add(at, `its path ${path} is longer than ${UNIX_PATH_BYTES_MAX} bytes`)
   }

@@ -27,6 +27,7 @@ export function restartNote(
   const changed: string[] = AT_START[role].filter(
     (name) => !isDeepStrictEqual(atStart(started, name), atStart(current, name)),
   )
+  if (started.releases?.folder !== current.releases?.folder) changed.push('releases')
   if (hasKeys(started) !== hasKeys(current)) changed.push('key')
   if (role === 'front') {
     for (const name of FRONT_AT_START) {

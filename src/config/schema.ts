@@ -23,6 +23,7 @@ import {
   moveSchema,
   placementSchema,
   poolSchema,
+  releasesSchema,
 } from './schema/members.ts'
 import { routeSchema } from './schema/routes.ts'
 import { schedulesSchema } from './schema/schedules.ts'
@@ -118,6 +119,7 @@ export const configSchema = z
     calls: callsSchema,
     move: moveSchema,
     deploy: deploySchema,
+    releases: releasesSchema.optional(),
     placement: placementSchema,
     jobs: jobsSchema,
     dev: devSchema,
@@ -198,6 +200,12 @@ export interface Config
   readonly file: string
   /** See `ConfigDocument.fingerprint`. */
   readonly fingerprint?: number
+  /** The pushed release that it comes from. */
+  readonly release?: string
+  /** The release that has its modules: an earlier one, if only the configuration has changed since. */
+  readonly codeRelease?: string
+  /** With `release`: the machine's own configuration and cluster file. */
+  readonly machineFiles?: readonly string[]
   readonly mapFile: string
   /** `mapFile` does not exist, and the cluster is one front. */
   readonly isStandalone?: boolean

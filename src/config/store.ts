@@ -1,5 +1,4 @@
 /** Parses the `store` setting. */
-import { resolve } from 'node:path'
 import { libpqWarnings } from '../store/drivers/postgres/libpq.ts'
 import {
   isPostgres,
@@ -38,10 +37,10 @@ export function storeWarnings(store: string, environment: Environment = process.
   return warnings.map((words) => `store ${words}`)
 }
 
-/** Makes the path of an SQLite file absolute, relative to `folder`. */
-export function resolveStore(text: string, folder: string): string {
+/** Makes the path of an SQLite file absolute. */
+export function resolveStore(text: string, absolute: (path: string) => string): string {
   const file = sqliteFile(text)
-  return file === undefined ? text : SQLITE + resolve(folder, file)
+  return file === undefined ? text : SQLITE + absolute(file)
 }
 
 /** The part that a node reads only at startup. User, password and certificates may change. */

@@ -34,6 +34,8 @@ interface ConfigHandlers {
 interface WatchOptions {
   /** Overrides the map file that the configuration names. */
   readonly mapFile?: string
+  /** Reads the configuration, in place of `loadConfig`. */
+  readonly load?: (() => Promise<Config>) | undefined
   readonly pollMs?: number | undefined
   /** Under `aries dev`, where an editor saves the files, no change waits for the end of a copy. */
   readonly isDev?: boolean
@@ -162,11 +164,12 @@ export class ConfigWatch {
     try {
       // Loaded on demand: the parser and the schema are large, and most members never see a change.
       const { loadConfig } = await import('./load.ts')
-      const { mapFile } = this.#options
-      config = await loadConfig(this.#current.file, {
-        ...(mapFile && { mapFile }),
-        needsMap: !this.#current.isStandalone,
-      })
+      const { mapFile, load } = this.#options
+      config = await (load?.() ??
+        loadConfig(this.#current.file, {
+          ...(mapFile && { mapFile }),
+          needsMap: !this.#current.isStandalone,
+        }))
       await refuseMap(this.#current, config)
     } catch (thrown) {
       this.#refuse(toAriesError(thrown, 'ARIES_E_CONFIG'))
@@ -220,9 +223,10 @@ export class ConfigWatch {
   }
 }
 
-function filesOf({ file, mapFile, keyFile, project, userFiles = [] }: Config): string[] {
+function filesOf(config: Config): string[] {
+  const { file, mapFile, keyFile, project, userFiles = [], machineFiles = [] } = config
   const own = [file, mapFile, keyFile, environmentFile()].filter((each) => each !== undefined)
-  return [...own, ...userFiles, ...(project?.files ?? [])]
+  return [...own, ...machineFiles, ...userFiles, ...(project?.files ?? [])]
 }
 
 async function versionsOf(config: Config): Promise<Map<string, FileVersion>> {

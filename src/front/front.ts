@@ -8,6 +8,7 @@ import { closeSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { FrontOverview } from '../admin/api.ts'
 import { RecordedRequests } from '../admin/recorded-requests.ts'
+import type { TrafficCounts } from '../admin/traffic-info.ts'
 import type { UpstreamInfo } from '../admin/upstream-info.ts'
 import { parseAddress } from '../base/address.ts'
 import type { Certificate } from '../base/certificate.ts'
@@ -348,6 +349,10 @@ export class Front {
     return this.#shards.traffic()
   }
 
+  trafficCounts(): TrafficCounts {
+    return this.#history.counts(this.traffic())
+  }
+
   overload(): OverloadReport {
     return this.#overload.report(this.#config.routes, this.traffic(), this.#gates)
   }
@@ -555,7 +560,7 @@ function shardsOf({ front }: Config, isDev = false): number {
 }
 
 /** `wanted` with the ports of the listeners that are already open. Checks that the others are free. */
-async function probeNew(
+export async function probeNew(
   wanted: readonly ListenerAddress[],
   open: ReadonlyMap<string, number>,
 ): Promise<ListenerAddress[]> {

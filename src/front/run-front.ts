@@ -108,6 +108,7 @@ class RunningFront implements Running {
       },
       requests: this.#front.requests,
       refreshStatus: () => this.#front.files.refresh(),
+      traffic: () => this.#front.trafficCounts(),
       overview: () => this.#front.overview(),
       replace: () => this.#replace('admin API'),
     })

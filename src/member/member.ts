@@ -17,6 +17,7 @@ import { Joiner } from './joiner.ts'
 import { MapHandover } from './map-handover.ts'
 import { ReachedLimits } from './reached-limits.ts'
 import { ReleaseDifferences } from './release-differences.ts'
+import type { ReleaseFollower } from './release-follower.ts'
 import { SickWatch } from './sick-watch.ts'
 
 export type Role = 'front' | 'node'
@@ -59,15 +60,18 @@ export class Member<Driver extends GossipDriver = GossipDriver> {
   readonly sickWatch: SickWatch
   /** Undefined: the map declares the member. */
   readonly joiner: Joiner | undefined
+  /** The configuration that the member was started with. */
+  readonly started: Config
   /** The configuration in force. */
   config: Config
   /** Why a changed configuration was refused. Undefined: the newest one is in force. */
   refusal: string | undefined
+  /** Undefined: the machine accepts no pushed releases. */
+  releases: ReleaseFollower | undefined
   /** Passes changed `tokens` on to other threads or processes. */
   onTokens: () => Promise<void> = async () => undefined
   readonly #world: World
   readonly #map: MapHandover
-  readonly #started: Config
   readonly #startedMs: number
   #keys: readonly string[]
   #code: Omit<Release, 'config'> = {}
@@ -87,7 +91,7 @@ export class Member<Driver extends GossipDriver = GossipDriver> {
     this.config = config
     this.limits = new ReachedLimits(log, world.clock)
     this.#world = world
-    this.#started = config
+    this.started = config
     this.#startedMs = world.clock.nowMs()
     this.#keys = config.keys
     this.tokens = new Tokens(credentialsFor(config, gossip.members()))
@@ -147,6 +151,7 @@ export class Member<Driver extends GossipDriver = GossipDriver> {
     this.#map.stop()
     this.sickWatch.stop()
     this.joiner?.stop()
+    this.releases?.stop()
   }
 
   status({ ready, notes, lastNotes, ...own }: OwnStatus): NodeStatusInfo {
@@ -156,7 +161,8 @@ export class Member<Driver extends GossipDriver = GossipDriver> {
     const limits = this.limits.list()
     const all = [
       this.refusal,
-      restartNote(role, id, this.#started, config),
+      this.releases?.note,
+      restartNote(role, id, this.started, config),
       ...notes,
       ...this.sickWatch.notes(),
       ...gossipNotes(gossip.report(), config.map),

@@ -23,6 +23,7 @@ import type { KnownMember } from '../gossip/types.ts'
 import { ClusterKeys } from '../wire/keys/cluster-keys.ts'
 import type { NodeStatusInfo } from '../wire/rpc.ts'
 import { Member, type Role } from './member.ts'
+import type { ReleaseFollower, ServingMember } from './release-follower.ts'
 
 export type ProcessMember = Member<Gossip | ThreadedGossip> & { readonly clusterKeys: ClusterKeys }
 
@@ -32,7 +33,7 @@ export type ProcessMember = Member<Gossip | ThreadedGossip> & { readonly cluster
  */
 export async function createMember(
   role: Role,
-  { config: given, log, isDev }: RunOptions,
+  { config: given, log, isDev, releases }: RunOptions & { readonly releases?: ReleaseFollower },
   { entry, joining, own }: OwnEntry<FrontEntry>,
   inherit?: () => Promise<readonly KnownMember[] | undefined>,
 ): Promise<ProcessMember> {
@@ -50,6 +51,7 @@ export async function createMember(
   const gossip = isDev && !known ? new Gossip(deps, init) : new ThreadedGossip(deps, init)
   if (known && gossip instanceof ThreadedGossip) gossip.seed(known)
   const member = new Member({ ...deps, gossip, clusterKeys }, { role, config, entry, joining })
+  member.releases = releases
   reportLimitsTo((counted) => member.limits.add(counted))
   return member as ProcessMember
 }
@@ -61,14 +63,15 @@ export function createAdminServer<Figures>(
   own: Pick<
     HandlerDeps,
     'upstreams' | 'requests' | 'overview' | 'replace' | 'addresses' | 'refreshStatus'
-  > & {
-    readonly status: () => NodeStatusInfo
-    readonly metrics: MetricTable<Figures>
-    readonly figures: () => Figures
-  },
+  > &
+    Pick<ServingMember, 'code' | 'traffic'> & {
+      readonly status: () => NodeStatusInfo
+      readonly metrics: MetricTable<Figures>
+      readonly figures: () => Figures
+    },
 ): AdminServer {
   const { role, entry, gossip, peers, keyRing, clusterKeys } = member
-  const { status, metrics: table, figures, ...handlers } = own
+  const { status, metrics: table, figures, code, traffic, ...handlers } = own
   const config = (): Config => member.config
   const verdictOf = (other: KnownMember): ClusterMember['sickness'] =>
     member.sickWatch.verdictOf(other)
@@ -79,12 +82,15 @@ export function createAdminServer<Figures>(
   metrics.add(RELEASE_METRICS, () => member.differences.lasting)
   metrics.add(SICKNESS_METRICS, () => gossip.members().map((m) => [m.id, !!verdictOf(m)] as const))
   metrics.add(LIMIT_METRICS, () => member.limits.list())
+  const view = new ClusterView(
+    { membership: gossip, peers },
+    { config, status, verdictOf, warnings: () => member.differences.warnings },
+  )
+  member.releases?.attach({ member, view, code, traffic })
   return new AdminServer({
     ...handlers,
-    view: new ClusterView(
-      { membership: gossip, peers },
-      { config, status, verdictOf, warnings: () => member.differences.warnings },
-    ),
+    view,
+    releases: member.releases,
     keys: keyRing,
     clusterKeys,
     terms: config,

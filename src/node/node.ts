@@ -6,6 +6,7 @@ import { currentEnvironment } from '../config/environment.ts'
 import type { Config } from '../config/schema.ts'
 import { storeAtStart } from '../config/store.ts'
 import { bindOf } from '../config/text/places.ts'
+import type { NodeCode } from '../member/release-follower.ts'
 import { wasReleasedBy } from '../store/released.ts'
 import type { Peers } from '../wire/peers.ts'
 import type { DrainReport, NodeStatusInfo } from '../wire/rpc.ts'
@@ -232,6 +233,18 @@ export class Node {
       ...(lease.trouble !== undefined && { storeOutage: this.#parts.outage.status }),
       processes: [...children.infos, ...jobs.infos],
     })
+  }
+
+  /** The pushed releases that its processes run. */
+  code(): NodeCode {
+    const { children, deploy, jobs } = this.#parts
+    const releaseOf = (generation: number) => this.#deps.images.releases.releaseOf(generation)
+    return {
+      release: releaseOf(children.hosts.generation),
+      inUse: children.infos.flatMap(({ generation }) => releaseOf(generation) ?? []),
+      isDeploying: deploy.running,
+      hasJobs: jobs.counts.running > 0,
+    }
   }
 
   /** Figures for `/metrics`. */

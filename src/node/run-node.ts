@@ -77,6 +77,7 @@ class RunningNode implements Running {
     this.#node = this.#makeNode()
     this.#admin = createAdminServer(member, init.log, {
       status: () => this.#node.status(),
+      code: () => this.#node.code(),
       metrics: NODE_METRICS,
       figures: () => this.#node.figures(),
     })

@@ -119,6 +119,7 @@ export const EXAMPLES: Readonly<Record<string, string>> = {
   calls: 'calls: { timeoutMs: 5s }',
   move: 'move: { turnBudgetMs: 5s }',
   deploy: 'deploy: { trialMs: 1m }',
+  releases: 'releases: { folder: /var/lib/aries }',
   placement: 'placement: { hysteresis: 0.1 }',
   jobs: 'jobs: { folders: [../workers], environment: [DATABASE_URL] }',
   dev: `dev: { upstreams: [http://127.0.0.1:3000] }`,

@@ -5,7 +5,6 @@ import { backendText, count, requestsText, routesTable } from '../../admin/text.
 import { folderProblem, reasonOf } from '../../base/files.ts'
 import { backendsOf } from '../../config/backends.ts'
 import { currentEnvironment } from '../../config/environment.ts'
-import { loadConfig } from '../../config/load.ts'
 import { loadPlatform } from '../../config/project-platform.ts'
 import { positionOf, usesAcme } from '../../config/routes.ts'
 import type { Config } from '../../config/schema.ts'
@@ -16,6 +15,7 @@ import { virtualAddressesOf } from '../../config/virtual-addresses.ts'
 import { missingFiles } from '../../front/files/missing-files.ts'
 import { checkCertificates } from '../../front/listeners/certificates.ts'
 import { nodeWarnings } from '../../front/listeners/node-holes.ts'
+import { loadServedConfig } from '../members/releases.ts'
 import { type ConfigOptions, configFileOf, mapFileOf } from '../terminal/options.ts'
 import { print, printJson, remark } from '../terminal/output.ts'
 import { becomeUser } from './become-user.ts'
@@ -131,7 +131,7 @@ export async function check(options: ConfigOptions & { readonly json?: boolean }
   }
   const readings: string[] = []
   const valueWarnings: string[] = []
-  const config = await loadConfig(configFileOf(options), {
+  const config = await loadServedConfig(configFileOf(options), {
     ...mapFileOf(options),
     conversions: readings,
     warnings: valueWarnings,

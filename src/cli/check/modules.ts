@@ -31,6 +31,7 @@ export interface LoadResult {
 export async function loadModules(
   { classes, tasks, project }: Pick<Config, 'classes' | 'tasks' | 'project'>,
   problems: Problems,
+  loadMsMax = LOAD_MS_MAX,
 ): Promise<LoadResult[]> {
   const image = openTemporary()
   try {
@@ -43,7 +44,7 @@ export async function loadModules(
     ].filter(({ file }) => bundle || file !== project?.file)
     const loaded: LoadResult[] = []
     while (loaded.length < modules.length) {
-      loaded.push(...(await load(modules.slice(loaded.length), image)))
+      loaded.push(...(await load(modules.slice(loaded.length), image, loadMsMax)))
     }
     const { files } = await importsOf(modules.map(({ file }) => file))
     const warnings = [
@@ -82,16 +83,20 @@ async function bundleInto(
 }
 
 /** Loads modules in one thread until one of them ends it. `image`: a file with the code of the project. */
-function load(modules: readonly ModuleToLoad[], image: number): Promise<LoadResult[]> {
+function load(
+  modules: readonly ModuleToLoad[],
+  image: number,
+  loadMsMax: number,
+): Promise<LoadResult[]> {
   const loaded: LoadResult[] = []
   let why = 'it ends the process that loads it'
   // Output of the modules must not mix with that of the command.
   const options = { workerData: modules, argv: [image], stdout: true, stderr: true }
   const thread = new Worker(entryUrl('cli/check/module-thread.ts'), options)
   const timer = setTimeout(() => {
-    why = `it takes longer than ${LOAD_MS_MAX} ms`
+    why = `it takes longer than ${loadMsMax} ms`
     void thread.terminate()
-  }, LOAD_MS_MAX)
+  }, loadMsMax)
   return new Promise((resolve) => {
     thread.on('message', (one: LoadResult) => {
       timer.refresh()

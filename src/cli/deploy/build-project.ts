@@ -41,7 +41,7 @@ export async function buildHere(admin: string): Promise<void> {
 }
 
 /** Reads only the setting that names the project. The others may need variables that are only set for the members. */
-async function buildCommandOf(configFile: string): Promise<BuildCommand | undefined> {
+export async function buildCommandOf(configFile: string): Promise<BuildCommand | undefined> {
   const problems = new Problems(configFile)
   const document = await ConfigDocument.read(configFile, undefined, problems, [PROJECT_SETTING])
   const named = document?.setting(PROJECT_SETTING)
@@ -50,7 +50,7 @@ async function buildCommandOf(configFile: string): Promise<BuildCommand | undefi
 }
 
 /** Runs the command in a shell. Returns why it failed. */
-async function runBuildCommand(
+export async function runBuildCommand(
   { command, folder }: BuildCommand,
   signal?: AbortSignal,
 ): Promise<string | undefined> {

@@ -94,7 +94,7 @@ export async function* rollOut(
   }
 }
 
-async function nextGeneration(client: AdminClient): Promise<number> {
+export async function nextGeneration(client: AdminClient): Promise<number> {
   const processes = (await client.call('status')).flatMap((status) => status.processes)
   return Math.max(1, ...processes.map((each) => each.generation)) + 1
 }

@@ -62,6 +62,27 @@ export async function deployOnTrial(options: ReadOptions, plan: TrialPlan): Prom
   }
 }
 
+/** The trial of the code that `aries push` has staged. Resolves with the reason if the code is not accepted. */
+export async function trialOfPush(
+  client: AdminClient,
+  plan: TrialPlan,
+  signal: AbortSignal,
+  say: (text: string) => void,
+): Promise<string | undefined> {
+  const { id } = await start(client, plan, () => signal.aborted)
+  const info = await follow(client, id, () => signal.aborted, say)
+  const { finding, staying } = info
+  const nodes = info.nodes.filter((node) => !info.lostNodes.includes(node)).join(', ')
+  if (!finding) {
+    for (const line of acceptedLines(info, nodes)) say(line)
+    return undefined
+  }
+  // The last line is advice about the files on the disks.
+  const lines = undoneLines(info, finding, nodes).slice(0, -1)
+  if (staying.count > 0) lines.push('fix the new code, keep its `version`, and push again')
+  return lines.join('\n')
+}
+
 /** `aries deploy --cancel`. Resolves with the exit code: 1 if the new code was accepted first. */
 export async function cancelTrial(options: ReadOptions): Promise<number> {
   const info = await changing(options, async (client) => {
@@ -100,6 +121,7 @@ async function follow(
   client: AdminClient,
   id: string,
   isCancelled: () => boolean,
+  say = remark,
 ): Promise<TrialInfo> {
   let heardMs = performance.now()
   let last = { state: '', atMs: 0 }
@@ -113,7 +135,7 @@ async function follow(
       heardMs = nowMs
       const state = `${info.stage} ${info.waitsFor}`
       if (state !== last.state || nowMs - last.atMs >= PROGRESS_MS) {
-        remark(harmless(progressText(info)))
+        say(harmless(progressText(info)))
         last = { state, atMs: nowMs }
       }
     } else if (nowMs - heardMs > SILENCE_MS_MAX) {

@@ -18,6 +18,8 @@ import { type ConfigOptions, configFileOf, mapFileOf } from '../terminal/options
 import { EXIT } from '../terminal/output.ts'
 import { onStopSignals, type StopHandlers } from '../terminal/signals.ts'
 import { takeConfig } from './given-config.ts'
+import { type AddressOptions, ownAddressOf } from './own-address.ts'
+import { acceptsReleases, releasesCode } from './releases.ts'
 import { restartProcess } from './self-restart.ts'
 import { notifyServiceManager } from './service-manager.ts'
 
@@ -40,7 +42,7 @@ const DEV_POLL_MS = 1_000
 /** Time after which a stopped process exits even if open handles keep it alive. */
 export const LINGER_MS = 1_000
 
-export interface MemberOptions extends ConfigOptions {
+export interface MemberOptions extends ConfigOptions, AddressOptions {
   readonly id: string
   /** Returns the configuration of a member without configuration files. There is nothing to watch. */
   readonly load?: () => Promise<Config>
@@ -69,10 +71,12 @@ async function runLoaded(
 ): Promise<number> {
   const { id } = options
   const fingerprints = new Map<string, string>()
-  const read = options.load ?? (() => load(options, fingerprints))
   const given = options.load === undefined ? takeConfig() : undefined
+  const releases =
+    options.load || process.env[DEV] === '1' ? undefined : await followReleases(role, options)
+  const read = options.load ?? releases?.load ?? (() => load(options, fingerprints))
   const config = given?.config ?? options.lastConfig ?? (await read())
-  hideData(config.file)
+  if (config.release === undefined) hideData(config.file)
   // Node prints its warnings there, and a closed pipe would end the command.
   process.stderr.write = safeWrite('stderr')
   const log = createLogger({ role, id }, process.env['ARIES_LOG'] ?? config.log.level)
@@ -90,7 +94,7 @@ async function runLoaded(
   try {
     const isDev = process.env[DEV] === '1'
     const refresh = async (): Promise<void> => watch?.refresh()
-    const files = { configFile: config.file, reload: read, refresh }
+    const files = { configFile: config.file, reload: read, refresh, ...(releases && { releases }) }
     const running = await run({ config, ...files, id, log, isDev })
     if (options.load === undefined) {
       const pollMs = isDev ? DEV_POLL_MS : undefined
@@ -99,6 +103,7 @@ async function runLoaded(
         handlersOf(running, { role, id, log, isDev, started: config }),
         {
           ...mapFileOf(options),
+          load: releases?.load,
           pollMs,
           isDev,
           isPollingDisabled: given !== undefined,
@@ -106,6 +111,7 @@ async function runLoaded(
         },
       )
     }
+    releases?.start(refresh)
     if (isDev) {
       handleMessages(running, () => watch?.check())
       collectAtRest()
@@ -115,6 +121,7 @@ async function runLoaded(
     return ended === RESTART ? restartProcess() : ended
   } finally {
     watch?.close()
+    releases?.stop()
     removeHandlers()
     const linger = setTimeout(() => {
       log.warn('the member has stopped, but open handles keep its process alive; exiting anyway')
@@ -122,6 +129,23 @@ async function runLoaded(
     }, LINGER_MS)
     linger.unref()
   }
+}
+
+/** Undefined: the machine has not opted in to `aries push`. */
+async function followReleases(role: 'front' | 'node', options: MemberOptions) {
+  const { id, lastConfig, ports } = options
+  const lastFolder = lastConfig?.releases?.folder
+  if (lastConfig ? !lastFolder : !(await acceptsReleases(configFileOf(options)))) return undefined
+  return (await (await releasesCode()).machine()).startFollower({
+    id,
+    role,
+    source: { file: configFileOf(options), ...mapFileOf(options) },
+    own: ownAddressOf(options),
+    joins: ports !== undefined,
+    lastFolder,
+    // `systemctl start` must return, so that the first push can follow.
+    onWaiting: notifyServiceManager,
+  })
 }
 
 async function notifyWhenReady({ serving }: Running, log: Logger): Promise<void> {

@@ -140,6 +140,16 @@ export const deploySchema = z
   .prefault({})
   .describe('Deploys of new code.')
 
+export const releasesSchema = z
+  .strictObject({
+    folder: text.describe(
+      'Folder of this machine, relative to this file. The releases are kept in its `releases/`. Relative paths of the store, of logs, of output and of Unix sockets resolve as if the project were in this folder.',
+    ),
+  })
+  .describe(
+    'Makes this machine accept code and configuration from `aries push` (docs/reference/releases.md). It needs a cluster key, and is ignored in a pushed project and under `aries dev`.',
+  )
+
 export const poolSchema = z
   .strictObject({
     threads: integer(1, 256)

@@ -1,4 +1,4 @@
-import type { TrafficInfo, TrafficSeries } from '../../admin/traffic-info.ts'
+import type { Counts, TrafficCounts, TrafficInfo, TrafficSeries } from '../../admin/traffic-info.ts'
 import { BOUNDS_MS, histogramOf, ROUTE, TARGET, type TrafficSum } from './metrics.ts'
 
 export const INTERVAL_MS = 15_000
@@ -8,6 +8,7 @@ const INTERVALS = 60
 const SHOWN_MS = 5_000
 /** Most targets that `info` returns. */
 const TARGETS_MAX = 200
+const SLOW_MS = 1_000
 const ALL = ''
 
 /** The counters of a meter row from which rates are computed. */
@@ -62,6 +63,13 @@ export class TrafficHistory {
     const targets = this.#series(this.#targets, sum.targets, targetRates, seconds)
     const { [ALL]: all = EMPTY, ...others } = Object.fromEntries(routes)
     return { all, routes: others, targets: Object.fromEntries(targets.slice(0, TARGETS_MAX)) }
+  }
+
+  counts(sum: TrafficSum): TrafficCounts {
+    const all = (rows: ReadonlyMap<string, Float64Array>, read: Read): Record<string, Counts> =>
+      Object.fromEntries(Array.from(rows, ([name, row]) => [name, countsOf(read(row))]))
+    const recent = this.#series(this.#routes, sum.routes, routeRates, 1).map(([name]) => name)
+    return { routes: all(sum.routes, routeRates), targets: all(sum.targets, targetRates), recent }
   }
 
   /** The 99th percentile of a target in the last interval in which it had responses. */
@@ -119,6 +127,11 @@ function add(
     series.before = now
     into.set(name, series)
   }
+}
+
+function countsOf({ requests, errors, buckets }: Rates): Counts {
+  const fast = buckets.subarray(0, BOUNDS_MS.findIndex((ms) => ms >= SLOW_MS) + 1)
+  return { requests, errors, slow: Math.max(0, requests - fast.reduce((a, b) => a + b, 0)) }
 }
 
 function pointOf(now: Rates, before: Rates, seconds: number): [number, number, number] {

@@ -71,6 +71,7 @@ export class Rollout {
     const { hosts, pools, images, code, failedTurns } = this.#deps
     const { generation } = this
     failedTurns.begins(generation)
+    images.releases.pin(generation, this.#init.config())
     await images.bundle(generation, this.#init.config().project, { isDeploy: true })
     try {
       const host = await this.startHost()

@@ -83,6 +83,8 @@ export class Children {
       const locale = started.locale ?? (config().project ? 'cloudflare' : 'system')
       return locale === 'cloudflare' ? PROJECT_LOCALE : {}
     }
+    const { releases } = deps.images
+    releases.pin(FIRST_GENERATION, started)
     this.#started = started
     this.#declared = started
     this.#project = started.project?.file
@@ -94,10 +96,10 @@ export class Children {
         warmsUp: init.poolWarmsUp,
         classes: () =>
           init.isDev ? Array.from(config().classes, ([name, { file }]) => [name, file]) : [],
-        setup: () => ({
+        setup: (generation) => ({
           ...setup,
           tokens: tokens.current,
-          tasks: [...config().tasks],
+          tasks: [...releases.tasksOf(generation, config())],
           limits: config().pool,
         }),
       },
@@ -114,14 +116,14 @@ export class Children {
         // A process costs more memory there than its absence costs time.
         keepsSpare: started.host.spare && !init.isDev,
         startsOnDemand: init.isDev,
-        setup: (host) => ({
+        setup: (host, generation) => ({
           ...setup,
           tokens: tokens.current,
           host,
           incarnation: incarnation(),
           store: this.#store,
           storeConnections: storeConnectionsOf(max),
-          classes: [...config().classes],
+          classes: [...releases.classesOf(generation, config())],
           limits: config().host,
           pool: config().pool,
           move: config().move,
@@ -205,12 +207,22 @@ export class Children {
     // The end of the bundling declares the newest configuration.
     if (this.#bundling) return
     const { project } = config
-    if (project && project.file !== this.#project) {
+    const { releases } = this.#deps.images
+    const processes = [this.hosts, ...this.hosts.all, ...this.pools.all]
+    releases.follow(
+      config,
+      processes.map(({ generation }) => generation),
+    )
+    // The project of another pushed release is bundled by its deploy.
+    const isOfOtherRelease = this.#project !== undefined && config.release !== undefined
+    if (project && project.file !== this.#project && !isOfOtherRelease) {
       void this.#bundle(project)
       return
     }
-    this.hosts.declare(config.classes)
-    this.pools.tellAll('declare', { tasks: [...config.tasks] })
+    this.hosts.declare((generation) => releases.classesOf(generation, config))
+    for (const pool of this.pools.all) {
+      pool.tell('declare', { tasks: [...releases.tasksOf(pool.generation, config)] })
+    }
   }
 
   /** A project that the configuration has only now. */

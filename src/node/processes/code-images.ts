@@ -5,6 +5,7 @@ import type { World } from '../../base/world.ts'
 import type { Project } from '../../config/project.ts'
 import { CodeImage, storeBundle } from '../../host/authors/code-image.ts'
 import type { Tally } from '../../wire/trial.ts'
+import { GenerationReleases } from './generation-releases.ts'
 
 /** The dependencies of processes that run user code. */
 export interface StartDeps {
@@ -24,6 +25,7 @@ type OpenFile = (flags: 'ax+' | 'wx+') => number | undefined
 
 /** The code of each generation (`src/host/authors/code-image.ts`), for processes that start after the files have changed. */
 export class CodeImages {
+  readonly releases = new GenerationReleases()
   readonly #open: OpenFile
   readonly #files = new Map<number, number | undefined>()
 

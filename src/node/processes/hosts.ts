@@ -23,7 +23,7 @@ const REPLACEMENTS_MAX = 64
 
 interface HostsInit {
   /** The setup of a process that is started now. */
-  readonly setup: (host: number) => HostSetup
+  readonly setup: (host: number, generation?: number) => HostSetup
   readonly memoryMb: number
   /** Most shared processes of one generation. Default 1. */
   readonly max?: number
@@ -284,8 +284,8 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
     for (const host of this.serving) host.tell('standby-hosts', { hosts })
   }
 
-  declare(classes: Config['classes']): void {
-    for (const host of this.all) host.declare(classes)
+  declare(classesOf: (generation: number) => Config['classes']): void {
+    for (const host of this.all) host.declare(classesOf(host.generation))
   }
 
   /** Confirms that the incarnation held at `atMs`, except to a spare, which answers no requests. */
@@ -331,7 +331,7 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
   protected create(generation: number, onlyWorker?: WorkerId): HostProcess {
     const config = onlyWorker && this.#init.classes().get(onlyWorker.class)
     const memoryMb = config?.memoryMb ?? this.#init.memoryMb
-    const setup = this.#init.setup(++this.#lastId)
+    const setup = this.#init.setup(++this.#lastId, generation)
     return new HostProcess(
       this.deps,
       { setup, generation, memoryMb, ...(onlyWorker && { onlyWorker }) },

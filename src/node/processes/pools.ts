@@ -22,7 +22,7 @@ export interface PoolsEvents extends Pick<PoolEvents, 'resolve' | 'list' | 'prin
 
 interface PoolsInit {
   /** The setup of a process that is started now. */
-  readonly setup: () => PoolSetup
+  readonly setup: (generation?: number) => PoolSetup
   /** Classes whose modules the process reads, too, because perhaps no host has kept their code yet. */
   readonly classes: () => PoolSetup['tasks']
   /** Whether the process may rest while no front is connected. The first request waits for its start. */
@@ -129,7 +129,7 @@ export class Pools extends Supervisor<PoolMethods, PoolProcess> {
       return this.#events.resolve(id, suspect)
     }
     const events = { ...this.#events, resolve, down: this.#down.bind(this) }
-    const setup = { ...this.#init.setup(), expectsCalls: this.#hasCalled }
+    const setup = { ...this.#init.setup(generation), expectsCalls: this.#hasCalled }
     return new PoolProcess(this.deps, { setup, generation }, events)
   }
 

@@ -1,0 +1,59 @@
+/** Tries a changed configuration on one front that has traffic. */
+import { setTimeout as sleep } from 'node:timers/promises'
+import { milliseconds } from '../../admin/text.ts'
+import { refuse } from '../shared/manifest.ts'
+import type { Cluster, Reached } from './cluster.ts'
+import { between, complaintOf, requestsOf } from './verdict.ts'
+
+/** How long the fronts are watched before the trial. Their shards report once a second. */
+const BEFORE_MS = 3_000
+const ROUND_MS = 500
+
+interface FrontTrial {
+  readonly cluster: Cluster
+  readonly fronts: readonly Reached[]
+  readonly release: string
+  readonly durationMs: number
+  readonly remark: (text: string) => void
+  readonly signal: AbortSignal
+}
+
+/** Resolves with the front that now has the configuration, if any has traffic. Throws if it does clearly worse. */
+export async function tryOnFront(trial: FrontTrial): Promise<Reached | undefined> {
+  const { cluster, fronts, release, durationMs, remark, signal } = trial
+  const push = { token: cluster.token, release }
+  const read = () => cluster.each(fronts, ({ client }) => client.call('traffic', push))
+  const first = await read()
+  await sleep(BEFORE_MS, undefined, { signal })
+  const start = await read()
+  const before = start.map((counts, i) => between(first[i]!, counts))
+  // Rare requests may have missed those seconds.
+  const loads = before.map((each, i) => requestsOf(each) + Math.min(0.5, start[i]!.recent.length))
+  const chosen = loads.indexOf(Math.max(...loads))
+  if (!(loads[chosen]! > 0)) {
+    remark('no front has traffic, so the configuration gets no trial')
+    return undefined
+  }
+  const front = fronts[chosen]!
+  // A route without requests in those seconds is compared with its whole past.
+  const active = Object.entries(before[chosen]!.routes).filter(([, { requests }]) => requests > 0)
+  const past = {
+    ...start[chosen]!,
+    routes: { ...start[chosen]!.routes, ...Object.fromEntries(active) },
+  }
+  await cluster.each([front], ({ client }) => client.call('stage', push, 90_000))
+  remark(`${front.id} tries the configuration for ${milliseconds(durationMs)}`)
+  for (const endMs = performance.now() + durationMs; performance.now() < endMs; ) {
+    await sleep(ROUND_MS, undefined, { signal })
+    const now = await read()
+    if (!now[chosen]!.isStaged) refuse(`${front.id} has restarted during its trial`)
+    const during = now.map((counts, i) => between(start[i]!, counts))
+    const why = complaintOf({
+      before: past,
+      during: during[chosen]!,
+      peers: during.toSpliced(chosen, 1),
+    })
+    if (why !== undefined) refuse(`${front.id} does worse with the new configuration: ${why}`)
+  }
+  return front
+}

@@ -1,0 +1,159 @@
+/** Lists the folder of a project as the manifest of a release. */
+import { createHash } from 'node:crypto'
+import * as fs from 'node:fs'
+import { dirname, join, relative, resolve, sep } from 'node:path'
+import {
+  checkLimits,
+  type Entry,
+  type Manifest,
+  nameOf,
+  parseManifest,
+  refuse,
+} from '../shared/manifest.ts'
+import { FOLDER_MARK } from '../shared/project-folder.ts'
+import { isWithin, type ProjectSettings } from './project-settings.ts'
+
+const IGNORE_FILE = '.ariesignore'
+const ALWAYS_LEFT_OUT: readonly (readonly [RegExp, string])[] = [
+  [/(?:^|\/)\.git$/, 'Git'],
+  [/(?:^|\/)(?:\.env[^/]*|\.dev\.vars[^/]*|\.npmrc|\.ssh)$/, 'secrets'],
+  [/^(?!.*node_modules\/).*\.(?:key|p12|pfx)$/, 'a key'],
+  [/(?:^|\/)(?:\.aries|\.wrangler\/(?:state|tmp)|node_modules\/\.cache)$/, 'data'],
+  [
+    /^(?:node_modules\/(?:\.bin\/|\.pnpm\/)?aries(?:@[^/]*)?|aries[-_]\d[^/]*\.(?:tgz|deb))$/,
+    'Aries',
+  ],
+]
+const PRIVATE_KEY = /^-----BEGIN [A-Z ]*PRIVATE KEY-----\r?$/m
+const CODE = /\.[cm]?[jt]sx?$/
+const BUFFER_BYTES = 1024 ** 2
+
+export interface Packed {
+  readonly release: string
+  readonly folder: string
+  readonly manifest: Manifest
+  readonly text: Buffer
+  readonly leftOut: readonly (readonly [path: string, why: string])[]
+}
+
+/** `keys`: files that contain a cluster key are left out. Throws `ARIES_E_RELEASE_REFUSED`. */
+export function pack(settings: ProjectSettings, keys: readonly string[]): Packed {
+  const pathOf = (file: string): string => slashed(relative(settings.folder, file))
+  const named = new Map(Array.from(settings.leftOut, ([file, why]) => [pathOf(file), why]))
+  for (const path of ignoredIn(settings.folder)) named.set(path, IGNORE_FILE)
+  const walk = new Walk(fs.realpathSync(settings.folder), named, keys)
+  walk.addFolder('')
+  const { folder, entries, leftOut } = walk
+  const config = pathOf(settings.configFile)
+  const why = leftOut.find(([path]) => path === config)?.[1]
+  if (why) refuse(`${config} would be left out (${why}), but a release needs its configuration`)
+  const map = settings.mapFile && pathOf(settings.mapFile)
+  const hasMap = entries.some(([path]) => path === map)
+  const text = Buffer.from(JSON.stringify({ config, ...(hasMap && { map }), entries }))
+  const release = nameOf(text)
+  return { release, folder, manifest: parseManifest(text, release), text, leftOut }
+}
+
+class Walk {
+  readonly folder: string
+  readonly entries: Entry[] = []
+  readonly leftOut: [path: string, why: string][] = []
+  readonly #named: ReadonlyMap<string, string>
+  readonly #keys: readonly string[]
+  readonly #buffer = Buffer.allocUnsafe(BUFFER_BYTES)
+  #bytes = 0
+
+  constructor(folder: string, named: ReadonlyMap<string, string>, keys: readonly string[]) {
+    this.folder = folder
+    this.#named = named
+    this.#keys = keys
+  }
+
+  addFolder(parent: string): void {
+    const found = fs.readdirSync(join(this.folder, parent), { withFileTypes: true })
+    if (parent !== '') {
+      if (found.some(({ name }) => name === FOLDER_MARK)) {
+        this.leftOut.push([parent, 'releases'])
+        return
+      }
+      this.entries.push([parent, 'folder', 0, ''])
+    }
+    for (const each of found.sort((a, b) => (a.name < b.name ? -1 : 1))) {
+      const path = parent === '' ? each.name : `${parent}/${each.name}`
+      const why = this.#named.get(path) ?? ALWAYS_LEFT_OUT.find(([rule]) => rule.test(path))?.[1]
+      if (why !== undefined) this.leftOut.push([path, why])
+      else if (each.isDirectory()) this.addFolder(path)
+      else if (each.isSymbolicLink()) this.#addLink(path)
+      else if (each.isFile()) this.#addFile(path)
+      else this.leftOut.push([path, 'no regular file'])
+      checkLimits(this.entries.length, this.#bytes)
+    }
+  }
+
+  #addLink(path: string): void {
+    const link = join(this.folder, path)
+    const target = fs.existsSync(link)
+      ? fs.realpathSync(link)
+      : resolve(dirname(link), fs.readlinkSync(link))
+    if (!isWithin(this.folder, target)) {
+      const todo = `copy the files into the project, or list the link in ${IGNORE_FILE}`
+      refuse(`the link ${path} leads out of the project, to ${target}; ${todo}`)
+    }
+    this.entries.push([path, 'link', 0, slashed(relative(dirname(link), target)) || '.'])
+  }
+
+  #addFile(path: string): void {
+    const file = fs.openSync(`${this.folder}/${path}`, 'r')
+    try {
+      const { size, mode } = fs.fstatSync(file)
+      checkLimits(this.entries.length, this.#bytes + size)
+      const hash = createHash('sha256')
+      let bytes = 0
+      while (bytes < size) {
+        const chunk = this.#buffer.subarray(0, fs.readSync(file, this.#buffer))
+        if (chunk.length === 0) break
+        if (bytes === 0 && this.#hasKey(path, chunk)) {
+          this.leftOut.push([path, 'contains a key'])
+          return
+        }
+        hash.update(chunk)
+        bytes += chunk.length
+      }
+      this.#bytes += bytes
+      this.entries.push([path, mode & 0o100 ? 'program' : 'file', bytes, hash.digest('hex')])
+    } finally {
+      fs.closeSync(file)
+    }
+  }
+
+  /** Packages have keys for their own tests. */
+  #hasKey(path: string, start: Buffer): boolean {
+    if (path.includes('node_modules/')) return false
+    if (this.#keys.some((key) => start.includes(key))) return true
+    return (
+      !CODE.test(path) &&
+      start.includes('PRIVATE KEY') &&
+      PRIVATE_KEY.test(start.toString('latin1'))
+    )
+  }
+}
+
+/** The paths that match a line of the ignore file. A pattern without a slash before its end matches in every folder. */
+function ignoredIn(folder: string): string[] {
+  const file = join(folder, IGNORE_FILE)
+  if (!fs.existsSync(file)) return []
+  const patterns = fs
+    .readFileSync(file, 'utf8')
+    .split('\n')
+    .flatMap((text, i) => {
+      const line = text.trim().replace(/\/$/, '')
+      if (line.startsWith('!')) refuse(`${IGNORE_FILE}:${i + 1}: a pattern cannot begin with \`!\``)
+      if (line === '' || line.startsWith('#')) return []
+      return line.includes('/') ? line.replace(/^\//, '') : `**/${line}`
+    })
+  return fs.globSync(patterns, { cwd: folder }).map(slashed)
+}
+
+function slashed(path: string): string {
+  return path.replaceAll(sep, '/')
+}

@@ -1,0 +1,102 @@
+/** What the configuration of a project says about its release. Variables stay as they are: the machines have the values. */
+import { existsSync } from 'node:fs'
+import { dirname, isAbsolute, join, relative, resolve, sep } from 'node:path'
+import { ConfigDocument } from '../../config/document.ts'
+import { interpolate } from '../../config/text/interpolate.ts'
+import { type KeyPath, Problems } from '../../config/text/problems.ts'
+import { refuse } from '../shared/manifest.ts'
+import { projectFolderOf } from '../shared/project-folder.ts'
+
+/** The settings that name a part of the project. */
+const PARTS =
+  /^(?:map|cloudflare|jobs\.folders\.\d+|(?:routes|listeners|classes|schedules)\.[^.]+\.(?:task|worker|files?|tryFiles))$/
+const PRIVATE_KEYS = /^keyFile$|^(?:certificate|.*\.tls|.*\.certificates\.\d+)\.key$/
+const SECRETS = /^key(?:\.\d+)?$|^admin\.password$|\.(?:sticky\.secret|externalAccount\.key)$/
+const URL_PASSWORD = /^[a-z][\w+]*:\/\/(?:[^/:@]*:([^/]*)@|.*[?&](?:ssl)?password=([^&]*))/
+
+export interface ProjectSettings {
+  readonly folder: string
+  readonly configFile: string
+  readonly mapFile: string | undefined
+  /** By absolute path: why a file or folder stays out of the release. */
+  readonly leftOut: ReadonlyMap<string, string>
+  readonly setsTrial: boolean
+}
+
+/** Throws `ARIES_E_RELEASE_REFUSED`. */
+export async function readProjectSettings(configFile: string): Promise<ProjectSettings> {
+  const problems = new Problems(configFile)
+  const document = await ConfigDocument.read(configFile, undefined, problems)
+  if (!document) refuse(problems.toError().message)
+  if (document.setting('releases') !== undefined && document.setting('listeners') === undefined)
+    refuse(
+      `${configFile} is the configuration of a machine; run \`aries push\` in the folder of the project`,
+    )
+  const folder = projectFolderOf(configFile)
+  const absolute = (path: string): string =>
+    resolve(dirname(configFile), interpolate(path, process.env).text)
+  const leftOut = new Map<string, string>()
+  for (const [path, text] of textsIn(document.data)) {
+    const name = path.join('.')
+    const [, inUser, inQuery] = URL_PASSWORD.exec(text) ?? []
+    if (isLiteral(SECRETS.test(name) ? text : (inUser ?? inQuery ?? ''))) {
+      const todo = `write \`$\{NAME}\` without a default, and set that variable on the machines`
+      document.add(path, `has a key or password, which would be kept in every release; ${todo}`)
+    } else if (PRIVATE_KEYS.test(name)) leftOut.set(absolute(text), 'a key')
+    else if (PARTS.test(name) && !isAbsolute(text) && !text.startsWith('${')) {
+      if (!isWithin(folder, absolute(text)))
+        document.add(path, `leads out of the project, ${folder}`)
+    }
+  }
+  if (problems.count > 0) refuse(problems.toError().message)
+  for (const path of dataOf(document, folder, absolute)) leftOut.set(path, 'data')
+  const map = document.setting('map')
+  return {
+    folder,
+    configFile,
+    mapFile: absolute(typeof map === 'string' ? map : './cluster.yaml'),
+    leftOut,
+    setsTrial: 'trialMs' in Object(document.setting('deploy')),
+  }
+}
+
+export function isWithin(folder: string, path: string): boolean {
+  const way = relative(folder, path)
+  return way !== '..' && !way.startsWith(`..${sep}`) && !isAbsolute(way)
+}
+
+/** What members and `aries dev` write. */
+function dataOf(
+  document: ConfigDocument,
+  folder: string,
+  absolute: (path: string) => string,
+): string[] {
+  const text = (section: string, name: string): unknown => Object(document.setting(section))[name]
+  const files = [text('accessLog', 'file'), text('jobs', 'output') ?? '../data/jobs']
+  const paths = files.filter((each) => typeof each === 'string').map(absolute)
+  const store = document.setting('store')
+  const named =
+    typeof store === 'string' ? /^sqlite:(.+)/.exec(interpolate(store, process.env).text) : null
+  const usual = join(folder, 'data')
+  const stores = [named?.[1] && absolute(named[1]), join(usual, 'aries.db')]
+  for (const file of stores.filter((each) => typeof each === 'string')) {
+    const beside = dirname(file)
+    // A folder that the store has to itself may have its backups, too.
+    if (existsSync(file) && !isWithin(beside, document.file)) paths.push(beside)
+    else paths.push(file, `${file}-wal`, `${file}-shm`, join(beside, 'logs'))
+  }
+  return paths
+}
+
+/** Whether anything is left without the variables. A default counts. */
+function isLiteral(text: string): boolean {
+  return text.replace(/\$\{\w+(?::-)?\}/g, '').trim() !== ''
+}
+
+function* textsIn(value: unknown, path: KeyPath = []): Generator<[KeyPath, string]> {
+  if (typeof value === 'string' || typeof value === 'number') yield [path, String(value)]
+  if (typeof value !== 'object' || value === null) return
+  for (const [key, each] of Object.entries(value)) {
+    yield* textsIn(each, [...path, Array.isArray(value) ? Number(key) : key])
+  }
+}

@@ -1,0 +1,84 @@
+/** What the commands print. */
+import { bytes, type Column, count, table } from '../../admin/text.ts'
+import type { Attempt } from '../shared/ledger.ts'
+import { bytesOf, type FileChanges } from '../shared/manifest.ts'
+import type { Findings } from '../shared/steps.ts'
+import type { Packed } from './pack.ts'
+
+const NAMED_MAX = 5
+
+type ByMember = ReadonlyMap<{ readonly id: string }, Findings>
+
+export interface HistoryRow extends Omit<Attempt, 'token'> {
+  /** The cluster serves what this attempt has brought. */
+  readonly isCurrent: boolean
+  /** A rollback can return to its release. */
+  readonly isKept: boolean
+}
+
+export function sizeText({ release, manifest: { entries } }: Packed): string {
+  const files = entries.filter(([, kind]) => kind !== 'folder').length
+  return `release ${release}: ${count(files, 'file')}, ${bytes(bytesOf(entries))}`
+}
+
+export function changeLines(byMember: ByMember, files: FileChanges | undefined): string[] {
+  const all = [...byMember.values()]
+  const joined = (of: (findings: Findings) => readonly string[]): string[] => [
+    ...new Set(all.flatMap(of)),
+  ]
+  const lists: [string, readonly string[]][] = [
+    ...(['added', 'changed', 'removed'] as const).flatMap((how): [string, readonly string[]][] => [
+      [`files ${how}`, files?.[how] ?? []],
+      [`routes ${how}`, joined(({ routes }) => routes[how])],
+    ]),
+    ['settings changed', joined(({ settings }) => settings)],
+    ['members removed', [...byMember].filter(([, { leaves }]) => leaves).map(([{ id }]) => id)],
+  ]
+  const lines = lists
+    .filter(([, names]) => names.length > 0)
+    .map(([title, names]) => {
+      const more = names.length > NAMED_MAX ? ` and ${names.length - NAMED_MAX} more` : ''
+      return `  ${title}: ${names.slice(0, NAMED_MAX).join(', ')}${more}`
+    })
+  const { pushed } = all[0]!.epochs
+  const active = Math.min(...all.map(({ epochs }) => epochs.active))
+  if (pushed !== undefined && pushed > active) lines.push(`  cluster file: epoch ${pushed}`)
+  if (pushed !== undefined && pushed < active)
+    lines.push(
+      `  the cluster file is ignored: it has epoch ${pushed}, and the cluster has ${active}`,
+    )
+  return [...lines, ...joined(({ warnings }) => warnings).map((warning) => `warning: ${warning}`)]
+}
+
+export function restartLines(byMember: ByMember): string[] {
+  const needing = [...byMember].filter(([, { restartNote, leaves }]) => restartNote && !leaves)
+  return Array.from(
+    Map.groupBy(needing, ([, { restartNote }]) =>
+      restartNote!.slice(restartNote!.indexOf(': ') + 2),
+    ),
+    ([settings, group]) =>
+      `a restart is needed for ${settings}: run \`aries restart ${group.map(([{ id }]) => id).join(' ')}\``,
+  )
+}
+
+const COLUMNS: readonly Column<HistoryRow>[] = [
+  { title: 'RELEASE', cell: ({ release }) => release },
+  {
+    title: 'WHEN (UTC)',
+    cell: ({ atMs }) => new Date(atMs).toISOString().slice(0, 19).replace('T', ' '),
+  },
+  { title: 'BY', cell: ({ by }) => by },
+  { title: 'COMMIT', cell: ({ commit }) => commit ?? '-' },
+  { title: 'COMMAND', cell: ({ kind }) => kind },
+  { title: 'OUTCOME', cell: outcomeText },
+]
+
+function outcomeText({ outcome, why, isCurrent, isKept }: HistoryRow): string {
+  if (isCurrent) return 'accepted, current'
+  if (outcome === 'accepted') return isKept ? outcome : 'accepted, no longer kept'
+  return why ? `${outcome}: ${why.replace(/\s+/g, ' ').slice(0, 100)}` : outcome
+}
+
+export function historyText(rows: readonly HistoryRow[]): string {
+  return rows.length === 0 ? 'nothing has been pushed to this cluster' : table(COLUMNS, rows)
+}

@@ -1,0 +1,6 @@
+/**
+ * Pushed releases: the only module of this folder that the rest of Aries imports. `docs/adr/0061-pushed-releases.md`
+ * explains the design. Commands and members each load only their own half.
+ */
+export const commands = () => import('./command/commands.ts')
+export const machine = () => import('./machine/start.ts')

@@ -1,0 +1,82 @@
+/** Reads the input of a step, and calls the follower. The guard of the admin API has seen the cluster key. */
+import type { IncomingMessage } from 'node:http'
+import { z } from 'zod'
+import { jsonAnswer, RawAnswer } from '../../admin/handlers.ts'
+import { AriesError } from '../../base/errors.ts'
+import { parseJsonObject, readBody } from '../../wire/read-body.ts'
+import { ledgerSchema } from '../shared/ledger.ts'
+import { refuse } from '../shared/manifest.ts'
+import type { Steps, StreamStep } from '../shared/steps.ts'
+import type { Follower } from './follower.ts'
+
+const INPUT_BYTES_MAX = 256 * 1024
+const BYTES = { 'content-type': 'application/octet-stream' }
+
+const inputSchema = z.object({
+  token: z.string().max(100).default(''),
+  release: z.string().default(''),
+  version: z.number().default(0),
+  ledger: ledgerSchema.optional(),
+  asksStore: z.boolean().default(false),
+  isOver: z.boolean().default(false),
+  isRollback: z.boolean().default(false),
+})
+
+type Input = z.output<typeof inputSchema>
+type Result<S extends keyof Steps> = ReturnType<Steps[S]>
+
+const OF_THE_LEADER = ['fetch', 'check', 'stage', 'unstage', 'traffic', 'offer', 'fill']
+
+const JSON_STEPS: {
+  readonly [S in keyof Steps]: (follower: Follower, input: Input) => Result<S> | Promise<Result<S>>
+} = {
+  state: (follower, { asksStore }) => follower.state(asksStore),
+  newer: ({ ledger }, { version }) => (ledger.version > version ? { ledger } : {}),
+  heartbeat: (follower, { token, isOver }) => {
+    follower.heartbeat(token, isOver)
+    return {}
+  },
+  decide: async (follower, { ledger }) => ({
+    isWritten: await follower.decide(ledger ?? malformed()),
+  }),
+  adopt: (follower, { ledger }) => follower.adopt(ledger ?? malformed()).then(() => ({})),
+  fetch: (follower, { release }) => follower.fetch(release).then(() => ({})),
+  check: (follower, { token, release, isRollback }) => follower.check(token, release, isRollback),
+  stage: (follower, { token }) => follower.stage(token).then(() => ({})),
+  unstage: (follower) => follower.unstage().then(() => ({})),
+  traffic: (follower) => follower.traffic(),
+}
+
+const STREAM_STEPS: Readonly<
+  Record<
+    StreamStep,
+    (follower: Follower, release: string, body: IncomingMessage) => Promise<RawAnswer>
+  >
+> = {
+  offer: async ({ folder }, release, body) => jsonAnswer(await folder.offer(release, body)),
+  fill: async ({ folder }, release, body) => jsonAnswer(await folder.fill(release, body)),
+  manifest: async ({ folder }, release) => new RawAnswer(folder.manifestOf(release), BYTES),
+  send: async ({ folder }, release, body) => new RawAnswer(folder.contentsOf(release, body), BYTES),
+}
+
+export async function answerStep(
+  follower: Follower,
+  step: string,
+  request: IncomingMessage,
+): Promise<RawAnswer> {
+  if (follower.hasOptedOut) refuse('its machine no longer accepts releases')
+  const isStream = Object.hasOwn(STREAM_STEPS, step)
+  if (!isStream && !Object.hasOwn(JSON_STEPS, step)) malformed()
+  const given = isStream
+    ? Object.fromEntries(new URLSearchParams(request.url?.split('?')[1]))
+    : parseJsonObject(await readBody(request, INPUT_BYTES_MAX))
+  const input = inputSchema.safeParse(given).data ?? malformed()
+  if (OF_THE_LEADER.includes(step)) follower.mustLead(input)
+  if (isStream) return STREAM_STEPS[step as StreamStep](follower, input.release, request)
+  const run: (follower: Follower, input: Input) => unknown = JSON_STEPS[step as keyof Steps]
+  return jsonAnswer(await run(follower, input))
+}
+
+function malformed(): never {
+  throw new AriesError('ARIES_E_BAD_REQUEST', 'the step of the release is unknown or malformed')
+}

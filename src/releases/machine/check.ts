@@ -1,0 +1,230 @@
+/** A member's check of a release: whether it can run the release, and what would change. */
+import { dirname, resolve } from 'node:path'
+import { serialize } from 'node:v8'
+import { entryUrl } from '../../base/child-process.ts'
+import { toAriesError } from '../../base/errors.ts'
+import { folderProblem } from '../../base/files.ts'
+import type { Logger } from '../../base/log.ts'
+import { ConfigDocument } from '../../config/document.ts'
+import { currentEnvironment } from '../../config/environment.ts'
+import { resolveKeys } from '../../config/keys.ts'
+import { mapRefusal } from '../../config/map.ts'
+import { restartNote } from '../../config/restart.ts'
+import { nameOfRoute, usesAcme } from '../../config/routes.ts'
+import { type Config, configSchema } from '../../config/schema.ts'
+import { sqliteFile, storeAtStart } from '../../config/store.ts'
+import { Problems } from '../../config/text/problems.ts'
+import type { ServingMember } from '../../member/release-follower.ts'
+import type { Choice } from '../shared/ledger.ts'
+import { refuse } from '../shared/manifest.ts'
+import { projectFolderOf } from '../shared/project-folder.ts'
+import type { Findings } from '../shared/steps.ts'
+import type { ReleaseFolder } from './folder.ts'
+import {
+  activeMap,
+  loadRelease,
+  type Machine,
+  type MapSource,
+  mapOf,
+  withRunningCode,
+} from './machine.ts'
+import { resultOf, startProcess } from './own-process.ts'
+
+/** They are compared by themselves, or belong to the machine. */
+const NOT_LISTED = ['routes', 'map', 'key', 'keyFile', 'certificate', 'releases']
+
+export interface Check {
+  readonly id: string
+  readonly role: 'front' | 'node'
+  readonly machine: Machine
+  readonly folder: ReleaseFolder
+  readonly local: Choice
+  readonly log: Logger
+  /** Undefined: the member waits for its first release. */
+  readonly serving: ServingMember | undefined
+  readonly release: string
+  readonly isRollback: boolean
+}
+
+/** Throws `ARIES_E_RELEASE_REFUSED` with the objections. Files have the names that they have in the project. */
+export async function checkRelease(check: Check): Promise<{ findings: Findings; map: MapSource }> {
+  const inRelease = new RegExp(`[^\\s'"(]*${check.release}/`, 'g')
+  try {
+    const { findings, map } = await examine(check)
+    const warnings = findings.warnings.map((each) => each.replace(inRelease, ''))
+    return { findings: { ...findings, warnings }, map }
+  } catch (error) {
+    return refuse(toAriesError(error).message.replace(inRelease, ''))
+  }
+}
+
+async function examine(check: Check): Promise<{ findings: Findings; map: MapSource }> {
+  const { id, role, machine, folder, serving, release } = check
+  const active = await activeMap(machine, folder, check.local)
+  const pushed = check.isRollback ? undefined : await mapOf(folder, release)
+  const map = pushed ? nextMap(active, pushed) : active
+  const warnings: string[] = []
+  const loaded = await loadRelease(machine, folder, { release, map }, { warnings })
+  const runningCode = serving?.code?.().release
+  const config = await withRunningCode(loaded, folder, runningCode)
+  const before = serving?.member.config
+  await checkLasting(config, check)
+  const isNew = (kind: 'classes' | 'tasks'): boolean =>
+    [...config[kind].keys()].some((name) => !before?.[kind].has(name))
+  const addsModules = isNew('classes') || isNew('tasks')
+  const needsDeploy = role === 'node' && config.codeRelease !== runningCode
+  if (role === 'front') warnings.push(...(await checkFront(config, before)))
+  else {
+    if (needsDeploy || addsModules) warnings.push(...(await checkModules(config, check)))
+    if (!serving) await checkStore(config, check.log)
+  }
+  const lists = ({ map: members }: Pick<Config, 'map'>): boolean =>
+    members[`${role}s`].some((member) => member.id === id)
+  const findings = {
+    ...changesOf(serving, config),
+    warnings,
+    restartNote: serving && restartNote(role, id, serving.member.started, config),
+    epochs: { pushed: pushed?.map.epoch, active: active.map.epoch },
+    leaves: !lists(config) && (lists(active) || config.map.join === undefined),
+    needsDeploy,
+    hasModules: config.classes.size + config.tasks.size > 0,
+    addsModules,
+    trialMs: config.deploy.trialMs,
+  }
+  return { findings, map }
+}
+
+function nextMap(active: MapSource, pushed: MapSource): MapSource {
+  const isStale = pushed.map.epoch < active.map.epoch && pushed.map.cluster === active.map.cluster
+  if (isStale) return active
+  const why = mapRefusal(active.map, pushed.map)
+  return why === undefined ? pushed : refuse(`${pushed.file}: ${why}`)
+}
+
+/** The store and the key stay the same. */
+async function checkLasting(config: Config, { machine, serving }: Check): Promise<void> {
+  const problems = new Problems(config.file)
+  const env = await currentEnvironment()
+  const document = await ConfigDocument.read(config.file, env, problems, [
+    'key',
+    'keyFile',
+    'store',
+  ])
+  if (!document) throw problems.toError()
+  const before = serving?.member.started
+  if (before && usesStore(before) && storeAtStart(before.store) !== storeAtStart(config.store)) {
+    const [old, now] = [before, config].map(({ store }) => sqliteFile(store) ?? 'PostgreSQL')
+    const which = old === now ? 'another database' : `${now} in place of ${old}`
+    document.add(['store'], `a push cannot change the store, and this is ${which}`)
+  }
+  // A key file that the machine does not have is that of the computer that pushes.
+  const file = document.setting('keyFile')
+  const keyFile = typeof file === 'string' ? resolve(dirname(machine.file), file) : undefined
+  const scratch = ConfigDocument.parse(config.file, '{}', undefined, new Problems(config.file))!
+  const { keys } = await resolveKeys(scratch, { key: document.verbatim('key'), keyFile })
+  if (keys.length > 0 && !keys.some((key) => machine.keys.keys.includes(key))) {
+    const words = 'a push cannot change the cluster key; `aries keys rotate` does that'
+    document.add([keyFile ? 'keyFile' : 'key'], words)
+  }
+  if (problems.count > 0) throw problems.toError()
+}
+
+function usesStore(config: Config): boolean {
+  return config.map.nodes.length > 0 || config.map.join !== undefined || usesAcme(config)
+}
+
+/** No later push could correct the first store, because that push would need it. */
+async function checkStore({ store: url, file }: Config, log: Logger): Promise<void> {
+  const sqlite = sqliteFile(url)
+  try {
+    const why = sqlite && folderProblem(dirname(sqlite))
+    if (why) throw new Error(`${dirname(sqlite)} cannot be used: ${why}`)
+    if (sqlite) return
+    const { openStore } = await import('../../store/drivers/open.ts')
+    await (await openStore({ log }, url)).close()
+  } catch (error) {
+    refuse(`${file}: store: ${toAriesError(error).message}`)
+  }
+}
+
+async function checkModules(config: Config, { folder, release }: Check): Promise<string[]> {
+  const { addOnProblem } = await folder.summaryOf(release)
+  if (addOnProblem) refuse(addOnProblem)
+  const { file, host, classes, tasks, project } = config
+  // The command has run the build.
+  const input = { file, host, classes, tasks, project: project && { ...project, build: undefined } }
+  const child = startProcess(entryUrl('cli/check/modules-process.ts'), [], serialize(input))
+  return [...(project?.warnings ?? []), ...(await resultOf<string[]>(child))]
+}
+
+/** Does what a front does before it applies a configuration. */
+async function checkFront(config: Config, before: Config | undefined): Promise<string[]> {
+  const { probeNew } = await import('../../front/front.ts')
+  const { missingFiles } = await import('../../front/files/missing-files.ts')
+  const { checkCertificates } = await import('../../front/listeners/certificates.ts')
+  const { listenerKey, parseListener } = await import('../../front/listeners/listen.ts')
+  const { checkAccessFile } = await import('../../front/telemetry/access-log.ts')
+  const warnings = await checkCertificates(config)
+  if (config.accessLog) await checkAccessFile(config.accessLog.file)
+  const open = (before?.listeners ?? []).map(parseListener)
+  const ports = new Map(open.map((each) => [listenerKey(each), each.port]))
+  await probeNew(config.listeners.map(parseListener), ports)
+  return [...warnings, ...(await missingFiles(config))]
+}
+
+function changesOf(
+  serving: ServingMember | undefined,
+  config: Config,
+): Pick<Findings, 'routes' | 'settings' | 'losses'> {
+  const before = serving?.member.config
+  const [old, now] = [before ? routesOf(before) : new Map<string, string>(), routesOf(config)]
+  const routes = {
+    added: [...now.keys()].filter((name) => !old.has(name)),
+    changed: [...now.keys()].filter((name) => old.has(name) && old.get(name) !== now.get(name)),
+    removed: [...old.keys()].filter((name) => !now.has(name)),
+  }
+  if (!before) return { routes, settings: [], losses: [] }
+  const isChanged = (name: string): boolean =>
+    textOf(before, before[name as keyof Config]) !== textOf(config, config[name as keyof Config])
+  const settings = Object.keys(configSchema.shape).filter(
+    (name) => !NOT_LISTED.includes(name) && isChanged(name),
+  )
+  // The first route that matches is used, so their order counts.
+  const order = (own: Map<string, string>): string =>
+    [...own.keys()].filter((name) => old.has(name) && now.has(name)).join()
+  if (order(old) !== order(now)) settings.push('the order of the routes')
+  const { recent = [], targets = {} } = serving.traffic?.() ?? {}
+  const hasTraffic =
+    recent.length > 0 || Object.values(targets).some(({ requests }) => requests > 0)
+  const listeners = addressesOf(before).filter((each) => !addressesOf(config).includes(each))
+  const losses = [
+    ...routes.removed.filter((name) => recent.includes(name)).map((name) => `the route ${name}`),
+    ...(hasTraffic ? listeners.map((address) => `the listener ${address}`) : []),
+  ]
+  return { routes, settings, losses }
+}
+
+function addressesOf({ listeners }: Config): string[] {
+  return listeners.map((each) => ('http' in each ? each.http : each.tcp))
+}
+
+/** Routes with the same host and path share their name. */
+function routesOf(config: Config): Map<string, string> {
+  return new Map(
+    Array.from(Map.groupBy(config.routes, nameOfRoute), ([name, routes]) => {
+      return [
+        name,
+        textOf(
+          config,
+          routes.map((route) => ({ ...route, position: undefined })),
+        ),
+      ]
+    }),
+  )
+}
+
+/** The same for the same setting in the folder of any release. */
+function textOf({ file, release = '', codeRelease = '' }: Config, setting: unknown): string {
+  const text = JSON.stringify(setting instanceof Map ? [...setting] : setting) ?? ''
+  return text.replaceAll(codeRelease, release).replaceAll(projectFolderOf(file), '')
+}

@@ -1,0 +1,59 @@
+/** Does one job on the folder of releases, with a low priority, so that requests do not wait for it. */
+import { setPriority } from 'node:os'
+import { join } from 'node:path'
+import { pipeline } from 'node:stream/promises'
+import { toAriesError } from '../../base/errors.ts'
+import { contentsOf, isFile, LIMITS, type Manifest, refuse } from '../shared/manifest.ts'
+import { Draft, deleteReleases, readJson } from './disk.ts'
+
+const NICENESS = 10
+
+const [job, folder = '', member = '', ...releases] = process.argv.slice(2)
+const [release = ''] = releases
+const draft = new Draft(folder, member, release)
+const input = (): AsyncIterable<Buffer> => process.stdin.iterator({ destroyOnReturn: false })
+
+async function wholeInput(): Promise<Buffer> {
+  const chunks: Buffer[] = []
+  let bytes = 0
+  for await (const chunk of input()) {
+    bytes += chunk.length
+    if (bytes > LIMITS.manifestBytes) refuse('the list of files is larger than 64 MiB')
+    chunks.push(chunk)
+  }
+  return Buffer.concat(chunks)
+}
+
+async function send(): Promise<void> {
+  const { entries } = readJson<Manifest>(join(folder, `${release}.manifest`))
+  const indexes = JSON.parse((await wholeInput()).toString()) as number[]
+  const wanted = indexes.map((i) => entries[i]!).filter(isFile)
+  await pipeline(contentsOf(join(folder, release), wanted), process.stdout)
+}
+
+async function work(): Promise<object> {
+  try {
+    if (job === 'offer') return draft.begin(await wholeInput())
+    if (job === 'fill') await draft.fill(input())
+    else if (job === 'discard') draft.discard()
+    else deleteReleases(folder, releases)
+    return {}
+  } catch (thrown) {
+    if (job !== 'delete') draft.discard()
+    const { code } = thrown as NodeJS.ErrnoException
+    const isFull = code === 'ENOSPC' || code === 'EDQUOT'
+    const error = isFull ? new Error(`the disk of ${folder} is full`) : thrown
+    return toAriesError(error, 'ARIES_E_RELEASE_REFUSED').toBody()
+  } finally {
+    // A sender gets the error only when it has sent everything.
+    process.stdin.resume()
+  }
+}
+
+try {
+  setPriority(NICENESS)
+} catch {
+  // The priority is lower already.
+}
+if (job === 'send') await send()
+else process.stdout.write(JSON.stringify(await work()))

@@ -1,0 +1,239 @@
+/**
+ * Builds and deletes the folders of releases. It blocks, so only `disk-process.ts` calls it. Each content is on the disk
+ * once: the files of all releases are hard links to those in `objects/`. A release and its objects get their names only
+ * when they are complete and on the disk, so a power cut leaves nothing but a draft.
+ */
+import { spawnSync } from 'node:child_process'
+import { createHash, randomUUID } from 'node:crypto'
+import * as fs from 'node:fs'
+import { join } from 'node:path'
+import {
+  bytesOf,
+  codeHashOf,
+  type Entry,
+  isFile,
+  type Manifest,
+  parseManifest,
+  refuse,
+} from '../shared/manifest.ts'
+import type { Offer } from '../shared/steps.ts'
+import { addOnProblem } from './add-ons.ts'
+
+/** What members need to know of a release without reading its manifest. */
+export interface Summary extends Omit<Manifest, 'entries'> {
+  readonly codeHash: string
+  readonly addOnProblem?: string | undefined
+}
+
+/** The store may be on the same disk. */
+const SPARE_BYTES = 16 * 1024 ** 2
+
+interface Progress {
+  readonly release: string
+  readonly missing: readonly number[]
+  /** How many of them have arrived. */
+  readonly done: number
+}
+
+export class Draft {
+  readonly #folder: string
+  readonly #draft: string
+  readonly #release: string
+
+  /** Each member has one draft. */
+  constructor(folder: string, member: string, release: string) {
+    this.#folder = folder
+    this.#draft = join(folder, `draft-${member}`)
+    this.#release = release
+  }
+
+  /** Builds as much of the release as the machine has. */
+  begin(text: Buffer): Offer {
+    const manifest = parseManifest(text, this.#release)
+    if (fs.existsSync(join(this.#folder, this.#release))) return {}
+    this.discard()
+    fs.mkdirSync(join(this.#folder, 'objects'), { recursive: true })
+    fs.mkdirSync(this.#draft)
+    const missing = new Map<string, number>()
+    for (const [i, entry] of manifest.entries.entries()) {
+      const [path, kind, , content] = entry
+      const to = `${this.#draft}/${path}`
+      if (kind === 'folder') fs.mkdirSync(to)
+      else if (kind === 'link') fs.symlinkSync(content, to)
+      else {
+        const object = this.#objectOf(entry)
+        if (!missing.has(object) && !share(object, to)) missing.set(object, i)
+      }
+    }
+    const progress = { release: this.#release, missing: [...missing.values()], done: 0 }
+    const needed = bytesOf(progress.missing.map((i) => manifest.entries[i]!)) + SPARE_BYTES
+    const { bavail, bsize } = fs.statfsSync(this.#folder)
+    if (needed > bavail * bsize) {
+      const [wanted, free] = [needed, bavail * bsize].map((bytes) => Math.ceil(bytes / 1e6))
+      refuse(
+        `the disk of ${this.#folder} is full: the release needs ${wanted} MB, and ${free} MB are free`,
+      )
+    }
+    fs.writeFileSync(`${this.#draft}.manifest`, text)
+    if (missing.size === 0) this.#complete(manifest, [])
+    else fs.writeFileSync(`${this.#draft}.progress`, JSON.stringify(progress))
+    return missing.size === 0 ? {} : { missing: progress.missing }
+  }
+
+  /** Takes the contents of the next missing files. The last of them completes the release. */
+  async fill(contents: AsyncIterable<Buffer>): Promise<void> {
+    const progressFile = `${this.#draft}.progress`
+    const progress = fs.existsSync(progressFile) ? readJson<Progress>(progressFile) : undefined
+    if (progress?.release !== this.#release) refuse('the files of this release were not offered')
+    const manifest = readJson<Manifest>(`${this.#draft}.manifest`)
+    const missing = progress.missing.map((i) => manifest.entries[i]!)
+    let { done } = progress
+    let file: ArrivingFile | undefined
+    const write = (chunk: Buffer): void => {
+      for (let rest = chunk; rest.length > 0 || missing[done]?.[2] === 0; ) {
+        const entry = missing[done] ?? refuse('more has arrived than the release contains')
+        file ??= new ArrivingFile(this.#draft, entry)
+        rest = file.write(rest)
+        if (file.bytesLeft > 0) return
+        file = undefined
+        done++
+      }
+    }
+    write(Buffer.alloc(0))
+    for await (const chunk of contents) write(chunk)
+    if (file) refuse(`the connection has ended within ${missing[done]![0]}`)
+    if (done === missing.length) this.#complete(manifest, missing)
+    else fs.writeFileSync(progressFile, JSON.stringify({ ...progress, done }))
+  }
+
+  discard(): void {
+    for (const ending of ['.progress', '.manifest', '.summary', '']) remove(this.#draft + ending)
+  }
+
+  #complete(manifest: Manifest, arrived: readonly Entry[]): void {
+    const { entries, ...paths } = manifest
+    const inDraft = ([path]: Entry): string => `${this.#draft}/${path}`
+    const firsts = new Map(arrived.map((entry) => [this.#objectOf(entry), entry]))
+    for (const entry of entries) {
+      const first = isFile(entry) ? firsts.get(this.#objectOf(entry)) : undefined
+      if (first && first !== entry) share(inDraft(first), inDraft(entry))
+    }
+    const summary: Summary = {
+      ...paths,
+      codeHash: codeHashOf(manifest),
+      addOnProblem: addOnProblem(this.#draft, entries),
+    }
+    fs.writeFileSync(`${this.#draft}.summary`, JSON.stringify(summary))
+    const folders = [this.#draft, ...entries.filter(([, kind]) => kind === 'folder').map(inDraft)]
+    for (const folder of folders) fs.chmodSync(folder, 0o555)
+    // One call for the file system takes a fraction of the time of one for each file.
+    if (spawnSync('sync', ['-f', this.#draft]).status !== 0) {
+      const lists = [`${this.#draft}.manifest`, `${this.#draft}.summary`]
+      for (const path of [...arrived.map(inDraft), ...folders, ...lists]) flush(path)
+    }
+    for (const [object, entry] of firsts) {
+      unless(['EEXIST', 'EMLINK'], () => fs.linkSync(inDraft(entry), object))
+    }
+    const target = join(this.#folder, this.#release)
+    for (const ending of ['.manifest', '.summary'])
+      fs.renameSync(this.#draft + ending, target + ending)
+    // Another member of the machine may have been faster.
+    if (!fs.existsSync(target)) unless(['ENOTEMPTY'], () => fs.renameSync(this.#draft, target))
+    flush(this.#folder)
+    this.discard()
+  }
+
+  #objectOf([, kind, , content]: Entry): string {
+    return `${this.#folder}/objects/${content}${kind === 'program' ? 'x' : ''}`
+  }
+}
+
+class ArrivingFile {
+  bytesLeft: number
+  readonly #entry: Entry
+  readonly #file: number
+  readonly #hash = createHash('sha256')
+
+  constructor(folder: string, entry: Entry) {
+    const [path, kind, bytes] = entry
+    this.#entry = entry
+    this.bytesLeft = bytes
+    this.#file = fs.openSync(`${folder}/${path}`, 'wx', kind === 'program' ? 0o555 : 0o444)
+  }
+
+  /** Returns the bytes that belong to the next files. */
+  write(chunk: Buffer): Buffer {
+    const own = chunk.subarray(0, this.bytesLeft)
+    fs.writeFileSync(this.#file, own)
+    this.#hash.update(own)
+    this.bytesLeft -= own.length
+    if (this.bytesLeft === 0) {
+      fs.closeSync(this.#file)
+      const [path, , , content] = this.#entry
+      if (this.#hash.digest('hex') !== content)
+        refuse(`${path} has arrived with a wrong hash; it may have changed while it was sent`)
+    }
+    return chunk.subarray(own.length)
+  }
+}
+
+/** Deletes the releases, and the contents that no other release has. */
+export function deleteReleases(folder: string, releases: readonly string[]): void {
+  for (const release of releases) {
+    const path = join(folder, release)
+    unless(['ENOENT'], () => fs.renameSync(path, join(folder, `trash-${randomUUID()}`)))
+    for (const ending of ['.manifest', '.summary']) remove(path + ending)
+  }
+  for (const name of fs.readdirSync(folder)) {
+    // Another member of the machine may delete the same.
+    if (name.startsWith('trash-')) unless(['ENOENT'], () => remove(join(folder, name)))
+  }
+  for (const name of fs.readdirSync(join(folder, 'objects'))) {
+    const object = `${folder}/objects/${name}`
+    if (fs.statSync(object, { throwIfNoEntry: false })?.nlink === 1)
+      fs.rmSync(object, { force: true })
+  }
+}
+
+export function readJson<T>(file: string): T {
+  return JSON.parse(fs.readFileSync(file, 'utf8')) as T
+}
+
+/** Returns false if there is no such file. */
+function share(from: string, to: string): boolean {
+  try {
+    fs.linkSync(from, to)
+  } catch (error) {
+    const { code } = error as NodeJS.ErrnoException
+    if (code === 'ENOENT') return false
+    // File systems limit the number of links to a file.
+    if (code !== 'EMLINK') throw error
+    fs.copyFileSync(from, to, fs.constants.COPYFILE_EXCL)
+  }
+  return true
+}
+
+function remove(path: string): void {
+  const makeWritable = (folder: string): void => {
+    fs.chmodSync(folder, 0o700)
+    for (const entry of fs.readdirSync(folder, { withFileTypes: true })) {
+      if (entry.isDirectory()) makeWritable(join(folder, entry.name))
+    }
+  }
+  if (fs.lstatSync(path, { throwIfNoEntry: false })?.isDirectory()) makeWritable(path)
+  fs.rmSync(path, { recursive: true, force: true })
+}
+
+function flush(path: string): void {
+  const file = fs.openSync(path, 'r')
+  fs.fsyncSync(file)
+  fs.closeSync(file)
+}
+
+function unless(codes: readonly string[], act: () => void): void {
+  try {
+    act()
+  } catch (error) {
+    if (!codes.includes((error as NodeJS.ErrnoException).code!)) throw error
+  }
+}

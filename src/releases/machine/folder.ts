@@ -1,0 +1,204 @@
+/** The folder `releases/` of a machine, which its members share. */
+import { randomUUID } from 'node:crypto'
+import { createReadStream, existsSync } from 'node:fs'
+import {
+  link,
+  mkdir,
+  open,
+  readdir,
+  readFile,
+  readlink,
+  realpath,
+  rename,
+  rm,
+  symlink,
+  writeFile,
+} from 'node:fs/promises'
+import { join } from 'node:path'
+import type { Readable } from 'node:stream'
+import { z } from 'zod'
+import { entryUrl } from '../../base/child-process.ts'
+import { AriesError } from '../../base/errors.ts'
+import { reasonOf } from '../../base/files.ts'
+import {
+  choiceSchema,
+  EMPTY_LEDGER,
+  ledgerSchema,
+  releasesOf,
+  releasesToKeep,
+} from '../shared/ledger.ts'
+import { RELEASE_NAME, refuse } from '../shared/manifest.ts'
+import { FOLDER_MARK } from '../shared/project-folder.ts'
+import type { Offer } from '../shared/steps.ts'
+import type { Summary } from './disk.ts'
+import { resultOf, startProcess } from './own-process.ts'
+
+const RECORD_ENDING = '.member.json'
+
+const recordSchema = z.object({
+  ledger: ledgerSchema,
+  /** The last choice of the ledger whose releases the machine has. */
+  local: choiceSchema,
+  inUse: z.array(z.string()),
+})
+
+/** What a member remembers across its starts. */
+export type MemberRecord = z.output<typeof recordSchema>
+
+export class ReleaseFolder {
+  /** Without symbolic links, as Node names modules. */
+  readonly path: string
+  readonly id: string
+  readonly #member: string
+  #draftJob: Promise<unknown> = Promise.resolve()
+
+  constructor(path: string, member = '', id = '') {
+    this.path = path
+    this.#member = member
+    this.id = id
+  }
+
+  /** Throws `ARIES_E_CONFIG`. */
+  static async create(machineFolder: string, member: string): Promise<ReleaseFolder> {
+    const path = join(machineFolder, 'releases')
+    const mark = join(path, FOLDER_MARK)
+    try {
+      await mkdir(path, { recursive: true })
+      if (!existsSync(mark)) {
+        // Members start at the same time, and none may read a mark that is still empty.
+        const own = `${mark}-${member}`
+        await writeFile(own, randomUUID(), { flush: true })
+        await link(own, mark).catch((error: unknown) => existsSync(mark) || Promise.reject(error))
+        await rm(own)
+      }
+      return new ReleaseFolder(await realpath(path), member, await readFile(mark, 'utf8'))
+    } catch (error) {
+      throw new AriesError('ARIES_E_CONFIG', `releases.folder: ${path}: ${reasonOf(error)}`)
+    }
+  }
+
+  pathOf(release: string): string {
+    if (!RELEASE_NAME.test(release)) refuse('that is not the name of a release')
+    return join(this.path, release)
+  }
+
+  has(release: string): boolean {
+    return existsSync(this.pathOf(release))
+  }
+
+  get hasDraft(): boolean {
+    return existsSync(join(this.path, `draft-${this.#member}`))
+  }
+
+  /** A link to the accepted release, for paths that a member reads only at its start. */
+  get current(): string {
+    return join(this.path, `${this.#member}.current`)
+  }
+
+  async setCurrent(release: string): Promise<void> {
+    if ((await readlink(this.current).catch(() => undefined)) === release) return
+    const draft = `${this.current}.new`
+    await rm(draft, { force: true })
+    await symlink(release, draft)
+    await rename(draft, this.current)
+  }
+
+  async summaryOf(release: string): Promise<Summary> {
+    return JSON.parse(await readFile(`${this.#existing(release)}.summary`, 'utf8')) as Summary
+  }
+
+  manifestOf(release: string): Readable {
+    return createReadStream(`${this.#existing(release)}.manifest`)
+  }
+
+  /** `indexes`: a JSON list of the wanted entries. */
+  contentsOf(release: string, indexes: Readable): Readable {
+    this.#existing(release)
+    const child = this.#start('send', [release], indexes)
+    child.stderr.resume()
+    return child.stdout
+  }
+
+  offer(release: string, manifest: Readable): Promise<Offer> {
+    return this.#onDraft('offer', release, manifest)
+  }
+
+  fill(release: string, contents: Readable): Promise<object> {
+    return this.#onDraft('fill', release, contents)
+  }
+
+  async discardDraft(): Promise<void> {
+    await this.#onDraft('discard', '', Buffer.alloc(0))
+  }
+
+  /** The newest record of any member of the machine. */
+  async record(): Promise<MemberRecord> {
+    const records = (await this.#records()).sort((a, b) => b.ledger.version - a.ledger.version)
+    const isHere = ({ local }: MemberRecord): boolean =>
+      local.accepted !== undefined && releasesOf(local).every((release) => this.has(release))
+    const current = records.filter(isHere)
+    const local = current.find((each) => each.local.accepted === each.ledger.accepted) ?? current[0]
+    return { ledger: records[0]?.ledger ?? EMPTY_LEDGER, local: local?.local ?? {}, inUse: [] }
+  }
+
+  /** Resolves when a power cut would not lose the record. */
+  async write(record: MemberRecord): Promise<void> {
+    const file = join(this.path, this.#member + RECORD_ENDING)
+    const draft = `${file}.${process.pid}`
+    try {
+      await writeFile(draft, JSON.stringify(record), { flush: true })
+      await rename(draft, file)
+    } catch (error) {
+      await rm(draft, { force: true })
+      const isFull = (error as NodeJS.ErrnoException).code === 'ENOSPC'
+      refuse(isFull ? `the disk of ${this.path} is full` : `${file}: ${reasonOf(error)}`)
+    }
+    const folder = await open(this.path)
+    await folder.sync().finally(() => folder.close())
+  }
+
+  /** Deletes the releases that no member of the machine keeps or uses. */
+  async deleteUnused(): Promise<void> {
+    // A member records a release before it receives it, so the records are read last.
+    const present = (await readdir(this.path)).filter((name) => RELEASE_NAME.test(name))
+    const kept = (await this.#records()).flatMap(({ ledger, local, inUse }) => [
+      ...releasesToKeep(ledger),
+      ...releasesOf(local),
+      ...inUse,
+    ])
+    const unused = present.filter((release) => !kept.includes(release))
+    if (unused.length > 0) await resultOf(this.#start('delete', unused, Buffer.alloc(0)))
+  }
+
+  async #records(): Promise<MemberRecord[]> {
+    const names = existsSync(this.path) ? await readdir(this.path) : []
+    const files = names.filter((name) => name.endsWith(RECORD_ENDING))
+    return Promise.all(files.map((name) => readRecord(join(this.path, name))))
+  }
+
+  #existing(release: string): string {
+    return this.has(release) ? this.pathOf(release) : refuse(`it lacks the release ${release}`)
+  }
+
+  #onDraft<T>(job: string, release: string, input: Readable | Buffer): Promise<T> {
+    if (release !== '') this.pathOf(release)
+    const done = this.#draftJob.then(() => resultOf<T>(this.#start(job, [release], input)))
+    this.#draftJob = done.catch(() => undefined)
+    return done
+  }
+
+  #start(job: string, releases: readonly string[], input: Readable | Buffer) {
+    const args = [job, this.path, this.#member, ...releases]
+    return startProcess(entryUrl('releases/machine/disk-process.ts'), args, input)
+  }
+}
+
+async function readRecord(file: string): Promise<MemberRecord> {
+  const text = await readFile(file, 'utf8')
+  try {
+    return recordSchema.parse(JSON.parse(text))
+  } catch {
+    const todo = 'delete it, and the member asks its peers'
+    throw new AriesError('ARIES_E_CONFIG', `${file} is damaged; ${todo}`)
+  }
+}

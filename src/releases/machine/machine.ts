@@ -1,0 +1,208 @@
+/** The configuration of a machine that accepts releases, and that of a release on this machine. */
+import { dirname, isAbsolute, join, posix, resolve, sep } from 'node:path'
+import { unixPath } from '../../base/address.ts'
+import { ensureFolder } from '../../base/files.ts'
+import { ConfigDocument } from '../../config/document.ts'
+import { currentEnvironment } from '../../config/environment.ts'
+import { validate } from '../../config/issues.ts'
+import { memberFiles, resolveKeys } from '../../config/keys.ts'
+import { loadConfig } from '../../config/load.ts'
+import { mapSchema } from '../../config/schema/map.ts'
+import { type ClusterMap, type Config, configSchema } from '../../config/schema.ts'
+import { isAbsent, standaloneMap } from '../../config/standalone.ts'
+import { Problems } from '../../config/text/problems.ts'
+import type { Choice } from '../shared/ledger.ts'
+import type { ReleaseFolder } from './folder.ts'
+
+const OWN_SETTINGS = {
+  releases: true,
+  map: true,
+  key: true,
+  keyFile: true,
+  certificate: true,
+  encryption: true,
+} as const
+/** Without a cluster file, these sections have the ports of the one front. */
+const WITH_PORTS = { admin: true, gossip: true } as const
+
+export interface MachineSource {
+  readonly file: string
+  /** Overrides the cluster file that the configuration names. */
+  readonly mapFile?: string
+}
+
+export interface Machine {
+  readonly file: string
+  /** `releases.folder`. Undefined: the setting was removed. */
+  readonly folder: string | undefined
+  readonly keys: Pick<Config, 'keys' | 'keyFile' | 'certificate'>
+  readonly requiresEncryption: boolean
+  /** The file is a whole configuration, which serves until the first push. */
+  readonly isWhole: boolean
+  readonly map: MapSource
+}
+
+export interface MapSource {
+  readonly file: string
+  readonly map: ClusterMap
+  /** The file does not exist, and the cluster is one front. */
+  readonly isStandalone?: boolean
+}
+
+type LoadOptions = NonNullable<Parameters<typeof loadConfig>[1]>
+
+/** Throws `ARIES_E_CONFIG`. */
+export async function readMachine({ file, mapFile: named }: MachineSource): Promise<Machine> {
+  const problems = new Problems(file)
+  const written = await ConfigDocument.read(file, undefined, problems)
+  const isWhole = written?.setting('listeners') !== undefined
+  const names = Object.keys({ ...OWN_SETTINGS, ...WITH_PORTS })
+  const document =
+    written && (await ConfigDocument.read(file, await currentEnvironment(), problems, names))
+  if (!written || !document) throw problems.toError()
+  if (!isWhole) refuseProjectSettings(written)
+  const schema = configSchema.pick({ ...OWN_SETTINGS, ...WITH_PORTS }).loose()
+  const settings = validate(schema, document)
+  if (!settings) throw problems.toError()
+  const keys = await resolveKeys(document, { ...settings, key: document.verbatim('key') })
+  if (problems.count === 0 && settings.releases && keys.keys.length === 0) {
+    document.add(['releases'], 'needs a cluster key; set `key` or `keyFile`')
+  }
+  if (problems.count > 0) throw problems.toError()
+  const here = dirname(file)
+  const mapFile = named ?? resolve(here, settings.map)
+  const standalone =
+    !named && isAbsent(mapFile) && standaloneMap(written, mapFile, problems, settings)
+  const map = standalone ? validate(mapSchema, standalone) : await readMap(mapFile)
+  if (!map) throw problems.toError()
+  return {
+    file,
+    folder: settings.releases && resolve(here, settings.releases.folder),
+    keys: { ...keys, certificate: settings.certificate && memberFiles(settings.certificate, here) },
+    requiresEncryption: settings.encryption === 'required',
+    isWhole,
+    map: { file: mapFile, map, isStandalone: Boolean(standalone) },
+  }
+}
+
+function refuseProjectSettings(document: ConfigDocument): void {
+  const words = 'has no effect in the configuration of a machine; move it to that of the project'
+  for (const [name, value] of Object.entries(Object(document.data))) {
+    if (name in OWN_SETTINGS) continue
+    const isPort = name in WITH_PORTS && Object.keys(Object(value)).join() === 'port'
+    if (!isPort) document.add([name], words, 'key')
+  }
+}
+
+/** Throws `ARIES_E_CONFIG`. */
+export async function readMap(file: string): Promise<ClusterMap> {
+  const problems = new Problems(file)
+  const document = await ConfigDocument.read(file, await currentEnvironment(), problems)
+  const map = document && validate(mapSchema, document)
+  if (!map) throw problems.toError()
+  return map
+}
+
+/** Undefined: the release has no cluster file. */
+export async function mapOf(
+  folder: ReleaseFolder,
+  release: string,
+): Promise<MapSource | undefined> {
+  const { map } = await folder.summaryOf(release)
+  if (map === undefined) return undefined
+  const file = join(folder.pathOf(release), map)
+  return { file, map: await readMap(file) }
+}
+
+/** The cluster file with the highest epoch: the machine's own, or a pushed one. */
+export async function activeMap(
+  machine: Machine,
+  folder: ReleaseFolder,
+  { map }: Choice,
+): Promise<MapSource> {
+  const isPushed = map && map.epoch >= machine.map.map.epoch
+  return (isPushed && (await mapOf(folder, map.release))) || machine.map
+}
+
+/** Throws `ARIES_E_CONFIG`. */
+export async function loadRelease(
+  machine: Machine,
+  folder: ReleaseFolder,
+  { release, map }: { readonly release: string; readonly map: MapSource },
+  options: LoadOptions = {},
+): Promise<Config> {
+  const root = folder.pathOf(release)
+  const { config: path } = await folder.summaryOf(release)
+  // From the root, `..` leads nowhere, so no relative path leaves the folder of the machine.
+  const dataPath = (data: string): string =>
+    isAbsolute(data)
+      ? resolve(data)
+      : join(machine.folder!, posix.resolve('/', dirname(path), data))
+  const config = await loadConfig(join(root, path), {
+    ...options,
+    mapFile: map.file,
+    ...(map.isStandalone && { texts: new Map([[map.file, JSON.stringify(map.map)]]) }),
+    machine: { keys: machine.keys, keysFolder: dirname(machine.file), dataPath },
+  })
+  // A folder that the project has for its logs or sockets is not on the machine yet.
+  const sockets = config.listeners.map((each) => unixPath('http' in each ? each.http : each.tcp))
+  for (const file of [config.accessLog?.file, ...sockets]) {
+    if (file?.startsWith(machine.folder! + sep)) ensureFolder(dirname(file))
+  }
+  const folders = config.jobs.folders.map((each) =>
+    (each + sep).startsWith(root + sep) ? folder.current + each.slice(root.length) : each,
+  )
+  return {
+    ...config,
+    release,
+    codeRelease: release,
+    releases: { folder: machine.folder! },
+    machineFiles: [machine.file, machine.map.file],
+    ...(map.isStandalone && { isStandalone: true }),
+    ...(machine.requiresEncryption && { encryption: 'required' }),
+    jobs: { ...config.jobs, folders },
+  }
+}
+
+/** Names the modules in the folder of the `running` release if that has the same code, so that no deploy is needed. */
+export async function withRunningCode(
+  config: Config,
+  folder: ReleaseFolder,
+  running: string | undefined,
+): Promise<Config> {
+  const { release } = config
+  if (release === undefined || running === undefined || running === release) return config
+  const [own, other] = await Promise.all([folder.summaryOf(release), folder.summaryOf(running)])
+  if (own.codeHash !== other.codeHash) return config
+  const moved = <T>(value: T): T =>
+    JSON.parse(JSON.stringify(value).replaceAll(release, running)) as T
+  return {
+    ...config,
+    codeRelease: running,
+    classes: new Map(moved([...config.classes])),
+    tasks: new Map(moved([...config.tasks])),
+    ...(config.project && { project: moved(config.project) }),
+  }
+}
+
+/**
+ * A release before it is accepted. An epoch never goes back, so the cluster file waits. The modules that the release
+ * removes stay, because fronts still send to them.
+ */
+export function staged(config: Config, before: Config): Config {
+  const isOwn = (file: string): boolean => file !== before.project?.file
+  const { isStandalone: _, ...settings } = config
+  return {
+    ...settings,
+    map: before.map,
+    mapFile: before.mapFile,
+    ...(before.isStandalone && { isStandalone: true }),
+    // Otherwise `aries status` would warn that the members differ.
+    fingerprint: before.fingerprint ?? 0,
+    classes: new Map([
+      ...[...before.classes].filter(([, { file }]) => isOwn(file)),
+      ...config.classes,
+    ]),
+    tasks: new Map([...[...before.tasks].filter(([, file]) => isOwn(file)), ...config.tasks]),
+  }
+}

@@ -1,0 +1,50 @@
+import { type ChildProcessWithoutNullStreams, spawn } from 'node:child_process'
+import { once } from 'node:events'
+import type { Readable } from 'node:stream'
+import { text } from 'node:stream/consumers'
+import { pipeline } from 'node:stream/promises'
+import { fileURLToPath } from 'node:url'
+import { runningNode } from '../../base/child-process.ts'
+import { fromBody } from '../../base/errors.ts'
+import { ownFilesForChild } from '../../base/own-files.ts'
+import { environmentForCode } from '../../config/environment.ts'
+import { refuse } from '../shared/manifest.ts'
+
+const OWN_FILES = 3
+
+/** Starts a module of Aries as a process. `input` is its standard input, which also ends when `input` breaks. */
+export function startProcess(
+  entry: URL,
+  args: readonly string[],
+  input: Readable | Buffer,
+): ChildProcessWithoutNullStreams {
+  const { NOTIFY_SOCKET: _, ...env } = environmentForCode()
+  const own = ownFilesForChild(OWN_FILES)
+  const child = spawn(runningNode(), [...own.execArgv, fileURLToPath(entry), ...args], {
+    env: { ...env, ...own.env },
+    stdio: ['pipe', 'pipe', 'pipe', own.file ?? 'ignore'],
+  }) as ChildProcessWithoutNullStreams
+  // The result of the process tells what it has missed.
+  child.on('error', () => undefined)
+  pipeline(Buffer.isBuffer(input) ? [input] : input, child.stdin).catch(() => undefined)
+  return child
+}
+
+/** The JSON in the last line that the process prints. Throws the error in it. */
+export async function resultOf<T>(child: ChildProcessWithoutNullStreams): Promise<T> {
+  const [output, errors] = await Promise.all([
+    text(child.stdout),
+    text(child.stderr),
+    once(child, 'close'),
+  ])
+  let result: unknown
+  try {
+    result = JSON.parse(output.slice(output.lastIndexOf('\n') + 1))
+  } catch {
+    const how = child.signalCode ?? `code ${child.exitCode}`
+    refuse(`the process that handles the release has ended with ${how}: ${errors.slice(-500)}`)
+  }
+  const error = fromBody(result)
+  if (error) throw error
+  return result as T
+}

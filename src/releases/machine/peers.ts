@@ -1,0 +1,112 @@
+/** What a member asks of the other members, and of the store. */
+import { formatAddress } from '../../base/address.ts'
+import { toAriesError } from '../../base/errors.ts'
+import { realWorld, sample } from '../../base/world.ts'
+import type { ClusterMap } from '../../config/schema.ts'
+import { adminHostOf } from '../../config/text/places.ts'
+import type { ServingMember } from '../../member/release-follower.ts'
+import { type Ledger, ledgerSchema, newest } from '../shared/ledger.ts'
+import { refuse } from '../shared/manifest.ts'
+import { type Peer, StepClient } from '../shared/steps.ts'
+import type { ReleaseFolder } from './folder.ts'
+
+const ASK_MS = 3_000
+/** The name of the ledger among the notes of the store. */
+const NOTE = 'releases'
+const NODES_TRIED_MAX = 3
+
+export function peersIn(map: ClusterMap): Peer[] {
+  return (['front', 'node'] as const).flatMap((role) =>
+    map[`${role}s`].map((entry) => {
+      const address = formatAddress(adminHostOf(entry), entry.admin)
+      return { id: entry.id, role, address, isAway: false }
+    }),
+  )
+}
+
+/** The newest ledger of the peers that respond, if it is newer than `version`. */
+export async function newerLedger(
+  peers: readonly Peer[],
+  keys: readonly string[],
+  version: number,
+): Promise<Ledger> {
+  const ask = async (peer: Peer): Promise<Ledger | undefined> => {
+    const client = new StepClient(peer, keys)
+    try {
+      return ledgerSchema.safeParse((await client.call('newer', { version }, ASK_MS)).ledger).data
+    } catch {
+      return undefined
+    } finally {
+      client.close()
+    }
+  }
+  return newest(await Promise.all(peers.map(ask)))
+}
+
+/** Gets the files that the machine lacks from any peer that has the release. */
+export async function fetchRelease(
+  folder: ReleaseFolder,
+  release: string,
+  peers: readonly Peer[],
+  keys: readonly string[],
+): Promise<void> {
+  const failures: string[] = []
+  for (const peer of sample(realWorld.random, peers, peers.length)) {
+    if (folder.has(release)) return
+    const client = new StepClient(peer, keys)
+    try {
+      await client.call('newer', { version: Number.MAX_SAFE_INTEGER }, ASK_MS)
+      const { missing } = await folder.offer(release, await client.stream('manifest', { release }))
+      if (missing) {
+        await folder.fill(
+          release,
+          await client.stream('send', { release }, JSON.stringify(missing)),
+        )
+      }
+    } catch (error) {
+      failures.push(`${peer.id}: ${toAriesError(error).message}`)
+    } finally {
+      client.close()
+    }
+  }
+  if (folder.has(release)) return
+  refuse(`it cannot fetch the release ${release} (${failures.slice(-3).join('; ') || 'no peer'})`)
+}
+
+/** The ledger in the store, which only nodes open. */
+export class StoredLedger {
+  readonly #serving: ServingMember
+
+  constructor(serving: ServingMember) {
+    this.#serving = serving
+  }
+
+  async read(): Promise<{ ledger: Ledger | undefined; text: string | undefined }> {
+    const { peers } = this.#serving.member
+    const known = { [NOTE]: '' }
+    const { changed } = await this.#atAnyNode((node) => peers.call(node, 'frontnotes', { known }))
+    const text = changed[NOTE] ?? undefined
+    return { text, ledger: text === undefined ? undefined : ledgerSchema.parse(JSON.parse(text)) }
+  }
+
+  /** False: the store has another text than `before`. */
+  async replace(before: string | undefined, ledger: Ledger): Promise<boolean> {
+    const { peers } = this.#serving.member
+    const change = { name: NOTE, text: JSON.stringify(ledger), before }
+    return (await this.#atAnyNode((node) => peers.call(node, 'frontnote', change))).written
+  }
+
+  async #atAnyNode<T>(call: (node: string) => Promise<T>): Promise<T> {
+    const { members } = this.#serving.view.cluster()
+    const alive = members.filter(({ role, state }) => role === 'node' && state === 'alive')
+    let why = 'no node is alive'
+    for (const { id } of sample(realWorld.random, alive, NODES_TRIED_MAX)) {
+      try {
+        return await call(id)
+      } catch (error) {
+        why = toAriesError(error).message
+      }
+    }
+    return refuse(`the store decides on releases, and cannot be reached: ${why}`)
+  }
+}

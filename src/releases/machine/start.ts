@@ -1,0 +1,107 @@
+/** The start of a member on a machine that accepts releases. */
+import { realpath } from 'node:fs/promises'
+import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { AriesError } from '../../base/errors.ts'
+import { createLogger, type Logger } from '../../base/log.ts'
+import { loadConfig } from '../../config/load.ts'
+import type { Config } from '../../config/schema.ts'
+import { adminBindOf, type OwnAddress, withOwnAddress } from '../../config/text/places.ts'
+import { formatFile } from '../../config/text/problems.ts'
+import type { ReleaseFollower } from '../../member/release-follower.ts'
+import { answerStep } from './answers.ts'
+import { ReleaseFolder } from './folder.ts'
+import { Follower } from './follower.ts'
+import { activeMap, loadRelease, type Machine, type MachineSource, readMachine } from './machine.ts'
+import { openWaitingRoom } from './waiting-room.ts'
+
+const ASK_PEERS_MS = 2_000
+const POLL_MS = 50
+
+export interface MemberStart {
+  readonly id: string
+  readonly role: 'front' | 'node'
+  readonly source: MachineSource
+  readonly own: OwnAddress
+  /** It may join without being in the cluster file. */
+  readonly joins: boolean
+  /** Set if the process replaces one that has died: clients wait for it, so it asks no peer first. */
+  readonly lastFolder: string | undefined
+  /** Called when the member begins to wait for its first release. */
+  readonly onWaiting: (log: Logger) => void
+}
+
+export type StartedFollower = ReleaseFollower & Pick<Follower, 'load' | 'start'>
+
+/** Resolves when the member has a configuration to run. */
+export async function startFollower(start: MemberStart): Promise<StartedFollower> {
+  const { id, role, source, lastFolder } = start
+  const log = createLogger({ role, id }, process.env['ARIES_LOG'] ?? 'info')
+  const folder = await ReleaseFolder.create(lastFolder ?? (await readMachine(source)).folder!, id)
+  const follower = new Follower({ id, role, source, folder, log, record: await folder.record() })
+  if (lastFolder === undefined) {
+    const machine = await follower.readMachine()
+    await follower.catchUp()
+    if (!follower.hasRelease && !machine.isWhole)
+      await waitForRelease(follower, machine, start, log)
+  }
+  return {
+    get note() {
+      return follower.note
+    },
+    answer: (step, request) => answerStep(follower, step, request),
+    attach: (serving) => follower.attach(serving),
+    load: follower.load,
+    start: (refresh) => follower.start(refresh),
+    stop: () => follower.stop(),
+  }
+}
+
+async function waitForRelease(
+  follower: Follower,
+  { map: { map, file } }: Machine,
+  { id, role, own, joins, onWaiting }: MemberStart,
+  log: Logger,
+): Promise<void> {
+  const entry = map[`${role}s`].find((each) => each.id === id)
+  if (!entry && !joins)
+    throw new AriesError('ARIES_E_CONFIG', `${formatFile(file)} has no ${role} "${id}"`)
+  const close =
+    entry &&
+    (await openWaitingRoom({
+      id,
+      host: adminBindOf(withOwnAddress(entry, own)),
+      port: entry.admin,
+      keys: () => follower.keys,
+      log,
+      answer: (step, request) => answerStep(follower, step, request),
+    }))
+  log.info(`the ${role} waits for its first release; run \`aries push\` in the project`)
+  onWaiting(log)
+  for (let askedMs = performance.now(); !follower.hasRelease; await sleep(POLL_MS)) {
+    if (performance.now() - askedMs < ASK_PEERS_MS) continue
+    await follower.readMachine().catch(() => undefined)
+    await follower.catchUp()
+    askedMs = performance.now()
+  }
+  await close?.()
+}
+
+/** What the members of the machine serve, for commands such as `aries check`. */
+export async function loadAccepted(
+  file: string,
+  options: NonNullable<Parameters<typeof loadConfig>[1]>,
+): Promise<Config> {
+  const machine = await readMachine({ file, ...options })
+  const path = join(machine.folder!, 'releases')
+  const folder = new ReleaseFolder(await realpath(path).catch(() => path))
+  const { local } = await folder.record()
+  if (local.accepted !== undefined) {
+    const map = await activeMap(machine, folder, local)
+    return loadRelease(machine, folder, { release: local.accepted, map }, options)
+  }
+  if (machine.isWhole) return loadConfig(file, options)
+  const words =
+    'is valid, but the machine has no release yet; start its members, and run `aries push`'
+  throw new AriesError('ARIES_E_NO_TARGET', `${formatFile(file)} ${words}`)
+}

@@ -1,0 +1,70 @@
+/** The admin port of a member that has no release yet, and so no configuration to run. */
+import type { IncomingMessage, ServerResponse } from 'node:http'
+import { Guard } from '../../admin/guard.ts'
+import { jsonAnswer, type RawAnswer } from '../../admin/handlers.ts'
+import { OPERATIONS } from '../../admin/operations.ts'
+import { AriesError, toAriesError } from '../../base/errors.ts'
+import { tlsKeysOf, withSpellings } from '../../base/keys.ts'
+import { listenOn } from '../../base/listen.ts'
+import type { Logger } from '../../base/log.ts'
+import { createServer } from '../../base/node-http.ts'
+import { adminSchema } from '../../config/schema/members.ts'
+import { acceptTls } from '../../net/member-tls.ts'
+import { HEADER } from '../../wire/headers.ts'
+import { sendStream } from '../../wire/send-stream.ts'
+
+const GRACE_MS = 1_000
+
+interface WaitingRoomInit {
+  readonly id: string
+  readonly host: string
+  readonly port: number
+  readonly keys: () => readonly string[]
+  readonly log: Logger
+  readonly answer: (step: string, request: IncomingMessage) => Promise<RawAnswer>
+}
+
+/** Resolves with the function that closes the port. */
+export async function openWaitingRoom(init: WaitingRoomInit): Promise<() => Promise<void>> {
+  const { id, host, port, keys, log } = init
+  const terms = { admin: adminSchema.parse({}), encryption: 'required' } as const
+  const guard = new Guard({ log }, { terms: () => terms, keys, isMember: () => false })
+  const answerOf = (request: IncomingMessage, response: ServerResponse) => {
+    if (request.url === '/healthz') return jsonAnswer({ status: 'ok' })
+    const step = /^\/api\/releases\/(\w+)/.exec(request.url ?? '')?.[1]
+    if (step === undefined || request.method !== 'POST')
+      throw new AriesError(
+        'ARIES_E_NO_TARGET',
+        `${id} waits for its first release; run \`aries push\``,
+      )
+    guard.admit(OPERATIONS.releaseStep, request, response)
+    if ((request.headers[HEADER.member] ?? id) !== id)
+      throw new AriesError('ARIES_E_NODE_UNREACHABLE', `${id} has this admin port`)
+    return init.answer(step, request)
+  }
+  const serve = async (request: IncomingMessage, response: ServerResponse): Promise<void> => {
+    let answer: RawAnswer
+    try {
+      answer = await answerOf(request, response)
+    } catch (thrown) {
+      const error = toAriesError(thrown)
+      answer = jsonAnswer(error.toBody(), error.status)
+    }
+    response.writeHead(answer.status, { ...answer.headers, connection: 'close' })
+    if (typeof answer.body === 'string') response.end(answer.body)
+    else await sendStream(answer.body, response).catch(() => undefined)
+  }
+  const server = createServer((request, response) => void serve(request, response))
+  const tls = acceptTls(server, {
+    get tlsKeys() {
+      return tlsKeysOf(withSpellings(keys()))
+    },
+  })
+  await listenOn(server, { host, port }, 'admin port')
+  return async () => {
+    tls.close()
+    const timer = setTimeout(() => server.closeAllConnections(), GRACE_MS)
+    await new Promise((resolve) => server.close(resolve))
+    clearTimeout(timer)
+  }
+}

@@ -1,0 +1,151 @@
+/** The list of what a release contains. The hash of its text is the name of the release. */
+import { hash } from 'node:crypto'
+import { closeSync, openSync, readSync } from 'node:fs'
+import { join, posix } from 'node:path'
+import { AriesError } from '../../base/errors.ts'
+
+export const LIMITS = {
+  entries: 200_000,
+  bytes: 4 * 1024 ** 3,
+  pathBytes: 1_024,
+  manifestBytes: 64 * 1024 ** 2,
+} as const
+
+export const RELEASE_NAME = /^[\da-f]{16}$/
+const CHUNK_BYTES = 1024 ** 2
+
+/** `content` is the SHA-256 of a file, or the target of a link. A folder stands before what it contains. */
+export type Entry = readonly [
+  path: string,
+  kind: 'file' | 'program' | 'link' | 'folder',
+  bytes: number,
+  content: string,
+]
+
+export interface Manifest {
+  /** The path of the configuration. */
+  readonly config: string
+  /** The path of the cluster file, if the project has one. */
+  readonly map?: string
+  readonly entries: readonly Entry[]
+}
+
+export interface FileChanges {
+  readonly added: readonly string[]
+  readonly changed: readonly string[]
+  readonly removed: readonly string[]
+}
+
+export function refuse(why: string): never {
+  throw new AriesError('ARIES_E_RELEASE_REFUSED', why)
+}
+
+export function nameOf(manifestText: string | Buffer): string {
+  return hash('sha256', manifestText).slice(0, 16)
+}
+
+export function isFile([, kind]: Entry): boolean {
+  return kind === 'file' || kind === 'program'
+}
+
+export function bytesOf(entries: readonly Entry[]): number {
+  return entries.reduce((sum, [, , bytes]) => sum + bytes, 0)
+}
+
+/** The same for releases that differ only in their configuration and cluster file. */
+export function codeHashOf({ config, map, entries }: Manifest): string {
+  // A project file is both: it has the bindings of the code.
+  const settings = /\.ya?ml$/.test(config) ? [config, map] : [map]
+  return nameOf(JSON.stringify(entries.filter(([path]) => !settings.includes(path))))
+}
+
+export function checkLimits(entries: number, bytes: number): void {
+  const todo = 'list what the machines do not need in .ariesignore'
+  if (entries > LIMITS.entries)
+    refuse(`a release has at most ${LIMITS.entries} files and folders; ${todo}`)
+  if (bytes > LIMITS.bytes) refuse(`a release has at most 4 GiB; ${todo}`)
+}
+
+/** Throws `ARIES_E_RELEASE_REFUSED` unless all entries stay within the folder of the release. */
+export function parseManifest(text: Buffer, name: string): Manifest {
+  if (nameOf(text) !== name) refuse(`the list of files does not have the hash ${name}`)
+  let manifest: Manifest | undefined
+  try {
+    manifest = JSON.parse(text.toString()) as Manifest
+  } catch {
+    // It is refused below.
+  }
+  if (!manifest || !Array.isArray(manifest.entries)) refuse('the list of files is malformed')
+  const kinds = new Map<string, string>([['.', 'folder']])
+  for (const entry of manifest.entries as readonly Entry[]) {
+    if (!isEntry(entry)) refuse('the list of files has a malformed entry')
+    const [path, kind, , content] = entry
+    const parent = posix.dirname(path)
+    const isPlain = path.split('/').every((part) => !['', '.', '..'].includes(part))
+    if (!isPlain || path.includes('\0') || kinds.get(parent) !== 'folder')
+      refuse(`${path.slice(0, 200)} is not within a folder of the release`)
+    if (Buffer.byteLength(path) > LIMITS.pathBytes)
+      refuse(`${path.slice(0, 200)}… is longer than ${LIMITS.pathBytes} bytes`)
+    if (kinds.has(path)) refuse(`${path} is listed twice`)
+    if (kind === 'link' && !staysWithin(parent, content))
+      refuse(`the link ${path} leads out of the release`)
+    kinds.set(path, kind)
+  }
+  checkLimits(manifest.entries.length, bytesOf(manifest.entries))
+  for (const path of [manifest.config, manifest.map ?? manifest.config]) {
+    if (!kinds.has(path)) refuse(`the release lacks ${path}`)
+  }
+  return manifest
+}
+
+function isEntry(entry: unknown): boolean {
+  if (!Array.isArray(entry)) return false
+  const [path, kind, bytes, content] = entry as unknown[]
+  if (typeof path !== 'string' || typeof content !== 'string') return false
+  if (kind === 'link' || kind === 'folder') return bytes === 0
+  const isSize = Number.isSafeInteger(bytes) && Number(bytes) >= 0
+  return (kind === 'file' || kind === 'program') && isSize && /^[\da-f]{64}$/.test(content)
+}
+
+/** In a normalized target, `..` stands only at the beginning, and so never follows another link. */
+function staysWithin(parent: string, target: string): boolean {
+  if (target.includes('\0') || posix.isAbsolute(target)) return false
+  return posix.normalize(target) === target && !/^\.\.(?:\/|$)/.test(posix.join(parent, target))
+}
+
+export function changesOf(before: Manifest, after: Manifest): FileChanges {
+  const [old, now] = [before, after].map(({ entries }) => {
+    const listed = entries.filter(([, kind]) => kind !== 'folder')
+    return new Map(listed.map(([path, kind, , content]) => [path, kind + content]))
+  }) as [Map<string, string>, Map<string, string>]
+  const paths = [...now.keys()]
+  return {
+    added: paths.filter((path) => !old.has(path)),
+    changed: paths.filter((path) => old.has(path) && old.get(path) !== now.get(path)),
+    removed: [...old.keys()].filter((path) => !now.has(path)),
+  }
+}
+
+/** The contents of the files one after another. The receiver has the manifest, so they need no frames. */
+export function* contentsOf(folder: string, entries: readonly Entry[]): Generator<Buffer> {
+  let chunk = Buffer.allocUnsafe(CHUNK_BYTES)
+  let filled = 0
+  for (const [path, , bytes] of entries) {
+    const file = openSync(join(folder, path), 'r')
+    try {
+      for (let left = bytes; left > 0; ) {
+        const read = readSync(file, chunk, filled, Math.min(left, CHUNK_BYTES - filled), null)
+        if (read === 0) refuse(`${path} has changed since it was listed`)
+        left -= read
+        filled += read
+        if (filled < CHUNK_BYTES) continue
+        yield chunk
+        chunk = Buffer.allocUnsafe(CHUNK_BYTES)
+        filled = 0
+      }
+    } finally {
+      closeSync(file)
+    }
+  }
+  if (filled > 0) yield chunk.subarray(0, filled)
+}

@@ -1,0 +1,173 @@
+/** The steps of `POST /api/releases/{id}`, and their client. */
+import { Readable } from 'node:stream'
+import { json } from 'node:stream/consumers'
+import { OPERATIONS } from '../../admin/operations.ts'
+import type { TrafficCounts } from '../../admin/traffic-info.ts'
+import { AriesError, fromBody } from '../../base/errors.ts'
+import { adminTokens } from '../../base/keys.ts'
+import { Agent } from '../../base/undici.ts'
+import { adminConnector, UNKNOWN_KEY } from '../../wire/admin-connector.ts'
+import { HEADER } from '../../wire/headers.ts'
+import type { Ledger } from './ledger.ts'
+
+/** A member gives a push up when its command has been silent for this long. */
+export const SILENCE_MS_MAX = 15_000
+const CONNECT_TIMEOUT_MS = 3_000
+/** For steps that read or write a whole release. */
+export const LONG_STEP_MS = 600_000
+const STEP_MS = 20_000
+
+export interface Peer {
+  readonly id: string
+  readonly role: 'front' | 'node'
+  /** Of its admin port. */
+  readonly address: string
+  /** Gossip says that it is dead or has left. */
+  readonly isAway: boolean
+}
+
+export interface MemberState {
+  readonly id: string
+  readonly cluster: string
+  readonly members: readonly Peer[]
+  /** The same for members that share a folder of releases. */
+  readonly folderId: string
+  readonly ledger: Ledger
+  /** The tokens of the commands that it hears from. */
+  readonly tokens: readonly string[]
+  /** It waits for its first release. */
+  readonly isWaiting: boolean
+  readonly hasStore: boolean
+  /** It serves what its ledger says. */
+  readonly isSettled: boolean
+  readonly isReady: boolean
+  /** Why it is not settled. */
+  readonly trouble?: string | undefined
+}
+
+/** What a member that has no objection says of a release. */
+export interface Findings {
+  readonly routes: { added: string[]; changed: string[]; removed: string[] }
+  readonly settings: readonly string[]
+  /** Routes and listeners with traffic that the release removes. */
+  readonly losses: readonly string[]
+  readonly warnings: readonly string[]
+  readonly restartNote: string | undefined
+  /** Of the release's cluster file, and of the one that the member has. */
+  readonly epochs: { readonly pushed: number | undefined; readonly active: number }
+  /** The cluster file no longer has the member. */
+  readonly leaves: boolean
+  readonly needsDeploy: boolean
+  readonly hasModules: boolean
+  readonly addsModules: boolean
+  readonly trialMs: number
+}
+
+interface OfPush {
+  readonly token: string
+  readonly release: string
+}
+
+/** The steps whose input and result are JSON. */
+export interface Steps {
+  state(input: { asksStore?: boolean }): MemberState
+  newer(input: { version: number }): { ledger?: Ledger }
+  heartbeat(input: { token: string; isOver?: boolean }): object
+  /** The compare-and-set. */
+  decide(input: { ledger: Ledger }): { isWritten: boolean }
+  adopt(input: { ledger: Ledger }): object
+  fetch(input: OfPush): object
+  check(input: OfPush & { isRollback: boolean }): Findings
+  /** The member takes the release's configuration without its cluster file. A node keeps its code until a deploy. */
+  stage(input: OfPush): object
+  unstage(input: OfPush): object
+  traffic(input: OfPush): TrafficCounts & { isStaged: boolean }
+}
+
+/** `offer` takes a manifest and returns an `Offer`, `fill` takes the missing files. `manifest` and `send` give both. */
+export type StreamStep = 'offer' | 'fill' | 'manifest' | 'send'
+
+export interface Offer {
+  /** The indexes of the entries that the machine lacks. Absent: it has the release. */
+  readonly missing?: readonly number[]
+}
+
+/** Connections to other machines are always encrypted. */
+export class StepClient {
+  readonly #peer: Pick<Peer, 'address'> & { readonly id?: string }
+  readonly #tokens: string[]
+  readonly #agent: Agent
+
+  constructor(peer: Pick<Peer, 'address'> & { readonly id?: string }, keys: readonly string[]) {
+    this.#peer = peer
+    this.#tokens = [...adminTokens(keys)]
+    this.#agent = new Agent({
+      connect: adminConnector(() => ({ keys, encryption: 'required' }), CONNECT_TIMEOUT_MS),
+      allowH2: false,
+    })
+  }
+
+  async call<S extends keyof Steps>(
+    step: S,
+    input: Parameters<Steps[S]>[0],
+    timeoutMs = STEP_MS,
+  ): Promise<ReturnType<Steps[S]>> {
+    return this.read(this.#open(step, JSON.stringify(input), timeoutMs))
+  }
+
+  /** Call another step first, which finds the key that the member has. */
+  stream(
+    step: StreamStep,
+    query: Partial<OfPush>,
+    body: string | Buffer | Readable = '',
+  ): Promise<Readable> {
+    return this.#open(`${step}?${new URLSearchParams(query).toString()}`, body, LONG_STEP_MS)
+  }
+
+  async read<T>(response: Promise<Readable>): Promise<T> {
+    return (await json(await response).catch((error: Error) => this.#unreachable(error))) as T
+  }
+
+  close(): void {
+    void this.#agent.destroy()
+  }
+
+  async #open(
+    path: string,
+    body: string | Buffer | Readable,
+    timeoutMs: number,
+  ): Promise<Readable> {
+    const { address, id } = this.#peer
+    for (let triesLeft = this.#tokens.length; ; triesLeft--) {
+      const response = await this.#agent
+        .request({
+          origin: `http://${address}`,
+          path: `/api/releases/${path}`,
+          method: 'POST',
+          headers: {
+            'content-type': OPERATIONS.releaseStep.upload!,
+            [HEADER.auth]: this.#tokens[0] ?? '',
+            ...(id !== undefined && { [HEADER.member]: id }),
+          },
+          body,
+          headersTimeout: timeoutMs,
+          bodyTimeout: STEP_MS,
+        })
+        .catch((error: Error) => this.#unreachable(error))
+      if (response.statusCode === 200) return response.body
+      const error = fromBody(await response.body.json().catch(() => undefined))
+      if (response.statusCode === 401 && triesLeft > 1 && !(body instanceof Readable)) {
+        this.#tokens.push(this.#tokens.shift()!)
+      } else if (error?.code === 'ARIES_E_NO_ENDPOINT') {
+        throw new AriesError('ARIES_E_RELEASE_REFUSED', 'its Aries is older than 0.7.0; upgrade it')
+      } else throw error ?? this.#unreachable(new Error('it is not the admin API of Aries'))
+    }
+  }
+
+  #unreachable(error: NodeJS.ErrnoException): never {
+    if (error instanceof AriesError) throw error
+    const why = error.code === UNKNOWN_KEY ? 'it has another cluster key' : error.message
+    const message = `the connection to ${this.#peer.address} has failed: ${why}`
+    throw new AriesError('ARIES_E_ADMIN_UNREACHABLE', message, { cause: error })
+  }
+}
