@@ -109,12 +109,17 @@ export class AdminClient {
   readonly #member: string | undefined
 
   /** `address`: host:port. `member`: the id of the member that must answer. */
-  constructor(address: string, keys: KeySource = localKeys(), member?: string) {
+  constructor(
+    address: string,
+    keys: KeySource = localKeys(),
+    member?: string,
+    connectMs = CONNECT_TIMEOUT_MS,
+  ) {
     this.#address = address
     this.#keys = localOrMemberKeys(address, keys)
     this.#member = member
-    this.#agent = agentFor(this.#keys, ANSWER_BYTES_MAX)
-    this.#fileAgent = agentFor(this.#keys, Number.MAX_SAFE_INTEGER)
+    this.#agent = agentFor(this.#keys, ANSWER_BYTES_MAX, connectMs)
+    this.#fileAgent = agentFor(this.#keys, Number.MAX_SAFE_INTEGER, connectMs)
   }
 
   /** A change has no time limit. */
@@ -229,9 +234,9 @@ interface AdminRequest extends Omit<Dispatcher.RequestOptions, 'origin'> {
   readonly isFile?: boolean
 }
 
-function agentFor(keys: KeySource, maxResponseSize: number): Agent {
+function agentFor(keys: KeySource, maxResponseSize: number, connectMs: number): Agent {
   return new Agent({
-    connect: adminConnector(keys, CONNECT_TIMEOUT_MS),
+    connect: adminConnector(keys, connectMs),
     allowH2: false,
     headersTimeout: 0,
     bodyTimeout: READ_TIMEOUT_MS,

@@ -25,6 +25,9 @@ type Output = Awaited<ReturnType<Commands['history']>>
 type Access = Parameters<Commands['rollback']>[1]
 type Tools = Parameters<Commands['rollback']>[2]
 
+/** Nodes are busy while they deploy, and a connection that comes late would undo the push. */
+const CONNECT_TIMEOUT_MS = 15_000
+
 const commands = async () => (await releasesCode()).commands()
 
 export async function push(options: Options): Promise<number> {
@@ -77,10 +80,8 @@ async function change(
     onSecond: () => process.exit(EXIT.failed),
   })
   const deploy: Tools['deploy'] = async (admin, nodes, durationMs) => {
-    const client = new AdminClient(admin, async () => ({
-      keys: access.keys,
-      encryption: 'required',
-    }))
+    const terms = { keys: access.keys, encryption: 'required' } as const
+    const client = new AdminClient(admin, async () => terms, undefined, CONNECT_TIMEOUT_MS)
     try {
       if (durationMs > 0)
         return await trialOfPush(

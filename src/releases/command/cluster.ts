@@ -47,7 +47,7 @@ export class Cluster {
     const members: Reached[] = []
     const unreached: Unreached[] = []
     const reach = async (peer: Peer): Promise<void> => {
-      const client = new StepClient(peer, keys)
+      const client = new StepClient(peer, keys, peer.isAway ? 'brief' : 'usual')
       try {
         members.push({ ...peer, client, state: await client.call('state', {}, STATE_MS) })
       } catch (error) {

@@ -31,7 +31,7 @@ export async function newerLedger(
   version: number,
 ): Promise<Ledger> {
   const ask = async (peer: Peer): Promise<Ledger | undefined> => {
-    const client = new StepClient(peer, keys)
+    const client = new StepClient(peer, keys, 'brief')
     try {
       return ledgerSchema.safeParse((await client.call('newer', { version }, ASK_MS)).ledger).data
     } catch {
@@ -53,7 +53,7 @@ export async function fetchRelease(
   const failures: string[] = []
   for (const peer of sample(realWorld.random, peers, peers.length)) {
     if (folder.has(release)) return
-    const client = new StepClient(peer, keys)
+    const client = new StepClient(peer, keys, 'brief')
     try {
       await client.call('newer', { version: Number.MAX_SAFE_INTEGER }, ASK_MS)
       const { missing } = await folder.offer(release, await client.stream('manifest', { release }))

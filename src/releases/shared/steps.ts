@@ -12,7 +12,8 @@ import type { Ledger } from './ledger.ts'
 
 /** A member gives a push up when its command has been silent for this long. */
 export const SILENCE_MS_MAX = 15_000
-const CONNECT_TIMEOUT_MS = 3_000
+/** A busy member must not make a push fail. One that is known to be away must not delay it. */
+const CONNECT_TIMEOUT_MS = { usual: 15_000, brief: 3_000 }
 /** For steps that read or write a whole release. */
 export const LONG_STEP_MS = 600_000
 const STEP_MS = 20_000
@@ -98,11 +99,18 @@ export class StepClient {
   readonly #tokens: string[]
   readonly #agent: Agent
 
-  constructor(peer: Pick<Peer, 'address'> & { readonly id?: string }, keys: readonly string[]) {
+  constructor(
+    peer: Pick<Peer, 'address'> & { readonly id?: string },
+    keys: readonly string[],
+    patience: keyof typeof CONNECT_TIMEOUT_MS = 'usual',
+  ) {
     this.#peer = peer
     this.#tokens = [...adminTokens(keys)]
     this.#agent = new Agent({
-      connect: adminConnector(() => ({ keys, encryption: 'required' }), CONNECT_TIMEOUT_MS),
+      connect: adminConnector(
+        () => ({ keys, encryption: 'required' }),
+        CONNECT_TIMEOUT_MS[patience],
+      ),
       allowH2: false,
     })
   }
