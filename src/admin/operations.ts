@@ -571,7 +571,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
     http: 'POST /api/releases/{id}',
     place: 'member',
     does: 'Carries out a step of `aries push`, `aries rollback` or `aries releases` at this member. Only these commands and members use it, and its steps may change. It always needs the key, and TLS from other machines.',
-    answers: answer<unknown>('The result of the step.'),
+    answers: answer<Record<string, unknown>>('The result of the step.'),
     body: 'the input of the step, as `application/x-aries-release`',
     errors: ['ARIES_E_BAD_REQUEST', 'ARIES_E_RELEASE_REFUSED', 'ARIES_E_PUSH_RUNS'],
     upload: 'application/x-aries-release',
