@@ -47,7 +47,11 @@ export class Reader {
 
   async follow(t: Test, page: string): Promise<void> {
     const blocks = blocksOf(page)
-    for (const { file, code } of blocks) {
+    // With the files of a cluster on other machines, the commands would connect to its addresses.
+    const isForServers = blocks.some(
+      ({ file, code }) => file?.endsWith('cluster.yaml') && /host: (?!127\.)/.test(code),
+    )
+    for (const { file, code } of isForServers ? [] : blocks) {
       // A file with an absolute path belongs on a server.
       if (file && !file.startsWith('/')) await this.#save(file, code)
     }
