@@ -98,7 +98,7 @@ export const adminSchema = z
       .boolean()
       .default(true)
       .describe(
-        'Requests from this machine over a loopback address need no key or password, except for jobs. Set `false` on a machine with other users, or with a local proxy whose requests cannot be recognized by a header such as `X-Forwarded-For`.',
+        'Requests from this machine over a loopback address need no key or password, except for jobs and releases. Set `false` on a machine with other users, or with a local proxy whose requests cannot be recognized by a header such as `X-Forwarded-For`.',
       ),
   })
   .prefault({})
