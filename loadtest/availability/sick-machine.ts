@@ -29,7 +29,8 @@ const MESSAGE_EVERY_MS = 500
 /** A request that takes longer is late, and its client gives up. */
 const LATE_MS = 1_000
 const LARGE_BODY = { share: 0.1, text: 'x'.repeat(4_000) }
-const WARM_MS = 8_000
+/** Members compare the last ten seconds, which must no longer include the slow first requests. */
+const WARM_MS = 14_000
 const FAULT_MS = 30_000
 /** By then the machine should have left. */
 const SETTLED_MS = 15_000

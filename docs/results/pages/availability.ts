@@ -24,15 +24,24 @@ function cellOf(rows: readonly AvailabilityRow[]): string {
   return [...counts, ms < NOTICED_MS ? 'no outage' : outage].join(', ')
 }
 
+/** The rows of a sick machine have other figures, and a table of their own. */
+function isOutage({ part }: { readonly part: string }): boolean {
+  return part !== 'sickness'
+}
+
 function valuesOf(rows: readonly AvailabilityRow[], key: 'event' | 'traffic'): string[] {
   return [...new Set(rows.map((row) => row[key]))]
 }
 
 export function availabilityParts(folder: string): Record<string, string[]> {
-  const { reports } = new Results<AvailabilityRow>(folder, 'availability')
+  const reports = new Results<AvailabilityRow>(folder, 'availability').reports.filter(({ rows }) =>
+    rows.some(isOutage),
+  )
   const newestWith = ({ part, system }: AvailabilityRow) =>
     reports.findLast(({ rows }) => rows.some((row) => row.part === part && row.system === system))
-  const all = reports.flatMap((report) => report.rows.filter((row) => newestWith(row) === report))
+  const all = reports.flatMap((report) =>
+    report.rows.filter((row) => isOutage(row) && newestWith(row) === report),
+  )
   const machines = Object.entries(SYSTEMS).flatMap(([system, title]) => {
     const rows = all.filter((row) => row.part === 'machines' && row.system === system)
     const events = valuesOf(rows, 'event')

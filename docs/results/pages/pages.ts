@@ -11,6 +11,7 @@ import { handoverParts } from './handover.ts'
 import { overloadParts } from './overload.ts'
 import { plainTables } from './plain-tables.ts'
 import { promisesTable } from './promises.ts'
+import { sicknessParts } from './sickness.ts'
 import { siteParts } from './site.ts'
 
 /** The paragraphs of each part, by its name. */
@@ -54,6 +55,8 @@ export function figureFiles(folder = join(ROOT, 'docs/figures')): GeneratedFile[
     }),
     filled('docs/results/availability.md', {
       ...availabilityParts(folder),
+      ...sicknessParts(folder),
+      trials: plainTables(folder, 'trials'),
       handover: handoverParts(folder),
       killed: killedParts(folder),
       outage: plainTables(folder, 'outage'),

@@ -48,6 +48,15 @@ const COLUMNS = {
     writesS: 'new writes after, s',
     echoesS: 'all waiting messages after, s',
   },
+  trials: {
+    kind: 'kind',
+    releases: 'releases',
+    undone: 'undone',
+    deploySeconds: 'the command takes, s',
+    requests: 'requests',
+    failed: 'failed',
+    closed: 'WebSockets closed',
+  },
   growth: {
     kind: 'workers hold',
     totalMb: 'MiB',

@@ -1,4 +1,5 @@
 /** The table of the README: one figure for each promise, beside that of the best rival. */
+import type { SickRow } from '../../../loadtest/availability/sick-machine.ts'
 import { type Result, rivalsOf } from '../../../loadtest/balance/real/results.ts'
 import type { AvailabilityRow } from '../../../loadtest/bench-availability.ts'
 import type { PlannedRow } from '../../../loadtest/bench-handover.ts'
@@ -6,7 +7,7 @@ import type { Row as PeersRow } from '../../../loadtest/bench-peers.ts'
 import type { BesideRow } from '../../../loadtest/overload/beside-haproxy.ts'
 import type { SiteRow } from '../../../loadtest/site/rows.ts'
 import { markdownTable } from '../../reference/pages/markdown.ts'
-import { Results, whole } from './published.ts'
+import { Results, rangeOf, whole } from './published.ts'
 
 type Cells = [ours: string, theirs: string]
 
@@ -38,6 +39,16 @@ export function promisesTable(folder: string): string {
     const { rows } = find('availability', `a power cut of ${system}`, isIt).report
     return `${(Math.max(...rows.filter(isIt).map(({ outageMs }) => outageMs)) / 1_000).toFixed(1)} s`
   }
+  const sick = (system: string): string => {
+    const isIt = (row: SickRow): boolean => row.part === 'sickness' && row.system === system
+    const { rows } = find('availability', `a sick machine for ${system}`, isIt).report
+    return `${rangeOf(
+      rows.filter(isIt).map(({ badPercent }) => badPercent),
+      0,
+    )} %`
+  }
+  const isBad = ({ kind }: { kind: string; failed: number }): boolean => kind === 'bad'
+  const badRelease = find('trials', 'a bad release', isBad).row
   const move = (system: 'aries' | 'rivet'): string => {
     const of = (key: string) => find<PeersRow>('peers', key, (row) => row.key === key).row[system]!
     return `${whole(of('gapMs'))} ms; ${whole(of('movedSockets'))}`
@@ -85,13 +96,13 @@ export function promisesTable(folder: string): string {
         `${outage('haproxy')}, HAProxy with keepalived`,
       ],
       [
-        '[A sick machine](docs/reference/sick-members.md), whose network, disk or CPU fails',
-        'leaves service by itself',
+        `${link('A sick machine', 'availability.md#a-sick-machine')} of three, with a bad network or disk: failed or late requests after 15 s`,
+        `${sick('lan')}; ${sick('lan, warn')} if it stayed in service`,
         '–',
       ],
       [
-        '[A bad release](docs/reference/deploys.md) that fails, hangs, crashes or leaks',
-        'is undone by its trial',
+        `${link('A bad release', 'availability.md#releases-on-trial')} that always throws: failed requests until its trial has undone it`,
+        whole(badRelease.failed),
         '–',
       ],
       [
