@@ -157,6 +157,7 @@ t.test('a deploy gets a new generation while no process runs, as in `aries dev`'
     pools: { all: [] },
     images: { bundle() {}, settle() {}, read() {} },
     member: { announce() {} },
+    failedTurns: { begins() {} },
     open: new OpenWorkers(),
     world: realWorld,
     log: pino({ level: 'silent' }),

@@ -246,7 +246,7 @@ class ProjectReader {
     }
     for (const [i, { transferred_classes = [] }] of (data.migrations ?? []).entries()) {
       for (const { to, from_script } of transferred_classes) {
-        const why = `the objects that ${to} got from ${from_script} start without their data`
+        const why = `the objects that ${to} got from ${from_script} begin without their data`
         this.#warn(['migrations', i], why)
       }
     }

@@ -272,7 +272,7 @@ export class Outliers {
       const rate = rates[i]!
       const why =
         rules.deviations > 0 && rate < least
-          ? `only ${percent(rate)} of its requests succeeded, against ${percent(mean)} for all upstreams`
+          ? `${percent(rate)} of its requests succeeded, against ${percent(mean)} for all upstreams`
           : rules.failureRate > 0 && 1 - rate >= rules.failureRate
             ? `${percent(1 - rate)} of its requests failed`
             : undefined
