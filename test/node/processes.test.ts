@@ -155,7 +155,7 @@ t.test('a deploy gets a new generation while no process runs, as in `aries dev`'
   const deps = {
     hosts: { all: [], generation: 1, begin, serving: [], giveUp() {} },
     pools: { all: [] },
-    images: { bundle() {}, settle() {}, read() {} },
+    images: { bundle() {}, settle() {}, read() {}, releases: { pin() {} } },
     member: { announce() {} },
     failedTurns: { begins() {} },
     open: new OpenWorkers(),
