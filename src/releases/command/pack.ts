@@ -1,7 +1,7 @@
 /** Lists the folder of a project as the manifest of a release. */
 import { createHash } from 'node:crypto'
 import * as fs from 'node:fs'
-import { dirname, join, relative, resolve, sep } from 'node:path'
+import { dirname, join, posix, relative, resolve, sep } from 'node:path'
 import {
   checkLimits,
   type Entry,
@@ -25,6 +25,8 @@ const ALWAYS_LEFT_OUT: readonly (readonly [RegExp, string])[] = [
   ],
 ]
 const PRIVATE_KEY = /^-----BEGIN [A-Z ]*PRIVATE KEY-----\r?$/m
+/** The file with the variables of a cluster, which may be another one than that of the push. */
+const KEY_VARIABLE = /^(?:export )?ARIES_CLUSTER_KEY=["']?[^\s$"']{16}/m
 const CODE = /\.[cm]?[jt]sx?$/
 const BUFFER_BYTES = 1024 ** 2
 
@@ -40,8 +42,9 @@ export interface Packed {
 export function pack(settings: ProjectSettings, keys: readonly string[]): Packed {
   const pathOf = (file: string): string => slashed(relative(settings.folder, file))
   const named = new Map(Array.from(settings.leftOut, ([file, why]) => [pathOf(file), why]))
-  for (const path of ignoredIn(settings.folder)) named.set(path, IGNORE_FILE)
-  const walk = new Walk(fs.realpathSync(settings.folder), named, keys)
+  const isIgnored = ignoreRulesIn(settings.folder)
+  const whyLeftOut = (path: string) => (isIgnored(path) ? IGNORE_FILE : named.get(path))
+  const walk = new Walk(fs.realpathSync(settings.folder), whyLeftOut, keys)
   walk.addFolder('')
   const { folder, entries, leftOut } = walk
   const config = pathOf(settings.configFile)
@@ -58,14 +61,18 @@ class Walk {
   readonly folder: string
   readonly entries: Entry[] = []
   readonly leftOut: [path: string, why: string][] = []
-  readonly #named: ReadonlyMap<string, string>
+  readonly #whyLeftOut: (path: string) => string | undefined
   readonly #keys: readonly string[]
   readonly #buffer = Buffer.allocUnsafe(BUFFER_BYTES)
   #bytes = 0
 
-  constructor(folder: string, named: ReadonlyMap<string, string>, keys: readonly string[]) {
+  constructor(
+    folder: string,
+    whyLeftOut: (path: string) => string | undefined,
+    keys: readonly string[],
+  ) {
     this.folder = folder
-    this.#named = named
+    this.#whyLeftOut = whyLeftOut
     this.#keys = keys
   }
 
@@ -80,7 +87,7 @@ class Walk {
     }
     for (const each of found.sort((a, b) => (a.name < b.name ? -1 : 1))) {
       const path = parent === '' ? each.name : `${parent}/${each.name}`
-      const why = this.#named.get(path) ?? ALWAYS_LEFT_OUT.find(([rule]) => rule.test(path))?.[1]
+      const why = this.#whyLeftOut(path) ?? ALWAYS_LEFT_OUT.find(([rule]) => rule.test(path))?.[1]
       if (why !== undefined) this.leftOut.push([path, why])
       else if (each.isDirectory()) this.addFolder(path)
       else if (each.isSymbolicLink()) this.#addLink(path)
@@ -130,18 +137,16 @@ class Walk {
   #hasKey(path: string, start: Buffer): boolean {
     if (path.includes('node_modules/')) return false
     if (this.#keys.some((key) => start.includes(key))) return true
-    return (
-      !CODE.test(path) &&
-      start.includes('PRIVATE KEY') &&
-      PRIVATE_KEY.test(start.toString('latin1'))
-    )
+    if (CODE.test(path) || !start.includes('KEY')) return false
+    const text = start.toString('latin1')
+    return PRIVATE_KEY.test(text) || KEY_VARIABLE.test(text)
   }
 }
 
-/** The paths that match a line of the ignore file. A pattern without a slash before its end matches in every folder. */
-function ignoredIn(folder: string): string[] {
+/** Tells whether a path matches a line of the ignore file. A pattern without a slash before its end matches in every folder. */
+function ignoreRulesIn(folder: string): (path: string) => boolean {
   const file = join(folder, IGNORE_FILE)
-  if (!fs.existsSync(file)) return []
+  if (!fs.existsSync(file)) return () => false
   const patterns = fs
     .readFileSync(file, 'utf8')
     .split('\n')
@@ -149,9 +154,15 @@ function ignoredIn(folder: string): string[] {
       const line = text.trim().replace(/\/$/, '')
       if (line.startsWith('!')) refuse(`${IGNORE_FILE}:${i + 1}: a pattern cannot begin with \`!\``)
       if (line === '' || line.startsWith('#')) return []
-      return line.includes('/') ? line.replace(/^\//, '') : `**/${line}`
+      return line.includes('/') ? line.replace(/^\.?\//, '') : `**/${line}`
     })
-  return fs.globSync(patterns, { cwd: folder }).map(slashed)
+    .map(withoutDots)
+  return (path) => patterns.some((pattern) => posix.matchesGlob(withoutDots(path), pattern))
+}
+
+/** In a glob, `*` and `**` pass over names that begin with a dot, and users expect those to match. */
+function withoutDots(text: string): string {
+  return text.replaceAll('.', '\uffff')
 }
 
 function slashed(path: string): string {

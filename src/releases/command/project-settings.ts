@@ -38,8 +38,10 @@ export async function readProjectSettings(configFile: string): Promise<ProjectSe
   const leftOut = new Map<string, string>()
   for (const [path, text] of textsIn(document.data)) {
     const name = path.join('.')
-    const [, inUser, inQuery] = URL_PASSWORD.exec(text) ?? []
-    if (isLiteral(SECRETS.test(name) ? text : (inUser ?? inQuery ?? ''))) {
+    // What is left without the variables. A default counts.
+    const literal = interpolate(text, {}).text.trim()
+    const [, inUser, inQuery] = URL_PASSWORD.exec(literal) ?? []
+    if (SECRETS.test(name) ? literal : inUser || inQuery) {
       const todo = `write \`$\{NAME}\` without a default, and set that variable on the machines`
       document.add(path, `has a key or password, which would be kept in every release; ${todo}`)
     } else if (PRIVATE_KEYS.test(name)) leftOut.set(absolute(text), 'a key')
@@ -86,11 +88,6 @@ function dataOf(
     else paths.push(file, `${file}-wal`, `${file}-shm`, join(beside, 'logs'))
   }
   return paths
-}
-
-/** Whether anything is left without the variables. A default counts. */
-function isLiteral(text: string): boolean {
-  return text.replace(/\$\{\w+(?::-)?\}/g, '').trim() !== ''
 }
 
 function* textsIn(value: unknown, path: KeyPath = []): Generator<[KeyPath, string]> {

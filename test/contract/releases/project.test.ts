@@ -20,6 +20,7 @@ t.test('a dry run lists the project without its secrets and data', async (t) => 
     '.gitignore': 'node_modules\n',
     'config/aries.yaml': `${LISTENERS}store: sqlite:../state/a.db\nkeyFile: ./keys\naccessLog: { file: ../access.log }`,
     'data/cities.json': '[]',
+    'start.sh': 'export ARIES_CLUSTER_KEY=$(openssl rand -base64 32)',
     'node_modules/words/docs/a.txt': '',
     'node_modules/words/test.pem': PEM,
   }
@@ -37,6 +38,8 @@ t.test('a dry run lists the project without its secrets and data', async (t) => 
     'access.log',
     'node_modules/aries/package.json',
     'node_modules/words/a.js.map',
+    'node_modules/.pnpm/words/a.js.map',
+    '.hidden.map',
     'docs/a.txt',
   ]
   const folder = writeFiles(t.testdir(), {
@@ -44,6 +47,7 @@ t.test('a dry run lists the project without its secrets and data', async (t) => 
     ...Object.fromEntries(kept.map((path) => [path, ''])),
     'site.pem': PEM,
     'machine/environment': `ARIES_CLUSTER_KEY=${KEY}`,
+    'staging/environment': `A=1\nARIES_CLUSTER_KEY=${'a'.repeat(43)}=`,
   })
   symlinkSync(join(folder, 'data'), join(folder, 'link'))
   const first = JSON.parse((await dryRun(folder, '--json')).stdout)
@@ -51,7 +55,7 @@ t.test('a dry run lists the project without its secrets and data', async (t) => 
   writeFiles(folder, { '.env': 'other' })
   const { stdout } = await dryRun(folder)
   t.match(stdout, 'left out: site.pem (contains a key)')
-  t.match(stdout, `release ${first.release}: 7 files`, 'the name depends only on the content')
+  t.match(stdout, `release ${first.release}: 8 files`, 'the name depends only on the content')
 })
 
 t.test(
@@ -70,6 +74,15 @@ routes: [{ path: /*, files: ../public }]
       t.match(stderr, new RegExp(`aries.yaml:${line}:\\d+: \\S+ has a key or password`))
     t.match(stderr, /aries.yaml:5:\d+: routes\[0\].files: leads out of the project/)
     t.notMatch(stderr, /hunter2|literal key of/)
+    const withStore = (url: string) => {
+      writeFiles(folder, { 'aries.yaml': `${LISTENERS}store: ${url}` })
+      return dryRun(folder, '--config', 'aries.yaml')
+    }
+    t.match(await withStore(`\${DATABASE:-postgres://aries:hunter2@db/aries}`), {
+      code: 1,
+      stderr: 'store: has a key or password',
+    })
+    t.match(await withStore(`postgres://\${PGUSER:-aries}:\${PGPASSWORD}@db/aries`), { code: 0 })
   },
 )
 
