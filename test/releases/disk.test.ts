@@ -1,6 +1,6 @@
 import { execFileSync } from 'node:child_process'
 import { hash } from 'node:crypto'
-import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs'
+import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Readable } from 'node:stream'
@@ -98,4 +98,24 @@ t.test('only a complete release with the right hashes appears', async (t) => {
   await folder.write({ ledger, local: {}, inUse: [] })
   await folder.deleteUnused()
   t.same([folder.has(release), readdirSync(join(folder.path, 'objects'))], [false, []])
+})
+
+t.test('a member that was removed long ago does not decide what the others start', async (t) => {
+  const [first, second, third] = ['1', '2', '3'].map((digit) => digit.repeat(16))
+  const write = async (member: string, served: string, kept: string[]) => {
+    const own = await ReleaseFolder.create(join(root, 'shared'), member)
+    mkdirSync(own.pathOf(served))
+    const ledger = {
+      version: kept.length,
+      accepted: kept[0],
+      kept: kept.map((release) => ({ release })),
+      history: [],
+    }
+    await own.write({ ledger, local: { accepted: served }, inUse: [] })
+    return own
+  }
+  await write('removed', first!, [first!])
+  // It has heard of the third release, and has died before it had the files.
+  const own = await write('n1', second!, [third!, second!, first!])
+  t.same((await own.record()).local, { accepted: second })
 })

@@ -137,8 +137,12 @@ export class ReleaseFolder {
     const isHere = ({ local }: MemberRecord): boolean =>
       local.accepted !== undefined && releasesOf(local).every((release) => this.has(release))
     const current = records.filter(isHere)
-    const local = current.find((each) => each.local.accepted === each.ledger.accepted) ?? current[0]
-    return { ledger: records[0]?.ledger ?? EMPTY_LEDGER, local: local?.local ?? {}, inUse: [] }
+    const ledger = records[0]?.ledger ?? EMPTY_LEDGER
+    // A member may know of a release that it has not fetched, and the record of a removed member stays.
+    const [latest] = ledger.kept.flatMap(({ release }) =>
+      current.filter(({ local }) => local.accepted === release),
+    )
+    return { ledger, local: (latest ?? current[0])?.local ?? {}, inUse: [] }
   }
 
   /** Resolves when a power cut would not lose the record. */
