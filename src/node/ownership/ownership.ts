@@ -422,7 +422,9 @@ export class Ownership {
     const { epoch, from } = await this.#epochToOpen(id, owned, host, by)
     const claimedMs = nowMs()
     try {
-      await host.open({ id, epoch, from, startsLazily })
+      // The caller finds out at that address that the worker has left, as if it had left a moment later.
+      if (!(await host.open({ id, epoch, from, startsLazily })))
+        return this.#address({ id, epoch, host })
     } catch (error) {
       // Others may claim the worker from this epoch, so it is not opened under it here again.
       if (isClassOlder(error) || isSilent(error)) this.#deps.open.retireEpoch(id, epoch)

@@ -158,6 +158,8 @@ export class HostProcess extends ServerProcess<HostMethods> {
   readonly #versions = new Map<string, Promise<number>>()
   /** The names of the workers that are moving here. */
   readonly #arriving = new Set<string>()
+  /** The epochs of the workers that are being opened here, by name. */
+  readonly #opening = new Map<string, number>()
   #classes: readonly string[]
   readonly #heapBytesMax: number
   /** The memory of the workers that have left since the last full collection. It is garbage. */
@@ -201,6 +203,8 @@ export class HostProcess extends ServerProcess<HostMethods> {
       arrived: ({ id, epoch }) => events.arrived(this, id, epoch),
       claimed: ({ workers }) => events.claimed(this, workers),
       gone: ({ id, owner, why }) => {
+        // `open` itself fences an older instance.
+        if (why !== 'fenced') this.#endOpening(id)
         this.#departedBytes += this.workers.get(formatWorkerId(id))?.memoryBytes ?? 0
         this.workers.gone(id)
         events.gone(this, id, owner, why)
@@ -281,13 +285,25 @@ export class HostProcess extends ServerProcess<HostMethods> {
     this.tell('expect', { id })
   }
 
-  /** Throws `ARIES_E_HOST_SILENT`: then the worker must be claimed again. */
-  async open(worker: WorkerToOpen): Promise<void> {
+  /** If a worker's departure is read together with the answer to `open`, the departure is handled before that answer. */
+  #endOpening(id: WorkerId): void {
+    const epoch = this.#opening.get(formatWorkerId(id))
+    if (epoch === undefined) return
+    this.#opening.delete(formatWorkerId(id))
+    this.#events.arrived(this, id, epoch)
+  }
+
+  /** False: the worker has already left again. Throws `ARIES_E_HOST_SILENT`: then the worker must be claimed again. */
+  async open(worker: WorkerToOpen): Promise<boolean> {
     const { id, epoch } = worker
+    const name = formatWorkerId(id)
     this.#markUsed()
+    this.#opening.set(name, epoch)
     try {
       await this.call('open', worker)
+      return this.#opening.delete(name)
     } catch (error) {
+      this.#opening.delete(name)
       // If the process resumes, it finds this message behind the request to open the worker.
       if (isSilent(error)) void this.call('forget', { id, epoch: epoch + 1 }).catch(() => undefined)
       throw error
