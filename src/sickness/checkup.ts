@@ -178,7 +178,9 @@ export class Checkup {
         : this.#evidenceOfFront(own, isImplicated, places))
     this.#judge(evidence, condition, partners, nowMs)
     // A single key cannot slow commits down, so they need no test of chance here.
-    const isSuspect = evidence.level === 'clear' || own.get(COMMITS)?.level === 'worse'
+    const isAccused = evidence.level === 'clear' || own.get(COMMITS)?.level === 'worse'
+    // The slow first work of a node that joins stays in its figures for a while, but not in its score.
+    const isSuspect = isAccused && this.#verdict.score > 0
     const suspects = this.#notePaths(own, isImplicated, nowMs)
     const probed = this.#needsProbes(nowMs) ? [...new Set([...partners, ...suspects])] : []
     const lateProbes = this.#watchLateOthers(condition, nowMs)

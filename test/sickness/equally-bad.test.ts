@@ -132,3 +132,24 @@ t.test('a node whose reports were interrupted attracts no workers for a moment',
     t.same(suspicions(2_300, 5_000, 5_500), [isWorking, isWorking, false])
   }
 })
+
+t.test('slow first commits do not keep workers away from a node that joins', async (t) => {
+  const well = { isInService: true, sickness: undefined, release: 'same', answersProbes: true }
+  const checkups = ['n1', 'n2'].map((id) => new Checkup({ id, role: 'node', host: id }))
+  const suspectAtMs: number[] = []
+  let id = 0
+  for (let nowMs = 0; nowMs < 20_000; nowMs += ROUND_MS) {
+    for (const [i, checkup] of checkups.entries()) {
+      const ms = i === 0 && (nowMs < 2_000 || nowMs >= 15_000) ? 900 : 2
+      for (let n = 0; n < 20; n++) {
+        checkup.observe([{ id: ++id, unit: id, kind: COMMITS, ms, result: 'done' }])
+      }
+      const other = { ...well, id: `n${2 - i}`, role: 'node', host: `n${2 - i}` } as const
+      for (const [, report] of checkup.round([other], IDLE, nowMs).reports) {
+        checkups[1 - i]!.hear(`n${i + 1}`, report, nowMs)
+      }
+    }
+    if (checkups[1]!.isSuspect('n1', nowMs)) suspectAtMs.push(nowMs)
+  }
+  t.equal(suspectAtMs[0], 15_500, 'later slow commits do')
+})
