@@ -3,6 +3,7 @@ import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { delimiter, dirname, join } from 'node:path'
 import { AriesError } from '../../base/errors.ts'
+import { killGroup } from '../../base/kill-group.ts'
 import { adminsOf } from '../../config/admin.ts'
 import { ConfigDocument } from '../../config/document.ts'
 import { findConfig } from '../../config/find.ts'
@@ -14,7 +15,6 @@ import {
 } from '../../config/project.ts'
 import { type Bundle, loadPlatform } from '../../config/project-platform.ts'
 import { Problems } from '../../config/text/problems.ts'
-import { killGroup } from '../members/kill-group.ts'
 import { remark } from '../terminal/output.ts'
 
 const STDERR = 2

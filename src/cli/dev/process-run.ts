@@ -1,9 +1,9 @@
 /** One run of a member or of the demo upstreams, from its start to its end. */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { closeSync, openSync } from 'node:fs'
+import { killGroup } from '../../base/kill-group.ts'
 import { DEV, DEV_CODE } from '../../config/running.ts'
 import { GIVEN_ENV, type GivenConfig, giveConfig } from '../members/given-config.ts'
-import { killGroup } from '../members/kill-group.ts'
 import type { MemberMessage } from '../members/member.ts'
 import { RESTART_CODE_ENV } from '../members/self-restart.ts'
 

@@ -96,7 +96,9 @@ export class Change {
     }
     const all = [...this.#findings.values()]
     const epoch = all.find(({ epochs }) => (epochs.pushed ?? 0) >= epochs.active)?.epochs.pushed
-    await cluster.decide(accepted(cluster.ledger, epoch)).catch((error: AriesError) => {
+    // After all machines were replaced, only the store remembers that file, and members would wait for it for ever.
+    const map = all.every(({ lacksMap }) => lacksMap) ? undefined : cluster.ledger.map
+    await cluster.decide(accepted({ ...cluster.ledger, map }, epoch)).catch((error: AriesError) => {
       const words = 'the members will serve the release that `aries releases` shows as current'
       throw new AriesError(error.code, `the ${kind} was not confirmed: ${error.message}\n${words}`)
     })

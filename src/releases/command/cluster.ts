@@ -102,6 +102,17 @@ export class Cluster {
     refuse([`a change of the release needs ${rule}`, ...lines].join('\n'))
   }
 
+  /** Throws if a machine has brought the releases of another cluster. Only the operator knows which are the right ones. */
+  mustHaveOneOrigin(): void {
+    const known = this.members.filter(({ state }) => state.ledger.origin !== undefined)
+    const groups = [...Map.groupBy(known, ({ state }) => state.ledger.origin).values()]
+    if (groups.length < 2) return
+    const names = groups.map((group) => group.map(({ id }) => id).join(', ')).join('; ')
+    const todo =
+      'stop those that came from elsewhere, delete `releases/` in their `releases.folder`, and start them'
+    refuse(`the members have the releases of different clusters (${names}); ${todo}`)
+  }
+
   async readLedger(): Promise<void> {
     const [member] = this.#withStore
     const stored = member && (await member.client.call('state', { asksStore: true })).ledger

@@ -95,6 +95,7 @@ async function change(
   try {
     tools.remark(`cluster ${cluster.name} at ${access.admin}`)
     cluster.mustBeComplete()
+    cluster.mustHaveOneOrigin()
     await cluster.readLedger()
     const result = await new Change(cluster, plan(cluster.ledger), tools).run()
     const { release, members, away, restarts, failures } = result

@@ -10,6 +10,7 @@ import type { Steps, StreamStep } from '../shared/steps.ts'
 import type { Follower } from './follower.ts'
 
 const INPUT_BYTES_MAX = 256 * 1024
+const UPLOAD_CHECK_MS = 1_000
 const BYTES = { 'content-type': 'application/octet-stream' }
 
 const inputSchema = z.object({
@@ -72,9 +73,19 @@ export async function answerStep(
     : parseJsonObject(await readBody(request, INPUT_BYTES_MAX))
   const input = inputSchema.safeParse(given).data ?? malformed()
   if (OF_THE_LEADER.includes(step)) follower.mustLead(input)
+  if (step === 'offer' || step === 'fill')
+    endWithCommand(request, () => follower.isHeard(input.token))
   if (isStream) return STREAM_STEPS[step as StreamStep](follower, input.release, request)
   const run: (follower: Follower, input: Input) => unknown = JSON_STEPS[step as keyof Steps]
   return jsonAnswer(await run(follower, input))
+}
+
+/** A computer that is cut off closes no connection, and the next push or rollback would wait behind its upload. */
+function endWithCommand(upload: IncomingMessage, isHeard: () => boolean): void {
+  const timer = setInterval(() => {
+    if (upload.complete || upload.destroyed) clearInterval(timer)
+    else if (!isHeard()) upload.destroy()
+  }, UPLOAD_CHECK_MS).unref()
 }
 
 function malformed(): never {

@@ -15,7 +15,7 @@ import { type Config, configSchema } from '../../config/schema.ts'
 import { sqliteFile, storeAtStart } from '../../config/store.ts'
 import { Problems } from '../../config/text/problems.ts'
 import type { ServingMember } from '../../member/release-follower.ts'
-import type { Choice } from '../shared/ledger.ts'
+import type { Choice, Ledger } from '../shared/ledger.ts'
 import { refuse } from '../shared/manifest.ts'
 import { projectFolderOf } from '../shared/project-folder.ts'
 import type { Findings } from '../shared/steps.ts'
@@ -39,6 +39,7 @@ export interface Check {
   readonly machine: Machine
   readonly folder: ReleaseFolder
   readonly local: Choice
+  readonly ledger: Ledger
   readonly log: Logger
   /** Undefined: the member waits for its first release. */
   readonly serving: ServingMember | undefined
@@ -75,7 +76,9 @@ async function examine(check: Check): Promise<{ findings: Findings; map: MapSour
   const needsDeploy = role === 'node' && config.codeRelease !== runningCode
   if (role === 'front') warnings.push(...(await checkFront(config, before)))
   else {
-    if (needsDeploy || addsModules) warnings.push(...(await checkModules(config, check)))
+    // A task or class keeps its name when its route names a file in another folder.
+    const hasOtherFiles = modulesOf(config) !== (before && modulesOf(before))
+    if (needsDeploy || hasOtherFiles) warnings.push(...(await checkModules(config, check)))
     if (!serving) await checkStore(config, check.log)
   }
   const lists = ({ map: members }: Pick<Config, 'map'>): boolean =>
@@ -86,12 +89,17 @@ async function examine(check: Check): Promise<{ findings: Findings; map: MapSour
     restartNote: serving && restartNote(role, id, serving.member.started, config),
     epochs: { pushed: pushed?.map.epoch, active: active.map.epoch },
     leaves: !lists(config) && (lists(active) || config.map.join === undefined),
+    lacksMap: check.ledger.map !== undefined && !folder.has(check.ledger.map.release),
     needsDeploy,
     hasModules: config.classes.size + config.tasks.size > 0,
     addsModules,
     trialMs: config.deploy.trialMs,
   }
   return { findings, map }
+}
+
+function modulesOf({ classes, tasks }: Config): string {
+  return JSON.stringify([Array.from(classes, ([name, { file }]) => [name, file]), [...tasks]])
 }
 
 function nextMap(active: MapSource, pushed: MapSource): MapSource {
@@ -153,7 +161,8 @@ async function checkModules(config: Config, { folder, release }: Check): Promise
   const { file, host, classes, tasks, project } = config
   // The command has run the build.
   const input = { file, host, classes, tasks, project: project && { ...project, build: undefined } }
-  const child = startProcess(entryUrl('cli/check/modules-process.ts'), [], serialize(input))
+  const entry = entryUrl('cli/check/modules-process.ts')
+  const child = startProcess(entry, [], serialize(input), { runsUserCode: true })
   return [...(project?.warnings ?? []), ...(await resultOf<string[]>(child))]
 }
 

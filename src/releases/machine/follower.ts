@@ -148,7 +148,7 @@ export class Follower {
       members: this.#members,
       folderId: this.folder.id,
       ledger,
-      tokens: [...this.#heardMs.keys()].filter((token) => this.#isHeard(token)),
+      tokens: [...this.#heardMs.keys()].filter((token) => this.isHeard(token)),
       isWaiting: serving === undefined,
       hasStore: store !== undefined,
       isSettled: this.#settledVersion === ledger.version,
@@ -158,7 +158,7 @@ export class Follower {
   }
 
   heartbeat(token: string, isOver: boolean): void {
-    for (const each of this.#heardMs.keys()) if (!this.#isHeard(each)) this.#heardMs.delete(each)
+    for (const each of this.#heardMs.keys()) if (!this.isHeard(each)) this.#heardMs.delete(each)
     if (isOver) this.#heardMs.delete(token)
     else if (this.#heardMs.has(token) || this.#heardMs.size < TOKENS_MAX)
       this.#heardMs.set(token, performance.now())
@@ -171,7 +171,7 @@ export class Follower {
     if (store) {
       const { ledger: stored, text } = await store.read()
       // The store lacks the first push, and a restored backup lacks the last ones.
-      const current = newest([stored, this.ledger])
+      const current = newest([this.ledger, stored])
       const follows = current.version + 1 === ledger.version
       if (!isSame(current) && !(follows && (await store.replace(text, ledger)))) return false
       await this.adopt(ledger).catch(() => undefined)
@@ -183,7 +183,7 @@ export class Follower {
   }
 
   async adopt(ledger: Ledger): Promise<void> {
-    if (ledger.version <= this.ledger.version) return
+    if (newest([this.ledger, ledger]).version === this.ledger.version) return
     await this.#write(({ ledger: own }) => ({ ledger: newest([own, ledger]) }))
     void this.#settle()
   }
@@ -207,6 +207,7 @@ export class Follower {
         ...this.#init,
         machine: await this.readMachine(),
         local: this.#record.local,
+        ledger: this.ledger,
         serving: this.#serving,
         release,
         isRollback,
@@ -261,7 +262,7 @@ export class Follower {
     return this.#serving && hasNodes ? new StoredLedger(this.#serving) : undefined
   }
 
-  #isHeard(token: string): boolean {
+  isHeard(token: string): boolean {
     return performance.now() - (this.#heardMs.get(token) ?? -Infinity) < SILENCE_MS_MAX
   }
 
@@ -286,7 +287,9 @@ export class Follower {
         () => undefined,
       ),
     ])
-    await this.adopt(newest(ledgers)).catch((error: unknown) => this.#fail(error, this.ledger))
+    await this.adopt(newest([this.ledger, ...ledgers])).catch((error: unknown) =>
+      this.#fail(error, this.ledger),
+    )
   }
 
   /** Brings the member to what the ledger says. */
@@ -298,7 +301,13 @@ export class Follower {
         trouble?.version === ledger.version && performance.now() - trouble.atMs < RETRY_MS
       if ((mustWait && this.#refresh) || this.hasOptedOut || this.#stopping.signal.aborted) return
       try {
-        await this.#fetchAccepted(ledger)
+        await this.#fetchAccepted(ledger).catch(async (error: unknown) => {
+          // A release that was not accepted must not stay because the accepted one cannot be had.
+          const { accepted, map } = this.#record.local
+          if (this.#stage && this.#stage.release !== ledger.accepted)
+            await this.#serveAccepted({ ...ledger, accepted, map })
+          throw error
+        })
         if (ledger.accepted) await this.folder.setCurrent(ledger.accepted)
         if (this.#refresh) await this.#serveAccepted(ledger)
         this.#trouble = undefined
@@ -328,7 +337,7 @@ export class Follower {
     const { accepted } = ledger
     const stage = this.#stage
     if (stage) {
-      if (runningAttempt(ledger)?.token === stage.token && this.#isHeard(stage.token)) return
+      if (runningAttempt(ledger)?.token === stage.token && this.isHeard(stage.token)) return
       if (stage.release !== accepted && code?.().isDeploying) await view.ask('canceltrial', {})
     } else if (this.#settledVersion === ledger.version) return
     while (stage && code?.().isDeploying) await sleep(POLL_MS)
@@ -368,7 +377,7 @@ export class Follower {
     const all = [...inUse, ...(release ? [release] : []), ...(hasJobs ? this.#record.inUse : [])]
     await this.#write(() => ({ inUse: [...new Set(all)].sort() }))
     const attempt = runningAttempt(this.ledger)
-    if (attempt && this.#isHeard(attempt.token)) return
+    if (attempt && this.isHeard(attempt.token)) return
     if (this.folder.hasDraft) await this.folder.discardDraft()
     await this.folder.deleteUnused()
   }

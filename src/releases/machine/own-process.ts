@@ -6,26 +6,33 @@ import { pipeline } from 'node:stream/promises'
 import { fileURLToPath } from 'node:url'
 import { runningNode } from '../../base/child-process.ts'
 import { fromBody } from '../../base/errors.ts'
+import { killGroup } from '../../base/kill-group.ts'
 import { ownFilesForChild } from '../../base/own-files.ts'
 import { environmentForCode } from '../../config/environment.ts'
 import { refuse } from '../shared/manifest.ts'
 
 const OWN_FILES = 3
 
-/** Starts a module of Aries as a process. `input` is its standard input, which also ends when `input` breaks. */
+/**
+ * Starts a module of Aries as a process. `input` is its standard input, which also ends when `input` breaks.
+ * `runsUserCode`: the processes that it starts end with it, because they would keep its output open.
+ */
 export function startProcess(
   entry: URL,
   args: readonly string[],
   input: Readable | Buffer,
+  { runsUserCode = false } = {},
 ): ChildProcessWithoutNullStreams {
   const { NOTIFY_SOCKET: _, ...env } = environmentForCode()
   const own = ownFilesForChild(OWN_FILES)
   const child = spawn(runningNode(), [...own.execArgv, fileURLToPath(entry), ...args], {
     env: { ...env, ...own.env },
+    detached: runsUserCode,
     stdio: ['pipe', 'pipe', 'pipe', own.file ?? 'ignore'],
   }) as ChildProcessWithoutNullStreams
   // The result of the process tells what it has missed.
   child.on('error', () => undefined)
+  if (runsUserCode) child.on('exit', () => killGroup(child.pid!))
   pipeline(Buffer.isBuffer(input) ? [input] : input, child.stdin).catch(() => undefined)
   return child
 }

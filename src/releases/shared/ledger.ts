@@ -1,6 +1,6 @@
 /**
  * What a cluster has decided about its releases. Each change is a compare-and-set of the whole ledger at one place: the
- * store, or without one the first member. So of two copies, the one with the higher `version` is right. Pure.
+ * store, or without one the first member. So of two copies with one `origin`, the one with the higher `version` is right. Pure.
  */
 import { z } from 'zod'
 import { RELEASE_NAME } from './manifest.ts'
@@ -31,6 +31,8 @@ export const choiceSchema = z.object({
 
 export const ledgerSchema = choiceSchema.extend({
   version: z.int().min(0),
+  /** The token of the first push. A store or a disk may still have the ledger of another cluster. */
+  origin: z.string().optional(),
   /** The last accepted releases, the newest first. `before`: the release that its push has replaced. */
   kept: z.array(z.object({ release: name, before: name.optional() })),
   /** The oldest first. */
@@ -43,8 +45,12 @@ export type Ledger = z.output<typeof ledgerSchema>
 
 export const EMPTY_LEDGER: Ledger = { version: 0, kept: [], history: [] }
 
+/** Only ledgers with the origin of the first one count. */
 export function newest(ledgers: readonly (Ledger | undefined)[]): Ledger {
-  return ledgers.reduce<Ledger>((a, b) => (b && b.version > a.version ? b : a), EMPTY_LEDGER)
+  return ledgers.reduce<Ledger>(
+    (a, b) => (b && b.version > a.version && (a.origin ?? b.origin) === b.origin ? b : a),
+    EMPTY_LEDGER,
+  )
 }
 
 export function runningAttempt({ history }: Ledger): Attempt | undefined {
@@ -58,7 +64,7 @@ export function begun(ledger: Ledger, attempt: Omit<Attempt, 'outcome'>): Ledger
     (each): Attempt => (each.outcome === 'running' ? { ...each, outcome: 'interrupted' } : each),
   )
   const history = [...earlier, { ...attempt, outcome: 'running' as const }].slice(-HISTORY_MAX)
-  return { ...ledger, version: ledger.version + 1, history }
+  return { ...ledger, version: ledger.version + 1, origin: ledger.origin ?? attempt.token, history }
 }
 
 export function ended(ledger: Ledger, outcome: Attempt['outcome'], why?: string): Ledger {

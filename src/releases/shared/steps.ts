@@ -58,6 +58,8 @@ export interface Findings {
   readonly epochs: { readonly pushed: number | undefined; readonly active: number }
   /** The cluster file no longer has the member. */
   readonly leaves: boolean
+  /** The machine could not fetch the release with the ledger's cluster file. */
+  readonly lacksMap: boolean
   readonly needsDeploy: boolean
   readonly hasModules: boolean
   readonly addsModules: boolean
