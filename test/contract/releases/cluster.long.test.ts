@@ -289,5 +289,8 @@ await step('a rollback is refused if a state is too new for it', async (t) => {
     existsSync(fleet.pathOn('a', 'releases', first, 'data')),
     'nothing is written into a release',
   )
-  t.ok(existsSync(fleet.pathOn('a', 'data/jobs')))
+  t.ok(
+    Object.values(MACHINE).some((machine) => existsSync(fleet.pathOn(machine, 'data/jobs'))),
+    'the output of the job is on the machine that has run it',
+  )
 })
