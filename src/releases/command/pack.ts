@@ -1,7 +1,8 @@
 /** Lists the folder of a project as the manifest of a release. */
 import { createHash } from 'node:crypto'
 import * as fs from 'node:fs'
-import { dirname, join, posix, relative, resolve, sep } from 'node:path'
+import { dirname, join, relative, resolve, sep } from 'node:path'
+import ignore from 'ignore'
 import {
   checkLimits,
   type Entry,
@@ -43,7 +44,8 @@ export function pack(settings: ProjectSettings, keys: readonly string[]): Packed
   const pathOf = (file: string): string => slashed(relative(settings.folder, file))
   const named = new Map(Array.from(settings.leftOut, ([file, why]) => [pathOf(file), why]))
   const isIgnored = ignoreRulesIn(settings.folder)
-  const whyLeftOut = (path: string) => (isIgnored(path) ? IGNORE_FILE : named.get(path))
+  const whyLeftOut: WhyLeftOut = (path, isFolder) =>
+    isIgnored(path, isFolder) ? IGNORE_FILE : named.get(path)
   const walk = new Walk(fs.realpathSync(settings.folder), whyLeftOut, keys)
   walk.addFolder('')
   const { folder, entries, leftOut } = walk
@@ -57,20 +59,18 @@ export function pack(settings: ProjectSettings, keys: readonly string[]): Packed
   return { release, folder, manifest: parseManifest(text, release), text, leftOut }
 }
 
+type WhyLeftOut = (path: string, isFolder: boolean) => string | undefined
+
 class Walk {
   readonly folder: string
   readonly entries: Entry[] = []
   readonly leftOut: [path: string, why: string][] = []
-  readonly #whyLeftOut: (path: string) => string | undefined
+  readonly #whyLeftOut: WhyLeftOut
   readonly #keys: readonly string[]
   readonly #buffer = Buffer.allocUnsafe(BUFFER_BYTES)
   #bytes = 0
 
-  constructor(
-    folder: string,
-    whyLeftOut: (path: string) => string | undefined,
-    keys: readonly string[],
-  ) {
+  constructor(folder: string, whyLeftOut: WhyLeftOut, keys: readonly string[]) {
     this.folder = folder
     this.#whyLeftOut = whyLeftOut
     this.#keys = keys
@@ -87,7 +87,9 @@ class Walk {
     }
     for (const each of found.sort((a, b) => (a.name < b.name ? -1 : 1))) {
       const path = parent === '' ? each.name : `${parent}/${each.name}`
-      const why = this.#whyLeftOut(path) ?? ALWAYS_LEFT_OUT.find(([rule]) => rule.test(path))?.[1]
+      const why =
+        this.#whyLeftOut(path, each.isDirectory()) ??
+        ALWAYS_LEFT_OUT.find(([rule]) => rule.test(path))?.[1]
       if (why !== undefined) this.leftOut.push([path, why])
       else if (each.isDirectory()) this.addFolder(path)
       else if (each.isSymbolicLink()) this.#addLink(path)
@@ -143,26 +145,13 @@ class Walk {
   }
 }
 
-/** Tells whether a path matches a line of the ignore file. A pattern without a slash before its end matches in every folder. */
-function ignoreRulesIn(folder: string): (path: string) => boolean {
+/** The ignore file has the syntax of `.gitignore`, in which the path of a folder ends with a slash. */
+function ignoreRulesIn(folder: string): (path: string, isFolder: boolean) => boolean {
   const file = join(folder, IGNORE_FILE)
   if (!fs.existsSync(file)) return () => false
-  const patterns = fs
-    .readFileSync(file, 'utf8')
-    .split('\n')
-    .flatMap((text, i) => {
-      const line = text.trim().replace(/\/$/, '')
-      if (line.startsWith('!')) refuse(`${IGNORE_FILE}:${i + 1}: a pattern cannot begin with \`!\``)
-      if (line === '' || line.startsWith('#')) return []
-      return line.includes('/') ? line.replace(/^\.?\//, '') : `**/${line}`
-    })
-    .map(withoutDots)
-  return (path) => patterns.some((pattern) => posix.matchesGlob(withoutDots(path), pattern))
-}
-
-/** In a glob, `*` and `**` pass over names that begin with a dot, and users expect those to match. */
-function withoutDots(text: string): string {
-  return text.replaceAll('.', '\uffff')
+  const rules = ignore({ ignorecase: false, allowRelativePaths: true })
+  rules.add(fs.readFileSync(file, 'utf8'))
+  return (path, isFolder) => rules.ignores(isFolder ? `${path}/` : path)
 }
 
 function slashed(path: string): string {

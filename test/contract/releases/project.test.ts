@@ -16,10 +16,11 @@ const dryRun = (cwd: string, ...args: string[]) =>
 
 t.test('a dry run lists the project without its secrets and data', async (t) => {
   const sent: Files = {
-    '.ariesignore': '# not needed\n*.map\n/docs/\n',
+    '.ariesignore': '# not needed\r\n*.map\r\n!world.map\r\n!.env\r\n/docs/\r\n',
     '.gitignore': 'node_modules\n',
     'config/aries.yaml': `${LISTENERS}store: sqlite:../state/a.db\nkeyFile: ./keys\naccessLog: { file: ../access.log }`,
     'data/cities.json': '[]',
+    'data/world.map': '',
     'start.sh': 'export ARIES_CLUSTER_KEY=$(openssl rand -base64 32)',
     'node_modules/words/docs/a.txt': '',
     'node_modules/words/test.pem': PEM,
@@ -55,7 +56,7 @@ t.test('a dry run lists the project without its secrets and data', async (t) => 
   writeFiles(folder, { '.env': 'other' })
   const { stdout } = await dryRun(folder)
   t.match(stdout, 'left out: site.pem (contains a key)')
-  t.match(stdout, `release ${first.release}: 8 files`, 'the name depends only on the content')
+  t.match(stdout, `release ${first.release}: 9 files`, 'the name depends only on the content')
 })
 
 t.test(
