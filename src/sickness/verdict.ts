@@ -16,6 +16,8 @@ const IDLE_FADE_PER_ROUND = 0.03
 const FIRST_PAUSE_MS = 60_000
 const PAUSE_MS_MAX = 1_920_000
 const PROBATION_MS = 30_000
+/** A probation lasts up to this much longer if it has shown no good work, or recent bad work. */
+const LONGER_PROBATION_MS = 90_000
 /** A member that becomes sick within this time after its return has a relapse. */
 const RELAPSE_MS = 600_000
 /** So long the cluster must need a member that is out. A member with a bad link misjudges the others for a moment. */
@@ -57,6 +59,8 @@ export class Verdict {
   #returnedMs = Number.NEGATIVE_INFINITY
   #neededSinceMs: number | undefined
   #roundMs: number | undefined
+  /** Whether any work has fared well in the probation. */
+  #hasDoneWell = false
 
   round(evidence: Evidence, situation: Situation, nowMs: number): void {
     // The rounds of a member without CPU time are late.
@@ -74,8 +78,10 @@ export class Verdict {
     const isClear = isAccused && evidence.level === 'clear'
     if (isClear || (isAccused && this.sickness === 'returning')) this.words = evidence.words
     if (this.sickness === 'returning') {
+      this.#hasDoneWell ||= evidence.level === 'well' && evidence.excess !== undefined
       if (isAccused && this.score >= RELAPSE_SCORE) this.#relapse(situation, nowMs)
-      else if (mustReturn || nowMs >= this.untilMs) this.#recover(nowMs)
+      else if (mustReturn) this.#recover(nowMs)
+      else this.#endProbationIfDue(situation, nowMs)
     } else if (isClear && evidence.isLasting && situation.obstacle === undefined) this.#leave(nowMs)
     else if (this.sickness === undefined) {
       // It leaves in the next round at the earliest, when it has heard who else is sick.
@@ -93,12 +99,15 @@ export class Verdict {
 
   #count(evidence: Evidence | undefined, rounds: number): void {
     const excess = evidence?.excess
+    const isGood = evidence?.level === 'well' && excess !== undefined
+    // A probation has little work, so its few failures add up until other work fares well.
+    const fading = this.sickness === 'returning' && !isGood ? 0 : rounds
     if (evidence === undefined && this.sickness === undefined) this.score = 0
     else if (evidence?.isLasting || evidence?.isRepeated) this.score = SCORE_MAX
-    else if (excess === undefined) this.score -= IDLE_FADE_PER_ROUND * rounds
+    else if (excess === undefined) this.score -= IDLE_FADE_PER_ROUND * fading
     // Bad work for which the member is not at fault must not keep it sick.
-    else if (excess <= 0 || (evidence?.level === 'well' && this.score > DOUBT_SCORE)) {
-      this.score -= FADE_PER_ROUND * rounds
+    else if (excess <= 0 || (isGood && this.score > DOUBT_SCORE)) {
+      this.score -= FADE_PER_ROUND * fading
     } else {
       const most = evidence?.level === 'clear' ? SCORE_MAX : Math.max(this.score, DOUBT_SCORE)
       this.score = Math.min(most, this.score + Math.min(excess, rounds))
@@ -126,6 +135,15 @@ export class Verdict {
     this.score = 0
     this.untilMs = nowMs + PROBATION_MS
     this.#returnedMs = nowMs
+    this.#hasDoneWell = false
+  }
+
+  /** In the end, only a member whose work has all been bad fails. One that has had no work cannot be blamed. */
+  #endProbationIfDue(situation: Situation, nowMs: number): void {
+    const hasPassed = this.#hasDoneWell && this.score < 1
+    if (nowMs < this.untilMs + (hasPassed ? 0 : LONGER_PROBATION_MS)) return
+    if (this.#hasDoneWell || this.score === 0) this.#recover(nowMs)
+    else this.#relapse(situation, nowMs)
   }
 
   #relapse({ obstacle }: Situation, nowMs: number): void {

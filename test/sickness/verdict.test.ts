@@ -63,6 +63,26 @@ t.test('the pause doubles with each relapse, and is short again after a good tim
   t.equal(lasts(GOOD), 60)
 })
 
+t.test('a probation with little work lasts longer, and fails if all of it is bad', async (t) => {
+  const IDLE: Evidence = { ...GOOD, excess: undefined }
+  const FAILED: Evidence = { ...BAD, level: 'worse', excess: 0.95 }
+  const onProbation = (failures: number) => {
+    const each = member()
+    each.pass(4, BAD)
+    each.lasts(GOOD)
+    for (let i = 0; i < failures; i++) {
+      each.pass(0.5, FAILED)
+      each.pass(9.5, { ...FAILED, excess: 0 })
+    }
+    return each
+  }
+  const [idle, unlucky, broken] = [onProbation(0), onProbation(2), onProbation(2)]
+  t.same([idle.lasts(IDLE), idle.verdict.sickness], [120, undefined])
+  t.same([unlucky.lasts(GOOD), unlucky.verdict.sickness], [10, undefined])
+  t.same([broken.lasts(IDLE), broken.verdict.sickness], [100, 'out'])
+  t.equal(onProbation(3).verdict.sickness, 'out')
+})
+
 t.test('failing probes prolong a pause, and a cluster in need ends it', async (t) => {
   const [unprobed, needed] = [member(), member()]
   for (const { pass } of [unprobed, needed]) pass(4, BAD)
