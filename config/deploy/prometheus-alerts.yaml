@@ -86,7 +86,7 @@ groups:
             Its network, disk or CPU may be failing. `aries status` shows the evidence, and whether it has left
             service.
       - alert: AriesPathBad
-        expr: aries_front_bad_path == 1
+        expr: aries_member_bad_path == 1
         labels: { severity: warning }
         annotations:
           summary: "The path between {{ $labels.id }} and {{ $labels.node }} is bad"

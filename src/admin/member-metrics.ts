@@ -93,6 +93,18 @@ export const SICKNESS_METRICS: MetricTable<readonly (readonly [id: string, isSic
   ],
 ]
 
+export const PATH_METRICS: MetricTable<readonly string[]> = [
+  [
+    {
+      name: 'aries_member_bad_path',
+      help: '1 for each node to which the network path from this member is bad, while its other paths are well.',
+      kind: 'gauge',
+      labels: ['node'],
+    },
+    (nodes) => nodes.map((node) => [{ node }, 1]),
+  ],
+]
+
 export const MEMBER_CERTIFICATE_METRICS: MetricTable<Pick<ClusterKeys, 'untilMs'>> = [
   [
     {

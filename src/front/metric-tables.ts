@@ -128,8 +128,6 @@ const ADDRESS_METRICS: MetricTable<VirtualAddresses> = [
 interface Figures {
   readonly front: Front
   readonly addresses: VirtualAddresses | undefined
-  /** The nodes to which only the path from this front is bad. */
-  readonly badPaths?: readonly string[]
 }
 
 /** The Prometheus metrics of a front, besides those of its process. */
@@ -138,15 +136,6 @@ export const FRONT_METRICS: MetricTable<Figures> = [
   ...ADDRESS_METRICS.map(
     ([row, read]) => [row, ({ addresses }: Figures) => (addresses ? read(addresses) : [])] as const,
   ),
-  [
-    {
-      name: 'aries_front_bad_path',
-      help: '1 for each node whose requests fare far worse from this front than from the others, while neither is sick.',
-      kind: 'gauge',
-      labels: ['node'],
-    },
-    ({ badPaths = [] }) => badPaths.map((node) => [{ node }, 1]),
-  ],
 ]
 
 function ofAddresses(

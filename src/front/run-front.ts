@@ -92,11 +92,7 @@ class RunningFront implements Running {
     this.#admin = createAdminServer(member, log, {
       status: () => this.#status(),
       metrics: FRONT_METRICS,
-      figures: () => ({
-        front: this.#front,
-        addresses: this.#addresses,
-        badPaths: [...sickWatch.checkup.badPaths.keys()],
-      }),
+      figures: () => ({ front: this.#front, addresses: this.#addresses }),
       addresses: () => this.#addresses,
       upstreams: {
         list: () => this.#front.upstreams(),

@@ -6,6 +6,7 @@ import {
   LIMIT_METRICS,
   MEMBER_CERTIFICATE_METRICS,
   MEMBER_METRICS,
+  PATH_METRICS,
   RELEASE_METRICS,
   SICKNESS_METRICS,
 } from '../admin/member-metrics.ts'
@@ -81,6 +82,7 @@ export function createAdminServer<Figures>(
   metrics.add(MEMBER_CERTIFICATE_METRICS, () => clusterKeys)
   metrics.add(RELEASE_METRICS, () => member.differences.lasting)
   metrics.add(SICKNESS_METRICS, () => gossip.members().map((m) => [m.id, !!verdictOf(m)] as const))
+  metrics.add(PATH_METRICS, () => [...member.sickWatch.checkup.badPaths.keys()])
   metrics.add(LIMIT_METRICS, () => member.limits.list())
   const view = new ClusterView(
     { membership: gossip, peers },

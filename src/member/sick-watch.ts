@@ -91,7 +91,7 @@ export class SickWatch {
     return state && { state, evidence: this.checkup.reasonOf(member.id) ?? null }
   }
 
-  /** Of a front: a warning for each node to which only its own path is bad. */
+  /** A warning for each node to which only the path from this member is bad. */
   notes(): string[] {
     return [...this.checkup.badPaths.keys()].map((node) => this.#pathNote(node))
   }

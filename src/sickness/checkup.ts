@@ -4,8 +4,9 @@
  */
 import type { Sickness } from '../gossip/types.ts'
 import { type Finding, worstOf } from './compare.ts'
-import { CutOffs, EVIDENCE_MS } from './cut-offs.ts'
+import { CutOffs, EVIDENCE_MS, SILENCE_MS } from './cut-offs.ts'
 import { WINDOW_MS } from './figures.ts'
+import { Paths } from './paths.ts'
 import { Probes } from './probes.ts'
 import type { Report, Room } from './report.ts'
 import { isAway, isNeeded, type Other, obstacleOf } from './room.ts'
@@ -15,7 +16,7 @@ import { type Evidence, ROUND_MS, Verdict } from './verdict.ts'
 import { evidenceOfNode, NodeWork, OwnWork, vote } from './witnesses.ts'
 
 /** An older report says nothing. So a member gathers no evidence against itself while it is cut off. */
-const FRESH_MS = 1_200
+const FRESH_MS = SILENCE_MS
 /** In each round, figures go to so many peers, and the reason for a sickness to so many members. They take turns. */
 const RECEIVERS_MAX = 4
 const PARTNERS_MAX = 3
@@ -34,8 +35,6 @@ const SUFFERING_MS = 1_500
 const COLD_MS = 5_000
 /** The requests that an outage of the store has held up are all reported within this time after it. */
 const OUTAGE_MS = 3_000
-/** The warning of a bad path outlasts its evidence by this time. */
-const PATH_MS = 10_000
 
 /** What the member knows of itself in this round. */
 export interface Condition {
@@ -82,13 +81,12 @@ interface Heard {
 }
 
 export class Checkup {
-  /** Of a front: the evidence for each node to which only its own path is bad. */
-  readonly badPaths = new Map<string, { readonly words: string; readonly atMs: number }>()
   readonly #self: Self
   readonly #verdict = new Verdict()
   readonly #own: OwnWork
   readonly #nodes = new NodeWork()
   readonly #probes = new Probes()
+  readonly #paths: Paths
   readonly #cutOffs = new CutOffs()
   readonly #lateness = new Lateness()
   readonly #lateOthers = new LateOthers()
@@ -111,6 +109,7 @@ export class Checkup {
   constructor(self: Self) {
     this.#self = self
     this.#own = new OwnWork(self.role)
+    this.#paths = new Paths(self.role, this.#probes)
   }
 
   // Events.
@@ -181,8 +180,10 @@ export class Checkup {
     const isAccused = evidence.level === 'clear' || own.get(COMMITS)?.level === 'worse'
     // The slow first work of a node that joins stays in its figures for a while, but not in its score.
     const isSuspect = isAccused && this.#verdict.score > 0
-    const suspects = this.#notePaths(own, isImplicated, nowMs)
-    const probed = this.#needsProbes(nowMs) ? [...new Set([...partners, ...suspects])] : []
+    const isSick = this.sickness !== undefined
+    const paths = { nodes: this.#nodesOnPaths(), findings: own, isImplicated, isSick }
+    const hasWork = !this.#own.isEmpty || evidence.excess !== undefined
+    const probed = this.#toProbe(partners, this.#paths.round(paths, nowMs), hasWork, nowMs)
     const lateProbes = this.#watchLateOthers(condition, nowMs)
     return {
       reports: this.#reports(condition, isSuspect),
@@ -196,6 +197,10 @@ export class Checkup {
 
   get sickness(): Sickness | undefined {
     return this.#verdict.sickness
+  }
+
+  get badPaths(): Paths['bad'] {
+    return this.#paths.bad
   }
 
   get isLate(): boolean {
@@ -374,28 +379,25 @@ export class Checkup {
     this.#verdict.round({ ...evidence, isRepeated }, situation, nowMs)
   }
 
-  /** Returns the nodes whose paths are worth a probe. */
-  #notePaths(own: ReadonlyMap<string, Finding>, isImplicated: boolean, nowMs: number): Other[] {
-    const suspects = [...own].flatMap(([target, { level, words }]) => {
-      const node = this.#self.role === 'front' ? this.#others.get(target) : undefined
-      return node?.answersProbes && level === 'clear' ? [{ node, words }] : []
-    })
-    for (const { node, words } of suspects) {
-      if (this.#probes.isPathSlow(node.id)) this.badPaths.set(node.id, { words, atMs: nowMs })
+  /** The nodes to which a network leads. A front also has its requests to judge the node on its own machine by. */
+  #nodesOnPaths(): Other[] {
+    return [...this.#others.values()].filter(
+      ({ id, role }) => role === 'node' && (this.#self.role === 'front' || this.#isRemote(id)),
+    )
+  }
+
+  /** Calls and moves between nodes are not sampled, so a node with work probes its peers in turn. */
+  #toProbe(partners: Other[], suspects: Other[], hasWork: boolean, nowMs: number): Other[] {
+    const isNode = this.#self.role === 'node'
+    if (this.#needsProbes(nowMs) || (isNode && suspects.length > 0)) {
+      return [...new Set([...partners, ...suspects])]
     }
-    for (const [id, { atMs }] of this.badPaths) {
-      const node = this.#others.get(id)
-      const isExplained = isImplicated || this.sickness !== undefined || !node || !isWell(node)
-      if (isExplained || nowMs - atMs > PATH_MS) this.badPaths.delete(id)
-    }
-    return suspects.map(({ node }) => node)
+    return isNode && hasWork ? this.#nodesOnPaths().filter(isProbeable) : []
   }
 
   /** One member on each of a few other machines, if there are any. */
   #partners(): Other[] {
-    const able = [...this.#others.values()].filter(
-      (other) => other.answersProbes && isWell(other) && !other.isLate,
-    )
+    const able = [...this.#others.values()].filter(isProbeable)
     const remote = able.filter(({ host }) => host !== this.#self.host)
     const byPlace = new Map((remote.length > 0 ? remote : able).map((o) => [this.#placeOf(o), o]))
     return [...byPlace.values()].slice(0, PARTNERS_MAX)
@@ -476,6 +478,10 @@ export class Checkup {
     const first = before + this.#round * count
     return Array.from({ length: count }, (_, i) => members[(first + i) % members.length]!)
   }
+}
+
+function isProbeable(other: Other): boolean {
+  return other.answersProbes && isWell(other) && !other.isLate
 }
 
 function isWell({ isInService, sickness }: Other): boolean {

@@ -157,7 +157,7 @@ function percent(share: number): string {
   return `${Math.round(100 * share)} %`
 }
 
-function duration(ms: number): string {
+export function duration(ms: number): string {
   return ms < 950 ? `${Math.max(1, Math.round(ms))} ms` : `${(ms / 1_000).toFixed(1)} s`
 }
 

@@ -4,7 +4,7 @@
  */
 
 /** A member that hears no other machine for so long, although its own rounds are punctual, was cut off or has no work. */
-const SILENCE_MS = 1_200
+export const SILENCE_MS = 1_200
 /** After a silence, the evidence of the harm arrives within this time. */
 export const EVIDENCE_MS = 3_000
 /** A single interruption is an accident. A second interruption within this time shows a bad link. */

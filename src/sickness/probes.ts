@@ -2,7 +2,8 @@
  * The results of probes: a few full packets to another member and back, on a new connection. Probes never accuse. They
  * show whether bad work has to do with the member's own machine, which no client or key can feign.
  */
-import { LATE_MS_MIN, WINDOW_MS } from './figures.ts'
+import { duration } from './compare.ts'
+import { LATE_MS_MIN, median, WINDOW_MS } from './figures.ts'
 
 /** The machine is at fault if this share of its probes is slow. */
 const SLOW_SHARE_MIN = 1 / 4
@@ -39,8 +40,23 @@ export class Probes {
     return slow.length > 0 && isFrequent && slowPlaces >= Math.min(2, places)
   }
 
+  /** The oldest comes first. */
+  slowTo(id: string): readonly Probe[] {
+    return this.#probes.filter((each) => each.id === id && isSlow(each))
+  }
+
   isPathSlow(id: string): boolean {
-    return this.#probes.filter((each) => each.id === id && isSlow(each)).length >= SLOW_ON_PATH_MIN
+    return this.slowTo(id).length >= SLOW_ON_PATH_MIN
+  }
+
+  /** The slow probes to that member beside those to other machines. Undefined: the others are not known to be quick. */
+  describe(id: string): string | undefined {
+    const slow = this.slowTo(id)
+    const others = this.#probes.filter(({ place }) => place !== slow[0]?.place)
+    const [slowMs, usualMs] = [slow, others].map((probes) => median(probes.map(({ ms }) => ms)))
+    if (others.length === 0 || usualMs! > LATE_MS_MIN) return undefined
+    const fate = Number.isFinite(slowMs) ? `take ${duration(slowMs!)}` : 'get no answer'
+    return `probes of 4 kB ${fate}, those to other machines take ${duration(usualMs!)}`
   }
 
   get havePassed(): boolean {

@@ -8,6 +8,7 @@ import t from 'tap'
 import { parse } from 'yaml'
 import {
   MEMBER_METRICS,
+  PATH_METRICS,
   RELEASE_METRICS,
   SICKNESS_METRICS,
 } from '../../src/admin/member-metrics.ts'
@@ -26,7 +27,14 @@ const COMMON = ['job', 'instance', 'role', 'id']
 function knownMetrics(): Map<string, readonly string[]> {
   const registry = new Registry()
   collectDefaultMetrics({ register: registry })
-  const tables = [FRONT_METRICS, NODE_METRICS, MEMBER_METRICS, RELEASE_METRICS, SICKNESS_METRICS]
+  const tables = [
+    FRONT_METRICS,
+    NODE_METRICS,
+    MEMBER_METRICS,
+    RELEASE_METRICS,
+    SICKNESS_METRICS,
+    PATH_METRICS,
+  ]
   const rows = tables.flatMap((table) => table.map(([row]): MetricRow => row))
   return new Map<string, readonly string[]>([
     ['up', ['job', 'instance']],

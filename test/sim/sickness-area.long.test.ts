@@ -1,5 +1,5 @@
 import t from 'tap'
-import { healthyArea, runSmallSite, sicknessArea } from '../simulator/sickness-area.ts'
+import { healthyArea, runBadPath, runSmallSite, sicknessArea } from '../simulator/sickness-area.ts'
 
 t.test('no member of a healthy cluster leaves', async (t) => {
   for (let seed = 1; seed <= 8; seed++) {
@@ -26,4 +26,11 @@ t.test('one sick machine of three is soon named', async (t) => {
   }
   // Only every tenth request is large, so the evidence takes longer.
   t.ok(runSmallSite(1, 'mtu', 1)['named']! <= 20, 'mtu')
+})
+
+t.test('a bad path between two nodes is named, but no path of a sick node', async (t) => {
+  for (const link of [{ dropsLarge: true }, { delayMs: 200 }, { loss: 0.3 }]) {
+    t.same([...runBadPath(1, link, 1).keys()], ['n1 n2'], JSON.stringify(link))
+  }
+  t.same([...runBadPath(1, { delayMs: 400 }).keys()], [])
 })

@@ -1,8 +1,8 @@
 /** The production `Checkup` of all members on a model of traffic, queues and gossip (`sickness/`). */
 import { seededRandom } from '../../src/base/world.ts'
 import type { SeedResult, SimArea } from './area.ts'
-import { ACCIDENTS, FAULTS, type FaultKind } from './sickness/faults.ts'
-import type { Machine } from './sickness/network.ts'
+import { ACCIDENTS, FAULTS, type FaultKind, spoil } from './sickness/faults.ts'
+import type { BadLink, Machine } from './sickness/network.ts'
 import { Run } from './sickness/run.ts'
 import { Draw, describe, drawSituation, SMALL_SITE } from './sickness/situation.ts'
 import { TROUBLES } from './sickness/troubles.ts'
@@ -13,7 +13,7 @@ const FAULT_MS = 30_000
 /** Long enough for a relapse, also if the probes prolong the first pause. */
 const LONG_FAULT_MS = 170_000
 /** The third pause, prolonged by probes that fail, and the probation. */
-const RETURN_MS_MAX = 520_000
+const RETURN_MS_MAX = 610_000
 /** A fault that does less harm to clients, in outage seconds of the machine's share, need not be found. */
 const HARM_MIN = 2
 
@@ -42,6 +42,7 @@ export const healthyArea = {
     return resultOf(run, {
       named: Number(first('sick') !== undefined),
       left: Number(out !== undefined),
+      paths: run.paths.size,
     })
   },
 } satisfies SimArea
@@ -89,6 +90,23 @@ export function runSmallSite(seed: number, kind: FaultKind, size: number): Recor
   begin(run, machine!, kind, size)
   run.pass(FAULT_MS, () => run.members.nodes[0]!.checkup.sickness === 'out')
   return { named: secondsUntil(run, machine!, 'sick'), left: secondsUntil(run, machine!, 'out') }
+}
+
+/**
+ * The nodes of three machines have their front on a fourth. `to`: the machine to which the first one has the bad link.
+ * Without it, all its paths are bad. Returns the seconds until each path is named.
+ */
+export function runBadPath(seed: number, link: BadLink, to?: number): Map<string, number> {
+  const [plan] = SMALL_SITE.machines
+  const machines = [true, true, true, false].map((hasNode) => {
+    return { ...plan!, hasNode, hasFront: !hasNode }
+  })
+  const run = new Run(new Draw(seededRandom(seed)), { ...SMALL_SITE, machines, addresses: 0 })
+  run.pass(WARM_MS)
+  const all = run.members.machines
+  spoil(all[0]!, to === undefined ? link : { ...link, onlyTo: all[to]! })
+  run.pass(FAULT_MS)
+  return new Map(Array.from(run.paths, ([path, atMs]) => [path, (atMs - WARM_MS) / 1_000]))
 }
 
 function begin(run: Run, machine: Machine, kind: FaultKind, size?: number): () => void {

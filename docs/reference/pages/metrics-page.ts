@@ -2,6 +2,7 @@ import {
   LIMIT_METRICS,
   MEMBER_CERTIFICATE_METRICS,
   MEMBER_METRICS,
+  PATH_METRICS,
   RELEASE_METRICS,
   SICKNESS_METRICS,
 } from '../../../src/admin/member-metrics.ts'
@@ -24,6 +25,7 @@ export function metricsPage(): string {
         ...MEMBER_METRICS,
         ...RELEASE_METRICS,
         ...SICKNESS_METRICS,
+        ...PATH_METRICS,
         ...MEMBER_CERTIFICATE_METRICS,
         ...LIMIT_METRICS,
       ].map(([row]) => row),

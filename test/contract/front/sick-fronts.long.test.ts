@@ -5,7 +5,8 @@ import { join } from 'node:path'
 import t from 'tap'
 import { isInstalled } from '../../addresses/programs.ts'
 import { PORTS, Rig, whyNoVirtualIps } from '../../addresses/rig.ts'
-import { inOwnNetwork, SWITCH_ADDRESS } from '../../helpers/machines.ts'
+import { inOwnNetwork, SWITCH_ADDRESS, SWITCH_SUBNET } from '../../helpers/machines.ts'
+import { startPostgres } from '../../helpers/postgres.ts'
 import { keepAsking } from '../../helpers/steady-load.ts'
 import { until } from '../../helpers/until.ts'
 
@@ -57,7 +58,7 @@ t.test('fronts compare how their requests fare', { skip }, async (t) => {
     // The test is at the switch, too, and the metrics fill large packets.
     await until('f2 names the path', () => /the path between f2 and n1 is bad/.test(rig.log('f2')))
     repair()
-    t.match(await rig.read('f2', '/metrics'), /^aries_front_bad_path\{node="n1".*\} 1$/m)
+    t.match(await rig.read('f2', '/metrics'), /^aries_member_bad_path\{node="n1".*\} 1$/m)
     t.match(
       (await rig.status('f2')).notes.join(),
       /path between f2 and n1 is bad: .*requests to n1/,
@@ -79,4 +80,32 @@ t.test('fronts compare how their requests fare', { skip }, async (t) => {
     await rig.succeed('f1', 'undrain', 'f1')
     t.notMatch(await status(), /is sick/)
   })
+})
+
+t.test('a path that is bad only between two nodes is named', { skip }, async (t) => {
+  const rig = await Rig.create({
+    fronts: 3,
+    hasNodes: true,
+    virtualAddresses: [],
+    config: { front: { shards: 1 }, routes: [{ path: '/page', task: './page.mjs' }] },
+  })
+  t.teardown(() => {
+    if (!t.passing()) t.comment(rig.logs())
+    return rig.stop()
+  })
+  const store = await startPostgres({ at: { host: SWITCH_ADDRESS, from: SWITCH_SUBNET } })
+  t.teardown(() => store.stop())
+  rig.configure({ store: store.url })
+  writeFileSync(join(rig.folder, 'page.mjs'), `export default () => new Response('ok')`)
+  await Promise.all([...rig.nodes, 'f3'].map((id) => rig.start(id)))
+  const ask = async (signal: AbortSignal): Promise<void> =>
+    void (await (await fetch(`http://${rig.hostOf('f3')}:${PORTS.http}/page`, { signal })).text())
+  keepAsking(t, [ask, ask, ask, ask])
+  t.teardown(dropLargePackets(rig.hostOf('n1'), rig.hostOf('n2')))
+  const named =
+    /the path between (n1 and n2|n2 and n1) is bad: probes of 4 kB get no answer, those to other machines take \d+ ms/
+  await until('the status names the path', async () =>
+    named.test((await rig.aries('f3', 'status')).stdout),
+  )
+  t.notMatch(rig.logs(1_000), /is sick/)
 })

@@ -31,6 +31,8 @@ export class Run implements Stage {
   readonly changes: Change[] = []
   readonly violations: string[] = []
   readonly trace = new Trace(TRACE_LINES)
+  /** When each bad path was first named: `n1 n2`. */
+  readonly paths = new Map<string, number>()
   relapses = 0
   /** The last pause of each process. */
   readonly #pauses = new WeakMap<object, { readonly ms: number; readonly untilMs: number }>()
@@ -60,6 +62,16 @@ export class Run implements Stage {
     while (this.clock.nowMs() < untilMs && !isOver()) {
       this.clock.runUntil(Math.min(untilMs, this.clock.nowMs() + LOOK_MS))
       for (const role of ['node', 'front'] as const) this.#checkHalf(role)
+      this.#notePaths()
+    }
+  }
+
+  #notePaths(): void {
+    for (const { id, checkup } of this.members.all) {
+      for (const node of checkup.badPaths.keys()) {
+        const path = [id, node].sort().join(' ')
+        if (!this.paths.has(path)) this.paths.set(path, this.clock.nowMs())
+      }
     }
   }
 
