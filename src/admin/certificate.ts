@@ -55,7 +55,7 @@ export class AdminCertificate {
       if (why !== this.#lastError)
         this.#deps.log.warn(
           { why },
-          'the certificate of the admin port is not replaced, because the changed one cannot be used',
+          'the certificate of the admin port is not replaced, because the changed file cannot be used; the old certificate stays in use',
         )
       this.#lastError = why
     }

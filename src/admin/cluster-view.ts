@@ -166,7 +166,7 @@ export class ClusterView {
     const silent = asked.filter(({ id }) => present.has(id) && !answered.has(id))
     const notes = silent.map(
       ({ id, host, dataPort }) =>
-        `${id} is in the cluster but does not answer this member at ${formatAddress(host, dataPort)}`,
+        `${id} is in the cluster but does not answer this member at ${formatAddress(host, dataPort)}; check the network and the firewalls`,
     )
     const all = [
       { ...self, notes: [...self.notes, ...notes] },

@@ -122,7 +122,7 @@ const PASSWORD_CHALLENGE = 'Basic realm="Aries", charset="UTF-8"'
 /** Why a request is refused: it comes from a web page, or has neither credentials nor a trusted `Host`. */
 function refusalOfPage({ headers }: GuardedRequest, isAuthenticated: boolean): string | undefined {
   if (isAuthenticated && headers.origin === undefined) return undefined
-  return 'the admin API accepts only an IP address, localhost or a host of the cluster file as `Host`, and no web pages'
+  return 'the admin API refuses this request: its `Host` must be an IP address, localhost or a host of the cluster file, and it must not come from another web page'
 }
 
 function wordsFor(operation: Operation): string {

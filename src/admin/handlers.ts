@@ -168,7 +168,9 @@ export function handlersOf(
     forceDrain: ({ id }) => view.forceDrain(id),
     forceDrainFront: ({ id }) =>
       addresses?.()?.forceOut(id) ??
-      refuse(`${view.self.id} shares no virtual IPs: ask another front that shares those of ${id}`),
+      refuse(
+        `${view.self.id} shares no virtual IPs: ask another front that shares virtual IPs with ${id}`,
+      ),
     undrainFront: ({ id }) => {
       addressesOf(id).undrain()
       return {}

@@ -136,12 +136,14 @@ export function notesOf(
 const SICKNESS_WORDS = {
   sick: 'is sick',
   out: 'is sick, and has left service for a while',
-  returning: 'was sick, and now gets a little work as a test',
+  returning: 'was sick, and now gets a little work to test whether it has recovered',
 }
 
 function sicknessWarnings({ id, role, sickness }: ClusterMember): string[] {
   if (sickness === undefined) return []
-  const evidence = sickness.evidence ?? 'its clients fare far worse than those of its peers'
+  const evidence =
+    sickness.evidence ??
+    'its requests are much slower, or fail much more often, than those of other members'
   return [`${id}: this ${role} ${SICKNESS_WORDS[sickness.state]}: ${evidence}`]
 }
 
@@ -182,7 +184,9 @@ function slowStoreWarnings(statuses: readonly StoreSpeed[]): string[] {
   if (!snapshot) return [`${slow}; check its disk, CPU, network and standby`]
   const { holder, transactions, ageMs } = snapshot
   const held = ageMs === undefined ? count(transactions, 'transaction') : age(ageMs)
-  return [`${slow}; ${holder} has held a snapshot for ${held}, which keeps old versions of rows`]
+  return [
+    `${slow}; ${holder} has held a snapshot for ${held}, which keeps old versions of rows and slows commits; end that transaction if you can`,
+  ]
 }
 
 /** A limit is shown for this long after it was last reached. */

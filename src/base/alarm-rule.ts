@@ -17,7 +17,7 @@ export function checkedRule(rule: AlarmRule): AlarmRule {
     refuse('a repeated alarm needs either `everyMs` or `cron`')
   }
   if (everyMs !== undefined) {
-    if (timeZone !== 'UTC') refuse('`timeZone` belongs to `cron`, not to `everyMs`')
+    if (timeZone !== 'UTC') refuse('`timeZone` can only be used with `cron`, not with `everyMs`')
     if (Number.isSafeInteger(everyMs) && everyMs >= EVERY_MS_MIN && everyMs <= EVERY_MS_MAX) {
       return { everyMs }
     }

@@ -78,7 +78,7 @@ export class LogOutput {
   write(text: string | Uint8Array): void {
     if (this.#queuedBytes >= QUEUE_BYTES_MAX) this.#flush()
     if (this.#queuedBytes >= QUEUE_BYTES_MAX) {
-      countDropped('its reader is too slow')
+      countDropped('the program that reads the log is too slow')
       return
     }
     const chunk = Buffer.from(text)

@@ -50,7 +50,7 @@ export async function explainRequests(options: ExplainRequestsOptions): Promise<
   if (json) printJson(details)
   else if (request !== undefined) print(details.map(detailText).join('\n\n'))
   else if (details.length === 0)
-    print('no requests are recorded; front.explain selects which requests are')
+    print('no requests are recorded; the setting front.explain selects the requests to record')
   else print(table(LIST, details))
 }
 

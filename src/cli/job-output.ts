@@ -144,7 +144,8 @@ export function jsonPrinter(): PrintFrame {
 }
 
 export async function printText({ stream, bytes }: OutputFrame): Promise<void> {
-  if (stream === STREAM.gap) remark(`… ${bytes.readBigUInt64BE()} bytes are no longer kept`)
+  if (stream === STREAM.gap)
+    remark(`… ${bytes.readBigUInt64BE()} bytes of output are no longer kept`)
   else await write(stream === STREAM.out ? process.stdout : process.stderr, bytes)
 }
 

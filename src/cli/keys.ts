@@ -44,7 +44,7 @@ export async function keysRotate(options: RotateOptions): Promise<void> {
   const isByCertificate = config.keys.length === 0 && certificate !== undefined
   const [own] = isByCertificate ? await keysByCertificate(options.admin, certificate) : config.keys
   if (own === undefined && isByCertificate) {
-    const words = `no member at ${options.admin} gives the cluster key for ${certificate.cert}`
+    const words = `no member at ${options.admin} accepts the certificate ${certificate.cert} and sends the cluster key`
     throw new AriesError('ARIES_E_ADMIN_UNREACHABLE', words)
   }
   if (own === undefined || (keyFile === undefined && !isByCertificate)) {
@@ -64,7 +64,7 @@ async function rotate(known: string, options: RotateOptions): Promise<KeysInfo[]
   if (away.length > 0 && !options.force) {
     throw new AriesError(
       'ARIES_E_KEYS',
-      `not alive: ${away.map(({ id }) => id).join(', ')}; a member that is away cannot come back with the old key (--force continues without them)`,
+      `not alive: ${away.map(({ id }) => id).join(', ')}; a member that misses the rotation cannot come back with the old key; start these members, or use --force to continue without them`,
     )
   }
   ignoreClosedOutput()
@@ -113,7 +113,7 @@ class Rotation {
     if (fixed.length > 0) {
       throw new AriesError(
         'ARIES_E_KEYS',
-        `${fixed.join(', ')}: the key is in the configuration, not in a key file`,
+        `${fixed.join(', ')}: the key is in the configuration, not in a key file; move it to a file and set \`keyFile\``,
       )
     }
     // After an interrupted rotation, members may send with different keys. All of these stay.

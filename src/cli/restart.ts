@@ -56,7 +56,7 @@ async function untilReady(client: AdminClient, id: string, pid: number): Promise
 function remarkOnVersion({ id, version }: NodeStatusInfo): void {
   if (version === VERSION) return
   remark(
-    `${id} runs Aries ${harmless(version)}, but this command is ${VERSION}; if it should have changed, check its installation, and stop and start it`,
+    `${id} runs Aries ${harmless(version)}, but this command is ${VERSION}; if you meant to upgrade the member, check its installation, then stop and start it`,
   )
 }
 
@@ -79,7 +79,7 @@ export interface RestartReport {
 /** `aries restart [member…]`: resolves with the exit code, 1 when a member failed. */
 export function restart(named: readonly string[], options: ReadOptions): Promise<number> {
   return runCancellable(
-    'cancelled: the current node stays in use, and no other restarts',
+    'cancelled: the current node stays in use, and no other node restarts',
     (cancelSignal) =>
       printReports(options, (client) => restartAll(client, named, cancelSignal), reportText),
   )

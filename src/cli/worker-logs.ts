@@ -49,7 +49,8 @@ export async function workerLogs(options: WorkerLogsOptions): Promise<void> {
       for (const line of isFirst ? lines.slice(-tail) : lines) {
         print(json ? JSON.stringify(line) : textOf(line))
       }
-      for (const node of missed) remark(`… ${node} no longer keeps some of the lines in between`)
+      for (const node of missed)
+        remark(`… some lines are missing here, because ${node} no longer keeps them`)
       for (const node of silent) printOnce(`${node} did not answer; its lines are missing`)
       if (isFirst && lines.length === 0 && !follow) {
         remark(

@@ -118,7 +118,7 @@ function withContext(exported: object, props: object): object {
     const handler = (...args: readonly unknown[]): unknown => {
       if (args.length === 1) return member.call(exported, args[0], env, contextOf(props))
       throw new TypeError(
-        `"${name}" takes one argument, because it is no method of a WorkerEntrypoint.`,
+        `"${name}" takes one argument, because it is not a method of a WorkerEntrypoint.`,
       )
     }
     return [name, handler]

@@ -17,7 +17,7 @@ const DELETES_ALARM = {
 }
 
 const NO_BOOKMARKS =
-  'storage has no bookmarks here; `aries checkpoint` copies an object, and `aries recover` restores it'
+  'Aries does not support storage bookmarks; `aries checkpoint` copies an object, and `aries recover` restores it'
 
 export class DurableObjectStorage extends AsyncStorage {
   readonly kv: SyncKvStorage

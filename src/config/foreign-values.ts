@@ -150,7 +150,7 @@ function numberWarning(value: number, setting: string): string | undefined {
       return '0 refuses every body, where nginx allows all; write a size such as `1TB`, or `0B` if that is intended'
     }
     return /queue(?:Max|\.max)$/.test(setting)
-      ? '0 lets no request wait, where HAProxy lets all wait'
+      ? '0 lets no request wait, whereas HAProxy reads 0 as no limit; write a number above 0 if requests should wait'
       : undefined
   }
   // 300 and 3600 are whole minutes if they are seconds, and unusual as milliseconds.

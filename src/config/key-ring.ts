@@ -96,11 +96,14 @@ export class KeyRing {
     if (keyFile === undefined && keysInMemory === undefined) {
       throw new AriesError(
         'ARIES_E_KEYS',
-        `${this.#id} has its key in the configuration, not in a key file`,
+        `${this.#id} has its key in the configuration, not in a key file, so the key cannot be rotated`,
       )
     }
     if (!same(order.has, this.#keys.map(keyId))) {
-      throw new AriesError('ARIES_E_KEYS', `the keys of ${this.#id} have changed in the meantime`)
+      throw new AriesError(
+        'ARIES_E_KEYS',
+        `the keys of ${this.#id} have changed in the meantime; run the command again`,
+      )
     }
     try {
       if (keyFile === undefined) keysInMemory!.set(wanted)

@@ -106,7 +106,7 @@ function keysProblem(keys: readonly string[]): { words: string; index: number } 
     return { words: `is shorter than ${KEY_CHARACTERS_MIN} characters; ${HOW}`, index: short }
   }
   const double = keys.findIndex((key, i) => keys.indexOf(key) !== i)
-  return double < 0 ? undefined : { words: 'is the same as another', index: double }
+  return double < 0 ? undefined : { words: 'is the same as another key of the list', index: double }
 }
 
 /**

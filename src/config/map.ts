@@ -81,7 +81,10 @@ function checkVirtualAddresses(
       document.add(path, `${address} is the address of ${owner.id}; choose one that no machine has`)
     else if (seen.has(address)) document.add(path, `${address} is in the list twice`)
     else if (isLoopback(address) || isWildcard(address) || NOT_FOR_CLIENTS.test(address)) {
-      document.add(path, `${address} is no address at which clients can reach a machine`)
+      document.add(
+        path,
+        `${address} is no address at which clients can reach a machine; choose a free unicast address of your network`,
+      )
     }
     if ('command' in entry && 'interface' in entry) {
       document.add(
@@ -89,7 +92,10 @@ function checkVirtualAddresses(
         'has no effect with `command`, which moves the address by itself',
       )
     } else if ('timeoutMs' in entry && !('command' in entry)) {
-      document.add([...path, 'timeoutMs'], 'is the time limit of `command`, which is not set')
+      document.add(
+        [...path, 'timeoutMs'],
+        'is the time limit of `command`, which is not set; set `command`, or remove this key',
+      )
     }
     seen.add(address)
   }

@@ -11,7 +11,8 @@ export function setPlatformLoader(load: () => Promise<ProjectPlatform>): void {
 }
 
 export async function loadPlatform(): Promise<ProjectPlatform> {
-  if (loader === undefined) throw new Error('no platform of projects is set')
+  if (loader === undefined)
+    throw new Error('internal error: support for Cloudflare projects was not loaded')
   return loader()
 }
 

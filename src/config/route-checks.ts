@@ -192,7 +192,8 @@ function patternProblems(route: Route): string[] {
       problems.push(`\`${segment}\` is not text, \`:name\` or a final \`*\``)
     }
   }
-  if (new Set(names).size < names.length) problems.push('uses a name twice')
+  if (new Set(names).size < names.length)
+    problems.push('uses a name twice; give each placeholder its own name')
   if ('worker' in route) {
     const keys = names.filter((name) => name === ':key').length
     if (route.key !== undefined && keys > 0 && !hasPlaceholder(route.key, ':key', route.path)) {

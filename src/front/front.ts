@@ -457,7 +457,7 @@ export class Front {
       this.#setStates(new RouteTable(this.#config.routes))
     }
     this.#configChange = this.#configChange.then(apply).catch((error: unknown) => {
-      this.#deps.log.error({ err: error }, 'new certificates could not be applied')
+      this.#deps.log.error({ err: error }, 'the new certificates could not be applied')
     })
   }
 

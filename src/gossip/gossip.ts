@@ -333,7 +333,7 @@ export class Gossip implements GossipDriver {
     this.#warnedMs = nowMs
     this.#log.warn(
       { member },
-      'gossip datagrams from the address of a member cannot be used; check whether it has another key or cluster name, or a wrong clock',
+      'gossip datagrams from the address of a member cannot be used; check whether that member has another key or cluster name, or a wrong clock',
     )
   }
 
@@ -421,7 +421,7 @@ export function notifyAll(
     } catch (error) {
       log.error(
         { err: error, member: change.member.id },
-        'internal error while handling a change of a member',
+        'internal error in gossip while handling a change of a member; please report it',
       )
     }
   }

@@ -268,7 +268,10 @@ export class HostServer implements ServerHandlers {
     if (hasBody || this.#deps.table.has(called)) this.#deps.tasks.run(http)
     else {
       const owner = this.#deps.table.newOwnerOf(called)
-      const error = new AriesError('ARIES_E_NOT_OWNER', `${called} is not on ${this.#deps.node}`)
+      const error = new AriesError(
+        'ARIES_E_NOT_OWNER',
+        `the worker ${called} is not on node ${this.#deps.node}`,
+      )
       sendError(http, this.#deps.node, error, owner && { [HEADER.owner]: formatOwner(owner) })
     }
   }
@@ -313,20 +316,28 @@ export class HostServer implements ServerHandlers {
         return
       }
       if (worker.offer(request)) return
-      request.fail(new AriesError('ARIES_E_OVERLOADED', `the queue of ${name} is full`))
+      request.fail(
+        new AriesError(
+          'ARIES_E_OVERLOADED',
+          `the queue of ${name} is full: too many events are waiting for this worker`,
+        ),
+      )
       return
     }
     const owner = this.#deps.table.newOwnerOf(name)
     if (owner && owner.epoch > request.epoch) request.moved(owner)
     else {
-      const message = `${name} is not on ${this.#deps.node}`
+      const message = `the worker ${name} is not on node ${this.#deps.node}`
       request.fail(new AriesError('ARIES_E_NOT_OWNER', message), owner)
     }
   }
 
   #authorize(head: ParsedRequest): void {
     if (this.#tokens.accept(head.fields.get(HEADER.auth))) return
-    throw new AriesError('ARIES_E_UNAUTHORIZED', `${HEADER.auth} is missing or wrong`)
+    throw new AriesError(
+      'ARIES_E_UNAUTHORIZED',
+      `the header ${HEADER.auth}, which carries the cluster key, is missing or wrong`,
+    )
   }
 }
 
@@ -339,7 +350,7 @@ function claimIn({ head }: ServerExchange, { node, port }: RequestDeps): string 
 /** Normalized, because a worker must not be known under two spellings. */
 function checkedName(name: string | undefined): string {
   if (name === undefined) {
-    throw new AriesError('ARIES_E_BAD_REQUEST', `${HEADER.worker} is missing`)
+    throw new AriesError('ARIES_E_BAD_REQUEST', `the header ${HEADER.worker} is missing`)
   }
   return formatWorkerId(parseWorkerId(name))
 }

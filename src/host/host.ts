@@ -438,7 +438,10 @@ export class Host {
     const waiting = worker.retire()
     this.#table.remove(worker)
     this.#sessions.abandon(worker, 'the worker was closed')
-    const error = new AriesError('ARIES_E_NOT_OWNER', `${worker.name} was closed here`)
+    const error = new AriesError(
+      'ARIES_E_NOT_OWNER',
+      `the worker ${worker.name} was closed on this node`,
+    )
     for (const mail of waiting) mail.fail(error)
     this.#gone(id, 'closed')
   }

@@ -89,7 +89,10 @@ async function start(setup: HostSetup): Promise<void> {
         log?.debug({ err: error }, 'the rehearsal failed')
       })
   } catch (error) {
-    log.fatal({ err: error }, 'host cannot start')
+    log.fatal(
+      { err: error },
+      'host cannot start: the process that runs the workers of this node has failed to initialize',
+    )
     exit(1)
   }
 }

@@ -58,7 +58,7 @@ export class Joiner {
     while (!(await this.#join()) && !this.#stopped) {
       if (clock.nowMs() > untilMs) {
         const seeds = [...this.#seeds().map(({ id }) => id), ...this.#addresses]
-        const words = `no seed answers: ${seeds.join(', ')}; ${this.#params.id} cannot join`
+        const words = `no seed answers: ${seeds.join(', ')}; ${this.#params.id} cannot join; check that a node of the cluster file runs and can be reached`
         throw new AriesError('ARIES_E_NO_NODE', words)
       }
       await sleep(clock, RETRY_MS)

@@ -42,6 +42,7 @@ export function connectTo(
 export function fdOf(from: Server | Socket): number {
   // Node has no public API for it. `node:cluster` shares its sockets in the same way.
   const { _handle: handle } = from as { _handle?: { readonly fd: number } | null }
-  if (handle === null || handle === undefined) throw new Error('the socket is not open')
+  if (handle === null || handle === undefined)
+    throw new Error('cannot send gossip, because the UDP socket is not open')
   return handle.fd
 }

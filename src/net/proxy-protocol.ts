@@ -133,10 +133,10 @@ function readTlvs(header: Buffer, from: number): Pick<ProxiedPeer, 'usesTls'> {
   let usesTls = false
   let at = from
   while (at < header.length) {
-    if (at + 3 > header.length) throw fault('a PROXY header ends in a TLV')
+    if (at + 3 > header.length) throw fault('a PROXY header ends in the middle of a TLV field')
     const length = header.readUInt16BE(at + 1)
     const end = at + 3 + length
-    if (end > header.length) throw fault('a PROXY header ends in a TLV')
+    if (end > header.length) throw fault('a PROXY header ends in the middle of a TLV field')
     if (header[at] === TLV_CRC32C) {
       if (length !== 4) throw fault('a PROXY header has a malformed checksum')
       const whole = Buffer.from(header)

@@ -163,10 +163,16 @@ export function workerId(params: WorkerId): WorkerId {
 function openWorkers(deps: CallDeps, query: WorkersQuery): WorkerInfo[] {
   const { order, limit, after, contains } = query
   if (!Object.hasOwn(COMPARE, order) || !(limit > 0 && limit <= WORKERS_LIMIT_MAX)) {
-    throw new AriesError('ARIES_E_BAD_REQUEST', 'order and limit are required')
+    throw new AriesError(
+      'ARIES_E_BAD_REQUEST',
+      'a query for workers needs a valid `order` and `limit`',
+    )
   }
   if (contains !== undefined && !(String(contains).length <= CONTAINS_MAX)) {
-    throw new AriesError('ARIES_E_BAD_REQUEST', `contains is limited to ${CONTAINS_MAX} characters`)
+    throw new AriesError(
+      'ARIES_E_BAD_REQUEST',
+      `the parameter \`contains\` is limited to ${CONTAINS_MAX} characters`,
+    )
   }
   const part = contains === undefined ? '' : String(contains).toLowerCase()
   return firstOf(matching(deps, after && workerId(after), part), limit, COMPARE[order])

@@ -421,7 +421,8 @@ export function nodeParts(
   )
   const evictUnreachable = (id: string): void => {
     ownership.evictions.evictUnreachable(id).catch((error: unknown) => {
-      if (!admission.stopping) log.error({ err: error, node: id }, 'could not evict')
+      const hint = 'the workers of this failed node are not taken over yet; check the store'
+      if (!admission.stopping) log.error({ err: error, node: id, hint }, 'could not evict')
     })
   }
   /** One node gives new owners to the workers that no request asks for. */

@@ -27,7 +27,7 @@ export async function welcome(
   if (!node || !Number.isSafeInteger(boot) || boot < 1) {
     throw new AriesError(
       'ARIES_E_BAD_REQUEST',
-      'a node needs a valid id, host, gossip, data, admin and boot',
+      'a node that joins needs a valid id, host, gossip, data, admin and boot',
     )
   }
   const newcomer = { ...node, boot }
@@ -35,7 +35,7 @@ export async function welcome(
   const { selfId } = gossip
   const others = members.filter(({ id }) => id !== selfId)
   if (!others.some(isSeen) && !map.nodes.some(({ id }) => id === selfId)) {
-    const words = `${selfId} is not in the cluster itself`
+    const words = `${selfId} cannot admit members, because it is not in the cluster itself`
     throw new AriesError('ARIES_E_NODE_UNREACHABLE', words)
   }
   const words = refusal(members, map, cluster, newcomer) ?? (await twinOf(newcomer, members, peers))
@@ -67,7 +67,7 @@ function refusal(
   if (neighbour) return `${neighbour.id} uses one of its ports on ${node.host}`
   const joined = others.filter((member) => member.joined).length
   if (joined >= map.join!.max)
-    return `${joined} joined already, and the cluster file allows no more`
+    return `${joined} joined already, and the cluster file allows no more (join.max)`
   return undefined
 }
 

@@ -154,7 +154,8 @@ function withoutDots(path: string): string | undefined {
  */
 export function pathFault(target: string): AriesError | undefined {
   if (!/^[^?]*(?:\\|(?:\/|%2f|%5c)\.\.?(?:[/;?]|%2f|%5c|$))/i.test(target)) return undefined
-  const why = 'a segment "." or ".." of the path leads above "/", or is next to %2F, %5C or ";"'
+  const why =
+    'the path is refused: a segment "." or ".." leads above "/", or is next to %2F, %5C or ";"'
   return new AriesError('ARIES_E_BAD_REQUEST', why)
 }
 

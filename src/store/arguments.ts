@@ -217,7 +217,10 @@ export function pageBounds({ class: name, prefix = '', after, limit }: WorkerPag
   checkCount('limit', limit)
   if (name !== undefined) checkId({ class: name, key: prefix || 'any' })
   else if (prefix !== '')
-    throw new AriesError('ARIES_E_BAD_REQUEST', 'a prefix of keys needs a class')
+    throw new AriesError(
+      'ARIES_E_BAD_REQUEST',
+      'listing workers by a prefix of their keys needs a class',
+    )
   const end = name === undefined ? [LAST_CHARACTER, ''] : [name, prefix + AFTER_ALL_KEYS]
   if (after === undefined) return [name ?? '', prefix, ...end, '', '']
   checkId(after)

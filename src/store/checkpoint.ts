@@ -185,7 +185,7 @@ function parseHead(text: string): FileHead {
     for (const [section, bytes] of sections) {
       checkCount('bytes', bytes)
       if (!isSectionName(section) || section === FROZEN_SECTION) {
-        throw new Error(`${JSON.stringify(section)} is not a section name`)
+        throw new Error(`${JSON.stringify(section)} is not a valid section name`)
       }
     }
     if (new Set(sections.map(([section]) => section)).size < sections.length) {

@@ -35,7 +35,7 @@ export function checkSchema(found: number, known: number): void {
   if (found <= known) return
   throw new AriesError(
     'ARIES_E_STORE_NEWER',
-    `the store has schema version ${found}, written by a newer Aries; this version supports ${known}`,
+    `the store has schema version ${found}, written by a newer Aries; this version supports ${known}; upgrade Aries on this machine`,
   )
 }
 

@@ -61,6 +61,8 @@ async function connected(socket: Socket, event: string, signal: AbortSignal): Pr
   } catch (thrown) {
     socket.on('error', () => undefined).destroy()
     if (!signal.aborted) throw thrown
-    throw Object.assign(new Error('no connection in time'), { code: 'UND_ERR_CONNECT_TIMEOUT' })
+    throw Object.assign(new Error('the connection to the admin port timed out'), {
+      code: 'UND_ERR_CONNECT_TIMEOUT',
+    })
   }
 }

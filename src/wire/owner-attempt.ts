@@ -89,7 +89,12 @@ export class OwnerAttempt implements Dispatcher.DispatchHandler {
 
   onRequestStart(controller: Controller): void {
     this.#controller = controller
-    if (this.#isAborted) controller.abort(new Error('the response is not wanted'))
+    if (this.#isAborted)
+      controller.abort(
+        new Error(
+          'the request to the worker was cancelled, because its caller no longer waits for the response',
+        ),
+      )
   }
 
   onResponseStart(controller: Controller, status: number, headers: ResponseHeaders): void {
@@ -111,7 +116,11 @@ export class OwnerAttempt implements Dispatcher.DispatchHandler {
     if (this.#bytes <= this.request.bodyBytesMax) this.#chunks.push(chunk)
     else {
       this.#respond(undefined)
-      controller.abort(new Error('the response is too large'))
+      controller.abort(
+        new Error(
+          'the response of the worker is larger than the caller accepts (host.bodyBytesMax)',
+        ),
+      )
     }
   }
 
@@ -173,7 +182,12 @@ export class BodyStream {
     return undefined
   }
 
-  readonly cancel = (): void => this.#controller.abort(new Error('the body is not wanted'))
+  readonly cancel = (): void =>
+    this.#controller.abort(
+      new Error(
+        'the response of the worker was cancelled, because its caller no longer reads the body',
+      ),
+    )
 
   add(chunk: Buffer): void {
     this.#chunks.push(chunk)

@@ -146,7 +146,10 @@ function clientOver(links: Links, to: HostAddress, origin: URL, options: object)
   const wanted = { ownConnection: false, timeoutMs: CONNECT_TIMEOUT_MS }
   const connect = links.connector(to.node, wanted, (stream) => {
     if (!(stream instanceof MuxStream)) return
-    stream.refusal = new Unreachable(to, new Error('the process is ending'))
+    stream.refusal = new Unreachable(
+      to,
+      new Error('the request was cancelled, because this process is ending'),
+    )
     stream.onRetired = () => {
       // If a request is running, its response announces that the connection closes.
       if (client.stats.size === 0) stream.destroy()

@@ -102,13 +102,20 @@ export class OwnerCalls {
     const call = new AbortController()
     const calls = this.#calls.get(node.id) ?? new Set()
     this.#calls.set(node.id, calls.add(call))
-    const onSilence = (): void => call.abort(new Error(`no data for ${SILENCE_MAX_MS} ms`))
+    const onSilence = (): void =>
+      call.abort(
+        new Error(
+          `a node sent no data for ${SILENCE_MAX_MS} ms when asked for the owners of workers`,
+        ),
+      )
     let stopWaiting = afterRunning(SILENCE_MAX_MS, onSilence)
     const onData = (): void => {
       stopWaiting()
       stopWaiting = afterRunning(SILENCE_MAX_MS, onSilence)
     }
-    let why: unknown = new Error('the answer ended early')
+    let why: unknown = new Error(
+      'a node ended its answer early when asked for the owners of workers',
+    )
     try {
       await endOfTurn()
       if (this.#gathered.get(node.id) === waiting) this.#gathered.delete(node.id)
@@ -220,7 +227,7 @@ export function questionsIn(body: object): readonly OwnerQuestion[] {
   }
   throw new AriesError(
     'ARIES_E_BAD_REQUEST',
-    `the request must have 1 to ${QUESTIONS_MAX} valid questions`,
+    `a request for the owners of workers must have 1 to ${QUESTIONS_MAX} valid entries`,
   )
 }
 
@@ -251,7 +258,7 @@ export class AnswerDecoder {
     const read: unknown = JSON.parse(line)
     const [n, answer] = Array.isArray(read) ? (read as unknown[]) : []
     if (!count(n) || !this.#open.delete(n as number) || !isAnswer(answer)) {
-      throw new Error('a line of an answer is invalid')
+      throw new Error('a node sent an invalid line when asked for the owners of workers')
     }
     return [n as number, fromBody(answer) ?? (answer as OwnerAddress)]
   }

@@ -216,7 +216,8 @@ async function readJson(body: AsyncIterable<Buffer>): Promise<unknown> {
   let bytes = 0
   for await (const chunk of body) {
     bytes += chunk.length
-    if (bytes > ANSWER_BYTES_MAX) throw new Error(`answer of more than ${ANSWER_BYTES_MAX} bytes`)
+    if (bytes > ANSWER_BYTES_MAX)
+      throw new Error(`the other node sent an answer of more than ${ANSWER_BYTES_MAX} bytes`)
     chunks.push(chunk)
   }
   return JSON.parse(Buffer.concat(chunks).toString())

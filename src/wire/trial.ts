@@ -104,7 +104,7 @@ export const STAGE_TEXTS: Readonly<Record<Stage, string>> = {
   tasks: 'all workers and tasks run the new code',
   'undoing-tasks': 'the tasks return to the old code',
   undoing: 'the workers return to the old code',
-  checking: 'the old code is watched after its return',
+  checking: 'the old code runs again, and is being checked',
   undone: 'the new processes end',
   accepted: 'the old processes end',
 }

@@ -37,7 +37,7 @@ export function checkChain(chain: readonly string[], worker: string): void {
   if (!isCycle && chain.length < CHAIN_MAX) return
   const why = isCycle
     ? `${worker} is itself waiting for this call`
-    : `${CHAIN_MAX} workers are already waiting`
+    : `${CHAIN_MAX} workers are already waiting in this chain of calls`
   const path = [...chain.map(withoutMark), worker].join(' → ')
   if (!isCycle) limitReached('fixed.callDepth', why)
   throw new CallError('ARIES_E_CALL_CYCLE', worker, `${why}: ${path}`)

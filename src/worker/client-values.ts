@@ -95,7 +95,9 @@ function bytesFrom(type: string, text: string): unknown {
   if (
     !/^(ArrayBuffer|DataView|(Big)?(Ui|I)nt\d+Array|Uint8ClampedArray|Float\d+Array)$/.test(type)
   ) {
-    throw new TypeError(`a value has the unknown type ${type}`)
+    throw new TypeError(
+      `a value from the other side of the connection has the unknown type ${type}`,
+    )
   }
   const bytes = Buffer
     ? new Uint8Array(Buffer.from(text, 'base64'))

@@ -484,7 +484,7 @@ function checkClose(code: number, reason: string, isOther: boolean): void {
   const codes = isOther ? /^(100[0-37-9]|101[0-4]|[34]\d{3})$/ : /^(1000|[34]\d{3})$/
   if (!codes.test(String(code))) throw new RangeError(`${code} is not a valid close code`)
   if (new TextEncoder().encode(reason).length > REASON_BYTES_MAX) {
-    throw new RangeError(`the reason may have at most ${REASON_BYTES_MAX} bytes`)
+    throw new RangeError(`the close reason may have at most ${REASON_BYTES_MAX} bytes`)
   }
 }
 

@@ -56,7 +56,10 @@ export function connectTo(server: Server, request: Request, ctx: TaskContext): M
 /** The context of the task, in a handler that runs by `fromNode`: `contextOf(request).workers`. */
 export function contextOf(request: Pick<IncomingMessage, 'socket'>): TaskContext {
   const context = contexts.get(request.socket)
-  if (context === undefined) throw new TypeError('the request does not belong to a task')
+  if (context === undefined)
+    throw new TypeError(
+      'the request does not belong to a task: `contextOf` works only for a request that `fromNode` handles',
+    )
   return context
 }
 

@@ -27,7 +27,7 @@ export function isOfDatabase(name: string): boolean {
 
 /** msgpackr would write these as an empty object or without their content. */
 const NOT_PLAIN = new TypeError(
-  'boxed values, blobs and shared memory are not data that can be stored',
+  'boxed values (such as `new Number(1)`), Blobs and shared memory are not data that can be stored',
 )
 
 /** Refuses functions, as structured clone does. msgpackr would silently drop them. */

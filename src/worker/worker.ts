@@ -249,7 +249,7 @@ const noSql: Sql = Object.assign(needsSchema, { exec: needsSchema })
 function needsSchema(): never {
   throw new AriesError(
     'ARIES_E_WORKER_FAILED',
-    '`sql` needs a `static schema`: a list of statements',
+    '`sql` needs a `static schema`: a list of statements, declared in the worker class',
   )
 }
 
@@ -269,7 +269,10 @@ export function sqlFunctionsOf({ sqlFunctions }: Pick<WorkerClass, 'sqlFunctions
 function timeOf(at: unknown): number | null {
   const atMs = at === null ? null : Math.ceil(Number(at))
   if (atMs === null || (atMs >= 0 && atMs <= ALARM_MS_MAX)) return atMs
-  throw new AriesError('ARIES_E_WORKER_FAILED', `an alarm must be a time, not ${String(at)}`)
+  throw new AriesError(
+    'ARIES_E_WORKER_FAILED',
+    `an alarm must be a time (a Date, or milliseconds since 1970), not ${String(at)}`,
+  )
 }
 
 /** How many replies a worker saves by `Idempotency-Key`, and for how long. */

@@ -123,7 +123,7 @@ function copyDatabase(file: string, copy: string): number {
   const schemaLength = to.prepare('PRAGMA user_version').get()!['user_version'] as number
   if (schemaLength >= 0 && schemaLength <= SCHEMA_LENGTH_MAX) return schemaLength
   throw new Error(
-    `\`PRAGMA user_version\` is ${schemaLength}; set it to the number of entries of \`schema\` that the file has`,
+    `\`PRAGMA user_version\` is ${schemaLength}; set it to the number of entries of \`schema\` that have been applied to the file`,
   )
 }
 
@@ -151,7 +151,9 @@ function run(path: string, text: string): Found {
     return { columns: statement.columns().map(({ name }) => name), rows: rows.map(exactly) }
   } catch (error) {
     const { message } = error as Error
-    const why = message.includes('readonly') ? 'only the worker can change its database' : message
+    const why = message.includes('readonly')
+      ? 'this command is read-only, because only the worker can change its database'
+      : message
     throw new AriesError('ARIES_E_BAD_REQUEST', `sql: ${why}`, { cause: error })
   } finally {
     db.close()

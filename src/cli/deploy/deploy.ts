@@ -27,7 +27,7 @@ export async function deploy(options: DeployOptions): Promise<number> {
   await buildHere(options.admin)
   let durationMs = options.trial
   const code = await runCancellable(
-    'cancelled: the current node finishes its deploy, and no other starts; run `aries deploy` again to complete it',
+    'cancelled: the current node finishes its deploy, and no other node starts deploying; run `aries deploy` again to complete the deploy',
     async (cancelSignal) => {
       durationMs ??= await configuredTrialMs(options)
       if (durationMs > 0 && !cancelSignal.aborted) return EXIT.ok

@@ -87,7 +87,11 @@ export async function trialOfPush(
 export async function cancelTrial(options: ReadOptions): Promise<number> {
   const info = await changing(options, async (client) => {
     const [running] = await client.call('canceltrial')
-    if (!running) throw new AriesError('ARIES_E_BAD_REQUEST', 'no code is on trial')
+    if (!running)
+      throw new AriesError(
+        'ARIES_E_BAD_REQUEST',
+        'no code is on trial, so there is nothing to cancel',
+      )
     return follow(client, running.id, () => false)
   })
   printResult(info, options)
@@ -111,7 +115,7 @@ async function start(
       if (toAriesError(error).code !== 'ARIES_E_TRIAL_RUNS') throw error
     }
     if (!hasWaited)
-      remark('waiting for the end of another trial; `aries deploy --cancel` undoes that one')
+      remark('waiting for the end of another trial; `aries deploy --cancel` undoes that trial')
     await sleep(4 * POLL_MS)
   }
   throw new AriesError('ARIES_E_TRIAL_RUNS', 'the command was cancelled before its trial began')
@@ -221,7 +225,7 @@ function undoneLines(
         ? ` and ${staying.count - staying.names.length} more`
         : ''
     lines.push(
-      `these workers stay with the new code, because the old code cannot take their states back: ${staying.names.join(', ')}${more}`,
+      `these workers stay with the new code, because the old code cannot read their migrated state: ${staying.names.join(', ')}${more}`,
     )
   }
   if (migrated.length > 0)

@@ -119,7 +119,7 @@ export async function dev(options: DevOptions): Promise<number> {
     let { config, mapFile } = await devConfig(options, fingerprints)
     if (config.project?.isBuilt) {
       const { file } = config.project
-      remark(`the project runs as it was built last: ${formatFile(file)}`)
+      remark(`the project runs from its last build: ${formatFile(file)}`)
     }
     hideData(config.file)
     for (const warning of config.project?.warnings ?? []) remark(`warning: ${warning}`)

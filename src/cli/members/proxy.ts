@@ -47,7 +47,7 @@ async function configOf(
   { health, latencyTarget, sticky, upstreamHost, cert, key }: ProxyOptions,
 ): Promise<Config> {
   if ((cert === undefined) !== (key === undefined)) {
-    throw new AriesError('ARIES_E_USAGE', '--cert and --key need each other')
+    throw new AriesError('ARIES_E_USAGE', '--cert and --key need each other: give both, or neither')
   }
   const [gossip, admin] = await portsOf(address)
   const config = {

@@ -23,7 +23,8 @@ export class Server extends http.Server {
   }
 
   override listen(...args: unknown[]): this {
-    if (this.#port !== undefined) throw failure('ERR_SERVER_ALREADY_LISTEN', 'it already listens')
+    if (this.#port !== undefined)
+      throw failure('ERR_SERVER_ALREADY_LISTEN', 'it is already listening')
     const [first] = args
     let port = Number(typeof first === 'object' ? (first as AddressInfo | null)?.port : first)
     if (servers.has(port)) throw failure('EADDRINUSE', `another server has the port ${port}`)

@@ -38,7 +38,9 @@ function describe(request: Parameters<typeof contextOf>[0]): void {
 function portOf(at: Port): number {
   const port = Number(typeof at === 'object' ? at?.port : at)
   if (Number.isInteger(port) && port > 0) return port
-  throw new TypeError('a server of node:http, or the port on which it listens, is needed')
+  throw new TypeError(
+    'this function needs a server of node:http, or the port on which such a server listens',
+  )
 }
 
 export function connectHandler(): never {

@@ -63,7 +63,7 @@ class Socket {
     const { expectedServerHostname = this.#hostname } = toOptions(options, 'options')
     if (this.secureTransport !== 'starttls' || this.upgraded) {
       throw new TypeError(
-        'startTls needs a socket with `secureTransport: "starttls"`, and only one call',
+        'startTls needs a socket with `secureTransport: "starttls"`, and can be called only once',
       )
     }
     this.upgraded = true

@@ -185,5 +185,7 @@ function codeOf(error: unknown): string | undefined {
 function optionsOf<T extends object>(given: T | undefined): Partial<T> {
   const options = toOptions(given, 'options')
   if (Reflect.get(options, 'ssecKey') === undefined) return options
-  throw new TypeError('ssecKey is not supported; encrypt the content, or let the store do it')
+  throw new TypeError(
+    'ssecKey is not supported; encrypt the content yourself, or turn on encryption in the S3 store',
+  )
 }

@@ -75,7 +75,7 @@ export class ConditionalPuts {
       ignored.catch(() => (this.#probe = undefined))
     }
     if (!(await this.#probe.ignored).includes(header)) return
-    const why = `onlyIf needs a store with conditional writes, and this one does not heed ${header}`
+    const why = `onlyIf needs a store with conditional writes, and this S3 store ignores the header ${header}`
     throw new StoreError('put', 'NotImplemented', why)
   }
 

@@ -143,7 +143,8 @@ export class BucketStore {
       const packed = await this.#request(request, 'gzip')
       if (hasLength(packed)) return packed
       endAnswer(packed)
-      const why = 'the store, or a proxy before it, does not send the object with its length'
+      const why =
+        'the S3 store, or a proxy in front of it, does not send the object with its length'
       throw new StoreError(request.name, 'MissingContentLength', why)
     })
   }
@@ -206,7 +207,7 @@ function storeErrorOf(name: string, thrown: unknown): StoreError {
   if (thrown instanceof StoreError) return thrown
   const { code = '', message } = Object(thrown) as NodeJS.ErrnoException
   if (!DECLINED.has(code) && !INTERRUPTED.has(code)) throw thrown
-  return new StoreError(name, code, message || 'the connection to the store has failed')
+  return new StoreError(name, code, message || 'the connection to the S3 store has failed')
 }
 
 /** S3 may report errors in a response with status 200. */
@@ -236,6 +237,6 @@ function checkedPath(name: string, key: string): string {
 }
 
 function refusal(name: string, xml: string, status: number): StoreError {
-  const why = textIn(xml, 'Message') ?? 'the store has refused the request'
+  const why = textIn(xml, 'Message') ?? 'the S3 store has refused the request'
   return new StoreError(name, textIn(xml, 'Code') ?? String(status), why, status)
 }

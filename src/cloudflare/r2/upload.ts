@@ -65,7 +65,8 @@ export class R2MultipartUpload {
       // The result has no size and no metadata.
       const stored = await headOf(this.#store, COMPLETE, this.key)
       if (stored?.etag === etag) return new R2Object(this.key, stored)
-      const why = 'the upload has ended, but meanwhile its key got another object, or was deleted'
+      const why =
+        'the multipart upload has ended, but meanwhile its key got another object, or was deleted'
       throw new StoreError(COMPLETE, 'ObjectChanged', why)
     })
   }

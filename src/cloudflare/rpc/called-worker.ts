@@ -66,7 +66,9 @@ export abstract class CalledWorker extends SocketWorker implements ObjectCalls {
 
   /** Ends all links, because the object moves or ends. */
   protected endLinks(): void {
-    const reason = new Error('The object has moved or ended.')
+    const reason = new Error(
+      'The Durable Object has moved or ended. Get a new stub, and call it again.',
+    )
     for (const end of this.#links.values()) end.end(reason)
   }
 

@@ -81,7 +81,11 @@ export class CallerEnd extends LinkEnd {
   /** The caller's event has ended. Open streams continue. */
   endStubs(): void {
     if (!this.hasStreams && this.#opening === 0)
-      this.end(new Error('The event that this belongs to is over.'))
+      this.end(
+        new Error(
+          'This RPC stub can no longer be used, because the request or event that received it is over.',
+        ),
+      )
   }
 
   override end(reason: Error): void {
@@ -164,6 +168,7 @@ export class CallerEnd extends LinkEnd {
 }
 
 function linkLost(): Error {
-  const message = 'The object that this belongs to has moved, begun anew or ended.'
+  const message =
+    'This RPC stub can no longer be used, because its Durable Object has moved, restarted or ended.'
   return Object.assign(new Error(message), { retryable: true })
 }

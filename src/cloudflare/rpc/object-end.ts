@@ -19,21 +19,23 @@ export class ObjectEnd extends LinkEnd {
       },
       cancel: () => {
         this.#caller = undefined
-        this.end(new Error('The caller that this belongs to has ended.'))
+        this.end(new Error('The RPC session is closed, because its caller has ended.'))
       },
     })
   }
 
   /** Ends the link if the caller has not called `listen`: it may not have received the result. */
   endIfUnused(): void {
-    if (!this.#caller) this.end(new Error('The caller does not use the result.'))
+    if (!this.#caller)
+      this.end(new Error('The RPC call was cancelled, because the caller does not use the result.'))
   }
 
   /** Hands a stream over to the caller, which reads it directly. Ends the link if nothing else needs it. */
   takeStream(ref: number): ReadableStream | undefined {
     const stream = ReadEnd.take(this.rootOf(ref)?.object)
     this.released(ref)
-    if (!this.#caller && !this.hasExports) this.end(new Error('Nothing needs this any more.'))
+    if (!this.#caller && !this.hasExports)
+      this.end(new Error('The RPC session is closed, because no stub or stream uses it any more.'))
     return stream
   }
 

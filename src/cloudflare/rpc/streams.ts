@@ -61,7 +61,7 @@ export class ReadEnd extends StreamEnd {
   }
 
   [Symbol.dispose](): void {
-    this.cancel(new Error('Nobody reads this stream any more.')).catch(() => undefined)
+    this.cancel(new Error('The reader of this RPC stream has gone away.')).catch(() => undefined)
   }
 }
 
@@ -87,7 +87,7 @@ export class WriteEnd extends StreamEnd {
 
   /** Does nothing if the stream was closed. */
   [Symbol.dispose](): void {
-    this.abort(new Error('Nobody writes to this stream any more.')).catch(() => undefined)
+    this.abort(new Error('The writer of this RPC stream has gone away.')).catch(() => undefined)
   }
 }
 
@@ -107,7 +107,9 @@ registerKind<ReadableStream, unknown>('readable', {
       },
       { highWaterMark: 0 },
     )
-    abandoned.register(stream, () => source.cancel(new Error('Nobody reads this stream any more.')))
+    abandoned.register(stream, () =>
+      source.cancel(new Error('The reader of this RPC stream has gone away.')),
+    )
     return stream
   },
 })

@@ -7,5 +7,5 @@ export function bytesOf(data: BytesLike): Uint8Array {
   if (typeof data === 'string') return Buffer.from(data)
   if (ArrayBuffer.isView(data)) return new Uint8Array(data.buffer, data.byteOffset, data.byteLength)
   if (isAnyArrayBuffer(data)) return new Uint8Array(data)
-  throw new TypeError('Only strings, ArrayBuffers and ArrayBufferViews have bytes')
+  throw new TypeError('Only strings, ArrayBuffers and ArrayBufferViews are accepted as bytes')
 }

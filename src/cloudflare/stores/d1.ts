@@ -52,7 +52,7 @@ const ownDialect: SqlDialect = {
       return dialect.refusal(action, name, value)
     }
     if (value === TOGETHER) return undefined
-    return 'SQL cannot begin or end a transaction here; `batch` runs statements as one'
+    return 'SQL cannot begin or end a transaction here; `batch` runs statements as one transaction'
   },
 }
 

@@ -137,7 +137,9 @@ export function queueWorker({ settingsOf, run }: Consumer): WorkerClass {
           attempts > settings.retriesMax ? 'spent' : 'live',
         )
         if (spent.length > 0) {
-          console.error(`queue ${this.key}: ${spent.length} messages have used up max_retries`)
+          console.error(
+            `queue ${this.key}: ${spent.length} messages have used up max_retries, so the queue no longer delivers them`,
+          )
         }
         const batch = new MessageBatch(this.key, live, settings)
         const hasFailed =
@@ -352,7 +354,7 @@ function encoded(type: ContentType, body: unknown): Uint8Array {
   if (type === 'json') {
     const text = JSON.stringify(body) as string | undefined
     if (text !== undefined) return Buffer.from(text)
-    throw new TypeError('The message has no content that JSON can express')
+    throw new TypeError('The body of the queue message cannot be converted to JSON')
   }
   if (type !== 'text' && type !== 'bytes') {
     throw new TypeError(`Unsupported queue message content type: ${type}`)
@@ -362,7 +364,7 @@ function encoded(type: ContentType, body: unknown): Uint8Array {
       ? typeof body === 'string'
       : body instanceof ArrayBuffer || ArrayBuffer.isView(body)
   if (isFit) return new Uint8Array(bytesOf(body as BytesLike))
-  throw new TypeError(`The message is no ${type}, as its contentType says`)
+  throw new TypeError(`The body of the queue message does not match its contentType "${type}"`)
 }
 
 function bodyOf({ type, body }: StoredMessage): unknown {

@@ -71,7 +71,11 @@ class Inliner {
           'there is no such anchor; put a text that begins with `*` in quotes',
         )
       }
-      if (this.#open.has(source)) throw new AliasError(node, 'is an alias for something around it')
+      if (this.#open.has(source))
+        throw new AliasError(
+          node,
+          'is an alias for something around it; a YAML alias cannot be used inside its own anchor',
+        )
       return this.#copy(source)
     }
     if (!isNode(node)) return node

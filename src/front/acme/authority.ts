@@ -74,7 +74,8 @@ export async function orderCertificate({
     // The authority may still accept an earlier proof.
     if (authorization.status === 'valid') continue
     const supported = authorization.challenges.find((each) => each.type === type)
-    if (supported === undefined) throw new Error(`the authority does not offer ${type}`)
+    if (supported === undefined)
+      throw new Error(`the certificate authority does not offer the challenge ${type}`)
     const answer = await client.getChallengeKeyAuthorization(supported)
     if (type === 'http-01') await publish({ domain, type, token: supported.token, answer })
     else {

@@ -115,4 +115,4 @@ export class Arrivals {
   }
 }
 
-const EXPIRED = 'it no longer expects the move'
+const EXPIRED = 'the receiving front no longer expects the move'

@@ -240,7 +240,10 @@ export class AddressConnections implements ClientWatcher {
   #checkRoom(batch: readonly Carried[], restored: number): void {
     const { engine, sessions, listeners } = this.#deps
     if (restored + batch.length > Math.min(engine.room, sessions.room)) {
-      throw new AriesError('ARIES_E_MOVE_REFUSED', 'it would exceed front.connectionsMax')
+      throw new AriesError(
+        'ARIES_E_MOVE_REFUSED',
+        'the moved connections would exceed front.connectionsMax',
+      )
     }
     for (const { listener, tls, content } of batch) {
       if (content.kind !== 'http1') continue

@@ -157,7 +157,8 @@ export class Holder {
       this.#attached.get(address)?.attachment.awaitCommands(),
     /** Takes the address off the interface for a move; a command leaves that to the next front. This one still claims it. */
     vacate: async ({ address }: { address: string }): Promise<void> => {
-      if (!this.#core.holds(address)) throw refused(`this front no longer holds ${address}`)
+      if (!this.#core.holds(address))
+        throw refused(`this front no longer holds the virtual IP ${address}`)
       const attached = this.#attached.get(address)!
       const { attachment, entry } = attached
       const commandsMs = entry.command ? 3 * entry.timeoutMs : 0
@@ -191,7 +192,7 @@ export class Holder {
     },
     stop: async (): Promise<void> => {
       for (const { address } of this.#core.held(0))
-        this.#release(address, 'this front stops, or its cluster file has none')
+        this.#release(address, 'this front stops, or its cluster file has no virtual IPs')
       await this.#end({ rows: [] })
       await Promise.all(this.#releasing)
     },
@@ -314,7 +315,7 @@ export class Holder {
     } catch (thrown) {
       this.#log.error(
         { address, why: (thrown as Error).message },
-        'this front could not take a virtual IP',
+        'this front could not take a virtual IP, so clients may not reach that address',
       )
       if (!attachment.isInDoubt) this.#core.setFitness(address, UNABLE, performance.now())
     }
@@ -331,7 +332,10 @@ export class Holder {
     this.#log.info({ address, why: unable ?? reason }, 'address released')
     const releasing = (async () => attachment.release())()
       .catch((err: unknown) =>
-        this.#log.error({ address, err }, 'this front could not release a virtual IP'),
+        this.#log.error(
+          { address, err },
+          'this front could not release a virtual IP; check that two machines do not have the address',
+        ),
       )
       .finally(() => this.#releasing.delete(releasing))
     this.#releasing.add(releasing)

@@ -54,7 +54,8 @@ const UNSENT_BYTES_MAX = 256 * 1024 * 1024
 const TARGET_WAIT_MS = 3_000
 const POLL_MS = 20
 const STAYS = 'the address stays here, because a move would cut off slow responses'
-const NOT_TAKEN = 'no other front has taken it; fronts of a release before 0.7.0 do not'
+const NOT_TAKEN =
+  'no other front has taken it; fronts of a release before 0.7.0 cannot take over by force'
 const NO_VIEW: HolderView = { addresses: [], peers: [], forcedOut: [] }
 
 export interface AddressesDeps {
@@ -310,7 +311,7 @@ export class VirtualAddresses {
   undrain(): void {
     const { id } = this.#self
     if (this.#view.forcedOut.includes(id)) {
-      const words = `${id} stays drained: the front that has drained it by force does not hear it; repair the network between them, and try again`
+      const words = `${id} stays drained: the front that has drained it by force cannot reach it; repair the network between them, and try again`
       throw new AriesError('ARIES_E_MOVE_REFUSED', words)
     }
     this.#setDraining(false)
@@ -659,7 +660,7 @@ export class VirtualAddresses {
       ...this.#view.addresses.flatMap(({ address, apart }) =>
         apart.map(
           (id) =>
-            `${id} is alive, but silent in the network of ${address}; check the cables and switches`,
+            `${id} is alive, but silent in the network of ${address}: no packets from it arrive there; check the cables and switches`,
         ),
       ),
       ...(this.#reach.whyCutOff ? [`this front is cut off: ${this.#reach.whyCutOff}`] : []),

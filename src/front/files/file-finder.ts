@@ -161,7 +161,7 @@ function nameOf(path: string): string | undefined {
 
 function decodeSegment(segment: string): string {
   const text = decodeURIComponent(segment)
-  if (/[/\\\0]/.test(text)) throw new Error('not the name of a file')
+  if (/[/\\\0]/.test(text)) throw new Error('the path segment is not a valid file name')
   return text
 }
 

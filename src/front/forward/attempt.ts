@@ -438,7 +438,7 @@ export class Attempt implements UpstreamUser, PoolWaiter {
     }
     if (++this.#interims > INTERIMS_PER_SECOND_MAX) {
       limitReached('fixed.interimResponses', `${this.target.id} sent too many interim responses`)
-      throw new Error('too many interim responses')
+      throw new Error('the target sent too many interim responses (1xx)')
     }
     // A 100 is for a client that waits for it. Java's needs it even if a refusal follows at once.
     const { expectContinue, bytesIn } = this.#head
@@ -465,7 +465,8 @@ export class Attempt implements UpstreamUser, PoolWaiter {
 
   #switchProtocols(response: ParsedResponse): 'none' | 'tunnel' {
     const link = this.#link!
-    if (this.#head.upgrade === undefined) throw new Error('an unrequested protocol switch')
+    if (this.#head.upgrade === undefined)
+      throw new Error('the target switched protocols, although the client had not asked for that')
     if (!link.sentAll) {
       this.drop()
       this.#countFailure(switchedEarly())

@@ -100,7 +100,7 @@ function errorOf({ isHeld, target, connectTimeoutMs }: Waiting): AriesError {
   const message = `${nameOf(target)} gave no connection within connectTimeoutMs (${connectTimeoutMs})`
   limitReached(
     'front.connectTimeoutMs',
-    `${target.id} gave no connection within ${connectTimeoutMs} ms`,
+    `could not connect to ${target.id} within ${connectTimeoutMs} ms`,
   )
   return new AriesError('ARIES_E_NO_TARGET', message)
 }

@@ -170,7 +170,10 @@ export function internal(
   thrown: unknown,
 ): AriesError {
   if (thrown instanceof AriesError) return thrown
-  log.error({ err: thrown, path, requestId }, 'request failed in the front')
+  log.error(
+    { err: thrown, path, requestId },
+    'request failed in the front because of an internal error',
+  )
   const message = 'internal error in the front; see its log'
   return new AriesError('ARIES_E_INTERNAL', message, { isForClients: true })
 }
@@ -236,7 +239,10 @@ export function bodyDropped(failure: AttemptFailure): AriesError {
 
 export function tooManyAttempts(failure: AttemptFailure): AriesError {
   if (failure.phase !== 'not-owner') {
-    limitReached('routes[].retry.attemptsMax', 'a request failed, and had used all its attempts')
+    limitReached(
+      'routes[].retry.attemptsMax',
+      'a request failed in every attempt that it was allowed',
+    )
     return failure.error
   }
   return limitError(

@@ -165,7 +165,7 @@ class UpstreamSession implements Timed {
         'fixed.http2Silence',
         `HTTP/2: a connection was closed: ${nameOf(this.target)} does not respond`,
       )
-      this.#cut(new Error('it does not respond'))
+      this.#cut(new Error('the upstream does not respond'))
     } else {
       // The target may only be busy, and the other requests may have more time than the one that caused the probe.
       this.#probe = 'late'
@@ -215,7 +215,7 @@ class UpstreamSession implements Timed {
     if (!this.#resets.delayed.has(stream)) return
     limitReached(
       'fixed.http2UpstreamResets',
-      `HTTP/2: clients cancel so many requests that ${nameOf(this.target)} is told of them with a delay`,
+      `HTTP/2: clients cancel so many requests that the front delays passing the cancellations on to ${nameOf(this.target)}`,
     )
     this.#changed()
   }
@@ -348,7 +348,7 @@ class UpstreamStream implements UpstreamLink, Timed {
   }
 
   detach(): Buffer | undefined {
-    throw new Error('HTTP/2 does not switch protocols')
+    throw new Error('an HTTP/2 upstream cannot switch protocols')
   }
 
   expired(): void {
@@ -379,7 +379,10 @@ class UpstreamStream implements UpstreamLink, Timed {
     try {
       response = parseResponse(raw, ended, this.#isHeadRequest)
       response.neverIndexed = (all as Record<symbol, string[] | undefined>)[sensitiveHeaders]
-      if (response.status === 101) throw new Error('an unrequested protocol switch')
+      if (response.status === 101)
+        throw new Error(
+          'the upstream switched protocols, although the client had not asked for that',
+        )
       bodyKind = user.upstreamHead(response)
     } catch (thrown) {
       this.#invalidResponse(toAriesError(thrown).message)

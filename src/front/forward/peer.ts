@@ -86,7 +86,7 @@ export class Peer implements Sender {
     if (this.#logins.size > LOGINS_PER_PROXY_MAX) {
       limitReached(
         'fixed.authenticationsPerProxy',
-        'one connection of a proxy had too many Windows authentications, so the oldest was ended',
+        'one connection of a proxy had too many Windows authentications (NTLM), so the oldest was ended',
       )
       const [oldest] = this.#logins.keys()
       this.#logins.get(oldest!)!.close()

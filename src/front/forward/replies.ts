@@ -73,7 +73,7 @@ export function tooManyClients(connectionsMax: number): AriesError {
   return limitError(
     'front.connectionsMax',
     'ARIES_E_OVERLOADED',
-    `more than front.connectionsMax (${connectionsMax})`,
+    `the front has more connections than front.connectionsMax (${connectionsMax})`,
   )
 }
 

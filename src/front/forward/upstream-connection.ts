@@ -337,8 +337,11 @@ export class UpstreamConnection implements StreamHandler, Timed, UpstreamLink {
       const end = this.#finder.find(buffer)
       if (end < 0) {
         if (buffer.length > RESPONSE_HEAD_BYTES_MAX) {
-          limitReached('fixed.responseHeadBytes', `${this.target.id} sent a head that is too large`)
-          throw new Error('its head is too large')
+          limitReached(
+            'fixed.responseHeadBytes',
+            `${this.target.id} sent a response head that is too large`,
+          )
+          throw new Error('its response head is too large')
         }
         this.#pending = buffer
         return

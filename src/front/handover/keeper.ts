@@ -178,7 +178,9 @@ export class Keeper {
     const hasServed = child.servingSinceMs !== undefined
     // A first start may wait for its seeds as long as it likes.
     if (this.#state === undefined || !child.silence.isHang(hasServed)) return
-    logError('the serving process hangs, killing it', { process: child.process.pid })
+    logError('the serving process hangs, killing it so that another can start', {
+      process: child.process.pid,
+    })
     // The next attempt to kill it comes after another silence.
     child.silence.onBeat()
     child.process.kill('SIGKILL')

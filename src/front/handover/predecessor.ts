@@ -76,7 +76,10 @@ export class Predecessor {
    * `ARIES_E_NOT_REPLACED` and the reason; then this process serves as before.
    */
   async replace(onServing: (pid: number) => Promise<void>): Promise<ReplacedProcess> {
-    if (this.#running) throw notReplaced('another new process is already being started')
+    if (this.#running)
+      throw notReplaced(
+        'another new process is already being started; wait until that restart has ended',
+      )
     this.#checkMemory()
     this.#running = true
     const { bequeath, ports, log } = this.#deps
@@ -193,7 +196,7 @@ async function reported(
     const said = await promise
     if (said.type === 'failed') throw fromBody(said.error) ?? new Error('the new process failed')
     if (said.type !== type)
-      throw new Error(`the new process reported "${said.type}", not "${type}"`)
+      throw new Error(`the new process reported "${said.type}" where "${type}" was expected`)
   } finally {
     clearTimeout(timer)
     child.off('message', resolve).off('exit', exited)

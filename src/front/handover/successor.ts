@@ -24,7 +24,10 @@ export class Successor {
   async inherit(): Promise<Inheritance> {
     const message = await this.#request({ type: 'began' })
     if (message.type === 'inheritance') return message.inheritance
-    throw new AriesError('ARIES_E_INTERNAL', 'the previous front process handed nothing over')
+    throw new AriesError(
+      'ARIES_E_INTERNAL',
+      'the previous front process did not hand over its listeners',
+    )
   }
 
   /** Reports that the shards accept clients. Resolves when the parent has closed its ports. */

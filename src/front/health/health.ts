@@ -169,7 +169,7 @@ export class HealthChecks {
 
   stop(): void {
     for (const [id, checked] of this.#checked) this.#forget(id, checked)
-    for (const socket of this.#sockets) socket.destroy(new Error('the front stops'))
+    for (const socket of this.#sockets) socket.destroy(new Error('the front is stopping'))
   }
 
   #forget(id: string, { timer, dispatcher }: CheckedServer): void {

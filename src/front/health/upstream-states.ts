@@ -327,7 +327,10 @@ export class UpstreamStates {
     const lines = this.list().flatMap(notesOf)
     const more = lines.length - NOTES_MAX
     if (more <= 0) return lines
-    return [...lines.slice(0, NOTES_MAX), `${more} more upstreams are out or drain`]
+    return [
+      ...lines.slice(0, NOTES_MAX),
+      `${more} more upstreams are out or draining; \`aries upstreams\` lists them`,
+    ]
   }
 
   /** Ids of the unhealthy servers, see `serverId`. */

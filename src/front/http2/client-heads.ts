@@ -50,7 +50,7 @@ export function requestText(request: RequestFields, isWhole: boolean): string {
     const end = isWhole || contentLength >= 0 ? '\r\n' : 'Transfer-Encoding: chunked\r\n\r\n'
     return `${method} ${path} ${lines}${end}`
   }
-  if (contentLength >= 0) throw bad('Content-Length in a CONNECT')
+  if (contentLength >= 0) throw bad('a CONNECT request must not have Content-Length')
   if (isToPlace) return `CONNECT ${requestedHost} ${lines}\r\n`
   if (protocol.toLowerCase() !== 'websocket') {
     throw new AriesError('ARIES_E_METHOD_UNKNOWN', 'only WebSocket is served by extended CONNECT')

@@ -71,7 +71,8 @@ export function parseResponse(
     const value = raw[i + 1]!
     if (name === ':status') status = Number(value)
     else {
-      if (!isToken(name) || !isFieldValue(value)) throw new Error('invalid header line')
+      if (!isToken(name) || !isFieldValue(value))
+        throw new Error('the response has an invalid header line')
       if (name === 'content-length') hasLength = true
       lines += `${name}: ${value}\r\n`
     }

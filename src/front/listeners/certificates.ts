@@ -239,7 +239,7 @@ export class Certificates {
         const { message } = thrown as Error
         this.#deps.log.warn(
           { why: message },
-          'the certificates are not replaced, because the changed ones cannot be used; the old ones stay in use',
+          'the certificates are not replaced, because the changed files cannot be used; the old certificates stay in use',
         )
       }
     }

@@ -53,7 +53,7 @@ export class Intake {
     if (this.#waiting >= WAITING_MAX) {
       limitReached(
         'fixed.proxyHeaders',
-        `${WAITING_MAX} connections already wait for their PROXY header`,
+        `a connection was refused, because ${WAITING_MAX} connections are already waiting for their PROXY header`,
       )
       this.#deps.stats.proxyFailures++
       socket.destroy()

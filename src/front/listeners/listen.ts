@@ -91,7 +91,7 @@ export function parseListener(listener: Listener): ListenerAddress {
   const match = /^(?:\[([0-9a-fA-F:.]+)\]|([^:[\]]+)):(\d{1,5})$/.exec(name)
   const port = path === undefined ? Number(match?.[3]) : 0
   if (path === undefined && (match === null || port > 65_535)) {
-    throw new AriesError('ARIES_E_CONFIG', `listener "${name}" is not host:port`)
+    throw new AriesError('ARIES_E_CONFIG', `the address of the listener "${name}" is not host:port`)
   }
   const upstreams = 'upstreams' in listener ? compileBackend(listener, 'tcp', name) : undefined
   const worker =

@@ -216,7 +216,10 @@ export class TlsTerminator {
   /** The encrypted connection keeps the client address that a proxy reported for `socket`. */
   accept(socket: Socket): void {
     if (this.#handshakes.size >= HANDSHAKES_MAX) {
-      limitReached('fixed.tlsHandshakes', `${HANDSHAKES_MAX} TLS handshakes already run`)
+      limitReached(
+        'fixed.tlsHandshakes',
+        `a connection was refused, because ${HANDSHAKES_MAX} TLS handshakes are already running`,
+      )
       this.#deps.stats.tlsFailures++
       socket.destroy()
       return

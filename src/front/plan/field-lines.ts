@@ -7,7 +7,10 @@ export function fieldLines(pairs: HeaderPairs): string {
   let out = ''
   for (const [name, value] of pairs) {
     if (!isToken(name) || !isFieldValue(value)) {
-      throw new AriesError('ARIES_E_INTERNAL', `header ${JSON.stringify(name)} is not sendable`)
+      throw new AriesError(
+        'ARIES_E_INTERNAL',
+        `the header ${JSON.stringify(name)} cannot be sent: its name or value is not valid`,
+      )
     }
     out += `${name}: ${value}\r\n`
   }

@@ -287,7 +287,10 @@ export class PublicUrls {
     if (!this.#isEquivalent(route)) {
       if (!mustShare) return url
       const why = `${route.path} leads to another server, or requires other authentication`
-      throw new AriesError('ARIES_E_DESTINATION', `the Destination cannot be reached: ${why}`)
+      throw new AriesError(
+        'ARIES_E_DESTINATION',
+        `the Destination of the WebDAV request cannot be reached: ${why}`,
+      )
     }
     if (!isOwnHost || match === undefined) return url
     const { rewrite, upstreamHost } = route as RouteOf<'upstreams'>

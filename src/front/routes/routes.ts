@@ -356,7 +356,10 @@ function compileRoute(route: Route): CompiledRoute {
   }
   const { path, key } = route
   if (key === undefined && !namesIn(path).has(':key')) {
-    throw new AriesError('ARIES_E_CONFIG', `route ${path}: a worker's path needs a segment ":key"`)
+    throw new AriesError(
+      'ARIES_E_CONFIG',
+      `route ${path}: the path of a worker route needs a segment ":key"`,
+    )
   }
   const keyOf = compileKey(key ?? ':key', path)
   return { ...route, kind: 'worker', name, class: moduleName(route.worker), keyOf }

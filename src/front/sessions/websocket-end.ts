@@ -52,8 +52,10 @@ export class WebSocketEnd implements ClientEnd {
     ws.on('error', ({ code = '' }: NodeJS.ErrnoException) => {
       if (!code.startsWith('WS_ERR_')) return
       faultCode = CODE_AFTER[code] ?? 1002
-      if (faultCode === 1009) limitReached('host.messageBytesMax', 'a message was too large')
-      if (faultCode === 1008) limitReached('fixed.messageFrames', 'a message had too many frames')
+      if (faultCode === 1009)
+        limitReached('host.messageBytesMax', 'a WebSocket message of a client was too large')
+      if (faultCode === 1008)
+        limitReached('fixed.messageFrames', 'a WebSocket message of a client had too many frames')
     })
     ws.once('close', (code: number, reason: Buffer) => {
       handlers.closed(code === 1006 ? (faultCode ?? code) : code, reason.toString())

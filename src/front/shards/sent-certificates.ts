@@ -28,7 +28,8 @@ export function unpackCertificates(
   const known = byId(held)
   const unpack = (each: Served | number): Served => {
     const served = typeof each === 'number' ? known.get(each) : each
-    if (served === undefined) throw new Error('a shard has not received one of the certificates')
+    if (served === undefined)
+      throw new Error('a shard (a thread of the front) has not received one of the certificates')
     return served
   }
   return withLists(config, (i) => lists[i]!.map(unpack))

@@ -109,7 +109,10 @@ class ShardHandle {
     })
     this.#exited = new Promise((resolve) => {
       this.#thread.once('exit', () => {
-        const error = new AriesError('ARIES_E_INTERNAL', `shard ${setup.shard} ended`)
+        const error = new AriesError(
+          'ARIES_E_INTERNAL',
+          `shard ${setup.shard}, a thread of the front, has ended`,
+        )
         ready.reject(error)
         this.port.close(error)
         for (const awaiting of this.#awaitingSockets.splice(0)) awaiting([])

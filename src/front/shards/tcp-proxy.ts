@@ -237,7 +237,7 @@ export class TcpProxy {
     const stopWaiting = afterRunning(timeoutMs, () => {
       limitReached(
         'front.connectTimeoutMs',
-        `${target.id} gave no connection within ${timeoutMs} ms`,
+        `could not connect to ${target.id} within ${timeoutMs} ms`,
       )
       abandon()
     })
@@ -271,7 +271,10 @@ export class TcpProxy {
         return
       }
       meter.connectFailed()
-      const error = new AriesError('ARIES_E_BAD_GATEWAY', 'no connection could be made')
+      const error = new AriesError(
+        'ARIES_E_BAD_GATEWAY',
+        'no connection could be made to an upstream',
+      )
       void this.#choose(forwarding, { target, phase: 'connect', error })
     })
   }

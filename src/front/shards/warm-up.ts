@@ -94,7 +94,7 @@ export async function warmUp(
   const untilMs = performance.now() + WARM_UP_MS_MAX - CHECK_MS
   const timer = setInterval(() => {
     const leftMs = untilMs - performance.now()
-    if (leftMs <= 0) traffic.close(new Error('its time is over'))
+    if (leftMs <= 0) traffic.close(new Error('its time is over, so the warm-up ends early'))
     else if (leftMs < ENDING_MS || isOver()) traffic.tell('stop')
   }, CHECK_MS)
   try {

@@ -52,7 +52,7 @@ export async function lookUpService(
   throw (
     faults.find((fault) => !isMissing(fault)) ??
     faults[0] ??
-    Object.assign(new Error(`no server of ${name}`), { code: 'ENODATA' })
+    Object.assign(new Error(`DNS lists no server of ${name}`), { code: 'ENODATA' })
   )
 }
 

@@ -267,7 +267,10 @@ export class Upstreams {
     formers: FormerNames = new Map(),
   ): void {
     if (addresses.length > UPSTREAMS_MAX) {
-      throw new AriesError('ARIES_E_CONFIG', `more than ${UPSTREAMS_MAX} upstreams`)
+      throw new AriesError(
+        'ARIES_E_CONFIG',
+        `the front cannot have more than ${UPSTREAMS_MAX} upstreams`,
+      )
     }
     const urls = new Set(addresses.map(({ url }) => url))
     this.#renamed = new Map()

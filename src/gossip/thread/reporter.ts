@@ -15,12 +15,14 @@ const COUNTS_INTERVAL_MS = 1_000
 const WARNINGS = {
   conflict: {
     level: 'error',
-    begins: 'these members hold another cluster file under the same epoch',
+    begins:
+      'these members hold another cluster file under the same epoch; give all members the same file, with a higher epoch',
     ends: 'no member holds another cluster file under the same epoch any more',
   },
   mute: {
     level: 'warn',
-    begins: 'these members respond to others, but nothing from them arrives here',
+    begins:
+      'these members respond to others, but nothing from them arrives here; check the network and the firewalls',
     ends: 'packets arrive again from all members that respond to others',
   },
 } as const

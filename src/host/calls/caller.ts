@@ -109,7 +109,10 @@ function errorIn(body: Buffer, code: string, worker: string): AriesError {
     // Falls through: only the code is known.
   }
   const knownCode = Object.hasOwn(ERRORS, code) ? (code as ErrorCode) : 'ARIES_E_INTERNAL'
-  return new AriesError(knownCode, `the host answered ${code}`)
+  return new AriesError(
+    knownCode,
+    `the host process of the called worker answered with the error ${code}`,
+  )
 }
 
 function pairs(headers: ResponseHeaders): [string, string][] {

@@ -323,5 +323,8 @@ function askedBy(call: OutgoingCall): IncomingRequest {
 }
 
 function overloaded(name: string): AriesError {
-  return new AriesError('ARIES_E_OVERLOADED', `the queue of ${name} is full`)
+  return new AriesError(
+    'ARIES_E_OVERLOADED',
+    `the queue of ${name} is full: too many events are waiting for this worker`,
+  )
 }

@@ -17,7 +17,10 @@ const ANSWER_TIMEOUT_MS = 6_000
 
 export function controlLoopPort<Methods>(channel: Channel, clock: Clock): Port<Methods> {
   const error = (): AriesError =>
-    new AriesError('ARIES_E_NODE_UNREACHABLE', 'the control loop of the node did not answer')
+    new AriesError(
+      'ARIES_E_NODE_UNREACHABLE',
+      'the main process of the node did not answer its host process',
+    )
   return new Port(channel, { clock, ms: ANSWER_TIMEOUT_MS, error })
 }
 

@@ -129,7 +129,10 @@ export class HostConnection<Out extends WireMessage, In extends WireMessage> {
           this.handlers.message(message as In)
         }
       } catch (error) {
-        log.error({ err: error }, 'cannot handle a message of another host: closing the connection')
+        log.error(
+          { err: error },
+          'cannot handle a message from another host process, so the connection to that process is closed',
+        )
         socket.destroy()
       }
       release(chunk)

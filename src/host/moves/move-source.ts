@@ -200,7 +200,8 @@ export class MoveSource {
       this.#timers.get(name)?.cancel()
       if (delayMs === undefined) return
       const ring = (): void => {
-        if (name === 'phase') limitReached(this.#core.phaseLimit, 'a move took too long')
+        if (name === 'phase')
+          limitReached(this.#core.phaseLimit, 'a move took too long, and was aborted')
         this.#handle({ type: 'timer', name })
       }
       this.#timers.set(name, this.#deps.clock.after(delayMs, ring))

@@ -85,7 +85,7 @@ export class Moves {
     const name = formatWorkerId(id)
     const { node, host } = this.#setup
     if (!this.#deps.table.has(name)) {
-      throw new AriesError('ARIES_E_NOT_OWNER', `${name} is not on ${node}`)
+      throw new AriesError('ARIES_E_NOT_OWNER', `the worker ${name} is not on node ${node}`)
     }
     const busy = this.#whyLeaving(name)
     if (busy) throw new AriesError('ARIES_E_MOVE_REFUSED', `${name}: ${busy}`)
@@ -103,7 +103,10 @@ export class Moves {
       })
       if (!worker) {
         link.destroy()
-        throw new AriesError('ARIES_E_NOT_OWNER', `${name} is not on ${node} any more`)
+        throw new AriesError(
+          'ARIES_E_NOT_OWNER',
+          `the worker ${name} is not on node ${node} any more`,
+        )
       }
       const { store, clock, log, controlLoop, classes } = this.#deps
       const { incarnation } = this.#deps.table

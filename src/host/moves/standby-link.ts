@@ -112,7 +112,7 @@ export class StandbyLink {
               : 'the connection closed',
           ),
       }
-      if (!link.isOpen) throw new Error('the connection closed')
+      if (!link.isOpen) throw new Error('the connection to the standby has closed')
       for (const { offer } of this.#byWorker.values()) link.send(offer)
     } catch (error) {
       this.#lost((error as Error).message)

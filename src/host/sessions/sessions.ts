@@ -208,14 +208,18 @@ export class HostSessions {
   }
 
   #frame(link: SessionLink, frame: Frame): void {
-    if (!link.front && frame.type !== 'hello') throw new Error('no hello')
+    if (!link.front && frame.type !== 'hello')
+      throw new Error('protocol error: a front sent a session frame before its hello')
     const asleep = 'sid' in frame ? this.#asleep.workerOf(frame.sid) : undefined
     if (asleep !== undefined) {
       if (frame.type !== 'ack') this.#wakeFor(asleep, link, frame)
       return
     }
     const handler = this.#handlers[frame.type]
-    if (!handler) throw new Error(`a host does not accept ${frame.type} frames`)
+    if (!handler)
+      throw new Error(
+        `protocol error: a host process does not accept ${frame.type} frames from a front`,
+      )
     handler(link, frame as never)
   }
 
@@ -276,7 +280,8 @@ export class HostSessions {
 
   #open(link: SessionLink, frame: FrameOf<'open'>): void {
     const { sid } = frame
-    if (typeof sid !== 'string' || sid.length > SID_LENGTH_MAX) throw new Error('bad sid')
+    if (typeof sid !== 'string' || sid.length > SID_LENGTH_MAX)
+      throw new Error('protocol error: a front sent an invalid session id')
     parseWorkerId(frame.worker)
     const existing = this.#sessions.get(sid)
     const loading = existing ? undefined : this.#deps.table.loadIfAsleep(frame.worker)
@@ -291,7 +296,10 @@ export class HostSessions {
       refuse(link, sid, 421, 'not here', { owner: this.#deps.table.newOwnerOf(frame.worker) })
     else if (fault !== undefined) refuse(link, sid, 400, fault)
     else if (this.#sessions.size >= SESSIONS_MAX) {
-      limitReached('fixed.sessions', `a host already has ${SESSIONS_MAX} sessions`)
+      limitReached(
+        'fixed.sessions',
+        `a connection was refused, because the host process already has ${SESSIONS_MAX} sessions`,
+      )
       refuse(link, sid, 503, 'too many sessions')
     } else this.#openNew(link, frame, worker)
   }
@@ -328,7 +336,13 @@ export class HostSessions {
     this.#sessions.set(session.id, session)
     const request = (): Request => openRequest(frame)
     const mail = new OpenMail(session, this.#deps.clock.nowMs(), request, frame.isCall)
-    if (!worker.offer(mail)) mail.fail(new AriesError('ARIES_E_OVERLOADED', 'the queue is full'))
+    if (!worker.offer(mail))
+      mail.fail(
+        new AriesError(
+          'ARIES_E_OVERLOADED',
+          'the queue is full: too many events are waiting for this worker',
+        ),
+      )
   }
 
   #newSession(frame: FrameOf<'open'>, front: FrontIdentity, worker: OpenWorker): WorkerSession {
@@ -395,7 +409,7 @@ export class HostSessions {
     }
     // The limit does not apply to raw connections, because their chunks are not messages.
     if (data.length > this.#messageBytesMax && !(session instanceof TcpSession)) {
-      limitReached('host.messageBytesMax', 'a message was too large')
+      limitReached('host.messageBytesMax', 'a message of a client to a worker was too large')
       this.#end(session, 1009, 'the message is too large')
     } else if (n - session.lastApplied > UNAPPLIED_MAX) {
       limitReached(

@@ -218,7 +218,9 @@ export class ExclusiveRunner {
       const call = { setup: this.#init.setup, files }
       return (await threads.run(call, { name: 'check', signal })) as string | undefined
     } catch (error) {
-      return signal.aborted ? `tasks are not loaded after ${limitMs} ms` : String(error)
+      return signal.aborted
+        ? `the modules of the tasks are not loaded after ${limitMs} ms`
+        : String(error)
     }
   }
 
@@ -339,7 +341,7 @@ export class ExclusiveRunner {
     if (memory.excess === undefined || threadId < 0) return
     this.#log.warn(
       { thread: threadId },
-      `a thread for tasks was left with ${memory.excess}, so it is replaced`,
+      `a thread for tasks still used ${memory.excess} after its task had ended, so the thread is replaced`,
     )
     this.#retired.add(threadId)
     thread.once('exit', () => this.#retired.delete(threadId))

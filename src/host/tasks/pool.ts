@@ -266,7 +266,10 @@ export class Pool {
     note: ({ message, task, isUnloaded, requestId, stack }) => {
       if (isUnloaded === true && task !== undefined) {
         this.#unloaded.add(task, `task ${task} does not load: ${message}`)
-        this.#deps.log.warn({ task, requestId }, 'request for a task that does not load')
+        this.#deps.log.warn(
+          { task, requestId },
+          'a request was refused, because the module of its task does not load',
+        )
       } else this.#deps.log.error({ task, requestId, stack }, message)
     },
   }
@@ -301,7 +304,7 @@ export class Pool {
   #onThreadLost(numbers: readonly number[], why: string): void {
     const tasks = this.#tasks.filter(({ number }) => numbers.includes(number))
     const names = tasks.map(({ name }) => name)
-    this.#deps.log.error({ tasks: names }, `a thread with several tasks ${why}`)
+    this.#deps.log.error({ tasks: names }, `a thread that was running several tasks ${why}`)
     const error = new AriesError('ARIES_E_TASK_FAILED', `its thread ${why}`)
     for (const name of names) this.#lostRuns.add({ name, kind: 'task', ms: 0, error })
     this.#blocked(names, 'may have crashed a shared thread')

@@ -202,7 +202,10 @@ class SharedThread implements ServerHandlers {
       throw new AriesError('ARIES_E_NO_ROUTE', `node ${node} has no task "${name}"`)
     }
     if (NOT_FOR_TASKS.has(method) || !target.startsWith('/')) {
-      throw new AriesError('ARIES_E_BAD_REQUEST', `tasks do not accept ${method} ${target}`)
+      throw new AriesError(
+        'ARIES_E_BAD_REQUEST',
+        `tasks do not accept the request ${method} ${target}`,
+      )
     }
     return task
   }

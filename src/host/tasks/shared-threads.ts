@@ -220,7 +220,7 @@ export class SharedThreads {
       this.#log.error({ err: error }, 'a thread that runs tasks has crashed'),
     )
     worker.on('exit', (code) => {
-      port.close(new Error('the thread has ended'))
+      port.close(new Error('the thread that runs tasks has ended'))
       requests.endAll()
       this.#end(thread, `ended with exit code ${code}`)
     })

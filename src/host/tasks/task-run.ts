@@ -263,7 +263,9 @@ export class TaskRun implements TaskContext {
 
   #forward({ id, url, headers }: ForwardTarget): void {
     if (!this.#isForWebSocket) {
-      throw new Error('the task handed a WebSocket on, but the client did not ask for one')
+      throw new Error(
+        'the task handed a WebSocket on to a worker, but the client did not ask for a WebSocket',
+      )
     }
     if (this.needsNoResponse || this.#isResponseOver) return
     this.#count({})

@@ -57,7 +57,7 @@ export class TestClient {
   }
 
   async #act(action: (session: WorkerSession) => void): Promise<void> {
-    if (this.closed) throw new Error(`the connection is closed: ${this.closed.code}`)
+    if (this.closed) throw new Error(`the connection is closed with code ${this.closed.code}`)
     const session = this.#session!
     action(session)
     await this.#whenIdle(session.worker)

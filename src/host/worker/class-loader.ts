@@ -113,7 +113,10 @@ export class ClassLoader {
     const folder = temporaryFolder()
     if (!isInMemory(folder)) return
     const todo = 'set TMPDIR to a folder on a disk'
-    this.#log.warn({ folder }, `large databases of workers need memory here; ${todo}`)
+    this.#log.warn(
+      { folder },
+      `large databases of workers need memory here, because the folder for temporary files is in memory; ${todo}`,
+    )
   }
 
   /** Loads every class. Throws the error of the first class that fails to load. */
@@ -140,7 +143,7 @@ export async function importClass(name: string, file: string): Promise<WorkerCla
   }
   if (exported === undefined && isProjectFile(file)) {
     refuse(
-      `the running code of the project has no class ${name}; \`aries deploy\` loads the present one`,
+      `the running code of the project has no class ${name}; \`aries deploy\` loads the code that is on disk now`,
     )
   }
   const why = notAWorker(exported) ?? (await faultOf(exported as WorkerClass))

@@ -427,5 +427,8 @@ function nothing(): void {}
 
 /** Throws if the turn was given up while it waited: the instance and its state belong to other turns now. */
 function throwIfAborted({ isAborted, worker }: Turn): void {
-  if (isAborted) throw timeout(`a turn of ${worker} was given up`)
+  if (isAborted)
+    throw timeout(
+      `a turn of ${worker} was given up while it waited, so it can no longer use the worker`,
+    )
 }

@@ -468,7 +468,10 @@ export class OpenWorker {
   }
 
   #frozenError(): AriesError {
-    return new AriesError('ARIES_E_FROZEN', `${this.name} is frozen`)
+    return new AriesError(
+      'ARIES_E_FROZEN',
+      `the worker ${this.name} is frozen; \`aries thaw\` lets it serve again`,
+    )
   }
 
   // Outages of the store.
@@ -713,7 +716,10 @@ export class OpenWorker {
     if (this.stopped) {
       this.stopped = false
       // Its `stop` may still be running.
-      this.abort(this.running.all, timeout(`${this.name} stays here`))
+      this.abort(
+        this.running.all,
+        timeout(`the move of ${this.name} was aborted, so the worker stays on this node`),
+      )
     } else this.#pump()
   }
 
@@ -745,7 +751,10 @@ export class OpenWorker {
   drop(why: DropReason, unknownSeq?: number): void {
     if (this.dropped) return
     const waiting = this.retire()
-    const error = new AriesError('ARIES_E_NOT_OWNER', `${this.name} is not here any more`)
+    const error = new AriesError(
+      'ARIES_E_NOT_OWNER',
+      `the worker ${this.name} is not on this node any more`,
+    )
     const running = this.running.abortAll()
     this.commits.failAll(error, unknownSeq)
     for (const turn of running) {

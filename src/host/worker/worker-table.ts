@@ -216,7 +216,11 @@ export class WorkerTable {
       throw new AriesError('ARIES_E_FENCED', 'this node has lost its lease in the store')
     const { committer, clock, log, call, connect, list, onDropped } = this.#deps
     const config = this.#deps.classes.configs.get(id.class)
-    if (!config) throw new AriesError('ARIES_E_CLASS_UNKNOWN', `no route declares "${id.class}"`)
+    if (!config)
+      throw new AriesError(
+        'ARIES_E_CLASS_UNKNOWN',
+        `no route declares the worker class "${id.class}"`,
+      )
     const worker = new OpenWorker(
       {
         workerClass,

@@ -179,7 +179,8 @@ function bind(): Native | undefined {
       const flags = file === undefined ? MAP_PRIVATE_ANONYMOUS : MAP_SHARED_POPULATE
       const length = BigInt(bytes)
       const pointer = mmap(0n, length, PROT_READ_WRITE, flags, file ?? -1, BigInt(offset))
-      if (BigInt.asIntN(64, pointer) === -1n) throw new Error(`mmap failed: errno ${errno()}`)
+      if (BigInt.asIntN(64, pointer) === -1n)
+        throw new Error(`io_uring cannot be set up: mmap failed with errno ${errno()}`)
       return { pointer, memory: ffi.toArrayBuffer(pointer, bytes, false) }
     },
     view: (pointer, bytes) => ffi.toArrayBuffer(pointer, bytes, false),

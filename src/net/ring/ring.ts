@@ -538,7 +538,7 @@ export class Ring {
   }
 
   #check(call: string, result: number): number {
-    if (result < 0) throw new Error(`${call} failed: errno ${this.native.errno()}`)
+    if (result < 0) throw new Error(`io_uring: ${call} failed with errno ${this.native.errno()}`)
     return result
   }
 }

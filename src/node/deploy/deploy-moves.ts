@@ -188,7 +188,10 @@ export class DeployMoves {
     const { mover } = this.#deps
     const { id } = worker
     const name = formatWorkerId(id)
-    let failure: AriesError | undefined = new AriesError('ARIES_E_NOT_OWNER', `${name} has left`)
+    let failure: AriesError | undefined = new AriesError(
+      'ARIES_E_NOT_OWNER',
+      `the worker ${name} is no longer on this node`,
+    )
     const stays = await this.#move(worker, host, async () => {
       failure = await mover.tryInto(await this.#successor(worker, host), id)
     })

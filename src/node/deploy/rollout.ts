@@ -117,7 +117,7 @@ export class Rollout {
     const check = { node, next, ownStatesOnly, held: this.held, concurrency: move.concurrency }
     for (const [name, { requestTimeoutMs }] of classes) {
       const onProgress = (tried: number): void => {
-        this.note = `stored states of ${name} tried: ${tried}; the deploy tests their migration first`
+        this.note = `stored states of ${name} tried: ${tried}; the deploy first tests whether \`migrate\` can convert them`
       }
       const timeoutMs = move.copyTimeoutMs + requestTimeoutMs
       await checkStoredStates(this.#deps, { ...check, timeoutMs, onProgress }, name)

@@ -125,7 +125,7 @@ export class Jobs {
     this.#own.adopt().catch((error) => {
       this.#deps.log.warn(
         { err: toAriesError(error) },
-        'the store did not accept the jobs of this node, so `aries jobs` may show old states',
+        'could not record the jobs of this node in the store, so `aries jobs` may show old states',
       )
     })
   }
@@ -231,7 +231,7 @@ export class Jobs {
       throw limitError(
         'fixed.jobReaders',
         'ARIES_E_OVERLOADED',
-        `${FOLLOWERS_MAX} clients already read the output of jobs here`,
+        `${FOLLOWERS_MAX} clients already read the output of jobs on this node, which is the limit`,
       )
     }
     this.#followers++

@@ -172,7 +172,7 @@ export class MemoryGuard {
     const worker = host?.onlyWorker && formatWorkerId(host.onlyWorker)
     log.error(
       { host: host?.id, worker, memoryBytes },
-      `process ${pid} is killed: the container is out of memory, and it has grown most, to ${mib(memoryBytes)} MiB`,
+      `process ${pid} is killed: the container is out of memory, and this process has grown most, to ${mib(memoryBytes)} MiB`,
     )
     limitReached('fixed.memory', 'the node killed a process for lack of memory')
   }
@@ -187,7 +187,7 @@ export class MemoryGuard {
     hosts.quarantine.hold(id)
     log.warn(
       { worker, memoryBytes, host: host.id },
-      `a worker holds most of the memory of its host, about ${mib(memoryBytes)} MiB, and gets its own process; check it for a memory leak`,
+      `a worker holds most of the memory of its host process, about ${mib(memoryBytes)} MiB, and gets its own process; check the worker for a memory leak`,
     )
     if (cannotMove || freeBytes(machine) < PROCESS_BYTES + stateBytes - diskBytes) return
     try {

@@ -40,7 +40,9 @@ export class ForcedDrain {
     const { store, lease, peers, placer, takeover, log, world } = this.#deps
     const startedMs = world.clock.nowMs()
     if (node === this.#self || lease.incarnation === 0) {
-      throw noTarget(`${this.#self} cannot take the workers of ${node}; ask another member`)
+      throw noTarget(
+        `${this.#self} cannot take over the workers of ${node}; send the command to another member`,
+      )
     }
     if (!placer.hasNodeBesides(node)) {
       const words = `no other node takes workers now, so ${node} stays in use; \`aries status\` says why`
@@ -73,7 +75,7 @@ export class ForcedDrain {
       if (record?.incarnation !== incarnation) return true
       if (record.status !== 'active') return false
       if (!record.isRevoked) {
-        const words = `${id} goes on renewing its lease, as a release before 0.7.0 does; stop its process instead`
+        const words = `${id} goes on renewing its lease, because a release before 0.7.0 cannot be drained by force; stop its process instead`
         throw new AriesError('ARIES_E_MOVE_REFUSED', words)
       }
       if (isOver) {

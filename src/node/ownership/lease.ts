@@ -183,7 +183,7 @@ export class Lease {
     if (this.#stopped || this.#incarnation === 0) return
     this.#deps.log.error(
       { store: this.#deps.store.description },
-      'the store has lost changes that it had confirmed, by a restore or a failover; all workers open anew',
+      'the store has lost changes that it had confirmed, by a restore or a failover; all workers are opened again with the state that the store has now',
     )
     this.#mustEvictAll = true
     this.giveUp('the store has lost confirmed changes')
@@ -290,7 +290,10 @@ export class Lease {
     if (++this.#timesReplaced < REPLACED_MAX) return false
     this.#stopped = true
     this.#events.onNodeReplaced(
-      new AriesError('ARIES_E_NODE_TWIN', `${what} and has replaced this one`),
+      new AriesError(
+        'ARIES_E_NODE_TWIN',
+        `${what} and has replaced this process; give each node its own id`,
+      ),
     )
     return true
   }
@@ -360,12 +363,10 @@ export class Lease {
     this.pausedSinceMs = undefined
     this.#expiryTimer?.cancel()
     this.#readTimer?.cancel()
-    this.#deps.log.warn(
-      { incarnation: this.#incarnation, why },
-      'this node has lost its lease in the store; it closes its workers, and other nodes take them over',
-    )
-    // Scripts count the event by exactly this text.
-    this.#deps.log.info({ incarnation: this.#incarnation, why }, 'lost the incarnation')
+    const hint =
+      'this node has lost its lease in the store; it closes its workers, and other nodes take them over'
+    // Users alert on exactly this message, so the explanation is a field.
+    this.#deps.log.warn({ incarnation: this.#incarnation, why, hint }, 'lost the incarnation')
     this.#incarnation = 0
     this.#events.onLeaseLost(why)
   }

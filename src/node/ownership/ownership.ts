@@ -213,7 +213,10 @@ export class Ownership {
     }
     throw last instanceof AriesError
       ? last
-      : new AriesError('ARIES_E_NO_TARGET', `no node could take ${formatWorkerId(id)}`)
+      : new AriesError(
+          'ARIES_E_NO_TARGET',
+          `no node could take ${formatWorkerId(id)}; \`aries status\` shows the state of the nodes`,
+        )
   }
 
   /**

@@ -86,7 +86,7 @@ export class Recovery {
     if (isOlder(await host.classVersion(id.class), saved.version)) {
       throw new AriesError(
         'ARIES_E_CLASS_OLDER',
-        `the checkpoint was written by version ${versionText(saved.version)} of its class, which is newer than the one on ${this.#init.node}`,
+        `the checkpoint was written by version ${versionText(saved.version)} of its class, which is newer than the class on ${this.#init.node}; deploy the newer class first`,
       )
     }
     let before: OwnerRecord | undefined
@@ -241,6 +241,6 @@ function interrupted(id: WorkerId, error: unknown): AriesError {
 function changedHands(id: WorkerId): AriesError {
   return new AriesError(
     'ARIES_E_FENCED',
-    `${formatWorkerId(id)} got a new owner at the same moment; nothing was written`,
+    `${formatWorkerId(id)} got a new owner at the same moment; nothing was written, so try again`,
   )
 }

@@ -68,6 +68,6 @@ export function classOlder(id: WorkerId, node: string): AriesError {
 export function notOwner(id: WorkerId, owner: string | undefined): AriesError {
   return new AriesError(
     'ARIES_E_NOT_OWNER',
-    `${formatWorkerId(id)} belongs to ${owner ?? 'another node'}`,
+    `the worker ${formatWorkerId(id)} belongs to ${owner ?? 'another node'}`,
   )
 }

@@ -73,7 +73,7 @@ export class StoreOutage {
       if (!hasMajority) lease.giveUp('the lease expired, and most nodes do not answer either')
       else if (isStopping()) lease.giveUp('the node is stopping, and cannot reach the store')
       else if (world.clock.nowMs() - sinceMs > STORE_OUTAGE_MS_MAX) {
-        lease.giveUp('the store has been away for too long')
+        lease.giveUp('the store has been unreachable for too long')
       } else await sleep(world.clock, ROUND_PAUSE_MS)
     }
   }

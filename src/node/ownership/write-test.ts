@@ -54,7 +54,10 @@ export class WriteTest {
     } catch (error) {
       if (this.#isStopped) return
       if (this.refusal === undefined)
-        log.error({ err: error }, 'the store takes no new data; check whether its disk is full')
+        log.error(
+          { err: error },
+          'the store takes no new data: writes fail; check whether its disk is full',
+        )
       this.refusal = toAriesError(error).message
     }
   }

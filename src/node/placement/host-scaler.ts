@@ -81,7 +81,7 @@ export class HostScaler {
     this.#nextStartMs = Number.POSITIVE_INFINITY
     const obstacle = await this.#add().catch((error: unknown) => toAriesError(error).message)
     const isNew = obstacle !== undefined && obstacle !== this.#obstacle && !this.#init.isPaused()
-    if (isNew) log.warn(`this node needs a further host process, but cannot start one: ${obstacle}`)
+    if (isNew) log.warn(`this node needs another host process, but cannot start it: ${obstacle}`)
     this.#obstacle = obstacle
     this.#nextStartMs = world.clock.nowMs() + (obstacle ? PAUSE_MS.refused : PAUSE_MS.started)
   }

@@ -149,7 +149,9 @@ export class Mover {
       this.#failed++
       const failure = toAriesError(error).message
       if (decision) this.#deps.placer.remember(id, { ...decision, failure })
-      this.#deps.log.warn({ worker: name, to, err: error }, 'move failed')
+      const hint =
+        'the live migration of this worker did not complete; `aries explain` shows where it runs'
+      this.#deps.log.warn({ worker: name, to, err: error, hint }, 'move failed')
       throw error
     } finally {
       this.#moving.delete(name)

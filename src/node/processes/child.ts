@@ -155,7 +155,10 @@ export class Child<Methods> {
   killAfter(graceMs: number): void {
     const kill = this.#world.clock.after(graceMs, () => {
       const { role } = this.#init
-      this.#log.warn({ role, graceMs }, 'the process did not finish in time and is killed')
+      this.#log.warn(
+        { role, graceMs },
+        'a child process of the node did not finish in time and is killed',
+      )
       this.kill()
     })
     void this.#ended.promise.then(() => kill.cancel())

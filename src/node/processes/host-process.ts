@@ -400,11 +400,14 @@ export class HostProcess extends ServerProcess<HostMethods> {
     this.crashed ||= CRASHES.has(signal)
     // V8 aborts when the heap is full. Only its output tells that from an abort of native code.
     if (signal === 'SIGABRT') {
-      limitReached('host.memoryMb', 'a host aborted: its heap was full, or native code failed')
+      limitReached(
+        'host.memoryMb',
+        'a host process aborted: its heap was full, or native code failed',
+      )
     }
     if (signal === 'SIGKILL' && !this.retiring && oomKills() > this.#oomKillsBefore) {
       this.crashed = true
-      limitReached('fixed.memory', 'the kernel killed a host for lack of memory')
+      limitReached('fixed.memory', 'the kernel killed a host process for lack of memory')
     }
     this.stats = NO_TOTALS
     this.running = this.#readRecord() ?? this.blocker

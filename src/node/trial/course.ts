@@ -127,7 +127,7 @@ export class Course {
     const laterMs = plan.slice(index + 1).reduce((sum, [, ms]) => sum + ms, 0)
     const leftMs = Math.round(Math.max(0, dueMs - this.#stageMs) + laterMs)
     const { comparisons, doubt } = this.#verdict
-    const waitsFor = doubt && `a closer look at the ${doubt}`
+    const waitsFor = doubt && `more data about the ${doubt}`
     this.#info = { ...(waitsFor && { waitsFor }), ...this.#info, leftMs, comparisons, migrated }
     if (finding) {
       this.#undo(finding)

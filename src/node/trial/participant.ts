@@ -74,7 +74,7 @@ export class Participant {
     await deploy
       .enqueue(this.info.generation, (rollout) => this.#run(rollout))
       .catch((error: unknown) => {
-        log.error({ err: error }, 'the trial has failed on this node')
+        log.error({ err: error }, 'the trial of the new code has failed on this node')
         this.#fail(error)
       })
     this.#reached = this.info.stage === 'accepted' ? 'accepted' : 'undone'
@@ -162,7 +162,7 @@ export class Participant {
       await forward
       if (this.info.stage !== 'accepted') codes.giveUp()
       else if (this.#release) await codes.accept()
-      else throw new Error('the other nodes have accepted the code before this one had started it')
+      else throw new Error('the other nodes accepted the new code before this node had started it')
     } catch (error) {
       codes.giveUp()
       throw error

@@ -92,7 +92,10 @@ export class Trials {
   #join(order: TrialOrder): void {
     const last = this.#participant
     if (last && (!last.isDone || this.#leader)) {
-      throw new AriesError('ARIES_E_TRIAL_RUNS', `${this.#init.node} has other code on trial`)
+      throw new AriesError(
+        'ARIES_E_TRIAL_RUNS',
+        `${this.#init.node} has other code on trial; wait for that trial, or undo it with \`aries deploy --cancel\``,
+      )
     }
     this.#earlier = last?.info
     const participant = new Participant(this.#deps, this.#init, order)
@@ -118,7 +121,10 @@ export class Trials {
       const { nodes, leader, term } = info
       const place = (nodes.indexOf(node) - nodes.indexOf(leader) + nodes.length) % nodes.length
       if (!this.#leader && this.#silentMs >= Math.max(1, place) * TAKEOVER_MS) {
-        this.#deps.log.warn({ leader }, 'the leader of the trial is silent, so this node leads it')
+        this.#deps.log.warn(
+          { leader },
+          'the node that leads the trial of new code does not respond, so this node leads the trial now',
+        )
         this.#lead({ ...info, leader: node, term: term + 1 })
       }
       await sleep(this.#deps.world.clock, WATCH_MS)

@@ -195,7 +195,10 @@ export class TwoCodes {
     this.#sentBack.clear()
     // The other nodes have accepted the code, so there is no way back. A worker that has not moved is tried again.
     await this.enter('accepted', []).catch(() => undefined)
-    if (!this.isComplete) throw new Error('the new processes have ended')
+    if (!this.isComplete)
+      throw new Error(
+        'the host or pool processes with the new code have ended before the deploy was complete',
+      )
     rollout.acceptWorkers(this.#host!)
     rollout.acceptTasks(this.#pool!)
   }

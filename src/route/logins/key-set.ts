@@ -126,7 +126,7 @@ export class KeySet {
         ['accept', 'application/json'],
         timeoutMs,
       )
-      if (status !== 200) throw new Error(`it responded with status ${status}`)
+      if (status !== 200) throw new Error(`the identity provider responded with status ${status}`)
       this.#keys = jose.createLocalJWKSet(JSON.parse(body.toString()))
       this.#loadedMs = Date.now()
       this.#failure = undefined

@@ -40,7 +40,7 @@ export class PasswordChecks {
       throw limitError(
         'fixed.passwordChecks',
         'ARIES_E_OVERLOADED',
-        'too many passwords wait for their check',
+        'too many passwords are waiting to be checked; try again shortly',
       )
     }
     const { promise, resolve } = Promise.withResolvers<boolean>()

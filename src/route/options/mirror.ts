@@ -69,7 +69,10 @@ class Mirror implements Step, CopyRule {
     const servers = this.#servers()
     if (this.#inFlight >= this.#config.inFlightMax || servers.length === 0) {
       if (servers.length > 0)
-        limitReached('routes[].mirror.inFlightMax', 'a request was not copied to the `mirror`')
+        limitReached(
+          'routes[].mirror.inFlightMax',
+          'a request was not copied to the `mirror`, because its body was too large or too many copies were in flight',
+        )
       this.dropped()
       return undefined
     }

@@ -174,7 +174,7 @@ export class ChunkDecoder {
       throw limitError(
         'fixed.chunkExtensionBytes',
         'ARIES_E_BAD_REQUEST',
-        'too many chunk extensions',
+        'the body has too many chunk extensions',
       )
   }
 

@@ -258,7 +258,7 @@ export function connectionOptions(fields: Fields): ConnectionOptions {
       else if (token === 'keep-alive') options.keepAlive = true
       else if (token === 'upgrade') options.upgrade = true
       else if (!isToken(token)) {
-        throw new AriesError('ARIES_E_BAD_REQUEST', 'Connection is not a list of tokens')
+        throw new AriesError('ARIES_E_BAD_REQUEST', 'the Connection header is not a list of tokens')
       } else if (nominated === undefined) nominated = [token]
       else nominated.push(token)
     }
@@ -281,7 +281,10 @@ export function parseLength(value: string): number {
 
 function badLine(text: string, at: number): AriesError {
   const code = text.charCodeAt(at).toString(16).padStart(2, '0')
-  return new AriesError('ARIES_E_BAD_REQUEST', `byte 0x${code} at ${at} of the head is not allowed`)
+  return new AriesError(
+    'ARIES_E_BAD_REQUEST',
+    `byte 0x${code} at position ${at} of the HTTP head is not allowed`,
+  )
 }
 
 /** Header fields that apply to one connection and are not forwarded (RFC 9110, 7.6.1). */

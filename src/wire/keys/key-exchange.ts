@@ -161,7 +161,9 @@ export async function exchangeKeys(
   const used = await certificate.current()
   const signal = AbortSignal.timeout(TIMEOUT_MS)
   const plain = connect(to).on('error', () => undefined)
-  const timeoutError = Object.assign(new Error('it does not answer in time'), { code: NO_ANSWER })
+  const timeoutError = Object.assign(new Error('the other member does not answer in time'), {
+    code: NO_ANSWER,
+  })
   const onTimeout = (): void => void plain.destroy(timeoutError)
   signal.addEventListener('abort', onTimeout)
   try {
@@ -198,7 +200,7 @@ async function openTunnel(socket: Socket, to: Address): Promise<void> {
     const message = `${formatAddress(to.host, to.port)} gives no keys: its configuration has no \`certificate\``
     throw new AriesError('ARIES_E_CERTIFICATE', message)
   }
-  const error = new Error(`it answers ${JSON.stringify(answer.split('\r\n')[0])}`)
+  const error = new Error(`the other member answers ${JSON.stringify(answer.split('\r\n')[0])}`)
   throw answer.startsWith('HTTP/1.1 429 ') ? Object.assign(error, { code: NO_ANSWER }) : error
 }
 
@@ -216,7 +218,8 @@ async function secure(plain: Socket, used: UsableCertificate, to: Address): Prom
       return wrongName === undefined ? undefined : new Error(wrongName)
     },
   }).on('error', () => undefined)
-  const onClose = (): void => void socket.destroy(new Error('it closed the connection'))
+  const onClose = (): void =>
+    void socket.destroy(new Error('the other member closed the connection'))
   plain.once('close', onClose)
   try {
     await once(socket, 'secureConnect')
@@ -255,9 +258,9 @@ async function readUntil(socket: Duplex, end: string): Promise<string> {
     const chunk = socket.read() as Buffer | null
     if (chunk !== null) bytes = Buffer.concat([bytes, chunk])
     if (bytes.subarray(-end.length).toString() === end) return bytes.toString()
-    if (bytes.length > LINE_BYTES_MAX) throw new Error('it sent too much data')
+    if (bytes.length > LINE_BYTES_MAX) throw new Error('the other member sent too much data')
     if (socket.readableEnded || socket.destroyed) {
-      throw socket.errored ?? new Error('it closed the connection')
+      throw socket.errored ?? new Error('the other member closed the connection')
     }
     if (chunk === null) await Promise.race([once(socket, 'readable'), once(socket, 'close')])
   }
@@ -267,7 +270,7 @@ function messageOf(text: string): KeyMessage {
   const { cluster, keys } = Object(JSON.parse(text)) as { cluster?: unknown; keys?: unknown }
   const isName = cluster === undefined || typeof cluster === 'string'
   if (!isName || !Array.isArray(keys) || keys.length > KEYS_MAX || !keys.every(isKey)) {
-    throw new Error('it sent something other than cluster keys')
+    throw new Error('the other member sent something other than cluster keys')
   }
   return { cluster, keys }
 }

@@ -311,7 +311,10 @@ export class ClientSessions {
       this.#moved(link, frame)
       return
     }
-    if (!('sid' in frame)) throw new Error(`${frame.type} is not for a front`)
+    if (!('sid' in frame))
+      throw new Error(
+        `protocol error: a host process sent a ${frame.type} frame, which a front does not accept`,
+      )
     const session = this.#sessions.get(frame.sid)
     // Ignore late frames: from a host that the session has left, or for a client that has left.
     if (session === undefined || session.link !== link) return
@@ -327,7 +330,10 @@ export class ClientSessions {
     } else if (frame.type === 'close') {
       this.#finish(session)
       session.client?.close(frame.code, frame.reason)
-    } else throw new Error(`${frame.type} is not for a front`)
+    } else
+      throw new Error(
+        `protocol error: a host process sent a ${frame.type} frame, which a front does not accept`,
+      )
   }
 
   #accept(session: ClientSession, { protocol, headers, goesOn }: FrameOf<'accept'>): void {
@@ -399,7 +405,14 @@ export class ClientSessions {
       return
     }
     if (session.resume?.isEnd === true) {
-      this.#refuse(session, 410, new AriesError('ARIES_E_BAD_REQUEST', 'the session has ended'))
+      this.#refuse(
+        session,
+        410,
+        new AriesError(
+          'ARIES_E_BAD_REQUEST',
+          'the session has ended, so the connection to the worker is closed',
+        ),
+      )
       return
     }
     if (session.resume) {

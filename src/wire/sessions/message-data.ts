@@ -109,13 +109,18 @@ export class ReceivedDataCache {
     if (typeof sent !== 'number') return sent
     const complete = this.#complete.get(sent)
     if (!complete)
-      throw new Error(`a session message refers to data (${sent}) that has not arrived`)
+      throw new Error(
+        `protocol error between a front and a host process: a session message refers to data (${sent}) that has not arrived`,
+      )
     return complete.data
   }
 
   #add({ id, part, isText, isLast }: Extract<DataFrame, { type: 'data' }>): void {
     this.#bytes += part.length
-    if (this.#bytes > RECEIVED_BYTES_MAX) throw new Error(`${this.#bytes} bytes of data are kept`)
+    if (this.#bytes > RECEIVED_BYTES_MAX)
+      throw new Error(
+        `protocol error between a front and a host process: ${this.#bytes} bytes of data wait for their message, which is too much`,
+      )
     this.#parts.push(part)
     if (!isLast) return
     // Copied, because the parts belong to a buffer with other frames.

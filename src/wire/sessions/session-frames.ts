@@ -387,7 +387,10 @@ export class FrameDecoder {
     const frames: Frame[] = []
     while (buffer.length >= 4) {
       const length = buffer.readUInt32BE(0)
-      if (length > this.#bytesMax) throw new Error(`session frame of ${length} bytes`)
+      if (length > this.#bytesMax)
+        throw new Error(
+          `protocol error between a front and a host process: a session frame has the invalid length of ${length} bytes`,
+        )
       if (buffer.length < 4 + length) break
       const frame = decodeFrame(buffer.subarray(4, 4 + length))
       if (!isData(frame)) frames.push(frame)
@@ -398,7 +401,9 @@ export class FrameDecoder {
         for (const [i, to] of sids.entries()) {
           const [n, data] = [numbers[i], whole[places[i]!]]
           if (n === undefined || data === undefined)
-            throw new Error(`a message for ${to} is not whole`)
+            throw new Error(
+              `protocol error between a front and a host process: a message for the session ${to} is incomplete`,
+            )
           frames.push({ type: 'message', sid: to, n, data })
         }
       }
@@ -414,9 +419,15 @@ function isData(frame: Frame | DataFrame): frame is DataFrame {
 }
 
 function decodeFrame(body: Buffer): Frame | DataFrame {
-  if (!isMsgpack(body, DEPTH_MAX)) throw new Error('session frame that is not MessagePack')
+  if (!isMsgpack(body, DEPTH_MAX))
+    throw new Error(
+      'protocol error between a front and a host process: a session frame is not MessagePack',
+    )
   const frame = packr.unpack(body) as Frame | DataFrame
-  if (typeof frame?.type !== 'string') throw new Error('session frame without a type')
+  if (typeof frame?.type !== 'string')
+    throw new Error(
+      'protocol error between a front and a host process: a session frame has no type',
+    )
   checkShape(frame, SHAPES)
   return frame
 }

@@ -116,7 +116,8 @@ export function freeze(fd: number, unread: Buffer[]): TcpState | undefined {
 function peekLast(fd: number, bytes: number): Buffer {
   const queue = Buffer.allocUnsafeSlow(bytes + SEGMENT_SLACK_BYTES)
   const end = libc().receive(fd, queue, PEEK)
-  if (end < bytes) throw new Error(`the send queue has ${end} bytes, not ${bytes}`)
+  if (end < bytes)
+    throw new Error(`cannot move the connection: its send queue has ${end} bytes, not ${bytes}`)
   return Buffer.from(queue.subarray(end - bytes, end))
 }
 
@@ -225,7 +226,8 @@ function sendAll(fd: number, data: Buffer): void {
   const shrink = enlargeSendBuffer(fd)
   for (let at = 0; at < data.length; ) {
     const bytes = libc().send(fd, data.subarray(at))
-    if (bytes < 0) throw new Error('the kernel has no memory for the send queue')
+    if (bytes < 0)
+      throw new Error('cannot move the connection: the kernel has no memory for its send queue')
     at += bytes
   }
   shrink()

@@ -91,12 +91,16 @@ function stateOf(secured: TLSSocket, secrets: Map<string, Buffer>, sent: Buffer)
   const [client, server] = ['CLIENT', 'SERVER'].map((side) =>
     secrets.get(`${side}_TRAFFIC_SECRET_0`),
   )
-  if (!isSuite(suite) || !client || !server) throw new Error(`cannot go on with ${suite}`)
+  if (!isSuite(suite) || !client || !server)
+    throw new Error(`a TLS connection with the cipher suite ${suite} cannot be moved`)
   // The records that open with the last key are the tickets.
   const outgoing = new Direction(suite, { secret: server, sequence: 0 })
   for (let at = 0; at < sent.length; ) {
     const size = recordBytes(sent, at)
-    if (size === undefined) throw new Error('OpenSSL has written a part of a record')
+    if (size === undefined)
+      throw new Error(
+        'a TLS connection cannot be moved, because OpenSSL has written only a part of a record',
+      )
     if (sent[at] === APPLICATION_DATA) outgoing.open(sent.subarray(at, at + size))
     at += size
   }

@@ -213,9 +213,11 @@ export class MessageDecoder {
       this.#sections[this.#read++]!.value = buffer
     } else if (this.#isHead) {
       this.#isHead = false
-      if (!isMsgpack(buffer, DEPTH_MAX)) throw new Error('move message that is not MessagePack')
+      if (!isMsgpack(buffer, DEPTH_MAX))
+        throw new Error('a move was aborted: the other host sent a message that is not MessagePack')
       this.#message = packr.unpack(buffer) as WireMessage
-      if (typeof this.#message?.type !== 'string') throw new Error('move message without a type')
+      if (typeof this.#message?.type !== 'string')
+        throw new Error('a move was aborted: the other host sent a message without a type')
       this.#sections = checkedSections(this.#message)
       this.#read = 0
     } else {
@@ -236,11 +238,15 @@ export class MessageDecoder {
 
 function checkedSections(message: WireMessage): readonly PartialSection[] {
   const sections = (sectionsOf(message) ?? []) as unknown as readonly PartialSection[]
-  if (!Array.isArray(sections)) throw new Error('move message whose sections are no list')
+  if (!Array.isArray(sections))
+    throw new Error(
+      'a move was aborted: the other host sent a message whose sections are not a list',
+    )
   let bytes = 0
   for (const section of sections) {
     const { name, value } = Object(section) as PartialSection
-    if (typeof name !== 'string') throw new Error('section without a name')
+    if (typeof name !== 'string')
+      throw new Error('a move was aborted: the other host sent a section without a name')
     bytes += checkedBytes(value)
   }
   checkedBytes(bytes)
@@ -251,7 +257,9 @@ function checkedBytes(bytes: unknown): number {
   if (Number.isInteger(bytes) && (bytes as number) >= 0 && (bytes as number) <= MESSAGE_BYTES_MAX) {
     return bytes as number
   }
-  throw new Error(`move message of ${String(bytes)} bytes`)
+  throw new Error(
+    `a move was aborted: the other host sent a message with the invalid length of ${String(bytes)} bytes`,
+  )
 }
 
 /** The sessions of a worker; see `packSessions`. The protocol code does not look into them. */

@@ -225,7 +225,7 @@ export class Target {
       case 'unknown':
         return [{ do: 'timer', delayMs: CLAIM_RETRY_MS }]
       case 'fenced':
-        return this.#fail({ why: 'the node of the target is fenced' })
+        return this.#fail({ why: 'the target node has lost its lease in the store' })
       case 'conflict': {
         // An earlier claim by this host may have been applied although its response was lost. The
         // node may even have opened the worker since then and run turns.

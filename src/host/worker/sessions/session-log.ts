@@ -98,7 +98,7 @@ export class SessionLog {
     throw limitError(
       'fixed.durableSessions',
       'ARIES_E_OVERLOADED',
-      'the worker has too many durable sessions',
+      'the worker has too many durable sessions, so it refuses a new connection',
     )
   }
 

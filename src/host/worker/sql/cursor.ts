@@ -48,7 +48,7 @@ export class Cursor<Row extends object> implements CountingCursor<Row> {
       this.#next = this.#advance()
     }
     if (!this.#next.done) {
-      const why = `more than ${rowsMax} rows were left when the event waited; read them before, with toArray()`
+      const why = `more than ${rowsMax} rows were left when the event waited; read them with toArray() before the next \`await\``
       this.#error = new Error(why)
       this.return()
     }
@@ -86,7 +86,7 @@ export class Cursor<Row extends object> implements CountingCursor<Row> {
     if (this.#error !== undefined) this.#read()
     if (value && this.#next.done) return value
     this.return()
-    throw new Error(`the statement returned ${value ? 'more than one row' : 'no row'}, not one`)
+    throw new Error(`the statement returned ${value ? 'more than one row' : 'no row'}, not one row`)
   }
 
   *raw(): Generator<SqlValue[], undefined> {

@@ -138,7 +138,10 @@ export class DatabaseDraft implements DatabaseSource {
     options: DatabaseSyncOptions,
   ): { readonly paged: FileDatabase; readonly sections: PageSections } {
     try {
-      if (this.#outOfOrder.size > 0) throw new Error('sections of the database are missing')
+      if (this.#outOfOrder.size > 0)
+        throw new Error(
+          'the database of the worker cannot be restored, because sections of it are missing',
+        )
       if (!existsSync(this.#path)) this.#recreateFile()
       if (this.#logs.length === 0) this.#write(emptyImage(), 0)
       const pageCount = this.#logs.length > 0 ? pageCountOf(this.#read(page, 0)) : 0

@@ -110,7 +110,7 @@ export async function copyShared(
   try {
     const { inode, created } = sharedFile(from)
     if (inode !== shared.inode || created !== (shared.created ?? created)) {
-      throw new Error('the source has closed its database')
+      throw new Error('the previous host process of the worker has closed its database')
     }
     const piece = Buffer.allocUnsafeSlow(PIECE_BYTES)
     for (let at = 0; isWanted(); ) {

@@ -181,7 +181,9 @@ export class SqliteDatabase implements DatabaseSource {
         throw sqlError(`the statement needs more values: ${statement.valueCount}, not ${length}`)
       }
       if (statement.valueCount > 0) {
-        throw sqlError('only the last statement of a text can have values')
+        throw sqlError(
+          'if a text has several SQL statements, only the last statement can have values',
+        )
       }
       this.#run(() => statement.native.all())
       statements.release(last, statement)
@@ -264,7 +266,7 @@ export class SqliteDatabase implements DatabaseSource {
     const { bytesMax } = this.paged
     const why =
       bytesMax < limit
-        ? `a turn cannot write more than ${bytesMax} bytes; write the rest in another one`
+        ? `a turn cannot write more than ${bytesMax} bytes; write the rest in another turn`
         : `the database would have more than ${limit} bytes (sqlBytesMax)`
     limitReached(bytesMax < limit ? 'fixed.turnBytes' : 'classes.*.sqlBytesMax', why)
     return new AriesError('ARIES_E_STATE_TOO_LARGE', why, { cause: error })
@@ -294,7 +296,9 @@ export class SqliteDatabase implements DatabaseSource {
     }
     return {
       undo: () => {
-        this.#interruptCursors('the rows cannot be read any more: changes were undone')
+        this.#interruptCursors(
+          'the rows cannot be read any more: the changes of their turn were rolled back',
+        )
         end(`ROLLBACK TO ${name}; `)
         this.#statements.clear()
       },

@@ -129,7 +129,8 @@ export class WorkerDatabase {
         if (performance.now() < untilMs) continue
         await new Promise((resolve) => void setImmediate(resolve))
         // The turn was given up.
-        if (this.#isClosed) throw new Error('the database was closed')
+        if (this.#isClosed)
+          throw new Error('the database was closed, because its worker has been closed')
         untilMs = performance.now() + SLICE_MS
       }
       state.evict([], draft)

@@ -58,7 +58,7 @@ export class Background {
       (thrown: unknown) => {
         log.warn(
           { err: thrown, worker },
-          'work of waitUntil failed: a promise that a worker passed to it was rejected',
+          'work of waitUntil failed: a promise that a worker passed to waitUntil was rejected',
         )
         done.resolve()
       },

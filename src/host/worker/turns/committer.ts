@@ -267,7 +267,8 @@ export class Committer {
 
   #failed(lane: Lane, cause: Error): void {
     const { batch } = lane
-    this.#log.error({ err: cause, records: batch.length }, 'commit failed')
+    const hint = 'the store has not confirmed the changes of some workers; check the store'
+    this.#log.error({ err: cause, records: batch.length, hint }, 'commit failed')
     this.#lose(cause)
     if (cause instanceof StoreRefusal) {
       for (const { owner, sentBefore } of batch.toReversed()) owner.sentSeq = sentBefore

@@ -261,7 +261,10 @@ export class TurnCommits implements CommitOwner, Holder {
   }
 
   closeForMemory(): void {
-    limitReached('fixed.outageBacklog', `${this.#name} was closed while the store is away`)
+    limitReached(
+      'fixed.outageBacklog',
+      `the worker ${this.#name} was closed to free memory while the store is unreachable`,
+    )
     this.#deps.onFailed('store', this.sentSeq)
   }
 

@@ -164,7 +164,8 @@ export class OutputDecoder {
       const stream = bytes[from] as Stream
       const length = bytes.readUInt32BE(from + 1)
       const isFrame = stream === STREAM.gap ? length === GAP_BYTES : length <= FRAME_BYTES_MAX
-      if (stream > STREAM.err || !isFrame) throw new Error('invalid job output')
+      if (stream > STREAM.err || !isFrame)
+        throw new Error('invalid job output: the stored output cannot be decoded')
       const end = from + HEAD_BYTES + length
       if (end > bytes.length) break
       const text = bytes.subarray(from + HEAD_BYTES, end)

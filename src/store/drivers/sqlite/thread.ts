@@ -58,7 +58,8 @@ function serve(port: MessagePort, { path, mode, pollMs, beside }: ThreadInit): v
 }
 
 const port = parentPort
-if (port === null) throw new Error('this module runs as a thread of the store')
+if (port === null)
+  throw new Error('internal error: this module can only run as a thread of the store')
 try {
   serve(port, workerData as ThreadInit)
 } catch (error) {
