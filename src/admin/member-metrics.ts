@@ -26,7 +26,7 @@ export const MEMBER_METRICS: MetricTable<GossipDriver> = [
   [
     {
       name: 'aries_load_age_seconds',
-      help: 'Age of the newest load vector of each node.',
+      help: 'Age of the newest load report of each node.',
       kind: 'gauge',
       labels: ['node'],
     },
@@ -109,7 +109,7 @@ export const MEMBER_CERTIFICATE_METRICS: MetricTable<Pick<ClusterKeys, 'untilMs'
   [
     {
       name: 'aries_member_certificate_not_after_seconds',
-      help: 'When the certificate expires by which this member gets the cluster key, in seconds since 1970.',
+      help: 'Expiry of the certificate by which this member gets the cluster key, in seconds since 1970.',
       kind: 'gauge',
       labels: [],
     },

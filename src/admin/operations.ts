@@ -130,7 +130,7 @@ export const OPERATIONS = {
   cluster: operation({
     http: 'GET /api/cluster',
     place: 'member',
-    does: 'Returns the members with their loads and costs, the routes and notes, as seen by this process.',
+    does: 'Returns the members with their loads and costs, the routes, and the current warnings, as this member sees them.',
     answers: answer<ClusterInfo>(
       'All members in the cluster file, and all others known from gossip.',
     ),
@@ -139,7 +139,7 @@ export const OPERATIONS = {
   status: operation({
     http: 'GET /api/status',
     place: 'member',
-    does: 'Returns the processes, readiness and notes of every reachable member.',
+    does: 'Returns the processes, readiness and warnings of every reachable member.',
     answers: answer<readonly NodeStatusInfo[]>('One entry for each member that responded.'),
     errors: [],
   }),
@@ -450,7 +450,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
     place: 'member',
     does: 'Lists the upstreams of this front: which are unavailable and why, which are draining, and the requests in flight.',
     answers: answer<readonly UpstreamInfo[]>(
-      'The upstreams in the order of the configuration. A node refuses the request.',
+      'The upstreams in the order of the configuration. Only fronts answer this request.',
     ),
     errors: ['ARIES_E_BAD_REQUEST'],
   }),
@@ -460,7 +460,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
     does: 'Lists the requests that this front recorded (`front.explain`): route, candidates with their costs, attempts and times.',
     query: '`id`: only the request with this id, or the requests of the trace with this id.',
     answers: answer<readonly RequestDetail[]>(
-      'The requests, newest first. The list can be up to a second old. A node refuses the request.',
+      'The requests, newest first. The list can be up to a second old. Only fronts answer this request.',
     ),
     errors: ['ARIES_E_BAD_REQUEST'],
     params: ({ query }) => ({ id: query.get('id') ?? undefined }),
@@ -501,14 +501,14 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
     place: 'member',
     does: 'Takes the workers of a node without its help, as a failover does, and leaves the node drained. Responds when other nodes have the workers.',
     answers: answer<ForcedDrainReport>(
-      'Whether the node has confirmed it, and the workers that no other node takes, with the reason.',
+      'Whether the node has confirmed the drain, and the workers that no other node takes, with the reason.',
     ),
     errors: [...onNode, 'ARIES_E_MOVE_REFUSED', 'ARIES_E_NO_TARGET', 'ARIES_E_STORE'],
   }),
   deploy: operation({
     http: 'POST /api/nodes/{id}/deploy',
     place: 'named-node',
-    does: 'Deploys the code of workers and tasks that is on disk, in new processes. Responds when the deploy is complete. A new version of a class is first tried on its stored states; with `"ownStatesOnly":true`, only on those of this node. With `"holdsTasks":true`, the old tasks serve until `deploy-tasks`, or until no node has deployed for 10 s.',
+    does: 'Deploys the code of workers and tasks that is on disk, in new processes. Responds when the deploy is complete. If a class has a new version, its migration is first tested on the stored states; with `"ownStatesOnly":true`, only on the workers of this node. With `"holdsTasks":true`, the old tasks keep serving until a request to `deploy-tasks`, or until no node has deployed for 10 s.',
     answers: answer<DeployReport>(
       'The number of workers moved to the new process, and the reason if the deploy stopped.',
     ),
@@ -525,7 +525,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   deploytasks: operation({
     http: 'POST /api/nodes/{id}/deploy-tasks',
     place: 'named-node',
-    does: 'Completes a deploy with `holdsTasks`: the new tasks serve from now on. If they get requests, it responds when they are warm, after 5 s at the latest.',
+    does: 'Completes a deploy with `holdsTasks`: the new tasks serve from now on. If the tasks get traffic, the response comes when they are warmed up, after 5 s at the latest.',
     answers: answer<Empty>('An empty object.'),
     errors: onNode,
   }),
@@ -553,7 +553,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
     place: 'all-nodes',
     does: 'Lists the running trial of new code and the last ones.',
     answers: answer<readonly TrialInfo[]>(
-      'Stage, counts of turns and result of each. A trial has ended when it has `isOver`, with the `stage` `accepted` or `undone`.',
+      'The stage, the counts of turns and the result of each trial. A trial has ended when `isOver` is true; its `stage` is then `accepted` or `undone`.',
     ),
     errors: [],
     narrow: newestOfEach,
@@ -597,9 +597,9 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   drainFront: operation({
     http: 'POST /api/fronts/{id}/drain',
     place: 'member',
-    does: 'Hands the virtual IPs of this front to other fronts, with their connections. It takes none until it is undrained or started again. With `optional`, an address stays if its move would cut slow responses. Available only on the admin port of that front.',
+    does: 'Hands the virtual IPs of this front to other fronts, with their connections. The front takes no virtual IP until it is undrained or started again. With `optional`, an address stays if its move would cut slow responses. Available only on the admin port of that front.',
     answers: answer<FrontDrainReport>(
-      'For each address its new holder, and the numbers of the connections that moved and that ended, by kind. If one has a `failure`, the front stays in use.',
+      'For each address, its new holder, and how many connections of each kind moved or ended. If an address has a `failure`, the front stays in use.',
     ),
     errors: ['ARIES_E_BAD_REQUEST'],
     body: '{"optional":false}',

@@ -72,7 +72,7 @@ export function logQuery(query: URLSearchParams): LogQuery {
   const name = classIn(query)
   const [worker, task, after] = [query.get('worker'), query.get('task'), query.get('after')]
   if ([worker, name ?? null, task].filter((each) => each !== null).length > 1) {
-    refuse('give one of worker, class and task')
+    refuse('give one of worker, class and task as a query parameter, not several')
   }
   return {
     limit: limitIn(query, LINES_LIMIT, LINES_LIMIT_MAX),

@@ -108,7 +108,7 @@ const rows = {
     status: 501,
     means:
       'The request body has a transfer coding other than `chunked`, which Aries does not support.',
-    todo: 'Send the body without it. For compressed content use `Content-Encoding`.',
+    todo: 'Send the body without that transfer coding. For compressed content use `Content-Encoding`.',
   },
   ARIES_E_WEBSOCKET_VERSION: {
     status: 426,
@@ -148,7 +148,7 @@ const rows = {
   ARIES_E_NO_TARGET: {
     status: 503,
     means: 'No target of the route can accept the request at the moment.',
-    todo: 'Retry after `Retry-After`. `aries upstreams` shows why servers are out, and `aries status` why nodes are.',
+    todo: 'Retry after `Retry-After`. `aries upstreams` shows why servers are unavailable, and `aries status` shows the same for nodes.',
   },
   ARIES_E_BAD_GATEWAY: {
     status: 502,
@@ -279,7 +279,7 @@ const rows = {
   ARIES_E_ANSWER_TOO_LARGE: {
     status: 502,
     means:
-      'The response to a call exceeds `host.bodyBytesMax`. The changes of a method call were rolled back; those of a `fetch`, or in a class with `interleaving`, were committed.',
+      'The response to a call exceeds `host.bodyBytesMax`. The changes of a method call were rolled back. They were committed if the call was a `fetch`, or if the class has `interleaving`.',
     todo: 'Return less data, or raise the limit.',
   },
   ARIES_E_STATE_TOO_LARGE: {
@@ -319,7 +319,7 @@ const rows = {
     status: 503,
     means:
       'The node is not registered in the store, so it owns no workers. Another node takes them over.',
-    todo: 'If it persists, check whether the node can reach the store. `aries status` shows since when it cannot.',
+    todo: 'If it persists, check whether the node can reach the store. `aries status` shows how long the store has been unreachable.',
   },
   ARIES_E_FENCED: {
     status: 503,
@@ -451,7 +451,7 @@ const rows = {
   },
   ARIES_E_PUSH_RUNS: {
     status: 409,
-    means: 'Another push or rollback runs, and a cluster takes one at a time.',
+    means: 'Another push or rollback is running, and a cluster allows only one at a time.',
     todo: 'Wait for its end, which `aries releases` shows.',
   },
   ARIES_E_MOVE_REFUSED: {

@@ -303,7 +303,7 @@ function addChanging(program: AriesCommand): void {
     .option('--yes', 'do not ask')
     .notes(`
 Closes the connections of its clients. Replies by Idempotency-Key are kept until they expire. The next
-request begins a new worker. \`aries checkpoint\` saves the state first.`)
+request begins a new worker. To keep the state, run \`aries checkpoint\` first.`)
     .example('aries delete counter/a --yes')
     .runs(async () => (await import('./worker-commands.ts')).deleteWorker)
   reading(program, 'checkpoint', 'back up the state of workers while they serve')

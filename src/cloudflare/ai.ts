@@ -102,7 +102,10 @@ function questionFor(model: string, inputs: Inputs, hasGateway: boolean): Questi
     return { path: '', type: JSON_TYPE, body: JSON.stringify({ model, input: inputs }) }
   }
   const name = pathOf(model)?.replace('%40', '@')
-  if (name === undefined) throw new TypeError(`no model can have the name ${JSON.stringify(model)}`)
+  if (name === undefined)
+    throw new TypeError(
+      `no model can have the name ${JSON.stringify(model)}; give the name of a model of Workers AI`,
+    )
   const raw = Object.entries(inputs).find(([, value]) => isRaw(value))
   if (!raw) return { path: `/${name}`, type: JSON_TYPE, body: JSON.stringify(inputs) }
   const { body, contentType } = raw[1] as RawInput

@@ -43,7 +43,7 @@ export class DurableObjectId {
 
   equals(other: DurableObjectId): boolean {
     if (other instanceof DurableObjectId) return other.toString() === this.toString()
-    throw new TypeError('equals() needs another Durable Object ID')
+    throw new TypeError('equals() needs another Durable Object ID as its argument')
   }
 }
 

@@ -138,7 +138,10 @@ export class KeyRing {
     while (!same(wanted, this.#keys) && !isTimedOut) await this.#changed.promise
     limit.cancel()
     if (isTimedOut)
-      throw new AriesError('ARIES_E_TIMEOUT', `${this.#id} does not use the new keys yet`)
+      throw new AriesError(
+        'ARIES_E_TIMEOUT',
+        `${this.#id} does not use the new keys yet; run \`aries keys rotate\` again`,
+      )
   }
 }
 

@@ -36,7 +36,7 @@ export const configSchema = z
       .string()
       .default('./cluster.yaml')
       .describe(
-        'Path of the cluster file. A single front without tasks or workers needs none, and is then called `f1`.',
+        'Path of the cluster file. A single front without tasks or workers needs no cluster file, and is then called `f1`.',
       ),
     key: z
       .union([z.string(), z.array(z.string()).min(1).max(KEYS_MAX)])
@@ -84,7 +84,7 @@ export const configSchema = z
       .enum(['cloudflare', 'system'])
       .optional()
       .describe(
-        'The time zone and locale of all tasks and workers, which share their processes. `cloudflare`: UTC and English. `system`: those of the node, also for a project. Default: `cloudflare` with a project, else `system`.',
+        'The time zone and locale of all tasks and workers, which share their processes. `cloudflare`: UTC and English. `system`: the settings of the machine, also for a Cloudflare project. Default: `cloudflare` with a project, else `system`.',
       ),
     gossip: z
       .strictObject({

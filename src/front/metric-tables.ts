@@ -76,12 +76,12 @@ const ADDRESS_METRICS: MetricTable<VirtualAddresses> = [
   ),
   ofAddresses(
     'able',
-    '1 while this front could hold it, and is not drained. `aries status` says why not.',
+    '1 while this front could hold the virtual IP, and is not drained. `aries status` says why not.',
     ({ isAble }) => Number(isAble),
   ),
   ofAddresses(
     'since_seconds',
-    'Since when it has its holder or none, in seconds since 1970.',
+    'When the holder of the virtual IP last changed, in seconds since 1970.',
     ({ sinceMs }) => sinceMs / 1_000,
   ),
   ofAddresses(

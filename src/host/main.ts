@@ -150,7 +150,10 @@ process.on('message', (message: Message, handle: unknown) => {
 // timer that throws, a socket without an error listener. After an error in Aries' own code the
 // state of the process is unknown, so it exits.
 process.on('unhandledRejection', (error) => {
-  log?.error({ err: error, of: author() }, 'unhandled promise rejection')
+  log?.error(
+    { err: error, of: author() },
+    'unhandled promise rejection in the host process; the field `of` names the worker or module, if known',
+  )
 })
 process.on('uncaughtException', (error) => {
   const turn = currentTurn.getStore()

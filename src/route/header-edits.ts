@@ -36,7 +36,7 @@ export function editSchema(
       .max(100)
       .optional()
       .describe(
-        'Headers to remove, before `set` and `add` apply. `{ regex: ^x-debug- }` removes all whose name matches in any case, except those that only the front may set.',
+        'Headers to remove, before `set` and `add` apply. `{ regex: ^x-debug- }` removes all headers whose name matches, ignoring case, except headers that only the front may set.',
       ),
   })
 }

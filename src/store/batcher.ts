@@ -26,7 +26,9 @@ export class Batcher<Job, Result> {
 
   add(job: Job): Promise<Result> {
     if (this.#closed) {
-      return Promise.reject(new AriesError('ARIES_E_STORE', 'the store is closed'))
+      return Promise.reject(
+        new AriesError('ARIES_E_STORE', 'the store is closed, because this process is stopping'),
+      )
     }
     return new Promise((resolve, reject) => {
       this.#waiting.push({ job, resolve, reject })

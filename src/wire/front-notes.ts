@@ -32,7 +32,7 @@ export function digestOf(text: string | undefined): string {
 
 export async function changedNotes(store: Store, known: KnownNotes): Promise<ChangedNotes> {
   const names = Object.keys(Object(known))
-  if (names.length > NOTES_MAX) refuse(`at most ${NOTES_MAX} notes in one call`)
+  if (names.length > NOTES_MAX) refuse(`a front can store at most ${NOTES_MAX} notes in one call`)
   const notes = await store.notes()
   const found = names.map((name) => [name, notes.get(PREFIX + name)] as const)
   const changed = found.filter(([name, text]) => digestOf(text) !== known[name])
@@ -47,7 +47,8 @@ export async function changeNote(store: Store, change: NoteChange): Promise<bool
   if (!isText(name, NAME_LENGTH_MAX) || !isText(text, TEXT_LENGTH_MAX)) {
     refuse('a note needs a name and a text')
   }
-  if (before !== undefined && typeof before !== 'string') refuse('`before` must be a text')
+  if (before !== undefined && typeof before !== 'string')
+    refuse('the field `before` of a note must be a text')
   const full = PREFIX + name
   return (await store.note(full, text, before)) || (await store.notes()).get(full) === text
 }

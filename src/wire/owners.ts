@@ -313,5 +313,8 @@ function isSame(a: OwnerAddress, b: OwnerAddress | undefined): boolean {
 }
 
 function stopping(): AriesError {
-  return new AriesError('ARIES_E_NO_TARGET', 'the process is stopping')
+  return new AriesError(
+    'ARIES_E_NO_TARGET',
+    'the request was cancelled, because the process is stopping',
+  )
 }

@@ -4,7 +4,13 @@ import { code, page } from './markdown.ts'
 
 const WIDTH = 90
 /** Options that the page explains once. */
-const SHARED = ['--admin <host:port>', '--json', '--config <file>']
+const SHARED = [
+  '--admin <host:port>',
+  '--json',
+  '--config <file>',
+  '--map <file>',
+  '-e, --env <name>',
+]
 
 /** Generates `docs/reference/cli.md` from the help texts of commander. */
 export function cliPage(): string {
@@ -19,8 +25,9 @@ export function cliPage(): string {
   return page('Command line', [
     'Run `npx aries <command>`, or `npm run aries -- <command>` in the repository. Commands that read or change a running cluster use the admin API of any of its members (see [http-api.md](http-api.md)).',
     code(helpOf(program)),
-    'Many commands share these options:',
+    'Every command has `--help`. Many commands share these options:',
     shared.join('\n'),
+    'The argument `class/key` names a worker, as `aries ps` prints it.',
     ...commands.flatMap((command) => section(command, `aries ${command.name()}`)),
   ])
 }
@@ -36,10 +43,11 @@ function helpOf(command: Command): string {
   const help = command.createHelp()
   command.configureHelp({
     ...command.configureHelp(),
+    visibleArguments: (each) =>
+      help.visibleArguments(each).filter((one) => one.name() !== 'class/key'),
+    visibleOptions: (each) => help.visibleOptions(each).filter(({ long }) => long !== '--help'),
     optionDescription: (option) =>
-      SHARED.includes(option.flags) || option.long === '--help'
-        ? ''
-        : help.optionDescription(option),
+      SHARED.includes(option.flags) ? '' : help.optionDescription(option),
   })
   command.configureOutput({
     writeOut: (part) => {

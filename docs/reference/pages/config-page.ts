@@ -99,10 +99,13 @@ function section(
   const shared = Array.from(byPlace, ([place, keys]) => {
     const count = [...printed.values()].filter((each) => each === place).length
     const isAll = keys.length === count && count > 1
-    return `${isAll ? 'all keys' : quoted(keys.map(([key]) => key))} of ${linkTo(place)}`
+    if (keys[0]![0] === 'regex') return linkTo(place, 'regular expressions')
+    return isAll
+      ? `all keys of ${linkTo(place)}`
+      : `${quoted(keys.map(([key]) => key))}, as in ${linkTo(place)}`
   }).join('; ')
   if (own.length === 0 && intro === undefined) {
-    return { parts: [], pointer: shared && `Takes ${shared}.` }
+    return { parts: [], pointer: shared && `Accepts ${shared}.` }
   }
   for (const entry of own) printed.set(identityOf(entry), name)
   const pathOf = (key: string): string => (isFile ? key : `${name.replace(/ with .*/, '')}.${key}`)
@@ -128,7 +131,7 @@ function section(
     code(example, 'yaml'),
     intro,
     items.join('\n'),
-    shared && `It also takes ${shared}.`,
+    shared && `This section also accepts ${shared}.`,
   ]
   return { parts: [...parts.filter((part): part is string => !!part), ...sections], pointer: '' }
 }
@@ -163,7 +166,7 @@ function nested(name: string, schema: Schema, printed: Printed): Nested {
   })
   const choice = `one of ${kinds.map(({ link }) => link).join(', ')}`
   const parts = kinds.flatMap((kind) => kind.parts)
-  if (shared.length === 0) return { parts, pointer: `Takes ${choice}.` }
+  if (shared.length === 0) return { parts, pointer: `Needs ${choice}.` }
   const intro = `Each entry needs ${choice}. These keys work with all of them:`
   return { parts: [...shared.toSpliced(2, 0, intro), ...parts], pointer: '' }
 }

@@ -33,7 +33,6 @@ const SHAPES = [
   'LogLine',
   'PrintedLine',
   'Decision',
-  'Caution',
   'CandidateCost',
   'RecoverReport',
   'MoveReport',

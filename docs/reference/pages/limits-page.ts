@@ -29,7 +29,8 @@ const TOPICS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
       'a response head exceeds {RESPONSE_HEAD_BYTES_MAX}, or {SENT_HEAD_BYTES_MAX} for an HTTP/2 client.',
     interimResponses: 'a target sends more than {INTERIMS_PER_SECOND_MAX} 1xx responses a second.',
     http2UpstreamHead: 'a request head is larger than its HTTP/2 upstream accepts.',
-    http2UpstreamResets: 'clients cancel so many requests that the upstream is told late.',
+    http2UpstreamResets:
+      'clients cancel so many requests that the front delays passing the cancellations on.',
     fileCalls: 'too many requests wait for a slow file system.',
     openFiles: 'the system lets the front open no more files.',
   },
@@ -102,7 +103,7 @@ export function limitsPage(): string {
     return `- \`fixed.${name}\`: ${filled}`
   }
   return page('Fixed limits', [
-    'When a limit refuses or ends work, `aries status`, the log and the metrics [report its name](admin.md#limits-that-refuse-work). Most names are [settings](config.md). The limits on this page have no setting. Each line says when the limit is reached; counts of a front are for each shard.',
+    'When a limit refuses or ends work, `aries status`, the log and the metrics [report its name](admin.md#limits-that-refuse-work). Most names are [settings](config.md). The limits on this page have no setting. Each line says when the limit is reached. The limits of a front apply to each of its shards.',
     ...Object.entries(TOPICS).flatMap(([topic, limits]) => [
       `## ${topic}`,
       Object.entries(limits).map(itemOf).join('\n'),

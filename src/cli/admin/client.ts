@@ -75,7 +75,8 @@ export async function eachFront<T>(
 ): Promise<[front: string, answer: T][]> {
   const { members } = await withClient(options, (client) => client.call('cluster'))
   const fronts = members.filter(({ role, state }) => role === 'front' && state === 'alive')
-  if (fronts.length === 0) throw new AriesError('ARIES_E_NO_TARGET', 'no front is alive')
+  if (fronts.length === 0)
+    throw new AriesError('ARIES_E_NO_TARGET', 'no front is alive; `aries status` shows the members')
   warnOfMissingFronts(members, fronts)
   return Promise.all(
     fronts.map(async (front): Promise<[string, T]> => [front.id, await withMember(front, ask)]),

@@ -75,7 +75,7 @@ export class ConditionalPuts {
       ignored.catch(() => (this.#probe = undefined))
     }
     if (!(await this.#probe.ignored).includes(header)) return
-    const why = `onlyIf needs a store with conditional writes, and this S3 store ignores the header ${header}`
+    const why = `onlyIf needs a store with conditional writes, and this S3 store does not heed ${header}`
     throw new StoreError('put', 'NotImplemented', why)
   }
 

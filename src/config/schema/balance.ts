@@ -4,7 +4,9 @@ import { fraction, integer, ms } from './values.ts'
 
 export const balanceSchema = z
   .strictObject({
-    candidates: integer(1, 4_096).default(64).describe('Random targets compared for each request.'),
+    candidates: integer(1, 4_096)
+      .default(64)
+      .describe('Number of randomly chosen targets that the front compares for each request.'),
     slowStartMs: ms
       .optional()
       .describe(
@@ -18,7 +20,7 @@ export const balanceSchema = z
     inFlightMax: integer(1)
       .default(512)
       .describe(
-        'Maximum requests in flight from one shard to one target; at this number the target is full. A WebSocket counts until it is open, an event stream until it begins, and any response without a length for two seconds at most. A target that reports its concurrency (`aries-load`, as pools do) is full at 64 requests for each one that it serves at a time.',
+        'Maximum requests in flight from one shard to one target; at this number the target is full. A WebSocket counts until it is open, an event stream until it begins, and any response without a length for two seconds at most. A target that reports its concurrency in the header `aries-load`, as nodes do for tasks, is full at 64 times that concurrency.',
       ),
     queueMax: integer(0)
       .default(1_000)
@@ -27,7 +29,9 @@ export const balanceSchema = z
       ),
     queueTimeoutMs: ms
       .default(5_000)
-      .describe('Maximum time in that queue, in milliseconds; then the request gets 503.'),
+      .describe(
+        'Maximum time that a request waits at the front while every target is full, in milliseconds; then the request gets 503.',
+      ),
     retryRatio: fraction
       .default(0.2)
       .describe(
@@ -35,7 +39,7 @@ export const balanceSchema = z
       ),
     retriesPerSecond: integer(0)
       .default(10)
-      .describe('Retries per second allowed on top of that budget, per shard.'),
+      .describe('Retries per second allowed on top of the retry budget, per shard.'),
   })
   .prefault({})
   .describe('Load balancing among the targets of a route: nodes for tasks, and upstreams.')

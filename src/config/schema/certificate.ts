@@ -15,7 +15,7 @@ export const certificateSchema = z
       .max(100)
       .optional()
       .describe(
-        'DNS names and URIs of members, such as `*.shop.internal` or `spiffe://shop.internal/aries/*`. A certificate needs one of them. `*`: the authorities certify members only. Default: the names of the own certificate.',
+        'DNS names and URIs of members, such as `*.shop.internal` or `spiffe://shop.internal/aries/*`. The certificate of a member must have one of these names. `*` accepts every certificate of the authorities. Default: the names in the certificate of this member.',
       ),
   })
   .describe(

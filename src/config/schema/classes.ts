@@ -50,18 +50,18 @@ export const classSchema = z
       .string()
       .optional()
       .describe(
-        'Module of the class, for one that only tasks and other workers use: no route leads to it.',
+        'Module of the class. Needed only if no route leads to the class, because only tasks and other workers use it.',
       ),
     queueMax: integer(1).optional().describe('Overrides `host.queueMax`.'),
     requestTimeoutMs: ms
       .optional()
       .describe(
-        'Maximum time of a turn, and maximum wait in the mailbox, in milliseconds; then 504. The fronts wait `front.responseTimeoutMs` for both together. Default: `host.requestTimeoutMs`.',
+        'Maximum time of a turn, and maximum wait in the mailbox, in milliseconds; after that, the request gets 504. `front.responseTimeoutMs` limits the sum of both. Default: `host.requestTimeoutMs`.',
       ),
     stateBytesMax: stateBytes
       .optional()
       .describe(
-        'Maximum state of one worker without its database, in bytes as stored. A turn that exceeds it is rolled back. Default: `host.stateBytesMax`.',
+        'Maximum stored size of the state of one worker, in bytes, without its database. A turn that exceeds it is rolled back. Default: `host.stateBytesMax`.',
       ),
     sqlBytesMax: quantity('B', 65_536, 10_737_418_240)
       .default(1_073_741_824)

@@ -37,7 +37,7 @@ export const filesTerms = {
     .max(8)
     .optional()
     .describe(
-      'Endings to try when there is no file with the requested name: with `[html]`, `/about` serves `about.html`. Absent: none.',
+      'File extensions to try when there is no file with the requested name: with `[html]`, `/about` serves `about.html`. Absent: none.',
     ),
   browse: z
     .boolean()
@@ -57,7 +57,7 @@ export const filesTerms = {
     )
     .optional()
     .describe(
-      'Response headers by the name of the file: `"*.{js,css}": { Cache-Control: max-age=3600 }`. If several names match, all of them apply, and later ones replace earlier ones.',
+      'Response headers by the name of the file: `"*.{js,css}": { Cache-Control: max-age=3600 }`. If several patterns match, all of them apply, and later headers replace earlier headers.',
     ),
 }
 

@@ -21,12 +21,14 @@ export const frontSchema = z
       .describe('Maximum size of a request head, in bytes.'),
     uriBytesMax: quantity('B', 1_024, 65_536)
       .default(8_192)
-      .describe('Maximum length of path and query, in bytes. They also count for `headBytesMax`.'),
+      .describe(
+        'Maximum length of path and query, in bytes. They also count towards `headBytesMax`.',
+      ),
     mixedLineEnds: z
       .boolean()
       .default(false)
       .describe(
-        'Accepts request heads in which some lines end with CR LF and others with LF, and chunked bodies whose lines end with LF. Leave it off behind a proxy that passes such requests on unchanged: it may see their end elsewhere (request smuggling). Heads in which all lines end with LF are always accepted.',
+        'Accepts request heads in which some lines end with CR LF and others with LF, and chunked bodies whose lines end with LF. Leave it off behind a proxy that passes such requests on unchanged, because the proxy and Aries could disagree about where a request ends (request smuggling). Heads in which all lines end with LF are always accepted.',
       ),
     bodyBytesMax: quantity('B', 0)
       .default(104_857_600)
@@ -227,7 +229,7 @@ export const frontSchema = z
     moveTimeoutMs: ms
       .default(3_000)
       .describe(
-        'Maximum time in milliseconds for which new clients wait before a virtual IP moves, so that running responses and HTTP/2 connections can end. If responses have been seen to take longer, the unused part of `drainTimeoutMs` is added.',
+        'Maximum time in milliseconds for which new clients wait before a virtual IP moves, so that running responses and HTTP/2 connections can end. If the front has seen responses that take longer, clients may also wait for the rest of `drainTimeoutMs`.',
       ),
     moveTls: z
       .boolean()
@@ -242,7 +244,7 @@ export const frontSchema = z
 export const accessLogSchema = z
   .strictObject({
     file: text.describe(
-      'Destination: a file, relative to this one, or `stdout`. When the file is moved away, for example by log rotation, a new one is created.',
+      'Destination: a file, relative to the configuration, or `stdout`. When the file is moved away, for example by log rotation, a new file is created.',
     ),
     format: z
       .enum(['json', 'common', 'combined'])

@@ -6,7 +6,7 @@ const check = {
   kind: z
     .enum(['http', 'tcp', 'grpc', 'none'])
     .describe(
-      '`http`: sends a request for `path`. `tcp`: only opens a connection. `grpc`: calls `grpc.health.v1.Health/Check` of `h2://` and `h2c://` upstreams, and opens a connection to others. `none`: no checks; an upstream that cannot be reached is out for `intervalMs`. Default: `http` if `path`, `host` or `expect` is set, else `tcp`. The servers of a TCP listener are only connected to, unless the listener or backend has its own `health`.',
+      '`http`: sends a request for `path`. `tcp`: only opens a connection. `grpc`: calls `grpc.health.v1.Health/Check` of `h2://` and `h2c://` upstreams, and opens a connection to others. `none`: no checks; an upstream that cannot be reached is out for `intervalMs`. Default: `http` if `path`, `host` or `expect` is set, else `tcp`. For the servers of a TCP listener, the check only opens a connection, unless the listener or backend has its own `health`.',
     ),
   service: z
     .string()
@@ -27,7 +27,7 @@ const check = {
     'Interval in milliseconds between two checks of an upstream. Absent: 1 s. An upstream that refuses connections is checked every 200 ms for the first 30 s.',
   ),
   idleIntervalMs: ms.describe(
-    'Interval for a healthy upstream that received no request since its last check. Absent: `intervalMs`; for a server of a TCP listener that is only connected to, it grows fourfold with each check, because MySQL blocks an address that keeps connecting without a login.',
+    'Interval for a healthy upstream that received no request since its last check. Absent: `intervalMs`; if the check of a TCP listener only opens a connection, the interval grows fourfold with each check, because MySQL blocks an address that keeps connecting without a login.',
   ),
   jitter: fraction.describe(
     'Random variation of the interval, as a fraction of it, so that checks do not coincide.',
@@ -54,7 +54,9 @@ export const healthSchema = z
     fall: check.fall.default(2),
   })
   .prefault({})
-  .describe('Health checks of the upstreams. A backend, route or TCP listener can override them.')
+  .describe(
+    'Health checks of the upstreams. A backend, route or TCP listener can override these settings.',
+  )
 
 /** The check of a backend or of one of its entries. */
 export const ownHealthSchema = z
@@ -69,11 +71,11 @@ export const ownHealthSchema = z
         'Whether the check uses TLS, or its own TLS options, such as `{ verify: false }`. Absent: the same as for requests.',
       ),
     port: port.describe(
-      'Port of the check, which then has no PROXY header, and uses HTTP/1.1 for the kind `http`. Absent: that of the server.',
+      'Port to which the health check connects. A check at this port sends no PROXY header, and an `http` check uses HTTP/1.1. Absent: the port of the server.',
     ),
     send: text.describe('Text that a `tcp` check sends, such as `"PING\\r\\n"`.'),
     expectBody: text.describe(
-      'Text that the first 64 KiB of the body must contain in an `http` check, which is then the default kind.',
+      'Text that the first 64 KiB of the body must contain in an `http` check. With it, `kind` defaults to `http`.',
     ),
     expectText: text.describe(
       'Text that the response to a `tcp` check must contain, such as `+PONG`.',
@@ -92,17 +94,17 @@ const rules = {
   ),
   intervalMs: ms.describe('Interval in milliseconds over which success rates are measured.'),
   ejectionMs: ms.describe(
-    'Ejection time in milliseconds, multiplied by the number of times that the upstream was ejected. Absent: no fixed time. The ejected upstream gets a request about every two seconds, and is back after three successes in a row, or at the latest after 30 seconds for each ejection.',
+    'How long an upstream is ejected, in milliseconds, multiplied by the number of its ejections. Absent: no fixed time; the ejected upstream then gets a request about every two seconds, and is back after three successes in a row, or at the latest after 30 seconds for each ejection.',
   ),
   ejectionMsMax: ms.describe('Maximum ejection time in milliseconds.'),
   ejectedMax: fraction.describe(
     "Maximum fraction of a route's upstreams that may be ejected at the same time. Absent: a tenth, but always at least one.",
   ),
   upstreamsMin: integer(2).describe(
-    'Minimum upstreams with `requestsMin` requests in the interval; with fewer, success rates are not compared.',
+    'Success rates are compared only if at least this many upstreams had `requestsMin` requests in the interval.',
   ),
   requestsMin: integer(1).describe(
-    'Minimum requests of an upstream in the interval; with fewer, its success rate is not used.',
+    'The success rate of an upstream counts only if the upstream had at least this many requests in the interval.',
   ),
   deviations: z
     .number()
@@ -137,7 +139,7 @@ export const outliersSchema = z
   })
   .prefault({})
   .describe(
-    'Outlier detection: an upstream whose responses to clients are worse than those of the others is ejected for a while. A route can override them.',
+    'Outlier detection: an upstream whose responses to clients are worse than those of the others is ejected for a while. A route can override these settings.',
   )
 
 export const routeOutliersSchema = z

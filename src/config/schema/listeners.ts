@@ -51,7 +51,7 @@ const acmeSchema = z
       ),
   })
   .describe(
-    'Obtains and renews certificates by ACME. The authority has to reach a listener with TLS at port 443 of each domain, or one without TLS at port 80. The use accepts the terms of service of the authority.',
+    'Obtains and renews certificates by ACME. The authority has to reach a listener with TLS at port 443 of each domain, or a listener without TLS at port 80. By using this setting, you accept the terms of service of the authority.',
   )
 
 const clientAuthSchema = z
@@ -84,7 +84,7 @@ const clientAuthSchema = z
       .enum(['rfc9440', 'pem'])
       .optional()
       .describe(
-        'Format of these two headers. `rfc9440` (default): DER in Base64 between colons. `pem`: percent-encoded PEM, as nginx sends it.',
+        'Format of `certificateHeader` and `chainHeader`. `rfc9440` (default): DER in Base64 between colons. `pem`: percent-encoded PEM, as nginx sends it.',
       ),
   })
   .describe('Asks clients for certificates (mutual TLS). Absent: clients need none.')
@@ -121,7 +121,7 @@ const tlsSettings = z.strictObject({
     )
     .optional()
     .describe(
-      'Cipher list in the format of OpenSSL. Names that begin with `TLS_` choose those of TLS 1.3. Absent: those of Node.js.',
+      'Cipher list in the format of OpenSSL. Names that begin with `TLS_` select the ciphers of TLS 1.3. Absent: the ciphers of Node.js.',
     ),
   redirectHttp: z
     .boolean()
@@ -179,7 +179,7 @@ const base = {
   name: label
     .optional()
     .describe(
-      'Name for the `listener` of routes, and for the access log of TCP connections. Several listeners may share one.',
+      'Name by which routes refer to this listener, and which the access log shows for TCP connections. Several listeners may have the same name.',
     ),
   proxyProtocol: z
     .strictObject({
@@ -187,7 +187,7 @@ const base = {
         .array(trustable)
         .min(1)
         .describe(
-          'Addresses and subnets of the proxies that must send a PROXY header (version 1 or 2); `unix`: every client on a Unix socket. Connections from other addresses are accepted without one.',
+          'Addresses and subnets of the proxies that must send a PROXY header (version 1 or 2); `unix`: every client on a Unix socket. Connections from other addresses are accepted without a header.',
         ),
       timeoutMs: ms.default(3_000).describe('Maximum time in milliseconds to receive the header.'),
     })
@@ -208,7 +208,7 @@ const { allow, deny } = optionKeys('all')
 
 const tcpBase = {
   allow: allow.describe(
-    'Addresses and subnets of the clients that may connect; `unix`: every client on a Unix socket. Others are reset. With `proxyProtocol`, the address in the header counts. Default: all.',
+    'Addresses and subnets of the clients that may connect; `unix`: every client on a Unix socket. Connections from other addresses are reset. With `proxyProtocol`, the address in the PROXY header is checked. Default: all.',
   ),
   deny: deny.describe('Addresses and subnets that are reset, even if `allow` contains them.'),
   ...base,
@@ -220,14 +220,14 @@ export const listenerSchema = z.union([
       http: z
         .string()
         .describe(
-          'Address to accept HTTP and WebSocket: `host:port`, `0.0.0.0:80` for every IPv4 address, `[::]:80` for every IPv6 address and those of IPv4 that no other listener has, or `unix:PATH` for a Unix socket.',
+          'Address to accept HTTP and WebSocket: `host:port`, `0.0.0.0:80` for every IPv4 address, `[::]:80` for every IPv6 address and every IPv4 address that no other listener uses, or `unix:PATH` for a Unix socket.',
         ),
       tls: tlsSchema.optional(),
       scheme: z
         .enum(['https'])
         .optional()
         .describe(
-          '`https`: a TCP balancer before the listener ends the TLS of all its clients, so their requests count as HTTPS. Absent: only requests with `tls`, and those of which a PROXY header or a trusted proxy says so.',
+          '`https`: a TCP balancer in front of the listener terminates TLS for all clients, so their requests count as HTTPS. Absent: a request counts as HTTPS only if the listener has `tls`, or if a PROXY header or a trusted proxy reports HTTPS.',
         ),
       http2: z
         .boolean()
@@ -299,7 +299,7 @@ export const listenerSchema = z.union([
       helloWaitMs: ms
         .default(2_000)
         .describe(
-          'Time in milliseconds after which a client that has sent nothing goes to `upstreams`. Clients of servers that speak first, such as SMTP and MySQL, wait that long. At most `front.headTimeoutMs` applies.',
+          'Time in milliseconds after which a client that has sent nothing goes to `upstreams`. Clients of servers that speak first, such as SMTP and MySQL, wait that long. It cannot exceed `front.headTimeoutMs`.',
         ),
       ...tcpBase,
     })

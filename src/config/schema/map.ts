@@ -40,7 +40,7 @@ export const nodeEntrySchema = z.strictObject({
     .max(100)
     .optional()
     .describe(
-      'Relative speed of one core, by which the CPU capacity of the node is multiplied. Absent: the node measures it, where 1 is a core of an AMD EPYC under KVM. Set it for all nodes or for none.',
+      'Relative speed of one core of this node. Its CPU capacity is the number of cores times this speed. Absent: the node measures it, where 1 is a core of an AMD EPYC under KVM. Set it for all nodes or for none.',
     ),
 })
 
@@ -73,19 +73,21 @@ export const virtualAddressSchema = z.union([
       .string()
       .regex(/^[^\s/:]{1,15}$/, 'must be the name of an interface, such as eth0')
       .optional()
-      .describe('The interface that gets it. Absent: the one whose network contains it.'),
+      .describe(
+        'The network interface that gets the address. Absent: the interface whose network contains the address.',
+      ),
     failback: z
       .boolean()
       .optional()
       .describe(
-        '`false`: it stays with its holder when another front has fewer addresses. Absent: it moves to even out the shares.',
+        '`false`: the address stays with its holder when another front has fewer addresses. Absent: addresses move to even out the shares.',
       ),
     command: z
       .array(text)
       .min(1)
       .optional()
       .describe(
-        'A program with its arguments that moves the address, where an API does that. It runs in the folder of the cluster file, and also gets `take` or `release`, the address, and the id of the front.',
+        'A program, with its arguments, that moves the address through an API, such as that of a cloud. It runs in the folder of the cluster file, and also gets `take` or `release`, the address, and the id of the front.',
       ),
     timeoutMs: ms
       .optional()
@@ -98,7 +100,7 @@ const isAddress = (text: string): boolean => parseAddress(text) !== undefined
 const joinSchema = z.strictObject({
   max: integer(1, 200)
     .default(16)
-    .describe('Maximum number of joined members at the same time. Further ones are refused.'),
+    .describe('Maximum number of joined members at the same time. Further members are refused.'),
   forgetMs: ms
     .default(600_000)
     .describe(

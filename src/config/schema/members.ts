@@ -54,7 +54,7 @@ export const jobsSchema = z
       .describe('Number of finished jobs that are kept, with their output.'),
     keepHours: quantity('h', 1, 8_760)
       .default(168)
-      .describe('Hours after its start when a finished job is deleted at the latest.'),
+      .describe('Maximum time that a finished job is kept, counted from its start.'),
     graceMs: ms
       .default(5_000)
       .describe(
@@ -143,7 +143,7 @@ export const deploySchema = z
 export const releasesSchema = z
   .strictObject({
     folder: text.describe(
-      'Folder of this machine, relative to this file. The releases are kept in its `releases/`. Relative paths of the store, of logs, of output and of Unix sockets resolve as if the project were in this folder.',
+      'Folder on this machine, relative to this file. The releases are kept in its subfolder `releases/`. Relative paths of the store, of logs, of output and of Unix sockets resolve as if the project were in this folder.',
     ),
   })
   .describe(
@@ -155,7 +155,7 @@ export const poolSchema = z
     threads: integer(1, 256)
       .optional()
       .describe(
-        'Threads per node that run several tasks on one event loop. The node has the same number of threads that run one task at a time, for new and for CPU-bound tasks. Default: one per core, but not more than one for 128 MiB of memory.',
+        'Number of shared threads of a node, each of which runs many tasks on one event loop. The node also has this many exclusive threads, which run new and CPU-bound tasks one at a time. Default: one per core, but not more than one for 128 MiB of memory.',
       ),
     taskTimeoutMs: ms
       .default(10_000)
@@ -204,7 +204,7 @@ export const hostSchema = z
     sleepersMax: integer(0)
       .default(10_000)
       .describe(
-        'Maximum sleeping workers that a node keeps, at about 3 KB each. Older ones stay only in the store, and open again at their next event. Workers with WebSockets do not count.',
+        'Maximum sleeping workers that a node keeps, at about 3 KB each. Workers that have slept longer stay only in the store, and open again at their next event. Workers with WebSockets do not count.',
       ),
     queueMax: integer(1)
       .default(1_000)
@@ -212,7 +212,7 @@ export const hostSchema = z
     bodyBytesMax: quantity('B', 0)
       .default(10_485_760)
       .describe(
-        'Maximum request body of a worker, in bytes. It is held in memory, and a worker that reads it whole gets a copy.',
+        'Maximum request body of a worker, in bytes. It is held in memory, and reading the whole body in the worker makes a second copy.',
       ),
     messageBytesMax: quantity('B', 1)
       .default(1_048_576)
@@ -249,7 +249,7 @@ export const hostSchema = z
     leaseMs: ms
       .default(5_000)
       .describe(
-        'Lease time in milliseconds. A node that loses the store continues to serve reads for this time, and then other nodes take over its workers. If they have lost the store, too, the workers are paused until it is back.',
+        'Duration of the lease of a node in the store, in milliseconds. A node that loses the store continues to serve reads for this time, and then other nodes take over its workers. If the other nodes have lost the store, too, the workers are paused until the store is back.',
       ),
   })
   .prefault({})
@@ -281,7 +281,7 @@ export const moveSchema = z
     fenceTimeoutMs: ms
       .default(500)
       .describe(
-        'Maximum time in milliseconds that a moving worker is paused. After that the move is aborted. The target has as long to accept the connection, and at least 2 s.',
+        'Maximum time in milliseconds that a moving worker is paused. After that the move is aborted. The same limit, but at least 2 s, applies to connecting to the target node.',
       ),
     copyTimeoutMs: ms
       .default(60_000)
@@ -291,7 +291,7 @@ export const moveSchema = z
     turnBudgetMs: ms
       .default(2_000)
       .describe(
-        'Maximum time in milliseconds that a move waits for the running turn. After that the move is aborted. The `stop` of the worker may take half of this time. After that its changes are undone, and the worker moves without them.',
+        'Maximum time in milliseconds that a move waits for the running turn. After that the move is aborted. The `stop` method of the worker may take half of this time; otherwise its changes are undone, and the worker moves without them.',
       ),
     concurrency: integer(1, 64)
       .default(8)
@@ -320,7 +320,7 @@ export const placementSchema = z
       .max(10)
       .default(0.04)
       .describe(
-        'Minimum saving of a move, as a fraction of the cost. 0.04 corresponds to a load difference of 6 % of a node, in clusters of every size. A lower value causes more moves; a higher value leaves the load less balanced.',
+        'Minimum fraction of the placement cost that a rebalancing move must save. 0.04 corresponds to a load difference of 6 % of a node, in clusters of every size. A lower value causes more moves; a higher value leaves the load less balanced.',
       ),
   })
   .prefault({})

@@ -147,7 +147,7 @@ const proxying = {
   tryFiles: text
     .optional()
     .describe(
-      'Folder, relative to this file. If it has a file at the whole path that the upstreams would get, the front serves that for GET and HEAD. Folders and hidden files are left to the upstreams.',
+      'Folder, relative to this file. If the folder has a file at the path that the upstreams would get, the front serves that file for GET and HEAD. Folders and hidden files are left to the upstreams.',
     ),
   forwarder: z
     .enum(['aries', 'http-proxy'])
@@ -260,7 +260,7 @@ export const routeSchema = z.union([
           'must be a file that is not hidden; for a folder, write `files`',
         )
         .describe(
-          'The file, relative to this one. If it is a link, it must stay within its folder.',
+          'The file to serve, relative to the configuration. If it is a symbolic link, its target must be in the same folder.',
         ),
       ...forwarding,
     })

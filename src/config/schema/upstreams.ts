@@ -19,13 +19,13 @@ const entrySchema = z.strictObject({
   tls: upstreamTls
     .optional()
     .describe(
-      'TLS options for `https://` and `h2://`. Files that change are reloaded. Default: those of its keys.',
+      'TLS options for `https://` and `h2://`. Files that change are reloaded. Default: each key has its own default.',
     ),
   health: ownHealthSchema
     .optional()
     .describe('Overrides settings of the check for these servers, such as its `port`.'),
   weight: weight.describe(
-    'Relative share of requests or TCP connections; 0: none. Default: 1 when another entry has a weight. When no entry has a weight, each request goes to the upstream that is expected to respond first, and each connection to the one with the fewest.',
+    'Relative share of requests or TCP connections; 0: none. Default: 1 when another entry has a weight. When no entry has a weight, each request goes to the upstream that is expected to respond first, and each connection to the upstream with the fewest connections.',
   ),
   priority: integer(0, 15)
     .default(0)
@@ -52,7 +52,7 @@ const entrySchema = z.strictObject({
   inFlightMax: integer(1, 1_000_000)
     .optional()
     .describe(
-      'Maximum requests in flight from one shard to each upstream; at this number it is full. Default: `balance.inFlightMax`. The limit counts requests of all routes. If several routes share an upstream, the lowest of their limits applies. The same is true of `tunnelsMax` and `connectionsMax`.',
+      'Maximum requests in flight from one shard to each upstream; at this number the upstream is full. Default: `balance.inFlightMax`. The limit counts requests of all routes. If several routes share an upstream, the lowest of their limits applies. The same is true of `tunnelsMax` and `connectionsMax`.',
     ),
   tunnelsMax: integer(1, 1_000_000)
     .optional()
@@ -75,7 +75,7 @@ export const backendKeys = {
     .array(z.union([url, entrySchema]))
     .min(1)
     .describe(
-      'The servers. A request goes to the healthy one that is expected to respond first (`balance`), and a TCP connection to the one with the fewest. An entry is a URL, or an object with the keys below.',
+      'The servers. A request goes to the healthy server that is expected to respond first (`balance`), and a TCP connection to the server with the fewest connections. An entry is a URL, or an object with the keys below.',
     ),
   health: ownHealthSchema
     .optional()
@@ -88,7 +88,7 @@ export const backendKeys = {
     .boolean()
     .optional()
     .describe(
-      'Closes the TCP connections, WebSockets and requests of a server that its checks find down, and sends it no clients even when all are down. With `activeStandby`, also closes those of a standby when an earlier server is back. Absent: `false`.',
+      'Closes the TCP connections, WebSockets and requests of a server that its checks find down, and sends it no clients even when all are down. With `activeStandby`, also closes the connections of a standby when an earlier server is back. Absent: `false`.',
     ),
   activeStandby: z
     .boolean()
@@ -102,7 +102,7 @@ export const backendKeys = {
       'Overrides `balance.panicBelow`. Write 0 if servers fail their check on purpose. Default for TCP: 0.',
     ),
   sendProxyProtocol: proxyVersion.describe(
-    'Sends the client address to the servers in a PROXY header of this version. Absent: that of each entry of `upstreams`.',
+    'Sends the client address to the servers in a PROXY header of this version. Absent: as set in each entry of `upstreams`.',
   ),
 }
 

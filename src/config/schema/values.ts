@@ -117,7 +117,7 @@ export const upstreamTls = z.strictObject({
   ca: text
     .optional()
     .describe(
-      'File of the certificate authorities (PEM) that are trusted. Absent: those of Node.js.',
+      'File of the certificate authorities (PEM) that are trusted. Absent: the authorities that Node.js trusts.',
     ),
   serverName: z
     .string()

@@ -62,7 +62,10 @@ export class PathPattern {
     try {
       this.#regExp = new RegExp(`^${source}$`, 's')
     } catch {
-      throw new AriesError('ARIES_E_CONFIG', `route ${written}: a name is used twice`)
+      throw new AriesError(
+        'ARIES_E_CONFIG',
+        `route ${written}: a name is used twice; give each placeholder of the path its own name`,
+      )
     }
   }
 

@@ -95,7 +95,10 @@ class Inliner {
 
   #copy<T>(node: T): T {
     if (++this.#copies > COPIES_MAX)
-      throw new AliasError(node, 'its aliases expand to too much data')
+      throw new AliasError(
+        node,
+        'its aliases expand to too much data; use fewer nested YAML aliases',
+      )
     if (!isPair(node) && !isNode(node)) return node
     // `clone` would also copy the items of a map.
     const copy = Object.create(Object.getPrototypeOf(node), Object.getOwnPropertyDescriptors(node))

@@ -55,6 +55,9 @@ export async function fetchRenewal(
 
 async function requestJson(url: string): Promise<{ body: unknown; headers: Headers }> {
   const response = await fetch(url, { signal: AbortSignal.timeout(TIMEOUT_MS) })
-  if (!response.ok) throw new Error(`${new URL(url).host} answered with ${response.status}`)
+  if (!response.ok)
+    throw new Error(
+      `the certificate authority at ${new URL(url).host} answered with ${response.status} when asked for the time of renewal`,
+    )
   return { body: await response.json(), headers: response.headers }
 }

@@ -125,7 +125,11 @@ export class FileServer implements ServedFolder {
       if (code === 'ENOENT') return undefined
       if (code !== 'EMFILE' && code !== 'ENFILE') throw thrown
       this.#files.clear()
-      throw limitError('fixed.openFiles', 'ARIES_E_OVERLOADED', 'the front has too many open files')
+      throw limitError(
+        'fixed.openFiles',
+        'ARIES_E_OVERLOADED',
+        'the front has too many open files; raise its limit (ulimit -n, or LimitNOFILE of its unit)',
+      )
     }
   }
 

@@ -280,7 +280,7 @@ export class Http2Connection
         'front.headTimeoutMs',
         'HTTP/2: a connection was closed: a request head did not arrive in time',
       )
-      session.fail(ENHANCE_YOUR_CALM, 'a head did not arrive within front.headTimeoutMs')
+      session.fail(ENHANCE_YOUR_CALM, 'a request head did not arrive within front.headTimeoutMs')
     } else if (session.streamCount === 0) session.end()
     else if (!session.awaitsAck) this.#probe()
     else {

@@ -158,7 +158,8 @@ class UpstreamSession implements Timed {
   expired(): void {
     this.deadlineMs = NEVER
     this.isLate = this.connecting
-    if (this.connecting) this.#session.destroy(new Error('connecting took too long'))
+    if (this.connecting)
+      this.#session.destroy(new Error('connecting to the upstream took too long'))
     else if (this.#probe === 'none') this.close()
     else if (this.#probe === 'late') {
       limitReached(

@@ -109,7 +109,10 @@ export class Predecessor {
         unlock()
         this.#running = false
       }
-      log.error({ err: thrown }, 'the new process did not take over; this one continues to serve')
+      log.error(
+        { err: thrown },
+        'the new process did not take over; this one continues to serve as the front',
+      )
       throw notReplaced((thrown as Error).message)
     }
     const pid = child.pid!
@@ -194,7 +197,8 @@ async function reported(
   if (hasExited(child)) exited()
   try {
     const said = await promise
-    if (said.type === 'failed') throw fromBody(said.error) ?? new Error('the new process failed')
+    if (said.type === 'failed')
+      throw fromBody(said.error) ?? new Error('the new process of the front failed to start')
     if (said.type !== type)
       throw new Error(`the new process reported "${said.type}" where "${type}" was expected`)
   } finally {

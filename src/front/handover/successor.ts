@@ -56,7 +56,12 @@ export class Successor {
   #request(message: FromSuccessor): Promise<FromPredecessor> {
     return new Promise((resolve, reject) => {
       const onDisconnect = (): void => {
-        reject(new AriesError('ARIES_E_INTERNAL', 'the previous front process has ended'))
+        reject(
+          new AriesError(
+            'ARIES_E_INTERNAL',
+            'the previous front process has ended before the handover was complete',
+          ),
+        )
       }
       process.channel?.ref()
       process.once('disconnect', onDisconnect)

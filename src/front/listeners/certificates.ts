@@ -322,7 +322,10 @@ export class Certificates {
       // Perhaps a renewal has written only one of the two files so far. The next check finds both.
       const { message } = thrown as Error
       if (message !== held?.refused) {
-        this.#deps.log.warn({ why: message }, 'certificate not replaced, keeping the old one')
+        this.#deps.log.warn(
+          { why: message },
+          'certificate not replaced, keeping the old one, because the changed files cannot be used',
+        )
       }
       return { files, certificate: before, refused: message }
     }

@@ -69,8 +69,12 @@ const METRICS = [
   counter('aries_front_bytes_total', 'Bytes from clients (`in`) and to clients (`out`).', {
     direction: { in: 'bytesIn', out: 'bytesOut' },
   }),
-  gauge('aries_front_owners', 'Owners in the cache.', 'owners'),
-  counter('aries_front_resolves_total', 'Owner lookups at a node.', 'resolves'),
+  gauge('aries_front_owners', 'Workers whose owner the front has cached.', 'owners'),
+  counter(
+    'aries_front_resolves_total',
+    'Times that the front asked a node for the owner of a worker.',
+    'resolves',
+  ),
   gauge(
     'aries_front_ring_shards',
     "Running shards that use io_uring. The others use Node's sockets.",

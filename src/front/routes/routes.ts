@@ -80,7 +80,10 @@ function checkKey(key: string): string {
     throw new AriesError('ARIES_E_BAD_REQUEST', 'the key contains a NUL, which stores cannot save')
   }
   if (Buffer.byteLength(key) > KEY_BYTES_MAX) {
-    throw new AriesError('ARIES_E_BAD_REQUEST', `the key is longer than ${KEY_BYTES_MAX} bytes`)
+    throw new AriesError(
+      'ARIES_E_BAD_REQUEST',
+      `the key is longer than ${KEY_BYTES_MAX} bytes, which is the limit for the key of a worker`,
+    )
   }
   return key
 }

@@ -111,7 +111,7 @@ export class TcpProxy {
       outcome.error = limitError(
         'front.connectionsMax',
         'ARIES_E_OVERLOADED',
-        'a TCP connection was refused',
+        'a TCP connection was refused, because the front has reached its limit of connections',
       )
       reset(client)
       return

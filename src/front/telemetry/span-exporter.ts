@@ -170,7 +170,10 @@ export class SpanExporter {
     }
     const rejected = Number(partial?.rejectedSpans ?? 0)
     if (!(rejected > 0)) return 0
-    this.#deps.log.warn({ rejected, why: partial?.errorMessage }, 'the collector rejected spans')
+    this.#deps.log.warn(
+      { rejected, why: partial?.errorMessage },
+      'the collector rejected spans, so some traces are incomplete',
+    )
     return rejected
   }
 

@@ -231,7 +231,10 @@ export class UpstreamNames {
     const why = error.code ?? error.message
     if (known.fault === undefined) {
       known.faultSinceMs = nowMs
-      log.warn({ name, why, servers: known.servers }, 'upstream name does not resolve')
+      log.warn(
+        { name, why, servers: known.servers },
+        'upstream name does not resolve; check its spelling and DNS',
+      )
     }
     known.fault = why
     if (isMissing(error)) known.missingSinceMs ??= nowMs

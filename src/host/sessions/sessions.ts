@@ -260,7 +260,10 @@ export class HostSessions {
       await this.#deps.table.loadIfAsleep(worker)
       this.#deps.table.get(worker)
     } catch (error) {
-      this.#deps.log.warn({ err: error, worker }, 'failed to wake the worker for a client')
+      this.#deps.log.warn(
+        { err: error, worker },
+        'failed to wake the worker for a message of its client',
+      )
     }
     const isOver = this.#deps.table.asleep(worker) === undefined
     redirect(isOver ? this.#asleep.take(worker) : this.#asleep.unlink(worker))

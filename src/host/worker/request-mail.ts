@@ -172,7 +172,10 @@ export abstract class RequestMail implements Mail {
     const { log, answerBytesMax } = this.#deps
     const streamFailed = (err: unknown): void => {
       const { worker, requestId } = this
-      log.warn({ err, worker: worker?.name, requestId }, 'the stream of a worker threw')
+      log.warn(
+        { err, worker: worker?.name, requestId },
+        'the stream of a worker threw an error after the response had begun',
+      )
     }
     const onStreamFailed = readsStreams ? streamFailed : undefined
     return callMethod(instance, calls, { body, answerBytesMax, onStreamFailed })

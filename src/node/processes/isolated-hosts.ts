@@ -122,7 +122,10 @@ export class IsolatedHosts {
   async #start(id: WorkerId, generation: number): Promise<HostProcess> {
     const name = formatWorkerId(id)
     if ((this.#crashes.get(name)?.untilMs ?? 0) > this.#world.clock.nowMs()) {
-      throw new AriesError('ARIES_E_NO_TARGET', `the host process of ${name} has just crashed`)
+      throw new AriesError(
+        'ARIES_E_NO_TARGET',
+        `the host process of ${name} has just crashed; try again`,
+      )
     }
     const host = await this.#init.start(id, generation)
     this.#hosts.set(name, host)

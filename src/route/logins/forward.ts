@@ -16,8 +16,10 @@ export function forwardSchema(values: Values) {
       .array(passedName)
       .max(100)
       .default([])
-      .describe('Headers of the response that the target gets, such as `Remote-User`.'),
-    timeoutMs: timeout.describe('Time for the response.'),
+      .describe(
+        'Headers of the response of the auth service that are passed on to the target, such as `Remote-User`.',
+      ),
+    timeoutMs: timeout.describe('Maximum time for the auth service to respond.'),
   })
 }
 

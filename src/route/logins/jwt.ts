@@ -40,7 +40,7 @@ export function jwtSchema(values: Values) {
       .record(text, z.string())
       .optional()
       .describe(
-        'Required claims. A claim with a list, or with words like `scope`, must contain the value. Names can have dots: `realm_access.roles`.',
+        'Claims that the token must have, with their values. A claim that is a list, or a space-separated string like `scope`, must contain the value. Dots select nested claims: `realm_access.roles`.',
       ),
     cookie: z
       .string()
@@ -52,8 +52,10 @@ export function jwtSchema(values: Values) {
     headers: z
       .record(passedName, text)
       .default({})
-      .describe('Request headers for the target, each with the claim that it contains.'),
-    timeoutMs: timeout.describe('Time to load the keys.'),
+      .describe(
+        'Request headers to send to the target, each with the name of the claim that gives its value.',
+      ),
+    timeoutMs: timeout.describe('Maximum time to load the keys.'),
   })
 
   /** With several, the issuer of a token says whose keys have signed it. */

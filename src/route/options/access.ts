@@ -25,7 +25,7 @@ const schema = (values: Values) => {
       .max(ADDRESSES_MAX)
       .optional()
       .describe(
-        'Addresses and subnets of the clients that may use the route (IPv4 and IPv6); `unix`: every client on a Unix socket. All others get 403. Behind a proxy of `front.trustedProxies`, the address that it reports counts. Default: all.',
+        'Addresses and subnets of the clients that may use the route (IPv4 and IPv6); `unix`: every client on a Unix socket. All others get 403. Behind a proxy in `front.trustedProxies`, the client address that the proxy reports is checked. Default: all.',
       ),
     deny: z
       .array(trustable)

@@ -18,7 +18,7 @@ const schema = ({ z, fieldName }: Values) => ({
     )
     .optional()
     .describe(
-      "Attributes for the cookies that the target sets, by their name: `session: { secure: true }`. `'*'` stands for all other cookies. Attributes that are not named stay.",
+      "Attributes for the cookies that the target sets, by their name: `session: { secure: true }`. `'*'` stands for all other cookies. Other attributes are left unchanged.",
     ),
 })
 

@@ -12,7 +12,7 @@ export const encodedSlashes = routeOption({
       .enum(['keep', 'refuse'])
       .optional()
       .describe(
-        'Handling of `%2F` and `%5C` in the path. `keep` (default): forwards them unchanged. `refuse`: answers 400. Use `refuse` for upstreams that decode them as slashes, if an earlier route has a `:name` and does more than refuse requests.',
+        'Handling of `%2F` and `%5C` in the path. `keep` (default): forwards them unchanged. `refuse`: answers 400. Use `refuse` if the upstream decodes them as slashes, and clients must not bypass an earlier, unprotected route with a `:name` in this way.',
       ),
   }),
   step: ({ encodedSlashes }) => (encodedSlashes === 'refuse' ? { admit } : undefined),

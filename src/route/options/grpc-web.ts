@@ -15,7 +15,7 @@ export const grpcWeb = routeOption({
       .boolean()
       .optional()
       .describe(
-        'Translates gRPC-Web of browsers to gRPC, for `h2://` and `h2c://` upstreams that only speak that. Absent: `false`.',
+        'Translates gRPC-Web of browsers to gRPC, for `h2://` and `h2c://` upstreams that only speak gRPC. Absent: `false`.',
       ),
   }),
   check({ grpcWeb }, problems) {

@@ -35,7 +35,7 @@ export const hedge = routeOption({
   counters: [
     [
       'aries_front_hedges_total',
-      'Second attempts beside late ones (`hedge`): all that were `made`, and those that `won`.',
+      'Second attempts for late requests (`hedge`): all that were `made`, and those that `won`.',
       { what: { made: 'hedgesMade', won: 'hedgesWon' } },
     ],
   ],

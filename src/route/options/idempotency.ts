@@ -15,7 +15,7 @@ export const idempotency = routeOption({
           .array(z.string().regex(SOURCE, 'must be `cookie:<name>` or `header:<name>`'))
           .min(1)
           .describe(
-            'What identifies a sender, each as `cookie:<name>` or `header:<name>`. A repeated request gets the stored reply if these are the same, so name only what other users cannot send. For a request that has none of them, all its credentials count.',
+            'What identifies a sender, each as `cookie:<name>` or `header:<name>`. A repeated request gets the stored reply only if these values are the same, so name only values that other users cannot send. A request without any of them is identified by all its credentials.',
           ),
       })
       .optional()

@@ -29,7 +29,7 @@ export const limits = routeOption({
         requestTimeoutMs: msOrNone.optional().describe('Overrides `front.requestTimeoutMs`.'),
         tunnelIdleTimeoutMs: msOrNone.optional().describe('Overrides `front.tunnelIdleTimeoutMs`.'),
       })
-      .describe('Limits of this route. Default: those of its keys.')
+      .describe('Size limits and timeouts of this route. Default: the limits of `front`.')
       .optional(),
   }),
   step({ limits }): Step | undefined {

@@ -13,7 +13,7 @@ export const retry = routeOption({
           .max(100)
           .optional()
           .describe(
-            'Response statuses (429, or 500 to 599) that are retried on another upstream, if the request is safe to repeat. Default: 502, 503 and 504, but none with session affinity by hash or by header, because other upstreams would not know what the request belongs to.',
+            'Response statuses (429, or 500 to 599) that are retried on another upstream, if the request is safe to repeat. Default: 502, 503 and 504, but none with session affinity by hash or by header, because other upstreams would not know the session.',
           ),
         statusRetriesMax: integer(1, 31)
           .optional()
@@ -22,7 +22,7 @@ export const retry = routeOption({
           ),
       })
       .describe(
-        'Retries. A retry always goes to another upstream, only if the request is safe to repeat, and only within the retry budget (`balance.retryRatio`). Default: those of its keys.',
+        'Retries of failed requests. A retry always goes to another upstream, only if the request is safe to repeat, and only within the retry budget (`balance.retryRatio`). Default: retries are on.',
       )
       .optional(),
   }),

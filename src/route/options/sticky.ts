@@ -13,7 +13,7 @@ const schema = ({ z, fieldName, quantity }: Values) => {
     .min(16)
     .optional()
     .describe(
-      'With a secret, clients get an HMAC in place of the name of the upstream. Without it, a client that guesses the URL of an upstream can verify the guess. Must be the same on every front.',
+      'Secret with which the front hides the upstream in the cookie or session id (HMAC). Without a secret, a client can test guesses of the URL of an upstream. Must be the same on every front.',
     )
 
   const kinds = z.union([
@@ -57,12 +57,12 @@ const schema = ({ z, fieldName, quantity }: Values) => {
     z
       .strictObject({
         header: fieldName.describe(
-          'Response header in which the upstream names a session, for example `mcp-session-id`. The front appends a mark of the upstream to it, and removes the mark from later requests.',
+          'Response header in which the upstream names a session, for example `mcp-session-id`. The front appends a mark of the upstream to the session id, and removes the mark from later requests.',
         ),
         secret,
       })
       .describe(
-        'Session affinity by a session that the upstream names: requests with that name in the header go to the upstream that gave it.',
+        'Session affinity by a session id that the upstream sends in a header: requests with that id go to the same upstream.',
       ),
     z
       .strictObject({
@@ -81,7 +81,7 @@ const schema = ({ z, fieldName, quantity }: Values) => {
           .max(100)
           .optional()
           .describe(
-            'An upstream whose requests in flight exceed the mean by this factor is skipped in favour of the next in hash order, so requests with the same value may go to several upstreams. For WebSockets, open WebSockets are counted instead. Absent: no upstream is skipped.',
+            'An upstream whose requests in flight exceed the mean by this factor is skipped in favour of the next upstream in hash order, so requests with the same value may go to several upstreams. For WebSockets, open WebSockets are counted instead. Absent: no upstream is skipped.',
           ),
       })
       .describe(

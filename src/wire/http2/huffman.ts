@@ -81,7 +81,7 @@ export function decodeHuffman(bytes: Buffer, start: number, end: number): string
     length += (step >> 16) & 1
   }
   if ((flags & FAILS) !== 0 || MAY_END[step & 255] === 0) {
-    throw new ConnectionError(COMPRESSION_ERROR, 'a string has a bad Huffman code')
+    throw new ConnectionError(COMPRESSION_ERROR, 'an HTTP/2 header has a bad Huffman code')
   }
   return out.toString('latin1', 0, length)
 }

@@ -261,9 +261,12 @@ export class Session implements FrameHandler, StreamSession {
     if (stream !== undefined) this.#trailers(stream, fields, isLast)
     else if (this.#mayBeLate(id)) this.onIgnored()
     else if (id === this.#highestId)
-      throw new ConnectionError(STREAM_CLOSED, 'HEADERS on a closed stream')
+      throw new ConnectionError(STREAM_CLOSED, 'the peer sent HEADERS on a closed stream')
     else
-      throw new ConnectionError(PROTOCOL_ERROR, 'a new stream has a lower id than an earlier one')
+      throw new ConnectionError(
+        PROTOCOL_ERROR,
+        'the peer opened a stream with a lower id than an earlier stream',
+      )
   }
 
   #begin(id: number, fields: Field[] | undefined, isLast: boolean): void {
@@ -309,7 +312,10 @@ export class Session implements FrameHandler, StreamSession {
     this.dataMs = this.#nowMs
     receiveWindow.bytes -= flowBytes
     if (receiveWindow.bytes < 0)
-      throw new ConnectionError(FLOW_CONTROL_ERROR, 'more DATA than allowed')
+      throw new ConnectionError(
+        FLOW_CONTROL_ERROR,
+        'the peer sent more DATA than the flow-control window allows',
+      )
     if (stream !== undefined) this.#check(stream, stream.receiveData(piece, flowBytes, isLast))
     else if (!this.#mayBeLate(id)) this.#refuse(id, STREAM_CLOSED, false)
     if (piece.length === 0) this.onIgnored()
@@ -496,7 +502,7 @@ export class Session implements FrameHandler, StreamSession {
 }
 
 function tooLarge(): ConnectionError {
-  return new ConnectionError(FLOW_CONTROL_ERROR, 'a window is too large')
+  return new ConnectionError(FLOW_CONTROL_ERROR, 'a flow-control window is too large')
 }
 
 function flood(what: string, limit?: Limit): ConnectionError {

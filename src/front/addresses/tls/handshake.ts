@@ -37,7 +37,7 @@ export async function movableHandshake(
       await nextTurn()
       quiet = sent.length === writes ? quiet + 1 : 0
     }
-    if (socket.destroyed) throw new Error('the client has disconnected')
+    if (socket.destroyed) throw new Error('the client has disconnected during the TLS handshake')
     return new RecordStream(socket, stateOf(secured, secrets, Buffer.concat(sent)))
   } catch (error) {
     // The alert of OpenSSL is sent first.
@@ -55,7 +55,7 @@ function feedHandshake(socket: Connection, wire: Duplex, secured: TLSSocket): Pr
   const { promise, resolve, reject } = Promise.withResolvers<void>()
   let bytes: Buffer = Buffer.alloc(0)
   let isSecure = false
-  const left = (): void => reject(new Error('the client has disconnected'))
+  const left = (): void => reject(new Error('the client has disconnected during the TLS handshake'))
   const read = (chunk: Buffer): void => {
     bytes = Buffer.concat([bytes, chunk])
     try {

@@ -62,7 +62,8 @@ export class DatabaseDraft implements DatabaseSource {
 
   /** Throws when the draft is closed, because another file may have its number by now. */
   get #file(): number {
-    if (this.#isClosed) throw new Error('the file of the database is closed')
+    if (this.#isClosed)
+      throw new Error('the file of the database is closed, because its worker has been closed')
     return this.#descriptor
   }
 

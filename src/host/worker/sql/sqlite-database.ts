@@ -315,7 +315,8 @@ export class SqliteDatabase implements DatabaseSource {
 
   build(section: string): Uint8Array {
     // Another file may have its number by now.
-    if (this.#isClosed) throw new Error('the file of the database is closed')
+    if (this.#isClosed)
+      throw new Error('the file of the database is closed, because its worker has been closed')
     const { paged, isAhead } = this
     const pageCount = pageCountOf(isAhead ? paged.pageBefore(1) : paged.page(1))
     return rebuildSection(section, {

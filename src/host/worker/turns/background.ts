@@ -47,7 +47,7 @@ export class Background {
   /** Throws `ARIES_E_OVERLOADED` when too much work is unfinished. */
   add(work: unknown): void {
     if (!isPromise(work)) {
-      throw new AriesError('ARIES_E_WORKER_FAILED', 'waitUntil needs a promise')
+      throw new AriesError('ARIES_E_WORKER_FAILED', 'waitUntil needs a promise as its argument')
     }
     const { clock, log, afterTurns } = this.#deps
     const worker = this.#worker

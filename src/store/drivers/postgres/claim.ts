@@ -113,11 +113,7 @@ async function claimRound(
   const values = parameters(requests)
   const rows = await session.use(async (client, repeated) => {
     // After a lost answer, the store does not show which claim raised the epoch.
-    if (repeated)
-      throw new AriesError(
-        'ARIES_E_STORE',
-        'the connection to PostgreSQL was lost during a claim of a worker',
-      )
+    if (repeated) throw new AriesError('ARIES_E_STORE', 'the connection was lost during a claim')
     return (await client.query<Row>({ ...CLAIM, values })).rows
   })
   const lost = new Set(requests)
