@@ -98,7 +98,12 @@ export class Forwarder {
       'failed to forward a request to the node that its worker has moved to',
     )
     if (isUnsent(error) || SAFE_METHODS.has(http.head.method)) {
-      request.fail(new AriesError('ARIES_E_NOT_OWNER', `the worker moved to ${owner.node}`))
+      request.fail(
+        new AriesError(
+          'ARIES_E_NOT_OWNER',
+          `the worker moved to node ${owner.node}; send the request again`,
+        ),
+      )
     } else {
       const message = `${owner.node} failed after the request was forwarded to it`
       request.fail(new AriesError('ARIES_E_OUTCOME_UNKNOWN', message))

@@ -158,7 +158,10 @@ class WorkerRequest extends RequestMail implements RequestForMovedWorker {
   moved(owner: OwnerAddress): void {
     const isKept = this.body === undefined || this.#isGuess
     if (isKept && this.http.head.fields.get(HEADER.epoch) !== undefined) {
-      const error = new AriesError('ARIES_E_NOT_OWNER', `the worker moved to ${owner.node}`)
+      const error = new AriesError(
+        'ARIES_E_NOT_OWNER',
+        `the worker moved to node ${owner.node}; send the request again`,
+      )
       this.fail(error, owner)
     } else void this.#deps.forwarder.forward(this, owner)
   }

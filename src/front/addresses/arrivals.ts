@@ -91,7 +91,8 @@ export class Arrivals {
   ): Promise<string | null> {
     try {
       const running = this.#deps.shards()
-      if (shards.some((shard) => !running.includes(shard))) throw new Error('a shard has ended')
+      if (shards.some((shard) => !running.includes(shard)))
+        throw new Error('a shard has ended on the front that was to receive the moved connections')
       await this.#deps.holder().call('handedHere', { address, term })
     } catch (thrown) {
       for (const shard of shards) shard.tell('discard', { address })
