@@ -371,6 +371,7 @@ export class Checkup {
       isExcused: own.isExcused || isCold,
       obstacle,
       isNeeded: own.mustStay !== undefined || isNeeded(this.#self.id, peers),
+      hasSickPeer: peers.some(({ sickness }) => sickness === 'sick'),
       passesProbes: partners.length === 0 || this.#probes.havePassed,
     }
     if (this.#lateness.lags) this.#cutOffs.onOwnPause()

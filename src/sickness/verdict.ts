@@ -16,7 +16,7 @@ const IDLE_FADE_PER_ROUND = 0.03
 const FIRST_PAUSE_MS = 60_000
 const PAUSE_MS_MAX = 1_920_000
 const PROBATION_MS = 30_000
-/** A probation lasts up to this much longer if it has shown no good work, or recent bad work. */
+/** A probation lasts up to this much longer while it has shown no good work. */
 const LONGER_PROBATION_MS = 90_000
 /** A member that becomes sick within this time after its return has a relapse. */
 const RELAPSE_MS = 600_000
@@ -43,6 +43,8 @@ export interface Situation {
   readonly obstacle: string | undefined
   /** Whether it has to end its pause or its probation, because too many are out or an operator says so. */
   readonly isNeeded: boolean
+  /** Whether a peer is sick and still in service. That peer may be unable to leave until this member has returned. */
+  readonly hasSickPeer: boolean
   /** Whether its probes have passed for some time. */
   readonly passesProbes: boolean
 }
@@ -59,7 +61,7 @@ export class Verdict {
   #returnedMs = Number.NEGATIVE_INFINITY
   #neededSinceMs: number | undefined
   #roundMs: number | undefined
-  /** Whether any work has fared well in the probation. */
+  /** Whether any work has fared well since the last probation began. */
   #hasDoneWell = false
 
   round(evidence: Evidence, situation: Situation, nowMs: number): void {
@@ -78,7 +80,6 @@ export class Verdict {
     const isClear = isAccused && evidence.level === 'clear'
     if (isClear || (isAccused && this.sickness === 'returning')) this.words = evidence.words
     if (this.sickness === 'returning') {
-      this.#hasDoneWell ||= evidence.level === 'well' && evidence.excess !== undefined
       if (isAccused && this.score >= RELAPSE_SCORE) this.#relapse(situation, nowMs)
       else if (mustReturn) this.#recover(nowMs)
       else this.#endProbationIfDue(situation, nowMs)
@@ -100,8 +101,9 @@ export class Verdict {
   #count(evidence: Evidence | undefined, rounds: number): void {
     const excess = evidence?.excess
     const isGood = evidence?.level === 'well' && excess !== undefined
-    // A probation has little work, so its few failures add up until other work fares well.
-    const fading = this.sickness === 'returning' && !isGood ? 0 : rounds
+    this.#hasDoneWell ||= isGood
+    // A probation has little work, so its few failures add up until any work has fared well.
+    const fading = this.sickness === 'returning' && !this.#hasDoneWell ? 0 : rounds
     if (evidence === undefined && this.sickness === undefined) this.score = 0
     else if (evidence?.isLasting || evidence?.isRepeated) this.score = SCORE_MAX
     else if (excess === undefined) this.score -= IDLE_FADE_PER_ROUND * fading
@@ -138,10 +140,10 @@ export class Verdict {
     this.#hasDoneWell = false
   }
 
-  /** In the end, only a member whose work has all been bad fails. One that has had no work cannot be blamed. */
+  /** At its end, a probation fails only if all work in it has been bad. A member without work cannot be blamed. */
   #endProbationIfDue(situation: Situation, nowMs: number): void {
-    const hasPassed = this.#hasDoneWell && this.score < 1
-    if (nowMs < this.untilMs + (hasPassed ? 0 : LONGER_PROBATION_MS)) return
+    const endsOnTime = this.#hasDoneWell || (this.score === 0 && situation.hasSickPeer)
+    if (nowMs < this.untilMs + (endsOnTime ? 0 : LONGER_PROBATION_MS)) return
     if (this.#hasDoneWell || this.score === 0) this.#recover(nowMs)
     else this.#relapse(situation, nowMs)
   }

@@ -7,6 +7,7 @@ const FREE: Situation = {
   isExcused: false,
   obstacle: undefined,
   isNeeded: false,
+  hasSickPeer: false,
   passesProbes: true,
 }
 
@@ -81,6 +82,27 @@ t.test('a probation with little work lasts longer, and fails if all of it is bad
   t.same([unlucky.lasts(GOOD), unlucky.verdict.sickness], [10, undefined])
   t.same([broken.lasts(IDLE), broken.verdict.sickness], [100, 'out'])
   t.equal(onProbation(3).verdict.sickness, 'out')
+})
+
+t.test('rare failures beside good work do not fail a probation', async (t) => {
+  const { pass, lasts } = member()
+  pass(4, BAD)
+  lasts(GOOD)
+  pass(1, GOOD)
+  // With many kinds of work, one of them has nearly always had a failure in the last ten seconds.
+  for (let i = 0; i < 4; i++) {
+    pass(6, { ...BAD, level: 'worse', excess: 0 })
+    pass(1, { ...BAD, level: 'worse', excess: 0.7 })
+  }
+  t.equal(pass(1, GOOD), undefined)
+})
+
+t.test('a probation without work does not keep a sick peer waiting', async (t) => {
+  const { pass, lasts, verdict } = member()
+  pass(4, BAD)
+  lasts(GOOD)
+  const seconds = lasts({ ...GOOD, excess: undefined }, { hasSickPeer: true })
+  t.same([seconds, verdict.sickness], [30, undefined])
 })
 
 t.test('failing probes prolong a pause, and a cluster in need ends it', async (t) => {
