@@ -98,7 +98,7 @@ export class SickWatch {
 
   #pathNote(node: string): string {
     const { words } = this.checkup.badPaths.get(node)!
-    return `the path between ${this.#init.id} and ${node} is bad: ${words}; see the network between their machines`
+    return `the path between ${this.#init.id} and ${node} is bad: ${words}; check the network between their machines`
   }
 
   #logPaths(): void {
@@ -135,11 +135,11 @@ export class SickWatch {
 
   async #probe(id: string, patient: Patient | undefined): Promise<void> {
     const { gossip, world } = this.#deps
-    const timesMs = await Promise.all([
+    const [ms, storeMs] = await Promise.all([
       gossip.probe(id).catch(() => Number.POSITIVE_INFINITY),
       this.checkup.sickness === 'out' && patient?.probeOwn ? this.#probeOwn(patient) : 0,
     ])
-    this.checkup.probed(id, Math.max(...timesMs), world.clock.nowMs())
+    this.checkup.probed(id, ms, world.clock.nowMs(), storeMs)
   }
 
   async #probeOwn(patient: Patient): Promise<number> {
@@ -195,6 +195,7 @@ function otherOf(member: KnownMember): Other {
     sickness: isSeen(member) ? meta.sickness : undefined,
     isLate: meta.isLate && member.state !== 'left' && !member.refused,
     release: releaseOf(member),
+    silentMs: member.loadAgeMs,
     answersProbes: isSeen(member) && meta.release !== undefined,
   }
 }

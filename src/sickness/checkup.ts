@@ -109,7 +109,7 @@ export class Checkup {
   constructor(self: Self) {
     this.#self = self
     this.#own = new OwnWork(self.role)
-    this.#paths = new Paths(self.role, this.#probes)
+    this.#paths = new Paths(self.role)
   }
 
   // Events.
@@ -143,11 +143,18 @@ export class Checkup {
     })
   }
 
-  /** `ms`: Infinity if the probe has not come back. */
-  probed(id: string, ms: number, nowMs: number): void {
+  /**
+   * `ms`: Infinity if the probe has not come back. `storeMs`: the time of a test of the store that ran beside the probe.
+   * It counts for the return of a node, but says nothing about the path.
+   */
+  probed(id: string, ms: number, nowMs: number, storeMs = 0): void {
     const other = this.#others.get(id)
     if (this.#lateOthers.has(id)) this.#lateOthers.probed(id, ms)
-    else if (other) this.#probes.add({ id, place: this.#placeOf(other), ms, atMs: nowMs })
+    else if (other) {
+      const probe = { id, place: this.#placeOf(other), ms, atMs: nowMs }
+      this.#probes.add({ ...probe, ms: Math.max(ms, storeMs) })
+      this.#paths.probed(probe)
+    }
   }
 
   /** An operator says that the member is well. */
@@ -181,7 +188,7 @@ export class Checkup {
     // The slow first work of a node that joins stays in its figures for a while, but not in its score.
     const isSuspect = isAccused && this.#verdict.score > 0
     const isSick = this.sickness !== undefined
-    const paths = { nodes: this.#nodesOnPaths(), findings: own, isImplicated, isSick }
+    const paths = { nodes: this.#nodesOnPaths(), findings: own, places, isSick }
     const hasWork = !this.#own.isEmpty || evidence.excess !== undefined
     const probed = this.#toProbe(partners, this.#paths.round(paths, nowMs), hasWork, nowMs)
     const lateProbes = this.#watchLateOthers(condition, nowMs)

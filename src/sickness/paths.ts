@@ -1,12 +1,17 @@
 /** The paths to nodes that are bad, although the networks of both ends are well. They are only named. */
 import type { Finding } from './compare.ts'
-import type { Probes } from './probes.ts'
+import { LATE_MS_MIN } from './figures.ts'
+import { type Probe, Probes } from './probes.ts'
 import type { Other } from './room.ts'
 
 /** The warning of a bad path outlasts its evidence by this time. */
 const PATH_MS = 10_000
-/** Between nodes, probes must be slow for this long, in which a machine that is dead or sick is seen as such. */
+/** Between nodes, probes must be slow for this long, so that a single stall names no path. */
 const LASTING_MS = 5_000
+/** A node of which no member has brought news for so long is probably dead or stands still, although gossip may not say so yet. */
+const SILENT_MS = 4_000
+/** Between nodes, a probe must take this many times as long as the quickest probe on its path, which may just be long. */
+const SLOWER_FACTOR = 2
 
 /** What the member knows in this round. */
 export interface PathRound {
@@ -14,8 +19,8 @@ export interface PathRound {
   readonly nodes: readonly Other[]
   /** Of a front: how its requests fare at each target, beside those of the other fronts. */
   readonly findings: ReadonlyMap<string, Finding>
-  /** Its probes to several machines are slow. */
-  readonly isImplicated: boolean
+  /** How many other machines there are to probe. */
+  readonly places: number
   readonly isSick: boolean
 }
 
@@ -23,15 +28,33 @@ export class Paths {
   /** The evidence for each node to which only the path from this member is bad. */
   readonly bad = new Map<string, { readonly words: string; readonly atMs: number }>()
   readonly #role: Other['role']
-  readonly #probes: Probes
+  readonly #probes = new Probes()
+  /** Of a node: the time of the quickest probe to each machine that has a node. */
+  readonly #quickestMs = new Map<string, number>()
 
-  constructor(role: Other['role'], probes: Probes) {
+  constructor(role: Other['role']) {
     this.#role = role
-    this.#probes = probes
+  }
+
+  probed(probe: Probe): void {
+    const { place, ms } = probe
+    if (this.#role === 'node' && Number.isFinite(ms)) {
+      const quickestMs = Math.min(ms, this.#quickestMs.get(place) ?? ms)
+      this.#quickestMs.set(place, quickestMs)
+      if (ms > LATE_MS_MIN && ms < SLOWER_FACTOR * quickestMs) return
+    }
+    this.#probes.add(probe)
   }
 
   /** Returns the nodes whose paths are worth further probes. */
   round(round: PathRound, nowMs: number): Other[] {
+    const hosts = new Set(round.nodes.map(({ host }) => host))
+    for (const place of this.#quickestMs.keys())
+      if (!hosts.has(place)) this.#quickestMs.delete(place)
+    for (const { id, silentMs = 0 } of round.nodes)
+      if (silentMs >= SILENT_MS) this.#probes.forget(id)
+    const isImplicated = this.#probes.implicate(round.places)
+    this.#probes.endRound(nowMs)
     const nodes = round.nodes.filter((node) => !this.#isExplained(node, round))
     const suspects = nodes.filter(({ id }) =>
       this.#role === 'front'
@@ -42,7 +65,7 @@ export class Paths {
       const words = this.#evidenceOf(id, round)
       if (words !== undefined) this.bad.set(id, { words, atMs: nowMs })
     }
-    const isOwnFault = round.isImplicated || (round.isSick && this.#role === 'front')
+    const isOwnFault = isImplicated || (round.isSick && this.#role === 'front')
     for (const [id, { atMs }] of this.bad) {
       const isOver = nowMs - atMs > PATH_MS || !nodes.some((node) => node.id === id)
       if (isOwnFault || isOver) this.bad.delete(id)
@@ -50,7 +73,10 @@ export class Paths {
     return suspects
   }
 
-  /** Calls over a bad path can make both of its nodes sick, so a sick node does not blame the sickness of the other. */
+  /**
+   * Whether the state of the node explains slow probes to it. Calls over a bad path can make both of its nodes sick, so
+   * for a sick node the sickness of the other node is no explanation.
+   */
   #isExplained(node: Other, { isSick }: PathRound): boolean {
     if (!node.isInService || !node.answersProbes || node.isLate) return true
     return node.sickness !== undefined && !(isSick && this.#role === 'node')

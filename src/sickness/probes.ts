@@ -12,7 +12,7 @@ const PASSED_MIN = 10
 /** Moves cannot get through if none of so many probes in a row has come back. */
 const LOST_IN_ROW = 4
 
-interface Probe {
+export interface Probe {
   readonly id: string
   /** The machine of that member. */
   readonly place: string
@@ -28,6 +28,10 @@ export class Probes {
     this.#probes.push(probe)
   }
 
+  forget(id: string): void {
+    this.#probes = this.#probes.filter((each) => each.id !== id)
+  }
+
   endRound(nowMs: number): void {
     this.#probes = this.#probes.filter(({ atMs }) => nowMs - atMs < WINDOW_MS)
   }
@@ -40,7 +44,7 @@ export class Probes {
     return slow.length > 0 && isFrequent && slowPlaces >= Math.min(2, places)
   }
 
-  /** The oldest comes first. */
+  /** The slow probes to that member, the oldest first. */
   slowTo(id: string): readonly Probe[] {
     return this.#probes.filter((each) => each.id === id && isSlow(each))
   }
@@ -49,7 +53,7 @@ export class Probes {
     return this.slowTo(id).length >= SLOW_ON_PATH_MIN
   }
 
-  /** The slow probes to that member beside those to other machines. Undefined: the others are not known to be quick. */
+  /** The slow probes to that member beside those to other machines. Undefined: those are not known to be quick. */
   describe(id: string): string | undefined {
     const slow = this.slowTo(id)
     const others = this.#probes.filter(({ place }) => place !== slow[0]?.place)

@@ -21,6 +21,8 @@ export interface Other {
   readonly isLate?: boolean | undefined
   /** Members are compared only if this is the same. Undefined: its code or configuration is not known now. */
   readonly release: string | undefined
+  /** The age of the last news of a node that gossip has brought, by whatever path. */
+  readonly silentMs?: number
   /** False for members before 0.7.0. */
   readonly answersProbes: boolean
 }

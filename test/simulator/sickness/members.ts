@@ -240,13 +240,13 @@ export class Members {
     const nowMs = this.#clock.nowMs()
     let ms = network.probeMs(machine, to.machine, nowMs)
     if (to.deadSinceMs !== undefined) ms = Number.POSITIVE_INFINITY
-    if (role === 'node' && checkup.sickness === 'out') {
-      ms = Math.max(
-        ms,
-        network.arrival(STORE, machine, network.arrival(machine, STORE, nowMs)) - nowMs,
-      )
-    }
-    this.#clock.after(Math.min(ms, 1_000), () => checkup.probed(to.id, ms, this.#clock.nowMs()))
+    const storeMs =
+      role === 'node' && checkup.sickness === 'out'
+        ? network.arrival(STORE, machine, network.arrival(machine, STORE, nowMs)) - nowMs
+        : 0
+    this.#clock.after(Math.min(Math.max(ms, storeMs), 1_000), () =>
+      checkup.probed(to.id, ms, this.#clock.nowMs(), storeMs),
+    )
   }
 
   #targets(from: Member): Member[] {

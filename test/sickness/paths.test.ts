@@ -1,0 +1,68 @@
+/** Which of its paths to five other nodes a node with work names. */
+import t from 'tap'
+import { Checkup } from '../../src/sickness/checkup.ts'
+import type { Other } from '../../src/sickness/room.ts'
+import { ROUND_MS } from '../../src/sickness/verdict.ts'
+
+const LOST = Number.POSITIVE_INFINITY
+const IDLE = { cores: 0, bytes: 0 }
+const WELL = { isInService: true, sickness: undefined, release: 'same', answersProbes: true }
+const CONDITION = {
+  release: 'same',
+  isExcused: false,
+  mustStay: undefined,
+  isDrained: false,
+  movable: 1,
+  work: IDLE,
+  spare: IDLE,
+}
+
+/** Each gets the milliseconds since the trouble began, which are negative before. */
+interface Trouble {
+  readonly probeMs: (id: string, sinceMs: number) => number
+  readonly storeMs?: (id: string, sinceMs: number) => number
+  readonly view?: (id: string, sinceMs: number) => Partial<Other>
+}
+
+function named({ probeMs, storeMs, view }: Trouble): string[] {
+  const checkup = new Checkup({ id: 'n1', role: 'node', host: 'n1' })
+  const nodes = new Set<string>()
+  for (let nowMs = 0; nowMs < 60_000; nowMs += ROUND_MS) {
+    const sinceMs = nowMs - 20_000
+    checkup.observe([{ id: nowMs, unit: nowMs, kind: 'turns', ms: 1, result: 'done' }])
+    const others = ['n2', 'n3', 'n4', 'n5', 'n6'].map(
+      (id): Other => ({ ...WELL, id, role: 'node', host: id, ...view?.(id, sinceMs) }),
+    )
+    const { probe } = checkup.round(others, CONDITION, nowMs)
+    if (probe) checkup.probed(probe, probeMs(probe, sinceMs), nowMs, storeMs?.(probe, sinceMs))
+    for (const id of checkup.badPaths.keys()) nodes.add(id)
+  }
+  return [...nodes]
+}
+
+const toN5 = (ms: number) => (id: string, sinceMs: number) => (id === 'n5' && sinceMs >= 0 ? ms : 1)
+
+t.test('a path is named if its probes become slow or are lost', async (t) => {
+  t.same(named({ probeMs: toN5(800) }), ['n5'])
+  t.same(named({ probeMs: toN5(LOST) }), ['n5'])
+  t.same(named({ probeMs: (id) => (id === 'n5' ? LOST : 1) }), ['n5'], 'also from the start')
+})
+
+t.test('the path to a node that is far away is not bad, and hides no other path', async (t) => {
+  const probeMs = (id: string, sinceMs: number): number =>
+    id === 'n6' ? 500 + (Math.abs(sinceMs) % 7) * 20 : toN5(LOST)(id, sinceMs)
+  t.same(named({ probeMs }), ['n5'])
+})
+
+t.test('a slow answer of the store says nothing about a path', async (t) => {
+  t.same(named({ probeMs: () => 1, storeMs: toN5(800) }), [])
+})
+
+t.test('the path to a node that stands still is not named, also if gossip is slow', async (t) => {
+  const isStill = (id: string, sinceMs: number) => id === 'n5' && sinceMs >= 0 && sinceMs < 15_000
+  const trouble: Trouble = {
+    probeMs: (id, sinceMs) => (isStill(id, sinceMs) ? LOST : 1),
+    view: (id, sinceMs) => ({ silentMs: isStill(id, sinceMs) ? sinceMs : 0 }),
+  }
+  t.same(named(trouble), [])
+})
