@@ -12,7 +12,7 @@ export interface Attachment {
   /** If so, the other fronts come first. */
   hasFailedLately?(nowMs: number): boolean
   /** Applies a changed entry of the same kind. The address stays where it is. */
-  setEntry(entry: VirtualAddress): void
+  setEntry(entry: VirtualAddress, folder: string): void
   /** Call it several times a second. Returns why this front cannot hold the address. */
   check(all: Interfaces, nowMs: number): string | undefined
   /** Makes it this machine's, and tells the network. Also for an address that is here already. */

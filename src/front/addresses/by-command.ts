@@ -22,7 +22,7 @@ interface ByCommandInit {
   readonly front: string
   readonly command: readonly string[]
   readonly timeoutMs: number
-  /** That of the map. */
+  /** That of the map. Each pushed release has another. */
   readonly folder: string
 }
 
@@ -57,8 +57,8 @@ export class ByCommand implements Attachment {
     return nowMs - this.#failedMs < PAUSES.maxMs + this.#init.timeoutMs
   }
 
-  setEntry({ command, timeoutMs }: VirtualAddress): void {
-    this.#init = { ...this.#init, command: command!, timeoutMs }
+  setEntry({ command, timeoutMs }: VirtualAddress, folder: string): void {
+    this.#init = { ...this.#init, command: command!, timeoutMs, folder }
   }
 
   check(_: unknown, nowMs: number): string | undefined {

@@ -216,7 +216,7 @@ export class Holder {
       const next = addresses.find((each) => each.address === address)
       if (next && Boolean(next.command) === Boolean(entry.command)) {
         attached.entry = next
-        attachment.setEntry(next)
+        attachment.setEntry(next, folder)
         continue
       }
       if (this.#core.holds(address))

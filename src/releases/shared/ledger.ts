@@ -76,7 +76,10 @@ export function ended(ledger: Ledger, outcome: Attempt['outcome'], why?: string)
   return { ...ledger, version: ledger.version + 1, history: ledger.history.with(-1, last) }
 }
 
-/** `epoch`: that of the release's cluster file, unless that file does not count. */
+/**
+ * `epoch`: that of the release's cluster file, unless that file does not count. An unchanged file counts, because the
+ * commands of its virtual IPs lie beside it, and so that a new machine need not fetch an old release for it.
+ */
 export function accepted(ledger: Ledger, epoch: number | undefined): Ledger {
   const { release, kind } = ledger.history.at(-1)!
   // A second rollback goes further back, and not to the release that the first one has left.
@@ -89,7 +92,7 @@ export function accepted(ledger: Ledger, epoch: number | undefined): Ledger {
     ...ended(ledger, 'accepted'),
     accepted: release,
     kept: [{ release, ...(before && { before }) }, ...others].slice(0, KEPT_MAX),
-    ...(epoch !== undefined && epoch > (ledger.map?.epoch ?? 0) && { map: { release, epoch } }),
+    ...(epoch !== undefined && epoch >= (ledger.map?.epoch ?? 0) && { map: { release, epoch } }),
   }
 }
 
