@@ -3,6 +3,7 @@ import { dirname } from 'node:path'
 import { harmless } from '../../admin/text.ts'
 import { AriesError } from '../../base/errors.ts'
 import { serviceUserOf, useServiceConfig } from '../../config/service.ts'
+import type { DeployReport } from '../../wire/rpc.ts'
 import { AdminClient } from '../admin/client.ts'
 import { localKeys, localOrMemberKeys } from '../admin/cluster-keys.ts'
 import { releasesCode } from '../members/releases.ts'
@@ -24,6 +25,11 @@ type Commands = Awaited<ReturnType<typeof commands>>
 type Output = Awaited<ReturnType<Commands['history']>>
 type Access = Parameters<Commands['rollback']>[1]
 type Tools = Parameters<Commands['rollback']>[2]
+type RollOut = (
+  client: AdminClient,
+  nodes: readonly string[],
+  signal: AbortSignal,
+) => AsyncGenerator<DeployReport>
 
 /** Nodes are busy while they deploy, and a connection that comes late would undo the push. */
 const CONNECT_TIMEOUT_MS = 15_000
@@ -40,14 +46,14 @@ export async function push(options: Options): Promise<number> {
   if (why !== undefined) throw new AriesError('ARIES_E_CONFIG', why)
   const code = await commands()
   if (options.dryRun) return show(await code.dryRun(configFile, await accessOf(options)), options)
-  return change(options, (access, tools) =>
+  return change(options, rollOut, (access, tools) =>
     code.push({ configFile, trialMs: options.trial }, access, tools),
   )
 }
 
 export async function rollback(name: string | undefined, options: Options): Promise<number> {
   const code = await commands()
-  return change(options, (access, tools) => code.rollback(name, access, tools))
+  return change(options, rollOutAtOnce, (access, tools) => code.rollback(name, access, tools))
 }
 
 export async function releases(options: Options): Promise<number> {
@@ -61,8 +67,35 @@ async function accessOf({ admin, config }: Options): Promise<Access> {
   return { admin, keys: service ? (await localKeys(service)()).keys : keys }
 }
 
+/**
+ * A rollback is urgent, and its code has served before, so no node waits for another. The tasks follow the workers in
+ * two halves, because the warm pools take the requests that the cold pools cannot.
+ */
+async function* rollOutAtOnce(
+  client: AdminClient,
+  nodes: readonly string[],
+): AsyncGenerator<DeployReport> {
+  const generation = await nextGeneration(client)
+  const results = await Promise.allSettled(
+    nodes.map((id) => client.call('deploy', { id, generation, holdsTasks: true })),
+  )
+  const holding = results.flatMap((result) =>
+    result.status === 'fulfilled' && result.value.holdsTasks ? result.value.node : [],
+  )
+  const half = Math.floor(holding.length / 2)
+  for (const group of [holding.slice(0, half), holding.slice(half)]) {
+    // A node that is not told goes on by itself.
+    await Promise.allSettled(group.map((id) => client.call('deploytasks', { id })))
+  }
+  for (const result of results) {
+    if (result.status === 'rejected') throw result.reason
+    yield result.value
+  }
+}
+
 async function change(
   options: Options,
+  withoutTrial: RollOut,
   run: (access: Access, tools: Tools) => Promise<Output>,
 ): Promise<number> {
   ignoreClosedOutput()
@@ -90,7 +123,7 @@ async function change(
           signal,
           say,
         )
-      for await (const report of rollOut(client, nodes, signal)) {
+      for await (const report of withoutTrial(client, nodes, signal)) {
         if (report.failure !== null) return `${report.node}: ${report.failure}`
         say(reportText(report, []))
       }
