@@ -238,10 +238,12 @@ export class Node {
   /** The pushed releases that its processes run. */
   code(): NodeCode {
     const { children, deploy, jobs } = this.#parts
-    const releaseOf = (generation: number) => this.#deps.images.releases.releaseOf(generation)
+    const codeOf = (generation: number) => this.#deps.images.releases.codeOf(generation)
+    const modules = codeOf(children.hosts.generation)
     return {
-      release: releaseOf(children.hosts.generation),
-      inUse: children.infos.flatMap(({ generation }) => releaseOf(generation) ?? []),
+      release: modules?.codeRelease,
+      modules,
+      inUse: children.infos.flatMap(({ generation }) => codeOf(generation)?.codeRelease ?? []),
       isDeploying: deploy.running,
       hasJobs: jobs.counts.running > 0,
     }

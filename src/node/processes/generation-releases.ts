@@ -23,8 +23,8 @@ export class GenerationReleases {
     }
   }
 
-  releaseOf(generation: number): string | undefined {
-    return this.#byGeneration.get(generation)?.codeRelease
+  codeOf(generation: number): Code | undefined {
+    return this.#byGeneration.get(generation)
   }
 
   classesOf(generation: number | undefined, config: Code): Config['classes'] {

@@ -152,9 +152,15 @@ export class Change {
       remark(line)
     signal.throwIfAborted()
     const losses = [...new Set(all.flatMap((findings) => findings.losses))]
-    if (losses.length === 0) return
-    const question = `This removes ${losses.join(', ')}, which had traffic in the last 15 minutes. Go on?`
-    if (!(await confirm(question))) refuse('it was not confirmed')
+    const risks = [
+      losses.length > 0 &&
+        `This removes ${losses.join(', ')}, which had traffic in the last 15 minutes.`,
+      // A firewall may admit only the nodes, so this is no objection.
+      all.every(({ storeProblem }) => storeProblem) &&
+        `The fronts cannot open the store (${all[0]!.storeProblem}). If the new nodes cannot either, no later push can correct that.`,
+    ].filter((risk) => risk !== false)
+    if (risks.length > 0 && !(await confirm(`${risks.join(' ')} Go on?`)))
+      refuse('it was not confirmed')
   }
 
   async #manifestOf(release: string | undefined): Promise<Manifest | undefined> {

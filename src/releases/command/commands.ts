@@ -6,7 +6,7 @@ import { Change, type Plan, type Tools } from './change.ts'
 import { Cluster } from './cluster.ts'
 import { pack } from './pack.ts'
 import { readProjectSettings } from './project-settings.ts'
-import { type HistoryRow, historyText, sizeText } from './texts.ts'
+import { type HistoryRow, historyText, leftOutLines, sizeText } from './texts.ts'
 
 const GIT_TIMEOUT_MS = 10_000
 
@@ -43,7 +43,7 @@ export async function push(
   const settings = await readProjectSettings(configFile)
   const packed = pack(settings, access.keys)
   return change(access, tools, () => {
-    tools.remark(sizeText(packed))
+    for (const line of [sizeText(packed), ...leftOutLines(packed)]) tools.remark(line)
     return {
       release: packed.release,
       packed,

@@ -6,6 +6,8 @@ import type { Findings } from '../shared/steps.ts'
 import type { Packed } from './pack.ts'
 
 const NAMED_MAX = 5
+/** Reasons to leave a file out that surprise nobody. */
+const EXPECTED = ['Git', 'Aries', '.ariesignore']
 
 type ByMember = ReadonlyMap<{ readonly id: string }, Findings>
 
@@ -21,6 +23,20 @@ export function sizeText({ release, manifest: { entries } }: Packed): string {
   return `release ${release}: ${count(files, 'file')}, ${bytes(bytesOf(entries))}`
 }
 
+/** Names what the user may miss on the machines. */
+export function leftOutLines({ leftOut }: Packed): string[] {
+  const names = leftOut
+    .filter(([path, why]) => !EXPECTED.includes(why) && !path.includes('node_modules/'))
+    .sort(([, a], [, b]) => Number(b === 'data') - Number(a === 'data'))
+    .map(([path, why]) => `${path} (${why})`)
+  return listLines('left out', names)
+}
+
+function listLines(title: string, names: readonly string[]): string[] {
+  const more = names.length > NAMED_MAX ? ` and ${names.length - NAMED_MAX} more` : ''
+  return names.length > 0 ? [`  ${title}: ${names.slice(0, NAMED_MAX).join(', ')}${more}`] : []
+}
+
 export function changeLines(byMember: ByMember, files: FileChanges | undefined): string[] {
   const all = [...byMember.values()]
   const joined = (of: (findings: Findings) => readonly string[]): string[] => [
@@ -34,12 +50,7 @@ export function changeLines(byMember: ByMember, files: FileChanges | undefined):
     ['settings changed', joined(({ settings }) => settings)],
     ['members removed', [...byMember].filter(([, { leaves }]) => leaves).map(([{ id }]) => id)],
   ]
-  const lines = lists
-    .filter(([, names]) => names.length > 0)
-    .map(([title, names]) => {
-      const more = names.length > NAMED_MAX ? ` and ${names.length - NAMED_MAX} more` : ''
-      return `  ${title}: ${names.slice(0, NAMED_MAX).join(', ')}${more}`
-    })
+  const lines = lists.flatMap(([title, names]) => listLines(title, names))
   const { pushed } = all[0]!.epochs
   const active = Math.min(...all.map(({ epochs }) => epochs.active))
   if (pushed !== undefined && pushed > active) lines.push(`  cluster file: epoch ${pushed}`)

@@ -66,25 +66,26 @@ async function examine(check: Check): Promise<{ findings: Findings; map: MapSour
   const map = pushed ? nextMap(active, pushed) : active
   const warnings: string[] = []
   const loaded = await loadRelease(machine, folder, { release, map }, { warnings })
-  const runningCode = serving?.code?.().release
-  const config = await withRunningCode(loaded, folder, runningCode)
+  const running = serving?.code?.()
+  const config = await withRunningCode(loaded, folder, running)
   const before = serving?.member.config
   await checkLasting(config, check)
   const isNew = (kind: 'classes' | 'tasks'): boolean =>
     [...config[kind].keys()].some((name) => !before?.[kind].has(name))
   const addsModules = isNew('classes') || isNew('tasks')
-  const needsDeploy = role === 'node' && config.codeRelease !== runningCode
+  const needsDeploy = role === 'node' && config.codeRelease !== running?.release
   if (role === 'front') warnings.push(...(await checkFront(config, before)))
   else {
-    // A task or class keeps its name when its route names a file in another folder.
-    const hasOtherFiles = modulesOf(config) !== (before && modulesOf(before))
-    if (needsDeploy || hasOtherFiles) warnings.push(...(await checkModules(config, check)))
-    if (!serving) await checkStore(config, check.log)
+    if (needsDeploy || addsModules) warnings.push(...(await checkModules(config, check)))
+    const why = serving ? undefined : await storeProblemOf(config, check.log)
+    if (why !== undefined) refuse(`${config.file}: store: ${why}`)
   }
+  const getsFirstNodes = before?.map.nodes.length === 0 && config.map.nodes.length > 0
   const lists = ({ map: members }: Pick<Config, 'map'>): boolean =>
     members[`${role}s`].some((member) => member.id === id)
   const findings = {
     ...changesOf(serving, config),
+    storeProblem: getsFirstNodes ? await storeProblemOf(config, check.log) : undefined,
     warnings,
     restartNote: serving && restartNote(role, id, serving.member.started, config),
     epochs: { pushed: pushed?.map.epoch, active: active.map.epoch },
@@ -96,10 +97,6 @@ async function examine(check: Check): Promise<{ findings: Findings; map: MapSour
     trialMs: config.deploy.trialMs,
   }
   return { findings, map }
-}
-
-function modulesOf({ classes, tasks }: Config): string {
-  return JSON.stringify([Array.from(classes, ([name, { file }]) => [name, file]), [...tasks]])
 }
 
 function nextMap(active: MapSource, pushed: MapSource): MapSource {
@@ -142,16 +139,18 @@ function usesStore(config: Config): boolean {
 }
 
 /** No later push could correct the first store, because that push would need it. */
-async function checkStore({ store: url, file }: Config, log: Logger): Promise<void> {
+async function storeProblemOf({ store: url }: Config, log: Logger): Promise<string | undefined> {
   const sqlite = sqliteFile(url)
+  if (sqlite) {
+    const why = folderProblem(dirname(sqlite))
+    return why && `${dirname(sqlite)} cannot be used: ${why}`
+  }
   try {
-    const why = sqlite && folderProblem(dirname(sqlite))
-    if (why) throw new Error(`${dirname(sqlite)} cannot be used: ${why}`)
-    if (sqlite) return
     const { openStore } = await import('../../store/drivers/open.ts')
     await (await openStore({ log }, url)).close()
+    return undefined
   } catch (error) {
-    refuse(`${file}: store: ${toAriesError(error).message}`)
+    return toAriesError(error).message
   }
 }
 

@@ -106,7 +106,7 @@ export class Follower {
       return loadConfig(source.file, source)
     const map = stage?.map ?? (await activeMap(machine, folder, local))
     const loaded = await loadRelease(machine, folder, { release, map })
-    const config = await withRunningCode(loaded, folder, this.#serving?.code?.().release)
+    const config = await withRunningCode(loaded, folder, this.#serving?.code?.())
     return stage ? staged(config, stage.before) : config
   }
 

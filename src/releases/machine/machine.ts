@@ -11,6 +11,7 @@ import { mapSchema } from '../../config/schema/map.ts'
 import { type ClusterMap, type Config, configSchema } from '../../config/schema.ts'
 import { isAbsent, standaloneMap } from '../../config/standalone.ts'
 import { Problems } from '../../config/text/problems.ts'
+import type { NodeCode } from '../../member/release-follower.ts'
 import type { Choice } from '../shared/ledger.ts'
 import type { ReleaseFolder } from './folder.ts'
 
@@ -164,23 +165,32 @@ export async function loadRelease(
   }
 }
 
-/** Names the modules in the folder of the `running` release if that has the same code, so that no deploy is needed. */
+/** Names the modules in the folder of the running release if that has the same code, so that no deploy is needed. */
 export async function withRunningCode(
   config: Config,
   folder: ReleaseFolder,
-  running: string | undefined,
+  code: NodeCode | undefined,
 ): Promise<Config> {
   const { release } = config
+  const running = code?.release
   if (release === undefined || running === undefined || running === release) return config
   const [own, other] = await Promise.all([folder.summaryOf(release), folder.summaryOf(running)])
   if (own.codeHash !== other.codeHash) return config
   const moved = <T>(value: T): T =>
     JSON.parse(JSON.stringify(value).replaceAll(release, running)) as T
+  const classes = new Map(moved([...config.classes]))
+  const tasks = new Map(moved([...config.tasks]))
+  // A class or task keeps its name when its route names a file in another folder. That is new code, too.
+  const old = code!.modules
+  const hasOtherFile =
+    [...classes].some(([name, { file }]) => (old?.classes.get(name)?.file ?? file) !== file) ||
+    [...tasks].some(([name, file]) => (old?.tasks.get(name) ?? file) !== file)
+  if (hasOtherFile) return config
   return {
     ...config,
     codeRelease: running,
-    classes: new Map(moved([...config.classes])),
-    tasks: new Map(moved([...config.tasks])),
+    classes,
+    tasks,
     ...(config.project && { project: moved(config.project) }),
   }
 }

@@ -52,6 +52,8 @@ export interface Findings {
   readonly settings: readonly string[]
   /** Routes and listeners with traffic that the release removes. */
   readonly losses: readonly string[]
+  /** Why a front cannot open the store of a release that brings the cluster its first nodes. */
+  readonly storeProblem: string | undefined
   readonly warnings: readonly string[]
   readonly restartNote: string | undefined
   /** Of the release's cluster file, and of the one that the member has. */

@@ -142,6 +142,17 @@ await step(
   },
 )
 
+await step('the first nodes are confirmed if their store cannot be opened', async (t) => {
+  const node = 'nodes: [{ id: n1, host: 127.0.0.1, gossip: 2, data: 3, admin: 4 }]'
+  const store = `store: postgres://aries@${new URL(CLOSED_URL).host}/aries`
+  fleet.write({
+    'config/aries.yaml': config('two', { path: '/moved' }) + store,
+    'config/cluster.yaml': CLUSTER.replace('epoch: 1', 'epoch: 2') + node,
+  })
+  t.match(await fleet.aries('push'), { code: 2, stderr: /cannot open the store.*--yes/s })
+  fleet.write({ 'config/cluster.yaml': CLUSTER })
+})
+
 await step('Ctrl-C undoes a push, and so does the death of the command', async (t) => {
   const stop = watch(web1, ['/name'])
   write('three', { path: '/moved' })
@@ -192,8 +203,7 @@ await step('ten releases are kept', async (t) => {
     write(`r${i}`, { path: '/moved' })
     pushed.push(await fleet.push())
   }
-  // The first release has brought the cluster file.
-  const kept = [...pushed.slice(1), (await fleet.history()).at(-1)!.release].sort().join()
+  const kept = pushed.slice(1).sort().join()
   await until('the others are deleted', () => fleet.releasesOn('b').sort().join() === kept)
   const object = createHash('sha256')
     .update(config('r0', { path: '/moved' }))

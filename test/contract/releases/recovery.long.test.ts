@@ -1,8 +1,9 @@
 /** Nothing that an earlier push or an earlier cluster has left behind keeps the next push from working. */
 import { execFileSync } from 'node:child_process'
 import { once } from 'node:events'
-import { mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
+import { chmodSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs'
 import { connect, createServer, type Socket } from 'node:net'
+import { join } from 'node:path'
 import t from 'tap'
 import { freePorts } from '../../helpers/ports.ts'
 import { until } from '../../helpers/until.ts'
@@ -10,7 +11,7 @@ import { Fleet, get, isOk, PATIENCE_MS, watch } from './fleet.ts'
 
 t.setTimeout(0)
 const fleet = new Fleet(t)
-const [web, web2, admin1, admin2, node, ...ports] = (await freePorts(10)) as [
+const [web, web2, admin1, admin2, node, ...ports] = (await freePorts(11)) as [
   number,
   number,
   number,
@@ -55,13 +56,15 @@ fleet.write({
   'package.json': '{"type":"module"}',
   'hello.js': HELLO,
   'next/hello.js': "throw new Error('not finished')",
+  'other/hello.js': "export default () => new Response('other')",
+  'data/aries.db': '',
 })
 fleet.setUp('a', { 'cluster.yaml': clusterFile(1) })
 await start()
 await push('one')
 
 await t.test(
-  'a route to another file of the same code gets the check',
+  'a route to another file of the same code gets the check and a deploy',
   { timeout: 900_000 },
   async (t) => {
     t.match(await push('one', '../next/hello.js'), {
@@ -69,6 +72,10 @@ await t.test(
       stderr: /task hello does not load.*not finished/,
     })
     t.equal(await get(web, '/hello'), 'hello')
+    const { stderr } = await push('one', '../other/hello.js')
+    t.match(stderr, 'n1 runs the new code')
+    t.match(stderr, 'left out: data (data)')
+    t.equal(await get(web, '/hello'), 'other')
   },
 )
 
@@ -164,16 +171,42 @@ await t.test(
 )
 
 await t.test(
+  'the command of a virtual IP is that of the last push',
+  { timeout: 900_000 },
+  async (t) => {
+    const log = join(fleet.root, 'moves')
+    const hasRun = (line: string): Promise<void> =>
+      until(line, () => readFileSync(log, 'utf8').includes(line), PATIENCE_MS)
+    const entry = 'virtualAddresses: [{ address: 203.0.113.7, command: [./move] }]'
+    const map = clusterFile(2).replace('id: f1', `id: f1, addressPort: ${ports[5]}`)
+    for (const name of ['first', 'second']) {
+      fleet.write({
+        'config/cluster.yaml': map + entry,
+        'config/move': `#!/bin/sh\necho ${name} $1 >> ${log}`,
+      })
+      chmodSync(join(fleet.project, 'config/move'), 0o755)
+      await fleet.push()
+      await hasRun('first take')
+    }
+    fleet.write({ 'config/cluster.yaml': clusterFile(3) })
+    await fleet.push()
+    const last = (): string => readFileSync(log, 'utf8').trim().split('\n').at(-1)!
+    await until('f1 gives the address up', () => last().endsWith('release'), PATIENCE_MS)
+    t.equal(last(), 'second release')
+  },
+)
+
+await t.test(
   'a machine does not bring the releases of another cluster',
   { timeout: 900_000 },
   async (t) => {
-    fleet.write({ 'config/cluster.yaml': clusterFile(2, 2) })
+    fleet.write({ 'config/cluster.yaml': clusterFile(4, 2) })
     t.match(await push('five'), { code: 0 })
     // That cluster has had many pushes.
     const file = fleet.pathOn('b', 'releases/f1.member.json')
     const record = JSON.parse(readFileSync(file, 'utf8'))
     writeFileSync(file, JSON.stringify({ ...record, ledger: { ...record.ledger, version: 1_000 } }))
-    fleet.setUp('b', { 'cluster.yaml': clusterFile(2, 2) })
+    fleet.setUp('b', { 'cluster.yaml': clusterFile(4, 2) })
     await fleet.start('b', 'f2', admin2, { WEB: String(web2) })
     await until('f2 is ready', () => isOk(admin2, '/readyz'), PATIENCE_MS)
     t.match(await fleet.aries('rollback'), {
