@@ -27,6 +27,10 @@ const CHECKS: Record<string, { readonly about: string; readonly run: () => Promi
     about: 'the .deb under real systemd, and the .tar.gz (root)',
     run: () => shell('npm run test:package'),
   },
+  push: {
+    about: 'the production guide on four machines under real systemd (root)',
+    run: () => shell('npm run test:push'),
+  },
 }
 
 const list = Object.entries(CHECKS).map(([name, { about }]) => `  ${name.padEnd(10)}${about}`)
@@ -44,8 +48,9 @@ if (unknown !== undefined) program.error(`error: there is no check "${unknown}";
 if (git('status', '--porcelain', '--untracked-files=no') !== '') {
   program.error('error: commit your changes first, because the checks run on a clone')
 }
-const lack = names.includes('package') ? whyNoDebian() : undefined
-if (lack !== undefined) program.error(`error: the check "package" ${lack}`)
+const withDebian = names.find((name) => ['package', 'push'].includes(name))
+const lack = withDebian === undefined ? undefined : whyNoDebian()
+if (lack !== undefined) program.error(`error: the check "${withDebian}" ${lack}`)
 
 /** That of a user's terminal, without what `npm run` has added. */
 const env = {

@@ -105,10 +105,15 @@ export class Debian {
     if (groups.length > 0) execFileSync('find', [...groups, '-depth', '-type', 'd', '-delete'])
   }
 
+  /** The arguments with which `nsenter` runs the script that follows them, until the next boot. */
+  get entry(): string[] {
+    const namespaces = ['--mount', '--uts', '--ipc', '--net', '--pid', '--root', '--wd']
+    return ['--target', this.#init, ...namespaces, 'env', '-i', ...ENV, 'bash', '-ec']
+  }
+
   /** Runs a script as root, until its first command that fails. */
   try(script: string): Promise<Outcome> {
-    const namespaces = ['--mount', '--uts', '--ipc', '--net', '--pid', '--root', '--wd']
-    const args = ['--target', this.#init, ...namespaces, 'env', '-i', ...ENV, 'bash', '-ec', script]
+    const args = [...this.entry, script]
     return new Promise((resolve) => {
       const child = execFile('nsenter', args, (_error, stdout, stderr) =>
         resolve({ code: child.exitCode, stdout, stderr }),
