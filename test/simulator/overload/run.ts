@@ -8,7 +8,7 @@ import {
   type Trouble,
 } from '../../../loadtest/balance/situation.ts'
 import { VirtualClock } from '../../../src/base/virtual-clock.ts'
-import { type Random, seededRandom } from '../../../src/base/world.ts'
+import { type Random, seededRandom, type TimerHandle } from '../../../src/base/world.ts'
 import type { GateEntry } from '../../../src/front/overload/gate-entry.ts'
 import { LatencyGate } from '../../../src/front/overload/latency-gate.ts'
 import { kindsOfPath } from '../../../src/front/overload/request-kinds.ts'
@@ -69,6 +69,17 @@ export interface Outcome {
   readonly isLast: boolean
 }
 
+const kindsByPath = new Map<string, readonly string[]>()
+
+/** Cached, because it would take a tenth of the time. */
+function kindsOf(path: string): readonly string[] {
+  if (kindsByPath.size > 1_000) kindsByPath.clear()
+  const name = path.replace(/\d+$/, '0')
+  const kinds = kindsByPath.get(name) ?? [...kindsOfPath('GET', path, 'route'), 'route']
+  kindsByPath.set(name, kinds)
+  return kinds
+}
+
 /** Throws if a gate loses a request, decides twice, or is closed without evidence. `hasTarget`: false runs the same visits without gates. */
 export function run(scene: Scene, seed: number, hasTarget = true): Outcome[] {
   const clock = new VirtualClock()
@@ -100,18 +111,20 @@ export function run(scene: Scene, seed: number, hasTarget = true): Outcome[] {
       gates[Math.floor((client.includes('.') ? Number(client) : random.next()) * gates.length)]!
     const key = flow.key?.(random)
     const path = flow.path?.(random) ?? (flow.isIdle ? '/idle' : '/work')
-    const kinds = [...kindsOfPath('GET', path, 'route'), 'route']
+    const kinds = kindsOf(path)
     const luck = flow.dependency ? Math.exp(flow.dependency.sigma * normal(random)) : 0
     const check = checks.get(gate) ?? new OpenGateCheck(gate)
     checks.set(gate, check)
     let entry: GateEntry | undefined
     let sentMs: number | undefined
     let isOver = false
+    let patience: TimerHandle | undefined
     const finish = (end: Outcome['end']): void => {
       const isUnsent = sentMs === undefined && !isOver
       assert.ok(end !== 'refused' || isUnsent, 'a refused request was sent, or had ended')
       if (isOver) return
       isOver = true
+      patience?.cancel()
       if (sentMs === undefined) check.waiting--
       else check.onLeftServers(clock.nowMs() - sentMs)
       if (end === 'refused') check.onRefused()
@@ -146,7 +159,7 @@ export function run(scene: Scene, seed: number, hasTarget = true): Outcome[] {
       check.waiting++
       if (hasTarget) entry = gate.enter(request, isOpen)
       if (!hasTarget || isOpen) send()
-      if (!isOver && !flow.isIdle) clock.after(scene.patienceMs, () => finish('left'))
+      if (!isOver && !flow.isIdle) patience = clock.after(scene.patienceMs, () => finish('left'))
     })
   }
 

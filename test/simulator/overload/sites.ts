@@ -151,7 +151,8 @@ export function slowSite(d: Draw): Scores {
       isIdle: true,
       client: anyone,
     }
-    const again = { count: d.oneOf(20, 300), perSecond: 0, insistsUntilMs: END_MS }
+    // Without a pause, a refused poll would be repeated for ever at one instant.
+    const again = { count: d.oneOf(20, 300), perSecond: 0, pauseMs: 20, insistsUntilMs: END_MS }
     all.push({
       ...d.flow(0, FROM_MS),
       ...polls,
