@@ -89,6 +89,22 @@ t.test('a successor refuses nothing for long on the word of its predecessor', as
   t.ok(served >= 400, `${served} of 800 were served`)
 })
 
+t.test('servers that hang stay overloaded while requests wait for their slots', async (t) => {
+  const gates = taught()
+  const clock = gates.clock as VirtualClock
+  const { shard, decisions } = shardAt(gates)
+  const loads = new Set<boolean>()
+  for (let id = 1; id <= 560; id++) {
+    clock.runUntil(50 * id)
+    shard.receive([arrival(id)])
+    if (id % 20 === 0) shard.receive([['queued', 2]])
+    if (id > 150) loads.add(gates.gateOf(GATE).gate.isOverloaded)
+  }
+  await Promise.resolve()
+  t.same([...loads], [true], 'without a response, and through two trials')
+  t.ok(decisions.filter(([, refusal]) => refusal === undefined).length < 100)
+})
+
 t.test('a surge does not swamp a thread that responds in batches', async (t) => {
   for (let seed = 1; seed <= 20; seed++) {
     const random = seededRandom(seed)
@@ -111,7 +127,8 @@ t.test('a surge does not swamp a thread that responds in batches', async (t) => 
       if (isAdmitted) arrived.push(entry)
       else refused++
     }
-    const enter = () => gate.enter({ priority: 'normal', client: '', kinds: ['/*'], onDecided })
+    const kinds = ['/work', '/*']
+    const enter = () => gate.enter({ priority: 'normal', client: '', kinds, onDecided })
     for (let ms = 0; ms < 9_000; ms += ms < 1_200 ? 120 : 10) clock.after(ms, enter)
     while (clock.step()) turn()
     // A thread that runs 40 such tasks in one turn counts as blocked.

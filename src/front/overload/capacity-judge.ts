@@ -8,17 +8,28 @@ import type { GateEntry } from './gate-entry.ts'
 import type { InFlight } from './in-flight.ts'
 import { COMPARED_MIN, LatencySamples } from './latency-samples.ts'
 import { isDelayed, type RecentLatency } from './recent-latency.ts'
+import type { Kind, RequestKinds } from './request-kinds.ts'
 
 /** Numbers in flight and rates differ clearly if one is so many times the other. */
 const CLEAR_FACTOR = 1.5
+/** The requests may be a surge, have risen, or have leapt if they are so many times the usual responses. */
+const [SURGE_FACTOR, RISE_FACTOR, LEAP_FACTOR] = [1.25, 1.6, 2]
+/** That rate is known after so many targets without a delay. */
+const USUAL_TARGETS_MIN = 4
+/** A leap also needs so many further requests in a target, because a few visits of a small site can coincide. */
+const LEAP_REQUESTS_MIN = 12
+/** A leap has caused a delay only if the delayed kind has this part of the requests. */
+const DELAYED_PART = 0.25
 /** Requests are sent with about the same number in flight if they have this part of it. */
 const SAME_PART = 0.75
 /** A trial leaves between these parts of the requests in flight. */
 const [CUT_MIN, CUT_MAX] = [1 / 3, 1 / 2]
-/** A trial fails after so many targets at the earliest, because other fronts may cut their limits later. */
+/** In a surge, a trial fails after so many targets at the earliest, because other fronts may cut their limits later. */
 const TRIAL_TARGETS = 1.75
 /** After a short delay, it fails after so many at the latest, because slow servers would serve those who wait. */
 const SHORT_TRIAL_TARGETS = 2
+/** Without a surge, a slow dependency is the likelier cause, and both times are shorter. */
+const PLAIN_TRIAL_TARGETS = 1.5
 /** A pause extends a trial by at most so many targets. Slow servers under a low limit seem to pause again and again. */
 const PAUSE_TARGETS = 3
 /** After a failed trial, the requests in flight may leap to so many times their number before it. */
@@ -33,8 +44,8 @@ const QUICK_PART = 0.3
 const ROUND_PART = 0.25
 /** Lighter responses, see `RecentLatency.weightOf`, have passed the delay by, and say nothing about it. */
 const WEIGHT_MIN = 0.25
-/** The share of the requests whose clients gave up covers about so many requests. */
-const LOST_SAMPLES = 8
+/** The share of the requests whose clients gave up covers at least so many requests, or half of those in flight. */
+const LOST_SAMPLES = 12
 /** A delay that has led to no trial for so many targets becomes the base. A congestion is remembered for half as long. */
 const STEADY_TARGETS = 10
 
@@ -44,6 +55,7 @@ interface Trial {
   readonly uncutLimit: number
   readonly before: readonly GateEntry[]
   readonly isRenewal: boolean
+  readonly isSurge: boolean
   /** Further time: a pause, or the long requests of heavy clients, must end before the others can feel relief. */
   graceMs: number
   /** If the delay was short, a queue must show itself within this time. */
@@ -69,10 +81,12 @@ export class CapacityJudge {
   /** The responses for each millisecond, over the last half target and over the last few targets. */
   #shortRate = 0
   #longRate = 0
-  /** The same over the last target, its highest recent value, and the requests that have come in that target. */
-  #rate = 0
-  #peakRate = 0
+  /** The same while there was no delay, and the time that it covers. */
+  #usualRate = 0
+  #usualMs = 0
+  /** The requests for each millisecond, over the last target and over the last few. */
   #demand = 0
+  #longDemand = 0
   /** The requests and the responses since the judge last looked. */
   #requests = 0
   #responses = 0
@@ -86,21 +100,23 @@ export class CapacityJudge {
   /** When the last response came, and when the newest request with a response was sent. */
   #heardMs = 0
   #heardSentMs = 0
-  /** The requests in flight at that time, and whether the last response was clearly delayed. */
+  /** The requests in flight at that time, and the kind of the last response if that was clearly delayed. */
   #heardInFlight = 0
-  #hasHeardDelay = false
+  #delayedKind: Kind | undefined
   /** When the judge last looked, ended a trial, held requests back for a congestion, and saw a delay or none. */
   #judgedMs = Number.NEGATIVE_INFINITY
   #triedMs = Number.NEGATIVE_INFINITY
   #congestedMs = Number.NEGATIVE_INFINITY
   #delayedMs: number | undefined
   #calmMs = 0
+  /** When a request had last waited a target for a slot. */
+  #queuedMs = Number.NEGATIVE_INFINITY
 
-  constructor(targetMs: number, recent: RecentLatency, inFlight: InFlight) {
+  constructor(targetMs: number, recent: RecentLatency, inFlight: InFlight, kinds: RequestKinds) {
     this.#targetMs = targetMs
     this.#recent = recent
     this.#inFlight = inFlight
-    this.#samples = new LatencySamples(targetMs)
+    this.#samples = new LatencySamples(targetMs, kinds)
   }
 
   assume(calmInFlight: number, slowdowns: number, isFull: boolean): void {
@@ -120,6 +136,18 @@ export class CapacityJudge {
     return Math.max(rate * Math.max(goalMs, 2 * ms) + 1, this.#round.limit)
   }
 
+  /** Whether more requests come than the servers have answered before. A slow dependency does not cause that. */
+  get #hasRisen(): boolean {
+    const isYoung = this.#usualMs < USUAL_TARGETS_MIN * this.#targetMs
+    return isYoung || this.#longDemand > RISE_FACTOR * this.#usualRate
+  }
+
+  /** Whether the servers seem to wait for something else. A request that is held back would then only be later still. */
+  get seemsSlow(): boolean {
+    if (this.isFull || this.isCutting || this.#hasRisen || this.#hasManyHeavy) return false
+    return !this.#isDelayShort || this.hasGap
+  }
+
   /** Whether the responses of an open gate have just become fewer. Full servers would go on responding. */
   get hasGap(): boolean {
     const hasFallen = CLEAR_FACTOR * this.#shortRate < this.#longRate
@@ -127,12 +155,13 @@ export class CapacityJudge {
   }
 
   /** Whether nothing points to a queue. The backlog of a congestion that has just ended would bring the queue back. */
-  isCalm(nowMs: number): boolean {
+  isCalm(hasBase: boolean, nowMs: number): boolean {
+    if (nowMs - this.#congestedMs <= (STEADY_TARGETS / 2) * this.#targetMs) return false
     // In a surge, the means would show the delay only after the backlog has been sent.
-    if (this.#hasLeapt && this.#hasHeardDelay) return false
-    return (
-      !this.#recent.hasDelay && nowMs - this.#congestedMs > (STEADY_TARGETS / 2) * this.#targetMs
-    )
+    if (this.#demand > LEAP_FACTOR * this.#usualRate && this.#delayedKind !== undefined)
+      return false
+    // The delay of other kinds may be chance, and says little about a new kind.
+    return hasBase ? !this.#recent.hasDelay : !this.#recent.showsQueue
   }
 
   onSent(entry: GateEntry): void {
@@ -152,20 +181,30 @@ export class CapacityJudge {
   }
 
   /** A request that counts has a response, or its client has given up. */
-  onEnd(entry: GateEntry, weight: number, nowMs: number): void {
+  onEnd(entry: GateEntry, kind: Kind, weight: number, nowMs: number): void {
     const recent = this.#recent
     if (entry.isAnswered && (weight > WEIGHT_MIN || entry.wasCut)) {
       this.#heardMs = nowMs
-      this.#hasHeardDelay = this.#isClearlyDelayed(entry.kind.baseMs, entry.spentMs!)
+      this.#delayedKind = this.#isClearlyDelayed(kind.baseMs, entry.spentMs!) ? kind : undefined
       if (entry.sinceMs >= this.#heardSentMs) this.#heardInFlight = entry.inFlight
       this.#heardSentMs = Math.max(this.#heardSentMs, entry.sinceMs)
       if (entry.sinceMs >= this.#round.sinceMs) this.#round.responses++
     }
-    this.#lostShare += (weight * (Number(!entry.isAnswered) - this.#lostShare)) / LOST_SAMPLES
+    const samples = Math.max(LOST_SAMPLES, this.#inFlight.all.size / 2)
+    this.#lostShare += (weight * (Number(!entry.isAnswered) - this.#lostShare)) / samples
     if (recent.hasDelay) this.#delayedMs = nowMs
     if (recent.hasDelay || this.isFull || this.isCutting || entry.wasCut) return
     if (recent.ms <= recent.baseMs) this.calmInFlight = recent.inFlight
     this.#trialInFlightMin = 0
+  }
+
+  /** A request has waited a target for a free slot. That needs no trial: further requests would only wait there, too. */
+  onQueued(nowMs: number): void {
+    if (this.#recent.ms === 0) return
+    if (!this.isFull) this.#provenRate = this.#recent.rate
+    this.isFull = true
+    this.#awaitsTrial = false
+    this.#queuedMs = this.#delayedMs = nowMs
   }
 
   /** Lets time pass. `waiting`: the requests that wait for the limit. */
@@ -176,9 +215,13 @@ export class CapacityJudge {
       rate + (count / ms - rate) * (1 - Math.exp(-ms / (targets * this.#targetMs)))
     this.#shortRate = follow(this.#shortRate, 0.5)
     this.#longRate = follow(this.#longRate, 3)
-    this.#rate = follow(this.#rate, 1)
-    this.#peakRate = Math.max(this.#rate, follow(this.#peakRate, STEADY_TARGETS))
+    if (!this.#recent.hasDelay && ms < this.#targetMs) {
+      this.#usualMs = Math.min(this.#usualMs + ms, STEADY_TARGETS * this.#targetMs)
+      this.#usualRate += (this.#responses - ms * this.#usualRate) / this.#usualMs
+    }
     this.#demand = follow(this.#demand, 1, this.#requests)
+    this.#longDemand = follow(this.#longDemand, 3, this.#requests)
+    if (this.#usualMs < USUAL_TARGETS_MIN * this.#targetMs) this.#longDemand = this.#usualRate
     this.#requests = this.#responses = 0
     this.#judgedMs = nowMs
     if (this.isFull || this.isCutting) this.#congestedMs = nowMs
@@ -199,9 +242,8 @@ export class CapacityJudge {
     return this.#inFlight.all.size > DEEP_TARGETS * this.#targetMs * this.#longRate
   }
 
-  /** Whether far more requests come than the servers have lately answered. */
-  get #hasLeapt(): boolean {
-    return this.#demand > CLEAR_FACTOR * this.#peakRate
+  get #hasManyHeavy(): boolean {
+    return this.#inFlight.heavy >= CUT_MIN * this.#inFlight.all.size
   }
 
   get #isDelayShort(): boolean {
@@ -217,8 +259,15 @@ export class CapacityJudge {
     const { baseMs, ms, rate } = this.#recent
     if (!this.#isClearlyDelayed(baseMs, ms) || !this.#isDelayShort || this.#trialInFlightMin > 0)
       return false
-    const hasFallen = CLEAR_FACTOR * rate <= this.#peakRate
-    return this.#hasLeapt && !hasFallen && waiting >= this.#inFlight.all.size
+    const hasFallen = CLEAR_FACTOR * rate <= this.#usualRate
+    const hasLeapt =
+      this.#demand > LEAP_FACTOR * this.#usualRate + LEAP_REQUESTS_MIN / this.#targetMs
+    const { size } = this.#inFlight.all
+    // New long polls seem delayed after their quickest responses, and can coincide with a slow response of another kind.
+    const kind = this.#delayedKind
+    const isOwnDelay =
+      kind?.hasCalmBase === true && kind.requests >= DELAYED_PART * (size + waiting)
+    return hasLeapt && isOwnDelay && !hasFallen && waiting >= size
   }
 
   /** Only quick requests show a delay clearly. Long ones often seem delayed by chance. */
@@ -240,10 +289,8 @@ export class CapacityJudge {
       nowMs - fromMs > Math.max(this.#targetMs / 2, latencies * ms)
     const isSilent = lasts(Math.max(this.#heardMs, sinceMs), 1)
     const isRoundOver = responses >= ROUND_PART * size || lasts(sinceMs, 2)
-    // The long requests of a heavy client hide a queue from the means for seconds.
     const mayHaveQueue =
-      (showsQueue && ms > goalMs && !this.hasGap) ||
-      (isHolding && this.#inFlight.heavy >= CUT_MIN * size)
+      (showsQueue && ms > goalMs && !this.hasGap) || (isHolding && this.#isBlocked(nowMs))
     if (mayHaveQueue && size >= COMPARED_MIN && this.#isSuspect(nowMs))
       this.#beginTrial(nowMs, false)
     else if (nowMs - this.#calmMs > STEADY_TARGETS * this.#targetMs) this.#rebase()
@@ -254,6 +301,16 @@ export class CapacityJudge {
       this.#beginRound(Math.min(2 * size, limit), nowMs)
   }
 
+  /** Whether ordinary requests are stuck behind those of a heavy client. Long ones hide that from the means for seconds. */
+  #isBlocked(nowMs: number): boolean {
+    const { all, heavy } = this.#inFlight
+    if (!this.#hasManyHeavy) return false
+    let stuck = 0
+    for (const { clientClass, kind, sinceMs } of all)
+      if (clientClass < HEAVY && this.#isClearlyDelayed(kind.baseMs, nowMs - sinceMs)) stuck++
+    return stuck >= Math.max(COMPARED_MIN, (all.size - heavy) / 2)
+  }
+
   /** Whether the latency has grown with the requests in flight. A dependency that slows gradually looks the same. */
   #isSuspect(nowMs: number): boolean {
     if (this.#lostShare > 0.5) return true
@@ -261,10 +318,12 @@ export class CapacityJudge {
     const sent = samples.latest(({ sinceMs }) => sinceMs <= this.#heardSentMs)
     const inFlight = sent.find(({ isAnswered }) => isAnswered)?.inFlight ?? 0
     if (inFlight < this.#trialInFlightMin || this.#heardSentMs < this.#triedMs) return false
-    // A trial holds requests back for about one latency. If that is long, the requests in flight must still be piling up.
-    const isCheap = this.#isDelayShort
+    // A trial holds requests back for about one latency. If that is long, more requests must have come, and must still be piling up.
     const growth = this.#trialInFlightMin > 0 ? 2 : CLEAR_FACTOR
-    if (!isCheap && this.#inFlight.all.size < growth * inFlight) return false
+    const hasGrown = this.#hasRisen && this.#longRate >= this.#usualRate
+    const isPilingUp =
+      (hasGrown || this.#hasManyHeavy) && this.#inFlight.all.size >= growth * inFlight
+    if (!this.#isDelayShort && !isPilingUp) return false
     const more = sent
       .filter((entry) => entry.inFlight >= SAME_PART * inFlight)
       .slice(0, Math.max(6, inFlight / 2))
@@ -301,8 +360,10 @@ export class CapacityJudge {
       this.#provenRate = 0
     }
     let graceMs = 0
-    for (const { clientClass, expectedMs } of this.#inFlight.all)
+    for (const { clientClass, expectedMs } of this.#hasManyHeavy ? this.#inFlight.all : [])
       if (clientClass >= HEAVY) graceMs = Math.max(graceMs, 2 * expectedMs)
+    const isSurge = this.#demand > SURGE_FACTOR * this.#usualRate
+    const shortTargets = isSurge ? SHORT_TRIAL_TARGETS : PLAIN_TRIAL_TARGETS
     this.#trial = {
       graceMs,
       limit: Math.max(1, CUT_MIN * size, Math.min(CUT_MAX * size, rate * baseMs)),
@@ -311,10 +372,11 @@ export class CapacityJudge {
         ({ inFlight, sinceMs }) => inFlight >= SAME_PART * size && sinceMs > oldMs,
       ),
       isRenewal,
+      isSurge,
       shortMs:
         this.isFull || !this.#isDelayShort
           ? undefined
-          : Math.min((CLEAR_FACTOR * size) / rate, SHORT_TRIAL_TARGETS * this.#targetMs),
+          : Math.min((CLEAR_FACTOR * size) / rate, shortTargets * this.#targetMs),
       sinceMs: nowMs,
     }
   }
@@ -337,9 +399,11 @@ export class CapacityJudge {
       return this.#samples.showRelief(after, before, nowMs)
     }
     const spentMs = nowMs - sinceMs - trial.graceMs
-    const overtimeMs = spentMs - TRIAL_TARGETS * this.#targetMs
+    const targets = this.isFull || trial.isSurge ? TRIAL_TARGETS : PLAIN_TRIAL_TARGETS
+    const overtimeMs = spentMs - targets * this.#targetMs
     const isOver =
       trial.shortMs === undefined ? overtimeMs > CLEAR_FACTOR * ms : spentMs > trial.shortMs
+    const isQueued = nowMs - this.#queuedMs < CLEAR_FACTOR * this.#targetMs
     if (showsRelief(this.#heardSentMs)) this.#endTrial(trial, true, nowMs, waiting)
     else if (isDrowned && this.#heardSentMs < sinceMs)
       trial.sinceMs = Math.max(sinceMs, nowMs - this.#targetMs)
@@ -349,7 +413,7 @@ export class CapacityJudge {
         Math.min(nowMs - sinceMs, PAUSE_TARGETS * this.#targetMs),
       )
     else if (overtimeMs > 0 && (isOver || showsRelief(nowMs - ms / 2) === false))
-      this.#endTrial(trial, false, nowMs, waiting)
+      this.#endTrial(trial, isQueued, nowMs, waiting)
   }
 
   #endTrial(

@@ -111,8 +111,9 @@ export class ShardAtGates {
       const request = this.#requests.get(event[1])
       if (request === undefined) continue
       const { open, record, entry } = request
-      this.#requests.delete(event[1])
-      if (event[0] === 'left') open.gate.leave(entry, event[2])
+      if (event[0] !== 'queued') this.#requests.delete(event[1])
+      if (event[0] === 'queued') open.gate.queued(entry)
+      else if (event[0] === 'left') open.gate.leave(entry, event[2])
       else {
         open.gate.answered(entry, event[2])
         record.onResponse(entry.kind, open.gate.targetMs)

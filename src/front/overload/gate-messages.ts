@@ -16,6 +16,7 @@ export type Arrival = readonly [
 
 export type GateEvent =
   | Arrival
+  | readonly [type: 'queued', id: number]
   | readonly [type: 'answered', id: number, ms: number]
   | readonly [type: 'left', id: number, hasGivenUp: boolean]
 

@@ -6,7 +6,6 @@ import type { RouteMeter } from '../metrics/meters.ts'
 import type { AttemptOutcome, Ticket, TicketHolder } from '../plan/plan.ts'
 import type { Recording } from '../plan/recording.ts'
 import type { Arrival, GateEvent } from './gate-messages.ts'
-import { PERIODS_MAX } from './latency-model.ts'
 import { kindsOfPath } from './request-kinds.ts'
 import type { GateView, ShardGates } from './shard-gates.ts'
 
@@ -87,7 +86,8 @@ export class GateTicket implements Ticket {
   onQueued(holder: TicketHolder): void {
     if (this.#attemptMs !== undefined) return
     this.#queueTimer = setTimeout(() => {
-      if (this.#view.state.load !== 'overloaded' && !this.#isStranded) this.#queueTimer!.refresh()
+      this.#route.gates.report(['queued', this.#id], true)
+      if (this.#view.state.load !== 'overloaded') this.#queueTimer!.refresh()
       else holder.onRefused(this.#refusal('no server has had a free slot'))
     }, this.#route.targetMs)
   }
@@ -116,13 +116,6 @@ export class GateTicket implements Ticket {
     this.#end(['left', this.#id, isAtServer && (status === 499 || status === 504)])
   }
 
-  /** Servers that hang after an overload fail the next trial, and the gate opens. The lack of a slot shows that they are full. */
-  get #isStranded(): boolean {
-    const waitMsMax = PERIODS_MAX * this.#route.targetMs
-    const hasMetOverload = this.#view.refusedMs > this.#enteredMs - waitMsMax
-    return hasMetOverload && performance.now() - this.#enteredMs > waitMsMax
-  }
-
   #end(event: GateEvent): void {
     if (this.#id === 0) return
     const view = this.#view
@@ -145,7 +138,6 @@ export class GateTicket implements Ticket {
     const waitedMs = Math.round(performance.now() - this.#enteredMs)
     const message = `route ${name} is overloaded, and cannot respond within ${targetMs} ms: ${rate}, and ${why}; the request waited ${waitedMs} ms`
     meter.refusedAsLate()
-    this.#view.refusedMs = performance.now()
     return limitError('routes[].latencyTargetMs', 'ARIES_E_LATENCY_TARGET', message)
   }
 }

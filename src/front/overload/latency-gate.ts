@@ -10,7 +10,6 @@ import { CLASSES, ClientWeights, HEAVY, type KnownClient } from './client-weight
 import { type GatedRequest, GateEntry } from './gate-entry.ts'
 import { GateQueue } from './gate-queue.ts'
 import { LatencyModel, type LearnedModel, LONG_TARGETS, PERIODS_MAX } from './latency-model.ts'
-import type { Kind } from './request-kinds.ts'
 
 /** A few kinds fill the gate when they have so many requests each, on average. */
 const FILLING_REQUESTS_PER_KIND = 4
@@ -33,9 +32,9 @@ export class LatencyGate {
   /** By rank: the priority, and then the class of the client. */
   readonly #queues = Array.from({ length: PRIORITIES.length * CLASSES }, () => new GateQueue())
   #waiting = 0
-  /** The requests that wait or are in flight, in all and by kind. */
+  /** The requests that wait or are in flight, and their kinds. */
   #requests = 0
-  readonly #byKind = new Map<Kind, number>()
+  #kinds = 0
   #periodEndMs = 0
   #isPolling = false
 
@@ -79,8 +78,7 @@ export class LatencyGate {
     const entry = new GateEntry(request, kind, clientClass, this.#capped(kind.baseMs))
     entry.sinceMs = nowMs
     // If a few kinds fill the gate, one request of each other kind tries whether it meets their queue.
-    const isProbe =
-      !this.#byKind.has(kind) && FILLING_REQUESTS_PER_KIND * this.#byKind.size <= this.#requests
+    const isProbe = kind.requests === 0 && FILLING_REQUESTS_PER_KIND * this.#kinds <= this.#requests
     this.#count(entry, 1)
     const isExempt = model.isExempt(entry)
     const isFirst = this.#waiting === 0 && model.hasRoom(clientClass, nowMs)
@@ -110,6 +108,11 @@ export class LatencyGate {
     )
     this.#end(entry)
     this.#sendWaiting(nowMs)
+  }
+
+  /** The request has passed the gate, and has waited a further target for a free slot. */
+  queued(entry: GateEntry): void {
+    if (this.model.inFlight.all.has(entry)) this.model.judge.onQueued(this.#clock.nowMs())
   }
 
   /** The request has ended without a response that tells a latency. `hasGivenUp`: its client or a time limit ended the wait. */
@@ -190,9 +193,8 @@ export class LatencyGate {
   }
 
   #count({ kind, request, expectedMs }: GateEntry, change: 1 | -1): void {
-    const requests = (this.#byKind.get(kind) ?? 0) + change
-    if (requests === 0) this.#byKind.delete(kind)
-    else this.#byKind.set(kind, requests)
+    if (Math.min(kind.requests, kind.requests + change) === 0) this.#kinds += change
+    kind.requests += change
     this.#requests += change
     this.#clients.countOpen(request.client, change, expectedMs)
   }
@@ -222,11 +224,8 @@ export class LatencyGate {
       else queue.markLate(entry)
     }
     const waitMsMax = this.#refuses(rank) ? spareMs : PERIODS_MAX * model.deadlineMs
-    // Without a sign of a queue, a request is sent soon. The flood of a heavy client gives the sign more time to appear.
-    const isHeavy = rank % CLASSES >= HEAVY
-    const isCalm = model.judge.isCalm(nowMs) || (model.judge.hasGap && !isHeavy)
     for (const entry of queue.late) {
-      if (nowMs - entry.sinceMs < (isCalm ? this.targetMs / (isHeavy ? 1 : 2) : waitMsMax)) break
+      if (nowMs - entry.sinceMs < (this.#calmWaitMs(entry, nowMs) ?? waitMsMax)) break
       const isExempt = model.isExempt(entry)
       if (isExempt || !model.judge.isFull) this.#admit(entry, nowMs, isExempt)
       else {
@@ -234,6 +233,17 @@ export class LatencyGate {
         this.#refuse(entry)
       }
     }
+  }
+
+  /** How long a late request waits while there is no sign of a queue. Undefined: there is one. */
+  #calmWaitMs({ request, kind, clientClass }: GateEntry, nowMs: number): number | undefined {
+    const { judge, kinds } = this.model
+    const hasBase = kinds.hasBase(request, kind)
+    const isCalm = judge.isCalm(hasBase, nowMs)
+    // The flood of a heavy client gives the sign more time to appear, which needs a base.
+    if (clientClass >= HEAVY) return isCalm ? this.targetMs / (hasBase ? 1 : 2) : undefined
+    if (judge.seemsSlow) return 0
+    return isCalm || judge.hasGap ? this.targetMs / 2 : undefined
   }
 
   #poll(): void {

@@ -49,7 +49,7 @@ export class LatencyModel {
     this.#targetMs = targetMs
     this.#recent = new RecentLatency(targetMs)
     this.#heavy = new RecentLatency(targetMs)
-    this.judge = new CapacityJudge(targetMs, this.#recent, this.inFlight)
+    this.judge = new CapacityJudge(targetMs, this.#recent, this.inFlight, this.kinds)
   }
 
   get learned(): LearnedModel {
@@ -92,7 +92,9 @@ export class LatencyModel {
   get #heavyLimit(): number {
     const { rate, baseMs } = this.#heavy
     if (!this.judge.isFull) return Number.POSITIVE_INFINITY
-    return rate * (baseMs + HEAVY_PART * slackMs(this.#targetMs, 0))
+    const own = rate * (baseMs + HEAVY_PART * slackMs(this.#targetMs, 0))
+    // In a trial, too, one place remains for the others.
+    return Math.min(own, Math.max(1, Math.floor(this.judge.limit) - 1))
   }
 
   /** So many requests in flight are far from the limit. */
@@ -189,7 +191,7 @@ export class LatencyModel {
       if (entry.clientClass >= HEAVY)
         this.#heavy.add(this.#heavy.weightOf(kind.recentMs), ms, kind.baseMs, entry.heavyInFlight)
     }
-    this.judge.onEnd(entry, weight, nowMs)
+    this.judge.onEnd(entry, kind, weight, nowMs)
     return kind
   }
 
@@ -210,6 +212,7 @@ export class LatencyModel {
       if (wasRelieved && kind.recentMs < kind.baseMs) kind.addBase(ms)
       else if (entry.state === 'sent' && (isCalm || kind.samples < firstSamples))
         kind.addBase(Math.max(ms - queueMs, LATENCY_MS_MIN))
+      kind.hasCalmBase ||= isCalm && kind.name !== entry.request.kinds.at(-1)
       kind.recentMs += (ms - kind.recentMs) / (kind.recentMs === 0 ? 1 : RECENT_SAMPLES)
       kind.recentInFlight += (entry.kindInFlight - kind.recentInFlight) / RECENT_SAMPLES
       const isHealthy = !isDelayed(this.#targetMs, kind.baseMs, ms)

@@ -4,6 +4,7 @@
  */
 import type { GateEntry } from './gate-entry.ts'
 import { isDelayed } from './recent-latency.ts'
+import type { Kind, RequestKinds } from './request-kinds.ts'
 
 /** Up to so many of the requests in flight are samples. Each band keeps more, so that some of them have a response. */
 const SAMPLED_MAX = 18
@@ -16,15 +17,18 @@ const RELIEVED_PART = 0.75
 const UNCERTAINTY = 0.75
 
 type Samples = readonly GateEntry[]
+type Result = Readonly<{ kind: Kind; isAnswered: boolean; isHealthy: boolean; delayMs: number }>
 
 export class LatencySamples {
   readonly #targetMs: number
+  readonly #kinds: RequestKinds
   /** Each band is for 1.4 times as many requests in flight as the band before. */
   readonly #bands: GateEntry[][] = []
   #skipped = 0
 
-  constructor(targetMs: number) {
+  constructor(targetMs: number, kinds: RequestKinds) {
     this.#targetMs = targetMs
+    this.#kinds = kinds
   }
 
   onSent(entry: GateEntry): void {
@@ -46,30 +50,36 @@ export class LatencySamples {
 
   /** Whether the requests of `fewer` had clearly less delay than those of `more`. Undefined: both answers are still possible. */
   showRelief(fewer: Samples, more: Samples, nowMs: number): boolean | undefined {
-    // A request without a response has taken at least its time so far.
-    const delayOf = ({ spentMs, sinceMs, kind }: GateEntry): number =>
-      (spentMs ?? nowMs - sinceMs) - kind.baseMs
-    const isHealthy = ({ isAnswered, kind, spentMs }: GateEntry): boolean =>
-      isAnswered && !isDelayed(this.#targetMs, kind.baseMs, spentMs!)
+    const resultOf = (entry: GateEntry): Result => {
+      // The first requests of all new kinds are sent as one general kind.
+      const kind = this.#kinds.find(entry.request, entry.kind)
+      // A request without a response has taken at least its time so far.
+      const { isAnswered, spentMs = nowMs - entry.sinceMs } = entry
+      const isHealthy = isAnswered && !isDelayed(this.#targetMs, kind.baseMs, spentMs)
+      return { kind, isAnswered, isHealthy, delayMs: spentMs - kind.baseMs }
+    }
     // A change of the mix must not look like relief, so only rare kinds are compared with other kinds.
-    const byKind = Map.groupBy(more, ({ kind }) => kind)
+    const byKind = Map.groupBy(more.map(resultOf), ({ kind }) => kind)
     const rare = [...byKind.values()]
       .filter((own) => COMPARED_MIN * own.length <= more.length)
       .flat()
+    const used = new Set<Result>()
     let [compared, relieved, unrelieved] = [0, 0, 0]
-    for (const entry of fewer) {
-      const others = byKind.get(entry.kind) ?? rare
-      const isUnknown = !entry.isAnswered && !others.some(({ isAnswered }) => isAnswered)
-      if (others.length === 0 || isUnknown || (isHealthy(entry) && others.every(isHealthy)))
-        continue
+    for (const { kind, isAnswered, isHealthy, delayMs } of fewer.map(resultOf)) {
+      const others = byKind.get(kind) ?? rare
+      const isUnknown = !isAnswered && !others.some((other) => other.isAnswered)
+      if (others.length === 0 || isUnknown) continue
+      if (isHealthy && others.every((other) => other.isHealthy)) continue
       compared++
       for (const other of others) {
-        const isLess = delayOf(entry) < RELIEVED_PART * delayOf(other)
-        if (isLess && entry.isAnswered) relieved += 1 / others.length
+        used.add(other)
+        const isLess = delayMs < RELIEVED_PART * other.delayMs
+        if (isLess && isAnswered) relieved += 1 / others.length
         if (!isLess && other.isAnswered) unrelieved += 1 / others.length
       }
     }
-    const count = Math.min(compared, more.length)
+    // One request that was slow by chance is little evidence, however many others it is compared with.
+    const count = Math.min(compared, more.length, 2 * used.size)
     if (count < COMPARED_MIN) return undefined
     if (relieved / compared >= 0.5 + UNCERTAINTY / Math.sqrt(count)) return true
     return unrelieved / compared > 0.5 ? false : undefined

@@ -12,6 +12,7 @@ export const BASE_SAMPLES_MIN = 4
 const HOT_KEY_REQUESTS_MIN = 4
 const HOT_KEY_SHARE_MIN = 1 / 8
 export const MANY_SAMPLES = 32
+const IDLE = { requests: 0, inFlight: 0 }
 
 /** The names of a request's kind, the most specific first: its path without ids, its first two segments, and its first. */
 export function kindsOfPath(method: string, target: string, route: string): string[] {
@@ -27,10 +28,15 @@ export class Kind {
   /** The mean latency without a queue, and the responses that it is from. */
   baseMs = 0
   samples = 0
+  /** Whether one of them came while the servers had few requests. Otherwise the base is a guess. */
+  hasCalmBase = false
   /** The means of recent responses: their latency, and the requests of the kind that were in flight with them. */
   recentMs = 0
   recentInFlight = 0
+  /** Its requests that wait or are in flight, those in flight, and those that went by a more general kind. */
+  requests = 0
   inFlight = 0
+  borrowed = 0
   /** The share of its recent requests that passed delayed ones of another kind without a delay. */
   healthyShare = 0
   /** The share of its recent requests that far later ones have overtaken, as with long polls. */
@@ -78,13 +84,14 @@ export class RequestKinds {
 
   assume(learned: readonly LearnedKind[]): void {
     for (const kind of learned)
-      this.#known.set(kind.name, Object.assign(new Kind(kind.name), kind, { inFlight: 0 }))
+      this.#known.set(kind.name, Object.assign(new Kind(kind.name), kind, IDLE))
   }
 
   /** Returns the kind of a request. `end` must follow. */
   begin({ kinds, key }: KindOfRequest): Kind {
     this.#requests++
     const kind = this.#find(kinds)
+    if (kind.name !== kinds[0]) this.#open(kinds[0]!).borrowed++
     if (key === undefined) return kind
     const own = this.#keys.get(key) ?? { requests: 0 }
     this.#keys.set(key, own)
@@ -92,7 +99,7 @@ export class RequestKinds {
       ++own.requests >= HOT_KEY_REQUESTS_MIN &&
       own.requests >= HOT_KEY_SHARE_MIN * this.#requests
     )
-      own.hot ??= Object.assign(new HotKey(key), kind, { name: key, healthyShare: 0, inFlight: 0 })
+      own.hot ??= Object.assign(new HotKey(key), kind, IDLE, { name: key, healthyShare: 0 })
     return own.hot ?? kind
   }
 
@@ -129,6 +136,12 @@ export class RequestKinds {
   /** The most specific kind of a request, even if little is known of it. */
   ownOf({ kinds }: KindOfRequest, own: Kind): Kind {
     return own instanceof HotKey ? own : (this.#known.get(kinds[0]!) ?? this.#open(kinds[0]!))
+  }
+
+  /** Whether the base of a request is known. That of a general kind holds for rare paths, but not for a new path with many requests. */
+  hasBase(request: KindOfRequest, kind: Kind): boolean {
+    const own = this.ownOf(request, kind)
+    return (own.borrowed > BASE_SAMPLES_MIN ? own : kind).hasCalmBase
   }
 
   /** The most specific kind that is known, or else the most general one. */

@@ -11,8 +11,6 @@ export interface GateView {
   /** The requests of the shard that have entered and not ended, and those of them that wait for a decision. */
   requests: number
   undecided: number
-  /** When the gate last refused a request of the shard. */
-  refusedMs: number
 }
 
 export class ShardGates {
@@ -36,7 +34,7 @@ export class ShardGates {
     let view = this.#views.get(id)
     if (view === undefined) {
       const state = { allowance: 0, load: 'calm', capacityPerSecond: 0 } as const
-      view = { id, state, requests: 0, undecided: 0, refusedMs: Number.NEGATIVE_INFINITY }
+      view = { id, state, requests: 0, undecided: 0 }
       this.#views.set(id, view)
     }
     return view
