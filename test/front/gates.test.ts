@@ -105,6 +105,19 @@ t.test('servers that hang stay overloaded while requests wait for their slots', 
   t.ok(decisions.filter(([, refusal]) => refusal === undefined).length < 100)
 })
 
+t.test('a wait for a slot does not limit servers that have only become slow', async (t) => {
+  const gates = taught()
+  const clock = gates.clock as VirtualClock
+  const { shard } = shardAt(gates)
+  for (let id = 1; id <= 240; id++) {
+    clock.runUntil(50 * id)
+    shard.receive([arrival(id)])
+    if (id <= 200) shard.receive([['answered', id, 100]])
+  }
+  shard.receive([['queued', 205]])
+  t.notOk(gates.gateOf(GATE).gate.model.isCongested)
+})
+
 t.test('a surge does not swamp a thread that responds in batches', async (t) => {
   for (let seed = 1; seed <= 20; seed++) {
     const random = seededRandom(seed)

@@ -199,8 +199,11 @@ export class CapacityJudge {
   }
 
   /** A request has waited a target for a free slot. That needs no trial: further requests would only wait there, too. */
-  onQueued(nowMs: number): void {
-    if (this.#recent.ms === 0) return
+  onQueued({ clientClass, expectedMs }: GateEntry, nowMs: number): void {
+    // A flood of long requests is a surge, too, although they are few.
+    const isSurge = this.#hasRisen || (clientClass >= HEAVY && expectedMs > this.#targetMs / 2)
+    // If only a slow dependency has filled the slots, the limit of full servers would leave most of them empty.
+    if (this.#recent.ms === 0 || !(this.isFull || isSurge)) return
     if (!this.isFull) this.#provenRate = this.#recent.rate
     this.isFull = true
     this.#awaitsTrial = false
