@@ -29,8 +29,11 @@ let measureAtMs = 0
 let collectAtMs = 0
 let shards = 1
 
+/** Call it before a shard warms up. */
 export function shareMemoryAmong(count: number): void {
   shards = count
+  // The first measurement changes the shape of an allowance. In a burst, V8 would discard all code that asks one.
+  for (const allowance of Object.values(MEMORY_FOR)) allowance.maxBeside(0)
 }
 
 export function measureMemory(): Memory {
@@ -81,8 +84,15 @@ class Allowance {
 
   /** Whether more fits beside the `open` ones. Counts a refusal. */
   admits(open: number): boolean {
-    const { eachBytes, floor, reserves, effect } = this.#terms
-    if (open < floor) return true
+    const { floor, effect } = this.#terms
+    if (open < floor || open < this.maxBeside(open)) return true
+    limitReached('fixed.memory', `the front is short of memory, so ${effect}`)
+    return false
+  }
+
+  /** How many may be open, by the last measurement. `open`: how many are open now. */
+  maxBeside(open: number): number {
+    const { eachBytes, reserves } = this.#terms
     const memory = recentMemory()
     if (memory !== this.#memory) {
       this.#memory = memory
@@ -93,9 +103,7 @@ class Allowance {
       if (spareBytes >= 0 || spareBytes < -reserveBytes / 2) this.#max = max
       else this.#max = Math.min(this.#max, open + reserveBytes / 4 / shards / eachBytes)
     }
-    if (open < this.#max) return true
-    limitReached('fixed.memory', `the front is short of memory, so ${effect}`)
-    return false
+    return this.#max
   }
 }
 
