@@ -57,6 +57,7 @@ export function figureFiles(folder = join(ROOT, 'docs/figures')): GeneratedFile[
       ...availabilityParts(folder),
       ...sicknessParts(folder),
       trials: plainTables(folder, 'trials'),
+      push: plainTables(folder, 'push'),
       handover: handoverParts(folder),
       killed: killedParts(folder),
       outage: plainTables(folder, 'outage'),

@@ -57,6 +57,17 @@ const COLUMNS = {
     failed: 'failed',
     closed: 'WebSockets closed',
   },
+  push: {
+    project: 'project',
+    change: 'change',
+    storedS: 'stored, s',
+    servedS: 'served, s',
+    commandS: 'the command ends, s',
+    commandMib: 'command, MiB',
+    writerMib: 'writer, MiB',
+    p99Ms: 'p99, ms',
+    failed: 'failed',
+  },
   growth: {
     kind: 'workers hold',
     totalMb: 'MiB',
