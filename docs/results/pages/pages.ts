@@ -49,6 +49,7 @@ export function figureFiles(folder = join(ROOT, 'docs/figures')): GeneratedFile[
     filled('docs/results/scaling.md', {
       sizing: plainTables(folder, 'sizing'),
       ceiling: plainTables(folder, 'ceiling'),
+      backup: plainTables(folder, 'backup'),
       hosts: plainTables(folder, 'hosts'),
       unequal: plainTables(folder, 'unequal'),
       scaling: plainTables(folder, 'scaling'),

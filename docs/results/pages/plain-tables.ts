@@ -41,6 +41,13 @@ const COLUMNS = {
     plainPerCpuSecond: 'pgbench',
     times: '× pgbench',
   },
+  backup: {
+    store: 'store',
+    scene: 'scene',
+    p50Ms: 'median, ms',
+    p99Ms: 'p99, ms',
+    grownMb: 'growth, MiB',
+  },
   outage: {
     size: 'outage',
     restarted: 'instances lost',
