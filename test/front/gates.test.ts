@@ -5,11 +5,14 @@ import { ClientWeights, NEW } from '../../src/front/overload/client-weights.ts'
 import { FrontGates, ShardAtGates } from '../../src/front/overload/front-gates.ts'
 import type { GateEntry } from '../../src/front/overload/gate-entry.ts'
 import { type Arrival, type Decision, gateId } from '../../src/front/overload/gate-messages.ts'
+import { type GatedRoute, GateTicket } from '../../src/front/overload/gate-ticket.ts'
 import { LatencyGate } from '../../src/front/overload/latency-gate.ts'
 import { kindsOfPath, RequestKinds } from '../../src/front/overload/request-kinds.ts'
+import { ShardGates } from '../../src/front/overload/shard-gates.ts'
+import type { RequestHead } from '../../src/route/request.ts'
 
 const GATE = gateId(1_000, 'servers')
-const arrival = (id: number): Arrival => [
+const arrival = (id: number, wasSent = false): Arrival => [
   'enter',
   id,
   GATE,
@@ -18,7 +21,7 @@ const arrival = (id: number): Arrival => [
   'client',
   ['/*'],
   undefined,
-  false,
+  wasSent,
 ]
 
 function shardAt(gates: FrontGates): { shard: ShardAtGates; decisions: Decision[] } {
@@ -116,6 +119,36 @@ t.test('a wait for a slot does not limit servers that have only become slow', as
   }
   shard.receive([['queued', 205]])
   t.notOk(gates.gateOf(GATE).gate.model.isCongested)
+})
+
+t.test('a wait for a slot sets no limit that would leave slots empty', async (t) => {
+  const isFullWith = (slots: number): boolean => {
+    // A new gate does not know the usual load, so any load may be a surge.
+    const gates = taught()
+    const { shard } = shardAt(gates)
+    for (let id = 1; id <= slots + 1; id++) shard.receive([arrival(id, true)])
+    shard.receive([['queued', slots + 1]])
+    return gates.gateOf(GATE).gate.model.isCongested
+  }
+  t.same([isFullWith(4), isFullWith(48)], [true, false])
+})
+
+t.test('a wait for the owner of a worker is not reported as a wait for a slot', async (t) => {
+  const reported = Promise.withResolvers<number>()
+  const gates = new ShardGates((events) => {
+    for (const [type, id] of events) if (type === 'queued') reported.resolve(id)
+  })
+  const view = gates.viewOf(GATE)
+  view.state = { ...view.state, allowance: 2 }
+  const route = { gates, name: '/*', targetMs: 1, clientOf: () => '' } as unknown as GatedRoute
+  const holder = { onAdmitted() {}, onRefused() {} }
+  for (const awaitsSlot of [false, true]) {
+    const ticket = new GateTicket(route, view, { method: 'GET', target: '/' } as RequestHead, '')
+    ticket.enter(holder, undefined)
+    ticket.onQueued(holder, awaitsSlot)
+    t.teardown(() => ticket.onEnd(499))
+  }
+  t.equal(await reported.promise, 2)
 })
 
 t.test('a surge does not swamp a thread that responds in batches', async (t) => {

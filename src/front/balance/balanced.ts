@@ -131,6 +131,10 @@ export abstract class BalancedPicker implements Picker, BalancedRequest {
     return this.#tried
   }
 
+  get awaitsSlot(): boolean {
+    return this.#waiting !== undefined
+  }
+
   record(recording: Recording): void {
     this.recording = recording
   }

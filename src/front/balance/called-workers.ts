@@ -92,6 +92,10 @@ export class CalledWorkerPicker implements Picker {
     this.#makePoolPicker = makePoolPicker
   }
 
+  get awaitsSlot(): boolean {
+    return this.#poolPicker?.awaitsSlot === true
+  }
+
   record(recording: Recording): void {
     this.#recording = recording
   }

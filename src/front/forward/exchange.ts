@@ -288,7 +288,7 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
     try {
       const chosen = this.#picker!.pick(failure)
       if (chosen instanceof Promise) {
-        this.#plan!.ticket?.onQueued(this)
+        this.#plan!.ticket?.onQueued(this, this.#picker!.awaitsSlot === true)
         chosen.then(
           (target) => this.#send(target, false),
           (thrown: unknown) => this.#pickFailed(thrown),

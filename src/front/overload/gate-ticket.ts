@@ -83,10 +83,10 @@ export class GateTicket implements Ticket {
     })
   }
 
-  onQueued(holder: TicketHolder): void {
+  onQueued(holder: TicketHolder, awaitsSlot: boolean): void {
     if (this.#attemptMs !== undefined) return
     this.#queueTimer = setTimeout(() => {
-      this.#route.gates.report(['queued', this.#id], true)
+      if (awaitsSlot) this.#route.gates.report(['queued', this.#id], true)
       if (this.#view.state.load !== 'overloaded') this.#queueTimer!.refresh()
       else holder.onRefused(this.#refusal('no server has had a free slot'))
     }, this.#route.targetMs)

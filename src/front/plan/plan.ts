@@ -69,6 +69,8 @@ export interface Picker {
    * failover). When there is no target, throws the `AriesError` to answer the client with.
    */
   pick(failure?: AttemptFailure): Target | Promise<Target>
+  /** Whether `pick` waits for a free slot, and not for a failover or a start. Absent: it never does. */
+  readonly awaitsSlot?: boolean
   /** What the last attempt is, when nodes are compared. Undefined: it says nothing about a node. */
   work?(): Work | undefined
   /** Whether another upstream could take the request if the last one cannot be reached. Absent: none. */
@@ -115,7 +117,7 @@ export interface Ticket {
   /** Call it before the first `pick`. The holder hears nothing after `onEnd`. */
   enter(holder: TicketHolder, recording: Recording | undefined): void
   /** It waits for a target. In an overload, it is refused if its first attempt is too late. */
-  onQueued(holder: TicketHolder): void
+  onQueued(holder: TicketHolder, awaitsSlot: boolean): void
   /** False: the targets are overloaded, so a hedge or the retry of a response would harm other requests. */
   readonly hasRoom: boolean
   onAttempt(): void
