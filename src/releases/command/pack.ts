@@ -3,6 +3,7 @@ import { createHash } from 'node:crypto'
 import * as fs from 'node:fs'
 import { dirname, join, relative, resolve, sep } from 'node:path'
 import ignore from 'ignore'
+import { readTextSync } from '../../base/text.ts'
 import {
   checkLimits,
   type Entry,
@@ -150,7 +151,7 @@ function ignoreRulesIn(folder: string): (path: string, isFolder: boolean) => boo
   const file = join(folder, IGNORE_FILE)
   if (!fs.existsSync(file)) return () => false
   const rules = ignore({ ignorecase: false, allowRelativePaths: true })
-  rules.add(fs.readFileSync(file, 'utf8'))
+  rules.add(readTextSync(file, 'lines'))
   return (path, isFolder) => rules.ignores(isFolder ? `${path}/` : path)
 }
 

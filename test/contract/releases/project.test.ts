@@ -59,6 +59,16 @@ t.test('a dry run lists the project without its secrets and data', async (t) => 
   t.match(stdout, `release ${first.release}: 9 files`, 'the name depends only on the content')
 })
 
+t.test('.ariesignore may be in UTF-16, as Windows PowerShell writes it', async (t) => {
+  const folder = writeFiles(t.testdir(), {
+    'aries.yaml': LISTENERS,
+    '.ariesignore': Buffer.from('\ufeffpasswords.txt\r\n', 'utf16le'),
+    'passwords.txt': '',
+  })
+  const { stdout } = await dryRun(folder, '--config', 'aries.yaml')
+  t.match(stdout, 'left out: passwords.txt (.ariesignore)')
+})
+
 t.test(
   'literal secrets, and paths that leave the project, are refused with their lines',
   async (t) => {
