@@ -10,7 +10,7 @@ import { realWorld, sample } from '../../base/world.ts'
 import { loadConfig } from '../../config/load.ts'
 import type { Config } from '../../config/schema.ts'
 import type { ServingMember } from '../../member/release-follower.ts'
-import { type Ledger, newest, releasesOf, runningAttempt } from '../shared/ledger.ts'
+import { type Choice, type Ledger, newest, releasesOf, runningAttempt } from '../shared/ledger.ts'
 import { refuse } from '../shared/manifest.ts'
 import { type Findings, type MemberState, type Peer, SILENCE_MS_MAX } from '../shared/steps.ts'
 import { checkRelease } from './check.ts'
@@ -234,7 +234,7 @@ export class Follower {
   }
 
   traffic() {
-    const counts = this.#serving?.traffic?.() ?? refuse('it is no running front')
+    const counts = this.#serving?.traffic?.() ?? refuse('this member is not a running front')
     return { ...counts, isStaged: this.#stage !== undefined }
   }
 
@@ -343,8 +343,7 @@ export class Follower {
     while (stage && code?.().isDeploying) await sleep(POLL_MS)
     this.#stage = undefined
     this.#settledVersion = -1
-    const epoch = ledger.map?.epoch ?? 0
-    if (stage || !this.#isInForce(accepted, epoch)) await this.#apply(accepted, epoch)
+    if (stage || !this.#isInForce(accepted, ledger.map)) await this.#apply(accepted, ledger.map)
     if (!code || code().release === member.config.codeRelease) return
     if (this.#stopping.signal.aborted) return
     const { failure } = await view.ask('deploy', { id: this.#init.id, generation: 0 })
@@ -352,17 +351,20 @@ export class Follower {
     this.#init.log.info({ release: accepted }, 'the node runs the accepted release')
   }
 
-  #isInForce(release: string | undefined, epoch: number): boolean {
+  #isInForce(release: string | undefined, map: Choice['map']): boolean {
     const { config } = this.#serving!.member
-    return config.release === release && config.map.epoch >= epoch
+    if (config.release !== release) return false
+    if (!map || config.map.epoch > map.epoch) return true
+    // The same epoch is not enough: after a rollback, the commands of virtual IPs lie in another release.
+    return config.mapFile.startsWith(this.folder.pathOf(map.release))
   }
 
-  async #apply(release: string | undefined, epoch = 0): Promise<void> {
+  async #apply(release: string | undefined, map?: Choice['map']): Promise<void> {
     const { member } = this.#serving!
     await this.#refresh!()
     const endMs = performance.now() + APPLY_MS_MAX
     // A member that the cluster file no longer has stops instead.
-    while (!this.#isInForce(release, epoch) && !this.#stopping.signal.aborted) {
+    while (!this.#isInForce(release, map) && !this.#stopping.signal.aborted) {
       if (member.refusal) refuse(member.refusal)
       if (performance.now() > endMs) refuse('its configuration has not taken effect in time')
       await sleep(POLL_MS)

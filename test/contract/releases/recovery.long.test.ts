@@ -179,7 +179,7 @@ await t.test(
       until(line, () => readFileSync(log, 'utf8').includes(line), PATIENCE_MS)
     const entry = 'virtualAddresses: [{ address: 203.0.113.7, command: [./move] }]'
     const map = clusterFile(2).replace('id: f1', `id: f1, addressPort: ${ports[5]}`)
-    for (const name of ['first', 'second']) {
+    const pushCommand = async (name: string): Promise<void> => {
       fleet.write({
         'config/cluster.yaml': map + entry,
         'config/move': `#!/bin/sh\necho ${name} $1 >> ${log}`,
@@ -188,6 +188,10 @@ await t.test(
       await fleet.push()
       await hasRun('first take')
     }
+    for (const name of ['first', 'second', 'third']) await pushCommand(name)
+    // A rollback keeps the third command, so the next push changes nothing else.
+    t.match(await fleet.aries('rollback'), { code: 0 })
+    await pushCommand('second')
     fleet.write({ 'config/cluster.yaml': clusterFile(3) })
     await fleet.push()
     const last = (): string => readFileSync(log, 'utf8').trim().split('\n').at(-1)!
