@@ -279,7 +279,7 @@ export class Change {
     const { ledger } = this.#cluster
     // A member that starts closes its admin port for a while.
     const starts = isAccepted && first.isWaiting
-    let why = 'it has not got there in time; `aries status` says more'
+    let why = 'the release has not reached it in time; `aries status` says more'
     for (const endMs = performance.now() + SETTLE_MS_MAX; performance.now() < endMs; ) {
       try {
         await client.call('adopt', { ledger })

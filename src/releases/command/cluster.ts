@@ -98,7 +98,7 @@ export class Cluster {
     )
     if (needed.length === 0) return
     const lines = needed.map(({ id, error }) => `  ${id}: ${error.message}`)
-    const rule = hasStore ? 'every member that is alive' : 'every member while no store decides'
+    const rule = hasStore ? 'every member that is alive' : 'every member, because no store is in use'
     refuse([`a change of the release needs ${rule}`, ...lines].join('\n'))
   }
 
@@ -132,7 +132,7 @@ export class Cluster {
     if (other && (await this.isAlive(other))) {
       throw new AriesError(
         'ARIES_E_PUSH_RUNS',
-        `the ${other.kind} of ${other.release} by ${other.by} runs`,
+        `${other.by} is still running a ${other.kind} of the release ${other.release}`,
       )
     }
     // Before the entry, so that no other command takes it for that of a dead one.

@@ -101,7 +101,7 @@ export class Draft {
     }
     write(Buffer.alloc(0))
     for await (const chunk of contents) write(chunk)
-    if (file) refuse(`the connection has ended within ${missing[done]![0]}`)
+    if (file) refuse(`the connection has ended while ${missing[done]![0]} was being sent`)
     if (done === missing.length) this.#complete(manifest, missing)
     else fs.writeFileSync(progressFile, JSON.stringify({ ...progress, done }))
   }

@@ -75,7 +75,7 @@ await step(
     await fleet.cutPower('f2')
     t.match(
       (await fleet.aries('push')).stderr,
-      /needs every member while no store decides\n {2}f2: /,
+      /needs every member, because no store is in use\n {2}f2: /,
     )
     t.equal(await get(web1, '/name'), 'own')
     fleet.setUp('b', {})
