@@ -74,7 +74,10 @@ t.test('only a complete release with the right hashes appears', async (t) => {
     /a\/one has arrived with a wrong hash/,
   )
   await offer()
-  await t.rejects(folder.fill(release, stream('config', 'sa')), /has ended while a\/one was being sent/)
+  await t.rejects(
+    folder.fill(release, stream('config', 'sa')),
+    /has ended while a\/one was being sent/,
+  )
   await t.rejects(folder.fill(release, stream('me')), /were not offered/)
   await offer()
   await folder.fill(release, broken)

@@ -98,7 +98,9 @@ export class Cluster {
     )
     if (needed.length === 0) return
     const lines = needed.map(({ id, error }) => `  ${id}: ${error.message}`)
-    const rule = hasStore ? 'every member that is alive' : 'every member, because no store is in use'
+    const rule = hasStore
+      ? 'every member that is alive'
+      : 'every member, because no store is in use'
     refuse([`a change of the release needs ${rule}`, ...lines].join('\n'))
   }
 
