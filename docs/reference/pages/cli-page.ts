@@ -25,7 +25,7 @@ export function cliPage(): string {
   return page('Command line', [
     'Run `npx aries <command>`, or `npm run aries -- <command>` in the repository. Commands that read or change a running cluster use the admin API of any of its members (see [http-api.md](http-api.md)).',
     code(helpOf(program)),
-    'Every command has `--help`. Many commands share these options:',
+    'Many commands share these options:',
     shared.join('\n'),
     'The argument `class/key` names a worker, as `aries ps` prints it.',
     ...commands.flatMap((command) => section(command, `aries ${command.name()}`)),
@@ -45,9 +45,10 @@ function helpOf(command: Command): string {
     ...command.configureHelp(),
     visibleArguments: (each) =>
       help.visibleArguments(each).filter((one) => one.name() !== 'class/key'),
-    visibleOptions: (each) => help.visibleOptions(each).filter(({ long }) => long !== '--help'),
     optionDescription: (option) =>
-      SHARED.includes(option.flags) ? '' : help.optionDescription(option),
+      SHARED.includes(option.flags) || option.long === '--help'
+        ? ''
+        : help.optionDescription(option),
   })
   command.configureOutput({
     writeOut: (part) => {

@@ -33,6 +33,7 @@ const SHAPES = [
   'LogLine',
   'PrintedLine',
   'Decision',
+  'Caution',
   'CandidateCost',
   'RecoverReport',
   'MoveReport',

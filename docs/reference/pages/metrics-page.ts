@@ -14,7 +14,7 @@ import { markdownTable, page } from './markdown.ts'
 /** Generates `docs/reference/metrics.md`: the metrics of `GET /metrics`. */
 export function metricsPage(): string {
   return page('Metrics', [
-    'Every front and node serves `GET /metrics` on its admin port, in the Prometheus text format. All samples have the labels `role` and `id`. Each histogram is listed by its series `_bucket`, and also has `_sum` and `_count`. In addition to the metrics below there are the standard metrics of a Node.js process (`process_*`, `nodejs_*`), whose counters start at the first scrape.',
+    'Every front and node serves `GET /metrics` on its admin port, in the Prometheus text format. All samples have the labels `role` and `id`. In addition to the metrics below there are the standard metrics of a Node.js process (`process_*`, `nodejs_*`), whose counters start at the first scrape.',
     '## Fronts',
     table(FRONT_METRICS.map(([row]) => row)),
     '## Nodes',
@@ -36,13 +36,17 @@ export function metricsPage(): string {
 function table(rows: readonly MetricRow[]): string {
   return markdownTable(
     ['metric', 'kind', 'labels', 'what'],
-    rows
-      .filter(({ kind, name }) => kind !== 'histogram' || name.endsWith('_bucket'))
-      .map((row) => [
-        `\`${row.name}\``,
-        row.kind,
-        (row.labels ?? []).map((label) => `\`${label}\``).join(' '),
-        row.help,
-      ]),
+    rows.map((row) => [
+      `\`${row.name}\``,
+      row.kind,
+      (row.labels ?? []).map((label) => `\`${label}\``).join(' '),
+      meaningOf(row),
+    ]),
   )
+}
+
+/** The buckets of a histogram come first, and say what it measures. */
+function meaningOf({ name, kind, help }: MetricRow): string {
+  if (kind !== 'histogram' || name.endsWith('_bucket')) return help
+  return name.endsWith('_sum') ? 'Sum of these times.' : 'Number of these times.'
 }
