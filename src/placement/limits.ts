@@ -4,6 +4,8 @@
 export const REQUESTS_PER_CORE = 32
 /** Work that waits for a core counts as load, up to this many times the running work. */
 export const CPU_STRETCH_MAX = 8
+/** A node is starved of CPU time if waiting makes its work take so many times as long. */
+export const STARVED_STRETCH = CPU_STRETCH_MAX / 2
 
 /** Connections for each event loop of workers. Their total tells other nodes the number of loops. */
 export const CONNECTIONS_PER_LOOP = 20_000

@@ -18,7 +18,7 @@ import {
   workersPerLoop,
 } from './cost.ts'
 import { Estimate } from './estimate.ts'
-import { ALIKE_TIMES, COMPARED_MAX, CPU_STRETCH_MAX } from './limits.ts'
+import { ALIKE_TIMES, COMPARED_MAX, STARVED_STRETCH } from './limits.ts'
 import type { Demand, MoveProposal, Peer } from './types.ts'
 
 /** A host reports twice a second, and `LoadSmoother` follows it with about this time constant. */
@@ -37,7 +37,7 @@ const SPEED_LEAD_MAX = 0.7
 /** Above this utilisation, CPU figures do not say which node is worse off: they count waiting in different ways. */
 const SATURATED = 1.1
 /** They do say so when one is above this utilisation, and this many times the other. */
-const STARVED = { above: CPU_STRETCH_MAX / 2, times: 2 }
+const STARVED = { above: STARVED_STRETCH, times: 2 }
 /** For so long, the last exact CPU load of a starved node stands in for those that gossip has cut off. */
 const EXACT_KEPT_MS = 15_000
 

@@ -19,7 +19,7 @@ const WORKERS = Array.from({ length: 20 }, (_, key) => ({
 }))
 
 /** Returns the seconds at which moves begin within a minute. Each move fails. */
-async function movesOf(isStoreSlow: boolean): Promise<number[]> {
+async function movesOf(isStoreSlow: boolean, stretch = 1): Promise<number[]> {
   const clock = new VirtualClock()
   const busy = candidate('n1', { cpu: 0.8, loop: 0.8, workers: WORKERS.length })
   const seconds: number[] = []
@@ -38,7 +38,7 @@ async function movesOf(isStoreSlow: boolean): Promise<number[]> {
     {
       node: 'n1',
       speed: () => 1,
-      stretch: () => 1,
+      stretch: () => stretch,
       limits: () => ({ rebalanceIntervalMs: 1_000, hysteresis: 0.1 }) as never,
       load: () => busy.load,
       classStays: () => false,
@@ -63,4 +63,8 @@ t.test('the pause after a failed move doubles', async (t) => {
 
 t.test('no worker moves for balance while the store is slow', async (t) => {
   t.same(await movesOf(true), [])
+})
+
+t.test('a starved node moves workers although the store seems slow to it', async (t) => {
+  t.not((await movesOf(true, 5)).length, 0)
 })

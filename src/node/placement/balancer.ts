@@ -5,6 +5,7 @@ import type { TimerHandle, World } from '../../base/world.ts'
 import type { ConfigFile } from '../../config/schema.ts'
 import type { LoadVector } from '../../gossip/types.ts'
 import { withDemand } from '../../placement/cost.ts'
+import { STARVED_STRETCH } from '../../placement/limits.ts'
 import { type Batch, demandOf, Rebalancer } from '../../placement/rebalancer.ts'
 import type { Work } from '../../placement/sent-work.ts'
 import type { Decision, Movable, MoveProposal } from '../../placement/types.ts'
@@ -122,6 +123,11 @@ export class Balancer {
     return !isPaused && !this.#init.isSuspect?.(node) && placer.exclusion(node) === undefined
   }
 
+  /** To a node that is starved of CPU time, any store seems slow, and only moves help its workers. */
+  get #isStoreSlow(): boolean {
+    return this.#init.isStoreSlow?.() === true && this.#init.stretch() < STARVED_STRETCH
+  }
+
   #onTargetFailed(node: string): void {
     const atMs = this.#deps.world.clock.nowMs()
     const backoff = this.#failedTargets.get(node)?.backoff ?? new Backoff(TARGET_PAUSES)
@@ -160,7 +166,7 @@ export class Balancer {
   async #moveInTurn(batch: Batch): Promise<void> {
     const { clock } = this.#deps.world
     for (const move of batch.moves) {
-      const isTooCostly = batch.why === 'rebalance' && this.#init.isStoreSlow?.()
+      const isTooCostly = batch.why === 'rebalance' && this.#isStoreSlow
       const isOver = this.#init.isPaused() || isTooCostly || clock.nowMs() > batch.untilMs
       if (isOver || !this.#mayGetWorkers(move.to) || !(await this.#move(move, batch.why))) {
         this.#rebalancer.giveUp(batch)
