@@ -116,7 +116,7 @@ export function addressRows(statuses: readonly NodeStatusInfo[]): AddressRow[] {
       others:
         others
           .map(({ id, whyNot }) => `${id}: ${whyNot?.split('. ')[0] ?? 'stands by'}`)
-          .join('; ') || 'no front stands by',
+          .join('; ') || 'no front stands by to take over',
     }
   })
 }

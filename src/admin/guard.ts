@@ -35,7 +35,10 @@ export class Guard {
     const mustEncrypt = this.#init.terms().encryption === 'required' && !this.#isForAll(operation)
     if (mustEncrypt && canBeRead(request.socket)) throw plainRefused()
     if (isAboutReleases(operation) && canBeRead(request.socket)) {
-      throw new AriesError('ARIES_E_UNAUTHORIZED', 'releases need TLS between machines')
+      throw new AriesError(
+        'ARIES_E_UNAUTHORIZED',
+        'releases need TLS between machines, and this request came over a connection without TLS',
+      )
     }
     const isAuthenticated = this.#hasKey(request) || this.#hasPassword(operation, request)
     const why = refusalOfPage(request, isAuthenticated || this.#hasTrustedHost(request))
@@ -111,7 +114,7 @@ export class Guard {
     if (this.#hasWarned) return
     this.#hasWarned = true
     this.#log.warn(
-      'a proxy forwards requests to the admin port, which is open to all its clients; set a `key` or `admin.password`',
+      'a proxy forwards requests to the admin port, so every client of that proxy can use the admin API without a login; set a `key` or `admin.password`',
     )
   }
 }

@@ -85,7 +85,7 @@ export const SICKNESS_METRICS: MetricTable<readonly (readonly [id: string, isSic
   [
     {
       name: 'aries_member_sick',
-      help: '1 for each member whose clients have fared far worse than those of its peers, until it is well again. All members report it, because a sick one may not answer.',
+      help: '1 for each member whose work is much slower or fails much more often than that of other members, until it recovers. All members report it, because a sick member may not answer.',
       kind: 'gauge',
       labels: ['member'],
     },
@@ -97,7 +97,7 @@ export const PATH_METRICS: MetricTable<readonly string[]> = [
   [
     {
       name: 'aries_member_bad_path',
-      help: '1 for each node to which the network path from this member is bad, while its other paths are well.',
+      help: '1 for each node to which the network path from this member is bad, while its other paths are good.',
       kind: 'gauge',
       labels: ['node'],
     },

@@ -168,7 +168,7 @@ export const OPERATIONS = {
     place: 'any-node',
     does: 'Returns the committed state of a worker as text, from the store. Does not open the worker.',
     query:
-      '`entry`: only this entry, with up to a million characters instead of 2,000. `after`: starts after this entry.',
+      '`entry`: returns only the entry with this name, cut at a million characters. Without it, each entry is cut at 2,000 characters. `after`: lists the entries after this name.',
     answers: answer<StoredState>(
       'The entries in the order of their names, up to 64,000 characters. Plain data is JSON; other types are named, as in `Map { "a" => 1 }`.',
     ),
@@ -468,7 +468,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   drainUpstream: operation({
     http: 'POST /api/upstreams/drain',
     place: 'member',
-    does: 'Drains an upstream: it receives no new clients, and clients bound to it stay for a limited time.',
+    does: 'Drains an upstream: it receives no new clients, and clients with its sticky cookie may stay for `boundMs`.',
     answers: answer<UpstreamInfo>(
       'The state of the upstream. Applies only to this front, until it stops or the upstream is undrained.',
     ),
@@ -499,7 +499,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   forceDrain: operation({
     http: 'POST /api/nodes/{id}/force-drain',
     place: 'member',
-    does: 'Takes the workers of a node without its help, as a failover does, and leaves the node drained. Responds when other nodes have the workers.',
+    does: 'Drains a node by force: other nodes take over its workers, as in a failover. Responds when they have the workers.',
     answers: answer<ForcedDrainReport>(
       'Whether the node has confirmed the drain, and the workers that no other node takes, with the reason.',
     ),
@@ -508,7 +508,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   deploy: operation({
     http: 'POST /api/nodes/{id}/deploy',
     place: 'named-node',
-    does: 'Deploys the code of workers and tasks that is on disk, in new processes. Responds when the deploy is complete. If a class has a new version, its migration is first tested on the stored states; with `"ownStatesOnly":true`, only on the workers of this node. With `"holdsTasks":true`, the old tasks keep serving until a request to `deploy-tasks`, or until no node has deployed for 10 s.',
+    does: 'Deploys the code of workers and tasks that is on disk, in new processes. Responds when the deploy is complete. If a class has a new version, its migration is first tested on the stored states; with `"ownStatesOnly":true`, only on the workers of this node. With `"holdsTasks":true`, only workers get the new code. Tasks follow when you call `deploy-tasks`, or when no node has deployed for 10 s.',
     answers: answer<DeployReport>(
       'The number of workers moved to the new process, and the reason if the deploy stopped.',
     ),
@@ -570,7 +570,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   releaseStep: operation({
     http: 'POST /api/releases/{id}',
     place: 'member',
-    does: 'Carries out a step of `aries push`, `aries rollback` or `aries releases` at this member. Only these commands and members use it, and its steps may change. It always needs the key, and TLS from other machines.',
+    does: 'Carries out a step of `aries push`, `aries rollback` or `aries releases` at this member. This endpoint is internal, and may change. It always needs the cluster key, and requests from other machines need TLS.',
     answers: answer<Record<string, unknown>>('The result of the step.'),
     body: 'the input of the step, as `application/x-aries-release`',
     errors: ['ARIES_E_BAD_REQUEST', 'ARIES_E_RELEASE_REFUSED', 'ARIES_E_PUSH_RUNS'],
@@ -581,7 +581,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
     place: 'named-node',
     does: 'Restarts a node: it moves its workers to other nodes, shuts down gracefully and starts again. Responds at once.',
     answers: answer<Empty>(
-      'An empty object. The node is back when `/api/cluster` shows a higher incarnation for it.',
+      'An empty object. The node is back when its `incarnation` in `/api/cluster` has increased.',
     ),
     errors: [...onNode, 'ARIES_E_CONFIG'],
   }),
@@ -608,7 +608,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   forceDrainFront: operation({
     http: 'POST /api/fronts/{id}/force-drain',
     place: 'member',
-    does: 'Takes the virtual IPs of another front without its help, as a failover does, and leaves that front drained. Its connections are reset. Available on the admin port of each other front that shares the addresses.',
+    does: 'Drains a front by force: the other fronts take over its virtual IPs, as in a failover, and its connections are reset. Send this request to one of the other fronts.',
     answers: answer<ForcedFrontDrainReport>(
       'For each address its new holder or a `failure`, and whether the front has confirmed its drain.',
     ),
@@ -637,7 +637,8 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
     command: {
       summary: 'place nothing new on a node; its workers stay',
       example: 'aries cordon n2',
-      text: (_, { id }) => `${id} gets nothing new; \`aries undrain ${id}\` puts it back into use`,
+      text: (_, { id }) =>
+        `${id} gets nothing new: no new workers or requests are placed there; \`aries undrain ${id}\` puts it back into use`,
     },
   }),
 }

@@ -177,7 +177,7 @@ export class AdminServer {
     if (recipient === undefined || recipient === this.#view.self.id) return
     throw new AriesError(
       'ARIES_E_NODE_UNREACHABLE',
-      `this is ${this.#view.self.id}: ${recipient} has its admin port on another machine; run the command there`,
+      `this is ${this.#view.self.id}: ${recipient} has its admin port on another machine; run the command on that machine`,
     )
   }
 }

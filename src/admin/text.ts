@@ -143,7 +143,7 @@ function sicknessWarnings({ id, role, sickness }: ClusterMember): string[] {
   if (sickness === undefined) return []
   const evidence =
     sickness.evidence ??
-    'its requests are much slower, or fail much more often, than those of other members'
+    'its requests are much slower, or fail much more often, than the requests of other members'
   return [`${id}: this ${role} ${SICKNESS_WORDS[sickness.state]}: ${evidence}`]
 }
 
@@ -163,7 +163,7 @@ function outageWarnings(statuses: readonly Pick<NodeStatusInfo, 'id' | 'storeOut
     ([workers, nodes]) => {
       const ids = nodes.map(({ id }) => id).join(', ')
       const time = age(Math.min(...nodes.map(({ ageMs }) => ageMs)))
-      return `the store has been away for ${time}: workers on ${ids} ${WORKERS_IN_OUTAGE[workers]}; tasks and upstreams are served`
+      return `the store has been away for ${time}: workers on ${ids} ${WORKERS_IN_OUTAGE[workers]}; tasks and upstreams are served; check the store and the network to it`
     },
   )
 }
@@ -247,7 +247,14 @@ export function explainText(detail: WorkerDetail): string {
   if (cannotMove) lines.push(`it cannot move now: ${harmless(cannotMove)}`)
   if (detail.caution) lines.push(...cautionLines(node, detail.caution))
   for (const one of traffic ?? []) lines.push(trafficLine(one))
-  lines.push('', ...(decision ? decisionLines(decision) : ['no decision about it is recorded']))
+  lines.push(
+    '',
+    ...(decision
+      ? decisionLines(decision)
+      : [
+          'no decision about it is recorded: the node has no record of why the worker was placed here',
+        ]),
+  )
   for (const one of earlier) lines.push('', ...decisionLines(one, 'before'))
   if (lastMove) lines.push('', 'last move', moveText(lastMove))
   return lines.join('\n')

@@ -114,7 +114,7 @@ export function replacementProblem(before: Certificate, next: Certificate): stri
   const matches = (name: string): boolean =>
     newNames!.some((other) => covers(other, name) || covers(name, other))
   if (oldNames!.some(matches)) return undefined
-  return `it is for ${next.subject}, and the one in use for ${before.subject}; if that is intended, give its file another name or restart the front`
+  return `it is for ${next.subject}, and the certificate in use is for ${before.subject}; if that is intended, give the new file another name or restart the front`
 }
 
 const SOON_MS = 14 * 86_400_000

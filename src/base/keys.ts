@@ -168,16 +168,18 @@ export function applyKeyOrder(
 ): readonly string[] | string {
   if (order.do === 'install') {
     if (keys.includes(order.key)) return keys
-    return keys.length < KEYS_MAX ? [...keys, order.key] : `it already has ${KEYS_MAX} keys`
+    return keys.length < KEYS_MAX
+      ? [...keys, order.key]
+      : `the member already has ${KEYS_MAX} keys, which is the limit`
   }
   const key = keys.find((each) => keyId(each) === order.id)
   if (order.do === 'use') {
     return key === undefined
-      ? `it has no key ${order.id}`
+      ? `the member has no key ${order.id}`
       : [key, ...keys.filter((each) => each !== key)]
   }
   if (key !== undefined && key === keys[0])
-    return `${order.id} is the key that it currently encrypts with`
+    return `${order.id} is the key that the member currently encrypts with`
   return keys.filter((each) => each !== key)
 }
 

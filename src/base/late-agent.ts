@@ -16,7 +16,10 @@ export class LateAgent {
   }
 
   async request(options: Dispatcher.RequestOptions): Promise<Dispatcher.ResponseData> {
-    if (this.#isClosed && this.#agent === undefined) throw new Error('the client is closed')
+    if (this.#isClosed && this.#agent === undefined)
+      throw new Error(
+        'the request was not sent, because Aries has already closed this outgoing HTTP client',
+      )
     return (await this.#load()).request(options)
   }
 

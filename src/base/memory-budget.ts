@@ -108,7 +108,7 @@ class Allowance {
 }
 
 export function memoryShort(): AriesError {
-  return new AriesError('ARIES_E_OVERLOADED', 'the front is short of memory')
+  return new AriesError('ARIES_E_OVERLOADED', 'the front is short of memory; try again later')
 }
 
 export const MEMORY_FOR = {

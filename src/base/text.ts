@@ -8,7 +8,7 @@ export const UNREADABLE = '\ufffd'
 export const UNREADABLE_MESSAGE =
   'has a character in an older encoding such as Windows-1252; save the file as UTF-8'
 export const ZERO_MESSAGE =
-  'has zero bytes, as UTF-32 and a mix of encodings have; save the file as UTF-8'
+  'contains zero bytes, so it is probably UTF-32 or a mix of encodings; save the file as UTF-8'
 
 /** By kind of file: matches its comments, which may be in any encoding, and in the first group its quoted texts. */
 const SYNTAX = {

@@ -17,7 +17,7 @@ export async function forceDrain(id: string, options: ReadOptions): Promise<numb
   const report = await changing<Report>(options, (client, _members, info) => {
     const fronts = sharingFronts(info)
     return withProgress<Report>(
-      async () => `waiting until ${id} has confirmed, or can no longer serve`,
+      async () => `waiting until ${id} has confirmed the drain, or can no longer serve`,
       () =>
         fronts.some((front) => front.id === id)
           ? forceFrontOut(client, id, fronts)
@@ -54,7 +54,7 @@ function nodeLines({ node, isConfirmed, left, ms }: ForcedDrainReport): string[]
     `${node} is drained by force after ${milliseconds(ms)}`,
     isConfirmed
       ? '  it has closed its workers'
-      : '  the node has not confirmed the drain, but its lease has expired, so it can no longer write',
+      : '  the node has not confirmed the drain, but its lease has expired, so it can no longer write to the store',
     ...left.map(
       ({ worker, why }) => `  ${worker} has no node, and does not serve: ${harmless(why)}`,
     ),

@@ -48,7 +48,7 @@ async function untilReady(client: AdminClient, id: string, pid: number): Promise
   }
   throw new AriesError(
     'ARIES_E_NOT_REPLACED',
-    `process ${pid} serves, but was not ready after ${FRONT_TIMEOUT_MS / 1_000} s; see its log`,
+    `the new process ${pid} serves, but was not ready after ${FRONT_TIMEOUT_MS / 1_000} s; see the log of the front`,
   )
 }
 

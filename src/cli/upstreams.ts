@@ -75,7 +75,10 @@ async function untilIdle(
     )
     infos = all.filter((info) => names.includes(info.url))
     if (infos.some(({ state }) => state !== 'draining')) {
-      throw new AriesError('ARIES_E_UPSTREAM_UNKNOWN', `${url} is no longer draining`)
+      throw new AriesError(
+        'ARIES_E_UPSTREAM_UNKNOWN',
+        `${url} is no longer draining: it was put back into use while this command waited`,
+      )
     }
   }
   return infos

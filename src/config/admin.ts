@@ -59,7 +59,7 @@ export async function adminsOf({
   const [first = [['nodes', 0], {}], ...others] = [...map.list('fronts'), ...map.list('nodes')]
   const address = addressOf(first)
   if (problems.count === 0 && address === undefined)
-    map.add(first[0], 'needs a host and an admin port')
+    map.add(first[0], 'needs a host and an admin port, so that this command can reach the cluster')
   if (problems.count > 0) throw problems.toError()
   return [address!, ...others.flatMap((member) => addressOf(member) ?? [])]
 }

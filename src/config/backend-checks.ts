@@ -106,7 +106,7 @@ export class Backends {
     }
     if (keepsClientsAtBackups(backend)) {
       this.#warnings.push(
-        `${formatPath(path)}: the sticky cookie keeps clients at a backup when the other servers are back; if they should return, as from a maintenance page, give it \`backup: true\` and write \`sticky.failback: true\`; if they should stay, write \`sticky.failback: false\``,
+        `${formatPath(path)}: the sticky cookie keeps clients at a backup when the other servers are back; if clients should return, as from a maintenance page, give the backup server \`backup: true\` and write \`sticky.failback: true\`; if they should stay, write \`sticky.failback: false\``,
       )
     }
     const upstreams = backend.upstreams.map((entry, i) => {
@@ -160,7 +160,7 @@ export class Backends {
       for (const name of names.filter((each) => ofKind !== kind && each in health)) {
         this.#document.add(
           [...at, name],
-          `is for checks of the kind \`${ofKind}\`, and this one is \`${kind}\``,
+          `is for checks of the kind \`${ofKind}\`, and this one is \`${kind}\`; remove the key, or change the kind of the check`,
         )
       }
     }

@@ -91,7 +91,7 @@ function sectionWarning(
   if (/^listeners\.\d+\.tls$/.test(setting) && typeof ciphers === 'string') {
     if (minVersion === 'TLSv1.3' || !ciphers.split(':').every((name) => /^!?TLS_|^$/.test(name)))
       return undefined
-    return '`ciphers` has only suites of TLS 1.3, which switches TLS 1.2 off; add some for it, such as `ECDHE+AESGCM`, or set `minVersion: TLSv1.3`'
+    return '`ciphers` has only suites of TLS 1.3, which switches TLS 1.2 off; add suites for TLS 1.2, such as `ECDHE+AESGCM`, or set `minVersion: TLSv1.3`'
   }
   return setting.includes('.cookieFlags.') && sameSite === 'none' && String(secure) !== 'true'
     ? 'browsers reject a cookie with `sameSite: none` that is not secure; write `secure: true`'
@@ -128,7 +128,7 @@ function textWarning(text: string, path: KeyPath): string | undefined {
     return 'is taken as the name of a file; to write no access log, remove `accessLog`'
   }
   if (text === '' && setting.includes('Headers.set.')) {
-    return 'sends an empty header, where nginx sends none; to send none, list it in `remove`'
+    return 'sends an empty header, where nginx sends none; to send no header, list its name in `remove`'
   }
   return variableWarning(text, setting)
 }
@@ -147,7 +147,7 @@ function variableWarning(text: string, setting: string): string | undefined {
 function numberWarning(value: number, setting: string): string | undefined {
   if (value === 0) {
     if (setting.endsWith('bodyBytesMax')) {
-      return '0 refuses every body, where nginx allows all; write a size such as `1TB`, or `0B` if that is intended'
+      return '0 refuses every body, where nginx allows all; write a size such as `1TB`, or `0B` if you mean to refuse all bodies'
     }
     return /queue(?:Max|\.max)$/.test(setting)
       ? '0 lets no request wait, whereas HAProxy reads 0 as no limit; write a number above 0 if requests should wait'
@@ -175,7 +175,7 @@ function* routeWarnings(
     ('upstreams' in route || isRefusal) &&
     !paths.has(`${path}*`)
   ) {
-    yield `path: matches only this path, where nginx also matches those below it; for them, write \`${path}*\``
+    yield `path: matches only this path, where nginx also matches the paths below it; to match those too, write \`${path}*\``
   }
   if ('upstreams' in route && hasRest(path) && route.rewrite?.endsWith('/')) {
     yield 'rewrite: replaces the whole path, where nginx replaces its prefix; to keep the rest, append `*`'
@@ -184,9 +184,9 @@ function* routeWarnings(
   if (
     removed?.some((name) => typeof name === 'string' && certificateHeaders.has(name.toLowerCase()))
   ) {
-    yield 'requestHeaders.remove: also removes the header that `clientAuth` has set; clients cannot send it, so leave it out of the list'
+    yield 'requestHeaders.remove: also removes the header that `clientAuth` has set; clients cannot forge that header, so leave it out of the list'
   }
   if (allow && deny?.some((subnet) => subnet.endsWith('/0'))) {
-    yield 'deny: also refuses the addresses in `allow`, unlike a final `deny all` of nginx; `allow` alone refuses all others'
+    yield 'deny: also refuses the addresses in `allow`, unlike a final `deny all` of nginx; remove this entry, because `allow` alone refuses all others'
   }
 }

@@ -22,7 +22,7 @@ export function joinProblem(
   }
   const other = members.find((member) => isLoopback(member.host) !== isLoopback(host))
   if (other)
-    return `${host} and ${other.host} of ${other.id} cannot both be reached from the same machine`
+    return `${host} and ${other.host} of ${other.id} cannot both be reached from the same machine: one is a loopback address, and the other is not`
   const ports = [node.gossip, node.data, node.admin]
   for (const member of members) {
     const own = [member.gossip, member.admin, 'data' in member ? member.data : 0]
@@ -43,7 +43,8 @@ export function checkJoining(config: Config, node: NodeEntry): void {
 function storeProblem(config: Config, { host, data, admin }: NodeEntry): string | undefined {
   const { store, map } = config
   if (isLoopback(host)) return undefined
-  if (!hasKeys(config)) return 'a member that is not on loopback needs a cluster key'
+  if (!hasKeys(config))
+    return 'a member that is not on loopback needs a cluster key; set `key` or `keyFile`'
   const isFront = data === admin
   if (isFront) return undefined
   const isElsewhere = map.nodes.some((node) => plainHost(node.host) !== plainHost(host))

@@ -123,7 +123,10 @@ export class KeyRing {
       this.#keys = keys
       this.#deps.log.info({ keyIds: keys.map(keyId) }, 'the keys have changed')
     } catch (error) {
-      this.#deps.log.error({ err: error }, 'the changed keys did not take effect')
+      this.#deps.log.error(
+        { err: error },
+        'the changed keys did not take effect, so this member may still use the old cluster keys',
+      )
     }
     this.#changed.resolve()
     this.#changed = Promise.withResolvers<void>()

@@ -84,7 +84,10 @@ export function checkDoubles(
     if (first === undefined) continue
     const port = `${listen.transport.toUpperCase()} port ${listen.port}`
     const document = documents.find(({ file }) => file === listen.file)
-    document?.add(listen.path, `${port} is already used by the ${first.purpose}`)
+    document?.add(
+      listen.path,
+      `${port} is already used by the ${first.purpose}; choose another port`,
+    )
   }
 }
 

@@ -125,7 +125,7 @@ function checkHosts(entries: readonly Entry[], document: ConfigDocument): void {
       const words = `other members cannot reach ${host}; write the address of the machine`
       document.add([...path, 'host'], words)
     } else if (remote !== undefined && isLoopback(host)) {
-      const words = `${host} cannot be reached from the machine of ${remote.id} (${remote.host})`
+      const words = `${host} cannot be reached from the machine of ${remote.id} (${remote.host}); write an address that all members can reach`
       document.add([...path, 'host'], words)
     }
   }

@@ -70,7 +70,7 @@ function* templateProblems(
     const { groups } = new PathRegex(path)
     for (const [group] of template.matchAll(/\$[1-9]/g)) {
       if (!groups.has(group))
-        yield `has \`${group}\`, which the path does not have; put that part of it in parentheses`
+        yield `has \`${group}\`, which the path does not have; put that part of the regular expression in parentheses`
     }
     text = text.replace(/\$[1-9]/g, '')
   }

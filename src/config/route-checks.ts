@@ -52,9 +52,12 @@ export async function checkRoutes(
     checkPlaces(document, route, path, listHasRest)
     const urlRules = checkOptions(document, route, path)
     const same = seen.get(conditionsOf(route))
-    if (same === path) document.add(at, 'has a path or host twice; remove one')
+    if (same === path) document.add(at, 'has a path or host twice; remove the duplicate')
     else if (same)
-      document.add(at, `is never reached: routes[${same[1]}] matches the same requests`)
+      document.add(
+        at,
+        `is never reached: routes[${same[1]}] matches the same requests; remove one of the two routes`,
+      )
     else seen.set(conditionsOf(route), path)
 
     let checked: Route = route
@@ -99,7 +102,11 @@ export async function checkRoutes(
     if (worker === undefined) continue
     const [, name] = path
     if (moduleName(worker) === name) await modules.add('worker', worker, path)
-    else document.add([...path, 'worker'], `must be the file of a module called ${name}`)
+    else
+      document.add(
+        [...path, 'worker'],
+        `must be the file of a module called ${name}, because a class is named after its file; rename the file or the entry of \`classes\``,
+      )
   }
   return { routes, tasks: modules.tasks, classes: modules.classes }
 }
@@ -247,7 +254,7 @@ class Modules {
     }
     const before = same.get(name)
     if (before !== undefined && before !== file) {
-      return `another module is already called ${name}: ${formatFile(before)}`
+      return `another module is already called ${name}: ${formatFile(before)}; rename one of the two files`
     }
     if (other.get(name) === file)
       return 'a module must be either a task or a worker class, not both'

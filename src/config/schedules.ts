@@ -49,7 +49,9 @@ async function problemOf(
   try {
     const rule = checkedRule(ruleOf(entry))
     const nowMs = Date.now()
-    return nextTimeMs(rule, nowMs, nowMs) === null ? ['cron', 'never matches'] : undefined
+    return nextTimeMs(rule, nowMs, nowMs) === null
+      ? ['cron', 'never matches a date, so the schedule would never fire']
+      : undefined
   } catch (error) {
     return ['cron', toAriesError(error).message]
   }

@@ -51,6 +51,8 @@ function checkListenerName(document: ConfigDocument, name: string, path: KeyPath
   })
   if (names.includes(name)) return
   const meant = suggest(name, names)
-  const hint = meant ? `did you mean \`${meant}\`?` : `add \`name: ${name}\` to one`
+  const hint = meant
+    ? `did you mean \`${meant}\`?`
+    : `add \`name: ${name}\` to one of the listeners`
   document.add([...path, 'listener'], `no HTTP listener is called ${name}; ${hint}`)
 }

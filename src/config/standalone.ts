@@ -42,7 +42,7 @@ export function refuseStandalonePorts(config: ConfigDocument): void {
   for (const name of Object.keys(PORTS).filter((each) => 'port' in Object(config.setting(each)))) {
     config.add(
       [name, 'port'],
-      `is only for a front without a cluster file; set \`${name}\` of each member there`,
+      `is only for a front without a cluster file; set \`${name}\` of each member in the cluster file`,
     )
   }
 }

@@ -292,7 +292,11 @@ export class Front {
     const { drainTimeoutMs } = this.#config.front
     const graceMs = hurried ? Math.min(drainTimeoutMs, HURRIED_GRACE_MS) : drainTimeoutMs
     const requests = this.#shards.stats().inFlight
-    if (requests > 0) this.#deps.log.info({ requests, graceMs }, 'waiting for requests in flight')
+    if (requests > 0)
+      this.#deps.log.info(
+        { requests, graceMs },
+        'the front is stopping, and is waiting for requests in flight',
+      )
     await this.#shards.stop(graceMs)
     await this.#end()
     await this.#deps.membership.leave()
@@ -457,7 +461,10 @@ export class Front {
       this.#setStates(new RouteTable(this.#config.routes))
     }
     this.#configChange = this.#configChange.then(apply).catch((error: unknown) => {
-      this.#deps.log.error({ err: error }, 'the new certificates could not be applied')
+      this.#deps.log.error(
+        { err: error },
+        'the new certificates could not be applied, so clients may still get the old certificates',
+      )
     })
   }
 

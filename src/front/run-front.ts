@@ -310,7 +310,9 @@ class RunningFront implements Running {
           ? `Node's sockets carry the connections, because io_uring is not available: ${sockets.why}`
           : undefined,
         !this.#isServing && 'not serving',
-        this.#isServing && !areShardsServing && 'a shard does not serve',
+        this.#isServing &&
+          !areShardsServing &&
+          'a shard does not serve: one of the threads that serve clients hangs or is restarting',
         lacksNodes && 'no node is alive',
       ],
       lastNotes: [

@@ -148,7 +148,10 @@ export class Gossip implements GossipDriver {
     this.#socket = await this.#listenOrThrow('UDP', () => this.#bind())
     this.#socket.on('message', (bytes, from) => this.#receive(bytes, from))
     this.#socket.on('error', (error) =>
-      this.#log.warn({ err: error }, 'the UDP socket for gossip reported an error'),
+      this.#log.warn(
+        { err: error },
+        'the UDP socket for gossip reported an error, so other members may suspect that this member has failed',
+      ),
     )
     this.#handle({ type: 'start' })
   }
@@ -390,7 +393,10 @@ export class Gossip implements GossipDriver {
     const wallMs = clock.wallMs()
     const offsetMs = wallMs - clock.nowMs()
     if (Math.abs(offsetMs - this.#wallOffsetMs) < CLOCK_STEP_MS) return
-    this.#log.info({ byMs: Math.round(offsetMs - this.#wallOffsetMs) }, 'the clock was set')
+    this.#log.info(
+      { byMs: Math.round(offsetMs - this.#wallOffsetMs) },
+      'the clock was set: the time of this machine has jumped',
+    )
     this.#wallOffsetMs = offsetMs
     this.#handle({ type: 'clock', wallMs })
   }
@@ -406,7 +412,7 @@ export class Gossip implements GossipDriver {
 /** Throws `ARIES_E_CONFIG` if a member of `cluster` cannot use the map. */
 export function checkCluster(map: ClusterMap, cluster: string): void {
   if (map.cluster === cluster) return
-  const message = `the cluster file is of cluster "${map.cluster}", this member is of "${cluster}"`
+  const message = `the cluster file is of cluster "${map.cluster}", this member is of "${cluster}"; a running member cannot change its cluster`
   throw new AriesError('ARIES_E_CONFIG', message)
 }
 

@@ -256,7 +256,10 @@ export class HostServer implements ServerHandlers {
     const error = toAriesError(thrown)
     if (error.code === 'ARIES_E_INTERNAL') {
       const requestId = requestIdOf(http.head.fields.get(REQUEST_ID))
-      this.#deps.log.error({ err: thrown, requestId }, 'a request failed with an internal error')
+      this.#deps.log.error(
+        { err: thrown, requestId },
+        'a request failed with an internal error; this is a bug in Aries, please report it',
+      )
     }
     sendError(http, this.#deps.node, error)
   }

@@ -221,7 +221,7 @@ export class Host {
       if (toAriesError(error).code === 'ARIES_E_INTERNAL')
         log.error(
           { err: error },
-          'a call from the node to its host process failed with an internal error',
+          'a call from the node to its host process failed with an internal error; this is a bug in Aries, please report it',
         )
     }
   }
@@ -413,7 +413,7 @@ export class Host {
       if ((error as AriesError).code === 'ARIES_E_DATABASE_FILE') {
         this.#deps.log.warn(
           { err: error, worker: formatWorkerId(id) },
-          'the worker cannot open here, because this node cannot write the file for its database',
+          'the worker cannot open here, because this node cannot write the file for its database; check the space and permissions of the folder for temporary files (TMPDIR)',
         )
       }
       throw error

@@ -160,7 +160,10 @@ process.on('uncaughtException', (error) => {
   const of = author()
   if (turn && host) host.onUncaughtException(turn, error)
   else if (log && (of !== undefined || !isOwnFailure(error)))
-    log.error({ err: error, of }, 'uncaught exception in the code of a module')
+    log.error(
+      { err: error, of },
+      'uncaught exception in the code of a module; the field `of` names the worker or module, if known',
+    )
   else {
     process.stderr.write(`${inspect(error)}\n`)
     exit(1)

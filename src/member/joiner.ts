@@ -85,7 +85,7 @@ export class Joiner {
     } catch (error) {
       this.#log.warn(
         { err: error },
-        'no node of the cluster file is reachable, and joining again failed',
+        'no node of the cluster file is reachable, and joining again failed; check that those nodes run and can be reached',
       )
     }
     this.watch()

@@ -163,7 +163,10 @@ export class SickWatch {
     if (isLate !== this.#isLate) gossip.setMeta({ isLate: isLate || undefined })
     this.#isLate = isLate
     for (const member of starved.filter((id) => !this.#starved.includes(id))) {
-      log.warn({ member }, 'a member gets too little CPU time, and is treated as unreachable')
+      log.warn(
+        { member },
+        'a member gets too little CPU time, and is treated as unreachable; check the load of its machine',
+      )
     }
     this.#starved = starved
     gossip.setStarved?.(starved)
@@ -178,10 +181,19 @@ export class SickWatch {
     gossip.setMeta({ sickness })
     const evidence = this.checkup.reasonOf(id)
     const forMs = Math.round(untilMs - world.clock.nowMs())
-    if (sickness === 'sick') log.warn({ evidence }, `this ${role} is sick`)
-    else if (sickness === 'out') log.warn({ evidence, forMs }, `this sick ${role} leaves service`)
-    else if (sickness === 'returning') log.info({ forMs }, `this ${role} tries a little work again`)
-    else log.info(`this ${role} is well again`)
+    if (sickness === 'sick')
+      log.warn(
+        { evidence },
+        `this ${role} is sick: its work is much slower, or fails much more often, than that of other members`,
+      )
+    else if (sickness === 'out')
+      log.warn(
+        { evidence, forMs },
+        `this sick ${role} leaves service for a while, and other members take over its work`,
+      )
+    else if (sickness === 'returning')
+      log.info({ forMs }, `this sick ${role} gets a little work to test whether it has recovered`)
+    else log.info(`this ${role} has recovered, and is in full service again`)
   }
 }
 

@@ -54,7 +54,7 @@ export function connectSecurely({ host, port }: Address, key: TlsKey): TLSSocket
     pskCallback: () => ({ psk, identity: key.id }),
     // A server without the key could send a certificate instead.
     rejectUnauthorized: true,
-    checkServerIdentity: () => new Error('it does not have the cluster key'),
+    checkServerIdentity: () => new Error('the other member does not have the cluster key'),
   }
   return connect(options).setNoDelay(true)
 }

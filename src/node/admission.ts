@@ -106,11 +106,12 @@ export class Admission {
     if (refusal) return refusal
     if (host.retiring) return `the host process of node ${node} is being replaced`
     const config = classes().get(id.class)
-    if (!config) return `class "${id.class}" is not configured here`
+    if (!config)
+      return `class "${id.class}" is not configured here; give all nodes the same configuration`
     const isOwn = host.onlyWorker?.class === id.class && host.onlyWorker.key === id.key
     if (host.onlyWorker ? !isOwn : isIsolated(config))
-      return 'the worker cannot open in that host process'
-    if (incarnation() === 0) return `node ${node} is not registered`
+      return 'the worker cannot open in that host process, because it or another worker needs a process of its own'
+    if (incarnation() === 0) return `node ${node} is not registered in the store`
     const load = isHere ? undefined : this.#deps.gossip.member(node)?.load
     if (!load) return undefined
     const reserved = this.#reservedOn(load) + stateBytes

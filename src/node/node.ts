@@ -210,7 +210,7 @@ export class Node {
         !hasOtherMap,
       notes: [
         waitsFor && `it waits for the store: ${waitsFor}`,
-        otherStore && `${otherStore}: it accepts no new workers`,
+        otherStore && `${otherStore}: this node accepts no new workers`,
         lease.trouble && `the store does not answer: ${lease.trouble}`,
         writeTest.refusal && `the store takes no new data: ${writeTest.refusal}`,
         ...children.notes,

@@ -145,7 +145,10 @@ class RunningNode implements Running {
 
   async #mustEnd(thrown: unknown): Promise<void> {
     if (this.#stopping) return
-    this.#init.log.fatal({ err: toAriesError(thrown) }, 'this node must stop because of an error')
+    this.#init.log.fatal(
+      { err: toAriesError(thrown) },
+      'this node must stop because of an error; the field `err` has the cause',
+    )
     await this.stop(MUST_END, 1)
   }
 
@@ -157,7 +160,9 @@ class RunningNode implements Running {
     void this.#member.setConfig(changed)
     const isOtherStore = storeAtStart(changed.store) !== storeAtStart(this.#init.config.store)
     if (this.#wait.reason !== undefined && isOtherStore) {
-      this.#init.log.info('the configuration names another store')
+      this.#init.log.info(
+        'the configuration names another store, so the waiting node restarts to use it',
+      )
       await this.stop(RESTART, RESTART)
       return
     }

@@ -35,7 +35,7 @@ export const WELL: Finding = { level: 'well', excess: 0, words: '' }
 export interface Comparison {
   /** What the work is called: `commits`. */
   readonly work: string
-  /** What the peers are called: `those of its peers`. */
+  /** Where or when the other figures were measured: `on the other nodes`, `before`. */
   readonly others: string
   /** The measured times count this many times. */
   readonly weight: number
@@ -147,10 +147,10 @@ function wordsOf(
   const shareOf = (count: number): string => percent(count / timesMs.length)
   if (2 * late.length < bad.length) {
     const peerShare = percent(peers.rounds.at(-1)! / sum(peers.rounds))
-    return `${shareOf(bad.length - late.length)} of ${work} fail, ${peerShare} of ${others}`
+    return `${shareOf(bad.length - late.length)} of ${work} fail, against ${peerShare} ${others}`
   }
   const some = 2 * late.length > timesMs.length ? '' : `${shareOf(late.length)} of `
-  return `${some}${work} take ${duration(median(late))}, ${others} ${duration(peers.typicalMs)}`
+  return `${some}${work} take ${duration(median(late))}, against ${duration(peers.typicalMs)} ${others}`
 }
 
 function percent(share: number): string {

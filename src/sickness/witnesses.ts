@@ -78,7 +78,7 @@ export class OwnWork {
   }
 
   #how(name: string, past: Figures | undefined): Comparison {
-    const others = past ? 'earlier ones' : 'those of its peers'
+    const others = past ? 'before' : `on the other ${this.#role}s`
     if (this.#role === 'node') return { work: name, others, weight: 1 }
     return { work: `requests to ${name}`, others, weight: FRONT_WEIGHT }
   }
@@ -112,7 +112,7 @@ export class NodeWork {
   findings(isPeer: (node: string, other: string) => boolean): Map<string, Finding> {
     const findings = new Map<string, Finding>()
     for (const [kind, { byName }] of this.#byKind) {
-      const how = { work: kind.split('\t')[0]!, others: 'those of its peers', weight: 1 }
+      const how = { work: kind.split('\t')[0]!, others: 'on the other nodes', weight: 1 }
       for (const [node, window] of byName) {
         const peersOf = (): Figures[] => {
           const peers: Figures[] = []

@@ -101,7 +101,7 @@ export class Peers<Calls extends Record<keyof Calls, { params: unknown; result: 
         fromBody(answer) ??
         new AriesError(
           'ARIES_E_NODE_UNREACHABLE',
-          `node ${member.id} answered ${name} with status ${response.statusCode}`,
+          `node ${member.id} answered the call ${name} with status ${response.statusCode}`,
         )
       )
     } catch (thrown) {

@@ -97,7 +97,7 @@ export function isUndoing(stage: Stage): boolean {
 }
 
 export const STAGE_TEXTS: Readonly<Record<Stage, string>> = {
-  starting: 'the new processes start',
+  starting: 'the new processes are starting',
   share: 'a twentieth of the workers runs the new code',
   workers: 'all workers run the new code',
   'task-share': 'a twentieth of the tasks runs the new code',
@@ -105,8 +105,8 @@ export const STAGE_TEXTS: Readonly<Record<Stage, string>> = {
   'undoing-tasks': 'the tasks return to the old code',
   undoing: 'the workers return to the old code',
   checking: 'the old code runs again, and is being checked',
-  undone: 'the new processes end',
-  accepted: 'the old processes end',
+  undone: 'the processes with the new code are stopping',
+  accepted: 'the processes with the old code are stopping',
 }
 
 /** The turns of one kind of a class or task, with the old and with the new code. */

@@ -33,7 +33,7 @@ const NOT_PLAIN = new TypeError(
 /** Refuses functions, as structured clone does. msgpackr would silently drop them. */
 class SectionPackr extends Packr {
   writeFunction(): never {
-    throw new TypeError('a function is not data')
+    throw new TypeError('a function is not data that can be stored')
   }
 }
 
@@ -96,7 +96,7 @@ addExtension({
 })
 
 function isPlain(value: object): true {
-  if (types.isProxy(value)) throw new TypeError('a Proxy is not data')
+  if (types.isProxy(value)) throw new TypeError('a Proxy is not data that can be stored')
   const prototype: unknown = Object.getPrototypeOf(value)
   if (prototype === Object.prototype || prototype === null) return true
   throw NOT_PLAIN

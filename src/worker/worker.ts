@@ -157,7 +157,10 @@ export abstract class Worker<S extends object = Record<string, unknown>> {
     const isNamed = typeof alarm[0] === 'string' && alarm.length > 1
     const at = isNamed ? alarm[1] : alarm[0]
     if (at !== null && !this.alarm) {
-      throw new AriesError('ARIES_E_WORKER_FAILED', `${this.className} has no method "alarm"`)
+      throw new AriesError(
+        'ARIES_E_WORKER_FAILED',
+        `${this.className} has no method "alarm"; add that method before you set an alarm`,
+      )
     }
     const isRule = isNamed && typeof at === 'object' && at !== null && !(at instanceof Date)
     const when = isRule ? (at as AlarmRule) : timeOf(at)

@@ -27,5 +27,9 @@ process.exit()`
   const output = execFileSync('sh', ['-c', 'ulimit -n 100 && exec "$@"', 'sh', ...node], {
     encoding: 'utf8',
   })
-  t.strictSame(JSON.parse(output), ['EMFILE', 200, 'the client is closed'])
+  t.strictSame(JSON.parse(output), [
+    'EMFILE',
+    200,
+    'the request was not sent, because Aries has already closed this outgoing HTTP client',
+  ])
 })

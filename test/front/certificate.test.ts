@@ -128,7 +128,7 @@ t.test('keeps a valid certificate until there is another valid one', async (t) =
   put('any')
   await certificates.load(users)
   t.match(certificates.notes(), [
-    /it is for \*?\.?any\.example, and the one in use for shop\.example/,
+    /it is for \*?\.?any\.example, and the certificate in use is for shop\.example/,
   ])
   put('next')
   await certificates.load(users)

@@ -5,7 +5,7 @@ import { decodeReport, encodeReport, REPORT_BYTES_MAX } from '../../src/sickness
 import { Sampler } from '../../src/sickness/sampler.ts'
 
 const FAILS = Number.POSITIVE_INFINITY
-const HOW = { work: 'commits', others: 'those of its peers', weight: 1 }
+const HOW = { work: 'commits', others: 'on the other nodes', weight: 1 }
 
 /** Ten seconds in which each of 20 workers has work in each round. */
 function windowOf(msOf: (worker: number, round: number) => number): Window {
@@ -37,14 +37,14 @@ t.test('work that is far slower, or fails, is clear evidence with its figures', 
       (_, round) => (round < 14 ? 2 : 1_000),
       () => 2,
     ),
-    { level: 'clear', words: 'commits take 1.0 s, those of its peers 2 ms' },
+    { level: 'clear', words: 'commits take 1.0 s, against 2 ms on the other nodes' },
   )
   t.match(
     findingOf(
       (worker, round) => ((worker + round) % 4 === 0 ? FAILS : 2),
       () => 2,
     ),
-    { level: 'clear', words: '25 % of commits fail, 0 % of those of its peers' },
+    { level: 'clear', words: '25 % of commits fail, against 0 % on the other nodes' },
   )
 })
 

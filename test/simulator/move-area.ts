@@ -46,10 +46,10 @@ const SICK = { afterMs: 4_500, namedMsMax: 15_000, loadMs: 5_500, workers: 24, p
 const RETURN_MS_MAX = 160_000
 /** What members log when their verdict changes, by the name of its count. */
 const VERDICT_LINES = {
-  named: 'this node is sick {',
+  named: 'this node is sick: its work',
   left: 'this sick node leaves service',
   resigned: 'its workers could not be moved away',
-  returned: 'this node tries a little work again',
+  returned: 'this sick node gets a little work',
 }
 /** After this time, the scan for overdue alarms steps in. Without a fault it is not needed. */
 const ALARM_DELAY_MS_MAX = 1_000

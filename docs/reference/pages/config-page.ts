@@ -181,8 +181,10 @@ function itemOf([key, schema]: Entry, { parts, pointer }: Nested, isRequired = f
     ...(type === 'section' ? [] : [type]),
     ...(isRequired ? ['required'] : defaultOf(key, schema)),
   ]
-  // The type says the unit, which editors learn from the description.
-  const meaning = (schema.description ?? '').replace(/,? in (milliseconds|bytes)(?=[ ,.:;])/, '')
+  // Editors need these words. On the page, the type says the unit, and the introduction says where paths begin.
+  const meaning = (schema.description ?? '')
+    .replace(/,? in (milliseconds|bytes)(?=[ ,.:;])/, '')
+    .replace(/, relative to this file,(?= for )|[,;] relative to this file/, '')
   return [
     `- ${isLinked ? linkTo(headingOf(parts), name) : name}${facts.length > 0 ? ` (${facts.join('; ')})` : ''}:`,
     withLinks(meaning.replace('Absent:', 'Default:')),

@@ -24,7 +24,7 @@ const TOPICS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
     http2DiscardedBody: 'an HTTP/2 client keeps uploading long after its response.',
   },
   'Targets and files': {
-    attempts: 'a request has found no owner of its worker in {ATTEMPTS_MAX} attempts.',
+    attempts: 'no node has accepted a request for its worker in {ATTEMPTS_MAX} attempts.',
     responseHeadBytes:
       'a response head exceeds {RESPONSE_HEAD_BYTES_MAX}, or {SENT_HEAD_BYTES_MAX} for an HTTP/2 client.',
     interimResponses: 'a target sends more than {INTERIMS_PER_SECOND_MAX} 1xx responses a second.',
@@ -64,7 +64,8 @@ const TOPICS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
     queueMessageBytes: 'a message exceeds {BODY_BYTES_MAX}.',
     r2StreamBytes: 'an upload of unknown length exceeds {HELD_BYTES_MAX}.',
     redirects: 'a `fetch` is redirected more than {REDIRECTS_MAX} times.',
-    rpcReferences: 'a caller and an object hold {REFERENCES_MAX} stubs and calls of each other.',
+    rpcReferences:
+      'a caller and a Durable Object have {REFERENCES_MAX} RPC stubs and calls open between them.',
   },
   Members: {
     memory: 'a [front](front-restart.md#memory) or [node](memory.md) is short of memory.',

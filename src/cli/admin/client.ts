@@ -211,7 +211,7 @@ export class AdminClient {
     const value = parseJson(await body.text().catch((error: Error) => this.#unreachable(error)))
     if (statusCode < 300 && value !== undefined) return value as T
     if (statusCode === 401 && this.#token === '' && fromBody(value)) {
-      const how = 'set ARIES_CLUSTER_KEY, or run it as a user who can read the key'
+      const how = 'set ARIES_CLUSTER_KEY, or run the command as a user who can read the key'
       const message = `this command has no cluster key: ${how}. ${this.#address} says: ${fromBody(value)!.message}`
       throw new AriesError('ARIES_E_UNAUTHORIZED', message)
     }

@@ -17,7 +17,10 @@ export async function nodesInOrder(
     }
     const alive = nodes.filter(({ state }) => state === 'alive').map(({ id }) => id)
     if (nodes.length > 0 && alive.length === 0) {
-      throw new AriesError('ARIES_E_NO_TARGET', 'no node is alive')
+      throw new AriesError(
+        'ARIES_E_NO_TARGET',
+        'no node is alive; `aries status` shows the members',
+      )
     }
     return alive
   }

@@ -16,6 +16,9 @@ export function becomeUser(user: string): boolean {
     return true
   } catch (error) {
     const why = (error as Error).message
-    throw new AriesError('ARIES_E_CONFIG', `cannot become ${user}, the user of the service: ${why}`)
+    throw new AriesError(
+      'ARIES_E_CONFIG',
+      `cannot switch to ${user}, the user of the service: ${why}`,
+    )
   }
 }

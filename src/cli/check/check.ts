@@ -109,7 +109,7 @@ function localeWarnings({ project, locale, tasks, classes }: Config): string[] {
   const files = [...tasks.values(), ...[...classes.values()].map(({ file }) => file)]
   if (files.every((file) => file === project.file)) return []
   return [
-    'locale: beside a Cloudflare project, all tasks and workers have UTC and English formats; set `locale: system` for those of the machine, or `locale: cloudflare` to keep this',
+    'locale: because this configuration has a Cloudflare project, all tasks and workers use UTC and English formats; set `locale: system` to use the time zone and formats of the machine, or `locale: cloudflare` to keep this',
   ]
 }
 

@@ -18,7 +18,8 @@ export function virtualAddressWarnings(config: Config): string[] {
       ? ['front.moveTls: has no effect, because the cluster file has no virtualAddresses']
       : []
   }
-  const alone = 'virtualAddresses: the cluster file has one front, so no other can take over'
+  const alone =
+    'virtualAddresses: the cluster file has one front, so no other can take over; add a second front'
   return [
     ...(map.fronts.length === 1 ? [alone] : []),
     ...entries.flatMap((entry) => {

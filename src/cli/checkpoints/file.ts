@@ -56,7 +56,7 @@ export async function sendCheckpoint(
   const report = await client.upload('recover', { class: name, key, replace }, content)
   if (report.untold) {
     remark(
-      `${report.untold} does not answer; until it does, it may still serve reads from the old state`,
+      `the node ${report.untold} does not answer; until it does, it may still serve reads from the old state of the worker`,
     )
   }
   return report

@@ -115,7 +115,7 @@ export async function withCheckpointOf<T>(
 function copyDatabase(file: string, copy: string): number {
   using from = new DatabaseSync(file, { readOnly: true })
   if (!from.prepare('SELECT 1 FROM sqlite_schema').get()) {
-    throw new Error('it has no tables; if a program has it open, copy its `-wal` file, too')
+    throw new Error('it has no tables; if a program has the file open, copy its `-wal` file, too')
   }
   from.prepare('VACUUM INTO ?').run(copy)
   using to = new DatabaseSync(copy)

@@ -132,10 +132,10 @@ export function reportText(report: ComparedReport, before: readonly DeployReport
   const stays =
     moved === 0
       ? 'with all workers'
-      : `with ${count(left, 'worker')}, ${count(moved, 'worker')} moved`
+      : `with ${count(left, 'worker')} (${moved} already moved to the new code)`
   const summary = `${node} stays on the old code ${stays}: ${harmless(failure)}`
   const done = before.filter((each) => each.failure === null && !isUnchanged(each))
   if (done.length === 0) return summary
   const ahead = done.map((each) => each.node).join(', ')
-  return `${summary}\nthe new code is already on ${ahead}: fix it or restore the old files, then deploy again`
+  return `${summary}\nthe new code is already on ${ahead}: fix the code or restore the old files, then deploy again`
 }

@@ -107,7 +107,7 @@ async function change(
   const { signal } = cancelling
   const removeHandlers = onStopSignals({
     onFirst: () => {
-      say('cancelled: the members return to the release that they had')
+      say('cancelled: the members return to their previous release')
       cancelling.abort()
     },
     onSecond: () => process.exit(EXIT.failed),

@@ -45,7 +45,7 @@ export async function deployOnTrial(options: ReadOptions, plan: TrialPlan): Prom
   const removeHandlers = onStopSignals({
     onFirst: (signal) => {
       if (signal !== 'SIGINT') leave()
-      remark('cancelled: the new code is undone')
+      remark('cancelled: the new code is undone, and the old code serves again')
       isCancelled = true
     },
     onSecond: leave,
@@ -198,7 +198,7 @@ function resultText(info: TrialInfo): string {
   const lines = info.finding ? undoneLines(info, info.finding, nodes) : acceptedLines(info, nodes)
   if (lostNodes.length > 0) {
     lines.push(
-      `${lostNodes.join(', ')} left the trial. A node that starts runs the code on its disk; \`aries status\` warns if that differs.`,
+      `${lostNodes.join(', ')} left the trial. A node that starts runs the code on its disk; \`aries status\` warns if that code differs from the code of the other nodes.`,
     )
   }
   return [...(hasServed ? [table(COLUMNS, rows, { plain: true }), ''] : []), ...lines].join('\n')

@@ -262,7 +262,7 @@ function restartAfterCrash(
     cluster.kill()
     // A launcher would treat the closed channel as the end of the command.
     if (!restart || process.channel) process.exit(EXIT.failed)
-    remark('it starts again')
+    remark('`aries dev` starts again')
     restartProcess()
   }
   process.on('uncaughtException', onCrash)

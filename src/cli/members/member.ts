@@ -124,7 +124,9 @@ async function runLoaded(
     releases?.stop()
     removeHandlers()
     const linger = setTimeout(() => {
-      log.warn('the member has stopped, but open handles keep its process alive; exiting anyway')
+      log.warn(
+        'the member has stopped, but open handles (such as timers or sockets) keep its process alive; exiting anyway',
+      )
       exitDespiteThreads()
     }, LINGER_MS)
     linger.unref()
@@ -190,7 +192,10 @@ export function handlersOf(
       if (note !== undefined) log.warn(note)
       running.setRefusal?.(undefined)
       running.setConfig(config).catch((error: unknown) => {
-        log.error({ err: error }, 'the changed configuration did not take effect')
+        log.error(
+          { err: error },
+          'the changed configuration did not take effect; correct the cause in `err`, and save the file again',
+        )
         const { message } = toAriesError(error)
         running.setRefusal?.(`the changed configuration did not take effect: ${message}`)
       })
@@ -213,7 +218,10 @@ async function stop(running: Running, reason: string, log: Logger): Promise<void
   try {
     await running.stop(reason)
   } catch (thrown) {
-    log.error({ err: toAriesError(thrown) }, 'the member could not shut down cleanly')
+    log.error(
+      { err: toAriesError(thrown) },
+      'the member could not shut down cleanly, and exits anyway',
+    )
     process.exit(EXIT.failed)
   }
 }

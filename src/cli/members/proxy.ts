@@ -47,7 +47,10 @@ async function configOf(
   { health, latencyTarget, sticky, upstreamHost, cert, key }: ProxyOptions,
 ): Promise<Config> {
   if ((cert === undefined) !== (key === undefined)) {
-    throw new AriesError('ARIES_E_USAGE', '--cert and --key need each other: give both, or neither')
+    throw new AriesError(
+      'ARIES_E_USAGE',
+      '--cert and --key need each other: give both options, or neither',
+    )
   }
   const [gossip, admin] = await portsOf(address)
   const config = {

@@ -22,7 +22,7 @@ export interface Parsed<T> {
   readonly mistakes: readonly { readonly line: number; readonly words: string }[]
 }
 
-const TWICE = 'has `*` or a placeholder twice'
+const TWICE = 'uses `*` or the same placeholder twice'
 const STATUSES: ReadonlySet<number> = new Set([200, 301, 302, 303, 307, 308])
 
 export function parseHeaders(text: string): Parsed<HeaderRule> {
@@ -41,7 +41,8 @@ export function parseHeaders(text: string): Parsed<HeaderRule> {
     }
     const [, name, value] = /^([^\s:]+):\s*(\S.*)$/.exec(words) ?? []
     if (isGarbled) continue
-    if (rule === undefined) mistakes.push({ line, words: 'stands before the first path' })
+    if (rule === undefined)
+      mistakes.push({ line, words: 'is a header that stands before the first path' })
     else if (words.startsWith('! ')) rule.removed.push(words.slice(2).trim())
     else if (name === undefined)
       mistakes.push({ line, words: 'is neither a path nor `name: value`' })
@@ -92,7 +93,9 @@ function redirectMistake(written: RuleText): string | undefined {
     return 'with status 200, it can only lead to a file of this project'
   const isIndex = to.startsWith('/') && /\/index(?:\.html)?$/.test(to)
   const isLoop = isIndex && (from.endsWith('/*') || (from.endsWith('/') && hasHtmlHandling))
-  return isLoop ? 'leads back to itself' : undefined
+  return isLoop
+    ? 'the rule leads back to itself: its target, an index page, is served at a path that the rule matches again'
+    : undefined
 }
 
 function* linesOf(text: string): Generator<{ readonly line: number; readonly words: string }> {

@@ -24,10 +24,14 @@ export class Server extends http.Server {
 
   override listen(...args: unknown[]): this {
     if (this.#port !== undefined)
-      throw failure('ERR_SERVER_ALREADY_LISTEN', 'it is already listening')
+      throw failure(
+        'ERR_SERVER_ALREADY_LISTEN',
+        'listen() was called on a server that is already listening',
+      )
     const [first] = args
     let port = Number(typeof first === 'object' ? (first as AddressInfo | null)?.port : first)
-    if (servers.has(port)) throw failure('EADDRINUSE', `another server has the port ${port}`)
+    if (servers.has(port))
+      throw failure('EADDRINUSE', `another server of this project already listens on port ${port}`)
     if (!port) for (port = FIRST_FREE_PORT; servers.has(port); ) port++
     this.#port = port
     servers.set(port, this)

@@ -58,7 +58,7 @@ export class ConditionalPuts {
         stored = await headOf(this.#store, 'put', key)
         if (stored?.putId === metadata.putId) return stored
         if (error.mayBeApplied) {
-          const why = `the store failed, and the object may have been stored: ${error.code}`
+          const why = `the S3 store failed, and the object may have been stored: ${error.code}`
           throw new StoreError('put', 'InternalError', why)
         }
         if (!isMet(put.conditions, stored)) return null

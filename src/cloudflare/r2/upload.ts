@@ -66,7 +66,7 @@ export class R2MultipartUpload {
       const stored = await headOf(this.#store, COMPLETE, this.key)
       if (stored?.etag === etag) return new R2Object(this.key, stored)
       const why =
-        'the multipart upload has ended, but meanwhile its key got another object, or was deleted'
+        'the multipart upload has ended, but meanwhile another object was stored under its key, or the key was deleted'
       throw new StoreError(COMPLETE, 'ObjectChanged', why)
     })
   }

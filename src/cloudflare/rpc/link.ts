@@ -54,7 +54,10 @@ const REFERENCES_MAX = 10_000
 
 export function checkCount(count: number): void {
   if (count < REFERENCES_MAX) return
-  limitReached('fixed.rpcReferences', 'a caller and an object held too many stubs and calls')
+  limitReached(
+    'fixed.rpcReferences',
+    'a caller and a Durable Object held too many RPC stubs and calls of each other',
+  )
   throw new Error(
     `a caller and a Durable Object can hold ${REFERENCES_MAX} RPC stubs and calls of each other, and this limit is reached; dispose of unused stubs`,
   )

@@ -7,7 +7,7 @@
 export type KeySupport = 'used' | 'idle' | { readonly missing: string }
 type KeySupports = Readonly<Record<string, KeySupport>>
 
-const CLOUDFLARE_ONLY = 'it exists only at Cloudflare'
+const CLOUDFLARE_ONLY = 'this feature exists only at Cloudflare'
 const missing = (words: string): KeySupport => ({ missing: words })
 
 const TOP_LEVEL: KeySupports = {
@@ -48,7 +48,9 @@ const INHERITED: KeySupports = {
   compatibility_flags: 'used',
   compliance_region: 'idle',
   exports: 'used',
-  find_additional_modules: missing('only modules that an `import` names are found'),
+  find_additional_modules: missing(
+    'Aries bundles only the modules that an `import` names; import the other modules explicitly',
+  ),
   first_party_worker: 'idle',
   jsx_factory: 'used',
   jsx_fragment: 'used',
@@ -120,8 +122,8 @@ const NOT_INHERITED: KeySupports = {
   unsafe: missing(CLOUDFLARE_ONLY),
   unsafe_hello_world: missing(CLOUDFLARE_ONLY),
   vectorize: missing(CLOUDFLARE_ONLY),
-  vpc_networks: missing('it is not supported; connect to the service itself'),
-  vpc_services: missing('it is not supported; connect to the service itself'),
+  vpc_networks: missing('this binding is not supported; connect to the service itself'),
+  vpc_services: missing('this binding is not supported; connect to the service itself'),
   websearch: missing(CLOUDFLARE_ONLY),
   worker_loaders: missing('loading code at run time is not supported'),
   workflows: missing(
@@ -142,9 +144,10 @@ export function isNotInherited(key: string): boolean {
 /** Compatibility flags with behaviour that is not supported. All others work or make no difference. */
 export const FLAGS: Readonly<Record<string, string>> = {
   fetcher_has_get_put_delete: 'stubs have no `get`, `put` and `delete` for URLs; use `fetch`',
-  formdata_parser_converts_files_to_strings: 'Aries always parses files in forms as files',
+  formdata_parser_converts_files_to_strings:
+    'this flag has no effect: Aries always returns uploaded files of a form as `File` objects',
   python_workers: 'Python is not supported',
   unsafe_module: '`workerd:unsafe` is not supported',
-  url_original: 'Aries always parses URLs as browsers do',
+  url_original: 'this flag has no effect: Aries always parses URLs as browsers do',
   webgpu: 'WebGPU is not supported',
 }

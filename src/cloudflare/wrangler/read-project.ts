@@ -97,7 +97,10 @@ class ProjectReader {
     const missing = this.#missing(data, name, { r2_buckets: buckets, ai, hyperdrive: databases })
     const datasets = bindingsIn(data.analytics_engine_datasets)
     for (const each of datasets) {
-      this.#warn(['analytics_engine_datasets'], `env.${each}: its data points are dropped`)
+      this.#warn(
+        ['analytics_engine_datasets'],
+        `env.${each}: Aries has no Analytics Engine, so its data points are dropped`,
+      )
     }
     const bindings = data.durable_objects?.bindings ?? []
     return {
@@ -156,7 +159,10 @@ class ProjectReader {
     const inherited = Object.entries(top).filter(([key]) => !isNotInherited(key))
     for (const key of ['durable_objects', 'vars']) {
       if (!isEmpty(top[key]) && !(key in Object(own))) {
-        this.#warn([], `${key}: environments do not inherit it, and ${environment} has none`)
+        this.#warn(
+          [],
+          `${key}: environments do not inherit it, and ${environment} has none; repeat the setting in that environment`,
+        )
       }
     }
     return { ...Object.fromEntries(inherited), ...Object(own) }
@@ -246,7 +252,7 @@ class ProjectReader {
     }
     for (const [i, { transferred_classes = [] }] of (data.migrations ?? []).entries()) {
       for (const { to, from_script } of transferred_classes) {
-        const why = `the objects that ${to} got from ${from_script} begin without their data`
+        const why = `the objects that ${to} got from ${from_script} begin without their data, because Aries cannot transfer objects between projects`
         this.#warn(['migrations', i], why)
       }
     }

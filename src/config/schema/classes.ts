@@ -16,7 +16,7 @@ const nearSchema = z
     z.strictObject({ resource: z.string().describe('Near a node that has the resource.') }),
   ])
   .describe(
-    'Preferred place of each worker. A worker goes elsewhere if that node is busier than others by half of its capacity.',
+    'Preferred place of each worker. A worker goes elsewhere if the load of the preferred node exceeds that of others by half of its capacity.',
   )
 
 const pinSchema = z

@@ -16,7 +16,7 @@ const OF_CONTENT =
 
 const fileHeader = fieldName.refine(
   (text) => !OWN_HEADERS.test(text) && !OF_CONTENT.test(text),
-  'can only be set by the front',
+  'can only be set by the front; remove this header',
 )
 
 export const filesTerms = {

@@ -8,13 +8,13 @@ export const frontSchema = z
     shards: integer(1, 64)
       .optional()
       .describe(
-        'Event loops per front. More than one needs Linux. Default: half of the cores, but not more than one for 128 MiB of memory; the other half is for the nodes. With `aries dev`: one.',
+        'Event loops per front. More than one needs Linux. Default: one for every two cores, and at most one per 128 MiB of memory. With `aries dev`: one.',
       ),
     sockets: z
       .enum(['node', 'io_uring', 'auto'])
       .default('auto')
       .describe(
-        "What carries the connections: Node's sockets, or io_uring, which needs less CPU for small requests (Linux 6.0, Node 26.1). HTTP/2 always uses Node's sockets. Where io_uring is not available, the front uses Node's sockets, and `aries status` says so.",
+        "How the front reads and writes connections: with Node's sockets, or with io_uring, which uses less CPU for small requests and needs Linux 6.0 and Node 26.1. HTTP/2 always uses Node's sockets. Where io_uring is not available, the front uses Node's sockets, and `aries status` says so.",
       ),
     headBytesMax: quantity('B', 1_024, 1_048_576)
       .default(32_768)
@@ -123,7 +123,7 @@ export const frontSchema = z
         resetsPerSecond: integer(1)
           .default(33)
           .describe(
-            'Streams per second that one connection may open and cancel at once, in addition to one for each answered request. A connection above this rate is closed when its running streams have ended (rapid reset, CVE-2023-44487).',
+            'How many streams a second one connection may cancel right after opening them. Each answered request allows one more. A connection above this rate is closed when its running streams have ended (rapid reset, CVE-2023-44487).',
           ),
         resetsBurst: integer(1)
           .default(1_000)
@@ -181,7 +181,7 @@ export const frontSchema = z
             queueMax: integer(1, 50_000)
               .default(2_000)
               .describe(
-                'Maximum requests that wait for export, and maximum that each shard records per second. Further requests are dropped.',
+                'Maximum number of traced requests that wait for export, and that each shard traces per second. Further spans are dropped.',
               ),
             timeoutMs: ms.default(10_000).describe('Maximum time in milliseconds to send a batch.'),
           })
@@ -229,7 +229,7 @@ export const frontSchema = z
     moveTimeoutMs: ms
       .default(3_000)
       .describe(
-        'Maximum time in milliseconds for which new clients wait before a virtual IP moves, so that running responses and HTTP/2 connections can end. If the front has seen responses that take longer, clients may also wait for the rest of `drainTimeoutMs`.',
+        'Maximum time in milliseconds for which new clients wait before a virtual IP moves, so that running responses and HTTP/2 connections can end. If the front has recently served slower responses, clients may wait until `drainTimeoutMs` is over.',
       ),
     moveTls: z
       .boolean()

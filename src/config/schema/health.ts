@@ -6,7 +6,7 @@ const check = {
   kind: z
     .enum(['http', 'tcp', 'grpc', 'none'])
     .describe(
-      '`http`: sends a request for `path`. `tcp`: only opens a connection. `grpc`: calls `grpc.health.v1.Health/Check` of `h2://` and `h2c://` upstreams, and opens a connection to others. `none`: no checks; an upstream that cannot be reached is out for `intervalMs`. Default: `http` if `path`, `host` or `expect` is set, else `tcp`. For the servers of a TCP listener, the check only opens a connection, unless the listener or backend has its own `health`.',
+      '`http`: sends a request for `path`. `tcp`: only opens a connection. `grpc`: calls `grpc.health.v1.Health/Check` of `h2://` and `h2c://` upstreams, and opens a connection to others. `none`: no checks; an upstream that cannot be reached is out for `intervalMs`. Default: `http` if `path`, `host` or `expect` is set, else `tcp`. TCP listeners always use `tcp`, unless the listener or its backend has its own `health`.',
     ),
   service: z
     .string()
@@ -94,11 +94,11 @@ const rules = {
   ),
   intervalMs: ms.describe('Interval in milliseconds over which success rates are measured.'),
   ejectionMs: ms.describe(
-    'How long an upstream is ejected, in milliseconds, multiplied by the number of its ejections. Absent: no fixed time; the ejected upstream then gets a request about every two seconds, and is back after three successes in a row, or at the latest after 30 seconds for each ejection.',
+    'How long an upstream is ejected, in milliseconds, multiplied by the number of its ejections. Absent: the upstream gets a test request about every two seconds, and returns after three successes in a row, or after 30 seconds times the number of its ejections.',
   ),
   ejectionMsMax: ms.describe('Maximum ejection time in milliseconds.'),
   ejectedMax: fraction.describe(
-    "Maximum fraction of a route's upstreams that may be ejected at the same time. Absent: a tenth, but always at least one.",
+    "Maximum fraction of a route's upstreams that may be ejected at the same time, rounded down: 0.1 of five upstreams is none. Absent: a tenth, but always at least one.",
   ),
   upstreamsMin: integer(2).describe(
     'Success rates are compared only if at least this many upstreams had `requestsMin` requests in the interval.',

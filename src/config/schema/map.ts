@@ -111,7 +111,7 @@ const joinSchema = z.strictObject({
     .max(16)
     .optional()
     .describe(
-      'Data ports of nodes that can admit others, in addition to the nodes in the cluster file, such as `aries-nodes:7200`. All addresses of a name are tried.',
+      'Further nodes that a joining member may ask to admit it, each as its host and `data` port, such as `aries-nodes:7200`. All addresses of a name are tried.',
     ),
 })
 

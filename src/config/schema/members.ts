@@ -103,7 +103,7 @@ export const adminSchema = z
   })
   .prefault({})
   .describe(
-    'Access to the admin API when a `key` or a `password` is set. Clients with the token of the cluster key have full access; the command line sends it automatically.',
+    'Access to the admin API when a `key` or a `password` is set. The `aries` command authenticates with the cluster key, and has full access.',
   )
 
 /** Section of `aries dev`. */
@@ -123,7 +123,7 @@ export const devSchema = z
       .max(20)
       .default([])
       .describe(
-        'Upstreams that `aries dev` starts if nothing listens at their address: small demo servers that echo the request. You start your own servers yourself.',
+        'Upstreams that `aries dev` starts if nothing listens at their address: small demo servers that echo the request. It does not start your own servers.',
       ),
   })
   .prefault({})
@@ -134,7 +134,7 @@ export const deploySchema = z
     trialMs: msOrNone
       .default(0)
       .describe(
-        'How long `aries deploy` keeps new code on trial, and undoes it if it is clearly worse than the old (docs/reference/deploys.md). 0: no trial. `--trial` overrides it, and it does not apply under `aries dev`.',
+        'How long `aries deploy` tests new code with real traffic. Code that is clearly worse than the old code is undone (docs/reference/deploys.md). 0: no trial. `--trial` overrides it, and it does not apply under `aries dev`.',
       ),
   })
   .prefault({})
@@ -143,7 +143,7 @@ export const deploySchema = z
 export const releasesSchema = z
   .strictObject({
     folder: text.describe(
-      'Folder on this machine, relative to this file. The releases are kept in its subfolder `releases/`. Relative paths of the store, of logs, of output and of Unix sockets resolve as if the project were in this folder.',
+      'Folder on this machine, relative to this file. The releases are kept in its subfolder `releases/`. In a pushed configuration, relative paths of the store, logs, job output and Unix sockets resolve as if the project were in this folder.',
     ),
   })
   .describe(
@@ -155,7 +155,7 @@ export const poolSchema = z
     threads: integer(1, 256)
       .optional()
       .describe(
-        'Number of shared threads of a node, each of which runs many tasks on one event loop. The node also has this many exclusive threads, which run new and CPU-bound tasks one at a time. Default: one per core, but not more than one for 128 MiB of memory.',
+        'Number of shared threads of a node, each of which runs many tasks on one event loop. The node also has this many exclusive threads, which run new and CPU-bound tasks one at a time. Default: one per core, and at most one per 128 MiB of memory.',
       ),
     taskTimeoutMs: ms
       .default(10_000)
@@ -191,7 +191,7 @@ export const hostSchema = z
       ])
       .default(1)
       .describe(
-        'Host processes that share the workers of a node; each uses one core. `auto`: as many as the load needs, up to one for each core and 256 MiB. Workers in different processes do not share module variables.',
+        'Host processes that share the workers of a node; each uses one core. `auto`: as many as the load needs, at most one per core and one per 256 MiB of memory. Workers in different processes do not share module variables.',
       ),
     requestTimeoutMs: ms
       .default(30_000)
@@ -204,7 +204,7 @@ export const hostSchema = z
     sleepersMax: integer(0)
       .default(10_000)
       .describe(
-        'Maximum sleeping workers that a node keeps, at about 3 KB each. Workers that have slept longer stay only in the store, and open again at their next event. Workers with WebSockets do not count.',
+        'Maximum sleeping workers that a node keeps, at about 3 KB each. Beyond that, the workers that have slept longest stay only in the store until their next event. Workers with WebSockets do not count.',
       ),
     queueMax: integer(1)
       .default(1_000)
@@ -291,7 +291,7 @@ export const moveSchema = z
     turnBudgetMs: ms
       .default(2_000)
       .describe(
-        'Maximum time in milliseconds that a move waits for the running turn. After that the move is aborted. The `stop` method of the worker may take half of this time; otherwise its changes are undone, and the worker moves without them.',
+        'Maximum time in milliseconds that a move waits for the running turn. After that the move is aborted. If the `stop` method of the worker takes more than half of this time, the worker moves without the changes of `stop`.',
       ),
     concurrency: integer(1, 64)
       .default(8)
@@ -307,7 +307,7 @@ export const placementSchema = z
     candidates: integer(1, 64)
       .default(3)
       .describe(
-        'Number of nodes that are compared when a worker is placed. A small number prevents all members from choosing the same node.',
+        'Number of nodes that are compared when a worker is placed. They are drawn at random, so a small number keeps members from all choosing the same node at once.',
       ),
     rebalanceIntervalMs: ms
       .default(1_000)

@@ -237,7 +237,10 @@ export const routeSchema = z.union([
           status: integer(200, 599).default(200).describe('Status of the response.'),
           headers: z
             .record(
-              fieldName.refine((name) => !OWN_HEADERS.test(name), 'can only be set by the front'),
+              fieldName.refine(
+                (name) => !OWN_HEADERS.test(name),
+                'can only be set by the front; remove this header',
+              ),
               fieldValue,
             )
             .default({})

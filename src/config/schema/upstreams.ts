@@ -30,7 +30,7 @@ const entrySchema = z.strictObject({
   priority: integer(0, 15)
     .default(0)
     .describe(
-      'Upstreams with priority 0 are used first. Higher numbers are backups: they receive the requests that the healthy upstreams before them cannot carry (when fewer than 72% of those are healthy), or all requests when none of those is healthy.',
+      'Upstreams with priority 0 are used first. Higher numbers are backups: they get some requests when fewer than 72% of the preferred upstreams are healthy, and all requests when none is.',
     ),
   backup: z
     .boolean()
@@ -88,7 +88,7 @@ export const backendKeys = {
     .boolean()
     .optional()
     .describe(
-      'Closes the TCP connections, WebSockets and requests of a server that its checks find down, and sends it no clients even when all are down. With `activeStandby`, also closes the connections of a standby when an earlier server is back. Absent: `false`.',
+      'When a server fails its health checks, closes its TCP connections, WebSockets and requests, and sends it no clients even if all servers are down. With `activeStandby`, also closes the connections of a standby when an earlier server is back. Absent: `false`.',
     ),
   activeStandby: z
     .boolean()
@@ -114,7 +114,7 @@ export const backendsSchema = z
   .record(label, backendSchema)
   .optional()
   .describe(
-    'Groups of servers by name, for the `backend` of routes and TCP listeners. If two backends check one server differently, it counts as two upstreams, with names like `tcp://10.0.0.5:5432#primary`.',
+    'Groups of servers by name, for the `backend` of routes and TCP listeners. A server that two backends check differently is listed twice, with names like `tcp://10.0.0.5:5432#primary`.',
   )
 
 export const backendName = label.describe(

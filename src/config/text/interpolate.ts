@@ -5,7 +5,7 @@ export type Environment = Readonly<Record<string, string | undefined>>
 const PLACEHOLDER = /\$\$\{|\$\{([^}]*)\}?/g
 const EXPRESSION = /^([A-Za-z_][A-Za-z0-9_]*)(?::-((?:(?!\$\{)[\s\S])*))?$/
 
-const MALFORMED = `\`$\{\` begins neither \`$\{VAR}\` nor \`$\{VAR:-default}\`; write \`$$\{\` for itself`
+const MALFORMED = `\`$\{\` begins neither \`$\{VAR}\` nor \`$\{VAR:-default}\`; write \`$$\{\` to keep it as text`
 
 interface Interpolated {
   readonly text: string

@@ -245,7 +245,7 @@ export class Acme {
       if (this.#fault === undefined)
         this.#deps.log.warn(
           { why: message },
-          'the certificates obtained by ACME cannot be read from the store',
+          'the certificates obtained by ACME cannot be read from the store; check the store',
         )
       this.#fault = message
       return false

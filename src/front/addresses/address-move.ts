@@ -124,10 +124,10 @@ export async function moveAddress(
     .catch(async (thrown: unknown) => {
       deps.onDoubt()
       await depart()
-      const why = `${to} did not confirm that it has taken it (${toAriesError(thrown).message})`
+      const why = `${to} did not confirm that it has taken the virtual IP (${toAriesError(thrown).message})`
       throw new AriesError(
         'ARIES_E_MOVE_ABORTED',
-        `${why}; if it has failed, its clients connect again`,
+        `${why}; if that front has failed, the clients have to connect again`,
       )
     })
   if (refusal !== null) return stay(new Error(refusal))

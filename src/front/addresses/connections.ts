@@ -266,7 +266,7 @@ export class AddressConnections implements ClientWatcher {
       if ((error as NodeJS.ErrnoException).code === 'EADDRNOTAVAIL') return false
       throw new AriesError(
         'ARIES_E_MOVE_REFUSED',
-        `its kernel refuses: ${(error as Error).message}`,
+        `the kernel of the receiving front refuses the moved connections: ${(error as Error).message}`,
       )
     }
   }

@@ -146,7 +146,8 @@ export class FrontLinks<Methods> {
     const nowMs = performance.now()
     for (const [id, { link, startedMs, isConnected }] of this.#outgoing) {
       const isLate = !isConnected && nowMs - startedMs > CONNECT_TIMEOUT_MS
-      if (isLate || !fronts.some((front) => front.id === id)) link.close('it has fallen silent')
+      if (isLate || !fronts.some((front) => front.id === id))
+        link.close('the other front no longer responds')
       if (!link.isOpen && nowMs - startedMs > RETRY_MS) this.#outgoing.delete(id)
     }
     const [key] = this.#deps.tokens.tlsKeys
@@ -161,7 +162,9 @@ export class FrontLinks<Methods> {
       this.#outgoing.set(front.id, outgoing)
       socket.once('secureConnect', () => {
         outgoing.isConnected = true
-        outgoing.link.watch(`it does not answer at TCP port ${front.port} (addressPort)`)
+        outgoing.link.watch(
+          `the other front does not answer at TCP port ${front.port} (addressPort)`,
+        )
         this.#deps.onConnected(outgoing.link)
       })
     }
@@ -179,8 +182,8 @@ export class FrontLinks<Methods> {
   async close(): Promise<void> {
     const closed = new Promise((resolve) => this.#server.close(resolve))
     this.#acceptor.close()
-    for (const link of this.#incoming) link.close('this front stops')
-    for (const { link } of this.#outgoing.values()) link.close('this front stops')
+    for (const link of this.#incoming) link.close('this front is stopping')
+    for (const { link } of this.#outgoing.values()) link.close('this front is stopping')
     this.#outgoing.clear()
     await closed
   }

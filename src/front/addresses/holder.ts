@@ -192,7 +192,7 @@ export class Holder {
     },
     stop: async (): Promise<void> => {
       for (const { address } of this.#core.held(0))
-        this.#release(address, 'this front stops, or its cluster file has no virtual IPs')
+        this.#release(address, 'this front is stopping, or its cluster file has no virtual IPs')
       await this.#end({ rows: [] })
       await Promise.all(this.#releasing)
     },
@@ -222,7 +222,9 @@ export class Holder {
       if (this.#core.holds(address))
         this.#release(
           address,
-          next ? 'its entry in the cluster file has changed' : 'it has left the cluster file',
+          next
+            ? 'the entry of the virtual IP in the cluster file has changed'
+            : 'the virtual IP was removed from the cluster file',
         )
       attachment.close()
       this.#attached.delete(address)

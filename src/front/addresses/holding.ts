@@ -420,7 +420,7 @@ export class Holding {
 
   #whyGiveUp(state: Address, claim: OwnClaim, nowMs: number): string | undefined {
     const { deadMs, lifetimeMs } = this.#times
-    if (state.fitness === UNABLE) return 'this front is unable to hold it'
+    if (state.fitness === UNABLE) return 'this front is unable to hold the virtual IP'
     if (this.forcedOut.includes(this.#self)) return 'an operator has drained this front by force'
     if (this.#ousted(state).includes(this.#self)) return 'this front gets too little CPU time'
     const own = { ...claim, hasClients: state.hasClients }
@@ -433,7 +433,8 @@ export class Holding {
       if (isStubborn && rival.hasClients && rival.term >= claim.term)
         return `${id} holds it, too, and does not hear this front`
     }
-    if (nowMs >= claim.expiresMs) return 'it was handed over, and its new holder is silent'
+    if (nowMs >= claim.expiresMs)
+      return 'the virtual IP was handed over, and its new holder is silent'
     const { stranger } = state
     if (stranger === undefined) return undefined
     // Of two fronts, one gives up first. A machine that is no front never does.

@@ -97,7 +97,10 @@ export class OnInterface implements Attachment {
       if (why !== undefined) return why
       const at = interfaceWith(address, all)
       if (!this.#isHere)
-        return at && `it is on ${at} already: from keepalived, perhaps, or from an earlier process`
+        return (
+          at &&
+          `it is on ${at} already: from keepalived, perhaps, or from an earlier process; remove the address from that interface`
+        )
       this.#keep(at !== undefined, nowMs)
       return undefined
     } catch (thrown) {
@@ -115,7 +118,8 @@ export class OnInterface implements Attachment {
       if (last !== undefined && all[last] === undefined) return `${last} is down or has no carrier`
       return 'no interface that is up is in its network; name one with `interface`'
     }
-    if (isEdgeOfNetwork(address, all)) return 'it is the first or the last address of its network'
+    if (isEdgeOfNetwork(address, all))
+      return 'it is the first or the last address of its network; choose another address'
     const now = interfaceNamed(name)
     if (!now.isRunning) return `${name} is down or has no carrier`
     this.#ownMacs = new Set(Object.values(all).flatMap((each) => each![0]?.mac ?? []))

@@ -148,7 +148,9 @@ async function takeFile(
     const isCut = !below.destroyed
     reset(stream)
     if (isCut)
-      throw new Error('the kernel cannot hold all the data that the client has not read yet')
+      throw new Error(
+        'cannot move the connection: the kernel cannot hold all the data that the client has not read yet',
+      )
     return undefined
   }
   const tls =

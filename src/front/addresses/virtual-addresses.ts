@@ -53,9 +53,9 @@ const UNSENT_BYTES_MAX = 256 * 1024 * 1024
 /** A front that has just started is heard and connected after this. */
 const TARGET_WAIT_MS = 3_000
 const POLL_MS = 20
-const STAYS = 'the address stays here, because a move would cut off slow responses'
+const STAYS = 'the virtual IP stays on this front, because a move would cut off slow responses'
 const NOT_TAKEN =
-  'no other front has taken it; fronts of a release before 0.7.0 cannot take over by force'
+  'no other front has taken the virtual IP; fronts of a release before 0.7.0 cannot take over by force'
 const NO_VIEW: HolderView = { addresses: [], peers: [], forcedOut: [] }
 
 export interface AddressesDeps {
@@ -165,11 +165,17 @@ export class VirtualAddresses {
     })
     thread.on('message', port.receive)
     thread.on('error', (err) =>
-      log.error({ err }, 'the thread that manages virtual IPs has crashed'),
+      log.error(
+        { err },
+        'the thread that manages virtual IPs has crashed; the front starts a new thread',
+      ),
     )
     thread.once('exit', () => {
       port.close(
-        new AriesError('ARIES_E_INTERNAL', 'the thread that manages virtual IPs has ended'),
+        new AriesError(
+          'ARIES_E_INTERNAL',
+          'the thread that manages virtual IPs has ended; the front starts a new thread, unless it is stopping',
+        ),
       )
       // The next tick starts another.
       if (this.#thread === thread) this.#thread = undefined
@@ -381,7 +387,7 @@ export class VirtualAddresses {
     const shards = this.#servingShards()
     const silent = [...this.#own].filter(([shard]) => !shards.includes(shard))
     const abandoned = silent.flatMap(([, { list }]) => list.keysAt(address))
-    log.info({ address, to }, 'moving the address')
+    log.info({ address, to }, 'moving the address (a virtual IP) to another front')
     try {
       const move = await moveAddress(
         {
@@ -420,7 +426,10 @@ export class VirtualAddresses {
         this.#failure = { text: `${address} was not moved: ${message}`, atMs, retryMs }
       }
       this.counts.failedMoves++
-      log.warn({ address, to, why: message }, 'a virtual IP could not be moved to another front')
+      log.warn(
+        { address, to, why: message },
+        'a virtual IP could not be moved to another front; `aries status` shows which front holds it',
+      )
       return failedMove(address, to, message)
     } finally {
       this.#cutIfLost(address)
@@ -450,11 +459,13 @@ export class VirtualAddresses {
 
   #refusal(address: string): string | undefined {
     const view = this.#view.addresses.find((each) => each.address === address)
-    if (this.#isDraining || this.#timer === undefined) return 'it is drained or stops'
+    if (this.#isDraining || this.#timer === undefined) return 'it is drained or stopping'
     if (view === undefined) return 'its cluster file does not have the address'
     if (this.#moves.has(address) || view.holder === this.#self.id)
-      return 'it holds the address, too'
-    return this.#servingShards().length === 0 ? 'none of its shards serves' : view.unable
+      return 'it already holds this virtual IP'
+    return this.#servingShards().length === 0
+      ? 'none of its shards (the threads that serve clients) is running'
+      : view.unable
   }
 
   /** Offers that are not committed yet are refused: their sources keep the addresses. */
@@ -546,7 +557,8 @@ export class VirtualAddresses {
     const spread = (changes: Changes): void => {
       if (changes.added.length + changes.removed.length === 0) return
       for (const link of this.#links.connected()) {
-        if (link.unsentBytes > UNSENT_BYTES_MAX) link.close('it does not read')
+        if (link.unsentBytes > UNSENT_BYTES_MAX)
+          link.close('the other front does not read the data sent to it')
         else link.port.tell('clients', { from: this.#self.id, ...changes })
       }
     }
@@ -598,7 +610,8 @@ export class VirtualAddresses {
   }
 
   #impairment(): string | undefined {
-    if (this.#hangs || !this.#deps.shards().areAll) return 'one of its shards does not serve'
+    if (this.#hangs || !this.#deps.shards().areAll)
+      return 'one of its shards (the threads that serve clients) does not serve'
     if (this.#sickness === 'out') return 'it is sick'
     return this.#reach.whyCutOff ?? this.#deps.impairment()
   }
@@ -654,7 +667,7 @@ export class VirtualAddresses {
         if (stranger === undefined || holder !== undefined)
           return note ? [`${address}: ${note}`] : []
         return [
-          `${address} is in use by the machine ${stranger}, which is no front that this front can reach; remove the address there`,
+          `${address} is in use by the machine ${stranger}, which is no front that this front can reach; remove the address from that machine`,
         ]
       }),
       ...this.#view.addresses.flatMap(({ address, apart }) =>

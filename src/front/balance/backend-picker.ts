@@ -115,8 +115,8 @@ export abstract class BackendPicker<Bound extends BoundGroup>
 
   protected get noneMessage(): string {
     return this.bound.group.members.length === 0
-      ? 'the names of the upstreams do not resolve'
-      : 'the route has no upstream that takes new clients'
+      ? 'the names of the upstreams do not resolve; check their spelling and DNS'
+      : 'the route has no upstream that takes new clients; `aries upstreams` shows their state'
   }
 
   override resign(failure?: AttemptFailure): void {

@@ -40,7 +40,7 @@ export class RetryBudget {
     if (this.#retries < 1) {
       limitReached(
         'balance.retryRatio',
-        'a request was not sent again, because the retry budget is used up',
+        'a failed request was not sent again, because the retry budget is used up',
       )
       return false
     }

@@ -174,7 +174,7 @@ export class TaskPicker extends BalancedPicker {
   }
 
   protected get noneMessage(): string {
-    return 'no node can run tasks at the moment'
+    return 'no node can run tasks at the moment; `aries status` shows the state of the nodes'
   }
 
   /** A pool with a full queue has not begun the task, so any method is safe to repeat. */

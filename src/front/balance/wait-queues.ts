@@ -127,7 +127,7 @@ export class WaitQueue extends RequestQueue<Waiting> {
     const waiting = { take, onRefused, sinceMs, ...Promise.withResolvers<Target>() }
     if (!this.join(waiting, sinceMs)) {
       const limit = this.settingOf('max') ?? 'balance.queueMax'
-      limitReached(limit, `${TARGETS_FULL}, and so was the queue`)
+      limitReached(limit, `${TARGETS_FULL}, and so was the queue of waiting requests`)
       onRefused?.()
       throw overloaded('the queue of waiting requests is full (balance.queueMax)')
     }

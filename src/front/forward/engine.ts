@@ -225,7 +225,11 @@ export class Engine implements ClientTracker {
     return new Promise((resolve) => {
       const lastingTimer = setTimeout(() => {
         const [streams, tunnels] = [lasting.size, this.#tunnels.size]
-        if (streams + tunnels > 0) log.info({ streams, tunnels }, 'cutting streams and tunnels')
+        if (streams + tunnels > 0)
+          log.info(
+            { streams, tunnels },
+            'the front is stopping, and closes the remaining streaming responses and tunnels, such as WebSockets',
+          )
         for (const answer of lasting) answer.abort(stopped(lastingMs))
         for (const tunnel of this.#tunnels) tunnel.destroy()
       }, lastingMs)
@@ -255,7 +259,7 @@ export class Engine implements ClientTracker {
 }
 
 function stopped(waitedMs: number): string {
-  return `the front stopped after waiting ${waitedMs} ms for it`
+  return `the front stopped after waiting ${waitedMs} ms for the response to end`
 }
 
 /** Sends one small response without a parser: a refusal must cost less than the request would. */

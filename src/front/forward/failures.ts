@@ -221,7 +221,7 @@ export function outcomeUnknown(failure: AttemptFailure, method: string): AriesEr
 export function stillUnknown(doubt: AriesError, last: AriesError): AriesError {
   return new AriesError(
     'ARIES_E_OUTCOME_UNKNOWN',
-    `${doubt.message}; it may have been applied, and could not be sent again: ${last.message}`,
+    `${doubt.message}; the request may have been applied, and could not be sent again: ${last.message}`,
   )
 }
 
@@ -233,7 +233,7 @@ export function bodyDropped(failure: AttemptFailure): AriesError {
   if (failure.phase !== 'not-owner') return failure.error
   return new AriesError(
     'ARIES_E_NO_TARGET',
-    'the worker moved while its request was being sent; nothing was applied, send it again',
+    'the worker moved while its request was being sent; nothing was applied, send the request again',
   )
 }
 
@@ -241,7 +241,7 @@ export function tooManyAttempts(failure: AttemptFailure): AriesError {
   if (failure.phase !== 'not-owner') {
     limitReached(
       'routes[].retry.attemptsMax',
-      'a request failed in every attempt that it was allowed',
+      'a request failed in every attempt that it was allowed, so the client got an error',
     )
     return failure.error
   }

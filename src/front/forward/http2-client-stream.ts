@@ -388,7 +388,10 @@ export class ClientStream implements ExchangeClient, ResponseWriter, StreamHandl
     this.deadlineMs = Math.min(this.#discardUntilMs, this.#connection.dataMs + LINGER_MS)
     if (this.deadlineMs > nowMs) return
     if (this.#isUploading && this.#discardUntilMs <= nowMs) {
-      limitReached('fixed.http2DiscardedBody', 'HTTP/2: a long upload was reset after its response')
+      limitReached(
+        'fixed.http2DiscardedBody',
+        'HTTP/2: an upload was reset, because it went on for too long after its response had been sent',
+      )
     }
     this.#stream.reset(NO_ERROR)
   }

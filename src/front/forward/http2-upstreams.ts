@@ -182,7 +182,7 @@ class UpstreamSession implements Timed {
     const { maxHeaderListSize = Number.POSITIVE_INFINITY } = this.#session.remoteSettings
     const bytes = headers.reduce((sum, text) => sum + text.length + FIELD_OVERHEAD_BYTES / 2, 0)
     if (bytes > maxHeaderListSize) {
-      const message = `the head is larger than the ${maxHeaderListSize} bytes that the upstream accepts`
+      const message = `the request head is larger than the ${maxHeaderListSize} bytes that the upstream accepts`
       throw limitError('fixed.http2UpstreamHead', 'ARIES_E_HEAD_TOO_LARGE', message)
     }
     const stream = this.#session.request(headers, { endStream, waitForTrailers })
@@ -451,7 +451,7 @@ class UpstreamStream implements UpstreamLink, Timed {
     const user = this.#user
     this.#user = undefined
     if (user === undefined) return
-    const cause = this.#error ?? new Error(`it reset the stream (code ${stream.rstCode})`)
+    const cause = this.#error ?? new Error(`the upstream reset the stream (code ${stream.rstCode})`)
     const how = this.#session.isUnprocessed(stream) ? 'unprocessed' : 'closed'
     user.upstreamFailed(failure(this.#session.target, cause, false), how)
   }

@@ -178,7 +178,7 @@ export class Keeper {
     const hasServed = child.servingSinceMs !== undefined
     // A first start may wait for its seeds as long as it likes.
     if (this.#state === undefined || !child.silence.isHang(hasServed)) return
-    logError('the serving process hangs, killing it so that another can start', {
+    logError('the serving process hangs, killing it so that another process can start', {
       process: child.process.pid,
     })
     // The next attempt to kill it comes after another silence.
@@ -208,7 +208,7 @@ export class Keeper {
     this.#failedStarts = servingSinceMs === undefined ? this.#failedStarts + 1 : 0
     const nowMs = performance.now()
     const delayMs = this.#backoff.delayMs(nowMs - (servingSinceMs ?? nowMs))
-    logError('the serving process ended, starting another', { how, delayMs })
+    logError('the serving process ended, starting another process of the front', { how, delayMs })
     this.#restart = setTimeout(() => this.#start(), delayMs)
   }
 

@@ -111,7 +111,7 @@ export class Predecessor {
       }
       log.error(
         { err: thrown },
-        'the new process did not take over; this one continues to serve as the front',
+        'the new process did not take over; the old process continues to serve as the front',
       )
       throw notReplaced((thrown as Error).message)
     }
@@ -190,7 +190,7 @@ async function reported(
     reject(new Error(`the new process ended (${child.exitCode ?? child.signalCode}); see its log`))
   }
   const late = (): void =>
-    reject(new Error(`the new process did not report "${type}" in ${timeoutMs} ms`))
+    reject(new Error(`the new process did not report "${type}" in ${timeoutMs} ms; see its log`))
   const timer = setTimeout(late, timeoutMs)
   // The listener for errors stays, because a process that has ended cannot be signalled.
   child.once('message', resolve).once('exit', exited).on('error', reject)

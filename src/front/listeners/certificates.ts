@@ -465,7 +465,7 @@ function unfit({ cert }: CertificateFiles, why: string): AriesError {
 function endOf({ file, certificate: it }: InUse, nowMs: number): [string] | undefined {
   const fault = validityProblem(it, false, nowMs)
   if (fault !== undefined)
-    return [`the certificate ${file} of ${it.subject} is not valid: ${fault}`]
+    return [`the certificate ${file} of ${it.subject} is not valid: ${fault}; replace it`]
   if (!expiresSoon(it, nowMs)) return undefined
   return [`the certificate ${file} of ${it.subject} expires on ${dateOf(it.untilMs)}`]
 }

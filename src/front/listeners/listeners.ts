@@ -201,7 +201,7 @@ export class Listeners {
     const failed = ({ message }: Error): void => {
       log.error(
         { listener: address.name, error: message },
-        'a listener could not accept a connection',
+        'a listener could not accept a connection, so a client was not served',
       )
     }
     const sockets = servers.map((server) => transport.accept(server, accepted, failed))

@@ -13,7 +13,10 @@ export async function checkPath(path: string): Promise<void> {
   const stat = lstatSync(path, { throwIfNoEntry: false })
   if (stat === undefined) return
   if (!stat.isSocket()) {
-    throw new AriesError('ARIES_E_CONFIG', `cannot listen on unix:${path}: it is not a socket`)
+    throw new AriesError(
+      'ARIES_E_CONFIG',
+      `cannot listen on unix:${path}: it is not a socket; remove that file, or choose another path`,
+    )
   }
   if (!(await answers(path))) return
   throw new AriesError(

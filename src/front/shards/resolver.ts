@@ -52,6 +52,12 @@ export class Resolver extends OwnerCalls {
         )
       }
     }
-    throw error ?? new AriesError('ARIES_E_NODE_UNREACHABLE', 'no node is alive')
+    throw (
+      error ??
+      new AriesError(
+        'ARIES_E_NODE_UNREACHABLE',
+        'no node is alive, so workers and tasks cannot be reached',
+      )
+    )
   }
 }

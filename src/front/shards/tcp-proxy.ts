@@ -174,7 +174,11 @@ export class TcpProxy {
   async close(graceMs: number): Promise<void> {
     const timer = setTimeout(() => {
       const connections = this.#clients.size
-      if (connections > 0) this.#deps.log.info({ connections }, 'cutting TCP connections')
+      if (connections > 0)
+        this.#deps.log.info(
+          { connections },
+          'the front is stopping, and resets the remaining TCP connections',
+        )
       for (const client of this.#clients) reset(client)
     }, graceMs)
     await Promise.all(
@@ -213,7 +217,7 @@ export class TcpProxy {
       if (outcome.error.code !== 'ARIES_E_OVERLOADED') {
         this.#deps.log.warn(
           { client: client.remoteAddress },
-          'no upstream accepted the TCP connection',
+          'no upstream accepted the TCP connection, so the connection of the client was reset',
         )
       }
       reset(client)

@@ -111,7 +111,7 @@ class AccessFile {
     this.#destination.on('error', (error: Error) => this.#warn(error.message))
     this.#destination.on('drop', () => {
       limitReached('fixed.accessLogBytes', 'a line of the access log was dropped')
-      this.#warn('the disk is too slow for the access log')
+      this.#warn('the disk is too slow for the access log, so lines are dropped')
     })
     if (file === STDOUT) return
     this.#destination.on('ready', () => void this.#remember())

@@ -58,7 +58,7 @@ export class Failures {
     if (this.#unlogged > 0) {
       this.#log.warn(
         { requests: this.#unlogged },
-        'more requests failed than are logged; only the access log has them all',
+        'more requests failed than this log shows; the access log has all of them',
       )
     }
     const taken = { refused: this.#refused, failed: this.#failed }

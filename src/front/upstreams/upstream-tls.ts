@@ -93,7 +93,11 @@ export class TlsConnector {
     if (protocol === 'h2') {
       socket.prependOnceListener('secureConnect', () => {
         if (socket.alpnProtocol !== 'h2') {
-          socket.destroy(new Error('the upstream does not support HTTP/2 (ALPN)'))
+          socket.destroy(
+            new Error(
+              'the upstream does not support HTTP/2 (ALPN); write `https://` in place of `h2://`',
+            ),
+          )
         }
       })
     }

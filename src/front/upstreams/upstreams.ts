@@ -269,7 +269,7 @@ export class Upstreams {
     if (addresses.length > UPSTREAMS_MAX) {
       throw new AriesError(
         'ARIES_E_CONFIG',
-        `the front cannot have more than ${UPSTREAMS_MAX} upstreams`,
+        `the front cannot have more than ${UPSTREAMS_MAX} upstreams; divide them among several fronts`,
       )
     }
     const urls = new Set(addresses.map(({ url }) => url))

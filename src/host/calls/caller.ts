@@ -325,7 +325,7 @@ class PendingCall {
       const { code, message } = toAriesError(thrown)
       if (this.#lostAttempts === undefined || !isMisleadingAfterRetry(this.#call.method, code))
         throw thrown
-      throw this.#outcomeUnknown(`it could not be sent again (${message})`, thrown)
+      throw this.#outcomeUnknown(`the call could not be sent again (${message})`, thrown)
     } finally {
       timer.cancel()
       signal?.removeEventListener('abort', abort)
@@ -414,7 +414,10 @@ class PendingCall {
       if (isUnsent(error)) return { owner, how: 'unsent' }
       if (this.#addLostAttempt()) return { owner, how: 'lost' }
       if (owner) this.#deps.owners.forget(this.#worker, owner)
-      throw this.#outcomeUnknown(`${owner?.node} failed after it was sent there`, error)
+      throw this.#outcomeUnknown(
+        `${owner?.node} failed after the call was sent to that node`,
+        error,
+      )
     }
     const isUnknown = outcome.error.code === 'ARIES_E_OUTCOME_UNKNOWN'
     if (isUnknown && this.#addLostAttempt()) return { owner, how: 'lost' }

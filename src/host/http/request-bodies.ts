@@ -58,7 +58,10 @@ export class RequestBodies {
           this.#uploads.delete(http)
           resolve(body.whole())
         },
-        cut: () => reject(new AriesError('ARIES_E_BAD_REQUEST', 'the request body was cut off')),
+        cut: () =>
+          reject(
+            new AriesError('ARIES_E_BAD_REQUEST', 'the request body was cut off before its end'),
+          ),
       }
       this.#uploads.set(http, { sinceMs: this.#clock.nowMs(), refuse: reject })
       http.receive(sink)
@@ -103,6 +106,6 @@ function overloaded(): AriesError {
   return limitError(
     'fixed.waitingBodyBytes',
     'ARIES_E_OVERLOADED',
-    'too many request bodies are waiting in this host process',
+    'too many request bodies are waiting in this host process; try again later',
   )
 }

@@ -173,7 +173,10 @@ export class MoveTarget {
       return
     }
     const worker = this.#id && formatWorkerId(this.#id)
-    this.#deps.log.info({ worker, why }, 'incoming move failed')
+    this.#deps.log.info(
+      { worker, why },
+      'incoming move failed: a worker that was moving to this node did not arrive',
+    )
     closeSections(this.#sections)
     this.#link.end()
   }
@@ -236,7 +239,10 @@ export class MoveTarget {
     } catch (error) {
       // If the node has lost its incarnation, that was already logged.
       const level = toAriesError(error).code === 'ARIES_E_FENCED' ? 'info' : 'error'
-      log[level]({ err: error, worker: id, epoch }, 'failed to open a worker after its move')
+      log[level](
+        { err: error, worker: id, epoch },
+        'failed to open a worker after its move to this node',
+      )
       onOpenFailed(id)
     }
   }

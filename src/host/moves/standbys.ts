@@ -147,9 +147,11 @@ export class Standbys {
   }
 
   async #refusal({ worker, from, epoch, stateBytes }: FollowMessage): Promise<string | undefined> {
-    if (this.#table.size >= STANDBYS_MAX) return `it has ${STANDBYS_MAX} standbys`
+    if (this.#table.size >= STANDBYS_MAX)
+      return `the node already has ${STANDBYS_MAX} standbys, which is the limit`
     const existing = this.#table.get(worker)
-    if (existing && existing.epoch > epoch) return `it follows a newer epoch, ${existing.epoch}`
+    if (existing && existing.epoch > epoch)
+      return `the standby on that node already follows a newer epoch of the worker, ${existing.epoch}`
     return this.#deps.reserve(parseWorkerId(worker), from, stateBytes)
   }
 
@@ -170,7 +172,7 @@ export class Standbys {
     if (orphans.length === 0) return
     this.#deps.log.info(
       { standbys: orphans.length },
-      'lost the connection to the owner of standbys',
+      'lost the connection to the node whose workers have standbys here',
     )
     // Weak references do not keep standbys alive that have been replaced in the meantime.
     const refs = orphans.map((standby) => new WeakRef(standby))

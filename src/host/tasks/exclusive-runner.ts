@@ -164,7 +164,10 @@ export class ExclusiveRunner {
       ...options,
     })
     threads.on('error', (error) =>
-      this.#log.error({ err: error }, 'a thread that runs tasks has crashed'),
+      this.#log.error(
+        { err: error },
+        'a thread that runs tasks has crashed; requests that were running on it fail',
+      ),
     )
     threads.on('message', this.#events.message)
     return threads

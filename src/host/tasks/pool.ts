@@ -305,7 +305,7 @@ export class Pool {
     const tasks = this.#tasks.filter(({ number }) => numbers.includes(number))
     const names = tasks.map(({ name }) => name)
     this.#deps.log.error({ tasks: names }, `a thread that was running several tasks ${why}`)
-    const error = new AriesError('ARIES_E_TASK_FAILED', `its thread ${why}`)
+    const error = new AriesError('ARIES_E_TASK_FAILED', `the thread that ran the task ${why}`)
     for (const name of names) this.#lostRuns.add({ name, kind: 'task', ms: 0, error })
     this.#blocked(names, 'may have crashed a shared thread')
   }

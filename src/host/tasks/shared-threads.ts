@@ -217,7 +217,10 @@ export class SharedThreads {
     })
     worker.on('message', port.receive)
     worker.on('error', (error) =>
-      this.#log.error({ err: error }, 'a thread that runs tasks has crashed'),
+      this.#log.error(
+        { err: error },
+        'a thread that runs tasks has crashed; requests that were running on it fail',
+      ),
     )
     worker.on('exit', (code) => {
       port.close(new Error('the thread that runs tasks has ended'))

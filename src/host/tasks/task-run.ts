@@ -133,7 +133,7 @@ export class TaskRun implements TaskContext {
     Promise.resolve(promise).then(
       () => this.#done(),
       (thrown: unknown) => {
-        this.note(thrown, 'failed after the task had answered')
+        this.note(thrown, 'work that the task left running failed after the task had answered')
         this.#done()
       },
     )
@@ -178,8 +178,9 @@ export class TaskRun implements TaskContext {
 
   /** Code that the task started threw an error that the task did not handle. */
   onUncaughtError(thrown: unknown): void {
-    if (this.#isResponseOver) this.note(thrown, 'failed after the task had answered')
-    else if (this.#survivesErrors) this.note(thrown, 'an error was not caught')
+    if (this.#isResponseOver)
+      this.note(thrown, 'work that the task left running failed after the task had answered')
+    else if (this.#survivesErrors) this.note(thrown, 'an error was not caught by the task')
     else this.#fail(thrown)
   }
 

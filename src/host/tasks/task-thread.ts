@@ -27,7 +27,9 @@ export function prepareThread(): void {
   if (process.env[DEV] === '1') collectAtRest()
   // The original would end everything else in the thread.
   process.exit = (code) => {
-    throw new Error(`the task called process.exit(${code ?? ''})`)
+    throw new Error(
+      `the task called process.exit(${code ?? ''}); return a response or throw an error instead`,
+    )
   }
   resolveAriesForAuthors()
   installCodeHooks()

@@ -115,7 +115,7 @@ export class ClassLoader {
     const todo = 'set TMPDIR to a folder on a disk'
     this.#log.warn(
       { folder },
-      `large databases of workers need memory here, because the folder for temporary files is in memory; ${todo}`,
+      `large databases of workers need memory on this node, because the folder for temporary files is in memory; ${todo}`,
     )
   }
 
@@ -179,7 +179,7 @@ async function faultOf(workerClass: WorkerClass): Promise<string | undefined> {
   const schema = schemaOf(workerClass)
   if (schema === undefined) return undefined
   if (version > VERSION_MAX || schema.length > SCHEMA_LENGTH_MAX)
-    return `the limit for static version is ${VERSION_MAX}, and that for the length of static schema ${SCHEMA_LENGTH_MAX}`
+    return `the limit for static version is ${VERSION_MAX}, and the limit for the length of static schema is ${SCHEMA_LENGTH_MAX}`
   try {
     const sql = await import('./sql/index.ts')
     sql.checkSchema(schema, sqlFunctionsOf(workerClass))

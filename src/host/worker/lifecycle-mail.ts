@@ -20,7 +20,13 @@ export function startMail(
     mayOnlyRead: true,
     succeed: () => onEnd(),
     fail: onEnd,
-    moved: () => onEnd(new AriesError('ARIES_E_NOT_OWNER', `the worker ${name} has just moved`)),
+    moved: () =>
+      onEnd(
+        new AriesError(
+          'ARIES_E_NOT_OWNER',
+          `the worker ${name} has just moved to another node or process; try again`,
+        ),
+      ),
   })
 }
 

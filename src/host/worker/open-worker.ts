@@ -564,7 +564,7 @@ export class OpenWorker {
     this.#deps.onHiddenChange?.(this)
     if (this.onLost) {
       // A move that has begun would bring the stale state to its target.
-      this.onLost('the worker has started again')
+      this.onLost('the worker has started again during its move, so the move is aborted')
       if (this.isPaused) this.resume()
     }
     for (const session of this.sessions.values()) session.checkBehind()

@@ -439,7 +439,10 @@ export class WorkerTable {
       await this.loadIfAsleep(name)
       this.get(name)
     } catch (error) {
-      this.#deps.log.warn({ err: error, worker: name }, 'failed to wake the worker for its alarm')
+      this.#deps.log.warn(
+        { err: error, worker: name },
+        'failed to wake the worker for its alarm, so the alarm may fire late',
+      )
       this.#sleepers.postpone(name, this.#deps.clock.wallMs() + RING_RETRY_MS)
     }
   }

@@ -130,7 +130,7 @@ export class JobStarter {
     const isGone = nodeGone || info.node === this.#init.node
     if (info.state !== 'running' || !isGone || this.#deps.own.isUnsettled(info.id)) return
     const again = mayRunAgain(info)
-    const why = `${info.node} ended or was cut off while it ran there`
+    const why = `${info.node} ended or was cut off while the job ran there`
     const changed = await this.#deps.table.change(
       entry,
       again

@@ -196,7 +196,7 @@ export class OwnJobs {
     } catch (error) {
       this.#deps.log.warn(
         { err: error, job: id },
-        'the output of an earlier run of a job cannot be removed',
+        'the output of an earlier run of a job cannot be removed, and keeps using disk space',
       )
     }
   }

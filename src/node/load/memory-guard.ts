@@ -174,7 +174,7 @@ export class MemoryGuard {
       { host: host?.id, worker, memoryBytes },
       `process ${pid} is killed: the container is out of memory, and this process has grown most, to ${mib(memoryBytes)} MiB`,
     )
-    limitReached('fixed.memory', 'the node killed a process for lack of memory')
+    limitReached('fixed.memory', 'the node killed one of its own processes for lack of memory')
   }
 
   /** Without room for another process, the worker gets one where it next opens or moves to. */

@@ -77,7 +77,7 @@ export async function enterStore(
       hasWarned = true
       log.warn(
         { nodes: ids },
-        'unknown nodes use the store; this node waits for their leases to end before it starts',
+        'unknown nodes use the store; this node waits for their leases to end before it starts; check that no other cluster has the same store',
       )
     }
     await sleep(world.clock, POLL_MS)
@@ -114,6 +114,6 @@ function belongsToAnother(store: Store, cluster: string, owner: string): AriesEr
 function usedByUnknown(store: Store, cluster: string, ids: string): AriesError {
   return new AriesError(
     'ARIES_E_STORE_OTHER',
-    `${store.description} is used by ${ids}, which this cluster "${cluster}" cannot reach: another cluster, with the same name or an older version of Aries? Give each cluster its own name and store`,
+    `${store.description} is used by ${ids}, which this cluster "${cluster}" cannot reach; they may belong to another cluster, with the same name or an older version of Aries. Give each cluster its own name and store`,
   )
 }

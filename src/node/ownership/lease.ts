@@ -256,8 +256,9 @@ export class Lease {
       }
     } catch (error) {
       const trouble = error instanceof Error ? error.message : String(error)
+      const hint = 'this node cannot renew its lease; check the store and the network to it'
       if (trouble !== this.#trouble)
-        this.#deps.log.error({ err: error }, 'the store does not answer')
+        this.#deps.log.error({ err: error, hint }, 'the store does not answer')
       this.#trouble = trouble
       this.#lateMs = machineMs()
     } finally {
@@ -325,7 +326,10 @@ export class Lease {
     this.#expiryTimer = this.#deps.world.clock.after(leftMs, () => this.#pause())
     if (this.pausedSinceMs === undefined || leftMs === 0) return
     this.pausedSinceMs = undefined
-    this.#deps.log.info({ incarnation: this.#incarnation }, 'the lease is renewed: workers go on')
+    this.#deps.log.info(
+      { incarnation: this.#incarnation },
+      'the lease is renewed: the paused workers serve again',
+    )
     this.#events.onLeaseResumed()
   }
 

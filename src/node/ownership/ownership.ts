@@ -177,7 +177,8 @@ export class Ownership {
         'ARIES_E_STORE',
         `${node} waits for the store: ${trouble ?? 'no response'}`,
       )
-    if (trouble === undefined) return noTarget(`${node} is about to register in the store`)
+    if (trouble === undefined)
+      return noTarget(`${node} is about to register in the store; try again`)
     return new AriesError('ARIES_E_STORE', `${node} is not registered in the store: ${trouble}`)
   }
 
@@ -286,7 +287,10 @@ export class Ownership {
     if (decision.chosen === undefined) {
       if (isExcludedByOperator(decision)) {
         if (isAtPerNodeMax(decision))
-          limitReached('classes.*.perNodeMax', `no node takes ${formatWorkerId(id)}`)
+          limitReached(
+            'classes.*.perNodeMax',
+            `no node takes ${formatWorkerId(id)}, because all have reached \`perNodeMax\` of its class`,
+          )
         throw new AriesError(
           'ARIES_E_NO_NODE',
           `no node takes ${formatWorkerId(id)} (${whyNone(decision)})`,
@@ -446,7 +450,7 @@ export class Ownership {
       this.times.add('open', openMs)
     }
     const open = this.#deps.open.get(id)
-    if (!open) throw noTarget('the host process has ended')
+    if (!open) throw noTarget('the host process has ended before the worker was open; try again')
     return this.#address(open)
   }
 
@@ -496,7 +500,7 @@ export class Ownership {
     // Standbys are kept in the current process.
     const standby = decision?.why === 'standby' && !hosts.isIsolated(id) ? hosts.current : undefined
     const host = mayHaveIt ? claimed : (standby ?? (await hosts.hostFor(id, owned?.host)))
-    if (!host) throw noTarget('the host process is restarting')
+    if (!host) throw noTarget('the host process is restarting; try again')
     if (!host.isSilent) return host
     // A move may have brought the worker there, and then no other process may open it.
     throw mayHaveIt ? noTarget(silent().message) : silent()

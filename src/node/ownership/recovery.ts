@@ -81,7 +81,7 @@ export class Recovery {
     const host = await hosts.hostFor(id)
     const refusal = this.#init.refusal()
     if (incarnation === 0 || !host || refusal) {
-      throw noTarget(refusal ?? `node ${this.#init.node} is not ready`)
+      throw noTarget(refusal ?? `node ${this.#init.node} is not ready; \`aries status\` says why`)
     }
     if (isOlder(await host.classVersion(id.class), saved.version)) {
       throw new AriesError(

@@ -61,7 +61,7 @@ export function noTarget(why: string): AriesError {
 export function classOlder(id: WorkerId, node: string): AriesError {
   return new AriesError(
     'ARIES_E_CLASS_OLDER',
-    `the state of ${formatWorkerId(id)} was written by a newer version of its class than ${node} has`,
+    `the state of ${formatWorkerId(id)} was written by a newer version of its class than ${node} has; deploy the newer class on that node`,
   )
 }
 

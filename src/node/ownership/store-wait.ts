@@ -62,6 +62,9 @@ export class StoreWait {
     if (this.#loggedReasons.has(error.message) || this.#loggedReasons.size >= REASONS_MAX) return
     if (this.#loggedReasons.size === 0) this.#loggedSinceMs = nowMs
     this.#loggedReasons.add(error.message)
-    this.#log.error({ err: error }, 'the store cannot be used; the node waits for it')
+    this.#log.error(
+      { err: error },
+      'the store cannot be used; the node waits for it, and serves no workers meanwhile',
+    )
   }
 }

@@ -46,8 +46,9 @@ export class Takeover {
     try {
       await this.#takeAll(node)
     } catch (error) {
+      const hint = 'each worker of the failed node opens on another node at its next request'
       this.#deps.log.error(
-        { err: error, node },
+        { err: error, node, hint },
         'takeover failed; requests will claim the remaining workers',
       )
     }

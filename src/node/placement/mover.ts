@@ -121,7 +121,7 @@ export class Mover {
     const name = formatWorkerId(id)
     const to = target.node
     const source = this.#deps.open.get(id)?.host
-    if (!source) throw refused(`it is not on ${this.#init.node}`)
+    if (!source) throw refused(`the worker is not on ${this.#init.node}`)
     if (this.#moving.has(name)) {
       throw refused(`${name} is already moving to ${this.#moving.get(name)}`)
     }

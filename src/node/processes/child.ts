@@ -157,7 +157,7 @@ export class Child<Methods> {
       const { role } = this.#init
       this.#log.warn(
         { role, graceMs },
-        'a child process of the node did not finish in time and is killed',
+        'a child process of the node did not finish in time and is killed, so its running requests fail',
       )
       this.kill()
     })

@@ -23,7 +23,7 @@ function heapMb({ host }: Config, log: Logger): number {
   if (memoryMb > 0.8 * mayUseMb) {
     log.warn(
       { memoryMb, mayUseMb },
-      'host.memoryMb leaves too little memory for the other processes of the node; lower it',
+      'host.memoryMb leaves too little memory for the other processes of the node; lower host.memoryMb',
     )
   }
   return memoryMb
@@ -180,7 +180,11 @@ export class Children {
   async stop(planned: boolean): Promise<void> {
     const graceMs = planned ? GRACE_MS.planned : GRACE_MS.hurried
     const requests = this.hosts.stats.requests + this.pools.stats.requests
-    if (requests > 0) this.#deps.log.info({ requests, graceMs }, 'waiting for running requests')
+    if (requests > 0)
+      this.#deps.log.info(
+        { requests, graceMs },
+        'the node is stopping, and is waiting for running requests',
+      )
     await Promise.all([this.hosts.stop(graceMs, planned), this.pools.stop(graceMs)])
   }
 

@@ -423,5 +423,8 @@ export function isSilent(error: unknown): error is AriesError {
 }
 
 export function silent(): AriesError {
-  return new AriesError('ARIES_E_HOST_SILENT', 'the host process does not answer')
+  return new AriesError(
+    'ARIES_E_HOST_SILENT',
+    'the host process does not answer; a worker may be blocking it',
+  )
 }

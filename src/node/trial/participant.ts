@@ -162,7 +162,10 @@ export class Participant {
       await forward
       if (this.info.stage !== 'accepted') codes.giveUp()
       else if (this.#release) await codes.accept()
-      else throw new Error('the other nodes accepted the new code before this node had started it')
+      else
+        throw new Error(
+          'the other nodes accepted the new code before this node had started that code; run `aries deploy` again',
+        )
     } catch (error) {
       codes.giveUp()
       throw error

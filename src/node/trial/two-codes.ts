@@ -197,7 +197,7 @@ export class TwoCodes {
     await this.enter('accepted', []).catch(() => undefined)
     if (!this.isComplete)
       throw new Error(
-        'the host or pool processes with the new code have ended before the deploy was complete',
+        'the host or pool processes with the new code have ended before the deploy was complete; see the log of the node',
       )
     rollout.acceptWorkers(this.#host!)
     rollout.acceptTasks(this.#pool!)

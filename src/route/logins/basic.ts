@@ -32,7 +32,7 @@ export function basicSchema(values: Values) {
       file: text
         .optional()
         .describe(
-          'File with further users, relative to this file, as `htpasswd -B` writes it. Like this file, it is read by every member, and reloaded when it changes.',
+          'File with further users, relative to this file, as `htpasswd -B` writes it. Every member needs this file, and reloads it when it changes.',
         ),
       realm: z
         .string()

@@ -37,7 +37,7 @@ const schema = (values: Values) => {
       .enum(['all', 'any'])
       .optional()
       .describe(
-        'With `any`, authentication is only required from addresses that `allow` and `deny` refuse. `all` (default): the address must be accepted, and authentication is required.',
+        '`all` (default): a client needs both an allowed address and authentication. `any`: either is enough.',
       ),
     auth: z
       .union([

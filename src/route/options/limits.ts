@@ -12,12 +12,12 @@ export const limits = routeOption({
         headBytesMax: quantity('B', 64, 1_048_576)
           .optional()
           .describe(
-            'Maximum request head, in bytes; cannot exceed its default. Default: `front.headBytesMax`.',
+            'Maximum request head, in bytes; it can only lower the limit of the front. Default: `front.headBytesMax`.',
           ),
         uriBytesMax: quantity('B', 1, 65_536)
           .optional()
           .describe(
-            'Maximum length of path and query, in bytes; cannot exceed its default. Default: `front.uriBytesMax`.',
+            'Maximum length of path and query, in bytes; it can only lower the limit of the front. Default: `front.uriBytesMax`.',
           ),
         bodyBytesMax: quantity('B', 0)
           .optional()

@@ -81,7 +81,7 @@ const schema = ({ z, fieldName, quantity }: Values) => {
           .max(100)
           .optional()
           .describe(
-            'An upstream whose requests in flight exceed the mean by this factor is skipped in favour of the next upstream in hash order, so requests with the same value may go to several upstreams. For WebSockets, open WebSockets are counted instead. Absent: no upstream is skipped.',
+            'If an upstream has this many times the mean number of requests in flight, new requests go to the next upstream in hash order instead. For WebSockets, open WebSockets are counted instead. Absent: no upstream is skipped.',
           ),
       })
       .describe(
@@ -101,7 +101,7 @@ export const sticky = routeOption({
     if (sticky === undefined) return
     if (problems.has('hedge')) {
       const words =
-        'cannot be used with `sticky`: a second upstream would answer clients that are bound to the first'
+        'cannot be used with `sticky`: a second upstream would answer clients that are bound to the first; remove one of the two settings'
       problems.add(['hedge'], words)
     }
     if (!('cookie' in sticky)) return

@@ -99,7 +99,7 @@ async function mayCreateFile(
   const why =
     (await refusal()) ??
     (isCutOff
-      ? `${path}-wal has writes that belong to it; remove that file too to start with an empty store`
+      ? `${path}-wal has writes that belong to it; restore the database file, or remove the -wal file too to start with an empty store`
       : '')
   // A running node may have created the file in the meantime.
   if (why === '') return true

@@ -276,7 +276,10 @@ export class Session implements FrameHandler, StreamSession {
     // Requests that are answered at once leave the count. A few bytes each can make large heads of them.
     const isBusy = this.#requestBytes >= streamsMax * listBytesMax
     if (isFull || isBusy || this.sendWindow.queuedBytes > memoryBytesMax) {
-      this.#handler.limited?.(isFull || isBusy ? 'streams' : 'memory', 'a stream was refused')
+      this.#handler.limited?.(
+        isFull || isBusy ? 'streams' : 'memory',
+        'a stream was refused, because its connection had too many open streams or too much unsent data',
+      )
       this.#refuse(id, REFUSED_STREAM, isLast)
       return
     }
@@ -325,7 +328,7 @@ export class Session implements FrameHandler, StreamSession {
     if (receiveWindow.bytes === 0 && flowBytes > 0)
       this.#handler.limited?.(
         'memory',
-        'all uploads of a connection are stalled, because their targets do not read some of them',
+        'all uploads of a connection are stalled, because the targets do not read some of these uploads',
       )
   }
 

@@ -148,7 +148,10 @@ export class ClusterKeys {
   #activate(keys: readonly string[]): void {
     this.#keys = keys
     this.#onChange?.(this.#effectiveConfig()).catch((error: unknown) => {
-      this.#log.error({ err: error }, 'the changed cluster keys did not take effect')
+      this.#log.error(
+        { err: error },
+        'the changed cluster keys did not take effect, so this member may still use the old keys',
+      )
     })
   }
 
@@ -243,7 +246,8 @@ export class ClusterKeys {
       return
     }
     const keyIds = received.map(keyId)
-    if (own === undefined) this.#log.info({ keyIds }, 'another member gave the cluster key')
+    if (own === undefined)
+      this.#log.info({ keyIds }, 'this member has received the cluster key from another member')
     else this.#log.warn({ keyIds }, `${why}, so this member now uses their key`)
     const alive = this.#aliveMembers()
     if (own === undefined || alive.length === 0) {
@@ -336,7 +340,7 @@ export class ClusterKeys {
     this.#keys = [makeKey(clock.wallMs())]
     this.#log.info(
       { keyIds: this.#keys.map(keyId) },
-      'no member has a cluster key: this one made it',
+      'no member has a cluster key: this one made it, and gives it to the other members',
     )
     void this.#exchangeWithSome(waiting)
   }

@@ -86,7 +86,7 @@ t.test('with `warn`, a node on which the code of authors fails is only named', a
   const { stdout } = await command('status')
   t.match(stdout, /^n1 +node +alive, sick +yes /m)
   const warning =
-    /n1: this node is sick: \d+ % of (requests for|turns of) room fail, \d+ % of those of its peers; it stays/
+    /n1: this node is sick: \d+ % of (requests for|turns of) room fail, against \d+ % on the other nodes; it stays/
   t.match(stdout, warning)
   t.match(await (await fetch(`http://${cluster.adminAddress}/`)).text(), warning)
   const metrics = await (await fetch(`${cluster.adminUrl('n2')}/metrics`)).text()

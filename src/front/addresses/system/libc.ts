@@ -43,9 +43,13 @@ export function libc(): Libc {
 }
 
 function bind() {
-  if (process.platform !== 'linux') throw new Error('this needs Linux')
+  if (process.platform !== 'linux')
+    throw new Error('virtual IPs on an interface, and moving connections, need Linux')
   const ffi = loadFfi()
-  if (ffi === undefined) throw new Error(`this needs Node 26.1 or newer, not ${process.version}`)
+  if (ffi === undefined)
+    throw new Error(
+      `virtual IPs on an interface, and moving connections, need Node 26.1 or newer, not ${process.version}`,
+    )
   const library = new ffi.DynamicLibrary(null)
   const errnoAt = (
     library.getFunction('__errno_location', { arguments: [], return: 'pointer' }) as () => bigint

@@ -266,7 +266,8 @@ export class RecordLayer {
   }
 
   get #sealing(): Direction {
-    if (this.#outgoing === undefined || this.#isClosed) throw new Error('TLS: write after the end')
+    if (this.#outgoing === undefined || this.#isClosed)
+      throw new Error('TLS: write after the end of the connection')
     return this.#outgoing
   }
 }

@@ -138,7 +138,7 @@ export class Source {
       case 'timer':
         return this.#timer(event.name, nowMs)
       case 'link-lost':
-        return this.#fail({ why: 'the connection to the target was lost' }, nowMs)
+        return this.#fail({ why: 'the connection to the target node was lost' }, nowMs)
       case 'worker-lost':
         return this.#workerLost(event.why, nowMs)
       case 'claimed':
@@ -212,7 +212,7 @@ export class Source {
     if (name === 'reclaim') return this.#phase === 'reclaim' ? [this.#claim()] : []
     switch (this.#phase) {
       case 'prepare':
-        return this.#fail({ why: 'the target did not answer' }, nowMs)
+        return this.#fail({ why: 'the target node did not answer' }, nowMs)
       case 'copy':
         return this.#timedOut('the copy took', 'copyTimeoutMs', nowMs)
       case 'fence':

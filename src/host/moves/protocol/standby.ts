@@ -79,7 +79,8 @@ export class Standby {
     const isCopied = message.type === 'copied'
     const follows =
       this.#receivedSeq === undefined || seq === this.#receivedSeq + (isCopied ? 0 : 1)
-    if (!follows) return `turn ${seq} came after turn ${this.#receivedSeq}`
+    if (!follows)
+      return `turn ${seq} came after turn ${this.#receivedSeq} at the standby, which is out of order`
     this.#receivedSeq = seq
     this.#pending.push(message)
     return this.#advance(committed)
@@ -102,7 +103,7 @@ export class Standby {
       if (pending.type === 'copied' || this.#seq !== undefined) this.#seq = pending.seq
       // An incomplete copy may already contain sections of later turns.
       if (this.#seq !== undefined && !this.#replica.equals(pending)) {
-        return `the copy is not the state after turn ${pending.seq} (digest)`
+        return `the copy is not the state after turn ${pending.seq} (digest): the standby differs from its worker`
       }
     }
     this.#pending = this.#pending.slice(count)

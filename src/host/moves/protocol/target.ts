@@ -132,7 +132,9 @@ export class Target {
       case 'failed':
         return this.#phase === 'claim' ? [] : this.#fail(event.failure)
       case 'link-lost':
-        return this.#phase === 'claim' ? [] : this.#end('the connection to the source was lost')
+        return this.#phase === 'claim'
+          ? []
+          : this.#end('the connection to the source node was lost')
       case 'timer':
         if (this.#phase === 'claim') return [{ do: 'claim', fromEpoch: this.#epoch }]
         return this.#fail({ why: 'the move took too long' })

@@ -183,7 +183,10 @@ function checkName(name: string, others: readonly StoredAlarm[]): void {
     refuse(`the name of an alarm must have 1 to ${NAME_LENGTH_MAX} characters of Unicode text`)
   }
   if (others.filter((one) => one.name !== null && !one.scheduled).length >= ALARMS_MAX) {
-    limitReached('fixed.alarms', `a worker already has ${ALARMS_MAX} alarms`)
+    limitReached(
+      'fixed.alarms',
+      `a worker already has ${ALARMS_MAX} alarms, so another alarm was refused`,
+    )
     refuse(`a worker can have ${ALARMS_MAX} named alarms; remove one before you set "${name}"`)
   }
 }

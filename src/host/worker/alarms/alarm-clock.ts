@@ -314,7 +314,10 @@ function ringMail(deps: AlarmClockDeps, onEnd: EndHandler, choose: ChooseAlarm):
 function callAlarm(instance: Worker, alarm: StoredAlarm, log: Logger): unknown {
   const { atMs, name, payload, attempts } = alarm
   if (alarm.scheduled && !instance.alarm) {
-    log.warn({ schedule: name }, 'the class has no method "alarm", so its schedule does nothing')
+    log.warn(
+      { schedule: name },
+      'the class has no method "alarm", so its schedule does nothing; add that method, or remove the schedule',
+    )
   }
   const args: Parameters<NonNullable<Worker['alarm']>> = [atMs]
   if (name !== null) args.push(name, payload === null ? undefined : decodeValue(payload))

@@ -50,7 +50,7 @@ function countAttempt(session: WorkerSession): void {
   }
   limitReached(
     'fixed.closeAttempts',
-    'a connection ended without its close handler, because that handler kept crashing the host',
+    'a connection ended without its close handler being called, because that handler kept crashing the host process',
   )
   session.isKnown = false
 }

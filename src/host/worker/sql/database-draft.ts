@@ -115,7 +115,8 @@ export class DatabaseDraft implements DatabaseSource {
       this.#isCopying = false
       if (this.#isClosed) closer(this.#descriptor, this.#folder)()
     }
-    if (this.#isClosed) throw new Error('the copy is not needed any more')
+    if (this.#isClosed)
+      throw new Error('the copy is not needed any more, so copying the database was cancelled')
     const copiedLogs = decodeLogs(logs)
     this.#logs = [...copiedLogs]
     return copiedLogs

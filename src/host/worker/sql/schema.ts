@@ -117,7 +117,7 @@ function partsOfNew(
 }
 
 function explainEdit(part: string): string {
-  return `${part} is missing in databases that ran an entry of \`schema\` before it was edited. Restore the entry and add a new one, or delete the worker`
+  return `${part} is missing in databases that ran an entry of \`schema\` before it was edited. Restore the original entry and add a new entry for the change, or delete the worker`
 }
 
 /** Throws if the databases of older code, whose schema was `before`, lack a part that new ones get. */

@@ -110,7 +110,9 @@ export async function copyShared(
   try {
     const { inode, created } = sharedFile(from)
     if (inode !== shared.inode || created !== (shared.created ?? created)) {
-      throw new Error('the previous host process of the worker has closed its database')
+      throw new Error(
+        'the database cannot be copied, because the previous host process of the worker has closed it',
+      )
     }
     const piece = Buffer.allocUnsafeSlow(PIECE_BYTES)
     for (let at = 0; isWanted(); ) {

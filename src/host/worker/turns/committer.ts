@@ -139,7 +139,7 @@ export class Committer {
       } catch (error) {
         this.#log.warn(
           { err: error, worker: formatWorkerId(id) },
-          'failed to read the state of a worker from the store',
+          'failed to read the state of a worker from the store; check the store',
         )
         // Waiting for the store does not help against a full disk of this host.
         if (error instanceof AriesError && error.code === 'ARIES_E_DATABASE_FILE') break

@@ -107,7 +107,7 @@ export async function commitRecords(
       if (round === ROUNDS_MAX) {
         throw new AriesError(
           'ARIES_E_STORE',
-          'the commit failed, because another program keeps changing the table aries_workers',
+          'the commit failed, because another program keeps changing the table aries_workers; stop that program',
         )
       }
       const { applied, held } = await applyTurns(deps, by, { changes: turns, values })

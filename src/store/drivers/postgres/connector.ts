@@ -6,7 +6,7 @@ import { areShared, isPooled, type Pooling } from './pooler.ts'
 import { type PostgresOptions, parsePostgresUrl, postgresDescription } from './url.ts'
 
 const SHARED_CONNECTIONS =
-  'a pooler such as PgBouncer shares connections between transactions: set `pool_mode = session` there, or a node learns late that its workers were taken over'
+  'a pooler such as PgBouncer shares connections between transactions: set `pool_mode = session` in the pooler; otherwise a node learns late that its workers were taken over'
 
 /** The members of `pg.Client` that its types do not have. */
 interface Internals {

@@ -105,7 +105,8 @@ async function checkServer(client: ClientBase): Promise<void> {
       current_setting('server_version_num')::int AS version`,
   )
   const { encoding, version } = rows[0] ?? {}
-  if (Number(version) < SERVER_VERSION_MIN) refuse('the server is older than PostgreSQL 15')
+  if (Number(version) < SERVER_VERSION_MIN)
+    refuse('the server is older than PostgreSQL 15; upgrade it')
   if (encoding !== 'UTF8') refuse(`the database has the encoding ${encoding}; Aries needs UTF8`)
 }
 

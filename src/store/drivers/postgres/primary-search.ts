@@ -35,8 +35,9 @@ export async function primaryOf(connector: Connector, client: pg.Client): Promis
   const { needsReadWrite, urls } = connector.options
   const { standby, read_only, started } = (await client.query(SERVER)).rows[0]
   // After a failover, the host name may lead to the old server for a while.
-  if (standby) throw new Error('the server is a standby')
-  if (needsReadWrite && read_only) throw new Error('the server is read-only')
+  if (standby) throw new Error('the server is a standby, and Aries needs the primary')
+  if (needsReadWrite && read_only)
+    throw new Error('the server is read-only, and Aries needs to write')
   // Some rented servers do not have these functions.
   const result = urls.length > 1 ? await client.query(TIMELINE).catch(() => undefined) : undefined
   const timeline = Number.parseInt(result?.rows[0].timeline, 16)

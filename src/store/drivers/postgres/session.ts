@@ -119,7 +119,7 @@ export class Session {
       server.timeline < this.#server!.timeline
     ) {
       throw new Error(
-        'the server has been replaced by its standby; restart it if it is to be the primary again',
+        'the server has been replaced by its standby; restart the server if it is to be the primary again',
       )
     }
     if (options.needsReadWrite) {
@@ -161,7 +161,8 @@ export class Session {
 
   /** Repeats `work` while the server is unreachable. `repeated`: an earlier attempt may have succeeded. */
   async use<T>(work: (client: pg.PoolClient, repeated: boolean) => Promise<T>): Promise<T> {
-    if (this.#closed) throw new AriesError('ARIES_E_STORE', 'the store is closed')
+    if (this.#closed)
+      throw new AriesError('ARIES_E_STORE', 'the store is closed, because this process is stopping')
     this.#running++
     const call = this.#search.onCall()
     try {

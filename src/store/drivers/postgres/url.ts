@@ -74,7 +74,7 @@ const OWN_PARAMETERS = [
 export const FIXED_PARAMETERS: Readonly<Record<string, readonly [values: RegExp, why: string]>> = {
   client_encoding: [/^(utf-?8|unicode|auto)$/i, 'Aries needs UTF8'],
   gssencmode: [/^(disable|prefer)$/, 'Aries encrypts with TLS only; see sslmode'],
-  keepalives: [/^1$/, 'Aries always finds out whether an idle connection still works'],
+  keepalives: [/^1$/, 'Aries always uses TCP keepalive to test idle connections'],
   load_balance_hosts: [/^(disable|random)$/, 'Aries uses the primary server'],
   max_protocol_version: [/^(3\.\d|latest)$/, 'Aries speaks version 3.0'],
   min_protocol_version: [/^3\.0$/, 'Aries speaks version 3.0'],
@@ -83,9 +83,9 @@ export const FIXED_PARAMETERS: Readonly<Record<string, readonly [values: RegExp,
     'Aries needs an ordinary connection, not one for replication',
   ],
   requiressl: [/^0$/, 'write sslmode=require'],
-  sslcertmode: [/^allow$/, 'sslcert decides'],
+  sslcertmode: [/^allow$/, 'a client certificate is sent if sslcert is set'],
   sslcompression: [/^0$/, 'compressed TLS is not safe'],
-  sslsni: [/^1$/, 'Aries always names the host'],
+  sslsni: [/^1$/, 'Aries always sends the host name (SNI)'],
   target_session_attrs: [/^(any|read-write|primary)$/, 'Aries always needs the primary server'],
   uselibpqcompat: [/^(true|false)$/, 'it has no effect here'],
 }
@@ -355,7 +355,7 @@ function sslMode(mode: SslMode | undefined, ssl: string | undefined): SslMode | 
     if (isOff) return 'disable'
     return ssl === 'no-verify' ? 'require' : 'verify-full'
   }
-  if (isOff !== (mode === 'disable')) throw new Error('ssl contradicts sslmode; omit it')
+  if (isOff !== (mode === 'disable')) throw new Error('ssl contradicts sslmode; omit ssl')
   return mode
 }
 
@@ -383,7 +383,9 @@ function sslOptions(init: SslInit): PostgresOptions['ssl'] {
     throw new Error('sslcert and sslkey must be set together')
   }
   if (mode === 'verify-ca' && (rootFile === undefined || rootFile === SYSTEM)) {
-    throw new Error('sslmode=verify-ca needs the file of an authority of your own in sslrootcert')
+    throw new Error(
+      'sslmode=verify-ca needs the file of your own certificate authority in sslrootcert',
+    )
   }
   const needsTls = certificateFile !== undefined || init.isDirect
   if (mode === 'disable' && needsTls) {

@@ -47,7 +47,10 @@ function enableWal(db: DatabaseSync): void {
     'journal_mode'
   ]
   if (mode === 'wal') return
-  throw new AriesError('ARIES_E_STORE', 'the file system does not support a write-ahead log (WAL)')
+  throw new AriesError(
+    'ARIES_E_STORE',
+    'the file system does not support a write-ahead log (WAL); put the SQLite file on a local disk',
+  )
 }
 
 /**

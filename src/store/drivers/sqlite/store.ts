@@ -363,7 +363,9 @@ export class SqliteStore implements Store {
         else this.#evicted(message.evicted)
       })
       this.#thread.on('error', (error) => failed(error.message))
-      this.#thread.on('exit', () => failed('the thread that accesses SQLite has ended'))
+      this.#thread.on('exit', () =>
+        failed('the thread that accesses SQLite has ended, so this process cannot use the store'),
+      )
     })
   }
 

@@ -202,7 +202,7 @@ t.test('a copy that is given up ends with its file', async (t) => {
   const copy = new ArrivingSections()
   const copying = copy.copyDatabase(process.pid, (shop.state.source as DatabaseSource).share()!)
   copy.source!.close()
-  await t.rejects(copying, { message: 'the copy is not needed any more' })
+  await t.rejects(copying, { message: /^the copy is not needed any more/ })
   t.same(readdirSync(tmpdir()).toSorted(), LIVE)
   shop.close()
 })
