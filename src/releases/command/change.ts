@@ -99,8 +99,9 @@ export class Change {
     // After all machines were replaced, only the store remembers that file, and members would wait for it for ever.
     const map = all.every(({ lacksMap }) => lacksMap) ? undefined : cluster.ledger.map
     await cluster.decide(accepted({ ...cluster.ledger, map }, epoch)).catch((error: AriesError) => {
-      const words = 'the members will serve the release that `aries releases` shows as current'
-      throw new AriesError(error.code, `the ${kind} was not confirmed: ${error.message}\n${words}`)
+      const problem = `it is not known whether the ${kind} was recorded: ${error.message}`
+      const todo = `if \`aries releases\` still shows the old release as current, run the ${kind} again`
+      throw new AriesError(error.code, `${problem}\n${todo}`)
     })
     return {
       cluster: cluster.name,
