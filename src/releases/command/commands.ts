@@ -1,6 +1,7 @@
 /** `aries push`, `aries rollback` and `aries releases`. Each resolves with its result, as data and as text. */
 import { execFileSync } from 'node:child_process'
 import { type Ledger, runningAttempt } from '../shared/ledger.ts'
+import { lowerPriority } from '../shared/low-priority.ts'
 import { refuse } from '../shared/manifest.ts'
 import { Change, type Plan, type Tools } from './change.ts'
 import { Cluster } from './cluster.ts'
@@ -41,6 +42,8 @@ export async function push(
   tools: Tools,
 ): Promise<Output> {
   const settings = await readProjectSettings(configFile)
+  // The command often runs on a machine of the cluster.
+  lowerPriority()
   const packed = pack(settings, access.keys)
   return change(access, tools, () => {
     for (const line of [sizeText(packed), ...leftOutLines(packed)]) tools.remark(line)

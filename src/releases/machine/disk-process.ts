@@ -1,12 +1,9 @@
-/** Does one job on the folder of releases, with a low priority, so that requests do not wait for it. */
-import { setPriority } from 'node:os'
+/** Does one job on the folder of releases. It is a process of its own, so that requests do not wait for it. */
 import { join } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { toAriesError } from '../../base/errors.ts'
 import { contentsOf, isFile, LIMITS, type Manifest, refuse } from '../shared/manifest.ts'
 import { Draft, deleteReleases, readJson } from './disk.ts'
-
-const NICENESS = 10
 
 const [job, folder = '', member = '', ...releases] = process.argv.slice(2)
 const [release = ''] = releases
@@ -50,10 +47,5 @@ async function work(): Promise<object> {
   }
 }
 
-try {
-  setPriority(NICENESS)
-} catch {
-  // The priority is lower already.
-}
 if (job === 'send') await send()
 else process.stdout.write(JSON.stringify(await work()))

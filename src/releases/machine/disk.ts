@@ -27,6 +27,8 @@ export interface Summary extends Omit<Manifest, 'entries'> {
 
 /** The store may be on the same disk. */
 const SPARE_BYTES = 16 * 1024 ** 2
+/** A commit of the store waits for all that is being flushed to its disk, so the files are flushed in small parts. */
+const FLUSH_BYTES = 2 * 1024 ** 2
 
 interface Progress {
   readonly release: string
@@ -100,7 +102,14 @@ export class Draft {
       }
     }
     write(Buffer.alloc(0))
-    for await (const chunk of contents) write(chunk)
+    let unflushedBytes = 0
+    for await (const chunk of contents) {
+      write(chunk)
+      unflushedBytes += chunk.length
+      if (unflushedBytes < FLUSH_BYTES) continue
+      flushFileSystem(this.#draft)
+      unflushedBytes = 0
+    }
     if (file) refuse(`the connection has ended while ${missing[done]![0]} was being sent`)
     if (done === missing.length) this.#complete(manifest, missing)
     else fs.writeFileSync(progressFile, JSON.stringify({ ...progress, done }))
@@ -126,8 +135,7 @@ export class Draft {
     fs.writeFileSync(`${this.#draft}.summary`, JSON.stringify(summary))
     const folders = [this.#draft, ...entries.filter(([, kind]) => kind === 'folder').map(inDraft)]
     for (const folder of folders) fs.chmodSync(folder, 0o555)
-    // One call for the file system takes a fraction of the time of one for each file.
-    if (spawnSync('sync', ['-f', this.#draft]).status !== 0) {
+    if (!flushFileSystem(this.#draft)) {
       const lists = [`${this.#draft}.manifest`, `${this.#draft}.summary`]
       for (const path of [...arrived.map(inDraft), ...folders, ...lists]) flush(path)
     }
@@ -222,6 +230,11 @@ function remove(path: string): void {
   }
   if (fs.lstatSync(path, { throwIfNoEntry: false })?.isDirectory()) makeWritable(path)
   fs.rmSync(path, { recursive: true, force: true })
+}
+
+/** Takes a fraction of the time of one call for each file. Returns false if the system has no such command. */
+function flushFileSystem(path: string): boolean {
+  return spawnSync('sync', ['-f', path]).status === 0
 }
 
 function flush(path: string): void {

@@ -27,6 +27,7 @@ import {
   releasesOf,
   releasesToKeep,
 } from '../shared/ledger.ts'
+import { lowerPriority } from '../shared/low-priority.ts'
 import { RELEASE_NAME, refuse } from '../shared/manifest.ts'
 import { FOLDER_MARK } from '../shared/project-folder.ts'
 import type { Offer } from '../shared/steps.ts'
@@ -193,7 +194,10 @@ export class ReleaseFolder {
 
   #start(job: string, releases: readonly string[], input: Readable | Buffer) {
     const args = [job, this.path, this.#member, ...releases]
-    return startProcess(entryUrl('releases/machine/disk-process.ts'), args, input)
+    const child = startProcess(entryUrl('releases/machine/disk-process.ts'), args, input)
+    // On Linux, a priority is that of one thread and of those that it starts later.
+    if (child.pid !== undefined) lowerPriority(child.pid)
+    return child
   }
 }
 
