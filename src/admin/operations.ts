@@ -508,16 +508,17 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   deploy: operation({
     http: 'POST /api/nodes/{id}/deploy',
     place: 'named-node',
-    does: 'Deploys the code of workers and tasks that is on disk, in new processes. Responds when the deploy is complete. If a class has a new version, its migration is first tested on the stored states; with `"ownStatesOnly":true`, only on the workers of this node. With `"holdsTasks":true`, only workers get the new code. Tasks follow when you call `deploy-tasks`, or when no node has deployed for 10 s.',
+    does: 'Deploys the code of workers and tasks that is on disk, in new processes. Responds when the deploy is complete. If a class has a new version, its migration is first tested on the stored states; with `"ownStatesOnly":true`, only on the workers of this node. With `"holdsTasks":true`, only workers get the new code. Tasks follow when you call `deploy-tasks`, or when no node has deployed for 10 s. With `"holdsWorkers":true`, the new processes only start. Call `deploy-tasks`, and then repeat this request without that field to move the workers. After a minute, the node gives the deploy up.',
     answers: answer<DeployReport>(
       'The number of workers moved to the new process, and the reason if the deploy stopped.',
     ),
     body: '{"generation":2}',
     errors: onNode,
-    params: ({ body: { generation = 0, ownStatesOnly, holdsTasks } }) => ({
+    params: ({ body: { generation = 0, ownStatesOnly, holdsTasks, holdsWorkers } }) => ({
       generation: wholeNumberOf(generation, 'generation must be a whole number: {"generation":2}'),
       ...(ownStatesOnly === true && { ownStatesOnly }),
       ...(holdsTasks === true && { holdsTasks }),
+      ...(holdsWorkers === true && { holdsWorkers }),
     }),
     // A new version of a class is tried on all its stored states.
     timeoutMs: 6 * 3_600_000,
@@ -525,7 +526,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   deploytasks: operation({
     http: 'POST /api/nodes/{id}/deploy-tasks',
     place: 'named-node',
-    does: 'Completes a deploy with `holdsTasks`: the new tasks serve from now on. If the tasks get traffic, the response comes when they are warmed up, after 5 s at the latest.',
+    does: 'Lets the new tasks of a deploy with `holdsTasks` or `holdsWorkers` serve. If the tasks get traffic, the response comes when they are warmed up, after 5 s at the latest.',
     answers: answer<Empty>('An empty object.'),
     errors: onNode,
   }),

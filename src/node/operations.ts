@@ -67,13 +67,14 @@ const FUNCTIONS: NodeFunctions = {
   jobkill: async ({ jobs }, { id, signal }) =>
     jobs.kill(jobId(id), signal === undefined ? undefined : signalOf(signal)),
   drain: async ({ node }) => node.drain(),
-  deploy: async ({ node, deploy }, { generation, ownStatesOnly, holdsTasks }) => {
+  deploy: async ({ node, deploy }, { generation, ownStatesOnly, holdsTasks, holdsWorkers }) => {
     if (!Number.isSafeInteger(generation))
       throw new AriesError('ARIES_E_BAD_REQUEST', 'generation must be an integer')
     await node.readFiles()
     return deploy.run(generation, {
       ownStatesOnly: ownStatesOnly === true,
       holdsTasks: holdsTasks === true,
+      holdsWorkers: holdsWorkers === true,
     })
   },
   deploytasks: async ({ deploy }) => {
@@ -82,7 +83,10 @@ const FUNCTIONS: NodeFunctions = {
   },
   starttrial: async ({ trials }, plan) => trials.start(plan),
   trials: async ({ trials }) => trials.infos,
-  canceltrial: async ({ trials }) => trials.cancel(),
+  canceltrial: async ({ trials, deploy }) => {
+    deploy.cancelHeld('the deploy was cancelled')
+    return trials.cancel()
+  },
   restart: async ({ restart }) => {
     await restart()
     return {}

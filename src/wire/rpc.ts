@@ -238,6 +238,8 @@ export interface DeployReport {
   readonly oldFingerprint?: number
   /** The old tasks still serve, as `holdsTasks` has asked. */
   readonly holdsTasks?: boolean
+  /** No worker has moved yet, as `holdsWorkers` has asked. */
+  readonly holdsWorkers?: boolean
 }
 
 /**

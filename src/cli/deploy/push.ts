@@ -53,7 +53,7 @@ export async function push(options: Options): Promise<number> {
 
 export async function rollback(name: string | undefined, options: Options): Promise<number> {
   const code = await commands()
-  return change(options, rollOutAtOnce, (access, tools) => code.rollback(name, access, tools))
+  return change(options, rollBack, (access, tools) => code.rollback(name, access, tools))
 }
 
 export async function releases(options: Options): Promise<number> {
@@ -68,29 +68,33 @@ async function accessOf({ admin, config }: Options): Promise<Access> {
 }
 
 /**
- * A rollback is urgent, and its code has served before, so no node waits for another. The tasks follow the workers in
- * two halves, because the warm pools take the requests that the cold pools cannot.
+ * A rollback is urgent, and its code has served before, so no node waits for its turn. The tasks go back first, in two
+ * halves, because the warm pools take the requests that the cold pools cannot.
  */
-async function* rollOutAtOnce(
+async function* rollBack(
   client: AdminClient,
   nodes: readonly string[],
 ): AsyncGenerator<DeployReport> {
   const generation = await nextGeneration(client)
-  const results = await Promise.allSettled(
-    nodes.map((id) => client.call('deploy', { id, generation, holdsTasks: true })),
+  const reports = await allOf(
+    nodes.map((id) => client.call('deploy', { id, generation, holdsWorkers: true })),
   )
-  const holding = results.flatMap((result) =>
-    result.status === 'fulfilled' && result.value.holdsTasks ? result.value.node : [],
-  )
+  const holding = reports.filter(({ holdsWorkers }) => holdsWorkers)
+  // The caller stops at a failure, and the nodes that hold their workers then give the deploy up.
+  yield* reports.filter(({ holdsWorkers }) => !holdsWorkers)
   const half = Math.floor(holding.length / 2)
   for (const group of [holding.slice(0, half), holding.slice(half)]) {
-    // A node that is not told goes on by itself.
-    await Promise.allSettled(group.map((id) => client.call('deploytasks', { id })))
+    await allOf(group.map(({ node }) => client.call('deploytasks', { id: node })))
   }
-  for (const result of results) {
-    if (result.status === 'rejected') throw result.reason
-    yield result.value
-  }
+  yield* await allOf(
+    holding.map((held) => client.call('deploy', { id: held.node, generation: held.generation })),
+  )
+}
+
+/** Like `Promise.all`, but no call still runs when it rejects. */
+async function allOf<T>(calls: readonly Promise<T>[]): Promise<T[]> {
+  await Promise.allSettled(calls)
+  return Promise.all(calls)
 }
 
 async function change(

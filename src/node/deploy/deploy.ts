@@ -8,6 +8,7 @@ import { DEPLOYING, type DeployReport } from '../../wire/rpc.ts'
 import type { HostProcess } from '../processes/host-process.ts'
 import type { PoolProcess } from '../processes/pool-process.ts'
 import { Stop } from './deploy-moves.ts'
+import { type Answer, HeldWorkers } from './held-workers.ts'
 import { Rollout, type RolloutDeps, type RolloutInit } from './rollout.ts'
 import { RunningCode } from './running-code.ts'
 
@@ -28,6 +29,8 @@ interface DeployOptions {
   readonly ownStatesOnly?: boolean
   /** The new tasks wait for `releaseTasks`, because they may call methods that only the new workers have. */
   readonly holdsTasks?: boolean
+  /** The reverse order: see `HeldWorkers`. A further `run` with the generation of the report lets the workers move. */
+  readonly holdsWorkers?: boolean
 }
 
 /**
@@ -42,12 +45,13 @@ export class Deploy {
   #rollout: Rollout | undefined
   /** The deploy that has not begun yet. All that ask meanwhile share it. */
   #next: Promise<DeployReport> | undefined
-  /** The highest generation that was requested. */
   /** See `Release.deployed`. */
   #deployed: number | undefined
+  /** The highest generation that was requested. */
   #requestedGeneration = 0
   /** Set while new tasks wait. */
   #endHold: (() => void) | undefined
+  #heldWorkers: HeldWorkers | undefined
 
   constructor(deps: DeployDeps, init: RolloutInit) {
     this.#deps = { ...deps, code: new RunningCode(deps, init.config) }
@@ -107,6 +111,11 @@ export class Deploy {
 
   /** Runs one deploy at a time. A call meanwhile gets the next one, because the code may have changed. */
   run(generation: number, options: DeployOptions = {}): Promise<DeployReport> {
+    const held = this.#heldWorkers
+    if (held?.generation === generation && !options.holdsWorkers) {
+      this.#heldWorkers = undefined
+      return held.release()
+    }
     this.#requestedGeneration = Math.max(this.#requestedGeneration, generation)
     const own = { ...options, ownStatesOnly: options.ownStatesOnly === true && !this.running }
     this.#next ??= new Promise((answer, fail) => {
@@ -120,11 +129,21 @@ export class Deploy {
 
   /** Resolves when the new tasks serve at their usual speed, so that the next node may follow. */
   async releaseTasks(): Promise<void> {
-    if (this.#endHold) {
+    const { pools } = this.#deps
+    if (this.#heldWorkers) {
+      pools.promote(this.#heldWorkers.pool)
+      await pools.untilPreviousIsUnused()
+    } else if (this.#endHold) {
       this.#endHold()
       await this.#queue
     }
-    await this.#deps.pools.untilWarm()
+    await pools.untilWarm()
+  }
+
+  /** Gives up a deploy whose workers wait. */
+  cancelHeld(why: string): void {
+    this.#heldWorkers?.cancel(why)
+    this.#heldWorkers = undefined
   }
 
   announceTrial(trialPool: TrialPool | undefined): void {
@@ -135,6 +154,7 @@ export class Deploy {
   enqueue(generation: number, work: (rollout: Rollout) => Promise<void>): Promise<void> {
     this.#requestedGeneration = Math.max(this.#requestedGeneration, generation)
     this.#endHold?.()
+    this.cancelHeld('another deploy has begun')
     const done = this.#queue.then(async () => {
       this.#rollout = new Rollout(this.#deps, this.#init, this.#requestedGeneration)
       this.#announce({ deploying: 'workers' })
@@ -157,19 +177,23 @@ export class Deploy {
 
   async #run(
     rollout: Rollout,
-    { ownStatesOnly = false, holdsTasks = false }: DeployOptions,
-    answer: (report: DeployReport) => void,
+    { ownStatesOnly = false, holdsTasks = false, holdsWorkers = false }: DeployOptions,
+    firstAnswer: Answer,
   ): Promise<void> {
     const { hosts, world, log } = this.#deps
     const { generation, moves } = rollout
     const beganMs = world.clock.nowMs()
     const stop = new Stop()
+    const { classes, tasks } = this.#init.config()
+    const hasOrder = classes.size > 0 && tasks.size > 0
+    let answer = firstAnswer
     let before = hosts.current
     let moved = 0
     let started: { host: HostProcess; pool: PoolProcess } | undefined
     try {
       started = await rollout.start(ownStatesOnly)
-      const { host } = started
+      const { host, pool } = started
+      if (holdsWorkers && hasOrder) answer = await this.#holdWorkers(rollout, pool, answer)
       const canaries = await rollout.findCanaries()
       before = hosts.current
       const next = hosts.siblings(host)
@@ -187,8 +211,7 @@ export class Deploy {
     const accepted = stop.why === undefined ? started : undefined
     if (accepted) rollout.acceptWorkers(accepted.host)
     else rollout.giveUp(before)
-    const { classes, tasks } = this.#init.config()
-    const holds = accepted && holdsTasks && !this.#next && classes.size > 0 && tasks.size > 0
+    const holds = accepted && holdsTasks && hasOrder && !this.#next
     const { fingerprint, oldFingerprint } = rollout
     const report = {
       node: this.#init.node,
@@ -204,12 +227,29 @@ export class Deploy {
     if (accepted) log.info(report, 'deployed')
     else log.warn(report, 'deploy stopped: workers that have not moved keep the old code')
     answer(report)
-    if (holds) await this.#hold(rollout)
+    if (holds) await this.#holdTasks(rollout)
     if (accepted) rollout.acceptTasks(accepted.pool)
   }
 
+  /** Gives a first report, and resolves with the function that takes the final report. */
+  async #holdWorkers(rollout: Rollout, pool: PoolProcess, answer: Answer): Promise<Answer> {
+    const { generation } = rollout
+    const held = new HeldWorkers(generation, pool)
+    this.#heldWorkers = held
+    rollout.note = 'the workers wait until the tasks of all nodes have the new code'
+    const left = rollout.moves.old(generation).length
+    const { node } = this.#init
+    answer({ node, generation, moved: 0, left, failure: null, ms: 0, holdsWorkers: true })
+    try {
+      return await held.untilReleased(this.#deps.world.clock)
+    } finally {
+      this.#heldWorkers = undefined
+      rollout.note = undefined
+    }
+  }
+
   /** Waits until the workers of the other nodes have the new code. */
-  async #hold(rollout: Rollout): Promise<void> {
+  async #holdTasks(rollout: Rollout): Promise<void> {
     const { member, world } = this.#deps
     rollout.note = 'the new tasks wait until the workers of the other nodes have the new code'
     this.#announce({ deploying: 'tasks' })

@@ -177,7 +177,7 @@ export class Rollout {
     const { hosts, pools, open, images, code } = this.#deps
     for (const pool of pools.all) {
       if (pool.generation !== this.generation || pool.retiring) continue
-      if (hasServed) void pools.retire(pool, { graceMs: GRACE_MS })
+      if (hasServed || pool === pools.current) pools.withdraw(pool, GRACE_MS)
       else pools.discard(pool)
     }
     hosts.giveUp(this.generation, before)

@@ -12,8 +12,12 @@ const FIRST_LOAD_DELAY_MS = 3_000
 const REST_AFTER_MS = 1_000
 /** Less than the time after which a pool ends its idle threads. */
 const RELOAD_MS = 10_000
-/** A process is warm after this many requests. The first check leaves fronts the time to hear of it. */
-const WARM = { requests: 20, checkMs: 750, checksMax: 6 }
+/**
+ * A process is warm after this many requests. The first check leaves fronts the time to hear of it. Tasks that use fewer
+ * `cores` do not overload a cold process.
+ */
+const WARM = { requests: 20, cores: 0.2, checkMs: 750, checksMax: 6 }
+const UNUSED = { checkMs: 100, checksMax: 30 }
 
 /** `changed`: the port has changed and must be announced. */
 export interface PoolsEvents extends Pick<PoolEvents, 'resolve' | 'list' | 'printed'> {
@@ -120,7 +124,29 @@ export class Pools extends Supervisor<PoolMethods, PoolProcess> {
       const { requests, requestsPerSecond } = this.stats
       if (completed + failed >= WARM.requests || requests + requestsPerSecond === 0) return
       await sleep(this.deps.world.clock, WARM.checkMs)
+      if (this.stats.cpu < WARM.cores) return
     }
+  }
+
+  /** Resolves when no request has come to the previous process between two of its reports, or after some seconds. */
+  async untilPreviousIsUnused(): Promise<void> {
+    const old = this.all.find((pool) => pool !== this.current && pool.isUsable)
+    if (!old) return
+    const begun = ({ completed, failed, requests }: PoolStats): number =>
+      completed + failed + requests
+    // The report that is at hand is from before the change.
+    const reports = [old.stats]
+    for (let checks = 0; checks < UNUSED.checksMax; checks++) {
+      await sleep(this.deps.world.clock, UNUSED.checkMs)
+      if (old.stats !== reports[0]) reports.unshift(old.stats)
+      if (reports.length > 2 && begun(reports[0]!) === begun(reports[1]!)) return
+    }
+  }
+
+  /** Ends a process whose code is given up, when it has answered its requests. The accepted code serves again. */
+  withdraw(pool: PoolProcess, graceMs: number): void {
+    void this.retire(pool, { graceMs })
+    if (pool === this.current) this.replaceRetiring()
   }
 
   protected create(generation: number): PoolProcess {

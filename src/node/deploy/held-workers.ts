@@ -1,0 +1,38 @@
+import type { Clock } from '../../base/world.ts'
+import type { DeployReport } from '../../wire/rpc.ts'
+import type { PoolProcess } from '../processes/pool-process.ts'
+
+/** Much longer than the other nodes need to change their tasks. */
+const HOLD_MS = 60_000
+
+export type Answer = (report: DeployReport) => void
+
+/**
+ * A deploy whose processes have started, and whose workers wait until the tasks of all nodes have its code. That is the
+ * order of a rollback, because the tasks that it replaces may call methods which its workers lack.
+ */
+export class HeldWorkers {
+  readonly generation: number
+  readonly pool: PoolProcess
+  readonly #release = Promise.withResolvers<Answer>()
+
+  constructor(generation: number, pool: PoolProcess) {
+    this.generation = generation
+    this.pool = pool
+  }
+
+  /** Resolves with the function that takes the final report. Rejects if the deploy is to be given up. */
+  async untilReleased(clock: Clock): Promise<Answer> {
+    const timer = clock.after(HOLD_MS, () => this.cancel('no request has let the workers move'))
+    return this.#release.promise.finally(() => timer.cancel())
+  }
+
+  /** Lets the workers move, and resolves when the deploy has ended. */
+  release(): Promise<DeployReport> {
+    return new Promise((answer) => this.#release.resolve(answer))
+  }
+
+  cancel(why: string): void {
+    this.#release.reject(new Error(why))
+  }
+}
