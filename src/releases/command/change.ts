@@ -158,10 +158,10 @@ export class Change {
         `This removes ${losses.join(', ')}, which had traffic in the last 15 minutes.`,
       // A firewall may admit only the nodes, so this is no objection.
       all.every(({ storeProblem }) => storeProblem) &&
-        `The fronts cannot open the store (${all[0]!.storeProblem}). If the new nodes cannot either, no later push can correct that.`,
+        `The fronts cannot open the store (${all[0]!.storeProblem}). If the new nodes cannot open it either, all later pushes fail, because a push needs the store.`,
     ].filter((risk) => risk !== false)
     if (risks.length > 0 && !(await confirm(`${risks.join(' ')} Go on?`)))
-      refuse('it was not confirmed')
+      refuse('the question was not answered with yes')
   }
 
   async #manifestOf(release: string | undefined): Promise<Manifest | undefined> {
@@ -238,7 +238,7 @@ export class Change {
     const cluster = this.#cluster
     const isCancelled = this.#tools.signal.aborted && !(thrown instanceof AriesError)
     const { code, message } = isCancelled
-      ? new AriesError('ARIES_E_RELEASE_REFUSED', 'it was cancelled')
+      ? new AriesError('ARIES_E_RELEASE_REFUSED', 'the command was cancelled')
       : toAriesError(thrown, 'ARIES_E_FILE')
     const outcome = this.#hasServed ? 'undone' : 'refused'
     const failures = await cluster.decide(ended(cluster.ledger, outcome, message)).then(

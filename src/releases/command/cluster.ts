@@ -101,7 +101,7 @@ export class Cluster {
     const rule = hasStore
       ? 'every member that is alive'
       : 'every member, because no store is in use'
-    refuse([`a change of the release needs ${rule}`, ...lines].join('\n'))
+    refuse([`a push or rollback needs ${rule}`, ...lines].join('\n'))
   }
 
   /** Throws if a machine has brought the releases of another cluster. Only the operator knows which are the right ones. */
@@ -111,7 +111,7 @@ export class Cluster {
     if (groups.length < 2) return
     const names = groups.map((group) => group.map(({ id }) => id).join(', ')).join('; ')
     const todo =
-      'stop those that came from elsewhere, delete `releases/` in their `releases.folder`, and start them'
+      'stop the members that came from the other cluster, delete `releases/` in their `releases.folder`, and start them'
     refuse(`the members have the releases of different clusters (${names}); ${todo}`)
   }
 

@@ -47,7 +47,7 @@ export async function readProjectSettings(configFile: string): Promise<ProjectSe
     } else if (PRIVATE_KEYS.test(name)) leftOut.set(absolute(text), 'a key')
     else if (PARTS.test(name) && !isAbsolute(text) && !text.startsWith('${')) {
       if (!isWithin(folder, absolute(text)))
-        document.add(path, `leads out of the project, ${folder}`)
+        document.add(path, `leads out of the project (${folder}); move the files into it`)
     }
   }
   if (problems.count > 0) refuse(problems.toError().message)

@@ -93,7 +93,7 @@ export class Draft {
     let file: ArrivingFile | undefined
     const write = (chunk: Buffer): void => {
       for (let rest = chunk; rest.length > 0 || missing[done]?.[2] === 0; ) {
-        const entry = missing[done] ?? refuse('more has arrived than the release contains')
+        const entry = missing[done] ?? refuse('more data has arrived than the release contains')
         file ??= new ArrivingFile(this.#draft, entry)
         rest = file.write(rest)
         if (file.bytesLeft > 0) return

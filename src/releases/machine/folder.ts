@@ -206,7 +206,7 @@ async function readRecord(file: string): Promise<MemberRecord> {
   try {
     return recordSchema.parse(JSON.parse(text))
   } catch {
-    const todo = 'delete it, and the member asks its peers'
+    const todo = 'delete the file, and the member fetches the accepted release from its peers'
     throw new AriesError('ARIES_E_CONFIG', `${file} is damaged; ${todo}`)
   }
 }

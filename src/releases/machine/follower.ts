@@ -192,7 +192,7 @@ export class Follower {
   mustLead({ token, release }: { token: string; release: string }): void {
     const attempt = runningAttempt(this.ledger)
     if (attempt?.token === token && attempt.release === release) return
-    throw new AriesError('ARIES_E_PUSH_RUNS', 'another push has begun since this one')
+    throw new AriesError('ARIES_E_PUSH_RUNS', 'a newer push has replaced this push')
   }
 
   fetch(release: string): Promise<void> {
@@ -220,7 +220,8 @@ export class Follower {
   stage(token: string): Promise<void> {
     return this.#inTurn(async () => {
       const checked = this.#checked
-      if (checked?.token !== token || !this.#refresh) refuse('it has restarted during the push')
+      if (checked?.token !== token || !this.#refresh)
+        refuse('the member has restarted during the push; push again')
       this.#stage ??= { ...checked, before: this.#serving!.member.config }
       await this.#apply(checked.release)
     })

@@ -87,7 +87,8 @@ export async function readMachine({ file, mapFile: named }: MachineSource): Prom
 }
 
 function refuseProjectSettings(document: ConfigDocument): void {
-  const words = 'has no effect in the configuration of a machine; move it to that of the project'
+  const words =
+    'has no effect in the configuration of a machine; move it to the configuration of the project'
   for (const [name, value] of Object.entries(Object(document.data))) {
     if (name in OWN_SETTINGS) continue
     const isPort = name in WITH_PORTS && Object.keys(Object(value)).join() === 'port'

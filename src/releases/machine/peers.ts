@@ -107,6 +107,6 @@ export class StoredLedger {
         why = toAriesError(error).message
       }
     }
-    return refuse(`the store decides on releases, and cannot be reached: ${why}`)
+    return refuse(`a push or rollback needs the store, which cannot be reached: ${why}`)
   }
 }

@@ -171,7 +171,10 @@ export class StepClient {
       if (response.statusCode === 401 && triesLeft > 1 && !(body instanceof Readable)) {
         this.#tokens.push(this.#tokens.shift()!)
       } else if (error?.code === 'ARIES_E_NO_ENDPOINT') {
-        throw new AriesError('ARIES_E_RELEASE_REFUSED', 'its Aries is older than 0.7.0; upgrade it')
+        throw new AriesError(
+          'ARIES_E_RELEASE_REFUSED',
+          'the member runs an Aries older than 0.7.0; upgrade it',
+        )
       } else throw error ?? this.#unreachable(new Error('it is not the admin API of Aries'))
     }
   }
