@@ -210,7 +210,8 @@ export class Node {
         !hasOtherMap,
       notes: [
         waitsFor && `it waits for the store: ${waitsFor}`,
-        otherStore && `${otherStore}: this node accepts no new workers`,
+        otherStore &&
+          `${otherStore}: this node accepts no new workers; set the same \`store\` on all nodes, and restart this node`,
         lease.trouble && `the store does not answer: ${lease.trouble}`,
         writeTest.refusal && `the store takes no new data: ${writeTest.refusal}`,
         ...children.notes,

@@ -240,7 +240,7 @@ const CERTIFICATE_FAULT =
 function nameFault(peer: X509Certificate, { members }: UsableCertificate): string | undefined {
   const names = namesOf(peer)
   if (isNamed(names, members)) return undefined
-  return `it is for ${names.join(', ') || 'nobody'}, and members are ${members.join(', ')} (\`certificate.names\`)`
+  return `it is for ${names.join(', ') || 'nobody'}, and members are ${members.join(', ')} (the names that \`certificate.names\` allows); add its name there, or issue it with an allowed name`
 }
 
 function refuse(socket: Duplex, status: string): void {
