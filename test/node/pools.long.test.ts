@@ -1,5 +1,6 @@
 /** The pool process of a node: when it runs, and who answers while it does not. */
 
+import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import t, { type Test } from 'tap'
 import { NO_TOKENS } from '../../src/base/keys.ts'
@@ -21,6 +22,7 @@ function poolsOf(
   mayRest: boolean,
   changed = (): void => undefined,
   clock: Clock = realWorld.clock,
+  task = HELLO,
 ): Pools {
   const pools = new Pools(
     { images: new CodeImages(() => undefined), log, world: { ...realWorld, clock } },
@@ -32,7 +34,7 @@ function poolsOf(
         node: 'n1',
         bind: '127.0.0.1',
         tokens: NO_TOKENS,
-        tasks: [['hello', HELLO]],
+        tasks: [['hello', task]],
         limits: configSchema.shape.pool.parse({}),
         calls: { ...configSchema.shape.calls.parse({}), answerBytesMax: 1_000 },
         logLevel: 'silent',
@@ -107,4 +109,28 @@ t.test('a deploy while the pool process starts again leaves one process', async 
   pools.replace(next, 1_000)
   // The pause before the next start is shorter than that.
   await t.rejects(until('another process starts', () => pools.all.length > 1, 1_000))
+})
+
+t.test('a pool whose first requests wait is not warm, although it uses no CPU time', async (t) => {
+  const folder = t.testdir({ 'waits.mjs': 'export default () => new Promise(() => {})' })
+  let waitedMs = 0
+  let skipsWaits = false
+  const after: Clock['after'] = (ms, run) => {
+    if (skipsWaits) waitedMs += ms
+    return realWorld.clock.after(skipsWaits ? 0 : ms, run)
+  }
+  const pools = poolsOf(
+    t,
+    false,
+    undefined,
+    { ...realWorld.clock, after },
+    join(folder, 'waits.mjs'),
+  )
+  await pools.start()
+  ask(pools).catch(() => undefined)
+  await until('the request waits', () => pools.stats.requests === 1 && pools.stats.cpu < 0.1)
+  skipsWaits = true
+  await pools.untilWarm()
+  skipsWaits = false
+  t.ok(waitedMs > 4_000, `it has waited for ${waitedMs} ms`)
 })

@@ -124,7 +124,9 @@ export class Pools extends Supervisor<PoolMethods, PoolProcess> {
       const { requests, requestsPerSecond } = this.stats
       if (completed + failed >= WARM.requests || requests + requestsPerSecond === 0) return
       await sleep(this.deps.world.clock, WARM.checkMs)
-      if (this.stats.cpu < WARM.cores) return
+      // A process that waits, for example for its first connection to a database, also uses little CPU time.
+      const own = this.current?.stats ?? IDLE
+      if (this.stats.cpu < WARM.cores && own.requests <= own.completed + own.failed) return
     }
   }
 
