@@ -84,7 +84,7 @@ const FUNCTIONS: NodeFunctions = {
   starttrial: async ({ trials }, plan) => trials.start(plan),
   trials: async ({ trials }) => trials.infos,
   canceltrial: async ({ trials, deploy }) => {
-    deploy.cancelHeld('the deploy was cancelled')
+    deploy.cancel()
     return trials.cancel()
   },
   restart: async ({ restart }) => {

@@ -18,6 +18,7 @@ const PROBATION_MS = 1_000
 const HOLD_MS = 10_000
 const HOLD_CHECK_MS = 500
 const NAMED_MAX = 5
+const CANCELLED = 'the deploy was cancelled'
 
 interface DeployDeps extends Omit<RolloutDeps, 'code'> {
   readonly member: Pick<Member, 'announce' | 'gossip'>
@@ -140,8 +141,13 @@ export class Deploy {
     await pools.untilWarm()
   }
 
-  /** Gives up a deploy whose workers wait. */
-  cancelHeld(why: string): void {
+  /** Gives up a deploy whose workers wait, or will wait when its processes have started. */
+  cancel(): void {
+    if (this.#rollout) this.#rollout.isCancelled = true
+    this.#cancelHeld(CANCELLED)
+  }
+
+  #cancelHeld(why: string): void {
     this.#heldWorkers?.cancel(why)
     this.#heldWorkers = undefined
   }
@@ -154,7 +160,7 @@ export class Deploy {
   enqueue(generation: number, work: (rollout: Rollout) => Promise<void>): Promise<void> {
     this.#requestedGeneration = Math.max(this.#requestedGeneration, generation)
     this.#endHold?.()
-    this.cancelHeld('another deploy has begun')
+    this.#cancelHeld('another deploy has begun')
     const done = this.#queue.then(async () => {
       this.#rollout = new Rollout(this.#deps, this.#init, this.#requestedGeneration)
       this.#announce({ deploying: 'workers' })
@@ -233,6 +239,7 @@ export class Deploy {
 
   /** Gives a first report, and resolves with the function that takes the final report. */
   async #holdWorkers(rollout: Rollout, pool: PoolProcess, answer: Answer): Promise<Answer> {
+    if (rollout.isCancelled) throw new Error(CANCELLED)
     const { generation } = rollout
     const held = new HeldWorkers(generation, pool)
     this.#heldWorkers = held

@@ -42,6 +42,8 @@ export class Rollout {
   readonly held = new Set<string>()
   /** What is going on, for `aries status`. */
   note: string | undefined
+  /** See `Deploy.cancel`. */
+  isCancelled = false
   /** Known after `start`. */
   fingerprint: number | undefined
   oldFingerprint: number | undefined
