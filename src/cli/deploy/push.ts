@@ -25,11 +25,6 @@ type Commands = Awaited<ReturnType<typeof commands>>
 type Output = Awaited<ReturnType<Commands['history']>>
 type Access = Parameters<Commands['rollback']>[1]
 type Tools = Parameters<Commands['rollback']>[2]
-type RollOut = (
-  client: AdminClient,
-  nodes: readonly string[],
-  signal: AbortSignal,
-) => AsyncGenerator<DeployReport>
 
 /** Nodes are busy while they deploy, and a connection that comes late would undo the push. */
 const CONNECT_TIMEOUT_MS = 15_000
@@ -46,14 +41,14 @@ export async function push(options: Options): Promise<number> {
   if (why !== undefined) throw new AriesError('ARIES_E_CONFIG', why)
   const code = await commands()
   if (options.dryRun) return show(await code.dryRun(configFile, await accessOf(options)), options)
-  return change(options, rollOut, (access, tools) =>
+  return change(options, (access, tools) =>
     code.push({ configFile, trialMs: options.trial }, access, tools),
   )
 }
 
 export async function rollback(name: string | undefined, options: Options): Promise<number> {
   const code = await commands()
-  return change(options, rollBack, (access, tools) => code.rollback(name, access, tools))
+  return change(options, (access, tools) => code.rollback(name, access, tools))
 }
 
 export async function releases(options: Options): Promise<number> {
@@ -71,21 +66,25 @@ async function accessOf({ admin, config }: Options): Promise<Access> {
  * A rollback is urgent, and its code has served before, so no node waits for its turn. The tasks go back first, in two
  * halves, because the warm pools take the requests that the cold pools cannot.
  */
-async function* rollBack(
+export async function* rollBack(
   client: AdminClient,
   nodes: readonly string[],
+  signal: AbortSignal,
 ): AsyncGenerator<DeployReport> {
+  signal.throwIfAborted()
   const generation = await nextGeneration(client)
   const reports = await allOf(
     nodes.map((id) => client.call('deploy', { id, generation, holdsWorkers: true })),
   )
   const holding = reports.filter(({ holdsWorkers }) => holdsWorkers)
-  // The caller stops at a failure, and the nodes that hold their workers then give the deploy up.
+  // The command stops at a failure or Ctrl-C, and the nodes that hold their workers then give the deploy up.
   yield* reports.filter(({ holdsWorkers }) => !holdsWorkers)
   const half = Math.floor(holding.length / 2)
   for (const group of [holding.slice(0, half), holding.slice(half)]) {
+    signal.throwIfAborted()
     await allOf(group.map(({ node }) => client.call('deploytasks', { id: node })))
   }
+  signal.throwIfAborted()
   yield* await allOf(
     holding.map((held) => client.call('deploy', { id: held.node, generation: held.generation })),
   )
@@ -99,7 +98,6 @@ async function allOf<T>(calls: readonly Promise<T>[]): Promise<T[]> {
 
 async function change(
   options: Options,
-  withoutTrial: RollOut,
   run: (access: Access, tools: Tools) => Promise<Output>,
 ): Promise<number> {
   ignoreClosedOutput()
@@ -116,7 +114,7 @@ async function change(
     },
     onSecond: () => process.exit(EXIT.failed),
   })
-  const deploy: Tools['deploy'] = async (admin, nodes, durationMs) => {
+  const deploy: Tools['deploy'] = async (admin, nodes, durationMs, goesBack) => {
     const terms = { keys: access.keys, encryption: 'required' } as const
     const client = new AdminClient(admin, async () => terms, undefined, CONNECT_TIMEOUT_MS)
     try {
@@ -127,6 +125,7 @@ async function change(
           signal,
           say,
         )
+      const withoutTrial = goesBack ? rollBack : rollOut
       for await (const report of withoutTrial(client, nodes, signal)) {
         if (report.failure !== null) return `${report.node}: ${report.failure}`
         say(reportText(report, []))

@@ -36,6 +36,7 @@ export interface Tools {
     admin: string,
     nodes: readonly string[],
     trialMs: number,
+    goesBack: boolean,
   ) => Promise<string | undefined>
   /** Aborted by Ctrl-C. */
   readonly signal: AbortSignal
@@ -48,6 +49,8 @@ export interface Plan {
   readonly commit?: string | undefined
   /** `configured`: as the release says. Undefined: the default. */
   readonly trialMs: number | 'configured' | undefined
+  /** The release is older than the accepted one, so its tasks come before its workers. */
+  readonly goesBack?: boolean
 }
 
 export interface ChangeResult {
@@ -201,6 +204,7 @@ export class Change {
         deploying[0]!.address,
         deploying.map(({ id }) => id),
         ms,
+        this.#plan.goesBack === true,
       )
       if (failure !== undefined) refuse(failure)
     }

@@ -1,6 +1,6 @@
 /** `aries push`, `aries rollback` and `aries releases`. Each resolves with its result, as data and as text. */
 import { execFileSync } from 'node:child_process'
-import { type Ledger, runningAttempt } from '../shared/ledger.ts'
+import { isAhead, type Ledger, runningAttempt } from '../shared/ledger.ts'
 import { lowerPriority } from '../shared/low-priority.ts'
 import { refuse } from '../shared/manifest.ts'
 import { Change, type Plan, type Tools } from './change.ts'
@@ -61,7 +61,7 @@ export function rollback(name: string | undefined, access: Access, tools: Tools)
     const release = earlierRelease(ledger, name)
     const { commit } = ledger.history.findLast((each) => each.release === release) ?? {}
     tools.remark(`back to release ${release}`)
-    return { release, commit, trialMs: 0 }
+    return { release, commit, trialMs: 0, goesBack: !isAhead(ledger, release) }
   })
 }
 

@@ -96,6 +96,14 @@ export function accepted(ledger: Ledger, epoch: number | undefined): Ledger {
   }
 }
 
+/** Whether the release was pushed after the accepted one, so that a rollback to it undoes another rollback. */
+export function isAhead({ accepted: current = '', history }: Ledger, release: string): boolean {
+  const pushed = history
+    .filter(({ kind, outcome }) => kind === 'push' && outcome === 'accepted')
+    .map((each) => each.release)
+  return pushed.lastIndexOf(release) > pushed.lastIndexOf(current)
+}
+
 export function releasesOf({ accepted: release, map }: Choice): string[] {
   return [release, map?.release].filter((each) => each !== undefined)
 }

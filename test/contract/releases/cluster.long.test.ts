@@ -152,19 +152,23 @@ await step('a push and a rollback fail no request and close no WebSocket', async
   t.notMatch((await fleet.aries('status')).stdout, /refused|differ|restart of/)
 })
 
-await step('a rollback takes back the caller of a new method before the method', async (t) => {
-  const call = "await context.workers.get('desk', 'k0').call.added()"
-  fleet.write({
-    ...code('two', { members: "added() { return 'two' }" }),
-    'hello.js': `export default async (_, context) => new Response('hello ' + ${call})`,
-  })
-  await fleet.push()
-  await serves('two')
-  const stop = watch(web, ['/hello'], 50)
-  t.match(await fleet.aries('rollback'), { code: 0 })
-  await serves('one')
-  t.same(await stop(), ['hello one', 'hello two'])
-})
+await step(
+  'no task calls a method that its worker lacks, in a rollback and in its reversal',
+  async (t) => {
+    const call = "await context.workers.get('desk', 'k0').call.added()"
+    fleet.write({
+      ...code('two', { members: "added() { return 'two' }" }),
+      'hello.js': `export default async (_, context) => new Response('hello ' + ${call})`,
+    })
+    const second = await fleet.push()
+    await serves('two')
+    const stop = watch(web, ['/hello'], 50)
+    for (const name of [[], [second], []])
+      t.match(await fleet.aries('rollback', ...name), { code: 0 })
+    await serves('one')
+    t.same(await stop(), ['hello one', 'hello two'])
+  },
+)
 
 await step('if one member objects, nothing changes', async (t) => {
   const refusal = async (files: Record<string, string | Buffer>): Promise<string> => {
