@@ -121,16 +121,59 @@ t.test('a wait for a slot does not limit servers that have only become slow', as
   t.notOk(gates.gateOf(GATE).gate.model.isCongested)
 })
 
-t.test('a wait for a slot sets no limit that would leave slots empty', async (t) => {
-  const isFullWith = (slots: number): boolean => {
-    // A new gate does not know the usual load, so any load may be a surge.
-    const gates = taught()
-    const { shard } = shardAt(gates)
-    for (let id = 1; id <= slots + 1; id++) shard.receive([arrival(id, true)])
-    shard.receive([['queued', slots + 1]])
-    return gates.gateOf(GATE).gate.model.isCongested
+/**
+ * For a minute, one server gets 30 pages a second, which take about `pageMs`. A batch client keeps `calls` open at another
+ * server, which has four slots. Returns the number of refusals.
+ */
+function refusalsAt(pageSlots: number, pageMs: (nowMs: number) => number, calls: number): number {
+  const clock = new VirtualClock()
+  const gate = new LatencyGate(clock, 1_000)
+  let refusals = 0
+  const serverWith = (slots: number) => {
+    const all: (() => void)[] = []
+    return (client: string, path: string, ms: () => number, onEnd = () => {}): void => {
+      const onDecided = (isAdmitted: boolean, entry: GateEntry): void => {
+        const begin = () =>
+          clock.after(ms(), () => {
+            all.splice(all.indexOf(begin), 1)
+            all[slots - 1]?.()
+            gate.answered(entry, clock.nowMs() - entry.sinceMs)
+            onEnd()
+          })
+        const report = (): void => {
+          if (all.indexOf(begin) < slots) return
+          gate.queued(entry)
+          clock.after(1_000, report)
+        }
+        if (!isAdmitted) refusals++
+        else if (all.push(begin) <= slots) begin()
+        else clock.after(1_000, report)
+      }
+      gate.enter({ priority: 'normal', client, kinds: [path, '/*'], onDecided })
+    }
   }
-  t.same([isFullWith(4), isFullWith(48)], [true, false])
+  const [askPage, askBatch] = [serverWith(pageSlots), serverWith(4)]
+  const random = seededRandom(1)
+  const page = (i: number) =>
+    askPage(`${i % 200}`, '/page', () => pageMs(clock.nowMs()) * (0.7 + 0.6 * random.next()))
+  for (let i = 0; i < 1_800; i++) clock.after((1_000 * i) / 30, () => page(i))
+  const call = (ms: number): void => {
+    const again = () => clock.after(100, () => call(ms))
+    if (clock.nowMs() < 60_000) askBatch('batch', '/batch', () => ms, again)
+  }
+  for (let i = 0; i < calls; i++) clock.after(10_000 + i, () => call(800 + 37 * (i % 12)))
+  while (clock.step());
+  return refusals
+}
+
+t.test('a batch client that overfills the slots of one server closes no gate', async (t) => {
+  const pageMs = (nowMs: number): number => (nowMs < 25_000 ? 60 : 1_500)
+  for (const calls of [12, 200]) t.equal(refusalsAt(1_000, pageMs, calls), 0)
+})
+
+t.test('a slow dependency that fills the slots after a start closes no gate', async (t) => {
+  const pageMs = (nowMs: number): number => (nowMs < 2_000 || nowMs > 32_000 ? 60 : 2_000)
+  for (const slots of [44, 46, 48, 50]) t.equal(refusalsAt(slots, pageMs, 0), 0)
 })
 
 t.test('a wait for the owner of a worker is not reported as a wait for a slot', async (t) => {

@@ -14,7 +14,7 @@ import type { Kind, RequestKinds } from './request-kinds.ts'
 const CLEAR_FACTOR = 1.5
 /** The requests may be a surge, have risen, or have leapt if they are so many times the usual responses. */
 const [SURGE_FACTOR, RISE_FACTOR, LEAP_FACTOR] = [1.25, 1.6, 2]
-/** So many times more requests than responses are an overload, whatever has filled the slots. */
+/** The servers are swamped if the requests are so many times the responses. */
 const SWAMP_FACTOR = 3
 /** The usual rate is known after so many targets without a delay. */
 const USUAL_TARGETS_MIN = 4
@@ -200,13 +200,14 @@ export class CapacityJudge {
     this.#trialInFlightMin = 0
   }
 
-  /** A request has waited a target for a free slot. That needs no trial: further requests would only wait there, too. */
-  onQueued(entry: GateEntry, nowMs: number): void {
-    const { clientClass, expectedMs } = entry
-    // A flood of long requests is a surge, too, although they are few.
-    const isSurge = this.#hasRisen || (clientClass >= HEAVY && expectedMs > this.#targetMs / 2)
-    if (this.#recent.ms === 0) return
-    if (!this.isFull && (!isSurge || this.#wouldEmptySlots(entry))) return
+  /**
+   * A request has waited a target for a free slot. A slow dependency causes that, too, and so does a client that keeps more
+   * calls open than one server has slots. Only in a surge that swamps the servers does it replace a trial.
+   */
+  onQueued(nowMs: number): void {
+    // A heavy client may have filled only the server that it uses, which says nothing about the others.
+    const isSwamped = this.#demand > SWAMP_FACTOR * this.#longRate && !this.#hasManyHeavy
+    if (!isSwamped || this.#recent.ms === 0 || !(this.isFull || this.#hasRisen)) return
     if (!this.isFull) this.#provenRate = this.#recent.rate
     this.isFull = true
     this.#awaitsTrial = false
@@ -242,22 +243,6 @@ export class CapacityJudge {
   renew(nowMs: number): void {
     const isFresh = nowMs - this.#triedMs < 2 * TRIAL_TARGETS * this.#targetMs
     if (this.isFull && !this.isCutting && !isFresh) this.#beginTrial(nowMs, true)
-  }
-
-  /**
-   * Whether the limit of full servers is below the requests that are ahead of one that waits for a slot. Then a slow
-   * dependency may have filled the slots, and that limit would leave most of them empty.
-   */
-  #wouldEmptySlots(waiter: GateEntry): boolean {
-    // The slots of a thread for tasks are far more than it can use.
-    if (this.#demand > SWAMP_FACTOR * this.#longRate) return false
-    const { all, abandoned } = this.#inFlight
-    let room = this.#recent.rate * this.#recent.goalMs + 1
-    for (const entry of all) {
-      if (entry === waiter) break
-      if (!abandoned.has(entry) && --room < 0) return true
-    }
-    return false
   }
 
   get #isDeep(): boolean {

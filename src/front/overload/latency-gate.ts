@@ -112,7 +112,7 @@ export class LatencyGate {
 
   /** The request has passed the gate, and has waited a further target for a free slot. */
   queued(entry: GateEntry): void {
-    if (this.model.inFlight.all.has(entry)) this.model.judge.onQueued(entry, this.#clock.nowMs())
+    if (this.model.inFlight.all.has(entry)) this.model.judge.onQueued(this.#clock.nowMs())
   }
 
   /** The request has ended without a response that tells a latency. `hasGivenUp`: its client or a time limit ended the wait. */

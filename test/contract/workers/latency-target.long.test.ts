@@ -30,7 +30,12 @@ const app = await ScriptedCluster.start(t, {
     { path: '/read/:key', worker: join(folder, 'journal.mjs') },
     { path: '/work', task: join(folder, 'work.mjs'), latencyTargetMs: '1s' },
   ],
-  config: { pool: { threads: 1 }, front: { shards: 1 } },
+  config: {
+    pool: { threads: 1 },
+    front: { shards: 1 },
+    // A slow machine needs longer to show an overload, and the default limits of this queue would then refuse first.
+    balance: { queueMax: 10_000, queueTimeoutMs: '5m' },
+  },
 })
 const { url } = app.cluster
 
