@@ -118,17 +118,18 @@ t.test('a wait for a slot does not limit servers that have only become slow', as
     if (id <= 200) shard.receive([['answered', id, 100]])
   }
   shard.receive([['queued', 205]])
-  t.notOk(gates.gateOf(GATE).gate.model.isCongested)
+  t.notOk(gates.gateOf(GATE).gate.model.judge.isCongested)
 })
 
 /**
- * For a minute, one server gets 30 pages a second, which take about `pageMs`. A batch client keeps `calls` open at another
- * server, which has four slots. Returns the number of refusals.
+ * For a minute, one server gets 30 pages a second, which take about `pageMs`. A batch client keeps `calls` of about `callMs` open at another
+ * server, which has four slots. Returns the clients that were refused, and whether the servers ever counted as full.
  */
-function refusalsAt(pageSlots: number, pageMs: (nowMs: number) => number, calls: number): number {
+function runSite(pageSlots: number, pageMs: (nowMs: number) => number, calls = 0, callMs = 0) {
   const clock = new VirtualClock()
   const gate = new LatencyGate(clock, 1_000)
-  let refusals = 0
+  const refused = new Set<string>()
+  let wasFull = false
   const serverWith = (slots: number) => {
     const all: (() => void)[] = []
     return (client: string, path: string, ms: () => number, onEnd = () => {}): void => {
@@ -145,8 +146,10 @@ function refusalsAt(pageSlots: number, pageMs: (nowMs: number) => number, calls:
           gate.queued(entry)
           clock.after(1_000, report)
         }
-        if (!isAdmitted) refusals++
-        else if (all.push(begin) <= slots) begin()
+        if (!isAdmitted) {
+          refused.add(client)
+          onEnd()
+        } else if (all.push(begin) <= slots) begin()
         else clock.after(1_000, report)
       }
       gate.enter({ priority: 'normal', client, kinds: [path, '/*'], onDecided })
@@ -161,19 +164,30 @@ function refusalsAt(pageSlots: number, pageMs: (nowMs: number) => number, calls:
     const again = () => clock.after(100, () => call(ms))
     if (clock.nowMs() < 60_000) askBatch('batch', '/batch', () => ms, again)
   }
-  for (let i = 0; i < calls; i++) clock.after(10_000 + i, () => call(800 + 37 * (i % 12)))
-  while (clock.step());
-  return refusals
+  for (let i = 0; i < calls; i++)
+    clock.after(10_000 + i, () => call(callMs * (0.8 + 0.4 * random.next())))
+  while (clock.step()) wasFull ||= gate.model.judge.isFull
+  return { refused: [...refused], wasFull }
 }
 
-t.test('a batch client that overfills the slots of one server closes no gate', async (t) => {
-  const pageMs = (nowMs: number): number => (nowMs < 25_000 ? 60 : 1_500)
-  for (const calls of [12, 200]) t.equal(refusalsAt(1_000, pageMs, calls), 0)
-})
+const OPEN = { refused: [], wasFull: false }
+
+t.test(
+  'a batch client that overfills one server gets no client of a slow one refused',
+  async (t) => {
+    const pageMs = (nowMs: number): number => (nowMs < 25_000 ? 60 : 1_500)
+    for (const calls of [12, 200]) t.same(runSite(1_000, pageMs, calls, 1_000), OPEN)
+    t.same(
+      runSite(1_000, pageMs, 40, 200),
+      { refused: ['batch'], wasFull: true },
+      'with evidence of a trial',
+    )
+  },
+)
 
 t.test('a slow dependency that fills the slots after a start closes no gate', async (t) => {
   const pageMs = (nowMs: number): number => (nowMs < 2_000 || nowMs > 32_000 ? 60 : 2_000)
-  for (const slots of [44, 46, 48, 50]) t.equal(refusalsAt(slots, pageMs, 0), 0)
+  for (const slots of [44, 46, 48, 50]) t.same(runSite(slots, pageMs), OPEN)
 })
 
 t.test('a wait for the owner of a worker is not reported as a wait for a slot', async (t) => {

@@ -25,12 +25,11 @@ const LOWER: Readonly<Record<string, number>> = {
 const MEANS: Readonly<Record<string, number>> = {
   'flood of exports': 0.5,
   'surge at four slots of 250 ms': 0.8,
-  'surge from the start': 0.9,
-  'pause in a surge': 0.9,
+  'surge in waves': 0.7,
   'unequal requests': 0.75,
   'surge beside long polls': 0.55,
   'surge at 0.6 of the target': 0.65,
-  'hot keys': 0.8,
+  'hot keys': 0.9,
 }
 
 for (const name of CASE_NAMES) {

@@ -31,7 +31,7 @@ const TRIAL_TARGETS = 1.75
 /** After a short delay, it fails after so many at the latest, because slow servers would serve those who wait. */
 const SHORT_TRIAL_TARGETS = 2
 /** Without a surge, a slow dependency is the likelier cause, and both times are shorter. */
-const PLAIN_TRIAL_TARGETS = 1.5
+const PLAIN_TRIAL_TARGETS = 1.25
 /** A pause extends a trial by at most so many targets. Slow servers under a low limit seem to pause again and again. */
 const PAUSE_TARGETS = 3
 /** After a failed trial, the requests in flight may leap to so many times their number before it. */
@@ -53,7 +53,7 @@ const STEADY_TARGETS = 10
 
 interface Trial {
   readonly limit: number
-  /** The limit under which the servers have lately given the most responses, and samples from before the cut. */
+  /** The requests in flight before the cut, and samples of them. */
   readonly uncutLimit: number
   readonly before: readonly GateEntry[]
   readonly isRenewal: boolean
@@ -94,9 +94,8 @@ export class CapacityJudge {
   #responses = 0
   /** Whether the servers count as full because they are overrun, and no trial has confirmed that yet. */
   #awaitsTrial = false
-  /** The responses for each millisecond when the servers proved full, and whether they have fallen with the limit before. */
+  /** The responses for each millisecond when the servers proved full. */
   #provenRate = 0
-  #hasFallen = false
   /** After a failed trial, the next one needs so many requests in flight. */
   #trialInFlightMin = 0
   /** When the last response came, and when the newest request with a response was sent. */
@@ -130,6 +129,11 @@ export class CapacityJudge {
     return this.#trial !== undefined
   }
 
+  /** Whether the servers are full, or a trial is finding that out. */
+  get isCongested(): boolean {
+    return this.isFull || this.isCutting
+  }
+
   /** The most requests in flight. The limits of several fronts converge by the 1. */
   get limit(): number {
     const { rate, ms, goalMs } = this.#recent
@@ -146,14 +150,14 @@ export class CapacityJudge {
 
   /** Whether the servers seem to wait for something else. A request that is held back would then only be later still. */
   get seemsSlow(): boolean {
-    if (this.isFull || this.isCutting || this.#hasRisen || this.#hasManyHeavy) return false
+    if (this.isCongested || this.#hasRisen || this.#hasManyHeavy) return false
     return !this.#isDelayShort || this.hasGap
   }
 
   /** Whether the responses of an open gate have just become fewer. Full servers would go on responding. */
   get hasGap(): boolean {
     const hasFallen = CLEAR_FACTOR * this.#shortRate < this.#longRate
-    return hasFallen && !this.isFull && !this.isCutting && !this.#isDeep && this.#lostShare <= 0.5
+    return hasFallen && !this.isCongested && !this.#isDeep && this.#lostShare <= 0.5
   }
 
   /** Whether nothing points to a queue. The backlog of a congestion that has just ended would bring the queue back. */
@@ -195,7 +199,7 @@ export class CapacityJudge {
     const samples = Math.max(LOST_SAMPLES, this.#inFlight.all.size / 2)
     this.#lostShare += (weight * (Number(!entry.isAnswered) - this.#lostShare)) / samples
     if (recent.hasDelay) this.#delayedMs = nowMs
-    if (recent.hasDelay || this.isFull || this.isCutting || entry.wasCut) return
+    if (recent.hasDelay || this.isCongested || entry.wasCut) return
     if (recent.ms <= recent.baseMs) this.calmInFlight = recent.inFlight
     this.#trialInFlightMin = 0
   }
@@ -231,8 +235,8 @@ export class CapacityJudge {
     if (this.#usualMs < USUAL_TARGETS_MIN * this.#targetMs) this.#longDemand = this.#usualRate
     this.#requests = this.#responses = 0
     this.#judgedMs = nowMs
-    if (this.isFull || this.isCutting) this.#congestedMs = nowMs
-    if (this.isFull || this.isCutting || !this.#recent.showsQueue) this.#calmMs = nowMs
+    if (this.isCongested) this.#congestedMs = nowMs
+    if (this.isCongested || !this.#recent.showsQueue) this.#calmMs = nowMs
     if (this.#trial !== undefined) this.#watchTrial(this.#trial, nowMs, waiting)
     else if (this.isFull) this.#watchFull(nowMs, waiting > 0)
     else if (this.#isOverrun(waiting)) this.#presumeFull(nowMs)
@@ -348,7 +352,7 @@ export class CapacityJudge {
     // A successor begins with the congestion of its predecessor. A pause of the servers does not end it.
     this.#delayedMs ??= nowMs
     if ((isHolding ? this.#heardMs : nowMs) - this.#delayedMs > 2 * deadlineMs) {
-      this.isFull = this.#hasFallen = this.#awaitsTrial = false
+      this.isFull = this.#awaitsTrial = false
     } else if (
       isHolding &&
       (hasFallen || this.#awaitsTrial) &&
@@ -359,13 +363,10 @@ export class CapacityJudge {
 
   #beginTrial(nowMs: number, isRenewal: boolean): void {
     const { size } = this.#inFlight.all
-    const { rate, ms, baseMs, goalMs } = this.#recent
+    const { rate, ms, baseMs } = this.#recent
     const oldMs = nowMs - 2 * Math.max(ms, this.#targetMs)
     // A deep backlog that has doubled within one round trip is evidence by itself, and its trial would come too late.
-    if (!this.isFull && this.#isDeep && size >= 2 * this.#heardInFlight) {
-      this.isFull = true
-      this.#provenRate = 0
-    }
+    if (this.#isDeep && size >= 2 * this.#heardInFlight) this.isFull = true
     let graceMs = 0
     for (const { clientClass, expectedMs } of this.#hasManyHeavy ? this.#inFlight.all : [])
       if (clientClass >= HEAVY) graceMs = Math.max(graceMs, 2 * expectedMs)
@@ -374,7 +375,7 @@ export class CapacityJudge {
     this.#trial = {
       graceMs,
       limit: Math.max(1, CUT_MIN * size, Math.min(CUT_MAX * size, rate * baseMs)),
-      uncutLimit: Math.max(size, this.isFull ? this.#provenRate * goalMs : 0),
+      uncutLimit: size,
       before: this.#samples.latest(
         ({ inFlight, sinceMs }) => inFlight >= SAME_PART * size && sinceMs > oldMs,
       ),
@@ -411,7 +412,10 @@ export class CapacityJudge {
     const isOver =
       trial.shortMs === undefined ? overtimeMs > CLEAR_FACTOR * ms : spentMs > trial.shortMs
     const isQueued = nowMs - this.#queuedMs < CLEAR_FACTOR * this.#targetMs
-    if (showsRelief(this.#heardSentMs)) this.#endTrial(trial, true, nowMs, waiting)
+    // One quick response, as of a worker with a short queue, brings in many samples that are too new to show anything.
+    const olderShowRelief = showsRelief(nowMs - ms / 2)
+    if (olderShowRelief || showsRelief(this.#heardSentMs))
+      this.#endTrial(trial, true, nowMs, waiting)
     else if (isDrowned && this.#heardSentMs < sinceMs)
       trial.sinceMs = Math.max(sinceMs, nowMs - this.#targetMs)
     else if (isPaused)
@@ -419,7 +423,7 @@ export class CapacityJudge {
         trial.graceMs,
         Math.min(nowMs - sinceMs, PAUSE_TARGETS * this.#targetMs),
       )
-    else if (overtimeMs > 0 && (isOver || showsRelief(nowMs - ms / 2) === false))
+    else if (overtimeMs > 0 && (isOver || olderShowRelief === false))
       this.#endTrial(trial, isQueued, nowMs, waiting)
   }
 
@@ -429,11 +433,6 @@ export class CapacityJudge {
     nowMs: number,
     waiting: number,
   ): void {
-    // A base that is too high would last, so one trial, which another front may have disturbed, does not raise it.
-    if (this.isFull && !isFull && !isRenewal) {
-      if (this.#hasFallen) this.#rebase()
-      this.#hasFallen = !this.#hasFallen
-    }
     this.#trial = undefined
     this.#awaitsTrial = false
     this.isFull = isFull

@@ -139,7 +139,7 @@ export class ShardAtGates {
         this.#decisions.push([id])
         return
       }
-      open.capacityPerSecond = 1_000 * gate.model.rate
+      open.capacityPerSecond = 1_000 * gate.model.recent.rate
       this.#requests.delete(id)
       this.#decisions.push([id, record.onRefused(entry, open, this.#gates.clock.nowMs())])
     }
@@ -172,6 +172,7 @@ export class ShardAtGates {
 function stateOf({ gate, capacityPerSecond }: OpenGate, shards: number): GateState {
   // As a power of two, it seldom changes.
   const allowance = Math.floor(2 ** Math.floor(Math.log2(gate.allowance / shards)))
-  const load = gate.isOverloaded ? 'overloaded' : gate.model.isCongested ? 'congested' : 'calm'
+  const { isCongested } = gate.model.judge
+  const load = gate.isOverloaded ? 'overloaded' : isCongested ? 'congested' : 'calm'
   return { allowance, load, capacityPerSecond }
 }

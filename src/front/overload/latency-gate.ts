@@ -10,6 +10,7 @@ import { CLASSES, ClientWeights, HEAVY, type KnownClient } from './client-weight
 import { type GatedRequest, GateEntry } from './gate-entry.ts'
 import { GateQueue } from './gate-queue.ts'
 import { LatencyModel, type LearnedModel, LONG_TARGETS, PERIODS_MAX } from './latency-model.ts'
+import type { Kind } from './request-kinds.ts'
 
 /** A few kinds fill the gate when they have so many requests each, on average. */
 const FILLING_REQUESTS_PER_KIND = 4
@@ -34,7 +35,7 @@ export class LatencyGate {
   #waiting = 0
   /** The requests that wait or are in flight, and their kinds. */
   #requests = 0
-  #kinds = 0
+  readonly #kinds = new Set<Kind>()
   #periodEndMs = 0
   #isPolling = false
 
@@ -78,7 +79,8 @@ export class LatencyGate {
     const entry = new GateEntry(request, kind, clientClass, this.#capped(kind.baseMs))
     entry.sinceMs = nowMs
     // If a few kinds fill the gate, one request of each other kind tries whether it meets their queue.
-    const isProbe = kind.requests === 0 && FILLING_REQUESTS_PER_KIND * this.#kinds <= this.#requests
+    const isProbe =
+      kind.requests === 0 && FILLING_REQUESTS_PER_KIND * this.#kinds.size <= this.#requests
     this.#count(entry, 1)
     const isExempt = model.isExempt(entry)
     const isFirst = this.#waiting === 0 && model.hasRoom(clientClass, nowMs)
@@ -86,7 +88,7 @@ export class LatencyGate {
     if (wasSent || isExempt || isProbe || isFirst) {
       this.#send(entry, nowMs, isExempt)
       if (!wasSent) request.onDecided(true, entry)
-    } else if (this.#refuses(rankOf(entry)) && queue.size > model.rate * this.#spareMs) {
+    } else if (this.#refuses(rankOf(entry)) && queue.size > model.recent.rate * this.#spareMs) {
       queue.onRefused()
       this.#refuse(entry)
     } else {
@@ -134,7 +136,7 @@ export class LatencyGate {
 
   /** The time that is left for waiting here. */
   get #spareMs(): number {
-    return this.model.deadlineMs - this.model.goalMs
+    return this.model.recent.deadlineMs - this.model.recent.goalMs
   }
 
   /** A long poll takes little of the servers' time. */
@@ -193,8 +195,9 @@ export class LatencyGate {
   }
 
   #count({ kind, request, expectedMs }: GateEntry, change: 1 | -1): void {
-    if (Math.min(kind.requests, kind.requests + change) === 0) this.#kinds += change
     kind.requests += change
+    if (kind.requests > 0) this.#kinds.add(kind)
+    else this.#kinds.delete(kind)
     this.#requests += change
     this.#clients.countOpen(request.client, change, expectedMs)
   }
@@ -205,11 +208,14 @@ export class LatencyGate {
     this.#clients.age(nowMs)
     model.advance(nowMs, this.#waiting)
     if (nowMs < this.#periodEndMs) return
-    const periodMs = targetMs * 2 ** Math.round(Math.log2(model.deadlineMs / targetMs))
+    const periodMs = targetMs * 2 ** Math.round(Math.log2(model.recent.deadlineMs / targetMs))
     const wallMs = this.#clock.wallMs()
     this.#periodEndMs = nowMs + periodMs - (wallMs % periodMs)
     const drains = this.#queues.reduce((sum, { surplus }) => sum + surplus, 0) > 0
-    for (const queue of this.#queues) queue.endPeriod(drains || !model.isCongested)
+    // A trial asks whether the servers are still full. Its cut makes requests late, which counts only against heavy clients.
+    const isInDoubt = model.judge.isFull && model.judge.isCutting
+    for (const [rank, queue] of this.#queues.entries())
+      if (!isInDoubt || rank % CLASSES >= HEAVY) queue.endPeriod(drains || !model.judge.isCongested)
     if (this.#waiting > 0 && Math.floor(wallMs / periodMs) % PERIODS_MAX === 0)
       model.judge.renew(nowMs)
   }
@@ -223,7 +229,7 @@ export class LatencyGate {
       if (model.isExempt(entry)) this.#admit(entry, nowMs, true)
       else queue.markLate(entry)
     }
-    const waitMsMax = this.#refuses(rank) ? spareMs : PERIODS_MAX * model.deadlineMs
+    const waitMsMax = this.#refuses(rank) ? spareMs : PERIODS_MAX * model.recent.deadlineMs
     for (const entry of queue.late) {
       if (nowMs - entry.sinceMs < (this.#calmWaitMs(entry, nowMs) ?? waitMsMax)) break
       const isExempt = model.isExempt(entry)

@@ -39,7 +39,7 @@ export class LatencyModel {
   readonly inFlight = new InFlight()
   readonly judge: CapacityJudge
   /** Of the requests of all clients, and of heavy ones. */
-  readonly #recent: RecentLatency
+  readonly recent: RecentLatency
   readonly #heavy: RecentLatency
   readonly #targetMs: number
   /** When the servers last got a request that counts. */
@@ -47,15 +47,15 @@ export class LatencyModel {
 
   constructor(targetMs: number) {
     this.#targetMs = targetMs
-    this.#recent = new RecentLatency(targetMs)
+    this.recent = new RecentLatency(targetMs)
     this.#heavy = new RecentLatency(targetMs)
-    this.judge = new CapacityJudge(targetMs, this.#recent, this.inFlight, this.kinds)
+    this.judge = new CapacityJudge(targetMs, this.recent, this.inFlight, this.kinds)
   }
 
   get learned(): LearnedModel {
     return {
       kinds: this.kinds.learned,
-      ordinary: this.#recent,
+      ordinary: this.recent,
       heavy: this.#heavy,
       calmInFlight: this.judge.calmInFlight,
       slowdowns: this.judge.slowdowns,
@@ -65,27 +65,9 @@ export class LatencyModel {
 
   assume(learned: LearnedModel): void {
     this.kinds.assume(learned.kinds)
-    this.#recent.assume(learned.ordinary)
+    this.recent.assume(learned.ordinary)
     this.#heavy.assume(learned.heavy)
     this.judge.assume(learned.calmInFlight, learned.slowdowns, learned.isCongested)
-  }
-
-  /** Whether the servers are full, or a trial is finding that out. */
-  get isCongested(): boolean {
-    return this.judge.isFull || this.judge.isCutting
-  }
-
-  /** The responses for each millisecond. */
-  get rate(): number {
-    return this.#recent.rate
-  }
-
-  get goalMs(): number {
-    return this.#recent.goalMs
-  }
-
-  get deadlineMs(): number {
-    return this.#recent.deadlineMs
   }
 
   /** At full servers, heavy clients have a limit of their own. It leaves the others room, however long their requests take. */
@@ -100,30 +82,30 @@ export class LatencyModel {
   /** So many requests in flight are far from the limit. */
   get allowance(): number {
     const { limit } = this.judge
-    return this.isCongested || !Number.isFinite(limit) ? 0 : limit / 2
+    return this.judge.isCongested || !Number.isFinite(limit) ? 0 : limit / 2
   }
 
   hasRoom(clientClass: number, nowMs: number): boolean {
     // Only a response can show that those in flight are long polls.
-    if (nowMs - this.#sentMs > this.deadlineMs) return true
+    if (nowMs - this.#sentMs > this.recent.deadlineMs) return true
     const { all, heavy } = this.inFlight
     return all.size + 1 <= this.judge.limit && (clientClass < HEAVY || heavy < this.#heavyLimit)
   }
 
   /** Whether the request is in no queue that the limit could shorten. */
   isExempt({ kind, clientClass }: GateEntry): boolean {
-    if (kind.isLong) return !this.isCongested || clientClass < HEAVY
+    if (kind.isLong) return !this.judge.isCongested || clientClass < HEAVY
     // If its own queue has only just drained, a flood must not follow.
     const ownLimit =
       (kind.recentInFlight / kind.recentMs) * (kind.baseMs + slackMs(this.#targetMs, kind.baseMs))
     if (kind.healthyShare <= 0.5 || kind.inFlight >= 2 * ownLimit) return false
-    return this.isCongested || this.#recent.hasDelay
+    return this.judge.isCongested || this.recent.hasDelay
   }
 
   onSent(entry: GateEntry, isExempt: boolean): void {
     const { inFlight } = this
     // Until there is a congestion, healthy kinds count, so that they can show one.
-    if (!isExempt || (!this.isCongested && !entry.kind.isLong)) {
+    if (!isExempt || (!this.judge.isCongested && !entry.kind.isLong)) {
       inFlight.add(entry)
       this.#sentMs = entry.sinceMs
     }
@@ -131,7 +113,7 @@ export class LatencyModel {
     entry.heavyInFlight = inFlight.heavy
     entry.kindInFlight = ++entry.kind.inFlight
     entry.overtaken = inFlight.overtaken
-    entry.wasCongested = this.isCongested
+    entry.wasCongested = this.judge.isCongested
     entry.wasCut = this.judge.isCutting
     if (inFlight.all.has(entry)) this.judge.onSent(entry)
   }
@@ -154,16 +136,16 @@ export class LatencyModel {
       if (entry.sinceMs - older.sinceMs < targets * this.#targetMs) break
       this.#onOvertaken(older, nowMs)
     }
-    return Math.max(baseMs, ms - Math.max(this.#recent.ms, this.goalMs - this.#recent.baseMs))
+    return Math.max(baseMs, ms - Math.max(this.recent.ms, this.recent.goalMs - this.recent.baseMs))
   }
 
   /** Lets time pass. `waiting`: the requests that wait for the limit. */
   advance(nowMs: number, waiting: number): void {
     for (const entry of this.inFlight.abandoned) {
       const ms = nowMs - entry.sinceMs
-      if (ms <= Math.max(this.deadlineMs, entry.kind.recentMs)) break
+      if (ms <= Math.max(this.recent.deadlineMs, entry.kind.recentMs)) break
       // Servers that work for nobody give no responses to learn from.
-      if ((waiting > 0 || this.#recent.showsQueue) && entry.kind.samples > 0)
+      if ((waiting > 0 || this.recent.showsQueue) && entry.kind.samples > 0)
         this.#learn(entry, ms, nowMs)
       else this.inFlight.delete(entry)
     }
@@ -172,7 +154,7 @@ export class LatencyModel {
 
   /** Returns the kind that has learned. A request that is over has taken at least `ms`. */
   #learn(entry: GateEntry, ms: number, nowMs: number): Kind {
-    const recent = this.#recent
+    const { recent } = this
     const atEnd = this.inFlight.all.size
     const atStart = Math.max(
       1,
@@ -200,7 +182,7 @@ export class LatencyModel {
     ms: number,
     { isCalm, isCounted, hasPassed }: Record<'isCalm' | 'isCounted' | 'hasPassed', boolean>,
   ): Kind {
-    const recent = this.#recent
+    const { recent } = this
     const queueMs = entry.wasCongested ? Math.max(0, recent.ms - recent.baseMs) : 0
     // The first responses of a kind are its quickest, so a few do not tell its base.
     const firstSamples = entry.wasCongested ? BASE_SAMPLES_MIN : MANY_SAMPLES / 2
@@ -239,7 +221,7 @@ export class LatencyModel {
   #onOvertaken(entry: GateEntry, nowMs: number): void {
     this.inFlight.delete(entry)
     this.inFlight.overtaken++
-    this.#recent.inFlight *= 1 - 1 / (this.inFlight.all.size + 2)
+    this.recent.inFlight *= 1 - 1 / (this.inFlight.all.size + 2)
     this.kinds.teach(entry.request, entry.kind, (kind) => {
       if (kind.samples < BASE_SAMPLES_MIN) kind.addBase(nowMs - entry.sinceMs)
       else if (this.#isQuick(kind)) return

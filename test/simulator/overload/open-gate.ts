@@ -33,7 +33,8 @@ export class OpenGateCheck {
 
   /** Call it often. `hasQueue`: requests wait at some server, which the gate cannot see. */
   look(nowMs: number, hasQueue: boolean): void {
-    const { isCongested, judge } = this.#gate.model
+    const { judge } = this.#gate.model
+    const { isCongested } = judge
     const hasReason =
       this.waiting === 0 || (isCongested && hasQueue) || isCongested !== this.#wasCongested
     this.#wasCongested = isCongested
