@@ -26,6 +26,7 @@ const MEANS: Readonly<Record<string, number>> = {
   'flood of exports': 0.5,
   'surge at four slots of 250 ms': 0.8,
   'surge in waves': 0.7,
+  'capacity falls': 0.85,
   'unequal requests': 0.75,
   'surge beside long polls': 0.55,
   'surge at 0.6 of the target': 0.65,
