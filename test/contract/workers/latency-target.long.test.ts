@@ -31,9 +31,9 @@ const app = await ScriptedCluster.start(t, {
     { path: '/work', task: join(folder, 'work.mjs'), latencyTargetMs: '1s' },
   ],
   config: {
-    pool: { threads: 1 },
     front: { shards: 1 },
-    // A slow machine needs longer to show an overload, and the default limits of this queue would then refuse first.
+    // A slow machine needs longer to show an overload, and the defaults of these limits would then end requests first.
+    pool: { threads: 1, taskTimeoutMs: '5m' },
     balance: { queueMax: 10_000, queueTimeoutMs: '5m' },
   },
 })
