@@ -1,6 +1,14 @@
 import { execFileSync } from 'node:child_process'
 import { hash } from 'node:crypto'
-import { mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs'
+import {
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  statSync,
+  writeFileSync,
+} from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Readable } from 'node:stream'
@@ -121,4 +129,21 @@ t.test('a member that was removed long ago does not decide what the others start
   // It has heard of the third release, and has died before it had the files.
   const own = await write('n1', second!, [third!, second!, first!])
   t.same((await own.record()).local, { accepted: second })
+})
+
+t.test('after a failed flush of the file system, no later one is trusted', async (t) => {
+  const calls = join(root, 'calls')
+  writeFileSync(join(root, 'sync'), `#!/bin/sh\necho call >> ${calls}\nexit 1\n`, { mode: 0o755 })
+  const { PATH } = process.env
+  process.env['PATH'] = `${root}:${PATH}`
+  t.teardown(() => void (process.env['PATH'] = PATH))
+  const large = 'a'.repeat(3 * 1024 ** 2)
+  const text = textOf([file('large', large), file('last', 'last')])
+  const release = nameOf(text)
+  const other = await ReleaseFolder.create(join(root, 'other'), 'n1')
+  await other.offer(release, Readable.from([text]))
+  await other.fill(release, stream('config', large))
+  await other.fill(release, stream('last'))
+  t.ok(other.has(release), 'each file is flushed instead')
+  t.equal(readFileSync(calls, 'utf8'), 'call\n')
 })

@@ -35,6 +35,8 @@ interface Progress {
   readonly missing: readonly number[]
   /** How many of them have arrived. */
   readonly done: number
+  /** Linux reports a lost write to only one flush of the file system, so later ones prove nothing. */
+  readonly hasFlushFailed?: boolean
 }
 
 export class Draft {
@@ -89,7 +91,7 @@ export class Draft {
     if (progress?.release !== this.#release) refuse('the files of this release were not offered')
     const manifest = readJson<Manifest>(`${this.#draft}.manifest`)
     const missing = progress.missing.map((i) => manifest.entries[i]!)
-    let { done } = progress
+    let { done, hasFlushFailed = false } = progress
     let file: ArrivingFile | undefined
     const write = (chunk: Buffer): void => {
       for (let rest = chunk; rest.length > 0 || missing[done]?.[2] === 0; ) {
@@ -107,19 +109,19 @@ export class Draft {
       write(chunk)
       unflushedBytes += chunk.length
       if (unflushedBytes < FLUSH_BYTES) continue
-      flushFileSystem(this.#draft)
+      hasFlushFailed ||= !flushFileSystem(this.#draft)
       unflushedBytes = 0
     }
     if (file) refuse(`the connection has ended while ${missing[done]![0]} was being sent`)
-    if (done === missing.length) this.#complete(manifest, missing)
-    else fs.writeFileSync(progressFile, JSON.stringify({ ...progress, done }))
+    if (done === missing.length) this.#complete(manifest, missing, hasFlushFailed)
+    else fs.writeFileSync(progressFile, JSON.stringify({ ...progress, done, hasFlushFailed }))
   }
 
   discard(): void {
     for (const ending of ['.progress', '.manifest', '.summary', '']) remove(this.#draft + ending)
   }
 
-  #complete(manifest: Manifest, arrived: readonly Entry[]): void {
+  #complete(manifest: Manifest, arrived: readonly Entry[], hasFlushFailed = false): void {
     const { entries, ...paths } = manifest
     const inDraft = ([path]: Entry): string => `${this.#draft}/${path}`
     const firsts = new Map(arrived.map((entry) => [this.#objectOf(entry), entry]))
@@ -135,7 +137,7 @@ export class Draft {
     fs.writeFileSync(`${this.#draft}.summary`, JSON.stringify(summary))
     const folders = [this.#draft, ...entries.filter(([, kind]) => kind === 'folder').map(inDraft)]
     for (const folder of folders) fs.chmodSync(folder, 0o555)
-    if (!flushFileSystem(this.#draft)) {
+    if (hasFlushFailed || !flushFileSystem(this.#draft)) {
       const lists = [`${this.#draft}.manifest`, `${this.#draft}.summary`]
       for (const path of [...arrived.map(inDraft), ...folders, ...lists]) flush(path)
     }
@@ -232,7 +234,7 @@ function remove(path: string): void {
   fs.rmSync(path, { recursive: true, force: true })
 }
 
-/** Takes a fraction of the time of one call for each file. Returns false if the system has no such command. */
+/** Takes a fraction of the time of one call for each file. Returns false if it fails, or the system has no such command. */
 function flushFileSystem(path: string): boolean {
   return spawnSync('sync', ['-f', path]).status === 0
 }
