@@ -136,7 +136,9 @@ t.test('after a failed flush of the file system, no later one is trusted', async
   writeFileSync(join(root, 'sync'), `#!/bin/sh\necho call >> ${calls}\nexit 1\n`, { mode: 0o755 })
   const { PATH } = process.env
   process.env['PATH'] = `${root}:${PATH}`
-  t.teardown(() => void (process.env['PATH'] = PATH))
+  t.teardown(() => {
+    process.env['PATH'] = PATH
+  })
   const large = 'a'.repeat(3 * 1024 ** 2)
   const text = textOf([file('large', large), file('last', 'last')])
   const release = nameOf(text)
