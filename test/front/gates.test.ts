@@ -92,21 +92,24 @@ t.test('a successor refuses nothing for long on the word of its predecessor', as
   t.ok(served >= 400, `${served} of 800 were served`)
 })
 
-t.test('servers that hang stay overloaded while requests wait for their slots', async (t) => {
-  const gates = taught()
-  const clock = gates.clock as VirtualClock
-  const { shard, decisions } = shardAt(gates)
-  const loads = new Set<boolean>()
-  for (let id = 1; id <= 560; id++) {
-    clock.runUntil(50 * id)
-    shard.receive([arrival(id)])
-    if (id % 20 === 0) shard.receive([['queued', 2]])
-    if (id > 150) loads.add(gates.gateOf(GATE).gate.isOverloaded)
-  }
-  await Promise.resolve()
-  t.same([...loads], [true], 'without a response, and through two trials')
-  t.ok(decisions.filter(([, refusal]) => refusal === undefined).length < 100)
-})
+t.test(
+  'servers that hang in a surge stay overloaded while requests wait for their slots',
+  async (t) => {
+    const gates = taught()
+    const clock = gates.clock as VirtualClock
+    const { shard, decisions } = shardAt(gates)
+    const loads = new Set<boolean>()
+    for (let id = 1; id <= 1_400; id++) {
+      clock.runUntil(20 * id)
+      shard.receive([arrival(id)])
+      if (id % 50 === 0) shard.receive([['queued', 2]])
+      if (id > 375) loads.add(gates.gateOf(GATE).gate.isOverloaded)
+    }
+    await Promise.resolve()
+    t.same([...loads], [true], 'without a response, and through two trials')
+    t.ok(decisions.filter(([, refusal]) => refusal === undefined).length < 100)
+  },
+)
 
 t.test('a wait for a slot does not limit servers that have only become slow', async (t) => {
   const gates = taught()
@@ -188,6 +191,8 @@ t.test(
 t.test('a slow dependency that fills the slots after a start closes no gate', async (t) => {
   const pageMs = (nowMs: number): number => (nowMs < 2_000 || nowMs > 32_000 ? 60 : 2_000)
   for (const slots of [44, 46, 48, 50]) t.same(runSite(slots, pageMs), OPEN)
+  const stallMs = (nowMs: number): number => (nowMs < 2_000 || nowMs > 8_000 ? 60 : 3_000)
+  for (const slots of [32, 44, 56]) t.same(runSite(slots, stallMs), OPEN, 'a short, deep stall')
 })
 
 t.test('a wait for the owner of a worker is not reported as a wait for a slot', async (t) => {

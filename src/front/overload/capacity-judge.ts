@@ -33,7 +33,7 @@ const SHORT_TRIAL_TARGETS = 2
 /** Without a surge, a slow dependency is the likelier cause, and both times are shorter. */
 const PLAIN_TRIAL_TARGETS = 1.25
 /** A pause extends a trial by at most so many targets. Slow servers under a low limit seem to pause again and again. */
-const PAUSE_TARGETS = 3
+const PAUSE_TARGETS = 2
 /** After a failed trial, the requests in flight may leap to so many times their number before it. */
 const BACKLOG_FACTOR = 6
 /** A backlog is deep if the servers need so many targets for it. */
@@ -50,6 +50,8 @@ const WEIGHT_MIN = 0.25
 const LOST_SAMPLES = 12
 /** A delay that has led to no trial for so many targets becomes the base. A congestion is remembered for half as long. */
 const STEADY_TARGETS = 10
+/** The peak of the responses fades over so many targets. */
+const PEAK_TARGETS = 60
 
 interface Trial {
   readonly limit: number
@@ -83,6 +85,8 @@ export class CapacityJudge {
   /** The responses for each millisecond, over the last half target and over the last few targets. */
   #shortRate = 0
   #longRate = 0
+  /** The highest recent short rate. In a young gate, a short stall of the servers halves the usual rate, but not this one. */
+  #peakRate = 0
   /** The same while there was no delay, and the time that it covers. */
   #usualRate = 0
   #usualMs = 0
@@ -211,7 +215,8 @@ export class CapacityJudge {
   onQueued(nowMs: number): void {
     // A heavy client may have filled only the server that it uses, which says nothing about the others.
     const isSwamped = this.#demand > SWAMP_FACTOR * this.#longRate && !this.#hasManyHeavy
-    if (!isSwamped || this.#recent.ms === 0 || !(this.isFull || this.#hasRisen)) return
+    const isSurge = this.#hasRisen && this.#demand > RISE_FACTOR * this.#peakRate
+    if (!isSwamped || this.#recent.ms === 0 || !(this.isFull || isSurge)) return
     if (!this.isFull) this.#provenRate = this.#recent.rate
     this.isFull = true
     this.#awaitsTrial = false
@@ -226,6 +231,7 @@ export class CapacityJudge {
       rate + (count / ms - rate) * (1 - Math.exp(-ms / (targets * this.#targetMs)))
     this.#shortRate = follow(this.#shortRate, 0.5)
     this.#longRate = follow(this.#longRate, 3)
+    this.#peakRate = Math.max(this.#shortRate, follow(this.#peakRate, PEAK_TARGETS, 0))
     if (!this.#recent.hasDelay && ms < this.#targetMs) {
       this.#usualMs = Math.min(this.#usualMs + ms, STEADY_TARGETS * this.#targetMs)
       this.#usualRate += (this.#responses - ms * this.#usualRate) / this.#usualMs
