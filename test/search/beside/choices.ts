@@ -61,7 +61,11 @@ export const CHOICES: readonly Choice[] = [
   ],
   [HEADERS, 'without `Host` gets the address of the upstream', /^server host: none → 127/],
   [HEADERS, 'is served as an ordinary request', /^server upgrade.*none$|^status: 101/, isNoOffer],
-  [ACCESS, 'the front sends `Authorization: Aries-Login HASH`', /^server authorization: (none|Basic.*) → Aries-Login/],
+  [
+    ACCESS,
+    'the front sends `Authorization: Aries-Login HASH`',
+    /^server authorization: (none|Basic.*) → Aries-Login/,
+  ],
   [ACCESS, 'The target learns the name of the user', /^server x-user: none → ann$/],
   [UPSTREAMS, 'only passed on to a client that waits for it', /^interim: 100/, needsNo100],
   [UPSTREAMS, '`http://` becomes `https://`', /location: http(:.*) → https\1$/, ({ tls }) => tls],
