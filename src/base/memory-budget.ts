@@ -34,6 +34,8 @@ export function shareMemoryAmong(count: number): void {
   shards = count
   // The first measurement changes the shape of an allowance. In a burst, V8 would discard all code that asks one.
   for (const allowance of Object.values(MEMORY_FOR)) allowance.maxBeside(0)
+  // The start is not over, so that measurement must not admit the first burst.
+  measureAtMs = 0
 }
 
 export function measureMemory(): Memory {
