@@ -40,6 +40,7 @@ gossip: { preset: lan }
 front: { shards: 1 }
 host: { spare: false, leaseMs: 10s, requestTimeoutMs: 2m }
 pool: { threads: 1 }
+classes: { desk: { stay: true } }
 jobs: { folders: [../jobs] }
 listeners: [{ http: 127.0.0.1:${web} }]
 routes:
@@ -194,7 +195,7 @@ await step('if one member objects, nothing changes', async (t) => {
     await refusal({
       'config/aries.yaml': config(`  - { path: /a, respond: { body: "\${ONLY_ON_A}" } }`),
     }),
-    /f1, n2: config\/aries.yaml:12:\d+: the environment variable ONLY_ON_A is not set/,
+    /f1, n2: config\/aries.yaml:13:\d+: the environment variable ONLY_ON_A is not set/,
   )
   t.match(
     await refusal({ 'config/aries.yaml': config('', 'sqlite:../data/a.db') }),
