@@ -85,11 +85,11 @@ export class CapacityJudge {
   /** The responses for each millisecond, over the last half target and over the last few targets. */
   #shortRate = 0
   #longRate = 0
-  /** The highest recent short rate. In a young gate, a short stall of the servers halves the usual rate, but not this one. */
-  #peakRate = 0
   /** The same while there was no delay, and the time that it covers. */
   #usualRate = 0
   #usualMs = 0
+  /** The highest recent short rate. A stall of the servers soon halves the usual rate of a young gate, but not its peak. */
+  #peakRate = 0
   /** The requests for each millisecond, over the last target and over the last few. */
   #demand = 0
   #longDemand = 0
