@@ -12,7 +12,6 @@ import { Rig } from '../addresses/rig.ts'
 import { canMakeMachines, inOwnNetwork } from '../helpers/machines.ts'
 import { until } from '../helpers/until.ts'
 
-t.setTimeout(0)
 const code = await inOwnNetwork()
 if (code !== undefined) process.exit(code)
 

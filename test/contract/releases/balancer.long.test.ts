@@ -9,7 +9,6 @@ import { CLOSED_URL, serve } from '../../helpers/servers.ts'
 import { until } from '../../helpers/until.ts'
 import { Fleet, get, KEY, PATIENCE_MS, watch } from './fleet.ts'
 
-t.setTimeout(0)
 const fleet = new Fleet(t)
 const upstream = await serve(t, (_request, response) => response.end('upstream'))
 const [web1, web2, admin1, admin2, gossip1, gossip2] = (await freePorts(6)) as [
@@ -50,7 +49,7 @@ const write = (...args: Parameters<typeof config>): void =>
 
 /** Each step needs the ones before it. */
 async function step(name: string, run: (t: Test) => Promise<void>): Promise<void> {
-  await t.test(name, { timeout: 900_000, skip: !t.passing() && 'an earlier step failed' }, run)
+  await t.test(name, { skip: !t.passing() && 'an earlier step failed' }, run)
 }
 
 const OWN = `releases: { folder: ../var }
@@ -194,7 +193,8 @@ await step('a front that was replaced follows the next push', async (t) => {
   t.match(await fleet.aries('restart', 'f1'), { code: 0 })
   write('replaced', { path: '/moved' })
   await fleet.push()
-  t.same(await names(), ['replaced', 'replaced'])
+  // The old process still responds once on each connection that it has kept.
+  await serves('replaced')
 })
 
 await step('ten releases are kept', async (t) => {
@@ -236,11 +236,13 @@ await step('a member that reaches no peer serves the last release that it accept
 const MOUNT = 'mount -t tmpfs -o size=20m tmpfs "$0" && exec "$@"'
 const smallDisk = ['unshare', '--map-root-user', '--mount', 'sh', '-c', MOUNT, fleet.pathOn('a')]
 const mayMount = spawnSync('unshare', [...smallDisk.slice(1), 'true']).status === 0
-const skip = !mayMount && 'this user may not mount a small file system'
+const skip =
+  (!t.passing() && 'an earlier step failed') ||
+  (!mayMount && 'this user may not mount a small file system')
 
 await t.test(
   'an empty machine fetches the release, and its full disk refuses a push',
-  { skip, timeout: 900_000 },
+  { skip },
   async (t) => {
     await fleet.start('a', 'f1', admin1, { WEB: String(web1), PASSWORD }, smallDisk)
     await serves('r8')

@@ -5,7 +5,6 @@ import { freePorts } from '../../helpers/ports.ts'
 import { until } from '../../helpers/until.ts'
 import { Fleet, get, PATIENCE_MS } from './fleet.ts'
 
-t.setTimeout(0)
 const fleet = new Fleet(t)
 const [web, front, node, ...ports] = (await freePorts(6)) as [number, number, number, ...number[]]
 
@@ -47,7 +46,6 @@ export default {
 
 t.test(
   'a Cloudflare project is built, pushed and rolled back, with the secrets and the store of the machine',
-  { timeout: 900_000 },
   async (t) => {
     fleet.write({
       'config/aries.yaml': CONFIG,

@@ -9,7 +9,6 @@ import { startPostgres } from '../../helpers/postgres.ts'
 import { until } from '../../helpers/until.ts'
 import { Fleet, get, isOk, PATIENCE_MS, watch } from './fleet.ts'
 
-t.setTimeout(0)
 const postgres = await startPostgres()
 const fleet = new Fleet(t)
 t.teardown(() => postgres.stop())
@@ -84,7 +83,7 @@ const serves = (name: string): Promise<void> =>
 
 /** Each step needs the ones before it. */
 async function step(name: string, run: (t: Test) => Promise<void>): Promise<void> {
-  await t.test(name, { timeout: 900_000, skip: !t.passing() && 'an earlier step failed' }, run)
+  await t.test(name, { skip: !t.passing() && 'an earlier step failed' }, run)
 }
 
 fleet.write({

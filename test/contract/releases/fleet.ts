@@ -73,6 +73,8 @@ export class Fleet {
     env: Record<string, string> = {},
     wrapper: readonly string[] = [],
   ): Promise<void> {
+    // After a failed step, the member may still run. It would be forgotten, and keep the test from ending.
+    await this.cutPower(id)
     const role = id.startsWith('f') ? 'front' : 'node'
     const [command, ...args] = [...wrapper, process.execPath, MAIN, role, '--id', id]
     const child = spawn(command!, args, {
@@ -147,7 +149,8 @@ export function watch(
   const clients = paths.map(async (path) => {
     while (!isOver) {
       answers.add(await get(port, path).catch(() => 'no response'))
-      await sleep(pauseMs)
+      // A step that fails never stops its clients.
+      await sleep(pauseMs, undefined, { ref: false })
     }
   })
   return async () => {
