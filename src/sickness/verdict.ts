@@ -127,6 +127,8 @@ export class Verdict {
 
   #pause({ passesProbes }: Situation, mustReturn: boolean, nowMs: number): void {
     if (mustReturn) {
+      // A pause that is ended early has not shown whether it is long enough.
+      if (nowMs >= this.untilMs) this.#returnedMs = nowMs
       this.sickness = 'sick'
       this.score = SICK_SCORE
       return

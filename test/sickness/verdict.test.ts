@@ -113,6 +113,15 @@ t.test('failing probes prolong a pause, and a cluster in need ends it', async (t
   t.equal(needed.pass(2, GOOD, { isNeeded: true }), 'sick')
 })
 
+t.test('a member that was needed after its whole pause has a relapse, too', async (t) => {
+  const { pass, lasts } = member()
+  pass(4, BAD)
+  pass(70, GOOD, { passesProbes: false })
+  t.equal(pass(3.5, BAD, { isNeeded: true, passesProbes: false }), 'sick')
+  t.equal(pass(0.5, BAD), 'out')
+  t.equal(lasts(GOOD), 120)
+})
+
 t.test('a cluster in need also ends a probation', async (t) => {
   const { pass, lasts } = member()
   pass(4, BAD)
