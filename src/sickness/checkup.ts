@@ -352,9 +352,26 @@ export class Checkup {
     const findings = [...own]
       .filter(([target]) => this.#others.get(target)?.sickness === undefined)
       .map(([, finding]) => finding)
+    if (places > 1) findings.push(...this.#findingsOfMachine())
     const evidence = vote(findings)
     if (!isImplicated) return { ...evidence, level: 'well' }
     return places > 1 ? { ...evidence, level: worstOf(findings)?.level ?? 'well' } : evidence
+  }
+
+  /** A front never sees the requests that its bad network drops. A sick node on its machine is evidence, too. */
+  #findingsOfMachine(): Finding[] {
+    const others = [...this.#others.values()]
+    const beside = others.filter(({ id }) => !this.#isRemote(id))
+    // Where all members share an address, each counts as a machine.
+    if (beside.length === others.length) return []
+    return beside
+      .filter(
+        ({ role, sickness }) => role === 'node' && (sickness === 'sick' || sickness === 'out'),
+      )
+      .map(({ id }) => {
+        const words = `its probes to other machines are slow or lost, and ${id} on the same machine is sick`
+        return { level: 'clear', excess: 1, words }
+      })
   }
 
   #judge(evidence: Evidence, own: Condition, partners: readonly Other[], nowMs: number): void {

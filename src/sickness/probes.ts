@@ -36,12 +36,12 @@ export class Probes {
     this.#probes = this.#probes.filter(({ atMs }) => nowMs - atMs < WINDOW_MS)
   }
 
-  /** Whether probes to more than one machine are slow, or to the only one. `places`: how many there are to probe. */
+  /** Whether probes to all machines are slow. Two bad paths may be a coincidence. `places`: how many there are to probe. */
   implicate(places: number): boolean {
     const slow = this.#probes.filter(isSlow)
     const slowPlaces = new Set(slow.map(({ place }) => place)).size
     const isFrequent = slow.length >= SLOW_SHARE_MIN * this.#probes.length
-    return slow.length > 0 && isFrequent && slowPlaces >= Math.min(2, places)
+    return slow.length > 0 && isFrequent && slowPlaces >= places
   }
 
   /** The slow probes to that member, the oldest first. */

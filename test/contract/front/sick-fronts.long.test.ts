@@ -2,7 +2,7 @@
 import { execFileSync } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import t from 'tap'
+import t, { type Test } from 'tap'
 import { isInstalled } from '../../addresses/programs.ts'
 import { PORTS, Rig, whyNoVirtualIps } from '../../addresses/rig.ts'
 import { inOwnNetwork, SWITCH_ADDRESS, SWITCH_SUBNET } from '../../helpers/machines.ts'
@@ -16,15 +16,18 @@ if (code !== undefined) process.exit(code)
 const skip = whyNoVirtualIps() || (!isInstalled('nft') && 'needs nftables')
 const ADDRESSES = ['10.77.0.101', '10.77.0.102', '10.77.0.103']
 
-/** Full packets between the two vanish, and small ones pass. Returns the repair. */
-function dropLargePackets(one: string, other: string): () => void {
+/** Full packets between the two vanish, and small ones pass. Returns the repair, which the end of the test makes, too. */
+function dropLargePackets(t: Test, one: string, other: string): () => void {
   const rules = ['prerouting', 'output'].flatMap((hook) => [
     `add chain bridge large ${hook} { type filter hook ${hook} priority 0; }`,
     `add rule bridge large ${hook} ip saddr ${one} ip daddr ${other} meta length > 1400 drop`,
     `add rule bridge large ${hook} ip saddr ${other} ip daddr ${one} meta length > 1400 drop`,
   ])
   execFileSync('nft', [['add table bridge large', ...rules].join('; ')])
-  return () => void execFileSync('nft', ['delete table bridge large'])
+  const repair = (): void =>
+    void execFileSync('nft', ['add table bridge large; delete table bridge large'])
+  t.teardown(repair)
+  return repair
 }
 
 t.test('fronts compare how their requests fare', { skip }, async (t) => {
@@ -54,7 +57,7 @@ t.test('fronts compare how their requests fare', { skip }, async (t) => {
   const status = async (): Promise<string> => (await rig.aries('f3', 'status')).stdout
 
   await t.test('a bad path is named, and nobody leaves', async (t) => {
-    const repair = dropLargePackets(rig.hostOf('f2'), SWITCH_ADDRESS)
+    const repair = dropLargePackets(t, rig.hostOf('f2'), SWITCH_ADDRESS)
     // The test is at the switch, too, and the metrics fill large packets.
     await until('f2 names the path', () => /the path between f2 and n1 is bad/.test(rig.log('f2')))
     repair()
@@ -68,7 +71,7 @@ t.test('fronts compare how their requests fare', { skip }, async (t) => {
   })
 
   await t.test('a front whose own network is bad leaves', async (t) => {
-    const repair = dropLargePackets(rig.hostOf('f1'), '10.77.0.0/24')
+    const repair = dropLargePackets(t, rig.hostOf('f1'), '10.77.0.0/24')
     await until('the others have all addresses', () => {
       const now = holders()
       return now.length === ADDRESSES.length && !now.includes('f1')
@@ -101,7 +104,7 @@ t.test('a path that is bad only between two nodes is named', { skip }, async (t)
   const ask = async (signal: AbortSignal): Promise<void> =>
     void (await (await fetch(`http://${rig.hostOf('f3')}:${PORTS.http}/page`, { signal })).text())
   keepAsking(t, [ask, ask, ask, ask])
-  t.teardown(dropLargePackets(rig.hostOf('n1'), rig.hostOf('n2')))
+  dropLargePackets(t, rig.hostOf('n1'), rig.hostOf('n2'))
   const named =
     /the path between (n1 and n2|n2 and n1) is bad: probes of 4 kB get no answer, those to other machines take \d+ ms/
   await until('the status names the path', async () =>
