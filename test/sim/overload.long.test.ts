@@ -21,8 +21,9 @@ const LOWER: Readonly<Record<string, number>> = {
   'unequal requests': 0.85,
   'large server, hundredfold step': 0.9,
 }
-/** The mean may be 0.05 below the least median, except where the target fails on some seeds. */
+/** The least mean, where that is not 0.05 below the least median. */
 const MEANS: Readonly<Record<string, number>> = {
+  'burst at one server beside slow pages': 0.99,
   'flood of exports': 0.5,
   'surge at four slots of 250 ms': 0.8,
   'surge in waves': 0.7,

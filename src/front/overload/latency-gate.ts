@@ -229,7 +229,9 @@ export class LatencyGate {
       if (model.isExempt(entry)) this.#admit(entry, nowMs, true)
       else queue.markLate(entry)
     }
-    const waitMsMax = this.#refuses(rank) ? spareMs : PERIODS_MAX * model.recent.deadlineMs
+    // Without evidence, an ordinary request must pass before its client gives up, however long a trial takes.
+    const periods = model.judge.isFull || rank % CLASSES >= HEAVY ? PERIODS_MAX : PERIODS_MAX / 2
+    const waitMsMax = this.#refuses(rank) ? spareMs : periods * model.recent.deadlineMs
     for (const entry of queue.late) {
       if (nowMs - entry.sinceMs < (this.#calmWaitMs(entry, nowMs) ?? waitMsMax)) break
       const isExempt = model.isExempt(entry)

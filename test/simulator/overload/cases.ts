@@ -76,6 +76,19 @@ const CASES: Readonly<Record<string, (draw: Draw) => Scores>> = {
   },
   'customer with 30 open calls': (d) =>
     d.servesAll([pagesOf(d, { perSecond: 10 }), openCalls(d, 30, 400, 0.9)]),
+  'burst at one server beside slow pages'(d) {
+    const pages = pagesOf(d, { ...slowDependency(1_500, 0, 0.2), perSecond: 10, server: 0 })
+    d.servers.push({ slots: 4, speed: 1 })
+    d.patienceMs = 10_000
+    d.fronts = 1
+    const burst = { fromMs: 10_000, toMs: 12_000, perSecond: 150, server: 1, path: () => '/import' }
+    const all = d.run([
+      pages,
+      { ...pages, ...burst, dependency: { msAt: () => 0, sigma: 0 }, workMs: logNormal(300, 0.2) },
+    ])
+    const own = all.filter(({ flow }) => flow === pages)
+    return { served: share(own, ({ end }) => end === 'answered') }
+  },
   'overloaded site': overloadedSite,
   'page of thumbnails'(d) {
     const width = Math.round(d.capacity * d.within(1, 3))
