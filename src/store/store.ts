@@ -250,6 +250,8 @@ export interface Store extends JobStore {
   // The following exist only for database servers.
   /** Up to a few seconds late. Only a process that has registered a node keeps it current. */
   readonly oldSnapshot?: OldSnapshot | undefined
+  /** Whether an old snapshot keeps so many of this process's commits for the worker that further ones can be slow. */
+  hasManyVersions?(id: WorkerId): boolean
   /** The connections that the server has left, and those of a host that may have `connectionsMax` by default. */
   connectionRoom?(connectionsMax: number): Promise<{ free: number; perHost: number }>
   /** Resolves when the server has answered. Rejects with `ARIES_E_STORE`. */

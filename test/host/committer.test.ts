@@ -1,4 +1,5 @@
 import t from 'tap'
+import type { WorkerId } from '../../src/base/identity.ts'
 import { VirtualClock } from '../../src/base/virtual-clock.ts'
 import { type Clock, realWorld } from '../../src/base/world.ts'
 import { type CommitOwner, Committer } from '../../src/host/worker/turns/committer.ts'
@@ -24,6 +25,7 @@ function manual(clock: Clock = realWorld.clock): {
       ),
     owner: async () => undefined,
     load: async () => undefined,
+    hasManyVersions: ({ key }: WorkerId) => key === 'popular',
   }
   return {
     committer: new Committer({ store, log, clock }, { node: 'n1', incarnation: 1 }),
@@ -62,6 +64,22 @@ t.test('limits a transaction to 1,000 records or 8 MB', async (t) => {
       [1_004, 2],
     ],
   )
+})
+
+t.test('other workers do not wait for a worker with many old versions', async (t) => {
+  const { committer, transactions } = manual()
+  const popular = { class: 'counter', key: 'popular' }
+  committer.submit({ ...record(7), id: popular }, { ...owner })
+  committer.submit(record(1), owner)
+  await rounds()
+  t.same(transactions.map(seqs), [[1], [7]])
+  committer.submit({ ...record(8), id: popular }, { ...owner })
+  committer.submit(record(2), owner)
+  accept(transactions[0]!)
+  await rounds()
+  await rounds()
+  t.same(transactions.map(seqs), [[1], [7], [2]])
+  for (const transaction of transactions.slice(1)) accept(transaction)
 })
 
 t.test('the store counts as lost after 2 s in which its answer could have been read', async (t) => {

@@ -112,6 +112,23 @@ t.test('an old snapshot does not make steady calls read more and more pages', as
   t.equal(store.oldSnapshot, undefined)
 })
 
+t.test('a worker has many versions only for as long as the snapshot keeps them', async (t) => {
+  const store = await storeOf(t, postgres.url)
+  const [popular, usual] = [await counters(store, 1), await counters(store, 1)]
+  const haveMany = () => [popular, usual].map(({ ids }) => store.hasManyVersions!(ids[0]!))
+  const endSnapshot = await holdSnapshot(t)
+  await usual.commit(768)
+  letSnapshotAge(t)
+  await usual.commit(768)
+  await popular.commit(33_000)
+  t.same(haveMany(), [true, false])
+  await endSnapshot()
+  await until('the store has seen the end', async () => {
+    await usual.commit(50)
+    return !haveMany().includes(true)
+  })
+})
+
 t.test('workers keep their state and alarms under new ids, also through VACUUM FULL', async (t) => {
   const store = await storeOf(t, postgres.url)
   const [small, large] = [await counters(store, 2), await counters(store, 1)]

@@ -14,13 +14,15 @@ interface Queued {
   readonly record: CommitRecord
   readonly owner: { readonly dropped: boolean }
   readonly sample: Sample | undefined
+  /** The store can take long for any record of its worker, so it counts as large. */
+  readonly isCostly: boolean
 }
 
 /** Deleting a worker deletes all its sections, however many there are. */
-function isLarge({ set, remove, ends }: CommitRecord): boolean {
+function isLarge({ record: { set, remove, ends }, isCostly }: Queued): boolean {
   let bytes = (set.length + remove.length) * SECTION_BYTES
   for (const { value } of set) bytes += value.byteLength
-  return bytes >= LARGE_BYTES || ends === true
+  return bytes >= LARGE_BYTES || ends === true || isCostly
 }
 
 /** Not the owner, because a worker that sends its records again has another one. */
@@ -36,7 +38,7 @@ export class CommitQueue<Entry extends Queued> {
 
   add(entry: Entry): void {
     this.#waiting.push(entry)
-    this.#mayHaveLarge ||= isLarge(entry.record)
+    this.#mayHaveLarge ||= isLarge(entry)
   }
 
   get mayHaveLarge(): boolean {
@@ -46,7 +48,7 @@ export class CommitQueue<Entry extends Queued> {
   /** Takes the records of workers that have a large one. `running`: the other transaction. */
   takeLarge(running: readonly Entry[]): Entry[] {
     if (!this.#mayHaveLarge) return []
-    const workers = new Set(this.#waiting.filter(({ record }) => isLarge(record)).map(workerOf))
+    const workers = new Set(this.#waiting.filter(isLarge).map(workerOf))
     this.#mayHaveLarge = workers.size > 0
     for (const entry of running) workers.delete(workerOf(entry))
     return workers.size === 0 ? [] : this.#takeBatch((entry) => workers.has(workerOf(entry)))
@@ -58,7 +60,7 @@ export class CommitQueue<Entry extends Queued> {
     const blocked = new Set(running.map(workerOf))
     return this.#takeBatch((entry) => {
       const worker = workerOf(entry)
-      if (isLarge(entry.record)) blocked.add(worker)
+      if (isLarge(entry)) blocked.add(worker)
       return !blocked.has(worker)
     })
   }

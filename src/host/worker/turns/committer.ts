@@ -38,9 +38,10 @@ interface Entry {
   sentBefore: number
   /** It must be ended or discarded when the entry is forgotten. */
   readonly sample: Sample | undefined
+  readonly isCostly: boolean
 }
 
-type CommitStore = Pick<Store, 'commit' | 'owner' | 'load'>
+type CommitStore = Pick<Store, 'commit' | 'owner' | 'load' | 'hasManyVersions'>
 
 /** Runs one transaction at a time. */
 interface Lane {
@@ -178,7 +179,10 @@ export class Committer {
 
   /** Records of one owner must be submitted in order of their seq. */
   submit(record: CommitRecord, owner: CommitOwner): void {
-    this.#queue.add({ record, owner, sentBefore: 0, sample: this.meter.sample(record) })
+    const isCostly = this.#store.hasManyVersions?.(record.id) === true
+    // Such a record can wait behind large ones, which says nothing about this machine.
+    const sample = isCostly ? undefined : this.meter.sample(record)
+    this.#queue.add({ record, owner, sentBefore: 0, sample, isCostly })
     if (this.#small.batch.length === 0 || this.#queue.mayHaveLarge) this.#schedule()
   }
 

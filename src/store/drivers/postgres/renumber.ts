@@ -4,7 +4,7 @@
  * process of any release keeps an `id` beyond one transaction. See ADR 59.
  */
 import pg from 'pg'
-import { formatWorkerId } from '../../../base/identity.ts'
+import { formatWorkerId, type WorkerId } from '../../../base/identity.ts'
 import type { Logger } from '../../../base/log.ts'
 import type { Change } from '../../arguments.ts'
 import type { NodeIncarnation } from '../../store.ts'
@@ -29,6 +29,8 @@ const STEPS = [
 const SECTIONS_MAX = STEPS[4].sectionsMax
 /** Beyond this many workers the counts begin again. Those that commit often still reach a step. */
 const COUNTED_MAX = 50_000
+/** With so many old versions of its row, the check of a worker's name takes longer than a usual transaction. */
+const MANY_VERSIONS = 32_768
 
 /**
  * Fenced and locked like a commit. It does not wait for the disk: the state is the same with and without it, and the next
@@ -66,12 +68,19 @@ export class Renumbering {
   readonly #snapshots: SnapshotWatch
   readonly #log: Logger
   readonly #counts = new Map<string, Count>()
+  /** The commits of each busy worker since the snapshot has become old. A new id does not help against those versions. */
+  readonly #versions = new Map<string, number>()
   #commits = 0
   #hasBusyWorker = false
 
   constructor(deps: { snapshots: SnapshotWatch; log: Logger }) {
     this.#snapshots = deps.snapshots
     this.#log = deps.log
+  }
+
+  /** See `Store.hasManyVersions`. */
+  hasManyVersions(id: WorkerId): boolean {
+    return this.#versions.size > 0 && (this.#versions.get(formatWorkerId(id)) ?? 0) >= MANY_VERSIONS
   }
 
   /** Call before each commit of `changes`. Rejects only when the connection is lost. */
@@ -83,6 +92,8 @@ export class Renumbering {
     if (++this.#commits % CHECK_COMMITS === 0) {
       void this.#snapshots.check(this.#hasBusyWorker ? 'lower' : 'keep')
     }
+    const { size } = this.#versions
+    if (size > (this.#snapshots.old ? COUNTED_MAX : 0)) this.#versions.clear()
     if (!this.#snapshots.keepsVersions) {
       if (this.#counts.size > 0) this.#counts.clear()
       this.#hasBusyWorker = false
@@ -128,6 +139,8 @@ export class Renumbering {
       if (++count.commits < commits || sectionsMax > room) continue
       room -= sectionsMax
       due.push({ change, sectionsMax })
+      const sinceLastStep = commits - (STEPS[count.step - 1]?.commits ?? 0)
+      this.#versions.set(name, (this.#versions.get(name) ?? 0) + sinceLastStep)
       if (++count.step === STEPS.length) this.#counts.delete(name)
     }
     return due

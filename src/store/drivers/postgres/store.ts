@@ -466,6 +466,10 @@ export class PostgresStore implements Store {
     return this.#monitor.committed(records, commitRecords(deps, { node, incarnation }, records))
   }
 
+  hasManyVersions(id: WorkerId): boolean {
+    return this.#renumbering.hasManyVersions(id)
+  }
+
   async load(id: WorkerId, begin?: BeginLoad): Promise<LoadedWorker | undefined> {
     checkId(id)
     return this.#loads.load(id, begin)
