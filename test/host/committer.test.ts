@@ -215,3 +215,26 @@ t.test('a long large transaction is no outage while small ones get answers', asy
   clock.runUntil(8_000)
   t.equal(committer.outage, 'the store has not answered for 8000 ms')
 })
+
+t.test('the commits of a worker with many old versions are sampled', async (t) => {
+  const clock = new VirtualClock()
+  const { committer, transactions } = manual(clock)
+  const popular = workerOf(committer, 'popular')
+  const timesAfter = async (ms: number): Promise<number[]> => {
+    await rounds()
+    clock.runUntil(clock.nowMs() + ms)
+    accept(transactions.at(-1)!)
+    await rounds()
+    return committer.meter.take().outcomes.map((outcome) => outcome.ms)
+  }
+  popular.submit()
+  t.same(await timesAfter(900), [900])
+  popular.submit()
+  workerOf(committer, 'a').submit(LARGE)
+  await rounds()
+  popular.submit()
+  t.same(await timesAfter(800), [], 'with a large record')
+  t.same(await timesAfter(1), [], 'behind a large record')
+  popular.submit()
+  t.same(await timesAfter(700), [700])
+})

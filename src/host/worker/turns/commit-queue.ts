@@ -19,10 +19,14 @@ interface Queued {
 }
 
 /** Deleting a worker deletes all its sections, however many there are. */
-function isLarge({ record: { set, remove, ends }, isCostly }: Queued): boolean {
+function hasLargeRecord({ record: { set, remove, ends } }: Queued): boolean {
   let bytes = (set.length + remove.length) * SECTION_BYTES
   for (const { value } of set) bytes += value.byteLength
-  return bytes >= LARGE_BYTES || ends === true || isCostly
+  return bytes >= LARGE_BYTES || ends === true
+}
+
+function isLarge(entry: Queued): boolean {
+  return entry.isCostly || hasLargeRecord(entry)
 }
 
 /** Not the owner, because a worker that sends its records again has another one. */
@@ -35,6 +39,7 @@ export class CommitQueue<Entry extends Queued> {
   #waiting: Entry[] = []
   /** False: no waiting record is large. */
   #mayHaveLarge = false
+  #delaysCostly = false
 
   add(entry: Entry): void {
     this.#waiting.push(entry)
@@ -45,13 +50,26 @@ export class CommitQueue<Entry extends Queued> {
     return this.#mayHaveLarge
   }
 
-  /** Takes the records of workers that have a large one. `running`: the other transaction. */
+  /** Whether costly records now wait for one that is large by its size. Their time then says nothing about this machine. */
+  get delaysCostly(): boolean {
+    return this.#delaysCostly
+  }
+
+  /** Takes the records of workers that have a large one. Call it after each such transaction. `running`: the other one. */
   takeLarge(running: readonly Entry[]): Entry[] {
+    this.#delaysCostly = false
     if (!this.#mayHaveLarge) return []
     const workers = new Set(this.#waiting.filter(isLarge).map(workerOf))
     this.#mayHaveLarge = workers.size > 0
     for (const entry of running) workers.delete(workerOf(entry))
-    return workers.size === 0 ? [] : this.#takeBatch((entry) => workers.has(workerOf(entry)))
+    if (workers.size === 0) return []
+    const batch = this.#takeBatch((entry) => workers.has(workerOf(entry)))
+    this.#delaysCostly = batch.some(hasLargeRecord)
+    if (this.#delaysCostly) {
+      for (const { isCostly, sample } of batch.concat(this.#waiting))
+        if (isCostly) sample?.discard()
+    }
+    return batch
   }
 
   /** Takes the records that follow no large one of their worker. */

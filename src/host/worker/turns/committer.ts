@@ -180,8 +180,7 @@ export class Committer {
   /** Records of one owner must be submitted in order of their seq. */
   submit(record: CommitRecord, owner: CommitOwner): void {
     const isCostly = this.#store.hasManyVersions?.(record.id) === true
-    // Such a record can wait behind large ones, which says nothing about this machine.
-    const sample = isCostly ? undefined : this.meter.sample(record)
+    const sample = isCostly && this.#queue.delaysCostly ? undefined : this.meter.sample(record)
     this.#queue.add({ record, owner, sentBefore: 0, sample, isCostly })
     if (this.#small.batch.length === 0 || this.#queue.mayHaveLarge) this.#schedule()
   }
