@@ -250,7 +250,10 @@ export interface Store extends JobStore {
   // The following exist only for database servers.
   /** Up to a few seconds late. Only a process that has registered a node keeps it current. */
   readonly oldSnapshot?: OldSnapshot | undefined
-  /** Whether an old snapshot keeps so many of this process's commits for the worker that further ones can be slow. */
+  /**
+   * Whether an old snapshot keeps so many of this process's commits for the worker that further ones can be slow. False with
+   * only one connection, where a transaction of their own would delay the other workers even more.
+   */
   hasManyVersions?(id: WorkerId): boolean
   /** The connections that the server has left, and those of a host that may have `connectionsMax` by default. */
   connectionRoom?(connectionsMax: number): Promise<{ free: number; perHost: number }>

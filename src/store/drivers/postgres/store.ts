@@ -467,7 +467,7 @@ export class PostgresStore implements Store {
   }
 
   hasManyVersions(id: WorkerId): boolean {
-    return this.#renumbering.hasManyVersions(id)
+    return this.#session.connections > 1 && this.#renumbering.hasManyVersions(id)
   }
 
   async load(id: WorkerId, begin?: BeginLoad): Promise<LoadedWorker | undefined> {
