@@ -127,8 +127,9 @@ export class Verdict {
 
   #pause({ passesProbes }: Situation, mustReturn: boolean, nowMs: number): void {
     if (mustReturn) {
-      // A pause that is ended early has not shown whether it is long enough.
-      if (nowMs >= this.untilMs) this.#returnedMs = nowMs
+      // A pause that is ended early has not shown whether it is long enough, so a relapse only repeats it.
+      if (nowMs < this.untilMs) this.#pauseMs /= 2
+      this.#returnedMs = nowMs
       this.sickness = 'sick'
       this.score = SICK_SCORE
       return

@@ -122,6 +122,21 @@ t.test('a member that was needed after its whole pause has a relapse, too', asyn
   t.equal(lasts(GOOD), 120)
 })
 
+t.test('a pause that a need has ended early is repeated, however long it was', async (t) => {
+  const { pass, lasts } = member()
+  pass(4, BAD)
+  for (let relapses = 0; relapses < 4; relapses++) {
+    lasts(GOOD)
+    lasts(BAD)
+  }
+  for (const seconds of [10, 700]) {
+    pass(seconds, GOOD)
+    t.equal(pass(3.5, BAD, { isNeeded: true }), 'sick')
+    t.equal(pass(0.5, BAD), 'out')
+  }
+  t.equal(lasts(GOOD), 960)
+})
+
 t.test('a cluster in need also ends a probation', async (t) => {
   const { pass, lasts } = member()
   pass(4, BAD)
