@@ -1,7 +1,10 @@
 import { spawnSync } from 'node:child_process'
 import { createHash } from 'node:crypto'
+import { once } from 'node:events'
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
+import { get as request } from 'node:http'
 import { join } from 'node:path'
+import { text } from 'node:stream/consumers'
 import t, { type Test } from 'tap'
 import { aries } from '../../helpers/aries.ts'
 import { freePorts } from '../../helpers/ports.ts'
@@ -193,6 +196,11 @@ await step('a front that was replaced follows the next push', async (t) => {
   t.match(await fleet.aries('restart', 'f1'), { code: 0 })
   write('replaced', { path: '/moved' })
   await fleet.push()
+  const [response] = await once(
+    request(`http://127.0.0.1:${web1}/name`, { agent: false }),
+    'response',
+  )
+  t.equal(await text(response), 'replaced', 'a new connection gets the release at once')
   // The old process still responds once on each connection that it has kept.
   await serves('replaced')
 })
