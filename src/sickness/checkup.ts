@@ -7,7 +7,7 @@ import { type Finding, worstOf } from './compare.ts'
 import { CutOffs, EVIDENCE_MS, SILENCE_MS } from './cut-offs.ts'
 import { WINDOW_MS } from './figures.ts'
 import { Paths } from './paths.ts'
-import { Probes } from './probes.ts'
+import { PARTNERS_MAX, Probes } from './probes.ts'
 import type { Report, Room } from './report.ts'
 import { isAway, isNeeded, type Other, obstacleOf } from './room.ts'
 import { COMMITS, type Outcome } from './sampler.ts'
@@ -19,7 +19,6 @@ import { evidenceOfNode, NodeWork, OwnWork, vote } from './witnesses.ts'
 const FRESH_MS = SILENCE_MS
 /** In each round, figures go to so many peers, and the reason for a sickness to so many members. They take turns. */
 const RECEIVERS_MAX = 4
-const PARTNERS_MAX = 3
 /** From this score on, the member probes others. */
 const SUSPICIOUS_SCORE = 0.8
 /** The weight of a round in the mean of the cores that the member's work uses. */
@@ -169,8 +168,9 @@ export class Checkup {
     const isOutage = this.#isOutage(nowMs)
     const condition = isOutage ? { ...given, isExcused: true, movable: 0 } : given
     this.#lateness.round(condition.work.cores, condition.movable > 0 || !this.#own.isEmpty, nowMs)
-    const partners = this.#partners()
-    const places = new Set(partners.map(this.#placeOf)).size
+    const probeable = this.#probeableByPlace()
+    const partners = [...probeable.values()].slice(0, PARTNERS_MAX)
+    const places = new Set(probeable.keys())
     // Probes are also slow if their partners lack CPU time.
     const isImplicated = this.#probes.implicate(places) && !this.#lateOthers.isCommon
     this.#own.endRound(nowMs, isImplicated || this.sickness !== undefined)
@@ -181,7 +181,7 @@ export class Checkup {
       this.#evidenceOfStarvation(nowMs) ??
       (this.#self.role === 'node'
         ? evidenceOfNode(own, vote(this.#findingsOfFronts(nowMs)))
-        : this.#evidenceOfFront(own, isImplicated, places))
+        : this.#evidenceOfFront(own, isImplicated, places.size))
     this.#judge(evidence, condition, partners, nowMs)
     // A single key cannot slow commits down, so they need no test of chance here.
     const isAccused = evidence.level === 'clear' || own.get(COMMITS)?.level === 'worse'
@@ -352,26 +352,27 @@ export class Checkup {
     const findings = [...own]
       .filter(([target]) => this.#others.get(target)?.sickness === undefined)
       .map(([, finding]) => finding)
-    if (places > 1) findings.push(...this.#findingsOfMachine())
+    // A front never sees the requests that its network drops. It does see those that are only slow.
+    const node = this.#sickNodeBeside()
+    if (node !== undefined && places > 1 && !this.#probes.comeBack) {
+      const words = `its probes to other machines are lost, and ${node.id} on the same machine is sick`
+      // A single stall must not raise the score after its end.
+      findings.push({ level: 'clear', excess: this.#probes.hasLastComeBack ? 0 : 1, words })
+    }
     const evidence = vote(findings)
     if (!isImplicated) return { ...evidence, level: 'well' }
     return places > 1 ? { ...evidence, level: worstOf(findings)?.level ?? 'well' } : evidence
   }
 
-  /** A front never sees the requests that its bad network drops. A sick node on its machine is evidence, too. */
-  #findingsOfMachine(): Finding[] {
+  /** Of a front: a sick node on its machine. */
+  #sickNodeBeside(): Other | undefined {
     const others = [...this.#others.values()]
-    const beside = others.filter(({ id }) => !this.#isRemote(id))
     // Where all members share an address, each counts as a machine.
-    if (beside.length === others.length) return []
-    return beside
-      .filter(
-        ({ role, sickness }) => role === 'node' && (sickness === 'sick' || sickness === 'out'),
-      )
-      .map(({ id }) => {
-        const words = `its probes to other machines are slow or lost, and ${id} on the same machine is sick`
-        return { level: 'clear', excess: 1, words }
-      })
+    if (this.#self.role === 'node' || !others.some(({ id }) => this.#isRemote(id))) return undefined
+    return others.find(
+      ({ id, role, sickness }) =>
+        role === 'node' && !this.#isRemote(id) && (sickness === 'sick' || sickness === 'out'),
+    )
   }
 
   #judge(evidence: Evidence, own: Condition, partners: readonly Other[], nowMs: number): void {
@@ -420,12 +421,11 @@ export class Checkup {
     return isNode && hasWork ? this.#nodesOnPaths().filter(isProbeable) : []
   }
 
-  /** One member on each of a few other machines, if there are any. */
-  #partners(): Other[] {
+  /** One member on each other machine, if there are any. */
+  #probeableByPlace(): Map<string, Other> {
     const able = [...this.#others.values()].filter(isProbeable)
     const remote = able.filter(({ host }) => host !== this.#self.host)
-    const byPlace = new Map((remote.length > 0 ? remote : able).map((o) => [this.#placeOf(o), o]))
-    return [...byPlace.values()].slice(0, PARTNERS_MAX)
+    return new Map((remote.length > 0 ? remote : able).map((o) => [this.#placeOf(o), o]))
   }
 
   #isRemote(id: string): boolean {
@@ -437,8 +437,8 @@ export class Checkup {
 
   #needsProbes(nowMs: number): boolean {
     const { sickness, score, untilMs } = this.#verdict
-    if (sickness !== 'out') return score >= SUSPICIOUS_SCORE || sickness === 'sick'
-    return this.#movable > 0 || untilMs - nowMs <= WINDOW_MS
+    if (sickness === 'out') return this.#movable > 0 || untilMs - nowMs <= WINDOW_MS
+    return score >= SUSPICIOUS_SCORE || sickness === 'sick' || this.#sickNodeBeside() !== undefined
   }
 
   #givesUp({ excess = 0 }: Evidence, { movable, mustStay }: Condition, nowMs: number): boolean {

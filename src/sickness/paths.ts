@@ -19,8 +19,8 @@ export interface PathRound {
   readonly nodes: readonly Other[]
   /** Of a front: how its requests fare at each target, beside those of the other fronts. */
   readonly findings: ReadonlyMap<string, Finding>
-  /** How many other machines there are to probe. */
-  readonly places: number
+  /** The other machines that can be probed. */
+  readonly places: ReadonlySet<string>
   readonly isSick: boolean
 }
 

@@ -7,6 +7,8 @@ import { LATE_MS_MIN, median, WINDOW_MS } from './figures.ts'
 
 /** The machine is at fault if this share of its probes is slow. */
 const SLOW_SHARE_MIN = 1 / 4
+/** A member compares with so many other machines. Two bad paths may be a coincidence. */
+export const PARTNERS_MAX = 3
 const SLOW_ON_PATH_MIN = 3
 const PASSED_MIN = 10
 /** Moves cannot get through if none of so many probes in a row has come back. */
@@ -36,12 +38,12 @@ export class Probes {
     this.#probes = this.#probes.filter(({ atMs }) => nowMs - atMs < WINDOW_MS)
   }
 
-  /** Whether probes to all machines are slow. Two bad paths may be a coincidence. `places`: how many there are to probe. */
-  implicate(places: number): boolean {
+  /** Whether probes to three of `places` are slow, or to all of them. A machine that has died or is sick is not among them. */
+  implicate(places: ReadonlySet<string>): boolean {
     const slow = this.#probes.filter(isSlow)
-    const slowPlaces = new Set(slow.map(({ place }) => place)).size
+    const slowPlaces = new Set(slow.map(({ place }) => place).filter((place) => places.has(place)))
     const isFrequent = slow.length >= SLOW_SHARE_MIN * this.#probes.length
-    return slow.length > 0 && isFrequent && slowPlaces >= places
+    return slow.length > 0 && isFrequent && slowPlaces.size >= Math.min(PARTNERS_MAX, places.size)
   }
 
   /** The slow probes to that member, the oldest first. */
@@ -70,6 +72,11 @@ export class Probes {
   get areLost(): boolean {
     const last = this.#probes.slice(-LOST_IN_ROW)
     return last.length === LOST_IN_ROW && last.every(isLost)
+  }
+
+  get hasLastComeBack(): boolean {
+    const last = this.#probes.at(-1)
+    return last !== undefined && !isLost(last)
   }
 
   /** Whether all recent probes have come back, however slowly. */

@@ -16,6 +16,8 @@ interface Trouble {
   readonly quickPartner?: string
   /** The machine of a further node, which has left service. */
   readonly hostOfSickNode?: string
+  /** Gossip reports this member as dead after two seconds. */
+  readonly dying?: string
 }
 
 const WELL = { isInService: true, sickness: undefined, release: 'same', answersProbes: true }
@@ -32,6 +34,7 @@ function suffer({
   areNodesLate = false,
   quickPartner,
   hostOfSickNode,
+  dying,
 }: Trouble) {
   const checkup = new Checkup({ id: 'f1', role: 'front', host: 'f1' })
   const condition = { release: 'same', isExcused: false, mustStay: undefined, isDrained: false }
@@ -45,7 +48,9 @@ function suffer({
     }
     checkup.hear('f2', { spare: { cores: 1, bytes: 0 } }, nowMs)
     // Members announce that they are late only now and then.
-    const others = othersOf(areNodesLate && round >= 0 && round % 8 === 0)
+    const others = othersOf(areNodesLate && round >= 0 && round % 8 === 0).map((other) =>
+      other.id === dying && round >= 4 ? { ...other, isInService: false } : other,
+    )
     if (round >= 0 && hostOfSickNode !== undefined)
       others.push({ ...WELL, id: 'n3', role: 'node', host: hostOfSickNode, sickness: 'out' })
     const own = { ...condition, movable: 1, work: IDLE, spare: IDLE }
@@ -77,6 +82,8 @@ t.test('the better its probes get through, the longer a front waits for its move
 
 t.test('a front that reaches one machine well has bad paths, and stays', async (t) => {
   t.same(suffer({ requestMs: 900, probesMs: [LOST], quickPartner: 'f2' }), {})
+  const trouble = { requestMs: 900, probesMs: [LOST], quickPartner: 'f2', dying: 'n2' }
+  t.same(suffer(trouble), {}, 'a machine that has died is no second bad path')
 })
 
 t.test('a front follows the sick node of its machine if their network is bad', async (t) => {
@@ -85,4 +92,13 @@ t.test('a front follows the sick node of its machine if their network is bad', a
   t.ok(suffer(trouble).givesUp! <= 6)
   t.same(suffer({ ...trouble, probesMs: [1] }), {}, 'the node has another fault')
   t.same(suffer({ ...trouble, hostOfSickNode: 'n3' }), {}, 'the node is on another machine')
+})
+
+t.test('a front whose clients are well stays beside a node with a bad disk', async (t) => {
+  const trouble = { requestMs: 2, hostOfSickNode: 'f1' }
+  t.same(suffer({ ...trouble, probesMs: [600] }), {}, 'the machine is far away')
+  for (const first of [0, 4, 30]) {
+    const probesMs = Array.from({ length: 60 }, (_, i) => (i >= first && i < first + 5 ? LOST : 1))
+    t.same(suffer({ ...trouble, probesMs }), {}, `the network stalls once, in round ${first}`)
+  }
 })
