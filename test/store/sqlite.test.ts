@@ -90,7 +90,9 @@ t.test('concurrent opens create one file', async (t) => {
   const stores = await Promise.all(Array.from({ length: 6 }, () => open(path)))
   const incarnations = await Promise.all(stores.map((store) => store.register('n1', LEASE_MS)))
   t.same(new Set(incarnations), new Set([1, 2, 3, 4, 5, 6]))
-  await Promise.all(stores.map((store) => store.close()))
+  // SQLite keeps the log if the last two connections close at the same moment, because each still sees the other.
+  await Promise.all(stores.slice(1).map((store) => store.close()))
+  await stores[0]!.close()
   t.notOk(existsSync(`${path}-wal`), 'the log is merged when the last one closes')
 })
 
