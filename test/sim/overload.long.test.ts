@@ -24,6 +24,8 @@ const LOWER: Readonly<Record<string, number>> = {
 /** The least mean, where that is not 0.05 below the least median. */
 const MEANS: Readonly<Record<string, number>> = {
   'burst at one server beside slow pages': 0.99,
+  'surge at one server beside slow pages': 0.93,
+  'capacity falls beside a crawler': 0.75,
   'flood of exports': 0.5,
   'surge at four slots of 250 ms': 0.8,
   'surge in waves': 0.7,

@@ -1,4 +1,5 @@
 import type { Priority } from '../../route/step.ts'
+import { HEAVY } from './client-weights.ts'
 import type { Kind, KindOfRequest } from './request-kinds.ts'
 
 export interface GatedRequest extends KindOfRequest {
@@ -16,6 +17,8 @@ export class GateEntry {
   readonly clientClass: number
   /** The servers' time that it will probably take. */
   readonly expectedMs: number
+  /** Whether its client is heavy, or its kind has far more requests than usual. */
+  readonly isOfFlood: boolean
   state: 'waiting' | 'sent' | 'over' = 'waiting'
   /** When it began to wait, and then when it was sent. */
   sinceMs = 0
@@ -38,5 +41,6 @@ export class GateEntry {
     this.kind = kind
     this.clientClass = clientClass
     this.expectedMs = expectedMs
+    this.isOfFlood = clientClass >= HEAVY || kind.demand.isSurge
   }
 }

@@ -7,6 +7,7 @@
 import type { Clock } from '../../base/world.ts'
 import { PRIORITIES } from '../../route/step.ts'
 import { CLASSES, ClientWeights, HEAVY, type KnownClient } from './client-weights.ts'
+import { Floods } from './floods.ts'
 import { type GatedRequest, GateEntry } from './gate-entry.ts'
 import { GateQueue } from './gate-queue.ts'
 import { LatencyModel, type LearnedModel, LONG_TARGETS, PERIODS_MAX } from './latency-model.ts'
@@ -29,6 +30,8 @@ export class LatencyGate {
   readonly model: LatencyModel
   readonly targetMs: number
   readonly #clock: Clock
+  readonly #bornMs: number
+  readonly #floods: Floods
   readonly #clients = new ClientWeights()
   /** By rank: the priority, and then the class of the client. */
   readonly #queues = Array.from({ length: PRIORITIES.length * CLASSES }, () => new GateQueue())
@@ -41,7 +44,9 @@ export class LatencyGate {
 
   constructor(clock: Clock, targetMs: number) {
     this.#clock = clock
+    this.#bornMs = clock.nowMs()
     this.targetMs = targetMs
+    this.#floods = new Floods(targetMs)
     this.model = new LatencyModel(targetMs)
   }
 
@@ -75,6 +80,8 @@ export class LatencyGate {
     this.#advance(nowMs)
     model.judge.onRequest()
     const kind = model.kinds.begin(request)
+    const ageTargets = (nowMs - this.#bornMs) / this.targetMs
+    kind.demand.onRequest(ageTargets, model.judge.isCongested, kind.inFlight)
     const clientClass = this.#clients.classOf(request.client)
     const entry = new GateEntry(request, kind, clientClass, this.#capped(kind.baseMs))
     entry.sinceMs = nowMs
@@ -82,13 +89,14 @@ export class LatencyGate {
     const isProbe =
       kind.requests === 0 && FILLING_REQUESTS_PER_KIND * this.#kinds.size <= this.#requests
     this.#count(entry, 1)
-    const isExempt = model.isExempt(entry)
+    const isExempt = this.#isExempt(entry, nowMs)
     const isFirst = this.#waiting === 0 && model.hasRoom(clientClass, nowMs)
     const queue = this.#queueOf(entry)
     if (wasSent || isExempt || isProbe || isFirst) {
       this.#send(entry, nowMs, isExempt)
       if (!wasSent) request.onDecided(true, entry)
     } else if (this.#refuses(rankOf(entry)) && queue.size > model.recent.rate * this.#spareMs) {
+      this.#floods.onHeld(entry, nowMs)
       queue.onRefused()
       this.#refuse(entry)
     } else {
@@ -108,6 +116,7 @@ export class LatencyGate {
       entry.request.client,
       this.#capped(this.model.onResponse(entry, ms, nowMs)),
     )
+    this.#floods.onResponse(entry, this.model.inFlight.oldest)
     this.#end(entry)
     this.#sendWaiting(nowMs)
   }
@@ -156,6 +165,15 @@ export class LatencyGate {
     return isOverloaded && this.model.judge.isFull
   }
 
+  /** Whether the request passes the limit. What a flood has shown of its servers is no evidence against slow pages elsewhere. */
+  #isExempt(entry: GateEntry, nowMs: number): boolean {
+    const { model } = this
+    if (model.isExempt(entry)) return true
+    if (!this.#floods.isBystander(entry, nowMs, model.recent.deadlineMs)) return false
+    const higherRanks = PRIORITIES.indexOf(entry.request.priority) * CLASSES
+    return !this.#queues.some(({ size }, rank) => rank < higherRanks && size > 0)
+  }
+
   #sendWaiting(nowMs: number): void {
     for (let rank = 0; this.#waiting > 0 && rank < this.#queues.length; rank++) {
       const queue = this.#queues[rank]!
@@ -174,6 +192,7 @@ export class LatencyGate {
   #dequeue(entry: GateEntry): void {
     this.#queueOf(entry).delete(entry)
     this.#waiting--
+    this.#floods.onHeld(entry, this.#clock.nowMs())
   }
 
   #send(entry: GateEntry, nowMs: number, isExempt: boolean): void {
@@ -226,7 +245,7 @@ export class LatencyGate {
     const spareMs = this.#spareMs
     for (const entry of queue.fresh) {
       if (nowMs - entry.sinceMs < spareMs / 2) break
-      if (model.isExempt(entry)) this.#admit(entry, nowMs, true)
+      if (this.#isExempt(entry, nowMs)) this.#admit(entry, nowMs, true)
       else queue.markLate(entry)
     }
     // Without evidence, an ordinary request must pass before its client gives up, however long a trial takes.
@@ -234,7 +253,7 @@ export class LatencyGate {
     const waitMsMax = this.#refuses(rank) ? spareMs : periods * model.recent.deadlineMs
     for (const entry of queue.late) {
       if (nowMs - entry.sinceMs < (this.#calmWaitMs(entry, nowMs) ?? waitMsMax)) break
-      const isExempt = model.isExempt(entry)
+      const isExempt = this.#isExempt(entry, nowMs)
       if (isExempt || !model.judge.isFull) this.#admit(entry, nowMs, isExempt)
       else {
         this.#dequeue(entry)

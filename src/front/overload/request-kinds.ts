@@ -1,5 +1,6 @@
 /** Tells the kinds of requests apart, and learns how long each takes without a queue. */
 import { RecentMap } from '../../base/recent-map.ts'
+import { KindDemand } from './kind-demand.ts'
 
 /** Segments with a digit are mostly ids. The names of parameters count, because `?wait=30` often makes a long poll. */
 const VALUES = /\/[^/?\d]*\d[^/?]*|=[^&]*/g
@@ -12,7 +13,7 @@ export const BASE_SAMPLES_MIN = 4
 const HOT_KEY_REQUESTS_MIN = 4
 const HOT_KEY_SHARE_MIN = 1 / 8
 export const MANY_SAMPLES = 32
-const IDLE = { requests: 0, inFlight: 0 }
+const idle = () => ({ requests: 0, inFlight: 0, demand: new KindDemand() })
 
 /** The names of a request's kind, the most specific first: its path without ids, its first two segments, and its first. */
 export function kindsOfPath(method: string, target: string, route: string): string[] {
@@ -25,6 +26,7 @@ export function kindsOfPath(method: string, target: string, route: string): stri
 
 export class Kind {
   readonly name: string
+  readonly demand = new KindDemand()
   /** The mean latency without a queue, and the responses that it is from. */
   baseMs = 0
   samples = 0
@@ -41,6 +43,8 @@ export class Kind {
   healthyShare = 0
   /** The share of its recent requests that far later ones have overtaken, as with long polls. */
   longShare = 0
+  /** The share of its recent requests that overtook those of a flood, or were overtaken, too far for one queue. */
+  apartShare = 0
   /** How often the servers had become slower when it had its last response. */
   slowdowns = 0
 
@@ -68,7 +72,7 @@ export interface KindOfRequest {
   readonly key?: string | undefined
 }
 
-export type LearnedKind = Omit<Kind, 'addBase'>
+export type LearnedKind = Omit<Kind, 'addBase' | 'demand'>
 
 export class RequestKinds {
   /** Kinds that have had enough responses are kept apart, so that a flood of new paths does not push them out. */
@@ -84,7 +88,7 @@ export class RequestKinds {
 
   assume(learned: readonly LearnedKind[]): void {
     for (const kind of learned)
-      this.#known.set(kind.name, Object.assign(new Kind(kind.name), kind, IDLE))
+      this.#known.set(kind.name, Object.assign(new Kind(kind.name), kind, idle()))
   }
 
   /** Returns the kind of a request. `end` must follow. */
@@ -99,7 +103,7 @@ export class RequestKinds {
       ++own.requests >= HOT_KEY_REQUESTS_MIN &&
       own.requests >= HOT_KEY_SHARE_MIN * this.#requests
     )
-      own.hot ??= Object.assign(new HotKey(key), kind, IDLE, { name: key, healthyShare: 0 })
+      own.hot ??= Object.assign(new HotKey(key), kind, idle(), { name: key, healthyShare: 0 })
     return own.hot ?? kind
   }
 

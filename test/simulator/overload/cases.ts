@@ -32,6 +32,27 @@ function pagesOf(d: Draw, more: Partial<Flow> = {}): Flow {
   return { ...d.flow(0), perSecond: 30, client: oneOf(200), path: numbered('/products'), ...more }
 }
 
+/** Pages wait for a dependency, all the time or from the flood on. The flood of imports fills another server. */
+function besideSlowPages(d: Draw, slowMs: number, flood: Partial<Flow>): Scores {
+  const always = { dependency: { msAt: () => slowMs, sigma: 0.2 } }
+  const slow = d.oneOf(always, slowDependency(slowMs, 0, 0.2))
+  const pages = pagesOf(d, { ...slow, perSecond: 10, server: 0 })
+  d.servers.push({ slots: 4, speed: 1 })
+  d.patienceMs = 10_000
+  d.fronts = 1
+  const imports = {
+    fromMs: FROM_MS,
+    server: 1,
+    path: () => '/import',
+    dependency: { msAt: () => 0, sigma: 0 },
+    workMs: logNormal(300, 0.2),
+  }
+  const own = d
+    .run([pages, { ...pages, ...imports, ...flood }])
+    .filter(({ flow }) => flow === pages)
+  return { served: share(own, ({ end }) => end === 'answered') }
+}
+
 const CASES: Readonly<Record<string, (draw: Draw) => Scores>> = {
   'site below its capacity': calmSite,
   'site that is slow, but not full': slowSite,
@@ -76,19 +97,10 @@ const CASES: Readonly<Record<string, (draw: Draw) => Scores>> = {
   },
   'customer with 30 open calls': (d) =>
     d.servesAll([pagesOf(d, { perSecond: 10 }), openCalls(d, 30, 400, 0.9)]),
-  'burst at one server beside slow pages'(d) {
-    const pages = pagesOf(d, { ...slowDependency(1_500, 0, 0.2), perSecond: 10, server: 0 })
-    d.servers.push({ slots: 4, speed: 1 })
-    d.patienceMs = 10_000
-    d.fronts = 1
-    const burst = { fromMs: 10_000, toMs: 12_000, perSecond: 150, server: 1, path: () => '/import' }
-    const all = d.run([
-      pages,
-      { ...pages, ...burst, dependency: { msAt: () => 0, sigma: 0 }, workMs: logNormal(300, 0.2) },
-    ])
-    const own = all.filter(({ flow }) => flow === pages)
-    return { served: share(own, ({ end }) => end === 'answered') }
-  },
+  'burst at one server beside slow pages': (d) =>
+    besideSlowPages(d, 1_500, { toMs: FROM_MS + 2_000, perSecond: 150 }),
+  'surge at one server beside slow pages': (d) =>
+    besideSlowPages(d, d.within(700, 3_000), { toMs: TO_MS, perSecond: d.within(25, 100) }),
   'overloaded site': overloadedSite,
   'page of thumbnails'(d) {
     const width = Math.round(d.capacity * d.within(1, 3))
@@ -160,6 +172,16 @@ const CASES: Readonly<Record<string, (draw: Draw) => Scores>> = {
   },
   'slight overload': (d) => d.holds(d.run([d.flow(0.7), d.flow(0.4, FROM_MS, TO_MS)])),
   'capacity falls': (d) => d.holds(d.run([d.flow(0.8)], d.slowed(0.5)), FROM_MS, 0.5),
+  'capacity falls beside a crawler'(d) {
+    const people = d.flow(0.8, 0, END_MS, { client: anyone })
+    const other = crawler(d, d.capacity, { path: () => '/archive' })
+    return d.holds(d.run([people, other], d.slowed(0.5, 15_000)), 15_000, 0.5)
+  },
+  'capacity falls in a surge at another path'(d) {
+    const pages = d.flow(0.4, 0, END_MS, { client: anyone })
+    const search = d.flow(d.overload, FROM_MS, TO_MS, { client: anyone, path: () => '/search' })
+    return d.holds(d.run([pages, search], d.slowed(0.5, 10_000)), 10_000, 0.5)
+  },
   'capacity falls in a surge': (d) => d.holds(d.run(d.surge, d.slowed(0.5, 10_000)), 10_000, 0.5),
   'capacity grows in a surge': (d) => d.holds(d.run(d.surge, d.slowed(0.4, 0, 10_000)), 10_000),
   'pause in a surge': (d) => d.holds(d.run(d.surge, d.slowed(0, 8_000, 2_000)), 10_000),

@@ -1,0 +1,57 @@
+/**
+ * Finds the slow pages that have no part in a flood, and meet no queue of it. The limit for the flood would starve them: they
+ * need many requests in flight, and a slow dependency keeps them from proving healthy.
+ */
+import type { GateEntry } from './gate-entry.ts'
+import { slackMs } from './recent-latency.ts'
+
+/** A flood sets the limit for so many deadlines after its last request was held back. */
+const FLOOD_DEADLINES = 3
+/** A kind is slow if it takes this part of the target. */
+const SLOW_PART = 0.5
+/** A kind is apart from the flood if this share of about so many of its responses shows that. */
+const [APART_SHARE, APART_SAMPLES] = [0.25, 8]
+/** In one queue, a request overtakes another by at most so many of the other's bases, and this part of the target. */
+const [CHANCE_BASES, CHANCE_PART] = [2, 0.05]
+
+export class Floods {
+  readonly #targetMs: number
+  #heldMs = Number.NEGATIVE_INFINITY
+  /** When the flood's newest request with a response was sent. */
+  #heardSentMs = 0
+
+  constructor(targetMs: number) {
+    this.#targetMs = targetMs
+  }
+
+  onHeld({ isOfFlood }: GateEntry, nowMs: number): void {
+    if (isOfFlood) this.#heldMs = nowMs
+  }
+
+  /** `oldest`: the oldest request that is still in flight. */
+  onResponse(entry: GateEntry, oldest: GateEntry | undefined): void {
+    const { kind, sinceMs } = entry
+    if (entry.isOfFlood) {
+      this.#heardSentMs = Math.max(this.#heardSentMs, sinceMs)
+      return
+    }
+    const isApart =
+      this.#isOvertaken(entry, this.#heardSentMs) ||
+      (oldest?.isOfFlood === true && this.#isOvertaken(oldest, sinceMs))
+    kind.apartShare += (Number(isApart) - kind.apartShare) / APART_SAMPLES
+  }
+
+  isBystander({ isOfFlood, kind }: GateEntry, nowMs: number, deadlineMs: number): boolean {
+    if (nowMs - this.#heldMs > FLOOD_DEADLINES * deadlineMs) return false
+    const { baseMs, recentMs, demand, apartShare } = kind
+    const slowMs = SLOW_PART * this.#targetMs
+    if (isOfFlood || !demand.isUsual || recentMs <= slowMs) return false
+    const isAsSlowAsEver = baseMs > slowMs && recentMs < baseMs + slackMs(this.#targetMs, baseMs)
+    return isAsSlowAsEver || apartShare > APART_SHARE
+  }
+
+  /** Whether a request that was sent at `otherSentMs`, and got its response first, must have met another queue. */
+  #isOvertaken({ kind, sinceMs }: GateEntry, otherSentMs: number): boolean {
+    return otherSentMs - sinceMs > CHANCE_BASES * kind.baseMs + CHANCE_PART * this.#targetMs
+  }
+}
