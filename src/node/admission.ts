@@ -116,7 +116,7 @@ export class Admission {
     if (!load) return undefined
     const reserved = this.#reservedOn(load) + stateBytes
     if (reserved > roomBelow(MEMORY_FULL, load)) {
-      return `node ${node} has no memory for ${stateBytes} bytes`
+      return `node ${node} has no memory for ${stateBytes} bytes of worker state`
     }
     this.#reserved = { load, bytes: reserved }
     return undefined

@@ -222,7 +222,8 @@ export class Node {
         deploy.note,
         admission.draining && 'draining',
         admission.cordoned && 'cordoned',
-        minority && `${minority}: it accepts no new workers and keeps serving its own`,
+        minority &&
+          `${minority}: it accepts no new workers and keeps serving its own; check the other nodes and the network to them`,
       ],
       // The notes about the cluster name the members.
       lastNotes: [hasOtherMap && 'it accepts no new workers until the cluster files are the same'],

@@ -36,7 +36,8 @@ function faultIn(value: unknown): string | undefined {
   // `Response.error()` has status 0. It stands for a failed fetch and cannot be sent.
   if (value.status === 0)
     return 'Response.error() was returned, which cannot be sent; return a Response with a status such as 500'
-  if (value.status < 200 || value.status > 599) return `a Response of status ${value.status}`
+  if (value.status < 200 || value.status > 599)
+    return `a Response of status ${value.status} cannot be sent; use a status from 200 to 599`
   // Node's own `bodyUsed` would build what `lean-response.ts` avoids. A used body fails when it is sent.
   if (!isResponse(value) && value.bodyUsed === true)
     return 'the body of the Response was already read; return an unread Response, or read a clone()'

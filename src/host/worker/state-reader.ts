@@ -75,7 +75,7 @@ export class StateReader {
     const found = loaded ? `epoch ${loaded.epoch}` : 'no worker'
     throw new AriesError(
       'ARIES_E_FENCED',
-      `cannot read the state of ${name}: epoch ${epoch} was requested, the store has ${found}`,
+      `cannot read the state of ${name}, because its ownership has changed: epoch ${epoch} was requested, the store has ${found}`,
     )
   }
 

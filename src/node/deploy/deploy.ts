@@ -91,7 +91,7 @@ export class Deploy {
       }
     }
     const more = count > names.length ? ` and ${count - names.length} more` : ''
-    return `a deploy has stopped, and left ${names.join(', ')}${more} with its code: fix that code, keep its \`version\`, and run \`aries deploy\``
+    return `a deploy has stopped, and left ${names.join(', ')}${more} with its code, while the node otherwise runs the old code: fix the new code, keep its \`version\`, and run \`aries deploy\``
   }
 
   get running(): boolean {

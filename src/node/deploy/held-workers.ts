@@ -23,7 +23,11 @@ export class HeldWorkers {
 
   /** Resolves with the function that takes the final report. Rejects if the deploy is to be given up. */
   async untilReleased(clock: Clock): Promise<Answer> {
-    const timer = clock.after(HOLD_MS, () => this.cancel('no request has let the workers move'))
+    const timer = clock.after(HOLD_MS, () =>
+      this.cancel(
+        `the command that began the deploy did not continue it within ${HOLD_MS} ms; run \`aries deploy\` again`,
+      ),
+    )
     return this.#release.promise.finally(() => timer.cancel())
   }
 

@@ -13,7 +13,10 @@ export interface JobModule {
 
 /** Finds the module below one of `folders`, without symbolic links out of it. Throws `ARIES_E_JOB_REFUSED`. */
 export async function findModule(module: string, folders: readonly string[]): Promise<JobModule> {
-  if (folders.length === 0) refuse('`jobs.folders` is empty in the configuration')
+  if (folders.length === 0)
+    refuse(
+      '`jobs.folders` is empty in the configuration; list the folders whose modules may run as jobs there',
+    )
   if (!ENDINGS.has(extname(module))) {
     refuse(`"${module}" is not a module: it must end with ${[...ENDINGS].join(', ')}`)
   }

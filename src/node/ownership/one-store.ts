@@ -18,7 +18,9 @@ export async function newStoreRefusal(map: ClusterMap, node: string): Promise<st
     ),
   )
   const ids = running.flat()
-  return ids.length === 0 ? undefined : `${ids.join(', ')} already run with a store`
+  return ids.length === 0
+    ? undefined
+    : `${ids.join(', ')} already run with a store, and a new file would be a second store`
 }
 
 const POLL_MS = 100

@@ -67,7 +67,9 @@ export class StoreOutage {
     while (isPaused()) {
       const hasMajority = await this.#askOthers((node, report) => {
         if (!isPaused() || !showsStoreUp(report, lease)) return
-        lease.giveUp(`the lease expired, and ${node} reports that the store is up`)
+        lease.giveUp(
+          `the lease expired, and ${node} reports that the store is up; check the network from this node to the store`,
+        )
       })
       if (!isPaused()) return
       if (!hasMajority) lease.giveUp('the lease expired, and most nodes do not answer either')

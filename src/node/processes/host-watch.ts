@@ -45,11 +45,10 @@ export class HostWatch {
         host.askBlocker()
       }
       if (silentMs < this.#turnMs(host.onlyWorker) + TURN_MARGIN_MS) continue
-      const why = host.isStopped ? 'the system does not run' : 'a worker blocks'
-      this.#log.error(
-        { child: 'host', host: host.id, silentMs, worker: blockerOf(host) },
-        `${why} the host process, which is replaced`,
-      )
+      const why = host.isStopped
+        ? 'the system does not run the host process, which is replaced; check whether a signal or a debugger stopped it, or the machine is short of memory'
+        : 'a worker blocks the host process, which is replaced'
+      this.#log.error({ child: 'host', host: host.id, silentMs, worker: blockerOf(host) }, why)
       host.crashed = !host.isStopped
       host.silentMs = 0
       host.kill()

@@ -137,7 +137,8 @@ export class ParsedRequest {
     else if (text.startsWith('HTTP/1.0\r\n', at + 1)) this.minorVersion = 0
     else throw bad('bad request line: it must end with HTTP/1.1 or HTTP/1.0')
     this.fields = new Fields(text, at + 11, fieldsMax)
-    if (this.method === 'CONNECT' && !acceptsConnect) throw bad('CONNECT is not served')
+    if (this.method === 'CONNECT' && !acceptsConnect)
+      throw bad('the method CONNECT is not supported here')
     const isPath = text.charCodeAt(targetStart) === SLASH && this.method !== 'CONNECT'
     let authority: string | undefined
     if (!isPath) ({ target: this.target, authority } = parseTarget(this.method, this.target))
@@ -266,7 +267,8 @@ function parseFraming(fields: Fields, minorVersion: 0 | 1) {
   }
   if (lengths > 1) throw bad('more than one Content-Length')
   if (codings > 1) throw bad('more than one Transfer-Encoding')
-  if (codings > 0 && lengths > 0) throw bad('Content-Length beside Transfer-Encoding')
+  if (codings > 0 && lengths > 0)
+    throw bad('the request has both Content-Length and Transfer-Encoding')
   if (codings > 0 && minorVersion === 0) throw bad('Transfer-Encoding in HTTP/1.0')
   if (hosts > 1) throw bad('more than one Host')
   if (hosts === 0 && minorVersion === 1) throw bad('no Host')

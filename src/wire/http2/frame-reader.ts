@@ -172,7 +172,7 @@ export class FrameReader {
   }
 
   #beginData(bytes: Buffer, start: number, end: number, flags: number, id: number): number {
-    need(id !== 0, 'DATA without a stream')
+    need(id !== 0, 'a DATA frame on stream 0')
     const isPadded = (flags & PADDED) !== 0
     if (isPadded) needSize(end > start)
     if (isPadded && start === bytes.length) return start - FRAME_HEAD_BYTES
@@ -206,7 +206,7 @@ export class FrameReader {
   }
 
   #headers(bytes: Buffer, start: number, end: number, flags: number, id: number): void {
-    need(id % 2 === 1, 'a client begins only streams with odd ids')
+    need(id % 2 === 1, 'a HEADERS frame with an even stream id')
     const isPadded = (flags & PADDED) !== 0
     const priorityAt = isPadded ? start + 1 : start
     const from = (flags & HAS_PRIORITY) === 0 ? priorityAt : priorityAt + PRIORITY_BYTES
@@ -221,7 +221,7 @@ export class FrameReader {
 
   #continue({ id, isLast, pieces }: OpenBlock, piece: Buffer, flags: number): void {
     pieces.push(Buffer.from(piece))
-    need(pieces.length <= this.#piecesMax, 'a head has too many frames', ENHANCE_YOUR_CALM)
+    need(pieces.length <= this.#piecesMax, 'too many CONTINUATION frames', ENHANCE_YOUR_CALM)
     if ((flags & END_HEADERS) === 0) return
     this.#block = undefined
     const whole = Buffer.concat(pieces)
@@ -237,8 +237,9 @@ export class FrameReader {
     const handler = this.#handler
     const { length } = payload
     if (type === SETTINGS || type === PING || type === GOAWAY) {
-      need(id === 0, 'a frame of the connection names a stream')
-    } else if (type === RST_STREAM || type === PRIORITY) need(id !== 0, 'a frame names no stream')
+      need(id === 0, 'a SETTINGS, PING or GOAWAY frame has a stream id')
+    } else if (type === RST_STREAM || type === PRIORITY)
+      need(id !== 0, 'an RST_STREAM or PRIORITY frame on stream 0')
     switch (type) {
       case WINDOW_UPDATE:
         needSize(length === 4)
@@ -285,11 +286,11 @@ function readSettings(payload: Buffer): ClientSettings {
     const value = payload.readUInt32BE(at + 2)
     if (setting === HEADER_TABLE_SIZE) setsTableSize = true
     else if (setting === ENABLE_PUSH || setting === ENABLE_CONNECT_PROTOCOL) {
-      need(value <= 1, 'a setting must be 0 or 1')
+      need(value <= 1, 'a SETTINGS_ENABLE_* value is neither 0 nor 1')
     } else if (setting === MAX_FRAME_SIZE) {
-      need(value >= FRAME_BYTES_MAX && value < 2 ** 24, 'the size of frames is out of range')
+      need(value >= FRAME_BYTES_MAX && value < 2 ** 24, 'SETTINGS_MAX_FRAME_SIZE is out of range')
     } else if (setting === INITIAL_WINDOW_SIZE) {
-      need(value <= UINT31_MAX, 'a window is too large', FLOW_CONTROL_ERROR)
+      need(value <= UINT31_MAX, 'SETTINGS_INITIAL_WINDOW_SIZE is too large', FLOW_CONTROL_ERROR)
       windows.push(value)
     }
   }

@@ -23,7 +23,7 @@ const TABLE_BYTES_MAX = 4_096
 const SHIFT_MAX = 21
 
 function bad(why: string): ConnectionError {
-  return new ConnectionError(COMPRESSION_ERROR, why)
+  return new ConnectionError(COMPRESSION_ERROR, `invalid HPACK header block: ${why}`)
 }
 
 /** Decodes the header blocks of one connection, in time that is linear in their length. */

@@ -190,7 +190,10 @@ export class Session implements FrameHandler, StreamSession {
       reader.read(chunk)
     } catch (thrown) {
       if (!(thrown instanceof ConnectionError)) throw thrown
-      this.#handler.limited?.(thrown.limit, `a connection was closed: ${thrown.message}`)
+      this.#handler.limited?.(
+        thrown.limit,
+        `a connection was closed, because the peer violated the protocol or a limit: ${thrown.message}`,
+      )
       this.fail(thrown.code, thrown.message)
     }
     if (!reader.isInHead) this.headSinceMs = Number.POSITIVE_INFINITY

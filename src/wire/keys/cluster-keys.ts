@@ -222,7 +222,7 @@ export class ClusterKeys {
   #answer({ cluster, keys }: KeyMessage): KeyMessage {
     const own = this.#config.map.cluster
     if (cluster !== undefined && cluster !== own) {
-      const message = `it is a member of the cluster ${own}, not of ${cluster}`
+      const message = `it is a member of the cluster ${own}, not of ${cluster}; check the addresses in the cluster file`
       throw new AriesError('ARIES_E_CONFIG', message)
     }
     const before = this.#keys
@@ -334,7 +334,7 @@ export class ClusterKeys {
     if (waiting === undefined) return
     if (joins) {
       const message =
-        'no member of the cluster file answers that has the cluster key; start such a member, or check the network'
+        'no member that is in the cluster file and has the cluster key answers; start such a member, or check the network'
       throw new AriesError('ARIES_E_NO_NODE', message)
     }
     this.#keys = [makeKey(clock.wallMs())]

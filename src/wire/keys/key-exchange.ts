@@ -134,7 +134,7 @@ export class KeyExchangeServer {
     const why =
       peer !== undefined && socket.authorized && !socket.isSessionReused()
         ? nameFault(peer, this.#current!)
-        : `it is not valid here (${socket.authorizationError ?? 'there is none'})`
+        : `it is not valid here (${socket.authorizationError ?? 'no certificate was presented'})`
     if (why !== undefined) {
       socket.end(lineOf(new AriesError('ARIES_E_CERTIFICATE', why).toBody()))
       return
@@ -183,7 +183,7 @@ export async function exchangeKeys(
     const error = toAriesError(thrown)
     if (error.code !== 'ARIES_E_INTERNAL') throw error
     const { message } = thrown as Error
-    const text = `${formatAddress(to.host, to.port)} gives no keys: ${message}`
+    const text = `${formatAddress(to.host, to.port)} did not send the cluster key: ${message}`
     throw new AriesError('ARIES_E_NODE_UNREACHABLE', text, { cause: thrown })
   } finally {
     signal.removeEventListener('abort', onTimeout)
@@ -197,7 +197,7 @@ async function openTunnel(socket: Socket, to: Address): Promise<void> {
   const answer = await readUntil(socket, '\r\n\r\n')
   if (answer.startsWith('HTTP/1.1 200 ')) return
   if (answer.startsWith('HTTP/1.1 404 ')) {
-    const message = `${formatAddress(to.host, to.port)} gives no keys: its configuration has no \`certificate\``
+    const message = `${formatAddress(to.host, to.port)} cannot send the cluster key: its configuration has no \`certificate\``
     throw new AriesError('ARIES_E_CERTIFICATE', message)
   }
   const error = new Error(`the other member answers ${JSON.stringify(answer.split('\r\n')[0])}`)
@@ -227,7 +227,9 @@ async function secure(plain: Socket, used: UsableCertificate, to: Address): Prom
   } catch (thrown) {
     const { code, message } = thrown as NodeJS.ErrnoException
     if (wrongName === undefined && !CERTIFICATE_FAULT.test(code ?? '')) throw thrown
-    const why = wrongName ?? `it is not valid by the authorities in ${used.files.ca} (${message})`
+    const why =
+      wrongName ??
+      `it cannot be verified with the certificate authorities in ${used.files.ca} (${message})`
     const text = `the certificate of ${formatAddress(to.host, to.port)} is refused: ${why}`
     throw new AriesError('ARIES_E_CERTIFICATE', text, { cause: thrown })
   }

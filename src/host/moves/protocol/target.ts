@@ -236,7 +236,7 @@ export class Target {
           return this.#open(outcome.epoch, outcome.seq === fence.seq, nowMs)
         }
         return this.#fail({
-          why: `${outcome.node} owns the worker under epoch ${outcome.epoch}`,
+          why: `the owner changed during the move: ${outcome.node} owns the worker under epoch ${outcome.epoch}`,
         })
       }
     }

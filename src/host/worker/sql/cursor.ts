@@ -48,7 +48,7 @@ export class Cursor<Row extends object> implements CountingCursor<Row> {
       this.#next = this.#advance()
     }
     if (!this.#next.done) {
-      const why = `more than ${rowsMax} rows were left when the event waited; read them with toArray() before the next \`await\``
+      const why = `the SQL cursor is closed, because more than ${rowsMax} rows were left when the event waited; read them with toArray() before the next \`await\``
       this.#error = new Error(why)
       this.return()
     }

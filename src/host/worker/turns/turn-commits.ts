@@ -452,7 +452,8 @@ export class TurnCommits implements CommitOwner, Holder {
     this.#doubt?.backlog.clear()
     const turns = this.#backlog?.clear() ?? 0
     if (turns > 0) {
-      const hint = 'its last changes were not committed; only strict durability prevents this loss'
+      const hint =
+        'the last changes of the worker were not committed; only strict durability prevents this loss'
       this.#deps.log.error(
         { worker: this.#name, turns, hint },
         'lost turns of a relaxed worker, their responses may have been sent',

@@ -42,7 +42,7 @@ const ADVICE: readonly (readonly [RegExp, words: string, isFinal: boolean])[] = 
   [/transaction blocks not allowed/, SESSIONS, true],
   [
     /unsupported startup parameter/,
-    'remove it from the url of the store, or add it to `ignore_startup_parameters` in the pooler',
+    'remove that parameter from the url of the store, or add it to `ignore_startup_parameters` in the pooler',
     true,
   ],
   [/^no such (?:database|user)/, 'add it to the configuration of the pooler', true],

@@ -187,7 +187,7 @@ function resultCode(error: unknown): number {
 }
 
 const NO_ACCESS = 'Aries needs write access to the file and its folder'
-const DAMAGED = 'stop all nodes and replace it with a backup, see docs/guides/storage.md'
+const DAMAGED = 'stop all nodes and replace the file with a backup, see docs/guides/storage.md'
 
 /** Advice by result code, where SQLite's message is not enough. */
 const ADVICE: ReadonlyMap<number, string> = new Map([
