@@ -44,7 +44,7 @@ export async function keysRotate(options: RotateOptions): Promise<void> {
   const isByCertificate = config.keys.length === 0 && certificate !== undefined
   const [own] = isByCertificate ? await keysByCertificate(options.admin, certificate) : config.keys
   if (own === undefined && isByCertificate) {
-    const words = `no member at ${options.admin} accepts the certificate ${certificate.cert} and sends the cluster key`
+    const words = `no member at ${options.admin} accepts the certificate ${certificate.cert} and sends the cluster key; check that the member runs, and its \`certificate\` settings`
     throw new AriesError('ARIES_E_ADMIN_UNREACHABLE', words)
   }
   if (own === undefined || (keyFile === undefined && !isByCertificate)) {

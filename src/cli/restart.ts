@@ -223,7 +223,11 @@ class NodeRestart {
   /** Throws if a job runs on the node. Only a drain would wait for jobs or move them. */
   async #mustHaveNoJob(): Promise<void> {
     const job = await this.#runningJob()
-    if (job) throw new AriesError('ARIES_E_MOVE_REFUSED', `${job} still runs there`)
+    if (job)
+      throw new AriesError(
+        'ARIES_E_MOVE_REFUSED',
+        `${job} still runs there; wait for its end, or end it with \`aries kill\``,
+      )
   }
 
   async #runningJob(): Promise<string | undefined> {

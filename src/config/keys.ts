@@ -94,7 +94,7 @@ async function readKeyFile(file: string): Promise<string[] | string> {
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException
     return code === 'ENOENT'
-      ? `the key file does not exist; ${HOW} > the file, and run chmod 600 on it`
+      ? `the key file does not exist; ${HOW}, save the output in that file, and run chmod 600 on it`
       : message
   }
 }

@@ -26,7 +26,7 @@ export function looseMatchWarnings(routes: readonly Route[]): string[] {
     if (later < 0 && !ANY_FOLDER.test(route.path)) return []
     const what =
       later < 0 ? 'the paths of files' : `paths of routes[${positionOf(routes[later]!, later)}]`
-    return `routes[${positionOf(route, i)}].path: also covers ${what}, because a protected route ignores case and a slash at the end; put a route for the paths to serve before it`
+    return `routes[${positionOf(route, i)}].path: also covers ${what}, because a protected route ignores case and a slash at the end; to serve those paths without protection, put a route for them before this route`
   })
 }
 

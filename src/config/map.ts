@@ -78,7 +78,10 @@ function checkVirtualAddresses(
     const address = plainHost(entry.address)
     const owner = members.find(({ host }) => plainHost(host) === address)
     if (owner)
-      document.add(path, `${address} is the address of ${owner.id}; choose one that no machine has`)
+      document.add(
+        path,
+        `${address} is the address of ${owner.id}; choose a virtual IP that no machine has`,
+      )
     else if (seen.has(address)) document.add(path, `${address} is in the list twice`)
     else if (isLoopback(address) || isWildcard(address) || NOT_FOR_CLIENTS.test(address)) {
       document.add(

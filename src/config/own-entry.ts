@@ -37,7 +37,7 @@ export function ownEntry(
   const entry = withOwnAddress(declared, own ?? {})
   const exposed = [entry.host, bindOf(entry)].find((host) => !isLoopback(host))
   if (exposed !== undefined && !hasKeys(config)) {
-    const words = `other machines can reach ${id} at ${exposed}, but no key is set`
+    const words = `other machines can reach ${id} at ${exposed}, but no key is set; set \`key\` or \`keyFile\` in the configuration`
     throw new AriesError('ARIES_E_CONFIG', `${mapFile}: ${words}`)
   }
   return { entry, joining: undefined, own }

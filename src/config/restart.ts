@@ -39,7 +39,7 @@ export function restartNote(
   if (own !== undefined && !isDeepStrictEqual(entry(started), own))
     changed.push('its entry in the cluster file')
   if (changed.length === 0) return undefined
-  return `changed in the configuration, takes effect after a restart of this ${role}: ${changed.join(', ')}`
+  return `a setting has changed in the configuration, and takes effect after a restart of this ${role}: ${changed.join(', ')}`
 }
 
 /** The part of a section that is only read at startup. */

@@ -313,7 +313,7 @@ class RunningFront implements Running {
         this.#isServing &&
           !areShardsServing &&
           'a shard does not serve: one of the threads that serve clients hangs or is restarting',
-        lacksNodes && 'no node is alive',
+        lacksNodes && 'no node is alive, so workers and tasks cannot be reached',
       ],
       lastNotes: [
         ...(addresses?.notes() ?? []),

@@ -12,11 +12,11 @@ export function gossipNotes(
     ...(others.length > 0 ? [otherMap] : []),
     ...unreadable.map(
       (id) =>
-        `cannot read datagrams from ${id}: it has another key or cluster, or its clock differs from ours by more than a day`,
+        `cannot read datagrams from ${id}: it has another key or cluster, or its clock differs from ours by more than a day; compare the cluster key, the cluster name and the time of both machines`,
     ),
     ...mute.map(
       (id) =>
-        `${id} responds to other members, but nothing from it arrives here: the network drops its packets`,
+        `${id} responds to other members, but nothing from it arrives here: the network drops its packets; check the firewalls`,
     ),
   ]
 }

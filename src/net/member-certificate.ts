@@ -70,7 +70,7 @@ export class MemberCertificate {
   get note(): string | undefined {
     if (this.fault !== undefined) return this.fault.message
     if (this.#current === undefined || !expiresSoon(this.#current, Date.now())) return undefined
-    return `certificate ${this.#files.cert} expires on ${dateOf(this.#current.untilMs)}`
+    return `certificate ${this.#files.cert} expires on ${dateOf(this.#current.untilMs)}; renew it`
   }
 
   /** When the certificate in use expires. Undefined: none was read yet. */
@@ -124,7 +124,7 @@ async function load(files: MemberCertificateFiles): Promise<UsableCertificate> {
     throw unusable(files, 'it has no DNS name and no URI, so `certificate.names` is needed')
   }
   if (!isNamed(certificateNames, members)) {
-    const words = `\`certificate.names\` does not allow its own names (${certificateNames.join(', ') || 'none'})`
+    const words = `\`certificate.names\` does not allow its own names (${certificateNames.join(', ') || 'none'}); add a name of this certificate to that list`
     throw unusable(files, words)
   }
   const { createSecureContext } = process.getBuiltinModule('node:tls')

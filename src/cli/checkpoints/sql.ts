@@ -102,7 +102,7 @@ export async function withCheckpointOf<T>(
     }
     return await use(checkpoint).catch((error: unknown) => {
       if ((error as AriesError).code !== 'ARIES_E_CLASS_OLDER') throw error
-      const why = `${file} has \`PRAGMA user_version = ${schemaLength}\`, but the \`schema\` of ${id.class} is shorter`
+      const why = `${file} has \`PRAGMA user_version = ${schemaLength}\`, but the \`schema\` of ${id.class} is shorter; deploy the class with the missing entries first`
       throw new AriesError('ARIES_E_CLASS_OLDER', why, { cause: error })
     })
   } finally {

@@ -208,7 +208,10 @@ function acceptedLines({ generation, durationMs, unseen }: TrialInfo, nodes: str
   const accepted = `the new code is accepted on ${nodes} (generation ${generation}) after a trial of ${formatQuantity(durationMs, 'ms')}`
   return unseen.length === 0
     ? [accepted]
-    : [accepted, `the trial may have missed faults, because the new code met ${unseen.join(', ')}`]
+    : [
+        accepted,
+        `the trial may have missed faults, because the new code handled ${unseen.join(', ')}`,
+      ]
 }
 
 function undoneLines(

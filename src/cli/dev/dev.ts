@@ -185,7 +185,8 @@ async function devConfig(
   const { nodes } = options
   if (nodes === undefined || nodes === config.map.nodes.length) return { config }
   if (config.map.nodes.length === 0) {
-    const why = 'nodes: --nodes needs one node to copy; declare one, or omit --nodes'
+    const why =
+      'nodes: --nodes needs one node to copy, and the cluster file has none; add a node, or omit --nodes'
     throw new AriesError('ARIES_E_CONFIG', `${formatFile(config.mapFile)}: ${why}`)
   }
   const mapFile = join(dataFolder(config), 'dev', 'cluster.yaml')

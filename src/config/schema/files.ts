@@ -7,7 +7,7 @@ const name = z
   .string()
   .regex(
     /^(?!\.)[^/\\\0]+(?:\/(?!\.)[^/\\\0]+)*$/,
-    'must be the name of a file in the folder that is not hidden',
+    'must be the name of a file within the folder, and no part of it may begin with a dot',
   )
 
 /** What describes the bytes that are sent. */
@@ -51,7 +51,7 @@ export const filesTerms = {
         .string()
         .regex(
           /^[^/\\\0]+$/,
-          'must be the name of a file without its folder, such as `*.js`; for a folder, add a route before',
+          'must be the name of a file without its folder, such as `*.js`; for a folder, add a route for that folder before this route',
         ),
       z.record(fileHeader, fieldValue),
     )

@@ -29,7 +29,10 @@ export const nodeEntrySchema = z.strictObject({
   ports: z
     .string()
     .regex(/^\d{1,5}-\d{1,5}$/, 'must be a first and a last port, as in 7400-7431')
-    .refine((text) => portsOf(text) !== undefined, 'must be 8 ports or more, the last up to 65535')
+    .refine(
+      (text) => portsOf(text) !== undefined,
+      'must be a range of at least 8 ports that ends at 65535 or below',
+    )
     .optional()
     .describe(
       'Range of TCP ports for the pool and host processes of the node, such as `7400-7431`, for firewalls and published container ports. A deploy starts new processes before the old ones end, so allow two ports for each process. Absent: any free port.',

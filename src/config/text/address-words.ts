@@ -21,7 +21,7 @@ export function upstreamWords(text: string, kind: 'http' | 'tcp'): string {
   const forms =
     kind === 'tcp'
       ? '`tcp://host:port` or `unix:/path`'
-      : '`http://host:port`, without a path; or `https`, `h2`, `h2c` for `http`, or `unix:/path`'
+      : '`http://host:port`, without a path; or `https`, `h2`, `h2c` in place of `http`, or `unix:/path`'
   const right = nearUpstream(text, kind)
   return `must be ${forms}${right ? `; write \`${right}\`` : ''}`
 }

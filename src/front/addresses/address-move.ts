@@ -99,7 +99,7 @@ export async function moveAddress(
     // Afterwards, the network may not pass a reset from this machine.
     await all('cut', at)
     await holder.call('vacate', at)
-    const late = `the connections did not get there within ${TRANSFER_TIMEOUT_MS} ms; check the load of both fronts, and the network between them`
+    const late = `the connections did not get there within ${TRANSFER_TIMEOUT_MS} ms, so the handover of the open client connections was cancelled; check the load of both fronts, and the network between them`
     const sent = transfer(deps, address, failed.signal)
     const { kinds, lost } = await within(TRANSFER_TIMEOUT_MS, late, sent)
     if (!link.isOpen) throw new Error('the connection to the other front has closed')

@@ -177,7 +177,7 @@ export class Holder {
     /** If it rejects, this front does not have the address. */
     handedHere: async ({ address, term }: { address: string; term: number }): Promise<void> => {
       const { attachment, unable } = this.#attached.get(address) ?? {
-        unable: 'not in the cluster file',
+        unable: 'its cluster file does not have the address',
       }
       if (attachment === undefined || unable !== undefined) throw refused(unable!)
       await attachment.take()

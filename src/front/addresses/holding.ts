@@ -426,12 +426,13 @@ export class Holding {
     const own = { ...claim, hasClients: state.hasClients }
     const isStubborn = nowMs - (claim.rivalSinceMs ?? nowMs) > 2 * deadMs
     for (const [id, rival] of this.#validClaims(state)) {
-      if (this.#isOverruled(state, this.#self)) return `${id} holds it, and is not cut off`
+      if (this.#isOverruled(state, this.#self))
+        return `${id} holds the virtual IP, and is not cut off`
       // A rival that hears no holder may receive nothing at all, unless clients have reached it.
       const isHearing = this.#rows(state).get(id)!.seesHolder || rival.isHandedOver
-      if (isHearing && (beats(rival, own) ?? id < this.#self)) return `${id} holds it`
+      if (isHearing && (beats(rival, own) ?? id < this.#self)) return `${id} holds the virtual IP`
       if (isStubborn && rival.hasClients && rival.term >= claim.term)
-        return `${id} holds it, too, and does not hear this front`
+        return `${id} also holds the virtual IP, and receives no packets from this front`
     }
     if (nowMs >= claim.expiresMs)
       return 'the virtual IP was handed over, and its new holder is silent'

@@ -99,7 +99,7 @@ export class OnInterface implements Attachment {
       if (!this.#isHere)
         return (
           at &&
-          `it is on ${at} already: from keepalived, perhaps, or from an earlier process; remove the address from that interface`
+          `it is on ${at} already, perhaps added by keepalived or an earlier process; remove the address from that interface`
         )
       this.#keep(at !== undefined, nowMs)
       return undefined
@@ -116,7 +116,7 @@ export class OnInterface implements Attachment {
     if (name === undefined) {
       const last = this.#neighbours?.interface.name
       if (last !== undefined && all[last] === undefined) return `${last} is down or has no carrier`
-      return 'no interface that is up is in its network; name one with `interface`'
+      return 'no active network interface is in the subnet of this address; set `interface` of the virtual IP'
     }
     if (isEdgeOfNetwork(address, all))
       return 'it is the first or the last address of its network; choose another address'

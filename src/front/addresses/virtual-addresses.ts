@@ -365,7 +365,7 @@ export class VirtualAddresses {
   #whyNoTarget(): string {
     const unreached = this.#view.peers.find((id) => this.#links.to(id) === undefined)
     return unreached === undefined
-      ? 'no other front can take it; `aries status` says why'
+      ? 'no other front can take it over; `aries status` says why'
       : this.#unreachedNote(unreached)
   }
 
@@ -636,7 +636,7 @@ export class VirtualAddresses {
         unable ??
         (isPending ? (view.note ?? 'its command is taking it') : undefined) ??
         (this.#isDraining ? 'it is drained' : undefined) ??
-        (stranger && `the machine ${stranger} has it`) ??
+        (stranger && `the machine ${stranger} has the address`) ??
         impairment
       return {
         address,

@@ -49,7 +49,7 @@ export class FileNotes {
   notes(): readonly string[] {
     const path = this.#stalledPath
     if (path === undefined) return this.#found
-    return [`the file system of ${path} does not respond`, ...this.#found]
+    return [`the file system of ${path} does not respond; check its disk or mount`, ...this.#found]
   }
 
   get #stalledPath(): string | undefined {

@@ -58,7 +58,7 @@ export function linkLost(
 }
 
 export function nodeDead(target: Target, phase: SentPhase): Verdict {
-  const error = badGateway(target, 'failed: its node was found dead')
+  const error = badGateway(target, 'failed: the cluster has declared its node dead')
   return { phase, error, how: 'again', blameless: true }
 }
 

@@ -467,7 +467,9 @@ function endOf({ file, certificate: it }: InUse, nowMs: number): [string] | unde
   if (fault !== undefined)
     return [`the certificate ${file} of ${it.subject} is not valid: ${fault}; replace it`]
   if (!expiresSoon(it, nowMs)) return undefined
-  return [`the certificate ${file} of ${it.subject} expires on ${dateOf(it.untilMs)}`]
+  return [
+    `the certificate ${file} of ${it.subject} expires on ${dateOf(it.untilMs)}; check its renewal`,
+  ]
 }
 
 /** By file. One changes when its file is written or replaced. */

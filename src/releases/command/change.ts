@@ -164,7 +164,7 @@ export class Change {
         `The fronts cannot open the store (${all[0]!.storeProblem}). If the new nodes cannot open it either, all later pushes fail, because a push needs the store.`,
     ].filter((risk) => risk !== false)
     if (risks.length > 0 && !(await confirm(`${risks.join(' ')} Go on?`)))
-      refuse('the question was not answered with yes')
+      refuse('the change was not confirmed')
   }
 
   async #manifestOf(release: string | undefined): Promise<Manifest | undefined> {
@@ -284,7 +284,7 @@ export class Change {
     const { ledger } = this.#cluster
     // A member that starts closes its admin port for a while.
     const starts = isAccepted && first.isWaiting
-    let why = 'the release has not reached it in time; `aries status` says more'
+    let why = 'the member did not switch to the release in time; see `aries status`'
     for (const endMs = performance.now() + SETTLE_MS_MAX; performance.now() < endMs; ) {
       try {
         await client.call('adopt', { ledger })

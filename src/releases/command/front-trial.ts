@@ -46,7 +46,8 @@ export async function tryOnFront(trial: FrontTrial): Promise<Reached | undefined
   for (const endMs = performance.now() + durationMs; performance.now() < endMs; ) {
     await sleep(ROUND_MS, undefined, { signal })
     const now = await read()
-    if (!now[chosen]!.isStaged) refuse(`${front.id} has restarted during its trial`)
+    if (!now[chosen]!.isStaged)
+      refuse(`${front.id} has restarted during its trial of the new configuration; push again`)
     const during = now.map((counts, i) => between(start[i]!, counts))
     const why = complaintOf({
       before: past,

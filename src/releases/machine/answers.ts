@@ -65,7 +65,10 @@ export async function answerStep(
   step: string,
   request: IncomingMessage,
 ): Promise<RawAnswer> {
-  if (follower.hasOptedOut) refuse('its machine no longer accepts releases')
+  if (follower.hasOptedOut)
+    refuse(
+      'its machine no longer accepts releases, because the configuration of that machine has no `releases`',
+    )
   const isStream = Object.hasOwn(STREAM_STEPS, step)
   if (!isStream && !Object.hasOwn(JSON_STEPS, step)) malformed()
   const given = isStream
@@ -89,5 +92,8 @@ function endWithCommand(upload: IncomingMessage, isHeard: () => boolean): void {
 }
 
 function malformed(): never {
-  throw new AriesError('ARIES_E_BAD_REQUEST', 'the step of the release is unknown or malformed')
+  throw new AriesError(
+    'ARIES_E_BAD_REQUEST',
+    'the member does not understand this request of a push or rollback; check that the command and the member are the same version of Aries',
+  )
 }

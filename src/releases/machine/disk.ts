@@ -88,7 +88,8 @@ export class Draft {
   async fill(contents: AsyncIterable<Buffer>): Promise<void> {
     const progressFile = `${this.#draft}.progress`
     const progress = fs.existsSync(progressFile) ? readJson<Progress>(progressFile) : undefined
-    if (progress?.release !== this.#release) refuse('the files of this release were not offered')
+    if (progress?.release !== this.#release)
+      refuse('the files of this release were not offered before they were sent; push again')
     const manifest = readJson<Manifest>(`${this.#draft}.manifest`)
     const missing = progress.missing.map((i) => manifest.entries[i]!)
     let { done, hasFlushFailed = false } = progress

@@ -182,7 +182,9 @@ export class ReleaseFolder {
   }
 
   #existing(release: string): string {
-    return this.has(release) ? this.pathOf(release) : refuse(`it lacks the release ${release}`)
+    return this.has(release)
+      ? this.pathOf(release)
+      : refuse(`this machine does not have the release ${release}`)
   }
 
   #onDraft<T>(job: string, release: string, input: Readable | Buffer): Promise<T> {

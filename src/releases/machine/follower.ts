@@ -79,8 +79,12 @@ export class Follower {
   }
 
   get note(): string | undefined {
-    if (this.#trouble) return `it does not serve the accepted release: ${this.#trouble.why}`
-    return this.#stage && `a push tries the release ${this.#stage.release} here`
+    if (this.#trouble)
+      return `this member does not serve the accepted release: ${this.#trouble.why}`
+    return (
+      this.#stage &&
+      `a push tries the release ${this.#stage.release} on this member; the release is not accepted yet`
+    )
   }
 
   get ledger(): Ledger {
@@ -367,7 +371,8 @@ export class Follower {
     // A member that the cluster file no longer has stops instead.
     while (!this.#isInForce(release, map) && !this.#stopping.signal.aborted) {
       if (member.refusal) refuse(member.refusal)
-      if (performance.now() > endMs) refuse('its configuration has not taken effect in time')
+      if (performance.now() > endMs)
+        refuse('the configuration of the release did not take effect in time')
       await sleep(POLL_MS)
     }
   }

@@ -70,7 +70,9 @@ export async function fetchRelease(
     }
   }
   if (folder.has(release)) return
-  refuse(`it cannot fetch the release ${release} (${failures.slice(-3).join('; ') || 'no peer'})`)
+  refuse(
+    `this member cannot fetch the release ${release} (${failures.slice(-3).join('; ') || 'there is no other member to ask'})`,
+  )
 }
 
 /** The ledger in the store, which only nodes open. */

@@ -39,7 +39,10 @@ export async function openWaitingRoom(init: WaitingRoomInit): Promise<() => Prom
       )
     guard.admit(OPERATIONS.releaseStep, request, response)
     if ((request.headers[HEADER.member] ?? id) !== id)
-      throw new AriesError('ARIES_E_NODE_UNREACHABLE', `this admin port belongs to ${id}`)
+      throw new AriesError(
+        'ARIES_E_NODE_UNREACHABLE',
+        `this admin port belongs to ${id}, but the request is for another member`,
+      )
     return init.answer(step, request)
   }
   const serve = async (request: IncomingMessage, response: ServerResponse): Promise<void> => {

@@ -135,7 +135,8 @@ export function* contentsOf(folder: string, entries: readonly Entry[]): Generato
     try {
       for (let left = bytes; left > 0; ) {
         const read = readSync(file, chunk, filled, Math.min(left, CHUNK_BYTES - filled), null)
-        if (read === 0) refuse(`${path} has changed since it was listed`)
+        if (read === 0)
+          refuse(`${path} has changed while the release was being sent; run the command again`)
         left -= read
         filled += read
         if (filled < CHUNK_BYTES) continue
