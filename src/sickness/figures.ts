@@ -43,12 +43,34 @@ export function bucketOf(ms: number): number {
 }
 
 export function median(values: readonly number[]): number {
-  return values.toSorted((a, b) => a - b)[values.length >> 1] ?? 0
+  return new Float64Array(values).sort()[values.length >> 1] ?? 0
 }
 
+/** A round stays in the window for many others, so it is summed up once. */
 interface Round {
   readonly atMs: number
   readonly outcomes: readonly Outcome[]
+  /** The units, the worst time of each, and the worst of all. */
+  readonly units: readonly number[]
+  readonly timesMs: readonly number[]
+  readonly worstMs: number
+  readonly histogram: readonly number[]
+}
+
+function roundOf(atMs: number, outcomes: readonly Outcome[]): Round {
+  const worst = new Map<number, number>()
+  for (const each of outcomes)
+    worst.set(each.unit, Math.max(timeOf(each), worst.get(each.unit) ?? 0))
+  const timesMs = [...worst.values()]
+  const worstMs = timesMs.reduce((most, ms) => Math.max(most, ms), 0)
+  return {
+    atMs,
+    outcomes,
+    units: [...worst.keys()],
+    timesMs,
+    worstMs,
+    histogram: histogramOf(timesMs),
+  }
 }
 
 /** The outcomes of one kind of work. */
@@ -64,7 +86,7 @@ export class Window {
   /** What was added since the last call becomes the newest round. */
   endRound(nowMs: number): void {
     const kept = this.#rounds.filter(({ atMs }) => nowMs - atMs < WINDOW_MS)
-    this.#rounds = [...kept, { atMs: nowMs, outcomes: this.#coming }]
+    this.#rounds = [...kept, roundOf(nowMs, this.#coming)]
     this.#coming = []
     this.#figures = undefined
   }
@@ -79,7 +101,7 @@ export class Window {
 
   /** Whether anything has failed or has taken longer than that. Much cheaper than `figures`. */
   hasWorseThan(ms: number): boolean {
-    return this.#rounds.some(({ outcomes }) => outcomes.some((each) => timeOf(each) > ms))
+    return this.#rounds.some(({ worstMs }) => worstMs > ms)
   }
 
   get figures(): OwnFigures {
@@ -93,30 +115,32 @@ function timeOf({ ms, result }: Outcome): number {
 }
 
 function figuresOf(rounds: readonly Round[]): OwnFigures {
-  const all = rounds.flatMap(({ outcomes }) => outcomes)
-  const { chronic, isChronic } = chronicUnits(all)
-  const ignored = isChronic ? new Set<number>() : chronic
-  const worstOf = (outcomes: readonly Outcome[]): number[] => {
-    const worst = new Map<number, number>()
-    for (const each of outcomes) {
-      if (ignored.has(each.unit)) continue
-      worst.set(each.unit, Math.max(timeOf(each), worst.get(each.unit) ?? 0))
+  if (rounds.every(({ worstMs }) => worstMs <= LATE_MS_MIN)) return sumOf(rounds, false)
+  const { chronic, isChronic } = chronicUnits(rounds.flatMap(({ outcomes }) => outcomes))
+  if (isChronic || chronic.size === 0) return sumOf(rounds, isChronic)
+  const counted = ({ unit }: Outcome): boolean => !chronic.has(unit)
+  const kept = rounds.map(({ atMs, outcomes }) => roundOf(atMs, outcomes.filter(counted)))
+  const leftOut = rounds.flatMap(({ units }) => units.filter((unit) => chronic.has(unit))).length
+  return { ...sumOf(kept, false), leftOut: [leftOut, chronic.size] }
+}
+
+function sumOf(rounds: readonly Round[], isChronic: boolean): OwnFigures {
+  const counts = histogramOf([])
+  const worst = new Map<number, number>()
+  const goodMs: number[] = []
+  for (const { units, timesMs, histogram } of rounds) {
+    for (let bucket = 0; bucket < BUCKETS; bucket++) counts[bucket]! += histogram[bucket]!
+    for (let i = 0; i < units.length; i++) {
+      const ms = timesMs[i]!
+      if (ms > (worst.get(units[i]!) ?? -1)) worst.set(units[i]!, ms)
+      if (ms !== FAILED) goodMs.push(ms)
     }
-    return [...worst.values()]
   }
-  const timesMs = rounds.map(({ outcomes }) => worstOf(outcomes))
-  const flat = timesMs.flat()
-  const typicalMs = Math.round(10 * median(flat.filter((ms) => ms !== FAILED))) / 10
-  const ignoredIn = ({ outcomes }: Round): number =>
-    new Set(outcomes.map(({ unit }) => unit).filter((unit) => ignored.has(unit))).size
   return {
-    rounds: histogramOf(flat),
-    units: histogramOf(worstOf(all)),
-    typicalMs,
-    ...(ignored.size > 0 && {
-      leftOut: [rounds.reduce((sum, round) => sum + ignoredIn(round), 0), ignored.size],
-    }),
-    timesMs,
+    rounds: counts,
+    units: histogramOf(worst.values()),
+    typicalMs: Math.round(10 * median(goodMs)) / 10,
+    timesMs: rounds.map(({ timesMs }) => timesMs),
     isChronic,
   }
 }
@@ -136,8 +160,8 @@ function chronicUnits(outcomes: readonly Outcome[]): {
   return { chronic: new Set(chronic), isChronic: 2 * chronic.length >= badCounts.size }
 }
 
-function histogramOf(timesMs: readonly number[]): number[] {
-  const counts = Array.from({ length: BUCKETS }, () => 0)
+function histogramOf(timesMs: Iterable<number>): number[] {
+  const counts = new Array<number>(BUCKETS).fill(0)
   for (const ms of timesMs) counts[bucketOf(ms)]!++
   return counts
 }
