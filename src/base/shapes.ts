@@ -126,9 +126,13 @@ export const list =
 export const record =
   <F extends Fields>(fields: F) =>
   (value: unknown): value is ValueOf<F> =>
-    typeof value === 'object' &&
-    value !== null &&
-    Object.entries(fields).every(([name, check]) => check((value as Record<string, unknown>)[name]))
+    typeof value === 'object' && value !== null && hasFields(value, fields)
+
+function hasFields(value: object, fields: Fields): boolean {
+  for (const name in fields)
+    if (!fields[name]!((value as Record<string, unknown>)[name])) return false
+  return true
+}
 
 export const owner = record({ node: text, host: text, port: count, epoch: count })
 
@@ -136,6 +140,6 @@ export const owner = record({ node: text, host: text, port: count, epoch: count 
 export function checkShape(message: { readonly type: string }, shapes: Shapes): void {
   const { type } = message
   const fields = Object.hasOwn(shapes, type) ? shapes[type] : undefined
-  if (fields && record(fields)(message)) return
+  if (fields && hasFields(message, fields)) return
   throw new Error(`not a message: ${type.slice(0, 40)}`)
 }
