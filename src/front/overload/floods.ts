@@ -3,7 +3,7 @@
  * need many requests in flight, and a slow dependency keeps them from proving healthy.
  */
 import type { GateEntry } from './gate-entry.ts'
-import { slackMs } from './recent-latency.ts'
+import { isDelayed, slackMs } from './recent-latency.ts'
 
 /** A flood sets the limit for so many deadlines after its last request was held back. */
 const FLOOD_DEADLINES = 3
@@ -17,7 +17,7 @@ const [CHANCE_BASES, CHANCE_PART] = [2, 0.05]
 export class Floods {
   readonly #targetMs: number
   #heldMs = Number.NEGATIVE_INFINITY
-  /** When the flood's newest request with a response was sent. */
+  /** When the flood's newest request with a response was sent, unless that response was quick. */
   #heardSentMs = 0
 
   constructor(targetMs: number) {
@@ -32,7 +32,9 @@ export class Floods {
   onResponse(entry: GateEntry, oldest: GateEntry | undefined): void {
     const { kind, sinceMs } = entry
     if (entry.isOfFlood) {
-      this.#heardSentMs = Math.max(this.#heardSentMs, sinceMs)
+      // A quick response, as from a cache, has not met the flood's queue, and overtakes the pages in that queue, too.
+      if (isDelayed(this.#targetMs, 0, entry.spentMs!))
+        this.#heardSentMs = Math.max(this.#heardSentMs, sinceMs)
       return
     }
     const isApart =

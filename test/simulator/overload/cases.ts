@@ -177,6 +177,12 @@ const CASES: Readonly<Record<string, (draw: Draw) => Scores>> = {
     const other = crawler(d, d.capacity, { path: () => '/archive' })
     return d.holds(d.run([people, other], d.slowed(0.5, 15_000)), 15_000, 0.5)
   },
+  'capacity falls beside a crawler of cached files'(d) {
+    const people = d.flow(0.8, 0, END_MS, { client: anyone })
+    const pages = crawler(d, d.capacity, { path: () => '/archive' })
+    const files = crawler(d, 2, { path: () => '/logo', isIdle: true, workMs: () => 5 })
+    return d.holds(d.run([people, pages, files], d.slowed(0.5, 15_000)), 15_000, 0.5)
+  },
   'capacity falls in a surge at another path'(d) {
     const pages = d.flow(0.4, 0, END_MS, { client: anyone })
     const search = d.flow(d.overload, FROM_MS, TO_MS, { client: anyone, path: () => '/search' })
