@@ -7,18 +7,25 @@ const CHANCE_REQUESTS = 8
 /** The servers do not keep up with a kind if its usual requests of so many targets are in flight. */
 const BACKLOG_TARGETS = 5
 
+export type LearnedDemand = Pick<KindDemand, 'recent' | 'usual'>
+
 /** Tells whether the requests of one kind come as fast as they usually do. */
 export class KindDemand {
-  #recent = 0
-  #usual = 0
-  #askedTargets = 0
+  recent: number
+  usual: number
+  #askedTargets: number | undefined
+
+  constructor({ recent = 0, usual = 0 }: Partial<LearnedDemand> = {}) {
+    this.recent = recent
+    this.usual = usual
+  }
 
   get isUsual(): boolean {
-    return this.#recent <= USUAL_FACTOR * this.#usual + 1
+    return this.recent <= USUAL_FACTOR * this.usual + 1
   }
 
   get isSurge(): boolean {
-    return this.#recent > SURGE_FACTOR * this.#usual + CHANCE_REQUESTS
+    return this.recent > SURGE_FACTOR * this.usual + CHANCE_REQUESTS
   }
 
   /**
@@ -26,13 +33,13 @@ export class KindDemand {
    * `ageTargets`: how long the gate has existed. `inFlight`: the kind's requests at the servers.
    */
   onRequest(ageTargets: number, isCongested: boolean, inFlight: number): void {
-    const targets = ageTargets - this.#askedTargets
+    const targets = ageTargets - (this.#askedTargets ?? ageTargets)
     const span = Math.max(RECENT_TARGETS, Math.min(USUAL_TARGETS, ageTargets))
-    const backlog = (BACKLOG_TARGETS / RECENT_TARGETS) * this.#usual + CHANCE_REQUESTS
-    if (isCongested && inFlight > backlog) this.#usual = 0
+    const backlog = (BACKLOG_TARGETS / RECENT_TARGETS) * this.usual + CHANCE_REQUESTS
+    if (isCongested && inFlight > backlog) this.usual = 0
     else if (!isCongested || this.isUsual)
-      this.#usual = this.#usual * Math.exp(-targets / span) + RECENT_TARGETS / span
-    this.#recent = this.#recent * Math.exp(-targets / RECENT_TARGETS) + 1
+      this.usual = this.usual * Math.exp(-targets / span) + RECENT_TARGETS / span
+    this.recent = this.recent * Math.exp(-targets / RECENT_TARGETS) + 1
     this.#askedTargets = ageTargets
   }
 }

@@ -1,6 +1,6 @@
 /** Tells the kinds of requests apart, and learns how long each takes without a queue. */
 import { RecentMap } from '../../base/recent-map.ts'
-import { KindDemand } from './kind-demand.ts'
+import { KindDemand, type LearnedDemand } from './kind-demand.ts'
 
 /** Segments with a digit are mostly ids. The names of parameters count, because `?wait=30` often makes a long poll. */
 const VALUES = /\/[^/?\d]*\d[^/?]*|=[^&]*/g
@@ -13,7 +13,11 @@ export const BASE_SAMPLES_MIN = 4
 const HOT_KEY_REQUESTS_MIN = 4
 const HOT_KEY_SHARE_MIN = 1 / 8
 export const MANY_SAMPLES = 32
-const idle = () => ({ requests: 0, inFlight: 0, demand: new KindDemand() })
+const idle = (demand?: LearnedDemand) => ({
+  requests: 0,
+  inFlight: 0,
+  demand: new KindDemand(demand),
+})
 
 /** The names of a request's kind, the most specific first: its path without ids, its first two segments, and its first. */
 export function kindsOfPath(method: string, target: string, route: string): string[] {
@@ -72,7 +76,8 @@ export interface KindOfRequest {
   readonly key?: string | undefined
 }
 
-export type LearnedKind = Omit<Kind, 'addBase' | 'demand'>
+/** Fronts before 0.7.0 hand over no demand. */
+export type LearnedKind = Omit<Kind, 'addBase' | 'demand'> & { readonly demand?: LearnedDemand }
 
 export class RequestKinds {
   /** Kinds that have had enough responses are kept apart, so that a flood of new paths does not push them out. */
@@ -88,7 +93,7 @@ export class RequestKinds {
 
   assume(learned: readonly LearnedKind[]): void {
     for (const kind of learned)
-      this.#known.set(kind.name, Object.assign(new Kind(kind.name), kind, idle()))
+      this.#known.set(kind.name, Object.assign(new Kind(kind.name), kind, idle(kind.demand)))
   }
 
   /** Returns the kind of a request. `end` must follow. */

@@ -101,6 +101,10 @@ const CASES: Readonly<Record<string, (draw: Draw) => Scores>> = {
     besideSlowPages(d, 1_500, { toMs: FROM_MS + 2_000, perSecond: 150 }),
   'surge at one server beside slow pages': (d) =>
     besideSlowPages(d, d.within(700, 3_000), { toMs: TO_MS, perSecond: d.within(25, 100) }),
+  'restart in a surge beside slow pages'(d) {
+    d.more = { restartMs: 13_000 }
+    return besideSlowPages(d, d.within(700, 1_500), { toMs: TO_MS, perSecond: d.within(25, 100) })
+  },
   'overloaded site': overloadedSite,
   'page of thumbnails'(d) {
     const width = Math.round(d.capacity * d.within(1, 3))
