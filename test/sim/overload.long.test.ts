@@ -16,6 +16,7 @@ const LOWER: Readonly<Record<string, number>> = {
   'dependency slows as a surge ends': 0.45,
   'dependency slows gradually': 0.95,
   'flood of exports': 0.65,
+  'surge at 90 slow paths beside a crawler': 0.7,
   'surge in waves': 0.8,
   'surge at 0.6 of the target': 0.85,
   'unequal requests': 0.85,

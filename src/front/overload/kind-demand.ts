@@ -4,6 +4,8 @@ const [RECENT_TARGETS, USUAL_TARGETS] = [2, 10]
 const [USUAL_FACTOR, SURGE_FACTOR] = [1.6, 2]
 /** So many further requests can coincide by chance. */
 const CHANCE_REQUESTS = 8
+/** A kind that usually has fewer recent requests is too rare to show a surge, which may be spread over many such kinds. */
+const USUAL_REQUESTS_MIN = 4
 /** The servers do not keep up with a kind if its usual requests of so many targets are in flight. */
 const BACKLOG_TARGETS = 5
 
@@ -21,7 +23,7 @@ export class KindDemand {
   }
 
   get isUsual(): boolean {
-    return this.recent <= USUAL_FACTOR * this.usual + 1
+    return this.usual >= USUAL_REQUESTS_MIN && this.recent <= USUAL_FACTOR * this.usual + 1
   }
 
   get isSurge(): boolean {
@@ -29,7 +31,7 @@ export class KindDemand {
   }
 
   /**
-   * A surge does not become usual while it congests the servers.
+   * Only a young gate learns the usual number during a congestion, because a surge would creep into that number.
    * `ageTargets`: how long the gate has existed. `inFlight`: the kind's requests at the servers.
    */
   onRequest(ageTargets: number, isCongested: boolean, inFlight: number): void {
@@ -37,7 +39,7 @@ export class KindDemand {
     const span = Math.max(RECENT_TARGETS, Math.min(USUAL_TARGETS, ageTargets))
     const backlog = (BACKLOG_TARGETS / RECENT_TARGETS) * this.usual + CHANCE_REQUESTS
     if (isCongested && inFlight > backlog) this.usual = 0
-    else if (!isCongested || this.isUsual)
+    else if (!isCongested || (ageTargets < USUAL_TARGETS && this.isUsual))
       this.usual = this.usual * Math.exp(-targets / span) + RECENT_TARGETS / span
     this.recent = this.recent * Math.exp(-targets / RECENT_TARGETS) + 1
     this.#askedTargets = ageTargets

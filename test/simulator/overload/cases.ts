@@ -187,6 +187,17 @@ const CASES: Readonly<Record<string, (draw: Draw) => Scores>> = {
     const files = crawler(d, 2, { path: () => '/logo', isIdle: true, workMs: () => 5 })
     return d.holds(d.run([people, pages, files], d.slowed(0.5, 15_000)), 15_000, 0.5)
   },
+  'surge at 90 slow paths beside a crawler'(d) {
+    const path = (random: Random): string => `/${'k'.repeat(90 * random.next())}`
+    const pages = { client: anyone, path }
+    d.use(16, 600, 0.2).fronts = 1
+    const before = d.flow(0.6, 0, 100_000, pages)
+    const times = { fromMs: 55_000, toMs: 55_000, insistsUntilMs: 100_000 }
+    const other = { ...crawler(d, 40, { path: () => '/archive' }), ...times }
+    const all = d.run([before, other, d.flow(d.within(0.7, 2), 60_000, 100_000, pages)])
+    const inTime = between(all, 60_000, 100_000).filter(isInTime).length
+    return { 'of capacity': inTime / (40 * d.capacity) }
+  },
   'capacity falls in a surge at another path'(d) {
     const pages = d.flow(0.4, 0, END_MS, { client: anyone })
     const search = d.flow(d.overload, FROM_MS, TO_MS, { client: anyone, path: () => '/search' })
