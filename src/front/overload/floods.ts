@@ -45,9 +45,10 @@ export class Floods {
 
   isBystander({ isOfFlood, kind }: GateEntry, nowMs: number, deadlineMs: number): boolean {
     if (nowMs - this.#heldMs > FLOOD_DEADLINES * deadlineMs) return false
-    const { baseMs, recentMs, demand, apartShare } = kind
+    const { baseMs, recentMs, demand, apartShare, inFlight } = kind
     const slowMs = SLOW_PART * this.#targetMs
     if (isOfFlood || !demand.isUsual || recentMs <= slowMs) return false
+    if (inFlight >= demand.inFlightMax) return false
     const isAsSlowAsEver = baseMs > slowMs && recentMs < baseMs + slackMs(this.#targetMs, baseMs)
     return isAsSlowAsEver || apartShare > APART_SHARE
   }

@@ -81,7 +81,7 @@ export class LatencyGate {
     model.judge.onRequest()
     const kind = model.kinds.begin(request)
     const ageTargets = (nowMs - this.#bornMs) / this.targetMs
-    kind.demand.onRequest(ageTargets, model.judge.isCongested, kind.inFlight)
+    kind.demand.onRequest(ageTargets, model.judge.isCongested)
     const clientClass = this.#clients.classOf(request.client)
     const entry = new GateEntry(request, kind, clientClass, this.#capped(kind.baseMs))
     entry.sinceMs = nowMs

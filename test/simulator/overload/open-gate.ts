@@ -11,7 +11,7 @@ export class OpenGateCheck {
   /** The requests that the gate holds back. */
   waiting = 0
   readonly #gate: LatencyGate
-  /** The longest time that a request has spent at the servers, and at least half the target. */
+  /** The longest time that a request of any gate has spent at the servers, and at least half the target. */
   #roundMs: number
   /** The lowest limit since the limit last doubled, or had a reason not to. */
   #limit = 0

@@ -126,7 +126,7 @@ export function run(scene: Scene, seed: number, hasTarget = true): Outcome[] {
       isOver = true
       patience?.cancel()
       if (sentMs === undefined) check.waiting--
-      else check.onLeftServers(clock.nowMs() - sentMs)
+      else for (const each of checks.values()) each.onLeftServers(clock.nowMs() - sentMs)
       if (end === 'refused') check.onRefused()
       if (entry && end === 'answered') gate.answered(entry, clock.nowMs() - sentMs!)
       if (entry && end === 'left') gate.leave(entry, true)
