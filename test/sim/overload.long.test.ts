@@ -46,3 +46,7 @@ for (const name of CASE_NAMES) {
     }
   })
 }
+
+t.test('requests whose clients have left do not keep idle servers closed', async (t) => {
+  t.doesNotThrow(() => distributionsOf('surge in waves', 5_200_020, 1))
+})

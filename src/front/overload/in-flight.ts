@@ -12,6 +12,11 @@ export class InFlight {
   /** How many requests have ever turned out to be in no queue. They have made the numbers in flight look too large. */
   overtaken = 0
 
+  /** Only the response to a new request can then show whether the servers still work on them. */
+  get areAllAbandoned(): boolean {
+    return this.all.size > 0 && this.all.size === this.abandoned.size
+  }
+
   get oldest(): GateEntry | undefined {
     return this.all.values().next().value
   }

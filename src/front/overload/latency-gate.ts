@@ -87,7 +87,8 @@ export class LatencyGate {
     entry.sinceMs = nowMs
     // If a few kinds fill the gate, one request of each other kind tries whether it meets their queue.
     const isProbe =
-      kind.requests === 0 && FILLING_REQUESTS_PER_KIND * this.#kinds.size <= this.#requests
+      (kind.requests === 0 && FILLING_REQUESTS_PER_KIND * this.#kinds.size <= this.#requests) ||
+      model.inFlight.areAllAbandoned
     this.#count(entry, 1)
     const isExempt = this.#isExempt(entry, nowMs)
     const isFirst = this.#waiting === 0 && model.hasRoom(clientClass, nowMs)
