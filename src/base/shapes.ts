@@ -129,8 +129,11 @@ export const record =
     typeof value === 'object' && value !== null && hasFields(value, fields)
 
 function hasFields(value: object, fields: Fields): boolean {
-  for (const name in fields)
+  for (const name in fields) {
+    // A library of the application may have added to `Object.prototype`.
+    if (!Object.hasOwn(fields, name)) continue
     if (!fields[name]!((value as Record<string, unknown>)[name])) return false
+  }
   return true
 }
 
