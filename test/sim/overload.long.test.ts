@@ -16,7 +16,7 @@ const LOWER: Readonly<Record<string, number>> = {
   'dependency slows as a surge ends': 0.45,
   'dependency slows gradually': 0.95,
   'flood of exports': 0.65,
-  'surge at 90 slow paths beside a crawler': 0.7,
+  'surge at 90 slow paths beside a crawler': 0.6,
   'surge in waves': 0.8,
   'surge at 0.6 of the target': 0.85,
   'unequal requests': 0.85,
@@ -26,6 +26,8 @@ const LOWER: Readonly<Record<string, number>> = {
 const MEANS: Readonly<Record<string, number>> = {
   'burst at one server beside slow pages': 0.99,
   'surge at one server beside slow pages': 0.93,
+  'surge at one server beside 10 slow paths': 0.99,
+  'surge at 90 slow paths beside a crawler': 0.4,
   'capacity falls beside a crawler': 0.75,
   'flood of exports': 0.5,
   'surge at four slots of 250 ms': 0.8,

@@ -3,6 +3,8 @@
  * need many requests in flight, and a slow dependency keeps them from proving healthy.
  */
 import type { GateEntry } from './gate-entry.ts'
+import { KindDemand } from './kind-demand.ts'
+import type { LatencyModel } from './latency-model.ts'
 import { isDelayed, slackMs } from './recent-latency.ts'
 
 /** A flood sets the limit for so many deadlines after its last request was held back. */
@@ -15,6 +17,8 @@ const [APART_SHARE, APART_SAMPLES] = [0.25, 8]
 const [CHANCE_BASES, CHANCE_PART] = [2, 0.05]
 
 export class Floods {
+  /** Of all requests that are no part of a flood. It stands in for the demand of a rare kind. */
+  readonly otherDemand = new KindDemand()
   readonly #targetMs: number
   #heldMs = Number.NEGATIVE_INFINITY
   /** When the flood's newest request with a response was sent, unless that response was quick. */
@@ -43,11 +47,17 @@ export class Floods {
     kind.apartShare += (Number(isApart) - kind.apartShare) / APART_SAMPLES
   }
 
-  isBystander({ isOfFlood, kind }: GateEntry, nowMs: number, deadlineMs: number): boolean {
-    if (nowMs - this.#heldMs > FLOOD_DEADLINES * deadlineMs) return false
+  isBystander(
+    { isOfFlood, kind }: GateEntry,
+    nowMs: number,
+    { recent, judge }: LatencyModel,
+  ): boolean {
+    if (nowMs - this.#heldMs > FLOOD_DEADLINES * recent.deadlineMs) return false
     const { baseMs, recentMs, demand, apartShare, inFlight } = kind
     const slowMs = SLOW_PART * this.#targetMs
-    if (isOfFlood || !demand.isUsual || recentMs <= slowMs) return false
+    // Rare kinds wait for the first trial, which refuses nothing. If they filled the servers, they would make it fail.
+    const isUsual = demand.isRare ? judge.isFull && this.otherDemand.isUsual : demand.isUsual
+    if (isOfFlood || !isUsual || recentMs <= slowMs) return false
     if (inFlight >= demand.inFlightMax) return false
     const isAsSlowAsEver = baseMs > slowMs && recentMs < baseMs + slackMs(this.#targetMs, baseMs)
     return isAsSlowAsEver || apartShare > APART_SHARE

@@ -22,8 +22,12 @@ export class KindDemand {
     this.usual = usual
   }
 
+  get isRare(): boolean {
+    return this.usual < USUAL_REQUESTS_MIN
+  }
+
   get isUsual(): boolean {
-    return this.usual >= USUAL_REQUESTS_MIN && this.recent <= USUAL_FACTOR * this.usual + 1
+    return this.recent <= USUAL_FACTOR * this.usual + 1
   }
 
   /** With more requests in flight, the servers do not keep up with the usual demand. */

@@ -85,6 +85,7 @@ export class LatencyGate {
     const clientClass = this.#clients.classOf(request.client)
     const entry = new GateEntry(request, kind, clientClass, this.#capped(kind.baseMs))
     entry.sinceMs = nowMs
+    if (!entry.isOfFlood) this.#floods.otherDemand.onRequest(ageTargets, model.judge.isCongested)
     // If a few kinds fill the gate, one request of each other kind tries whether it meets their queue.
     const isProbe =
       (kind.requests === 0 && FILLING_REQUESTS_PER_KIND * this.#kinds.size <= this.#requests) ||
@@ -170,7 +171,7 @@ export class LatencyGate {
   #isExempt(entry: GateEntry, nowMs: number): boolean {
     const { model } = this
     if (model.isExempt(entry)) return true
-    if (!this.#floods.isBystander(entry, nowMs, model.recent.deadlineMs)) return false
+    if (!this.#floods.isBystander(entry, nowMs, model)) return false
     const higherRanks = PRIORITIES.indexOf(entry.request.priority) * CLASSES
     return !this.#queues.some(({ size }, rank) => rank < higherRanks && size > 0)
   }

@@ -33,10 +33,16 @@ function pagesOf(d: Draw, more: Partial<Flow> = {}): Flow {
 }
 
 /** Pages wait for a dependency, all the time or from the flood on. The flood of imports fills another server. */
-function besideSlowPages(d: Draw, slowMs: number, flood: Partial<Flow>): Scores {
+function besideSlowPages(
+  d: Draw,
+  slowMs: number,
+  flood: Partial<Flow>,
+  { paths = 1, usualImportsPerSecond = 0 } = {},
+): Scores {
   const always = { dependency: { msAt: () => slowMs, sigma: 0.2 } }
   const slow = d.oneOf(always, slowDependency(slowMs, 0, 0.2))
-  const pages = pagesOf(d, { ...slow, perSecond: 10, server: 0 })
+  const path = (random: Random): string => `/${'k'.repeat(paths * random.next())}`
+  const pages = pagesOf(d, { ...slow, perSecond: 10, server: 0, ...(paths > 1 && { path }) })
   d.servers.push({ slots: 4, speed: 1 })
   d.patienceMs = 10_000
   d.fronts = 1
@@ -47,8 +53,9 @@ function besideSlowPages(d: Draw, slowMs: number, flood: Partial<Flow>): Scores 
     dependency: { msAt: () => 0, sigma: 0 },
     workMs: logNormal(300, 0.2),
   }
+  const usual = { ...pages, ...imports, fromMs: 0, perSecond: usualImportsPerSecond }
   const own = d
-    .run([pages, { ...pages, ...imports, ...flood }])
+    .run([pages, { ...pages, ...imports, ...flood }, usual])
     .filter(({ flow }) => flow === pages)
   return { served: share(own, ({ end }) => end === 'answered') }
 }
@@ -101,6 +108,10 @@ const CASES: Readonly<Record<string, (draw: Draw) => Scores>> = {
     besideSlowPages(d, 1_500, { toMs: FROM_MS + 2_000, perSecond: 150 }),
   'surge at one server beside slow pages': (d) =>
     besideSlowPages(d, d.within(700, 3_000), { toMs: TO_MS, perSecond: d.within(25, 100) }),
+  'surge at one server beside 10 slow paths'(d) {
+    const flood = { fromMs: 15_000, toMs: END_MS, perSecond: d.within(25, 60) }
+    return besideSlowPages(d, d.within(700, 1_500), flood, { paths: 10, usualImportsPerSecond: 5 })
+  },
   'restart in a surge beside slow pages'(d) {
     d.more = { restartMs: 13_000 }
     return besideSlowPages(d, d.within(700, 1_500), { toMs: TO_MS, perSecond: d.within(25, 100) })
