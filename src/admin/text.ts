@@ -233,7 +233,8 @@ export function workerNotes(worker: WorkerInfo): string[] {
     worker.released && 'released: asleep, and kept only in the store',
     frozen && 'frozen',
     vacant && 'has no state, only stored replies for Idempotency-Key',
-    quarantined && 'quarantined: a host process crashed while it was running',
+    quarantined &&
+      'quarantined: a host process crashed while this worker ran, so the worker has its own process for now',
     cannotMove,
   ]
   return notes.filter((note) => typeof note === 'string')

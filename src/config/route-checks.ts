@@ -69,7 +69,7 @@ export async function checkRoutes(
       if (!route.path.endsWith('/*') && !isRegexPath(route.path) && route.rewrite === undefined) {
         document.add(
           at,
-          'must end with `/*`, which is the name of the file; for one file, write `file`',
+          'must end with `/*` in a route with `files`, because the rest of the path selects the file; to serve one file, use `file` instead',
         )
       }
       checked = { ...route, files: resolve(folder, route.files) }

@@ -76,7 +76,7 @@ export class Admission {
   otherMapNote(): string | undefined {
     const { holders, others } = this.#deps.gossip.report().mapCensus
     if (holders > others.length) return undefined
-    return `node ${this.#init.node} has a different cluster file under the same epoch than ${others.join(', ')}`
+    return `node ${this.#init.node} has a different cluster file than ${others.join(', ')}, although the epoch is the same`
   }
 
   /** Like `refusal`, for a worker that is about to start here: also refuses when memory is nearly full. */

@@ -435,7 +435,7 @@ export function nodeParts(
       ownership.evictions.evictResigned(id).catch((error: unknown) => {
         log.warn(
           { err: error, node: id },
-          'could not evict a node that has given up its lease, so its workers are not taken over yet',
+          'a sick node has given up its workers, but this node could not record that in the store, so they are not taken over yet; check the store',
         )
       })
     }

@@ -86,8 +86,8 @@ function redirectMistake(written: RuleText): string | undefined {
   const { from, to, status, parts, hasHtmlHandling } = written
   if ((from + to).includes(UNREADABLE)) return UNREADABLE_MESSAGE
   if (parts < 2 || parts > 3) return 'needs a source, a target and optionally a status'
-  if (!from.startsWith('/')) return 'must begin with a path'
-  if (!/^(?:\/|https?:\/\/)/.test(to)) return 'must lead to a path or a URL'
+  if (!from.startsWith('/')) return 'does not begin with a path'
+  if (!/^(?:\/|https?:\/\/)/.test(to)) return 'does not lead to a path or a URL'
   if (!STATUSES.has(status)) return `has a status other than ${[...STATUSES].join(', ')}`
   if (status === 200 && !to.startsWith('/'))
     return 'with status 200, it can only lead to a file of this project'

@@ -20,7 +20,7 @@ export const balanceSchema = z
     inFlightMax: integer(1)
       .default(512)
       .describe(
-        'Maximum requests in flight from one shard to one target; at this number the target is full. A WebSocket counts until it is open, an event stream until it begins, and any response without a length for two seconds at most. A node that runs tasks, or any target that reports in the header `aries-load` how many requests it runs at once, is full at 64 times that number.',
+        'Maximum requests in flight from one shard to one target; at this number the target is full. A WebSocket counts only during its handshake, an event stream until it begins, and any response without a length for two seconds at most. A node that runs tasks, or any target that reports in the header `aries-load` how many requests it runs at once, is full at 64 times that number.',
       ),
     queueMax: integer(0)
       .default(1_000)

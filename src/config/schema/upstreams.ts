@@ -47,7 +47,7 @@ const entrySchema = z.strictObject({
   capacity: integer(1, 1_000_000)
     .optional()
     .describe(
-      'Maximum requests in flight, or TCP connections, at each server of the entry, from all shards and routes of a front. Further requests wait at the front, and the oldest gets the next free slot. Larger servers get larger shares. A response counts until it ends, and a WebSocket until it is open. If several routes share an upstream, the lowest capacity applies. Default: no limit.',
+      'Maximum requests in flight, or TCP connections, at each server of the entry, from all shards and routes of a front. Further requests wait at the front, and the oldest gets the next free slot. Larger servers get larger shares. A response counts until it ends, and a WebSocket only during its handshake. If several routes share an upstream, the lowest capacity applies. Default: no limit.',
     ),
   inFlightMax: integer(1, 1_000_000)
     .optional()

@@ -177,7 +177,8 @@ export class Holder {
     /** If it rejects, this front does not have the address. */
     handedHere: async ({ address, term }: { address: string; term: number }): Promise<void> => {
       const { attachment, unable } = this.#attached.get(address) ?? {
-        unable: 'its cluster file does not have the address',
+        unable:
+          'the cluster file of the receiving front does not list this virtual IP; give all members the same cluster file',
       }
       if (attachment === undefined || unable !== undefined) throw refused(unable!)
       await attachment.take()
