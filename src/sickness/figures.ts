@@ -7,6 +7,7 @@ export const LATE_MS_MIN = 512
 /** Bucket `i` has the times up to 2^i ms. The last but one has all longer times, and the last one the failures. */
 export const BUCKETS = 16
 const FAILED = Number.POSITIVE_INFINITY
+const NO_COUNTS: readonly number[] = Array.from({ length: BUCKETS }, () => 0)
 /** A worker fails by itself if it has had so many outcomes in the window, and no good one. */
 const CHRONIC_OUTCOMES = 3
 
@@ -161,7 +162,7 @@ function chronicUnits(outcomes: readonly Outcome[]): {
 }
 
 function histogramOf(timesMs: Iterable<number>): number[] {
-  const counts = new Array<number>(BUCKETS).fill(0)
+  const counts = NO_COUNTS.slice()
   for (const ms of timesMs) counts[bucketOf(ms)]!++
   return counts
 }
