@@ -23,7 +23,7 @@ const TASK = `export default async () => {
   return new Response('ok')
 }
 `
-type StoredWorkers = { workers: { key: string }[]; next: string | null }
+type StoredWorkers = { workers: { key: string; seq: number }[]; next: string | null }
 type LogLine = { text: string; node: string; worker?: string; task?: string }
 
 const KEY = 'a key that is long enough for a test'
@@ -65,10 +65,13 @@ t.test('admin API for stored workers, their state and output', async (t) => {
     (await (await fetch(`${url}${path}`, { headers: token })).json()) as T
   await say('a', 'one')
   await say('b', 'two')
+  // On a busy machine, a turn without changes is committed, too, to check that the node still owns the worker.
+  const { seq } = (await get<StoredWorkers>('/api/stored-workers?class=talker')).workers[0]!
+  t.ok(seq >= 1, 'the write has a number')
 
   await t.test('lists stored workers in pages', async (t) => {
     const first = await get<StoredWorkers>('/api/stored-workers?class=talker&limit=1')
-    t.match(first, { workers: [{ key: 'a', seq: 1, ownerActive: true }], next: 'talker/a' })
+    t.match(first, { workers: [{ key: 'a', seq, ownerActive: true }], next: 'talker/a' })
     const rest = await get<StoredWorkers>(`/api/stored-workers?class=talker&after=${first.next}`)
     t.match(rest, { workers: [{ key: 'b' }], next: null })
     t.match(await get('/api/stored-workers?prefix=a'), { error: { code: 'ARIES_E_BAD_REQUEST' } })
@@ -93,7 +96,7 @@ t.test('admin API for stored workers, their state and output', async (t) => {
       (await fetch(`${url}/?worker=talker/a`, { headers })).text()
     t.match(
       await page(token),
-      /<h2>State<\/h2><pre>talker\/a after turn 1,[^<]*Map \{ &#34;one&#34;/,
+      new RegExp(`<h2>State</h2><pre>talker/a after turn ${seq},[^<]*Map \\{ &#34;one&#34;`),
     )
     const seen = await page(login)
     t.match(seen, /talker\/a lives on/)
