@@ -1,7 +1,7 @@
 import t from 'tap'
 import { record, text } from '../../src/base/shapes.ts'
 
-t.test('what a library adds to Object.prototype is no field of a message', async (t) => {
+t.test('accepts a message when a library has added to Object.prototype', async (t) => {
   const isNamed = record({ name: text })
   Object.assign(Object.prototype, { extend() {} })
   const results = [isNamed({ name: 'a' }), isNamed({})]
