@@ -11,21 +11,30 @@ import { isDelayed, slackMs } from './recent-latency.ts'
 const FLOOD_DEADLINES = 3
 /** A kind is slow if it takes this part of the target. */
 const SLOW_PART = 0.5
-/** A kind is apart from the flood if this share of about so many of its responses shows that. */
-const [APART_SHARE, APART_SAMPLES] = [0.25, 8]
+/** The shares cover about so many responses. */
+const SHARE_SAMPLES = 8
+/** A kind is apart from the flood if this share of its responses shows that. */
+const APART_SHARE = 0.25
 /** In one queue, a request overtakes another by at most so many of the other's bases, and this part of the target. */
 const [CHANCE_BASES, CHANCE_PART] = [2, 0.05]
 
 export class Floods {
   /** Of all requests that are no part of a flood. It stands in for the demand of a rare kind. */
-  readonly otherDemand = new KindDemand()
+  readonly #otherDemand = new KindDemand()
   readonly #targetMs: number
+  /** The delayed share of the responses of all rare slow kinds. The last response of each such kind may be many seconds old. */
+  #rareDelayedShare = 0
   #heldMs = Number.NEGATIVE_INFINITY
   /** When the flood's newest request with a response was sent, unless that response was quick. */
   #heardSentMs = 0
 
   constructor(targetMs: number) {
     this.#targetMs = targetMs
+  }
+
+  /** See `KindDemand.onRequest`. */
+  onRequest({ isOfFlood }: GateEntry, ageTargets: number, isCongested: boolean): void {
+    if (!isOfFlood) this.#otherDemand.onRequest(ageTargets, isCongested)
   }
 
   onHeld({ isOfFlood }: GateEntry, nowMs: number): void {
@@ -44,7 +53,10 @@ export class Floods {
     const isApart =
       this.#isOvertaken(entry, this.#heardSentMs) ||
       (oldest?.isOfFlood === true && this.#isOvertaken(oldest, sinceMs))
-    kind.apartShare += (Number(isApart) - kind.apartShare) / APART_SAMPLES
+    kind.apartShare += (Number(isApart) - kind.apartShare) / SHARE_SAMPLES
+    if (!kind.demand.isRare || kind.baseMs <= SLOW_PART * this.#targetMs) return
+    const delayed = Number(isDelayed(this.#targetMs, kind.baseMs, entry.spentMs!))
+    this.#rareDelayedShare += (delayed - this.#rareDelayedShare) / SHARE_SAMPLES
   }
 
   isBystander(
@@ -56,11 +68,12 @@ export class Floods {
     const { baseMs, recentMs, demand, apartShare, inFlight } = kind
     const slowMs = SLOW_PART * this.#targetMs
     // Rare kinds wait for the first trial, which refuses nothing. If they filled the servers, they would make it fail.
-    const isUsual = demand.isRare ? judge.isFull && this.otherDemand.isUsual : demand.isUsual
+    const isUsual = demand.isRare ? judge.isFull && this.#otherDemand.isUsual : demand.isUsual
     if (isOfFlood || !isUsual || recentMs <= slowMs) return false
     if (inFlight >= demand.inFlightMax) return false
-    const isAsSlowAsEver = baseMs > slowMs && recentMs < baseMs + slackMs(this.#targetMs, baseMs)
-    return isAsSlowAsEver || apartShare > APART_SHARE
+    if (apartShare > APART_SHARE) return true
+    if (demand.isRare && this.#rareDelayedShare > 0.5) return false
+    return baseMs > slowMs && recentMs < baseMs + slackMs(this.#targetMs, baseMs)
   }
 
   /** Whether a request that was sent at `otherSentMs`, and got its response first, must have met another queue. */

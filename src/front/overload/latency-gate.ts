@@ -85,7 +85,7 @@ export class LatencyGate {
     const clientClass = this.#clients.classOf(request.client)
     const entry = new GateEntry(request, kind, clientClass, this.#capped(kind.baseMs))
     entry.sinceMs = nowMs
-    if (!entry.isOfFlood) this.#floods.otherDemand.onRequest(ageTargets, model.judge.isCongested)
+    this.#floods.onRequest(entry, ageTargets, model.judge.isCongested)
     // If a few kinds fill the gate, one request of each other kind tries whether it meets their queue.
     const isProbe =
       (kind.requests === 0 && FILLING_REQUESTS_PER_KIND * this.#kinds.size <= this.#requests) ||
