@@ -242,7 +242,7 @@ export class CapacityJudge {
     this.#requests = this.#responses = 0
     this.#judgedMs = nowMs
     if (this.isCongested) this.#congestedMs = nowMs
-    if (this.isCongested || !this.#recent.showsQueue) this.#calmMs = nowMs
+    if (this.isCongested || !this.#recent.hasDelay) this.#calmMs = nowMs
     if (this.#trial !== undefined) this.#watchTrial(this.#trial, nowMs, waiting)
     else if (this.isFull) this.#watchFull(nowMs, waiting > 0)
     else if (this.#isOverrun(waiting)) this.#presumeFull(nowMs)

@@ -209,6 +209,12 @@ const CASES: Readonly<Record<string, (draw: Draw) => Scores>> = {
     const inTime = between(all, 60_000, 100_000).filter(isInTime).length
     return { 'of capacity': inTime / (40 * d.capacity) }
   },
+  'capacity of slow pages returns'(d) {
+    d.use(d.oneOf(100, 300), d.oneOf(500, 800, 1_500), 0.2).patienceMs = 5_000
+    const pages = d.flow(0.6, 0, 55_000, { client: anyone })
+    const all = d.run([pages], d.slowed(d.oneOf(0.1, 0.3), 15_000, 20_000))
+    return { served: share(between(all, 45_000, 55_000), ({ end }) => end === 'answered') }
+  },
   'capacity falls in a surge at another path'(d) {
     const pages = d.flow(0.4, 0, END_MS, { client: anyone })
     const search = d.flow(d.overload, FROM_MS, TO_MS, { client: anyone, path: () => '/search' })
