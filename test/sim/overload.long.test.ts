@@ -27,6 +27,7 @@ const MEANS: Readonly<Record<string, number>> = {
   'burst at one server beside slow pages': 0.99,
   'surge at one server beside slow pages': 0.93,
   'surge at one server beside 10 slow paths': 0.99,
+  'surge at one server beside slow paths at both servers': 0.96,
   'capacity falls beside a crawler': 0.75,
   'flood of exports': 0.5,
   'surge at four slots of 250 ms': 0.8,

@@ -15,6 +15,8 @@ const SLOW_PART = 0.5
 const SHARE_SAMPLES = 8
 /** A kind is apart from the flood if this share of its responses shows that. */
 const APART_SHARE = 0.25
+/** The rare slow kinds meet the flood's queue if this share of their responses shows that. */
+const QUEUED_SHARE = 0.6
 /** In one queue, a request overtakes another by at most so many of the other's bases, and this part of the target. */
 const [CHANCE_BASES, CHANCE_PART] = [2, 0.05]
 
@@ -22,8 +24,8 @@ export class Floods {
   /** Of all requests that are no part of a flood. It stands in for the demand of a rare kind. */
   readonly #otherDemand = new KindDemand()
   readonly #targetMs: number
-  /** The delayed share of the responses of all rare slow kinds. The last response of each such kind may be many seconds old. */
-  #rareDelayedShare = 0
+  /** Of the responses of all rare slow kinds, the share that was delayed and not apart from the flood. */
+  #rareQueuedShare = 0
   #heldMs = Number.NEGATIVE_INFINITY
   /** When the flood's newest request with a response was sent, unless that response was quick. */
   #heardSentMs = 0
@@ -55,8 +57,8 @@ export class Floods {
       (oldest?.isOfFlood === true && this.#isOvertaken(oldest, sinceMs))
     kind.apartShare += (Number(isApart) - kind.apartShare) / SHARE_SAMPLES
     if (!kind.demand.isRare || kind.baseMs <= SLOW_PART * this.#targetMs) return
-    const delayed = Number(isDelayed(this.#targetMs, kind.baseMs, entry.spentMs!))
-    this.#rareDelayedShare += (delayed - this.#rareDelayedShare) / SHARE_SAMPLES
+    const wasQueued = !isApart && isDelayed(this.#targetMs, kind.baseMs, entry.spentMs!)
+    this.#rareQueuedShare += (Number(wasQueued) - this.#rareQueuedShare) / SHARE_SAMPLES
   }
 
   isBystander(
@@ -72,7 +74,8 @@ export class Floods {
     if (isOfFlood || !isUsual || recentMs <= slowMs) return false
     if (inFlight >= demand.inFlightMax) return false
     if (apartShare > APART_SHARE) return true
-    if (demand.isRare && this.#rareDelayedShare > 0.5) return false
+    // The last response of a rare kind without a request in flight may be many seconds old.
+    if (demand.isRare && inFlight === 0 && this.#rareQueuedShare > QUEUED_SHARE) return false
     return baseMs > slowMs && recentMs < baseMs + slackMs(this.#targetMs, baseMs)
   }
 

@@ -112,6 +112,21 @@ const CASES: Readonly<Record<string, (draw: Draw) => Scores>> = {
     const flood = { fromMs: 15_000, toMs: END_MS, perSecond: d.within(25, 60) }
     return besideSlowPages(d, d.within(700, 1_500), flood, { paths: 10, usualImportsPerSecond: 5 })
   },
+  'surge at one server beside slow paths at both servers'(d) {
+    const path = (first: string) => (random: Random) => `/${first.repeat(1 + 10 * random.next())}`
+    const slow = { toMs: 55_000, perSecond: 10, dependency: { msAt: () => 2_500, sigma: 0.3 } }
+    const pages = pagesOf(d, { ...slow, server: 0, path: path('p') })
+    const others = { ...pages, server: 1, workMs: () => 10, path: path('q') }
+    const own = { server: 1, workMs: logNormal(300, 0.2), path: () => '/import', toMs: 55_000 }
+    const imports = pagesOf(d, { ...own, perSecond: 4 })
+    d.servers.push({ slots: 4, speed: 1 })
+    d.patienceMs = 10_000
+    d.fronts = 1
+    const flood = { ...imports, fromMs: 30_000, perSecond: d.within(25, 60) }
+    const all = between(d.run([pages, others, imports, flood]), 30_000, 55_000)
+    const ownPages = all.filter(({ flow }) => flow === pages)
+    return { 'healthy pages': share(ownPages, ({ end }) => end === 'answered') }
+  },
   'restart in a surge beside slow pages'(d) {
     d.more = { restartMs: 13_000 }
     return besideSlowPages(d, d.within(700, 1_500), { toMs: TO_MS, perSecond: d.within(25, 100) })
