@@ -152,7 +152,10 @@ export class AdminServer {
       'allow',
       methods.map((own) => (own === 'GET' ? 'GET, HEAD' : own)).join(', '),
     )
-    throw new AriesError('ARIES_E_METHOD_NOT_ALLOWED', `${path} takes ${methods.join(' and ')}`)
+    throw new AriesError(
+      'ARIES_E_METHOD_NOT_ALLOWED',
+      `${path} allows only ${methods.join(' and ')} requests`,
+    )
   }
 
   async #paramsOf(

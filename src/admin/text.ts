@@ -302,7 +302,7 @@ const SCHEDULE_COLUMNS: readonly Column<ScheduleInfo>[] = [
   { title: 'NEXT', cell: ({ nextMs }) => (nextMs === null ? '-' : new Date(nextMs).toISOString()) },
   {
     title: 'NOTE',
-    cell: ({ attempts: n }) => (n === 0 ? '' : `failed ${n} times, is tried again`),
+    cell: ({ attempts: n }) => (n === 0 ? '' : `its alarm failed ${n} times, and will be retried`),
   },
 ]
 

@@ -42,7 +42,7 @@ async function adopt(store: Store, cluster: string): Promise<AdoptionReport> {
     if (active !== '') {
       throw new AriesError(
         'ARIES_E_STORE_OTHER',
-        `${active} of ${before ? `"${before}"` : 'another cluster'} use ${store.description}: stop them first; leases of killed nodes expire within seconds`,
+        `the nodes ${active} of ${before ? `"${before}"` : 'another cluster'} use ${store.description}: stop them first; leases of killed nodes expire within seconds`,
       )
     }
     if (!(await give(store, cluster, before))) {

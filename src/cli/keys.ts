@@ -64,7 +64,7 @@ async function rotate(known: string, options: RotateOptions): Promise<KeysInfo[]
   if (away.length > 0 && !options.force) {
     throw new AriesError(
       'ARIES_E_KEYS',
-      `not alive: ${away.map(({ id }) => id).join(', ')}; a member that misses the rotation cannot come back with the old key; start these members, or use --force to continue without them`,
+      `the key was not rotated, because these members are not alive: ${away.map(({ id }) => id).join(', ')}; a member that misses the rotation cannot come back with the old key; start these members, or use --force to continue without them`,
     )
   }
   ignoreClosedOutput()

@@ -100,7 +100,11 @@ async function readKeyFile(file: string): Promise<string[] | string> {
 }
 
 function keysProblem(keys: readonly string[]): { words: string; index: number } | undefined {
-  if (keys.length > KEYS_MAX) return { words: `there are more than ${KEYS_MAX} keys`, index: 0 }
+  if (keys.length > KEYS_MAX)
+    return {
+      words: `there are more than ${KEYS_MAX} keys; remove the keys that no member uses any more`,
+      index: 0,
+    }
   const short = keys.findIndex((key) => key.length < KEY_CHARACTERS_MIN)
   if (short >= 0) {
     return { words: `is shorter than ${KEY_CHARACTERS_MIN} characters; ${HOW}`, index: short }

@@ -136,7 +136,7 @@ export function* listenerKeyProblems(key: string): Generator<string> {
   for (const { 0: place, index } of rest.matchAll(/:[A-Za-z_]\w*/g)) {
     const isWithinWord = /[\w:]$/.test(rest.slice(0, index))
     if (isWithinWord && !suggest(place, known)) continue
-    yield `has \`${place}\`; a listener has \`:address\` and \`:port\`; to use it as text, write \`\\${place}\``
+    yield `has \`${place}\`; a listener has \`:address\` and \`:port\`, and no other placeholders; to use it as text, write \`\\${place}\``
   }
   const foreign = /^\*$|\$?\{+(?:address|port|\w*ip|client|remote\w*)\}+/i.exec(key)?.[0]
   if (foreign) yield `has \`${foreign}\`; a listener has \`:address\` and \`:port\``

@@ -31,7 +31,11 @@ async function problemOf(
   entry: ScheduleEntry,
 ): Promise<[key: keyof ScheduleEntry | undefined, words: string] | undefined> {
   const { key, everyMs, cron, timeZone, payload } = entry
-  if (!isWorkerKey(key)) return ['key', 'is too long, or has a character that keys cannot have']
+  if (!isWorkerKey(key))
+    return [
+      'key',
+      'is not a valid worker key: it is empty or too long, or has a character that keys cannot have',
+    ]
   if (Buffer.byteLength(JSON.stringify(payload ?? null)) > PAYLOAD_BYTES_MAX) {
     return ['payload', `is larger than ${PAYLOAD_BYTES_MAX} bytes`]
   }

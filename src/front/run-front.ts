@@ -307,7 +307,7 @@ class RunningFront implements Running {
       notes: [
         this.#failure,
         config.front.sockets === 'io_uring' && sockets.why
-          ? `Node's sockets carry the connections, because io_uring is not available: ${sockets.why}`
+          ? `the front uses the ordinary sockets of Node.js, because io_uring is not available: ${sockets.why}`
           : undefined,
         !this.#isServing && 'not serving',
         this.#isServing &&

@@ -70,7 +70,10 @@ export function rpcHandlers(deps: CallDeps): RpcHandlers {
       if (params.shared !== true && !deps.children.hosts.isIsolated(id))
         deps.children.hosts.quarantine.hold(id)
       const host = await deps.children.hosts.hostFor(id)
-      if (!host) throw noTarget(`${deps.node.id} has no host process now`)
+      if (!host)
+        throw noTarget(
+          `${deps.node.id} has no host process now, so it cannot run workers; try again`,
+        )
       return { port: host.port }
     },
     jobhint: async ({ id }) => ({ started: await deps.jobs.hint(jobId(id)) }),

@@ -67,7 +67,7 @@ function refusal(
   if (neighbour) return `${neighbour.id} uses one of its ports on ${node.host}`
   const joined = others.filter((member) => member.joined).length
   if (joined >= map.join!.max)
-    return `${joined} joined already, and the cluster file allows no more (join.max)`
+    return `${joined} joined already, and the cluster file allows no more members to join; raise join.max`
   return undefined
 }
 

@@ -37,7 +37,8 @@ export function obstacleOf(
   spares: readonly Room[],
 ): string | undefined {
   const out = peers.filter(({ isInService, sickness }) => !isInService || sickness !== undefined)
-  if (isMoreThanHalf(out.length + 1, peers)) return 'more than half would be out of service'
+  if (isMoreThanHalf(out.length + 1, peers))
+    return 'more than half of the members of its kind would then be out of service'
   if (work === undefined) return undefined
   const fits = (what: keyof Room): boolean =>
     work[what] < NEGLIGIBLE[what] || spares.reduce((sum, each) => sum + each[what], 0) >= work[what]

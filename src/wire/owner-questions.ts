@@ -169,7 +169,10 @@ function answersIn(decoder: AnswerDecoder, chunk: Buffer): ReturnType<AnswerDeco
   try {
     return decoder.push(chunk)
   } catch (error) {
-    throw new AriesError('ARIES_E_BAD_GATEWAY', `owners: ${(error as Error).message}`)
+    throw new AriesError(
+      'ARIES_E_BAD_GATEWAY',
+      `the owners of workers could not be looked up: ${(error as Error).message}`,
+    )
   }
 }
 

@@ -263,7 +263,7 @@ export class Owners {
       const { lastError } = resolution
       const error = new AriesError(
         lastError && REPORTED.has(lastError.code) ? lastError.code : 'ARIES_E_TIMEOUT',
-        `${resolution.worker} had no owner within ${this.#init.timeoutMs} ms (${this.#init.settings.timeoutMs})${
+        `the worker ${resolution.worker} had no owner within ${this.#init.timeoutMs} ms (${this.#init.settings.timeoutMs})${
           lastError === undefined ? '' : `: ${forClient(lastError).message}`
         }`,
       )

@@ -13,7 +13,7 @@ const ALL_COMPARED_BYTES_MAX = 4 * COMPARED_BYTES_MAX
 const FROZEN_CHANGED = /^Cannot (?:assign to read only|add|delete|define|redefine) property/
 
 export const FROZEN_HINT =
-  'in development values of this.state cannot be changed in place: change a copy and `set` it'
+  'in development mode, values of this.state cannot be changed in place: change a copy and `set` it'
 
 /** Whether V8 threw this error because code changed a frozen object. */
 export function isFrozenChange(thrown: unknown): boolean {

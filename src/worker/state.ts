@@ -553,6 +553,6 @@ export function turnTooLarge(): AriesError {
   return limitError(
     'fixed.turnBytes',
     'ARIES_E_STATE_TOO_LARGE',
-    `a turn cannot change more than ${RECORD_BYTES_MAX} bytes; change the rest in another one`,
+    `a turn cannot change more than ${RECORD_BYTES_MAX} bytes of state, so use several turns: change a part in this turn, and change the rest in another one`,
   )
 }

@@ -144,7 +144,8 @@ function run(path: string, text: string): Found {
   try {
     addRegexp(db)
     const statement = db.prepare(text)
-    if (statement.sourceSQL.length < text.trimEnd().length) throw new Error('give one statement')
+    if (statement.sourceSQL.length < text.trimEnd().length)
+      throw new Error('the SQL text has several statements; give one statement at a time')
     statement.setReturnArrays(true)
     statement.setReadBigInts(true)
     const rows = statement.all() as unknown as SqlValue[][]

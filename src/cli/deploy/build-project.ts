@@ -70,7 +70,7 @@ export async function runBuildCommand(
     const [code, ended] = (await once(child, 'exit')) as [number | null, string | null]
     return code === 0 ? undefined : `\`${command}\` ended with ${ended ?? `code ${code}`}`
   } catch (error) {
-    return `\`${command}\` does not run in ${folder}: ${(error as Error).message}`
+    return `\`${command}\` could not be started in ${folder}: ${(error as Error).message}`
   }
 }
 

@@ -31,7 +31,7 @@ export async function choosePorts(config: Config, tell: (line: string) => void):
   if (listener) {
     const port = await nextFree(listener)
     process.env['PORT'] = String(port)
-    tell(`another program has port ${listener.port}; clients use ${port}`)
+    tell(`another program has port ${listener.port}; clients use port ${port} instead`)
   }
   return true
 }

@@ -13,7 +13,7 @@ export function loadDotEnv(tell: (line: string) => void): () => void {
       process.env[name] ??= value
     }
   } catch (error) {
-    tell(`.env has no effect: ${(error as Error).message}`)
+    tell(`.env has no effect, because it cannot be read: ${(error as Error).message}`)
   }
   const listener = (now: Stats, before: Stats): void => {
     // Node also calls it once for a file that does not exist.

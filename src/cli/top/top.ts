@@ -106,7 +106,10 @@ export function top(options: TopOptions): Promise<number> {
 function viewOf({ view: table, sort, filter = '' }: TopOptions): TopView {
   const orders: readonly string[] = table === 'nodes' ? NODE_ORDERS : WORKER_ORDERS
   if (sort !== undefined && !orders.includes(sort)) {
-    throw new AriesError('ARIES_E_USAGE', `${table} are sorted by ${orders.join(', ')}`)
+    throw new AriesError(
+      'ARIES_E_USAGE',
+      `--sort ${sort} is not valid: ${table} are sorted by ${orders.join(', ')}`,
+    )
   }
   const view = { ...FIRST_VIEW, table, filter }
   if (sort === undefined) return view

@@ -125,7 +125,9 @@ function redirected(request: Request, status: number, to: URL, sent: RequestInit
   if (sent && !isStreamed(sent)) {
     return new ProjectRequest(to, { method, headers, signal, body: sent })
   }
-  throw new TypeError('A redirect asks for the body again, which was a stream.')
+  throw new TypeError(
+    'The redirect cannot be followed: the request body was a stream, and cannot be sent again. Use a string or a buffer as the body.',
+  )
 }
 
 /** Prepares a received request for the project's code, which may forward it with `fetch`. */

@@ -92,11 +92,15 @@ const NOT_INHERITED: KeySupports = {
   analytics_engine_datasets: 'used',
   artifacts: missing(CLOUDFLARE_ONLY),
   browser: missing('Aries starts no browser; connect to a browser of your own by its URL'),
-  cloudchamber: missing('no container is started; call a container of your own by its URL'),
+  cloudchamber: missing(
+    'Aries does not support containers, so no container is started; call a container of your own by its URL',
+  ),
   connect: missing(
     'a project cannot accept TCP connections; use a `tcp` listener with a `worker` instead',
   ),
-  containers: missing('no container is started; call a container of your own by its URL'),
+  containers: missing(
+    'Aries does not support containers, so no container is started; call a container of your own by its URL',
+  ),
   d1_databases: 'used',
   dispatch_namespaces: missing('Workers for Platforms is not supported'),
   federated_credentials: missing(CLOUDFLARE_ONLY),
@@ -117,8 +121,12 @@ const NOT_INHERITED: KeySupports = {
   secrets_store_secrets: missing('Secrets Store is not supported; use a secret of the environment'),
   send_email: missing('Aries cannot send email; call a mail service with `fetch`'),
   stream: missing(CLOUDFLARE_ONLY),
-  streaming_tail_consumers: missing('no other Worker gets the logs; `aries logs` prints them'),
-  tail_consumers: missing('no other Worker gets the logs; `aries logs` prints them'),
+  streaming_tail_consumers: missing(
+    'tail consumers are not supported, so no other Worker gets the logs; `aries logs` prints them',
+  ),
+  tail_consumers: missing(
+    'tail consumers are not supported, so no other Worker gets the logs; `aries logs` prints them',
+  ),
   unsafe: missing(CLOUDFLARE_ONLY),
   unsafe_hello_world: missing(CLOUDFLARE_ONLY),
   vectorize: missing(CLOUDFLARE_ONLY),

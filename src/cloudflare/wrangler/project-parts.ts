@@ -63,7 +63,11 @@ export function cronSchedules(
       if (nextTimeMs(checkedRule(rule), nowMs, nowMs) !== null) {
         return [{ name: cron, key: CRON_KEY, rule }]
       }
-      problems.addAt(file, undefined, `the cron trigger "${cron}" never fires`)
+      problems.addAt(
+        file,
+        undefined,
+        `the cron trigger "${cron}" never fires, because no date matches it`,
+      )
     } catch (error) {
       problems.addAt(file, undefined, `the cron trigger "${cron}": ${toAriesError(error).message}`)
     }

@@ -182,7 +182,10 @@ class ProjectReader {
   #checkSecrets(missing: readonly string[]): void {
     for (const secret of missing) {
       const todo = '`aries dev` also looks in .dev.vars and .env'
-      this.#warn(['secrets'], `the environment has no ${secret}; ${todo}`)
+      this.#warn(
+        ['secrets'],
+        `the environment has no ${secret}; set an environment variable of that name; ${todo}`,
+      )
     }
   }
 

@@ -117,7 +117,7 @@ const tlsSettings = z.strictObject({
     // Node takes these names for those of TLS 1.3, and then every handshake fails.
     .refine(
       (ciphers) => !ciphers.includes('_WITH_'),
-      'has an IANA name; write that of OpenSSL, such as `ECDHE-RSA-AES128-GCM-SHA256`; `openssl ciphers -stdname` lists both',
+      'has the IANA name of a cipher suite, but Node.js needs another name; write that of OpenSSL, such as `ECDHE-RSA-AES128-GCM-SHA256`; `openssl ciphers -stdname` lists both',
     )
     .optional()
     .describe(

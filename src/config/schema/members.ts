@@ -79,7 +79,7 @@ export const adminSchema = z
       .describe('Without a cluster file: port of the admin API, at 127.0.0.1. Default: 7300.'),
     password: z
       .string()
-      .regex(/^(?:|.{8,200})$/, 'has 8 to 200 characters')
+      .regex(/^(?:|.{8,200})$/, 'must have 8 to 200 characters')
       .default('')
       .describe(
         'Password for read access from other machines, such as browsers and dashboards: HTTP Basic with any user name. It gives access to the status page and its tables, but not to worker state or jobs, and allows no changes. Empty: no password access.',

@@ -66,7 +66,7 @@ function explain(errors: readonly YAMLError[], doc: Document.Parsed, text: strin
     case 'MULTIPLE_DOCS':
       return at('a second document begins here, but a file can have only one: remove the `---`')
     case 'BLOCK_IN_FLOW':
-      return at('a comma is missing before this, or quotes around a text with `: `')
+      return at('a comma is missing before this entry, or a text that contains `: ` needs quotes')
   }
   // A cron expression such as `*/5 * * * *`.
   if (message.startsWith('Unexpected alias')) {

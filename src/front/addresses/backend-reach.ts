@@ -34,7 +34,9 @@ export class BackendReach {
   get whyCutOff(): string | undefined {
     if (this.#lostInterface) return `${this.#lostInterface} is down or has no carrier`
     const isSilent = this.#failedRounds >= FAILED_ROUNDS_MIN
-    return isSilent ? 'it reaches no machine of an upstream or node; check its network' : undefined
+    return isSilent
+      ? 'it cannot reach the machine of any upstream or node; check its network'
+      : undefined
   }
 
   /**

@@ -427,7 +427,7 @@ export class Holding {
     const isStubborn = nowMs - (claim.rivalSinceMs ?? nowMs) > 2 * deadMs
     for (const [id, rival] of this.#validClaims(state)) {
       if (this.#isOverruled(state, this.#self))
-        return `${id} holds the virtual IP, and is not cut off`
+        return `${id} holds the virtual IP, and is not cut off from the network`
       // A rival that hears no holder may receive nothing at all, unless clients have reached it.
       const isHearing = this.#rows(state).get(id)!.seesHolder || rival.isHandedOver
       if (isHearing && (beats(rival, own) ?? id < this.#self)) return `${id} holds the virtual IP`
@@ -442,7 +442,7 @@ export class Holding {
     const patienceMs = (lifetimeMs + EXPIRY_SLACK_MS) * (stranger.isLower ? 1 : 2)
     if (stranger.lastMs - stranger.sinceMs <= patienceMs) return undefined
     state.hasYielded = true
-    return `the machine ${stranger.mac} has it, too`
+    return `the machine ${stranger.mac} has it, too: two machines claim this virtual IP`
   }
 
   #watch(state: Address, nowMs: number): void {

@@ -634,7 +634,10 @@ export class VirtualAddresses {
       const isHeld = holder === this.#self.id
       const whyNot =
         unable ??
-        (isPending ? (view.note ?? 'its command is taking it') : undefined) ??
+        (isPending
+          ? (view.note ??
+            'its command is taking it (the `command` of the virtual IP has not finished)')
+          : undefined) ??
         (this.#isDraining ? 'it is drained' : undefined) ??
         (stranger && `the machine ${stranger} has the address`) ??
         impairment

@@ -63,7 +63,10 @@ export function nodeDead(target: Target, phase: SentPhase): Verdict {
 }
 
 export function serverDown(target: Target): AttemptFailure {
-  const error = badGateway(target, 'was taken out of use (closeWhenDown)')
+  const error = badGateway(
+    target,
+    'was taken out of use, so its open requests were ended (closeWhenDown)',
+  )
   return { target, phase: 'waiting', error, blameless: true }
 }
 

@@ -172,5 +172,8 @@ class Reader {
 }
 
 function fault(what: string): AriesError {
-  return new AriesError('ARIES_E_BAD_REQUEST', `not a ClientHello: ${what}`)
+  return new AriesError(
+    'ARIES_E_BAD_REQUEST',
+    `the first data of the client is not a ClientHello of TLS: ${what}`,
+  )
 }

@@ -568,7 +568,10 @@ function withHeadersOf(
 
 function checkMethod({ path }: CompiledRoute, method: string): Verdict | undefined {
   if (KNOWN_METHODS.has(method)) return undefined
-  const error = new AriesError('ARIES_E_METHOD_UNKNOWN', `${path} does not serve ${method}`)
+  const error = new AriesError(
+    'ARIES_E_METHOD_UNKNOWN',
+    `the route ${path} does not support the method ${method}`,
+  )
   return { refusal: replyError(error) }
 }
 

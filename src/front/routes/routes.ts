@@ -70,7 +70,10 @@ function decode(encoded: string): string {
   try {
     return decodeURIComponent(encoded)
   } catch {
-    throw new AriesError('ARIES_E_BAD_REQUEST', 'the key in the path is not percent-encoded UTF-8')
+    throw new AriesError(
+      'ARIES_E_BAD_REQUEST',
+      'the worker key in the path is not percent-encoded UTF-8',
+    )
   }
 }
 

@@ -94,7 +94,8 @@ export async function warmUp(
   const untilMs = performance.now() + WARM_UP_MS_MAX - CHECK_MS
   const timer = setInterval(() => {
     const leftMs = untilMs - performance.now()
-    if (leftMs <= 0) traffic.close(new Error('its time is over, so the warm-up ends early'))
+    if (leftMs <= 0)
+      traffic.close(new Error('the warm-up of the front ends early, because its time is over'))
     else if (leftMs < ENDING_MS || isOver()) traffic.tell('stop')
   }, CHECK_MS)
   try {

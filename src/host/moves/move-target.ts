@@ -185,7 +185,7 @@ export class MoveTarget {
     try {
       this.#id = parseWorkerId(offer.worker)
       const isHere = offer.from === this.#init.node && this.#deps.table.has(offer.worker)
-      if (isHere) return 'the worker is already in this host'
+      if (isHere) return 'the worker is already in this host process'
       const [refusal, workerClass] = await Promise.all([
         this.#deps.reserve(this.#id, offer.from, offer.stateBytes),
         this.#deps.classes.load(this.#id.class),

@@ -405,7 +405,9 @@ export class HostSessions {
     }
     if (n !== session.lastReceived + 1) {
       if (!session.worker.sessions.isDurable(session))
-        throw new Error(`session ${sid}: ${n} after ${session.lastReceived}`)
+        throw new Error(
+          `protocol error: message ${n} of the session ${sid} arrived out of order, after message ${session.lastReceived}`,
+        )
       // In the meantime the worker was on a host of an older version, which ignores the log.
       this.#end(session, 1012, 'messages were lost')
       return

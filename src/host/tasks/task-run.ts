@@ -180,7 +180,8 @@ export class TaskRun implements TaskContext {
   onUncaughtError(thrown: unknown): void {
     if (this.#isResponseOver)
       this.note(thrown, 'work that the task left running failed after the task had answered')
-    else if (this.#survivesErrors) this.note(thrown, 'an error was not caught by the task')
+    else if (this.#survivesErrors)
+      this.note(thrown, 'the code of a task threw an uncaught exception; the task continues to run')
     else this.#fail(thrown)
   }
 

@@ -429,6 +429,6 @@ function nothing(): void {}
 function throwIfAborted({ isAborted, worker }: Turn): void {
   if (isAborted)
     throw timeout(
-      `a turn of ${worker} was given up while it waited, so it can no longer use the worker`,
+      `a turn of ${worker} was aborted during an \`await\`, so its code can no longer use the worker`,
     )
 }

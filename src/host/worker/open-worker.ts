@@ -315,7 +315,7 @@ export class OpenWorker {
       const what =
         overdue[0]!.kind === 'event'
           ? 'an event of a worker took too long (requestTimeoutMs of its class)'
-          : 'turn took too long and was undone'
+          : 'a turn took too long and was undone: the worker did not finish a request or event within requestTimeoutMs of its class'
       this.#deps.log.warn({ worker: this.name, limitMs }, what)
       this.abort(overdue, turnTimeout(`a turn of ${this.name} took over ${limit}`))
     }
@@ -325,7 +325,9 @@ export class OpenWorker {
     // Mail that waits for a move continues on the new host, even if `start` takes all of its time there.
     if (this.isPaused || this.frozen || this.commits.isStale || this.#thawedMs > beforeMs) return
     for (const mail of this.mailbox.takeOlder(beforeMs)) {
-      mail.fail(turnTimeout(`the request waited over ${limit} for ${this.name}`))
+      mail.fail(
+        turnTimeout(`the request waited over ${limit} in the queue of the worker ${this.name}`),
+      )
     }
   }
 

@@ -171,7 +171,7 @@ export class JobRunner {
     this.#keeperStart = undefined
     for (const [id, { pid }] of this.#jobs) {
       if (pid !== 0) signalGroup(pid, 'SIGKILL')
-      const why = `it was killed because its keeper process ${how}`
+      const why = `it was killed because its keeper process, which runs the jobs of the node, ${how}`
       this.#ended(id, { exitCode: null, signal: null, why }, false)
     }
   }

@@ -20,7 +20,7 @@ export async function newStoreRefusal(map: ClusterMap, node: string): Promise<st
   const ids = running.flat()
   return ids.length === 0
     ? undefined
-    : `${ids.join(', ')} already run with a store, and a new file would be a second store`
+    : `${ids.join(', ')} already run with a store, and a new file would be a second store; set the same \`store\` on all nodes, or restore the file`
 }
 
 const POLL_MS = 100

@@ -289,11 +289,11 @@ export class Ownership {
         if (isAtPerNodeMax(decision))
           limitReached(
             'classes.*.perNodeMax',
-            `no node takes ${formatWorkerId(id)}, because all have reached \`perNodeMax\` of its class`,
+            `no node accepts the worker ${formatWorkerId(id)}, because all nodes have reached \`perNodeMax\` of its class`,
           )
         throw new AriesError(
           'ARIES_E_NO_NODE',
-          `no node takes ${formatWorkerId(id)} (${whyNone(decision)})`,
+          `no node accepts the worker ${formatWorkerId(id)} (${whyNone(decision)})`,
         )
       }
       if (lacksMemory(decision) && !this.memoryWait.onRefused(this.#deps.world.clock.nowMs())) {
@@ -376,7 +376,8 @@ export class Ownership {
   #cannotOpen(): AriesError {
     const { node, lease } = this.#init
     // A node that says that it is not registered gets evicted.
-    if (lease.isPaused) return noTarget(`${node} waits for the store`)
+    if (lease.isPaused)
+      return noTarget(`${node} waits for the store to respond, and opens no workers until then`)
     const why = lease.trouble === undefined ? '' : `: ${lease.trouble}`
     return new AriesError('ARIES_E_NOT_REGISTERED', `${node} is not registered in the store${why}`)
   }

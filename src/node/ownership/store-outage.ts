@@ -72,7 +72,8 @@ export class StoreOutage {
         )
       })
       if (!isPaused()) return
-      if (!hasMajority) lease.giveUp('the lease expired, and most nodes do not answer either')
+      if (!hasMajority)
+        lease.giveUp('the lease expired, and neither the store nor most of the nodes answer')
       else if (isStopping()) lease.giveUp('the node is stopping, and cannot reach the store')
       else if (world.clock.nowMs() - sinceMs > STORE_OUTAGE_MS_MAX) {
         lease.giveUp('the store has been unreachable for too long')

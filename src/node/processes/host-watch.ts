@@ -47,7 +47,7 @@ export class HostWatch {
       if (silentMs < this.#turnMs(host.onlyWorker) + TURN_MARGIN_MS) continue
       const why = host.isStopped
         ? 'the system does not run the host process, which is replaced; check whether a signal or a debugger stopped it, or the machine is short of memory'
-        : 'a worker blocks the host process, which is replaced'
+        : 'a worker blocks the host process, which is replaced; check the code of that worker for an endless loop or long synchronous work'
       this.#log.error({ child: 'host', host: host.id, silentMs, worker: blockerOf(host) }, why)
       host.crashed = !host.isStopped
       host.silentMs = 0

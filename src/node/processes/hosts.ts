@@ -311,7 +311,9 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
   begin(generation: number, loadTimeoutMs: number): Promise<HostProcess> {
     return this.startNext(generation, (host) => {
       const late = sleep(this.deps.world.clock, loadTimeoutMs).then(() => {
-        throw new Error(`the modules of the workers were not loaded after ${loadTimeoutMs} ms`)
+        throw new Error(
+          `the modules of the workers were not loaded after ${loadTimeoutMs} ms; check whether their top-level code hangs`,
+        )
       })
       return Promise.race([host.load(), late])
     })

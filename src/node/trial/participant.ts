@@ -155,7 +155,7 @@ export class Participant {
           codes.place(this.#order)
         }
         observer.round([...this.#order.onOld, ...this.#order.onNew], isUndoing(stage))
-        rollout.note = `on trial: ${STAGE_TEXTS[stage]}${isUndoing(stage) ? '' : '; `aries deploy --cancel` undoes it'}`
+        rollout.note = `new code is on trial: ${STAGE_TEXTS[stage]}${isUndoing(stage) ? '' : '; `aries deploy --cancel` undoes it'}`
         deploy.announceTrial(codes.trialPool)
         await sleep(world.clock, ROUND_MS)
       }

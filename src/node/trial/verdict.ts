@@ -208,7 +208,7 @@ export class Verdict {
     for (const { after, old, text } of this.#groups.values()) {
       const [now, before] = [failuresOf(after), failuresOf(old)]
       if (now.bad < 2 || !isWorse(now, before, RELAPSE_SURPRISE)) continue
-      const reason = `${now.bad} of ${now.all} ${text} have failed since the undo, and ${before.bad} of ${before.all} before`
+      const reason = `${now.bad} of ${now.all} ${text} have failed since the undo, and ${before.bad} of ${before.all} failed with the old code before that`
       return { reason, ...(after.error !== undefined && { error: after.error }) }
     }
     return undefined

@@ -42,7 +42,9 @@ export async function tryOnFront(trial: FrontTrial): Promise<Reached | undefined
     routes: { ...start[chosen]!.routes, ...Object.fromEntries(active) },
   }
   await cluster.each([front], ({ client }) => client.call('stage', push, 90_000))
-  remark(`${front.id} tries the configuration for ${milliseconds(durationMs)}`)
+  remark(
+    `${front.id} tries the configuration for ${milliseconds(durationMs)}, before the other fronts get it`,
+  )
   for (const endMs = performance.now() + durationMs; performance.now() < endMs; ) {
     await sleep(ROUND_MS, undefined, { signal })
     const now = await read()

@@ -120,7 +120,10 @@ async function checkLasting(config: Config, { machine, serving }: Check): Promis
   if (before && usesStore(before) && storeAtStart(before.store) !== storeAtStart(config.store)) {
     const [old, now] = [before, config].map(({ store }) => sqliteFile(store) ?? 'PostgreSQL')
     const which = old === now ? 'another database' : `${now} in place of ${old}`
-    document.add(['store'], `a push cannot change the store, and the project names ${which}`)
+    document.add(
+      ['store'],
+      `a push cannot change the store, and the project names ${which}; keep the \`store\` that the cluster uses`,
+    )
   }
   // A key file that the machine does not have is that of the computer that pushes.
   const file = document.setting('keyFile')

@@ -79,7 +79,8 @@ export class ReleaseFolder {
   }
 
   pathOf(release: string): string {
-    if (!RELEASE_NAME.test(release)) refuse('that is not the name of a release')
+    if (!RELEASE_NAME.test(release))
+      refuse('the request has a value for the release that is not the name of a release')
     return join(this.path, release)
   }
 

@@ -83,7 +83,7 @@ export class Follower {
       return `this member does not serve the accepted release: ${this.#trouble.why}`
     return (
       this.#stage &&
-      `a push tries the release ${this.#stage.release} on this member; the release is not accepted yet`
+      `a push tries the release ${this.#stage.release} on this member (\`aries push\` is running); the release is not accepted yet`
     )
   }
 

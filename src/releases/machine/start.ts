@@ -65,7 +65,10 @@ async function waitForRelease(
 ): Promise<void> {
   const entry = map[`${role}s`].find((each) => each.id === id)
   if (!entry && !joins)
-    throw new AriesError('ARIES_E_CONFIG', `${formatFile(file)} has no ${role} "${id}"`)
+    throw new AriesError(
+      'ARIES_E_CONFIG',
+      `${formatFile(file)} has no ${role} "${id}"; check --id, or add the ${role} to the cluster file`,
+    )
   const close =
     entry &&
     (await openWaitingRoom({

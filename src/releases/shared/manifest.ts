@@ -68,7 +68,8 @@ export function checkLimits(entries: number, bytes: number): void {
 
 /** Throws `ARIES_E_RELEASE_REFUSED` unless all entries stay within the folder of the release. */
 export function parseManifest(text: Buffer, name: string): Manifest {
-  if (nameOf(text) !== name) refuse(`the list of files does not have the hash ${name}`)
+  if (nameOf(text) !== name)
+    refuse(`the release is damaged: its list of files does not have the hash ${name}`)
   let manifest: Manifest | undefined
   try {
     manifest = JSON.parse(text.toString()) as Manifest

@@ -164,7 +164,10 @@ export class JwtAuth implements Auth {
     }
     for (const [name, wanted] of Object.entries(claims)) {
       if (valuesOf(payload, name).includes(wanted)) continue
-      const error = new AriesError('ARIES_E_CLAIM_MISSING', `the token has no ${name} ${wanted}`)
+      const error = new AriesError(
+        'ARIES_E_CLAIM_MISSING',
+        `the token has no claim "${name}" with the value "${wanted}", which the route requires`,
+      )
       return denied(replyError(error))
     }
     for (const [name, claim] of Object.entries(headers)) {

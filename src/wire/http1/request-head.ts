@@ -157,7 +157,7 @@ export class ParsedRequest {
     const isPersistent = this.minorVersion === 1 || this.connection.keepAlive
     this.keepAlive = isPersistent && !this.connection.close
     const isBodiless = this.method === 'TRACE' || this.method === 'CONNECT'
-    if (isBodiless && this.hasBody) throw bad(`${this.method} has a body`)
+    if (isBodiless && this.hasBody) throw bad(`a ${this.method} request must not have a body`)
   }
 }
 

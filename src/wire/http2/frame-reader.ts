@@ -141,7 +141,7 @@ export class FrameReader {
 
   #preface(bytes: Buffer): number {
     const part = bytes.toString('latin1', 0, PREFACE.length - this.#prefaceBytes)
-    need(PREFACE.startsWith(part, this.#prefaceBytes), 'the preface is wrong')
+    need(PREFACE.startsWith(part, this.#prefaceBytes), 'the HTTP/2 connection preface is wrong')
     this.#prefaceBytes += part.length
     return part.length
   }

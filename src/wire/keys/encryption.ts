@@ -51,6 +51,6 @@ export function plainLinkNotes(
   const ids = nodesBy(members, false).map(({ id }) => id)
   if (ids.length === 0 || linkKind(members, tokens) !== 'plain') return []
   return [
-    `connections to other machines are not encrypted until these nodes run this release: ${ids.join(', ')}`,
+    `connections to other machines are not encrypted until these nodes are upgraded to this version of Aries: ${ids.join(', ')}`,
   ]
 }

@@ -170,7 +170,8 @@ export function withAlarm(
   const rule = checkedRule(at)
   if (before?.rule && isSame(before.rule, rule)) return [...others, { ...before, payload: encoded }]
   const atMs = nextTimeMs(rule, nowMs, nowMs)
-  if (atMs === null) refuse(`the cron expression "${rule.cron}" never matches`)
+  if (atMs === null)
+    refuse(`the cron expression "${rule.cron}" never matches a date, so the alarm would never fire`)
   return [...others, { name, dueMs: atMs, atMs, attempts: 0, rule, payload: encoded }]
 }
 

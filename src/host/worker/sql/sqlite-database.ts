@@ -242,7 +242,7 @@ export class SqliteDatabase implements DatabaseSource {
       if (isBlockedByCursor) {
         // The rows of unfinished cursors are usually no longer needed.
         this.#interruptCursors(
-          'the rows cannot be read any more: a later statement has changed their table',
+          'the rows cannot be read any more: a later statement has changed their table; read them with toArray() before that statement',
         )
         return this.#run(statement)
       }
@@ -274,7 +274,9 @@ export class SqliteDatabase implements DatabaseSource {
 
   /** Ends statements whose rows were not read to the end, because their turn is over. */
   endStatements(): void {
-    this.#interruptCursors('the rows can only be read in the turn of their statement')
+    this.#interruptCursors(
+      'the rows can only be read in the turn of their statement; read them with toArray() in that turn',
+    )
   }
 
   #interruptCursors(why: string): void {

@@ -123,7 +123,7 @@ export class InstanceScheduler implements EventScheduler {
     const ms = limitMs()
     const { promise: timedOut, reject } = Promise.withResolvers<never>()
     const timer = clock.after(ms, () =>
-      reject(turnTimeout(`${worker} was blocked for over ${turnLimitText(ms)}`)),
+      reject(turnTimeout(`the worker ${worker} was blocked for over ${turnLimitText(ms)}`)),
     )
     try {
       return await Promise.race([work, timedOut])

@@ -480,7 +480,7 @@ export class TurnCommits implements CommitOwner, Holder {
     const level = bytes > SECTION_BYTES_WARNED ? 'warn' : 'info'
     this.#deps.log[level](
       { worker: this.#name, section, bytes },
-      'large section of state: one entry is written whole at each change, so split it or use a database',
+      'large section of state: a worker has a large entry in its state, which is written in full at each change; split the entry, or use the SQL database of the worker',
     )
   }
 }

@@ -309,7 +309,9 @@ export function urlsOf(text: string): URL[] {
   if (names.length < 2) return [url]
   const ports = url.searchParams.get('port')?.split(',') ?? []
   if (ports.length > 1 && ports.length !== names.length) {
-    throw new Error(`names ${names.length} hosts and ${ports.length} ports`)
+    throw new Error(
+      `names ${names.length} hosts and ${ports.length} ports; give one port for all hosts, or one for each host`,
+    )
   }
   return names.map((name, i) => {
     const hostUrl = new URL(url)
