@@ -111,7 +111,8 @@ export class Admission {
     const isOwn = host.onlyWorker?.class === id.class && host.onlyWorker.key === id.key
     if (host.onlyWorker ? !isOwn : isIsolated(config))
       return 'the worker cannot open in that host process, because it or another worker needs a process of its own'
-    if (incarnation() === 0) return `node ${node} is not registered in the store`
+    if (incarnation() === 0)
+      return `node ${node} is not registered in the store, because it is starting or has lost its lease; if that persists, check whether it can reach the store`
     const load = isHere ? undefined : this.#deps.gossip.member(node)?.load
     if (!load) return undefined
     const reserved = this.#reservedOn(load) + stateBytes

@@ -166,7 +166,9 @@ export class Evictions {
     const evictMs = nowMs() - askedMs
     this.#deps.times.add('detect', detectMs)
     this.#deps.times.add('evict', evictMs)
-    this.#deps.log.warn({ node, incarnation, detectMs, evictMs }, `evicted ${what}`)
+    const hint =
+      'other nodes take over the workers of that node; check whether it runs, and can reach the store'
+    this.#deps.log.warn({ node, incarnation, detectMs, evictMs, hint }, `evicted ${what}`)
     this.#init.onNodeEvicted(node)
     return true
   }
