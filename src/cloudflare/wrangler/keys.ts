@@ -93,13 +93,13 @@ const NOT_INHERITED: KeySupports = {
   artifacts: missing(CLOUDFLARE_ONLY),
   browser: missing('Aries starts no browser; connect to a browser of your own by its URL'),
   cloudchamber: missing(
-    'Aries does not support containers, so no container is started; call a container of your own by its URL',
+    'no container is started, because Aries does not support containers; call a container of your own by its URL',
   ),
   connect: missing(
     'a project cannot accept TCP connections; use a `tcp` listener with a `worker` instead',
   ),
   containers: missing(
-    'Aries does not support containers, so no container is started; call a container of your own by its URL',
+    'no container is started, because Aries does not support containers; call a container of your own by its URL',
   ),
   d1_databases: 'used',
   dispatch_namespaces: missing('Workers for Platforms is not supported'),
@@ -122,10 +122,10 @@ const NOT_INHERITED: KeySupports = {
   send_email: missing('Aries cannot send email; call a mail service with `fetch`'),
   stream: missing(CLOUDFLARE_ONLY),
   streaming_tail_consumers: missing(
-    'tail consumers are not supported, so no other Worker gets the logs; `aries logs` prints them',
+    'no other Worker gets the logs, because tail consumers are not supported; `aries logs` prints them',
   ),
   tail_consumers: missing(
-    'tail consumers are not supported, so no other Worker gets the logs; `aries logs` prints them',
+    'no other Worker gets the logs, because tail consumers are not supported; `aries logs` prints them',
   ),
   unsafe: missing(CLOUDFLARE_ONLY),
   unsafe_hello_world: missing(CLOUDFLARE_ONLY),
