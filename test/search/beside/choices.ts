@@ -88,7 +88,12 @@ export const CHOICES: readonly Choice[] = [
   ],
   [FILES, 'is compressed with zstd', /^(client (content-enc|etag|accept-r)|length of)/, isZipped],
   [FILES, 'the target is asked a second time', /^(attempts|status)/, isResumed],
-  [UPSTREAMS, 'only ended its side, it still gets', /^server: is relieved → waits/, onlyEnds],
+  [
+    UPSTREAMS,
+    '(it stops sending, but still reads) gets the response',
+    /^server: is relieved → waits/,
+    onlyEnds,
+  ],
   [UPSTREAMS, 'the request is cancelled, also at the upstream', /^server body: true → false$/],
   [UPSTREAMS, 'of HTTP/1.0 get neither', /^client trailers.*none$/, (is) => is.request.isOld],
   [FAILURES, 'mistakes a partial body', /^client body.*cut$/, (is) => is.response.quits],
