@@ -27,6 +27,8 @@ export interface RoundInput {
   readonly self: Peer
   /** The nodes that accept workers, with their last reports. */
   readonly peers: readonly Peer[]
+  /** Whether that peer is to get no workers now. Its reports still count, or it would later pass for a node that has just joined. */
+  readonly isAvoided?: (peer: string) => boolean
   readonly workers: OwnWorkers
 }
 
@@ -47,7 +49,9 @@ export class Rebalancer {
     const { nowMs, workers } = input
     this.#forgetOrigins(input)
     this.#giveUpOverdue(nowMs)
-    const { self, peers } = this.#outlook.update(input.self, this.#withDealings(input.peers), nowMs)
+    const expected = this.#outlook.update(input.self, this.#withDealings(input.peers), nowMs)
+    const { self } = expected
+    const peers = expected.peers.filter(({ id }) => !input.isAvoided?.(id))
     if (peers.length === 0) return []
     let usual: readonly Movable[] = []
     const own = {

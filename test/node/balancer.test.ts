@@ -4,6 +4,7 @@ import t from 'tap'
 import { AriesError } from '../../src/base/errors.ts'
 import { VirtualClock } from '../../src/base/virtual-clock.ts'
 import { seededRandom } from '../../src/base/world.ts'
+import type { LoadVector } from '../../src/gossip/types.ts'
 import { Balancer } from '../../src/node/placement/balancer.ts'
 import { candidate } from '../placement/loads.ts'
 
@@ -18,18 +19,31 @@ const WORKERS = Array.from({ length: 20 }, (_, key) => ({
   sessions: 0,
 }))
 
+interface Situation {
+  readonly isStoreSlow?: boolean
+  readonly stretch?: number
+  /** The load of the other node. */
+  readonly other?: (second: number) => Partial<LoadVector>
+  readonly isOtherSuspect?: (second: number) => boolean
+}
+
 /** Returns the seconds at which moves begin within a minute. Each move fails. */
-async function movesOf(isStoreSlow: boolean, stretch = 1): Promise<number[]> {
+async function movesOf(situation: Situation = {}): Promise<number[]> {
+  const { isStoreSlow = false, stretch = 1, other, isOtherSuspect } = situation
   const clock = new VirtualClock()
   const busy = candidate('n1', { cpu: 0.8, loop: 0.8, workers: WORKERS.length })
   const seconds: number[] = []
+  const second = (): number => clock.nowMs() / 1_000
   const move = (): Promise<never> => {
-    seconds.push(clock.nowMs() / 1_000)
+    seconds.push(second())
     return Promise.reject(new AriesError('ARIES_E_MOVE_ABORTED', 'the target is silent'))
   }
   const balancer = new Balancer(
     {
-      placer: { candidates: () => [busy, candidate('n2')], exclusion: () => undefined },
+      placer: {
+        candidates: () => [busy, candidate('n2', other?.(second()))],
+        exclusion: () => undefined,
+      },
       mover: { move, movingWorkers: () => [], isMoving: () => false },
       hosts: { workers: { all: () => WORKERS, sample: () => WORKERS } },
       affinities: { refresh: () => undefined, of: () => undefined },
@@ -43,6 +57,7 @@ async function movesOf(isStoreSlow: boolean, stretch = 1): Promise<number[]> {
       load: () => busy.load,
       classStays: () => false,
       isStoreSlow: () => isStoreSlow,
+      isSuspect: () => isOtherSuspect?.(second()) ?? false,
       isPaused: () => false,
       beforeRound: () => undefined,
     },
@@ -53,7 +68,7 @@ async function movesOf(isStoreSlow: boolean, stretch = 1): Promise<number[]> {
 }
 
 t.test('the pause after a failed move doubles', async (t) => {
-  const seconds = await movesOf(false)
+  const seconds = await movesOf()
   const pauses = seconds.slice(1).map((second, i) => second - seconds[i]!)
   t.same(
     pauses.map((pause) => 2 ** Math.floor(Math.log2(pause))),
@@ -62,9 +77,23 @@ t.test('the pause after a failed move doubles', async (t) => {
 })
 
 t.test('no worker moves for balance while the store is slow', async (t) => {
-  t.same(await movesOf(true), [])
+  t.same(await movesOf({ isStoreSlow: true }), [])
 })
 
 t.test('a starved node moves workers although the store seems slow to it', async (t) => {
-  t.not((await movesOf(true, 5)).length, 0)
+  t.not((await movesOf({ isStoreSlow: true, stretch: 5 })).length, 0)
+})
+
+t.test('a suspect node gets workers only when the suspicion has ended', async (t) => {
+  const [first] = await movesOf({ isOtherSuspect: (second) => second < 20 })
+  t.ok(first! >= 20 && first! < 25, `the first move begins at ${first} s`)
+})
+
+t.test('a starved node that was suspect for a moment does not pass for a new node', async (t) => {
+  const seconds = await movesOf({
+    // Its workers leave after ten seconds.
+    other: (second) => ({ cpu: 32, ...(second < 10 && { loop: 0.9, workers: WORKERS.length }) }),
+    isOtherSuspect: (second) => second > 30 && second < 33,
+  })
+  t.same(seconds, [])
 })

@@ -222,6 +222,13 @@ t.test('a worker that has moved stays, unless a node is far ahead, new or was aw
   t.ok(drained.run(loads).length > 0)
 })
 
+t.test('a worker that has moved leaves a starved node at once', async (t) => {
+  const node = new Rounds()
+  for (const { id } of node.workers) node.rebalancer.coming(id, 'other', 0)
+  node.run({ self: busy(0.1), other: busy(0.1) }, 5)
+  t.ok(node.run({ self: { ...busy(0.4), cpu: 32 }, other: busy(0.1) }, 10).length > 0)
+})
+
 t.test('a saturated node with a small quota gets work, but no more than it can do', async (t) => {
   const throttled = (cores: number, loop: number): Partial<LoadVector> => ({
     ...busy(loop),

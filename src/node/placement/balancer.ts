@@ -99,7 +99,10 @@ export class Balancer {
     for (const [node, { atMs }] of this.#failedTargets) {
       if (world.clock.nowMs() - atMs > TARGET_PAUSES.stableMs) this.#failedTargets.delete(node)
     }
-    const peers = candidates.filter(({ id }) => id !== self?.id && this.#mayGetWorkers(id))
+    const peers = candidates.filter(
+      ({ id }) => id !== self?.id && placer.exclusion(id) === undefined,
+    )
+    const isAvoided = (id: string): boolean => !this.#mayGetWorkers(id)
     if (!self) return
     const workers = {
       all: () => this.#movables(hosts.workers.all()),
@@ -111,7 +114,7 @@ export class Balancer {
     }
     const { hysteresis } = this.#init.limits()
     const batches = this.#rebalancer.round(
-      { nowMs: world.clock.nowMs(), self, peers, workers },
+      { nowMs: world.clock.nowMs(), self, peers, isAvoided, workers },
       { random: world.random, nMachines: candidates.length, hysteresis },
     )
     for (const batch of batches) void this.#moveInTurn(batch)
