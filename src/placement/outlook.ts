@@ -80,9 +80,9 @@ export class Outlook {
     const uncapped = this.#expected(self, all, -1, nowMs)
     const uncut = peers.map((peer) => this.#uncut(peer, nowMs))
     const relieves = ({ load }: Peer): boolean => !isCut(load) && isStarvedBeside(uncapped, load)
-    const hasTaker = uncut.some(
-      (peer) => relieves(peer) || (this.#slowness(peer.id) <= 1 && !isOverloaded(peer.load)),
-    )
+    const hasTaker = uncut
+      .filter(({ isAvoided }) => !isAvoided)
+      .some((peer) => relieves(peer) || (this.#slowness(peer.id) <= 1 && !isOverloaded(peer.load)))
     const capped = (load: LoadVector): LoadVector =>
       hasTaker ? load : { ...load, cpu: Math.min(load.cpu, FRACTION_MAX * load.cpuCapacity) }
     const own = capped(uncapped)

@@ -201,9 +201,9 @@ function isSlight({ plan, options }: RoundContext, { demand }: Movable, peer: Pe
   return size * plan.pricing.scale.workers * loopsOf(peer.load) <= leastGap(options)
 }
 
-/** A worker that has just moved stays, unless this node is starved, or the peer has just joined or has a far less busy event loop. */
+/** A worker that has just moved stays, unless the peer has just joined or its event loop is far less busy. */
 function rests({ self }: Plan, worker: Movable, peer: Peer): boolean {
-  if (!worker.hasJustMoved || peer.isNew || peer.isRelief) return false
+  if (!worker.hasJustMoved || peer.isNew) return false
   return meanLoop(self.load) - meanLoop(peer.load) <= FAR_LESS_BUSY
 }
 

@@ -25,10 +25,8 @@ export interface Batch {
 export interface RoundInput {
   readonly nowMs: number
   readonly self: Peer
-  /** The nodes that accept workers, with their last reports. */
+  /** The nodes that accept workers or are only avoided, with their last reports. */
   readonly peers: readonly Peer[]
-  /** Whether that peer is to get no workers now. Its reports still count, or it would later pass for a node that has just joined. */
-  readonly isAvoided?: (peer: string) => boolean
   readonly workers: OwnWorkers
 }
 
@@ -51,7 +49,7 @@ export class Rebalancer {
     this.#giveUpOverdue(nowMs)
     const expected = this.#outlook.update(input.self, this.#withDealings(input.peers), nowMs)
     const { self } = expected
-    const peers = expected.peers.filter(({ id }) => !input.isAvoided?.(id))
+    const peers = expected.peers.filter(({ isAvoided }) => !isAvoided)
     if (peers.length === 0) return []
     let usual: readonly Movable[] = []
     const own = {

@@ -30,6 +30,8 @@ export interface Peer extends Omit<Candidate, 'sentSince'> {
   readonly hasSent?: boolean
   /** Moves to it are under way. It counts for the mean, but gets no further workers. */
   readonly isBusy?: boolean
+  /** It is in doubt, and gets no workers. Its reports are still followed, or it would later pass for a new node. */
+  readonly isAvoided?: boolean
 }
 
 /** The expected resource usage of work to place. */

@@ -25,11 +25,13 @@ interface Situation {
   /** The load of the other node. */
   readonly other?: (second: number) => Partial<LoadVector>
   readonly isOtherSuspect?: (second: number) => boolean
+  /** See `Placer.exclusion`. */
+  readonly exclusion?: (second: number) => string | undefined
 }
 
 /** Returns the seconds at which moves begin within a minute. Each move fails. */
 async function movesOf(situation: Situation = {}): Promise<number[]> {
-  const { isStoreSlow = false, stretch = 1, other, isOtherSuspect } = situation
+  const { isStoreSlow = false, stretch = 1, other, isOtherSuspect, exclusion } = situation
   const clock = new VirtualClock()
   const busy = candidate('n1', { cpu: 0.8, loop: 0.8, workers: WORKERS.length })
   const seconds: number[] = []
@@ -42,7 +44,7 @@ async function movesOf(situation: Situation = {}): Promise<number[]> {
     {
       placer: {
         candidates: () => [busy, candidate('n2', other?.(second()))],
-        exclusion: () => undefined,
+        exclusion: () => exclusion?.(second()),
       },
       mover: { move, movingWorkers: () => [], isMoving: () => false },
       hosts: { workers: { all: () => WORKERS, sample: () => WORKERS } },
@@ -90,10 +92,14 @@ t.test('a suspect node gets workers only when the suspicion has ended', async (t
 })
 
 t.test('a starved node that was suspect for a moment does not pass for a new node', async (t) => {
-  const seconds = await movesOf({
-    // Its workers leave after ten seconds.
-    other: (second) => ({ cpu: 32, ...(second < 10 && { loop: 0.9, workers: WORKERS.length }) }),
-    isOtherSuspect: (second) => second > 30 && second < 33,
+  // Its workers leave after ten seconds.
+  const other = (second: number): Partial<LoadVector> => ({
+    cpu: 32,
+    ...(second < 10 && { loop: 0.9, workers: WORKERS.length }),
   })
-  t.same(seconds, [])
+  const isOtherSuspect = (second: number): boolean => second > 30 && second < 33
+  t.same(await movesOf({ other, isOtherSuspect }), [], 'suspected of being sick')
+  const exclusion = (second: number): string | undefined =>
+    isOtherSuspect(second) ? 'suspect' : undefined
+  t.same(await movesOf({ other, exclusion }), [], 'suspected of being dead')
 })

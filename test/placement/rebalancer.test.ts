@@ -17,7 +17,10 @@ class Rounds {
 
   begin({ self, ...others }: Loads): Batch[] {
     this.nowMs += 1_000
-    const peers = Object.entries(others).map(([id, load]) => candidate(id, load))
+    const peers = Object.entries(others).map(([id, load]) => ({
+      ...candidate(id, load),
+      isAvoided: id === 'avoided',
+    }))
     const all = (): readonly Movable[] => this.workers
     return this.rebalancer.round(
       { nowMs: this.nowMs, self: candidate('self', self), peers, workers: { all, some: all } },
@@ -222,11 +225,10 @@ t.test('a worker that has moved stays, unless a node is far ahead, new or was aw
   t.ok(drained.run(loads).length > 0)
 })
 
-t.test('a worker that has moved leaves a starved node at once', async (t) => {
+t.test('an idle node that is avoided gets no workers, and sends none to a full node', async (t) => {
   const node = new Rounds()
-  for (const { id } of node.workers) node.rebalancer.coming(id, 'other', 0)
-  node.run({ self: busy(0.1), other: busy(0.1) }, 5)
-  t.ok(node.run({ self: { ...busy(0.4), cpu: 32 }, other: busy(0.1) }, 10).length > 0)
+  const loads = { self: { ...busy(0.6), cpu: 12 }, other: { ...busy(0.9), cpu: 4.2 } }
+  t.strictSame(node.run({ ...loads, avoided: busy(0) }, 30), [])
 })
 
 t.test('a saturated node with a small quota gets work, but no more than it can do', async (t) => {

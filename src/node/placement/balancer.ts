@@ -99,10 +99,9 @@ export class Balancer {
     for (const [node, { atMs }] of this.#failedTargets) {
       if (world.clock.nowMs() - atMs > TARGET_PAUSES.stableMs) this.#failedTargets.delete(node)
     }
-    const peers = candidates.filter(
-      ({ id }) => id !== self?.id && placer.exclusion(id) === undefined,
-    )
-    const isAvoided = (id: string): boolean => !this.#mayGetWorkers(id)
+    const peers = candidates
+      .filter(({ id }) => id !== self?.id && this.#isInService(id))
+      .map((peer) => ({ ...peer, isAvoided: !this.#mayGetWorkers(peer.id) }))
     if (!self) return
     const workers = {
       all: () => this.#movables(hosts.workers.all()),
@@ -114,10 +113,16 @@ export class Balancer {
     }
     const { hysteresis } = this.#init.limits()
     const batches = this.#rebalancer.round(
-      { nowMs: world.clock.nowMs(), self, peers, isAvoided, workers },
+      { nowMs: world.clock.nowMs(), self, peers, workers },
       { random: world.random, nMachines: candidates.length, hysteresis },
     )
     for (const batch of batches) void this.#moveInTurn(batch)
+  }
+
+  /** Gossip suspects a starved node now and then. A node that was out of service for another reason returns as a new one. */
+  #isInService(node: string): boolean {
+    const exclusion = this.#deps.placer.exclusion(node)
+    return exclusion === undefined || exclusion === 'suspect'
   }
 
   #mayGetWorkers(node: string): boolean {

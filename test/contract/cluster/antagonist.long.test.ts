@@ -102,7 +102,8 @@ t.test(
     const startedMs = performance.now()
     const spinners = antagonist(groups[0]!)
     t.teardown(() => end(spinners))
-    await until('workers leave n1', async () => (await has('n1')) <= FAIR / 3)
+    // The workers that the filling has moved to n1 stay for a minute.
+    await until('workers leave n1', async () => (await has('n1')) <= FAIR / 3, 120_000)
     const leftMs = performance.now() - startedMs
     const part = await taskPart()
     t.ok(part < 1 / 6, `${part.toFixed(2)} of the tasks go to n1, half of its share at most`)
