@@ -183,14 +183,16 @@ async function firstByteMs(url: string): Promise<number> {
 
 /** The p99 of `hello` at `perSecond` while other tasks compute. */
 async function besideComputations(url: string, perSecond: number, seconds: number) {
+  const computations: Promise<string>[] = []
   const computing = setInterval(
-    () => void fetch(`${url}/compute`).then((answer) => answer.text()),
+    () => computations.push(fetch(`${url}/compute`).then((answer) => answer.text())),
     1_000 / COMPUTATIONS_PER_SECOND,
   )
   try {
     return await steadyP99({ url, path: '/greet', perSecond, seconds })
   } finally {
     clearInterval(computing)
+    await Promise.all(computations)
   }
 }
 
