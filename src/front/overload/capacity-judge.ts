@@ -242,7 +242,7 @@ export class CapacityJudge {
     this.#requests = this.#responses = 0
     this.#judgedMs = nowMs
     if (this.isCongested) this.#congestedMs = nowMs
-    if (this.isCongested || !this.#recent.hasDelay) this.#calmMs = nowMs
+    if (this.isCongested || !this.#hasLastingDelay(nowMs)) this.#calmMs = nowMs
     if (this.#trial !== undefined) this.#watchTrial(this.#trial, nowMs, waiting)
     else if (this.isFull) this.#watchFull(nowMs, waiting > 0)
     else if (this.#isOverrun(waiting)) this.#presumeFull(nowMs)
@@ -316,6 +316,12 @@ export class CapacityJudge {
       this.#beginRound(Math.max(size, 2 * Math.min(size, inFlight)), nowMs)
     else if (!isHolding && !lasts(this.#heardMs, 0))
       this.#beginRound(Math.min(2 * size, limit), nowMs)
+  }
+
+  /** A single slow response raises the mean, and the mean does not fall again while no response comes. */
+  #hasLastingDelay(nowMs: number): boolean {
+    const { deadlineMs, hasDelay, showsQueue } = this.#recent
+    return nowMs - this.#heardMs < deadlineMs ? hasDelay : showsQueue
   }
 
   /** Whether ordinary requests are stuck behind those of a heavy client. Long ones hide that from the means for seconds. */

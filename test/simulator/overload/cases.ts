@@ -230,6 +230,17 @@ const CASES: Readonly<Record<string, (draw: Draw) => Scores>> = {
     const all = d.run([pages], d.slowed(d.oneOf(0.1, 0.3), 15_000, 20_000))
     return { served: share(between(all, 45_000, 55_000), ({ end }) => end === 'answered') }
   },
+  'surge after a slow response and silence'(d) {
+    d.use(4, 50, 0.25).fronts = 1
+    const slow = { count: d.oneOf(1, 2, 5), dependency: { msAt: () => 3_000, sigma: 0 } }
+    const all = d.run([
+      d.flow(0.1, 0, 20_000),
+      d.flow(0, 20_500, 20_500, slow),
+      d.flow(d.overload, 40_000, 60_000, { client: anyone }),
+    ])
+    const inTime = between(all, 42_000, 60_000).filter(isInTime).length
+    return { 'of capacity': inTime / (18 * d.capacity) }
+  },
   'capacity falls in a surge at another path'(d) {
     const pages = d.flow(0.4, 0, END_MS, { client: anyone })
     const search = d.flow(d.overload, FROM_MS, TO_MS, { client: anyone, path: () => '/search' })
