@@ -164,9 +164,25 @@ export const REWORDED: readonly (readonly [before: string, now: string])[] = [
   ['its entry in the map', 'its entry in the cluster file'],
 ]
 
-/** Waits of old tests that have become too short. Since 0.5.0, a worker that has moved stays for a minute. */
+/** Waits that old tests lack, or that have become too short. Today's forms of these tests wait in the same way. */
 export const LONGER_WAITS: typeof REWORDED = [
+  // Since 0.5.0, a worker that has moved stays for a minute.
   ["(await has('n1')) >= FAIR * 0.6)", "(await has('n1')) >= FAIR * 0.6, 120_000)"],
+  // A node learns by gossip how many workers the other nodes have.
+  [
+    "await t.rejects(detail('solo/s6'), /no node takes it now \\(n1: has 2 of at most 2; n2/)",
+    "await until('gossip has told a node', async () => /no node takes it now \\(n1: has 2 of at most 2; n2/.test(await detail('solo/s6').then(JSON.stringify, String)))",
+  ],
+  // A host collects the garbage of 5,000 openings only when it has been idle for a while.
+  [
+    'const bytes = ((await memory()) - before) / COUNT',
+    `let bytes = Infinity
+    await (await import('../../helpers/until.ts')).until('the host has freed its garbage', async () => {
+      const metrics = await (await fetch(app.cluster.adminUrl('n1') + '/metrics')).text()
+      bytes = (/^aries_node_memory_bytes{process="host".*} (\\d+)$/m.exec(metrics)[1] - before) / COUNT
+      return bytes < 25_000
+    })`,
+  ],
 ]
 
 /** Short tests that `--quick` leaves out. They cannot be mended in git. */
