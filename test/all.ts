@@ -92,7 +92,9 @@ for (const [name, own] of inProcesses(files.filter((file) => !impatient.includes
   run(t, name, own)
 }
 if (tier === 'long' && parts.length === 0) {
-  const supervised = { ...options, env: { ...env, ARIES_TEST_SUPERVISE: '1' } }
-  for (const file of SUPERVISED)
+  for (const file of SUPERVISED) {
+    // Tap writes the name into the options, so each file needs its own.
+    const supervised = { ...options, env: { ...env, ARIES_TEST_SUPERVISE: '1' } }
     void t.spawn('env', [...node, file], supervised, `${file} below a keeper`)
+  }
 }
