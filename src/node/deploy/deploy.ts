@@ -131,14 +131,13 @@ export class Deploy {
   /** Resolves when the new tasks serve at their usual speed, so that the next node may follow. */
   async releaseTasks(): Promise<void> {
     const { pools } = this.#deps
-    if (this.#heldWorkers) {
-      pools.promote(this.#heldWorkers.pool)
-      await pools.untilPreviousIsUnused()
-    } else if (this.#endHold) {
+    const oldPool = pools.current
+    if (this.#heldWorkers) pools.promote(this.#heldWorkers.pool)
+    else if (this.#endHold) {
       this.#endHold()
       await this.#queue
     }
-    await pools.untilWarm()
+    await Promise.all([pools.untilUnused(oldPool), pools.untilWarm()])
   }
 
   /** Gives up a deploy whose workers wait, or will wait when its processes have started. */
@@ -186,7 +185,7 @@ export class Deploy {
     { ownStatesOnly = false, holdsTasks = false, holdsWorkers = false }: DeployOptions,
     firstAnswer: Answer,
   ): Promise<void> {
-    const { hosts, world, log } = this.#deps
+    const { hosts, pools, world, log } = this.#deps
     const { generation, moves } = rollout
     const beganMs = world.clock.nowMs()
     const stop = new Stop()
@@ -232,9 +231,16 @@ export class Deploy {
     }
     if (accepted) log.info(report, 'deployed')
     else log.warn(report, 'deploy stopped: workers that have not moved keep the old code')
+    if (accepted && !holds) {
+      const oldPool = pools.current
+      rollout.acceptTasks(accepted.pool)
+      // A request that follows the report must get the new code.
+      if (tasks.size > 0) await pools.untilUnused(oldPool)
+    }
     answer(report)
-    if (holds) await this.#holdTasks(rollout)
-    if (accepted) rollout.acceptTasks(accepted.pool)
+    if (!holds) return
+    await this.#holdTasks(rollout)
+    rollout.acceptTasks(accepted.pool)
   }
 
   /** Gives a first report, and resolves with the function that takes the final report. */

@@ -130,15 +130,17 @@ export class Pools extends Supervisor<PoolMethods, PoolProcess> {
     }
   }
 
-  /** Resolves when no request has come to the previous process between two of its reports, or after some seconds. */
-  async untilPreviousIsUnused(): Promise<void> {
-    const old = this.all.find((pool) => pool !== this.current && pool.isUsable)
-    if (!old) return
+  /**
+   * Fronts use a replaced process until gossip has told them. Resolves when no request has come to that process between
+   * two of its reports, or after some seconds.
+   */
+  async untilUnused(old: PoolProcess | undefined): Promise<void> {
+    if (!old || old === this.current) return
     const begun = ({ completed, failed, requests }: PoolStats): number =>
       completed + failed + requests
     // The report that is at hand is from before the change.
     const reports = [old.stats]
-    for (let checks = 0; checks < UNUSED.checksMax; checks++) {
+    for (let checks = 0; checks < UNUSED.checksMax && old.port !== 0; checks++) {
       await sleep(this.deps.world.clock, UNUSED.checkMs)
       if (old.stats !== reports[0]) reports.unshift(old.stats)
       if (reports.length > 2 && begun(reports[0]!) === begun(reports[1]!)) return

@@ -64,6 +64,25 @@ t.test('new code under load: no request fails, no socket closes', async (t) => {
   if (!t.passing()) t.comment(cluster.logs())
 })
 
+t.test('the first requests after a deploy get the new tasks', async (t) => {
+  const deploying = await Deploying.start(t)
+  const { cluster } = deploying
+  const codesNow = async (): Promise<string[]> => {
+    const answers = Array.from({ length: 20 }, async () => {
+      return ((await (await fetch(`${cluster.url}/greet`)).json()) as { code: string }).code
+    })
+    return [...new Set(await Promise.all(answers))]
+  }
+  // No request comes before: with traffic, a deploy also waits until the new tasks are warm.
+  deploying.write('greet.js', greet('by the command'))
+  t.equal((await deploying.deploy()).code, 0)
+  t.strictSame(await codesNow(), ['by the command'])
+
+  deploying.write('greet.js', greet('by the API'))
+  for (const id of cluster.nodeIds) await cluster.post(`/api/nodes/${id}/deploy`, { generation: 3 })
+  t.strictSame(await codesNow(), ['by the API'])
+})
+
 /** The route of the counters is taken out while they are open, and comes back. */
 async function undeclare(t: Test, deploying: Deploying): Promise<void> {
   const { cluster } = deploying
