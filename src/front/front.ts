@@ -36,6 +36,7 @@ import { Board, BoardWriter, isVacated, takesTasks } from './balance/board.ts'
 import { SharedCounts } from './balance/shared-counts.ts'
 import { FileNotes } from './files/file-notes.ts'
 import type { Inheritance } from './handover/handover.ts'
+import type { Heartbeat } from './handover/supervised.ts'
 import { UpstreamStates } from './health/upstream-states.ts'
 import { Certificates } from './listeners/certificates.ts'
 import type { ListeningSocket } from './listeners/inherited.ts'
@@ -71,6 +72,8 @@ interface FrontDeps {
   readonly onRestart?: (shard: number) => void
   /** Learns how some requests to each node and upstream have fared. */
   readonly sickWatch?: Pick<SickWatch, 'observe'>
+  /** Undefined: no keeper holds the listening sockets. */
+  readonly heartbeat?: Pick<Heartbeat, 'closeListeners'> | undefined
 }
 
 interface FrontInit {
@@ -393,8 +396,12 @@ export class Front {
     const before = this.#shardConfig(this.#config, this.#listeners)
     await this.certificates.load(config)
     await this.states.lookUp(table, listeners)
+    const kept = new Set(listeners.map(listenerKey))
+    const removed = [...open.keys()].filter((key) => !kept.has(key))
+    const configure = (): Promise<void> =>
+      this.#shards.configure(this.#shardConfig(config, listeners), before)
     try {
-      await this.#shards.configure(this.#shardConfig(config, listeners), before)
+      await (this.#deps.heartbeat?.closeListeners(removed, configure) ?? configure())
     } catch (thrown) {
       await this.certificates
         .load(this.#config)

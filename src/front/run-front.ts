@@ -86,7 +86,7 @@ class RunningFront implements Running {
     this.#successor = successor
     this.#isDev = isDev
     this.#front = new Front(
-      { log, world: realWorld, membership: gossip, peers, sickWatch },
+      { log, world: realWorld, membership: gossip, peers, sickWatch, heartbeat: this.#heartbeat },
       { config, id, inheritance, isAlone: !successor, isDev, warmsUp: warmsUp() && !isDev },
     )
     this.#admin = createAdminServer(member, log, {

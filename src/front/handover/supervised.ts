@@ -1,5 +1,5 @@
 /** The side of a process whose parent is the keeper of `aries front --supervise`. */
-import { EventEmitter, once } from 'node:events'
+import { EventEmitter, on, once } from 'node:events'
 import { fstatSync } from 'node:fs'
 import { Socket } from 'node:net'
 import { deserialize, serialize } from 'node:v8'
@@ -22,6 +22,8 @@ export const IS_SUPERVISED = SUPERVISOR_ENV in process.env && process.send !== u
 const CERTIFICATES_MAX = 100
 /** Stands for the front itself among the draining upstreams, because the keeper of 0.6.0 keeps only that list. */
 const FRONT_DRAIN = { url: 'front', boundMs: 0 }
+/** A keeper that is stopped or starved holds up a reload for no longer than this. */
+const KEEPER_TIMEOUT_MS = 5_000
 
 interface State {
   readonly config: Config
@@ -74,6 +76,8 @@ export class Heartbeat {
   /** By descriptor. They are never closed, because the descriptors belong to the shards. */
   readonly #handles = new Map<number, unknown>()
   #sentSockets: string | undefined
+  /** The keys of the listeners that the shards are about to close. */
+  #closing: readonly string[] = []
   #timer: NodeJS.Timeout | undefined
   #isStopped = false
 
@@ -89,6 +93,22 @@ export class Heartbeat {
     this.#timer ??= setInterval(() => void this.#beat(), BEAT_MS).unref()
     await this.#beat()
     await send({ type: 'state', state: serialize([VERSION, state]) })
+  }
+
+  /**
+   * Runs `close` when the keeper has closed its sockets of these listeners. Otherwise the system would go on queuing
+   * clients at those sockets, which nobody accepts, although another listener has their port.
+   */
+  async closeListeners(keys: readonly string[], close: () => Promise<void>): Promise<void> {
+    if (keys.length === 0 || this.#timer === undefined) return close()
+    this.#closing = keys
+    try {
+      await this.#beat()
+      await untilKeeperHasRead()
+      await close()
+    } finally {
+      this.#closing = []
+    }
   }
 
   /** Sends a beat without asking the shards. Call it when a drain begins or ends, so that no crash can undo that. */
@@ -111,7 +131,7 @@ export class Heartbeat {
     const sockets = await this.#deps.sockets()
     if (this.#isStopped) return
     try {
-      this.#sendSockets(sockets)
+      this.#sendSockets(sockets.filter(({ listener }) => !this.#closing.includes(listener)))
     } catch {
       // A shard has just closed one of them. The next beat has the new list.
     }
@@ -164,6 +184,19 @@ export class SupervisedSuccessor extends EventEmitter {
 
   kill(): void {
     void send({ type: 'kill-successor' })
+  }
+}
+
+/** Resolves when the keeper has handled all earlier messages. `recover` is the question that keepers of all releases answer. */
+async function untilKeeperHasRead(): Promise<void> {
+  const signal = AbortSignal.timeout(KEEPER_TIMEOUT_MS)
+  void send({ type: 'recover' })
+  try {
+    for await (const [reply] of on(process, 'message', { signal, close: ['disconnect'] })) {
+      if ((reply as FromKeeper).type === 'recovery') return
+    }
+  } catch (error) {
+    if (!signal.aborted) throw error
   }
 }
 

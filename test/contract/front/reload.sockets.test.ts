@@ -70,6 +70,24 @@ t.test('a reload widens and narrows the address of a listener', NEEDS_LOOPBACK_R
   }
 })
 
+t.test('no client waits at the socket of a listener that a reload has replaced', async (t) => {
+  const port = await freePort()
+  const checks: ServerResponse[] = []
+  const { url } = await serve(t, (_, response) => void checks.push(response))
+  const here = { path: '/', respond: { body: 'here' } }
+  const front = await sharedFront({ routes: [here], listeners: [{ http: `127.0.0.1:${port}` }] })
+  // The reload waits for the first check of the new server, after it has changed the listeners.
+  const checked = { path: '/checked', upstreams: [url], health: { path: '/' } }
+  const reloaded = front.reload({
+    routes: [here, checked],
+    listeners: [{ http: `0.0.0.0:${port}` }],
+  })
+  await until('the check', () => checks.length > 0)
+  t.match(await ask(`http://127.0.0.1:${port}`, '/', { agent: false }), { text: 'here' })
+  checks[0]!.end()
+  await reloaded
+})
+
 t.test('a reload changes routes, limits and listeners, and closes no connection', async (t) => {
   const { held, routes } = await holding(t)
   const listeners = [{ http: '127.0.0.1:0' }]
