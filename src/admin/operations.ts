@@ -210,7 +210,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
     place: 'any-node',
     does: 'Lists the schedules of the configuration with their next times.',
     answers: answer<readonly ScheduleInfo[]>(
-      'In the order of their names. `nextMs` is null until the worker has the alarm, which takes a moment after a change of the configuration.',
+      'In the order of their names. After a change of the configuration, `nextMs` is briefly null, until the worker has set the alarm.',
     ),
     errors: ['ARIES_E_STORE', 'ARIES_E_NODE_UNREACHABLE'],
     command: {
@@ -256,7 +256,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
     http: 'POST /api/workers/{class}/{key}/freeze',
     place: 'turn',
     does: 'Freezes a worker: it accepts no requests until it is thawed. Its alarm and client messages wait.',
-    answers: answer<Empty>('An empty object, when it is committed.'),
+    answers: answer<Empty>('An empty object, once the change is committed.'),
     errors: onWorker,
     params: () => ({ freeze: true }),
     command: {
@@ -273,7 +273,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
     // Nodes know it as `freeze` with `false`.
     place: 'member',
     does: 'Makes a frozen worker available again.',
-    answers: answer<Empty>('An empty object, when it is committed.'),
+    answers: answer<Empty>('An empty object, once the change is committed.'),
     errors: onWorker,
     command: {
       summary: 'let a frozen worker serve requests again',
@@ -285,7 +285,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
     http: 'POST /api/workers/{class}/{key}/delete',
     place: 'turn',
     does: 'Deletes a worker with its state and its alarm, and closes the connections of its clients. The next request begins a new worker.',
-    answers: answer<Empty>('An empty object, when it is committed.'),
+    answers: answer<Empty>('An empty object, once the change is committed.'),
     errors: onWorker,
   }),
   checkpoint: operation({
@@ -508,7 +508,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   deploy: operation({
     http: 'POST /api/nodes/{id}/deploy',
     place: 'named-node',
-    does: 'Deploys the code of workers and tasks that is on disk, in new processes. Responds when the deploy is complete. If a class has a new version, its migration is first tested on the stored states; with `"ownStatesOnly":true`, only on the workers of this node. With `"holdsTasks":true`, only workers get the new code. Tasks follow when you call `deploy-tasks`, or when no node has deployed for 10 s. With `"holdsWorkers":true`, the new processes only start. Call `deploy-tasks`, and then repeat this request without that field to move the workers. After a minute, the node gives the deploy up.',
+    does: 'Deploys the code of workers and tasks that is on disk, in new processes. Responds when the deploy is complete. If a class has a new version, its migration is first tested on the stored states; with `"ownStatesOnly":true`, only on the workers of this node. With `"holdsTasks":true`, only workers get the new code. Tasks follow when you call `deploy-tasks`, or when no node has deployed for 10 s. With `"holdsWorkers":true`, the new processes start, but get no work. Call `deploy-tasks`, then repeat this request without `holdsWorkers` to move the workers. If you do not within a minute, the node cancels the deploy.',
     answers: answer<DeployReport>(
       'The number of workers moved to the new process, and the reason if the deploy stopped.',
     ),
@@ -526,14 +526,14 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   deploytasks: operation({
     http: 'POST /api/nodes/{id}/deploy-tasks',
     place: 'named-node',
-    does: 'Lets the new tasks of a deploy with `holdsTasks` or `holdsWorkers` serve. If the tasks get traffic, the response comes when they are warmed up, after 5 s at the latest.',
+    does: 'Switches the tasks of the node to the new code, after a deploy with `holdsTasks` or `holdsWorkers`. Responds when the fronts use the new tasks and these are warmed up, after 5 s at the latest.',
     answers: answer<Empty>('An empty object.'),
     errors: onNode,
   }),
   starttrial: operation({
     http: 'POST /api/nodes/{id}/trial',
     place: 'named-node',
-    does: 'Puts the code that is on disk on trial, on this node and on `nodes`. Responds at once.',
+    does: 'Starts a trial of the code on disk, on this node and the nodes listed in `nodes`. Responds at once.',
     answers: answer<TrialInfo>('The trial. `/api/trials` shows how it goes on.'),
     body: '{"nodes":["n1","n2"],"durationMs":60000}',
     errors: [...onNode, 'ARIES_E_TRIAL_RUNS'],
@@ -552,7 +552,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   trials: operation({
     http: 'GET /api/trials',
     place: 'all-nodes',
-    does: 'Lists the running trial of new code and the last ones.',
+    does: 'Lists the running and recent trials of new code.',
     answers: answer<readonly TrialInfo[]>(
       'The stage, the counts of turns and the result of each trial. A trial has ended when `isOver` is true; its `stage` is then `accepted` or `undone`.',
     ),

@@ -1,5 +1,11 @@
 import { z } from 'zod'
-import { AT_START, FRONT_AT_START, HOST_RELOADED } from '../../../src/config/restart.ts'
+import {
+  AT_START,
+  BOTH_AT_START,
+  FRONT_AT_START,
+  HOST_RELOADED,
+  OWN_ENTRY,
+} from '../../../src/config/restart.ts'
 import { mapSchema } from '../../../src/config/schema/map.ts'
 import { configSchema } from '../../../src/config/schema.ts'
 import { EXAMPLES } from './config-examples.ts'
@@ -42,7 +48,7 @@ const SYNTAX = `- Unknown keys are errors, and a member that finds a mistake kee
 - A *duration* is written \`500ms\`, \`30s\`, \`1h30m\` or \`1d\`, and is at most a day unless its key says otherwise. A *size* is written \`10MB\` (10⁶ bytes each) or \`10MiB\` (2²⁰). A bare number has the unit that ends the name of its key, such as milliseconds for \`timeoutMs\`.
 - \`\${VAR}\` and \`\${VAR:-default}\` are replaced with environment variables. Write \`$\${\` for a literal \`\${\`.
 - Paths are relative to the file that contains them.
-- Entries can share settings by YAML aliases (\`*name\`) and merge keys (\`<<: *name\`). Top-level keys that begin with \`x-\` can hold them.`
+- Entries can share settings by YAML aliases (\`*name\`) and merge keys (\`<<: *name\`). Top-level keys that begin with \`x-\` are ignored, so define shared settings under such a key.`
 
 /** Generates `docs/reference/config.md`: every section with an example, and every key with its type, default and meaning. */
 export function configPage(): string {
@@ -66,7 +72,7 @@ function restartParts(): string[] {
     [
       `- **Fronts:** ${quoted(ofFront)}.`,
       `- **Nodes:** ${quoted(AT_START.node)}. But ${quoted(HOST_RELOADED.map((key) => `host.${key}`))}, and the user, password and TLS settings of \`store\` apply at once.`,
-      '- **Both:** their own entry in the cluster file, and adding the first cluster key or removing the last.',
+      `- **Every member:** ${[OWN_ENTRY, ...BOTH_AT_START.map(({ description }) => description)].join('; ')}.`,
     ].join('\n'),
   ]
 }
