@@ -28,11 +28,13 @@ export function workersQuery(query: URLSearchParams, defaultLimit = WORKERS_LIMI
   const order = query.get('order') ?? (after === null ? 'load' : 'name')
   if (!Object.hasOwn(COMPARE, order) || (after !== null && order !== 'name')) {
     const orders = WORKER_ORDERS.join(', ')
-    refuse(`order must be one of ${orders}; after works only with order=name`)
+    refuse(
+      `the query parameter order must be one of ${orders}; the parameter \`after\` works only with order=name`,
+    )
   }
   const contains = query.get('contains')
   if (contains !== null && contains.length > CONTAINS_MAX) {
-    refuse(`contains is limited to ${CONTAINS_MAX} characters`)
+    refuse(`the query parameter \`contains\` is limited to ${CONTAINS_MAX} characters`)
   }
   return {
     order: order as WorkerOrder,
@@ -89,7 +91,9 @@ export function outputQuery(query: URLSearchParams): { from: number; follow: str
   if (/^\d{1,15}$/.test(from) && /^(true|false|whole)$/.test(follow)) {
     return { from: Number(from), follow }
   }
-  refuse('from must be a number of bytes, and follow must be true, false or whole')
+  refuse(
+    'the query parameter `from` must be a number of bytes, and `follow` must be true, false or whole',
+  )
 }
 
 export function textOf(value: unknown, refusal: string): string {
@@ -108,7 +112,7 @@ export function wholeNumberOf(
 function cursorOf(text: string): ReadonlyMap<string, number> {
   const entries = [...new URLSearchParams(text)].map(([node, n]) => [node, Number(n)] as const)
   if (entries.every(([, n]) => Number.isSafeInteger(n) && n >= 0)) return new Map(entries)
-  refuse('after must be the `next` of an earlier response')
+  refuse('the query parameter `after` must be the field `next` of an earlier response')
 }
 
 function classIn(query: URLSearchParams): string | undefined {

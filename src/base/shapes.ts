@@ -144,5 +144,7 @@ export function checkShape(message: { readonly type: string }, shapes: Shapes): 
   const { type } = message
   const fields = Object.hasOwn(shapes, type) ? shapes[type] : undefined
   if (fields && hasFields(message, fields)) return
-  throw new Error(`not a message: ${type.slice(0, 40)}`)
+  throw new Error(
+    `protocol error between processes of Aries: the type is unknown or a field is invalid, so this is not a message: ${type.slice(0, 40)}`,
+  )
 }

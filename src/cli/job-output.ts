@@ -122,9 +122,13 @@ async function* framesOf(
     for await (const chunk of output) yield* decoder.push(chunk as Buffer)
   } catch (error) {
     const { message } = error as Error
-    throw new AriesError('ARIES_E_NODE_UNREACHABLE', `the connection was lost: ${message}`, {
-      cause: error,
-    })
+    throw new AriesError(
+      'ARIES_E_NODE_UNREACHABLE',
+      `the connection was lost while the output of the job was being read: ${message}`,
+      {
+        cause: error,
+      },
+    )
   }
 }
 

@@ -501,7 +501,10 @@ has none from before. The log of the node also has them.`)
     .action(async (name, options) => {
       const asked = [name, options.class, options.task].filter((each) => each !== undefined)
       if (asked.length > 1) {
-        throw new AriesError('ARIES_E_USAGE', 'give only one of a name, --class and --task')
+        throw new AriesError(
+          'ARIES_E_USAGE',
+          'give only one of these: a worker or job id, --class, or --task',
+        )
       }
       const isJob = name !== undefined && !name.includes('/')
       if (isJob) await (await import('./job-commands.ts')).logs(name, options)

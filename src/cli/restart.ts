@@ -301,7 +301,7 @@ class NodeRestart {
     const { notes = [] } = (await this.#status()) ?? {}
     throw new AriesError(
       'ARIES_E_NODE_UNREACHABLE',
-      `it was not ready again after ${NODE_TIMEOUT_MS / 1_000} s: ${notes.join('; ') || 'see its log'}`,
+      `the node was not ready again after ${NODE_TIMEOUT_MS / 1_000} s: ${notes.join('; ') || 'see its log'}`,
     )
   }
 

@@ -169,7 +169,11 @@ export function workerOf(ProjectClass: ObjectClass): WorkerClass {
 async function withTimeout(timeoutMs: number, running: unknown): Promise<void> {
   const late = Promise.withResolvers<never>()
   const timer = setTimeout(() => {
-    late.reject(new Error(`the event of a WebSocket took over ${timeoutMs} ms`))
+    late.reject(
+      new Error(
+        `the handler of a WebSocket event took over ${timeoutMs} ms, the limit set by setHibernatableWebSocketEventTimeout()`,
+      ),
+    )
   }, timeoutMs)
   try {
     await Promise.race([running, late.promise])

@@ -122,7 +122,7 @@ function textWarning(text: string, path: KeyPath): string | undefined {
     }
   }
   if (/\.(?:index|fallback)$/.test(setting) && /\.\w+ \S|^[@=]/.test(text)) {
-    return 'is the name of one file, not a list, a location or a status'
+    return 'is the name of one file, not a list, a location or a status as in nginx; write a single name, such as `index.html`'
   }
   if (setting === 'accessLog.file' && /^(?:off$|syslog:)/.test(text)) {
     return 'is taken as the name of a file; to write no access log, remove `accessLog`'

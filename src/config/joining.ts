@@ -18,7 +18,7 @@ export function joinProblem(
   if (members.some((member) => member.id === id))
     return `the cluster file already has a member "${id}"`
   if (isIP(host) === 0 || isWildcard(host)) {
-    return `"${host}" is not the IP address of a machine, which all members need to reach the node`
+    return `"${host}" is not the IP address of a machine; give --advertise the IP address at which the other members reach this member`
   }
   const other = members.find((member) => isLoopback(member.host) !== isLoopback(host))
   if (other)

@@ -125,7 +125,7 @@ export class KeyRing {
     } catch (error) {
       this.#deps.log.error(
         { err: error },
-        'the changed keys did not take effect, so this member may still use the old cluster keys',
+        'the changed keys did not take effect, so this member may still use the old cluster keys; `aries keys status` shows the keys of each member',
       )
     }
     this.#changed.resolve()

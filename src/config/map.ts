@@ -92,7 +92,7 @@ function checkVirtualAddresses(
     if ('command' in entry && 'interface' in entry) {
       document.add(
         [...path, 'interface'],
-        'has no effect with `command`, which moves the address by itself',
+        'has no effect with `command`, which moves the address by itself; remove one of the two keys',
       )
     } else if ('timeoutMs' in entry && !('command' in entry)) {
       document.add(

@@ -34,7 +34,11 @@ export function checkPlainText(
   text: string,
 ): void {
   const name = [...namesIn(path)].find((each) => new RegExp(`${each}(?!\\w)`).test(text))
-  if (name) document.add(at, `has \`${name}\`, but placeholders are not replaced here`)
+  if (name)
+    document.add(
+      at,
+      `has \`${name}\`, but placeholders are not replaced here; write the value itself`,
+    )
 }
 
 /** Whether the worker key `key` on a route with `path` contains `place`. */
@@ -57,7 +61,8 @@ function* keyProblems(key: string, path: string): Generator<string> {
     }
     before = place
   }
-  if (known.includes('*') && /(?<!\\)\*./.test(key)) yield 'has a `*` that is not at the end'
+  if (known.includes('*') && /(?<!\\)\*./.test(key))
+    yield 'has a `*` that is not at the end; move it to the end of the key, or write `\\*` to use it as text'
 }
 
 function* templateProblems(

@@ -193,7 +193,7 @@ function patternProblems(route: Route): string[] {
     if (last ? segment === '' || segment === '*' : false) continue
     const right = rightSegment(segment)
     if (segment === '*') problems.push('only the last segment may be `*`')
-    else if (segment === '') problems.push('has an empty segment')
+    else if (segment === '') problems.push('has an empty segment; replace `//` with `/`')
     else if (right !== undefined) problems.push(`has \`${segment}\`; write \`${right}\``)
     else if (!SEGMENT.test(segment)) {
       problems.push(`\`${segment}\` is not text, \`:name\` or a final \`*\``)

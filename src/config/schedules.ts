@@ -1,7 +1,7 @@
 /** Validates `schedules`, and gives them to the worker classes. */
 import type { AlarmRule } from '../base/alarm-rule.ts'
 import { toAriesError } from '../base/errors.ts'
-import { isWorkerKey } from '../base/identity.ts'
+import { isWorkerKey, KEY_BYTES_MAX } from '../base/identity.ts'
 import type { ConfigDocument } from './document.ts'
 import { moduleName } from './module-name.ts'
 import { type Schedule, scheduleSchema } from './schema/schedules.ts'
@@ -34,7 +34,7 @@ async function problemOf(
   if (!isWorkerKey(key))
     return [
       'key',
-      'is not a valid worker key: it is empty or too long, or has a character that keys cannot have',
+      `is not a valid worker key: it must be 1 to ${KEY_BYTES_MAX} bytes of Unicode text without NUL`,
     ]
   if (Buffer.byteLength(JSON.stringify(payload ?? null)) > PAYLOAD_BYTES_MAX) {
     return ['payload', `is larger than ${PAYLOAD_BYTES_MAX} bytes`]

@@ -123,7 +123,7 @@ class WorkerRequest extends RequestMail implements RequestForMovedWorker {
       const { requestId } = this
       log.warn(
         { err: error, url: this.http.head.target, requestId },
-        'the response body of a worker failed after its turn was committed',
+        'the response body of a worker failed after its turn was committed: the changes are kept, but the client gets no complete response',
       )
       const message = 'the turn is committed, but the body of its response failed'
       if (this.http.answered) this.http.destroy()
@@ -356,7 +356,10 @@ function claimIn({ head }: ServerExchange, { node, port }: RequestDeps): string 
 /** Normalized, because a worker must not be known under two spellings. */
 function checkedName(name: string | undefined): string {
   if (name === undefined) {
-    throw new AriesError('ARIES_E_BAD_REQUEST', `the header ${HEADER.worker} is missing`)
+    throw new AriesError(
+      'ARIES_E_BAD_REQUEST',
+      `the header ${HEADER.worker} is missing; send requests for workers through a front, which sets that header`,
+    )
   }
   return formatWorkerId(parseWorkerId(name))
 }

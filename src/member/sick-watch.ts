@@ -184,7 +184,7 @@ export class SickWatch {
     if (sickness === 'sick')
       log.warn(
         { evidence },
-        `this ${role} is sick: its work is much slower, or fails much more often, than that of other members`,
+        `this ${role} is sick: its work is much slower, or fails much more often, than that of other members; check the CPU, disk and network of its machine`,
       )
     else if (sickness === 'out')
       log.warn(

@@ -69,7 +69,10 @@ const FUNCTIONS: NodeFunctions = {
   drain: async ({ node }) => node.drain(),
   deploy: async ({ node, deploy }, { generation, ownStatesOnly, holdsTasks, holdsWorkers }) => {
     if (!Number.isSafeInteger(generation))
-      throw new AriesError('ARIES_E_BAD_REQUEST', 'generation must be an integer')
+      throw new AriesError(
+        'ARIES_E_BAD_REQUEST',
+        'in a request to deploy, the field generation must be an integer',
+      )
     await node.readFiles()
     return deploy.run(generation, {
       ownStatesOnly: ownStatesOnly === true,
@@ -169,7 +172,7 @@ function openWorkers(deps: CallDeps, query: WorkersQuery): WorkerInfo[] {
   if (!Object.hasOwn(COMPARE, order) || !(limit > 0 && limit <= WORKERS_LIMIT_MAX)) {
     throw new AriesError(
       'ARIES_E_BAD_REQUEST',
-      'a query for workers needs a valid `order` and `limit`',
+      `a query for workers needs an \`order\` (${Object.keys(COMPARE).join(', ')}), and a \`limit\` from 1 to ${WORKERS_LIMIT_MAX}`,
     )
   }
   if (contains !== undefined && !(String(contains).length <= CONTAINS_MAX)) {

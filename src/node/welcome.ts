@@ -27,7 +27,7 @@ export async function welcome(
   if (!node || !Number.isSafeInteger(boot) || boot < 1) {
     throw new AriesError(
       'ARIES_E_BAD_REQUEST',
-      'a node that joins needs a valid id, host, gossip, data, admin and boot',
+      'the request to join the cluster has an invalid id, address, port or boot number; check --id, --advertise and --ports of the joining member',
     )
   }
   const newcomer = { ...node, boot }

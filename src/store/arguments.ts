@@ -57,7 +57,9 @@ export function checkJob({ row, by }: JobWrite): void {
   if (row.node !== '') checkNode(row.node)
   if (!/^[a-z0-9]{1,32}$/.test(row.id)) refuse(`"${row.id.slice(0, 80)}" is not a job id`)
   if (!isText(row.body, JOB_BODY_BYTES_MAX))
-    refuse(`a job is limited to ${JOB_BODY_BYTES_MAX} bytes`)
+    refuse(
+      `the stored record of a job, which includes its arguments, is limited to ${JOB_BODY_BYTES_MAX} bytes`,
+    )
 }
 
 /** Whether `name` is a valid section name. */
@@ -79,7 +81,7 @@ function checkRecord({ id, epoch, seq, version = 0, remove, set }: CommitRecord)
   }
   if (!areNamesValid) {
     refuse(
-      `${formatWorkerId(id)}: a section name is limited to ${NAME_BYTES_MAX} bytes of Unicode text without NUL`,
+      `${formatWorkerId(id)}: the name of a state entry is limited to ${NAME_BYTES_MAX} bytes of Unicode text without NUL`,
     )
   }
   if (bytes > RECORD_BYTES_MAX) {
@@ -227,7 +229,7 @@ export function pageBounds({ class: name, prefix = '', after, limit }: WorkerPag
   if ((name ?? after.class) !== after.class || !after.key.startsWith(prefix)) {
     throw new AriesError(
       'ARIES_E_BAD_REQUEST',
-      `${formatWorkerId(after)} is not among the listed workers, so the list cannot continue after it`,
+      `${formatWorkerId(after)} is not among the listed workers, so the list cannot continue after it; \`after\` must match the class and the prefix of the list`,
     )
   }
   return [after.class, after.key, ...end, after.class, after.key]

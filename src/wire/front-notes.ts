@@ -32,7 +32,10 @@ export function digestOf(text: string | undefined): string {
 
 export async function changedNotes(store: Store, known: KnownNotes): Promise<ChangedNotes> {
   const names = Object.keys(Object(known))
-  if (names.length > NOTES_MAX) refuse(`a front can store at most ${NOTES_MAX} notes in one call`)
+  if (names.length > NOTES_MAX)
+    refuse(
+      `a front can read at most ${NOTES_MAX} notes (its records in the store, such as ACME certificates) in one call`,
+    )
   const notes = await store.notes()
   const found = names.map((name) => [name, notes.get(PREFIX + name)] as const)
   const changed = found.filter(([name, text]) => digestOf(text) !== known[name])
@@ -45,10 +48,14 @@ export async function changedNotes(store: Store, known: KnownNotes): Promise<Cha
 export async function changeNote(store: Store, change: NoteChange): Promise<boolean> {
   const { name, text, before } = change as { [K in keyof NoteChange]: unknown }
   if (!isText(name, NAME_LENGTH_MAX) || !isText(text, TEXT_LENGTH_MAX)) {
-    refuse('a note needs a name and a text')
+    refuse(
+      'a front cannot save a record, such as an ACME certificate, in the store: its name or text is missing, invalid or too long',
+    )
   }
   if (before !== undefined && typeof before !== 'string')
-    refuse('the field `before` of a note must be a text')
+    refuse(
+      'a front cannot save a record, such as an ACME certificate, in the store: the field `before` must be a text',
+    )
   const full = PREFIX + name
   return (await store.note(full, text, before)) || (await store.notes()).get(full) === text
 }

@@ -515,7 +515,9 @@ export class MuxLink implements StreamHandler {
       ((bytes[at + 4]! << 24) | (bytes[at + 5]! << 16) | (bytes[at + 6]! << 8) | bytes[at + 7]!) >>>
       0
     if (kind < OPEN || kind > CLOSE || id === 0 || id > STREAM_MAX) {
-      throw new RangeError(`protocol error between members: a frame has the invalid kind ${kind}`)
+      throw new RangeError(
+        `protocol error between members: a frame has an invalid kind (${kind}) or stream id (${id}), so the connection is closed; if this repeats, report it as a bug`,
+      )
     }
     if (kind === DATA) {
       this.#receiver = id
@@ -556,7 +558,9 @@ export class MuxLink implements StreamHandler {
     if (this.#isClosing) return
     const { onStream } = this.#handlers
     if (onStream === undefined || id <= this.#last || this.#streams.size >= OPEN_MAX) {
-      throw new RangeError('protocol error between members: the peer may not open this stream')
+      throw new RangeError(
+        'protocol error between members: the peer may not open this stream, so the connection is closed; if this repeats, report it as a bug',
+      )
     }
     this.#last = id
     const stream = new MuxStream(this, id)

@@ -482,7 +482,10 @@ function copyData(data: unknown): string | ArrayBuffer {
 /** Checks the arguments of `close`. The WebSockets of Node and browsers accept fewer codes than other classes. */
 function checkClose(code: number, reason: string, isOther: boolean): void {
   const codes = isOther ? /^(100[0-37-9]|101[0-4]|[34]\d{3})$/ : /^(1000|[34]\d{3})$/
-  if (!codes.test(String(code))) throw new RangeError(`${code} is not a valid close code`)
+  if (!codes.test(String(code)))
+    throw new RangeError(
+      `${code} is not a valid close code; use 1000, or a code of your own from 4000 to 4999`,
+    )
   if (new TextEncoder().encode(reason).length > REASON_BYTES_MAX) {
     throw new RangeError(`the close reason may have at most ${REASON_BYTES_MAX} bytes`)
   }

@@ -1,7 +1,13 @@
 /** The API for other workers: handles for `fetch` and method calls, and lists of keys. */
 
 import { inspect } from 'node:util'
-import { formatWorkerId, isClassName, isWorkerKey, type WorkerId } from '../base/identity.ts'
+import {
+  formatWorkerId,
+  isClassName,
+  isWorkerKey,
+  KEY_BYTES_MAX,
+  type WorkerId,
+} from '../base/identity.ts'
 import { isInnerHeader } from '../wire/http1/fields.ts'
 import { holderOfCall, type KeyedRequest, type KeyHolder } from '../wire/idempotency-holder.ts'
 import { CallError, toCallError } from './call-error.ts'
@@ -89,7 +95,11 @@ export function workersBy(
     get<W extends object>(className: string, key: string): WorkerHandle<W> {
       if (!isClassName(className) || typeof key !== 'string' || !isWorkerKey(key)) {
         const name = `${className}/${key}`.slice(0, 100)
-        throw new CallError('ARIES_E_BAD_REQUEST', name, `"${name}" is not a valid worker name`)
+        throw new CallError(
+          'ARIES_E_BAD_REQUEST',
+          name,
+          `"${name}" is not a valid worker name: the class is a letter, then up to 62 letters, digits, - or _; the key is a string of 1 to ${KEY_BYTES_MAX} bytes without NUL`,
+        )
       }
       return handleOf({ class: className, key }, {}, { makeCall, forwardTo })
     },
@@ -110,10 +120,14 @@ function pageOf(className: string, options: ListOptions): KeyPage {
     throw new CallError('ARIES_E_BAD_REQUEST', String(className).slice(0, 100), message)
   }
   if (typeof className !== 'string' || !isClassName(className))
-    refuse('the name of the class to list is not valid')
+    refuse(
+      'the name of the class to list is not valid: it must be a letter, then up to 62 letters, digits, - or _',
+    )
   for (const [name, text] of Object.entries({ prefix, after })) {
     if (typeof text !== 'string' || (text !== '' && !isWorkerKey(text))) {
-      refuse(`\`${name}\` is not text that can occur in a worker key`)
+      refuse(
+        `\`${name}\` is not text that can occur in a worker key; give a string of at most ${KEY_BYTES_MAX} bytes without NUL`,
+      )
     }
   }
   if (!after.startsWith(prefix) && after !== '') {

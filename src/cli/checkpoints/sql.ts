@@ -145,7 +145,9 @@ function run(path: string, text: string): Found {
     addRegexp(db)
     const statement = db.prepare(text)
     if (statement.sourceSQL.length < text.trimEnd().length)
-      throw new Error('the SQL text has several statements; give one statement at a time')
+      throw new Error(
+        'the SQL text continues after its first statement; give one statement at a time, with no comment after its semicolon',
+      )
     statement.setReturnArrays(true)
     statement.setReadBigInts(true)
     const rows = statement.all() as unknown as SqlValue[][]

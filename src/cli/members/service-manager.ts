@@ -10,7 +10,7 @@ export function notifyServiceManager(log: Logger): void {
     if (error === null) return
     log.error(
       { err: error },
-      'systemd was not told that this member is ready, and may restart it: `systemd-notify` failed',
+      'systemd was not told that this member is ready, and may restart it: `systemd-notify` failed; check that this program is installed and in the PATH of the service',
     )
   })
   tool.unref()

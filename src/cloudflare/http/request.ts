@@ -126,7 +126,7 @@ function redirected(request: Request, status: number, to: URL, sent: RequestInit
     return new ProjectRequest(to, { method, headers, signal, body: sent })
   }
   throw new TypeError(
-    'The redirect cannot be followed: the request body was a stream, and cannot be sent again. Use a string or a buffer as the body.',
+    'The redirect cannot be followed: the request body was a stream or part of a Request object, and cannot be sent again. Pass a string or a buffer as `body` in the second argument of fetch().',
   )
 }
 

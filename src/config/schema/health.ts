@@ -15,7 +15,10 @@ const check = {
   path: z.string().startsWith('/').describe('Path that the check requests. Default: `/`.'),
   host: z
     .string()
-    .regex(/^[a-z0-9_.:[\]-]+$/i, 'is not a valid host')
+    .regex(
+      /^[a-z0-9_.:[\]-]+$/i,
+      'is not a valid host; write a name or an address with an optional port, as in example.com:8080',
+    )
     .describe('`Host` header of the check. Absent: the address of the upstream.'),
   expect: z
     .array(

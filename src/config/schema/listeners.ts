@@ -42,7 +42,10 @@ const acmeSchema = z
         id: text.describe('Key identifier (`kid`).'),
         key: z
           .string()
-          .regex(/^[\w-]+=*$/, 'must be base64url, as the authority shows it')
+          .regex(
+            /^[\w-]+=*$/,
+            'must be base64url, as the certificate authority shows the HMAC key of your account',
+          )
           .describe('HMAC key.'),
       })
       .optional()

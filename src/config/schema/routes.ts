@@ -137,7 +137,10 @@ const proxying = {
   ),
   upstreamHost: z
     .string()
-    .regex(/^(upstream|[a-z0-9_.-]+(:\d+)?|\[[0-9a-f:.]+\](:\d+)?)$/i, 'is not a valid host')
+    .regex(
+      /^(upstream|[a-z0-9_.-]+(:\d+)?|\[[0-9a-f:.]+\](:\d+)?)$/i,
+      'is not a valid host; write `upstream`, or a name or an address with an optional port',
+    )
     .optional()
     .describe(
       '`Host` header for the upstreams: a host, or `upstream` for the address of the upstream itself. Absent: the host that the client requested.',

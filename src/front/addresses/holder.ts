@@ -318,7 +318,7 @@ export class Holder {
     } catch (thrown) {
       this.#log.error(
         { address, why: (thrown as Error).message },
-        'this front could not take a virtual IP, so clients may not reach that address',
+        'this front could not take a virtual IP, so clients may not reach that address; correct the cause in the field `why`',
       )
       if (!attachment.isInDoubt) this.#core.setFitness(address, UNABLE, performance.now())
     }

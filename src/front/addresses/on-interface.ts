@@ -203,7 +203,7 @@ export class OnInterface implements Attachment {
     if (this.#removed === undefined || nowMs - this.#removed.atMs > NOTE_MS) return undefined
     const { times } = this.#removed
     const often = times === 1 ? 'once' : `${times} times`
-    return `something has removed it from ${this.#neighbours?.interface.name} ${often}, perhaps a network manager; it was added again`
+    return `something has removed it from ${this.#neighbours?.interface.name} ${often}, perhaps a network manager; it was added again; configure that program to leave this virtual IP alone`
   }
 
   close(): void {

@@ -328,7 +328,7 @@ export class VirtualAddresses {
   setSickness({ sickness, givesUp, starved }: Health): void {
     if (givesUp && !this.#givesUp) {
       this.#deps.log.warn(
-        'this front is sick and could not move its virtual IPs with their connections, so it releases them',
+        'this front is sick (much slower, or failing more often, than its peers) and could not move its virtual IPs with their connections, so it releases them, and their clients must reconnect; check its machine',
       )
     }
     // The pause after an earlier failure was meant for moves that can wait.

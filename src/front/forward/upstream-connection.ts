@@ -265,7 +265,10 @@ export class UpstreamConnection implements StreamHandler, Timed, UpstreamLink {
   /** Gossip found the target dead. TCP may not detect that for a long time. */
   targetDown(): void {
     if (this.#user !== undefined) this.#user.upstreamDown()
-    else this.#notifyLost(new Error('the cluster has declared its node dead'))
+    else
+      this.#notifyLost(
+        new Error('the connection is given up, because the cluster has declared its node dead'),
+      )
   }
 
   targetSilent(silence: Silence): void {

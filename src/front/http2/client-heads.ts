@@ -53,7 +53,10 @@ export function requestText(request: RequestFields, isWhole: boolean): string {
   if (contentLength >= 0) throw bad('a CONNECT request must not have Content-Length')
   if (isToPlace) return `CONNECT ${requestedHost} ${lines}\r\n`
   if (protocol.toLowerCase() !== 'websocket') {
-    throw new AriesError('ARIES_E_METHOD_UNKNOWN', 'only WebSocket is served by extended CONNECT')
+    throw new AriesError(
+      'ARIES_E_METHOD_UNKNOWN',
+      'an HTTP/2 CONNECT request with `:protocol` is supported only for `websocket`',
+    )
   }
   lines += 'Connection: Upgrade\r\nUpgrade: websocket\r\n'
   if (!hasWebSocketKey(request))

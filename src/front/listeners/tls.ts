@@ -329,7 +329,7 @@ export class TlsTerminator {
     } catch (thrown) {
       this.#deps.log.warn(
         { name: lower, why: (thrown as Error).message },
-        'certificate cannot be used, so TLS handshakes for its name may fail',
+        'certificate cannot be used, so TLS handshakes for its name may fail; correct the cause in the field `why`',
       )
       return undefined
     }

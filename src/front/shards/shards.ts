@@ -346,7 +346,7 @@ export class Shards {
     const delayMs = this.#backoff.delayMs(livedMs)
     log.error(
       { shard, livedMs: Math.round(livedMs), delayMs },
-      'shard ended, starting it again; its clients were disconnected',
+      'shard ended, starting it again; a shard is a thread of the front, and its clients were disconnected',
     )
     const timer = world.clock.after(delayMs, () => {
       this.#restarts += 1

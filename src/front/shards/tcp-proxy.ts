@@ -217,7 +217,7 @@ export class TcpProxy {
       if (outcome.error.code !== 'ARIES_E_OVERLOADED') {
         this.#deps.log.warn(
           { client: client.remoteAddress },
-          'no upstream accepted the TCP connection, so the connection of the client was reset',
+          'no upstream accepted the TCP connection, so the connection of the client was reset; `aries upstreams` shows the state of the upstreams',
         )
       }
       reset(client)

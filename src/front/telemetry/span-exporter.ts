@@ -118,7 +118,7 @@ export class SpanExporter {
     if (this.#pauseMs === 0)
       this.#deps.log.warn(
         { why: fault.why },
-        'span export failed: the trace collector cannot be reached or returned an error',
+        'span export failed: the trace collector cannot be reached or returned an error; check the collector, and `front.trace.export`',
       )
     this.#pauseMs = Math.min(PAUSE_MAX_MS, Math.max(PAUSE_FIRST_MS, 2 * this.#pauseMs))
     if (this.#isStopped) return

@@ -65,7 +65,7 @@ class MainLoop {
     if (lateMs < BLOCKED_MS_MAX) return
     this.#isSilent = true
     this.#log.error(
-      `the main loop has been blocked for ${BLOCKED_MS_MAX / 1_000} s: gossip is suspended, so the other members will treat this member as failed`,
+      `the main loop has been blocked for ${BLOCKED_MS_MAX / 1_000} s: gossip is suspended, so the other members will treat this member as failed; check the load of its machine, and restart the member if it stays blocked`,
     )
     this.#gossip.setSilent(true)
   }

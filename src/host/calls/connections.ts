@@ -181,7 +181,7 @@ export class OpenConnection implements Connection, Opening, ClientEnd {
         'fixed.waitingMessages',
         'a worker did not handle the messages of a client fast enough',
       )
-      this.#send({ code: 1013, reason: 'too many messages are waiting for the worker' })
+      this.#send({ code: 1013, reason: 'the worker does not take the messages' })
     } else this.#handlers!.data(said)
   }
 

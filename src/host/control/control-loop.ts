@@ -19,7 +19,7 @@ export function controlLoopPort<Methods>(channel: Channel, clock: Clock): Port<M
   const error = (): AriesError =>
     new AriesError(
       'ARIES_E_NODE_UNREACHABLE',
-      `the main process of the node did not answer a call of its workers or tasks within ${ANSWER_TIMEOUT_MS / 1_000} s; it is overloaded or hangs, so check the log of the node`,
+      `the main process of the node did not answer a call of its workers or tasks within ${ANSWER_TIMEOUT_MS / 1_000} s; it is overloaded or hangs; if that persists, stop the node and start it again`,
     )
   return new Port(channel, { clock, ms: ANSWER_TIMEOUT_MS, error })
 }

@@ -209,7 +209,7 @@ export class MoveTarget {
       const { message } = toAriesError(thrown)
       this.#deps.log.warn(
         { err: thrown, worker: formatWorkerId(this.#id!), from },
-        '`migrate` failed before a move, so the worker stays with its old code',
+        '`migrate` failed before a move, so the worker stays with its old code; correct `migrate` of its class, and deploy again',
       )
       this.#handle({
         type: 'failed',

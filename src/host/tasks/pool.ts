@@ -268,7 +268,7 @@ export class Pool {
         this.#unloaded.add(task, `task ${task} does not load: ${message}`)
         this.#deps.log.warn(
           { task, requestId },
-          'a request was refused, because the module of its task does not load',
+          'a request was refused, because the module of its task does not load; `aries status` shows the error',
         )
       } else this.#deps.log.error({ task, requestId, stack }, message)
     },

@@ -204,7 +204,7 @@ class SharedThread implements ServerHandlers {
     if (NOT_FOR_TASKS.has(method) || !target.startsWith('/')) {
       throw new AriesError(
         'ARIES_E_BAD_REQUEST',
-        `tasks do not accept the request ${method} ${target}`,
+        `tasks do not accept the request ${method} ${target}: the path must begin with /, and the method must not be CONNECT, TRACE or TRACK`,
       )
     }
     return task

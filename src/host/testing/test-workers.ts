@@ -178,7 +178,8 @@ export class TestWorkers<C extends TestClasses> {
    * error that `alarm` threw.
    */
   async advance(ms: number): Promise<void> {
-    if (!(ms >= 0)) throw new RangeError(`time cannot advance by ${ms} ms`)
+    if (!(ms >= 0))
+      throw new RangeError(`time cannot advance by ${ms} ms; give advance() a number of 0 or more`)
     const untilMs = Date.now() + ms
     const errors: AriesError[] = []
     const listener = (error: AriesError): void => void errors.push(error)

@@ -103,7 +103,9 @@ function answerOf(name: string, value: unknown, bytesMax: number): Response {
     body = encodeValue(value)
   } catch (error) {
     const why = error instanceof Error ? error.message : String(error)
-    throw new Error(`the result of ${name} cannot be copied: ${why}`, { cause: error })
+    throw new Error(`the result of ${name} cannot be copied to its caller: ${why}`, {
+      cause: error,
+    })
   }
   if (body.length > bytesMax) {
     throw limitError(

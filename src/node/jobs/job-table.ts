@@ -92,7 +92,10 @@ export class JobTable {
       ...(queueMax !== undefined && { queueMax }),
     })
     if (result !== 'fenced') return result
-    throw new AriesError('ARIES_E_FENCED', `node ${by.node} is not registered in the store now`)
+    throw new AriesError(
+      'ARIES_E_FENCED',
+      `node ${by.node} is not registered in the store now, so it cannot record a job or a change of its state`,
+    )
   }
 }
 

@@ -252,7 +252,10 @@ export class Jobs {
   /** Sends standard input to a job of this node. Input that the job does not read is dropped. */
   async input(id: string, pieces: AsyncIterable<Uint8Array>): Promise<void> {
     if (await this.#own.feed(id, pieces)) return
-    throw new AriesError('ARIES_E_JOB_UNKNOWN', `job ${id} does not run on this node now`)
+    throw new AriesError(
+      'ARIES_E_JOB_UNKNOWN',
+      `job ${id} does not run on this node now, so it cannot receive standard input here`,
+    )
   }
 
   get limits(): Config['jobs'] {

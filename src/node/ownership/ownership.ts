@@ -289,7 +289,7 @@ export class Ownership {
         if (isAtPerNodeMax(decision))
           limitReached(
             'classes.*.perNodeMax',
-            `no node accepts the worker ${formatWorkerId(id)}, because all nodes have reached \`perNodeMax\` of its class`,
+            `no node accepts the worker ${formatWorkerId(id)}, because each node that may run it has reached \`perNodeMax\` of its class, or is draining or cordoned; raise that limit, or add a node`,
           )
         throw new AriesError(
           'ARIES_E_NO_NODE',

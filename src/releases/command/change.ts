@@ -164,7 +164,7 @@ export class Change {
         `The fronts cannot open the store (${all[0]!.storeProblem}). If the new nodes cannot open it either, all later pushes fail, because a push needs the store.`,
     ].filter((risk) => risk !== false)
     if (risks.length > 0 && !(await confirm(`${risks.join(' ')} Go on?`)))
-      refuse('the change was not confirmed')
+      refuse('the change was not confirmed at the prompt, so the command stops')
   }
 
   async #manifestOf(release: string | undefined): Promise<Manifest | undefined> {

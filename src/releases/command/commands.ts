@@ -115,7 +115,7 @@ async function change(
 }
 
 function earlierRelease({ kept }: Ledger, name: string | undefined): string {
-  const wanted = name ?? kept[0]?.before ?? refuse('there is no earlier release')
+  const wanted = name ?? kept[0]?.before ?? refuse('there is no earlier release to roll back to')
   const found = kept.filter(({ release }) => release.startsWith(wanted))
   if (found.length === 1) return found[0]!.release
   const known = kept.map(({ release }) => release).join(', ') || 'none'

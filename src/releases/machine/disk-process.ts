@@ -15,7 +15,10 @@ async function wholeInput(): Promise<Buffer> {
   let bytes = 0
   for await (const chunk of input()) {
     bytes += chunk.length
-    if (bytes > LIMITS.manifestBytes) refuse('the list of files is larger than 64 MiB')
+    if (bytes > LIMITS.manifestBytes)
+      refuse(
+        'the list of the files in the release is larger than 64 MiB; name what the machines do not need in .ariesignore',
+      )
     chunks.push(chunk)
   }
   return Buffer.concat(chunks)

@@ -89,14 +89,17 @@ export class Draft {
     const progressFile = `${this.#draft}.progress`
     const progress = fs.existsSync(progressFile) ? readJson<Progress>(progressFile) : undefined
     if (progress?.release !== this.#release)
-      refuse('the files of this release were not offered before they were sent; push again')
+      refuse(
+        'this machine does not expect the files that arrived: they were not offered at the start of its latest transfer; push again',
+      )
     const manifest = readJson<Manifest>(`${this.#draft}.manifest`)
     const missing = progress.missing.map((i) => manifest.entries[i]!)
     let { done, hasFlushFailed = false } = progress
     let file: ArrivingFile | undefined
     const write = (chunk: Buffer): void => {
       for (let rest = chunk; rest.length > 0 || missing[done]?.[2] === 0; ) {
-        const entry = missing[done] ?? refuse('more data has arrived than the release contains')
+        const entry =
+          missing[done] ?? refuse('more data has arrived than the release contains; push again')
         file ??= new ArrivingFile(this.#draft, entry)
         rest = file.write(rest)
         if (file.bytesLeft > 0) return

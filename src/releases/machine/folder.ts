@@ -80,7 +80,7 @@ export class ReleaseFolder {
 
   pathOf(release: string): string {
     if (!RELEASE_NAME.test(release))
-      refuse('the request has a value for the release that is not the name of a release')
+      refuse('the requested name is not the name of a release; `aries releases` lists the names')
     return join(this.path, release)
   }
 

@@ -239,7 +239,11 @@ export class Follower {
   }
 
   traffic() {
-    const counts = this.#serving?.traffic?.() ?? refuse('this member is not a running front')
+    const counts =
+      this.#serving?.traffic?.() ??
+      refuse(
+        'this member is not a running front, so it cannot report traffic for the trial of a new configuration',
+      )
     return { ...counts, isStaged: this.#stage !== undefined }
   }
 
@@ -322,7 +326,10 @@ export class Follower {
       }
       if (!this.#refresh || this.#stopping.signal.aborted) return
       await this.#tidy().catch((error: unknown) => {
-        this.#init.log.warn({ err: error }, 'old releases could not be deleted')
+        this.#init.log.warn(
+          { err: error },
+          'old releases could not be deleted, and keep using disk space; check the disk and the permissions of `releases.folder`',
+        )
       })
     })
   }
@@ -372,7 +379,9 @@ export class Follower {
     while (!this.#isInForce(release, map) && !this.#stopping.signal.aborted) {
       if (member.refusal) refuse(member.refusal)
       if (performance.now() > endMs)
-        refuse('the configuration of the release did not take effect in time')
+        refuse(
+          'the configuration of the release did not take effect in time; see the log of this member',
+        )
       await sleep(POLL_MS)
     }
   }
@@ -393,7 +402,9 @@ export class Follower {
   #fail(error: unknown, { version }: Ledger): void {
     const why = toAriesError(error).message
     if (why !== this.#trouble?.why)
-      this.#init.log.warn(`the accepted release cannot be served: ${why}`)
+      this.#init.log.warn(
+        `this member cannot serve the release that the cluster has accepted: ${why}`,
+      )
     this.#trouble = { why, version, atMs: performance.now() }
   }
 

@@ -76,10 +76,11 @@ export function parseManifest(text: Buffer, name: string): Manifest {
   } catch {
     // It is refused below.
   }
-  if (!manifest || !Array.isArray(manifest.entries)) refuse('the list of files is malformed')
+  if (!manifest || !Array.isArray(manifest.entries))
+    refuse('the release is damaged: the list of files is malformed')
   const kinds = new Map<string, string>([['.', 'folder']])
   for (const entry of manifest.entries as readonly Entry[]) {
-    if (!isEntry(entry)) refuse('the list of files has a malformed entry')
+    if (!isEntry(entry)) refuse('the release is damaged: the list of files has a malformed entry')
     const [path, kind, , content] = entry
     const parent = posix.dirname(path)
     const isPlain = path.split('/').every((part) => !['', '.', '..'].includes(part))
@@ -87,7 +88,7 @@ export function parseManifest(text: Buffer, name: string): Manifest {
       refuse(`${path.slice(0, 200)} is not within a folder of the release`)
     if (Buffer.byteLength(path) > LIMITS.pathBytes)
       refuse(`${path.slice(0, 200)}… is longer than ${LIMITS.pathBytes} bytes`)
-    if (kinds.has(path)) refuse(`${path} is listed twice`)
+    if (kinds.has(path)) refuse(`the release is damaged: ${path} is listed twice`)
     if (kind === 'link' && !staysWithin(parent, content))
       refuse(`the link ${path} leads out of the release`)
     kinds.set(path, kind)

@@ -175,7 +175,11 @@ export class StepClient {
           'ARIES_E_RELEASE_REFUSED',
           'the member runs an Aries older than 0.7.0; upgrade it',
         )
-      } else throw error ?? this.#unreachable(new Error('it is not the admin API of Aries'))
+      } else
+        throw (
+          error ??
+          this.#unreachable(new Error('the server at that address is not the admin API of Aries'))
+        )
     }
   }
 

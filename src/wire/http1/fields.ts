@@ -54,7 +54,7 @@ export class Fields {
         throw limitError(
           'fixed.headerLines',
           'ARIES_E_HEAD_TOO_LARGE',
-          `more than ${countMax} header lines (a fixed limit)`,
+          `the HTTP message has more than ${countMax} header lines (a fixed limit)`,
         )
       }
       const nameStart = at

@@ -150,7 +150,7 @@ export class ClusterKeys {
     this.#onChange?.(this.#effectiveConfig()).catch((error: unknown) => {
       this.#log.error(
         { err: error },
-        'the changed cluster keys did not take effect, so this member may still use the old keys',
+        'the changed cluster keys did not take effect, so this member may still use the old keys; `aries keys status` shows the keys of each member',
       )
     })
   }

@@ -194,7 +194,9 @@ export class Target {
   #fenced(fence: Fence, nowMs: number): TargetEffect[] {
     if (fence.whole) this.#replica.apply({ seq: fence.seq, set: fence.whole })
     if (!this.#replica.equals(fence)) {
-      return this.#fail({ why: 'the received state differs from that of the worker (digest)' })
+      return this.#fail({
+        why: 'the copy of the state on the target node differs from the state of the worker (digest)',
+      })
     }
     const older = this.#olderClassFailure(fence.version)
     if (older) return this.#fail(older)

@@ -184,7 +184,7 @@ export class AlarmClock {
     const { log, state, clock } = this.#deps
     log.error(
       { worker: this.#worker, alarm: figures(alarm) },
-      'alarm given up: it has failed in all its retries',
+      'alarm given up: it has failed in all its retries; check the `alarm` method of the worker, and its earlier errors in this log',
     )
     limitReached('fixed.alarmRetries', 'an alarm failed too often and was given up')
     saveAlarms(state(), without(alarms, alarm, clock.wallMs()))

@@ -106,7 +106,9 @@ export class WebSocketSession extends WorkerSession implements WorkerSocket, Log
   close(code = 1000, reason = ''): void {
     if (this.closing) return
     if (!Number.isInteger(code) || (code !== 1000 && (code < 1001 || code > 4999))) {
-      throw new RangeError(`${code} is not a valid close code`)
+      throw new RangeError(
+        `${code} is not a valid close code; use 1000, or a code of your own from 4000 to 4999`,
+      )
     }
     if (this.mustSendLater) {
       this.sendLater(() => this.close(code, reason))

@@ -71,7 +71,7 @@ function refusedPragma(name: string, value: string | null, isEntry: boolean): st
   if (allowed !== 'read' || value === null) return undefined
   if (ALWAYS_ON.has(pragma) && /^(?:on|true|yes|1)$/i.test(value)) return undefined
   if (pragma !== 'foreign_keys') return `PRAGMA ${name} is not allowed with a value`
-  return 'PRAGMA foreign_keys = OFF is not allowed: only entries of `schema` run without them. PRAGMA defer_foreign_keys is'
+  return 'PRAGMA foreign_keys = OFF is not allowed: only entries of `schema` run without them. To postpone the checks of foreign keys, use PRAGMA defer_foreign_keys'
 }
 
 export function mayWrite([action, name]: Action): boolean {

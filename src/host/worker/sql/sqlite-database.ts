@@ -178,7 +178,9 @@ export class SqliteDatabase implements DatabaseSource {
       if (statement.deletes) this.erases = 'deleted'
       if (statement.rest === '') {
         if (length >= statement.valueCount) return { last, statement }
-        throw sqlError(`the statement needs more values: ${statement.valueCount}, not ${length}`)
+        throw sqlError(
+          `the statement needs more values: ${statement.valueCount}, not ${length}; give a value for each \`?\``,
+        )
       }
       if (statement.valueCount > 0) {
         throw sqlError(

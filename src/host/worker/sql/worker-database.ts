@@ -84,7 +84,9 @@ export class WorkerDatabase {
     this.#init = init
     const all = (text: TemplateStringsArray, ...values: SqlInput[]): object[] => {
       if (Array.isArray(text?.raw)) return this.#openForTurn().all(text.join('?'), values)
-      throw sqlError('write sql`…`, or sql.exec(text, ...values) if the text is not a template')
+      throw sqlError(
+        '`sql` was called as an ordinary function; write sql`…`, or sql.exec(text, ...values) if the text is not a template',
+      )
     }
     const exec = (text: string, ...values: SqlInput[]): SqlCursor<object> => {
       return this.#openForTurn().exec(text, values)

@@ -113,7 +113,11 @@ async function claimRound(
   const values = parameters(requests)
   const rows = await session.use(async (client, repeated) => {
     // After a lost answer, the store does not show which claim raised the epoch.
-    if (repeated) throw new AriesError('ARIES_E_STORE', 'the connection was lost during a claim')
+    if (repeated)
+      throw new AriesError(
+        'ARIES_E_STORE',
+        'the connection was lost during a claim, so it is unknown whether this node has become the owner of the worker',
+      )
     return (await client.query<Row>({ ...CLAIM, values })).rows
   })
   const lost = new Set(requests)

@@ -101,7 +101,9 @@ function parameterWarnings(url: URL, variables: Variables, isEncrypted: boolean)
   const [setting] = OWN_SETTINGS.exec(options ?? '') ?? []
   if (setting !== undefined) {
     const place = searchParams.get('options') ? 'options' : 'PGOPTIONS'
-    const advice = /timeout/i.test(setting) ? 'use statementTimeoutMs' : 'Aries needs its own value'
+    const advice = /timeout/i.test(setting)
+      ? 'use statementTimeoutMs'
+      : 'Aries needs its own value for that setting, so remove yours'
     warnings.push(`ignores ${setting} in ${place}; ${advice}`)
   }
   if (hostname === '' && !searchParams.get('host')) {

@@ -118,7 +118,7 @@ export class Renumbering {
       if (!(error instanceof pg.DatabaseError)) throw error
       this.#log.warn(
         { reason: error.message },
-        'could not give busy workers new row ids in PostgreSQL, so commits can be slower while an old snapshot exists',
+        'could not give busy workers new row ids in PostgreSQL, so commits can be slower while a backup or another long transaction runs; no data is lost',
       )
     }
   }

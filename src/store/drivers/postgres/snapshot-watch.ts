@@ -136,7 +136,7 @@ export class SnapshotWatch {
         const level = this.#mayAlter ? 'debug' : 'warn'
         this.#log[level](
           { reason: error.message },
-          'could not set the fillfactor of aries_workers, so commits can be slower while an old snapshot exists',
+          'could not set the fillfactor of aries_workers, so commits can be slower while a backup or another long transaction runs; make the PostgreSQL user of Aries the owner of that table, and restart this node',
         )
       }
     })

@@ -391,7 +391,9 @@ function sslOptions(init: SslInit): PostgresOptions['ssl'] {
   }
   const needsTls = certificateFile !== undefined || init.isDirect
   if (mode === 'disable' && needsTls) {
-    throw new Error('sslcert, sslkey and sslnegotiation=direct need TLS')
+    throw new Error(
+      'sslcert, sslkey and sslnegotiation=direct need TLS; remove them, or set sslmode=verify-full',
+    )
   }
   if (mode === 'disable' || (mode === undefined && !needsTls)) return false
   return {
