@@ -96,7 +96,7 @@ export function promisesTable(folder: string): string {
         `${outage('haproxy')}, HAProxy with keepalived`,
       ],
       [
-        `${link('A sick machine', 'availability.md#a-sick-machine')} of three, with a bad network or disk: failed or late requests after 15 s`,
+        `${link('A sick machine', 'availability.md#a-sick-machine')} of three, with a bad network or a missing file: failed or late requests after 15 s`,
         `${sick('lan')}; ${sick('lan, warn')} if it stayed in service`,
         '–',
       ],

@@ -5,7 +5,7 @@ import { cellOf, originsOf, Results, whole } from './published.ts'
 
 const FAULTS: Record<SickEvent, string> = {
   mtu: 'large packets vanish',
-  disk: 'the code of authors fails only there',
+  disk: 'a file that the application needs is missing',
   delay: 'each packet takes 200 ms',
   flap: 'its link is down for 2 s of every 7',
   loss: 'a fifth of the packets is lost',
