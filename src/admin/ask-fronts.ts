@@ -50,6 +50,9 @@ async function ask(
     signal: AbortSignal.timeout(TIMEOUT_MS),
   })
   const answer: unknown = await body.json()
-  if (statusCode !== 200) throw new Error(`front ${front.id} answered with status ${statusCode}`)
+  if (statusCode !== 200)
+    throw new Error(
+      `front ${front.id} answered with status ${statusCode}; see the log of that front`,
+    )
   return answer as FrontInfo
 }

@@ -154,7 +154,7 @@ export function handlersOf(
     },
     jobInput: ({ id }, request) => relayed(view.jobStream(id, `/input/${id}`, request)),
     front: () =>
-      front() ?? refuse('this is a node: send this request to the admin port of a front'),
+      front() ?? refuse('this member is a node: send this request to the admin port of a front'),
     upstreams: () => ofFront().list(),
     requests: ({ id }) =>
       requests?.list(id) ??

@@ -114,7 +114,10 @@ export class AdminServer {
     } catch (thrown) {
       const error = toAriesError(thrown)
       if (error.code === 'ARIES_E_INTERNAL')
-        this.#log.error({ err: thrown }, 'a request to the admin API failed with an internal error')
+        this.#log.error(
+          { err: thrown },
+          'a request to the admin API failed with an internal error; this is a bug in Aries, please report it',
+        )
       if (response.headersSent) return
       closeUnread(request, response)
       response.writeHead(error.status, { 'content-type': 'application/json' })

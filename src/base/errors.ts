@@ -330,7 +330,7 @@ const rows = {
   ARIES_E_STORE: {
     status: 503,
     means: 'The store is not reachable or rejected the operation. No change was acknowledged.',
-    todo: 'Check the store. The message contains its error.',
+    todo: 'The message gives the reason. If the error persists, check the store and the network to it.',
   },
   ARIES_E_STORE_OTHER: {
     status: 503,
@@ -432,7 +432,7 @@ const rows = {
   ARIES_E_NODE_UNREACHABLE: {
     status: 503,
     means: 'The node does not respond.',
-    todo: 'Check `aries nodes`, and start the node with `aries node --id ID`.',
+    todo: 'Check `aries nodes`. If the node is not running, start it with `aries node --id ID`.',
   },
   ARIES_E_NOT_REPLACED: {
     status: 409,
@@ -457,7 +457,7 @@ const rows = {
   ARIES_E_MOVE_REFUSED: {
     status: 409,
     means: 'The move did not start: the target refused it, or there is nothing to move.',
-    todo: 'The message gives the reason. The worker stays on its node.',
+    todo: 'The message gives the reason. Remove that cause, then try again.',
   },
   ARIES_E_MOVE_ABORTED: {
     status: 503,

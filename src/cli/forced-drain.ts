@@ -44,7 +44,10 @@ async function forceFrontOut(
   }
   const peer = fronts.find((front) => front.id !== id && front.state === 'alive')
   if (peer === undefined) {
-    throw new AriesError('ARIES_E_MOVE_REFUSED', `no other front is alive, so ${id} stays in use`)
+    throw new AriesError(
+      'ARIES_E_MOVE_REFUSED',
+      `no other front is alive, so ${id} stays in use; start another front first`,
+    )
   }
   return withMember(peer, (client) => client.call('forceDrainFront', { id }))
 }

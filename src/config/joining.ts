@@ -16,7 +16,7 @@ export function joinProblem(
     return `the cluster file (epoch ${map.epoch}) does not allow members to join; it has no \`join\` section`
   const members = [...map.nodes, ...map.fronts]
   if (members.some((member) => member.id === id))
-    return `the cluster file already has a member "${id}"`
+    return `the cluster file already has a member "${id}"; choose another --id`
   if (isIP(host) === 0 || isWildcard(host)) {
     return `"${host}" is not the IP address of a machine; give --advertise the IP address at which the other members reach this member`
   }

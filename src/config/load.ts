@@ -294,7 +294,10 @@ const UNIX_PATH_BYTES_MAX = 90
 
 function checkUnixPath(document: ConfigDocument, path: string, at: KeyPath): void {
   if (Buffer.byteLength(path) > UNIX_PATH_BYTES_MAX) {
-    document.add(at, `its path ${path} is longer than ${UNIX_PATH_BYTES_MAX} bytes`)
+    document.add(
+      at,
+      `its path ${path} is longer than ${UNIX_PATH_BYTES_MAX} bytes, the limit for a Unix socket; choose a shorter path`,
+    )
   }
 }
 

@@ -57,7 +57,10 @@ function checkIds(entries: readonly Entry[], document: ConfigDocument): void {
   const seen = new Map<string, KeyPath>()
   for (const { id, path } of entries) {
     if (seen.has(id)) {
-      document.add([...path, 'id'], `another member already has the id ${id}`)
+      document.add(
+        [...path, 'id'],
+        `another member already has the id ${id}; give each member its own id`,
+      )
     }
     seen.set(id, path)
   }

@@ -144,5 +144,6 @@ export function* listenerKeyProblems(key: string): Generator<string> {
     yield `has \`${place}\`; a listener has \`:address\` and \`:port\`, and no other placeholders; to use it as text, write \`\\${place}\``
   }
   const foreign = /^\*$|\$?\{+(?:address|port|\w*ip|client|remote\w*)\}+/i.exec(key)?.[0]
-  if (foreign) yield `has \`${foreign}\`; a listener has \`:address\` and \`:port\``
+  if (foreign)
+    yield `has \`${foreign}\`, which is not a placeholder in the key of a listener; write \`:address\` or \`:port\``
 }

@@ -5,7 +5,9 @@ import type { MemberMeta, Release } from './types.ts'
 export function changedMeta(meta: MemberMeta, change: Partial<MemberMeta>): MemberMeta | undefined {
   const changed = { ...meta, ...change }
   if (changed.hostPorts.length > HOST_PORTS_MAX) {
-    throw new RangeError(`a member has at most ${HOST_PORTS_MAX} host ports`)
+    throw new RangeError(
+      `a member has at most ${HOST_PORTS_MAX} host ports, so this node cannot announce another host process`,
+    )
   }
   return sameMeta(changed, meta) && sameAdvert(changed.release, meta.release) ? undefined : changed
 }

@@ -316,7 +316,11 @@ export function ownPlace(
   const { map, joining, own } = init
   const places = [...placesOf(map), ...(joining ? [joinedPlace(joining)] : [])]
   const place = places.find((each) => each.id === id && each.role === role)
-  if (!place) throw new AriesError('ARIES_E_CONFIG', `the cluster file has no ${role} "${id}"`)
+  if (!place)
+    throw new AriesError(
+      'ARIES_E_CONFIG',
+      `the cluster file has no ${role} "${id}"; check --id, or add the ${role} to the cluster file`,
+    )
   return withOwnAddress(place, own ?? {})
 }
 

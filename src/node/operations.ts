@@ -164,7 +164,10 @@ export function workerId(params: WorkerId): WorkerId {
   if (typeof className === 'string' && isClassName(className)) {
     if (typeof key === 'string' && isWorkerKey(key)) return { class: className, key }
   }
-  throw new AriesError('ARIES_E_BAD_REQUEST', 'a worker needs a valid class and key')
+  throw new AriesError(
+    'ARIES_E_BAD_REQUEST',
+    'the request names no worker: a worker needs a valid class and key',
+  )
 }
 
 function openWorkers(deps: CallDeps, query: WorkersQuery): WorkerInfo[] {

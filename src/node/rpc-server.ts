@@ -127,7 +127,7 @@ export class RpcServer {
     if (error.code === 'ARIES_E_INTERNAL')
       this.#deps.log.error(
         { err: thrown },
-        'a call from another member failed with an internal error',
+        'a call from another member failed with an internal error; this is a bug in Aries, please report it',
       )
     return error
   }

@@ -27,7 +27,10 @@ export class Batcher<Job, Result> {
   add(job: Job): Promise<Result> {
     if (this.#closed) {
       return Promise.reject(
-        new AriesError('ARIES_E_STORE', 'the store is closed, because this process is stopping'),
+        new AriesError(
+          'ARIES_E_STORE',
+          'the connection to the store is closed, because this process is stopping; the store itself needs no action',
+        ),
       )
     }
     return new Promise((resolve, reject) => {

@@ -37,5 +37,5 @@ export function parseJsonObject(text: string): object {
   } catch {
     // Falls through: invalid JSON gets the same error as JSON that is not an object.
   }
-  throw new AriesError('ARIES_E_BAD_REQUEST', 'the body is not a JSON object')
+  throw new AriesError('ARIES_E_BAD_REQUEST', 'the request body is not a JSON object')
 }

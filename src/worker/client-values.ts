@@ -96,7 +96,7 @@ function bytesFrom(type: string, text: string): unknown {
     !/^(ArrayBuffer|DataView|(Big)?(Ui|I)nt\d+Array|Uint8ClampedArray|Float\d+Array)$/.test(type)
   ) {
     throw new TypeError(
-      `a value from the other side of the connection has the unknown type ${type}`,
+      `a value from the other side of the connection has the unknown type ${type}; check that the client and the server use the same version of Aries`,
     )
   }
   const bytes = Buffer

@@ -484,7 +484,7 @@ function checkClose(code: number, reason: string, isOther: boolean): void {
   const codes = isOther ? /^(100[0-37-9]|101[0-4]|[34]\d{3})$/ : /^(1000|[34]\d{3})$/
   if (!codes.test(String(code)))
     throw new RangeError(
-      `${code} is not a valid close code; use 1000, or a code of your own from 4000 to 4999`,
+      `${code} is not a valid close code; use 1000, or a code of your own such as 4000`,
     )
   if (new TextEncoder().encode(reason).length > REASON_BYTES_MAX) {
     throw new RangeError(`the close reason may have at most ${REASON_BYTES_MAX} bytes`)

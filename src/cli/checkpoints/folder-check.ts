@@ -60,7 +60,10 @@ export async function checkpointsIn(path: string): Promise<string[]> {
       `no ${MANIFEST} lists ${some(loose)}, so it is unknown whether workers are missing from the backup`,
     )
   if (backups.length === 0 && loose.length === 0) {
-    throw new AriesError('ARIES_E_FILE', `${folder} has no files that end with ${ENDING}`)
+    throw new AriesError(
+      'ARIES_E_FILE',
+      `${folder} has no files that end with ${ENDING}; name a folder that \`aries checkpoint --all\` has written`,
+    )
   }
   return [...listed, ...loose].toSorted()
 }

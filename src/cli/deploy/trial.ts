@@ -106,7 +106,11 @@ async function start(
 ): Promise<TrialInfo> {
   const nodes = [...(await nodesInOrder(client, plan.nodes))]
   const [id] = nodes
-  if (id === undefined) throw new AriesError('ARIES_E_NO_TARGET', 'the cluster has no nodes')
+  if (id === undefined)
+    throw new AriesError(
+      'ARIES_E_NO_TARGET',
+      'the cluster has no nodes, so it has no code to put on trial',
+    )
   for (let hasWaited = false; !isCancelled(); hasWaited = true) {
     try {
       const generation = await plan.generation(client)

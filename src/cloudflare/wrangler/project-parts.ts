@@ -47,7 +47,9 @@ export function readParts(
 function nameProblem(name: string, classes: ReadonlyMap<string, string>): string | undefined {
   if (!isClassName(name)) return 'needs a name of letters, digits, - and _'
   const other = classes.get(name)
-  return other && `has the name of another class: ${formatFile(other)}`
+  return (
+    other && `has the name of another class: ${formatFile(other)}; rename one of the two classes`
+  )
 }
 
 /** Adds a problem for each cron trigger that never fires. */

@@ -242,7 +242,7 @@ export class AddressConnections implements ClientWatcher {
     if (restored + batch.length > Math.min(engine.room, sessions.room)) {
       throw new AriesError(
         'ARIES_E_MOVE_REFUSED',
-        'the moved connections would exceed front.connectionsMax',
+        'the moved connections would exceed front.connectionsMax of the receiving front',
       )
     }
     for (const { listener, tls, content } of batch) {

@@ -87,7 +87,9 @@ export class FrontLink<Methods> {
       for (;;) {
         this.#neededBytes = LENGTH_BYTES + (bytes.length < LENGTH_BYTES ? 0 : bytes.readUInt32BE(0))
         if (this.#neededBytes > FRAME_BYTES_MAX)
-          throw new Error('a message from the other front is too large')
+          throw new Error(
+            'protocol error between fronts that share a virtual IP: a message from the other front is too large',
+          )
         if (bytes.length < this.#neededBytes || !this.isOpen) break
         this.port.receive(unpack(bytes.subarray(LENGTH_BYTES, this.#neededBytes)))
         bytes = bytes.subarray(this.#neededBytes)

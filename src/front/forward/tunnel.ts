@@ -99,7 +99,10 @@ export class Tunnel implements Timed {
     for (const end of [this.#client, this.#target]) {
       if (this.#hasEndMarker) end.destroy()
       else if ('resetAndDestroy' in end) reset(end)
-      else end.destroy(new Error('the tunnel was cut off before its end'))
+      else
+        end.destroy(
+          new Error('the tunnel between the client and the server was cut off before its end'),
+        )
     }
     this.#finish()
   }

@@ -29,7 +29,9 @@ export function unpackCertificates(
   const unpack = (each: Served | number): Served => {
     const served = typeof each === 'number' ? known.get(each) : each
     if (served === undefined)
-      throw new Error('a shard (a thread of the front) has not received one of the certificates')
+      throw new Error(
+        'a shard (a thread of the front) has not received one of the certificates, so the front sends all certificates again',
+      )
     return served
   }
   return withLists(config, (i) => lists[i]!.map(unpack))

@@ -52,7 +52,9 @@ export async function lookUpService(
   throw (
     faults.find((fault) => !isMissing(fault)) ??
     faults[0] ??
-    Object.assign(new Error(`DNS lists no server of ${name}`), { code: 'ENODATA' })
+    Object.assign(new Error(`DNS lists no server of ${name}; check the SRV records of that name`), {
+      code: 'ENODATA',
+    })
   )
 }
 

@@ -199,7 +199,10 @@ class SharedThread implements ServerHandlers {
     const name = fields.get(HEADER.task) ?? ''
     const task = this.#tasks.get(name)
     if (task === undefined) {
-      throw new AriesError('ARIES_E_NO_ROUTE', `node ${node} has no task "${name}"`)
+      throw new AriesError(
+        'ARIES_E_NO_ROUTE',
+        `node ${node} has no task "${name}"; check that fronts and nodes have the same configuration`,
+      )
     }
     if (NOT_FOR_TASKS.has(method) || !target.startsWith('/')) {
       throw new AriesError(

@@ -490,7 +490,7 @@ export class OpenWorker {
   #onWithdrawn(keptSeq: number, error: AriesError, turns: readonly FinishedTurn[]): FinishedTurn[] {
     this.#deps.log.warn(
       { worker: this.name },
-      'the store did not answer in time, so the unsent writes of the worker were undone, and their requests fail; no acknowledged write was undone; check the store and the network to it',
+      'the store did not accept a commit in time, so the unsent writes of the worker were undone, and their requests fail; no acknowledged write was undone; check the store and the network to it',
     )
     if (this.#events || this.#mayHaveTold(turns)) {
       for (const mail of this.mailbox.takeMatching((one) => one instanceof OutboundMessagesMail))

@@ -116,7 +116,10 @@ export class Draft {
       hasFlushFailed ||= !flushFileSystem(this.#draft)
       unflushedBytes = 0
     }
-    if (file) refuse(`the connection has ended while ${missing[done]![0]} was being sent`)
+    if (file)
+      refuse(
+        `the connection has ended while ${missing[done]![0]} was being sent; check the network, and push again`,
+      )
     if (done === missing.length) this.#complete(manifest, missing, hasFlushFailed)
     else fs.writeFileSync(progressFile, JSON.stringify({ ...progress, done, hasFlushFailed }))
   }
@@ -185,7 +188,9 @@ class ArrivingFile {
       fs.closeSync(this.#file)
       const [path, , , content] = this.#entry
       if (this.#hash.digest('hex') !== content)
-        refuse(`${path} has arrived with a wrong hash; it may have changed while it was sent`)
+        refuse(
+          `${path} has arrived with a wrong hash; it may have changed while it was sent; push again`,
+        )
     }
     return chunk.subarray(own.length)
   }

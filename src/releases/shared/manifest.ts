@@ -85,9 +85,13 @@ export function parseManifest(text: Buffer, name: string): Manifest {
     const parent = posix.dirname(path)
     const isPlain = path.split('/').every((part) => !['', '.', '..'].includes(part))
     if (!isPlain || path.includes('\0') || kinds.get(parent) !== 'folder')
-      refuse(`${path.slice(0, 200)} is not within a folder of the release`)
+      refuse(
+        `the list of files is damaged: ${path.slice(0, 200)} is not within a folder of the release`,
+      )
     if (Buffer.byteLength(path) > LIMITS.pathBytes)
-      refuse(`${path.slice(0, 200)}… is longer than ${LIMITS.pathBytes} bytes`)
+      refuse(
+        `the path ${path.slice(0, 200)}… is longer than ${LIMITS.pathBytes} bytes; shorten it, or list it in .ariesignore`,
+      )
     if (kinds.has(path)) refuse(`the release is damaged: ${path} is listed twice`)
     if (kind === 'link' && !staysWithin(parent, content))
       refuse(`the link ${path} leads out of the release`)

@@ -260,7 +260,8 @@ async function readUntil(socket: Duplex, end: string): Promise<string> {
     const chunk = socket.read() as Buffer | null
     if (chunk !== null) bytes = Buffer.concat([bytes, chunk])
     if (bytes.subarray(-end.length).toString() === end) return bytes.toString()
-    if (bytes.length > LINE_BYTES_MAX) throw new Error('the other member sent too much data')
+    if (bytes.length > LINE_BYTES_MAX)
+      throw new Error('the other member sent too much data in the exchange of cluster keys')
     if (socket.readableEnded || socket.destroyed) {
       throw socket.errored ?? new Error('the other member closed the connection')
     }

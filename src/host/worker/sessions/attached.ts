@@ -52,7 +52,9 @@ export function checkTags(tags: readonly string[]): readonly string[] {
   const isText = (tag: unknown): boolean =>
     typeof tag === 'string' && tag !== '' && tag.length <= TAG_LENGTH_MAX
   if (!Array.isArray(tags) || !tags.every(isText)) {
-    throw new TypeError(`tags must be an array of texts of 1 to ${TAG_LENGTH_MAX} characters`)
+    throw new TypeError(
+      `the WebSocket's tags must be an array of texts of 1 to ${TAG_LENGTH_MAX} characters`,
+    )
   }
   const unique = [...new Set(tags)]
   if (unique.length <= TAGS_MAX) return unique

@@ -74,7 +74,10 @@ export class TcpSession extends WorkerSession implements WorkerTcpSocket {
 
   write(data: string | Bytes): boolean {
     const bytes = typeof data === 'string' ? Buffer.from(data) : copyBytes(data)
-    if (!bytes) throw new TypeError('data must be a string, an ArrayBuffer or a view of one')
+    if (!bytes)
+      throw new TypeError(
+        'to be written to a TCP connection, data must be a string, an ArrayBuffer or a view of one',
+      )
     // A client may disconnect at any time, so writing to it is not an error of the turn.
     if (this.closing || this.#isEnded) return false
     if (this.mustSendLater) this.#writeLater(bytes)

@@ -107,7 +107,7 @@ export class WebSocketSession extends WorkerSession implements WorkerSocket, Log
     if (this.closing) return
     if (!Number.isInteger(code) || (code !== 1000 && (code < 1001 || code > 4999))) {
       throw new RangeError(
-        `${code} is not a valid close code; use 1000, or a code of your own from 4000 to 4999`,
+        `${code} is not a valid close code; use 1000, or a code of your own such as 4000`,
       )
     }
     if (this.mustSendLater) {
@@ -128,7 +128,9 @@ export class WebSocketSession extends WorkerSession implements WorkerSocket, Log
   setProtocol(protocol: string): void {
     if (this.accepted) throw new Error('only `webSocketOpen` can choose the subprotocol')
     if (!this.#offered.includes(protocol)) {
-      throw new RangeError(`the client does not offer the subprotocol "${protocol}"`)
+      throw new RangeError(
+        `the client does not offer the subprotocol "${protocol}"; choose a subprotocol from its Sec-WebSocket-Protocol header`,
+      )
     }
     this.#attach({ protocol })
   }

@@ -142,7 +142,7 @@ export class DatabaseDraft implements DatabaseSource {
     try {
       if (this.#outOfOrder.size > 0)
         throw new Error(
-          'the database of the worker cannot be restored, because sections of it are missing',
+          'the database of the worker cannot be restored, because sections of it are missing from the state that was read or received',
         )
       if (!existsSync(this.#path)) this.#recreateFile()
       if (this.#logs.length === 0) this.#write(emptyImage(), 0)

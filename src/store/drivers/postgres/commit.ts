@@ -175,7 +175,10 @@ function applyTurns(
     const { done, held } = (await client.query<Answer>(statement)).rows[0]!
     const applied = [...found, ...changesAt(done)]
     if (repeated && new Set(applied).size < changes.length) {
-      throw new AriesError('ARIES_E_STORE', 'the connection was lost during a commit')
+      throw new AriesError(
+        'ARIES_E_STORE',
+        'the connection was lost during a commit, so it is unknown whether PostgreSQL has stored the change',
+      )
     }
     return { applied, held: changesAt(held) }
   })

@@ -162,7 +162,10 @@ export class Session {
   /** Repeats `work` while the server is unreachable. `repeated`: an earlier attempt may have succeeded. */
   async use<T>(work: (client: pg.PoolClient, repeated: boolean) => Promise<T>): Promise<T> {
     if (this.#closed)
-      throw new AriesError('ARIES_E_STORE', 'the store is closed, because this process is stopping')
+      throw new AriesError(
+        'ARIES_E_STORE',
+        'the connection to the store is closed, because this process is stopping; the store itself needs no action',
+      )
     this.#running++
     const call = this.#search.onCall()
     try {
