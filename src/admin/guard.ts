@@ -37,7 +37,7 @@ export class Guard {
     if (isAboutReleases(operation) && canBeRead(request.socket)) {
       throw new AriesError(
         'ARIES_E_UNAUTHORIZED',
-        'releases need TLS between machines, and this request came over a connection without TLS',
+        'releases need TLS between machines, and this request came over a connection without TLS; use `aries push`, `aries rollback` or `aries releases`, which connect with TLS',
       )
     }
     const isAuthenticated = this.#hasKey(request) || this.#hasPassword(operation, request)

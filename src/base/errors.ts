@@ -70,7 +70,7 @@ const rows = {
   ARIES_E_FILE: {
     status: 500,
     means: 'A file that the command needs cannot be read or written on this machine.',
-    todo: 'The message contains the error from the operating system. Fix its cause, or use another file.',
+    todo: 'The message gives the reason. Fix its cause, or name another file or folder.',
   },
   ARIES_E_PROJECT_EXISTS: {
     status: 409,
@@ -469,7 +469,7 @@ const rows = {
     status: 401,
     means:
       'The caller is not authorized: it did not send the cluster key or the password, or the request came from a web page.',
-    todo: 'Use the same `key` on every front and node; see docs/reference/admin.md for the admin API.',
+    todo: 'The message gives the reason. Every front and node needs the same `key`; see docs/reference/admin.md for the admin API.',
   },
   ARIES_E_KEYS: {
     status: 409,

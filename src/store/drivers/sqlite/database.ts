@@ -77,7 +77,7 @@ export class OpenFile {
     if (now?.ino === this.#opened.ino && now.dev === this.#opened.dev) return
     throw new AriesError(
       'ARIES_E_STORE',
-      `the file was ${now ? 'replaced' : 'moved or removed'} while it was open; nothing is written until it is back`,
+      `the file was ${now ? 'replaced' : 'moved or removed'} while it was open; nothing is written until that same file, not a copy, is moved back`,
     )
   }
 }
