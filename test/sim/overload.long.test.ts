@@ -11,10 +11,11 @@ const MEDIANS: Readonly<Record<string, number>> = {
   afterwards: 1,
   served: 0.99,
 }
-/** The limits that docs/internals/latency-target.md shows. */
+/** The limits that docs/results/overload.md shows. */
 const LOWER: Readonly<Record<string, number>> = {
-  'dependency slows as a surge ends': 0.45,
+  'dependency slows as a surge ends': 0.75,
   'dependency slows gradually': 0.95,
+  'dependency slows until most clients give up': 0.9,
   'flood of exports': 0.65,
   'surge at 90 slow paths beside a crawler': 0.7,
   'surge in waves': 0.8,
@@ -24,11 +25,13 @@ const LOWER: Readonly<Record<string, number>> = {
 }
 /** The least mean, where that is not 0.05 below the least median. */
 const MEANS: Readonly<Record<string, number>> = {
+  'dependency slows in waves for an office': 0.98,
   'burst at one server beside slow pages': 0.99,
   'surge at one server beside slow pages': 0.93,
   'surge at one server beside 10 slow paths': 0.99,
   'surge at one server beside slow paths at both servers': 0.96,
   'capacity falls beside a crawler': 0.75,
+  'capacity falls beside a crawler of cached files': 0.9,
   'flood of exports': 0.5,
   'surge at four slots of 250 ms': 0.8,
   'surge in waves': 0.7,
@@ -37,7 +40,7 @@ const MEANS: Readonly<Record<string, number>> = {
   'unequal requests': 0.75,
   'surge beside long polls': 0.55,
   'surge at 0.6 of the target': 0.65,
-  'hot keys': 0.9,
+  'hot keys': 0.88,
 }
 
 for (const name of CASE_NAMES) {

@@ -64,6 +64,8 @@ interface Trial {
   graceMs: number
   /** If the delay was short, a queue must show itself within this time. */
   readonly shortMs: number | undefined
+  readonly beganMs: number
+  /** Its time counts from here. That is later than `beganMs` if the servers first had to work off abandoned requests. */
   sinceMs: number
 }
 
@@ -100,6 +102,8 @@ export class CapacityJudge {
   #awaitsTrial = false
   /** The responses for each millisecond when the servers proved full. */
   #provenRate = 0
+  /** Their highest rate since the servers began to count as full. Further trials do not lower it. */
+  #fullRateMax = 0
   /** After a failed trial, the next one needs so many requests in flight. */
   #trialInFlightMin = 0
   /** When the last response came, and when the newest request with a response was sent. */
@@ -243,6 +247,11 @@ export class CapacityJudge {
     this.#judgedMs = nowMs
     if (this.isCongested) this.#congestedMs = nowMs
     if (this.isCongested || !this.#hasLastingDelay(nowMs)) this.#calmMs = nowMs
+    this.#fullRateMax = this.isFull ? Math.max(this.#fullRateMax, this.#recent.rate) : 0
+    if (this.#isRefuted) {
+      const uncutLimit = this.#inFlight.all.size + waiting
+      this.#endTrial({ uncutLimit, isRenewal: true }, false, nowMs, waiting)
+    }
     if (this.#trial !== undefined) this.#watchTrial(this.#trial, nowMs, waiting)
     else if (this.isFull) this.#watchFull(nowMs, waiting > 0)
     else if (this.#isOverrun(waiting)) this.#presumeFull(nowMs)
@@ -253,6 +262,20 @@ export class CapacityJudge {
   renew(nowMs: number): void {
     const isFresh = nowMs - this.#triedMs < 2 * TRIAL_TARGETS * this.#targetMs
     if (this.isFull && !this.isCutting && !isFresh) this.#beginTrial(nowMs, true)
+  }
+
+  /**
+   * Whether the responses have become fewer and late despite the limit, although no more requests come than usual.
+   * A further trial would not tell: a dependency that slows in waves can recover during each trial, which looks like relief.
+   */
+  get #isRefuted(): boolean {
+    const { rate, ms, deadlineMs, showsQueue } = this.#recent
+    const hasFallen = CLEAR_FACTOR * rate < this.#fullRateMax
+    return hasFallen && showsQueue && ms > deadlineMs && !this.#mayBeSurge
+  }
+
+  get #mayBeSurge(): boolean {
+    return this.#demand > SURGE_FACTOR * this.#usualRate
   }
 
   get #isDeep(): boolean {
@@ -382,7 +405,7 @@ export class CapacityJudge {
     let graceMs = 0
     for (const { clientClass, expectedMs } of this.#hasManyHeavy ? this.#inFlight.all : [])
       if (clientClass >= HEAVY) graceMs = Math.max(graceMs, 2 * expectedMs)
-    const isSurge = this.#demand > SURGE_FACTOR * this.#usualRate
+    const isSurge = this.#mayBeSurge
     const shortTargets = isSurge ? SHORT_TRIAL_TARGETS : PLAIN_TRIAL_TARGETS
     this.#trial = {
       graceMs,
@@ -397,6 +420,7 @@ export class CapacityJudge {
         this.isFull || !this.#isDelayShort
           ? undefined
           : Math.min((CLEAR_FACTOR * size) / rate, shortTargets * this.#targetMs),
+      beganMs: nowMs,
       sinceMs: nowMs,
     }
   }
@@ -428,7 +452,7 @@ export class CapacityJudge {
     const olderShowRelief = showsRelief(nowMs - ms / 2)
     if (olderShowRelief || showsRelief(this.#heardSentMs))
       this.#endTrial(trial, true, nowMs, waiting)
-    else if (isDrowned && this.#heardSentMs < sinceMs)
+    else if (isDrowned && this.#heardSentMs < trial.beganMs)
       trial.sinceMs = Math.max(sinceMs, nowMs - this.#targetMs)
     else if (isPaused)
       trial.graceMs = Math.max(
@@ -440,7 +464,7 @@ export class CapacityJudge {
   }
 
   #endTrial(
-    { uncutLimit, isRenewal }: Trial,
+    { uncutLimit, isRenewal }: Pick<Trial, 'uncutLimit' | 'isRenewal'>,
     isFull: boolean,
     nowMs: number,
     waiting: number,

@@ -74,6 +74,26 @@ const CASES: Readonly<Record<string, (draw: Draw) => Scores>> = {
       { ...pages, perSecond: 20, client: () => 'office' },
     ])
   },
+  'dependency slows in waves for an office'(d) {
+    const periodMs = d.oneOf(4_000, 6_000, 8_000, 12_000, 20_000)
+    const shape = d.oneOf<(phase: number) => number>(
+      (phase) => phase % 1,
+      (phase) => Math.sin(Math.PI * phase) ** 2,
+    )
+    const dependency = { sigma: 0.3, msAt: (sentMs: number) => 2_000 * shape(sentMs / periodMs) }
+    const pages = pagesOf(d, { dependency, toMs: 120_000 })
+    d.patienceMs = 10_000
+    const { served } = d.servesAll([
+      { ...pages, perSecond: 5 },
+      { ...pages, perSecond: 20, client: () => 'office' },
+    ])
+    return { served: served! }
+  },
+  'dependency slows until most clients give up'(d) {
+    const dependency = { sigma: 0.3, msAt: (sentMs: number) => (sentMs < 20_000 ? 0 : 5_200) }
+    const { served } = d.servesAll([pagesOf(d, { dependency, toMs: 120_000 })])
+    return { 'still served': served! }
+  },
   'dependency slows as the load leaps'(d) {
     const pages = pagesOf(d, slowDependency(d.oneOf(640, 2_000), d.oneOf(0, 3_000), 0.3))
     return d.servesAll([pages, { ...pages, fromMs: FROM_MS, perSecond: d.oneOf(30, 100) }])
