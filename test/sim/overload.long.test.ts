@@ -37,6 +37,7 @@ const MEANS: Readonly<Record<string, number>> = {
   'surge in waves': 0.7,
   'capacity falls': 0.85,
   'capacity of slow pages returns': 0.99,
+  'pause in a slight overload': 0.95,
   'unequal requests': 0.75,
   'surge beside long polls': 0.55,
   'surge at 0.6 of the target': 0.65,

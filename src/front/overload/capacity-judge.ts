@@ -34,6 +34,8 @@ const SHORT_TRIAL_TARGETS = 2
 const PLAIN_TRIAL_TARGETS = 1.25
 /** A pause extends a trial by at most so many targets. Slow servers under a low limit seem to pause again and again. */
 const PAUSE_TARGETS = 2
+/** For so many targets after a pause, the responses are few and late because of that pause. */
+const RESUME_TARGETS = 2
 /** After a failed trial, the requests in flight may leap to so many times their number before it. */
 const BACKLOG_FACTOR = 6
 /** A backlog is deep if the servers need so many targets for it. */
@@ -118,6 +120,8 @@ export class CapacityJudge {
   #congestedMs = Number.NEGATIVE_INFINITY
   #delayedMs: number | undefined
   #calmMs = 0
+  /** When full servers had last been silent for a target. */
+  #pausedMs = Number.NEGATIVE_INFINITY
   /** When a request had last waited a target for a slot. */
   #queuedMs = Number.NEGATIVE_INFINITY
 
@@ -248,7 +252,8 @@ export class CapacityJudge {
     if (this.isCongested) this.#congestedMs = nowMs
     if (this.isCongested || !this.#hasLastingDelay(nowMs)) this.#calmMs = nowMs
     this.#fullRateMax = this.isFull ? Math.max(this.#fullRateMax, this.#recent.rate) : 0
-    if (this.#isRefuted) {
+    if (this.#isPaused(nowMs)) this.#pausedMs = nowMs
+    if (this.#isRefuted(nowMs)) {
       const uncutLimit = this.#inFlight.all.size + waiting
       this.#endTrial({ uncutLimit, isRenewal: true }, false, nowMs, waiting)
     }
@@ -268,10 +273,15 @@ export class CapacityJudge {
    * Whether the responses have become fewer and late despite the limit, although no more requests come than usual.
    * A further trial would not tell: a dependency that slows in waves can recover during each trial, which looks like relief.
    */
-  get #isRefuted(): boolean {
+  #isRefuted(nowMs: number): boolean {
+    if (nowMs - this.#pausedMs <= RESUME_TARGETS * this.#targetMs) return false
     const { rate, ms, deadlineMs, showsQueue } = this.#recent
     const hasFallen = CLEAR_FACTOR * rate < this.#fullRateMax
     return hasFallen && showsQueue && ms > deadlineMs && !this.#mayBeSurge
+  }
+
+  #isPaused(nowMs: number): boolean {
+    return this.isFull && nowMs - this.#heardMs > this.#targetMs
   }
 
   get #mayBeSurge(): boolean {
@@ -429,7 +439,7 @@ export class CapacityJudge {
     const { before, limit, sinceMs } = trial
     const { ms } = this.#recent
     // While the servers pause, or work only for clients that have left, the cut harms nobody, and shows nothing.
-    const isPaused = this.isFull && nowMs - this.#heardMs > this.#targetMs
+    const isPaused = this.#isPaused(nowMs)
     const isDrowned = this.#lostShare > 0.5 && 2 * before.filter(isLost).length > before.length
     const showsRelief = (untilMs: number): boolean | undefined => {
       const after = this.#samples.latest(

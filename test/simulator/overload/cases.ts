@@ -269,6 +269,11 @@ const CASES: Readonly<Record<string, (draw: Draw) => Scores>> = {
   'capacity falls in a surge': (d) => d.holds(d.run(d.surge, d.slowed(0.5, 10_000)), 10_000, 0.5),
   'capacity grows in a surge': (d) => d.holds(d.run(d.surge, d.slowed(0.4, 0, 10_000)), 10_000),
   'pause in a surge': (d) => d.holds(d.run(d.surge, d.slowed(0, 8_000, 2_000)), 10_000),
+  'pause in a slight overload'(d) {
+    const flows = [d.flow(0.9, 0, 60_000), d.flow(0.3, 15_000, 60_000)]
+    const later = between(d.run(flows, d.slowed(0, 30_000, 2_000)), 35_000, 60_000)
+    return { 'of capacity': later.filter(isInTime).length / (25 * d.capacity) }
+  },
   'unequal requests'(d) {
     d.use(d.oneOf(4, 16), 47).workMs = (random) => (random.next() < 0.1 ? 398 : 8)
     return d.holds(d.run(d.surge))
