@@ -50,10 +50,10 @@ function measure(places: readonly number[], stay: boolean, seconds: number): Pro
   }
   const random = seededRandom(1)
   const path = (): string => `/worker/${KEYS[Math.floor(random.next() * KEYS.length)]}`
-  return withQuotas(
-    NODES,
-    { prepare, config: { classes: { 'joins-worker': { stay: true } } } },
-    (cluster) => throughput(cluster, { clients: 24, seconds, path }),
+  // The smallest node would leave service as sick, which moves its workers despite `stay`.
+  const config = { sickMembers: 'warn', classes: { 'joins-worker': { stay: true } } }
+  return withQuotas(NODES, { prepare, config }, (cluster) =>
+    throughput(cluster, { clients: 24, seconds, path }),
   )
 }
 

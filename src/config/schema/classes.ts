@@ -37,7 +37,7 @@ const placeShape = {
     .boolean()
     .default(false)
     .describe(
-      'Excludes workers of the class from rebalancing. Only a drain, a node that runs out of memory, `pin` or an operator moves them.',
+      'Excludes workers of the class from rebalancing. Only a drain, a node that is sick or runs out of memory, `pin` or an operator moves them.',
     ),
   perNodeMax: integer(1)
     .optional()
