@@ -164,14 +164,19 @@ export const REWORDED: readonly (readonly [before: string, now: string])[] = [
   ['its entry in the map', 'its entry in the cluster file'],
 ]
 
-/** Waits that old tests lack, or that have become too short. Today's forms of these tests wait in the same way. */
-export const LONGER_WAITS: typeof REWORDED = [
+/** Waits and set-up steps without which old tests have races. Today's forms of these tests do the same. */
+export const RACE_FIXES: typeof REWORDED = [
   // Since 0.5.0, a worker that has moved stays for a minute.
   ["(await has('n1')) >= FAIR * 0.6)", "(await has('n1')) >= FAIR * 0.6, 120_000)"],
   // A node learns by gossip how many workers the other nodes have.
   [
     "await t.rejects(detail('solo/s6'), /no node takes it now \\(n1: has 2 of at most 2; n2/)",
     "await until('gossip has told a node', async () => /no node takes it now \\(n1: has 2 of at most 2; n2/.test(await detail('solo/s6').then(JSON.stringify, String)))",
+  ],
+  // On a busy machine, one node may look cheaper for all workers. The test needs workers on both nodes.
+  [
+    `for (let key = 0; key < KEYS; key++) await ask(\`/tally/k\${key}\`)`,
+    "for (let key = 0; key < KEYS; key++) { await ask('/tally/k' + key); await cluster.post('/api/workers/tally/k' + key + '/move', { to: 'n' + (1 + (key % 2)) }) }",
   ],
   // A host collects the garbage of 5,000 openings only when it has been idle for a while.
   [

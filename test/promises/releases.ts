@@ -4,7 +4,7 @@ import fs from 'node:fs'
 import { dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
-import { LONGER_WAITS, REWORDED } from './exceptions.ts'
+import { RACE_FIXES, REWORDED } from './exceptions.ts'
 
 /** The newest comes first. */
 export const RELEASES = [
@@ -65,7 +65,7 @@ export async function checkOut(commit: string, folder: string): Promise<void> {
   await run('sh', ['-c', script, 'sh', commit, folder], { cwd: ROOT })
   for (const file of fs.globSync('test/**/*.ts', { cwd: folder })) {
     const text = read(folder, file)
-    const reworded = [...REWORDED, ...LONGER_WAITS].reduce(
+    const reworded = [...REWORDED, ...RACE_FIXES].reduce(
       (all, [before, now]) => all.replaceAll(before, now),
       text,
     )
