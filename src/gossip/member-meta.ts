@@ -6,7 +6,7 @@ export function changedMeta(meta: MemberMeta, change: Partial<MemberMeta>): Memb
   const changed = { ...meta, ...change }
   if (changed.hostPorts.length > HOST_PORTS_MAX) {
     throw new RangeError(
-      `a member has at most ${HOST_PORTS_MAX} host ports, so this node cannot announce another host process`,
+      `this node cannot add another host process: gossip carries the ports of at most ${HOST_PORTS_MAX} for each node`,
     )
   }
   return sameMeta(changed, meta) && sameAdvert(changed.release, meta.release) ? undefined : changed

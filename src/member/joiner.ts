@@ -81,7 +81,9 @@ export class Joiner {
     const isKnown = this.#seeds().some(isSeen)
     try {
       if (!isKnown && (await this.#join()))
-        this.#log.warn('no node of the cluster file was reachable, so this member has joined again')
+        this.#log.warn(
+          'no node of the cluster file was reachable, so this member has joined the cluster again; if this repeats, check the network to those nodes',
+        )
     } catch (error) {
       this.#log.warn(
         { err: error },

@@ -76,7 +76,7 @@ export class Admission {
   otherMapNote(): string | undefined {
     const { holders, others } = this.#deps.gossip.report().mapCensus
     if (holders > others.length) return undefined
-    return `node ${this.#init.node} has a different cluster file than ${others.join(', ')}, although the epoch is the same`
+    return `node ${this.#init.node} has a different cluster file than ${others.join(', ')}, although the epoch is the same; give all members the same file, with a higher epoch`
   }
 
   /** Like `refusal`, for a worker that is about to start here: also refuses when memory is nearly full. */

@@ -85,7 +85,9 @@ function checkRecord({ id, epoch, seq, version = 0, remove, set }: CommitRecord)
     )
   }
   if (bytes > RECORD_BYTES_MAX) {
-    refuse(`${formatWorkerId(id)}: one turn changed more than ${RECORD_BYTES_MAX} bytes`)
+    refuse(
+      `${formatWorkerId(id)}: one turn changed more than ${RECORD_BYTES_MAX} bytes of state; split the change over several requests`,
+    )
   }
 }
 

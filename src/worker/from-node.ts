@@ -68,7 +68,7 @@ export function currentContext(): TaskContext {
   const context = running.getStore()
   if (context) return context
   throw new TypeError(
-    'this function works only during a request that `fromNode` or `workerFromNode` handles',
+    'the session store works only during a request that `fromNode` or `workerFromNode` handles',
   )
 }
 

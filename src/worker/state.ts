@@ -448,7 +448,7 @@ export class SectionState implements State<Record<string, unknown>> {
     const when =
       this.#mode === 'reads' && !isOfEndedTurn
         ? 'in a read: with `readsMax` above 1, GET and HEAD requests are read-only'
-        : `${isOfEndedTurn ? 'by a turn that has ended' : 'outside a turn'}: code that runs on after the response must call a method of its worker to save`
+        : `${isOfEndedTurn ? 'by a turn that has ended' : 'outside a turn'}: code that runs after the response, such as a timer, must call a method of its worker to save`
     throw new AriesError('ARIES_E_WORKER_FAILED', `${what} cannot be changed ${when}`)
   }
 

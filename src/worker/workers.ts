@@ -131,7 +131,9 @@ function pageOf(className: string, options: ListOptions): KeyPage {
     }
   }
   if (!after.startsWith(prefix) && after !== '') {
-    refuse('`after` does not begin with `prefix`, so it is not from the same list')
+    refuse(
+      '`after` does not begin with `prefix`, so it is not from the same list; use the same `prefix` for every page',
+    )
   }
   if (!Number.isInteger(limit) || limit < 1 || limit > LIST_LIMIT_MAX) {
     refuse(`\`limit\` is ${inspect(limit)}, and must be a whole number from 1 to ${LIST_LIMIT_MAX}`)

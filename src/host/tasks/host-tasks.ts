@@ -81,7 +81,7 @@ export class HostTasks {
     if (file === undefined || moduleName(file) !== name) {
       throw new AriesError(
         'ARIES_E_NO_ROUTE',
-        `the task "${name}" is not available in this host process`,
+        `the task "${name}" is not available in this host process; check that fronts and nodes have the same configuration`,
       )
     }
     const known = this.#declared

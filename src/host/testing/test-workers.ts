@@ -358,7 +358,10 @@ export class TestWorkers<C extends TestClasses> {
 const STOP_MS_MAX = 1_000
 
 function unknownClass(name: string): AriesError {
-  return new AriesError('ARIES_E_CLASS_UNKNOWN', `the test has no class "${name}"`)
+  return new AriesError(
+    'ARIES_E_CLASS_UNKNOWN',
+    `the test has no class "${name}"; correct the name, or add the class to those that the test passes to TestWorkers`,
+  )
 }
 
 /** Resolves when all waiting mail of the worker has run and is committed. */

@@ -230,7 +230,11 @@ export class Deploy {
       ...(holds && { holdsTasks }),
     }
     if (accepted) log.info(report, 'deployed')
-    else log.warn(report, 'deploy stopped: workers that have not moved keep the old code')
+    else
+      log.warn(
+        report,
+        'deploy stopped: workers that have not moved keep the old code; the field `failure` has the reason',
+      )
     if (accepted && !holds) {
       const oldPool = pools.current
       rollout.acceptTasks(accepted.pool)

@@ -125,7 +125,7 @@ export class Jobs {
     this.#own.adopt().catch((error) => {
       this.#deps.log.warn(
         { err: toAriesError(error) },
-        'could not record the jobs of this node in the store, so `aries jobs` may show old states',
+        'could not record the jobs of this node in the store, so `aries jobs` may show old states; check the store',
       )
     })
   }
@@ -206,7 +206,7 @@ export class Jobs {
       if (!isEnding(signal)) {
         throw new AriesError(
           'ARIES_E_NO_TARGET',
-          `job ${id} is queued: there is no process yet to send ${signal} to`,
+          `job ${id} is queued: there is no process yet to send ${signal} to; send the signal again when \`aries jobs\` shows the job as running`,
         )
       }
       const endedMs = this.#deps.world.clock.wallMs()

@@ -172,7 +172,7 @@ export class MemoryGuard {
     const worker = host?.onlyWorker && formatWorkerId(host.onlyWorker)
     log.error(
       { host: host?.id, worker, memoryBytes },
-      `process ${pid} is killed: the container is out of memory, and this process has grown most, to ${mib(memoryBytes)} MiB`,
+      `process ${pid} is killed: the container is out of memory, and this process has grown most, to ${mib(memoryBytes)} MiB; look for a memory leak, or give the container more memory`,
     )
     limitReached('fixed.memory', 'the node killed one of its own processes for lack of memory')
   }

@@ -337,7 +337,7 @@ export class Lease {
     if (this.pausedSinceMs !== undefined) return
     this.pausedSinceMs = this.#deps.world.clock.nowMs()
     this.#deps.log.warn(
-      'the lease expired without a response from the store: workers are paused until the store is back',
+      'the lease expired without a response from the store: workers are paused until the store is back; check the store and the network to it',
     )
     this.#events.onLeasePaused()
   }

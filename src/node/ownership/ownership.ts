@@ -406,7 +406,7 @@ export class Ownership {
       throw limitError(
         'fixed.openWorkers',
         'ARIES_E_NO_TARGET',
-        `this node has reached its limit of ${count} open workers`,
+        `this node has reached its limit of ${count} open workers; add a node if this persists`,
       )
     const { decision, startsLazily, isReturning = false } = order
     // The caller has just read the record. If it is out of date, the claim fails.

@@ -101,7 +101,11 @@ export class Cluster {
     const rule = hasStore
       ? 'every member that is alive'
       : 'every member, because no store is in use'
-    refuse([`a push or rollback needs ${rule}`, ...lines].join('\n'))
+    refuse(
+      [`the members below are not available, and a push or rollback needs ${rule}`, ...lines].join(
+        '\n',
+      ),
+    )
   }
 
   /** Throws if a machine has brought the releases of another cluster. Only the operator knows which are the right ones. */

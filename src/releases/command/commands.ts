@@ -120,7 +120,7 @@ function earlierRelease({ kept }: Ledger, name: string | undefined): string {
   if (found.length === 1) return found[0]!.release
   const known = kept.map(({ release }) => release).join(', ') || 'none'
   const how = found.length === 0 ? 'no release' : 'more than one release'
-  return refuse(`"${wanted}" names ${how} that the machines keep; they keep ${known}`)
+  return refuse(`"${wanted}" names ${how} that the machines keep; available releases: ${known}`)
 }
 
 /** With a `+` if files differ from the commit. Undefined outside of a repository. */

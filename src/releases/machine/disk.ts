@@ -90,7 +90,7 @@ export class Draft {
     const progress = fs.existsSync(progressFile) ? readJson<Progress>(progressFile) : undefined
     if (progress?.release !== this.#release)
       refuse(
-        'this machine does not expect the files that arrived: they were not offered at the start of its latest transfer; push again',
+        'this machine received files that do not belong to the current upload (they were not offered at its start); push again',
       )
     const manifest = readJson<Manifest>(`${this.#draft}.manifest`)
     const missing = progress.missing.map((i) => manifest.entries[i]!)

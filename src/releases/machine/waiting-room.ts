@@ -41,7 +41,7 @@ export async function openWaitingRoom(init: WaitingRoomInit): Promise<() => Prom
     if ((request.headers[HEADER.member] ?? id) !== id)
       throw new AriesError(
         'ARIES_E_NODE_UNREACHABLE',
-        `this admin port belongs to ${id}, but the request is for another member`,
+        `this admin port belongs to ${id}, but the request is for another member; check the hosts and admin ports in the cluster file`,
       )
     return init.answer(step, request)
   }

@@ -62,8 +62,10 @@ export function codeHashOf({ config, map, entries }: Manifest): string {
 export function checkLimits(entries: number, bytes: number): void {
   const todo = 'list what the machines do not need in .ariesignore'
   if (entries > LIMITS.entries)
-    refuse(`a release has at most ${LIMITS.entries} files and folders; ${todo}`)
-  if (bytes > LIMITS.bytes) refuse(`a release has at most 4 GiB; ${todo}`)
+    refuse(
+      `the project is too large: a release has at most ${LIMITS.entries} files and folders; ${todo}`,
+    )
+  if (bytes > LIMITS.bytes) refuse(`the project is too large: a release has at most 4 GiB; ${todo}`)
 }
 
 /** Throws `ARIES_E_RELEASE_REFUSED` unless all entries stay within the folder of the release. */
@@ -94,12 +96,15 @@ export function parseManifest(text: Buffer, name: string): Manifest {
       )
     if (kinds.has(path)) refuse(`the release is damaged: ${path} is listed twice`)
     if (kind === 'link' && !staysWithin(parent, content))
-      refuse(`the link ${path} leads out of the release`)
+      refuse(
+        `the symbolic link ${path} leads out of the release; replace it with a copy of its target`,
+      )
     kinds.set(path, kind)
   }
   checkLimits(manifest.entries.length, bytesOf(manifest.entries))
   for (const path of [manifest.config, manifest.map ?? manifest.config]) {
-    if (!kinds.has(path)) refuse(`the release lacks ${path}`)
+    if (!kinds.has(path))
+      refuse(`the release lacks ${path}, which is its configuration or cluster file`)
   }
   return manifest
 }

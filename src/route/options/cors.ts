@@ -65,7 +65,8 @@ const schema = ({ z, fieldName, quantity }: Values) => ({
     })
     .refine(({ origins, credentials }) => !credentials || !origins.includes(ANY_ORIGIN), {
       path: ['credentials'],
-      error: 'cannot be used with the origin `*`: every web page could act as the user',
+      error:
+        'cannot be used with the origin `*`: every web page could act as the user; list the allowed origins',
     })
     .describe(
       'Allows web pages of other origins to use the route (CORS). The front answers preflight requests itself, and replaces the `Access-Control-…` headers of the target.',

@@ -189,7 +189,7 @@ export function headTooLarge(bytesMax: number, limit: string): AriesError {
   return limitError(
     limit,
     'ARIES_E_HEAD_TOO_LARGE',
-    `the head is larger than ${bytesMax} bytes (${limit})`,
+    `the request head (request line and headers) is larger than ${bytesMax} bytes (${limit})`,
   )
 }
 

@@ -240,7 +240,7 @@ export class ClusterKeys {
       this.#warn(
         new AriesError(
           'ARIES_E_KEYS',
-          `${why}, whose key is set in its configuration; give all members the same key`,
+          `${why}, which cannot adopt their key because its own is set in its configuration; give all members the same key`,
         ),
       )
       return

@@ -38,11 +38,13 @@ export function packData(value: unknown): Uint8Array | undefined {
     packed = encodeValue(value)
   } catch (error) {
     const why = error instanceof Error ? error.message : String(error)
-    throw new TypeError(`the data of a WebSocket cannot be copied: ${why}`, { cause: error })
+    throw new TypeError(`the data attached to a WebSocket cannot be copied: ${why}`, {
+      cause: error,
+    })
   }
   if (packed.length > DATA_BYTES_MAX) {
     throw new RangeError(
-      `the data of a WebSocket may have at most ${DATA_BYTES_MAX} bytes, not ${packed.length}`,
+      `the data attached to a WebSocket may have at most ${DATA_BYTES_MAX} bytes, not ${packed.length}`,
     )
   }
   return new Uint8Array(packed)
@@ -84,7 +86,7 @@ export class AttachedIndex<S extends WithId> {
     const growth = bytesOf(after) - bytesOf(before)
     if (growth <= 0 || this.#dataBytes + growth <= this.#bytesMax) return
     throw new RangeError(
-      `the data of all WebSockets of a worker may have at most ${this.#bytesMax} bytes`,
+      `the data attached to all WebSockets of a worker may have at most ${this.#bytesMax} bytes in total`,
     )
   }
 

@@ -266,7 +266,7 @@ export class WorkerDatabase {
   #use(): SqliteDatabase {
     if (this.#isClosed || this.#init.state.access === 'none') {
       throw sqlError(
-        'the database can only be used in a turn: code that runs on after the response must call a method of its worker',
+        'the database can only be used in a turn: code that runs after the response, such as a timer, must call a method of its worker',
       )
     }
     this.#sqlite ??= this.#open()

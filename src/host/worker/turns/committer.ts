@@ -290,7 +290,7 @@ export class Committer {
         // A bug that concerns one worker must not stop the commits of all.
         this.#log.error(
           { err: error },
-          'failed to drop a worker after a failed commit; this is a bug in Aries',
+          'failed to drop a worker after a failed commit; this is a bug in Aries, please report it',
         )
       }
     }

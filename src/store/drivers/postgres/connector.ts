@@ -140,7 +140,7 @@ export class Connector {
       if (message !== this.#problem) {
         this.#log.warn(
           { reason: message },
-          'the changed settings of the store cannot be used, so the previous settings stay in use',
+          'the changed settings of the store cannot be used, so the previous settings stay in use; correct what the field `reason` names',
         )
       }
       this.#problem = message

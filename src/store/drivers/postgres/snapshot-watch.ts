@@ -101,7 +101,7 @@ export class SnapshotWatch {
         this.#mayLook = false
         this.#log.warn(
           { reason: error.message },
-          'the PostgreSQL user of Aries may not look for old snapshots, so commits can be slow during a backup; let it read pg_stat_activity, and restart this node',
+          'the PostgreSQL user of Aries has no permission to detect long transactions, so commits can be slow during a backup; let it read pg_stat_activity, and restart this node',
         )
       }
       throw error
