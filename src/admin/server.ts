@@ -149,7 +149,7 @@ export class AdminServer {
       return result instanceof RawAnswer ? result : jsonAnswer(result)
     }
     if (methods.length === 0) {
-      throw new AriesError('ARIES_E_NO_ENDPOINT', `the admin API has no ${path}`)
+      throw new AriesError('ARIES_E_NO_ENDPOINT', `the admin API has no endpoint ${path}`)
     }
     response.setHeader(
       'allow',
@@ -213,6 +213,6 @@ function decode(text: string): string {
   try {
     return decodeURIComponent(text)
   } catch {
-    refuse(`"${text.slice(0, 80)}" is not percent-encoded`)
+    refuse(`"${text.slice(0, 80)}" in the request path is not percent-encoded correctly`)
   }
 }

@@ -102,7 +102,7 @@ export function validityProblem(
   if (fromMs > nowMs) return `it is valid only from ${dateOf(fromMs)} on`
   if (!isServer || !usages || usages.some((usage) => SERVER_USAGES.includes(usage)))
     return undefined
-  return 'it is not for servers (extended key usage)'
+  return 'it is not for servers (its extended key usage lacks serverAuth)'
 }
 
 /** Why `next` may not replace `before`. Any certificate of an authority may replace a self-signed one. */

@@ -71,7 +71,7 @@ function nearProblem(
     const [className = ''] = near.worker.split('/')
     if (!isWorker(near.worker)) return 'must be <class>/<key>, the key percent-encoded'
     if (/\/[:{*]/.test(near.worker)) {
-      return `refers to one worker; for the worker with the same key write \`near: { class: ${className} }\``
+      return `refers to one worker, so placeholders are not replaced here; for the worker with the same key write \`near: { class: ${className} }\``
     }
     if (!classes.has(className)) {
       return `names a class that no route has; ${hint(className, classes.keys(), 'worker')}`

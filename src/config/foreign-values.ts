@@ -141,7 +141,7 @@ function variableWarning(text: string, setting: string): string | undefined {
   if (setting.endsWith('.body') && !placeholder && !/_|^%\[/.test(variable)) return undefined
   const hint =
     placeholder && /Headers\.(?:set|add)\./.test(setting) ? `; write \`${placeholder}\`` : ''
-  return `seems to have a variable of another proxy, which is not replaced${hint}`
+  return `seems to have a variable of another proxy, which is not replaced but used as plain text${hint}`
 }
 
 function numberWarning(value: number, setting: string): string | undefined {

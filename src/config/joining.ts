@@ -22,7 +22,7 @@ export function joinProblem(
   }
   const other = members.find((member) => isLoopback(member.host) !== isLoopback(host))
   if (other)
-    return `${host} and ${other.host} of ${other.id} cannot both be reached from the same machine: one is a loopback address, and the other is not`
+    return `${host} and ${other.host} of ${other.id} cannot both be reached from the same machine: one is a loopback address, and the other is not; use loopback addresses for all members, or for none`
   const ports = [node.gossip, node.data, node.admin]
   for (const member of members) {
     const own = [member.gossip, member.admin, 'data' in member ? member.data : 0]

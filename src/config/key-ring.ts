@@ -96,7 +96,7 @@ export class KeyRing {
     if (keyFile === undefined && keysInMemory === undefined) {
       throw new AriesError(
         'ARIES_E_KEYS',
-        `${this.#id} has its key in the configuration, not in a key file, so the key cannot be rotated`,
+        `${this.#id} has its key in the configuration, not in a key file, so the key cannot be rotated; move the key to a file and set \`keyFile\``,
       )
     }
     if (!same(order.has, this.#keys.map(keyId))) {

@@ -47,6 +47,6 @@ function unknown(role: 'node' | 'front', id: string, { map, mapFile }: Config): 
   const ids = map[`${role}s`].map((member) => member.id).join(', ') || 'none'
   return new AriesError(
     'ARIES_E_CONFIG',
-    `${mapFile}: ${role}s: there is no ${role} "${id}" (it has ${ids}); add it and raise the epoch, or let it join with --advertise and --ports`,
+    `${mapFile}: ${role}s: there is no ${role} "${id}" (it has ${ids}); add it to that file and raise \`epoch\`, or let it join with --advertise and --ports`,
   )
 }

@@ -196,7 +196,9 @@ function patternProblems(route: Route): string[] {
     else if (segment === '') problems.push('has an empty segment; replace `//` with `/`')
     else if (right !== undefined) problems.push(`has \`${segment}\`; write \`${right}\``)
     else if (!SEGMENT.test(segment)) {
-      problems.push(`\`${segment}\` is not text, \`:name\` or a final \`*\``)
+      problems.push(
+        `\`${segment}\` is not text, \`:name\` or a final \`*\`; the text of a path segment cannot contain a space or any of \`:*?#\\\``,
+      )
     }
   }
   if (new Set(names).size < names.length)

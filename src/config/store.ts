@@ -16,7 +16,7 @@ export function storeProblem(text: string): string | undefined {
     const file = text.slice(SQLITE.length)
     if (file === '') return 'needs a file after `sqlite:`'
     if (file.startsWith(':'))
-      return 'must be a file, because every process of a node opens the store'
+      return 'must be a file, because every process of a node opens the store; an in-memory database cannot be shared'
     return undefined
   }
   if (isPostgres(text)) {

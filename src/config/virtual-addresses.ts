@@ -44,5 +44,5 @@ export function listenerWarning(
     host === address || (isWildcard(host) && (isIPv6(host) || !isIPv6(address)))
   // A cloud may translate the address into the machine's own.
   if (command || listenerHosts(config).some(takes)) return undefined
-  return `no listener takes the clients of ${address}; listen at ${isIPv6(address) ? '[::]' : '0.0.0.0'}`
+  return `no listener takes the clients of ${address}; listen at ${isIPv6(address) ? '[::]' : '0.0.0.0'} to accept connections to this virtual IP`
 }

@@ -470,7 +470,7 @@ export class Front {
     this.#configChange = this.#configChange.then(apply).catch((error: unknown) => {
       this.#deps.log.error(
         { err: error },
-        'the new certificates could not be applied, so clients may still get the old certificates',
+        'the new certificates could not be applied, so clients may still get the old certificates; correct the cause in `err`, and restart the front',
       )
     })
   }

@@ -61,14 +61,16 @@ function ownStoreWarnings(config: Pick<Config, 'store' | 'listeners' | 'map'>): 
   if (!usesAcme(config) || mayHaveNodes(config) || machines.size < 2) return []
   return sqliteFile(config.store) === undefined
     ? []
-    : ['store: fronts on several machines need PostgreSQL, or a node, to share certificates']
+    : [
+        'store: fronts on several machines need PostgreSQL, or a node, to share certificates; otherwise each machine orders its own certificates by ACME',
+      ]
 }
 
 /** Such a key looks like the right one. */
 function keyWarnings({ keys }: Pick<Config, 'keys'>): string[] {
   return keys.some((key) => /^[\s"']|[\s"']$/.test(key))
     ? [
-        'key: has a carriage return, a byte-order mark, a space or a quote at one end; see docs/reference/keys.md',
+        'key: has a carriage return, a byte-order mark, a space or a quote at one end, probably by mistake; before you change the key, see docs/reference/keys.md',
       ]
     : []
 }

@@ -28,7 +28,7 @@ export function sandboxWarnings(config: Config): string[] {
     const folder = hiddenFolderOf(path)
     return folder
       ? [
-          `the service cannot read ${path}, because its unit hides ${folder}; move it to /etc/aries or /srv`,
+          `the service cannot read ${path}, because its unit hides ${folder}; move the file or folder to /etc/aries or /srv, which systemd does not hide`,
         ]
       : []
   })

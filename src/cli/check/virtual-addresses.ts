@@ -29,7 +29,7 @@ export function virtualAddressWarnings(config: Config): string[] {
         return `virtualAddresses: a listener at ${address} can only be opened with the sysctl net.${setting}.ip_nonlocal_bind=1; set that, or listen at ${wildcard}`
       }
       if (program.includes('/') && !existsSync(resolve(dirname(mapFile), program))) {
-        return `virtualAddresses: the command of ${address} cannot run on this machine: there is no ${program}`
+        return `virtualAddresses: the \`command\` that moves ${address} cannot run on this machine: there is no ${program}; install that program, or correct its path`
       }
       const warning = listenerWarning(entry, config)
       return warning ? `virtualAddresses: ${warning}` : []

@@ -43,7 +43,7 @@ export async function checkpoint(
   if (output === undefined && sqlite === undefined && (json || process.stdout.isTTY)) {
     throw new AriesError(
       'ARIES_E_USAGE',
-      `${json ? 'with --json' : 'a checkpoint is binary:'} name a file with --output`,
+      `${json ? 'a checkpoint cannot be printed with --json:' : 'a checkpoint is binary:'} name a file with --output`,
     )
   }
   if (sqlite !== undefined) {

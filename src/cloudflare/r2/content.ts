@@ -44,7 +44,7 @@ async function streamContent(stream: ReadableStream<BytesLike>): Promise<Content
     }
   }
   if (length === 0 || bytes === length) return bytesContent(Buffer.concat(received))
-  throw new TypeError(`The stream has ${bytes} bytes, but ${length} were announced.`)
+  throw new TypeError(`The stream has ${bytes} bytes, but its declared length is ${length}.`)
 }
 
 function bytesContent(bytes: Uint8Array): Content {

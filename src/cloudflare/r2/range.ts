@@ -25,7 +25,7 @@ export function rangeOf(given: RangeInit | undefined): string | undefined {
   const offset = start ?? 0
   for (const [name, value] of Object.entries({ offset, length, suffix })) {
     if (value === undefined || (Number.isInteger(value) && value >= 0)) continue
-    throw new RangeError(`Invalid range. Its ${name} (${value}) must be an integer from 0 on.`)
+    throw new RangeError(`Invalid range. Its ${name} (${value}) must be an integer of 0 or more.`)
   }
   if (length === 0 || suffix === 0) {
     throw new Error('get: The requested range is not satisfiable (InvalidRange)')

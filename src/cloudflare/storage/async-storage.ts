@@ -44,7 +44,9 @@ export abstract class AsyncStorage {
       if (typeof key === 'object' && key !== null && !Array.isArray(key)) {
         // A key that is an object, such as a URL or an id, would be taken for pairs, and the value lost.
         if (value !== undefined && typeof value !== 'object') {
-          throw new TypeError('put() takes a key and a value, or an object with pairs and options')
+          throw new TypeError(
+            'put() takes a key and a value, or an object of key-value pairs and then options; a key must be a string',
+          )
         }
         const pairs = Object.entries(key).filter(([, each]) => each !== undefined)
         this.allOrNothing(() => {

@@ -670,7 +670,7 @@ export class VirtualAddresses {
         if (stranger === undefined || holder !== undefined)
           return note ? [`${address}: ${note}`] : []
         return [
-          `${address} is in use by the machine ${stranger}, which is no front that this front can reach; remove the address from that machine`,
+          `${address} is in use by the machine ${stranger}, which is no front, or a front that cannot be reached; remove the address from that machine, or check the network between the fronts`,
         ]
       }),
       ...this.#view.addresses.flatMap(({ address, apart }) =>

@@ -137,7 +137,7 @@ export class WorkerPicker implements Picker {
     return limitError(
       'front.ownerTimeoutMs',
       'ARIES_E_NO_TARGET',
-      `${this.#worker}: no owner accepted the request within ${timeoutMs} ms (front.ownerTimeoutMs)`,
+      `${this.#worker}: no node accepted the request as the owner of this worker within ${timeoutMs} ms (front.ownerTimeoutMs)`,
     )
   }
 

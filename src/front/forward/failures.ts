@@ -175,7 +175,7 @@ export function internal(
   if (thrown instanceof AriesError) return thrown
   log.error(
     { err: thrown, path, requestId },
-    'request failed in the front because of an internal error',
+    'request failed in the front because of an internal error; this is a bug in Aries, please report it',
   )
   const message = 'internal error in the front; see its log'
   return new AriesError('ARIES_E_INTERNAL', message, { isForClients: true })

@@ -12,7 +12,7 @@ export function trailerLines(raw: readonly string[], isResponse: boolean): strin
     if (isToken(raw[i]!) && isFieldValue(raw[i + 1]!)) text += `${raw[i]}: ${raw[i + 1]}\r\n`
   }
   if (isResponse && text.length > RESPONSE_TRAILER_BYTES_MAX) {
-    throw new AriesError('ARIES_E_BAD_REQUEST', 'the trailer section is too large')
+    throw new AriesError('ARIES_E_BAD_REQUEST', 'the trailer section of the response is too large')
   }
   return text === '' ? '' : forwardableTrailers(`${text}\r\n`, isResponse)
 }

@@ -80,7 +80,10 @@ function decode(encoded: string): string {
 function checkKey(key: string): string {
   if (key === '') throw new AriesError('ARIES_E_BAD_REQUEST', 'the path has an empty worker key')
   if (key.includes('\0')) {
-    throw new AriesError('ARIES_E_BAD_REQUEST', 'the key contains a NUL, which stores cannot save')
+    throw new AriesError(
+      'ARIES_E_BAD_REQUEST',
+      'the worker key contains a NUL character, which stores cannot save',
+    )
   }
   if (Buffer.byteLength(key) > KEY_BYTES_MAX) {
     throw new AriesError(

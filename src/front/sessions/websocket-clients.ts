@@ -62,7 +62,10 @@ function handshakeFault(head: RequestHead): AriesError | undefined {
   const key = head.header('sec-websocket-key') ?? ''
   const version = head.header('sec-websocket-version') ?? ''
   if (head.method !== 'GET' || !/^[+/0-9A-Za-z]{22}==$/.test(key)) {
-    return new AriesError('ARIES_E_BAD_REQUEST', 'the request is not a WebSocket handshake')
+    return new AriesError(
+      'ARIES_E_BAD_REQUEST',
+      'the request is not a WebSocket handshake: it needs the method GET and a valid Sec-WebSocket-Key header',
+    )
   }
   if (/^(13|8)$/.test(version)) return undefined
   return new AriesError('ARIES_E_WEBSOCKET_VERSION', 'the WebSocket version must be 13 or 8')

@@ -111,7 +111,7 @@ export class TcpProxy {
       outcome.error = limitError(
         'front.connectionsMax',
         'ARIES_E_OVERLOADED',
-        'a TCP connection was refused, because the front has reached its limit of connections',
+        'a TCP connection was refused, because the front has reached its limit of connections (front.connectionsMax)',
       )
       reset(client)
       return
@@ -162,7 +162,7 @@ export class TcpProxy {
       outcome.error = hasHello
         ? new AriesError(
             'ARIES_E_NO_ROUTE',
-            'no entry of `sni` matches the server name of the client',
+            'no entry of `sni` matches the server name and ALPN protocols that the client asked for',
           )
         : hello
       if (hasHello && hello.isTls) client.end(UNRECOGNIZED_NAME, () => client.destroySoon())
