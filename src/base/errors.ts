@@ -148,7 +148,7 @@ const rows = {
   ARIES_E_NO_TARGET: {
     status: 503,
     means: 'No target of the route can accept the request at the moment.',
-    todo: 'Retry after `Retry-After`. `aries upstreams` shows why servers are unavailable, and `aries status` shows the same for nodes.',
+    todo: 'Try again later (over HTTP, after `Retry-After`). `aries upstreams` shows why servers are unavailable, and `aries status` shows the same for nodes.',
   },
   ARIES_E_BAD_GATEWAY: {
     status: 502,
@@ -432,7 +432,7 @@ const rows = {
   ARIES_E_NODE_UNREACHABLE: {
     status: 503,
     means: 'The node does not respond.',
-    todo: 'Check `aries nodes`. If the node is not running, start it with `aries node --id ID`.',
+    todo: 'Check `aries nodes`. If the node is not running, start it with `aries node --id ID`. For an upstream, check `aries upstreams`.',
   },
   ARIES_E_NOT_REPLACED: {
     status: 409,

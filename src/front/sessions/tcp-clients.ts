@@ -40,8 +40,9 @@ export class TcpClients {
     const key = keyOf(socket, worker)
     const fault = sessions.fault()
     if (fault !== undefined || !isWorkerKey(key)) {
+      const why = fault?.message ?? 'the `key` of the listener gives no valid worker key'
       log.warn(
-        { client: socket.remoteAddress, code: fault?.code },
+        { client: socket.remoteAddress, code: fault?.code, why },
         'a TCP connection to a worker was refused and reset',
       )
       reset(socket)
