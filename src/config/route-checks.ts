@@ -197,7 +197,7 @@ function patternProblems(route: Route): string[] {
     else if (right !== undefined) problems.push(`has \`${segment}\`; write \`${right}\``)
     else if (!SEGMENT.test(segment)) {
       problems.push(
-        `\`${segment}\` is not text, \`:name\` or a final \`*\`; the text of a path segment cannot contain a space or any of \`:*?#\\\``,
+        `\`${segment}\` is not text, \`:name\` or a final \`*\`; a name has letters, digits and \`_\`, but no digit first, and text cannot contain a space or any of \`:*?#\\\``,
       )
     }
   }

@@ -190,7 +190,7 @@ export class RpcServer {
     if (request.method !== 'POST' || !name || !Object.hasOwn(this.#deps.handlers, name)) {
       throw new AriesError(
         'ARIES_E_NO_ENDPOINT',
-        `there is no call ${request.method} ${request.url} at the data port of this node, which is only for calls between members; the admin API is at the admin port`,
+        `there is no call ${request.method} ${request.url} at the data port of this node`,
       )
     }
     const params = parseJsonObject(await readBody(request, BODY_BYTES_MAX))

@@ -32,7 +32,8 @@ export function checkNode(node: string): void {
 
 /** Incarnations, epochs, turn numbers and milliseconds. */
 export function checkCount(what: string, count: number): void {
-  if (!Number.isSafeInteger(count) || count < 0) refuse(`${what}: ${count} is not a whole number`)
+  if (!Number.isSafeInteger(count) || count < 0)
+    refuse(`${what}: ${count} is not a whole number of 0 or more`)
 }
 
 export function checkAlarmRange(afterMs: number, beforeMs: number, limit: number): void {
@@ -86,7 +87,7 @@ function checkRecord({ id, epoch, seq, version = 0, remove, set }: CommitRecord)
   }
   if (bytes > RECORD_BYTES_MAX) {
     refuse(
-      `${formatWorkerId(id)}: one turn changed more than ${RECORD_BYTES_MAX} bytes of state; split the change over several requests`,
+      `${formatWorkerId(id)}: one turn changed more than ${RECORD_BYTES_MAX} bytes of state; split the change over several turns`,
     )
   }
 }

@@ -109,7 +109,7 @@ async function start(
   if (id === undefined)
     throw new AriesError(
       'ARIES_E_NO_TARGET',
-      'the cluster has no nodes, so it has no code to put on trial',
+      'the cluster has no nodes, so it has no code to put on trial; add a node first',
     )
   for (let hasWaited = false; !isCancelled(); hasWaited = true) {
     try {

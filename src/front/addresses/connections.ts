@@ -252,7 +252,7 @@ export class AddressConnections implements ClientWatcher {
       if (isSame) continue
       throw new AriesError(
         'ARIES_E_MOVE_REFUSED',
-        `its listener "${listener}" is missing, differs in its use of TLS, or has \`clientAuth\`; give all fronts the same listeners`,
+        `its listener "${listener}" is missing or differs in \`tls\` or \`clientAuth\`; give all fronts the same listeners`,
       )
     }
   }

@@ -670,7 +670,7 @@ export class VirtualAddresses {
         if (stranger === undefined || holder !== undefined)
           return note ? [`${address}: ${note}`] : []
         return [
-          `${address} is in use by the machine ${stranger}, which is no front, or a front that cannot be reached; remove the address from that machine, or check the network between the fronts`,
+          `${address} is in use by the machine ${stranger}, which is no front, or a front that cannot be reached; if that machine is a front, check the network between the fronts, and otherwise remove the address from that machine`,
         ]
       }),
       ...this.#view.addresses.flatMap(({ address, apart }) =>

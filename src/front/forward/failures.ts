@@ -175,7 +175,7 @@ export function internal(
   if (thrown instanceof AriesError) return thrown
   log.error(
     { err: thrown, path, requestId },
-    'request failed in the front because of an internal error; this is a bug in Aries, please report it',
+    'request failed in the front because of an internal error; unless `err` shows a fault of the machine, such as a disk error, please report it as a bug',
   )
   const message = 'internal error in the front; see its log'
   return new AriesError('ARIES_E_INTERNAL', message, { isForClients: true })

@@ -104,7 +104,7 @@ class ShardHandle {
     this.#thread.on('error', (error) => {
       deps.log.error(
         { shard: setup.shard, err: error },
-        'a shard crashed: one of the threads that serve clients has failed',
+        'a shard crashed: a thread that serves clients has failed, and its clients lost their connections; `err` has the cause',
       )
     })
     this.#exited = new Promise((resolve) => {

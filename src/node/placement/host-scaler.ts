@@ -67,7 +67,7 @@ export class HostScaler {
   /** The warning for `aries status`. */
   get note(): string | undefined {
     if (this.#obstacle)
-      return `this node needs more host processes; it runs ${this.loops} of ${this.#wanted} host processes: ${this.#obstacle}`
+      return `this node needs more capacity for workers; it runs ${this.loops} of ${this.#wanted} host processes: ${this.#obstacle}`
     if (this.#rounds.saturated < LASTING_ROUNDS.saturated) return undefined
     return 'the host processes of this node are fully busy while other cores are idle: set `host.processes: auto`, unless your workers share module variables'
   }

@@ -240,7 +240,7 @@ export class ClusterKeys {
       this.#warn(
         new AriesError(
           'ARIES_E_KEYS',
-          `${why}, which cannot adopt their key because its own is set in its configuration; give all members the same key`,
+          `${why}; this member cannot adopt their key, because its configuration sets \`key\`; give all members the same key`,
         ),
       )
       return
