@@ -166,7 +166,7 @@ export class JwtAuth implements Auth {
       if (valuesOf(payload, name).includes(wanted)) continue
       const error = new AriesError(
         'ARIES_E_CLAIM_MISSING',
-        `the token lacks a claim that the route requires: "${name}" with the value "${wanted}"`,
+        `the route requires a claim with a certain value, but the token has no ${name} ${wanted}`,
       )
       return denied(replyError(error))
     }
