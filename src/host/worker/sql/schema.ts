@@ -52,10 +52,7 @@ function checkReferences(db: DatabaseSync, changed: ReadonlySet<string>): void {
   const tables = db.prepare(REFERRING).all(JSON.stringify([...changed]))
   for (const { name } of tables) {
     const orphan = orphanIn(db, name as string)
-    if (orphan !== undefined)
-      throw sqlError(
-        `the new entries of \`schema\` would leave ${orphan}; correct the rows or the foreign key in those entries`,
-      )
+    if (orphan !== undefined) throw sqlError(`the new entries of \`schema\` would leave ${orphan}`)
   }
 }
 
