@@ -90,6 +90,9 @@ t.test('an old snapshot does not make steady calls read more and more pages', as
   const late = await pagesFor(store, () => commit(256))
   t.ok(late < 1.5 * early, `${early} pages for the early commits, ${late} for the late ones`)
 
+  // Now and then, deduplication makes the look-ups of a worker dearer until its row leaves its page. See ADR 59.
+  await admin.query('ALTER INDEX aries_workers_class_key_key SET (deduplicate_items = off)')
+  await commit(256)
   for (let i = 0; i < 2_000; i++) await store.renew(node, 1, LEASE_MS)
   const id = ids[0]!
   const calls = {
