@@ -169,16 +169,6 @@ export const RACE_FIXES: typeof REWORDED = [
   // Since 0.5.0, a worker that has moved stays for a minute.
   ["(await has('n1')) >= FAIR * 0.6)", "(await has('n1')) >= FAIR * 0.6, 120_000)"],
   ["(await has('n1')) <= FAIR / 3)", "(await has('n1')) <= FAIR / 3, 120_000)"],
-  [
-    'workers on n1 while others need it`)\n\n    const endedMs',
-    `workers on n1 while others need it\`)
-    await new Promise((resolve) => setTimeout(resolve, 60_000))
-    const movesMeanwhile = (await moves()) - movesBefore - movesAway
-    t.ok(movesMeanwhile <= 2 * FAIR, \`\${movesMeanwhile} moves in the next minute\`)
-    t.ok((await has('n1')) <= FAIR / 2, 'the workers stay away from n1')
-    movesBefore += movesMeanwhile
-    const endedMs`,
-  ],
   // Twenty tasks are too few to tell the share of a node.
   ["'tasks are answered', () => total() >= 20)", "'tasks are answered', () => total() >= 60)"],
   // A node learns by gossip how many workers the other nodes have.

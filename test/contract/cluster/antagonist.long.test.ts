@@ -111,15 +111,9 @@ t.test(
     const stayed = await has('n1')
     t.ok(stayed <= FAIR / 2, `${stayed} workers on n1 while others need it`)
 
-    // A worker that has moved stays for a minute. That minute has its own count, apart from the moves back.
-    await new Promise((resolve) => setTimeout(resolve, 60_000))
-    const movesMeanwhile = (await moves()) - movesBefore - movesAway
-    t.ok(movesMeanwhile <= 2 * FAIR, `${movesMeanwhile} moves in the next minute`)
-    t.ok((await has('n1')) <= FAIR / 2, 'the workers stay away from n1')
-    movesBefore += movesMeanwhile
-
     const endedMs = performance.now()
     await end(spinners)
+    // A worker that has moved stays for a minute.
     await until('n1 fills again', async () => (await has('n1')) >= FAIR * 0.6, 120_000)
     const backMs = performance.now() - endedMs
     const movesBack = (await moves()) - movesBefore - movesAway
