@@ -8,7 +8,7 @@ import { until } from '../../helpers/until.ts'
 
 const HEAP_MB = 128
 
-function start(t: Test, nodes: number): Promise<ScriptedCluster> {
+function start(t: Test, nodes: number, rebalanceIntervalMs = 200): Promise<ScriptedCluster> {
   return ScriptedCluster.start(t, {
     nodes,
     workers: { awake: Scripted, drowsy: Scripted, brief: Scripted },
@@ -19,7 +19,7 @@ function start(t: Test, nodes: number): Promise<ScriptedCluster> {
         // Without `stay`, which would bring a released worker back to its node.
         brief: { sleepAfterMs: 1_500 },
       },
-      placement: { rebalanceIntervalMs: 200 },
+      placement: { rebalanceIntervalMs },
     },
   })
 }
@@ -114,7 +114,8 @@ t.test(
 )
 
 t.test('sleepers that would not fit on their node wake where there is room', async (t) => {
-  const app = await start(t, 3)
+  // The balancer could move sleepers before their node releases them, and moved sleepers stay in the list.
+  const app = await start(t, 3, 3_600_000)
   const { cluster } = app
   const use = (worker: RemoteWorker) =>
     worker.run((self) => {
