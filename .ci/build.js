@@ -10,7 +10,7 @@ import {
   statSync,
   writeFileSync,
 } from 'node:fs'
-import { createRequire } from 'node:module'
+import { createRequire, isBuiltin } from 'node:module'
 import { dirname, join, relative } from 'node:path'
 import { fileURLToPath } from 'node:url'
 
@@ -60,10 +60,13 @@ async function bundleClient() {
  * the files, and each file takes time to find and to read.
  */
 const ALONE = [
+  'src/cli/main.ts',
   'src/cli/dev/member-main.ts',
   'src/front/shards/shard-thread.ts',
   'src/front/shards/warm-up-traffic.ts',
   'src/gossip/thread/entry.ts',
+  'src/host/blocked-thread.ts',
+  'src/host/tasks/main.ts',
   'src/store/drivers/sqlite/thread.ts',
 ]
 
@@ -89,20 +92,6 @@ function licenses(files) {
     return `${name} ${version}, ${license}\n${text}`
   })
   return texts.join('\n---\n\n')
-}
-
-/**
- * Importing `node:http` reads each of its exports, and one loads all of Node's `fetch`: 70 ms of CPU and 14 MB
- * in each process. The module itself does not.
- */
-const leanHttp = {
-  name: 'lean-http',
-  setup(build) {
-    build.onResolve({ filter: /^(node:)?http$/ }, () => ({ path: 'http', namespace: 'lean-http' }))
-    build.onLoad({ filter: /.*/, namespace: 'lean-http' }, () => ({
-      contents: "module.exports = process.getBuiltinModule('node:http')",
-    }))
-  },
 }
 
 /** undici speaks HTTP/2 only to servers that offer it. Until then it need not load Node's module for it. */
@@ -131,6 +120,18 @@ const englishOnly = {
   },
 }
 
+/** The descriptions of settings are for the reference, which is generated from the sources. Each one copies its schema. */
+const withoutDescriptions = {
+  name: 'without-descriptions',
+  setup(build) {
+    build.onLoad({ filter: /zod[\\/]v4[\\/]classic[\\/]schemas\.js$/ }, ({ path }) => {
+      const [before, after] = readFileSync(path, 'utf8').split('describe(description) {')
+      if (after === undefined) throw new Error('zod has changed its method `describe`')
+      return { contents: `${before}describe() { return this;${after}` }
+    })
+  },
+}
+
 /** acme-client also exports its former way to make keys, which is a third of its code and is not used. */
 const leanAcme = {
   name: 'lean-acme',
@@ -148,7 +149,7 @@ function buildOf(entryPoints) {
     entryPoints,
     outbase: ROOT,
     outdir: OUT,
-    // Where `src/base/child-process.ts` finds the root of the running code.
+    // Modules find the root of the running code from there.
     chunkNames: 'src/chunks/[hash]',
     bundle: true,
     splitting: true,
@@ -159,11 +160,11 @@ function buildOf(entryPoints) {
     external: ['aries', 'piscina', 'pg-native'],
     // For packages in CommonJS.
     banner: {
-      js: "import { createRequire as requireOf } from 'node:module'; const require = requireOf(import.meta.url);",
+      js: "const require = globalThis.process.getBuiltinModule('node:module').createRequire(import.meta.url);",
     },
     // Its other form finds its own files only when it runs.
     alias: { 'jsonc-parser': 'jsonc-parser/lib/esm/main.js' },
-    plugins: [leanHttp, lateHttp2, englishOnly, leanAcme],
+    plugins: [lateHttp2, englishOnly, withoutDescriptions, leanAcme],
     metafile: true,
     write: false,
     legalComments: 'none',
@@ -180,6 +181,26 @@ function asAscii(code) {
   return code.replace(/[\u0080-\uffff]/g, escaped)
 }
 
+/** An import of a package or of one of Node's modules, as esbuild writes it. */
+const IMPORT = /^import (?:(?:\* as )?([\w$]+)(?:, )?)?(?:\{([^}]*)\})? from "([a-z][\w:/]*)";\n/gm
+
+/**
+ * Importing one of Node's modules reads all of its exports, and many of those load further modules. `node:util` and
+ * `node:http` load all of `fetch` in this way, in each process and thread. `getBuiltinModule` does not. The timers stay
+ * imports, because a late chunk must not get the fake timers of an author's test.
+ */
+function withLeanImports(code) {
+  let declarations = ''
+  const rest = code.replace(IMPORT, (statement, whole, names, module) => {
+    if (!isBuiltin(module) || module.includes('timers')) return statement
+    for (const target of [whole, names && `{${names.replaceAll(' as ', ': ')}}`].filter(Boolean)) {
+      declarations += `const ${target} = globalThis.process.getBuiltinModule("${module}");\n`
+    }
+    return ''
+  })
+  return declarations + rest
+}
+
 async function bundle() {
   const all = entries()
   const shared = all.filter((entry) => !ALONE.includes(entry))
@@ -189,12 +210,12 @@ async function bundle() {
   rmSync(OUT, { recursive: true, force: true })
   for (const { path, text } of built.flatMap(({ outputFiles }) => outputFiles)) {
     mkdirSync(dirname(path), { recursive: true })
-    writeFileSync(path, asAscii(text))
+    writeFileSync(path, asAscii(withLeanImports(text)))
   }
   const files = built.flatMap(({ metafile }) => Object.keys(metafile.inputs))
   writeFileSync(
     join(OUT, 'LICENSES'),
-    licenses(files.filter((file) => !/^(lean|late)-http/.test(file))),
+    licenses(files.filter((file) => !file.startsWith('late-http2'))),
   )
 }
 

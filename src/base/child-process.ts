@@ -3,7 +3,7 @@ import { extname } from 'node:path'
 import { fileURLToPath } from 'node:url'
 
 /** The folder of the running code: `src/`, or `dist/src/` with the bundles. */
-const SOURCES = new URL('..', import.meta.url)
+const SOURCES = new URL(import.meta.url.replace(/(.*\/src\/).*/, '$1'))
 const ENDING = extname(fileURLToPath(import.meta.url))
 
 /** The URL of a module below `src/` that runs by itself. `.ci/build.js` finds entry points by these calls. */

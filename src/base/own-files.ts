@@ -2,12 +2,14 @@
  * A member keeps the files of Aries that it was started from. It loads some of them late, and starts processes and
  * threads from them, also after `npm install` has replaced or removed them. See docs/adr/0033-accepted-code-is-kept.md.
  */
-import { closeSync, readdirSync, readFileSync, statSync } from 'node:fs'
+import { closeSync, openSync, readdirSync, readSync, statSync } from 'node:fs'
+import { fileURLToPath } from 'node:url'
 import { getEnvironmentData, setEnvironmentData } from 'node:worker_threads'
 import { openTemporary, writeAll } from './files.ts'
 
 /** The name of `OwnFiles` in the environment of a child process, and in the environment data of threads. */
 const KEY = 'ARIES_OWN_FILES'
+const PIECE_BYTES = 256 * 1024
 
 interface OwnFiles {
   /** Descriptor of a file without a name. It has the modules one after another, and then the `Index`. */
@@ -53,10 +55,21 @@ export function keepOwnFiles(folder: URL, version: string): void {
   }
   try {
     file = openTemporary()
-    for (const path of readdirSync(folder, { recursive: true, encoding: 'utf8' })) {
-      const url = new URL(path, folder)
-      if (path.endsWith('.js'))
-        index[url.href.slice(folder.href.length)] = append(readFileSync(url))
+    const root = fileURLToPath(folder)
+    // A buffer for each file would take longer than the copying.
+    const buffer = Buffer.allocUnsafeSlow(PIECE_BYTES)
+    for (const path of readdirSync(root, { recursive: true, encoding: 'utf8' })) {
+      if (!path.endsWith('.js')) continue
+      const from = at
+      const source = openSync(root + path, 'r')
+      try {
+        for (let bytes = readSync(source, buffer); bytes > 0; bytes = readSync(source, buffer)) {
+          append(buffer.subarray(0, bytes))
+        }
+      } finally {
+        closeSync(source)
+      }
+      index[path] = [from, at - from]
     }
     const range = append(Buffer.from(JSON.stringify(index)))
     use({ file, index: range, folder: folder.href, version, stamp })
@@ -82,16 +95,15 @@ export function ownFilesForChild(as: number): {
 export function ownFilesFlags(): string[] {
   if (own === undefined) return []
   // `fork` and new threads inherit `execArgv`, and `--import` would change how Node loads the programs of authors.
-  const code = `import { syncBuiltinESMExports } from 'node:module'
-import threads, { getEnvironmentData } from 'node:worker_threads'
+  const code = `const threads = process.getBuiltinModule('node:worker_threads')
 const at = process.execArgv.indexOf(import.meta.url)
 if (at > 0) process.execArgv.splice(at - 1, 2)
 threads.Worker = new Proxy(threads.Worker, {
   construct: (Worker, [file, options], target) =>
     Reflect.construct(Worker, [file, { ...options, execArgv: options?.execArgv ?? [] }], target),
 })
-syncBuiltinESMExports()
-const files = getEnvironmentData('${KEY}') ?? JSON.parse(process.env.${KEY} ?? 'null')
+process.getBuiltinModule('node:module').syncBuiltinESMExports()
+const files = threads.getEnvironmentData('${KEY}') ?? JSON.parse(process.env.${KEY} ?? 'null')
 if (files) (${loadFrom})(files)`
   return ['--import', `data:text/javascript,${encodeURIComponent(code)}`]
 }

@@ -1,8 +1,11 @@
 #!/usr/bin/env node
 // Plain JavaScript that old versions of Node can parse, too. It finds a Node that is new enough
 // (the current one, or the one pinned in node_modules) and starts the command with it.
-import { spawn } from 'node:child_process'
-import {
+import { createRequire } from 'node:module'
+
+// An import of Node's modules would load all that their exports need.
+const require = createRequire(import.meta.url)
+const {
   existsSync,
   lstatSync,
   readdirSync,
@@ -10,10 +13,9 @@ import {
   realpathSync,
   stat,
   statSync,
-} from 'node:fs'
-import { createRequire } from 'node:module'
-import { dirname, join, relative, resolve, sep } from 'node:path'
-import { fileURLToPath } from 'node:url'
+} = require('node:fs')
+const { dirname, join, relative, resolve, sep } = require('node:path')
+const { fileURLToPath, pathToFileURL } = require('node:url')
 
 const WANTED = [24, 20]
 const here = dirname(fileURLToPath(import.meta.url))
@@ -47,7 +49,7 @@ function newEnough() {
 
 function pinnedNode() {
   try {
-    const folder = dirname(createRequire(import.meta.url).resolve('node/package.json'))
+    const folder = dirname(require.resolve('node/package.json'))
     const file = join(folder, 'bin', process.platform === 'win32' ? 'node.exe' : 'node')
     return existsSync(file) ? file : undefined
   } catch {
@@ -71,6 +73,7 @@ function throughLinks(file) {
 function handOver(node) {
   // The IPC channel closes when this process is killed, which stops the command.
   const stdio = ['inherit', 'inherit', 'inherit', 'ipc']
+  const { spawn } = require('node:child_process')
   const child = spawn(throughLinks(node), [throughLinks(main)].concat(process.argv.slice(2)), {
     stdio,
   })
@@ -99,9 +102,9 @@ function handOver(node) {
  * failover waits. Enabled here, because modules that are imported earlier are not cached. Node checks their content.
  * `NODE_COMPILE_CACHE` sets another folder, `NODE_DISABLE_COMPILE_CACHE=1` disables the cache.
  */
-async function keepCompiledCode() {
+function keepCompiledCode() {
   if (process.env.NODE_COMPILE_CACHE !== undefined) return
-  const { enableCompileCache } = await import('node:module')
+  const { enableCompileCache } = require('node:module')
   // Next to the code, writable only for its owner. In `/tmp`, other users could plant files.
   const folder = join(here, '..', '..', 'node_modules', '.cache', 'aries')
   if (enableCompileCache(folder).directory !== undefined) process.env.NODE_COMPILE_CACHE = folder
@@ -121,9 +124,8 @@ if (process.argv[2] === 'dev' && !process.env.UV_THREADPOOL_SIZE) {
 }
 
 if (newEnough()) {
-  void keepCompiledCode()
-    .then(() => import('node:url'))
-    .then((url) => import(url.pathToFileURL(main).href))
+  keepCompiledCode()
+  void import(pathToFileURL(main).href)
 } else {
   const node = pinnedNode()
   if (node === undefined) {
