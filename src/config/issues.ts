@@ -3,7 +3,7 @@ import { z } from 'zod'
 import { nearest, suggest } from '../base/suggest.ts'
 import type { ConfigDocument } from './document.ts'
 import { adviceForKey } from './misplaced-keys.ts'
-import { units } from './schema/values.ts'
+import { unitAt } from './schema/values.ts'
 import type { KeyPath } from './text/problems.ts'
 import { formatQuantity, quantityForms, type Unit } from './text/units.ts'
 
@@ -66,25 +66,7 @@ interface Shape {
   readonly additionalProperties?: Shape | boolean
   readonly anyOf?: readonly Shape[]
   readonly required?: readonly string[]
-  readonly unit?: Unit
 }
-
-const shapes = new WeakMap<z.ZodType, Shape>()
-
-function shapeOf(schema: z.ZodType): Shape {
-  let shape = shapes.get(schema)
-  if (shape === undefined) {
-    const override = (each: { zodSchema: unknown; jsonSchema: object }): void => {
-      Object.assign(each.jsonSchema, units.get(each.zodSchema as z.ZodType))
-    }
-    shape = z.toJSONSchema(schema, { io: 'input', override }) as Shape
-    shapes.set(schema, shape)
-  }
-  return shape
-}
-
-/** By default, zod generates code for each object, which takes longer than validating one document. */
-const PARSING = { jitless: true }
 
 /** Validates a document. If it is invalid, returns undefined and adds the problems. */
 export function validate<S extends z.ZodType>(
@@ -92,15 +74,15 @@ export function validate<S extends z.ZodType>(
   document: ConfigDocument,
   manual = 'docs/reference/config.md',
 ): z.output<S> | undefined {
-  let result = schema.safeParse(document.data, PARSING)
+  let result = schema.safeParse(document.data)
   while (!result.success && coerceAll(result.error.issues, [], schema, document)) {
-    result = schema.safeParse(document.data, PARSING)
+    result = schema.safeParse(document.data)
   }
   if (result.success) {
     document.recordConversions(document.data, result.data)
     return result.data
   }
-  const reader = new IssueReader(document, shapeOf(schema), manual)
+  const reader = new IssueReader(document, schema, manual)
   for (const issue of result.error.issues) reader.read(issue, [])
   return undefined
 }
@@ -121,7 +103,7 @@ function coerceAll(
       continue
     }
     const type = wantedType(issue)
-    const unit = type === 'number' ? shapeAt(shapeOf(schema), path)?.unit : undefined
+    const unit = type === 'number' ? unitAt(schema, path) : undefined
     if (unit !== undefined) changed = document.coerceQuantity(path, unit) || changed
     else if (type !== undefined && document.coerce(path, type)) changed = true
   }
@@ -141,15 +123,17 @@ function wantedType(issue: Issue): 'number' | 'boolean' | 'string' | undefined {
 
 class IssueReader {
   readonly #document: ConfigDocument
+  readonly #schema: z.ZodType
   readonly #shape: Shape
   /** The page that describes the keys. */
   readonly #manual: string
   readonly #notIndented = new Set<string>()
 
-  constructor(document: ConfigDocument, shape: Shape, manual: string) {
+  constructor(document: ConfigDocument, schema: z.ZodType, manual: string) {
     this.#manual = manual
     this.#document = document
-    this.#shape = shape
+    this.#schema = schema
+    this.#shape = z.toJSONSchema(schema, { io: 'input' }) as Shape
   }
 
   /** `base` is the path of the enclosing union. */
@@ -164,7 +148,7 @@ class IssueReader {
       const value = valueAt(this.#document.data, path)
       if (value === null && this.#hasUnindentedKeys(path)) return
       const kinds = issue.code === 'invalid_type' ? [issue.expected] : []
-      const unit = typeof value === 'object' ? undefined : shapeAt(this.#shape, path)?.unit
+      const unit = typeof value === 'object' ? undefined : unitAt(this.#schema, path)
       const problem = (unit && quantityWords(issue, value, unit)) ?? words(issue, value)
       const hint = unit ? '' : hintFor(kinds, value, path, this.#document)
       this.#document.add(path, problem + hint)

@@ -5,7 +5,11 @@ import { isSubnet, UNIX_PEER } from '../../base/address.ts'
 import { TOKEN } from '../../route/headers.ts'
 import { regexProblem } from '../../route/regex.ts'
 import { hostWords } from '../text/address-words.ts'
+import type { KeyPath } from '../text/problems.ts'
 import { QUANTITY, type Unit } from '../text/units.ts'
+
+// By default, zod generates code for each object, which takes longer than validating one document.
+z.config({ jitless: true })
 
 export const id = z
   .string()
@@ -27,8 +31,34 @@ export const fraction = z.number().min(0).max(1)
 /** Not empty. */
 export const text = z.string().min(1)
 
-/** The unit of each numeric schema. `src/config/issues.ts` uses it to parse texts with units. */
+/** The unit of each numeric schema. */
 export const units = z.registry<{ unit: Unit }>()
+
+/** The unit of the setting at `path`, with which a text such as `30s` is parsed. */
+export function unitAt(schema: z.core.$ZodType, path: KeyPath): Unit | undefined {
+  let at: z.core.$ZodType | undefined = inputOf(schema)
+  for (const step of path) at = at && partOf(at, step)
+  return at && units.get(at)?.unit
+}
+
+/** The schema of a key or an entry. In a union, the first alternative that has it counts. */
+function partOf(schema: z.core.$ZodType, step: string | number): z.core.$ZodType | undefined {
+  if (schema instanceof z.ZodUnion) {
+    return schema.options.map((option) => partOf(inputOf(option), step)).find(Boolean)
+  }
+  if (typeof step === 'number')
+    return schema instanceof z.ZodArray ? inputOf(schema.element) : undefined
+  if (schema instanceof z.ZodRecord) return inputOf(schema.valueType)
+  const isKey = schema instanceof z.ZodObject && Object.hasOwn(schema.shape, step)
+  return isKey ? inputOf(schema.shape[step]) : undefined
+}
+
+/** The schema that a written value meets, below its default and its conversions. */
+function inputOf(schema: z.core.$ZodType): z.core.$ZodType {
+  const def = schema._zod.def as { innerType?: z.core.$ZodType; in?: z.core.$ZodType }
+  const inner = def.innerType ?? def.in
+  return inner === undefined ? schema : inputOf(inner)
+}
 
 /** Accepts `number` itself, or a text with units. */
 export function withUnits<T extends z.ZodNumber>(number: T, unit: Unit): T {
