@@ -1,4 +1,5 @@
 /** What fronts report about the moves of virtual addresses, and its text. */
+import { compareNaturally } from '../base/natural-order.ts'
 import type { NodeStatusInfo } from '../wire/rpc.ts'
 import { ageSince, count, harmless, milliseconds } from './text.ts'
 
@@ -98,7 +99,7 @@ export interface AddressRow {
 /** `statuses`: of the fronts that answered. What others have heard of a front counts only if it did not. */
 export function addressRows(statuses: readonly NodeStatusInfo[]): AddressRow[] {
   const infos = statuses
-    .toSorted((a, b) => a.id.localeCompare(b.id, 'en', { numeric: true }))
+    .toSorted((a, b) => compareNaturally(a.id, b.id))
     .flatMap(({ id, addresses = [] }) => addresses.map((info) => ({ id, ...info })))
   const byAddress = Map.groupBy(infos, ({ address }) => address)
   return Array.from(byAddress, ([address, all]) => {

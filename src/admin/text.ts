@@ -2,6 +2,7 @@ import { stripVTControlCharacters, styleText } from 'node:util'
 import { formatAddress } from '../base/address.ts'
 import type { AlarmRule } from '../base/alarm-rule.ts'
 import { formatWorkerId } from '../base/identity.ts'
+import { compareNaturally } from '../base/natural-order.ts'
 import { moduleName } from '../config/module-name.ts'
 import { listOf, positionOf, urlsOf } from '../config/routes.ts'
 import type { WantedValue } from '../config/schema/routes.ts'
@@ -85,7 +86,7 @@ function widthOf(text: string): number {
 /** Fronts first; n10 after n9. */
 export function byRoleAndId(a: ClusterMember, b: ClusterMember): number {
   if (a.role !== b.role) return a.role === 'front' ? -1 : 1
-  return a.id.localeCompare(b.id, 'en', { numeric: true })
+  return compareNaturally(a.id, b.id)
 }
 
 export function adminAddressOf({ host, adminHost = host, adminPort }: ClusterMember): string {

@@ -1,4 +1,5 @@
 import { AriesError } from '../../base/errors.ts'
+import { compareNaturally } from '../../base/natural-order.ts'
 import { remark } from '../terminal/output.ts'
 import type { AdminClient } from './client.ts'
 
@@ -10,7 +11,7 @@ export async function nodesInOrder(
   const { members } = await client.call('cluster')
   const nodes = members
     .filter(({ role }) => role === 'node')
-    .toSorted((a, b) => a.id.localeCompare(b.id, 'en', { numeric: true }))
+    .toSorted((a, b) => compareNaturally(a.id, b.id))
   if (!named || named.length === 0) {
     for (const { id, state } of nodes) {
       if (state !== 'alive') remark(`${id} is ${state}: skipped`)

@@ -1,3 +1,4 @@
+import { compareNaturally } from '../../base/natural-order.ts'
 import { tlsOf } from '../../config/routes.ts'
 import type { Config } from '../../config/schema.ts'
 
@@ -13,7 +14,7 @@ export function nodeWarnings(
   version = process.versions.node,
 ): string[] {
   const fixed = FIXED[Number.parseInt(version, 10)]
-  if (fixed === undefined || version.localeCompare(fixed, 'en', { numeric: true }) >= 0) return []
+  if (fixed === undefined || compareNaturally(version, fixed) >= 0) return []
   if (!listeners.some((each) => tlsOf(each) !== undefined || ('http' in each && each.http2)))
     return []
   return [

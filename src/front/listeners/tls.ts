@@ -12,6 +12,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { AriesError } from '../../base/errors.ts'
 import { limitReached } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
+import { compareNaturally } from '../../base/natural-order.ts'
 import type { Connection } from '../../net/connection.ts'
 import { HeadFinder } from '../../wire/http1/request-head.ts'
 import { CHALLENGE_PROTOCOL, type Challenge } from '../acme/challenge.ts'
@@ -43,7 +44,7 @@ const GROUPS = 'X25519MLKEM768:SecP384r1MLKEM1024/X25519:P-256:P-384:P-521'
 
 /** Before 3.5, OpenSSL knows neither ML-KEM nor the slash, and its own order is good. */
 function groupOptions(): Pick<SecureContextOptions, 'ecdhCurve'> {
-  const isOld = process.versions.openssl.localeCompare('3.5', 'en', { numeric: true }) < 0
+  const isOld = compareNaturally(process.versions.openssl, '3.5') < 0
   return isOld || getFips() === 1 ? {} : { ecdhCurve: GROUPS }
 }
 
