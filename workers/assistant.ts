@@ -1,4 +1,4 @@
-import { Worker, type WorkerSocket } from '../src/worker/index.ts'
+import { Worker, type WorkerSocket } from 'aries'
 
 /** Any server with the API of OpenAI. The default is Ollama on this machine. */
 const MODEL_URL = process.env['MODEL_URL'] ?? 'http://127.0.0.1:11434/v1'

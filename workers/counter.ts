@@ -1,4 +1,4 @@
-import { Worker } from '../src/worker/index.ts'
+import { Worker } from 'aries'
 
 /** A counter: `POST` adds one, `GET` reads the value. An acknowledged change survives any crash. */
 export default class Counter extends Worker<{ value: number }> {

@@ -1,4 +1,4 @@
-import type { TaskContext } from '../src/worker/task.ts'
+import type { TaskContext } from 'aries'
 
 /** `GET /hello`: returns a greeting, as JSON if the client accepts it. */
 export default function hello(request: Request, ctx: TaskContext): Response {

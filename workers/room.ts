@@ -1,4 +1,4 @@
-import { Worker, type WorkerSocket } from '../src/worker/index.ts'
+import { Worker, type WorkerSocket } from 'aries'
 
 const KEPT = 100
 const TEXT_LENGTH_MAX = 4_000

@@ -1,4 +1,4 @@
-import { Worker } from '../src/worker/index.ts'
+import { Worker } from 'aries'
 
 interface Order {
   readonly who: string

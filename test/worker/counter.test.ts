@@ -1,5 +1,5 @@
+import { TestWorkers } from 'aries/testing'
 import t from 'tap'
-import { TestWorkers } from '../../src/host/testing/index.ts'
 import Counter from '../../workers/counter.ts'
 
 t.test('POST adds one, GET reads, anything else is refused', async (t) => {

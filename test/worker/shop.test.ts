@@ -1,5 +1,5 @@
+import { TestWorkers } from 'aries/testing'
 import t from 'tap'
-import { TestWorkers } from '../../src/host/testing/index.ts'
 import Shop from '../../workers/shop.ts'
 
 t.test('a shop places orders and knows its best customers', async (t) => {
