@@ -49,6 +49,8 @@ export async function importsOf(modules: Iterable<string>): Promise<Imports> {
 
 /** Undefined for installed packages, modules of Node.js and the importer's own package. */
 function linkedFolder(name: string, importer: string): string | undefined {
+  // That name always means the running Aries, which no deploy replaces.
+  if (name === 'aries') return undefined
   try {
     const file = findPackageJSON(name, importer)
     const folder = file && dirname(realpathSync(file))
