@@ -36,6 +36,9 @@ const CAPACITY_MAX = 9_999
 /** Below this load the capacity cannot be estimated. */
 const LOAD_MIN = 0.02
 
+/** The threads that are started ahead of requests. `first`: those that the first request needs. */
+type ReadyThreads = 'none' | 'first' | 'all'
+
 interface PoolDeps {
   readonly log: Logger
   readonly controlLoop: Port<ServedToPool>
@@ -129,11 +132,11 @@ export class Pool {
       if (handle !== undefined) this.#shared.accept(new Socket(options))
     },
     /**
-     * Loads every task now, `everywhere` in all threads. Rejects with the error of one that fails to load. Also reads the
-     * modules of `classes`, whose code must be kept although no host has started.
+     * Loads every task now. Rejects with the error of one that fails to load. Also reads the modules of `classes`, whose
+     * code must be kept although no host has started.
      */
-    load: ({ classes, everywhere }: { classes: PoolSetup['tasks']; everywhere: boolean }) =>
-      this.#load(classes, everywhere),
+    load: ({ classes, threads }: { classes: PoolSetup['tasks']; threads: ReadyThreads }) =>
+      this.#load(classes, threads),
     /** After `load`, and before the first request of a front. */
     'warm-up': () => this.#warmUp(),
     /** New code is on trial, so all runs are counted for a while. */
@@ -164,13 +167,15 @@ export class Pool {
     this.#shared.tellAll('tasks', { tasks: this.#tasks })
   }
 
-  async #load(classes: PoolSetup['tasks'], everywhere: boolean): Promise<void> {
+  async #load(classes: PoolSetup['tasks'], threads: ReadyThreads): Promise<void> {
     const files = this.#tasks.map(({ file }) => file)
     const failure = await this.#exclusive.check(files)
-    if (failure === undefined && everywhere && files.length > 0) {
+    if (failure === undefined && threads !== 'none' && files.length > 0) {
       // A module that loads in one thread and hangs in another must not hold up a deploy.
       const limit = setTimeout(this.#setup.limits.taskTimeoutMs, undefined, { ref: false })
-      await Promise.all([Promise.race([this.#shared.load(), limit]), this.#exclusive.load(files)])
+      const isAll = threads === 'all'
+      const shared = Promise.race([this.#shared.load(isAll ? this.#threads : 1), limit])
+      await Promise.all([shared, isAll && this.#exclusive.load(files)])
     }
     const failures = await this.#exclusive.read(classes.map(([, file]) => file))
     for (const [name, file] of classes) {

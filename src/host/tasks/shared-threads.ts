@@ -61,6 +61,7 @@ export class SharedThreads {
   #started = 0
   readonly #name = randomBytes(6).toString('hex')
   #lostLinks: readonly LostLink[] = []
+  #onlyLoaded: SharedThread | undefined
   #isClosing = false
   #onEmpty: (() => void) | undefined
 
@@ -79,12 +80,14 @@ export class SharedThreads {
   /**
    * Passes a new connection, from which nothing was read yet, to the thread with the fewest
    * connections. A front opens a connection for its first request and a link for the next ones at
-   * the same time. Both go to the thread that the first one has started.
+   * the same time. Both go to the thread that the first one has started, or to the only one that was loaded ahead.
    */
   accept(socket: Socket): void {
     const counts = this.#threads.map((thread) => (thread === undefined ? 0 : openOf(thread)))
     const least = counts.indexOf(Math.min(...counts))
-    const starting = this.#threads.find((thread) => thread?.isStarting && thread.accepted === 1)
+    const starting = this.#threads.find(
+      (thread) => thread?.accepted === 1 && (thread.isStarting || thread === this.#onlyLoaded),
+    )
     const thread = starting ?? this.#threads[least] ?? this.#start(least)
     thread.accepted++
     try {
@@ -95,9 +98,12 @@ export class SharedThreads {
     }
   }
 
-  /** Starts all threads. Resolves when each has loaded the modules of all tasks, or has ended. */
-  async load(): Promise<void> {
-    const threads = this.#threads.map((running, index) => running ?? this.#start(index))
+  /** Starts `count` threads. Resolves when each has loaded the modules of all tasks, or has ended. */
+  async load(count: number): Promise<void> {
+    const threads = this.#threads
+      .slice(0, count)
+      .map((running, index) => running ?? this.#start(index))
+    if (threads.length === 1) this.#onlyLoaded = threads[0]
     await Promise.allSettled(threads.map(({ port }) => port.call('load')))
   }
 

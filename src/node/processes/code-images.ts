@@ -26,6 +26,7 @@ type OpenFile = (flags: 'ax+' | 'wx+') => number | undefined
 /** The code of each generation (`src/host/authors/code-image.ts`), for processes that start after the files have changed. */
 export class CodeImages {
   readonly releases = new GenerationReleases()
+  readonly isFirstShared: boolean
   readonly #open: OpenFile
   readonly #files = new Map<number, number | undefined>()
 
@@ -35,6 +36,7 @@ export class CodeImages {
    */
   constructor(open: OpenFile, first?: number) {
     this.#open = open
+    this.isFirstShared = first !== undefined
     if (first !== undefined) this.#files.set(FIRST_GENERATION, first)
   }
 

@@ -2,7 +2,7 @@ import { WARM_UP_MS_MAX, warmsUp } from '../../base/warm-up.ts'
 import { sleep, type TimerHandle } from '../../base/world.ts'
 import type { PoolSetup, PoolStats } from '../../host/control/child-ipc.ts'
 import type { PoolMethods } from '../../host/tasks/main.ts'
-import type { StartDeps } from './code-images.ts'
+import { FIRST_GENERATION, type StartDeps } from './code-images.ts'
 import { IDLE, type PoolEvents, PoolProcess } from './pool-process.ts'
 import { Supervisor } from './supervisor.ts'
 
@@ -31,6 +31,8 @@ interface PoolsInit {
   readonly classes: () => PoolSetup['tasks']
   /** Whether the process may rest while no front is connected. The first request waits for its start. */
   readonly mayRest: boolean
+  /** Another node reads the first code for this one, so the process does not start unasked. */
+  readonly isCodeKept?: boolean
   /** Whether a new process starts its threads before it gets requests, because other nodes serve meanwhile. */
   readonly warmsUp: () => boolean
 }
@@ -72,20 +74,24 @@ export class Pools extends Supervisor<PoolMethods, PoolProcess> {
 
   override async start(): Promise<void> {
     await super.start()
-    const { mayRest, setup, classes } = this.#init
+    const { mayRest, isCodeKept, setup, classes } = this.#init
     // There may be no code to keep.
-    if (!mayRest || setup().tasks.length + classes().length === 0) return
+    if (!mayRest || isCodeKept || setup().tasks.length + classes().length === 0) return
     this.#firstLoad = this.deps.world.clock.after(FIRST_LOAD_DELAY_MS, () => this.wake())
   }
 
   /** Starts a process with all tasks of the new code, for `replace`. Rejects when one does not load. */
   begin(generation: number): Promise<PoolProcess> {
-    // In all threads, so that the first requests after `replace` do not wait.
     return this.startNext(generation, async (pool) => {
-      await pool.call('load', { classes: [], everywhere: true })
+      await pool.call('load', this.#nextLoad)
       if (warmsUp() && !this.#init.mayRest) await pool.call('warm-up')
       this.#keepLoaded(pool)
     })
+  }
+
+  /** The first requests after `replace` must not wait for threads. A process that may rest gets few requests. */
+  get #nextLoad(): Parameters<PoolMethods['load']>[0] {
+    return { classes: [], threads: this.#init.mayRest ? 'first' : 'all' }
   }
 
   /** A new process may wait long for its first request, for other nodes or in a trial. Its threads must not end meanwhile. */
@@ -93,7 +99,7 @@ export class Pools extends Supervisor<PoolMethods, PoolProcess> {
     this.deps.world.clock.after(RELOAD_MS, () => {
       const hasServed = pool.stats.completed + pool.stats.failed > 0
       if (!pool.isUsable || pool.generation <= this.generation || hasServed) return
-      pool.call('load', { classes: [], everywhere: true }).then(
+      pool.call('load', this.#nextLoad).then(
         () => this.#keepLoaded(pool),
         () => undefined,
       )
@@ -166,8 +172,12 @@ export class Pools extends Supervisor<PoolMethods, PoolProcess> {
   /** The code on disk may have changed by the first request. */
   protected preload(pool: PoolProcess): Promise<void> | undefined {
     const everywhere = this.#init.warmsUp()
+    const isKept = this.#init.isCodeKept && pool.generation === FIRST_GENERATION
     const loading = pool
-      .call('load', { classes: this.#init.classes(), everywhere })
+      .call('load', {
+        classes: isKept ? [] : this.#init.classes(),
+        threads: everywhere ? 'all' : 'none',
+      })
       .then(() => (everywhere ? pool.call('warm-up') : undefined))
       .catch(() => undefined)
       .then(() => this.#restWhenIdle(pool))
