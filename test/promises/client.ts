@@ -1,10 +1,10 @@
 /** The built clients of the releases, as browsers keep them, talk to today's cluster. */
-import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import type { Test } from 'tap'
 import { WebSocket } from 'ws'
 import { PATIENT_GOSSIP, TestCluster } from '../helpers/cluster.ts'
 import { until } from '../helpers/until.ts'
+import { builtClient } from './builds.ts'
 import type { Build } from './releases.ts'
 
 const MESSAGES = 300
@@ -57,10 +57,11 @@ export async function checkClients(t: Test, releases: Build[], today: Build): Pr
   const config = { gossip: PATIENT_GOSSIP, front: { shards: 1 }, pool: { threads: 1 } }
   const cluster = await TestCluster.start({ checkout: today.folder, nodes: 1, routes, config })
   t.teardown(() => cluster.stop())
-  for (const { version, folder, modules } of releases) {
-    const client = modules.find(({ name }) => name === 'aries/client')
+  for (const release of releases) {
+    const { version } = release
+    const client = builtClient(release)
     const url = `${cluster.url.replace('http', 'ws')}/echo/${version}`
-    if (client) await t.test(version, (t) => checkClient(t, join(folder, client.built), url))
+    if (client) await t.test(version, (t) => checkClient(t, client, url))
   }
   if (!t.passing()) t.comment(cluster.logs())
 }

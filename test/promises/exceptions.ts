@@ -1,4 +1,4 @@
-/** All that `npm run test:promises` excuses. A difference that is not found fails, too. */
+/** All that `npm run test:promises` excuses. A difference that is not found fails, too, as does a patch that matches nothing. */
 
 interface Difference {
   readonly why: string
@@ -141,17 +141,19 @@ export const DIFFERENCES: readonly Difference[] = [
   },
 ]
 
+/** A text in the tests of the releases, and what replaces it. */
+export type Patch = readonly [before: string, now: string]
+
 /**
  * Wording for people that 0.5.0 has changed, as old tests quote it. They run with the new wording, so the rest of each
  * assertion still counts.
  */
-export const REWORDED: readonly (readonly [before: string, now: string])[] = [
+const REWORDED: readonly Patch[] = [
   [', map epoch ', ', epoch '],
   ['\nNOTES\n', '\nWARNINGS\n'],
   ['\\nNOTES\\n', '\\nWARNINGS\\n'],
   ['+answer 403', '+respond 403'],
   ['published holes', 'published vulnerabilities'],
-  ['requires a login', 'requires authentication'],
   ['/Virtual addresses', '/Virtual IPs'],
   ['the map allows no more', 'the cluster file allows no more'],
   ['the maps are the same', 'the cluster files are the same'],
@@ -165,7 +167,7 @@ export const REWORDED: readonly (readonly [before: string, now: string])[] = [
 ]
 
 /** Waits and set-up steps without which old tests have races. Today's forms of these tests do the same. */
-export const RACE_FIXES: typeof REWORDED = [
+const RACE_FIXES: readonly Patch[] = [
   // Since 0.5.0, a worker that has moved stays for a minute.
   ["(await has('n1')) >= FAIR * 0.6)", "(await has('n1')) >= FAIR * 0.6, 120_000)"],
   ["(await has('n1')) <= FAIR / 3)", "(await has('n1')) <= FAIR / 3, 120_000)"],
@@ -197,6 +199,14 @@ export const RACE_FIXES: typeof REWORDED = [
     })`,
   ],
 ]
+
+/** Helpers before 0.5.0 do not pass this variable on, so each of their members would warm up for seconds. */
+const NO_WARM_UP: Patch = [
+  'return { PATH, HOME, ...env }',
+  "return { PATH, HOME, ARIES_WARM_UP: process.env['ARIES_WARM_UP'], ...env }",
+]
+
+export const PATCHES: readonly Patch[] = [...REWORDED, ...RACE_FIXES, NO_WARM_UP]
 
 /** Short tests that `--quick` leaves out. They cannot be mended in git. */
 export const NOT_QUICK: Readonly<Record<string, string>> = {

@@ -1,18 +1,22 @@
 /** `npm run test:promises`: tries what each release promised on today's code. See docs/internals/compatibility.md. */
+import { spawnSync } from 'node:child_process'
 import { mkdtempSync, realpathSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { Command } from 'commander'
 import type { Test } from 'tap'
 import { temporary } from '../helpers/temporary.ts'
+import { built } from './builds.ts'
 import { chooseTests } from './choice.ts'
 import { checkClients } from './client.ts'
 import { NOT_QUICK } from './exceptions.ts'
 import { checkNames } from './names.ts'
 import { checkGraft, graft, runOldTest } from './old-tests.ts'
+import { checkPatches } from './patches.ts'
+import { checkPushedReleases } from './pushed-releases.ts'
 import {
-  buildRelease,
-  buildToday,
+  copyRelease,
+  copyToday,
   isSince,
   linkPackages,
   missingReleases,
@@ -32,6 +36,9 @@ const CHECK_TIMEOUT_MS = 900_000
 interface Check {
   readonly name: string
   readonly isQuick?: boolean
+  readonly runsAlone?: boolean
+  /** The release whose programs or declarations it needs. */
+  readonly builds?: Release
   readonly run: (t: Test) => Promise<void> | void
 }
 
@@ -59,17 +66,20 @@ Object.assign(process.env, temporary())
 // As in `test/all.ts`.
 process.env['ARIES_WARM_UP'] ??= 'off'
 const work = realpathSync(mkdtempSync(join(tmpdir(), 'aries-promises-')))
-process.on('exit', () => rmSync(work, { recursive: true, force: true, maxRetries: 5 }))
+process.on('exit', () => {
+  // The folders of pushed releases are read-only.
+  spawnSync('chmod', ['-R', 'u+w', work])
+  rmSync(work, { recursive: true, force: true, maxRetries: 5 })
+})
 for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => process.exit(1))
 linkPackages(work)
 process.env['NODE_COMPILE_CACHE'] = join(work, 'node_modules/.cache/aries')
 process.env['PATH'] = `${join(work, 'node_modules/.bin')}:${process.env['PATH']}`
 
-console.error(`building today's code and ${RELEASES.length} releases`)
-const [today, ...releases] = await Promise.all([
-  buildToday(work),
-  ...RELEASES.map((listed) => buildRelease(work, listed)),
-])
+const today = copyToday(work)
+// The build runs while the tests are chosen. If it fails, the checks that wait for it say so.
+if (!options.list) built(today).catch(() => undefined)
+const releases = await Promise.all(RELEASES.map((listed) => copyRelease(work, listed)))
 const tests = chooseTests(releases)
 /** A release is checked out for its tests only when one of them runs. */
 const grafts = new Map<Release, Promise<void>>()
@@ -84,16 +94,20 @@ const isQuickRelease = (release: Release): boolean =>
   release === releases[0] || !isSince(release, '0.4.0')
 
 const checks: Check[] = [
-  { name: 'names', run: (t) => checkNames(t, releases, today) },
-  { name: 'clients', run: (t) => checkClients(t, releases, today) },
+  // It takes long, and its release is built while the next checks wait for today's build.
   {
     name: 'upgrade in place',
+    builds: releases[0]!,
     run: (t) => checkUpgrade(t, releases[0]!, today, { warmsUp: !options.quick }),
   },
+  { name: 'names', run: (t) => checkNames(t, releases, today) },
+  { name: 'patches', run: (t) => checkPatches(t, releases) },
+  { name: 'clients', run: (t) => checkClients(t, releases, today) },
   ...releases.flatMap((release): Check[] => [
     {
       name: `${release.version} types`,
       isQuick: isQuickRelease(release),
+      builds: release,
       run: (t) => checkTypes(t, release, today),
     },
     {
@@ -104,12 +118,20 @@ const checks: Check[] = [
     ...STORES.map((store) => ({
       name: `${release.version} data in ${store}`,
       isQuick: store === 'SQLite' ? isQuickRelease(release) : isFirstOrLast(release),
+      builds: release,
       run: (t: Test) => checkStoredData(t, release, today, store),
+    })),
+    ...(isSince(release, '0.7.0') ? STORES : []).map((store) => ({
+      name: `${release.version} pushed releases in ${store}`,
+      isQuick: store === 'SQLite' && isQuickRelease(release),
+      builds: release,
+      run: (t: Test) => checkPushedReleases(t, release, today, store),
     })),
   ]),
   ...tests.map((test) => ({
     name: test.name,
     isQuick: test.isQuick && !(test.name in NOT_QUICK),
+    runsAlone: test.runsAlone,
     run: (t: Test) => grafted(test.release).then(() => runOldTest(t, test)),
   })),
 ]
@@ -126,7 +148,11 @@ else {
   const names = new Set(checks.map(({ name }) => name))
   const unknown = [...listedChecks, ...Object.keys(NOT_QUICK)].filter((name) => !names.has(name))
   t.same(unknown, [], 'each check that exceptions.ts names exists')
-  for (const { name, run } of chosen) {
-    void t.test(name, { timeout: CHECK_TIMEOUT_MS, buffered: true }, async (t) => run(t))
-  }
+  const start = ({ name, builds, run }: Check): Promise<unknown> =>
+    t.test(name, { timeout: CHECK_TIMEOUT_MS, buffered: true }, async (t) => {
+      await Promise.all([built(today), builds && built(builds)])
+      await run(t)
+    })
+  await Promise.all(chosen.filter(({ runsAlone }) => !runsAlone).map(start))
+  for (const check of chosen.filter(({ runsAlone }) => runsAlone)) await start(check)
 }

@@ -1,16 +1,19 @@
 /** Runs the black-box tests of a release on today's code. */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
-import { globSync, rmSync, symlinkSync } from 'node:fs'
+import { existsSync, globSync, rmSync, symlinkSync } from 'node:fs'
 import { basename, join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import type { Test } from 'tap'
 import { leash } from '../helpers/leash.ts'
+import { builtClient } from './builds.ts'
 import { COMMAND_LINE, type OldTest } from './choice.ts'
 import { type Build, COMMAND, checkOut, type Release, ROOT, read, run, write } from './releases.ts'
 import { judge } from './verdict.ts'
 
 const FILE_TIMEOUT_S = 600
+/** The old ones need a package that is not installed, and give two tests the same port. */
+const TODAYS_HELPERS = ['test/helpers/postgres.ts', 'test/helpers/ports.ts']
 
 /** Has the signature of the module that it replaces, and runs the command as a process. */
 const commandLine = (command: string): string => `import { spawn } from 'node:child_process'
@@ -41,17 +44,23 @@ export async function graft(release: Release, today: Build, tests: OldTest[]): P
   symlinkSync(join(today.folder, COMMAND), join(folder, COMMAND))
   write(join(folder, COMMAND_LINE), commandLine(join(today.folder, COMMAND)))
   for (const { name, source, built } of release.modules) {
-    const from = name === 'aries/client' ? release : today
-    const target = join(from.folder, from.modules.find((each) => each.name === name)!.built)
+    const isClient = name === 'aries/client'
+    const target = isClient
+      ? builtClient(release)!
+      : join(today.folder, today.modules.find((each) => each.name === name)!.built)
     forward(source, target)
     // A browser gets the file itself.
-    if (from === release) write(join(folder, built), read(target))
+    if (isClient) write(join(folder, built), read(target))
     else forward(built, target)
   }
-  // The old ones need a package that is not installed, and give two tests the same port.
-  for (const file of ['test/helpers/postgres.ts', 'test/helpers/ports.ts']) {
-    forward(file, join(ROOT, file))
-  }
+  for (const file of TODAYS_HELPERS) forward(file, join(ROOT, file))
+}
+
+/** The files that `graft` means to replace, and that the release does not have. */
+export function missingForGraft({ version, folder, modules }: Release): string[] {
+  return [COMMAND, COMMAND_LINE, ...TODAYS_HELPERS, ...modules.map(({ source }) => source)]
+    .filter((file) => !existsSync(join(folder, file)))
+    .map((file) => `${version} ${file}`)
 }
 
 export async function checkGraft(t: Test, release: Release, today: Build): Promise<void> {

@@ -1,13 +1,14 @@
-/** The releases whose promises hold, and today's code, each built in a temporary folder. */
+/** The releases whose promises hold, and today's code, each copied to a temporary folder. */
 import { execFile, execFileSync, spawnSync } from 'node:child_process'
 import fs from 'node:fs'
 import { dirname, join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
-import { RACE_FIXES, REWORDED } from './exceptions.ts'
+import { PATCHES, type Patch } from './exceptions.ts'
 
 /** The newest comes first. */
 export const RELEASES = [
+  { version: '0.7.0', commit: '13f7177d' },
   { version: '0.6.0', commit: '7bd04193' },
   { version: '0.5.0', commit: 'f7fa6b91' },
   { version: '0.4.0', commit: '8ebcda03' },
@@ -22,6 +23,7 @@ export const run = promisify(execFile)
 
 type Listed = (typeof RELEASES)[number]
 
+/** Its `dist/` exists only after `built` of `builds.ts`. */
 export interface Build {
   readonly version: string
   readonly folder: string
@@ -29,7 +31,10 @@ export interface Build {
   readonly modules: readonly { name: string; source: string; built: string; types: string }[]
 }
 
-export type Release = Build & Listed
+/** The files that each patch has changed. */
+type Patched = ReadonlyMap<Patch, readonly string[]>
+
+export type Release = Build & Listed & { readonly patched: Patched }
 
 export const read = (...path: string[]): string => fs.readFileSync(join(...path), 'utf8')
 
@@ -59,29 +64,37 @@ export function linkPackages(work: string): void {
   }
 }
 
-export async function checkOut(commit: string, folder: string): Promise<void> {
+function patchTests(folder: string): Patched {
+  const patched = new Map(PATCHES.map((patch): [Patch, string[]] => [patch, []]))
+  for (const file of fs.globSync('test/**/*.ts', { cwd: folder })) {
+    const original = read(folder, file)
+    let text = original
+    for (const [[before, now], files] of patched) {
+      if (!text.includes(before)) continue
+      text = text.replaceAll(before, () => now)
+      files.push(file)
+    }
+    if (text !== original) write(join(folder, file), text)
+  }
+  return patched
+}
+
+export async function checkOut(commit: string, folder: string): Promise<Patched> {
   fs.mkdirSync(folder)
   const script = 'git archive --output "$2.tar" "$1" && tar -xf "$2.tar" -C "$2" && rm "$2.tar"'
   await run('sh', ['-c', script, 'sh', commit, folder], { cwd: ROOT })
-  for (const file of fs.globSync('test/**/*.ts', { cwd: folder })) {
-    const text = read(folder, file)
-    const reworded = [...REWORDED, ...RACE_FIXES].reduce(
-      (all, [before, now]) => all.replaceAll(before, now),
-      text,
-    )
-    if (reworded !== text) write(join(folder, file), reworded)
-  }
   fs.symlinkSync('../node_modules', join(folder, 'node_modules'))
+  return patchTests(folder)
 }
 
-export async function buildRelease(work: string, listed: Listed): Promise<Release> {
+export async function copyRelease(work: string, listed: Listed): Promise<Release> {
   const folder = join(work, listed.version)
-  await checkOut(listed.commit, folder)
-  return { ...(await build(folder)), ...listed }
+  const patched = await checkOut(listed.commit, folder)
+  return { ...packageIn(folder), ...listed, patched }
 }
 
-/** Builds a copy of the working tree, so that a stale `dist/` does not count and none is replaced. */
-export function buildToday(work: string): Promise<Build> {
+/** Copies the working tree, so that a stale `dist/` does not count and none is replaced. */
+export function copyToday(work: string): Build {
   const folder = join(work, 'today')
   const list = ['ls-files', '-z', '--cached', '--others', '--exclude-standard', ':!test']
   for (const file of execFileSync('git', list, { cwd: ROOT, encoding: 'utf8' }).split('\0')) {
@@ -89,28 +102,17 @@ export function buildToday(work: string): Promise<Build> {
     if (isFile) fs.cpSync(join(ROOT, file), join(folder, file))
   }
   fs.symlinkSync('../node_modules', join(folder, 'node_modules'))
-  return build(folder)
+  return packageIn(folder)
 }
 
-async function build(folder: string): Promise<Build> {
-  const { version, scripts, exports } = JSON.parse(read(folder, 'package.json')) as {
+function packageIn(folder: string): Build {
+  const { version, exports } = JSON.parse(read(folder, 'package.json')) as {
     version: string
-    scripts: { build: string }
     exports: Record<string, { types: string; default: string }>
   }
   const modules = Object.entries(exports).map(([path, { types, default: built }]) => {
     const source = built.replace('./dist/', '').replace(/\.js$/, '.ts')
     return { name: path.replace('.', 'aries'), source, built, types }
   })
-  // In 0.1.0, tsc builds the programs, too. Elsewhere the declarations that users can reach are enough.
-  const isFirst = version === '0.1.0'
-  const settings = JSON.parse(read(folder, 'tsconfig.build.json')) as { compilerOptions: object }
-  const compilerOptions = { ...settings.compilerOptions, preserveSymlinks: true, noCheck: true }
-  const include = isFirst ? ['src'] : modules.map(({ source }) => source)
-  const changed = { ...settings, compilerOptions, include }
-  write(join(folder, 'tsconfig.build.json'), JSON.stringify(changed))
-  await run('sh', ['-c', scripts.build], { cwd: folder })
-  // Its launcher uses the build only below `node_modules`, and the sources start slowly.
-  if (isFirst) write(join(folder, COMMAND), "import '../../dist/src/cli/main.js'")
   return { version, folder, modules }
 }

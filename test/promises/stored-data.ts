@@ -13,6 +13,15 @@ export const STORES = ['SQLite', 'PostgreSQL'] as const
 
 const KEY = 'the key of a cluster that is upgraded'
 const ONCE = { 'idempotency-key': 'once' }
+/**
+ * The long time limits that every release knows. Only the lease stays as short as in production, because the next
+ * cluster waits for that of the killed node.
+ */
+const LONG_LIMITS = {
+  gossip: PATIENT_GOSSIP,
+  front: { ownerTimeoutMs: 60_000, connectTimeoutMs: 60_000, shedLagMs: 60_000 },
+  calls: { timeoutMs: 60_000 },
+}
 
 type Job = { readonly exitCode: number | null }
 
@@ -62,8 +71,8 @@ export async function checkStoredData(
     const [plain, secure] = (await freePorts(2)) as [number, number]
     const classes = since2 ? ['keeper', 'ledger'] : ['keeper']
     const cluster = await TestCluster.start({
-      // The next cluster waits for the lease of the killed node.
-      times: 'production',
+      // The helper's own limits may have settings that a release does not know.
+      ...(build === release && { times: 'production' as const }),
       checkout: build.folder,
       nodes: 1,
       key: KEY,
@@ -75,8 +84,8 @@ export async function checkStoredData(
           ...(since2 ? [{ http: `127.0.0.1:${secure}`, tls }] : []),
         ],
         routes: classes.map((name) => ({ path: `/${name}/:key`, worker: at(`${name}.ts`) })),
-        gossip: PATIENT_GOSSIP,
-        front: { shards: 1 },
+        ...LONG_LIMITS,
+        front: { ...LONG_LIMITS.front, shards: 1 },
         pool: { threads: 1 },
         jobs: { folders: [at('jobs')], output: at('output') },
         ...(since3 && { cloudflare: folder, encryption: 'required' }),

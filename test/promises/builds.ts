@@ -1,0 +1,49 @@
+/** Builds today's code and the releases. A build takes seconds, so it waits until a check asks for it. */
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
+import { buildSync } from 'esbuild'
+import { type Build, COMMAND, read, run, write } from './releases.ts'
+
+const builds = new Map<Build, Promise<void>>()
+
+/** Resolves when its programs, packages and declarations are in its `dist/`. */
+export function built(build: Build): Promise<void> {
+  if (!builds.has(build)) builds.set(build, runBuild(build))
+  return builds.get(build)!
+}
+
+async function runBuild({ version, folder, modules }: Build): Promise<void> {
+  const { scripts } = JSON.parse(read(folder, 'package.json')) as { scripts: { build: string } }
+  // In 0.1.0, tsc builds the programs, too. Elsewhere the declarations that users can reach are enough.
+  const isFirst = version === '0.1.0'
+  const settings = JSON.parse(read(folder, 'tsconfig.build.json')) as { compilerOptions: object }
+  const compilerOptions = {
+    ...settings.compilerOptions,
+    preserveSymlinks: true,
+    noCheck: true,
+    sourceMap: false,
+    declarationMap: false,
+    // Each further thread infers the same types again.
+    singleThreaded: true,
+  }
+  const include = isFirst ? ['src'] : modules.map(({ source }) => source)
+  const changed = { ...settings, compilerOptions, include }
+  write(join(folder, 'tsconfig.build.json'), JSON.stringify(changed))
+  await run('sh', ['-c', scripts.build], { cwd: folder })
+  // Its launcher uses the build only below `node_modules`, and the sources start slowly.
+  if (isFirst) write(join(folder, COMMAND), "import '../../dist/src/cli/main.js'")
+}
+
+/**
+ * Bundles `aries/client` as the release does, without the rest of its build. Returns the file, or undefined if the
+ * release has no client.
+ */
+export function builtClient({ folder, modules }: Build): string | undefined {
+  const client = modules.find(({ name }) => name === 'aries/client')
+  if (client === undefined) return undefined
+  const outfile = join(folder, 'client.js')
+  if (existsSync(outfile)) return outfile
+  const options = { bundle: true, minify: true, format: 'esm', target: 'es2022' } as const
+  buildSync({ ...options, absWorkingDir: folder, entryPoints: [client.source], outfile })
+  return outfile
+}
