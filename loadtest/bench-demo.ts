@@ -108,7 +108,12 @@ async function sumOfCounters(url: string): Promise<number> {
 
 async function run(options: Options): Promise<Outcome> {
   progress('starting a front, three nodes and two upstreams …')
-  const cluster = await TestCluster.start({ times: 'production', legacy: true, spareHosts: true })
+  const cluster = await TestCluster.start({
+    times: 'production',
+    heuristics: 'all',
+    legacy: true,
+    spareHosts: true,
+  })
   const end = (): void => void cluster.stop().then(() => process.exit(130))
   process.once('SIGINT', end).once('SIGTERM', end)
   try {

@@ -28,6 +28,7 @@ const COLUMNS: readonly Column<Row>[] = [
 
 async function measure(warmUp: string): Promise<Row> {
   const cluster = await TestCluster.start({
+    heuristics: 'all',
     nodes: 2,
     routes: [{ path: '/greet', task: fileURLToPath(new URL('./first-task.ts', import.meta.url)) }],
     env: (id) => ({ ARIES_WARM_UP: id === 'n2' ? warmUp : 'off' }),

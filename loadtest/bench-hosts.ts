@@ -131,6 +131,7 @@ async function measure({
   progress(load)
   const ideal = await idealPerSecond()
   const cluster = await TestCluster.start({
+    heuristics: 'all',
     nodes: cores.length,
     spareHosts: true,
     routes: [{ path: '/game/:key', worker: join(import.meta.dirname, 'hosts/game.ts') }],

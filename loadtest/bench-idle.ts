@@ -264,6 +264,7 @@ async function measureRound(options: Options) {
   const postgres = options.store === 'postgres' ? await startPostgres() : undefined
   const cluster = await TestCluster.start({
     times: 'production',
+    heuristics: 'all',
     spareHosts: true,
     ...(postgres && { store: postgres.url }),
     routes: [{ path: '/idle/:key', worker: fileURLToPath(new URL('./idle.ts', import.meta.url)) }],

@@ -270,6 +270,7 @@ function start(size: Size, standby = 0): Promise<TestCluster> {
   const file = fileURLToPath(new URL(module, import.meta.url))
   return TestCluster.start({
     times: 'production',
+    heuristics: 'all',
     spareHosts: true,
     nodes: 2,
     routes: [{ path: '/ballast/:key', worker: file }],

@@ -39,6 +39,7 @@ const aries: Contender = {
   async start() {
     const cluster = await TestCluster.start({
       times: 'production',
+      heuristics: 'all',
       nodes: 1,
       spareHosts: true,
       config: { cloudflare: PROJECT },
@@ -64,6 +65,7 @@ async function chat({ clients: count, chatSeconds }: Options) {
   progress(`${count} clients chat for ${chatSeconds} s`)
   const cluster = await TestCluster.start({
     times: 'production',
+    heuristics: 'all',
     nodes: 2,
     config: { cloudflare: PROJECT },
   })

@@ -93,6 +93,7 @@ async function round(options: Options) {
   const postgres = await startPostgres()
   const cluster = await TestCluster.start({
     times: 'production',
+    heuristics: 'all',
     nodes: 3,
     store: postgres.url,
     routes: ['plain', 'durable'].map((name) => ({

@@ -60,6 +60,7 @@ async function measureRound(init: Options, found: Findings): Promise<Row[]> {
   const echo = await startEcho()
   const cluster = await TestCluster.start({
     times: 'production',
+    heuristics: 'all',
     spareHosts: true,
     nodes: 1,
     legacy: true,

@@ -119,6 +119,7 @@ async function run(options: Options): Promise<Outcome> {
     started.defer(() => postgres?.stop())
     const cluster = await TestCluster.start({
       times: 'production',
+      heuristics: 'all',
       ...(postgres && { store: postgres.url }),
       ...(checkout && { checkout }),
       routes: [{ path: '/lobby/:key', worker: LOBBY }],

@@ -97,6 +97,7 @@ async function round({ cores }: Options, faults: string[]) {
   const postgres = await startPostgres()
   const cluster = await TestCluster.start({
     times: 'production',
+    heuristics: 'all',
     nodes: 1,
     spareHosts: true,
     store: postgres.url,

@@ -39,7 +39,7 @@ await runBenchmark<RunOptions & { readonly seconds: number }>({
   quick: { seconds: 4 },
   async run({ rounds, seconds }) {
     progress('starting a front and three nodes …')
-    const cluster = await TestCluster.start({ routes: ROUTES })
+    const cluster = await TestCluster.start({ heuristics: 'all', routes: ROUTES })
     try {
       const urlOf = (path: string): string => `${cluster.url}${path}?limit=10000000`
       progress('measuring the capacity')

@@ -118,6 +118,7 @@ async function startAries(options: ClusterOptions = {}): Promise<Server> {
   ]
   const cluster = await TestCluster.start({
     times: 'production',
+    heuristics: 'all',
     nodes: 1,
     spareHosts: true,
     routes,

@@ -108,6 +108,7 @@ async function round(options: Options): Promise<TrialRow[]> {
   writeRelease(folder, 'first')
   const cluster = await TestCluster.start({
     times: 'production',
+    heuristics: 'all',
     nodes: 3,
     routes: [
       { path: '/desk/:key', worker: join(folder, 'desk.mjs') },

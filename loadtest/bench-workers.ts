@@ -46,7 +46,11 @@ function aries(nodes: number, suffix = '', more: ClusterOptions = {}): Contender
     {
       name: `Aries on SQLite${suffix}`,
       async start() {
-        const cluster = await TestCluster.start({ times: 'production', ...options })
+        const cluster = await TestCluster.start({
+          times: 'production',
+          heuristics: 'all',
+          ...options,
+        })
         return { url: cluster.url, stop: () => cluster.stop() }
       },
     },
@@ -56,6 +60,7 @@ function aries(nodes: number, suffix = '', more: ClusterOptions = {}): Contender
         const postgres = await startPostgres()
         const cluster = await TestCluster.start({
           times: 'production',
+          heuristics: 'all',
           ...options,
           store: postgres.url,
         })

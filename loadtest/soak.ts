@@ -160,7 +160,12 @@ function describeVerdict(id: string, { hasLeft, evidence }: Verdict): string {
 
 async function main(options: Options): Promise<number> {
   const minutes = options.quick ? QUICK_MINUTES : options.minutes
-  const cluster = await TestCluster.start({ times: 'production', legacy: true, spareHosts: true })
+  const cluster = await TestCluster.start({
+    times: 'production',
+    heuristics: 'all',
+    legacy: true,
+    spareHosts: true,
+  })
   const load = new SoakLoad(cluster.url, options.rate, (fault) => progress(`fault: ${fault}`))
   const watch = new Watch(cluster)
   const latencies: { p50Ms: number; p99Ms: number }[] = []

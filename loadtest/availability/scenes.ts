@@ -50,6 +50,7 @@ export interface SceneInit {
 
 async function rigOf({ preset, cleanUps }: SceneInit, init: RigInit): Promise<Rig> {
   const rig = await Rig.create({
+    heuristics: 'all',
     ...init,
     isPatient: false,
     config: { gossip: { preset }, front: { shards: 1 }, routes: [UPSTREAM], ...init.config },

@@ -138,6 +138,7 @@ function urlOf(n: number, path: string): string {
 export async function playSickness(init: SickInit): Promise<SickRow> {
   const fixture = (name: string): string => join(import.meta.dirname, `fixtures/${name}.ts`)
   const rig = await Rig.create({
+    heuristics: 'all',
     fronts: 3,
     hasNodes: true,
     isPatient: false,

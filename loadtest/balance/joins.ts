@@ -59,6 +59,7 @@ export async function runJoins(options: { quick: boolean; seed: number }): Promi
     for (const group of groups) group.limitCores(QUOTA_CORES)
     const cluster = await TestCluster.start({
       times: 'production',
+      heuristics: 'all',
       nodes: 2,
       spare: 2,
       on: (i) => groups[i]?.on ?? [],

@@ -32,6 +32,7 @@ export async function holderOf({ rig }: System): Promise<string> {
 
 export async function startAries(preset: string, hasNode: boolean): Promise<System> {
   const rig = await Rig.create({
+    heuristics: 'all',
     fronts: 2,
     hasNode,
     virtualAddresses: [ADDRESS],
@@ -96,7 +97,7 @@ export function onInterface(name: string, address: string): string {
 }
 
 export async function startHaproxy(): Promise<System> {
-  const rig = await Rig.create({ fronts: 2, virtualAddresses: [] })
+  const rig = await Rig.create({ heuristics: 'all', fronts: 2, virtualAddresses: [] })
   return runHaproxy(rig, ADDRESS, () => onInterface('eth0', ADDRESS))
 }
 

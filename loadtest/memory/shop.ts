@@ -109,6 +109,7 @@ export async function withShop<T>(
     undo.push(() => postgres?.stop())
     const cluster = await TestCluster.start({
       times: 'production',
+      heuristics: 'all',
       nodes: groups.length,
       spareHosts: true,
       on: (i) => groups[i]!.on,

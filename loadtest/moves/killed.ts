@@ -155,6 +155,7 @@ async function measureOne(fault: Fault, kills: number, checkout?: string): Promi
   try {
     const cluster = await TestCluster.start({
       times: 'production',
+      heuristics: 'all',
       fronts: 2,
       spareHosts: true,
       store: postgres.url,

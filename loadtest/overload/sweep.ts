@@ -58,7 +58,7 @@ export async function sweep(
       { ...route, path: `/plain${route.path}` },
     ])
     const config = { routes: both, pool: { threads: 1 }, front: { shards } }
-    const cluster = await TestCluster.start({ nodes: 1, fronts, config })
+    const cluster = await TestCluster.start({ heuristics: 'all', nodes: 1, fronts, config })
     stops.push(() => cluster.stop())
     const capacities = await Promise.all(
       KINDS.map((kind) => capacityOf(`${cluster.url}/plain/${kind}/a`)),

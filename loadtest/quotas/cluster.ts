@@ -31,6 +31,7 @@ export async function withQuotas<T>(
   try {
     for (const [i, { mb }] of sizes.entries()) groups[i]!.limitMemory(mb * 2 ** 20)
     cluster = await TestCluster.start({
+      heuristics: 'all',
       ...options,
       nodes: sizes.length,
       routes: ROUTES,

@@ -174,6 +174,7 @@ export async function addressChaos(options: AddressChaosOptions): Promise<Addres
       : [ADDRESS, '10.77.0.101', ADDRESS6]
   progress(`the network has: ${network.join(', ') || 'one switch'}`)
   const rig = await Rig.create({
+    heuristics: 'all',
     fronts: 3,
     hasNode: true,
     // Otherwise an address might move to a front just before that is killed, and no loss could be told from another.

@@ -5,7 +5,7 @@ import { builtinModules } from 'node:module'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { aries, inheritedEnv, MAIN, type Outcome } from '../helpers/aries.ts'
-import { PATIENT } from '../helpers/cluster.ts'
+import { type Heuristics, PATIENT, withHeuristics } from '../helpers/cluster.ts'
 import { exitOf, signalTree } from '../helpers/exit.ts'
 import { leash } from '../helpers/leash.ts'
 import { canMakeMachines, Machines, SWITCH_ADDRESS } from '../helpers/machines.ts'
@@ -41,6 +41,8 @@ export interface RigInit {
   readonly main?: string
   /** False: the time limits are those of production. */
   readonly isPatient?: boolean
+  /** By default no worker is rebalanced, and no sick member is taken out. */
+  readonly heuristics?: Heuristics
   /** Settings besides those of the rig. `front` is merged. */
   readonly config?: { readonly front?: object; readonly [key: string]: unknown }
 }
@@ -125,7 +127,7 @@ export class Rig {
 
   /** Writes the configuration, with `changes` to that of `create`. */
   configure(changes: RigInit['config'] = {}): void {
-    const { hasNode, isPatient = true } = this.#init
+    const { hasNode, isPatient = true, heuristics = 'none' } = this.#init
     const config = { ...this.#init.config, ...changes }
     const times: Partial<typeof PATIENT> = isPatient ? PATIENT : {}
     const worker = (name: string): string => join(import.meta.dirname, `fixtures/${name}.ts`)
@@ -145,7 +147,7 @@ export class Rig {
       admin: { password: PASSWORD },
       host: { ...times.host, spare: false, sleepAfterMs: 500 },
       pool: { threads: 1 },
-      ...config,
+      ...withHeuristics(heuristics, config),
       front: { ...times.front, shards: 2, ...config.front },
       listeners: [
         { http: `[::]:${PORTS.http}` },

@@ -111,6 +111,7 @@ async function onStore(
   const { seed, nodes, fronts, progress, signal } = options
   const cluster = await TestCluster.start({
     times: 'production',
+    heuristics: 'all',
     nodes,
     fronts,
     key: CLUSTER_KEY,

@@ -8,7 +8,7 @@ import { promisify } from 'node:util'
 import type { Test } from 'tap'
 import { parse, stringify } from 'yaml'
 import { cleanEnv, MAIN } from '../helpers/aries.ts'
-import { PATIENT, withDefaults } from '../helpers/cluster.ts'
+import { PATIENT, withDefaults, withHeuristics } from '../helpers/cluster.ts'
 import { leash } from '../helpers/leash.ts'
 import { freePorts } from '../helpers/ports.ts'
 import { until } from '../helpers/until.ts'
@@ -74,7 +74,7 @@ export class Reader {
     if (file.endsWith('aries.yaml')) {
       await this.#running.get('aries')?.()
       const ports = file === 'aries.yaml' ? { admin: { port: 7300 }, gossip: { port: 7100 } } : {}
-      text = stringify(withDefaults({ ...PATIENT, ...ports }, parse(code)))
+      text = stringify(withDefaults({ ...PATIENT, ...ports }, withHeuristics('none', parse(code))))
     }
     writeFiles(this.#folder, { [file]: this.#withPorts(text) })
   }

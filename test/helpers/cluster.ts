@@ -54,12 +54,36 @@ export function withDefaults(
   return { ...config, ...Object.fromEntries(sections) }
 }
 
+/** What a cluster does of its own accord. Rebalancing includes the relief of memory and the scaling of hosts. */
+export type Heuristics = 'none' | 'rebalancing' | 'sickness' | 'all'
+
+/**
+ * Returns `config` with the settings that switch the other heuristics off, unless it sets them itself. They follow the
+ * load of the machine, so they would move workers and take members out at moments that no test can foresee.
+ */
+export function withHeuristics(
+  heuristics: Heuristics,
+  config: Readonly<Record<string, unknown>> = {},
+): Record<string, unknown> {
+  const isOn = (one: Heuristics): boolean => heuristics === one || heuristics === 'all'
+  const placement = { rebalanceIntervalMs: 3_600_000 }
+  return {
+    ...(!isOn('sickness') && { sickMembers: 'warn' }),
+    ...withDefaults(isOn('rebalancing') ? {} : { placement }, config),
+  }
+}
+
 export interface ClusterOptions {
   /**
    * A cluster is `PATIENT` unless this asks for the default times of Aries. Benchmarks and tests of failure detection
    * do, and `test/all.ts` runs those tests one at a time.
    */
   readonly times?: 'production'
+  /**
+   * By default no worker is rebalanced, and no sick member is taken out. Benchmarks, chaos runs and searches ask for
+   * `all`. That is also the default for another `checkout`, which may not know the settings.
+   */
+  readonly heuristics?: Heuristics
   readonly nodes?: number
   /** Each with a listener of its own; `url` is that of the first. */
   readonly fronts?: number
@@ -264,7 +288,9 @@ export class TestCluster {
 
   #config(httpPort: number): Record<string, unknown> {
     const { spareHosts = false, routes = [], listeners = [], tls, times } = this.#options
-    const config = withDefaults(times === 'production' ? {} : PATIENT, this.#options.config)
+    const { checkout, heuristics = checkout ? 'all' : 'none' } = this.#options
+    const own = withHeuristics(heuristics, this.#options.config)
+    const config = withDefaults(times === 'production' ? {} : PATIENT, own)
     const worker = (name: string): string => join(this.#root, `workers/${name}.ts`)
     const upstreams = this.#legacy.map((port) => `http://127.0.0.1:${port}`)
     return {

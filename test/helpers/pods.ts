@@ -10,7 +10,8 @@ import { fileURLToPath } from 'node:url'
 import { promisify } from 'node:util'
 import type { Deployment, StatefulSet } from 'kubernetes-types/apps/v1.js'
 import type { Container } from 'kubernetes-types/core/v1.js'
-import { parseAllDocuments } from 'yaml'
+import { parseAllDocuments, stringify } from 'yaml'
+import { withHeuristics } from './cluster.ts'
 import { serveDns, type Zone } from './dns-server.ts'
 import { exitOf } from './exit.ts'
 import { leash } from './leash.ts'
@@ -25,13 +26,13 @@ const HTTP_PORT = 8080
 /** A mount of its own, because the name server is that of the pod. */
 const WITH_RESOLVER = 'mount --bind "$1" /etc/resolv.conf && shift && exec "$@"'
 
-/** Ten pods on a machine that runs other tests too: fewer processes, and more patience. */
+/** Ten pods on a machine that runs other tests too: fewer processes, and more patience. Rebalancing fills new pods. */
 const SMALL = `
 host: { spare: false }
 pool: { threads: 1 }
 front: { ownerTimeoutMs: 60s }
 move: { fenceTimeoutMs: 10s, turnBudgetMs: 10s }
-`
+${stringify(withHeuristics('rebalancing'))}`
 const READY_TIMEOUT_MS = 180_000
 
 interface Pod {

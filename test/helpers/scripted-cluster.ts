@@ -14,13 +14,12 @@ import { until } from './until.ts'
 
 const IMPORTS = `import { Scripted, failure, forever, isOpen, note, runScript, task, wait } from './scripted.mjs'`
 
-/** Scripts may wait for long at their gates, and nothing moves by itself. */
+/** Scripts may wait for long at their gates. */
 const DEFAULTS = {
   front: { responseTimeoutMs: 240_000, shedLagMs: 600_000 },
   host: { requestTimeoutMs: 120_000 },
   pool: { taskTimeoutMs: 120_000 },
   calls: { timeoutMs: 120_000 },
-  placement: { rebalanceIntervalMs: 3_600_000 },
 }
 
 interface Options extends ClusterOptions {

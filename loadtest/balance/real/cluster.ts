@@ -57,6 +57,7 @@ async function start(
   }
   const cluster = await TestCluster.start({
     times: 'production',
+    heuristics: 'all',
     nodes: servers.length,
     checkout,
     routes: [{ path: '/items/*', task: TASK }],

@@ -44,6 +44,7 @@ t.test(
     })
     const cluster = await TestCluster.start({
       times: 'production',
+      heuristics: 'all',
       on: (i) => groups[i]!.on,
       routes: [{ path: '/busy/:key', worker: BUSY }],
     })

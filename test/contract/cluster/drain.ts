@@ -17,10 +17,12 @@ export async function drainUnderLoad(t: Test, cluster: TestCluster): Promise<voi
     chatters: 20,
   })
   const { load } = traffic
+  await until('some load has passed', () => load.sent > 150)
+  // Placement need not have given it any.
+  await cluster.post('/api/workers/counter/draink1/move', { to: 'n1' })
   await until('the node has workers', async () =>
     (await cluster.get('/api/workers')).some((w) => w.node === 'n1'),
   )
-  await until('some load has passed', () => load.sent > 150)
 
   const drained = await cluster.post('/api/nodes/n1/drain')
   t.equal(drained.status, 200)
@@ -35,8 +37,10 @@ export async function drainUnderLoad(t: Test, cluster: TestCluster): Promise<voi
 
   cluster.startNode('n1')
   await cluster.readyNode('n1')
-  await until('it takes work again', async () =>
-    (await cluster.get('/api/workers')).some((w) => w.node === 'n1'),
-  )
+  let opened = 0
+  await until('it takes work again', async () => {
+    await (await fetch(`${cluster.url}/counter/after-drain${opened++}`)).text()
+    return (await cluster.get('/api/workers')).some((w) => w.node === 'n1')
+  })
   await traffic.end(t)
 }

@@ -10,7 +10,12 @@ const PER_SECOND = 150
 const COUNTERS = (KEYS * 2) / 3
 
 t.test('a third node joins under load, gets work, and leaves with the map', async (t) => {
-  const cluster = await TestCluster.start({ nodes: 2, spare: 1, config: { move: PATIENT_MOVES } })
+  const cluster = await TestCluster.start({
+    heuristics: 'rebalancing',
+    nodes: 2,
+    spare: 1,
+    config: { move: PATIENT_MOVES },
+  })
   t.teardown(() => cluster.stop())
   const client = new Client(cluster.url)
   t.teardown(() => client.close())

@@ -17,6 +17,8 @@ t.test('no member is suspected during a blocked loop and a key rotation under lo
   for (const id of ['n1', 'n2', 'f1']) writeFileSync(keyFile(id), `${OLD}\n`, { mode: 0o600 })
   const env = (id: string): Record<string, string> => ({ TEST_KEY_FILE: keyFile(id) })
   const cluster = await TestCluster.start({
+    // A blocked control loop must not count as a starved one.
+    heuristics: 'sickness',
     nodes: 2,
     env: (id) => ({ ...env(id), ...(id === 'n1' && BLOCKABLE) }),
     config: {

@@ -4,7 +4,7 @@ import { exactlyOnceUnderKill } from './exactly-once.ts'
 import { comesBack, killUnderLoad } from './kill.ts'
 
 t.test('a node is killed under load', async (t) => {
-  const cluster = await TestCluster.start({ times: 'production' })
+  const cluster = await TestCluster.start({ heuristics: 'rebalancing', times: 'production' })
   t.teardown(() => cluster.stop())
   await t.test('nothing acknowledged is lost, and it comes back', async (t) => {
     await killUnderLoad(t, cluster)

@@ -83,7 +83,7 @@ export async function killUnderLoad(
   )
 }
 
-/** Starts a node that was killed again, and waits until it has workers. */
+/** Starts a node that was killed again, and waits until rebalancing has given it workers. */
 export async function comesBack(cluster: TestCluster, id: string): Promise<void> {
   cluster.startNode(id)
   await cluster.readyNode(id)

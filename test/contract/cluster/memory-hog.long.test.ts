@@ -27,6 +27,8 @@ t.test(
     })
     const group = groups[0]!
     const cluster = await TestCluster.start({
+      // Its rounds also relieve the memory.
+      heuristics: 'rebalancing',
       on: (i) => groups[i]!.on,
       routes: [{ path: '/busy/:key', worker: fixture('busy') }],
       // Balance has no say in this: what goes, goes for the memory.

@@ -17,6 +17,7 @@ const CLASSES = {
 
 t.test('places workers as their class says, and explains it', async (t) => {
   const cluster = await TestCluster.start({
+    heuristics: 'rebalancing',
     routes: ['mate', 'solo', 'guest'].map((name) => ({
       path: `/${name}/:key`,
       worker: fixture(name),

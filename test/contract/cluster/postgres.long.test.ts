@@ -7,7 +7,11 @@ import { comesBack, killUnderLoad } from './kill.ts'
 t.test('a node is killed under load, on PostgreSQL', async (t) => {
   const postgres = await startPostgres()
   t.teardown(() => postgres.stop())
-  const cluster = await TestCluster.start({ times: 'production', store: postgres.url })
+  const cluster = await TestCluster.start({
+    times: 'production',
+    heuristics: 'rebalancing',
+    store: postgres.url,
+  })
   t.teardown(() => cluster.stop())
   await t.test('nothing acknowledged is lost, and it comes back', async (t) => {
     await killUnderLoad(t, cluster)

@@ -10,6 +10,7 @@ const fixture = (name: string): string =>
 
 t.test('a worker moves towards workers that it often calls', async (t) => {
   const cluster = await TestCluster.start({
+    heuristics: 'rebalancing',
     nodes: 2,
     routes: ['mate', 'chatty'].map((name) => ({ path: `/${name}/:key`, worker: fixture(name) })),
     config: { classes: { mate: { pin: 'n2' } }, gossip: PATIENT_GOSSIP, move: PATIENT_MOVES },

@@ -32,6 +32,7 @@ function dropLargePackets(t: Test, one: string, other: string): () => void {
 
 t.test('fronts compare how their requests fare', { skip }, async (t) => {
   const rig = await Rig.create({
+    heuristics: 'sickness',
     fronts: 3,
     hasNode: true,
     virtualAddresses: ADDRESSES,
@@ -87,6 +88,7 @@ t.test('fronts compare how their requests fare', { skip }, async (t) => {
 
 t.test('a path that is bad only between two nodes is named', { skip }, async (t) => {
   const rig = await Rig.create({
+    heuristics: 'sickness',
     fronts: 3,
     hasNodes: true,
     virtualAddresses: [],

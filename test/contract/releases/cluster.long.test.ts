@@ -4,6 +4,8 @@ import { existsSync, rmSync, statSync } from 'node:fs'
 import { join } from 'node:path'
 import t, { type Test } from 'tap'
 import { WebSocket } from 'ws'
+import { stringify } from 'yaml'
+import { withHeuristics } from '../../helpers/cluster.ts'
 import { freePorts } from '../../helpers/ports.ts'
 import { startPostgres } from '../../helpers/postgres.ts'
 import { until } from '../../helpers/until.ts'
@@ -39,14 +41,14 @@ gossip: { preset: lan }
 front: { shards: 1 }
 host: { spare: false, leaseMs: 10s, requestTimeoutMs: 2m }
 pool: { threads: 1 }
-classes: { desk: { stay: true } }
 jobs: { folders: [../jobs] }
 listeners: [{ http: 127.0.0.1:${web} }]
 routes:
   - { path: /desk/:key, worker: ../desk.js }
   - { path: /hello, task: ../hello.js }
   - { path: /static/*, files: ../public }
-${more}`
+${more}
+${stringify(withHeuristics('none'))}`
 
 /** The worker reads a file of its release at each request. */
 const code = (name: string, { members = '', fetch = '' } = {}) => ({
@@ -194,7 +196,7 @@ await step('if one member objects, nothing changes', async (t) => {
     await refusal({
       'config/aries.yaml': config(`  - { path: /a, respond: { body: "\${ONLY_ON_A}" } }`),
     }),
-    /f1, n2: config\/aries.yaml:13:\d+: the environment variable ONLY_ON_A is not set/,
+    /f1, n2: config\/aries.yaml:12:\d+: the environment variable ONLY_ON_A is not set/,
   )
   t.match(
     await refusal({ 'config/aries.yaml': config('', 'sqlite:../data/a.db') }),

@@ -39,6 +39,7 @@ export class Rig {
     const ONCE_PORT = postgres ? new URL(postgres.url).port : ''
     const env = { NODE_OPTIONS: PRELOAD, ONCE_FATES: this.dir, ONCE_PORT }
     this.cluster = await TestCluster.start({
+      heuristics: 'all',
       nodes: 2,
       checkout: this.checkout,
       routes: lists().routes,

@@ -69,6 +69,7 @@ export class Aries {
     const front = { NODE_OPTIONS, ARIES_SOCKETS: sockets, INTERPRETED: interpreted ? '1' : '' }
     const cluster = await TestCluster.start({
       times: 'production',
+      heuristics: 'all',
       checkout,
       nodes: this.#hasNode ? 1 : 0,
       key: 'only-for-this-search-0123456789',
