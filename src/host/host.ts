@@ -329,7 +329,7 @@ export class Host {
       this.#deps.memoryReclaimer?.relieve(this.#deps.clock, shortage),
     /** Another host owns the worker: drops an older instance. */
     forget: async ({ id, epoch }: OwnedWorker) => {
-      await this.#newWorkers.settled(formatWorkerId(id))
+      await this.#claimsSettled(id)
       await this.#table.forget(id, epoch)
     },
     /** Does what an operator wants with the worker. Resolves when that is committed. */
@@ -404,9 +404,14 @@ export class Host {
     })
   }
 
-  async #open({ id, epoch, from, startsLazily }: WorkerToOpen): Promise<void> {
+  /** `open` and `forget` wait for the same, so that they keep their order when a stalled host reads both at once. */
+  async #claimsSettled(id: WorkerId): Promise<void> {
     await this.#moves.claimed(id)
     await this.#newWorkers.settled(formatWorkerId(id))
+  }
+
+  async #open({ id, epoch, from, startsLazily }: WorkerToOpen): Promise<void> {
+    await this.#claimsSettled(id)
     try {
       await this.#table.open(id, epoch, from, startsLazily)
     } catch (error) {

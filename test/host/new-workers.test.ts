@@ -112,6 +112,18 @@ t.test('orders of the control loop wait for a pending claim', async (t) => {
   t.equal((await host.request(a)).status, 421, 'another node has it')
 })
 
+t.test(
+  'a worker that the node has taken back from a stalled host does not stay open',
+  async (t) => {
+    const { host, open, forget } = await start(t)
+    const by = { node: 'n1', incarnation: 1, host: 1, mode: 'takeover', fromEpoch: 0 } as const
+    await host.store.claim({ id: a, ...by })
+    // When the host runs again, it reads both orders at once.
+    await Promise.all([open(1), forget(2)])
+    t.equal((await host.request(a)).status, 421, 'another node may have it')
+  },
+)
+
 t.test('leaves a claim with a lost or late answer to the control loop', async (t) => {
   const { host, clock, held, ask, open } = await start(t)
   held.isLost = true
