@@ -5,6 +5,7 @@ import { basename, join } from 'node:path'
 import type { Test } from 'tap'
 import { formatWorkerId, type WorkerId } from '../../src/base/identity.ts'
 import { NO_TOKENS } from '../../src/base/keys.ts'
+import { createLogger } from '../../src/base/log.ts'
 import { type Message, Port } from '../../src/base/port.ts'
 import { VERSION } from '../../src/base/version.ts'
 import { realWorld } from '../../src/base/world.ts'
@@ -71,6 +72,8 @@ export class SpoiledHost {
   readonly node: string
   readonly store: Store
   readonly sent: (Message & { readonly id?: WorkerId })[] = []
+  /** The lines that it has logged as errors. */
+  readonly errors: string[] = []
   readonly host: Host
   /** The control loop's end of the channel. */
   readonly ipc: Port<Host['methods']>
@@ -120,8 +123,10 @@ export class SpoiledHost {
         this.port = port
       },
     })
+    const write = (line: string): void => void this.errors.push(line)
+    const errorLog = createLogger({ role: 'host', id: node }, 'error', { write })
     this.host = new Host(
-      { store: this.#spoiled(), clock, log, controlLoop },
+      { store: this.#spoiled(), clock, log: errorLog, controlLoop },
       // No move is given up because the machine is slow.
       { ...setupOf(node, incarnation), move: { ...defaults.move, fenceTimeoutMs: 60_000 } },
     )

@@ -127,6 +127,21 @@ t.test('a fenced worker loses turns that were not committed', async (t) => {
   )
   t.equal((await host.request(a)).status, 421)
   t.equal((await host.store.owner(a))?.seq, 1, 'none of it was applied')
+  t.match(host.errors, [/"turns":1,.*lost turns of a relaxed worker/])
+})
+
+t.test('a fenced worker that has changed nothing reports no lost turns', async (t) => {
+  const host = await start(t)
+  await host.open(a)
+  // Without a fresh read lease, the store has to confirm each read.
+  host.ipc.tell('read-lease', { atMs: machineMs() - 1_000 })
+  const open = host.holdCommits()
+  const read = host.request(a)
+  await until('a confirmation is with the store', () => host.records > 0)
+  await host.ipc.call('forget', { id: a, epoch: 2 })
+  open()
+  t.equal((await read).status, 421)
+  t.strictSame(host.errors, [])
 })
 
 t.test('a host that is fenced during its last commits still ends', async (t) => {

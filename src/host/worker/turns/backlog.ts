@@ -106,12 +106,12 @@ export class Backlog {
     })
   }
 
-  /** The worker is no longer here. Returns how many turns are lost. */
+  /** The worker is no longer here. Returns how many turns are lost. A record that only confirms a read loses nothing. */
   clear(): number {
-    const { size } = this
+    const lost = this.#entries.filter(({ record }) => record.set.length + record.remove.length > 0)
     this.#count(-this.#bytes)
     this.#entries = []
-    return size
+    return lost.length
   }
 
   #resubmit(seq: number | undefined): void {
