@@ -1,5 +1,5 @@
 import { machineMs } from '../../base/machine-clock.ts'
-import type { TimerHandle, World } from '../../base/world.ts'
+import { sleep, type TimerHandle, type World } from '../../base/world.ts'
 import { isAlone } from '../../gossip/quorum.ts'
 import type { Membership } from '../../gossip/types.ts'
 import { READ_LEASE_INTERVAL_MS } from '../../host/worker/turns/read-lease.ts'
@@ -72,10 +72,29 @@ export class LeaseHeartbeat {
     this.#lastWallMs = wallMs
     if (nowMs < this.#doubtUntilMs || this.#deps.lease.isPaused) {
       // The store reports an eviction early here. A positive answer does not end the doubt.
-      await this.#deps.lease.confirm()
+      await this.#confirm()
     } else if (this.#deps.lease.incarnation !== 0 && !isAlone(gossip, 'node')) {
       // When a node reaches no other node, they may consider it dead.
       this.#deps.hosts.renewReadLease(nowMs)
     }
+  }
+
+  /**
+   * The doubt lasts for as long as an SQLite file is locked, because an eviction may wait for the same lock. Nobody can
+   * evict the only node of a cluster, so that one keeps its hosts answering reads.
+   */
+  async #confirm(): Promise<void> {
+    const { lease, hosts, world } = this.#deps
+    const confirming = lease.confirm().then(() => true)
+    do {
+      const askedMs = machineMs()
+      const mayRead = lease.isStoreSlow && this.#isOnlyNode && (await lease.confirmByReading())
+      if (mayRead && !lease.isPaused) hosts.renewReadLease(askedMs)
+    } while (!(await Promise.race([confirming, sleep(world.clock, READ_LEASE_INTERVAL_MS)])))
+  }
+
+  get #isOnlyNode(): boolean {
+    const { gossip } = this.#deps
+    return gossip.members().every(({ id, role }) => role !== 'node' || id === gossip.selfId)
   }
 }

@@ -347,12 +347,16 @@ export class Lease {
    * Then no node can have evicted this one either, which a read of the store confirms.
    */
   async #extendByReading(): Promise<void> {
-    const { node } = this.#init
-    const incarnation = this.#incarnation
     const askedMs = machineMs()
-    const holds = await this.#deps.store.holds?.(node, incarnation).catch(() => false)
+    if (await this.confirmByReading()) this.#extend(askedMs)
+  }
+
+  /** Like `confirm`, but it waits for no lock, and so misses an eviction that does. False if the store cannot tell. */
+  async confirmByReading(): Promise<boolean> {
+    const incarnation = this.#incarnation
+    const holds = await this.#deps.store.holds?.(this.#init.node, incarnation).catch(() => false)
     // The incarnation may have ended meanwhile.
-    if (holds && !this.#stopped && this.#incarnation === incarnation) this.#extend(askedMs)
+    return holds === true && !this.#stopped && this.#incarnation === incarnation
   }
 
   /** Gives up an incarnation that may still be valid, so that other nodes take its workers over. */
