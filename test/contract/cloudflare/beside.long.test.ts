@@ -1,6 +1,5 @@
 /** The project's `fetch` runs in the process of the object that it calls. */
 import t from 'tap'
-import { PATIENT } from '../../helpers/cluster.ts'
 import { objects, startProject } from '../../helpers/project-cluster.ts'
 import { eventually } from '../../helpers/scripted-cluster.ts'
 import { until } from '../../helpers/until.ts'
@@ -35,8 +34,7 @@ interface Where {
 
 t.test('fetch of a project', async (t) => {
   const project = { wrangler: objects('Room'), files: { 'index.ts': INDEX } }
-  const config = { ...PATIENT, placement: { rebalanceIntervalMs: 3_600_000 } }
-  const cluster = await startProject(t, project, { config })
+  const cluster = await startProject(t, project)
   const ask = async (path: string, body?: string): Promise<Where> => {
     const response = await fetch(
       cluster.url + path,

@@ -57,7 +57,6 @@ t.test(
           },
         ],
         move: PATIENT_MOVES,
-        placement: { rebalanceIntervalMs: 3_600_000 },
         // A busy machine must not look like a dead node.
         gossip: { preset: 'lan' },
       },
