@@ -23,6 +23,16 @@ export function isOwnModule(url: string): boolean {
 export const SEMI_SPACE_MB = 16
 export const YOUNG_GENERATION_MB = 3 * SEMI_SPACE_MB
 
+/**
+ * For the processes of `aries dev`. Helper threads would cost CPU while all start, and V8 need not collect small heaps
+ * again after `collectAtRest`.
+ */
+export const DEV_V8_FLAGS = [
+  '--single-threaded-gc',
+  '--v8-pool-size=1',
+  '--no-memory-reducer-for-small-heaps',
+]
+
 const RUNNING_PROGRAM = '/proc/self/exe'
 /** Linux adds the suffix in a child of `runningNode`. Authors and jobs need a path that they can start. */
 const NODE_PATH = process.execPath.replace(/ \(deleted\)$/, '')

@@ -208,7 +208,7 @@ export function nodeParts(
   )
   const isStopping = (): boolean => admission.stopping
   const outage = new StoreOutage({ lease, membership: gossip, peers, world, isStopping })
-  const leaseHeartbeat = new LeaseHeartbeat({ lease, hosts, gossip, world })
+  const leaseHeartbeat = new LeaseHeartbeat({ lease, hosts, gossip, world }, init)
   const mover = new Mover(
     { membership: gossip, open, peers, placer, affinities, log },
     {

@@ -1,6 +1,7 @@
 /** One run of a member or of the demo upstreams, from its start to its end. */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { closeSync, openSync } from 'node:fs'
+import { DEV_V8_FLAGS } from '../../base/child-process.ts'
 import { killGroup } from '../../base/kill-group.ts'
 import { DEV, DEV_CODE } from '../../config/running.ts'
 import { GIVEN_ENV, type GivenConfig, giveConfig } from '../members/given-config.ts'
@@ -9,8 +10,8 @@ import { RESTART_CODE_ENV } from '../members/self-restart.ts'
 
 /** Exit code of a member that requests an immediate restart: `EX_TEMPFAIL` of sysexits. */
 export const RESTART_CODE = 75
-/** A smaller young generation saves 15 MB in each member. Helper threads would cost CPU while all start. */
-export const V8_FLAGS = ['--max-semi-space-size=2', '--single-threaded-gc', '--v8-pool-size=1']
+/** A smaller young generation saves 15 MB in each member. */
+export const V8_FLAGS = ['--max-semi-space-size=2', ...DEV_V8_FLAGS]
 
 export interface End {
   /** Null: it was ended by a signal, or never started. */

@@ -12,6 +12,8 @@ const PAUSED_MS = 300
 const DOUBT_MS = 2_000
 /** The interval before the first host process of a node of `aries dev`. */
 const IDLE_INTERVAL_MS = 500
+/** Under `aries dev`, where most clusters are at rest. A beat that is late by 50 ms sends reads through the local store. */
+const DEV_INTERVAL_MS = 250
 
 interface LeaseHeartbeatDeps {
   readonly lease: Lease
@@ -23,6 +25,7 @@ interface LeaseHeartbeatDeps {
 /** Confirms the node's incarnation to the hosts: see `src/host/worker/turns/read-lease.ts`. */
 export class LeaseHeartbeat {
   readonly #deps: LeaseHeartbeatDeps
+  readonly #usualMs: number
   #lastMs = 0
   #lastWallMs = 0
   #doubtUntilMs = 0
@@ -30,8 +33,9 @@ export class LeaseHeartbeat {
   #timer: TimerHandle | undefined
   #stopped = false
 
-  constructor(deps: LeaseHeartbeatDeps) {
+  constructor(deps: LeaseHeartbeatDeps, { isDev = false } = {}) {
     this.#deps = deps
+    this.#usualMs = isDev ? DEV_INTERVAL_MS : READ_LEASE_INTERVAL_MS
   }
 
   start(): void {
@@ -54,7 +58,7 @@ export class LeaseHeartbeat {
     await this.#renewReadLease()
     if (this.#stopped) return
     const isEarly = this.#deps.hosts.isOpen && this.#deps.hosts.current === undefined
-    this.#intervalMs = isEarly ? IDLE_INTERVAL_MS : READ_LEASE_INTERVAL_MS
+    this.#intervalMs = isEarly ? IDLE_INTERVAL_MS : this.#usualMs
     this.#timer = this.#deps.world.clock.after(this.#intervalMs, () => void this.#beat())
   }
 

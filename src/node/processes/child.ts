@@ -2,7 +2,7 @@ import { type ChildProcess, fork } from 'node:child_process'
 import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { fileURLToPath } from 'node:url'
-import { runningNode } from '../../base/child-process.ts'
+import { DEV_V8_FLAGS, runningNode } from '../../base/child-process.ts'
 import { AriesError } from '../../base/errors.ts'
 import type { MemberCredentials } from '../../base/keys.ts'
 import type { Logger } from '../../base/log.ts'
@@ -10,6 +10,7 @@ import { ownFilesForChild } from '../../base/own-files.ts'
 import { type Arguments, type MethodName, Port, type Result } from '../../base/port.ts'
 import type { World } from '../../base/world.ts'
 import { environmentForCode } from '../../config/environment.ts'
+import { DEV } from '../../config/running.ts'
 import type { ChildMethods } from '../../host/control/child-ipc.ts'
 import type { StartDeps } from './code-images.ts'
 
@@ -171,12 +172,13 @@ export class Child<Methods> {
     const { NOTIFY_SOCKET: _, ...env } = environmentForCode()
     const own = ownFilesForChild(IMAGE_FILE + files.length)
     const inherited = [...files, own.file].map((file) => file ?? 'ignore')
+    const devFlags = process.env[DEV] === '1' ? DEV_V8_FLAGS : []
     return fork(fileURLToPath(this.#init.entry), args, {
       execPath: runningNode(),
       serialization: 'advanced',
       env: { ...env, ...this.#environment?.(), ...own.env },
       detached: this.#init.detached ?? false,
-      execArgv: [...(this.#init.execArgv ?? []), ...own.execArgv],
+      execArgv: [...(this.#init.execArgv ?? []), ...devFlags, ...own.execArgv],
       stdio: ['ignore', 'inherit', 'inherit', 'ipc', ...inherited],
     })
   }
