@@ -23,6 +23,10 @@ const CHECKS: Record<string, { readonly about: string; readonly run: () => Promi
     about: 'the simulator finds the planted bugs',
     run: () => shell('npm test -- --test-arg=--planted'),
   },
+  score: {
+    about: 'no heuristic is worse than in the last release, on fresh seeds',
+    run: () => shell('npm run score'),
+  },
   package: {
     about: 'the .deb under real systemd, and the .tar.gz (root)',
     run: () => shell('npm run test:package'),

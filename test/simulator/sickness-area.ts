@@ -82,6 +82,31 @@ export const sicknessArea = {
   },
 } satisfies SimArea
 
+/**
+ * One machine of a drawn cluster has the fault. All of that is drawn before the run, so that it does not depend on the
+ * code under test. What never happens counts with the whole time of the fault.
+ */
+export function runFault(seed: number, kind: FaultKind) {
+  const draw = new Draw(seededRandom(seed))
+  const situation = drawSituation(draw, 6, 40)
+  const size = draw.scale(FAULTS[kind].sizes[0], FAULTS[kind].sizes[1])
+  const index = draw.whole(0, situation.machines.filter(({ hasNode }) => hasNode).length - 1)
+  const run = new Run(draw, situation)
+  const { machine } = run.members.nodes[index]!
+  run.pass(WARM_MS)
+  begin(run, machine, kind, size)
+  run.pass(FAULT_MS)
+  const until = (sickness: 'sick' | 'out'): number =>
+    Math.max(0, Math.min(FAULT_MS / 1_000, secondsUntil(run, machine, sickness)))
+  return {
+    namedSeconds: until('sick'),
+    leftSeconds: until('out'),
+    haveOthersLeft: run.changes.some(
+      (it) => it.sickness === 'out' && it.member.machine !== machine,
+    ),
+  }
+}
+
 /** One machine of three has the fault. Returns the figures of `SeedResult.times`. */
 export function runSmallSite(seed: number, kind: FaultKind, size: number): Record<string, number> {
   const run = new Run(new Draw(seededRandom(seed)), SMALL_SITE)

@@ -132,6 +132,7 @@ export interface Outcome {
   readonly story: string
   /** From the tenth failure with the new code to the decision to undo it. */
   readonly lateMs: number
+  readonly tookMs: number
 }
 
 function poisson(random: Random, mean: number): number {
@@ -290,5 +291,5 @@ export function runTrial(seed: number, fault?: Influence): Outcome {
   const service = `${count} workers on ${nodes.length} nodes, ${perSecond.toFixed(1)} turns a second`
   const end = `${order.info.finding?.reason ?? 'accepted'} (${stage}, ${nowMs} ms)`
   const story = `seed ${seed}: ${[service, ...oneWay.map(() => 'a migration'), ...names].join('; ')}: ${end}`
-  return { info: order.info, story, lateMs: nowMs - tenthMs }
+  return { info: order.info, story, lateMs: nowMs - tenthMs, tookMs: nowMs }
 }
