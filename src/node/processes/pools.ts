@@ -1,3 +1,4 @@
+import { pathToFileURL } from 'node:url'
 import { WARM_UP_MS_MAX, warmsUp } from '../../base/warm-up.ts'
 import { sleep, type TimerHandle } from '../../base/world.ts'
 import type { PoolSetup, PoolStats } from '../../host/control/child-ipc.ts'
@@ -77,7 +78,16 @@ export class Pools extends Supervisor<PoolMethods, PoolProcess> {
     const { mayRest, isCodeKept, setup, classes } = this.#init
     // There may be no code to keep.
     if (!mayRest || isCodeKept || setup().tasks.length + classes().length === 0) return
-    this.#firstLoad = this.deps.world.clock.after(FIRST_LOAD_DELAY_MS, () => this.wake())
+    this.#firstLoad = this.deps.world.clock.after(FIRST_LOAD_DELAY_MS, () => {
+      if (!this.#hasAllCode) this.wake()
+    })
+  }
+
+  /** Whether the processes that served the first requests have read every task and class. */
+  get #hasAllCode(): boolean {
+    const image = this.deps.images.read(this.generation)
+    const modules = [...this.#init.setup().tasks, ...this.#init.classes()]
+    return modules.every(([, file]) => image?.has(pathToFileURL(file).href))
   }
 
   /** Starts a process with all tasks of the new code, for `replace`. Rejects when one does not load. */
