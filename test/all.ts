@@ -6,9 +6,10 @@
  * Tap's own runner adds hooks for coverage and mocks to every module of every process and thread. They cost half a
  * second of CPU in the smallest file, and half of the time of a large one.
  */
-import { globSync, readFileSync } from 'node:fs'
-import t, { type Test } from 'tap'
+import { globSync } from 'node:fs'
+import t from 'tap'
 import { whyNoRing } from '../src/net/ring/probe.ts'
+import { runsAlone } from './alone.ts'
 import { inProcesses } from './groups.ts'
 import { AS_MACOS } from './helpers/platform.ts'
 import { temporary } from './helpers/temporary.ts'
@@ -26,6 +27,8 @@ const SUPERVISED = ['reload-identity.long', 'reload.sockets', 'shard-crash'].map
 )
 /** What takes longest comes first, so that the other cores have work until the end. */
 const FIRST = [
+  'test/contract/releases/',
+  'test/contract/cluster/trial',
   'test/contract/cluster/deploy',
   'test/store/postgres.',
   'test/contract/',
@@ -71,25 +74,20 @@ const env = { ARIES_WARM_UP: 'off', ARIES_POISON: '1', ...process.env, ...tempor
 const options = { buffered: true, timeout: (FILE_TIMEOUT_S + 10) * 1_000, at: null, stack: '' }
 const hasRing = !asMacos && process.env['ARIES_SOCKETS'] === undefined && whyNoRing() === undefined
 
-function run(parent: Test, name: string, own: readonly string[]): void {
+async function run(name: string, own: readonly string[]): Promise<void> {
   const command = [...node, ...(own.length > 1 ? ['test/together.ts'] : []), ...own]
-  void parent.spawn('env', command, { ...options, env }, name)
+  const runs = [t.spawn('env', command, { ...options, env }, name)]
   if (hasRing && name.includes(ON_BOTH_TRANSPORTS)) {
     const onSockets = { ...options, env: { ...env, ARIES_SOCKETS: 'node' } }
-    void parent.spawn('env', command, onSockets, `${name} on Node's sockets`)
+    runs.push(t.spawn('env', command, onSockets, `${name} on Node's sockets`))
   }
+  await Promise.all(runs)
 }
 
-// These clusters take half a second of silence for a failure, so only one of them runs at a time.
-const impatient = files.filter((file) => readFileSync(file, 'utf8').includes("times: 'production'"))
-if (impatient.length > 0) {
-  void t.test('failure detection', { buffered: true, timeout: 0 }, async (lane) => {
-    lane.jobs = 1
-    for (const file of impatient) run(lane, file, [file])
-  })
-}
-for (const [name, own] of inProcesses(files.filter((file) => !impatient.includes(file)))) {
-  run(t, name, own)
+const alone = files.filter(runsAlone)
+for (const file of alone) await run(file, [file])
+for (const [name, own] of inProcesses(files.filter((file) => !alone.includes(file)))) {
+  void run(name, own)
 }
 if (tier === 'long' && parts.length === 0) {
   for (const file of SUPERVISED) {
