@@ -93,7 +93,7 @@ export class Children {
       { ...deps, log: log.child({ component: 'pool' }), environment },
       {
         mayRest: init.isDev,
-        isCodeKept: deps.images.isFirstShared && started.map.nodes[0]?.id !== entry.id,
+        readsLater: deps.images.isFirstShared && started.map.nodes[0]?.id !== entry.id,
         warmsUp: init.poolWarmsUp,
         classes: () =>
           init.isDev ? Array.from(config().classes, ([name, { file }]) => [name, file]) : [],

@@ -3,7 +3,7 @@ import { WARM_UP_MS_MAX, warmsUp } from '../../base/warm-up.ts'
 import { sleep, type TimerHandle } from '../../base/world.ts'
 import type { PoolSetup, PoolStats } from '../../host/control/child-ipc.ts'
 import type { PoolMethods } from '../../host/tasks/main.ts'
-import { FIRST_GENERATION, type StartDeps } from './code-images.ts'
+import type { StartDeps } from './code-images.ts'
 import { IDLE, type PoolEvents, PoolProcess } from './pool-process.ts'
 import { Supervisor } from './supervisor.ts'
 
@@ -32,8 +32,8 @@ interface PoolsInit {
   readonly classes: () => PoolSetup['tasks']
   /** Whether the process may rest while no front is connected. The first request waits for its start. */
   readonly mayRest: boolean
-  /** Another node reads the first code for this one, so the process does not start unasked. */
-  readonly isCodeKept?: boolean
+  /** Another node shares the first code image, and should read the code first. */
+  readonly readsLater?: boolean
   /** Whether a new process starts its threads before it gets requests, because other nodes serve meanwhile. */
   readonly warmsUp: () => boolean
 }
@@ -75,15 +75,15 @@ export class Pools extends Supervisor<PoolMethods, PoolProcess> {
 
   override async start(): Promise<void> {
     await super.start()
-    const { mayRest, isCodeKept, setup, classes } = this.#init
+    const { mayRest, readsLater, setup, classes } = this.#init
     // There may be no code to keep.
-    if (!mayRest || isCodeKept || setup().tasks.length + classes().length === 0) return
-    this.#firstLoad = this.deps.world.clock.after(FIRST_LOAD_DELAY_MS, () => {
+    if (!mayRest || setup().tasks.length + classes().length === 0) return
+    this.#firstLoad = this.deps.world.clock.after(FIRST_LOAD_DELAY_MS * (readsLater ? 2 : 1), () => {
       if (!this.#hasAllCode) this.wake()
     })
   }
 
-  /** Whether the processes that served the first requests have read every task and class. */
+  /** Whether other processes have read every task and class. */
   get #hasAllCode(): boolean {
     const image = this.deps.images.read(this.generation)
     const modules = [...this.#init.setup().tasks, ...this.#init.classes()]
@@ -182,10 +182,9 @@ export class Pools extends Supervisor<PoolMethods, PoolProcess> {
   /** The code on disk may have changed by the first request. */
   protected preload(pool: PoolProcess): Promise<void> | undefined {
     const everywhere = this.#init.warmsUp()
-    const isKept = this.#init.isCodeKept && pool.generation === FIRST_GENERATION
     const loading = pool
       .call('load', {
-        classes: isKept ? [] : this.#init.classes(),
+        classes: this.#init.classes(),
         threads: everywhere ? 'all' : 'none',
       })
       .then(() => (everywhere ? pool.call('warm-up') : undefined))
