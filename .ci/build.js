@@ -11,7 +11,7 @@ import {
   writeFileSync,
 } from 'node:fs'
 import { createRequire, isBuiltin } from 'node:module'
-import { dirname, join, relative } from 'node:path'
+import { basename, dirname, join, relative } from 'node:path'
 import { fileURLToPath } from 'node:url'
 
 const ROOT = fileURLToPath(new URL('..', import.meta.url))
@@ -120,14 +120,23 @@ const englishOnly = {
   },
 }
 
-/** The descriptions of settings are for the reference, which is generated from the sources. Each one copies its schema. */
-const withoutDescriptions = {
-  name: 'without-descriptions',
+/**
+ * The descriptions of settings are for the reference, which is generated from the sources, and each one copies its
+ * schema. zod also generates code for each object, which takes longer than validating one document. Its switch for that
+ * is global, and would reach the zod of authors.
+ */
+const ZOD_EDITS = {
+  classic: ['describe(description) {', 'describe() { return this;'],
+  core: ['const jit = !core.globalConfig.jitless;', 'const jit = false;'],
+}
+const leanZod = {
+  name: 'lean-zod',
   setup(build) {
-    build.onLoad({ filter: /zod[\\/]v4[\\/]classic[\\/]schemas\.js$/ }, ({ path }) => {
-      const [before, after] = readFileSync(path, 'utf8').split('describe(description) {')
-      if (after === undefined) throw new Error('zod has changed its method `describe`')
-      return { contents: `${before}describe() { return this;${after}` }
+    build.onLoad({ filter: /zod[\\/]v4[\\/](classic|core)[\\/]schemas\.js$/ }, ({ path }) => {
+      const [from, to] = ZOD_EDITS[basename(dirname(path))]
+      const code = readFileSync(path, 'utf8')
+      if (!code.includes(from)) throw new Error(`${path} no longer has \`${from}\`: adapt ZOD_EDITS`)
+      return { contents: code.replace(from, to) }
     })
   },
 }
@@ -164,7 +173,7 @@ function buildOf(entryPoints) {
     },
     // Its other form finds its own files only when it runs.
     alias: { 'jsonc-parser': 'jsonc-parser/lib/esm/main.js' },
-    plugins: [lateHttp2, englishOnly, withoutDescriptions, leanAcme],
+    plugins: [lateHttp2, englishOnly, leanZod, leanAcme],
     metafile: true,
     write: false,
     legalComments: 'none',
@@ -186,13 +195,13 @@ const IMPORT = /^import (?:(?:\* as )?([\w$]+)(?:, )?)?(?:\{([^}]*)\})? from "([
 
 /**
  * Importing one of Node's modules reads all of its exports, and many of those load further modules. `node:util` and
- * `node:http` load all of `fetch` in this way, in each process and thread. `getBuiltinModule` does not. The timers stay
- * imports, because a late chunk must not get the fake timers of an author's test.
+ * `node:http` load all of `fetch` in this way, in each process and thread. `getBuiltinModule` does not. Timers and
+ * files stay imports, because a chunk that loads late must not get the fakes of an author.
  */
 function withLeanImports(code) {
   let declarations = ''
   const rest = code.replace(IMPORT, (statement, whole, names, module) => {
-    if (!isBuiltin(module) || module.includes('timers')) return statement
+    if (!isBuiltin(module) || /^(node:)?(timers|fs)\b/.test(module)) return statement
     for (const target of [whole, names && `{${names.replaceAll(' as ', ': ')}}`].filter(Boolean)) {
       declarations += `const ${target} = globalThis.process.getBuiltinModule("${module}");\n`
     }

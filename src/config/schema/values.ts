@@ -8,9 +8,6 @@ import { hostWords } from '../text/address-words.ts'
 import type { KeyPath } from '../text/problems.ts'
 import { QUANTITY, type Unit } from '../text/units.ts'
 
-// By default, zod generates code for each object, which takes longer than validating one document.
-z.config({ jitless: true })
-
 export const id = z
   .string()
   .regex(
