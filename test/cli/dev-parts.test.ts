@@ -4,7 +4,7 @@ import { dirname, join, relative } from 'node:path'
 import { setTimeout as pause } from 'node:timers/promises'
 import t, { type Test } from 'tap'
 import { bannerText } from '../../src/cli/dev/banner.ts'
-import { CodeWatch } from '../../src/cli/dev/code-watch.ts'
+import { CodeWatch, importsOf } from '../../src/cli/dev/code-watch.ts'
 import { demoUpstreams } from '../../src/cli/dev/dev.ts'
 import { LogTail } from '../../src/cli/dev/log-tail.ts'
 import { loadConfig } from '../../src/config/load.ts'
@@ -136,6 +136,20 @@ t.test('code that uses require is watched, and no file that it writes', async (t
   const code = ['lib/user.model.js', 'routes/index.js', 'server.js', 'settings.json']
   for (const name of code) await change(name, '\n')
   t.notOk(changed.has('visits.json'))
+})
+
+t.test('a linked Aries is not a package of the workspace', async (t) => {
+  const folder = t.testdir({
+    app: { 'cart.ts': "import 'aries'\nimport 'money'", 'package.json': '{}' },
+    node_modules: {
+      aries: t.fixture('symlink', '../aries'),
+      money: t.fixture('symlink', '../money'),
+    },
+    aries: { 'package.json': '{}' },
+    money: { 'package.json': '{}' },
+  })
+  const { packages } = await importsOf([join(folder, 'app/cart.ts')])
+  t.strictSame([...packages], [join(folder, 'money')])
 })
 
 t.test('packages of the workspace and SQL beside the code are watched', async (t) => {

@@ -9,7 +9,7 @@ const skip = mayMakeMachines() ? false : 'no network namespace may be made here'
 
 /** Runs a fixture and returns what it prints. */
 async function run(fixture: string): Promise<unknown> {
-  const file = fileURLToPath(new URL(`./fixtures/${fixture}`, import.meta.url))
+  const file = fileURLToPath(new URL(fixture, import.meta.url))
   const { NODE_OPTIONS: _options, ...env } = process.env
   const child = spawn(process.execPath, [file], { env, stdio: ['ignore', 'pipe', 'ignore'] })
   const [output] = await Promise.all([text(child.stdout), once(child, 'exit')])
@@ -26,7 +26,7 @@ t.test(
   'a machine is cut off: its workers serve elsewhere, and when it is back it does no harm',
   { skip },
   async (t) => {
-    const { violations, details, served } = (await run('cut-off.ts')) as Found
+    const { violations, details, served } = (await run('./fixtures/cut-off.ts')) as Found
     t.strictSame(violations, [])
     t.ok(served > 0, `${served} workers of the machine were served again`)
     if (details !== '') t.comment(details)
@@ -34,7 +34,7 @@ t.test(
 )
 
 t.test('a node that reaches only the fronts loses its workers to others', { skip }, async (t) => {
-  const [before, after] = (await run('only-fronts.ts')) as { node: string; value: number }[]
+  const [before, after] = (await run('./fixtures/only-fronts.ts')) as { node: string; value: number }[]
   t.match(before, { node: 'n3', value: 1 })
   t.ok(after!.value > 1, 'with their state')
 })
@@ -43,6 +43,6 @@ t.test(
   'requests and standbys get new connections after the MTU has fallen',
   { skip },
   async (t) => {
-    t.equal(await run('smaller-mtu.ts'), 'recovered')
+    t.equal(await run('./fixtures/smaller-mtu.ts'), 'recovered')
   },
 )
