@@ -76,7 +76,7 @@ export function withHeuristics(
 export interface ClusterOptions {
   /**
    * A cluster is `PATIENT` unless this asks for the default times of Aries. Benchmarks and tests of failure detection
-   * do, and `test/all.ts` runs those tests one at a time.
+   * do, and `test/all.ts` runs those tests with nothing beside them.
    */
   readonly times?: 'production'
   /**
