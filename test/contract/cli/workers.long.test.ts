@@ -5,7 +5,11 @@ import { PATIENT, TestCluster } from '../../helpers/cluster.ts'
 import { Operator } from '../../helpers/operator.ts'
 import { until } from '../../helpers/until.ts'
 
-const config = { ...PATIENT, host: { leaseMs: '10m' } }
+const config = {
+  ...PATIENT,
+  host: { leaseMs: '10m' },
+  placement: { rebalanceIntervalMs: '1h' },
+}
 const cluster = await TestCluster.start({ nodes: 2, config })
 t.teardown(() => cluster.stop())
 const operator = new Operator(cluster.adminAddress)

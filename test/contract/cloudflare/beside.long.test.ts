@@ -1,5 +1,6 @@
 /** The project's `fetch` runs in the process of the object that it calls. */
 import t from 'tap'
+import { PATIENT } from '../../helpers/cluster.ts'
 import { objects, startProject } from '../../helpers/project-cluster.ts'
 import { eventually } from '../../helpers/scripted-cluster.ts'
 import { until } from '../../helpers/until.ts'
@@ -34,7 +35,8 @@ interface Where {
 
 t.test('fetch of a project', async (t) => {
   const project = { wrangler: objects('Room'), files: { 'index.ts': INDEX } }
-  const cluster = await startProject(t, project)
+  const config = { ...PATIENT, placement: { rebalanceIntervalMs: 3_600_000 } }
+  const cluster = await startProject(t, project, { config })
   const ask = async (path: string, body?: string): Promise<Where> => {
     const response = await fetch(
       cluster.url + path,

@@ -115,7 +115,8 @@ export default {
 
 t.test('calls of a project', async (t) => {
   const project = { wrangler: objects('Room'), files: { 'index.ts': INDEX } }
-  const config = { ...PATIENT, pool: { taskTimeoutMs: 60_000 } }
+  // Nothing else moves the objects.
+  const config = { ...PATIENT, classes: { Room: { stay: true } }, pool: { taskTimeoutMs: 60_000 } }
   const cluster = await startProject(t, project, { config })
   const ask = async (path: string): Promise<unknown> => {
     const response = await fetch(`${cluster.url}/run/${path}`)

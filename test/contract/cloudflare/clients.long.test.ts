@@ -5,6 +5,7 @@ import type { AddressInfo } from 'node:net'
 import t from 'tap'
 import { WebSocket, WebSocketServer } from 'ws'
 import { aries } from '../../helpers/aries.ts'
+import { PATIENT } from '../../helpers/cluster.ts'
 import { objects, startProject } from '../../helpers/project-cluster.ts'
 import { eventually } from '../../helpers/scripted-cluster.ts'
 import { until } from '../../helpers/until.ts'
@@ -104,7 +105,8 @@ export default {
 
 t.test('WebSockets of a project', async (t) => {
   const wrangler = objects('Room', 'Table')
-  const cluster = await startProject(t, { wrangler, files: { 'index.ts': INDEX } })
+  const config = { ...PATIENT, placement: { rebalanceIntervalMs: 3_600_000 } }
+  const cluster = await startProject(t, { wrangler, files: { 'index.ts': INDEX } }, { config })
   const admin = ['--admin', cluster.adminAddress]
   const base = cluster.url.replace('http', 'ws')
   /** A client with the messages that it has got. */

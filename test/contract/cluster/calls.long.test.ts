@@ -106,6 +106,7 @@ t.test('calls count once and do not fail while caller and callee move or die', a
     config: {
       gossip: PATIENT_GOSSIP,
       move: PATIENT_MOVES,
+      placement: { rebalanceIntervalMs: 3_600_000 },
     },
     routes: [
       { path: '/ledger/:key', worker: fixture('../../host/fixtures/ledger.ts') },

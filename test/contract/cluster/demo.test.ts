@@ -23,6 +23,7 @@ t.test('the demo with a key', async (t) => {
     ],
     config: {
       pool: { taskTimeoutMs: 10_000, taskMemoryMb: 64, threads: 2 },
+      placement: { rebalanceIntervalMs: 3_600_000 },
     },
   })
   t.teardown(() => cluster.stop())

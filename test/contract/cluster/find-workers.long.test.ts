@@ -40,6 +40,8 @@ t.test('admin API for stored workers, their state and output', async (t) => {
     config: {
       ...PATIENT,
       admin: { password: 'password', loopback: false },
+      // On a busy machine, the balancer would move the worker while the test does.
+      placement: { rebalanceIntervalMs: 3_600_000 },
     },
     routes: [
       { path: '/talker/:key', worker: file('talker.ts', TALKER) },

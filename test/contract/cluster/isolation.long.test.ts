@@ -37,6 +37,8 @@ t.test('workers of a class with a process each', async (t) => {
       front: { ownerTimeoutMs: 30_000 },
       gossip: PATIENT_GOSSIP,
       move: PATIENT_MOVES,
+      // Nothing moves by itself.
+      placement: { hysteresis: 10 },
     },
   })
   t.teardown(() => cluster.stop())

@@ -6,9 +6,11 @@ import { killUnderLoad } from './kill.ts'
 
 t.test('workers with a standby go on there when their node is killed under load', async (t) => {
   const cluster = await TestCluster.start({
+    // Nothing moves afterwards: the last decision about each is that of the failover.
     config: {
       gossip: PATIENT_GOSSIP,
       classes: { counter: { standby: 1 } },
+      placement: { rebalanceIntervalMs: 3_600_000 },
     },
   })
   t.teardown(() => cluster.stop())

@@ -57,6 +57,7 @@ t.test(
           },
         ],
         move: PATIENT_MOVES,
+        placement: { rebalanceIntervalMs: 3_600_000 },
         // A busy machine must not look like a dead node.
         gossip: { preset: 'lan' },
       },

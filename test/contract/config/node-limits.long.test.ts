@@ -26,6 +26,7 @@ const cluster = await TestCluster.start({
     },
     calls: { timeoutMs: 500, inFlightMax: 2 },
     move: { turnBudgetMs: 200 },
+    placement: { rebalanceIntervalMs: '1h' },
     classes: {
       'beside-node': { near: { node: 'n2' } },
       'beside-worker': { near: { worker: 'limited/anchor' } },
