@@ -135,7 +135,8 @@ const leanZod = {
     build.onLoad({ filter: /zod[\\/]v4[\\/](classic|core)[\\/]schemas\.js$/ }, ({ path }) => {
       const [from, to] = ZOD_EDITS[basename(dirname(path))]
       const code = readFileSync(path, 'utf8')
-      if (!code.includes(from)) throw new Error(`${path} no longer has \`${from}\`: adapt ZOD_EDITS`)
+      if (!code.includes(from))
+        throw new Error(`${path} no longer has \`${from}\`: adapt ZOD_EDITS`)
       return { contents: code.replace(from, to) }
     })
   },

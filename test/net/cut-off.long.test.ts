@@ -34,7 +34,10 @@ t.test(
 )
 
 t.test('a node that reaches only the fronts loses its workers to others', { skip }, async (t) => {
-  const [before, after] = (await run('./fixtures/only-fronts.ts')) as { node: string; value: number }[]
+  const [before, after] = (await run('./fixtures/only-fronts.ts')) as {
+    node: string
+    value: number
+  }[]
   t.match(before, { node: 'n3', value: 1 })
   t.ok(after!.value > 1, 'with their state')
 })

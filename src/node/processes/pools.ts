@@ -78,9 +78,12 @@ export class Pools extends Supervisor<PoolMethods, PoolProcess> {
     const { mayRest, readsLater, setup, classes } = this.#init
     // There may be no code to keep.
     if (!mayRest || setup().tasks.length + classes().length === 0) return
-    this.#firstLoad = this.deps.world.clock.after(FIRST_LOAD_DELAY_MS * (readsLater ? 2 : 1), () => {
-      if (!this.#hasAllCode) this.wake()
-    })
+    this.#firstLoad = this.deps.world.clock.after(
+      FIRST_LOAD_DELAY_MS * (readsLater ? 2 : 1),
+      () => {
+        if (!this.#hasAllCode) this.wake()
+      },
+    )
   }
 
   /** Whether other processes have read every task and class. */
