@@ -452,7 +452,7 @@ const rows = {
   ARIES_E_PUSH_RUNS: {
     status: 409,
     means: 'Another push or rollback is running, and a cluster allows only one at a time.',
-    todo: 'Wait for its end, which `aries releases` shows.',
+    todo: 'Wait for its end, which `aries releases` shows, or take over with `--force`.',
   },
   ARIES_E_MOVE_REFUSED: {
     status: 409,

@@ -85,6 +85,9 @@ Commands that change a cluster print its name first.
 Exit codes: 0 success, 1 refused or failed, 2 wrong usage, 78 invalid configuration.
 Environment: ARIES_ADMIN, ARIES_CLUSTER_KEY (default: the key of the configuration), ARIES_CONFIG, ARIES_ENVIRONMENT_FILE (values for the variables of the configuration, read again when they change), ARIES_WARM_UP (off: members skip their warm-up), ARIES_LOG (a log level; debug also prints stack traces), NO_COLOR.`
 
+const FORCE_HELP =
+  'take over from a running push, and go on without members that fail or do not answer; they catch up by themselves'
+
 const CONFIG = new Option(
   '--config <file>',
   'configuration file (default: the nearest config/aries.yaml or wrangler file, or ./aries.yaml)',
@@ -328,10 +331,12 @@ request begins a new worker. To keep the state, run \`aries checkpoint\` first.`
       trialOption,
     )
     .option('--yes', 'do not ask before a route or listener with traffic is removed')
+    .option('--force', FORCE_HELP)
     .notes(`
 Every member receives and checks the release. If one objects, or the release fails its trial, the cluster
-keeps the release that it has. Ctrl-C undoes the push. Machines opt in: see docs/reference/releases.md.`)
-    .example('aries push', 'aries push --dry-run')
+keeps the release that it has. Ctrl-C undoes the push. Machines opt in: see docs/reference/releases.md.
+With --force --trial 0, all nodes switch at once, and running turns get 5 s.`)
+    .example('aries push', 'aries push --dry-run', 'aries push --force --trial 0')
     .runs(async () => (await import('./deploy/push.ts')).push)
   reading(program, 'releases', 'show what was pushed when, by whom, and with which outcome')
     .example('aries releases')
@@ -339,8 +344,10 @@ keeps the release that it has. Ctrl-C undoes the push. Machines opt in: see docs
   reading(program, 'rollback', 'return to an earlier release')
     .argument('[release]', 'its name, or the first characters of it (default: the release before)')
     .option('--yes', 'do not ask before a route or listener with traffic is removed')
+    .option('--force', FORCE_HELP)
     .notes(`
-The machines have the last ten accepted releases. A rollback has no trial, and keeps the cluster file.`)
+The machines have the last ten accepted releases. A rollback has no trial, and keeps the cluster file.
+All nodes switch at once, and running turns get 5 s.`)
     .example('aries rollback', 'aries rollback 3f9a1c')
     .runs(async () => (await import('./deploy/push.ts')).rollback)
   reading(program, 'deploy', 'load the current code of workers and tasks from disk')

@@ -35,6 +35,7 @@ import { HostTasks } from './tasks/host-tasks.ts'
 import type { TaskRun } from './tasks/task-run.ts'
 import { deleteWorker } from './worker/alarms/schedules.ts'
 import { ClassLoader } from './worker/class-loader.ts'
+import { HungTurns } from './worker/hung-turns.ts'
 import { operatorMail, setFrozen, stopMail } from './worker/lifecycle-mail.ts'
 import { versionOf } from './worker/migrate.ts'
 import { ObservedTurns, type ObserveOrder } from './worker/observed-turns.ts'
@@ -93,6 +94,7 @@ export class Host {
   readonly #feeds: StandbyFeeds
   readonly #stats: StatsSampler
   readonly #observed: ObservedTurns
+  readonly #hung = new HungTurns()
   readonly #tokens: Tokens
   readonly #links: Links
   #stopped = false
@@ -304,6 +306,8 @@ export class Host {
     'check-deploy': () => this.#checkDeploy(),
     /** New code is on trial, so all turns are counted for a while. */
     observe: (order: ObserveOrder) => this.#observed.observe(order, this.#deps.clock.nowMs()),
+    /** An urgent deploy empties the host, so turns that hang are given up for a while. */
+    hurry: () => this.#hung.hurry(this.#deps.clock.nowMs()),
     'try-migration': ({ id }: { id: WorkerId }) => this.#table.tryMigration(id),
     /** Whether the worker is here, and could try new code. */
     'may-start': ({ id }: { id: WorkerId }) => this.#table.mayStart(formatWorkerId(id)),
@@ -492,9 +496,11 @@ export class Host {
   #sweep(): void {
     const nowMs = this.#deps.clock.nowMs()
     const isObserved = this.#observed.goesOn(nowMs)
+    const isHurried = this.#hung.goesOn(nowMs)
     for (const name of this.#table.active.keys()) {
       const worker = this.#table.awake.get(name)
       if (worker && isObserved) this.#observed.sweep(worker, nowMs)
+      if (worker && isHurried) this.#hung.sweep(worker, nowMs)
       worker?.expire()
     }
     this.#sessions.sweep()

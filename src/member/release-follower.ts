@@ -10,8 +10,21 @@ import type { Peers } from '../wire/peers.ts'
 export interface ReleaseFollower extends NonNullable<HandlerDeps['releases']> {
   /** For `aries status`. */
   readonly note: string | undefined
+  readonly migrations: Migrations
   attach(serving: ServingMember): void
   stop(): void
+}
+
+/** What the ledger knows of states that a release has migrated. Both changes throw if the push is over or the store is away. */
+export interface Migrations {
+  /** By class: a release that is not accepted, and whose code some states may need. */
+  readonly releases: Readonly<Record<string, string>>
+  /** Records that the release is about to migrate the first states of these classes. */
+  begin(release: string, classes: readonly string[]): Promise<void>
+  /** Accepts the release, which is about to migrate all other states. False: no push has staged the release. */
+  complete(release: string): Promise<boolean>
+  /** The configuration of one of `releases`. */
+  load(release: string): Promise<Config>
 }
 
 export interface ServingMember {
@@ -37,5 +50,9 @@ export interface NodeCode {
   /** The releases of all its hosts and pools. */
   readonly inUse: readonly string[]
   readonly isDeploying: boolean
+  /** A deploy has stopped, and has left workers with its code, although they can return to the accepted code. */
+  readonly hasStranded: boolean
   readonly hasJobs: boolean
+  /** Ends the running deploy or trial within seconds. */
+  giveWay(): void
 }

@@ -239,7 +239,7 @@ export class Node {
 
   /** The pushed releases that its processes run. */
   code(): NodeCode {
-    const { children, deploy, jobs } = this.#parts
+    const { children, deploy, jobs, newerCode } = this.#parts
     const codeOf = (generation: number) => this.#deps.images.releases.codeOf(generation)
     const modules = codeOf(children.hosts.generation)
     return {
@@ -247,6 +247,11 @@ export class Node {
       modules,
       inUse: children.infos.flatMap(({ generation }) => codeOf(generation)?.codeRelease ?? []),
       isDeploying: deploy.running,
+      hasStranded: deploy.stranded.length > 0 && newerCode.generations.length === 0,
+      giveWay: () => {
+        this.#parts.trials.cancel()
+        deploy.giveWay()
+      },
       hasJobs: jobs.counts.running > 0,
     }
   }

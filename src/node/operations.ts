@@ -67,7 +67,8 @@ const FUNCTIONS: NodeFunctions = {
   jobkill: async ({ jobs }, { id, signal }) =>
     jobs.kill(jobId(id), signal === undefined ? undefined : signalOf(signal)),
   drain: async ({ node }) => node.drain(),
-  deploy: async ({ node, deploy }, { generation, ownStatesOnly, holdsTasks, holdsWorkers }) => {
+  deploy: async ({ node, deploy }, params) => {
+    const { generation, ownStatesOnly, holdsTasks, holdsWorkers, isUrgent } = params
     if (!Number.isSafeInteger(generation))
       throw new AriesError(
         'ARIES_E_BAD_REQUEST',
@@ -78,6 +79,7 @@ const FUNCTIONS: NodeFunctions = {
       ownStatesOnly: ownStatesOnly === true,
       holdsTasks: holdsTasks === true,
       holdsWorkers: holdsWorkers === true,
+      isUrgent: isUrgent === true,
     })
   },
   deploytasks: async ({ deploy }) => {

@@ -12,6 +12,7 @@ import type { Tally } from '../wire/trial.ts'
 import { Admission } from './admission.ts'
 import { Deploy } from './deploy/deploy.ts'
 import { FailedTurns } from './deploy/failed-turns.ts'
+import { NewerCode } from './deploy/newer-code.ts'
 import { Drain } from './drain.ts'
 import type { NodeDeps, NodeInit } from './init.ts'
 import { Jobs } from './jobs/jobs.ts'
@@ -137,6 +138,8 @@ export function nodeParts(
   )
   member.onTokens = () => children.setTokens(tokens.current)
   const { hosts, pools } = children
+  const migrations = () => member.releases?.migrations
+  const newerCode = new NewerCode({ hosts, pools, images, migrations }, config)
   store.onFailover?.(() => hosts.tellAll('store-failover'))
   const refreshStandbyHosts = (): void => {
     hosts.setStandbyHosts([...classes().values()].some(hasStandby) ? placer.standbyHosts() : [])
@@ -215,6 +218,7 @@ export function nodeParts(
       node,
       address: entry.host,
       isIsolated: (id) => hosts.isIsolated(id),
+      isAhead: (host) => host.generation > hosts.generation,
       isDeclared: (name) => classes().has(name),
       hostsStartOnDemand: init.isDev,
     },
@@ -250,6 +254,7 @@ export function nodeParts(
         return refusal
       },
       classes,
+      hostWithNewerCode: (id) => newerCode.hostFor(id),
       onNodeEvicted: (dead) => void takeover.run(dead),
     },
   )
@@ -369,6 +374,8 @@ export function nodeParts(
       }),
     },
   )
+  const hasStoreTrouble = (): boolean =>
+    lease.incarnation === 0 || (lease.trouble ?? writeTest.refusal) !== undefined
   const deploy: Deploy = new Deploy(
     {
       hosts,
@@ -382,6 +389,10 @@ export function nodeParts(
       store,
       member,
       failedTurns,
+      newerCode,
+      migrations,
+      departures: () => mover.counts.done + releases.count,
+      hasStoreTrouble,
       log,
       world,
     },
@@ -389,13 +400,7 @@ export function nodeParts(
   )
   const trials: Trials = new Trials(
     { hosts, pools, open, mover, releases, deploy, peers, log, world },
-    {
-      node,
-      config,
-      readFiles,
-      hasStoreTrouble: () =>
-        lease.incarnation === 0 || (lease.trouble ?? writeTest.refusal) !== undefined,
-    },
+    { node, config, readFiles, hasStoreTrouble },
   )
   const balancer = new Balancer(
     { placer, mover, hosts, affinities, world },
@@ -478,6 +483,7 @@ export function nodeParts(
     drain,
     sickLeave,
     deploy,
+    newerCode,
     trials,
     failedTurns,
     balancer,

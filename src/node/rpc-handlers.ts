@@ -69,7 +69,8 @@ export function rpcHandlers(deps: CallDeps): RpcHandlers {
       // A worker that is not isolated needs a process of its own only in quarantine.
       if (params.shared !== true && !deps.children.hosts.isIsolated(id))
         deps.children.hosts.quarantine.hold(id)
-      const host = await deps.children.hosts.hostFor(id)
+      const newer = params.isAhead === true ? await deps.newerCode.hostFor(id) : undefined
+      const host = newer ?? (await deps.children.hosts.hostFor(id))
       if (!host)
         throw noTarget(
           `${deps.node.id} has no host process now, so it cannot run workers; try again`,

@@ -240,6 +240,8 @@ export interface DeployReport {
   readonly holdsTasks?: boolean
   /** No worker has moved yet, as `holdsWorkers` has asked. */
   readonly holdsWorkers?: boolean
+  /** The deploy has stopped because the new code does not fit the stored states. */
+  readonly isOfStates?: boolean
 }
 
 /**
@@ -301,7 +303,11 @@ export interface Rpc {
    * The target of a move: the port of the host process that will run the worker. `shared`: the
    * worker needs none to itself, but the process may have to start first.
    */
-  berth: { params: WorkerId & { readonly shared?: boolean }; result: { readonly port: number } }
+  berth: {
+    /** `isAhead`: the worker runs code that its node has not accepted, and may need that code. */
+    params: WorkerId & { readonly shared?: boolean; readonly isAhead?: boolean }
+    result: { readonly port: number }
+  }
   /** The chosen node: start the queued jobs that fit, including this one if there is room. */
   jobhint: { params: { readonly id: string }; result: { readonly started: boolean } }
   /** Any node: the jobs of the cluster. `past` includes the jobs that have ended. */

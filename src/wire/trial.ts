@@ -2,6 +2,9 @@
 
 export const TRIAL_MS_MAX = 86_400_000
 
+/** The `failure` of a node at which an operator has cancelled the trial. */
+export const CANCELLED = 'the trial was cancelled'
+
 export const EVENT_KINDS = [
   'request',
   'call',
@@ -150,6 +153,10 @@ export interface TrialInfo {
   readonly comparisons: readonly Comparison[]
   /** Why the new code is undone. */
   readonly finding?: Finding
+  /** A push has migrated more than the first share, so its release is accepted, and the trial cannot undo it. */
+  readonly isFinal?: boolean
+  /** Why the new code would have been undone after that. */
+  readonly lateFinding?: Finding
   /** What the new code has hardly met. */
   readonly unseen: readonly string[]
   /** Workers that stay with the new code after an undo. */
@@ -188,6 +195,8 @@ export interface NodeReport {
   readonly reached?: Stage
   /** Why the new code cannot run on the node, or that an operator has cancelled the trial. */
   readonly failure?: string
+  /** See `TrialInfo`. */
+  readonly isFinal?: boolean
   readonly hasStoreTrouble: boolean
   readonly release?: ReleaseFacts
   readonly tallies: Readonly<Record<Side, readonly Tally[]>>

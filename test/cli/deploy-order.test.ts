@@ -3,7 +3,7 @@ import { setImmediate } from 'node:timers/promises'
 import t from 'tap'
 import type { AdminClient } from '../../src/cli/admin/client.ts'
 import { rollOut } from '../../src/cli/deploy/deploy.ts'
-import { rollBack } from '../../src/cli/deploy/push.ts'
+import { type CodeSwitch, switchCode } from '../../src/releases/command/switch-code.ts'
 
 /** Three nodes whose code has not changed. `events` gets the begin and the end of each change of tasks. */
 function clientOf(events: string[], unreachable?: string): AdminClient {
@@ -39,18 +39,46 @@ t.test('the nodes before an unreachable node are reported', async (t) => {
   t.same(reported, ['n1', 'n2'])
 })
 
+/** Switches the code of two nodes, and returns the steps that were taken until the end or until Ctrl-C. */
+async function stepsOfSwitch(goesBack: boolean, stepsBefore?: number): Promise<string[]> {
+  const cancelling = new AbortController()
+  const taken: string[] = []
+  const take = async (step: string): Promise<void> => {
+    if (taken.push(step) === stepsBefore) cancelling.abort()
+  }
+  const plan = {
+    cluster: {
+      some: async (nodes: object[], ask: (node: object) => Promise<unknown>) =>
+        new Map(await Promise.all(nodes.map(async (node) => [node, await ask(node)] as const))),
+    },
+    nodes: [{ id: 'n1' }, { id: 'n2' }],
+    admin: {
+      nextGeneration: () => take('status'),
+      deploy: async (_: object, { holdsWorkers = false }) => {
+        await take(holdsWorkers ? 'start' : 'workers')
+        return { failure: null, holdsWorkers, holdsTasks: !holdsWorkers && !goesBack }
+      },
+      deployTasks: () => take('tasks'),
+      onDeployed() {},
+    },
+    goesBack,
+    signal: cancelling.signal,
+  }
+  await switchCode(plan as unknown as CodeSwitch).catch(() => taken.push('stopped'))
+  return taken
+}
+
 t.test('a rollback takes no further step after Ctrl-C', async (t) => {
   const steps = ['status', 'start', 'start', 'tasks', 'tasks', 'workers', 'workers']
+  t.same(await stepsOfSwitch(true), steps)
   for (const stepsBefore of [3, 4, 5]) {
-    const cancelling = new AbortController()
-    const taken: string[] = []
-    const call = async (name: string, { id = '', holdsWorkers = false } = {}): Promise<unknown> => {
-      const step = { deploy: holdsWorkers ? 'start' : 'workers', deploytasks: 'tasks' }[name]
-      if (taken.push(step ?? name) === stepsBefore) cancelling.abort()
-      return name === 'status' ? [] : { node: id, failure: null, holdsWorkers }
-    }
-    const client = { call } as unknown as AdminClient
-    await t.rejects(rollBack(client, ['n1', 'n2'], cancelling.signal).next())
+    const taken = await stepsOfSwitch(true, stepsBefore)
+    t.equal(taken.pop(), 'stopped')
     t.same(taken, steps.slice(0, stepsBefore))
   }
+})
+
+t.test('a forced push gives the workers of all nodes their code before any task', async (t) => {
+  const steps = ['status', 'start', 'start', 'workers', 'workers', 'tasks', 'tasks']
+  t.same(await stepsOfSwitch(false), steps)
 })

@@ -103,6 +103,7 @@ async function ownershipOf(t: Test, answer = UNREGISTERED): Promise<Scene> {
       address: '127.0.0.1',
       lease,
       refusal: () => undefined,
+      hostWithNewerCode: async () => undefined,
       classes: () => new Map([['counter', {}]]) as unknown as Config['classes'],
       onNodeEvicted: (node) => told.push(node),
     },

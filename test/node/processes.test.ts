@@ -4,6 +4,7 @@ import t, { type Test } from 'tap'
 import type { WorkerId } from '../../src/base/identity.ts'
 import { realWorld } from '../../src/base/world.ts'
 import { Deploy } from '../../src/node/deploy/deploy.ts'
+import { NewerCode } from '../../src/node/deploy/newer-code.ts'
 import { PrintedLines } from '../../src/node/printed-lines.ts'
 import type { HostProcess } from '../../src/node/processes/host-process.ts'
 import { HostWatch } from '../../src/node/processes/host-watch.ts'
@@ -152,9 +153,13 @@ t.test('continues with the lines of a restarted node', async (t) => {
 
 t.test('a deploy gets a new generation while no process runs, as in `aries dev`', async (t) => {
   const begin = () => Promise.reject(new Error('this test starts none'))
-  const deps = {
+  const processes = {
     hosts: { all: [], generation: 1, begin, serving: [], giveUp() {} },
     pools: { all: [] },
+  }
+  const deps = {
+    ...processes,
+    newerCode: new NewerCode({ ...processes, migrations() {} } as never, undefined as never),
     images: { bundle() {}, settle() {}, read() {}, releases: { pin() {} } },
     member: { announce() {} },
     failedTurns: { begins() {} },

@@ -1,9 +1,8 @@
 /** Gives the commands of `src/releases/` the terminal, the cluster key and the deploy. */
 import { dirname } from 'node:path'
 import { harmless } from '../../admin/text.ts'
-import { AriesError } from '../../base/errors.ts'
+import { AriesError, toAriesError } from '../../base/errors.ts'
 import { serviceUserOf, useServiceConfig } from '../../config/service.ts'
-import type { DeployReport } from '../../wire/rpc.ts'
 import { AdminClient } from '../admin/client.ts'
 import { localKeys, localOrMemberKeys } from '../admin/cluster-keys.ts'
 import { releasesCode } from '../members/releases.ts'
@@ -19,6 +18,7 @@ interface Options extends ReadOptions, ConfigOptions {
   readonly yes?: boolean
   readonly trial?: number
   readonly dryRun?: boolean
+  readonly force?: boolean
 }
 
 type Commands = Awaited<ReturnType<typeof commands>>
@@ -28,6 +28,8 @@ type Tools = Parameters<Commands['rollback']>[2]
 
 /** Nodes are busy while they deploy, and a connection that comes late would undo the push. */
 const CONNECT_TIMEOUT_MS = 15_000
+/** Long enough to print an error. */
+const EXIT_MS = 500
 
 const commands = async () => (await releasesCode()).commands()
 
@@ -42,13 +44,19 @@ export async function push(options: Options): Promise<number> {
   const code = await commands()
   if (options.dryRun) return show(await code.dryRun(configFile, await accessOf(options)), options)
   return change(options, (access, tools) =>
-    code.push({ configFile, trialMs: options.trial }, access, tools),
+    code.push(
+      { configFile, trialMs: options.trial, isForced: options.force === true },
+      access,
+      tools,
+    ),
   )
 }
 
 export async function rollback(name: string | undefined, options: Options): Promise<number> {
   const code = await commands()
-  return change(options, (access, tools) => code.rollback(name, access, tools))
+  return change(options, (access, tools) =>
+    code.rollback({ name, isForced: options.force === true }, access, tools),
+  )
 }
 
 export async function releases(options: Options): Promise<number> {
@@ -60,40 +68,6 @@ async function accessOf({ admin, config }: Options): Promise<Access> {
   // On a machine with the Debian package, the key of the service also serves in the folder of a project.
   const service = keys.length === 0 && useServiceConfig(process.env['ARIES_SERVICE_CONFIG'])
   return { admin, keys: service ? (await localKeys(service)()).keys : keys }
-}
-
-/**
- * A rollback is urgent, and its code has served before, so no node waits for its turn. The tasks go back first, in two
- * halves, because the warm pools take the requests that the cold pools cannot.
- */
-export async function* rollBack(
-  client: AdminClient,
-  nodes: readonly string[],
-  signal: AbortSignal,
-): AsyncGenerator<DeployReport> {
-  signal.throwIfAborted()
-  const generation = await nextGeneration(client)
-  const reports = await allOf(
-    nodes.map((id) => client.call('deploy', { id, generation, holdsWorkers: true })),
-  )
-  const holding = reports.filter(({ holdsWorkers }) => holdsWorkers)
-  // The command stops at a failure or Ctrl-C, and the nodes that hold their workers then give the deploy up.
-  yield* reports.filter(({ holdsWorkers }) => !holdsWorkers)
-  const half = Math.floor(holding.length / 2)
-  for (const group of [holding.slice(0, half), holding.slice(half)]) {
-    signal.throwIfAborted()
-    await allOf(group.map(({ node }) => client.call('deploytasks', { id: node })))
-  }
-  signal.throwIfAborted()
-  yield* await allOf(
-    holding.map((held) => client.call('deploy', { id: held.node, generation: held.generation })),
-  )
-}
-
-/** Like `Promise.all`, but no call still runs when it rejects. */
-async function allOf<T>(calls: readonly Promise<T>[]): Promise<T[]> {
-  await Promise.allSettled(calls)
-  return Promise.all(calls)
 }
 
 async function change(
@@ -109,37 +83,50 @@ async function change(
   const { signal } = cancelling
   const removeHandlers = onStopSignals({
     onFirst: () => {
-      say('cancelled: the members return to their previous release')
+      say(
+        'cancelled: the members return to their previous release, unless the push has migrated all workers',
+      )
       cancelling.abort()
     },
     onSecond: () => process.exit(EXIT.failed),
   })
-  const deploy: Tools['deploy'] = async (admin, nodes, durationMs, goesBack) => {
+  const clients = new Map<string, AdminClient>()
+  const clientAt = (admin: string): AdminClient => {
     const terms = { keys: access.keys, encryption: 'required' } as const
-    const client = new AdminClient(admin, async () => terms, undefined, CONNECT_TIMEOUT_MS)
-    try {
-      if (durationMs > 0)
-        return await trialOfPush(
-          client,
-          { nodes, durationMs, generation: nextGeneration },
-          signal,
-          say,
-        )
-      const withoutTrial = goesBack ? rollBack : rollOut
-      for await (const report of withoutTrial(client, nodes, signal)) {
-        if (report.failure !== null) return `${report.node}: ${report.failure}`
-        say(reportText(report, []))
-      }
-      return undefined
-    } finally {
-      await client.close()
+    if (!clients.has(admin))
+      clients.set(admin, new AdminClient(admin, async () => terms, undefined, CONNECT_TIMEOUT_MS))
+    return clients.get(admin)!
+  }
+  const deploy: Tools['deploy'] = async (admin, nodes, durationMs) => {
+    const client = clientAt(admin)
+    if (durationMs > 0)
+      return trialOfPush(client, { nodes, durationMs, generation: nextGeneration }, signal, say)
+    for await (const report of rollOut(client, nodes, signal)) {
+      if (report.failure !== null) return `${report.node}: ${report.failure}`
+      say(reportText(report, []))
     }
+    return undefined
+  }
+  const nodeAdmin: Tools['nodeAdmin'] = {
+    nextGeneration: ({ address }) => nextGeneration(clientAt(address)),
+    deploy: ({ id, address }, order) => clientAt(address).call('deploy', { id, ...order }),
+    deployTasks: ({ id, address }) => clientAt(address).call('deploytasks', { id }),
+    onDeployed: (report) => say(reportText(report, [])),
   }
   try {
     const ask = (question: string): Promise<boolean> => confirm(harmless(question), options.yes)
-    return show(await run(access, { remark: say, confirm: ask, deploy, signal }), options)
+    return show(
+      await run(access, { remark: say, confirm: ask, deploy, nodeAdmin, signal }),
+      options,
+    )
+  } catch (error) {
+    // After a takeover, an open question or the watch of a trial would keep the process alive.
+    if (toAriesError(error).code === 'ARIES_E_PUSH_RUNS')
+      setTimeout(() => process.exit(), EXIT_MS).unref()
+    throw error
   } finally {
     removeHandlers()
+    for (const client of clients.values()) void client.close()
   }
 }
 

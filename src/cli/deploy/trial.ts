@@ -71,16 +71,15 @@ export async function trialOfPush(
 ): Promise<string | undefined> {
   const { id } = await start(client, plan, () => signal.aborted)
   const info = await follow(client, id, () => signal.aborted, say)
-  const { finding, staying } = info
+  const { finding, lateFinding } = info
+  if (lateFinding) return findingText(lateFinding)
   const nodes = info.nodes.filter((node) => !info.lostNodes.includes(node)).join(', ')
   if (!finding) {
     for (const line of acceptedLines(info, nodes)) say(line)
     return undefined
   }
   // The last line is advice about the files on the disks.
-  const lines = undoneLines(info, finding, nodes).slice(0, -1)
-  if (staying.count > 0) lines.push('fix the new code, keep its `version`, and push again')
-  return lines.join('\n')
+  return undoneLines(info, finding, nodes).slice(0, -1).join('\n')
 }
 
 /** `aries deploy --cancel`. Resolves with the exit code: 1 if the new code was accepted first. */
@@ -156,8 +155,9 @@ async function follow(
   }
 }
 
-function progressText({ stage, leftMs, waitsFor, comparisons }: TrialInfo): string {
-  const waits = waitsFor === undefined ? '' : `; waiting for ${waitsFor}`
+function progressText({ stage, leftMs, waitsFor, comparisons, isFinal }: TrialInfo): string {
+  const final = isFinal ? '; the states are migrated, so the release cannot be undone' : ''
+  const waits = waitsFor === undefined ? final : `; waiting for ${waitsFor}`
   if (stage === 'starting' || stage === 'accepted' || isUndoing(stage))
     return STAGE_TEXTS[stage] + waits
   const sum = (of: (totals: TurnTotals) => number): number =>

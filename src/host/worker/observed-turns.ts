@@ -1,11 +1,9 @@
 /** What a host does for a trial of new code, besides counting: it finds turns that hang. */
 import { OBSERVED_MS, OVERDUE_MS, type TurnCounts } from '../authors/turn-counts.ts'
+import { giveUp, HUNG_MS } from './hung-turns.ts'
 import type { OpenWorker } from './open-worker.ts'
 import type { Mail } from './turns/mailbox.ts'
-import { GivenUp, type Turn, timeout } from './turns/turn.ts'
-
-/** A turn that has run for this long counts as hung. */
-const HUNG_MS = 5_000
+import type { Turn } from './turns/turn.ts'
 
 export interface ObserveOrder {
   /** See `TurnCounts`. */
@@ -67,14 +65,7 @@ export class ObservedTurns {
     const hung = turns.filter(
       (turn) => nowMs - turn.startedMs >= HUNG_MS && (this.#givesUp === 'hung' || isLost(turn)),
     )
-    // Reads share an instance, so one cannot be given up alone.
-    if (hung.length > 0) giveUp(worker, worker.running.interleaves ? hung : turns)
+    if (hung.length > 0)
+      giveUp(worker, hung, `a turn of ${name} hung with the new code, and was given up`)
   }
-}
-
-/** The next owner handles a message again, so its session stays open. A request may have had effects, and is not repeated. */
-function giveUp(worker: OpenWorker, turns: readonly Turn[]): void {
-  const words = `a turn of ${worker.name} hung with the new code, and was given up`
-  const isMessage = turns.every(({ mail }) => mail.kind === 'message' || mail.kind === 'session')
-  worker.abort(turns, isMessage ? new GivenUp(words) : timeout(words))
 }

@@ -27,6 +27,8 @@ interface CanarySearch {
   readonly keepsNode: boolean
   /** Whether the class has `perNodeMax`. A worker that is opened then keeps a place that a new one may need. */
   readonly isLimited: boolean
+  /** Whether the old code of the class loads. If it hangs instead, so would the opening of a worker. */
+  readonly isLoaded: boolean
   /** Collects the canaries, which must not be released before their trial. */
   readonly held: Set<string>
 }
@@ -34,7 +36,7 @@ interface CanarySearch {
 /** `old`: the open workers of the class, oldest first. If they are too few, stored ones are opened with the old code. */
 export async function findCanaries(
   { open, store, ownership }: CanariesDeps,
-  { node, keepsNode, isLimited, held }: CanarySearch,
+  { node, keepsNode, isLimited, isLoaded, held }: CanarySearch,
   className: string,
   old: readonly OpenEntry[],
 ): Promise<Canary[]> {
@@ -47,6 +49,7 @@ export async function findCanaries(
     return found.length === CANARIES_MAX
   }
   for (const { id } of old) if (await isEnoughWith(id, false)) return found
+  if (!isLoaded) return found
   // Tasks can be deployed while the store is away.
   const records = await store
     .workers({ class: className, limit: SEARCH_MAX.records })

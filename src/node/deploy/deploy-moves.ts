@@ -29,12 +29,21 @@ export interface DeployMovesDeps {
   readonly world: World
 }
 
+interface DeployMovesInit {
+  readonly concurrency: () => number
+  /** Whether `Hurry` ends the process if its workers do not leave it. */
+  readonly isHurried: (host: HostProcess) => boolean
+}
+
 /** Holds the reason why a deploy must stop. */
 export class Stop {
   why: string | undefined
+  /** The new code does not fit the stored states. */
+  isOfStates = false
 
   /** Only the first reason is kept. */
-  because(why: string): void {
+  because(why: string, code?: ErrorCode): void {
+    this.isOfStates ||= code !== undefined && FINAL_FAULTS.has(code)
     this.why ??= why
   }
 }
@@ -42,11 +51,11 @@ export class Stop {
 /** Moves the workers of a node into a process with newer code. */
 export class DeployMoves {
   readonly #deps: DeployMovesDeps
-  readonly #concurrency: () => number
+  readonly #init: DeployMovesInit
 
-  constructor(deps: DeployMovesDeps, concurrency: () => number) {
+  constructor(deps: DeployMovesDeps, init: DeployMovesInit) {
     this.#deps = deps
-    this.#concurrency = concurrency
+    this.#init = init
   }
 
   /** Workers in processes of an older generation. */
@@ -62,9 +71,9 @@ export class DeployMoves {
   async canaries(classes: Canary[][], host: HostProcess, stop: Stop): Promise<number> {
     const { hosts, open } = this.#deps
     const tried: OpenEntry[] = []
-    await this.#each(
-      () => classes.pop(),
-      stop,
+    await workConcurrently(
+      this.#init.concurrency(),
+      () => (stop.why === undefined ? classes.pop() : undefined),
       (workers) => this.#tryClass(workers, host, { stop, tried }),
     )
     let moved = 0
@@ -82,17 +91,18 @@ export class DeployMoves {
   async all(host: HostProcess, stop: Stop): Promise<number> {
     const { mover } = this.#deps
     let moved = 0
-    let queue: OpenEntry[] = []
+    let queue = waitingLast(this.old(host.generation))
     /** Names of the workers that are being moved. */
     const busy = new Set<string>()
     const next = (): OpenEntry | undefined => {
+      if (stop.why !== undefined) return undefined
       // The next pass finds workers that arrived meanwhile, from another node or by a request.
       if (queue.length === 0) {
         queue = this.old(host.generation).filter(({ id }) => !busy.has(formatWorkerId(id)))
       }
       return queue.pop()
     }
-    await this.#each(next, stop, async (worker) => {
+    await workConcurrently(this.#concurrencyOf(queue), next, async (worker) => {
       const { id } = worker
       const name = formatWorkerId(id)
       busy.add(name)
@@ -117,7 +127,7 @@ export class DeployMoves {
     const stayed = new Map<string, string>()
     const queue = workers.toReversed()
     const isOver = (): boolean => stop.why !== undefined || (endsAtFailure && stayed.size > 0)
-    const concurrency = isUrgent ? URGENT_CONCURRENCY : this.#concurrency()
+    const concurrency = isUrgent ? URGENT_CONCURRENCY : this.#concurrencyOf(workers)
     await workConcurrently(
       concurrency,
       () => (isOver() ? undefined : queue.pop()),
@@ -143,14 +153,11 @@ export class DeployMoves {
     return hosts.successor(id, host!)
   }
 
-  /** Works on several items at a time, until none is left or the deploy must stop. */
-  async #each<T>(
-    next: () => T | undefined,
-    stop: Stop,
-    work: (one: T) => Promise<void>,
-  ): Promise<void> {
-    const nextUnlessStopped = (): T | undefined => (stop.why === undefined ? next() : undefined)
-    await workConcurrently(this.#concurrency(), nextUnlessStopped, work)
+  /** A move that waits for a long turn does no work meanwhile. With few at a time, hung code would keep a fix out for hours. */
+  #concurrencyOf(workers: readonly OpenEntry[]): number {
+    const { concurrency, isHurried } = this.#init
+    if (workers.some(({ host }) => isHurried(host))) return URGENT_CONCURRENCY
+    return Math.min(URGENT_CONCURRENCY, concurrency() + workers.filter(hasToWait).length)
   }
 
   /** Tries workers until one of them starts. Adds those that were moved to `tried`. */
@@ -160,20 +167,23 @@ export class DeployMoves {
     { stop, tried }: { readonly stop: Stop; readonly tried: OpenEntry[] },
   ): Promise<void> {
     let fault: string | undefined
+    // An urgent deploy does not wait long for its canaries.
+    const isOverdue = (): boolean => this.#deps.hosts.current?.generation === host.generation
     // The oldest workers first: their states have the longest history.
     for (const worker of workers) {
-      if (stop.why !== undefined) return
+      if (stop.why !== undefined || isOverdue()) return
       worker.host.staysWhenEmpty = true
       tried.push(worker)
       const failure = await this.#try(worker, host, stop)
       if (failure === undefined) return
       const isCodeFault = CODE_FAULTS.has(failure.code)
+      if (failure.code === 'ARIES_E_NOT_OWNER' && isOverdue()) return
       if (isCodeFault && worker.wasClosed && (await this.#failsWithOldCode(worker))) continue
       const stays = await this.#moveBack(worker)
       if (isCodeFault) fault = failure.message
       if (stays === undefined) {
         const isFinal = FINAL_FAULTS.has(failure.code)
-        if (isFinal) stop.because(`class ${worker.id.class}: ${failure.message}`)
+        if (isFinal) stop.because(`class ${worker.id.class}: ${failure.message}`, failure.code)
         continue
       }
       // Another worker could not go back either.
@@ -215,7 +225,8 @@ export class DeployMoves {
   /** Moves the worker back to its previous process. Resolves with the reason if it stays. */
   async #moveBack({ id, host }: OpenEntry): Promise<string | undefined> {
     const now = this.#deps.open.get(id)
-    if (!now || now.host === host) return undefined
+    // After a crash of the old code, the worker may be in the next process with that code.
+    if (!now || now.host.generation <= host.generation) return undefined
     const stays = await this.#move(now, host, () => this.#deps.mover.moveInto(host, id))
     if (stays !== undefined) now.host.tell('release', { id })
     return stays
@@ -229,7 +240,7 @@ export class DeployMoves {
   ): Promise<string | undefined> {
     const { mover, open, world } = this.#deps
     let why = ''
-    for (let tries = 0; tries < TRIES_MAX; tries++) {
+    for (let tries = 0; tries < TRIES_MAX || this.#init.isHurried(from); tries++) {
       // It may already be moving, also to another node. Both have their own time limits.
       while (mover.isMoving(id)) await sleep(world.clock, RETRY_MS)
       if (open.get(id)?.host !== from) return undefined
@@ -250,4 +261,13 @@ export class DeployMoves {
     }
     return open.get(id)?.host === from ? why : undefined
   }
+}
+
+function hasToWait({ id, host }: OpenEntry): boolean {
+  return host.workers.get(formatWorkerId(id))?.cannotMove !== undefined
+}
+
+/** A queue is taken from its end, so the waits for long turns begin first. */
+function waitingLast(workers: readonly OpenEntry[]): OpenEntry[] {
+  return [...workers.filter((worker) => !hasToWait(worker)), ...workers.filter(hasToWait)]
 }

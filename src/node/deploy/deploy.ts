@@ -1,6 +1,5 @@
 import { toAriesError } from '../../base/errors.ts'
 import { formatWorkerId } from '../../base/identity.ts'
-import type { Logger } from '../../base/log.ts'
 import { sleep } from '../../base/world.ts'
 import type { Release, TrialPool } from '../../gossip/types.ts'
 import type { Member } from '../../member/member.ts'
@@ -17,12 +16,13 @@ const PROBATION_MS = 1_000
 /** New tasks that wait for other nodes serve when none has deployed for this long: the command has ended. */
 const HOLD_MS = 10_000
 const HOLD_CHECK_MS = 500
+/** An urgent deploy waits only so long for its canaries, which have to leave the old code, and for new tasks to warm up. */
+const URGENT_WAIT_MS = 1_500
 const NAMED_MAX = 5
 const CANCELLED = 'the deploy was cancelled'
 
 interface DeployDeps extends Omit<RolloutDeps, 'code'> {
   readonly member: Pick<Member, 'announce' | 'gossip'>
-  readonly log: Logger
 }
 
 interface DeployOptions {
@@ -32,6 +32,8 @@ interface DeployOptions {
   readonly holdsTasks?: boolean
   /** The reverse order: see `HeldWorkers`. A further `run` with the generation of the report lets the workers move. */
   readonly holdsWorkers?: boolean
+  /** See `Hurry`. */
+  readonly isUrgent?: boolean
 }
 
 /**
@@ -76,11 +78,16 @@ export class Deploy {
     return all.filter((warning) => warning !== undefined)
   }
 
-  #strandedWarning(): string | undefined {
+  /** The hosts with code that the node has not accepted. */
+  get stranded(): HostProcess[] {
     const { hosts } = this.#deps
-    const stranded = hosts.serving.filter(
+    return hosts.serving.filter(
       ({ generation, retiring }) => generation > hosts.generation && !retiring,
     )
+  }
+
+  #strandedWarning(): string | undefined {
+    const { stranded } = this
     const count = stranded.reduce((sum, { stats }) => sum + stats.awake + stats.asleep, 0)
     if (count === 0) return undefined
     const names: string[] = []
@@ -91,7 +98,8 @@ export class Deploy {
       }
     }
     const more = count > names.length ? ` and ${count - names.length} more` : ''
-    return `a deploy has stopped, and left ${names.join(', ')}${more} with its code, while the node otherwise runs the old code: fix the new code, keep its \`version\`, and run \`aries deploy\``
+    const command = this.#init.config().release === undefined ? 'deploy' : 'push'
+    return `a deploy has stopped, and left ${names.join(', ')}${more} with its code, while the node otherwise runs the old code: fix the new code, keep its \`version\`, and run \`aries ${command}\``
   }
 
   get running(): boolean {
@@ -132,18 +140,27 @@ export class Deploy {
   async releaseTasks(): Promise<void> {
     const { pools } = this.#deps
     const oldPool = pools.current
+    const isUrgent = this.#rollout?.isUrgent
     if (this.#heldWorkers) pools.promote(this.#heldWorkers.pool)
     else if (this.#endHold) {
       this.#endHold()
       await this.#queue
     }
-    await Promise.all([pools.untilUnused(oldPool), pools.untilWarm()])
+    const limits = isUrgent ? [sleep(this.#deps.world.clock, URGENT_WAIT_MS)] : []
+    await Promise.all([pools.untilUnused(oldPool), Promise.race([pools.untilWarm(), ...limits])])
   }
 
   /** Gives up a deploy whose workers wait, or will wait when its processes have started. */
   cancel(): void {
     if (this.#rollout) this.#rollout.isCancelled = true
     this.#cancelHeld(CANCELLED)
+  }
+
+  /** Ends the running deploy within seconds, in one way or the other, because an urgent deploy will follow. */
+  giveWay(): void {
+    this.cancel()
+    this.#endHold?.()
+    this.#rollout?.giveWay()
   }
 
   #cancelHeld(why: string): void {
@@ -166,6 +183,7 @@ export class Deploy {
       try {
         await work(this.#rollout)
       } finally {
+        this.#rollout.end()
         this.#deployed = this.#rollout.generation % 2 ** 32
         this.#rollout = undefined
         this.#announce()
@@ -182,7 +200,7 @@ export class Deploy {
 
   async #run(
     rollout: Rollout,
-    { ownStatesOnly = false, holdsTasks = false, holdsWorkers = false }: DeployOptions,
+    { ownStatesOnly = false, holdsTasks, holdsWorkers, isUrgent }: DeployOptions,
     firstAnswer: Answer,
   ): Promise<void> {
     const { hosts, pools, world, log } = this.#deps
@@ -195,28 +213,34 @@ export class Deploy {
     let before = hosts.current
     let moved = 0
     let started: { host: HostProcess; pool: PoolProcess } | undefined
+    if (isUrgent) rollout.hurry()
     try {
       started = await rollout.start(ownStatesOnly)
       const { host, pool } = started
-      if (holdsWorkers && hasOrder) answer = await this.#holdWorkers(rollout, pool, answer)
-      const canaries = await rollout.findCanaries()
-      before = hosts.current
+      if (holdsWorkers && (hasOrder || isUrgent))
+        answer = await this.#holdWorkers(rollout, pool, answer)
+      await rollout.beforeFirstShare()
       const next = hosts.siblings(host)
-      moved = await moves.canaries(canaries, host, stop)
+      const tried = rollout.findCanaries().then((all) => moves.canaries(all, host, stop))
+      await Promise.race([tried, rollout.hurried.then(() => sleep(world.clock, URGENT_WAIT_MS))])
+      before = hosts.current
       if (stop.why === undefined) {
+        await rollout.beforeAllWorkers()
         hosts.promote(host)
         await this.#deps.releases.finish()
-        moved += await moves.all(host, stop)
+        moved = await moves.all(host, stop)
       }
+      moved += await tried
       if (stop.why === undefined) await sleep(world.clock, PROBATION_MS)
       if (next.some(({ port }) => port === 0)) stop.because('the new host process has ended')
     } catch (error) {
-      stop.because(toAriesError(error).message)
+      const { message, code } = toAriesError(error)
+      stop.because(message, code)
     }
     const accepted = stop.why === undefined ? started : undefined
     if (accepted) rollout.acceptWorkers(accepted.host)
     else rollout.giveUp(before)
-    const holds = accepted && holdsTasks && hasOrder && !this.#next
+    const holds = accepted && holdsTasks === true && hasOrder && !this.#next
     const { fingerprint, oldFingerprint } = rollout
     const report = {
       node: this.#init.node,
@@ -227,7 +251,8 @@ export class Deploy {
       ms: Math.round(world.clock.nowMs() - beganMs),
       ...(fingerprint !== undefined && { fingerprint }),
       ...(oldFingerprint !== undefined && { oldFingerprint }),
-      ...(holds && { holdsTasks }),
+      ...(holds && { holdsTasks: true }),
+      ...(stop.isOfStates && { isOfStates: true }),
     }
     if (accepted) log.info(report, 'deployed')
     else

@@ -11,16 +11,23 @@ import type { Pools } from '../processes/pools.ts'
 import { type CanariesDeps, type Canary, findCanaries } from './canaries.ts'
 import { DeployMoves, type DeployMovesDeps, Stop } from './deploy-moves.ts'
 import type { FailedTurns } from './failed-turns.ts'
+import { Hurry, type HurryDeps } from './hurry.ts'
+import type { NewerCode, NewerCodeDeps } from './newer-code.ts'
 import type { RunningCode } from './running-code.ts'
 import { checkStoredStates, type StoredStatesDeps } from './stored-states.ts'
 
 /** How long an old process may take to finish its running requests. */
 const GRACE_MS = 30_000
+/** How long the old code may take to tell the version of a class. Without an answer, the stored states are searched. */
+const VERSION_MS = { usual: 5_000, urgent: 1_000 }
 
 export interface RolloutDeps
   extends DeployMovesDeps,
     StoredStatesDeps,
+    HurryDeps,
+    Pick<NewerCodeDeps, 'migrations'>,
     Pick<CanariesDeps, 'ownership'> {
+  readonly newerCode: NewerCode
   readonly pools: Pools
   readonly scaler: Pick<HostScaler, 'roomForDeploy'>
   readonly releases: Pick<Releases, 'finish'>
@@ -47,19 +54,102 @@ export class Rollout {
   /** Known after `start`. */
   fingerprint: number | undefined
   oldFingerprint: number | undefined
+  /** The classes whose workers cannot return to the old code. */
+  readonly oneWay: string[] = []
+  /** The ledger of pushes has accepted the code. */
+  isFinal = false
+  /** Where workers move now: to the new code, or back. */
+  #direction: 'forward' | 'back' | undefined
+  #hurry: Hurry | undefined
+  readonly #hurried = Promise.withResolvers<void>()
+  /** The configuration whose code is deployed. Known from `start` on. */
+  #config: Config | undefined
+  #hasStarted = false
+  readonly #acceptedVersions = new Map<string, Promise<number | undefined>>()
   readonly #deps: RolloutDeps
   readonly #init: RolloutInit
   #changedFiles: ReadonlyMap<string, string> = new Map()
 
   /** It gets at least the generation `least`. */
   constructor(deps: RolloutDeps, init: RolloutInit, least: number) {
-    const { hosts, pools } = deps
     this.#deps = deps
     this.#init = init
-    this.moves = new DeployMoves(deps, () => init.config().move.concurrency)
-    // Where processes start on demand, there may be none.
-    const known = [hosts, ...hosts.all, ...pools.all].map((each) => each.generation)
-    this.generation = Math.max(least, ...known.map((each) => each + 1))
+    this.moves = new DeployMoves(deps, {
+      concurrency: () => init.config().move.concurrency,
+      isHurried: (host) => this.isUrgent && this.#isLeft(host) && !deps.hasStoreTrouble(),
+    })
+    this.generation = deps.newerCode.beginDeploy(least)
+  }
+
+  get isUrgent(): boolean {
+    return this.#hurry !== undefined
+  }
+
+  /** Resolves when the deploy becomes urgent. */
+  get hurried(): Promise<void> {
+    return this.#hurried.promise
+  }
+
+  /** From now on, the deploy waits only briefly for the code that its workers leave. */
+  hurry(): void {
+    this.#hurry ??= new Hurry(this.#deps, (host) => this.#isLeft(host))
+    this.#hurried.resolve()
+  }
+
+  /** Another deploy is waiting, and is urgent. A test of all stored states could keep that deploy waiting for hours. */
+  giveWay(): void {
+    const { hosts, pools } = this.#deps
+    this.hurry()
+    if (this.#hasStarted) return
+    for (const host of hosts.all) if (host.generation === this.generation) hosts.discard(host)
+    for (const pool of pools.all) if (pool.generation === this.generation) pools.discard(pool)
+  }
+
+  end(): void {
+    this.#hurry?.stop()
+    this.#deps.newerCode.endDeploy()
+  }
+
+  #isLeft({ generation, isSilent }: HostProcess): boolean {
+    if (this.#direction === 'forward') return generation < this.generation
+    // The way back waits for the moves that have begun, also for those out of a blocked host.
+    return this.#direction === 'back' && (generation === this.generation || isSilent)
+  }
+
+  /** Call it before the first worker gets the new code. */
+  async beforeFirstShare(): Promise<void> {
+    const { oneWay, generation } = this
+    const { release } = this.#config!
+    if (oneWay.length > 0) {
+      if (release !== undefined) await this.#deps.migrations()?.begin(release, oneWay)
+      this.#deps.newerCode.keep(oneWay, generation, release)
+    }
+    this.#direction ??= 'forward'
+  }
+
+  /** Call it before the other workers get the new code. A push that migrates them can no longer be undone. */
+  async beforeAllWorkers(): Promise<void> {
+    const { release } = this.#config!
+    if (this.oneWay.length > 0 && release !== undefined && !this.isFinal)
+      this.isFinal = (await this.#deps.migrations()?.complete(release)) === true
+    this.#hurry?.renew()
+    // Each worker in quarantine would wait for the start of a process.
+    if (this.isUrgent) this.#deps.hosts.quarantine.clear()
+  }
+
+  /** The workers return to the old code. */
+  turnBack(): void {
+    this.#direction = 'back'
+  }
+
+  #acceptedVersion(name: string): Promise<number | undefined> {
+    const { hosts } = this.#deps
+    const waitMs = VERSION_MS[this.isUrgent ? 'urgent' : 'usual']
+    const version =
+      this.#acceptedVersions.get(name) ??
+      hosts.started().then(() => hosts.acceptedVersion(name, waitMs))
+    this.#acceptedVersions.set(name, version)
+    return version
   }
 
   get #loadTimeoutMs(): number {
@@ -73,8 +163,12 @@ export class Rollout {
     const { hosts, pools, images, code, failedTurns } = this.#deps
     const { generation } = this
     failedTurns.begins(generation)
-    images.releases.pin(generation, this.#init.config())
-    await images.bundle(generation, this.#init.config().project, { isDeploy: true })
+    const config = this.#init.config()
+    this.#config = config
+    images.releases.pin(generation, config)
+    // The old code has its time to answer while the new code starts.
+    if (!hosts.isDormant) for (const name of config.classes.keys()) void this.#acceptedVersion(name)
+    await images.bundle(generation, config.project, { isDeploy: true })
     try {
       const host = await this.startHost()
       await this.#checkStoredStates(host, ownStatesOnly)
@@ -83,6 +177,7 @@ export class Rollout {
       await this.#startSiblings()
       this.fingerprint = await code.fingerprintOf(generation)
       this.oldFingerprint = await code.fingerprintOf(hosts.generation)
+      this.#hasStarted = true
       return { host, pool, migrated }
     } catch (error) {
       for (const each of hosts.all) if (each.generation === generation) hosts.discard(each)
@@ -105,7 +200,8 @@ export class Rollout {
     const room = await scaler.roomForDeploy()
     const length = Math.min(old.length - 1, room.hosts)
     const heaps = old.reduce((sum, { heap }) => sum + fullness(heap), 0)
-    if (length < old.length - 1 && heaps > length + 1) {
+    // The heaps may be full because the old code leaks.
+    if (length < old.length - 1 && heaps > length + 1 && !this.isUrgent) {
       throw new Error(
         `the workers do not fit into ${length + 1} new host processes: ${room.remedy}`,
       )
@@ -122,7 +218,14 @@ export class Rollout {
         this.note = `stored states of ${name} tried: ${tried}; the deploy first tests whether \`migrate\` can convert them`
       }
       const timeoutMs = move.copyTimeoutMs + requestTimeoutMs
-      await checkStoredStates(this.#deps, { ...check, timeoutMs, onProgress }, name)
+      const own = {
+        ...check,
+        timeoutMs,
+        onProgress,
+        acceptedVersion: () => this.#acceptedVersion(name),
+        hasNewerStates: this.#deps.newerCode.has(name),
+      }
+      if (await checkStoredStates(this.#deps, own, name)) this.oneWay.push(name)
     }
     this.note = undefined
   }
@@ -134,12 +237,13 @@ export class Rollout {
     const inOrder = [...all.filter(isPreferred), ...all.filter((worker) => !isPreferred(worker))]
     const old = Map.groupBy(inOrder, ({ id }) => id.class)
     return Promise.all(
-      Array.from(classes.keys(), (name) => {
+      Array.from(classes.keys(), async (name) => {
         const search = {
           node: this.#init.node,
           held: this.held,
           keepsNode: keepsNode(classes, name),
           isLimited: classes.get(name)!.perNodeMax !== undefined,
+          isLoaded: this.#deps.hosts.isDormant || (await this.#acceptedVersion(name)) !== undefined,
         }
         return findCanaries(this.#deps, search, name, old.get(name) ?? [])
       }),
@@ -148,7 +252,9 @@ export class Rollout {
 
   /** All workers are in the new hosts. The old ones end. */
   acceptWorkers(host: HostProcess): void {
-    const { hosts, code, failedTurns } = this.#deps
+    const { hosts, code, failedTurns, newerCode } = this.#deps
+    this.#direction = undefined
+    newerCode.clear()
     failedTurns.deployed(this.generation, hosts.generation)
     hosts.settle(this.generation)
     code.accepted(this.fingerprint)
@@ -176,7 +282,8 @@ export class Rollout {
 
   /** New workers open in `before` again. New hosts end unless workers are left in them. */
   giveUp(before: HostProcess | undefined, { hasServed = false } = {}): void {
-    const { hosts, pools, open, images, code } = this.#deps
+    const { hosts, pools, open, images, code, newerCode } = this.#deps
+    this.#direction = undefined
     for (const pool of pools.all) {
       if (pool.generation !== this.generation || pool.retiring) continue
       if (hasServed || pool === pools.current) pools.withdraw(pool, GRACE_MS)
@@ -188,7 +295,7 @@ export class Rollout {
       if (hosts.siblings().includes(each) || each.onlyWorker || each.retiring) continue
       if (open.openIn(each).length === 0) void hosts.retire(each, { graceMs: GRACE_MS })
     }
-    images.settle(hosts.generation)
+    images.settle(hosts.generation, ...newerCode.generations)
     code.refused(this.#changedFiles)
   }
 }

@@ -16,6 +16,8 @@ import type { OpenWorkers } from '../processes/open-workers.ts'
 
 /** Workers that the store reads at a time, so that its other calls do not wait for long. */
 const PAGE = 1_000
+/** That of a class which declares none. */
+const FIRST_VERSION = 1
 
 export interface StoredStatesDeps {
   readonly hosts: Hosts
@@ -33,23 +35,31 @@ export interface StoredStatesCheck {
   readonly timeoutMs: number
   /** Another node has tried this code on all states, so this one tries only its own. */
   readonly ownStatesOnly: boolean
+  /** The version of the class in the accepted code. Undefined: that code does not load. */
+  readonly acceptedVersion: () => Promise<number | undefined>
+  /** See `NewerCode.has`. */
+  readonly hasNewerStates: boolean
   /** Collects the workers that are not tried here. They must move, which tries them, and not be released. */
   readonly held: Set<string>
   readonly onProgress: (tried: number) => void
 }
 
-/** Throws `ARIES_E_CLASS_OLDER` or `ARIES_E_MIGRATE_FAILED`. Reads no state unless the version of the class changes. */
+/**
+ * Resolves with whether the new code writes states that the accepted code cannot read. Throws `ARIES_E_CLASS_OLDER` or
+ * `ARIES_E_MIGRATE_FAILED`. Reads no state unless the version of the class may change.
+ */
 export async function checkStoredStates(
   deps: StoredStatesDeps,
   check: StoredStatesCheck,
   className: string,
-): Promise<void> {
+): Promise<boolean> {
   const { hosts, store } = deps
   const version = await check.next.classVersion(className)
-  const runningVersion = async (): Promise<number | undefined> =>
-    (await hosts.started())?.classVersion(className).catch(() => undefined)
+  const { acceptedVersion, hasNewerStates } = check
   // To start a process just to ask it costs more than the search.
-  if (hosts.current && ((await runningVersion()) ?? version) === version) return
+  if (!hosts.isDormant && !hasNewerStates && (await acceptedVersion()) === version) return false
+  /** A state has the version of the new code, so that version was accepted before. */
+  let hasServed = false
   let tried = 0
   let listed = 0
   let page: ListedWorker[] = []
@@ -57,14 +67,16 @@ export async function checkStoredStates(
     page = await store.workers({ class: className, after: page.at(-1)?.id, limit: PAGE })
     listed += page.length
     const different = page.filter((worker) => worker.version > 0 && worker.version !== version)
+    hasServed ||= !hasNewerStates && page.some((worker) => worker.version === version)
     if (different.length === 0) continue
-    const running = (await runningVersion()) ?? version
-    if (running === version) return
+    const running = await acceptedVersion()
+    if (running === version && !hasNewerStates) return false
     const newer = different.find((worker) => isOlder(version, worker.version))
-    if (newer && isOlder(version, running)) {
+    if (newer && (running === undefined || hasNewerStates || isOlder(version, running))) {
       const versions = `its state has version ${versionText(newer.version)}, but the new class has version ${versionText(version)}`
       throw refusal('ARIES_E_CLASS_OLDER', newer.id, versions)
     }
+    if (running === undefined ? hasServed : running === version) continue
     const queue = different.filter((worker) =>
       needsTrial(deps, check, worker, listed > MOVED_SLEEPERS_MAX),
     )
@@ -77,6 +89,8 @@ export async function checkStoredStates(
       },
     ).finally(() => queue.splice(0))
   } while (page.length === PAGE)
+  if (hosts.isDormant) return false
+  return isOlder((await acceptedVersion()) ?? (hasServed ? version : FIRST_VERSION), version)
 }
 
 /** `areMany`: the deploy will release sleepers. Otherwise it moves all open workers. */

@@ -78,6 +78,8 @@ interface OwnershipInit extends EvictionsInit {
     how: { isOwned: boolean; isReturning: boolean },
   ) => string | undefined
   readonly classes: () => Config['classes']
+  /** See `NewerCode.hostFor`. */
+  readonly hostWithNewerCode: (id: WorkerId) => Promise<HostProcess | undefined>
 }
 
 /** Finds the owner of a worker, or gives it one: see docs/internals/ownership.md. */
@@ -367,7 +369,13 @@ export class Ownership {
     if (open && open.host.port !== 0) return Promise.resolve(this.#address(open))
     let opening = this.#opening.get(name)
     if (!opening) {
-      opening = this.#activate(id, order).finally(() => this.#opening.delete(name))
+      opening = this.#activate(id, order)
+        .catch(async (error: unknown) => {
+          const host = isClassOlder(error) && (await this.#init.hostWithNewerCode(id))
+          if (!host) throw error
+          return this.#activate(id, order, host)
+        })
+        .finally(() => this.#opening.delete(name))
       this.#opening.set(name, opening)
     }
     return this.#untilLost(opening, () => this.#cannotOpen())
@@ -398,7 +406,7 @@ export class Ownership {
     return working
   }
 
-  async #activate(id: WorkerId, order: OpenOrder): Promise<OwnerAddress> {
+  async #activate(id: WorkerId, order: OpenOrder, chosen?: HostProcess): Promise<OwnerAddress> {
     const incarnation = this.#init.lease.incarnation
     if (incarnation === 0) throw this.#cannotOpen()
     const { isFull, count } = this.#deps.open
@@ -422,7 +430,7 @@ export class Ownership {
       this.#deps.open.retireEpoch(id, owned.epoch)
       throw new AriesError('ARIES_E_NO_NODE', refusal)
     }
-    const host = await this.#hostFor(id, owned, decision)
+    const host = chosen ?? (await this.#hostFor(id, owned, decision))
     const mode = given ? 'handover' : 'takeover'
     const { nowMs } = this.#deps.world.clock
     const beganMs = nowMs()

@@ -31,6 +31,8 @@ interface MoverInit {
   readonly address: string
   /** Whether the worker has its own host process on every node. */
   readonly isIsolated: (id: WorkerId) => boolean
+  /** Whether the process runs code that the node has not accepted. */
+  readonly isAhead: (host: HostProcess) => boolean
   /** Whether the configuration declares the class. */
   readonly isDeclared: (className: string) => boolean
   /** Whether the host processes of other nodes start with their first worker. */
@@ -89,9 +91,11 @@ export class Mover {
     const shared = !this.#init.isIsolated(id)
     const { load } = this.#deps.membership.member(to)!
     const hasOneHost = !load || loopsOf(withLoops(load)) === 1
-    if (shared && hasOneHost && !this.#init.hostsStartOnDemand)
+    const isAhead = open !== undefined && this.#init.isAhead(open.host)
+    if (shared && hasOneHost && !isAhead && !this.#init.hostsStartOnDemand)
       return this.#run(id, target, decision)
-    const { port } = await this.#deps.peers.call(to, 'berth', shared ? { ...id, shared } : id)
+    const wish = { ...id, ...(shared && { shared }), ...(isAhead && { isAhead }) }
+    const { port } = await this.#deps.peers.call(to, 'berth', wish)
     return this.#run(id, { ...target, port }, decision)
   }
 

@@ -74,10 +74,10 @@ export class CodeImages {
     return this.#open('wx+')
   }
 
-  /** Processes that start from now on are of that generation or later. Closes the other images. */
-  settle(generation: number): void {
+  /** Processes that start from now on are of these generations, or of later ones. Closes the other images. */
+  settle(...generations: readonly number[]): void {
     for (const [each, file] of this.#files) {
-      if (each === generation) continue
+      if (generations.includes(each)) continue
       this.#files.delete(each)
       if (file !== undefined) closeSync(file)
     }

@@ -156,6 +156,10 @@ export class HostProcess extends ServerProcess<HostMethods> {
   unused = true
   #readLeaseMs: number | undefined
   readonly #versions = new Map<string, Promise<number>>()
+  /** The last answers of `classVersion`, for the time when the process no longer answers. */
+  readonly knownVersions = new Map<string, number>()
+  /** Each class has loaded, or has failed to load. */
+  hasLoaded = false
   /** The names of the workers that are moving here. */
   readonly #arriving = new Set<string>()
   /** The epochs of the workers that are being opened here, by name. */
@@ -331,14 +335,19 @@ export class HostProcess extends ServerProcess<HostMethods> {
     if (!version) {
       version = this.call('version', { class: name })
       this.#versions.set(name, version)
-      version.catch(() => this.#versions.delete(name))
+      version.then(
+        (known) => this.knownVersions.set(name, known),
+        () => this.#versions.delete(name),
+      )
     }
     return version
   }
 
   /** Loads every class now. Rejects with the error of the first one that does not load. */
   async load(): Promise<void> {
-    await this.call('load')
+    await this.call('load').finally(() => {
+      this.hasLoaded = true
+    })
     this.loopMean.restart()
     // Each claim names the version. After a failover nobody should wait for it.
     for (const name of this.#classes) this.classVersion(name).catch(() => undefined)

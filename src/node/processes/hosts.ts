@@ -1,4 +1,5 @@
 import { isDeepStrictEqual } from 'node:util'
+import { AriesError } from '../../base/errors.ts'
 import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
 import { memoryBytesMax } from '../../base/resources.ts'
 import { sleep } from '../../base/world.ts'
@@ -63,6 +64,10 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
   chooseHost: (id: WorkerId) => HostProcess | undefined = () => undefined
   /** When a process with the accepted code has last crashed. */
   crashedMs = Number.NEGATIVE_INFINITY
+  /** The versions of the accepted classes, as processes that have ended have told them. */
+  readonly #knownVersions = new Map<string, number>()
+  /** The starts of `hostWith`, by generation. */
+  readonly #starts = new Map<number, Promise<HostProcess>>()
   #hasHadWorker = false
   /** When the incarnation was last confirmed, by the machine's clock. */
   #readLeaseMs: number | undefined
@@ -89,6 +94,7 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
       start: async (id, generation) => {
         const host = this.create(generation, id)
         await this.launch(host)
+        this.#mustBeWanted(host)
         if (this.quarantine.has(id)) host.tell('kill-first')
         return host
       },
@@ -101,6 +107,11 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
   /** Whether new workers can open here, even if they have to wait for the first process. */
   get isOpen(): boolean {
     return this.current !== undefined || this.#isDormant
+  }
+
+  /** Whether the first process starts on demand, and no worker has needed it yet. */
+  get isDormant(): boolean {
+    return this.#isDormant
   }
 
   /** The processes that may hold workers, the current one first. */
@@ -200,13 +211,56 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
   /** The process in which to open a worker that is not in one already. `lastHost`: the one here that has had it. */
   async hostFor(id: WorkerId, lastHost = 0): Promise<HostProcess | undefined> {
     const chosen = this.chooseHost(id)
-    if (this.isIsolated(id)) return this.#isolated.get(id, chosen?.generation ?? this.generation)
+    if (this.isIsolated(id))
+      return this.#isolated.get(id, (chosen ?? this.current ?? this).generation)
     if (chosen) return this.cheapest(chosen)
     const replacement = await this.#replacements.get(lastHost)
     if (replacement && this.siblings().includes(replacement) && !replacement.isSilent)
       return replacement
     if (replacement?.crashed) return this.hostFor(id, replacement.id)
     return this.cheapest(await this.started())
+  }
+
+  /** The process in which to open a worker with code that the node has not accepted. Starts one if none runs. */
+  async hostWith(generation: number, id: WorkerId, loadTimeoutMs: number): Promise<HostProcess> {
+    if (this.isIsolated(id)) return this.#isolated.replace(id, generation)
+    const running = this.shared.find((host) => host.generation === generation && host.isUsable)
+    const start =
+      this.#starts.get(generation) ??
+      running ??
+      this.begin(generation, loadTimeoutMs).finally(() => this.#starts.delete(generation))
+    if (start instanceof Promise) this.#starts.set(generation, start)
+    const host = await start
+    this.#mustBeWanted(host)
+    if (!running) this.#admit(host)
+    return host
+  }
+
+  /** Throws, and ends the process, if a deploy has replaced its code while it started. */
+  #mustBeWanted(host: HostProcess): void {
+    if (host.generation >= this.generation) return
+    if (host.unused) this.discard(host)
+    throw new AriesError('ARIES_E_NO_TARGET', 'a deploy has just replaced the code; try again')
+  }
+
+  /**
+   * The version of a class in the accepted code. That code may hang or crash, so after `waitMs` an earlier answer
+   * counts. Undefined: the class has never loaded.
+   */
+  async acceptedVersion(name: string, waitMs: number): Promise<number | undefined> {
+    const asked = this.current?.classVersion(name).catch(() => undefined)
+    const answer = await Promise.race([asked, sleep(this.deps.world.clock, waitMs)])
+    const earlier = this.all
+      .filter(({ generation }) => generation === this.generation)
+      .map(({ knownVersions }) => knownVersions.get(name))
+    return [answer, ...earlier, this.#knownVersions.get(name)].find(
+      (version) => typeof version === 'number',
+    )
+  }
+
+  override settle(generation: number): void {
+    this.#knownVersions.clear()
+    super.settle(generation)
   }
 
   /** The current process. Starts the first one if that starts on demand, and waits for it for a limited time. */
@@ -353,6 +407,9 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
 
   protected onCurrent(host: HostProcess, before: HostProcess | undefined): void {
     if (before) for (const old of this.siblings(before)) void old.claimNone()
+    // Old code that waits at its top for a dead service would keep the workers that it opens from the new code.
+    for (const old of this.all)
+      if (old.generation < host.generation && !old.hasLoaded && !old.onlyWorker) old.giveUpOpening()
     this.#isDormant = false
     host.isEmptying = false
     this.#admit(host)
@@ -399,6 +456,8 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
       this.quarantine.crashed(host, host === this.current ? undefined : this.current)
     if (host.crashed && host.generation === this.generation)
       this.crashedMs = this.deps.world.clock.nowMs()
+    if (host.generation === this.generation)
+      for (const [name, version] of host.knownVersions) this.#knownVersions.set(name, version)
     if (host.onlyWorker) this.#isolated.down(host, ranMs)
     const hasSiblings = this.max > 1 && this.shared.some(({ isUsable }) => isUsable)
     const isReplaced =

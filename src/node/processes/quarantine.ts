@@ -37,6 +37,11 @@ export class Quarantine {
     this.#untilMs.set(formatWorkerId(id), nowMs + QUARANTINE_MS)
   }
 
+  /** The code that has crashed is replaced. */
+  clear(): void {
+    this.#untilMs.clear()
+  }
+
   /** Workers open in that process from now on. After a crash, it records whose code runs. */
   recordRunning(host: HostProcess | undefined): void {
     if (this.#clock.nowMs() < this.#recordUntilMs) host?.record(QUARANTINE_MS)

@@ -1,5 +1,6 @@
 /** The course of a trial: takes the reports of the nodes, and gives the next order. Pure. */
 import {
+  CANCELLED,
   type Finding,
   isAtLeast,
   isUndoing,
@@ -49,7 +50,8 @@ export class Course {
     this.#runningMs += elapsedMs
     for (const report of reports) this.#reports.set(report.node, report)
     const { waitsFor: _, ...info } = this.#info
-    this.#info = { ...info, lostNodes }
+    const isFinal = reports.some((report) => report.isFinal)
+    this.#info = { ...info, lostNodes, ...(isFinal && { isFinal }) }
     this.#followOthers()
     const isReached = this.#present.every((report) => report?.reached === this.#info.stage)
     const hasStoreTrouble = this.#present.some((report) => report?.hasStoreTrouble)
@@ -130,7 +132,8 @@ export class Course {
     const waitsFor = doubt && `more data about the ${doubt}`
     this.#info = { ...(waitsFor && { waitsFor }), ...this.#info, leftMs, comparisons, migrated }
     if (finding) {
-      this.#undo(finding)
+      if (this.#info.isFinal) this.#cutShort(finding, mayGoOn)
+      else this.#undo(finding)
       return
     }
     if (stage === 'share' && this.#stageMs >= Math.min(UNMET_MS, dueMs / 3))
@@ -147,7 +150,10 @@ export class Course {
   /** What ends the trial without a look at the traffic. */
   #failure(): Finding | undefined {
     const reports = [...this.#reports.values()]
-    const failed = reports.find(({ failure }) => failure !== undefined)
+    const failures = reports.filter(({ failure }) => failure !== undefined)
+    // A trial that is final waits for the moves after a cancellation, but not for a node that has failed.
+    const failed =
+      failures.find(({ failure }) => this.#info.isFinal && failure !== CANCELLED) ?? failures[0]
     if (failed) return { reason: failed.failure! }
     const [first, ...others] = reports.filter(({ release }) => release?.fingerprint !== undefined)
     const other = others.find(({ release }) => release!.fingerprint !== first!.release!.fingerprint)
@@ -155,6 +161,15 @@ export class Course {
     return {
       reason: `${other.node} has other code on its disk than ${first!.node}; give all machines the same files`,
     }
+  }
+
+  /** Ends a trial that cannot undo its code, so that a fix can follow. */
+  #cutShort(finding: Finding, haveWorkersMoved: boolean): void {
+    const isCancelled = finding.reason === CANCELLED
+    // The tasks must still follow the workers of all nodes.
+    if (isCancelled && !haveWorkersMoved) return
+    if (!isCancelled) this.#info = { ...this.#info, lateFinding: finding }
+    this.#enter('accepted')
   }
 
   #undo(finding: Finding): void {

@@ -4,6 +4,7 @@ import type { Logger } from '../../base/log.ts'
 import { sleep, type World } from '../../base/world.ts'
 import type { Config } from '../../config/schema.ts'
 import {
+  CANCELLED,
   EMPTY_REPORT,
   isAtLeast,
   isUndoing,
@@ -51,6 +52,7 @@ export class Participant {
   #release: ReleaseFacts | undefined
   #reached: Stage | undefined
   #failure: string | undefined
+  #isCancelled = false
   #staying: StayingWorkers = { count: 0, names: [] }
 
   constructor(deps: ParticipantDeps, init: ParticipantInit, order: TrialOrder) {
@@ -102,7 +104,7 @@ export class Participant {
   }
 
   cancel(): void {
-    this.#failure ??= 'the trial was cancelled'
+    this.#isCancelled = true
   }
 
   addTurns(generation: number, tallies: readonly Tally[]): void {
@@ -113,12 +115,14 @@ export class Participant {
     const { leader, term, stage, finding } = this.info
     // A node that has ended its part has nothing to do in the stages that the others still pass.
     const reached = this.isDone ? stage : this.#reached
+    const failure = this.#failure ?? (this.#isCancelled ? CANCELLED : undefined)
     return {
       ...EMPTY_REPORT,
       node: this.#init.node,
       follows: { leader, term, stage, ...(finding && { finding }) },
       ...(reached && { reached }),
-      ...(this.#failure !== undefined && { failure: this.#failure }),
+      ...(failure !== undefined && { failure }),
+      ...(this.codes?.isFinal && { isFinal: true }),
       hasStoreTrouble: this.#init.hasStoreTrouble(),
       ...(this.#release && { release: this.#release }),
       ...this.#observer?.take(),
@@ -185,7 +189,8 @@ export class Participant {
     const { stage } = info
     const isFirst = info.nodes.find((node) => !info.lostNodes.includes(node)) === this.#init.node
     const isDone = this.#reached === stage && codes.isComplete
-    if (isDone || this.#failure !== undefined || !(isFirst || isChecked)) return
+    const hasStopped = this.#failure !== undefined || (this.#isCancelled && !info.isFinal)
+    if (isDone || hasStopped || !(isFirst || isChecked)) return
     this.#reached = undefined
     try {
       this.#release ??= await codes.start(!isFirst)
@@ -233,6 +238,8 @@ export class Participant {
   }
 
   #fail(error: unknown): void {
+    // A cancellation may be the cause.
+    if (this.#isCancelled && !this.info.isFinal) return
     this.#failure ??= `${this.#init.node} cannot run the new code: ${toAriesError(error).message}`
   }
 }

@@ -2,7 +2,6 @@
 import { formatWorkerId, parseWorkerId, type WorkerId } from '../../base/identity.ts'
 import type { Config } from '../../config/schema.ts'
 import type { TrialPool } from '../../gossip/types.ts'
-import { isOlder } from '../../store/class-version.ts'
 import {
   isAtLeast,
   isUndoing,
@@ -57,6 +56,11 @@ export class TwoCodes {
     this.#init = init
   }
 
+  /** See `Rollout`. */
+  get isFinal(): boolean {
+    return this.#init.rollout.isFinal
+  }
+
   /** Whether the new processes run. */
   get isComplete(): boolean {
     return this.#host?.isUsable === true && this.#pool?.isUsable === true
@@ -98,16 +102,12 @@ export class TwoCodes {
 
   async start(ownStatesOnly: boolean): Promise<ReleaseFacts> {
     const { rollout, config } = this.#init
-    const old = await this.#deps.hosts.started()
+    await this.#deps.hosts.started()
     const { host, pool, migrated } = await rollout.start(ownStatesOnly)
     this.#host = host
     this.#pool = pool
     const classes = [...config().classes.keys()]
-    const oneWay: string[] = []
-    for (const name of classes) {
-      const before = await old?.classVersion(name).catch(() => undefined)
-      if (before !== undefined && isOlder(before, await host.classVersion(name))) oneWay.push(name)
-    }
+    const { oneWay } = rollout
     this.#oneWay = oneWay
     return {
       fingerprint: rollout.fingerprint,
@@ -126,6 +126,8 @@ export class TwoCodes {
     if (!this.#host?.isUsable) this.#host = await rollout.startHost()
     if (!this.#pool?.isUsable) this.#pool = await pools.begin(rollout.generation)
     if (this.stop.why !== undefined || stage === 'starting') return
+    await (stage === 'share' ? rollout.beforeFirstShare() : rollout.beforeAllWorkers())
+    if (this.stop.why !== undefined) return
     this.#stage = stage
     if (stage === 'share') return this.#moveFirstShare(first)
     if (hosts.current?.generation !== rollout.generation) hosts.promote(this.#host)
@@ -156,6 +158,7 @@ export class TwoCodes {
   /** No more tasks and workers get the new code. */
   recall(): void {
     this.stop.because('the trial is undone')
+    this.#init.rollout.turnBack()
     this.#stage = 'undoing'
     this.#placements = { onOld: [], onNew: [], compared: [] }
   }

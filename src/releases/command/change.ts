@@ -5,7 +5,7 @@ import { buffer } from 'node:stream/consumers'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { bytes, count } from '../../admin/text.ts'
 import { AriesError, toAriesError } from '../../base/errors.ts'
-import { accepted, ended } from '../shared/ledger.ts'
+import { accepted, ended, type Terms } from '../shared/ledger.ts'
 import {
   bytesOf,
   changesOf,
@@ -15,16 +15,18 @@ import {
   refuse,
 } from '../shared/manifest.ts'
 import { type Findings, LONG_STEP_MS, type Offer } from '../shared/steps.ts'
-import type { Cluster, Reached } from './cluster.ts'
+import type { Cluster, LeftBehind, Reached } from './cluster.ts'
 import { tryOnFront } from './front-trial.ts'
 import type { Packed } from './pack.ts'
-import { changeLines, restartLines } from './texts.ts'
+import { type NodeAdmin, switchCode } from './switch-code.ts'
+import { changeLines, failureText, finalText, restartLines, unsavedText } from './texts.ts'
 
 /** A server limits the time of a request, so a large release takes several. */
 const BATCH_BYTES = 32 * 1024 ** 2
 const TRIAL_MS_DEFAULT = 30_000
 const SETTLE_MS_MAX = 180_000
 const POLL_MS = 100
+const BRIEF_MS = 3_000
 
 /** What the command line lends to a change. */
 export interface Tools {
@@ -36,8 +38,8 @@ export interface Tools {
     admin: string,
     nodes: readonly string[],
     trialMs: number,
-    goesBack: boolean,
   ) => Promise<string | undefined>
+  readonly nodeAdmin: NodeAdmin
   /** Aborted by Ctrl-C. */
   readonly signal: AbortSignal
 }
@@ -59,6 +61,8 @@ export interface ChangeResult {
   readonly members: readonly string[]
   /** They fetch the release when they are back. */
   readonly away: readonly string[]
+  /** `--force` has gone on without them. They catch up by themselves. */
+  readonly leftBehind: readonly LeftBehind[]
   readonly sentBytes: number
   readonly restarts: readonly string[]
   /** Members that do not serve the accepted release, each with its reason. */
@@ -74,6 +78,8 @@ export class Change {
   #sentBytes = 0
   /** Whether clients may have met the release. */
   #hasServed = false
+  /** The nodes on which the code has passed its trial. */
+  #tried: readonly Reached[] = []
 
   constructor(cluster: Cluster, plan: Plan, tools: Tools) {
     this.#cluster = cluster
@@ -87,50 +93,93 @@ export class Change {
     const cluster = this.#cluster
     const { release, packed, commit } = this.#plan
     const kind = packed ? 'push' : 'rollback'
-    await cluster.begin({ kind, release, atMs: Date.now(), by: author(), commit })
+    const entry = { kind, release, atMs: Date.now(), by: author(), commit } as const
+    const other = await cluster.begin({ ...entry, ...(this.#isUrgent && { isUrgent: true }) })
+    if (other) this.#tools.remark(`taking over from the ${other.kind} of ${other.by}`)
+    const complaints: string[] = []
     try {
-      await cluster.spread(cluster.members)
+      await cluster.announce(other)
+      if (this.#isUrgent || cluster.isForced) await this.#makeWay()
       await this.#deliver()
       await this.#check()
       await this.#try()
       this.#tools.signal.throwIfAborted()
     } catch (error) {
-      throw await this.#giveUp(error)
+      complaints.push(await this.#giveUp(error))
     }
-    const all = [...this.#findings.values()]
-    const epoch = all.find(({ epochs }) => (epochs.pushed ?? 0) >= epochs.active)?.epochs.pushed
-    // After all machines were replaced, only the store remembers that file, and members would wait for it for ever.
-    const map = all.every(({ lacksMap }) => lacksMap) ? undefined : cluster.ledger.map
-    await cluster.decide(accepted({ ...cluster.ledger, map }, epoch)).catch((error: AriesError) => {
-      const problem = `it is not known whether the ${kind} was recorded: ${error.message}`
-      const todo = `if \`aries releases\` still shows the old release as current, run the ${kind} again`
-      throw new AriesError(error.code, `${problem}\n${todo}`)
-    })
+    await cluster
+      .update((ledger) => accepted(ledger, this.#terms))
+      .catch((error: AriesError) => {
+        const problem = `it is not known whether the ${kind} was recorded: ${error.message}`
+        const todo = `if \`aries releases\` still shows the old release as current, run the ${kind} again`
+        throw new AriesError(error.code, `${problem}\n${todo}`)
+      })
+    const failures = [...complaints, ...(await this.#settle(true))]
     return {
       cluster: cluster.name,
       release,
       members: cluster.members
         .filter((each) => !this.#findings.get(each)!.leaves)
         .map(({ id }) => id),
-      away: cluster.unreached.map(({ id }) => id),
+      away: cluster.away,
+      leftBehind: cluster.leftBehind,
       sentBytes: this.#sentBytes,
       restarts: restartLines(this.#findings),
-      failures: await this.#settle(true),
+      failures,
     }
+  }
+
+  /** The running code may be broken, so nothing waits for it. */
+  get #isUrgent(): boolean {
+    const { packed, trialMs } = this.#plan
+    return !packed || (this.#cluster.isForced && trialMs === 0)
+  }
+
+  get #terms(): Terms {
+    const all = [...this.#findings.values()]
+    return {
+      epoch: all.find(({ epochs }) => (epochs.pushed ?? 0) >= epochs.active)?.epochs.pushed,
+      lacksMap: all.every(({ lacksMap }) => lacksMap),
+      readsAllStates: this.#running('node', ({ needsDeploy }) => needsDeploy).length > 0,
+    }
+  }
+
+  /** The members that serve now, and will go on serving. */
+  #running(role: Reached['role'], holds: (findings: Findings) => boolean = () => true): Reached[] {
+    return this.#cluster.members.filter((member) => {
+      const findings = this.#findings.get(member)!
+      return member.role === role && !member.state.isWaiting && !findings.leaves && holds(findings)
+    })
+  }
+
+  /** A deploy or trial that runs on a node would keep this change waiting. */
+  async #makeWay(): Promise<void> {
+    const nodes = this.#cluster.members.filter(({ role }) => role === 'node')
+    await Promise.allSettled(
+      nodes.map(({ client }) => client.call('giveway', this.#push, BRIEF_MS)),
+    )
   }
 
   async #deliver(): Promise<void> {
     const { packed } = this.#plan
-    const byFolder = Map.groupBy(this.#cluster.members, ({ state }) => state.folderId)
-    const receivers = Array.from(byFolder.values(), ([first]) => first!)
-    await this.#cluster.each(receivers, (member) =>
-      packed ? this.#send(member, packed) : member.client.call('fetch', this.#push, LONG_STEP_MS),
-    )
-    if (!packed) return
-    this.#tools.remark(`sent ${bytes(this.#sentBytes)} to ${count(receivers.length, 'machine')}`)
+    const { remark } = this.#tools
+    const deliver = async (member: Reached): Promise<void> => {
+      if (packed) return this.#send(member, packed)
+      const { warning } = await member.client.call('fetch', this.#push, LONG_STEP_MS)
+      if (warning) remark(`warning: ${member.id}: ${warning}`)
+    }
+    // The members of a machine share its folder.
+    const byFolder = new Map<string, Promise<void>>()
+    const served = await this.#cluster.some(this.#cluster.members, (member) => {
+      const { folderId } = member.state
+      if (!byFolder.has(folderId)) byFolder.set(folderId, deliver(member))
+      return byFolder.get(folderId)!
+    })
+    const machines = new Set(Array.from(served.keys(), ({ state }) => state.folderId))
+    if (packed) remark(`sent ${bytes(this.#sentBytes)} to ${count(machines.size, 'machine')}`)
   }
 
-  async #send({ client }: Reached, { folder, manifest, text }: Packed): Promise<object> {
+  async #send({ client }: Reached, { folder, manifest, text }: Packed): Promise<void> {
     const { missing = [] } = await client.read<Offer>(client.stream('offer', this.#push, text))
     for (const batch of inBatches(missing.map((i) => manifest.entries[i]!))) {
       this.#tools.signal.throwIfAborted()
@@ -138,7 +187,6 @@ export class Change {
       await client.read(client.stream('fill', this.#push, contents))
       this.#sentBytes += bytesOf(batch)
     }
-    return {}
   }
 
   async #check(): Promise<void> {
@@ -146,16 +194,18 @@ export class Change {
     const { remark, confirm, signal } = this.#tools
     const { release, packed } = this.#plan
     const input = { ...this.#push, isRollback: !packed }
-    const [all, before, after] = await Promise.all([
-      this.#cluster.each(members, ({ client }) => client.call('check', input, LONG_STEP_MS)),
+    const check = ({ client }: Reached) => client.call('check', input, LONG_STEP_MS)
+    const [findings, before, after] = await Promise.all([
+      this.#cluster.some(members, check, { judges: true }),
       this.#manifestOf(ledger.accepted),
       packed?.manifest ?? this.#manifestOf(release),
     ])
-    this.#findings = new Map(members.map((member, i) => [member, all[i]!]))
+    this.#findings = findings
+    const all = [...findings.values()]
     for (const line of changeLines(this.#findings, before && after && changesOf(before, after)))
       remark(line)
     signal.throwIfAborted()
-    const losses = [...new Set(all.flatMap((findings) => findings.losses))]
+    const losses = [...new Set(all.flatMap((each) => each.losses))]
     const risks = [
       losses.length > 0 &&
         `This removes ${losses.join(', ')}, which had traffic in the last 15 minutes.`,
@@ -180,84 +230,93 @@ export class Change {
     }
   }
 
-  /** A configuration is easier to undo than code, so it comes first, unless its routes need new modules. */
+  /** The code comes first, because new pages and routes may need it. */
   async #try(): Promise<void> {
-    const running = [...this.#findings].filter(
-      ([{ state }, { leaves }]) => !state.isWaiting && !leaves,
-    )
-    const having = (role: string, holds: (findings: Findings) => boolean): Reached[] =>
-      running
-        .filter(([member, each]) => member.role === role && holds(each))
-        .map(([member]) => member)
     const { trialMs: asked = TRIAL_MS_DEFAULT } = this.#plan
-    const trialMs = asked === 'configured' ? (running[0]?.[1].trialMs ?? 0) : asked
-    const deploying = having('node', ({ needsDeploy }) => needsDeploy)
-    const tryCode = async (): Promise<void> => {
-      const staging = having('node', ({ needsDeploy, addsModules }) => needsDeploy || addsModules)
-      await this.#cluster.each(staging, ({ client }) =>
-        client.call('stage', this.#push, LONG_STEP_MS),
-      )
-      if (deploying.length === 0) return
-      const ms = running.some(([, { hasModules }]) => hasModules) ? trialMs : 0
-      this.#hasServed ||= ms > 0
-      const failure = await this.#tools.deploy(
-        deploying[0]!.address,
-        deploying.map(({ id }) => id),
-        ms,
-        this.#plan.goesBack === true,
-      )
-      if (failure !== undefined) refuse(failure)
-    }
-    const tryConfig = async (): Promise<Reached | undefined> => {
-      const isChanged = ({ routes, settings }: Findings): boolean =>
-        [settings, ...Object.values(routes)].some((list) => list.length > 0)
-      if (trialMs === 0 || having('front', isChanged).length === 0) return undefined
-      this.#hasServed = true
-      const { release } = this.#plan
-      const fronts = having('front', () => true)
-      return tryOnFront({
-        ...this.#tools,
-        cluster: this.#cluster,
-        fronts,
-        release,
-        durationMs: trialMs / 2,
-      })
-    }
-    if (running.some(([, { addsModules }]) => addsModules)) {
-      await tryCode()
-      await tryConfig()
-      return
-    }
-    const front = await tryConfig()
-    // Its served files may need the new code.
-    if (front && deploying.length > 0)
-      await this.#cluster.each([front], ({ client }) =>
-        client.call('unstage', this.#push, LONG_STEP_MS),
-      )
-    await tryCode()
+    const [first] = [...this.#running('front'), ...this.#running('node')]
+    const trialMs =
+      asked === 'configured' ? ((first && this.#findings.get(first)!.trialMs) ?? 0) : asked
+    await this.#tryCode(trialMs)
+    const isChanged = ({ routes, settings }: Findings): boolean =>
+      [settings, ...Object.values(routes)].some((list) => list.length > 0)
+    if (trialMs === 0 || this.#running('front', isChanged).length === 0) return
+    this.#hasServed = true
+    await tryOnFront({
+      ...this.#tools,
+      cluster: this.#cluster,
+      fronts: this.#running('front'),
+      release: this.#plan.release,
+      durationMs: trialMs / 2,
+    })
   }
 
-  /** Records the failure, and waits until the members are back. Returns the error for the user. */
-  async #giveUp(thrown: unknown): Promise<AriesError> {
+  async #tryCode(trialMs: number): Promise<void> {
     const cluster = this.#cluster
+    const { nodeAdmin: admin, signal, deploy } = this.#tools
+    const stage = async (members: readonly Reached[]): Promise<void> => {
+      const input = { ...this.#push, terms: this.#terms }
+      const ask = ({ client }: Reached) => client.call('stage', input, LONG_STEP_MS)
+      await cluster.some(members, ask, { judges: true })
+    }
+    await stage(this.#running('node', ({ needsDeploy, addsModules }) => needsDeploy || addsModules))
+    const nodes = this.#running('node', ({ needsDeploy }) => needsDeploy)
+    if (nodes.length === 0) return
+    const goesBack = this.#plan.goesBack === true
+    if (this.#isUrgent) {
+      // The newer pages and routes go before the code that they may need.
+      const onLoaded = () => stage(goesBack ? this.#running('front') : [])
+      return switchCode({ cluster, nodes, admin, goesBack, signal, onLoaded })
+    }
+    const ms = this.#running('node', ({ hasModules }) => hasModules).length > 0 ? trialMs : 0
+    this.#hasServed ||= ms > 0
+    const ids = nodes.map(({ id }) => id)
+    const failure = await deploy(nodes[0]!.address, ids, ms)
+    if (failure !== undefined) refuse(failure)
+    if (ms > 0) this.#tried = nodes
+  }
+
+  /** Undoes code that has passed its trial. By themselves, the nodes would not take their tasks back first. */
+  async #takeCodeBack(): Promise<void> {
+    const cluster = this.#cluster
+    const nodes = this.#tried
+    for (const members of [this.#running('front'), nodes])
+      await cluster.each(members, ({ client }) => client.call('unstage', this.#push, LONG_STEP_MS))
+    const admin = { ...this.#tools.nodeAdmin, onDeployed: () => undefined }
+    await switchCode({ cluster, nodes, admin, goesBack: true })
+  }
+
+  /**
+   * Records the failure, waits until the members are back, and throws the error for the user. If the release is accepted
+   * already, it resolves with what the user has to know instead.
+   */
+  async #giveUp(thrown: unknown): Promise<string> {
+    const cluster = this.#cluster
+    const { release } = this.#plan
     const isCancelled = this.#tools.signal.aborted && !(thrown instanceof AriesError)
     const { code, message } = isCancelled
       ? new AriesError('ARIES_E_RELEASE_REFUSED', 'the command was cancelled')
       : toAriesError(thrown, 'ARIES_E_FILE')
+    const own = () => cluster.ledger.history.findLast(({ token }) => token === cluster.token)
+    // The nodes may have written the ledger.
+    const isKnown = await cluster.readLedger().then(
+      () => true,
+      () => false,
+    )
+    if (this.#tried.length > 0 && !own()?.isFinal) await this.#takeCodeBack().catch(() => undefined)
     const outcome = this.#hasServed ? 'undone' : 'refused'
-    const failures = await cluster.decide(ended(cluster.ledger, outcome, message)).then(
-      () => this.#settle(false),
-      // The members go back when they no longer hear from this command.
-      () => [],
-    )
-    const { accepted: current } = cluster.ledger
-    return new AriesError(
-      code,
-      [
-        `release ${this.#plan.release} is ${outcome}${current ? `, and the cluster keeps ${current}` : ''}:`,
-        ...[message, ...failures].map((text) => text.replace(/^/gm, '  ')),
-      ].join('\n'),
-    )
+    const isRecorded =
+      isKnown &&
+      (await cluster
+        .update((ledger) => (own()?.isFinal ? ledger : ended(ledger, outcome, message)))
+        .then(
+          () => true,
+          () => false,
+        ))
+    if (own()?.isFinal) return finalText(message)
+    // Otherwise the members go back when they no longer hear from this command.
+    const failures = isRecorded ? await this.#settle(false) : []
+    const { ledger } = cluster
+    throw new AriesError(code, failureText({ release, outcome, ledger }, [message, ...failures]))
   }
 
   /** Tells the members the outcome. Fronts come first, because they must stop sending to what the nodes drop. */
@@ -267,6 +326,7 @@ export class Change {
     const isFirst = (member: Reached): boolean =>
       member.role === 'front' && !waiting.includes(member)
     const failures: string[] = []
+    const told = this.#cluster.tellLeftBehind()
     for (const group of [members.filter(isFirst), members.filter((member) => !isFirst(member))]) {
       await Promise.all(
         group.map(async (member) => {
@@ -276,6 +336,7 @@ export class Change {
         }),
       )
     }
+    await told
     return failures
   }
 
@@ -289,7 +350,11 @@ export class Change {
       try {
         await client.call('adopt', { ledger })
         if (isAccepted && this.#findings.get(member)!.leaves) return undefined
-        const { isSettled, isReady, trouble } = await client.call('state', {})
+        const state = await client.call('state', {})
+        const { isSettled, isReady, trouble, unsaved } = state
+        // The next command has begun, and decides what the member serves.
+        if (state.ledger.version > ledger.version) return undefined
+        if (isSettled && unsaved) this.#tools.remark(unsavedText(member.id, unsaved))
         if (trouble !== undefined || (isSettled && (isReady || !starts))) return trouble
       } catch (error) {
         why = toAriesError(error).message

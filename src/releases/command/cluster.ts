@@ -4,107 +4,119 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { AriesError, toAriesError } from '../../base/errors.ts'
 import { type Attempt, begun, type Ledger, newest, runningAttempt } from '../shared/ledger.ts'
 import { refuse } from '../shared/manifest.ts'
-import { type MemberState, type Peer, SILENCE_MS_MAX, StepClient } from '../shared/steps.ts'
+import { SILENCE_MS_MAX } from '../shared/steps.ts'
+import { type Found, findMembers, named, type Reached, type Unreached } from './reach.ts'
+
+export type { Reached }
 
 const HEARTBEAT_MS = 2_000
-const STATE_MS = 10_000
 const DECIDE_TRIES = 3
+/** Nodes write the ledger twice for a push that migrates states. */
+const UPDATE_TRIES = 4
+/** With `--force`, a member may take this much longer than the quickest of its role, or twice as long. */
+const STRAGGLER_MS = 10_000
+const POLL_MS = 100
 
-export interface Reached extends Peer {
-  readonly client: StepClient
-  /** At the beginning of the command. */
-  readonly state: MemberState
+export interface Command {
+  readonly kind: Attempt['kind']
+  readonly isForced: boolean
 }
 
-interface Unreached extends Peer {
+export interface LeftBehind {
+  readonly id: string
+  readonly why: string
+}
+
+interface Failure {
+  readonly member: Reached
   readonly error: AriesError
 }
 
+/** An objection that holds for the whole cluster, so that `--force` does not help. */
+export class Veto extends AriesError {}
+
 export class Cluster {
   readonly name: string
-  /** Fronts first. */
-  readonly members: readonly Reached[]
-  readonly unreached: readonly Unreached[]
+  /** Those that take part. Fronts first. */
+  members: readonly Reached[]
+  /** They fetch the release when they are back. */
+  readonly away: string[] = []
+  readonly leftBehind: LeftBehind[] = []
   readonly token: string = randomUUID()
   ledger: Ledger
+  /** With those that are left behind. */
+  readonly #reached: readonly Reached[]
+  readonly #unreached: readonly Unreached[]
+  readonly #command: Command | undefined
   #heartbeat: NodeJS.Timeout | undefined
   /** Rejects when a member has been silent for so long that it gives the push up. */
   readonly #lost = new Map<Reached, PromiseWithResolvers<never>>()
+  readonly #replaced = Promise.withResolvers<never>()
 
-  private constructor(name: string, members: readonly Reached[], unreached: readonly Unreached[]) {
+  private constructor({ name, members, unreached }: Found, command: Command | undefined) {
     this.name = name
     this.members = members
-    this.unreached = unreached
+    this.#reached = members
+    this.#unreached = unreached
+    this.#command = command
     this.ledger = newest(members.map(({ state }) => state.ledger))
+    this.#replaced.promise.catch(() => undefined)
   }
 
-  static async connect(admin: string, keys: readonly string[]): Promise<Cluster> {
-    if (keys.length === 0) {
-      const how = 'set ARIES_CLUSTER_KEY, or run the command as a user who can read the key'
-      throw new AriesError('ARIES_E_UNAUTHORIZED', `releases need the key of the cluster: ${how}`)
-    }
-    const known = new Map<string, Peer>()
-    const members: Reached[] = []
-    const unreached: Unreached[] = []
-    const reach = async (peer: Peer): Promise<void> => {
-      const client = new StepClient(peer, keys, peer.isAway ? 'brief' : 'usual')
-      try {
-        members.push({ ...peer, client, state: await client.call('state', {}, STATE_MS) })
-      } catch (error) {
-        client.close()
-        unreached.push({ ...peer, error: toAriesError(error) })
-      }
-    }
-    const reachAll = (peers: readonly Peer[]): Promise<unknown> => {
-      const fresh = peers.filter(({ id }) => !known.has(id))
-      for (const peer of fresh) known.set(peer.id, peer)
-      return Promise.all(fresh.map(reach))
-    }
-    const entry = new StepClient({ address: admin }, keys)
-    const first = await entry
-      .call('state', {}, STATE_MS)
-      .catch((error: AriesError) => {
-        throw error.code === 'ARIES_E_RELEASE_REFUSED' ? named(admin, error) : error
-      })
-      .finally(() => entry.close())
-    // The address that has worked may be that of a tunnel.
-    await reachAll(
-      first.members.map((peer) => (peer.id === first.id ? { ...peer, address: admin } : peer)),
-    )
-    // Only a member that runs knows of those that have joined, and which are away.
-    const running = members.find(({ state }) => !state.isWaiting)?.state.members ?? []
-    if (first.isWaiting) await reachAll(running)
-    const isAway = (peer: Peer): boolean =>
-      first.isWaiting && running.length > 0
-        ? (running.find(({ id }) => id === peer.id)?.isAway ?? true)
-        : peer.isAway
-    members.sort((a, b) => a.role.localeCompare(b.role) || (a.id < b.id ? -1 : 1))
-    return new Cluster(
-      first.cluster,
-      members,
-      unreached.map((peer) => ({ ...peer, isAway: isAway(peer) })),
-    )
+  /** `command`: absent if nothing will be changed. */
+  static async connect(
+    admin: string,
+    keys: readonly string[],
+    command?: Command,
+  ): Promise<Cluster> {
+    const patience = command?.isForced ? 'ask-briefly' : 'ask-again'
+    return new Cluster(await findMembers(admin, keys, command ? patience : 'ask-once'), command)
   }
 
+  get isForced(): boolean {
+    return this.#command?.isForced === true
+  }
+
+  /** Rejects when another command has taken over. */
+  get replaced(): Promise<never> {
+    return this.#replaced.promise
+  }
+
+  /** Members of 0.7.0 come last, because they drop the fields of the ledger that they do not know. */
   get #withStore(): Reached[] {
-    return this.members.filter(({ state }) => state.hasStore)
+    const isOld = ({ state }: Reached): number => Number(state.releases === undefined)
+    return this.members.filter(({ state }) => state.hasStore).sort((a, b) => isOld(a) - isOld(b))
+  }
+
+  get #forced(): string {
+    return `\`aries ${this.#command!.kind} --force\``
   }
 
   /** Throws unless all members take part that a change needs. */
   mustBeComplete(): void {
     const hasStore = this.#withStore.length > 0
-    const needed = this.unreached.filter(
-      ({ isAway, error }) => !(hasStore && isAway && error.code === 'ARIES_E_ADMIN_UNREACHABLE'),
-    )
+    const isAway = ({ isAway: away, error }: Unreached): boolean =>
+      hasStore && away && error.code === 'ARIES_E_ADMIN_UNREACHABLE'
+    this.away.push(...this.#unreached.filter(isAway).map(({ id }) => id))
+    const needed = this.#unreached.filter((peer) => !isAway(peer))
     if (needed.length === 0) return
-    const lines = needed.map(({ id, error }) => `  ${id}: ${error.message}`)
-    const rule = hasStore
-      ? 'every member that is alive'
-      : 'every member, because no store is in use'
+    if (hasStore && this.isForced) {
+      this.leftBehind.push(...needed.map(({ id, error }) => ({ id, why: error.message })))
+      return
+    }
+    const ids = needed.map(({ id }) => id).join(', ')
+    const [rule, todo] = hasStore
+      ? ['every member that is alive', `${this.#forced} goes on without ${ids}`]
+      : [
+          'every member, because no store is in use',
+          `start ${ids}, or remove what is gone for good from the cluster file on each remaining machine, raise \`epoch\`, and run \`aries ${this.#command!.kind}\` again`,
+        ]
     refuse(
-      [`the members below are not available, and a push or rollback needs ${rule}`, ...lines].join(
-        '\n',
-      ),
+      [
+        `the members below are not available, and a push or rollback needs ${rule}`,
+        ...needed.map(({ id, error }) => `  ${id}: ${error.message}`),
+        todo,
+      ].join('\n'),
     )
   }
 
@@ -119,96 +131,193 @@ export class Cluster {
     refuse(`the members have the releases of different clusters (${names}); ${todo}`)
   }
 
+  /** Takes the ledger of the store, or without a store that of the first member. */
   async readLedger(): Promise<void> {
-    const [member] = this.#withStore
-    const stored = member && (await member.client.call('state', { asksStore: true })).ledger
-    this.ledger = newest([this.ledger, stored])
+    const { ledger } = await this.#atDecider(({ client }) =>
+      client.call('state', { asksStore: true }),
+    )
+    this.ledger = newest([this.ledger, ledger])
   }
 
   /** Whether a member still hears from the command that made the attempt. */
   async isAlive({ token }: Attempt): Promise<boolean> {
-    const states = await this.each(this.members, ({ client }) => client.call('state', {}))
-    return states.some(({ tokens }) => tokens.includes(token))
+    const states = await Promise.allSettled(
+      this.members.map(({ client }) => client.call('state', {}, HEARTBEAT_MS * 2)),
+    )
+    return states.some((each) => each.status === 'fulfilled' && each.value.tokens.includes(token))
   }
 
-  /** Enters the attempt into the ledger. Throws `ARIES_E_PUSH_RUNS`. */
-  async begin(attempt: Omit<Attempt, 'outcome' | 'token'>): Promise<void> {
+  /** Enters the attempt into the ledger, and returns the attempt that it has taken over from. Throws `ARIES_E_PUSH_RUNS`. */
+  async begin(attempt: Omit<Attempt, 'outcome' | 'token'>): Promise<Attempt | undefined> {
     const { token } = this
-    const other = runningAttempt(this.ledger)
-    if (other && (await this.isAlive(other))) {
+    const running = runningAttempt(this.ledger)
+    const other = running && (await this.isAlive(running)) ? running : undefined
+    if (other && !this.isForced) {
       throw new AriesError(
         'ARIES_E_PUSH_RUNS',
-        `${other.by} is still running a ${other.kind} of the release ${other.release}`,
+        `${other.by} is still running a ${other.kind} of the release ${other.release}; ${this.#forced} takes over`,
       )
     }
     // Before the entry, so that no other command takes it for that of a dead one.
-    await this.each(this.members, ({ client }) => client.call('heartbeat', { token }))
+    await this.some(this.members, ({ client }) => client.call('heartbeat', { token }))
     this.#keepBeating()
-    await this.spread(this.members)
-    await this.decide(begun(this.ledger, { ...attempt, token }))
+    await this.#spread()
+    // The nodes may have written the ledger for the other attempt since it was read.
+    await this.#update(running?.token, (ledger) => begun(ledger, { ...attempt, token }))
+    return other
   }
 
-  /** The compare-and-set. Throws `ARIES_E_PUSH_RUNS` if another command was faster. */
-  async decide(ledger: Ledger): Promise<void> {
-    const deciders = this.#withStore.length > 0 ? this.#withStore : this.members.slice(0, 1)
+  /** Tells the members of the attempt. `other`: see `begin`. Its command must not deploy beside this one. */
+  async announce(other: Attempt | undefined): Promise<void> {
+    await this.#spread()
+    const endMs = performance.now() + 1.5 * HEARTBEAT_MS
+    while (other && performance.now() < endMs && (await this.isAlive(other))) await sleep(POLL_MS)
+  }
+
+  /** Changes the ledger for this command's attempt. Throws `ARIES_E_PUSH_RUNS` if another command has taken over. */
+  async update(change: (ledger: Ledger) => Ledger): Promise<void> {
+    if (runningAttempt(this.ledger)?.token !== this.token) throw this.#overtaken()
+    await this.#update(this.token, change)
+  }
+
+  /** The compare-and-set. It is repeated as long as the attempt with this token is the running one. */
+  async #update(token: string | undefined, change: (ledger: Ledger) => Ledger): Promise<void> {
     for (let tries = 1; ; tries++) {
-      const { id, client } = deciders[(tries - 1) % deciders.length]!
-      const result = await client.call('decide', { ledger }).catch((error: unknown) => {
-        if (tries === DECIDE_TRIES) throw named(id, toAriesError(error))
-      })
-      if (result?.isWritten) break
-      if (result)
-        throw new AriesError('ARIES_E_PUSH_RUNS', 'another push or rollback has begun meanwhile')
+      const ledger = change(this.ledger)
+      if (ledger === this.ledger || (await this.#decide(ledger))) {
+        this.ledger = ledger
+        return
+      }
+      await this.readLedger()
+      const isSame = token !== undefined && runningAttempt(this.ledger)?.token === token
+      if (!isSame || tries === UPDATE_TRIES) throw this.#overtaken()
+    }
+  }
+
+  #overtaken(): AriesError {
+    const words = `another push or rollback has begun meanwhile; ${this.#forced} takes over`
+    return new AriesError('ARIES_E_PUSH_RUNS', words)
+  }
+
+  async #decide(ledger: Ledger): Promise<boolean> {
+    const ask = async ({ client }: Reached): Promise<boolean> =>
+      (await client.call('decide', { ledger })).isWritten
+    if (this.#withStore.length > 0) return this.#atDecider(ask)
+    if (!(await this.#atDecider(ask))) return false
+    // With a full disk, the first member forgets its decision in a restart. The others would still refuse a second one.
+    const others = this.#reached.slice(1).map((member) => ask(member).catch(() => true))
+    return (await Promise.all(others)).every(Boolean)
+  }
+
+  /** Asks a member that reaches the store, or without a store the first member. */
+  async #atDecider<T>(ask: (member: Reached) => Promise<T>): Promise<T> {
+    const deciders = this.#withStore.length > 0 ? this.#withStore : this.#reached.slice(0, 1)
+    for (let tries = 1; ; tries++) {
+      const member = deciders[(tries - 1) % deciders.length]!
+      try {
+        return await ask(member)
+      } catch (error) {
+        if (tries === DECIDE_TRIES) throw named(member.id, toAriesError(error))
+      }
       await sleep(HEARTBEAT_MS / 2)
     }
-    this.ledger = ledger
   }
 
-  async spread(members: readonly Reached[]): Promise<void> {
-    await this.each(members, ({ client }) => client.call('adopt', { ledger: this.ledger }))
+  async #spread(): Promise<void> {
+    await this.some(this.members, ({ client }) => client.call('adopt', { ledger: this.ledger }))
+  }
+
+  /** Those that do not get the ledger now learn it from their peers. */
+  async tellLeftBehind(): Promise<void> {
+    const { ledger } = this
+    const left = this.#reached.filter((member) => !this.members.includes(member))
+    await Promise.allSettled(
+      left.map(({ client }) => client.call('adopt', { ledger }, HEARTBEAT_MS)),
+    )
   }
 
   /** Asks the members at the same time, and waits for all. The error names each member that has failed. */
   async each<T>(members: readonly Reached[], ask: (member: Reached) => Promise<T>): Promise<T[]> {
+    const { answers, failures } = await this.#ask(members, ask)
+    if (failures.length > 0) throw errorOf(failures)
+    return members.map((member) => answers.get(member)!)
+  }
+
+  /**
+   * Like `each`, but with `--force` the members that fail or take far longer than the others are left behind.
+   * `judges`: the step judges the release, so the objection of all members of a role counts.
+   */
+  async some<T>(
+    members: readonly Reached[],
+    ask: (member: Reached) => Promise<T>,
+    { judges = false } = {},
+  ): Promise<Map<Reached, T>> {
+    const { answers, failures } = await this.#ask(
+      members,
+      this.isForced ? withoutStragglers(ask) : ask,
+    )
+    if (failures.length === 0) return answers
+    const others = this.members.filter((each) => !failures.some(({ member }) => member === each))
+    const hasStore = others.some(({ state }) => state.hasStore)
+    const mayStay = ({ member, error }: Failure): boolean => {
+      if (error instanceof Veto || error.code === 'ARIES_E_PUSH_RUNS') return false
+      if (error.code === 'ARIES_E_ADMIN_UNREACHABLE') return hasStore
+      if (member.state.hasStore && !hasStore) return false
+      return others.some(({ role }) => !judges || role === member.role)
+    }
+    if (!failures.every(mayStay)) throw errorOf(failures)
+    const ids = failures.map(({ member }) => member.id).join(', ')
+    if (!this.isForced) throw errorOf(failures, `; ${this.#forced} goes on without ${ids}`)
+    this.members = others
+    this.leftBehind.push(
+      ...failures.map(({ member, error }) => ({ id: member.id, why: error.message })),
+    )
+    return answers
+  }
+
+  async #ask<T>(members: readonly Reached[], ask: (member: Reached) => Promise<T>) {
     const results = await Promise.allSettled(
       members.map((member) => {
         const lost = this.#lost.get(member)?.promise
         return lost ? Promise.race([ask(member), lost]) : ask(member)
       }),
     )
-    const failures = results.flatMap((result, i) =>
-      result.status === 'rejected'
-        ? [{ id: members[i]!.id, error: toAriesError(result.reason) }]
-        : [],
-    )
-    if (failures.length === 0)
-      return results.map((result) => (result as PromiseFulfilledResult<T>).value)
-    const lines = Array.from(
-      Map.groupBy(failures, ({ error }) => error.message),
-      ([message, group]) => `${group.map(({ id }) => id).join(', ')}: ${message}`,
-    )
-    throw new AriesError(failures[0]!.error.code, lines.join('\n'))
+    const answers = new Map<Reached, T>()
+    const failures: Failure[] = []
+    for (const [i, result] of results.entries()) {
+      if (result.status === 'fulfilled') answers.set(members[i]!, result.value)
+      else failures.push({ member: members[i]!, error: toAriesError(result.reason) })
+    }
+    return { answers, failures }
   }
 
   async close(): Promise<void> {
     clearInterval(this.#heartbeat)
     const last = { token: this.token, isOver: true }
-    const told = this.#heartbeat ? this.members : []
-    await Promise.allSettled(told.map(({ client }) => client.call('heartbeat', last, HEARTBEAT_MS)))
-    for (const { client } of this.members) client.close()
+    const told = this.#heartbeat ? this.#reached : []
+    const calls = told.map(({ client }) => client.call('heartbeat', last, HEARTBEAT_MS))
+    await Promise.race([Promise.allSettled(calls), sleep(HEARTBEAT_MS, undefined, { ref: false })])
+    for (const { client } of this.#reached) client.close()
   }
 
   #keepBeating(): void {
-    const heardMs = new Map(this.members.map((member) => [member, performance.now()]))
-    for (const member of this.members) {
+    const heardMs = new Map(this.#reached.map((member) => [member, performance.now()]))
+    for (const member of this.#reached) {
       const lost = Promise.withResolvers<never>()
       lost.promise.catch(() => undefined)
       this.#lost.set(member, lost)
     }
     this.#heartbeat = setInterval(() => {
-      for (const member of this.members) {
+      for (const member of this.#reached) {
         member.client.call('heartbeat', { token: this.token }, SILENCE_MS_MAX).then(
-          () => heardMs.set(member, performance.now()),
+          ({ replacedBy }) => {
+            heardMs.set(member, performance.now())
+            // After its end, this command only waits for the members, and the next one may begin.
+            if (replacedBy === undefined || runningAttempt(this.ledger)?.token !== this.token)
+              return
+            const words = `${replacedBy} has taken over with another push or rollback; \`aries releases\` shows the outcome`
+            this.#replaced.reject(new AriesError('ARIES_E_PUSH_RUNS', words))
+          },
           (error: unknown) => {
             if (performance.now() - heardMs.get(member)! > SILENCE_MS_MAX)
               this.#lost.get(member)!.reject(error)
@@ -219,6 +328,25 @@ export class Cluster {
   }
 }
 
-function named(member: string, { code, message }: AriesError): AriesError {
-  return new AriesError(code, `${member}: ${message}`)
+function withoutStragglers<T>(ask: (member: Reached) => Promise<T>): typeof ask {
+  const beganMs = performance.now()
+  const firstAnswers = { front: Promise.withResolvers<void>(), node: Promise.withResolvers<void>() }
+  return async (member) => {
+    const first = firstAnswers[member.role]
+    const late = first.promise.then(async () => {
+      await sleep(Math.max(STRAGGLER_MS, performance.now() - beganMs), undefined, { ref: false })
+      return refuse('the member has taken far longer than the other members')
+    })
+    const answer = await Promise.race([ask(member), late])
+    first.resolve()
+    return answer
+  }
+}
+
+function errorOf(failures: readonly Failure[], advice = ''): AriesError {
+  const lines = Array.from(
+    Map.groupBy(failures, ({ error }) => error.message),
+    ([message, group]) => `${group.map(({ member }) => member.id).join(', ')}: ${message}`,
+  )
+  return new AriesError(failures[0]!.error.code, lines.join('\n') + advice)
 }

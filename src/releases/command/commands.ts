@@ -1,10 +1,10 @@
 /** `aries push`, `aries rollback` and `aries releases`. Each resolves with its result, as data and as text. */
 import { execFileSync } from 'node:child_process'
-import { isAhead, type Ledger, runningAttempt } from '../shared/ledger.ts'
+import { isAhead, type Ledger, outcomeWithoutCommand, runningAttempt } from '../shared/ledger.ts'
 import { lowerPriority } from '../shared/low-priority.ts'
 import { refuse } from '../shared/manifest.ts'
 import { Change, type Plan, type Tools } from './change.ts'
-import { Cluster } from './cluster.ts'
+import { Cluster, type Command } from './cluster.ts'
 import { pack } from './pack.ts'
 import { readProjectSettings } from './project-settings.ts'
 import { type HistoryRow, historyText, leftOutLines, sizeText } from './texts.ts'
@@ -23,6 +23,12 @@ export interface Output {
   readonly hasFailed?: boolean
 }
 
+interface PushOptions {
+  readonly configFile: string
+  readonly trialMs: number | undefined
+  readonly isForced: boolean
+}
+
 export async function dryRun(configFile: string, { keys }: Access): Promise<Output> {
   const packed = pack(await readProjectSettings(configFile), keys)
   const files = packed.manifest.entries
@@ -37,7 +43,7 @@ export async function dryRun(configFile: string, { keys }: Access): Promise<Outp
 }
 
 export async function push(
-  { configFile, trialMs }: { readonly configFile: string; readonly trialMs: number | undefined },
+  { configFile, trialMs, isForced }: PushOptions,
   access: Access,
   tools: Tools,
 ): Promise<Output> {
@@ -45,7 +51,7 @@ export async function push(
   // The command often runs on a machine of the cluster.
   lowerPriority()
   const packed = pack(settings, access.keys)
-  return change(access, tools, () => {
+  return change({ kind: 'push', isForced }, access, tools, () => {
     for (const line of [sizeText(packed), ...leftOutLines(packed)]) tools.remark(line)
     return {
       release: packed.release,
@@ -56,8 +62,12 @@ export async function push(
   })
 }
 
-export function rollback(name: string | undefined, access: Access, tools: Tools): Promise<Output> {
-  return change(access, tools, (ledger) => {
+export function rollback(
+  { name, isForced }: { readonly name: string | undefined; readonly isForced: boolean },
+  access: Access,
+  tools: Tools,
+): Promise<Output> {
+  return change({ kind: 'rollback', isForced }, access, tools, (ledger) => {
     const release = earlierRelease(ledger, name)
     const { commit } = ledger.history.findLast((each) => each.release === release) ?? {}
     tools.remark(`back to release ${release}`)
@@ -73,14 +83,19 @@ export async function history({ admin, keys }: Access): Promise<Output> {
     const { history: attempts, kept } = cluster.ledger
     const running = runningAttempt(cluster.ledger)
     const isDead = running && !(await cluster.isAlive(running))
-    const current = attempts.findLast(({ outcome }) => outcome === 'accepted')
+    const current = attempts.findLast((each) => outcomeWithoutCommand(each) === 'accepted')
+    // On a full disk, old releases give way.
+    const isOnDisk = (release: string): boolean =>
+      cluster.members.some(({ state }) => state.releases?.includes(release) ?? true)
     const rows = attempts.toReversed().map((attempt): HistoryRow => {
-      const { token: _, ...shown } = attempt
+      const { token: _, isUrgent: _isUrgent, isFinal: _isFinal, hasMigrated, ...shown } = attempt
+      const outcome = attempt === running && !isDead ? 'running' : outcomeWithoutCommand(attempt)
+      const isStopped = hasMigrated && outcome !== 'running' && outcome !== 'accepted'
       return {
         ...shown,
-        ...(attempt === running && isDead && { outcome: 'interrupted' }),
+        outcome: isStopped ? 'stopped' : outcome,
         isCurrent: attempt === current,
-        isKept: kept.some(({ release }) => release === attempt.release),
+        isKept: kept.some(({ release }) => release === attempt.release && isOnDisk(release)),
       }
     })
     return { data: rows, text: historyText(rows) }
@@ -90,21 +105,26 @@ export async function history({ admin, keys }: Access): Promise<Output> {
 }
 
 async function change(
+  command: Command,
   access: Access,
   tools: Tools,
   plan: (ledger: Ledger) => Plan,
 ): Promise<Output> {
-  const cluster = await Cluster.connect(access.admin, access.keys)
+  const cluster = await Cluster.connect(access.admin, access.keys, command)
   try {
     tools.remark(`cluster ${cluster.name} at ${access.admin}`)
     cluster.mustBeComplete()
     cluster.mustHaveOneOrigin()
     await cluster.readLedger()
-    const result = await new Change(cluster, plan(cluster.ledger), tools).run()
-    const { release, members, away, restarts, failures } = result
+    const running = new Change(cluster, plan(cluster.ledger), tools).run()
+    const result = await Promise.race([running, cluster.replaced])
+    const { release, members, away, leftBehind, restarts, failures } = result
     const lines = [
       `release ${release} is accepted on ${members.join(', ')}`,
       ...away.map((id) => `${id} is away, and fetches the release when it is back`),
+      ...leftBehind.map(
+        ({ id, why }) => `${id} is left behind, and catches up by itself when it can: ${why}`,
+      ),
       ...restarts,
       ...failures,
     ]

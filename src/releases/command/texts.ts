@@ -1,6 +1,6 @@
 /** What the commands print. */
 import { bytes, type Column, count, table } from '../../admin/text.ts'
-import type { Attempt } from '../shared/ledger.ts'
+import type { Attempt, Ledger } from '../shared/ledger.ts'
 import { bytesOf, type FileChanges } from '../shared/manifest.ts'
 import type { Findings } from '../shared/steps.ts'
 import type { Packed } from './pack.ts'
@@ -11,7 +11,10 @@ const EXPECTED = ['Git', 'Aries', '.ariesignore']
 
 type ByMember = ReadonlyMap<{ readonly id: string }, Findings>
 
-export interface HistoryRow extends Omit<Attempt, 'token'> {
+export interface HistoryRow
+  extends Pick<Attempt, 'kind' | 'release' | 'atMs' | 'by' | 'commit' | 'why'> {
+  /** `stopped`: the release is not accepted, but the states that it has migrated keep its code. */
+  readonly outcome: Attempt['outcome'] | 'stopped'
   /** The cluster serves what this attempt has brought. */
   readonly isCurrent: boolean
   /** A rollback can return to its release. */
@@ -70,6 +73,38 @@ export function restartLines(byMember: ByMember): string[] {
     ([settings, group]) =>
       `a restart is needed for ${settings}: run \`aries restart ${group.map(([{ id }]) => id).join(' ')}\``,
   )
+}
+
+function indented(text: string): string {
+  return text.replace(/^/gm, '  ')
+}
+
+/** Why a release is not accepted. */
+export function failureText(
+  { release, outcome, ledger }: { release: string; outcome: string; ledger: Ledger },
+  reasons: readonly string[],
+): string {
+  const migrated = Object.entries(ledger.migrations ?? {}).filter(([, by]) => by === release)
+  const classes = migrated.map(([name]) => name).join(', ')
+  const lasting = `the workers of ${classes} whose states it has migrated keep its code, also after a restart; fix that code, keep its \`version\`, and push again`
+  const keeps = ledger.accepted ? `, and the cluster keeps ${ledger.accepted}` : ''
+  return [
+    `release ${release} is ${classes ? 'stopped' : outcome}${keeps}:`,
+    ...[...reasons, ...(classes ? [lasting] : [])].map(indented),
+  ].join('\n')
+}
+
+/** What would have undone a release that is accepted already. */
+export function finalText(reason: string): string {
+  return [
+    'the release cannot be undone, because it has migrated the states of the workers, but:',
+    indented(reason),
+    'if the release is faulty, fix it, keep the `version` of its classes, and run `aries push --force --trial 0`',
+  ].join('\n')
+}
+
+export function unsavedText(id: string, why: string): string {
+  return `warning: ${id} cannot record the outcome (${why}), so after a restart only its peers can tell it which release to serve`
 }
 
 const COLUMNS: readonly Column<HistoryRow>[] = [

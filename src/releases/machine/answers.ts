@@ -4,7 +4,7 @@ import { z } from 'zod'
 import { jsonAnswer, RawAnswer } from '../../admin/handlers.ts'
 import { AriesError } from '../../base/errors.ts'
 import { parseJsonObject, readBody } from '../../wire/read-body.ts'
-import { ledgerSchema } from '../shared/ledger.ts'
+import { ledgerSchema, termsSchema } from '../shared/ledger.ts'
 import { refuse } from '../shared/manifest.ts'
 import type { Steps, StreamStep } from '../shared/steps.ts'
 import type { Follower } from './follower.ts'
@@ -18,6 +18,7 @@ const inputSchema = z.object({
   release: z.string().default(''),
   version: z.number().default(0),
   ledger: ledgerSchema.optional(),
+  terms: termsSchema.optional(),
   asksStore: z.boolean().default(false),
   isOver: z.boolean().default(false),
   isRollback: z.boolean().default(false),
@@ -26,24 +27,25 @@ const inputSchema = z.object({
 type Input = z.output<typeof inputSchema>
 type Result<S extends keyof Steps> = ReturnType<Steps[S]>
 
-const OF_THE_LEADER = ['fetch', 'check', 'stage', 'unstage', 'traffic', 'offer', 'fill']
+const OF_THE_LEADER = ['giveway', 'fetch', 'check', 'stage', 'unstage', 'traffic', 'offer', 'fill']
 
 const JSON_STEPS: {
   readonly [S in keyof Steps]: (follower: Follower, input: Input) => Result<S> | Promise<Result<S>>
 } = {
   state: (follower, { asksStore }) => follower.state(asksStore),
   newer: ({ ledger }, { version }) => (ledger.version > version ? { ledger } : {}),
-  heartbeat: (follower, { token, isOver }) => {
-    follower.heartbeat(token, isOver)
+  heartbeat: (follower, { token, isOver }) => ({ replacedBy: follower.heartbeat(token, isOver) }),
+  decide: async (follower, { ledger }) => ({
+    isWritten: await follower.copy.decide(ledger ?? malformed()),
+  }),
+  adopt: (follower, { ledger }) => follower.copy.adopt(ledger ?? malformed()).then(() => ({})),
+  giveway: (follower) => {
+    follower.giveWay()
     return {}
   },
-  decide: async (follower, { ledger }) => ({
-    isWritten: await follower.decide(ledger ?? malformed()),
-  }),
-  adopt: (follower, { ledger }) => follower.adopt(ledger ?? malformed()).then(() => ({})),
-  fetch: (follower, { release }) => follower.fetch(release).then(() => ({})),
+  fetch: async (follower, { release }) => ({ warning: await follower.fetch(release) }),
   check: (follower, { token, release, isRollback }) => follower.check(token, release, isRollback),
-  stage: (follower, { token }) => follower.stage(token).then(() => ({})),
+  stage: (follower, { token, terms }) => follower.stage(token, terms).then(() => ({})),
   unstage: (follower) => follower.unstage().then(() => ({})),
   traffic: (follower) => follower.traffic(),
 }
@@ -54,7 +56,8 @@ const STREAM_STEPS: Readonly<
     (follower: Follower, release: string, body: IncomingMessage) => Promise<RawAnswer>
   >
 > = {
-  offer: async ({ folder }, release, body) => jsonAnswer(await folder.offer(release, body)),
+  offer: async ({ folder, copy }, release, body) =>
+    jsonAnswer(await folder.offer(release, body, copy.record)),
   fill: async ({ folder }, release, body) => jsonAnswer(await folder.fill(release, body)),
   manifest: async ({ folder }, release) => new RawAnswer(folder.manifestOf(release), BYTES),
   send: async ({ folder }, release, body) => new RawAnswer(folder.contentsOf(release, body), BYTES),

@@ -3,10 +3,11 @@ import { join } from 'node:path'
 import { pipeline } from 'node:stream/promises'
 import { toAriesError } from '../../base/errors.ts'
 import { contentsOf, isFile, LIMITS, type Manifest, refuse } from '../shared/manifest.ts'
-import { Draft, deleteReleases, readJson } from './disk.ts'
+import { changedFile, Draft } from './disk.ts'
+import { deleteReleases, readJson } from './room.ts'
 
 const [job, folder = '', member = '', ...releases] = process.argv.slice(2)
-const [release = ''] = releases
+const [release = '', ...oldReleases] = releases
 const draft = new Draft(folder, member, release)
 const input = (): AsyncIterable<Buffer> => process.stdin.iterator({ destroyOnReturn: false })
 
@@ -33,13 +34,14 @@ async function send(): Promise<void> {
 
 async function work(): Promise<object> {
   try {
-    if (job === 'offer') return draft.begin(await wholeInput())
+    if (job === 'offer') return draft.begin(await wholeInput(), oldReleases)
+    if (job === 'verify') return { path: changedFile(folder, release) }
     if (job === 'fill') await draft.fill(input())
     else if (job === 'discard') draft.discard()
     else deleteReleases(folder, releases)
     return {}
   } catch (thrown) {
-    if (job !== 'delete') draft.discard()
+    if (job !== 'delete' && job !== 'verify') draft.discard()
     const { code } = thrown as NodeJS.ErrnoException
     const isFull = code === 'ENOSPC' || code === 'EDQUOT'
     const error = isFull ? new Error(`the disk of ${folder} is full`) : thrown

@@ -1,14 +1,13 @@
 /**
- * Builds and deletes the folders of releases. It blocks, so only `disk-process.ts` calls it. Each content is on the disk
+ * Builds the folders of releases. It blocks, so only `disk-process.ts` calls it. Each content is on the disk
  * once: the files of all releases are hard links to those in `objects/`. A release and its objects get their names only
  * when they are complete and on the disk, so a power cut leaves nothing but a draft.
  */
 import { spawnSync } from 'node:child_process'
-import { createHash, randomUUID } from 'node:crypto'
+import { createHash } from 'node:crypto'
 import * as fs from 'node:fs'
 import { join } from 'node:path'
 import {
-  bytesOf,
   codeHashOf,
   type Entry,
   isFile,
@@ -18,6 +17,7 @@ import {
 } from '../shared/manifest.ts'
 import type { Offer } from '../shared/steps.ts'
 import { addOnProblem } from './add-ons.ts'
+import { makeRoom, moveToTrash, objectOf, readJson, remove, unless } from './room.ts'
 
 /** What members need to know of a release without reading its manifest. */
 export interface Summary extends Omit<Manifest, 'entries'> {
@@ -25,10 +25,9 @@ export interface Summary extends Omit<Manifest, 'entries'> {
   readonly addOnProblem?: string | undefined
 }
 
-/** The store may be on the same disk. */
-const SPARE_BYTES = 16 * 1024 ** 2
 /** A commit of the store waits for all that is being flushed to its disk, so the files are flushed in small parts. */
 const FLUSH_BYTES = 2 * 1024 ** 2
+const CHUNK = Buffer.allocUnsafe(256 * 1024)
 
 interface Progress {
   readonly release: string
@@ -51,12 +50,22 @@ export class Draft {
     this.#release = release
   }
 
-  /** Builds as much of the release as the machine has. */
-  begin(text: Buffer): Offer {
+  /** Builds as much of the release as the machine has. `oldReleases`: those that may give way, in that order. */
+  begin(text: Buffer, oldReleases: readonly string[]): Offer {
     const manifest = parseManifest(text, this.#release)
-    if (fs.existsSync(join(this.#folder, this.#release))) return {}
+    const target = join(this.#folder, this.#release)
+    if (fs.existsSync(target) && !firstChanged(target, manifest)) return {}
     this.discard()
     fs.mkdirSync(join(this.#folder, 'objects'), { recursive: true })
+    const files = new Map(manifest.entries.filter(isFile).map((each) => [objectOf(each), each]))
+    let neededBytes = 0
+    for (const entry of files.values()) {
+      if (isAsPushed(this.#objectOf(entry), entry)) continue
+      // Somebody has edited the file in a release that shares it.
+      fs.rmSync(this.#objectOf(entry), { force: true })
+      neededBytes += entry[2]
+    }
+    makeRoom(this.#folder, neededBytes, { oldReleases, objects: new Set(files.keys()) })
     fs.mkdirSync(this.#draft)
     const missing = new Map<string, number>()
     for (const [i, entry] of manifest.entries.entries()) {
@@ -70,14 +79,6 @@ export class Draft {
       }
     }
     const progress = { release: this.#release, missing: [...missing.values()], done: 0 }
-    const needed = bytesOf(progress.missing.map((i) => manifest.entries[i]!)) + SPARE_BYTES
-    const { bavail, bsize } = fs.statfsSync(this.#folder)
-    if (needed > bavail * bsize) {
-      const [wanted, free] = [needed, bavail * bsize].map((bytes) => Math.ceil(bytes / 1e6))
-      refuse(
-        `the disk of ${this.#folder} is full: the release needs ${wanted} MB, and ${free} MB are free`,
-      )
-    }
     fs.writeFileSync(`${this.#draft}.manifest`, text)
     if (missing.size === 0) this.#complete(manifest, [])
     else fs.writeFileSync(`${this.#draft}.progress`, JSON.stringify(progress))
@@ -154,14 +155,17 @@ export class Draft {
     const target = join(this.#folder, this.#release)
     for (const ending of ['.manifest', '.summary'])
       fs.renameSync(this.#draft + ending, target + ending)
+    const isChanged = fs.existsSync(target) && firstChanged(target, manifest) !== undefined
+    const trash = isChanged ? moveToTrash(target) : undefined
     // Another member of the machine may have been faster.
     if (!fs.existsSync(target)) unless(['ENOTEMPTY'], () => fs.renameSync(this.#draft, target))
     flush(this.#folder)
+    if (trash) unless(['ENOENT'], () => remove(trash))
     this.discard()
   }
 
-  #objectOf([, kind, , content]: Entry): string {
-    return `${this.#folder}/objects/${content}${kind === 'program' ? 'x' : ''}`
+  #objectOf(entry: Entry): string {
+    return `${this.#folder}/objects/${objectOf(entry)}`
   }
 }
 
@@ -196,26 +200,32 @@ class ArrivingFile {
   }
 }
 
-/** Deletes the releases, and the contents that no other release has. */
-export function deleteReleases(folder: string, releases: readonly string[]): void {
-  for (const release of releases) {
-    const path = join(folder, release)
-    unless(['ENOENT'], () => fs.renameSync(path, join(folder, `trash-${randomUUID()}`)))
-    for (const ending of ['.manifest', '.summary']) remove(path + ending)
-  }
-  for (const name of fs.readdirSync(folder)) {
-    // Another member of the machine may delete the same.
-    if (name.startsWith('trash-')) unless(['ENOENT'], () => remove(join(folder, name)))
-  }
-  for (const name of fs.readdirSync(join(folder, 'objects'))) {
-    const object = `${folder}/objects/${name}`
-    if (fs.statSync(object, { throwIfNoEntry: false })?.nlink === 1)
-      fs.rmSync(object, { force: true })
-  }
+/** The path of a file of the release that is no longer as it was pushed. */
+export function changedFile(folder: string, release: string): string | undefined {
+  const path = join(folder, release)
+  return firstChanged(path, readJson<Manifest>(`${path}.manifest`))?.[0]
 }
 
-export function readJson<T>(file: string): T {
-  return JSON.parse(fs.readFileSync(file, 'utf8')) as T
+function firstChanged(path: string, { entries }: Manifest): Entry | undefined {
+  return entries.find((entry) => isFile(entry) && !isAsPushed(`${path}/${entry[0]}`, entry))
+}
+
+/** Neither its size nor its time shows each edit of a file, so its content is read. */
+function isAsPushed(path: string, [, , bytes, content]: Entry): boolean {
+  let file: number | undefined
+  try {
+    const stats = fs.lstatSync(path, { throwIfNoEntry: false })
+    if (!stats?.isFile() || stats.size !== bytes) return false
+    file = fs.openSync(path, 'r')
+    const hash = createHash('sha256')
+    for (let read = fs.readSync(file, CHUNK); read > 0; read = fs.readSync(file, CHUNK))
+      hash.update(CHUNK.subarray(0, read))
+    return hash.digest('hex') === content
+  } catch {
+    return false
+  } finally {
+    if (file !== undefined) fs.closeSync(file)
+  }
 }
 
 /** Returns false if there is no such file. */
@@ -232,17 +242,6 @@ function share(from: string, to: string): boolean {
   return true
 }
 
-function remove(path: string): void {
-  const makeWritable = (folder: string): void => {
-    fs.chmodSync(folder, 0o700)
-    for (const entry of fs.readdirSync(folder, { withFileTypes: true })) {
-      if (entry.isDirectory()) makeWritable(join(folder, entry.name))
-    }
-  }
-  if (fs.lstatSync(path, { throwIfNoEntry: false })?.isDirectory()) makeWritable(path)
-  fs.rmSync(path, { recursive: true, force: true })
-}
-
 /** Takes a fraction of the time of one call for each file. Returns false if it fails, or the system has no such command. */
 function flushFileSystem(path: string): boolean {
   return spawnSync('sync', ['-f', path]).status === 0
@@ -252,12 +251,4 @@ function flush(path: string): void {
   const file = fs.openSync(path, 'r')
   fs.fsyncSync(file)
   fs.closeSync(file)
-}
-
-function unless(codes: readonly string[], act: () => void): void {
-  try {
-    act()
-  } catch (error) {
-    if (!codes.includes((error as NodeJS.ErrnoException).code!)) throw error
-  }
 }

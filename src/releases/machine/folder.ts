@@ -23,7 +23,9 @@ import { reasonOf } from '../../base/files.ts'
 import {
   choiceSchema,
   EMPTY_LEDGER,
+  type Ledger,
   ledgerSchema,
+  neededReleases,
   releasesOf,
   releasesToKeep,
 } from '../shared/ledger.ts'
@@ -121,8 +123,27 @@ export class ReleaseFolder {
     return child.stdout
   }
 
-  offer(release: string, manifest: Readable): Promise<Offer> {
-    return this.#onDraft('offer', release, manifest)
+  /** Old releases give way if the disk is too full. `own`: the record of this member, which the disk may not have. */
+  async offer(release: string, manifest: Readable, own?: MemberRecord): Promise<Offer> {
+    const present = await this.releases()
+    const records = await this.#records(own)
+    const needed = [release, ...records.flatMap((each) => inUse(each, neededReleases))]
+    const newestFirst = releasesToKeep(own?.ledger ?? EMPTY_LEDGER)
+    const age = (name: string): number =>
+      newestFirst.includes(name) ? newestFirst.indexOf(name) : newestFirst.length
+    const old = present.filter((each) => !needed.includes(each)).sort((a, b) => age(b) - age(a))
+    return this.#onDraft('offer', release, manifest, old)
+  }
+
+  /** A file of the release that is no longer as it was pushed. */
+  async changedFile(release: string): Promise<string | undefined> {
+    this.#existing(release)
+    const child = this.#start('verify', [release], Buffer.alloc(0))
+    return (await resultOf<{ path?: string }>(child)).path
+  }
+
+  async releases(): Promise<string[]> {
+    return (await readdir(this.path)).filter((name) => RELEASE_NAME.test(name))
   }
 
   fill(release: string, contents: Readable): Promise<object> {
@@ -155,7 +176,7 @@ export class ReleaseFolder {
       await writeFile(draft, JSON.stringify(record), { flush: true })
       await rename(draft, file)
     } catch (error) {
-      await rm(draft, { force: true })
+      await rm(draft, { force: true }).catch(() => undefined)
       const isFull = (error as NodeJS.ErrnoException).code === 'ENOSPC'
       refuse(isFull ? `the disk of ${this.path} is full` : `${file}: ${reasonOf(error)}`)
     }
@@ -164,22 +185,19 @@ export class ReleaseFolder {
   }
 
   /** Deletes the releases that no member of the machine keeps or uses. */
-  async deleteUnused(): Promise<void> {
+  async deleteUnused(own?: MemberRecord): Promise<void> {
     // A member records a release before it receives it, so the records are read last.
-    const present = (await readdir(this.path)).filter((name) => RELEASE_NAME.test(name))
-    const kept = (await this.#records()).flatMap(({ ledger, local, inUse }) => [
-      ...releasesToKeep(ledger),
-      ...releasesOf(local),
-      ...inUse,
-    ])
+    const present = await this.releases()
+    const kept = (await this.#records(own)).flatMap((each) => inUse(each, releasesToKeep))
     const unused = present.filter((release) => !kept.includes(release))
     if (unused.length > 0) await resultOf(this.#start('delete', unused, Buffer.alloc(0)))
   }
 
-  async #records(): Promise<MemberRecord[]> {
+  async #records(own?: MemberRecord): Promise<MemberRecord[]> {
     const names = existsSync(this.path) ? await readdir(this.path) : []
     const files = names.filter((name) => name.endsWith(RECORD_ENDING))
-    return Promise.all(files.map((name) => readRecord(join(this.path, name))))
+    const saved = await Promise.all(files.map((name) => readRecord(join(this.path, name))))
+    return own ? [...saved, own] : saved
   }
 
   #existing(release: string): string {
@@ -188,9 +206,14 @@ export class ReleaseFolder {
       : refuse(`this machine does not have the release ${release}`)
   }
 
-  #onDraft<T>(job: string, release: string, input: Readable | Buffer): Promise<T> {
+  #onDraft<T>(
+    job: string,
+    release: string,
+    input: Readable | Buffer,
+    old: readonly string[] = [],
+  ): Promise<T> {
     if (release !== '') this.pathOf(release)
-    const done = this.#draftJob.then(() => resultOf<T>(this.#start(job, [release], input)))
+    const done = this.#draftJob.then(() => resultOf<T>(this.#start(job, [release, ...old], input)))
     this.#draftJob = done.catch(() => undefined)
     return done
   }
@@ -202,6 +225,10 @@ export class ReleaseFolder {
     if (child.pid !== undefined) lowerPriority(child.pid)
     return child
   }
+}
+
+function inUse(record: MemberRecord, ofLedger: (ledger: Ledger) => string[]): string[] {
+  return [...ofLedger(record.ledger), ...releasesOf(record.local), ...record.inUse]
 }
 
 async function readRecord(file: string): Promise<MemberRecord> {

@@ -9,12 +9,22 @@ import type { Logger } from '../../base/log.ts'
 import { realWorld, sample } from '../../base/world.ts'
 import { loadConfig } from '../../config/load.ts'
 import type { Config } from '../../config/schema.ts'
-import type { ServingMember } from '../../member/release-follower.ts'
-import { type Choice, type Ledger, newest, releasesOf, runningAttempt } from '../shared/ledger.ts'
+import type { Migrations, ServingMember } from '../../member/release-follower.ts'
+import {
+  type Choice,
+  type Ledger,
+  madeFinal,
+  migrating,
+  newest,
+  releasesOf,
+  runningAttempt,
+  type Terms,
+} from '../shared/ledger.ts'
 import { refuse } from '../shared/manifest.ts'
 import { type Findings, type MemberState, type Peer, SILENCE_MS_MAX } from '../shared/steps.ts'
 import { checkRelease } from './check.ts'
 import type { MemberRecord, ReleaseFolder } from './folder.ts'
+import { LedgerCopy } from './ledger-copy.ts'
 import {
   activeMap,
   loadRelease,
@@ -25,7 +35,7 @@ import {
   staged,
   withRunningCode,
 } from './machine.ts'
-import { fetchRelease, newerLedger, peersIn, StoredLedger } from './peers.ts'
+import { fetchRelease, newerLedger, peersIn, repairRelease, StoredLedger } from './peers.ts'
 
 const ROUND_MS = 3_000
 /** Each attempt may start processes or fetch files. */
@@ -49,12 +59,15 @@ interface Stage {
   readonly release: string
   readonly map: MapSource
   readonly before: Config
+  /** Undefined: the command is of 0.7.0, and expects that only it changes the ledger. */
+  readonly terms: Terms | undefined
 }
 
 export class Follower {
   readonly folder: ReleaseFolder
+  readonly copy: LedgerCopy
+  readonly migrations: Migrations
   readonly #init: FollowerInit
-  #record: MemberRecord
   /** As last read. */
   #machine: Machine | undefined
   #peersOfFile: readonly Peer[] = []
@@ -63,11 +76,10 @@ export class Follower {
   #refresh: (() => Promise<void>) | undefined
   /** When the command of each token was last heard. */
   readonly #heardMs = new Map<string, number>()
-  #checked: Omit<Stage, 'before'> | undefined
+  #checked: Omit<Stage, 'before' | 'terms'> | undefined
   #stage: Stage | undefined
   /** Changes of what the member runs, one at a time. */
   #changes: Promise<unknown> = Promise.resolve()
-  #writes: Promise<unknown> = Promise.resolve()
   #settledVersion = -1
   #trouble: { readonly why: string; readonly version: number; readonly atMs: number } | undefined
   readonly #stopping = new AbortController()
@@ -75,12 +87,33 @@ export class Follower {
   constructor(init: FollowerInit) {
     this.#init = init
     this.folder = init.folder
-    this.#record = init.record
+    const copy = new LedgerCopy({
+      ...init,
+      store: () => this.#store,
+      onChange: () => void this.#settle(),
+    })
+    this.copy = copy
+    this.migrations = {
+      get releases() {
+        return copy.ledger.migrations ?? {}
+      },
+      begin: async (release, classes) => {
+        await this.#amend(release, (ledger) => migrating(ledger, classes))
+      },
+      complete: (release) => this.#amend(release, madeFinal),
+      load: (release) => this.#loadOther(release),
+    }
+  }
+
+  get #record(): MemberRecord {
+    return this.copy.record
   }
 
   get note(): string | undefined {
     if (this.#trouble)
       return `this member does not serve the accepted release: ${this.#trouble.why}`
+    if (this.copy.unsaved)
+      return `this member cannot record which release it serves, and asks its peers after a restart: ${this.copy.unsaved}`
     return (
       this.#stage &&
       `a push tries the release ${this.#stage.release} on this member (\`aries push\` is running); the release is not accepted yet`
@@ -143,7 +176,7 @@ export class Follower {
 
   async state(asksStore: boolean): Promise<MemberState> {
     const store = this.#store
-    if (asksStore && store) await this.adopt(newest([(await store.read()).ledger]))
+    if (asksStore && store) await this.copy.adopt(newest([(await store.read()).ledger]))
     const { ledger } = this
     const serving = this.#serving
     return {
@@ -158,38 +191,20 @@ export class Follower {
       isSettled: this.#settledVersion === ledger.version,
       isReady: serving?.view.self.ready === true,
       trouble: this.#trouble?.version === ledger.version ? this.#trouble.why : undefined,
+      unsaved: this.copy.unsaved,
+      releases: await this.folder.releases(),
     }
   }
 
-  heartbeat(token: string, isOver: boolean): void {
+  /** Returns who has begun another push or rollback since that of this token. */
+  heartbeat(token: string, isOver: boolean): string | undefined {
     for (const each of this.#heardMs.keys()) if (!this.isHeard(each)) this.#heardMs.delete(each)
     if (isOver) this.#heardMs.delete(token)
     else if (this.#heardMs.has(token) || this.#heardMs.size < TOKENS_MAX)
       this.#heardMs.set(token, performance.now())
-  }
-
-  /** Makes `ledger` the next version, unless another one is. A command may repeat the call. */
-  async decide(ledger: Ledger): Promise<boolean> {
-    const store = this.#store
-    const isSame = (other: Ledger): boolean => JSON.stringify(other) === JSON.stringify(ledger)
-    if (store) {
-      const { ledger: stored, text } = await store.read()
-      // The store lacks the first push, and a restored backup lacks the last ones.
-      const current = newest([this.ledger, stored])
-      const follows = current.version + 1 === ledger.version
-      if (!isSame(current) && !(follows && (await store.replace(text, ledger)))) return false
-      await this.adopt(ledger).catch(() => undefined)
-      return true
-    }
-    await this.#write(({ ledger: own }) => (own.version + 1 === ledger.version ? { ledger } : {}))
-    void this.#settle()
-    return isSame(this.ledger)
-  }
-
-  async adopt(ledger: Ledger): Promise<void> {
-    if (newest([this.ledger, ledger]).version === this.ledger.version) return
-    await this.#write(({ ledger: own }) => ({ ledger: newest([own, ledger]) }))
-    void this.#settle()
+    const { history } = this.ledger
+    const own = history.findIndex((attempt) => attempt.token === token)
+    return own === -1 ? undefined : history[own + 1]?.by
   }
 
   /** Throws `ARIES_E_PUSH_RUNS` unless the ledger says that this command pushes this release. */
@@ -199,8 +214,17 @@ export class Follower {
     throw new AriesError('ARIES_E_PUSH_RUNS', 'a newer push has replaced this push')
   }
 
-  fetch(release: string): Promise<void> {
-    return this.#inTurn(() => fetchRelease(this.folder, release, this.#others, this.keys))
+  giveWay(): void {
+    this.#serving?.code?.().giveWay()
+  }
+
+  /** Resolves with a warning if the machine keeps a damaged copy. */
+  fetch(release: string): Promise<string | undefined> {
+    return this.#inTurn(async () => {
+      if (this.folder.has(release)) return repairRelease(this.#fetching(release))
+      await fetchRelease(this.#fetching(release))
+      return undefined
+    })
   }
 
   check(token: string, release: string, isRollback: boolean): Promise<Findings> {
@@ -221,12 +245,12 @@ export class Follower {
     })
   }
 
-  stage(token: string): Promise<void> {
+  stage(token: string, terms: Terms | undefined): Promise<void> {
     return this.#inTurn(async () => {
       const checked = this.#checked
       if (checked?.token !== token || !this.#refresh)
         refuse('the member has restarted during the push; push again')
-      this.#stage ??= { ...checked, before: this.#serving!.member.config }
+      this.#stage ??= { ...checked, terms, before: this.#serving!.member.config }
       await this.#apply(checked.release)
     })
   }
@@ -266,6 +290,32 @@ export class Follower {
     return this.#members.filter(({ id }) => id !== this.#init.id)
   }
 
+  #fetching(release: string) {
+    const { folder, keys } = this
+    return { folder, release, peers: this.#others, keys, record: this.#record }
+  }
+
+  /** Changes the ledger for a deploy of the release. False: that deploy belongs to no push that lets nodes do so. */
+  async #amend(
+    release: string,
+    change: (ledger: Ledger, terms: Terms) => Ledger,
+  ): Promise<boolean> {
+    const stage = this.#stage?.release === release ? this.#stage : undefined
+    if (!stage && ![this.ledger.accepted, this.#record.local.accepted].includes(release))
+      refuse('the push of this code has ended')
+    const terms = stage?.terms
+    if (!stage || !terms) return false
+    await this.copy.amend(stage.token, (ledger) => change(ledger, terms))
+    return true
+  }
+
+  async #loadOther(release: string): Promise<Config> {
+    if (!this.folder.has(release)) await fetchRelease(this.#fetching(release))
+    const machine = await this.readMachine()
+    const map = await activeMap(machine, this.folder, this.#record.local)
+    return loadRelease(machine, this.folder, { release, map })
+  }
+
   get #store(): StoredLedger | undefined {
     const hasNodes = this.#members.some(({ role }) => role === 'node')
     return this.#serving && hasNodes ? new StoredLedger(this.#serving) : undefined
@@ -296,9 +346,7 @@ export class Follower {
         () => undefined,
       ),
     ])
-    await this.adopt(newest([this.ledger, ...ledgers])).catch((error: unknown) =>
-      this.#fail(error, this.ledger),
-    )
+    await this.copy.adopt(newest([this.ledger, ...ledgers]))
   }
 
   /** Brings the member to what the ledger says. */
@@ -309,6 +357,8 @@ export class Follower {
       const mustWait =
         trouble?.version === ledger.version && performance.now() - trouble.atMs < RETRY_MS
       if ((mustWait && this.#refresh) || this.hasOptedOut || this.#stopping.signal.aborted) return
+      // The command still leads the members to that release: workers before tasks, and tasks before pages.
+      if (this.#refresh && this.#ledAttempt?.isFinal) return
       try {
         await this.#fetchAccepted(ledger).catch(async (error: unknown) => {
           // A release that was not accepted must not stay because the accepted one cannot be had.
@@ -317,10 +367,12 @@ export class Follower {
             await this.#serveAccepted({ ...ledger, accepted, map })
           throw error
         })
+        const isSettled = this.#refresh
+          ? await this.#serveAccepted(ledger)
+          : ledger.accepted === undefined
         if (ledger.accepted) await this.folder.setCurrent(ledger.accepted)
-        if (this.#refresh) await this.#serveAccepted(ledger)
         this.#trouble = undefined
-        if (this.#refresh || ledger.accepted === undefined) this.#settledVersion = ledger.version
+        if (isSettled) this.#settledVersion = ledger.version
       } catch (error) {
         this.#fail(error, ledger)
       }
@@ -334,33 +386,46 @@ export class Follower {
     })
   }
 
+  /** The attempt whose command the member hears from. */
+  get #ledAttempt() {
+    const attempt = runningAttempt(this.ledger)
+    return attempt && this.isHeard(attempt.token) ? attempt : undefined
+  }
+
   async #fetchAccepted({ accepted, map }: Ledger): Promise<void> {
     const local = { accepted, map }
     if (JSON.stringify(local) === JSON.stringify(this.#record.local)) return
     for (const release of releasesOf(local)) {
-      if (!this.folder.has(release))
-        await fetchRelease(this.folder, release, this.#others, this.keys)
+      if (!this.folder.has(release)) await fetchRelease(this.#fetching(release))
     }
-    await this.#write(() => ({ local }))
+    await this.copy.write(() => ({ local }))
   }
 
-  async #serveAccepted(ledger: Ledger): Promise<void> {
+  /** False: a running push decides what the member serves. */
+  async #serveAccepted(ledger: Ledger): Promise<boolean> {
     const { member, view, code } = this.#serving!
     const { accepted } = ledger
     const stage = this.#stage
     if (stage) {
-      if (runningAttempt(ledger)?.token === stage.token && this.isHeard(stage.token)) return
-      if (stage.release !== accepted && code?.().isDeploying) await view.ask('canceltrial', {})
-    } else if (this.#settledVersion === ledger.version) return
+      if (this.#ledAttempt?.token === stage.token) return false
+      if (code?.().isDeploying) await view.ask('canceltrial', {})
+    } else if (this.#settledVersion === ledger.version) return true
     while (stage && code?.().isDeploying) await sleep(POLL_MS)
     this.#stage = undefined
     this.#settledVersion = -1
     if (stage || !this.#isInForce(accepted, ledger.map)) await this.#apply(accepted, ledger.map)
-    if (!code || code().release === member.config.codeRelease) return
-    if (this.#stopping.signal.aborted) return
-    const { failure } = await view.ask('deploy', { id: this.#init.id, generation: 0 })
+    if (!code || this.#stopping.signal.aborted) return true
+    const { release, hasStranded, isDeploying } = code()
+    if (release === member.config.codeRelease && (!hasStranded || isDeploying)) return true
+    // The accepted code may be what the next command is about to replace.
+    if (this.#ledAttempt || this.ledger.version !== ledger.version) return false
+    const last = ledger.history.at(-1)
+    const isUrgent = last?.isUrgent === true && last.release === accepted
+    const order = { id: this.#init.id, generation: 0, ...(isUrgent && { isUrgent }) }
+    const { failure } = await view.ask('deploy', order)
     if (failure !== null) refuse(failure)
     this.#init.log.info({ release: accepted }, 'the node runs the accepted release')
+    return true
   }
 
   #isInForce(release: string | undefined, map: Choice['map']): boolean {
@@ -392,11 +457,10 @@ export class Follower {
     const { release } = member.config
     // A job runs from the release that was accepted at its start.
     const all = [...inUse, ...(release ? [release] : []), ...(hasJobs ? this.#record.inUse : [])]
-    await this.#write(() => ({ inUse: [...new Set(all)].sort() }))
-    const attempt = runningAttempt(this.ledger)
-    if (attempt && this.isHeard(attempt.token)) return
+    await this.copy.write(() => ({ inUse: [...new Set(all)].sort() }))
+    if (this.#ledAttempt) return
     if (this.folder.hasDraft) await this.folder.discardDraft()
-    await this.folder.deleteUnused()
+    await this.folder.deleteUnused(this.#record)
   }
 
   #fail(error: unknown, { version }: Ledger): void {
@@ -411,18 +475,6 @@ export class Follower {
   #inTurn<T>(change: () => Promise<T>): Promise<T> {
     const done = this.#changes.then(change)
     this.#changes = done.catch(() => undefined)
-    return done
-  }
-
-  /** The record changes only when the disk has it. */
-  #write(change: (record: MemberRecord) => Partial<MemberRecord>): Promise<void> {
-    const done = this.#writes.then(async () => {
-      const record = { ...this.#record, ...change(this.#record) }
-      if (JSON.stringify(record) === JSON.stringify(this.#record)) return
-      await this.folder.write(record)
-      this.#record = record
-    })
-    this.#writes = done.catch(() => undefined)
     return done
   }
 }

@@ -8,7 +8,7 @@ import type { ServingMember } from '../../member/release-follower.ts'
 import { type Ledger, ledgerSchema, newest } from '../shared/ledger.ts'
 import { refuse } from '../shared/manifest.ts'
 import { type Peer, StepClient } from '../shared/steps.ts'
-import type { ReleaseFolder } from './folder.ts'
+import type { MemberRecord, ReleaseFolder } from './folder.ts'
 
 const ASK_MS = 3_000
 /** The name of the ledger among the notes of the store. */
@@ -43,36 +43,59 @@ export async function newerLedger(
   return newest(await Promise.all(peers.map(ask)))
 }
 
+interface Fetching {
+  readonly folder: ReleaseFolder
+  readonly release: string
+  readonly peers: readonly Peer[]
+  readonly keys: readonly string[]
+  /** See `ReleaseFolder.offer`. */
+  readonly record: MemberRecord
+}
+
 /** Gets the files that the machine lacks from any peer that has the release. */
-export async function fetchRelease(
-  folder: ReleaseFolder,
-  release: string,
-  peers: readonly Peer[],
-  keys: readonly string[],
-): Promise<void> {
+export async function fetchRelease(fetching: Fetching): Promise<void> {
+  const { folder, release } = fetching
+  const failures = await fromAnyPeer(fetching, () => folder.has(release))
+  if (!failures) return
+  refuse(
+    `this member cannot fetch the release ${release} (${failures.slice(-3).join('; ') || 'there is no other member to ask'})`,
+  )
+}
+
+/** Replaces the files that were changed on the machine. Resolves with a warning if no peer has them as they were pushed. */
+export async function repairRelease(fetching: Fetching): Promise<string | undefined> {
+  const { folder, release } = fetching
+  const changed = await folder.changedFile(release)
+  if (changed === undefined || !(await fromAnyPeer(fetching, () => false))) return undefined
+  return `${changed} was changed on a machine after its push, and no other machine has the pushed file; push the project again to restore the file`
+}
+
+/** Resolves with the failures if no peer has completed the release. `isHere`: another member of the machine has done that. */
+async function fromAnyPeer(
+  { folder, release, peers, keys, record }: Fetching,
+  isHere: () => boolean,
+): Promise<string[] | undefined> {
   const failures: string[] = []
-  for (const peer of sample(realWorld.random, peers, peers.length)) {
-    if (folder.has(release)) return
+  const inOrder = sample(realWorld.random, peers, peers.length)
+  for (const peer of inOrder.sort((a, b) => Number(a.isAway) - Number(b.isAway))) {
+    if (isHere()) return undefined
     const client = new StepClient(peer, keys, 'brief')
     try {
       await client.call('newer', { version: Number.MAX_SAFE_INTEGER }, ASK_MS)
-      const { missing } = await folder.offer(release, await client.stream('manifest', { release }))
+      const manifest = await client.stream('manifest', { release })
+      const { missing } = await folder.offer(release, manifest, record)
       if (missing) {
-        await folder.fill(
-          release,
-          await client.stream('send', { release }, JSON.stringify(missing)),
-        )
+        const wanted = JSON.stringify(missing)
+        await folder.fill(release, await client.stream('send', { release }, wanted))
       }
+      if (folder.has(release) && !folder.hasDraft) return undefined
     } catch (error) {
       failures.push(`${peer.id}: ${toAriesError(error).message}`)
     } finally {
       client.close()
     }
   }
-  if (folder.has(release)) return
-  refuse(
-    `this member cannot fetch the release ${release} (${failures.slice(-3).join('; ') || 'there is no other member to ask'})`,
-  )
+  return isHere() ? undefined : failures
 }
 
 /** The ledger in the store, which only nodes open. */

@@ -50,6 +50,7 @@ export async function startFollower(start: MemberStart): Promise<StartedFollower
       return follower.note
     },
     answer: (step, request) => answerStep(follower, step, request),
+    migrations: follower.migrations,
     attach: (serving) => follower.attach(serving),
     load: follower.load,
     start: (refresh) => follower.start(refresh),

@@ -1,6 +1,7 @@
 /**
  * What a cluster has decided about its releases. Each change is a compare-and-set of the whole ledger at one place: the
- * store, or without one the first member. So of two copies with one `origin`, the one with the higher `version` is right. Pure.
+ * store, or without one the first member. So of two copies with one `origin`, the one with the higher `version` is right.
+ * Members of 0.7.0 drop the fields that they do not know, and refuse further values of `kind` and `outcome`. Pure.
  */
 import { z } from 'zod'
 import { RELEASE_NAME } from './manifest.ts'
@@ -21,6 +22,12 @@ const attemptSchema = z.object({
   commit: z.string().optional(),
   outcome: z.enum(['running', 'accepted', 'refused', 'undone', 'interrupted']),
   why: z.string().optional(),
+  /** A member that catches up does not wait for the code that this attempt has replaced. */
+  isUrgent: z.boolean().optional(),
+  /** Its code may have migrated states. */
+  hasMigrated: z.boolean().optional(),
+  /** Its release is accepted, although the command is still bringing that release to the members. */
+  isFinal: z.boolean().optional(),
 })
 
 /** The release that members serve, and the one with the cluster file of the highest epoch. */
@@ -35,10 +42,23 @@ export const ledgerSchema = choiceSchema.extend({
   origin: z.string().optional(),
   /** The last accepted releases, the newest first. `before`: the release that its push has replaced. */
   kept: z.array(z.object({ release: name, before: name.optional() })),
+  /** By class: the last release that was not accepted, and that may have migrated states of the class. */
+  migrations: z.record(z.string(), name).optional(),
   /** The oldest first. */
   history: z.array(attemptSchema),
 })
 
+/** What the check of a release has found out about its acceptance. */
+export const termsSchema = z.object({
+  /** That of the release's cluster file, unless that file does not count. */
+  epoch: z.number().optional(),
+  /** After all machines were replaced, only the store remembers the ledger's cluster file, and members would wait for it for ever. */
+  lacksMap: z.boolean(),
+  /** A deploy has shown that the release reads all stored states. */
+  readsAllStates: z.boolean(),
+})
+
+export type Terms = z.output<typeof termsSchema>
 export type Attempt = z.output<typeof attemptSchema>
 export type Choice = z.output<typeof choiceSchema>
 export type Ledger = z.output<typeof ledgerSchema>
@@ -58,29 +78,57 @@ export function runningAttempt({ history }: Ledger): Attempt | undefined {
   return last?.outcome === 'running' ? last : undefined
 }
 
+export function outcomeWithoutCommand({ outcome, isFinal }: Attempt): Attempt['outcome'] {
+  if (outcome !== 'running') return outcome
+  return isFinal ? 'accepted' : 'interrupted'
+}
+
 /** An attempt that was still running can no longer be accepted. */
 export function begun(ledger: Ledger, attempt: Omit<Attempt, 'outcome'>): Ledger {
   const earlier = ledger.history.map(
-    (each): Attempt => (each.outcome === 'running' ? { ...each, outcome: 'interrupted' } : each),
+    (each): Attempt => ({ ...each, outcome: outcomeWithoutCommand(each) }),
   )
   const history = [...earlier, { ...attempt, outcome: 'running' as const }].slice(-HISTORY_MAX)
   return { ...ledger, version: ledger.version + 1, origin: ledger.origin ?? attempt.token, history }
 }
 
-export function ended(ledger: Ledger, outcome: Attempt['outcome'], why?: string): Ledger {
-  const last = {
-    ...ledger.history.at(-1)!,
-    outcome,
-    ...(why && { why: why.slice(0, WHY_LENGTH_MAX) }),
+function withLast(ledger: Ledger, change: Partial<Attempt>): Ledger {
+  const history = ledger.history.with(-1, { ...ledger.history.at(-1)!, ...change })
+  return { ...ledger, version: ledger.version + 1, history }
+}
+
+/** The running attempt has failed. */
+export function ended(ledger: Ledger, outcome: 'refused' | 'undone', why: string): Ledger {
+  return withLast(ledger, { outcome, why: why.slice(0, WHY_LENGTH_MAX) })
+}
+
+/** The running attempt is about to migrate the first states of these classes. */
+export function migrating(ledger: Ledger, classes: readonly string[]): Ledger {
+  const { release, isFinal, hasMigrated } = ledger.history.at(-1)!
+  const isKnown = hasMigrated && classes.every((each) => ledger.migrations?.[each] === release)
+  if (isFinal || isKnown) return ledger
+  const own = Object.fromEntries(classes.map((each) => [each, release]))
+  return {
+    ...withLast(ledger, { hasMigrated: true }),
+    migrations: { ...ledger.migrations, ...own },
   }
-  return { ...ledger, version: ledger.version + 1, history: ledger.history.with(-1, last) }
+}
+
+/** The running attempt is about to migrate all other states, so there is no way back. */
+export function madeFinal(ledger: Ledger, terms: Terms): Ledger {
+  if (ledger.history.at(-1)!.isFinal) return ledger
+  return withLast(withRelease(ledger, terms), { isFinal: true })
+}
+
+export function accepted(ledger: Ledger, terms: Terms): Ledger {
+  return withLast(withRelease(ledger, terms), { outcome: 'accepted' })
 }
 
 /**
- * `epoch`: that of the release's cluster file, unless that file does not count. An unchanged file counts, because the
- * commands of its virtual IPs lie beside it, and so that a new machine need not fetch an old release for it.
+ * An unchanged cluster file counts, because the commands of its virtual IPs lie beside it, and so that a new machine need
+ * not fetch an old release for it.
  */
-export function accepted(ledger: Ledger, epoch: number | undefined): Ledger {
+function withRelease(ledger: Ledger, { epoch, lacksMap, readsAllStates }: Terms): Ledger {
   const { release, kind } = ledger.history.at(-1)!
   // A second rollback goes further back, and not to the release that the first one has left.
   const keepsBefore = kind === 'rollback' || release === ledger.accepted
@@ -88,18 +136,20 @@ export function accepted(ledger: Ledger, epoch: number | undefined): Ledger {
     ? ledger.kept.find((each) => each.release === release)?.before
     : ledger.accepted
   const others = ledger.kept.filter((each) => each.release !== release)
+  const map = lacksMap ? undefined : ledger.map
   return {
-    ...ended(ledger, 'accepted'),
+    ...ledger,
     accepted: release,
     kept: [{ release, ...(before && { before }) }, ...others].slice(0, KEPT_MAX),
-    ...(epoch !== undefined && epoch >= (ledger.map?.epoch ?? 0) && { map: { release, epoch } }),
+    map: epoch !== undefined && epoch >= (map?.epoch ?? 0) ? { release, epoch } : map,
+    migrations: readsAllStates ? undefined : ledger.migrations,
   }
 }
 
 /** Whether the release was pushed after the accepted one, so that a rollback to it undoes another rollback. */
 export function isAhead({ accepted: current = '', history }: Ledger, release: string): boolean {
   const pushed = history
-    .filter(({ kind, outcome }) => kind === 'push' && outcome === 'accepted')
+    .filter((each) => each.kind === 'push' && outcomeWithoutCommand(each) === 'accepted')
     .map((each) => each.release)
   return pushed.lastIndexOf(release) > pushed.lastIndexOf(current)
 }
@@ -108,8 +158,18 @@ export function releasesOf({ accepted: release, map }: Choice): string[] {
   return [release, map?.release].filter((each) => each !== undefined)
 }
 
-/** The last release stays even if it was refused, so that its corrected successor need not send all files again. */
+/** The releases that stay even on a full disk. */
+export function neededReleases(ledger: Ledger): string[] {
+  const others = [ledger.kept[0]?.before, runningAttempt(ledger)?.release]
+  return [
+    ...releasesOf(ledger),
+    ...Object.values(ledger.migrations ?? {}),
+    ...others.filter((each) => each !== undefined),
+  ]
+}
+
+/** The newest first. The last release stays even if it was refused, so that its corrected successor need not send all files again. */
 export function releasesToKeep(ledger: Ledger): string[] {
   const listed = [...ledger.kept, ...ledger.history.slice(-1)]
-  return [...releasesOf(ledger), ...listed.map(({ release }) => release)]
+  return [...neededReleases(ledger), ...listed.map(({ release }) => release)]
 }

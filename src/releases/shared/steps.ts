@@ -8,7 +8,7 @@ import { adminTokens } from '../../base/keys.ts'
 import { Agent } from '../../base/undici.ts'
 import { adminConnector, UNKNOWN_KEY } from '../../wire/admin-connector.ts'
 import { HEADER } from '../../wire/headers.ts'
-import type { Ledger } from './ledger.ts'
+import type { Ledger, Terms } from './ledger.ts'
 
 /** A member gives a push up when its command has been silent for this long. */
 export const SILENCE_MS_MAX = 15_000
@@ -44,6 +44,10 @@ export interface MemberState {
   readonly isReady: boolean
   /** Why it is not settled. */
   readonly trouble?: string | undefined
+  /** Why its disk does not have its ledger. */
+  readonly unsaved?: string | undefined
+  /** The releases on its machine. Absent: the member runs 0.7.0. */
+  readonly releases?: readonly string[]
 }
 
 /** What a member that has no objection says of a release. */
@@ -77,14 +81,21 @@ interface OfPush {
 export interface Steps {
   state(input: { asksStore?: boolean }): MemberState
   newer(input: { version: number }): { ledger?: Ledger }
-  heartbeat(input: { token: string; isOver?: boolean }): object
+  /** `replacedBy`: who has begun another push or rollback since. */
+  heartbeat(input: { token: string; isOver?: boolean }): { replacedBy?: string | undefined }
   /** The compare-and-set. */
   decide(input: { ledger: Ledger }): { isWritten: boolean }
   adopt(input: { ledger: Ledger }): object
-  fetch(input: OfPush): object
+  /** A node ends its running deploy or trial within seconds. A member of 0.7.0 refuses the step. */
+  giveway(input: OfPush): object
+  /** `warning`: the machine has the release, but not as it was pushed. */
+  fetch(input: OfPush): { warning?: string | undefined }
   check(input: OfPush & { isRollback: boolean }): Findings
-  /** The member takes the release's configuration without its cluster file. A node keeps its code until a deploy. */
-  stage(input: OfPush): object
+  /**
+   * The member takes the release's configuration without its cluster file. A node keeps its code until a deploy.
+   * With `terms`, a node accepts the release before that deploy migrates more than the first share.
+   */
+  stage(input: OfPush & { terms?: Terms }): object
   unstage(input: OfPush): object
   traffic(input: OfPush): TrafficCounts & { isStaged: boolean }
 }

@@ -1,0 +1,102 @@
+/**
+ * Keeps an urgent deploy from waiting for the code that it replaces. Hung turns are given up, and a host that is blocked,
+ * or from which nothing moves, is ended. Its workers then open from the store, which has all acknowledged writes.
+ */
+import type { Logger } from '../../base/log.ts'
+import type { TimerHandle, World } from '../../base/world.ts'
+import type { HostProcess } from '../processes/host-process.ts'
+import type { Hosts } from '../processes/hosts.ts'
+
+const ROUND_MS = 250
+/** A healthy host answers sooner even on a busy machine, so shorter waits do not count as blocked. */
+const ANSWER_MS = 1_000
+/** Synchronous turns get as much time as hung ones. */
+const BLOCKED_MS = 5_000
+/** Longer than a hung turn delays a move. With less, hosts would end whose workers are about to leave with their sockets. */
+const STUCK_MS = 6_000
+
+export interface HurryDeps {
+  readonly hosts: Hosts
+  /** Rises with each worker that leaves its process. */
+  readonly departures: () => number
+  readonly hasStoreTrouble: () => boolean
+  readonly log: Logger
+  readonly world: World
+}
+
+interface Answers {
+  /** How long the present question has waited. Undefined: none is open. */
+  waitMs: number | undefined
+  /** The sum of the earlier long waits. */
+  blockedMs: number
+}
+
+export class Hurry {
+  readonly #deps: HurryDeps
+  readonly #isLeft: (host: HostProcess) => boolean
+  readonly #answers = new WeakMap<HostProcess, Answers>()
+  #timer: TimerHandle | undefined
+  #departures = 0
+  #stuckMs = 0
+
+  /** `isLeft`: whether workers have to leave the process now. */
+  constructor(deps: HurryDeps, isLeft: (host: HostProcess) => boolean) {
+    this.#deps = deps
+    this.#isLeft = isLeft
+    this.#round()
+  }
+
+  /** Further moves begin, and the turns that they wait for get their whole time. */
+  renew(): void {
+    this.#stuckMs = 0
+  }
+
+  stop(): void {
+    this.#timer?.cancel()
+  }
+
+  #round(): void {
+    const { hosts, departures, hasStoreTrouble, world } = this.#deps
+    const left = hosts.serving.filter((host) => this.#isLeft(host) && !host.retiring)
+    // Without the store, nothing can move, and nothing could open again.
+    const isStuck = left.length > 0 && departures() === this.#departures && !hasStoreTrouble()
+    this.#stuckMs = isStuck ? this.#stuckMs + ROUND_MS : 0
+    this.#departures = departures()
+    for (const host of left) {
+      if (this.#blockedMs(host) >= BLOCKED_MS) this.#end(host, 'its code blocks it')
+      else if (this.#stuckMs > STUCK_MS) this.#end(host, 'its workers do not leave it')
+    }
+    if (this.#stuckMs > STUCK_MS) this.renew()
+    this.#timer = world.clock.after(ROUND_MS, () => this.#round())
+  }
+
+  /** Repeats the order to give up hung turns, and returns how long the process has kept such orders waiting. */
+  #blockedMs(host: HostProcess): number {
+    const answers = this.#answers.get(host) ?? {
+      waitMs: undefined,
+      blockedMs: host.isSilent ? host.silentMs : 0,
+    }
+    this.#answers.set(host, answers)
+    const longWaitMs = ({ waitMs = 0 }: Answers): number => (waitMs >= ANSWER_MS ? waitMs : 0)
+    if (answers.waitMs === undefined) {
+      answers.waitMs = 0
+      const onAnswer = (): void => {
+        answers.blockedMs += longWaitMs(answers)
+        answers.waitMs = undefined
+      }
+      host.call('hurry').then(onAnswer, onAnswer)
+    } else answers.waitMs += ROUND_MS
+    return answers.blockedMs + longWaitMs(answers)
+  }
+
+  #end(host: HostProcess, why: string): void {
+    const { hosts, log } = this.#deps
+    if (host.stats.awake > 0) {
+      log.warn(
+        { host: host.id, workers: host.stats.awake },
+        `a rollback or forced push ends a host process, because ${why}; its workers open again from the store, and their WebSockets close`,
+      )
+    }
+    hosts.discard(host)
+  }
+}
