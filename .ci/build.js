@@ -200,14 +200,19 @@ const IMPORT = /^import (?:(?:\* as )?([\w$]+)(?:, )?)?(?:\{([^}]*)\})? from "([
  * files stay imports, because a chunk that loads late must not get the fakes of an author.
  */
 function withLeanImports(code) {
+  const isLean = (module) => isBuiltin(module) && !/^(node:)?(timers|fs)\b/.test(module)
   let declarations = ''
   const rest = code.replace(IMPORT, (statement, whole, names, module) => {
-    if (!isBuiltin(module) || /^(node:)?(timers|fs)\b/.test(module)) return statement
+    if (!isLean(module)) return statement
     for (const target of [whole, names && `{${names.replaceAll(' as ', ': ')}}`].filter(Boolean)) {
       declarations += `const ${target} = globalThis.process.getBuiltinModule("${module}");\n`
     }
     return ''
   })
+  // Another form of import would still work, and nobody would notice that each start has become slower.
+  for (const [statement, module] of rest.matchAll(/^import\b[^;"]*"([^"]+)";$/gm)) {
+    if (isLean(module)) throw new Error(`esbuild has written \`${statement}\`: adapt IMPORT`)
+  }
   return declarations + rest
 }
 

@@ -38,11 +38,7 @@ export async function modulesOf(
   isOpen: () => boolean,
 ): Promise<Modules | undefined> {
   const { entryUrls, required } = resolutionsIn(image)
-  const urls = new Set<string>()
-  for (const entry of entries) {
-    const { href } = pathToFileURL(entry)
-    urls.add(entryUrls.get(href) ?? href)
-  }
+  const urls = new Set(realUrlsOf(entries, entryUrls))
   const isComplete = [...urls].every((url) => image.has(url))
   const modules = new Map<string, LoadedModule>()
   for (const url of urls) {
@@ -56,6 +52,17 @@ export async function modulesOf(
     if (!isOpen()) return undefined
   }
   return { byUrl: modules, isComplete }
+}
+
+/** Whether some process has read each of these files. */
+export function hasEntries(image: CodeImage, entries: Iterable<string>): boolean {
+  return realUrlsOf(entries, resolutionsIn(image).entryUrls).every((url) => image.has(url))
+}
+
+function realUrlsOf(entries: Iterable<string>, entryUrls: ReadonlyMap<string, string>): string[] {
+  return Array.from(entries, (entry) => pathToFileURL(entry).href).map(
+    (url) => entryUrls.get(url) ?? url,
+  )
 }
 
 function moduleAt(image: CodeImage, url: string): LoadedModule | undefined {

@@ -1,6 +1,6 @@
-import { pathToFileURL } from 'node:url'
 import { WARM_UP_MS_MAX, warmsUp } from '../../base/warm-up.ts'
 import { sleep, type TimerHandle } from '../../base/world.ts'
+import { hasEntries } from '../../host/authors/module-graph.ts'
 import type { PoolSetup, PoolStats } from '../../host/control/child-ipc.ts'
 import type { PoolMethods } from '../../host/tasks/main.ts'
 import type { StartDeps } from './code-images.ts'
@@ -90,7 +90,13 @@ export class Pools extends Supervisor<PoolMethods, PoolProcess> {
   get #hasAllCode(): boolean {
     const image = this.deps.images.read(this.generation)
     const modules = [...this.#init.setup().tasks, ...this.#init.classes()]
-    return modules.every(([, file]) => image?.has(pathToFileURL(file).href))
+    return (
+      image !== undefined &&
+      hasEntries(
+        image,
+        modules.map(([, file]) => file),
+      )
+    )
   }
 
   /** Starts a process with all tasks of the new code, for `replace`. Rejects when one does not load. */
