@@ -3,6 +3,7 @@ import t from 'tap'
 import { Course } from '../../src/node/trial/course.ts'
 import { firstShare } from '../../src/node/trial/first-share.ts'
 import {
+  CANCELLED,
   EMPTY_REPORT,
   type EventKind,
   type NodeReport,
@@ -68,6 +69,29 @@ t.test('a migration of a database keeps the first share for the whole time', asy
     return { release: { ...RELEASE, migrated: ['cloudflare-d1/shop'] } }
   })
   t.equal(shareMs, 60_000)
+})
+
+t.test(
+  'a trial that is final ends with its code, and reports what would have undone it',
+  async (t) => {
+    const crashes = { old: [], new: ['a pool process has crashed'] }
+    const info = run(({ stage }) => ({
+      isFinal: stage !== 'starting' && stage !== 'share',
+      ...(stage === 'task-share' && { crashes }),
+      release: { ...RELEASE, tasks: ['hello'], oneWay: ['room'] },
+    }))
+    t.match(info, { stage: 'accepted', finding: undefined, lateFinding: { reason: 'has crashed' } })
+  },
+)
+
+t.test('a final trial that is cancelled still waits for the workers of all nodes', async (t) => {
+  const { endMs, ...info } = run(({ node, stage, nowMs }) => {
+    if (stage !== 'workers') return false
+    const isMoving = node === 'n2' && nowMs < 40_000
+    return { isFinal: true, failure: CANCELLED, ...(isMoving && { reached: 'share' }) }
+  })
+  t.match(info, { stage: 'accepted', lateFinding: undefined })
+  t.ok(endMs > 40_000 && endMs < 45_000, `after ${endMs} ms`)
 })
 
 t.test('different code on the disks ends the trial before it serves', async (t) => {

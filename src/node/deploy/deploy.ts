@@ -240,7 +240,8 @@ export class Deploy {
     const accepted = stop.why === undefined ? started : undefined
     if (accepted) rollout.acceptWorkers(accepted.host)
     else rollout.giveUp(before)
-    const holds = accepted && holdsTasks === true && hasOrder && !this.#next
+    const isAwaited = this.#next !== undefined || rollout.givesWay
+    const holds = accepted && holdsTasks === true && hasOrder && !isAwaited
     const { fingerprint, oldFingerprint } = rollout
     const report = {
       node: this.#init.node,

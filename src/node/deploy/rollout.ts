@@ -51,6 +51,8 @@ export class Rollout {
   note: string | undefined
   /** See `Deploy.cancel`. */
   isCancelled = false
+  /** See `giveWay`. */
+  givesWay = false
   /** Known after `start`. */
   fingerprint: number | undefined
   oldFingerprint: number | undefined
@@ -99,6 +101,7 @@ export class Rollout {
   /** Another deploy is waiting, and is urgent. A test of all stored states could keep that deploy waiting for hours. */
   giveWay(): void {
     const { hosts, pools } = this.#deps
+    this.givesWay = true
     this.hurry()
     if (this.#hasStarted) return
     for (const host of hosts.all) if (host.generation === this.generation) hosts.discard(host)

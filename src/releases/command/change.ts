@@ -26,7 +26,6 @@ const BATCH_BYTES = 32 * 1024 ** 2
 const TRIAL_MS_DEFAULT = 30_000
 const SETTLE_MS_MAX = 180_000
 const POLL_MS = 100
-const BRIEF_MS = 3_000
 
 /** What the command line lends to a change. */
 export interface Tools {
@@ -155,9 +154,7 @@ export class Change {
   /** A deploy or trial that runs on a node would keep this change waiting. */
   async #makeWay(): Promise<void> {
     const nodes = this.#cluster.members.filter(({ role }) => role === 'node')
-    await Promise.allSettled(
-      nodes.map(({ client }) => client.call('giveway', this.#push, BRIEF_MS)),
-    )
+    await Promise.allSettled(nodes.map(({ client }) => client.call('giveway', this.#push)))
   }
 
   async #deliver(): Promise<void> {

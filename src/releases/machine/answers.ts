@@ -39,10 +39,7 @@ const JSON_STEPS: {
     isWritten: await follower.copy.decide(ledger ?? malformed()),
   }),
   adopt: (follower, { ledger }) => follower.copy.adopt(ledger ?? malformed()).then(() => ({})),
-  giveway: (follower) => {
-    follower.giveWay()
-    return {}
-  },
+  giveway: (follower) => follower.giveWay().then(() => ({})),
   fetch: async (follower, { release }) => ({ warning: await follower.fetch(release) }),
   check: (follower, { token, release, isRollback }) => follower.check(token, release, isRollback),
   stage: (follower, { token, terms }) => follower.stage(token, terms).then(() => ({})),

@@ -42,6 +42,8 @@ const ROUND_MS = 3_000
 const RETRY_MS = 20_000
 const POLL_MS = 20
 const APPLY_MS_MAX = 60_000
+/** Less than the command waits for a step. */
+const GIVE_WAY_MS_MAX = 15_000
 const PEERS_ASKED_MAX = 16
 const TOKENS_MAX = 100
 
@@ -214,8 +216,15 @@ export class Follower {
     throw new AriesError('ARIES_E_PUSH_RUNS', 'a newer push has replaced this push')
   }
 
-  giveWay(): void {
-    this.#serving?.code?.().giveWay()
+  /** Resolves when no deploy runs on the node any more, or after a time. */
+  async giveWay(): Promise<void> {
+    const code = this.#serving?.code
+    // Another deploy may have waited for the running one.
+    for (const endMs = performance.now() + GIVE_WAY_MS_MAX; performance.now() < endMs; ) {
+      if (!code?.().isDeploying) return
+      code().giveWay()
+      await sleep(POLL_MS)
+    }
   }
 
   /** Resolves with a warning if the machine keeps a damaged copy. */

@@ -86,7 +86,7 @@ export interface Steps {
   /** The compare-and-set. */
   decide(input: { ledger: Ledger }): { isWritten: boolean }
   adopt(input: { ledger: Ledger }): object
-  /** A node ends its running deploy or trial within seconds. A member of 0.7.0 refuses the step. */
+  /** A node ends its running deploy or trial, and then answers. A member of 0.7.0 refuses the step. */
   giveway(input: OfPush): object
   /** `warning`: the machine has the release, but not as it was pushed. */
   fetch(input: OfPush): { warning?: string | undefined }
