@@ -113,6 +113,32 @@ t.test('a URL may name several hosts, in both ways of libpq', async (t) => {
   t.not(lastingParts('postgres://db1,db2/aries'), lastingParts('postgres://db1/aries'))
 })
 
+t.test('the driver gets from a URL what psql gets', async (t) => {
+  const logins = (text: string): string[] =>
+    parsePostgresUrl(text).urls.map((connectionString) => {
+      const { user, password, host, port, database } = new pg.Client({ connectionString })
+      return [user, password, host, port, database].join(' ')
+    })
+  const forms = {
+    'postgres://a:p%40+%20s@/shop?host=/run/pg&port=1': ['a p@+ s /run/pg 1 shop'],
+    'postgres://a:p@:1/shop?host=/run/pg': ['a p /run/pg 1 shop'],
+    'postgres://:1/shop?host=db&user=a&password=p': ['a p db 1 shop'],
+    'postgres://x:p@?host=/one,/two&port=1,2&dbname=shop&user=a': [
+      'a p /one 1 shop',
+      'a p /two 2 shop',
+    ],
+    'postgres://db1,db2/shop?port=1,2&user=a@b.iam&password=p@q': [
+      'a@b.iam p@q db1 1 shop',
+      'a@b.iam p@q db2 2 shop',
+    ],
+    'postgres://a:p@%2Frun%2Fpg:1/a%40b%24%20c': ['a p /run/pg 1 a@b$ c'],
+    'postgres://a:p@[::1]:1?dbname=a@b/c': ['a p ::1 1 a@b/c'],
+  }
+  for (const [url, expected] of Object.entries(forms)) t.strictSame(logins(url), expected, url)
+  for (const password of ['p@/secret', 'p@?secret', 'p,q?secret'])
+    t.match(problem(`postgres://a:${password}@db/shop`), /in user and password write/)
+})
+
 t.test('no part of a password is shown as a parameter', async (t) => {
   const url = 'postgres://db/aries?user=a&password=top'
   t.match(storeWarnings(`${url}&secret=1`), [/^((?!secret).)*in a password write & as/])

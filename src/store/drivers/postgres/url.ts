@@ -37,6 +37,8 @@ const FREE_TEXTS = [
   'application_name',
   'fallback_application_name',
   'options',
+  'user',
+  'dbname',
   'password',
   'passwordFile',
 ]
@@ -128,8 +130,12 @@ const ALL_PARAMETERS = [
 /** More would take `connection_limit` of Prisma for `connections`. */
 const MISSPELT_LETTERS_MAX = 2
 
-/** A URL with several hosts. With an @ after the comma, it is part of a password that has an unencoded slash. */
-const SEVERAL_HOSTS = /^(\w+:\/\/(?:[^/?#]*@)?)([^@/?#]*,[^@/?#]*)([/?#][^@]*)?$/
+/** A URL with several hosts. With an @ in the path, the comma is part of a password that has an unencoded slash. */
+const SEVERAL_HOSTS = /^(\w+:\/\/(?:[^/?#]*@)?)([^@/?#]*,[^@/?#]*)((?:\/[^@?#]*)?(?:[?#].*)?)$/
+/** A URL with a user or a port, but no host, which `URL` does not parse: `postgres://user@/db?host=/folder`. */
+const NO_HOST = /^(\w+:\/\/(?!\/|\?|$)(?:[^/?#]*@)?)((?::\d*)?(?:[/?].*)?)$/
+/** The characters that the driver does not decode in the name of a database, and that a path may contain. */
+const RESERVED = /%(?:2[46BCF]|3[ABD]|40)/gi
 
 export interface PostgresOptions {
   /** A URL for each host, with the parameters for the driver only. One of the hosts is the primary server. */
@@ -179,6 +185,7 @@ function optionsOf(url: URL): PostgresOptions {
     oneOf(name, take(name), values)
   const database = take('dbname')
   if (database !== undefined) url.pathname = `/${encodeURIComponent(database)}`
+  url.pathname = url.pathname.replaceAll(RESERVED, (code) => decodeURIComponent(code))
   const passwordFile = take('passwordFile')
   if (passwordFile !== undefined && !isAbsolute(passwordFile)) {
     throw new Error('passwordFile must be an absolute path')
@@ -302,23 +309,44 @@ function oneOf<T extends string>(
 
 /** The URL for each host, as libpq reads them: `db1:5432,db2:5433`, or `?host=db1,db2&port=5432,5433`. */
 export function urlsOf(text: string): URL[] {
-  const [, before = '', hosts, after = ''] = SEVERAL_HOSTS.exec(text) ?? []
-  if (hosts !== undefined) return hosts.split(',').map((host) => urlOf(before + host + after))
-  const url = urlOf(text)
-  const names = url.searchParams.get('host')?.split(',') ?? []
-  if (names.length < 2) return [url]
-  const ports = url.searchParams.get('port')?.split(',') ?? []
-  if (ports.length > 1 && ports.length !== names.length) {
+  const urls = hostUrlsOf(text)
+  const ports = urls[0]!.searchParams.get('port')?.split(',') ?? []
+  if (ports.length < 2 || urls.length < 2) return urls
+  if (ports.length !== urls.length) {
     throw new Error(
-      `names ${names.length} hosts and ${ports.length} ports; give one port for all hosts, or one for each host`,
+      `names ${urls.length} hosts and ${ports.length} ports; give one port for all hosts, or one for each host`,
     )
   }
-  return names.map((name, i) => {
+  for (const [i, url] of urls.entries()) url.searchParams.set('port', ports[i]!)
+  return urls
+}
+
+function hostUrlsOf(text: string): URL[] {
+  const [, before = '', hosts, after = ''] = SEVERAL_HOSTS.exec(text) ?? []
+  if (hosts !== undefined) return hosts.split(',').map((host) => urlOf(before + host + after))
+  const url = hostlessUrlOf(text) ?? urlOf(text)
+  const names = url.searchParams.get('host')?.split(',') ?? []
+  if (names.length < 2) return [url]
+  return names.map((name) => {
     const hostUrl = new URL(url)
     hostUrl.searchParams.set('host', name)
-    if (ports.length > 0) hostUrl.searchParams.set('port', ports[i] ?? ports[0]!)
     return hostUrl
   })
+}
+
+/** Turns the user, the password and the port into parameters. Undefined: the text has a host, or none of the three. */
+function hostlessUrlOf(text: string): URL | undefined {
+  const [, before, after] = NO_HOST.exec(text) ?? []
+  if (before === undefined) return undefined
+  const { protocol, username, password, port, pathname, search, searchParams } = urlOf(
+    `${before}host${after}`,
+  )
+  const moved = Object.entries({ user: username, password, port })
+    .filter(([name, value]) => value !== '' && !searchParams.has(name))
+    .map(([name, value]) => `${name}=${encodeURIComponent(decodeURIComponent(value))}`)
+  return new URL(
+    `${protocol}//${pathname}?${[search.slice(1), ...moved].filter(Boolean).join('&')}`,
+  )
 }
 
 /** With an unencoded password, parts of it could appear as host or database. */
