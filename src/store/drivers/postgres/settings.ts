@@ -7,6 +7,8 @@ import type { PostgresOptions } from './url.ts'
 const ISOLATION = 'read committed'
 /** Begins a transaction of several statements. */
 export const BEGIN = `BEGIN ISOLATION LEVEL ${ISOLATION}`
+/** Sets the level for the statements that are sent together with this statement. */
+export const SET_ISOLATION = `SET transaction_isolation = '${ISOLATION}'`
 
 /**
  * The settings are set by a statement and not in the startup packet, because poolers refuse settings
@@ -51,7 +53,7 @@ export async function applySettings(
     return
   }
   const inTransaction = [settings(options, true)]
-  const alone = [`SET transaction_isolation = '${ISOLATION}'`, ...inTransaction]
+  const alone = [SET_ISOLATION, ...inTransaction]
   const send = client.query.bind(client)
   const query = (statement: string | pg.QueryConfig, values?: unknown[]): Promise<unknown> => {
     if (typeof statement === 'string') return send(statement, values)
@@ -59,15 +61,25 @@ export async function applySettings(
     // A named statement would stay on a connection that other programs get.
     const config = { ...statement, ...(pooling === 'transaction' && { name: '' }) }
     return new Promise((resolve, reject) => {
-      send(queryAfter(first, config, (error, result) => (error ? reject(error) : resolve(result))))
+      const done = (error: Error | undefined, result: unknown): void => {
+        // The driver takes the confirmation that the settings were parsed for that of the statement.
+        if (error && config.name)
+          delete (client.connection as Connection).parsedStatements[config.name]
+        if (error) reject(error)
+        else resolve(result)
+      }
+      send(queryAfter(first, config, done))
     })
   }
   client.query = query as typeof client.query
 }
 
+type Connection = pg.Connection & { readonly parsedStatements: Record<string, string> }
+
 /** The members of `pg.Query` that its types do not have. */
 interface QueryInternals {
   queryMode: 'extended'
+  hasBeenParsed(connection: pg.Connection): boolean
   prepare(connection: pg.Connection): void
   handleCommandComplete(message: unknown, connection: pg.Connection): void
 }
@@ -92,6 +104,9 @@ function queryAfter(
       connection.bind({}, true)
       connection.execute({}, true)
     }
+    // After an error, the server may or may not have the statement. Closing a missing statement is allowed.
+    if (config.name && !query.hasBeenParsed(connection))
+      connection.close({ type: 'S', name: config.name }, true)
     prepare(connection)
   }
   query.handleCommandComplete = (message, connection) => {
