@@ -14,6 +14,8 @@ import { ownedWorker, stateOf, turn } from './helpers.ts'
 t.test('finds the primary server among several hosts', async (t) => {
   const [a, b] = await Promise.all([startPostgres(), startPostgres()])
   t.teardown(() => Promise.all([a.stop(), b.stop()]))
+  // A standby refuses every query at this level.
+  await administer(a, "ALTER ROLE aries SET default_transaction_isolation = 'serializable'")
   const [ofA, ofB] = [a.data, b.data]
   /** Both have the data of A then. One of them is a standby, which only reads. */
   const setStandby = async (folder: string): Promise<void> => {

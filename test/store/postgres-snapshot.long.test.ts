@@ -1,3 +1,5 @@
+import { once } from 'node:events'
+import pg from 'pg'
 import t, { type Test } from 'tap'
 import type { WorkerId } from '../../src/base/identity.ts'
 import { ALARM_SECTION, encodeAlarm } from '../../src/store/sections.ts'
@@ -204,6 +206,40 @@ t.test('a commit that waits for a claim of its worker is fenced', async (t) => {
   t.strictSame(await stateOf(store, id), {})
 })
 
+t.test('a lost replication slot is no old snapshot', async (t) => {
+  const { rows } =
+    await admin.query(`SELECT pg_current_wal_flush_lsn() AS position, txid_current()::int AS xid
+    FROM pg_create_physical_replication_slot('gone', true)`)
+  t.teardown(() => admin.query("SELECT pg_drop_replication_slot('gone')"))
+  const slotHas = async (condition: string): Promise<boolean> =>
+    (await admin.query(`SELECT FROM pg_replication_slots WHERE ${condition}`)).rowCount === 1
+  // This client sends the one message of `hot_standby_feedback` that gives the slot its xmin.
+  const standby = new pg.Client(`${postgres.url}?replication=true`).on('error', () => undefined)
+  await standby.connect()
+  standby.query(`START_REPLICATION SLOT gone PHYSICAL ${rows[0].position}`).catch(() => undefined)
+  await once(standby.connection, 'replicationStart')
+  const feedback = Buffer.alloc(30)
+  feedback.write('d\0\0\0\x1dh')
+  feedback.writeUInt32BE(rows[0].xid, 14)
+  standby.connection.stream.write(feedback)
+  await until('the slot holds a snapshot', () => slotHas('xmin IS NOT NULL'))
+  standby.connection.stream.destroy()
+  await administer(
+    postgres,
+    'ALTER SYSTEM SET max_slot_wal_keep_size = 0',
+    'SELECT pg_reload_conf()',
+  )
+  await until('the slot is lost', async () => {
+    await admin.query("SELECT pg_logical_emit_message(false, '', ''), pg_switch_wal(); CHECKPOINT")
+    return slotHas("wal_status = 'lost'")
+  })
+
+  const { ids, commit } = await counters(await storeOf(t, postgres.url), 1)
+  const first = await rowIdOf(ids[0]!)
+  await commit(1_500)
+  t.equal(await rowIdOf(ids[0]!), first)
+})
+
 t.test('a user who may not see snapshots asks for them only once', async (t) => {
   await admin.query("CREATE ROLE plain LOGIN PASSWORD 'plain'")
   await admin.query('CREATE DATABASE plain OWNER plain')
@@ -219,4 +255,23 @@ t.test('a user who may not see snapshots asks for them only once', async (t) => 
     "SELECT xact_rollback::int FROM pg_stat_database WHERE datname = 'plain'",
   )
   t.equal(rows[0].xact_rollback, 1, 'each error costs a connection and a line in the log')
+})
+
+t.test('a user who may only change the rows of the tables can use the store', async (t) => {
+  const url = new URL('/plain', postgres.url)
+  await administer(
+    { ...postgres, url: url.href },
+    "CREATE ROLE least LOGIN PASSWORD 'least'",
+    'GRANT SELECT, INSERT, UPDATE, DELETE ON ALL TABLES IN SCHEMA public TO least',
+    'REVOKE SELECT ON pg_roles, pg_database, pg_replication_slots, pg_prepared_xacts FROM PUBLIC',
+    `REVOKE EXECUTE ON FUNCTION pg_is_in_recovery, pg_postmaster_start_time, pg_xact_commit_timestamp,
+      pg_current_wal_lsn, pg_current_snapshot FROM PUBLIC`,
+  )
+  url.username = url.password = 'least'
+  const store = await storeOf(t, url.href.replace(url.host, `${url.host},${url.host}`))
+  const { ids, commit } = await counters(store, 1)
+  await commit(300)
+  t.strictSame(await stateOf(store, ids[0]!), { n: '300' })
+  t.equal(await store.connectionRoom!(4), undefined)
+  t.equal((await store.workers({ limit: 10, details: true })).length, 2)
 })

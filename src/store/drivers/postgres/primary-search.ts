@@ -1,5 +1,7 @@
 import type pg from 'pg'
 import type { Connector } from './connector.ts'
+import { unlessWithheld } from './rights.ts'
+import { SET_ISOLATION } from './settings.ts'
 
 const TICK_MS = 200
 /**
@@ -15,10 +17,12 @@ const REST_TICKS = 5
 /** Ticks between two checks whether a standby was promoted, while a call waits for a server that still answers. */
 const PROMOTION_TICKS = 2
 
+const READ_ONLY = "current_setting('transaction_read_only') = 'on' AS read_only"
 /** `started` tells a server from others, also behind one address. */
-const SERVER = `SELECT pg_is_in_recovery() AS standby,
-  current_setting('transaction_read_only') = 'on' AS read_only,
+const SERVER = `SELECT pg_is_in_recovery() AS standby, ${READ_ONLY},
   extract(epoch FROM pg_postmaster_start_time())::text AS started`
+/** For a user who may not call those functions. */
+const SERVER_BY_SETTINGS = `SELECT current_setting('in_hot_standby') = 'on' AS standby, ${READ_ONLY}`
 
 export interface Server {
   readonly hostIndex: number
@@ -33,7 +37,8 @@ const TIMELINE = 'SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8) AS timel
 /** The server of a new connection. Rejects if it is not a primary that takes writes. */
 export async function primaryOf(connector: Connector, client: pg.Client): Promise<Server> {
   const { needsReadWrite, urls } = connector.options
-  const { standby, read_only, started } = (await client.query(SERVER)).rows[0]
+  const { standby, read_only, started } =
+    (await unlessWithheld(rowOf(client, SERVER))) ?? (await rowOf(client, SERVER_BY_SETTINGS))
   // After a failover, the host name may lead to the old server for a while.
   if (standby) throw new Error('the server is a standby, and Aries needs the primary')
   if (needsReadWrite && read_only)
@@ -41,7 +46,14 @@ export async function primaryOf(connector: Connector, client: pg.Client): Promis
   // Some rented servers do not have these functions.
   const result = urls.length > 1 ? await client.query(TIMELINE).catch(() => undefined) : undefined
   const timeline = Number.parseInt(result?.rows[0].timeline, 16)
-  return { hostIndex: connector.hostOf(client), started, timeline }
+  const hostIndex = connector.hostOf(client)
+  return { hostIndex, started: started ?? `host ${hostIndex}, timeline ${timeline}`, timeline }
+}
+
+/** The connection does not have its settings yet, and a standby refuses every query if the default level is serializable. */
+async function rowOf(client: pg.Client, text: string): Promise<pg.QueryResultRow> {
+  const results = (await client.query(`${SET_ISOLATION}; ${text}`)) as unknown as pg.QueryResult[]
+  return results[1]!.rows[0]
 }
 
 interface Call {

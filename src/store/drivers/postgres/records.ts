@@ -31,16 +31,14 @@ export const IS_UNCHANGED = 'w.ctid = h.ctid AND w.xmin = h.xmin'
 export const OWNER = `w.class, w.key, w.node, w.incarnation, w.host, w.epoch, w.seq, w.version,
     (${activeNode('w.node', 'w.incarnation')}) IS NOT NULL AS active`
 
-/**
- * Columns of a `ListedWorker`. PostgreSQL knows the size of a value without reading it, and the
- * time of the transaction that wrote a row if it is told to keep that.
- */
-export const LISTED = `SELECT ${OWNER},
+/** PostgreSQL knows the time of the transaction that wrote the worker `w`, if it is told to keep that. */
+export const CHANGED_MS = `CASE WHEN $1 AND current_setting('track_commit_timestamp')::boolean THEN
+    (extract(epoch FROM pg_xact_commit_timestamp(w.xmin)) * 1000)::bigint
+  END`
+
+/** Columns of a `ListedWorker` except `changed_ms`. PostgreSQL knows the size of a value without reading it. */
+export const LISTED = `${OWNER},
     CASE WHEN $1 THEN (
       SELECT coalesce(sum(length(name) + octet_length(value)), 0)
       FROM aries_sections WHERE worker = w.id
-    ) END AS bytes,
-    CASE WHEN $1 AND current_setting('track_commit_timestamp')::boolean THEN
-      (extract(epoch FROM pg_xact_commit_timestamp(w.xmin)) * 1000)::bigint
-    END AS changed_ms
-  FROM aries_workers w`
+    ) END AS bytes`

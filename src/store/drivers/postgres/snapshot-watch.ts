@@ -2,6 +2,7 @@
 import pg from 'pg'
 import type { Logger } from '../../../base/log.ts'
 import type { OldSnapshot } from '../../store.ts'
+import { isWithheld, NO_PRIVILEGE } from './rights.ts'
 import type { Row, Session } from './session.ts'
 
 /** A younger snapshot keeps too few versions to slow anything down. */
@@ -11,12 +12,12 @@ const OLD_MS_MIN = 15_000
 
 /** Percent of a page of `aries_workers` that arriving rows may fill. The rest is for new versions of these rows. */
 const FILLFACTOR = { usual: 80, low: 10 }
-const NO_PRIVILEGE = '42501'
 
 /**
  * Every user may see the transaction ids and application names of all sessions, but only some may see their times. A
  * snapshot in another database does not matter, but an open transaction there does. A standby has no database. Of sessions
- * with the same age, the one that has written is the cause.
+ * with the same age, the one that has written is the cause. A `VACUUM`, its parallel workers and a lost slot show an `xmin`, but
+ * keep no versions.
  */
 const OLDEST = {
   name: 'aries-oldest-snapshot',
@@ -30,9 +31,10 @@ const OLDEST = {
           || coalesce(' (' || nullif(application_name, '') || ')', '') AS holder,
         (extract(epoch FROM clock_timestamp() - xact_start) * 1000)::bigint AS age_ms
       FROM pg_stat_activity
-      WHERE pid <> pg_backend_pid() AND pid NOT IN (SELECT pid FROM pg_stat_progress_vacuum)
+      WHERE pid <> pg_backend_pid() AND coalesce(leader_pid, pid) NOT IN (SELECT pid FROM pg_stat_progress_vacuum)
       UNION ALL
       SELECT age(xmin), NULL, 'the replication slot ' || slot_name, NULL FROM pg_replication_slots
+      WHERE wal_status IS DISTINCT FROM 'lost'
       UNION ALL
       SELECT age(transaction), age(transaction), 'the prepared transaction ' || gid,
         (extract(epoch FROM clock_timestamp() - prepared) * 1000)::bigint
@@ -97,11 +99,11 @@ export class SnapshotWatch {
     try {
       return (await client.query<Row>({ ...OLDEST, values: [] })).rows[0]!
     } catch (error) {
-      if (error instanceof pg.DatabaseError && error.code === NO_PRIVILEGE) {
+      if (isWithheld(error)) {
         this.#mayLook = false
         this.#log.warn(
           { reason: error.message },
-          'the PostgreSQL user of Aries has no permission to detect long transactions, so commits can be slow during a backup; let it read pg_stat_activity, and restart this node',
+          'the PostgreSQL user of Aries has no permission to detect long transactions, so commits can be slow during a backup; let it use the view or function that the field `reason` names, and restart this node',
         )
       }
       throw error

@@ -45,9 +45,10 @@ import { DURABLE, waitForStandby } from './durable.ts'
 import { forgetJobs, listJobs, listQueuedJobs, readJob, writeJob } from './jobs.ts'
 import { Loads, prepareLoad } from './loads.ts'
 import { identify, migrate } from './migrate.ts'
-import { LISTED, newestWith, OWNER, WORKER } from './records.ts'
+import { CHANGED_MS, LISTED, newestWith, OWNER, WORKER } from './records.ts'
 import { releaseAll } from './release.ts'
 import { Renumbering } from './renumber.ts'
+import { unlessWithheld } from './rights.ts'
 import { type Row, Session, type Statement } from './session.ts'
 import { BEGIN } from './settings.ts'
 import { SnapshotWatch } from './snapshot-watch.ts'
@@ -210,12 +211,14 @@ const OWNED_BY = {
   text: `SELECT ${OWNER} FROM aries_workers w WHERE w.node = $1 AND (w.class, w.key) > ($2, $3)
     ORDER BY w.class, w.key LIMIT $4`,
 }
+const PAGE = `FROM aries_workers w WHERE (w.class, w.key) >= ($2, $3) AND (w.class, w.key) < ($4, $5)
+    AND (w.class, w.key) <> ($6, $7)
+  ORDER BY w.class, w.key LIMIT $8`
 const WORKERS = {
   name: 'aries-workers',
-  text: `${LISTED} WHERE (w.class, w.key) >= ($2, $3) AND (w.class, w.key) < ($4, $5)
-      AND (w.class, w.key) <> ($6, $7)
-    ORDER BY w.class, w.key LIMIT $8`,
+  text: `SELECT ${LISTED}, ${CHANGED_MS} AS changed_ms ${PAGE}`,
 }
+const WORKERS_WITHOUT_TIMES = { text: `SELECT ${LISTED}, NULL AS changed_ms ${PAGE}` }
 const DUE_ALARMS = {
   name: 'aries-due-alarms',
   text: `SELECT w.class, w.key, s.value FROM aries_sections s,
@@ -288,9 +291,14 @@ export class PostgresStore implements Store {
     this.#log.debug({ store: this.description }, 'store open')
   }
 
-  async connectionRoom(connectionsMax: number): Promise<{ free: number; perHost: number }> {
-    const [row] = await this.#session.query(FREE_CONNECTIONS, [])
-    return { free: Number(row!['free']), perHost: this.#connector.connections(connectionsMax) }
+  async connectionRoom(
+    connectionsMax: number,
+  ): Promise<{ free: number; perHost: number } | undefined> {
+    const result = await this.#session.use((client) =>
+      unlessWithheld(client.query<Row>(FREE_CONNECTIONS)),
+    )
+    const perHost = this.#connector.connections(connectionsMax)
+    return result && { free: Number(result.rows[0]!['free']), perHost }
   }
 
   setUrl(url: string): void {
@@ -431,7 +439,12 @@ export class PostgresStore implements Store {
 
   async workers(page: WorkerPage): Promise<ListedWorker[]> {
     const values = [page.details === true, ...pageBounds(page), page.limit]
-    return (await this.#session.query(WORKERS, values)).map(toListed)
+    const { rows } = await this.#session.use(
+      async (client) =>
+        (await unlessWithheld(client.query<Row>({ ...WORKERS, values }))) ??
+        client.query<Row>({ ...WORKERS_WITHOUT_TIMES, values }),
+    )
+    return rows.map(toListed)
   }
 
   async claim(request: ClaimRequest): Promise<ClaimResult> {
