@@ -2,12 +2,11 @@
 import { accessSync, constants } from 'node:fs'
 import { readFile } from 'node:fs/promises'
 import { resolve } from 'node:path'
+import { follow, ENVIRONMENT_FILE as NAME, valuesIn } from '../base/environment-file.ts'
 import { reasonOf } from '../base/files.ts'
 import { cleanValue, decodeText } from '../base/text.ts'
-import { valuesIn } from './text/environment-file.ts'
 import type { Environment } from './text/interpolate.ts'
 
-const NAME = 'ARIES_ENVIRONMENT_FILE'
 /** Passes the `Origins` on to the later processes of a member. Only the first one can tell them, before the file changes. */
 const ORIGINS = 'ARIES_ENVIRONMENT_ORIGINS'
 
@@ -62,6 +61,8 @@ export async function currentEnvironment(): Promise<Environment> {
   if (bytes === undefined) return process.env
   lastValues = valuesIn(decodeText(bytes))
   process.env[ORIGINS] ??= JSON.stringify(originsOf(lastValues))
+  const exported = exportedNow()?.values ?? {}
+  follow(['PGUSER', 'PGPASSWORD'].filter((name) => name in exported))
   return { ...process.env, ...lastValues }
 }
 

@@ -1,9 +1,9 @@
 /** Lets commands work on the service of the Debian package, whose `aries` command sets the two variables. */
 import { readFileSync, realpathSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
+import { valuesIn } from '../base/environment-file.ts'
 import { decodeText } from '../base/text.ts'
 import { findConfig } from './find.ts'
-import { valuesIn } from './text/environment-file.ts'
 
 const CONFIG = 'ARIES_SERVICE_CONFIG'
 const USER = 'ARIES_SERVICE_USER'

@@ -4,6 +4,7 @@ import { existsSync, writeFileSync } from 'node:fs'
 import { delimiter, join } from 'node:path'
 import t, { type Test } from 'tap'
 import { openStore } from '../../src/store/drivers/open.ts'
+import { Connector } from '../../src/store/drivers/postgres/connector.ts'
 import { log } from '../helpers/log.ts'
 import { publicFolder } from '../helpers/other-user.ts'
 import { freePort } from '../helpers/ports.ts'
@@ -87,3 +88,30 @@ for (const mode of ['session', 'transaction']) {
     t.same(await commit, ['ok'])
   })
 }
+
+t.test('a statement that failed behind a session pooler is prepared again', { skip }, async (t) => {
+  const { url } = await behindPooler(t, 'pool_mode = session')
+  await storeOf(t, postgres.url)
+  const admin = await adminOf(t, postgres)
+  await admin.query('BEGIN; LOCK aries_workers IN SHARE MODE')
+  const store = await storeOf(t, `${url}?statementTimeoutMs=1000&connections=2`)
+  await admin.query('COMMIT')
+  const { node, id } = await ownedWorker(store)
+  const { epoch } = (await store.owner(id))!
+  t.same(await store.commit(node, 1, [turn(id, epoch, 1)]), ['ok'])
+})
+
+t.test('a failed test for the mode of a pooler is repeated', { skip }, async (t) => {
+  const pooled = await behindPooler(t, 'pool_mode = session\nmax_client_conn = 2')
+  const connector = new Connector({ log }, pooled.url)
+  const connect = async () => {
+    const client = new connector.Client().on('error', () => undefined)
+    await client.connect()
+    t.teardown(() => client.end())
+    return client
+  }
+  const [client, other] = [await connect(), await connect()]
+  t.equal(await connector.poolingOf(client), 'transaction', 'which is safe in both modes')
+  await other.end()
+  await until('the mode is known', async () => (await connector.poolingOf(client)) === 'session')
+})

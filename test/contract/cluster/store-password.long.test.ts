@@ -4,7 +4,7 @@ import pg from 'pg'
 import t from 'tap'
 import { aries } from '../../helpers/aries.ts'
 import { TestCluster } from '../../helpers/cluster.ts'
-import { startPostgres } from '../../helpers/postgres.ts'
+import { administer, startPostgres } from '../../helpers/postgres.ts'
 import { until } from '../../helpers/until.ts'
 
 const postgres = await startPostgres()
@@ -74,4 +74,29 @@ t.test('a node follows the password of its database, and waits for both', async 
   await cluster.readyNode('n1')
   await until('writes go on', counts)
   if (!t.passing()) t.comment(cluster.logs())
+})
+
+t.test('a node and its hosts follow PGUSER and PGPASSWORD in the environment file', async (t) => {
+  await administer(
+    postgres,
+    "CREATE ROLE blue LOGIN PASSWORD 'first'",
+    "CREATE ROLE green LOGIN PASSWORD 'se&cond%' IN ROLE blue",
+    'CREATE DATABASE colours OWNER blue',
+  )
+  const file = join(t.testdir({ environment: 'PGUSER=blue\nPGPASSWORD=first\n' }), 'environment')
+  const cluster = await TestCluster.start({
+    nodes: 1,
+    store: `postgres://${new URL(postgres.url).host}/colours`,
+    env: () => ({ ARIES_ENVIRONMENT_FILE: file, PGUSER: 'blue', PGPASSWORD: 'first' }),
+  })
+  t.teardown(() => cluster.stop())
+  const count = () => fetch(`${cluster.url}/counter/a`, { method: 'POST' })
+  await until('it counts', async () => (await count()).ok)
+  writeFileSync(file, 'PGUSER=green\nPGPASSWORD=se&cond%\n')
+  await administer(
+    postgres,
+    'ALTER ROLE blue NOLOGIN',
+    "SELECT pg_terminate_backend(pid, 5000) FROM pg_stat_activity WHERE usename = 'blue'",
+  )
+  t.equal((await count()).status, 200)
 })

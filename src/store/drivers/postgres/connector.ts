@@ -1,4 +1,5 @@
 import pg from 'pg'
+import { followedValues } from '../../../base/environment-file.ts'
 import { AriesError } from '../../../base/errors.ts'
 import type { Logger } from '../../../base/log.ts'
 import { readText } from '../../../base/text.ts'
@@ -28,7 +29,7 @@ export class Connector {
   /** The latest valid settings. */
   options: PostgresOptions
   #problem: string | undefined
-  /** Tested once, because the test needs a further connection. */
+  /** The first result is kept, because the test needs a further connection. */
   #isShared: Promise<boolean> | undefined
   /** Index of the host for new connections, modulo the number of hosts. */
   hostIndex = 0
@@ -76,7 +77,11 @@ export class Connector {
   /** What is between a new connection and the server. */
   async poolingOf(client: pg.Client): Promise<Pooling> {
     if (!(await isPooled(client))) return 'none'
-    this.#isShared ??= this.#testSharing(client)
+    this.#isShared ??= this.#testSharing(client).catch(() => {
+      // The pooler may have no connection left. The next connection tests again, and this one does what is safe in both modes.
+      this.#isShared = undefined
+      return true
+    })
     return (await this.#isShared) ? 'transaction' : 'session'
   }
 
@@ -89,9 +94,6 @@ export class Connector {
       const isShared = await areShared(client, other)
       if (isShared) this.#log.warn({ store: postgresDescription(this.#url) }, SHARED_CONNECTIONS)
       return isShared
-    } catch {
-      // A pooler that keeps sessions may have no connection left.
-      return false
     } finally {
       void other.end().catch(() => undefined)
     }
@@ -113,7 +115,7 @@ export class Connector {
     this.#reload()
     const { urls, ssl, sslnegotiation, channelBinding } = this.options
     return {
-      connectionString: urls[hostIndex % urls.length]!,
+      connectionString: withCurrentLogin(urls[hostIndex % urls.length]!),
       ssl,
       sslnegotiation,
       enableChannelBinding: channelBinding !== 'disable',
@@ -146,6 +148,18 @@ export class Connector {
       this.#problem = message
     }
   }
+}
+
+/** The driver would take a missing user or password from `process.env`, which stays the same while a process runs. */
+function withCurrentLogin(text: string): string {
+  const { PGUSER: user, PGPASSWORD: password } = followedValues()
+  if (!user && !password) return text
+  const url = new URL(text)
+  const { searchParams } = url
+  if (user && !url.username && !searchParams.get('user')) searchParams.set('user', user)
+  if (password && !url.password && !searchParams.get('password'))
+    searchParams.set('password', password)
+  return url.href
 }
 
 async function passwordIn(file: string): Promise<string> {

@@ -1,4 +1,6 @@
 /** The syntax of `EnvironmentFile=` in systemd.exec(5). Both read the same file, and must get the same values. */
+import { readFileSync } from 'node:fs'
+import { cleanValue, decodeText } from './text.ts'
 
 const NAME = /^[A-Za-z_]\w*$/
 /** Several of these may follow each other. A quote that is never closed is text: with systemd, it swallows all later lines. */
@@ -32,4 +34,27 @@ function withoutQuotes(quoted: string): string {
 /** Also removes the blanks at the end, unless they are escaped. */
 function withoutEscapes(plain: string): string {
   return plain.replace(/\\(?:[\r\n]|(.)|$)|[ \t]+$/gs, '$1')
+}
+
+export const ENVIRONMENT_FILE = 'ARIES_ENVIRONMENT_FILE'
+/** A variable, so that hosts inherit the names: hosts load no configuration. */
+const FOLLOWED = 'ARIES_ENVIRONMENT_FOLLOWED'
+
+/** Chooses the variables of `followedValues`, for this process and those that it starts. */
+export function follow(names: readonly string[]): void {
+  if (names.length > 0) process.env[FOLLOWED] = names.join()
+}
+
+/** Reads the values that the followed variables have in the file now. Empty if the file cannot be read. */
+export function followedValues(): Record<string, string | undefined> {
+  const { [ENVIRONMENT_FILE]: file, [FOLLOWED]: names } = process.env
+  if (!file || !names) return {}
+  try {
+    const values = valuesIn(decodeText(readFileSync(file)))
+    return Object.fromEntries(
+      names.split(',').map((name) => [name, cleanValue(values[name] ?? '')]),
+    )
+  } catch {
+    return {}
+  }
 }
