@@ -55,6 +55,8 @@ interface LoadOptions {
     /** They replace those of the file. */
     readonly keys: Pick<Config, 'keys' | 'keyFile' | 'certificate'>
     readonly keysFolder: string
+    /** A valid store with an absolute path, which replaces that of the file. */
+    readonly store: string | undefined
     readonly dataPath: DataPath
   }
 }
@@ -117,7 +119,7 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
   await checkSchedules(document)
   const { listeners, listens } = checkListeners(document, backends, dataPath)
   if (parsed) checkCreatedPaths(document, parsed)
-  const store = document.setting('store')
+  const store = machine?.store ?? document.setting('store')
   const storeWords = typeof store === 'string' ? storeProblem(store) : undefined
   if (storeWords) document.add(['store'], storeWords)
   const keys =
@@ -176,7 +178,7 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
     userFileWarnings: userFiles.warnings,
     map,
     host: { ...parsed.host, freezeState: parsed.host.freezeState ?? env[DEV] === '1' },
-    store: storeOf(document, parsed.store, dataPath),
+    store: machine?.store ?? storeOf(document, parsed.store, dataPath),
     accessLog: parsed.accessLog && {
       ...parsed.accessLog,
       file: parsed.accessLog.file === STDOUT ? STDOUT : dataPath(parsed.accessLog.file),

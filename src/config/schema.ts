@@ -206,6 +206,8 @@ export interface Config
   readonly codeRelease?: string
   /** With `release`: the machine's own configuration and cluster file. */
   readonly machineFiles?: readonly string[]
+  /** `store` is that of the machine's own configuration, and not that of the release. */
+  readonly hasMachineStore?: boolean
   readonly mapFile: string
   /** `mapFile` does not exist, and the cluster is one front. */
   readonly isStandalone?: boolean

@@ -12,7 +12,7 @@ import { openStore } from '../store/drivers/open.ts'
 import type { Store } from '../store/store.ts'
 import { NODE_METRICS } from './metrics.ts'
 import { Node } from './node.ts'
-import { enterStore } from './ownership/enter-store.ts'
+import { enterStore, markAddress } from './ownership/enter-store.ts'
 import { findOtherStore, newStoreRefusal, StoreCheck } from './ownership/one-store.ts'
 import { StoreWait } from './ownership/store-wait.ts'
 import { CodeImages, openFile } from './processes/code-images.ts'
@@ -209,6 +209,7 @@ class RunningNode implements Running {
     const { log, store, config, entry, id } = this.#init
     const { gossip } = this.#member
     await store.connect?.()
+    if (config.hasMachineStore) await markAddress(store, config.map.cluster, config.store)
     await this.#storeCheck?.confirm()
     await enterStore(
       { store, gossip, log: log.child({ component: 'store' }), world: realWorld },

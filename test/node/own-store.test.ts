@@ -141,6 +141,7 @@ t.test('chooses one of two stores', async (t) => {
   const [first, ...others] = members(7, 8)
   const idle = { ...first!, meta: { ...first!.meta, incarnation: 0 } }
   t.same(withOtherStore([idle, ...others], 'n2'), [], 'who owns nothing turns nobody away')
+  t.same(withOtherStore([idle, ...others], 'n1'), ['n2'], 'and gives way to a node that serves')
 })
 
 /** The check of the last node, whose store is 8. */

@@ -1,15 +1,19 @@
 /** A store belongs to one cluster, whose name it has. Another cluster would take over its workers. */
 import { hostname } from 'node:os'
+import { crc32 } from 'node:zlib'
 import { isLoopback } from '../../base/address.ts'
-import { AriesError } from '../../base/errors.ts'
+import { AriesError, toAriesError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import { sleep, type World } from '../../base/world.ts'
 import type { ClusterMap, NodeEntry } from '../../config/schema.ts'
+import { storeAtStart } from '../../config/store.ts'
 import { isSeen } from '../../gossip/quorum.ts'
 import type { Membership } from '../../gossip/types.ts'
 import type { NodeRecord, Store } from '../../store/store.ts'
 
 const CLUSTER = 'cluster'
+/** The random text from which PostgreSQL's `Store.id` is made. */
+const ID = 'id'
 /** How long gossip may take to find the nodes that run, beyond the leases of those that do not. */
 const HEARD_MS = 5_000
 const POLL_MS = 100
@@ -22,6 +26,23 @@ export function clusterOf(notes: ReadonlyMap<string, string>): string | undefine
 /** Assigns the store to `cluster`. False when it no longer belongs to `before`. */
 export function give(store: Store, cluster: string, before: string | undefined): Promise<boolean> {
   return store.note(CLUSTER, cluster, before)
+}
+
+/**
+ * Gives a database that was restored at a new address another id than its original has. Otherwise nothing would stop a
+ * node that still uses the original, and workers would have two owners. All nodes with this address write the same text.
+ */
+export async function markAddress(store: Store, cluster: string, url: string): Promise<void> {
+  if (store.checkMoved === undefined) return
+  const notes = await store.notes()
+  const id = notes.get(ID)
+  if (id === undefined || clusterOf(notes) !== cluster) return
+  const marked = `${id.split(' ')[0]} ${crc32(storeAtStart(url))}`
+  if (marked !== id) await store.note(ID, marked, id)
+  // Also if another node has written the text, because this node may have connected before that.
+  await store.checkMoved().catch((error: unknown) => {
+    throw toAriesError(error, 'ARIES_E_STORE')
+  })
 }
 
 /** Nodes that use the store now, or did less than a lease ago. */

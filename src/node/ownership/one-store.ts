@@ -203,7 +203,8 @@ function storesOf(members: readonly KnownMember[]): string {
 
 /**
  * Returns the nodes that use another store, if `selfId` is the one that must stop. The store that most
- * nodes of the map use wins, otherwise the store of the node that started first.
+ * nodes of the map use wins, otherwise that of a node with a lease, and among those that of the node that started first.
+ * A node that has waited for an old server thus does not displace the nodes that serve from its restored copy.
  */
 export function withOtherStore(members: readonly KnownMember[], selfId: string): string[] {
   const nodes = members.filter(({ role }) => role === 'node')
@@ -217,7 +218,7 @@ export function withOtherStore(members: readonly KnownMember[], selfId: string):
   if (self?.meta.store === undefined || isOfMost(self)) return []
   return present
     .filter(({ meta }) => meta.incarnation !== 0 && meta.store !== self.meta.store)
-    .filter((other) => isOfMost(other) || isBefore(other, self))
+    .filter((other) => isOfMost(other) || self.meta.incarnation === 0 || isBefore(other, self))
     .map(({ id }) => id)
 }
 

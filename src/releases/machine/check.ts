@@ -78,7 +78,7 @@ async function examine(check: Check): Promise<{ findings: Findings; map: MapSour
   else {
     if (needsDeploy || addsModules) warnings.push(...(await checkModules(config, check)))
     const why = serving ? undefined : await storeProblemOf(config, check.log)
-    if (why !== undefined) refuse(`${config.file}: store: ${why}`)
+    if (why !== undefined) refuse(`${machine.store ? machine.file : config.file}: store: ${why}`)
   }
   const getsFirstNodes = before?.map.nodes.length === 0 && config.map.nodes.length > 0
   const lists = ({ map: members }: Pick<Config, 'map'>): boolean =>
@@ -106,7 +106,7 @@ function nextMap(active: MapSource, pushed: MapSource): MapSource {
   return why === undefined ? pushed : refuse(`${pushed.file}: ${why}`)
 }
 
-/** The store and the key stay the same. */
+/** The store and the key stay the same. A push reaches nodes one by one, so they would own workers in two stores. */
 async function checkLasting(config: Config, { machine, serving }: Check): Promise<void> {
   const problems = new Problems(config.file)
   const env = await currentEnvironment()
@@ -117,12 +117,16 @@ async function checkLasting(config: Config, { machine, serving }: Check): Promis
   ])
   if (!document) throw problems.toError()
   const before = serving?.member.started
-  if (before && usesStore(before) && storeAtStart(before.store) !== storeAtStart(config.store)) {
+  // A member may have run on while its machine got another store, as fronts do.
+  const isKnown = [before, serving?.member.config].some(
+    (each) => each && storeAtStart(each.store) === storeAtStart(config.store),
+  )
+  if (before && usesStore(before) && !isKnown && machine.store === undefined) {
     const [old, now] = [before, config].map(({ store }) => sqliteFile(store) ?? 'PostgreSQL')
     const which = old === now ? 'another database' : `${now} in place of ${old}`
     document.add(
       ['store'],
-      `a push cannot change the store, and the project names ${which}; keep the \`store\` that the cluster uses`,
+      `a push cannot change the store, and the project names ${which}; keep the \`store\` that the cluster uses. If the store has a new address, stop all nodes, and set \`store\` in the configuration of each machine; see docs/guides/storage.md`,
     )
   }
   // A key file that the machine does not have is that of the computer that pushes.

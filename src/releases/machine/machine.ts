@@ -10,6 +10,7 @@ import { loadConfig } from '../../config/load.ts'
 import { mapSchema } from '../../config/schema/map.ts'
 import { type ClusterMap, type Config, configSchema } from '../../config/schema.ts'
 import { isAbsent, standaloneMap } from '../../config/standalone.ts'
+import { resolveStore, storeAtStart, storeProblem } from '../../config/store.ts'
 import { Problems } from '../../config/text/problems.ts'
 import type { NodeCode } from '../../member/release-follower.ts'
 import type { Choice } from '../shared/ledger.ts'
@@ -22,6 +23,7 @@ const OWN_SETTINGS = {
   keyFile: true,
   certificate: true,
   encryption: true,
+  store: true,
 } as const
 /** Without a cluster file, these sections have the ports of the one front. */
 const WITH_PORTS = { admin: true, gossip: true } as const
@@ -38,6 +40,8 @@ export interface Machine {
   readonly folder: string | undefined
   readonly keys: Pick<Config, 'keys' | 'keyFile' | 'certificate'>
   readonly requiresEncryption: boolean
+  /** Replaces the store of every release. That of a whole configuration does not: it may be out of date since the first push. */
+  readonly store: string | undefined
   /** The file is a whole configuration, which serves until the first push. */
   readonly isWhole: boolean
   readonly map: MapSource
@@ -57,7 +61,9 @@ export async function readMachine({ file, mapFile: named }: MachineSource): Prom
   const problems = new Problems(file)
   const written = await ConfigDocument.read(file, undefined, problems)
   const isWhole = written?.setting('listeners') !== undefined
-  const names = Object.keys({ ...OWN_SETTINGS, ...WITH_PORTS })
+  const names = Object.keys({ ...OWN_SETTINGS, ...WITH_PORTS }).filter(
+    (name) => !isWhole || name !== 'store',
+  )
   const document =
     written && (await ConfigDocument.read(file, await currentEnvironment(), problems, names))
   if (!written || !document) throw problems.toError()
@@ -69,6 +75,9 @@ export async function readMachine({ file, mapFile: named }: MachineSource): Prom
   if (problems.count === 0 && settings.releases && keys.keys.length === 0) {
     document.add(['releases'], 'needs a cluster key; set `key` or `keyFile`')
   }
+  const store = isWhole || document.setting('store') === undefined ? undefined : settings.store
+  const storeWords = store === undefined ? undefined : storeProblem(store)
+  if (storeWords) document.add(['store'], storeWords)
   if (problems.count > 0) throw problems.toError()
   const here = dirname(file)
   const mapFile = named ?? resolve(here, settings.map)
@@ -81,6 +90,7 @@ export async function readMachine({ file, mapFile: named }: MachineSource): Prom
     folder: settings.releases && resolve(here, settings.releases.folder),
     keys: { ...keys, certificate: settings.certificate && memberFiles(settings.certificate, here) },
     requiresEncryption: settings.encryption === 'required',
+    store: store && resolveStore(store, (path) => resolve(here, path)),
     isWhole,
     map: { file: mapFile, map, isStandalone: Boolean(standalone) },
   }
@@ -144,8 +154,14 @@ export async function loadRelease(
     ...options,
     mapFile: map.file,
     ...(map.isStandalone && { texts: new Map([[map.file, JSON.stringify(map.map)]]) }),
-    machine: { keys: machine.keys, keysFolder: dirname(machine.file), dataPath },
+    machine: {
+      keys: machine.keys,
+      keysFolder: dirname(machine.file),
+      store: machine.store,
+      dataPath,
+    },
   })
+  if (machine.isWhole) options.warnings?.push(...(await ignoredStoreWarnings(machine, config)))
   // A folder that the project has for its logs or sockets is not on the machine yet.
   const sockets = config.listeners.map((each) => unixPath('http' in each ? each.http : each.tcp))
   for (const file of [config.accessLog?.file, ...sockets]) {
@@ -161,9 +177,24 @@ export async function loadRelease(
     releases: { folder: machine.folder! },
     machineFiles: [machine.file, machine.map.file],
     ...(map.isStandalone && { isStandalone: true }),
+    ...(machine.store !== undefined && { hasMachineStore: true }),
     ...(machine.requiresEncryption && { encryption: 'required' }),
     jobs: { ...config.jobs, folders },
   }
+}
+
+/** An operator who writes a new address into a whole configuration must learn that the address has no effect there. */
+async function ignoredStoreWarnings({ file }: Machine, config: Config): Promise<string[]> {
+  const env = await currentEnvironment()
+  const store = (await ConfigDocument.read(file, env, new Problems(file), ['store']))?.setting(
+    'store',
+  )
+  if (typeof store !== 'string' || storeProblem(store) !== undefined) return []
+  const own = resolveStore(store, (path) => resolve(dirname(file), path))
+  if (storeAtStart(own) === storeAtStart(config.store)) return []
+  return [
+    `${file} names another store than the release, and the store of the release is used; to use the store of that file, remove \`listeners\` and the other settings of the project from the file`,
+  ]
 }
 
 /** Names the modules in the folder of the running release if that has the same code, so that no deploy is needed. */

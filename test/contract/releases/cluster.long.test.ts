@@ -7,9 +7,9 @@ import { WebSocket } from 'ws'
 import { stringify } from 'yaml'
 import { withHeuristics } from '../../helpers/cluster.ts'
 import { freePorts } from '../../helpers/ports.ts'
-import { startPostgres } from '../../helpers/postgres.ts'
+import { administer, startPostgres } from '../../helpers/postgres.ts'
 import { until } from '../../helpers/until.ts'
-import { Fleet, get, isOk, PATIENCE_MS, watch } from './fleet.ts'
+import { Fleet, get, isOk, MACHINE_CONFIG, PATIENCE_MS, watch } from './fleet.ts'
 
 const postgres = await startPostgres()
 const fleet = new Fleet(t)
@@ -200,7 +200,7 @@ await step('if one member objects, nothing changes', async (t) => {
   )
   t.match(
     await refusal({ 'config/aries.yaml': config('', 'sqlite:../data/a.db') }),
-    /aries.yaml:1:8: store: a push cannot change the store/,
+    /aries.yaml:1:8: store: a push cannot change the store.*configuration of each machine/,
   )
   t.match(
     await refusal({ 'config/aries.yaml': config(`key: \${STORE}`) }),
@@ -313,4 +313,39 @@ await step('a rollback is refused if a state is too new for it', async (t) => {
     Object.values(MACHINE).some((machine) => existsSync(fleet.pathOn(machine, 'data/jobs'))),
     'the output of the job is on the machine that has run it',
   )
+})
+
+await step('a backup serves at a new address, and the old server is not used again', async (t) => {
+  // A copy of the files has the id of its original.
+  const copy = await startPostgres({ standbyOf: postgres })
+  t.teardown(() => copy.stop())
+  await administer(copy, 'SELECT pg_promote()')
+  const push = (name: string, store?: string): Promise<string> => {
+    const route = `  - { path: /name, respond: { body: ${name} } }`
+    fleet.write({ 'config/aries.yaml': config(route, store) })
+    return fleet.push('--yes')
+  }
+  fleet.write(code('five', { members: 'static version = 2\n static migrate() {}' }))
+  await push('later')
+
+  await fleet.cutPower('n1', 'n2', 'n3')
+  const moved = { 'aries.yaml': `${MACHINE_CONFIG}store: ${copy.url}\n` }
+  for (const machine of ['a', 'b']) fleet.setUp(machine, moved)
+  await Promise.all([start('n1'), start('n2')])
+  await Promise.all([ready('n1'), ready('n2')])
+  await start('n3').catch(() => undefined)
+  const isRefused = (): boolean => /n3 uses \S+, which is not the store of n/.test(fleet.log)
+  await until('n3 has decided', () => isRefused() || isOk(ADMIN.n3, '/readyz'), PATIENCE_MS)
+  t.ok(isRefused(), 'the machine that was forgotten does not serve from the old server')
+
+  await postgres.halt()
+  fleet.setUp('c', moved)
+  await start('n3')
+  await ready('n3')
+  await serves('five')
+  t.equal(await get(web, '/name'), 'later', 'the older ledger of the backup takes no release back')
+  await push('moved', `postgres://aries@${new URL(copy.url).host}/postgres`)
+  t.equal(await get(web, '/name'), 'moved')
+  t.match(await fleet.aries('rollback'), { code: 0 }, 'to a release with the old address')
+  t.equal(await get(web, '/name'), 'later')
 })

@@ -19,7 +19,7 @@ import { type Files, writeFiles } from '../../helpers/write-files.ts'
 
 export const KEY = 'the key of the machines that get releases'
 export const PATIENCE_MS = 180_000
-const MACHINE_CONFIG = `key: \${ARIES_CLUSTER_KEY}\nreleases: { folder: ../var }\n`
+export const MACHINE_CONFIG = `key: \${ARIES_CLUSTER_KEY}\nreleases: { folder: ../var }\n`
 
 export interface Pushed {
   readonly release: string

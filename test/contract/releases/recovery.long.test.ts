@@ -5,9 +5,10 @@ import { chmodSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync }
 import { connect, createServer, type Socket } from 'node:net'
 import { join } from 'node:path'
 import t from 'tap'
+import { aries } from '../../helpers/aries.ts'
 import { freePorts } from '../../helpers/ports.ts'
 import { until } from '../../helpers/until.ts'
-import { Fleet, get, isOk, PATIENCE_MS, watch } from './fleet.ts'
+import { Fleet, get, isOk, KEY, PATIENCE_MS, watch } from './fleet.ts'
 
 const fleet = new Fleet(t)
 const [web, web2, admin1, admin2, node, ...ports] = (await freePorts(11)) as [
@@ -143,6 +144,11 @@ await t.test('so do machines that serve a configuration of their own', async (t)
 
   t.match(await push('four'), { code: 0 })
   t.equal(await get(web, '/name'), 'four')
+
+  fleet.setUp('a', { 'aries.yaml': own.replace('aries.db', 'stale.db') })
+  const env = { ARIES_CLUSTER_KEY: KEY, WEB: String(web) }
+  const { stdout, stderr } = await aries(['check'], { cwd: join(fleet.root, 'a/etc'), env })
+  t.match(stdout + stderr, 'the store of the release is used')
 })
 
 await t.test('the command of a virtual IP is that of the last push', async (t) => {
