@@ -206,7 +206,13 @@ const NO_WARM_UP: Patch = [
   "return { PATH, HOME, ARIES_WARM_UP: process.env['ARIES_WARM_UP'], ...env }",
 ]
 
-export const PATCHES: readonly Patch[] = [...REWORDED, ...RACE_FIXES, NO_WARM_UP]
+/** In 0.7.0, a new page met only the old code. Now the front waits for the trial of the code. */
+const CODE_FIRST: Patch = [
+  "'--trial', '10m')\n  await until('f1 has it'",
+  "'--trial', '16s')\n  await until('f1 has it'",
+]
+
+export const PATCHES: readonly Patch[] = [...REWORDED, ...RACE_FIXES, NO_WARM_UP, CODE_FIRST]
 
 /** Short tests that `--quick` leaves out. They cannot be mended in git. */
 export const NOT_QUICK: Readonly<Record<string, string>> = {

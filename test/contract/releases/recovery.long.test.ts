@@ -135,7 +135,8 @@ await t.test('so do machines that serve a configuration of their own', async (t)
 
   const stop = watch(web, ['/name'])
   fleet.write({ 'config/aries.yaml': config('tried') })
-  const running = fleet.begin('push', '--trial', '10m')
+  // The code stands its trial first.
+  const running = fleet.begin('push', '--trial', '16s')
   await until('f1 has it', async () => (await get(web, '/name')) === 'tried', PATIENCE_MS)
   running.kill('SIGINT')
   await running.ended
