@@ -19,13 +19,19 @@ export type EventKind = (typeof EVENT_KINDS)[number]
 
 export interface TurnTotals {
   turns: number
-  /** Turns that threw or timed out. */
+  /** Turns that threw or timed out, or whose response broke off. */
   failed: number
   timeouts: number
   /** Turns that returned a status of 500 or more. */
   serverErrors: number
   /** The number of turns in each `bucketOf`. */
   durations: number[]
+  /** The part of `durations` that failed or returned 500 or more. Nodes of 0.7.0 omit this field and the next two. */
+  failedDurations?: number[]
+  /** Turns that were counted while they still ran, because they may never end. */
+  overdue?: number
+  /** Overdue turns that have ended, and were counted a second time then. */
+  overdueEnded?: number
 }
 
 const BUCKET_MAX = 13
@@ -40,7 +46,10 @@ export function bucketEndMs(bucket: number): number {
 }
 
 /** The bucket up to which this part of the turns lies. */
-export function quantileBucket({ durations, turns }: TurnTotals, part: number): number {
+export function quantileBucket(
+  { durations, turns }: Pick<TurnTotals, 'durations' | 'turns'>,
+  part: number,
+): number {
   let below = 0
   return durations.findIndex((count) => {
     below += count
@@ -58,9 +67,22 @@ export function addTurns(sum: TurnTotals, more: TurnTotals): void {
   sum.timeouts += more.timeouts
   sum.serverErrors += more.serverErrors
   for (const [bucket, turns] of more.durations.entries()) addDuration(sum, bucket, turns)
+  for (const [bucket, turns] of more.failedDurations?.entries() ?? [])
+    addFailedDuration(sum, bucket, turns)
+  if (more.overdue) sum.overdue = (sum.overdue ?? 0) + more.overdue
+  if (more.overdueEnded) sum.overdueEnded = (sum.overdueEnded ?? 0) + more.overdueEnded
 }
 
-export function addDuration({ durations }: TurnTotals, bucket: number, turns: number): void {
+export function addFailedDuration(totals: TurnTotals, bucket: number, turns: number): void {
+  totals.failedDurations ??= []
+  addDuration({ durations: totals.failedDurations }, bucket, turns)
+}
+
+export function addDuration(
+  { durations }: Pick<TurnTotals, 'durations'>,
+  bucket: number,
+  turns: number,
+): void {
   while (durations.length <= bucket) durations.push(0)
   durations[bucket]! += turns
 }

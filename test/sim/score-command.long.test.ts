@@ -9,7 +9,7 @@ const repository = scoreRepository(t)
 t.test('a worse heuristic and a deleted situation are listed', async (t) => {
   repository.plant({
     name: 'no rate of failures is too high',
-    file: 'node/trial/evidence.ts',
+    file: 'base/evidence.ts',
     in: 'toleratedRate',
     instead: '() => 1',
   })

@@ -45,7 +45,7 @@ const WORSENINGS: Record<Area, Bug & { readonly situation: string; readonly seed
   trials: {
     name: 'a trial needs twice the evidence',
     situation: 'fails for a tenth of the keys',
-    file: 'node/trial/evidence.ts',
+    file: 'base/evidence.ts',
     in: 'surprise',
     instead: '(original, ...args) => original(...args) / 2',
   },

@@ -1,6 +1,6 @@
 /** The verdict on new code, with drawn traffic. `TRIAL_SEED` gives the first seed, and `TRIALS` the number of good releases. */
 import t from 'tap'
-import { FAULTS, runTrial } from '../simulator/trial-world.ts'
+import { CHANGES, FAULTS, runTrial } from '../simulator/trial-world.ts'
 
 const FIRST_SEED = Number(process.env['TRIAL_SEED'] ?? 1)
 const TRIALS = Number(process.env['TRIALS'] ?? 500)
@@ -26,6 +26,18 @@ for (const [name, fault] of Object.entries(FAULTS)) {
     t.ok(
       lateMs[10]! <= 15_000,
       `after its tenth failure: median ${lateMs[10]} ms, at most ${lateMs.at(-1)} ms`,
+    )
+  })
+}
+
+for (const [name, change] of Object.entries(CHANGES)) {
+  t.test(`a release that ${name} is ${change.ends}`, async (t) => {
+    const wrong = seeds(20)
+      .map((seed) => runTrial(seed, change.new, change.old))
+      .filter(({ info }) => (info.finding ? 'undone' : 'accepted') !== change.ends)
+    t.same(
+      wrong.map(({ story }) => story),
+      [],
     )
   })
 }

@@ -45,6 +45,10 @@ interface Effect {
   readonly fails?: number
   readonly slows?: number
   readonly traffic?: number
+  /** Turns that fail do so at once. */
+  readonly failsAtOnce?: boolean
+  /** The turns never end. */
+  readonly hangs?: boolean
 }
 
 type Influence = (moment: Moment) => Effect | false
@@ -127,6 +131,79 @@ export const FAULTS: Record<string, Influence> = {
   'is 50 times slower': () => ({ slows: 50 }),
 }
 
+/** The old code has a fault, or lacks some work. */
+export interface Change {
+  readonly old: Influence
+  readonly new: Influence
+  readonly ends: 'accepted' | 'undone'
+}
+
+const throws = (fails: number): Effect => ({ fails, failsAtOnce: true })
+const SLOW = { slows: 50 }
+const isTask = ({ source }: Moment): boolean => source.kind === 'task'
+const lacks =
+  (kind: EventKind): Influence =>
+  ({ source }) =>
+    source.kind === kind && { traffic: 0 }
+
+export const CHANGES: Record<string, Change> = {
+  'is slower than code that always throws': {
+    old: () => throws(1),
+    new: () => SLOW,
+    ends: 'accepted',
+  },
+  'is slower than code that throws in a fifth of the turns': {
+    old: () => throws(0.2),
+    new: () => SLOW,
+    ends: 'accepted',
+  },
+  'is slow for the keys for which the old code throws': {
+    old: ({ source }) => source.name.endsWith('7') && throws(1),
+    new: ({ source }) => source.name.endsWith('7') && SLOW,
+    ends: 'accepted',
+  },
+  'is slower, and fails less than the old code': {
+    old: () => throws(0.8),
+    new: () => ({ ...SLOW, fails: 0.2 }),
+    ends: 'accepted',
+  },
+  'fails at times where the old code hangs': {
+    old: () => ({ hangs: true }),
+    new: () => ({ fails: 0.3 }),
+    ends: 'accepted',
+  },
+  'repairs the task, and fails for a tenth of the keys': {
+    old: (moment) => isTask(moment) && throws(1),
+    new: FAULTS['fails for a tenth of the keys']!,
+    ends: 'accepted',
+  },
+  'is slower, and fails as often as the old code': {
+    old: () => throws(0.1),
+    new: () => ({ ...SLOW, ...throws(0.1) }),
+    ends: 'undone',
+  },
+  'hangs where the old code fails at times': {
+    old: () => throws(0.1),
+    new: () => ({ hangs: true }),
+    ends: 'undone',
+  },
+  'adds a task that always fails': {
+    old: lacks('task'),
+    new: (moment) => isTask(moment) && throws(1),
+    ends: 'undone',
+  },
+  'adds a class that always fails': {
+    old: lacks('request'),
+    new: (moment) => !isTask(moment) && throws(1),
+    ends: 'undone',
+  },
+  'adds a class that is slow, and fails at times': {
+    old: lacks('request'),
+    new: (moment) => !isTask(moment) && { ...SLOW, fails: 0.05 },
+    ends: 'accepted',
+  },
+}
+
 export interface Outcome {
   readonly info: TrialInfo
   readonly story: string
@@ -141,8 +218,8 @@ function poisson(random: Random, mean: number): number {
   return count
 }
 
-/** With a `fault`, the service has enough traffic to show it, and no other trouble. */
-export function runTrial(seed: number, fault?: Influence): Outcome {
+/** With a `fault`, the service has enough traffic to show it, and no other trouble than `oldFault`. */
+export function runTrial(seed: number, fault?: Influence, oldFault?: Influence): Outcome {
   const random = seededRandom(seed)
   const nodes = Array.from({ length: 1 + Math.floor(random.next() * 4) }, (_, i) => `n${i}`)
   const count = Math.floor(between(random, fault ? 20 : 1, 100))
@@ -196,8 +273,8 @@ export function runTrial(seed: number, fault?: Influence): Outcome {
 
   const tallyOf = (moment: Moment, part: number): Tally | undefined => {
     const { source: from, side, nowMs } = moment
-    const effects = [...troubles, ...(fault && side === 'new' ? [fault] : [])].map(
-      (each) => each(moment) || {},
+    const effects = [...troubles, side === 'new' ? fault : oldFault].map(
+      (each): Effect => each?.(moment) || {},
     )
     const product = (of: (effect: Effect) => number): number =>
       effects.reduce((all, each) => all * of(each), 1)
@@ -207,14 +284,24 @@ export function runTrial(seed: number, fault?: Influence): Outcome {
     )
     if (turns === 0) return undefined
     const who = from.kind === 'task' ? { name: 'page' } : { name: 'room', worker: from.name }
-    const tally = { ...who, kind: from.kind, ...noTurns(), turns }
+    const tally = { ...who, kind: from.kind, ...noTurns(), turns, failedDurations: [] }
+    if (effects.some(({ hangs }) => hangs)) {
+      addDuration(tally, bucketOf(1_100), turns)
+      return { ...tally, overdue: turns }
+    }
+    const failsAtOnce = effects.some((effect) => effect.failsAtOnce)
     const [succeeds, slows] = [
       product(({ fails = 0 }) => 1 - fails),
       product((effect) => effect.slows ?? 1),
     ]
     for (let i = 0; i < turns; i++) {
-      if (random.next() >= succeeds) tally.failed++
-      addDuration(tally, bucketOf(usualMs * slows * between(random, 0.4, 2.5)), 1)
+      const fails = random.next() >= succeeds
+      const ms = usualMs * slows * between(random, 0.4, 2.5)
+      const bucket = fails && failsAtOnce ? 0 : bucketOf(ms)
+      addDuration(tally, bucket, 1)
+      if (!fails) continue
+      tally.failed++
+      addDuration({ durations: tally.failedDurations }, bucket, 1)
     }
     seen.add(from.name)
     if (side === 'old' && tally.failed > 0) hasFailed.add(from.name)

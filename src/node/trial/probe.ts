@@ -1,9 +1,14 @@
 /** An experiment that tells whether new code is to blame for bad turns. It counts only turns after its start. Pure. */
+import {
+  CONVICTING_SURPRISE,
+  failsByItself,
+  isWorse,
+  Share,
+  toleratedRate,
+} from '../../base/evidence.ts'
 import type { Side } from '../../wire/trial.ts'
-import { isWorse, Share, toleratedRate } from './evidence.ts'
 
-/** The `surprise` that convicts: counted in turns, and in workers, because the turns of one worker often fail together. */
-const TURNS_SURPRISE = 11
+/** The `surprise` that convicts when workers are counted, because the turns of one worker often fail together. */
 const WORKERS_SURPRISE = 8
 const BAD_WORKERS_MIN = 3
 /** Fewer bad turns never convict, nor do those of a shorter time. */
@@ -124,7 +129,8 @@ export class Probe {
   readonly #workers = { old: new Map<string, Share>(), new: new Map<string, Share>() }
   readonly #oldByNode = new Map<string, Share>()
   readonly #suspectNodes = new Set<string>()
-  #badTurns: number
+  /** The turns of the new code, with those that raised the suspicion. */
+  readonly #fresh = new Share()
   #badRounds = 0
   #lastBadMs: number
 
@@ -132,7 +138,12 @@ export class Probe {
     this.#init = init
     this.beganMs = nowMs
     this.#lastBadMs = nowMs
-    this.#badTurns = init.suspicious.bad
+    this.#fresh.add(init.suspicious.bad, init.suspicious.all)
+  }
+
+  /** The old code has had no such turns, so the new code is judged by itself. */
+  get isOfNewWork(): boolean {
+    return this.#init.history.all === 0
   }
 
   suspect(worker: string, turns: Share, nowMs: number): void {
@@ -148,8 +159,8 @@ export class Probe {
     if (side === 'new' && bad > 0) {
       if (nowMs > this.#lastBadMs) this.#badRounds++
       this.#lastBadMs = nowMs
-      this.#badTurns += bad
     }
+    if (side === 'new') this.#fresh.add(bad, all)
     if (side === 'new' && this.#totals.old.all === 0) return
     this.#totals[side].add(bad, all)
     const workers = this.#workers[side]
@@ -163,16 +174,21 @@ export class Probe {
     if (outcome === 'excused') return 'acquitted'
     if (outcome === 'recovered') this.crossover = undefined
     const lasts =
-      this.#badTurns >= BAD_TURNS_MIN &&
+      this.#fresh.bad >= BAD_TURNS_MIN &&
       this.#badRounds >= BAD_ROUNDS_MIN &&
       this.#lastBadMs - this.beganMs >= LASTING_MS
-    if (lasts && (this.#followsCode(nowMs) || (this.#lastBadMs === nowMs && this.#isWidespread())))
-      return 'worse'
+    if (lasts && this.#convicts(nowMs)) return 'worse'
+    if (this.isOfNewWork && !failsByItself(this.#fresh, 0)) return 'acquitted'
     const { old, new: fresh } = this.#totals
     const isShared =
       !this.crossover && old.bad >= BAD_TURNS_MIN && fresh.rate <= toleratedRate(old.rate)
     const isOver = nowMs - this.#lastBadMs > QUIET_MS || nowMs - this.beganMs > PROBE_MS_MAX
     return isShared || isOver ? 'acquitted' : undefined
+  }
+
+  #convicts(nowMs: number): boolean {
+    if (this.isOfNewWork) return failsByItself(this.#fresh, CONVICTING_SURPRISE)
+    return this.#followsCode(nowMs) || (this.#lastBadMs === nowMs && this.#isWidespread())
   }
 
   /** Whether the same workers are bad with the new code, and good with the old. */
@@ -212,6 +228,6 @@ export class Probe {
   }
 
   #isWorse(fresh: Share, old: Share): boolean {
-    return fresh.rate >= this.#init.rateMin && isWorse(fresh, old, TURNS_SURPRISE)
+    return fresh.rate >= this.#init.rateMin && isWorse(fresh, old, CONVICTING_SURPRISE)
   }
 }

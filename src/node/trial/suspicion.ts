@@ -1,22 +1,28 @@
 /** Watches one measure of one kind of turn of a class or task, and probes when the new code looks worse in it. Pure. */
 import {
+  failsByItself,
+  Share,
+  SUSPICIOUS_SURPRISE,
+  surprise,
+  toleratedRate,
+} from '../../base/evidence.ts'
+import {
   bucketEndMs,
   quantileBucket,
   type Side,
   type Tally,
   type TurnTotals,
 } from '../../wire/trial.ts'
-import { Share, surprise, toleratedRate } from './evidence.ts'
+import { failuresOf, slowOf, successesOf } from './measures.ts'
 import { Probe, WORKERS_MAX } from './probe.ts'
 
 /** A suspicion only costs some moves, so it needs less than a conviction. */
 const SUSPICIOUS_TURNS_MIN = 3
-const SUSPICIOUS_SURPRISE = 7
 const SUSPECTS_MAX = 8
-/** A turn is slow from twice the time that nine in ten turns of the old code stay below, and never below 32 ms. */
+/** A turn is slow from twice the time that nine in ten successful turns of the old code stay below, and never below 32 ms. */
 const SLOW_PART = 0.1
 const SLOW_BUCKET_MIN = 3
-/** Fewer turns of the old code say nothing of its speed. */
+/** Fewer successful turns of the old code say nothing of its speed. */
 const OLD_TURNS_MIN = 10
 
 export type Measure = 'failures' | 'latency'
@@ -75,8 +81,10 @@ export class Suspicion {
 
   add(tally: Tally, node: string, side: Side, nowMs: number): void {
     if (this.measure === 'latency' && this.#slowBucket === undefined) return
-    const { worker, turns } = tally
-    const bad = this.#badIn(tally)
+    const { worker } = tally
+    const { bad, all } = this.#shareOf(tally, side)
+    // The turn of a failure may have been counted in an earlier tally.
+    const turns = this.measure === 'failures' ? tally.turns - (tally.overdueEnded ?? 0) : all
     this.probe?.add({ worker, node, side }, bad, turns, nowMs)
     if (side === 'old') return
     this.#newTurns += turns
@@ -84,8 +92,8 @@ export class Suspicion {
     const own = worker === undefined ? undefined : this.#old.byWorker.get(worker)
     const oldRate = Math.max(
       this.#rateMin,
-      this.#shareOf(this.#old.totals).rate,
-      own ? this.#shareOf(own).rate : 0,
+      this.#shareOf(this.#old.totals, 'old').rate,
+      own ? this.#shareOf(own, 'old').rate : 0,
     )
     for (const name of worker === undefined ? [''] : ['', worker]) {
       const streak = this.#streaks.get(name) ?? new Streak()
@@ -105,15 +113,17 @@ export class Suspicion {
       taken: (worker: string) => boolean
     },
   ): boolean {
+    const history = this.#shareOf(this.#old.totals, 'old')
+    // The old code does such work after all, so the codes can be compared.
+    if (this.probe?.isOfNewWork && history.all > 0) this.probe = undefined
     const outcome = this.probe?.round(nowMs)
     if (outcome === 'acquitted') this.forget()
     if (outcome !== undefined) return outcome === 'worse'
     if (!this.probe && this.measure === 'latency') this.#slowBucket = slowBucketOf(this.#old.totals)
     const known = this.probe?.crossover?.suspects.length ?? 0
     if (known >= 2 || (!this.probe && !how.mayProbe)) return false
-    const suspicious = [...this.#streaks.values()].find(({ isSuspicious }) => isSuspicious)
+    const suspicious = this.#suspiciousStreak(history)
     if (!suspicious) return false
-    const history = this.#shareOf(this.#old.totals)
     const rateMin = toleratedRate(this.#rateMin)
     const isLatency = this.measure === 'latency'
     const isFromStart = this.#streaks.get('')?.all === this.#newTurns
@@ -121,6 +131,8 @@ export class Suspicion {
       { ...how, isLatency, isFromStart, suspicious, history, rateMin },
       nowMs,
     )
+    // The old code may not know the class, or have no handler for the event.
+    if (this.probe.isOfNewWork) return false
     const suspects = [...this.#streaks]
       .filter(([worker, { bad }]) => worker !== '' && bad >= 2 && !how.taken(worker))
       .sort(([, a], [, b]) => b.bad - a.bad)
@@ -143,17 +155,23 @@ export class Suspicion {
     return this.measure === 'latency' ? SLOW_PART : 0
   }
 
-  #badIn({ failed, serverErrors, durations }: TurnTotals): number {
-    if (this.measure === 'failures') return failed + serverErrors
-    return durations.slice(this.#slowBucket).reduce((sum, turns) => sum + turns, 0)
+  #suspiciousStreak(history: Share): Streak | undefined {
+    if (history.all > 0) return [...this.#streaks.values()].find(({ isSuspicious }) => isSuspicious)
+    const ofAll = this.#streaks.get('')
+    return ofAll && failsByItself(ofAll, SUSPICIOUS_SURPRISE) ? ofAll : undefined
   }
 
-  #shareOf(totals: TurnTotals): Share {
-    return new Share().add(this.#badIn(totals), totals.turns)
+  #shareOf(totals: TurnTotals, side: Side): Share {
+    const failures = failuresOf(totals)
+    if (this.measure === 'failures') return failures
+    const slow = slowOf(totals, this.#slowBucket ?? 0)
+    // A slow success is no worse than the failure that it replaces.
+    return side === 'old' ? slow.add(failures.bad, failures.bad) : slow
   }
 }
 
 function slowBucketOf(old: TurnTotals): number | undefined {
-  if (old.turns < OLD_TURNS_MIN) return undefined
-  return Math.max(SLOW_BUCKET_MIN, quantileBucket(old, 1 - SLOW_PART) + 2)
+  const successes = successesOf(old)
+  if (successes.turns < OLD_TURNS_MIN) return undefined
+  return Math.max(SLOW_BUCKET_MIN, quantileBucket(successes, 1 - SLOW_PART) + 2)
 }

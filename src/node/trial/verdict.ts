@@ -1,82 +1,30 @@
 /** Judges new code by the reports of the nodes: see docs/adr/0060-trials.md. Pure. */
+import { failsLess, isWorse, Share, SUSPICIOUS_SURPRISE } from '../../base/evidence.ts'
 import {
   addTurns,
   type Comparison,
-  type EventKind,
   type Finding,
   type MemoryUse,
   type NodeReport,
-  noTurns,
   type Placements,
   type Side,
   type Tally,
-  type TurnTotals,
 } from '../../wire/trial.ts'
-import { isWorse, Share } from './evidence.ts'
-import { WORKERS_MAX } from './probe.ts'
-import { Suspicion } from './suspicion.ts'
+import { Group } from './group.ts'
+import { failuresOf, unservedOf } from './measures.ts'
+import { isSuspect, missingWorkersOf, placementsOf } from './placements.ts'
+import { comparisonsOf, findingOf, relapseOf, textOf, unseenOf } from './report.ts'
 
 /** Latency does not count for this long after workers or tasks have changed their code, or after a surge. */
 const WARM_UP_MS = 5_000
 /** Traffic of this multiple of the usual one is a surge. An idle old process would then look better than it is. */
 const SURGE_FACTOR = 1.25
 const RATE_MEAN_MS = 3_000
-/** Most probes end sooner, and need no further workers on the old code. */
-const COMPARED_AFTER_MS = 2_000
 /** The new processes leak if they have grown this often in a row, to twice the memory of the old ones and the margin. */
 const GROWTHS_MIN = 3
 const GROWTH_INTERVAL_MS = 2_000
 const MEBIBYTE = 2 ** 20
 export const MEMORY_MARGIN_BYTES = 64 * MEBIBYTE
-/** With fewer turns, the new code counts as hardly tried. */
-const SEEN_TURNS_MIN = 10
-const LISTED_MAX = 50
-const RELAPSE_SURPRISE = 7
-
-const NOUNS: Readonly<Record<EventKind, string>> = {
-  request: 'requests to',
-  call: 'calls of',
-  message: 'messages to',
-  session: 'openings and closings of sessions of',
-  alarm: 'alarms of',
-  task: 'requests to the task',
-  other: 'other turns of',
-}
-
-/** The turns of one kind of a class or task. */
-class Group implements Comparison {
-  readonly name: string
-  readonly kind: EventKind
-  readonly old = noTurns()
-  readonly new = noTurns()
-  readonly oldByWorker = new Map<string, TurnTotals>()
-  readonly suspicions: readonly Suspicion[]
-  /** The turns of the old code after an undo, and their first error. */
-  readonly after: TurnTotals & { error?: string | undefined } = noTurns()
-
-  constructor({ name, kind }: Tally) {
-    this.name = name
-    this.kind = kind
-    const yardstick = { totals: this.old, byWorker: this.oldByWorker }
-    this.suspicions = [new Suspicion('failures', yardstick), new Suspicion('latency', yardstick)]
-  }
-
-  get text(): string {
-    return `${NOUNS[this.kind]} ${this.name}`
-  }
-
-  count(tally: Tally, side: Side): void {
-    addTurns(this[side], tally)
-    const { worker } = tally
-    if (side === 'new' || worker === undefined) return
-    const own = this.oldByWorker.get(worker) ?? noTurns()
-    addTurns(own, tally)
-    this.oldByWorker.delete(worker)
-    this.oldByWorker.set(worker, own)
-    if (this.oldByWorker.size > WORKERS_MAX)
-      this.oldByWorker.delete(this.oldByWorker.keys().next().value!)
-  }
-}
 
 /** The memory of the hosts or of the pools of one node. */
 class MemoryCurve {
@@ -134,67 +82,48 @@ export class Verdict {
       for (const { node, tallies } of reports)
         for (const tally of tallies[side]) this.#add(tally, node, side, nowMs)
     }
-    const taken = (worker: string): boolean =>
-      this.#crossovers.some(({ suspects }) => suspects.includes(worker))
-    for (const group of this.#groups.values()) {
+    const groups = this.#all
+    // Work that the new code has not met yet may be repaired. A migration cannot wait to find that out.
+    const isRepair = repairs(oneWay.length > 0 ? groups.filter(isMet) : groups)
+    const taken = (worker: string): boolean => isSuspect(groups, worker)
+    for (const group of groups) {
       const isOneWay = group.kind !== 'task' && oneWay.includes(group.name)
       // Such workers have all been migrated by now, and no old code is left to compare them with.
       if (isOneWay && !isFirstShare) continue
+      if (isRepair || repairs([group])) {
+        // A probe would send clients back to the code that fails more.
+        for (const suspicion of group.suspicions) suspicion.probe = undefined
+        continue
+      }
       const how = { isTask: group.kind === 'task', isOneWay, mayProbe, taken }
       const convicting = group.suspicions.find((suspicion) => suspicion.round(nowMs, how))
       if (convicting) return findingOf(group, convicting)
     }
-    return this.#crash(reports) ?? this.#leak(reports, nowMs)
+    const leak = this.#leak(reports, nowMs)
+    // The turns that a crash ends are not counted, so code that crashes only seems to fail less.
+    return this.#crash(reports) ?? (isRepair ? undefined : leak)
   }
 
   /** What is being probed. */
   get doubt(): string | undefined {
-    return [...this.#groups.values()].find(({ suspicions }) =>
-      suspicions.some(({ probe }) => probe),
-    )?.text
+    const probed = this.#all.find(({ suspicions }) => suspicions.some(({ probe }) => probe))
+    return probed && textOf(probed)
   }
 
   placements(nowMs: number): Placements {
-    const on = (side: Side): string[] =>
-      this.#crossovers.flatMap((each) =>
-        each.suspects.filter((worker) => each.sideOf(worker) === side),
-      )
-    const compared = [...this.#groups.values()].filter(({ suspicions }) =>
-      suspicions.some(({ probe }) => probe && nowMs - probe.beganMs >= COMPARED_AFTER_MS),
-    )
-    return { onOld: on('old'), onNew: on('new'), compared: compared.map(({ name }) => name) }
+    return placementsOf(this.#all, nowMs)
   }
 
-  /** For each kind of turn that only the old code has met, a worker that has such turns and does well. */
   get missingWorkers(): string[] {
-    return [...this.#groups.values()].flatMap((group) => {
-      if (group.new.turns > 0) return []
-      const healthy = [...group.oldByWorker].filter(([, totals]) => failuresOf(totals).bad === 0)
-      return healthy.sort(([, a], [, b]) => b.turns - a.turns)[0]?.[0] ?? []
-    })
+    return missingWorkersOf(this.#all)
   }
 
   get comparisons(): Comparison[] {
-    const groups = [...this.#groups.values()].sort(
-      (a, b) => failuresOf(b.new).bad - failuresOf(a.new).bad || a.text.localeCompare(b.text),
-    )
-    return groups
-      .slice(0, LISTED_MAX)
-      .map(({ name, kind, old, new: fresh }) => ({ name, kind, old, new: fresh }))
+    return comparisonsOf(this.#all)
   }
 
-  /** What the new code has not met often enough to be judged. `names`: all classes and tasks. */
   unseen(names: readonly string[]): string[] {
-    const groups = [...this.#groups.values()]
-    const silent = names.filter((name) => !groups.some((group) => group.name === name))
-    const rare = groups.filter((group) => group.new.turns < SEEN_TURNS_MIN)
-    const texts = [
-      ...silent.map((name) => `no event for ${name}`),
-      ...rare.map(
-        ({ new: { turns }, text }) => `${turns === 0 ? 'none' : `only ${turns}`} of the ${text}`,
-      ),
-    ]
-    return texts.slice(0, LISTED_MAX)
+    return unseenOf(this.#all, names)
   }
 
   /** Counts turns after an undo. Returns a finding if the old code fails more often than it did. */
@@ -205,13 +134,11 @@ export class Verdict {
       addTurns(after, tally)
       after.error ??= tally.error
     }
-    for (const { after, old, text } of this.#groups.values()) {
-      const [now, before] = [failuresOf(after), failuresOf(old)]
-      if (now.bad < 2 || !isWorse(now, before, RELAPSE_SURPRISE)) continue
-      const reason = `${now.bad} of ${now.all} ${text} have failed since the undo, and ${before.bad} of ${before.all} failed with the old code before that`
-      return { reason, ...(after.error !== undefined && { error: after.error }) }
-    }
-    return undefined
+    const relapsed = this.#all.find(({ after, old }) => {
+      const now = failuresOf(after)
+      return now.bad >= 2 && isWorse(now, failuresOf(old), SUSPICIOUS_SURPRISE)
+    })
+    return relapsed && relapseOf(relapsed)
   }
 
   #add(tally: Tally, node: string, side: Side, nowMs: number): void {
@@ -223,9 +150,8 @@ export class Verdict {
     group?.count(tally, side)
   }
 
-  get #crossovers() {
-    const suspicions = [...this.#groups.values()].flatMap((group) => group.suspicions)
-    return suspicions.flatMap(({ probe }) => probe?.crossover ?? [])
+  get #all(): Group[] {
+    return [...this.#groups.values()]
   }
 
   /** A `start` that fails also fails the event that follows it, so other turns are left out. */
@@ -275,20 +201,16 @@ export class Verdict {
   }
 }
 
-function failuresOf({ failed, serverErrors, turns }: TurnTotals): Share {
-  return new Share().add(failed + serverErrors, turns)
+function isMet(group: Group): boolean {
+  return group.new.turns > 0
 }
 
-function findingOf(
-  { text, old, new: fresh }: Group,
-  { measure, error, slowMs }: Suspicion,
-): Finding {
-  if (measure === 'latency') {
-    return {
-      reason: `${text} hang or take over ${slowMs} ms with the new code, and not with the old`,
-    }
-  }
-  const [now, before] = [failuresOf(fresh), failuresOf(old)]
-  const reason = `${now.bad} of ${now.all} ${text} have failed with the new code, and ${before.bad} of ${before.all} with the old`
-  return { reason, ...(error !== undefined && { error }) }
+/** Whether the new code would fail less than the old code if each had all the turns of these groups. */
+function repairs(groups: readonly Group[]): boolean {
+  const unservedWith = (side: Side): Share =>
+    groups.reduce((share, group) => {
+      const turns = failuresOf(group.old).all + failuresOf(group.new).all
+      return share.add(unservedOf(group[side]).rate * turns, turns)
+    }, new Share())
+  return failsLess(unservedWith('new'), unservedWith('old'))
 }

@@ -1,4 +1,4 @@
-import { FAULTS, runTrial } from '../../trial-world.ts'
+import { CHANGES, FAULTS, runTrial } from '../../trial-world.ts'
 import type { Scores, Situation } from '../situation.ts'
 
 export const situations: readonly Situation[] = [
@@ -21,6 +21,14 @@ export const situations: readonly Situation[] = [
         shares: { undone: Number(Boolean(info.finding)) },
         costs: { 'seconds until the verdict': tookMs / 1_000 },
       }
+    },
+  })),
+  ...Object.entries(CHANGES).map(([name, change]) => ({
+    name,
+    run(seed: number): Scores {
+      const { info } = runTrial(seed, change.new, change.old)
+      const end = info.finding ? 'undone' : 'accepted'
+      return { shares: { [change.ends]: Number(end === change.ends) }, costs: {} }
     },
   })),
 ]

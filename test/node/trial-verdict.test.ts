@@ -1,0 +1,55 @@
+/** The rules of the verdict that the simulated trials do not reach. */
+import t from 'tap'
+import { Verdict } from '../../src/node/trial/verdict.ts'
+import { EMPTY_REPORT, type NodeReport, noTurns, type Tally } from '../../src/wire/trial.ts'
+
+const CIRCUMSTANCES = { isFirstShare: true, isChanging: false, mayProbe: true, oneWay: [] }
+const FOLLOWS = { leader: 'n1', term: 1, stage: 'share' } as const
+
+const turns = (failed: number, kind: Tally['kind'] = 'request'): Tally => {
+  return { name: 'room', worker: 'room/a', kind, ...noTurns(), turns: 5, durations: [5], failed }
+}
+
+/** Judges half a minute of reports. `moved`: whether the verdict has ever asked for the old code. */
+function judge(reportAt: (nowMs: number) => Partial<NodeReport>) {
+  const verdict = new Verdict()
+  let moved = false
+  for (let nowMs = 0; nowMs < 30_000; nowMs += 500) {
+    const report = { ...EMPTY_REPORT, node: 'n1', follows: FOLLOWS, ...reportAt(nowMs) }
+    const finding = verdict.round([report], CIRCUMSTANCES, nowMs)
+    const { onOld, compared } = verdict.placements(nowMs)
+    moved ||= onOld.length + compared.length > 0
+    if (finding) return { reason: finding.reason, moved }
+  }
+  return { reason: 'accepted', moved }
+}
+
+t.test('growing memory does not undo the fix of code that fails', async (t) => {
+  const growing = (oldFailures: number) => (nowMs: number) => {
+    const host = { old: { bytes: 1e7, workers: 1 }, new: { bytes: nowMs * 1e4, workers: 1 } }
+    return {
+      tallies: { old: [turns(oldFailures)], new: [turns(0)] },
+      memory: { ...EMPTY_REPORT.memory, host },
+    }
+  }
+  t.match(judge(growing(0)).reason, 'keeps growing')
+  t.same(judge(growing(5)), { reason: 'accepted', moved: false })
+})
+
+t.test('a new kind of event is judged by itself, and never given to the old code', async (t) => {
+  const withAlarms = (failed: number) => () => ({
+    tallies: { old: [turns(0)], new: [turns(0), turns(failed, 'alarm')] },
+  })
+  t.match(judge(withAlarms(5)), {
+    reason: /alarms of room have failed with the new code, and the old code has had none/,
+    moved: false,
+  })
+  t.same(judge(withAlarms(1)), { reason: 'accepted', moved: false })
+})
+
+t.test('rare work that turns out to fail with the old code, too, does not convict', async (t) => {
+  const { reason } = judge((nowMs) => ({
+    tallies: { old: nowMs < 3_000 ? [] : [turns(5, 'alarm')], new: [turns(5, 'alarm')] },
+  }))
+  t.equal(reason, 'accepted')
+})
