@@ -65,7 +65,7 @@ class WorkerRequest extends RequestMail implements RequestForMovedWorker {
     this.http = http
     this.#deps = deps
     http.onGone = () => {
-      this.abandoned = true
+      this.abandoned = !http.hasWrongLength
       this.onGone()
     }
   }
@@ -120,6 +120,7 @@ class WorkerRequest extends RequestMail implements RequestForMovedWorker {
       sendResponse(this.http, response, { node, streams }, this.#ownerLine),
     )
     sent.catch((error: unknown) => {
+      this.onBrokenBody(error)
       const { requestId } = this
       log.warn(
         { err: error, url: this.http.head.target, requestId },

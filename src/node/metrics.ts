@@ -132,7 +132,7 @@ export const NODE_METRICS: MetricTable<NodeFigures> = [
   ),
   counter(
     'aries_node_failed_turns_total',
-    'Turns of workers and runs of tasks that threw or timed out, by kind: `request`, `call`, `message`, `session` (its opening or closing), `alarm`, `task`, or `other`, such as `start`.',
+    'Turns of workers and runs of tasks that threw or timed out, or whose response broke off, by kind: `request`, `call`, `message`, `session` (its opening or closing), `alarm`, `task`, or `other`, such as `start`.',
     (f) => by('kind', f.failedTurns),
     'kind',
   ),

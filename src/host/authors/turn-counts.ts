@@ -2,7 +2,14 @@
 
 import { isOwnModule } from '../../base/child-process.ts'
 import { AriesError } from '../../base/errors.ts'
-import { addDuration, bucketOf, type EventKind, noTurns, type Tally } from '../../wire/trial.ts'
+import {
+  addDuration,
+  addFailedDuration,
+  bucketOf,
+  type EventKind,
+  noTurns,
+  type Tally,
+} from '../../wire/trial.ts'
 import { messageOf } from './author-errors.ts'
 
 /** Workers with tallies of their own in one report. The turns of the others are counted together. */
@@ -31,6 +38,18 @@ export interface CountedTurn {
   /** Undefined: the turn has not failed. */
   readonly error?: AriesError | undefined
   readonly status?: number | undefined
+  /** Stands for the turn, so that the end of an overdue turn is known as such. */
+  readonly work?: object
+  /**
+   * `overdue`: the turn still runs. `body`: the turn has been counted, and its response has broken off since.
+   * Undefined: the turn has ended.
+   */
+  readonly phase?: 'overdue' | 'body'
+}
+
+/** Whether code has only passed on that its client has left. Ask only if the client has left. */
+export function isAbort({ cause }: AriesError): boolean {
+  return cause instanceof Error && cause.name === 'AbortError'
 }
 
 export class TurnCounts {
@@ -39,12 +58,21 @@ export class TurnCounts {
   /** Workers that always get a tally of their own. */
   watched: ReadonlySet<string> = new Set()
   #tallies = new Map<string, Tally>()
+  readonly #overdue = new WeakSet<object>()
 
-  add({ name, kind, worker, ms, error, status = 0 }: CountedTurn): void {
+  add({ name, kind, worker, ms, error, status = 0, work, phase }: CountedTurn): void {
     if (error && NOT_OF_CODE.has(error.code)) return
     const tally = this.#tallyOf(name, kind, worker)
-    tally.turns++
-    addDuration(tally, bucketOf(ms), 1)
+    if (phase !== 'body') {
+      tally.turns++
+      addDuration(tally, bucketOf(ms), 1)
+      if (error || status >= 500) addFailedDuration(tally, bucketOf(ms), 1)
+    }
+    if (phase === 'overdue') {
+      tally.overdue = (tally.overdue ?? 0) + 1
+      if (work) this.#overdue.add(work)
+    } else if (work && this.#overdue.delete(work))
+      tally.overdueEnded = (tally.overdueEnded ?? 0) + 1
     if (error) {
       tally.failed++
       if (error.code.endsWith('_TIMEOUT')) tally.timeouts++

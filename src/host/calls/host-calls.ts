@@ -104,6 +104,7 @@ class LocalCall extends RequestMail implements LocalAttempt {
     this.readResult(result, (response) => this.#read(response)).then(
       this.#settle,
       (error: unknown) => {
+        this.onBrokenBody(error)
         const message = `the turn is committed, but the body of its response failed: ${toAriesError(error).message}`
         this.#settle({ kind: 'fault', error: new AriesError('ARIES_E_WORKER_FAILED', message) })
       },

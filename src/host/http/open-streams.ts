@@ -7,6 +7,8 @@ interface OpenStream {
 /** The response bodies of one worker that are still being sent. */
 export class OpenStreams {
   readonly #streams = new Set<OpenStream>()
+  /** How often `leave` was called. */
+  departures = 0
 
   get size(): number {
     return this.#streams.size
@@ -32,6 +34,7 @@ export class OpenStreams {
    * Other bodies are sent to their end.
    */
   leave(): void {
+    this.departures++
     for (const stream of this.#streams) if (stream.isEvents) stream.end()
   }
 }

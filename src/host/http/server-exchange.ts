@@ -64,6 +64,8 @@ export class ServerExchange {
   answered = false
   /** Whether the response is complete or the client has disconnected. */
   over = false
+  /** The response was cut, because its body did not have the announced length. */
+  hasWrongLength = false
   /** Called when the client disconnects before the response is complete. */
   onGone: (() => void) | undefined
   /** Called when the peer accepts more data again; see `write`. */
@@ -161,6 +163,7 @@ export class ServerExchange {
       this.#remainingBytes -= piece.length
       // The peer would read the excess bytes as the next response.
       if (this.#remainingBytes < 0) {
+        this.hasWrongLength = true
         this.destroy()
         return true
       }
@@ -183,6 +186,7 @@ export class ServerExchange {
   end(): void {
     if (this.over) return
     if (this.#framing === LENGTH && this.#remainingBytes > 0) {
+      this.hasWrongLength = true
       this.destroy()
       return
     }
@@ -316,6 +320,8 @@ export async function sendResponse(
     streams?.add(open)
     try {
       await sendStream(http, reader, first, next)
+      if (http.hasWrongLength)
+        throw new Error('the body of the response does not match its content-length header')
     } finally {
       streams?.remove(open)
     }

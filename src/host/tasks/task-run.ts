@@ -1,6 +1,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { ArraySet } from '../../base/array-set.ts'
-import { REQUEST_ID, requestIdOf, toAriesError } from '../../base/errors.ts'
+import { type AriesError, REQUEST_ID, requestIdOf, toAriesError } from '../../base/errors.ts'
 import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
 import { limitError } from '../../base/limits.ts'
 import { HEADER, HOLDS } from '../../wire/headers.ts'
@@ -14,7 +14,7 @@ import { abortRequest, ReceivedRequest } from '../../worker/request.ts'
 import { SURVIVES_ERRORS, type Task, type TaskContext } from '../../worker/task.ts'
 import { forRequest, type ListKeys, type MakeCall, workersBy } from '../../worker/workers.ts'
 import { kindOf, messageOf } from '../authors/author-errors.ts'
-import { type CountedTurn, OVERDUE_MS } from '../authors/turn-counts.ts'
+import { type CountedTurn, isAbort, OVERDUE_MS } from '../authors/turn-counts.ts'
 import { type ServerExchange, sendError, sendLean, sendResponse } from '../http/server-exchange.ts'
 import type { TaskBody } from './task-body.ts'
 import { UnloadedError } from './task-modules.ts'
@@ -116,16 +116,23 @@ export class TaskRun implements TaskContext {
   /** Counts a run that may never end. */
   countIfOverdue(nowMs: number): void {
     if (this.#counted || nowMs - this.#beganMs < OVERDUE_MS) return
-    this.#count({})
+    this.#count({ phase: 'overdue' })
     this.#counted = 'overdue'
   }
 
-  #count(result: Pick<CountedTurn, 'status' | 'error'>): void {
+  #count(result: Pick<CountedTurn, 'status' | 'error' | 'phase'>): void {
     if (this.#counted === 'ended') return
     this.#counted = 'ended'
     if (!result.error && !this.#place.isObserved()) return
     const ms = performance.now() - Math.max(this.#beganMs, this.#body?.servedMs ?? 0)
-    this.#place.count({ name: this.task, kind: 'task', ms, ...result })
+    this.#place.count({ name: this.task, kind: 'task', ms, work: this, ...result })
+  }
+
+  #countFailure(error: AriesError): void {
+    const hasClientLeft = this.#http.over && !this.#http.hasWrongLength
+    if (this.#counted !== 'ended') this.#count(hasClientLeft && isAbort(error) ? {} : { error })
+    else if (!hasClientLeft)
+      this.#place.count({ name: this.task, kind: 'task', ms: 0, error, phase: 'body' })
   }
 
   waitUntil(promise: Promise<unknown>): void {
@@ -201,7 +208,7 @@ export class TaskRun implements TaskContext {
     this.#isFailed = true
     this.note(thrown, 'task failed')
     const error = toAriesError(thrown, 'ARIES_E_TASK_FAILED')
-    this.#count({ error })
+    this.#countFailure(error)
     if (this.#http.answered) this.#http.destroy()
     else sendError(this.#http, this.node, error)
     this.#responseOver()

@@ -51,7 +51,14 @@ export class ObservedTurns {
     const count = (mail: Mail): boolean => {
       const { kind } = mail
       if (kind && !this.#counted.has(mail))
-        this.#counts.add({ name: worker.id.class, kind, worker: name, ms: turnMs })
+        this.#counts.add({
+          name: worker.id.class,
+          kind,
+          worker: name,
+          ms: turnMs,
+          work: mail,
+          phase: 'overdue',
+        })
       this.#counted.add(mail)
       return false
     }

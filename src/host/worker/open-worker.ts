@@ -13,6 +13,7 @@ import type { Clock } from '../../base/world.ts'
 import type { ClassConfig, Schedule } from '../../config/schema.ts'
 import type { Sample } from '../../sickness/sampler.ts'
 import { FROZEN_SECTION } from '../../store/sections.ts'
+import type { EventKind } from '../../wire/trial.ts'
 import { type Connect, setOutgoing } from '../../worker/connection.ts'
 import { ANSWER_METHOD } from '../../worker/event-order.ts'
 import { closeSections } from '../../worker/sparse-sections.ts'
@@ -20,6 +21,7 @@ import type { SectionState } from '../../worker/state.ts'
 import type { StopReason, WorkerClass } from '../../worker/worker.ts'
 import { type CallAnswer, type KeyPage, type MakeCall, workersBy } from '../../worker/workers.ts'
 import { messageOf } from '../authors/author-errors.ts'
+import { isAbort } from '../authors/turn-counts.ts'
 import { OpenStreams } from '../http/open-streams.ts'
 import { AlarmClock, type AlarmClockDeps } from './alarms/alarm-clock.ts'
 import { isVacant } from './alarms/leftovers.ts'
@@ -457,9 +459,16 @@ export class OpenWorker {
       kind: mail.kind ?? 'other',
       worker: this.name,
       ms,
-      error,
+      error: error && mail.abandoned && isAbort(error) ? undefined : error,
       status,
+      work: mail,
     })
+  }
+
+  /** The body of a response has failed after its turn. */
+  countBrokenBody(kind: EventKind, error: AriesError): void {
+    const { id, name } = this
+    this.#deps.work.counts.add({ name: id.class, kind, worker: name, ms: 0, error, phase: 'body' })
   }
 
   #onFrozenOrThawed(): void {

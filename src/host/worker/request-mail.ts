@@ -1,7 +1,7 @@
 /** A request to a worker or a call of one of its methods, however it arrived. */
 
 import { createHash } from 'node:crypto'
-import { AriesError, type ErrorCode } from '../../base/errors.ts'
+import { AriesError, type ErrorCode, toAriesError } from '../../base/errors.ts'
 import { limitError } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
 import type { Clock } from '../../base/world.ts'
@@ -69,6 +69,8 @@ export abstract class RequestMail implements Mail {
   #saved: KeptReply | undefined
   /** Contains its reply, if that was saved. */
   #replies: Replies | undefined
+  /** `OpenStreams.departures` when the response began. */
+  #departures = 0
 
   constructor(deps: RequestMailDeps, worker: OpenWorker | undefined, incoming: IncomingRequest) {
     this.#deps = deps
@@ -148,7 +150,15 @@ export abstract class RequestMail implements Mail {
 
   /** Reading a response runs the author's code, which counts as left running by the turn. It never throws, but rejects. */
   protected readResult<T>(result: unknown, read: (response: Response) => Promise<T>): Promise<T> {
+    this.#departures = this.worker!.streams.departures
     return currentTurn.run(this.#turn!, async () => read(responseOf(result)))
+  }
+
+  /** The body of the response has failed. The code is not to blame if the client or the worker has left meanwhile. */
+  protected onBrokenBody(thrown: unknown): void {
+    const worker = this.worker!
+    if (this.abandoned || worker.streams.departures !== this.#departures) return
+    worker.countBrokenBody(this.kind, toAriesError(thrown, 'ARIES_E_WORKER_FAILED'))
   }
 
   /** Nothing but the author's code needs the body any more. */
@@ -171,6 +181,7 @@ export abstract class RequestMail implements Mail {
     const readsStreams = takesStreams && key === undefined
     const { log, answerBytesMax } = this.#deps
     const streamFailed = (err: unknown): void => {
+      this.onBrokenBody(err)
       const { worker, requestId } = this
       log.warn(
         { err, worker: worker?.name, requestId },
