@@ -1,13 +1,15 @@
 /** Counts the failed turns of a node, and notices those that begin with a deploy. */
+import { isWorse, Share, SUSPICIOUS_SURPRISE } from '../../base/evidence.ts'
 import type { Clock } from '../../base/world.ts'
 import { EVENT_KINDS, type EventKind, type Tally } from '../../wire/trial.ts'
 
 /** Failures count as those of a deploy if they begin within this time after it. The warning lasts as long after the last. */
 const RECENT_MS = 600_000
 const FAILURES_MIN = 3
-/** Turns that failed before the deploy must now fail this many times as often. */
-const RISE_FACTOR = 3
-const RATE_MS_MIN = 10_000
+/** Failures of the old code are spread over at least this time. Otherwise a single failure would be a high rate. */
+const FAILING_MS_MIN = 10_000
+/** Old code without failures counts as having run for at least this time. Otherwise a quick second deploy would never warn. */
+const HEALTHY_MS_MIN = 60_000
 const WARNINGS_MAX = 3
 
 interface Failures {
@@ -20,6 +22,16 @@ interface Failures {
 /** By kind and name of the class or task. */
 type FailuresOfCode = Map<string, Failures>
 
+interface Deploy {
+  readonly generation: number
+  /** When the new code was loaded, and when it replaced the old code. */
+  readonly beganMs: number
+  readonly atMs: number
+  /** The failures of the old code, and since when that code ran. */
+  readonly before: FailuresOfCode
+  readonly oldSinceMs: number
+}
+
 export class FailedTurns {
   /** Since the node started. */
   readonly totals = Object.fromEntries(EVENT_KINDS.map((kind) => [kind, 0])) as Record<
@@ -28,12 +40,14 @@ export class FailedTurns {
   >
   readonly #clock: Clock
   readonly #byGeneration = new Map<number, FailuresOfCode>()
-  #deploy:
-    | { readonly generation: number; readonly atMs: number; readonly before: FailuresOfCode }
-    | undefined
+  readonly #startedMs: number
+  #beganMs: number
+  #deploy: Deploy | undefined
 
   constructor(clock: Clock) {
     this.#clock = clock
+    this.#startedMs = clock.nowMs()
+    this.#beganMs = this.#startedMs
   }
 
   add(generation: number, tallies: readonly Tally[]): void {
@@ -56,31 +70,34 @@ export class FailedTurns {
   /** New code is loaded as `generation`. Code that was refused may have had the same number. */
   begins(generation: number): void {
     this.#byGeneration.delete(generation)
+    this.#beganMs = this.#clock.nowMs()
   }
 
   /** The code of `generation` has replaced that of `replaced`. */
   deployed(generation: number, replaced: number): void {
     const before = this.#byGeneration.get(replaced) ?? new Map<string, Failures>()
-    this.#deploy = { generation, atMs: this.#clock.nowMs(), before }
+    const oldSinceMs = this.#deploy?.atMs ?? this.#startedMs
+    this.#deploy = {
+      generation,
+      beganMs: this.#beganMs,
+      atMs: this.#clock.nowMs(),
+      before,
+      oldSinceMs,
+    }
     for (const each of this.#byGeneration.keys())
       if (each !== generation) this.#byGeneration.delete(each)
   }
 
   get warnings(): string[] {
-    if (!this.#deploy) return []
-    const { generation, atMs, before } = this.#deploy
+    const deploy = this.#deploy
+    if (!deploy) return []
+    const { generation, beganMs, atMs } = deploy
     const nowMs = this.#clock.nowMs()
-    const rateOf = ({ count, firstMs }: Failures, untilMs: number): number =>
-      count / Math.max(RATE_MS_MIN, untilMs - firstMs)
     const begun = [...(this.#byGeneration.get(generation) ?? [])].filter(([key, failures]) => {
       const { count, firstMs, lastMs } = failures
       if (count < FAILURES_MIN || firstMs - atMs > RECENT_MS || nowMs - lastMs > RECENT_MS)
         return false
-      const earlier = before.get(key)
-      if (!earlier || firstMs - earlier.lastMs > RECENT_MS) return true
-      return (
-        rateOf(failures, nowMs) > RISE_FACTOR * rateOf(earlier, Math.max(firstMs, earlier.lastMs))
-      )
+      return isWorse(inTime(count, nowMs - beganMs), pastOf(deploy, key), SUSPICIOUS_SURPRISE)
     })
     return begun
       .slice(0, WARNINGS_MAX)
@@ -89,4 +106,17 @@ export class FailedTurns {
           `${count} ${key} have failed since the last deploy, the first with: ${error}`,
       )
   }
+}
+
+/** How often the old code has failed lately. */
+function pastOf({ before, beganMs, oldSinceMs }: Deploy, key: string): Share {
+  const earlier = before.get(key)
+  if (earlier && beganMs - earlier.lastMs < RECENT_MS)
+    return inTime(earlier.count, Math.max(FAILING_MS_MIN, beganMs - earlier.firstMs))
+  return inTime(0, Math.max(HEALTHY_MS_MIN, beganMs - (earlier?.lastMs ?? oldSinceMs)))
+}
+
+/** Outside of trials, nobody counts the turns that succeed. So failures are a share of the microseconds that have passed. */
+function inTime(failures: number, ms: number): Share {
+  return new Share().add(failures, 1_000 * ms)
 }
