@@ -23,6 +23,8 @@ export interface TrafficCounts {
   readonly targets: Readonly<Record<string, Counts>>
   /** The routes that had requests in the last 15 minutes. */
   readonly recent: readonly string[]
+  /** The latest requests of each route: at least a hundred, if it has had so many. Fronts of 0.7.0 omit it. */
+  readonly latest?: Readonly<Record<string, Counts>>
 }
 
 export interface Counts {
@@ -30,4 +32,22 @@ export interface Counts {
   readonly errors: number
   /** Requests that took more than a second. */
   readonly slow: number
+  /** Requests whose client left before the end of the response. Fronts of 0.7.0 omit it. */
+  readonly abandoned?: number
+}
+
+export const NO_COUNTS: Counts = { requests: 0, errors: 0, slow: 0, abandoned: 0 }
+
+export function addCounts(a: Counts, b: Counts, sign: 1 | -1 = 1): Counts {
+  return {
+    requests: a.requests + sign * b.requests,
+    errors: a.errors + sign * b.errors,
+    slow: a.slow + sign * b.slow,
+    abandoned: (a.abandoned ?? 0) + sign * (b.abandoned ?? 0),
+  }
+}
+
+/** What was counted between two readings. Counters restart at 0 when a route was removed and added again. */
+export function countedSince(earlier: Counts | undefined, now: Counts): Counts {
+  return !earlier || now.requests < earlier.requests ? now : addCounts(now, earlier, -1)
 }

@@ -61,6 +61,23 @@ t.test('rates, errors and p99 of each interval, for 15 minutes', (t) => {
   t.end()
 })
 
+t.test('the trial of a configuration gets the latest requests of a route', async (t) => {
+  const meters = new Meters()
+  const history = new TrafficHistory(0)
+  let intervals = 0
+  const serve = (status: number, ms: number, times: number): void => {
+    for (let i = 0; i < times; i++) meters.route('/a').ended(status, 0, 0, ms)
+    history.record(sumOf(meters), ++intervals * INTERVAL_MS)
+  }
+  const latest = () => history.counts(sumOf(meters)).latest?.['/a']
+  serve(500, 1, 1_000)
+  serve(200, 2_000, 60)
+  t.same(latest(), { requests: 1_060, errors: 1_000, slow: 60, abandoned: 0 })
+  serve(499, 1, 60)
+  serve(101, 60_000, 5)
+  t.same(latest(), { requests: 125, errors: 0, slow: 60, abandoned: 60 }, 'a tunnel is not slow')
+})
+
 t.test('forgets the history of a removed route', (t) => {
   const history = new TrafficHistory(0)
   const served = (times: number): TrafficSum => {

@@ -1,4 +1,10 @@
-import type { Counts, TrafficCounts, TrafficInfo, TrafficSeries } from '../../admin/traffic-info.ts'
+import {
+  type Counts,
+  countedSince,
+  type TrafficCounts,
+  type TrafficInfo,
+  type TrafficSeries,
+} from '../../admin/traffic-info.ts'
 import { BOUNDS_MS, histogramOf, ROUTE, TARGET, type TrafficSum } from './metrics.ts'
 
 export const INTERVAL_MS = 15_000
@@ -9,6 +15,11 @@ const SHOWN_MS = 5_000
 /** Most targets that `info` returns. */
 const TARGETS_MAX = 200
 const SLOW_MS = 1_000
+/**
+ * The trial of a configuration compares a route with at least this many of its latest requests. Fewer requests could not
+ * show that a rise is no chance. With many more, a quiet route would be compared with another time of the day.
+ */
+const LATEST_REQUESTS_MIN = 100
 const ALL = ''
 
 /** The counters of a meter row from which rates are computed. */
@@ -39,6 +50,8 @@ const NOTHING: Rates = { requests: 0, errors: 0, buckets: new Float64Array(BOUND
 export class TrafficHistory {
   readonly #routes = new Map<string, Series>()
   readonly #targets = new Map<string, Series>()
+  /** By route: the last two readings that lie `LATEST_REQUESTS_MIN` apart. */
+  #marks = new Map<string, { readonly older?: Counts | undefined; readonly newer?: Counts }>()
   /** Intervals that have ended. */
   #count = 0
   #sinceMs: number
@@ -54,6 +67,13 @@ export class TrafficHistory {
     this.#count = Math.min(INTERVALS, this.#count + 1)
     add(this.#routes, withAll(sum.routes), routeRates, seconds)
     add(this.#targets, sum.targets, targetRates, seconds)
+    this.#marks = new Map(
+      Array.from(sum.routes, ([name, row]) => {
+        const [marks, now] = [this.#marks.get(name) ?? {}, routeCounts(row)]
+        const isDue = countedSince(marks.newer, now).requests >= LATEST_REQUESTS_MIN
+        return [name, isDue ? { older: marks.newer, newer: now } : marks]
+      }),
+    )
   }
 
   info(sum: TrafficSum, nowMs: number): TrafficInfo {
@@ -66,10 +86,19 @@ export class TrafficHistory {
   }
 
   counts(sum: TrafficSum): TrafficCounts {
-    const all = (rows: ReadonlyMap<string, Float64Array>, read: Read): Record<string, Counts> =>
-      Object.fromEntries(Array.from(rows, ([name, row]) => [name, countsOf(read(row))]))
-    const recent = this.#series(this.#routes, sum.routes, routeRates, 1).map(([name]) => name)
-    return { routes: all(sum.routes, routeRates), targets: all(sum.targets, targetRates), recent }
+    const all = (
+      rows: ReadonlyMap<string, Float64Array>,
+      read: (row: Float64Array, name: string) => Counts,
+    ): Record<string, Counts> =>
+      Object.fromEntries(Array.from(rows, ([name, row]) => [name, read(row, name)]))
+    return {
+      routes: all(sum.routes, routeCounts),
+      targets: all(sum.targets, (row) => countsOf(targetRates(row))),
+      recent: this.#series(this.#routes, sum.routes, routeRates, 1).map(([name]) => name),
+      latest: all(sum.routes, (row, name) =>
+        countedSince(this.#marks.get(name)?.older, routeCounts(row)),
+      ),
+    }
   }
 
   /** The 99th percentile of a target in the last interval in which it had responses. */
@@ -130,8 +159,12 @@ function add(
 }
 
 function countsOf({ requests, errors, buckets }: Rates): Counts {
-  const fast = buckets.subarray(0, BOUNDS_MS.findIndex((ms) => ms >= SLOW_MS) + 1)
-  return { requests, errors, slow: Math.max(0, requests - fast.reduce((a, b) => a + b, 0)) }
+  const slow = buckets.subarray(BOUNDS_MS.findIndex((ms) => ms >= SLOW_MS) + 1)
+  return { requests, errors, slow: slow.reduce((a, b) => a + b, 0) }
+}
+
+function routeCounts(row: Float64Array): Counts {
+  return { ...countsOf(routeRates(row)), abandoned: row[ROUTE.clientAborts]! }
 }
 
 function pointOf(now: Rates, before: Rates, seconds: number): [number, number, number] {

@@ -35,13 +35,10 @@ export async function tryOnFront(trial: FrontTrial): Promise<Reached | undefined
     return undefined
   }
   const front = fronts[chosen]!
-  // A route without requests in those seconds is compared with its whole past.
-  const active = Object.entries(before[chosen]!.routes).filter(([, { requests }]) => requests > 0)
-  const past = {
-    ...start[chosen]!,
-    routes: { ...start[chosen]!.routes, ...Object.fromEntries(active) },
-  }
+  const { latest, routes, targets } = start[chosen]!
+  const past = { routes: latest ?? routes, targets }
   await cluster.each([front], ({ client }) => client.call('stage', push, 90_000))
+  const staged = await read()
   remark(
     `${front.id} tries the configuration for ${milliseconds(durationMs)}, before the other fronts get it`,
   )
@@ -50,10 +47,12 @@ export async function tryOnFront(trial: FrontTrial): Promise<Reached | undefined
     const now = await read()
     if (!now[chosen]!.isStaged)
       refuse(`${front.id} has restarted during its trial of the new configuration; push again`)
-    const during = now.map((counts, i) => between(start[i]!, counts))
+    const during = now.map((counts, i) => between(staged[i]!, counts))
     const why = complaintOf({
-      before: past,
-      during: during[chosen]!,
+      past,
+      before: before[chosen]!,
+      // The front may have given up on a new upstream before it reported the configuration as staged.
+      during: { ...during[chosen]!, targets: between(past, now[chosen]!).targets },
       peers: during.toSpliced(chosen, 1),
     })
     if (why !== undefined) refuse(`${front.id} does worse with the new configuration: ${why}`)

@@ -1,22 +1,40 @@
 /** Judges the front that has a new configuration. Pure. */
-import type { Counts, TrafficCounts } from '../../admin/traffic-info.ts'
+import {
+  addCounts,
+  type Counts,
+  countedSince,
+  NO_COUNTS,
+  type TrafficCounts,
+} from '../../admin/traffic-info.ts'
+import {
+  CONVICTING_SURPRISE,
+  failsByItself,
+  failsLess,
+  isWorse,
+  Share,
+  SUSPICIOUS_SURPRISE,
+  surprise,
+  toleratedRate,
+} from '../../base/evidence.ts'
 
-/** Fewer bad requests may be chance. */
+/** Fewer bad requests never convict. More would keep a dead upstream that the front stops trying after five failures. */
 const BAD_MIN = 5
-/** Other fronts with fewer requests to a route say nothing about that route. */
-const PEER_REQUESTS_MIN = 10
-const WORSE_FACTOR = 3
-/** The share of bad requests must also be higher by this much. */
+/**
+ * The share of bad requests must also be higher by this much. On a busy route, smaller rises are no chance, but come
+ * and go without a push, or with the cold connections after one.
+ */
 const MARGINS = { errors: 0.05, slow: 0.3 } as const
 const WORDS = { errors: 'failed', slow: 'took over a second' } as const
 
-const NONE: Counts = { requests: 0, errors: 0, slow: 0 }
+type Kind = keyof typeof MARGINS
 
 export type Traffic = Pick<TrafficCounts, 'routes' | 'targets'>
 
 export interface Evidence {
-  /** The front before the trial, and during it. */
+  /** The front with the old configuration: enough of its past for a test of chance, and its last seconds. */
+  readonly past: Traffic
   readonly before: Traffic
+  /** The front during the trial. */
   readonly during: Traffic
   /** The other fronts during the trial. */
   readonly peers: readonly Traffic[]
@@ -26,10 +44,7 @@ export interface Evidence {
 export function between(first: Traffic, last: Traffic): Traffic {
   const subtract = (kind: keyof Traffic): Record<string, Counts> =>
     Object.fromEntries(
-      Object.entries(last[kind]).map(([name, now]) => {
-        const earlier = first[kind][name] ?? NONE
-        return [name, now.requests < earlier.requests ? now : add(now, earlier, -1)]
-      }),
+      Object.entries(last[kind]).map(([name, now]) => [name, countedSince(first[kind][name], now)]),
     )
   return { routes: subtract('routes'), targets: subtract('targets') }
 }
@@ -39,47 +54,69 @@ export function requestsOf({ routes, targets }: Traffic): number {
   return Math.max(sum(Object.values(routes)).requests, sum(Object.values(targets)).requests)
 }
 
-/**
- * Says why the front does clearly worse, if it does. It must do worse than itself before, or it may always have been
- * sick. It must also do worse than its peers, where they have traffic, or a backend may have failed meanwhile.
- */
-export function complaintOf({ before, during, peers }: Evidence): string | undefined {
-  for (const [name, own] of Object.entries(during.routes)) {
-    // A new route takes its requests from other routes, and may well be slower than those.
-    const isNew = !before.routes[name]?.requests
-    const of = ({ routes }: Traffic): Counts =>
-      isNew ? sum(Object.values(routes)) : (routes[name] ?? NONE)
-    const others = sum(peers.map(of))
-    const references = others.requests >= PEER_REQUESTS_MIN ? [of(before), others] : [of(before)]
-    for (const kind of isNew ? (['errors'] as const) : (['errors', 'slow'] as const)) {
-      const usual = Math.max(...references.map((counts) => shareOf(counts, kind)))
-      // Three times a third would be out of reach.
-      const limit = Math.min(WORSE_FACTOR * usual, (1 + usual) / 2) + MARGINS[kind]
-      if (own[kind] < BAD_MIN || shareOf(own, kind) < limit) continue
-      const figures = `${own[kind]} of ${own.requests} requests to ${name} ${WORDS[kind]}`
-      return `${figures}, against ${Math.round(100 * usual)} % with the old configuration`
-    }
+/** Says why the front does clearly worse, if it does. */
+export function complaintOf(evidence: Evidence): string | undefined {
+  const { past, before, during } = evidence
+  if (repairs(sum(Object.values(during.routes)), sum(Object.values(before.routes))))
+    return undefined
+  for (const name of Object.keys(during.routes)) {
+    const complaint = routeComplaintOf(name, evidence)
+    if (complaint !== undefined) return complaint
   }
   // Retries hide a wrong upstream from clients for as long as the others can take its share.
-  for (const [name, { requests, errors }] of Object.entries(during.targets)) {
-    if (!(name in before.targets) && errors >= BAD_MIN && errors >= requests)
-      return `all ${errors} attempts at the new upstream ${name} failed`
+  const usual = newShareOf(sum(Object.values(past.targets)), 'errors')
+  for (const [name, own] of Object.entries(during.targets)) {
+    if (name in past.targets || own.errors < Math.max(BAD_MIN, own.requests)) continue
+    if (surprise(newShareOf(own, 'errors'), usual.rate) >= SUSPICIOUS_SURPRISE)
+      return `all ${own.errors} attempts at the new upstream ${name} failed`
   }
   return undefined
 }
 
-function shareOf(counts: Counts, kind: 'errors' | 'slow'): number {
-  return counts.requests === 0 ? 0 : counts[kind] / counts.requests
+/**
+ * A route must do worse than in its past, beyond chance. It must also do worse than in its last seconds and at the other
+ * fronts, or a backend may have failed meanwhile.
+ */
+function routeComplaintOf(
+  name: string,
+  { past, before, during, peers }: Evidence,
+): string | undefined {
+  const of = ({ routes }: Traffic): Counts => routes[name] ?? NO_COUNTS
+  const own = of(during)
+  const references = [of(past), of(before), sum(peers.map(of))]
+  if (references.some((old) => repairs(own, old))) return undefined
+  for (const kind of ['errors', 'slow'] as const) {
+    const fresh = newShareOf(own, kind)
+    const usualRate = Math.max(...references.map((counts) => oldShareOf(counts, kind).rate))
+    if (fresh.bad < BAD_MIN || fresh.rate < toleratedRate(usualRate) + MARGINS[kind]) continue
+    const figures = `${fresh.bad} of ${own.requests} requests to ${name} ${WORDS[kind]}`
+    if (isWorse(fresh, oldShareOf(of(past), kind), CONVICTING_SURPRISE))
+      return `${figures}, against ${Math.round(100 * usualRate)} % with the old configuration`
+    // A new route may well be slow.
+    if (of(past).requests === 0 && kind === 'errors' && failsByItself(fresh, CONVICTING_SURPRISE))
+      return `${figures}, and the route has had no requests before`
+  }
+  return undefined
+}
+
+/** A route that hangs has no errors as long as its clients give up first. */
+function repairs(fresh: Counts, old: Counts): boolean {
+  const unservedOf = ({ errors, abandoned = 0, requests }: Counts): Share =>
+    new Share().add(errors + abandoned, requests)
+  return failsLess(unservedOf(fresh), unservedOf(old))
+}
+
+/** Only successful requests count as slow. Fronts do not tell which requests were both, so the doubt helps the new side. */
+function newShareOf({ requests, errors, slow }: Counts, kind: Kind): Share {
+  if (kind === 'errors') return new Share().add(errors, requests)
+  return new Share().add(Math.max(0, slow - errors), requests - errors)
+}
+
+/** A slow success is no worse than the failure that it replaces. */
+function oldShareOf({ requests, errors, slow }: Counts, kind: Kind): Share {
+  return new Share().add(kind === 'errors' ? errors : errors + slow, requests)
 }
 
 function sum(all: readonly Counts[]): Counts {
-  return all.reduce((a, b) => add(a, b, 1), NONE)
-}
-
-function add(a: Counts, b: Counts, sign: 1 | -1): Counts {
-  return {
-    requests: a.requests + sign * b.requests,
-    errors: a.errors + sign * b.errors,
-    slow: a.slow + sign * b.slow,
-  }
+  return all.reduce((a, b) => addCounts(a, b), NO_COUNTS)
 }
