@@ -47,6 +47,14 @@ t.test('a new kind of event is judged by itself, and never given to the old code
   t.same(judge(withAlarms(1)), { reason: 'accepted', moved: false })
 })
 
+t.test('new alarms convict although their retries become rarer', async (t) => {
+  const { reason } = judge((nowMs) => {
+    const isRetry = [1_000, 2_000, 4_000, 8_000, 16_000].includes(nowMs)
+    return { tallies: { old: [turns(0)], new: isRetry ? [turns(5, 'alarm')] : [] } }
+  })
+  t.match(reason, 'alarms of room have failed')
+})
+
 t.test('rare work that turns out to fail with the old code, too, does not convict', async (t) => {
   const { reason } = judge((nowMs) => ({
     tallies: { old: nowMs < 3_000 ? [] : [turns(5, 'alarm')], new: [turns(5, 'alarm')] },

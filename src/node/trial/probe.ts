@@ -173,10 +173,7 @@ export class Probe {
     const outcome = this.crossover?.round(nowMs)
     if (outcome === 'excused') return 'acquitted'
     if (outcome === 'recovered') this.crossover = undefined
-    const lasts =
-      this.#fresh.bad >= BAD_TURNS_MIN &&
-      this.#badRounds >= BAD_ROUNDS_MIN &&
-      this.#lastBadMs - this.beganMs >= LASTING_MS
+    const lasts = this.#fresh.bad >= BAD_TURNS_MIN && this.#lastBadMs - this.beganMs >= LASTING_MS
     if (lasts && this.#convicts(nowMs)) return 'worse'
     if (this.isOfNewWork && !failsByItself(this.#fresh, 0)) return 'acquitted'
     const { old, new: fresh } = this.#totals
@@ -187,7 +184,9 @@ export class Probe {
   }
 
   #convicts(nowMs: number): boolean {
+    // Alarms that fail are tried again ever more rarely, so they may have only a few bad rounds.
     if (this.isOfNewWork) return failsByItself(this.#fresh, CONVICTING_SURPRISE)
+    if (this.#badRounds < BAD_ROUNDS_MIN) return false
     return this.#followsCode(nowMs) || (this.#lastBadMs === nowMs && this.#isWidespread())
   }
 
