@@ -11,12 +11,12 @@ const turns = (failed: number, kind: Tally['kind'] = 'request'): Tally => {
 }
 
 /** Judges half a minute of reports. `moved`: whether the verdict has ever asked for the old code. */
-function judge(reportAt: (nowMs: number) => Partial<NodeReport>) {
+function judge(reportAt: (nowMs: number) => Partial<NodeReport>, added: string[] = []) {
   const verdict = new Verdict()
   let moved = false
   for (let nowMs = 0; nowMs < 30_000; nowMs += 500) {
     const report = { ...EMPTY_REPORT, node: 'n1', follows: FOLLOWS, ...reportAt(nowMs) }
-    const finding = verdict.round([report], CIRCUMSTANCES, nowMs)
+    const finding = verdict.round([report], { ...CIRCUMSTANCES, added }, nowMs)
     const { onOld, compared } = verdict.placements(nowMs)
     moved ||= onOld.length + compared.length > 0
     if (finding) return { reason: finding.reason, moved }
@@ -53,6 +53,12 @@ t.test('new alarms convict although their retries become rarer', async (t) => {
     return { tallies: { old: [turns(0)], new: isRetry ? [turns(5, 'alarm')] : [] } }
   })
   t.match(reason, 'alarms of room have failed')
+})
+
+t.test('a class that the release adds is new code, also in an old process', async (t) => {
+  const everywhere = () => ({ tallies: { old: [turns(5)], new: [turns(5)] } })
+  t.equal(judge(everywhere).reason, 'accepted')
+  t.match(judge(everywhere, ['room']).reason, 'the old code has had none')
 })
 
 t.test('rare work that turns out to fail with the old code, too, does not convict', async (t) => {

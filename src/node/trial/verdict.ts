@@ -59,6 +59,8 @@ export interface Circumstances {
   readonly mayProbe: boolean
   /** Classes whose workers cannot return to the old code. */
   readonly oneWay: readonly string[]
+  /** Classes and tasks that the old release lacks. An old process that gets their work loads the new code for it. */
+  readonly added?: readonly string[]
 }
 
 export class Verdict {
@@ -76,11 +78,12 @@ export class Verdict {
     circumstances: Circumstances,
     nowMs: number,
   ): Finding | undefined {
-    const { isFirstShare, isChanging, mayProbe, oneWay } = circumstances
+    const { isFirstShare, isChanging, mayProbe, oneWay, added = [] } = circumstances
     if (this.#isSurge(reports, isFirstShare, nowMs) || isChanging) this.#warmMs = nowMs + WARM_UP_MS
     for (const side of ['old', 'new'] as const) {
       for (const { node, tallies } of reports)
-        for (const tally of tallies[side]) this.#add(tally, node, side, nowMs)
+        for (const tally of tallies[side])
+          this.#add(tally, node, added.includes(tally.name) ? 'new' : side, nowMs)
     }
     const groups = this.#all
     // Work that the new code has not met yet may be repaired. A migration cannot wait to find that out.
