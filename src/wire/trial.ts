@@ -249,4 +249,6 @@ export interface ReleaseFacts {
   readonly oneWay: readonly string[]
   /** See `TrialInfo`. */
   readonly migrated: readonly string[]
+  /** Classes and tasks that the old release lacks. Absent: the node runs 0.7.0. */
+  readonly added?: readonly string[]
 }

@@ -83,6 +83,15 @@ export class Rollout {
     this.generation = deps.newerCode.beginDeploy(least)
   }
 
+  /** The classes and tasks that a pushed release adds. Old processes run them, too, but with the new modules. */
+  get added(): string[] {
+    const { hosts, images } = this.#deps
+    const old = images.releases.codeOf(hosts.generation)
+    return (['classes', 'tasks'] as const).flatMap((kind) =>
+      [...this.#config![kind].keys()].filter((name) => old?.[kind].has(name) === false),
+    )
+  }
+
   get isUrgent(): boolean {
     return this.#hurry !== undefined
   }

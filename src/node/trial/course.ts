@@ -67,16 +67,17 @@ export class Course {
     return nodes.filter((node) => !lostNodes.includes(node)).map((node) => this.#reports.get(node))
   }
 
-  get #release(): ReleaseFacts {
+  get #release(): Required<Omit<ReleaseFacts, 'fingerprint'>> {
     const all = [...this.#reports.values()].flatMap(({ release }) => release ?? [])
     const joined = (part: Exclude<keyof ReleaseFacts, 'fingerprint'>): string[] => [
-      ...new Set(all.flatMap((facts) => facts[part])),
+      ...new Set(all.flatMap((facts) => facts[part] ?? [])),
     ]
     return {
       classes: joined('classes'),
       tasks: joined('tasks'),
       oneWay: joined('oneWay'),
       migrated: joined('migrated'),
+      added: joined('added'),
     }
   }
 
@@ -116,7 +117,7 @@ export class Course {
     const plan = this.#plan
     const index = plan.findIndex(([planned]) => planned === stage)
     const dueMs = plan[index]?.[1] ?? 0
-    const { oneWay, migrated } = this.#release
+    const { oneWay, migrated, added } = this.#release
     // A suspicion must not be put off until there is no way back.
     const extraMs = stage === 'share' && oneWay.length > 0 ? durationMs : 0
     const circumstances = {
@@ -124,6 +125,7 @@ export class Course {
       isChanging: !mayGoOn,
       mayProbe: stage !== 'starting' && this.#stageMs <= dueMs + extraMs,
       oneWay,
+      added,
     }
     const finding = this.#verdict.round(reports, circumstances, nowMs) ?? this.#failure()
     const laterMs = plan.slice(index + 1).reduce((sum, [, ms]) => sum + ms, 0)

@@ -115,6 +115,7 @@ export class TwoCodes {
       tasks: [...config().tasks.keys()],
       oneWay,
       migrated,
+      added: rollout.added,
     }
   }
 
