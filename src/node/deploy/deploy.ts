@@ -16,8 +16,6 @@ const PROBATION_MS = 1_000
 /** New tasks that wait for other nodes serve when none has deployed for this long: the command has ended. */
 const HOLD_MS = 10_000
 const HOLD_CHECK_MS = 500
-/** An urgent deploy waits only so long for its canaries, which have to leave the old code, and for new tasks to warm up. */
-const URGENT_WAIT_MS = 1_500
 const NAMED_MAX = 5
 const CANCELLED = 'the deploy was cancelled'
 
@@ -140,14 +138,14 @@ export class Deploy {
   async releaseTasks(): Promise<void> {
     const { pools } = this.#deps
     const oldPool = pools.current
-    const isUrgent = this.#rollout?.isUrgent
+    const rollout = this.#rollout
     if (this.#heldWorkers) pools.promote(this.#heldWorkers.pool)
     else if (this.#endHold) {
       this.#endHold()
       await this.#queue
     }
-    const limits = isUrgent ? [sleep(this.#deps.world.clock, URGENT_WAIT_MS)] : []
-    await Promise.all([pools.untilUnused(oldPool), Promise.race([pools.untilWarm(), ...limits])])
+    const warm = pools.untilWarm()
+    await Promise.all([pools.untilUnused(oldPool), rollout?.briefly(warm) ?? warm])
   }
 
   /** Gives up a deploy whose workers wait, or will wait when its processes have started. */
@@ -222,7 +220,7 @@ export class Deploy {
       await rollout.beforeFirstShare()
       const next = hosts.siblings(host)
       const tried = rollout.findCanaries().then((all) => moves.canaries(all, host, stop))
-      await Promise.race([tried, rollout.hurried.then(() => sleep(world.clock, URGENT_WAIT_MS))])
+      await rollout.briefly(tried)
       before = hosts.current
       if (stop.why === undefined) {
         await rollout.beforeAllWorkers()

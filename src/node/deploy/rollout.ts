@@ -1,3 +1,4 @@
+import { sleep } from '../../base/world.ts'
 import { keepsNode } from '../../config/classes.ts'
 import type { Config } from '../../config/schema.ts'
 import { fullness } from '../../placement/memory-limits.ts'
@@ -20,6 +21,8 @@ import { checkStoredStates, type StoredStatesDeps } from './stored-states.ts'
 const GRACE_MS = 30_000
 /** How long the old code may take to tell the version of a class. Without an answer, the stored states are searched. */
 const VERSION_MS = { usual: 5_000, urgent: 1_000 }
+/** Enough for healthy canaries. An urgent deploy waits up to four times, and has 15 s in all. */
+const URGENT_WAIT_MS = 1_500
 
 export interface RolloutDeps
   extends DeployMovesDeps,
@@ -96,9 +99,10 @@ export class Rollout {
     return this.#hurry !== undefined
   }
 
-  /** Resolves when the deploy becomes urgent. */
-  get hurried(): Promise<void> {
-    return this.#hurried.promise
+  /** Waits for `work`, but only briefly if the deploy is or becomes urgent. Then it resolves with undefined. */
+  briefly<T>(work: Promise<T>): Promise<T | undefined> {
+    const late = this.#hurried.promise.then(() => sleep(this.#deps.world.clock, URGENT_WAIT_MS))
+    return Promise.race([work, late.then(() => undefined)])
   }
 
   /** From now on, the deploy waits only briefly for the code that its workers leave. */
@@ -184,7 +188,8 @@ export class Rollout {
     try {
       const host = await this.startHost()
       await this.#checkStoredStates(host, ownStatesOnly)
-      const migrated = await host.call('check-deploy')
+      // The check calls workers that run the old code.
+      const migrated = (await this.briefly(host.call('check-deploy'))) ?? []
       const pool = await pools.begin(generation)
       await this.#startSiblings()
       this.fingerprint = await code.fingerprintOf(generation)

@@ -185,6 +185,26 @@ await step('a new page is tried with its new code, and both are undone together'
   fleet.write({ 'public/page.txt': '/hello', 'config/aries.yaml': config() })
 })
 
+await step('a new class that always fails is judged by itself', async (t) => {
+  const stop = watch(
+    web,
+    DESKS.map((path) => `${path}?fault`),
+    100,
+  )
+  write('logs', { fault: "await this.workers.get('log', this.key).call.note().catch(() => {})" })
+  fleet.write({
+    'log.js': `import { Worker } from 'aries'
+export default class extends Worker { fetch() {} note() { throw new Error('a bug') } }`,
+    'config/aries.yaml': config('  - { path: /log/:key, worker: ../log.js }'),
+  })
+  t.match(await fleet.aries('push', '--trial', '10m'), {
+    code: 1,
+    stderr: /is undone.*calls of log/s,
+  })
+  await stop()
+  fleet.write({ 'config/aries.yaml': config() })
+})
+
 await step('the first share keeps its code through a stop, a move and a power cut', async (t) => {
   write('migrated', { version: 2 })
   const running = fleet.begin('push', '--trial', '10m')
