@@ -10,6 +10,7 @@ import { writableFile } from '../src/cli/terminal/report-file.ts'
 import { PRESETS, type PresetName } from '../src/gossip/presets.ts'
 import { addressChaos, networkOf } from '../test/addresses/chaos.ts'
 import { FAILOVERS } from '../test/chaos/failover.ts'
+import { releaseChaos } from '../test/chaos/releases/run.ts'
 import { type ChaosResult, chaos } from '../test/chaos/run.ts'
 import { quantile } from '../test/helpers/load.ts'
 import { canMakeMachines, inOwnNetwork } from '../test/helpers/machines.ts'
@@ -33,6 +34,7 @@ interface Options {
   readonly guests: number
   readonly keep?: boolean
   readonly addresses?: boolean
+  readonly releases?: boolean
 }
 
 function print(result: Omit<ChaosResult, 'history'>): void {
@@ -61,11 +63,12 @@ function print(result: Omit<ChaosResult, 'history'>): void {
 
 async function main(options: Options): Promise<number> {
   const seed = options.seed ?? Math.floor(Math.random() * 2 ** 31)
+  const store = options.releases ? 'postgres' : options.store
   if (options.addresses) {
     // The program runs again in that network, and has to draw the same.
     if (options.seed === undefined) process.argv.push('--seed', String(seed))
     await enterOwnNetwork({}, { isContainer: networkOf(seed).includes('unprivileged containers') })
-  } else if (options.store === 'postgres') {
+  } else if (store === 'postgres') {
     const code = await inOwnNetwork()
     if (code !== undefined) return code
     if (!canMakeMachines())
@@ -74,7 +77,7 @@ async function main(options: Options): Promise<number> {
   const stop = new AbortController()
   for (const signal of ['SIGINT', 'SIGTERM'] as const) process.on(signal, () => stop.abort())
   const ms = options.quick ? QUICK_MS : options.minutes * 60_000
-  progress(`seed ${seed}, store ${options.store}`)
+  progress(`seed ${seed}, store ${store}`)
   if (options.addresses) {
     const { logs, ...row } = await addressChaos({
       ...options,
@@ -95,10 +98,23 @@ async function main(options: Options): Promise<number> {
     if (options.json) writeJson(options.json, [row])
     return violations.length === 0 ? 0 : 1
   }
+  if (options.releases) {
+    const row = await releaseChaos({ ...options, seed, ms, progress, signal: stop.signal })
+    if (stop.signal.aborted) process.exit(130)
+    const { rounds, acknowledged, outcomes, recoveriesMs, violations } = row
+    const longestMs = Math.max(0, ...recoveriesMs).toFixed(0)
+    console.log(
+      `rounds ${rounds}, acknowledged writes ${acknowledged}, longest healing ${longestMs} ms`,
+    )
+    for (const [what, count] of Object.entries(outcomes)) console.log(`  ${count} × ${what}`)
+    console.log(violations.length === 0 ? 'no violation' : violations.join('\n'))
+    if (options.json) writeJson(options.json, [row])
+    return violations.length === 0 ? 0 : 1
+  }
   const result = await chaos({
     seed,
     ms,
-    store: options.store,
+    store,
     nodes: 3,
     fronts: 2,
     only: options.only,
@@ -150,6 +166,12 @@ const program = new Command('chaos')
       '--addresses',
       'drain, kill and cut off fronts with virtual addresses instead (root)',
     ).conflicts(['store', 'rate', 'guests', 'keep', 'history']),
+  )
+  .addOption(
+    new Option(
+      '--releases',
+      'push, try, undo and roll back releases amid faults instead',
+    ).conflicts(['addresses', 'store', 'rate', 'guests', 'history']),
   )
   .option('--quick', 'half a minute')
   .option('--keep', 'keep logs and store even when no check failed')

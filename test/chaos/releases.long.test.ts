@@ -1,0 +1,14 @@
+import t from 'tap'
+import { releaseChaos } from './releases/run.ts'
+
+t.test('a cluster has one release after the leader of a migration is killed', async (t) => {
+  const { violations, acknowledged } = await releaseChaos({
+    seed: 1,
+    ms: 0,
+    only: 'a good migration,kill -9 of the leader',
+    isPatient: true,
+    progress: (line) => t.comment(line),
+  })
+  t.strictSame(violations, [], 'no violation')
+  t.ok(acknowledged > 0, `${acknowledged} writes were acknowledged`)
+})

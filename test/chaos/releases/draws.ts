@@ -1,0 +1,118 @@
+/** What a round draws: a change of the release, and the faults that meet it. */
+import { STAGE_TEXTS } from '../../../src/wire/trial.ts'
+import type { RunningCommand } from '../../helpers/aries.ts'
+import type { Machines } from '../../helpers/machines.ts'
+import type { Postgres } from '../../helpers/postgres.ts'
+import { FRONTS, MEMBERS, type Members, NODES } from './members.ts'
+
+export interface Change {
+  readonly name: string
+  readonly args: readonly string[]
+  /** The command prints these texts on its way. A fault follows one of them. */
+  readonly moments: readonly string[]
+  /** What is new in the pushed project. A new version includes new code. */
+  readonly brings?: 'code' | 'version' | 'configuration'
+  readonly isBad?: true
+}
+
+const { starting, share, workers, tasks, accepted, undoing, checking } = STAGE_TEXTS
+const START = ['release ', 'files changed']
+const PLAIN = { args: ['push', '--trial', '0'], moments: [...START, 'generation'] }
+const GOOD = {
+  args: ['push', '--trial', '6s'],
+  moments: [...START, starting, share, workers, tasks, accepted],
+}
+const BAD = {
+  args: ['push', '--trial', '16s'],
+  moments: [starting, share, undoing, checking],
+  isBad: true,
+} as const
+const ON_FRONT = { args: GOOD.args, moments: [...START, 'tries the configuration'] }
+
+export const PLAIN_PUSH: Change = { name: 'a push without a trial', ...PLAIN, brings: 'code' }
+
+export const CHANGES: readonly Change[] = [
+  PLAIN_PUSH,
+  { name: 'a good push', ...GOOD, brings: 'code' },
+  { name: 'a bad push', ...BAD, brings: 'code' },
+  { name: 'a migration without a trial', ...PLAIN, brings: 'version' },
+  { name: 'a good migration', ...GOOD, brings: 'version' },
+  { name: 'a bad migration', ...BAD, brings: 'version' },
+  { name: 'a good configuration', ...ON_FRONT, brings: 'configuration' },
+  { name: 'a bad configuration', ...ON_FRONT, brings: 'configuration', isBad: true },
+  { name: 'a rollback', args: ['rollback'], moments: PLAIN.moments },
+]
+
+export interface Scene {
+  readonly members: Members
+  readonly postgres: Postgres
+  readonly machines: Machines | undefined
+  /** The command of the round's change. */
+  readonly command: RunningCommand
+  /** Starts a further command. */
+  readonly begin: (change: Change) => void
+  /** The member that the fault meets. */
+  readonly victim: string
+}
+
+export interface Fault {
+  readonly name: string
+  /** `leader`: the node that leads the trial, or any node if no trial runs. */
+  readonly victims?: readonly string[] | 'leader'
+  /** Resolves with the repair, if the fault needs one. */
+  readonly strike: (scene: Scene) => Promise<(() => unknown) | undefined>
+}
+
+const kill: Fault['strike'] = async ({ members, victim }) => {
+  await members.kill([victim])
+  return () => members.start(victim)
+}
+
+const pause: Fault['strike'] = async ({ members, victim }) => {
+  members.signal(victim, 'SIGSTOP')
+  return () => members.signal(victim, 'SIGCONT')
+}
+
+const cutOff: Fault['strike'] = async ({ machines, victim }) => {
+  machines!.cut(MEMBERS.indexOf(victim))
+  return () => machines!.mend(MEMBERS.indexOf(victim))
+}
+
+const forced = (change: Change): Fault['strike'] => {
+  return async ({ begin }) => void begin({ ...change, args: [...change.args, '--force'] })
+}
+
+export const FAULTS: readonly Fault[] = [
+  { name: 'kill -9 of the leader', victims: 'leader', strike: kill },
+  { name: 'kill -9 of a node', victims: NODES, strike: kill },
+  { name: 'kill -9 of a front', victims: FRONTS, strike: kill },
+  { name: 'SIGSTOP of the leader', victims: 'leader', strike: pause },
+  { name: 'SIGSTOP of a member', victims: MEMBERS, strike: pause },
+  {
+    name: 'a power cut',
+    async strike({ members, postgres }) {
+      await Promise.all([members.kill(MEMBERS), postgres.halt('immediate')])
+      return async () => {
+        await postgres.restart()
+        for (const id of MEMBERS) members.start(id)
+      }
+    },
+  },
+  {
+    name: 'an outage of the store',
+    async strike({ postgres }) {
+      await postgres.halt('immediate')
+      return () => postgres.restart()
+    },
+  },
+  { name: 'Ctrl-C', strike: async ({ command }) => void command.kill('SIGINT') },
+  { name: 'kill -9 of the command', strike: async ({ command }) => void command.kill('SIGKILL') },
+  { name: '--force with a fix', strike: forced(PLAIN_PUSH) },
+  { name: '--force with the release before', strike: forced(CHANGES.at(-1)!) },
+]
+
+/** They need machines. */
+export const PARTITIONS: readonly Fault[] = [
+  { name: 'a partition of the leader', victims: 'leader', strike: cutOff },
+  { name: 'a partition of a member', victims: MEMBERS, strike: cutOff },
+]
