@@ -31,6 +31,10 @@ const ON_FRONT = { args: GOOD.args, moments: [...START, 'tries the configuration
 
 export const PLAIN_PUSH: Change = { name: 'a push without a trial', ...PLAIN, brings: 'code' }
 
+const ROLLBACK: Change = { name: 'a rollback', args: ['rollback'], moments: PLAIN.moments }
+const FORCED_PUSH = { ...PLAIN_PUSH, name: 'a forced push', args: [...PLAIN.args, '--force'] }
+const FORCED_ROLLBACK = { ...ROLLBACK, name: 'a forced rollback', args: ['rollback', '--force'] }
+
 export const CHANGES: readonly Change[] = [
   PLAIN_PUSH,
   { name: 'a good push', ...GOOD, brings: 'code' },
@@ -40,7 +44,9 @@ export const CHANGES: readonly Change[] = [
   { name: 'a bad migration', ...BAD, brings: 'version' },
   { name: 'a good configuration', ...ON_FRONT, brings: 'configuration' },
   { name: 'a bad configuration', ...ON_FRONT, brings: 'configuration', isBad: true },
-  { name: 'a rollback', args: ['rollback'], moments: PLAIN.moments },
+  ROLLBACK,
+  FORCED_ROLLBACK,
+  FORCED_PUSH,
 ]
 
 export interface Scene {
@@ -78,10 +84,6 @@ const cutOff: Fault['strike'] = async ({ machines, victim }) => {
   return () => machines!.mend(MEMBERS.indexOf(victim))
 }
 
-const forced = (change: Change): Fault['strike'] => {
-  return async ({ begin }) => void begin({ ...change, args: [...change.args, '--force'] })
-}
-
 export const FAULTS: readonly Fault[] = [
   { name: 'kill -9 of the leader', victims: 'leader', strike: kill },
   { name: 'kill -9 of a node', victims: NODES, strike: kill },
@@ -107,8 +109,8 @@ export const FAULTS: readonly Fault[] = [
   },
   { name: 'Ctrl-C', strike: async ({ command }) => void command.kill('SIGINT') },
   { name: 'kill -9 of the command', strike: async ({ command }) => void command.kill('SIGKILL') },
-  { name: '--force with a fix', strike: forced(PLAIN_PUSH) },
-  { name: '--force with the release before', strike: forced(CHANGES.at(-1)!) },
+  { name: '--force with a fix', strike: async ({ begin }) => void begin(FORCED_PUSH) },
+  { name: '--force with a way back', strike: async ({ begin }) => void begin(FORCED_ROLLBACK) },
 ]
 
 /** They need machines. */
