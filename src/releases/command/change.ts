@@ -19,7 +19,14 @@ import type { Cluster, LeftBehind, Reached } from './cluster.ts'
 import { tryOnFront } from './front-trial.ts'
 import type { Packed } from './pack.ts'
 import { type NodeAdmin, switchCode } from './switch-code.ts'
-import { changeLines, failureText, finalText, restartLines, unsavedText } from './texts.ts'
+import {
+  changeLines,
+  failureText,
+  finalText,
+  restartLines,
+  unknownText,
+  unsavedText,
+} from './texts.ts'
 
 /** A server limits the time of a request, so a large release takes several. */
 const BATCH_BYTES = 32 * 1024 ** 2
@@ -77,6 +84,8 @@ export class Change {
   #sentBytes = 0
   /** Whether clients may have met the release. */
   #hasServed = false
+  /** Whether the nodes may have written the ledger, as they do before a migration. */
+  #hasDeployed = false
   /** The nodes on which the code has passed its trial. */
   #tried: readonly Reached[] = []
 
@@ -258,6 +267,7 @@ export class Change {
     await stage(this.#running('node', ({ needsDeploy, addsModules }) => needsDeploy || addsModules))
     const nodes = this.#running('node', ({ needsDeploy }) => needsDeploy)
     if (nodes.length === 0) return
+    this.#hasDeployed = true
     const goesBack = this.#plan.goesBack === true
     if (this.#isUrgent) {
       // The newer pages and routes go before the code that they may need.
@@ -310,6 +320,8 @@ export class Change {
           () => false,
         ))
     if (own()?.isFinal) return finalText(message)
+    if (!isRecorded && this.#hasDeployed && own()?.outcome === 'running')
+      throw new AriesError(code, unknownText(release, message))
     // Otherwise the members go back when they no longer hear from this command.
     const failures = isRecorded ? await this.#settle(false) : []
     const { ledger } = cluster

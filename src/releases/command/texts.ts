@@ -94,6 +94,15 @@ export function failureText(
   ].join('\n')
 }
 
+/** A deploy has failed, and the command cannot learn whether the nodes have migrated states. */
+export function unknownText(release: string, reason: string): string {
+  return [
+    `the outcome of release ${release} is not known, because the store cannot be reached after this failure:`,
+    indented(reason),
+    'the members return to their previous release, unless the new release has migrated states; `aries releases` shows the outcome',
+  ].join('\n')
+}
+
 /** What would have undone a release that is accepted already. */
 export function finalText(reason: string): string {
   return [
