@@ -23,7 +23,8 @@ export class Clients {
   /** `badCode`: the code in which the writes meet a bug. */
   start(badCode = ''): void {
     this.#isRunning = true
-    this.#loops = [...WORKERS, 'task', 'page'].map(async (path) => {
+    // The trial of a configuration is short, and needs five failed requests at one front.
+    this.#loops = [...WORKERS, 'task', 'page', 'page', 'page'].map(async (path) => {
       for (let front = 0; this.#isRunning; front = (front + 1) % this.#fronts.length) {
         if (WORKERS.includes(path)) await this.#write(front, path, badCode, TIMEOUT_MS.load)
         else await this.send(front, path, 'GET', TIMEOUT_MS.load)

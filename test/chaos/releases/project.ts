@@ -3,10 +3,10 @@ import { stringify } from 'yaml'
 import type { Files } from '../../helpers/write-files.ts'
 
 export interface Project {
-  /** The name in the configuration and in the served file. */
+  /** The name in the configuration. */
   readonly page: string
   readonly pageStatus: number
-  /** The name in the workers and the task. */
+  /** The name in the workers, the task and the served file. */
   readonly code: string
   /** Of the class `desk`. The class `till` always has the first version. */
   readonly version: number
@@ -54,6 +54,6 @@ export function filesOf({ page, pageStatus, code, version }: Project, settings: 
     'desk.js': workerOf(code, version),
     'till.js': workerOf(code, 1),
     'task.js': taskOf(code),
-    'public/page.txt': page,
+    'public/code.json': JSON.stringify({ code }),
   }
 }

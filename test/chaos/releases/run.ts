@@ -280,13 +280,13 @@ class Run {
       .map(({ release }) => this.#projectOf(release))
       .filter((stopped) => stopped.version > version)
       .map((stopped) => stopped.code)
-    const paths = ['page', 'static/page.txt', ...WORKERS, ...WORKERS.map(() => 'task')]
+    const paths = ['page', 'static/code.json', ...WORKERS, ...WORKERS.map(() => 'task')]
     const idle = new Set(NODES)
     const ask = async (path: string, front: number): Promise<void> => {
       const { status, text } = await this.#clients.send(front, path)
       const answer = status === 200 && text.startsWith('{') && (JSON.parse(text) as Answer)
       const codes = path.startsWith('desk/') ? [code, ...keptCodes] : [code]
-      if (path.includes('page') ? text !== page : !(answer && codes.includes(answer.code)))
+      if (path === 'page' ? text !== page : !(answer && codes.includes(answer.code)))
         throw new Error(`${FRONTS[front]} answers /${path} with ${status} ${text}`)
       if (answer && path === 'task') idle.delete(answer.node)
     }
