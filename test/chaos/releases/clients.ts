@@ -25,7 +25,9 @@ export class Clients {
     this.#isRunning = true
     // The trial of a configuration is short, and needs five failed requests at one front.
     this.#loops = [...WORKERS, 'task', 'page', 'page', 'page'].map(async (path) => {
-      for (let front = 0; this.#isRunning; front = (front + 1) % this.#fronts.length) {
+      let front = 0
+      while (this.#isRunning) {
+        front = (front + 1) % this.#fronts.length
         if (WORKERS.includes(path)) await this.#write(front, path, badCode, TIMEOUT_MS.load)
         else await this.send(front, path, 'GET', TIMEOUT_MS.load)
         await sleep(PAUSE_MS)

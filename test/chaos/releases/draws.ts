@@ -65,56 +65,51 @@ export interface Fault {
   readonly name: string
   /** `leader`: the node that leads the trial, or any node if no trial runs. */
   readonly victims?: readonly string[] | 'leader'
-  /** Resolves with the repair, if the fault needs one. */
-  readonly strike: (scene: Scene) => Promise<(() => unknown) | undefined>
+  readonly strike: (scene: Scene) => unknown
+  readonly repair?: (scene: Scene) => unknown
 }
 
-const kill: Fault['strike'] = async ({ members, victim }) => {
-  await members.kill([victim])
-  return () => members.start(victim)
+const KILL = {
+  strike: ({ members, victim }: Scene) => members.kill([victim]),
+  repair: ({ members, victim }: Scene) => members.start(victim),
 }
-
-const pause: Fault['strike'] = async ({ members, victim }) => {
-  members.signal(victim, 'SIGSTOP')
-  return () => members.signal(victim, 'SIGCONT')
+const PAUSE = {
+  strike: ({ members, victim }: Scene) => members.signal(victim, 'SIGSTOP'),
+  repair: ({ members, victim }: Scene) => members.signal(victim, 'SIGCONT'),
 }
-
-const cutOff: Fault['strike'] = async ({ machines, victim }) => {
-  machines!.cut(MEMBERS.indexOf(victim))
-  return () => machines!.mend(MEMBERS.indexOf(victim))
+const CUT_OFF = {
+  strike: ({ machines, victim }: Scene) => machines!.cut(MEMBERS.indexOf(victim)),
+  repair: ({ machines, victim }: Scene) => machines!.mend(MEMBERS.indexOf(victim)),
 }
 
 export const FAULTS: readonly Fault[] = [
-  { name: 'kill -9 of the leader', victims: 'leader', strike: kill },
-  { name: 'kill -9 of a node', victims: NODES, strike: kill },
-  { name: 'kill -9 of a front', victims: FRONTS, strike: kill },
-  { name: 'SIGSTOP of the leader', victims: 'leader', strike: pause },
-  { name: 'SIGSTOP of a member', victims: MEMBERS, strike: pause },
+  { name: 'kill -9 of the leader', victims: 'leader', ...KILL },
+  { name: 'kill -9 of a node', victims: NODES, ...KILL },
+  { name: 'kill -9 of a front', victims: FRONTS, ...KILL },
+  { name: 'SIGSTOP of the leader', victims: 'leader', ...PAUSE },
+  { name: 'SIGSTOP of a member', victims: MEMBERS, ...PAUSE },
   {
     name: 'a power cut',
-    async strike({ members, postgres }) {
-      await Promise.all([members.kill(MEMBERS), postgres.halt('immediate')])
-      return async () => {
-        await postgres.restart()
-        for (const id of MEMBERS) members.start(id)
-      }
+    strike: ({ members, postgres }) =>
+      Promise.all([members.kill(MEMBERS), postgres.halt('immediate')]),
+    async repair({ members, postgres }) {
+      await postgres.restart()
+      for (const id of MEMBERS) members.start(id)
     },
   },
   {
     name: 'an outage of the store',
-    async strike({ postgres }) {
-      await postgres.halt('immediate')
-      return () => postgres.restart()
-    },
+    strike: ({ postgres }) => postgres.halt('immediate'),
+    repair: ({ postgres }) => postgres.restart(),
   },
-  { name: 'Ctrl-C', strike: async ({ command }) => void command.kill('SIGINT') },
-  { name: 'kill -9 of the command', strike: async ({ command }) => void command.kill('SIGKILL') },
-  { name: '--force with a fix', strike: async ({ begin }) => void begin(FORCED_PUSH) },
-  { name: '--force with a way back', strike: async ({ begin }) => void begin(FORCED_ROLLBACK) },
+  { name: 'Ctrl-C', strike: ({ command }) => command.kill('SIGINT') },
+  { name: 'kill -9 of the command', strike: ({ command }) => command.kill('SIGKILL') },
+  { name: '--force with a fix', strike: ({ begin }) => begin(FORCED_PUSH) },
+  { name: '--force with a way back', strike: ({ begin }) => begin(FORCED_ROLLBACK) },
 ]
 
 /** They need machines. */
 export const PARTITIONS: readonly Fault[] = [
-  { name: 'a partition of the leader', victims: 'leader', strike: cutOff },
-  { name: 'a partition of a member', victims: MEMBERS, strike: cutOff },
+  { name: 'a partition of the leader', victims: 'leader', ...CUT_OFF },
+  { name: 'a partition of a member', victims: MEMBERS, ...CUT_OFF },
 ]

@@ -153,17 +153,18 @@ class Run {
     await until(moment, () => hasEnded() || command.stderr().includes(moment), HEALING_MS)
     // A second fault meets the cluster while it recovers from the first.
     for (let left = dice.pick([1, 1, 2]); left > 0; left--) {
-      const { name, victims, strike } = dice.pick(faults)
+      const { name, victims, strike, repair } = dice.pick(faults)
       const drawn = dice.pick(victims === 'leader' ? NODES : (victims ?? MEMBERS))
       const faultMs = dice.pick(FAULT_MS)
       await sleep(dice.below(DELAY_MS_MAX))
       const victim = (victims === 'leader' && (await this.#leader())) || drawn
       const begin = (other: Change): void => void this.#begin(other, drawn)
-      const repair = await strike({ ...rig, command, begin, victim })
+      const scene = { ...rig, command, begin, victim }
+      await strike(scene)
       this.#report.event(
         `  ${name}${victims ? ` (${victim})` : ''}${repair ? ` for ${faultMs} ms` : ''}`,
       )
-      if (repair) await sleep(faultMs).then(repair)
+      if (repair) await sleep(faultMs).then(() => repair(scene))
     }
     await this.#check(earlier)
   }
