@@ -122,6 +122,8 @@ class Run {
       while (performance.now() < endMs)
       await this.#pushCalmly('a further push')
     } catch (error) {
+      // The end of the run kills the commands.
+      if (this.#options.signal?.aborted) return
       const { message, cause } = error as Error
       this.#report.violation(cause instanceof Error ? `${message}: ${cause.message}` : message)
     }
