@@ -53,7 +53,7 @@ export class Course {
     const isFinal = reports.some((report) => report.isFinal)
     this.#info = { ...info, lostNodes, ...(isFinal && { isFinal }) }
     this.#followOthers()
-    const isReached = this.#present.every((report) => report?.reached === this.#info.stage)
+    const isReached = this.#present.every((report) => hasReached(report?.reached, this.#info.stage))
     const hasStoreTrouble = this.#present.some((report) => report?.hasStoreTrouble)
     if (isReached && !hasStoreTrouble) this.#stageMs += elapsedMs
     if (hasStoreTrouble) this.#info = { ...this.#info, waitsFor: 'the store' }
@@ -212,4 +212,10 @@ export class Course {
       info.stage === 'share' ? (this.#added ?? []).filter((worker) => !onOld.includes(worker)) : []
     return { info, isChecked, onOld, onNew: [...onNew, ...added], compared }
   }
+}
+
+/** A leader that was suspended or cut off may find that other nodes have gone further towards the end, and they never go back. */
+function hasReached(reached: Stage | undefined, stage: Stage): boolean {
+  if (reached === undefined || !isAtLeast(stage, 'undoing-tasks')) return reached === stage
+  return isAtLeast(reached, stage) || isAtLeast(reached, 'undone')
 }
