@@ -4,6 +4,7 @@ import type { HandlerDeps } from '../admin/handlers.ts'
 import type { NodeCalls } from '../admin/operations.ts'
 import type { TrafficCounts } from '../admin/traffic-info.ts'
 import type { Config } from '../config/schema.ts'
+import type { ClassAtVersion } from '../store/class-version.ts'
 import type { Peers } from '../wire/peers.ts'
 
 /** Keeps a member on the release that its cluster has accepted. */
@@ -17,10 +18,13 @@ export interface ReleaseFollower extends NonNullable<HandlerDeps['releases']> {
 
 /** What the ledger knows of states that a release has migrated. Both changes throw if the push is over or the store is away. */
 export interface Migrations {
-  /** By class: a release that is not accepted, and whose code some states may need. */
-  readonly releases: Readonly<Record<string, string>>
-  /** Records that the release is about to migrate the first states of these classes. */
-  begin(release: string, classes: readonly string[]): Promise<void>
+  /** Releases that are not accepted, and whose code some states may need. */
+  readonly releases: readonly (ClassAtVersion & { readonly release: string })[]
+  readonly accepted: string | undefined
+  /** The node has missed the accepted release, so the versions of its own code say nothing of the stored states. */
+  readonly isBehind: boolean
+  /** Records that the release may migrate states to these versions. `hasStarted`: see `withMigrations`. */
+  add(release: string, versions: readonly ClassAtVersion[], hasStarted: boolean): Promise<void>
   /** Accepts the release, which is about to migrate all other states. False: no push has staged the release. */
   complete(release: string): Promise<boolean>
   /** The configuration of one of `releases`. */
@@ -53,6 +57,8 @@ export interface NodeCode {
   /** A deploy has stopped, and has left workers with its code, although they can return to the accepted code. */
   readonly hasStranded: boolean
   readonly hasJobs: boolean
+  /** Undoes the running trial, and gives up a deploy whose workers wait. */
+  cancel(): void
   /** Ends the running deploy or trial within seconds. */
   giveWay(): void
 }

@@ -248,6 +248,10 @@ export class Node {
       inUse: children.infos.flatMap(({ generation }) => codeOf(generation)?.codeRelease ?? []),
       isDeploying: deploy.running,
       hasStranded: deploy.stranded.length > 0 && newerCode.generations.length === 0,
+      cancel: () => {
+        this.#parts.trials.cancel()
+        deploy.cancel()
+      },
       giveWay: () => {
         this.#parts.trials.cancel()
         deploy.giveWay()

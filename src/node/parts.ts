@@ -139,7 +139,7 @@ export function nodeParts(
   member.onTokens = () => children.setTokens(tokens.current)
   const { hosts, pools } = children
   const migrations = () => member.releases?.migrations
-  const newerCode = new NewerCode({ hosts, pools, images, migrations }, config)
+  const newerCode = new NewerCode({ hosts, pools, images, store, migrations }, config)
   store.onFailover?.(() => hosts.tellAll('store-failover'))
   const refreshStandbyHosts = (): void => {
     hosts.setStandbyHosts([...classes().values()].some(hasStandby) ? placer.standbyHosts() : [])

@@ -42,3 +42,25 @@ export function versionText(joined: number): string {
   const { version, schemaLength } = splitVersion(joined)
   return schemaLength === undefined ? `${version}` : `${version} (schema: ${schemaLength})`
 }
+
+export interface ClassAtVersion {
+  readonly class: string
+  readonly version: number
+}
+
+/**
+ * Adds code that may migrate states to the code that states may need. Code of the same version is replaced only if workers
+ * have started with the added code, so that a broken fix takes no working code away.
+ */
+export function withMigrations<T extends ClassAtVersion>(
+  known: readonly T[],
+  added: readonly T[],
+  hasStarted: boolean,
+): T[] {
+  const byVersion = new Map(known.map((each) => [`${each.class} ${each.version}`, each]))
+  for (const each of added) {
+    const key = `${each.class} ${each.version}`
+    if (hasStarted || !byVersion.has(key)) byVersion.set(key, each)
+  }
+  return [...byVersion.values()]
+}

@@ -240,7 +240,8 @@ export class DeployMoves {
   ): Promise<string | undefined> {
     const { mover, open, world } = this.#deps
     let why = ''
-    for (let tries = 0; tries < TRIES_MAX || this.#init.isHurried(from); tries++) {
+    let tries = 0
+    while (tries < TRIES_MAX || this.#init.isHurried(from)) {
       // It may already be moving, also to another node. Both have their own time limits.
       while (mover.isMoving(id)) await sleep(world.clock, RETRY_MS)
       if (open.get(id)?.host !== from) return undefined
@@ -257,6 +258,8 @@ export class DeployMoves {
           break
         }
       }
+      // A blocked process says nothing of the new code, and is ended if it stays blocked.
+      if (!from.isSilent) tries++
       await sleep(world.clock, RETRY_MS)
     }
     return open.get(id)?.host === from ? why : undefined

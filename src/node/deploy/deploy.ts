@@ -223,6 +223,7 @@ export class Deploy {
       await rollout.briefly(tried)
       before = hosts.current
       if (stop.why === undefined) {
+        await rollout.afterCanaries()
         await rollout.beforeAllWorkers()
         hosts.promote(host)
         await this.#deps.releases.finish()

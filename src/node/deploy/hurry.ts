@@ -1,6 +1,6 @@
 /**
- * Keeps an urgent deploy from waiting for the code that it replaces. Hung turns are given up, and a host that is blocked,
- * or from which nothing moves, is ended. Its workers then open from the store, which has all acknowledged writes.
+ * Keeps a deploy from waiting for broken code. In an urgent deploy, hung turns are given up, and a host that is blocked, or
+ * from which nothing moves, is ended. Its workers then open from the store, which has all acknowledged writes.
  */
 import type { Logger } from '../../base/log.ts'
 import type { TimerHandle, World } from '../../base/world.ts'
@@ -15,6 +15,9 @@ const BLOCKED_MS = 5_000
 /** Longer than a hung turn delays a move. With less, hosts would end whose workers are about to leave with their sockets. */
 const STUCK_MS = 6_000
 
+/** Any deploy ends a blocked host whose code has crashed another host within this time. A first long turn may be meant. */
+const RECENT_CRASH_MS = 600_000
+
 export interface HurryDeps {
   readonly hosts: Hosts
   /** Rises with each worker that leaves its process. */
@@ -22,6 +25,12 @@ export interface HurryDeps {
   readonly hasStoreTrouble: () => boolean
   readonly log: Logger
   readonly world: World
+}
+
+interface HurryInit {
+  /** Whether workers have to leave the process now. */
+  readonly isLeft: (host: HostProcess) => boolean
+  readonly isUrgent: () => boolean
 }
 
 interface Answers {
@@ -33,16 +42,15 @@ interface Answers {
 
 export class Hurry {
   readonly #deps: HurryDeps
-  readonly #isLeft: (host: HostProcess) => boolean
+  readonly #init: HurryInit
   readonly #answers = new WeakMap<HostProcess, Answers>()
   #timer: TimerHandle | undefined
   #departures = 0
   #stuckMs = 0
 
-  /** `isLeft`: whether workers have to leave the process now. */
-  constructor(deps: HurryDeps, isLeft: (host: HostProcess) => boolean) {
+  constructor(deps: HurryDeps, init: HurryInit) {
     this.#deps = deps
-    this.#isLeft = isLeft
+    this.#init = init
     this.#round()
   }
 
@@ -56,8 +64,19 @@ export class Hurry {
   }
 
   #round(): void {
-    const { hosts, departures, hasStoreTrouble, world } = this.#deps
-    const left = hosts.serving.filter((host) => this.#isLeft(host) && !host.retiring)
+    const { hosts, world } = this.#deps
+    const left = hosts.serving.filter((host) => this.#init.isLeft(host) && !host.retiring)
+    if (this.#init.isUrgent()) this.#press(left)
+    else if (world.clock.nowMs() - hosts.crashedMs < RECENT_CRASH_MS) {
+      const isBlocked = ({ generation, silentMs }: HostProcess): boolean =>
+        generation <= hosts.generation && silentMs >= BLOCKED_MS
+      for (const host of left.filter(isBlocked)) this.#end(host, 'its code blocks it again')
+    }
+    this.#timer = world.clock.after(ROUND_MS, () => this.#round())
+  }
+
+  #press(left: readonly HostProcess[]): void {
+    const { departures, hasStoreTrouble } = this.#deps
     // Without the store, nothing can move, and nothing could open again.
     const isStuck = left.length > 0 && departures() === this.#departures && !hasStoreTrouble()
     this.#stuckMs = isStuck ? this.#stuckMs + ROUND_MS : 0
@@ -67,7 +86,6 @@ export class Hurry {
       else if (this.#stuckMs > STUCK_MS) this.#end(host, 'its workers do not leave it')
     }
     if (this.#stuckMs > STUCK_MS) this.renew()
-    this.#timer = world.clock.after(ROUND_MS, () => this.#round())
   }
 
   /** Repeats the order to give up hung turns, and returns how long the process has kept such orders waiting. */
@@ -94,7 +112,7 @@ export class Hurry {
     if (host.stats.awake > 0) {
       log.warn(
         { host: host.id, workers: host.stats.awake },
-        `a rollback or forced push ends a host process, because ${why}; its workers open again from the store, and their WebSockets close`,
+        `a deploy ends a host process, because ${why}; its workers open again from the store, and their WebSockets close`,
       )
     }
     hosts.discard(host)

@@ -5,6 +5,8 @@
 import type { WorkerId } from '../../base/identity.ts'
 import type { Config } from '../../config/schema.ts'
 import type { Migrations } from '../../member/release-follower.ts'
+import { type ClassAtVersion, isOlder, withMigrations } from '../../store/class-version.ts'
+import type { Store } from '../../store/store.ts'
 import type { CodeImages } from '../processes/code-images.ts'
 import type { HostProcess } from '../processes/host-process.ts'
 import type { Hosts } from '../processes/hosts.ts'
@@ -14,6 +16,7 @@ export interface NewerCodeDeps {
   readonly hosts: Hosts
   readonly pools: Pools
   readonly images: CodeImages
+  readonly store: Pick<Store, 'workers'>
   /** Undefined: the machine accepts no pushed releases. */
   readonly migrations: () => Migrations | undefined
 }
@@ -29,7 +32,7 @@ interface Code {
 export class NewerCode {
   readonly #deps: NewerCodeDeps
   readonly #config: () => Config
-  readonly #byClass = new Map<string, Code>()
+  #kept: readonly (ClassAtVersion & { readonly code: Code })[] = []
   /** While a deploy runs, no other code may get a generation: the deploy would leave its workers behind. */
   #isDeploying = false
 
@@ -39,17 +42,24 @@ export class NewerCode {
   }
 
   get generations(): number[] {
-    return Array.from(this.#byClass.values(), ({ generation }) => generation)
+    return this.#kept.map(({ code }) => code.generation)
   }
 
-  /** Whether states of the class may be newer than the accepted code. */
+  /** Whether states of the class may be newer than the code that the node has accepted. */
   has(className: string): boolean {
-    return this.#byClass.has(className)
+    if (this.#deps.migrations()?.isBehind && !this.#catchesUp) return true
+    return this.#kept.some((each) => each.class === className)
   }
 
   /** A deploy begins. Returns its generation, which is at least `least`. */
   beginDeploy(least: number): number {
-    this.#followLedger()
+    const { hosts, migrations } = this.#deps
+    if (this.#catchesUp && migrations()!.releases.length > 0) {
+      // Their workers cannot move into the accepted code either. They open again after the deploy.
+      for (const host of hosts.all)
+        if (this.generations.includes(host.generation)) hosts.discard(host)
+      this.clear()
+    } else this.#followLedger()
     this.#isDeploying = true
     return Math.max(least, this.#nextGeneration)
   }
@@ -58,28 +68,48 @@ export class NewerCode {
     this.#isDeploying = false
   }
 
-  /** The running deploy is about to migrate states of these classes. */
-  keep(classes: readonly string[], generation: number, release: string | undefined): void {
-    const code = { generation, release, prepared: Promise.resolve() }
-    for (const name of classes) this.#byClass.set(name, code)
+  /** The running deploy may migrate states to these versions. `hasStarted`: see `withMigrations`. */
+  keep(
+    versions: readonly ClassAtVersion[],
+    own: Omit<Code, 'prepared'>,
+    hasStarted: boolean,
+  ): void {
+    const code = { ...own, prepared: Promise.resolve() }
+    const added = versions.map((each) => ({ ...each, code }))
+    this.#kept = withMigrations(this.#kept, added, hasStarted)
   }
 
   /** The node has accepted code that reads all states. */
   clear(): void {
-    this.#byClass.clear()
+    this.#kept = []
   }
 
-  /** Undefined: the node knows no newer code of the worker's class. */
+  /** A host with the oldest code that reads the state of the worker. Undefined: the node knows no such code. */
   async hostFor(id: WorkerId): Promise<HostProcess | undefined> {
+    const { hosts, store } = this.#deps
     if (!this.#isDeploying) this.#followLedger()
-    const code = this.#byClass.get(id.class)
+    const ofClass = this.#kept.filter((each) => each.class === id.class)
+    if (ofClass.length === 0) return undefined
+    const [stored] = await store.workers({ class: id.class, prefix: id.key, limit: 1 })
+    const readers = ofClass.filter(({ version }) => !isOlder(version, stored?.version ?? 0))
+    const code = readers.sort((a, b) => a.version - b.version)[0]?.code
     if (!code) return undefined
     code.prepared ??= this.#prepare(code).catch((error: unknown) => {
       code.prepared = undefined
       throw error
     })
     await code.prepared
-    return this.#deps.hosts.hostWith(code.generation, id, this.#config().host.requestTimeoutMs)
+    return hosts.hostWith(code.generation, id, this.#config().host.requestTimeoutMs)
+  }
+
+  /** Whether a deploy would now bring the node from other code to the accepted release. */
+  get #catchesUp(): boolean {
+    const { hosts, images, migrations } = this.#deps
+    const accepted = migrations()?.accepted
+    if (accepted === undefined) return false
+    const { release, codeRelease } = this.#config()
+    const running = images.releases.codeOf(hosts.generation)?.codeRelease
+    return release === accepted && codeRelease !== running
   }
 
   get #nextGeneration(): number {
@@ -91,13 +121,10 @@ export class NewerCode {
 
   /** After a restart, and on a node that has missed a push, only the ledger knows the code. */
   #followLedger(): void {
-    for (const [name, release] of Object.entries(this.#deps.migrations()?.releases ?? {})) {
-      if (this.#byClass.get(name)?.release === release) continue
-      const known = [...this.#byClass.values()].find((code) => code.release === release)
-      this.#byClass.set(
-        name,
-        known ?? { generation: this.#nextGeneration, release, prepared: undefined },
-      )
+    for (const { release, ...version } of this.#deps.migrations()?.releases ?? []) {
+      const known = this.#kept.find(({ code }) => code.release === release)?.code
+      const code = known ?? { generation: this.#nextGeneration, release, prepared: undefined }
+      this.#kept = withMigrations(this.#kept, [{ ...version, code }], true)
     }
   }
 

@@ -2,6 +2,7 @@ import { sleep } from '../../base/world.ts'
 import { keepsNode } from '../../config/classes.ts'
 import type { Config } from '../../config/schema.ts'
 import { fullness } from '../../placement/memory-limits.ts'
+import type { ClassAtVersion } from '../../store/class-version.ts'
 import type { Releases } from '../ownership/releases.ts'
 import type { HostScaler } from '../placement/host-scaler.ts'
 import type { CodeImages } from '../processes/code-images.ts'
@@ -60,12 +61,14 @@ export class Rollout {
   fingerprint: number | undefined
   oldFingerprint: number | undefined
   /** The classes whose workers cannot return to the old code. */
-  readonly oneWay: string[] = []
+  readonly oneWay: ClassAtVersion[] = []
   /** The ledger of pushes has accepted the code. */
   isFinal = false
   /** Where workers move now: to the new code, or back. */
   #direction: 'forward' | 'back' | undefined
-  #hurry: Hurry | undefined
+  /** The deploy waits only briefly for the code that its workers leave. */
+  isUrgent = false
+  readonly #hurry: Hurry
   readonly #hurried = Promise.withResolvers<void>()
   /** The configuration whose code is deployed. Known from `start` on. */
   #config: Config | undefined
@@ -84,6 +87,10 @@ export class Rollout {
       isHurried: (host) => this.isUrgent && this.#isLeft(host) && !deps.hasStoreTrouble(),
     })
     this.generation = deps.newerCode.beginDeploy(least)
+    this.#hurry = new Hurry(deps, {
+      isLeft: (host) => this.#isLeft(host),
+      isUrgent: () => this.isUrgent,
+    })
   }
 
   /** The classes and tasks that a pushed release adds. Old processes run them, too, but with the new modules. */
@@ -95,19 +102,14 @@ export class Rollout {
     )
   }
 
-  get isUrgent(): boolean {
-    return this.#hurry !== undefined
-  }
-
   /** Waits for `work`, but only briefly if the deploy is or becomes urgent. Then it resolves with undefined. */
   briefly<T>(work: Promise<T>): Promise<T | undefined> {
     const late = this.#hurried.promise.then(() => sleep(this.#deps.world.clock, URGENT_WAIT_MS))
     return Promise.race([work, late.then(() => undefined)])
   }
 
-  /** From now on, the deploy waits only briefly for the code that its workers leave. */
   hurry(): void {
-    this.#hurry ??= new Hurry(this.#deps, (host) => this.#isLeft(host))
+    this.isUrgent = true
     this.#hurried.resolve()
   }
 
@@ -122,7 +124,7 @@ export class Rollout {
   }
 
   end(): void {
-    this.#hurry?.stop()
+    this.#hurry.stop()
     this.#deps.newerCode.endDeploy()
   }
 
@@ -134,13 +136,21 @@ export class Rollout {
 
   /** Call it before the first worker gets the new code. */
   async beforeFirstShare(): Promise<void> {
+    await this.#keepCode(false)
+    this.#direction ??= 'forward'
+  }
+
+  /** Call it when the canaries have started with the new code. */
+  async afterCanaries(): Promise<void> {
+    await this.#keepCode(true)
+  }
+
+  async #keepCode(hasStarted: boolean): Promise<void> {
     const { oneWay, generation } = this
     const { release } = this.#config!
-    if (oneWay.length > 0) {
-      if (release !== undefined) await this.#deps.migrations()?.begin(release, oneWay)
-      this.#deps.newerCode.keep(oneWay, generation, release)
-    }
-    this.#direction ??= 'forward'
+    if (oneWay.length === 0) return
+    if (release !== undefined) await this.#deps.migrations()?.add(release, oneWay, hasStarted)
+    this.#deps.newerCode.keep(oneWay, { generation, release }, hasStarted)
   }
 
   /** Call it before the other workers get the new code. A push that migrates them can no longer be undone. */
@@ -148,7 +158,7 @@ export class Rollout {
     const { release } = this.#config!
     if (this.oneWay.length > 0 && release !== undefined && !this.isFinal)
       this.isFinal = (await this.#deps.migrations()?.complete(release)) === true
-    this.#hurry?.renew()
+    this.#hurry.renew()
     // Each worker in quarantine would wait for the start of a process.
     if (this.isUrgent) this.#deps.hosts.quarantine.clear()
   }
@@ -240,9 +250,12 @@ export class Rollout {
         timeoutMs,
         onProgress,
         acceptedVersion: () => this.#acceptedVersion(name),
+        // A push is accepted before most workers move, so their moves would find a bad state too late.
+        triesAll: this.#config!.release !== undefined && !ownStatesOnly,
         hasNewerStates: this.#deps.newerCode.has(name),
       }
-      if (await checkStoredStates(this.#deps, own, name)) this.oneWay.push(name)
+      if (await checkStoredStates(this.#deps, own, name))
+        this.oneWay.push({ class: name, version: await next.classVersion(name) })
     }
     this.note = undefined
   }

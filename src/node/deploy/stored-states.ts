@@ -37,6 +37,8 @@ export interface StoredStatesCheck {
   readonly ownStatesOnly: boolean
   /** The version of the class in the accepted code. Undefined: that code does not load. */
   readonly acceptedVersion: () => Promise<number | undefined>
+  /** The states of open workers are tried, too, also those of other nodes. */
+  readonly triesAll: boolean
   /** See `NewerCode.has`. */
   readonly hasNewerStates: boolean
   /** Collects the workers that are not tried here. They must move, which tries them, and not be released. */
@@ -77,8 +79,8 @@ export async function checkStoredStates(
       throw refusal('ARIES_E_CLASS_OLDER', newer.id, versions)
     }
     if (running === undefined ? hasServed : running === version) continue
-    const queue = different.filter((worker) =>
-      needsTrial(deps, check, worker, listed > MOVED_SLEEPERS_MAX),
+    const queue = different.filter(
+      (worker) => needsTrial(deps, check, worker, listed > MOVED_SLEEPERS_MAX) || check.triesAll,
     )
     await workConcurrently(
       check.concurrency,

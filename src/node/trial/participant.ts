@@ -97,8 +97,13 @@ export class Participant {
     const isDecided =
       isAtLeast(own.stage, 'undoing-tasks') && isUndoing(own.stage) !== isUndoing(stage)
     const isBehind = isDecided || !isAtLeast(stage, own.stage)
+    // Beyond a partition, the others have accepted the code. No leader would order the rest of this node's undo.
+    const ownStage = isDecided && stage === 'accepted' ? 'undone' : own.stage
     this.#order = isBehind
-      ? { ...this.#order, info: { ...own, term, leader, isOver: order.info.isOver } }
+      ? {
+          ...this.#order,
+          info: { ...own, stage: ownStage, term, leader, isOver: order.info.isOver },
+        }
       : order
     return true
   }

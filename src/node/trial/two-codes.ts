@@ -107,7 +107,7 @@ export class TwoCodes {
     this.#host = host
     this.#pool = pool
     const classes = [...config().classes.keys()]
-    const { oneWay } = rollout
+    const oneWay = rollout.oneWay.map((each) => each.class)
     this.#oneWay = oneWay
     return {
       fingerprint: rollout.fingerprint,
@@ -226,6 +226,7 @@ export class TwoCodes {
       await rollout.moves.canaries(untried, this.#host!, stop)
       if (stop.why !== undefined) throw new Error(stop.why)
     }
+    await rollout.afterCanaries()
     // An earlier deploy has left them behind, and they may be failing.
     const stranded = rollout.moves
       .old(rollout.generation)

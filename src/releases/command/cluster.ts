@@ -15,6 +15,8 @@ const DECIDE_TRIES = 3
 const UPDATE_TRIES = 4
 /** With `--force`, a member may take this much longer than the quickest of its role, or twice as long. */
 const STRAGGLER_MS = 10_000
+/** With `--force`, the next member is asked for the store after this time. */
+const DECIDER_MS = 4_000
 const POLL_MS = 100
 
 export interface Command {
@@ -51,6 +53,7 @@ export class Cluster {
   #heartbeat: NodeJS.Timeout | undefined
   /** Rejects when a member has been silent for so long that it gives the push up. */
   readonly #lost = new Map<Reached, PromiseWithResolvers<never>>()
+  readonly #failedDeciders = new Set<Reached>()
   readonly #replaced = Promise.withResolvers<never>()
 
   private constructor({ name, members, unreached }: Found, command: Command | undefined) {
@@ -82,10 +85,11 @@ export class Cluster {
     return this.#replaced.promise
   }
 
-  /** Members of 0.7.0 come last, because they drop the fields of the ledger that they do not know. */
+  /** Those that have failed come last. Members of 0.7.0 come late, because they drop the fields of the ledger that they do not know. */
   get #withStore(): Reached[] {
-    const isOld = ({ state }: Reached): number => Number(state.releases === undefined)
-    return this.members.filter(({ state }) => state.hasStore).sort((a, b) => isOld(a) - isOld(b))
+    const rank = (member: Reached): number =>
+      2 * Number(this.#failedDeciders.has(member)) + Number(member.state.releases === undefined)
+    return this.members.filter(({ state }) => state.hasStore).sort((a, b) => rank(a) - rank(b))
   }
 
   get #forced(): string {
@@ -133,8 +137,8 @@ export class Cluster {
 
   /** Takes the ledger of the store, or without a store that of the first member. */
   async readLedger(): Promise<void> {
-    const { ledger } = await this.#atDecider(({ client }) =>
-      client.call('state', { asksStore: true }),
+    const { ledger } = await this.#atDecider(({ client }, timeoutMs) =>
+      client.call('state', { asksStore: true }, timeoutMs),
     )
     this.ledger = newest([this.ledger, ledger])
   }
@@ -200,8 +204,8 @@ export class Cluster {
   }
 
   async #decide(ledger: Ledger): Promise<boolean> {
-    const ask = async ({ client }: Reached): Promise<boolean> =>
-      (await client.call('decide', { ledger })).isWritten
+    const ask = async ({ client }: Reached, timeoutMs?: number): Promise<boolean> =>
+      (await client.call('decide', { ledger }, timeoutMs)).isWritten
     if (this.#withStore.length > 0) return this.#atDecider(ask)
     if (!(await this.#atDecider(ask))) return false
     // With a full disk, the first member forgets its decision in a restart. The others would still refuse a second one.
@@ -210,13 +214,15 @@ export class Cluster {
   }
 
   /** Asks a member that reaches the store, or without a store the first member. */
-  async #atDecider<T>(ask: (member: Reached) => Promise<T>): Promise<T> {
+  async #atDecider<T>(ask: (member: Reached, timeoutMs?: number) => Promise<T>): Promise<T> {
     const deciders = this.#withStore.length > 0 ? this.#withStore : this.#reached.slice(0, 1)
     for (let tries = 1; ; tries++) {
       const member = deciders[(tries - 1) % deciders.length]!
       try {
-        return await ask(member)
+        const hasOther = this.isForced && tries < Math.min(deciders.length, DECIDE_TRIES)
+        return await ask(member, hasOther ? DECIDER_MS : undefined)
       } catch (error) {
+        this.#failedDeciders.add(member)
         if (tries === DECIDE_TRIES) throw named(member.id, toAriesError(error))
       }
       await sleep(HEARTBEAT_MS / 2)

@@ -7,7 +7,7 @@ import { Change, type Plan, type Tools } from './change.ts'
 import { Cluster, type Command } from './cluster.ts'
 import { pack } from './pack.ts'
 import { readProjectSettings } from './project-settings.ts'
-import { type HistoryRow, historyText, leftOutLines, sizeText } from './texts.ts'
+import { type HistoryRow, historyText, leftOutLines, migratedText, sizeText } from './texts.ts'
 
 const GIT_TIMEOUT_MS = 10_000
 
@@ -125,6 +125,7 @@ async function change(
       ...leftBehind.map(
         ({ id, why }) => `${id} is left behind, and catches up by itself when it can: ${why}`,
       ),
+      ...[migratedText(cluster.ledger) ?? []].flat(),
       ...restarts,
       ...failures,
     ]

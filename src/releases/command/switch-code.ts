@@ -11,6 +11,7 @@ export interface DeployOrder {
   readonly holdsWorkers?: true
   readonly holdsTasks?: true
   readonly isUrgent?: true
+  readonly ownStatesOnly?: boolean
 }
 
 /** The admin API of the nodes. Each call goes to the node itself. */
@@ -60,7 +61,11 @@ export async function switchCode(plan: CodeSwitch): Promise<void> {
   const generation = await admin.nextGeneration(nodes[0]!).catch(() => 0)
   const order = { generation, holdsWorkers: true, isUrgent: true } as const
   const loaded = await step(nodes, (node) =>
-    deploy(node, goesBack ? order : { ...order, holdsTasks: true }),
+    deploy(node, {
+      ...order,
+      ownStatesOnly: node !== nodes[0],
+      ...(!goesBack && { holdsTasks: true }),
+    }),
   )
   // A node of 0.7.0 holds its workers only if the code has tasks, too.
   const holding = [...loaded.keys()].filter((node) => loaded.get(node)!.holdsWorkers)

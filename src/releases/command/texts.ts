@@ -79,18 +79,25 @@ function indented(text: string): string {
   return text.replace(/^/gm, '  ')
 }
 
+/** Undefined: no stopped push has left migrated states. */
+export function migratedText({ migrations = [] }: Ledger): string | undefined {
+  const classes = [...new Set(migrations.map((each) => each.class))].join(', ')
+  return classes
+    ? `the workers of ${classes} whose states a stopped push has migrated keep its code, also after a restart`
+    : undefined
+}
+
 /** Why a release is not accepted. */
 export function failureText(
   { release, outcome, ledger }: { release: string; outcome: string; ledger: Ledger },
   reasons: readonly string[],
 ): string {
-  const migrated = Object.entries(ledger.migrations ?? {}).filter(([, by]) => by === release)
-  const classes = migrated.map(([name]) => name).join(', ')
-  const lasting = `the workers of ${classes} whose states it has migrated keep its code, also after a restart; fix that code, keep its \`version\`, and push again`
+  const isStopped = ledger.history.findLast((each) => each.release === release)?.hasMigrated
+  const lasting = `${migratedText(ledger)}; fix that code, keep its \`version\`, and push again`
   const keeps = ledger.accepted ? `, and the cluster keeps ${ledger.accepted}` : ''
   return [
-    `release ${release} is ${classes ? 'stopped' : outcome}${keeps}:`,
-    ...[...reasons, ...(classes ? [lasting] : [])].map(indented),
+    `release ${release} is ${isStopped ? 'stopped' : outcome}${keeps}:`,
+    ...[...reasons, ...(isStopped ? [lasting] : [])].map(indented),
   ].join('\n')
 }
 

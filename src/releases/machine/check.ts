@@ -47,19 +47,26 @@ export interface Check {
   readonly isRollback: boolean
 }
 
+interface Checked {
+  readonly findings: Findings
+  readonly map: MapSource
+  /** The member is a node that does not run the code of the accepted release. */
+  readonly isBehind: boolean
+}
+
 /** Throws `ARIES_E_RELEASE_REFUSED` with the objections. Files have the names that they have in the project. */
-export async function checkRelease(check: Check): Promise<{ findings: Findings; map: MapSource }> {
+export async function checkRelease(check: Check): Promise<Checked> {
   const inRelease = new RegExp(`[^\\s'"(]*${check.release}/`, 'g')
   try {
-    const { findings, map } = await examine(check)
+    const { findings, ...others } = await examine(check)
     const warnings = findings.warnings.map((each) => each.replace(inRelease, ''))
-    return { findings: { ...findings, warnings }, map }
+    return { ...others, findings: { ...findings, warnings } }
   } catch (error) {
     return refuse(toAriesError(error).message.replace(inRelease, ''))
   }
 }
 
-async function examine(check: Check): Promise<{ findings: Findings; map: MapSource }> {
+async function examine(check: Check): Promise<Checked> {
   const { id, role, machine, folder, serving, release } = check
   const active = await activeMap(machine, folder, check.local)
   const pushed = check.isRollback ? undefined : await mapOf(folder, release)
@@ -73,7 +80,11 @@ async function examine(check: Check): Promise<{ findings: Findings; map: MapSour
   const isNew = (kind: 'classes' | 'tasks'): boolean =>
     [...config[kind].keys()].some((name) => !before?.[kind].has(name))
   const addsModules = isNew('classes') || isNew('tasks')
-  const needsDeploy = role === 'node' && config.codeRelease !== running?.release
+  const isBehind =
+    running !== undefined &&
+    (check.local.accepted !== check.ledger.accepted || running.release !== before?.codeRelease)
+  // Only a deploy compares the versions of the stored states, which the accepted release may have raised.
+  const needsDeploy = role === 'node' && (config.codeRelease !== running?.release || isBehind)
   if (role === 'front') warnings.push(...(await checkFront(config, before)))
   else {
     if (needsDeploy || addsModules) warnings.push(...(await checkModules(config, check)))
@@ -96,7 +107,7 @@ async function examine(check: Check): Promise<{ findings: Findings; map: MapSour
     addsModules,
     trialMs: config.deploy.trialMs,
   }
-  return { findings, map }
+  return { findings, map, isBehind }
 }
 
 function nextMap(active: MapSource, pushed: MapSource): MapSource {

@@ -16,7 +16,6 @@ import {
   madeFinal,
   migrating,
   newest,
-  releasesOf,
   runningAttempt,
   type Terms,
 } from '../shared/ledger.ts'
@@ -60,6 +59,8 @@ interface Stage {
   readonly token: string
   readonly release: string
   readonly map: MapSource
+  /** See `Migrations`. */
+  readonly isBehind: boolean
   readonly before: Config
   /** Undefined: the command is of 0.7.0, and expects that only it changes the ledger. */
   readonly terms: Terms | undefined
@@ -83,6 +84,8 @@ export class Follower {
   /** Changes of what the member runs, one at a time. */
   #changes: Promise<unknown> = Promise.resolve()
   #settledVersion = -1
+  /** The version of the ledger whose cluster file could not be fetched, and is not needed. */
+  #spareMapVersion = -1
   #trouble: { readonly why: string; readonly version: number; readonly atMs: number } | undefined
   readonly #stopping = new AbortController()
 
@@ -95,12 +98,19 @@ export class Follower {
       onChange: () => void this.#settle(),
     })
     this.copy = copy
+    const isBehind = (): boolean => this.#stage?.isBehind === true
     this.migrations = {
       get releases() {
-        return copy.ledger.migrations ?? {}
+        return copy.ledger.migrations ?? []
       },
-      begin: async (release, classes) => {
-        await this.#amend(release, (ledger) => migrating(ledger, classes))
+      get accepted() {
+        return copy.ledger.accepted
+      },
+      get isBehind() {
+        return isBehind()
+      },
+      add: async (release, versions, hasStarted) => {
+        await this.#amend(release, (ledger) => migrating(ledger, versions, hasStarted))
       },
       complete: (release) => this.#amend(release, madeFinal),
       load: (release) => this.#loadOther(release),
@@ -240,7 +250,7 @@ export class Follower {
     // After what an earlier push has left to do.
     void this.#settle()
     return this.#inTurn(async () => {
-      const { findings, map } = await checkRelease({
+      const { findings, map, isBehind } = await checkRelease({
         ...this.#init,
         machine: await this.readMachine(),
         local: this.#record.local,
@@ -249,7 +259,7 @@ export class Follower {
         release,
         isRollback,
       })
-      this.#checked = { token, release, map }
+      this.#checked = { token, release, map, isBehind }
       return findings
     })
   }
@@ -370,14 +380,15 @@ export class Follower {
       if (this.#refresh && this.#ledAttempt?.isFinal) return
       try {
         await this.#fetchAccepted(ledger).catch(async (error: unknown) => {
-          // A release that was not accepted must not stay because the accepted one cannot be had.
           const { accepted, map } = this.#record.local
-          if (this.#stage && this.#stage.release !== ledger.accepted)
+          // Neither a release that was not accepted nor an older one may stay because some files cannot be had.
+          const isStale = this.#stage && this.#stage.release !== ledger.accepted
+          if (isStale || (this.#refresh && accepted === ledger.accepted))
             await this.#serveAccepted({ ...ledger, accepted, map })
           throw error
         })
         const isSettled = this.#refresh
-          ? await this.#serveAccepted(ledger)
+          ? await this.#serveAccepted({ ...ledger, map: this.#record.local.map })
           : ledger.accepted === undefined
         if (ledger.accepted) await this.folder.setCurrent(ledger.accepted)
         this.#trouble = undefined
@@ -401,13 +412,25 @@ export class Follower {
     return attempt && this.isHeard(attempt.token) ? attempt : undefined
   }
 
-  async #fetchAccepted({ accepted, map }: Ledger): Promise<void> {
-    const local = { accepted, map }
-    if (JSON.stringify(local) === JSON.stringify(this.#record.local)) return
-    for (const release of releasesOf(local)) {
-      if (!this.folder.has(release)) await fetchRelease(this.#fetching(release))
+  async #fetchAccepted({ accepted, map, version }: Ledger): Promise<void> {
+    const { local } = this.#record
+    const isCurrent = JSON.stringify({ accepted, map }) === JSON.stringify(local)
+    if (isCurrent || this.#spareMapVersion === version) return
+    const fetch = async (release: string | undefined): Promise<void> => {
+      if (release && !this.folder.has(release)) await fetchRelease(this.#fetching(release))
     }
-    await this.copy.write(() => ({ local }))
+    await fetch(accepted)
+    try {
+      await fetch(map?.release)
+    } catch (error) {
+      if (local.accepted === undefined) throw error
+      // A rollback keeps the cluster file of a release that this machine may never have been able to store.
+      await this.copy.write(() => ({ local: { accepted, map: local.map } }))
+      if (local.map?.epoch !== map?.epoch) throw error
+      this.#spareMapVersion = version
+      return
+    }
+    await this.copy.write(() => ({ local: { accepted, map } }))
   }
 
   /** False: a running push decides what the member serves. */
@@ -417,7 +440,7 @@ export class Follower {
     const stage = this.#stage
     if (stage) {
       if (this.#ledAttempt?.token === stage.token) return false
-      if (code?.().isDeploying) await view.ask('canceltrial', {})
+      code?.().cancel()
     } else if (this.#settledVersion === ledger.version) return true
     while (stage && code?.().isDeploying) await sleep(POLL_MS)
     this.#stage = undefined

@@ -3,7 +3,9 @@
  * store, or without one the first member. So of two copies with one `origin`, the one with the higher `version` is right.
  * Members of 0.7.0 drop the fields that they do not know, and refuse further values of `kind` and `outcome`. Pure.
  */
+import { isDeepStrictEqual } from 'node:util'
 import { z } from 'zod'
+import { type ClassAtVersion, withMigrations } from '../../store/class-version.ts'
 import { RELEASE_NAME } from './manifest.ts'
 
 const KEPT_MAX = 10
@@ -42,8 +44,10 @@ export const ledgerSchema = choiceSchema.extend({
   origin: z.string().optional(),
   /** The last accepted releases, the newest first. `before`: the release that its push has replaced. */
   kept: z.array(z.object({ release: name, before: name.optional() })),
-  /** By class: the last release that was not accepted, and that may have migrated states of the class. */
-  migrations: z.record(z.string(), name).optional(),
+  /** Releases that were not accepted, and whose code stored states may need. One for each version of a class. */
+  migrations: z
+    .array(z.object({ class: z.string(), version: z.number(), release: name }))
+    .optional(),
   /** The oldest first. */
   history: z.array(attemptSchema),
 })
@@ -102,22 +106,24 @@ export function ended(ledger: Ledger, outcome: 'refused' | 'undone', why: string
   return withLast(ledger, { outcome, why: why.slice(0, WHY_LENGTH_MAX) })
 }
 
-/** The running attempt is about to migrate the first states of these classes. */
-export function migrating(ledger: Ledger, classes: readonly string[]): Ledger {
+/** The running attempt may migrate states to these versions. See `withMigrations`. */
+export function migrating(
+  ledger: Ledger,
+  versions: readonly ClassAtVersion[],
+  hasStarted: boolean,
+): Ledger {
   const { release, isFinal, hasMigrated } = ledger.history.at(-1)!
-  const isKnown = hasMigrated && classes.every((each) => ledger.migrations?.[each] === release)
-  if (isFinal || isKnown) return ledger
-  const own = Object.fromEntries(classes.map((each) => [each, release]))
-  return {
-    ...withLast(ledger, { hasMigrated: true }),
-    migrations: { ...ledger.migrations, ...own },
-  }
+  const own = versions.map((each) => ({ ...each, release }))
+  const migrations = withMigrations(ledger.migrations ?? [], own, hasStarted)
+  const isKnown = hasMigrated && isDeepStrictEqual(migrations, ledger.migrations)
+  return isFinal || isKnown ? ledger : { ...withLast(ledger, { hasMigrated: true }), migrations }
 }
 
 /** The running attempt is about to migrate all other states, so there is no way back. */
 export function madeFinal(ledger: Ledger, terms: Terms): Ledger {
   if (ledger.history.at(-1)!.isFinal) return ledger
-  return withLast(withRelease(ledger, terms), { isFinal: true })
+  // A node that has restarted meanwhile needs `migrations` until it runs the release.
+  return withLast(withRelease(ledger, { ...terms, readsAllStates: false }), { isFinal: true })
 }
 
 export function accepted(ledger: Ledger, terms: Terms): Ledger {
@@ -163,7 +169,7 @@ export function neededReleases(ledger: Ledger): string[] {
   const others = [ledger.kept[0]?.before, runningAttempt(ledger)?.release]
   return [
     ...releasesOf(ledger),
-    ...Object.values(ledger.migrations ?? {}),
+    ...(ledger.migrations ?? []).map(({ release }) => release),
     ...others.filter((each) => each !== undefined),
   ]
 }
