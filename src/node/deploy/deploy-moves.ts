@@ -172,6 +172,8 @@ export class DeployMoves {
     // The oldest workers first: their states have the longest history.
     for (const worker of workers) {
       if (stop.why !== undefined || isOverdue()) return
+      // Its old process has crashed, and it has opened with the new code.
+      if (worker.host.generation === host.generation) continue
       worker.host.staysWhenEmpty = true
       tried.push(worker)
       const failure = await this.#try(worker, host, stop)

@@ -390,7 +390,11 @@ export class Follower {
         const isSettled = this.#refresh
           ? await this.#serveAccepted({ ...ledger, map: this.#record.local.map })
           : ledger.accepted === undefined
-        if (ledger.accepted) await this.folder.setCurrent(ledger.accepted)
+        // Each round tries again, and the member's note says that its disk cannot be written.
+        if (ledger.accepted)
+          await this.folder.setCurrent(ledger.accepted).catch((error: unknown) => {
+            if (!this.copy.unsaved) throw error
+          })
         this.#trouble = undefined
         if (isSettled) this.#settledVersion = ledger.version
       } catch (error) {

@@ -15,7 +15,7 @@ const fleet = new Fleet(t)
 const [web, ...ports] = (await freePorts(9)) as [number, ...number[]]
 const ADMIN = { f1: ports[0]!, n1: ports[1]!, n2: ports[2]! }
 const MACHINE = { f1: 'a', n1: 'a', n2: 'b' }
-const start = (id: keyof typeof ADMIN) => fleet.start(MACHINE[id], id, ADMIN[id])
+const start = (id: keyof typeof ADMIN) => fleet.start(MACHINE[id], id, ADMIN[id], { MEMBER: id })
 const ready = (id: keyof typeof ADMIN) =>
   until(`${id} is ready`, () => isOk(ADMIN[id], '/readyz'), PATIENCE_MS)
 
@@ -44,7 +44,10 @@ const ENTERED = join(fleet.root, 'entered')
 const OUTAGE = join(fleet.root, 'outage')
 
 /** `fault` runs in the requests with `?fault`, and `task` in the task. */
-function write(name: string, { top = '', version = 1, fault = '', task = '' } = {}): void {
+function write(
+  name: string,
+  { top = '', version = 1, fault = '', task = '', migrate = '' } = {},
+): void {
   fleet.write({
     'desk.js': `import { appendFileSync, existsSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -52,7 +55,7 @@ import { Worker } from 'aries'
 ${top}
 export default class extends Worker {
   static version = ${version}
-  static migrate() {}
+  static migrate(state) { ${migrate} }
   async fetch(request) {
     if (request.url.endsWith('?fault')) {
       appendFileSync('${ENTERED}-' + this.key, '')
@@ -213,6 +216,18 @@ await step('the first share keeps its code through a stop, a move and a power cu
   t.match(await running.ended, { code: 1, stderr: /is stopped.*workers of desk whose states/s })
   t.match((await fleet.history())[0], { outcome: 'stopped', isCurrent: false })
   const before = await answersAt(DESKS)
+  const often = KEYS[before.lastIndexOf('fixed')]
+  await answersAt(Array.from({ length: 100 }, () => `/desk/${often}`))
+  const most = await get(web, `/desk/${often}?visits`)
+  write('odd', {
+    version: 3,
+    migrate: `if (state.get('visits') === ${most}) throw new Error('odd')`,
+  })
+  t.match(
+    await fleet.aries('push', '--trial', '0'),
+    { code: 1, stderr: /is refused.*of its class failed: odd/s },
+    'the migration of an open worker is tested before the release is accepted',
+  )
   const key = KEYS[before.indexOf('migrated')]
   for (const node of ['n1', 'n2'])
     t.match(await fleet.aries('move', `desk/${key}`, node), { code: 0 })
@@ -234,4 +249,19 @@ await step('a release that has migrated all workers is not called undone', async
   t.match(stdout, /is accepted on f1, n1, n2\n.*cannot be undone.*a bug/s)
   t.match((await fleet.history())[0], { outcome: 'accepted', isCurrent: true })
   t.same([...new Set(await answersAt(DESKS))], ['final'])
+})
+
+await step('a node that was left behind lets no rollback past the check of versions', async (t) => {
+  t.match(await fleet.aries('move', 'desk/k0', 'n1'), { code: 0 })
+  write('ahead', {
+    version: 3,
+    top: "if (process.env.MEMBER === 'n2') throw new Error('no secret')",
+  })
+  t.match(await fleet.aries('push', '--force', '--trial', '0'), {
+    code: 0,
+    stdout: /accepted on f1, n1\nn2 is left behind.*no secret/,
+  })
+  t.equal(await get(web, '/desk/k0'), 'ahead')
+  await fleet.cutPower('n1')
+  t.match(await fleet.aries('rollback', '--force'), { code: 1, stderr: 'its state has version 3' })
 })
