@@ -61,11 +61,16 @@ export function surprise({ bad, all }: Share, rate: number): number {
   return term(bad, all * rate) + term(all - bad, all * (1 - rate))
 }
 
-/** Whether `fresh` is clearly worse than `old`, with at least this `surprise` if both had one rate (a G-test). */
+/** Whether `fresh` is clearly worse than `old`, and `differs` from it. */
 export function isWorse(fresh: Share, old: Share, surpriseMin: number): boolean {
   if (old.all === 0 || fresh.rate <= toleratedRate(old.rate)) return false
-  const rate = (fresh.bad + old.bad) / (fresh.all + old.all)
-  return surprise(fresh, rate) + surprise(old, rate) >= surpriseMin
+  return differs(fresh, old, surpriseMin)
+}
+
+/** Whether two shares have different rates, with at least this `surprise` if both had one rate (a G-test). */
+export function differs(one: Share, other: Share, surpriseMin: number): boolean {
+  const rate = (one.bad + other.bad) / (one.all + other.all)
+  return surprise(one, rate) + surprise(other, rate) >= surpriseMin
 }
 
 /** Whether work that only the new release does fails clearly too often. */
@@ -76,8 +81,8 @@ export function failsByItself(failures: Share, surpriseMin: number): boolean {
 }
 
 /**
- * Whether an undo would bring back more failures than it ends. The doubt counts for the new release, so there is no test
- * of chance: a release that only had luck loses this excuse with its next failures.
+ * Whether an undo would bring back more failures than it ends. The doubt counts for the new release, which loses this
+ * excuse with its next failures. The caller has to rule out that the old failures were chance, or have passed.
  */
 export function failsLess(fresh: Share, old: Share): boolean {
   return fresh.rate <= REPAIRED_PART * old.rate - REPAIRED_MARGIN

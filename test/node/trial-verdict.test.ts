@@ -11,12 +11,16 @@ const turns = (failed: number, kind: Tally['kind'] = 'request'): Tally => {
 }
 
 /** Judges half a minute of reports. `moved`: whether the verdict has ever asked for the old code. */
-function judge(reportAt: (nowMs: number) => Partial<NodeReport>, added: string[] = []) {
+function judge(
+  reportAt: (nowMs: number) => Partial<NodeReport>,
+  added: string[] = [],
+  oneWay: string[] = [],
+) {
   const verdict = new Verdict()
   let moved = false
   for (let nowMs = 0; nowMs < 30_000; nowMs += 500) {
     const report = { ...EMPTY_REPORT, node: 'n1', follows: FOLLOWS, ...reportAt(nowMs) }
-    const finding = verdict.round([report], { ...CIRCUMSTANCES, added }, nowMs)
+    const finding = verdict.round([report], { ...CIRCUMSTANCES, added, oneWay }, nowMs)
     const { onOld, compared } = verdict.placements(nowMs)
     moved ||= onOld.length + compared.length > 0
     if (finding) return { reason: finding.reason, moved }
@@ -66,4 +70,25 @@ t.test('rare work that turns out to fail with the old code, too, does not convic
     tallies: { old: nowMs < 3_000 ? [] : [turns(5, 'alarm')], new: [turns(5, 'alarm')] },
   }))
   t.equal(reason, 'accepted')
+})
+
+t.test('a worker that the new code has not met excuses no migration', async (t) => {
+  const feed = (worker: string, failed: number): Tally => ({
+    ...turns(failed),
+    name: 'feed',
+    worker,
+  })
+  const neighbour = { ...turns(0), worker: 'room/b' }
+  const report = (nowMs: number) => ({
+    tallies: {
+      old: [neighbour, ...Array.from({ length: 20 }, () => feed('feed/bad', 5)), feed('feed/a', 0)],
+      new: nowMs < 3_000 ? [] : [turns(5), feed('feed/b', 0)],
+    },
+  })
+  t.match(judge(report, [], ['room']).reason, 'requests to room have failed')
+})
+
+t.test('requests that the trial sees late are compared with the old code', async (t) => {
+  const { moved, reason } = judge(() => ({ tallies: { old: [], new: [turns(5)] } }))
+  t.same({ moved, reason }, { moved: true, reason: 'accepted' })
 })

@@ -62,7 +62,13 @@ t.test('a repair is not undone in favour of a configuration that fails more', as
   t.match(judge(route(100, 10), route(100, 10, 90)), 'took over a second', 'it repairs nothing')
 })
 
+t.test('a client that has left excuses nothing', async (t) => {
+  const counts = { requests: 60, errors: 0, slow: 0, abandoned: 1 }
+  t.match(judge({ routes: { '/app': counts }, targets: {} }, route(300, 0, 300)), 'took over')
+})
+
 t.test('a new route is judged by itself', async (t) => {
+  t.match(judge(route(2), route(40, 40)), '/app failed', 'so is a route with hardly any past')
   t.equal(judge(route(1_000), route(100, 20, 0, '/new')), undefined, 'it fails at times')
   const { routes } = route(100, 90)
   const during = { routes: { ...routes, ...route(20, 20, 0, '/new').routes }, targets: {} }

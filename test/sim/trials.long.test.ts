@@ -33,7 +33,7 @@ for (const [name, fault] of Object.entries(FAULTS)) {
 for (const [name, change] of Object.entries(CHANGES)) {
   t.test(`a release that ${name} is ${change.ends}`, async (t) => {
     const wrong = seeds(20)
-      .map((seed) => runTrial(seed, change.new, change.old))
+      .map((seed) => runTrial(seed, change.new, change))
       .filter(({ info }) => (info.finding ? 'undone' : 'accepted') !== change.ends)
     t.same(
       wrong.map(({ story }) => story),

@@ -135,6 +135,8 @@ export const FAULTS: Record<string, Influence> = {
 export interface Change {
   readonly old: Influence
   readonly new: Influence
+  /** See `ReleaseFacts`. */
+  readonly added?: readonly string[]
   readonly ends: 'accepted' | 'undone'
 }
 
@@ -182,6 +184,11 @@ export const CHANGES: Record<string, Change> = {
     new: () => ({ ...SLOW, ...throws(0.1) }),
     ends: 'undone',
   },
+  'is slow, after a dependency has failed for a second': {
+    old: ({ nowMs }) => nowMs < 1_500 && throws(1),
+    new: () => SLOW,
+    ends: 'undone',
+  },
   'hangs where the old code fails at times': {
     old: () => throws(0.1),
     new: () => ({ hangs: true }),
@@ -189,15 +196,18 @@ export const CHANGES: Record<string, Change> = {
   },
   'adds a task that always fails': {
     old: lacks('task'),
+    added: ['page'],
     new: (moment) => isTask(moment) && throws(1),
     ends: 'undone',
   },
   'adds a class that always fails': {
+    added: ['room'],
     old: lacks('request'),
     new: (moment) => !isTask(moment) && throws(1),
     ends: 'undone',
   },
   'adds a class that is slow, and fails at times': {
+    added: ['room'],
     old: lacks('request'),
     new: (moment) => !isTask(moment) && { ...SLOW, fails: 0.05 },
     ends: 'accepted',
@@ -218,8 +228,12 @@ function poisson(random: Random, mean: number): number {
   return count
 }
 
-/** With a `fault`, the service has enough traffic to show it, and no other trouble than `oldFault`. */
-export function runTrial(seed: number, fault?: Influence, oldFault?: Influence): Outcome {
+/** With a `fault`, the service has enough traffic to show it, and no other trouble than that of its old code. */
+export function runTrial(
+  seed: number,
+  fault?: Influence,
+  { old: oldFault, added = [] }: Partial<Change> = {},
+): Outcome {
   const random = seededRandom(seed)
   const nodes = Array.from({ length: 1 + Math.floor(random.next() * 4) }, (_, i) => `n${i}`)
   const count = Math.floor(between(random, fault ? 20 : 1, 100))
@@ -249,7 +263,7 @@ export function runTrial(seed: number, fault?: Influence, oldFault?: Influence):
   const names = Object.keys(TROUBLES).filter(() => !fault && random.next() < 0.3)
   const troubles = names.map((name) => TROUBLES[name]!(random))
   const oneWay = !fault && random.next() < 0.1 ? ['room'] : []
-  const release = { classes: ['room'], tasks: hasTask ? ['page'] : [], oneWay, migrated: [] }
+  const release = { classes: ['room'], tasks: hasTask ? ['page'] : [], oneWay, migrated: [], added }
   const id = `${seed}`
   const [seen, hasFailed] = [new Set<string>(), new Set<string>()]
   const pick = (salt: string): Set<string> =>

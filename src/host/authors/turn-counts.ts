@@ -61,7 +61,12 @@ export class TurnCounts {
   readonly #overdue = new WeakSet<object>()
 
   add({ name, kind, worker, ms, error, status = 0, work, phase }: CountedTurn): void {
-    if (error && NOT_OF_CODE.has(error.code)) return
+    if (error && NOT_OF_CODE.has(error.code)) {
+      // The turn must not count as hanging for ever.
+      if (work && this.#overdue.has(work))
+        this.add({ name, kind, ms, work, ...(worker && { worker }) })
+      return
+    }
     const tally = this.#tallyOf(name, kind, worker)
     if (phase !== 'body') {
       tally.turns++

@@ -15,8 +15,8 @@ const BLOCKED_MS = 5_000
 /** Longer than a hung turn delays a move. With less, hosts would end whose workers are about to leave with their sockets. */
 const STUCK_MS = 6_000
 
-/** Any deploy ends a blocked host whose code has crashed another host within this time. A first long turn may be meant. */
-const RECENT_CRASH_MS = 600_000
+/** Any deploy ends a blocked host if its code has blocked another host for good within this time. A first long turn may be meant. */
+const RECENT_BLOCK_MS = 600_000
 
 export interface HurryDeps {
   readonly hosts: Hosts
@@ -67,9 +67,11 @@ export class Hurry {
     const { hosts, world } = this.#deps
     const left = hosts.serving.filter((host) => this.#init.isLeft(host) && !host.retiring)
     if (this.#init.isUrgent()) this.#press(left)
-    else if (world.clock.nowMs() - hosts.crashedMs < RECENT_CRASH_MS) {
-      const isBlocked = ({ generation, silentMs }: HostProcess): boolean =>
-        generation <= hosts.generation && silentMs >= BLOCKED_MS
+    else if (world.clock.nowMs() - hosts.blockedMs < RECENT_BLOCK_MS) {
+      const isBlocked = ({ generation, silentMs, onlyWorker }: HostProcess): boolean =>
+        generation <= hosts.generation &&
+        silentMs >= BLOCKED_MS &&
+        (!onlyWorker || hosts.quarantine.has(onlyWorker))
       for (const host of left.filter(isBlocked)) this.#end(host, 'its code blocks it again')
     }
     this.#timer = world.clock.after(ROUND_MS, () => this.#round())

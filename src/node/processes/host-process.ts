@@ -142,6 +142,8 @@ export class HostProcess extends ServerProcess<HostMethods> {
   rehearsing = false
   /** The process crashed because of the code in it, or had to be killed because of it. */
   crashed = false
+  /** It was killed because a turn blocked it beyond every time limit. */
+  wasBlocked = false
   /** The worker that blocks the process. Undefined: none, or it is not known yet. */
   blocker: string | undefined
   #unanswered = 0

@@ -50,6 +50,7 @@ export class HostWatch {
         : 'a worker blocks the host process, which is replaced; check the code of that worker for an endless loop or long synchronous work'
       this.#log.error({ child: 'host', host: host.id, silentMs, worker: blockerOf(host) }, why)
       host.crashed = !host.isStopped
+      host.wasBlocked = host.crashed
       host.silentMs = 0
       host.kill()
     }

@@ -64,6 +64,8 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
   chooseHost: (id: WorkerId) => HostProcess | undefined = () => undefined
   /** When a process with the accepted code has last crashed. */
   crashedMs = Number.NEGATIVE_INFINITY
+  /** When a shared process with the accepted code was last killed because a turn blocked it. */
+  blockedMs = Number.NEGATIVE_INFINITY
   /** The versions of the accepted classes, as processes that have ended have told them. */
   readonly #knownVersions = new Map<string, number>()
   /** The starts of `hostWith`, by generation. */
@@ -260,6 +262,7 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
 
   override settle(generation: number): void {
     this.#knownVersions.clear()
+    this.blockedMs = Number.NEGATIVE_INFINITY
     super.settle(generation)
   }
 
@@ -456,6 +459,8 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
       this.quarantine.crashed(host, host === this.current ? undefined : this.current)
     if (host.crashed && host.generation === this.generation)
       this.crashedMs = this.deps.world.clock.nowMs()
+    if (host.wasBlocked && !host.onlyWorker && host.generation === this.generation)
+      this.blockedMs = this.crashedMs
     if (host.generation === this.generation)
       for (const [name, version] of host.knownVersions) this.#knownVersions.set(name, version)
     if (host.onlyWorker) this.#isolated.down(host, ranMs)

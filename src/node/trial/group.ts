@@ -1,4 +1,5 @@
 /** What a trial knows about one kind of work. Pure. */
+import { differs, SUSPICIOUS_SURPRISE } from '../../base/evidence.ts'
 import {
   addTurns,
   type Comparison,
@@ -8,6 +9,7 @@ import {
   type Tally,
   type TurnTotals,
 } from '../../wire/trial.ts'
+import { unservedOf } from './measures.ts'
 import { WORKERS_MAX } from './probe.ts'
 import { Suspicion } from './suspicion.ts'
 
@@ -18,6 +20,9 @@ export class Group implements Comparison {
   readonly old = noTurns()
   readonly new = noTurns()
   readonly oldByWorker = new Map<string, TurnTotals>()
+  /** The turns of the old code before the new code had any work, and since then. */
+  readonly #oldParts = { early: noTurns(), late: noTurns() }
+  readonly #metWorkers = new Set<string>()
   readonly suspicions: readonly Suspicion[]
   /** The turns of the old code after an undo, and their first error. */
   readonly after: TurnTotals & { error?: string | undefined } = noTurns()
@@ -29,9 +34,28 @@ export class Group implements Comparison {
     this.suspicions = [new Suspicion('failures', yardstick), new Suspicion('latency', yardstick)]
   }
 
-  count(tally: Tally, side: Side): void {
+  /** How often the old code leaves turns unserved, without trouble that came or went during the trial. */
+  get lastingOldRate(): number {
+    const [early, late] = [unservedOf(this.#oldParts.early), unservedOf(this.#oldParts.late)]
+    // A turn that hung early and has ended since counts only in the sum.
+    const rates = differs(early, late, SUSPICIOUS_SURPRISE) ? [early.rate, late.rate] : []
+    return Math.min(unservedOf(this.old).rate, ...rates)
+  }
+
+  /** The same for the workers that have had the new code, too. */
+  get metOldRate(): number {
+    const met = noTurns()
+    for (const worker of this.#metWorkers) addTurns(met, this.oldByWorker.get(worker) ?? noTurns())
+    return Math.min(this.lastingOldRate, unservedOf(met).rate)
+  }
+
+  /** `isEarly`: the new code has had no work of any kind yet. */
+  count(tally: Tally, side: Side, isEarly: boolean): void {
     addTurns(this[side], tally)
     const { worker } = tally
+    if (side === 'old') addTurns(this.#oldParts[isEarly ? 'early' : 'late'], tally)
+    else if (worker !== undefined && this.#metWorkers.size < WORKERS_MAX)
+      this.#metWorkers.add(worker)
     if (side === 'new' || worker === undefined) return
     const own = this.oldByWorker.get(worker) ?? noTurns()
     addTurns(own, tally)

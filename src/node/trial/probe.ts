@@ -112,6 +112,8 @@ interface ProbeInit {
   readonly isLatency: boolean
   /** The new code has been bad from its first turns on. */
   readonly isFromStart: boolean
+  /** The old code has had no such turns, and may be unable to run them, so the new code is judged by itself. */
+  readonly isOfNewWork: boolean
   /** The turns that raised the suspicion, and all turns of the old code before. */
   readonly suspicious: Share
   readonly history: Share
@@ -141,9 +143,8 @@ export class Probe {
     this.#fresh.add(init.suspicious.bad, init.suspicious.all)
   }
 
-  /** The old code has had no such turns, so the new code is judged by itself. */
   get isOfNewWork(): boolean {
-    return this.#init.history.all === 0
+    return this.#init.isOfNewWork
   }
 
   suspect(worker: string, turns: Share, nowMs: number): void {

@@ -109,6 +109,8 @@ export class Suspicion {
     how: {
       isTask: boolean
       isOneWay: boolean
+      /** Without turns of the old code, the new code is judged by itself. */
+      mayBeNew: boolean
       mayProbe: boolean
       taken: (worker: string) => boolean
     },
@@ -122,13 +124,14 @@ export class Suspicion {
     if (!this.probe && this.measure === 'latency') this.#slowBucket = slowBucketOf(this.#old.totals)
     const known = this.probe?.crossover?.suspects.length ?? 0
     if (known >= 2 || (!this.probe && !how.mayProbe)) return false
-    const suspicious = this.#suspiciousStreak(history)
+    const isOfNewWork = how.mayBeNew && history.all === 0
+    const suspicious = this.#suspiciousStreak(isOfNewWork)
     if (!suspicious) return false
     const rateMin = toleratedRate(this.#rateMin)
     const isLatency = this.measure === 'latency'
     const isFromStart = this.#streaks.get('')?.all === this.#newTurns
     this.probe ??= new Probe(
-      { ...how, isLatency, isFromStart, suspicious, history, rateMin },
+      { ...how, isLatency, isFromStart, isOfNewWork, suspicious, history, rateMin },
       nowMs,
     )
     // The old code may not know the class, or have no handler for the event.
@@ -155,8 +158,8 @@ export class Suspicion {
     return this.measure === 'latency' ? SLOW_PART : 0
   }
 
-  #suspiciousStreak(history: Share): Streak | undefined {
-    if (history.all > 0) return [...this.#streaks.values()].find(({ isSuspicious }) => isSuspicious)
+  #suspiciousStreak(isOfNewWork: boolean): Streak | undefined {
+    if (!isOfNewWork) return [...this.#streaks.values()].find(({ isSuspicious }) => isSuspicious)
     const ofAll = this.#streaks.get('')
     return ofAll && failsByItself(ofAll, SUSPICIOUS_SURPRISE) ? ofAll : undefined
   }

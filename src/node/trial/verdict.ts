@@ -71,6 +71,7 @@ export class Verdict {
   readonly #traffic = { recent: 0, usualTurns: 0, usualMs: 0 }
   #lastMs: number | undefined
   #warmMs = 0
+  #hasServed = false
 
   /** Returns a finding if the new code is clearly worse. */
   round(
@@ -87,18 +88,22 @@ export class Verdict {
     }
     const groups = this.#all
     // Work that the new code has not met yet may be repaired. A migration cannot wait to find that out.
-    const isRepair = repairs(oneWay.length > 0 ? groups.filter(isMet) : groups)
+    const oldRateOf = (group: Group): number =>
+      oneWay.length > 0 && isFirstShare ? group.metOldRate : group.lastingOldRate
+    const isRepair = repairs(groups, oldRateOf)
     const taken = (worker: string): boolean => isSuspect(groups, worker)
     for (const group of groups) {
       const isOneWay = group.kind !== 'task' && oneWay.includes(group.name)
       // Such workers have all been migrated by now, and no old code is left to compare them with.
       if (isOneWay && !isFirstShare) continue
-      if (isRepair || repairs([group])) {
+      if (isRepair || repairs([group], oldRateOf)) {
         // A probe would send clients back to the code that fails more.
         for (const suspicion of group.suspicions) suspicion.probe = undefined
         continue
       }
-      const how = { isTask: group.kind === 'task', isOneWay, mayProbe, taken }
+      // Every task and class can take requests, but the old class may have no handler for other events.
+      const mayBeNew = added.includes(group.name) || !['request', 'task'].includes(group.kind)
+      const how = { isTask: group.kind === 'task', isOneWay, mayBeNew, mayProbe, taken }
       const convicting = group.suspicions.find((suspicion) => suspicion.round(nowMs, how))
       if (convicting) return findingOf(group, convicting)
     }
@@ -150,7 +155,8 @@ export class Verdict {
       if (suspicion.measure === 'failures' || nowMs >= this.#warmMs)
         suspicion.add(tally, node, side, nowMs)
     }
-    group?.count(tally, side)
+    this.#hasServed ||= side === 'new'
+    group?.count(tally, side, !this.#hasServed)
   }
 
   get #all(): Group[] {
@@ -204,16 +210,15 @@ export class Verdict {
   }
 }
 
-function isMet(group: Group): boolean {
-  return group.new.turns > 0
-}
-
 /** Whether the new code would fail less than the old code if each had all the turns of these groups. */
-function repairs(groups: readonly Group[]): boolean {
-  const unservedWith = (side: Side): Share =>
+function repairs(groups: readonly Group[], oldRateOf: (group: Group) => number): boolean {
+  const unservedAt = (rateOf: (group: Group) => number): Share =>
     groups.reduce((share, group) => {
       const turns = failuresOf(group.old).all + failuresOf(group.new).all
-      return share.add(unservedOf(group[side]).rate * turns, turns)
+      return share.add(rateOf(group) * turns, turns)
     }, new Share())
-  return failsLess(unservedWith('new'), unservedWith('old'))
+  return failsLess(
+    unservedAt((group) => unservedOf(group.new).rate),
+    unservedAt(oldRateOf),
+  )
 }

@@ -8,6 +8,7 @@ import {
 } from '../../admin/traffic-info.ts'
 import {
   CONVICTING_SURPRISE,
+  differs,
   failsByItself,
   failsLess,
   isWorse,
@@ -24,6 +25,8 @@ const BAD_MIN = 5
  * and go without a push, or with the cold connections after one.
  */
 const MARGINS = { errors: 0.05, slow: 0.3 } as const
+/** Beside fewer good requests, the test of chance would need hundreds of failures. */
+const PAST_MIN = 10
 const WORDS = { errors: 'failed', slow: 'took over a second' } as const
 
 type Kind = keyof typeof MARGINS
@@ -93,17 +96,19 @@ function routeComplaintOf(
     if (isWorse(fresh, oldShareOf(of(past), kind), CONVICTING_SURPRISE))
       return `${figures}, against ${Math.round(100 * usualRate)} % with the old configuration`
     // A new route may well be slow.
-    if (of(past).requests === 0 && kind === 'errors' && failsByItself(fresh, CONVICTING_SURPRISE))
-      return `${figures}, and the route has had no requests before`
+    const isNew = of(past).requests < PAST_MIN && of(past).errors === 0
+    if (isNew && kind === 'errors' && failsByItself(fresh, CONVICTING_SURPRISE))
+      return `${figures}, and the route has had hardly any requests before`
   }
   return undefined
 }
 
-/** A route that hangs has no errors as long as its clients give up first. */
+/** A route that hangs has no errors as long as its clients give up first. The old counts never grow, so chance has to be ruled out. */
 function repairs(fresh: Counts, old: Counts): boolean {
   const unservedOf = ({ errors, abandoned = 0, requests }: Counts): Share =>
     new Share().add(errors + abandoned, requests)
-  return failsLess(unservedOf(fresh), unservedOf(old))
+  const [now, before] = [unservedOf(fresh), unservedOf(old)]
+  return failsLess(now, before) && differs(now, before, SUSPICIOUS_SURPRISE)
 }
 
 /** Only successful requests count as slow. Fronts do not tell which requests were both, so the doubt helps the new side. */

@@ -45,7 +45,7 @@ export class LedgerCopy {
       await this.adopt(isWritten ? ledger : current)
       return isWritten
     }
-    await this.write(({ ledger: own }) => (own.version + 1 === ledger.version ? { ledger } : {}))
+    await this.write(({ ledger: own }) => (own.version < ledger.version ? { ledger } : {}))
     this.#init.onChange()
     return isSame(this.ledger)
   }

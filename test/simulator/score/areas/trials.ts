@@ -26,7 +26,7 @@ export const situations: readonly Situation[] = [
   ...Object.entries(CHANGES).map(([name, change]) => ({
     name,
     run(seed: number): Scores {
-      const { info } = runTrial(seed, change.new, change.old)
+      const { info } = runTrial(seed, change.new, change)
       const end = info.finding ? 'undone' : 'accepted'
       return { shares: { [change.ends]: Number(end === change.ends) }, costs: {} }
     },
