@@ -227,12 +227,15 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
   async hostWith(generation: number, id: WorkerId, loadTimeoutMs: number): Promise<HostProcess> {
     if (this.isIsolated(id)) return this.#isolated.replace(id, generation)
     const running = this.shared.find((host) => host.generation === generation && host.isUsable)
-    const start =
-      this.#starts.get(generation) ??
-      running ??
-      this.begin(generation, loadTimeoutMs).finally(() => this.#starts.delete(generation))
-    if (start instanceof Promise) this.#starts.set(generation, start)
-    const host = await start
+    if (!running && !this.#starts.has(generation)) {
+      const start = this.begin(generation, loadTimeoutMs)
+      this.#starts.set(
+        generation,
+        start.finally(() => this.#starts.delete(generation)),
+      )
+    }
+    // A host that is still starting listens before it has loaded its classes.
+    const host = await (this.#starts.get(generation) ?? running!)
     this.#mustBeWanted(host)
     if (!running) this.#admit(host)
     return host

@@ -39,7 +39,6 @@ export class TwoCodes {
   readonly stop = new Stop()
   #stage: Stage = 'starting'
   #placements: Placements = { onOld: [], onNew: [], compared: [] }
-  #oneWay: readonly string[] = []
   #host: HostProcess | undefined
   #pool: PoolProcess | undefined
   #oldHost: Promise<HostProcess> | undefined
@@ -107,13 +106,11 @@ export class TwoCodes {
     this.#host = host
     this.#pool = pool
     const classes = [...config().classes.keys()]
-    const oneWay = rollout.oneWay.map((each) => each.class)
-    this.#oneWay = oneWay
     return {
       fingerprint: rollout.fingerprint,
       classes,
       tasks: [...config().tasks.keys()],
-      oneWay,
+      oneWay: this.#oneWay,
       migrated,
       added: rollout.added,
     }
@@ -302,6 +299,10 @@ export class TwoCodes {
       .then((host) => this.#init.rollout.moves.these([worker], host))
       .catch(() => undefined)
       .finally(() => this.#moving.delete(name))
+  }
+
+  get #oneWay(): string[] {
+    return this.#init.rollout.oneWay.map((each) => each.class)
   }
 
   get #runningOldHost(): HostProcess | undefined {

@@ -18,8 +18,8 @@ interface FrontTrial {
   readonly signal: AbortSignal
 }
 
-/** Resolves with the front that now has the configuration, if any has traffic. Throws if it does clearly worse. */
-export async function tryOnFront(trial: FrontTrial): Promise<Reached | undefined> {
+/** Throws if the front does clearly worse with the configuration. */
+export async function tryOnFront(trial: FrontTrial): Promise<void> {
   const { cluster, fronts, release, durationMs, remark, signal } = trial
   const push = { token: cluster.token, release }
   const read = () => cluster.each(fronts, ({ client }) => client.call('traffic', push))
@@ -32,7 +32,7 @@ export async function tryOnFront(trial: FrontTrial): Promise<Reached | undefined
   const chosen = loads.indexOf(Math.max(...loads))
   if (!(loads[chosen]! > 0)) {
     remark('no front has traffic, so the configuration gets no trial')
-    return undefined
+    return
   }
   const front = fronts[chosen]!
   const { latest, routes, targets } = start[chosen]!
@@ -57,5 +57,4 @@ export async function tryOnFront(trial: FrontTrial): Promise<Reached | undefined
     })
     if (why !== undefined) refuse(`${front.id} does worse with the new configuration: ${why}`)
   }
-  return front
 }

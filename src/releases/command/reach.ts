@@ -40,12 +40,10 @@ export async function findMembers(
     const how = 'set ARIES_CLUSTER_KEY, or run the command as a user who can read the key'
     throw new AriesError('ARIES_E_UNAUTHORIZED', `releases need the key of the cluster: ${how}`)
   }
-  const stateOf = async (peer: Parameters<typeof clientOf>[0], isBrief = false) => {
-    const client = clientOf(peer, isBrief)
+  const stateOf = (peer: Peer | { address: string }, isBrief = false): Promise<MemberState> => {
+    const client = new StepClient(peer, keys, isBrief ? 'brief' : 'usual')
     return client.call('state', {}, STATE_MS).finally(() => client.close())
   }
-  const clientOf = (peer: ConstructorParameters<typeof StepClient>[0], isBrief = false) =>
-    new StepClient(peer, keys, isBrief ? 'brief' : 'usual')
   const first = await stateOf({ address: admin }).catch((error: AriesError) => {
     throw error.code === 'ARIES_E_RELEASE_REFUSED' ? named(admin, error) : error
   })
@@ -57,7 +55,7 @@ export async function findMembers(
   const reach = async (peer: Peer, endMs: number): Promise<void> => {
     try {
       const state = await stateOf(peer, peer.isAway || (first.hasStore && patience !== 'ask-once'))
-      members.push({ ...peer, client: clientOf(peer), state })
+      members.push({ ...peer, client: new StepClient(peer, keys), state })
     } catch (thrown) {
       const error = toAriesError(thrown)
       const mayHaveDied = first.hasStore && error.code === 'ARIES_E_ADMIN_UNREACHABLE'
