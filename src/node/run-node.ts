@@ -209,7 +209,10 @@ class RunningNode implements Running {
     const { log, store, config, entry, id } = this.#init
     const { gossip } = this.#member
     await store.connect?.()
-    if (config.hasMachineStore) await markAddress(store, config.map.cluster, config.store)
+    if (config.hasMachineStore) {
+      await markAddress(store, config.map.cluster, config.store)
+      await this.#storeCheck?.untilIdIsKnown()
+    }
     await this.#storeCheck?.confirm()
     await enterStore(
       { store, gossip, log: log.child({ component: 'store' }), world: realWorld },

@@ -108,15 +108,27 @@ export class StoreCheck {
     return others.length === 0 ? undefined : otherStoreText(gossip.selfId, store, others)
   }
 
+  /** After a change of the store's id, the nodes that run on the same database need a moment to read and announce it. */
+  async untilIdIsKnown(): Promise<void> {
+    const { clock } = this.#deps.world
+    const untilMs = clock.nowMs() + ANNOUNCED_MS
+    while (clock.nowMs() < untilMs && !this.#isAgreed) await sleep(clock, ANNOUNCED_POLL_MS)
+  }
+
+  get #isAgreed(): boolean {
+    const { gossip, store } = this.#deps
+    return isAgreed(gossip.members(), gossip.selfId, store.id)
+  }
+
   /** Resolves when the node may use its store. Throws `ARIES_E_STORE_OTHER` when other nodes use another one. */
   async confirm(): Promise<void> {
-    const { gossip, store, world } = this.#deps
+    const { store, world } = this.#deps
     if (store.id === 0) await store.connect?.()
     const untilMs = world.clock.nowMs() + ANNOUNCED_MS
     for (;;) {
       const { note } = this
       if (note !== undefined) throw new AriesError('ARIES_E_STORE_OTHER', note)
-      if (this.#isConfirmed || isAgreed(gossip.members(), gossip.selfId, store.id)) break
+      if (this.#isConfirmed || this.#isAgreed) break
       if (world.clock.nowMs() >= untilMs) {
         await this.#refuseIfEmpty()
         break
