@@ -320,6 +320,9 @@ export class VirtualAddresses {
       const words = `${id} stays drained: the front that has drained it by force cannot reach it; repair the network between them, and try again`
       throw new AriesError('ARIES_E_MOVE_REFUSED', words)
     }
+    // The next round of the checkup would report the recovery only after the command has ended.
+    this.#sickness = undefined
+    this.#givesUp = false
     this.#setDraining(false)
     this.#deps.onUndrain?.()
   }

@@ -87,7 +87,12 @@ t.test('an error after the response does not disturb the next task', async (t) =
 t.test('a thread that its tasks have filled is replaced between two of them', async (t) => {
   const leak = () => {
     const thread = globalThis as { kept?: Buffer[] }
-    thread.kept = [...(thread.kept ?? []), Buffer.alloc(10_000_000, 1)]
+    // At twice the limit, a task is stopped at once. Quick requests would get there before an idle thread is checked.
+    if (thread.kept?.length !== 8)
+      thread.kept = [...(thread.kept ?? []), Buffer.alloc(10_000_000, 1)]
+    // A task that computes keeps a thread of its own.
+    const before = process.threadCpuUsage()
+    while (process.threadCpuUsage(before).user < 25_000);
     return thread.kept.length
   }
   const answers: Answer[] = []
