@@ -8,6 +8,7 @@ import { Backends } from './backend-checks.ts'
 import { UPSTREAMS_MAX } from './backends.ts'
 import { checkClasses } from './class-checks.ts'
 import { ConfigDocument } from './document.ts'
+import { EDITIONS } from './edition.ts'
 import { currentEnvironment, environmentFile } from './environment.ts'
 import { foreignValueWarnings } from './foreign-values.ts'
 import { validate } from './issues.ts'
@@ -167,8 +168,11 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
     ...userFiles.warnings,
   )
   const { key: _key, keyFile: _keyFile, ...settings } = parsed
+  const defaults = EDITIONS[parsed.edition]!
+  const { finishTimeoutMs = defaults.finishTimeoutMs } = parsed
   return {
     ...settings,
+    finishTimeoutMs,
     ...keys,
     file: configFile,
     fingerprint: document.fingerprint,
@@ -199,7 +203,7 @@ export async function loadConfig(file: string, options: LoadOptions = {}): Promi
     schedules: resolveSchedules(parsed.schedules, folder),
     classes: resolveClasses(
       routes.classes,
-      parsed.host,
+      { ...parsed.host, lifecycle: defaults.lifecycle, finishTimeoutMs },
       parsed.classes,
       schedulesByClass(parsed.schedules, added?.schedules),
     ),

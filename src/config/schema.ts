@@ -28,10 +28,15 @@ import {
 import { routeSchema } from './schema/routes.ts'
 import { schedulesSchema } from './schema/schedules.ts'
 import { type BackendSettings, backendsSchema } from './schema/upstreams.ts'
-import { port } from './schema/values.ts'
+import { integer, ms, port } from './schema/values.ts'
 
 export const configSchema = z
   .strictObject({
+    edition: integer(1, 2)
+      .default(1)
+      .describe(
+        'Chooses the defaults that programs could notice. `2` has the better defaults (docs/reference/editions.md). Add it when all members run at least 0.8.0.',
+      ),
     map: z
       .string()
       .default('./cluster.yaml')
@@ -105,6 +110,11 @@ export const configSchema = z
       .default('leave')
       .describe(
         'What a node or front does when it serves far slower, or fails far more often, than its peers. `leave`: it hands over its workers or virtual IPs, and returns after a pause. `warn`: it stays in service, and is only named by `aries status` and the metrics (docs/reference/sick-members.md).',
+      ),
+    finishTimeoutMs: ms
+      .optional()
+      .describe(
+        'Maximum time in milliseconds that running downloads, uploads and streamed responses get to finish in a deploy, a move, a drain, or a stop or restart of a member (docs/reference/running-work.md). Default: 5 minutes in edition 2. Otherwise, responses get 30 s after a deploy and 8 s at the stop of a node, and no move or drain waits for them.',
       ),
     front: frontSchema,
     balance: balanceSchema,

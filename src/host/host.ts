@@ -15,6 +15,7 @@ import { HEADER, type HostAddress } from '../wire/headers.ts'
 import { Links } from '../wire/links.ts'
 import { BEFORE_DEPLOY, schemaOf } from '../worker/worker.ts'
 import { workersBy } from '../worker/workers.ts'
+import { manage } from './applications/applications.ts'
 import { messageOf } from './authors/author-errors.ts'
 import { HostCalls } from './calls/host-calls.ts'
 import { listKeys } from './calls/key-lists.ts'
@@ -109,6 +110,7 @@ export class Host {
     this.#links = links
     const classes = new ClassLoader({ log }, setup.classes)
     this.#classes = classes
+    classes.onLoaded = (name, loaded) => void manage(classes, name, loaded)
     this.#committer = new Committer({ store, log, clock }, setup)
     const table = new WorkerTable(
       {

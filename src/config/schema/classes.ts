@@ -23,6 +23,14 @@ const pinSchema = z
   .union([id, z.array(id).min(1).max(1_000)])
   .describe('The only nodes that workers of the class may run on: one id, or a list. Default: all.')
 
+const lifecycleSchema = z
+  .enum(['embedded', 'start-first', 'stop-first'])
+  .describe(
+    'How a deploy or a move restarts an application of `workerFromNode` (docs/guides/applications.md). `start-first`: the new copy loads while the old copy serves, and then the old copy gets SIGTERM and finishes its responses. `stop-first`: the old copy has exited before the new copy loads, and requests wait meanwhile. Signals and `process.exit` need `isolation: process`. `embedded`: the application loads after the move, gets no signal, and cannot exit. Default: `start-first` in edition 2, otherwise `embedded`.',
+  )
+
+export type Lifecycle = z.output<typeof lifecycleSchema>
+
 /** Placement of the workers of a class. */
 const placeShape = {
   near: nearSchema.optional(),
@@ -89,6 +97,12 @@ export const classSchema = z
       .describe(
         'With `isolation: process`: heap limit of the process of each worker, in MiB. Default: `host.memoryMb`.',
       ),
+    lifecycle: lifecycleSchema.optional(),
+    stopTimeoutMs: ms
+      .default(30_000)
+      .describe(
+        'Maximum time in milliseconds for an application of `workerFromNode` to save and exit, counted from the end of its last response. With `lifecycle: stop-first`, the time counts from SIGTERM, because new requests wait meanwhile.',
+      ),
     sessions: z
       .literal('durable')
       .optional()
@@ -133,7 +147,7 @@ type HostDefaults = Readonly<
 
 type Options = Omit<
   z.output<typeof classSchema>,
-  'worker' | 'pin' | 'memoryMb' | keyof HostDefaults
+  'worker' | 'pin' | 'memoryMb' | 'lifecycle' | keyof HostDefaults
 >
 
 /** A worker class with its options. */
@@ -145,21 +159,25 @@ export interface ClassConfig extends HostDefaults, Readonly<Options> {
   /** Node ids. Absent: any node. */
   readonly pin?: readonly string[]
   readonly schedules?: readonly Schedule[]
+  readonly lifecycle: Lifecycle
+  /** That of the configuration. */
+  readonly finishTimeoutMs?: number | undefined
 }
 
 /** `files`: the module of each class. */
 export function resolveClasses(
   files: ReadonlyMap<string, string>,
-  host: HostDefaults & Pick<ClassConfig, 'memoryMb'>,
+  host: HostDefaults & Partial<Pick<ClassConfig, 'memoryMb' | 'lifecycle' | 'finishTimeoutMs'>>,
   options: Readonly<Record<string, ClassOptions>>,
   schedules: ReadonlyMap<string, readonly Schedule[]> = new Map(),
 ): Map<string, ClassConfig> {
-  const { sendBytesMax } = host
+  const { sendBytesMax, finishTimeoutMs } = host
   return new Map(
     Array.from(files, ([name, file]) => {
       const {
         worker: _,
         pin,
+        lifecycle = host.lifecycle ?? 'embedded',
         memoryMb = host.memoryMb,
         queueMax = host.queueMax,
         requestTimeoutMs = host.requestTimeoutMs,
@@ -173,6 +191,8 @@ export function resolveClasses(
         ...limits,
         file,
         sendBytesMax,
+        lifecycle,
+        finishTimeoutMs,
         ...(pin && { pin: [pin].flat() }),
         ...(schedules.has(name) && { schedules: schedules.get(name)! }),
       }

@@ -18,6 +18,8 @@ type SqlModule = typeof import('./sql/index.ts')
 /** The worker classes of this host: their options and their modules. Each module is loaded once. */
 export class ClassLoader {
   readonly failed: FailedModules
+  /** Called with each class before its first use. */
+  onLoaded: ((name: string, loaded: WorkerClass) => void) | undefined
   #configs: ReadonlyMap<string, ClassConfig>
   readonly #loaded = new Map<string, Promise<WorkerClass>>()
   /** The classes that have finished loading. */
@@ -106,6 +108,7 @@ export class ClassLoader {
       if (!this.#sql) this.#warnOfMemory()
       this.#sql = sql
     }
+    this.onLoaded?.(name, loaded)
     return loaded
   }
 

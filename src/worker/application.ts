@@ -1,0 +1,82 @@
+/** The application of a class of `workerFromNode`: what the class and its host know of each other. */
+import type { Server as HttpServer, RequestListener } from 'node:http'
+import { Server } from '../base/node-http.ts'
+import { serverFor } from './from-node.ts'
+
+/** Static member of such a class. Registered, because the class may stem from another copy of Aries. */
+export const APPLICATION: unique symbol = Symbol.for('aries.application')
+
+/** Method of its instances: the worker has left the process. Resolves when the application knows that its WebSockets are closed. */
+export const CLOSE_WEB_SOCKETS: unique symbol = Symbol.for('aries.closeWebSockets')
+
+type NodeApp = HttpServer | RequestListener
+
+export type ApplicationSource = NodeApp | (() => NodeApp | Promise<NodeApp>)
+
+/** The part of a host that runs applications as a process manager would. */
+export interface ApplicationManager {
+  /** False: the class has `lifecycle: embedded` now. */
+  isManaged(): boolean
+  /** Calls `load` when the application may load. */
+  load<T>(load: () => Promise<T>): Promise<T>
+  /** Resolves when the responses that are running now have left the process. */
+  untilResponsesEnd(): Promise<void>
+}
+
+export class Application {
+  /** Undefined: it has not loaded yet. */
+  server: HttpServer | undefined
+  /** Undefined: no host runs the class, as in a test. */
+  manager: ApplicationManager | undefined
+  /** The module of the class has loaded it, so it runs in each process that knows the class. */
+  readonly isLoadedEarly: boolean
+  readonly #source: ApplicationSource
+  #loading: Promise<void> | undefined
+
+  constructor(source: ApplicationSource) {
+    this.#source = source
+    this.isLoadedEarly = typeof source !== 'function' || source.length > 0
+    if (this.isLoadedEarly) this.#adopt(source as NodeApp)
+  }
+
+  get isManaged(): boolean {
+    return this.manager?.isManaged() === true
+  }
+
+  /** A load that has failed is tried again by the next call. */
+  async load(): Promise<void> {
+    if (this.server) return
+    const load = async (): Promise<void> =>
+      this.#adopt(await (this.#source as () => NodeApp | Promise<NodeApp>)())
+    this.#loading ??= (this.isManaged ? this.manager!.load(load) : load()).finally(() => {
+      this.#loading = undefined
+    })
+    await this.#loading
+  }
+
+  #adopt(app: NodeApp): void {
+    const server = serverOf(app)
+    const close = server.close.bind(server)
+    // Node knows only the connections that the server has accepted itself, and would report the end at once.
+    server.close = (callback) => {
+      if (!this.isManaged) return close(callback)
+      if (callback) server.once('close', callback)
+      void this.manager!.untilResponsesEnd().then(() => close())
+      return server
+    }
+    this.server = server
+  }
+}
+
+/** Undefined: the class is not of `workerFromNode`, or of a copy of Aries before 0.8.0. */
+export function applicationOf(workerClass: object | undefined): Application | undefined {
+  return (workerClass as { readonly [APPLICATION]?: Application } | undefined)?.[APPLICATION]
+}
+
+function serverOf(app: NodeApp): HttpServer {
+  if (app instanceof Server) return app
+  if (typeof app === 'function') return serverFor(app)
+  throw new TypeError(
+    'workerFromNode needs a server of node:http, its handler, or a function that loads one of them',
+  )
+}
