@@ -78,7 +78,10 @@ export class ClusterView {
 
   async #passOn(name: NodeOperation, params: object, missing?: Set<string>): Promise<unknown> {
     const operation: Operation = OPERATIONS[name]
-    const { place, timeoutMs } = operation
+    const { place, awaitsResponses } = operation
+    // First the responses from before the command, then those that began meanwhile, and then an application saves.
+    const waitMs = awaitsResponses ? 3 * (this.#init.config().finishTimeoutMs ?? 0) : 0
+    const timeoutMs = operation.timeoutMs && operation.timeoutMs + waitMs
     if (place === 'all-nodes') {
       const answers = await this.#gather(name, params, missing, this.#present(), timeoutMs)
       const joined = answers.flatMap(([, list]): unknown => list)

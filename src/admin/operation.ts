@@ -48,6 +48,8 @@ export interface Operation<
   params?(input: Input): Params
   /** How long its function may take at a node, if that is longer than a usual call. */
   readonly timeoutMs?: number
+  /** It waits for running responses, so `finishTimeoutMs` adds to its time. */
+  readonly awaitsResponses?: true
   /** For `all-nodes`: sorts and cuts the joined list. */
   narrow?(joined: Result, params: Params): Result
   /** The body is a file of this content type, and no JSON. */

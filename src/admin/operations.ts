@@ -19,6 +19,7 @@ import {
   type MoveReport,
   type NodeStatusInfo,
   type RecoverReport,
+  type ResponsesInfo,
   type Rpc,
   type WorkerDetail,
   type WorkerInfo,
@@ -245,6 +246,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
       to: knownNode(textOf(body['to'], 'the body must name the target: {"to":"n3"}')),
     }),
     timeoutMs: 80_000,
+    awaitsResponses: true,
     command: {
       summary: 'move a worker to another node while it serves',
       params: { to: ['<node>', 'id of the target node'] },
@@ -489,12 +491,20 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   drain: operation({
     http: 'POST /api/nodes/{id}/drain',
     place: 'named-node',
-    does: 'Drains a node: moves all its workers to other nodes and places no new ones there. Responds when the drain is complete.',
+    does: 'Drains a node: moves all its workers to other nodes and places no new ones there. Responds when the drain is complete, which with `finishTimeoutMs` includes the running responses.',
     answers: answer<DrainReport>(
-      'The number of workers moved, and the workers that could not be moved, with the reason.',
+      'The number of workers moved, and the workers that could not be moved, with the reason. `responses` still run there, and `cut` responses were cut.',
     ),
     errors: onNode,
     timeoutMs: 600_000,
+    awaitsResponses: true,
+  }),
+  responses: operation({
+    http: 'GET /api/responses',
+    place: 'all-nodes',
+    does: 'Counts the responses that deploys, moves and stops have cut, and those that old processes still finish.',
+    answers: answer<readonly ResponsesInfo[]>('The counts of each node.'),
+    errors: [],
   }),
   forceDrain: operation({
     http: 'POST /api/nodes/{id}/force-drain',
@@ -523,6 +533,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
     }),
     // A new version of a class is tried on all its stored states.
     timeoutMs: 6 * 3_600_000,
+    awaitsResponses: true,
   }),
   deploytasks: operation({
     http: 'POST /api/nodes/{id}/deploy-tasks',

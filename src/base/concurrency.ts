@@ -9,3 +9,45 @@ export async function workConcurrently<T>(
   }
   await Promise.all(Array.from({ length: concurrency }, workOn))
 }
+
+/** Waits for something without counting against the concurrency. */
+export type StepAside = (wait: Promise<unknown>) => Promise<void>
+
+/** Like `workConcurrently`, for work that may have to wait for minutes. Other items pass it meanwhile. */
+export function workWithWaits<T>(
+  concurrency: number,
+  next: () => T | undefined,
+  work: (item: T, stepAside: StepAside) => Promise<void>,
+): Promise<void> {
+  const { promise, resolve, reject } = Promise.withResolvers<void>()
+  const returning: (() => void)[] = []
+  let [active, waiting] = [0, 0]
+  const release = (): void => {
+    active--
+    fill()
+  }
+  const stepAside: StepAside = async (wait) => {
+    waiting++
+    release()
+    await wait.catch(reject)
+    await new Promise<void>((goOn) => {
+      returning.push(goOn)
+      fill()
+    })
+  }
+  const fill = (): void => {
+    while (active < concurrency) {
+      const goOn = returning.shift()
+      const item = goOn ? undefined : next()
+      if (!goOn && item === undefined) break
+      active++
+      if (goOn) {
+        waiting--
+        goOn()
+      } else work(item!, stepAside).then(release).catch(reject)
+    }
+    if (active + waiting === 0) resolve()
+  }
+  fill()
+  return promise
+}

@@ -15,6 +15,7 @@ import {
 } from '../admin/text.ts'
 import type { DrainReport } from '../wire/rpc.ts'
 import { type AdminClient, changing, withClient } from './admin/client.ts'
+import { cutText, waitText } from './admin/running-work.ts'
 import {
   drainFront,
   frontDrainText,
@@ -53,7 +54,7 @@ function loadAgeText({ loadAgeMs }: ClusterMember): string {
   return loadAgeMs === null ? '-' : `${milliseconds(loadAgeMs)} ago`
 }
 
-/** `aries drain <member>`: resolves with the exit code, 1 when workers, jobs or addresses remain there. */
+/** `aries drain <member>`: resolves with the exit code, 1 when workers, jobs or addresses remain there, or responses were out of time. */
 export async function drain(id: string, options: ReadOptions & { force?: true }): Promise<number> {
   ignoreClosedOutput()
   if (options.force) return (await import('./forced-drain.ts')).forceDrain(id, options)
@@ -75,7 +76,8 @@ export async function drain(id: string, options: ReadOptions & { force?: true })
       return isDrained(report) ? EXIT.ok : EXIT.failed
     }
     if (!options.json && !cancelSignal.aborted) printReport(report)
-    return report.left.length > 0 || report.jobs.length > 0 ? EXIT.failed : EXIT.ok
+    const hasFailed = report.left.length > 0 || report.jobs.length > 0 || report.hasTimedOut
+    return hasFailed ? EXIT.failed : EXIT.ok
   })
 }
 
@@ -131,12 +133,17 @@ function printReport(report: DrainReport): void {
   )
   for (const { worker, why } of report.left) print(`  ${worker} stayed: ${harmless(why)}`)
   for (const job of report.jobs) print(`  job ${job} still runs there`)
-  if (report.left.length === 0 && report.jobs.length === 0)
+  if (report.cut) print(`  ${cutText(report.node, report.cut)}`)
+  if (report.responses) {
+    print(
+      `  a stop may cut ${count(report.responses, 'response')} that it still sends; with \`finishTimeoutMs\` or \`edition: 2\`, a drain and a stop wait for responses`,
+    )
+  } else if (report.left.length === 0 && report.jobs.length === 0)
     print('  its process can be stopped; `aries undrain` puts it back into use')
 }
 
 async function leftText(client: AdminClient, id: string): Promise<string> {
-  const { members } = await client.call('cluster')
+  const [{ members }, statuses] = await Promise.all([client.call('cluster'), client.call('status')])
   const left = members.find((member) => member.id === id)?.workers ?? 0
-  return `${id}: ${count(left, 'worker')} left`
+  return waitText(statuses.find((each) => each.id === id)) ?? `${id}: ${count(left, 'worker')} left`
 }

@@ -8,6 +8,7 @@ import type { NodeStatusInfo } from '../wire/rpc.ts'
 import { type AdminClient, withMember } from './admin/client.ts'
 import { nodesInOrder } from './admin/node-order.ts'
 import { printReports } from './admin/reports.ts'
+import { waitText } from './admin/running-work.ts'
 import { drainFront, sharingFronts, undrainFront } from './front-commands.ts'
 import { drainNode, undoDrain } from './node-commands.ts'
 import type { ReadOptions } from './terminal/options.ts'
@@ -201,7 +202,7 @@ class NodeRestart {
       } else ({ moved, waited } = await this.#drain(before))
       await this.#requestRestart(before)
       await withProgress(
-        async () => `${id} is restarting`,
+        async () => waitText(await this.#status()) ?? `${id} is restarting`,
         () => this.#waitUntilReady(before),
       )
     } catch (error) {
@@ -285,12 +286,17 @@ class NodeRestart {
   /** Resolves when the node is back and ready. Drains or cordons it again if an operator had done so before. */
   async #waitUntilReady(before: ClusterMember): Promise<void> {
     const id = this.#id
-    const untilMs = performance.now() + NODE_TIMEOUT_MS
+    let untilMs = performance.now() + NODE_TIMEOUT_MS
     while (performance.now() < untilMs) {
       await sleep(NODE_POLL_MS)
       // Requests fail while the member that answers them restarts.
       const now = await this.#member().catch(() => undefined)
-      if (now?.state !== 'alive' || now.incarnation <= before.incarnation) continue
+      if (now?.state !== 'alive') continue
+      if (now.incarnation <= before.incarnation) {
+        // A node that could not be drained serves until its responses have ended.
+        if (waitText(await this.#status())) untilMs = performance.now() + NODE_TIMEOUT_MS
+        continue
+      }
       if (before.draining) await this.#client.call('drain', { id })
       else if (before.cordoned) await this.#client.call('cordon', { id })
       const status = await this.#status()

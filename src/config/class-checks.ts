@@ -35,11 +35,15 @@ export function checkClasses(document: ConfigDocument, known: KnownNames): void 
 function checkOptions(
   document: ConfigDocument,
   path: readonly [string, name: string],
-  { isolation, standby, near, pin }: z.output<typeof classSchema>,
+  { isolation, lifecycle, standby, near, pin }: z.output<typeof classSchema>,
   known: KnownNames,
 ): void {
   if (isolation === 'process' && standby > 0) {
     document.add([...path, 'standby'], 'cannot be used with `isolation: process`; leave it out')
+  }
+  if (lifecycle === 'stop-first' && isolation !== 'process') {
+    const words = 'needs `isolation: process`, because the old copy ends with its process'
+    document.add([...path, 'lifecycle'], words)
   }
   for (const [i, node] of [pin ?? []].flat().entries()) {
     checkNode(document, node, [...path, 'pin', ...(Array.isArray(pin) ? [i] : [])], known)

@@ -2,6 +2,7 @@
 
 import type { Socket } from 'node:net'
 import type { CommandCall, CommandParams } from '../admin/operations.ts'
+import { killSelf } from '../base/child-process.ts'
 import { AriesError, toAriesError } from '../base/errors.ts'
 import { formatWorkerId, type WorkerId } from '../base/identity.ts'
 import { type MemberCredentials, Tokens } from '../base/keys.ts'
@@ -13,13 +14,14 @@ import { nodeTransport } from '../net/node-transport.ts'
 import type { Store } from '../store/store.ts'
 import { HEADER, type HostAddress } from '../wire/headers.ts'
 import { Links } from '../wire/links.ts'
+import { applicationOf } from '../worker/application.ts'
 import { BEFORE_DEPLOY, schemaOf } from '../worker/worker.ts'
 import { workersBy } from '../worker/workers.ts'
-import { manage } from './applications/applications.ts'
+import { Applications } from './applications/applications.ts'
 import { messageOf } from './authors/author-errors.ts'
 import { HostCalls } from './calls/host-calls.ts'
 import { listKeys } from './calls/key-lists.ts'
-import type { HostSetup } from './control/child-ipc.ts'
+import type { HostSetup, ResponseQuery } from './control/child-ipc.ts'
 import type { GoneReason, OwnedWorker, Reserve, ServedToHost } from './control/control-loop.ts'
 import type { LiveHeap } from './control/live-heap.ts'
 import { HeapUse, type MemoryReclaimer, type Shortage } from './control/memory.ts'
@@ -79,6 +81,7 @@ export interface HostDeps {
 }
 
 export class Host {
+  readonly applications: Applications
   readonly #deps: HostDeps
   readonly #setup: HostSetup
   readonly #classes: ClassLoader
@@ -110,7 +113,11 @@ export class Host {
     this.#links = links
     const classes = new ClassLoader({ log }, setup.classes)
     this.#classes = classes
-    classes.onLoaded = (name, loaded) => void manage(classes, name, loaded)
+    const applications = new Applications(
+      { classes, clock, log, controlLoop, responses: (query) => this.responses(query) },
+      { isIsolated: setup.isIsolated === true },
+    )
+    this.applications = applications
     this.#committer = new Committer({ store, log, clock }, setup)
     const table = new WorkerTable(
       {
@@ -123,6 +130,7 @@ export class Host {
         connect: (from, to) => this.#calls.connect(from, to),
         list: (from, page) => this.#calls.list(from, page),
         onDropped: (worker, why) => this.#onDropped(worker, why),
+        onCut: (why) => controlLoop.tell('cut', { count: 1, why }),
         onAdded: (worker) => {
           this.#feeds.opened(worker)
           this.#sessions.restoreAll(worker)
@@ -171,7 +179,18 @@ export class Host {
     )
     const reserve = reserveFor(true)
     this.#moves = new Moves(
-      { table, sessions: this.#sessions, classes, store, clock, log, reserve, controlLoop, links },
+      {
+        table,
+        sessions: this.#sessions,
+        classes,
+        store,
+        clock,
+        log,
+        reserve,
+        controlLoop,
+        links,
+        applications,
+      },
       setup,
     )
     this.#tasks = new HostTasks(
@@ -248,10 +267,17 @@ export class Host {
    * `keepsSessions`: sessions stay open for the next host of the workers.
    */
   async stop(keepsSessions = false): Promise<void> {
+    await this.finish(keepsSessions)
+    this.#stopped = true
+  }
+
+  /** Like `stop`. With `signal`, which tells an application to stop, its calls to workers remain possible. */
+  async finish(keepsSessions: boolean, signal?: () => Promise<void>): Promise<void> {
     const closed = this.#server.http1.close()
     await this.#newWorkers.stop()
     this.#table.stop()
-    for (const worker of this.#table.awake.values()) worker.streams.leave()
+    for (const worker of this.#table.awake.values()) worker.streams.leave(this.#deps.clock.nowMs())
+    if (signal) await this.applications.beforeSignal(this.#table.awake.values()).then(signal)
     await this.#idle()
     await Promise.all(this.#table.afterTurns)
     const nowMs = this.#deps.clock.nowMs()
@@ -268,11 +294,33 @@ export class Host {
     this.#moves.destroy()
     this.#feeds.stop()
     this.#standbys.destroy()
-    await this.#calls.caller.close()
-    this.#links.close()
+    if (!signal) {
+      await this.#calls.caller.close()
+      this.#links.close()
+    }
     // A slow client may still read a large response. The reports go on meanwhile, or the node would take the host for blocked.
     await closed
-    this.#stopped = true
+  }
+
+  responses(query: ResponseQuery): number {
+    return this.#server.http1.responses(query)
+  }
+
+  /** The process ends now. `why` completes "were cut, because". */
+  countCut(why: string): void {
+    const count = this.responses({ ageMsMin: 0 })
+    if (count > 0) this.#deps.controlLoop.tell('cut', { count, why })
+  }
+
+  get hasCalls(): boolean {
+    return this.#calls.caller.inFlight > 0
+  }
+
+  /** Closes the connections to other hosts unless a call runs. The next call opens new ones. */
+  async closeIdleConnections(): Promise<void> {
+    if (this.hasCalls) return
+    this.#links.closeOpen()
+    await this.#calls.caller.client.close()
   }
 
   /** A turn caused an uncaught exception, for example in a timer. */
@@ -344,6 +392,14 @@ export class Host {
     /** Stops the worker after its running turn, and forgets it when that is committed. */
     close: ({ id }: { id: WorkerId }) => this.#close(id),
     move: (order: MoveOrder) => this.#moves.move(order),
+    'busy-workers': ({ commandAgeMs }: { commandAgeMs: number }) =>
+      this.#moves.busyWorkers(commandAgeMs),
+    responses: (query: ResponseQuery) => this.responses(query),
+    /** The loaded classes whose workers a move restarts. */
+    applications: () =>
+      [...this.#classes.configs.keys()].filter(
+        (name) => applicationOf(this.#classes.loaded(name))?.isManaged,
+      ),
     /**
      * A move is about to bring the worker here to test new code. Resolves when its `start` has succeeded. After an error
      * the worker stays paused until it moves or is released. `schema`: that of the code that it runs until then.
@@ -369,6 +425,7 @@ export class Host {
         'this node has lost its lease in the store, so this host closes all its workers',
       )
       this.#table.fence()
+      this.#onFenced()
     },
     /** The node has a new incarnation. Only for a process that has never had a worker. */
     renewed: ({ incarnation }: { incarnation: number }) => this.#table.renew(incarnation),
@@ -467,7 +524,15 @@ export class Host {
       'worker dropped: it was closed on this node, and opens again from the store at its next event',
     )
     this.#sessions.abandon(worker, 'the worker is restarted elsewhere')
+    this.applications.onLeft(worker)
     this.#gone(worker.id, why)
+    if (why === 'fenced') this.#onFenced()
+  }
+
+  /** Another copy of the application may already run, and what this one saves would overwrite the work of that copy. */
+  #onFenced(): void {
+    // The fronts and the node hear of the end first.
+    if (this.applications.own) setImmediate(() => setImmediate(killSelf))
   }
 
   /** Informs the control loop that the worker is not here any more. */

@@ -16,6 +16,7 @@ import { openStore } from '../store/drivers/open.ts'
 import { resolveAriesForAuthors } from '../worker/author-import.ts'
 import { useLeanResponse } from '../worker/lean-response.ts'
 import { useLeanRequest } from '../worker/request.ts'
+import { OwnProcess } from './applications/own-process.ts'
 import { isOwnFailure } from './authors/author-errors.ts'
 import { installCodeHooks } from './authors/code-image.ts'
 import { copyPrinted } from './authors/printed.ts'
@@ -51,6 +52,7 @@ const exit = process.exit.bind(process)
 const controlLoop = controlLoopPort<ServedToHost>(PARENT, realWorld.clock)
 reportLimitsTo((counted) => controlLoop.tell('limit', counted))
 let host: Host | undefined
+let ownProcess: OwnProcess | undefined
 /** Messages that arrived while the store was being opened. */
 const queuedMessages: Message[] = []
 let log: Logger | undefined
@@ -80,6 +82,11 @@ async function start(setup: HostSetup): Promise<void> {
       },
       setup,
     )
+    const release = async (): Promise<void> => {
+      await store.close()
+      process.channel?.unref()
+    }
+    ownProcess = new OwnProcess({ host, clock: realWorld.clock, log, release, exit })
     for (const message of queuedMessages.splice(0)) controlLoop.receive(message)
     await host.start()
     if (process.env[DEV] === '1') collectAtRest()
@@ -134,7 +141,8 @@ const processMethods = {
   rehearse: () => rehearsal?.(),
   /** See `Host.stop`. */
   shutdown: async ({ keepsSessions }: { keepsSessions: boolean }) => {
-    await host?.stop(keepsSessions)
+    const application = host?.applications.own
+    await (application ? ownProcess!.stop(application) : host?.stop(keepsSessions))
     exit(0)
   },
 }
@@ -174,6 +182,7 @@ for (const name of ['exit', 'abort'] as const) {
   process[name] = (code?: number | string | null) => {
     // No code of authors runs before there is a host.
     if (!host) return end(code)
+    if (host.applications.own) return (name === 'exit' ? ownProcess!.exit(code) : end()) as never
     throw new Error(
       `${author() ?? 'a module'} called process.${name}, which would end every worker of the process`,
     )
@@ -182,4 +191,4 @@ for (const name of ['exit', 'abort'] as const) {
 dieWithParent()
 // A terminal sends these signals to the whole process group. The node decides when its host exits.
 process.on('SIGINT', () => undefined)
-process.on('SIGTERM', () => undefined)
+process.on('SIGTERM', () => ownProcess?.onSignal())

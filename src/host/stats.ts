@@ -10,6 +10,7 @@ import type { Moves } from './moves/moves.ts'
 import type { StandbyFeeds } from './moves/standby-feeds.ts'
 import type { HostSessions } from './sessions/sessions.ts'
 import type { OpenWorker } from './worker/open-worker.ts'
+import { staysFor } from './worker/running-work.ts'
 import type { Sleeper } from './worker/sleepers.ts'
 import type { CpuRates } from './worker/turns/meter.ts'
 import type { WorkerTable } from './worker/worker-table.ts'
@@ -69,6 +70,7 @@ export class StatsSampler {
       liveHeapBytes: this.#deps.liveHeap?.bytes ?? 0,
       collections: this.#deps.liveHeap?.collections ?? 0,
       requests: this.#load(),
+      responses: server.inFlight,
       connections: sessions.connections,
       ioBytesPerSecond,
     }
@@ -98,7 +100,9 @@ export class StatsSampler {
         changed.push(this.#figures(worker, nowMs))
         // A running or waiting turn will change the figures again, and so does the end of its work.
         active.delete(name)
-        active.set(name, worker.load + worker.background.size > 0 ? 0 : nowMs)
+        const isChanging =
+          worker.load + worker.background.size > 0 || staysFor(worker) === 'response'
+        active.set(name, isChanging ? 0 : nowMs)
       } else if (nowMs - reportedMs >= SETTLED_MS) {
         worker.meter.settle(rates)
         changed.push(this.#figures(worker, nowMs))
@@ -113,6 +117,7 @@ export class StatsSampler {
     const cannotMove = this.#deps.moves.cannotMove(worker)
     const standby = this.#deps.feeds.standbyOf(worker)
     const { traffic } = meter
+    const stays = staysFor(worker)
     return {
       class: worker.id.class,
       key: worker.id.key,
@@ -133,6 +138,7 @@ export class StatsSampler {
       ...(worker.frozen ? { frozen: true } : {}),
       ...(worker.isVacant ? { vacant: true } : {}),
       ...(cannotMove ? { cannotMove } : {}),
+      ...(stays ? { staysFor: stays } : {}),
       ...(standby ? { standby } : {}),
       ...(traffic.length > 0 ? { traffic } : {}),
     }

@@ -1,4 +1,4 @@
-import { workConcurrently } from '../base/concurrency.ts'
+import { type StepAside, workWithWaits } from '../base/concurrency.ts'
 import { AriesError } from '../base/errors.ts'
 import { formatWorkerId, parseWorkerId, type WorkerId } from '../base/identity.ts'
 import type { Logger } from '../base/log.ts'
@@ -9,6 +9,7 @@ import type { Jobs } from './jobs/jobs.ts'
 import type { Mover } from './placement/mover.ts'
 import { type Placer, whyNone } from './placement/placer.ts'
 import type { OpenWorkers } from './processes/open-workers.ts'
+import type { MoveWait, MoveWaits } from './running-work/move-waits.ts'
 
 /** After this many refusals a worker stays, and the report gives the reason. */
 const TRIES_MAX = 5
@@ -21,6 +22,8 @@ export interface DrainDeps {
   readonly placer: Placer
   readonly mover: Mover
   readonly jobs: Pick<Jobs, 'drain'>
+  /** Undefined: no move waits for running work. */
+  readonly waits?: MoveWaits
   readonly log: Logger
   readonly world: World
 }
@@ -60,6 +63,7 @@ export class Drain {
     /** Workers that are being moved off. Their moves may not have begun yet. */
     const taken = new Set<string>()
     const sent = new SentWork()
+    const wait = this.#deps.waits?.begin(stillWanted)
     let moved = 0
     let queue: WorkerId[] = []
     const next = (): WorkerId | undefined => {
@@ -75,19 +79,26 @@ export class Drain {
       }
       return queue.pop()
     }
-    const moveOff = async (id: WorkerId): Promise<void> => {
+    const moveOff = async (id: WorkerId, stepAside: StepAside): Promise<void> => {
       const name = formatWorkerId(id)
       if (!this.#deps.open.has(id) || this.#deps.mover.isMoving(id)) return
       taken.add(name)
+      // A worker that no other node takes is reported at once.
+      if (wait && this.#deps.placer.hasNodeBesides(this.#init.node))
+        await wait.untilFree(id, stepAside)
+      if (!this.#deps.open.has(id)) {
+        taken.delete(name)
+        return
+      }
       const isClosed = await this.#deps.mover.closeUndeclared(id)
       const tries = stuck.size < STUCK_MAX ? TRIES_MAX : 1
-      const why = isClosed ? undefined : await this.#moveOff(id, sent, tries, stillWanted)
+      const why = isClosed ? undefined : await this.#moveOff(id, sent, tries, stillWanted, wait)
       taken.delete(name)
       if (why !== undefined) stuck.set(name, why)
       else if (!isClosed) moved++
     }
     do {
-      await workConcurrently(this.#init.concurrency(), next, moveOff)
+      await workWithWaits(this.#init.concurrency(), next, moveOff)
     } while (await this.#isMoreLeft(stuck, stillWanted))
     const left = [...stuck]
       .filter(([worker]) => this.#deps.open.has(parseWorkerId(worker)))
@@ -121,6 +132,7 @@ export class Drain {
     sent: SentWork,
     triesMax: number,
     stillWanted: () => boolean,
+    wait: MoveWait | undefined,
   ): Promise<StayReason | undefined> {
     const refused = new Map<string, string>()
     let stuck: StayReason = { why: 'the drain was cancelled' }
@@ -136,7 +148,7 @@ export class Drain {
       } else {
         sent.add(decision.chosen, work)
         try {
-          await this.#deps.mover.move(id, decision.chosen, decision)
+          await this.#deps.mover.move(id, decision.chosen, decision, wait)
           return undefined
         } catch (error) {
           if (!this.#deps.open.has(id)) return undefined

@@ -23,6 +23,8 @@ export interface NodeInit {
   readonly entry: NodeEntry
   /** Started by `aries dev`. */
   readonly isDev: boolean
+  /** The responses that the node had cut before `aries restart`. */
+  readonly cutResponses?: number
   /** Shuts this node down in order and starts it again. */
   readonly restart: () => Promise<void>
   /** Resolves when the configuration on disk is in force, or refused. */

@@ -63,6 +63,11 @@ export const NODE_METRICS: MetricTable<NodeFigures> = [
     'result',
   ),
   counter(
+    'aries_node_responses_cut_total',
+    'Running responses that a deploy, move, drain or stop has cut. The count goes on through `aries restart`.',
+    (f) => f.cutResponses,
+  ),
+  counter(
     'aries_node_takeovers_total',
     'Workers of dead nodes for which this node found a new owner in the background.',
     (f) => f.takeovers,

@@ -19,6 +19,9 @@ import { RpcServer } from './rpc-server.ts'
 /** Long enough for gossip to reach every member. */
 const WITHDRAW_MS = 300
 const STRANDED_SEARCH_MAX = 100
+/** Longest drain at a planned stop, without its waits for responses. Other nodes claim the workers that have not moved by then. */
+const STOP_DRAIN_MS = 20_000
+const STOP_CHECK_MS = 250
 
 /** A node: its control loop and its child processes. It runs no user code and sees no client data. */
 export class Node {
@@ -56,6 +59,10 @@ export class Node {
 
   get id(): string {
     return this.#init.entry.id
+  }
+
+  get cutResponses(): number {
+    return this.#parts.runningWork.cut
   }
 
   get peers(): Peers<NodeCalls> {
@@ -164,6 +171,38 @@ export class Node {
   }
 
   async drain(): Promise<DrainReport> {
+    const { admission, runningWork } = this.#parts
+    const { clock } = this.#deps.world
+    const cutBefore = runningWork.cut
+    const report = await this.#moveOff()
+    const movedMs = clock.nowMs()
+    const isWanted = (): boolean => admission.draining
+    if (report.left.length === 0) await runningWork.finish({ isEmpty: !this.isAlone, isWanted })
+    const ms = report.ms + Math.round(clock.nowMs() - movedMs)
+    const mayFinish = this.#config.finishTimeoutMs !== undefined
+    const responses = mayFinish ? 0 : await runningWork.count()
+    const cut = runningWork.cut - cutBefore
+    return {
+      ...report,
+      ms,
+      ...(responses > 0 && { responses }),
+      ...(cut > 0 && { cut }),
+      ...(cut > 0 && mayFinish && { hasTimedOut: true }),
+    }
+  }
+
+  /** Before a planned stop: moves the workers away, and waits for running responses while the node still serves. */
+  async prepareStop(): Promise<void> {
+    const { open, waits, runningWork } = this.#parts
+    if (!this.isAlone) {
+      const moving = this.#moveOff().then(() => true)
+      for (let spentMs = 0; spentMs < STOP_DRAIN_MS; spentMs += waits.waiting ? 0 : STOP_CHECK_MS)
+        if (await Promise.race([moving, sleep(this.#deps.world.clock, STOP_CHECK_MS)])) break
+    }
+    await runningWork.finish({ isEmpty: !this.isAlone && open.count === 0, isWanted: () => true })
+  }
+
+  async #moveOff(): Promise<DrainReport> {
     const { admission, children, drain } = this.#parts
     admission.set({ draining: true })
     await children.hosts.claimNone()
@@ -220,6 +259,7 @@ export class Node {
         this.#parts.memory.note,
         this.#parts.scaler.note,
         deploy.note,
+        this.#parts.runningWork.note,
         admission.draining && 'draining',
         admission.cordoned && 'cordoned',
         minority &&
@@ -270,6 +310,7 @@ export class Node {
       processes,
       workers: open.count,
       moves: mover.counts,
+      cutResponses: this.cutResponses,
       failedTurns: this.#parts.failedTurns.totals,
       takeovers: takeover.count,
       releases: this.#parts.releases.count,

@@ -27,6 +27,7 @@ import { notOwner } from './ownership/search.ts'
 import type { NodeParts } from './parts.ts'
 import type { OpenEntry } from './processes/open-workers.ts'
 import type { RpcHandlers } from './rpc-server.ts'
+import { GRACE_MS } from './running-work/running-work.ts'
 
 /** How often a command follows a worker that moves away or is released meanwhile. */
 const FOLLOW_TRIES_MAX = 5
@@ -54,19 +55,30 @@ const FUNCTIONS: NodeFunctions = {
   stored: async ({ store }, query) => (await import('./stored.ts')).storedWorkers(store, query),
   schedules: async ({ store, config }) =>
     (await import('./stored.ts')).storedSchedules(store, config().classes),
-  move: async ({ placer, mover, peers, open }, params) => {
+  move: async ({ placer, mover, peers, open, waits, node }, params) => {
     const [id, to] = [workerId(params), String(params.to)]
+    // A target that takes no workers is reported at once.
+    const wait = waits.begin(() => to !== node.id && placer.exclusion(to) === undefined)
+    await wait?.untilFree(id)
     await placer.prepare(id)
     // A node of 0.5 lacks the call. The move reports all other trouble.
     if (placer.exclusion(to) === undefined) await peers.call(to, 'keep', id).catch(() => undefined)
     if (!open.has(id)) throw notOwner(id, undefined)
-    return mover.move(id, to, placer.decided(id, to, 'operator'))
+    return mover.move(id, to, placer.decided(id, to, 'operator'), wait)
   },
   jobsubmit: async ({ jobs }, spec) => jobs.submit(jobSpec(spec)),
   job: async ({ jobs }, { id }) => jobs.info(jobId(id)),
   jobkill: async ({ jobs }, { id, signal }) =>
     jobs.kill(jobId(id), signal === undefined ? undefined : signalOf(signal)),
   drain: async ({ node }) => node.drain(),
+  responses: async ({ node, runningWork, config }) => [
+    {
+      node: node.id,
+      finishing: await runningWork.count({ isOld: true }),
+      cut: runningWork.cut,
+      finishTimeoutMs: config().finishTimeoutMs ?? GRACE_MS,
+    },
+  ],
   deploy: async ({ node, deploy }, params) => {
     const { generation, ownStatesOnly, holdsTasks, holdsWorkers, isUrgent } = params
     if (!Number.isSafeInteger(generation))

@@ -40,6 +40,9 @@ import { Children } from './processes/children.ts'
 import { storeConnectionsOf } from './processes/host-room.ts'
 import { HostWatch } from './processes/host-watch.ts'
 import { OpenWorkers } from './processes/open-workers.ts'
+import { MoveWaits } from './running-work/move-waits.ts'
+import { OldProcesses } from './running-work/old-processes.ts'
+import { RunningWork } from './running-work/running-work.ts'
 import { SickLeave } from './sick-leave.ts'
 import { Trials } from './trial/trials.ts'
 import { WorkerTracker } from './worker-tracker.ts'
@@ -102,7 +105,7 @@ export function nodeParts(
     trials.addTurns(generation, tallies)
   }
   const children: Children = new Children(
-    { images, log, world, onTurns },
+    { images, log, world, onTurns, onCut: (count, why) => runningWork.onCut(count, why) },
     {
       entry,
       started,
@@ -138,6 +141,20 @@ export function nodeParts(
   )
   member.onTokens = () => children.setTokens(tokens.current)
   const { hosts, pools } = children
+  const { clock } = world
+  const finishTimeoutMs = (): number | undefined => config().finishTimeoutMs
+  const waits: MoveWaits = new MoveWaits({
+    open,
+    clock,
+    finishTimeoutMs,
+    isPressed: () => memory.note !== undefined || sickLeave.isOut || admission.stopping,
+  })
+  const runningWork: RunningWork = new RunningWork(
+    { hosts, pools, waits, log, clock, finishTimeoutMs },
+    init.cutResponses ?? 0,
+  )
+  const isMemoryShort = (): boolean => memory.isMachineFull
+  const oldProcesses = new OldProcesses({ hosts, pools, clock, finishTimeoutMs, isMemoryShort })
   const migrations = () => member.releases?.migrations
   const newerCode = new NewerCode({ hosts, pools, images, store, migrations }, config)
   store.onFailover?.(() => hosts.tellAll('store-failover'))
@@ -165,6 +182,7 @@ export function nodeParts(
         refreshStandbyHosts()
         hosts.closeSleepers()
         releases.round()
+        oldProcesses.round()
         void scaler.fill()
         // The nodes of `aries dev` read the same files.
         if (!init.isDev) void deploy.round()
@@ -220,6 +238,7 @@ export function nodeParts(
       isIsolated: (id) => hosts.isIsolated(id),
       isAhead: (host) => host.generation > hosts.generation,
       isDeclared: (name) => classes().has(name),
+      mayFinish: () => finishTimeoutMs() !== undefined,
       hostsStartOnDemand: init.isDev,
     },
   )
@@ -324,7 +343,7 @@ export function nodeParts(
   const concurrency = (): number => config().move.concurrency
   const drainDeps = { open, placer, mover, log, world }
   const drainInit = { node, concurrency, workOf: (id: WorkerId) => balancer.workOf(id) }
-  const drain = new Drain({ ...drainDeps, jobs }, drainInit)
+  const drain = new Drain({ ...drainDeps, jobs, waits }, drainInit)
   const sickDrain = new Drain(
     { ...drainDeps, jobs: { drain: async () => [] } },
     { ...drainInit, concurrency: () => SICK_CONCURRENCY_FACTOR * concurrency() },
@@ -391,6 +410,7 @@ export function nodeParts(
       failedTurns,
       newerCode,
       migrations,
+      waits,
       departures: () => mover.counts.done + releases.count,
       hasStoreTrouble,
       log,
@@ -400,7 +420,7 @@ export function nodeParts(
   )
   const trials: Trials = new Trials(
     { hosts, pools, open, mover, releases, deploy, peers, log, world },
-    { node, config, readFiles, hasStoreTrouble },
+    { node, config, readFiles, hasStoreTrouble, isWaiting: () => waits.waiting !== undefined },
   )
   const balancer = new Balancer(
     { placer, mover, hosts, affinities, world },
@@ -481,6 +501,8 @@ export function nodeParts(
     takeover,
     forcedDrain,
     drain,
+    waits,
+    runningWork,
     sickLeave,
     deploy,
     newerCode,

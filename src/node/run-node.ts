@@ -1,7 +1,7 @@
 import type { AdminServer } from '../admin/server.ts'
 import { type AriesError, toAriesError } from '../base/errors.ts'
 import { VERSION } from '../base/version.ts'
-import { realWorld, sleep } from '../base/world.ts'
+import { realWorld } from '../base/world.ts'
 import { ownEntry } from '../config/own-entry.ts'
 import { DEV_CODE, RESTART, type Running, type RunOptions } from '../config/running.ts'
 import type { Config, NodeEntry } from '../config/schema.ts'
@@ -17,8 +17,8 @@ import { findOtherStore, newStoreRefusal, StoreCheck } from './ownership/one-sto
 import { StoreWait } from './ownership/store-wait.ts'
 import { CodeImages, openFile } from './processes/code-images.ts'
 
-/** Longest drain at a planned stop. Other nodes claim the workers that have not moved by then. */
-const STOP_DRAIN_MS = 20_000
+/** Carries the count through a restart, because nobody could ask for what the stop itself has cut. */
+const CUT_RESPONSES = 'ARIES_CUT_RESPONSES'
 const MUST_END = 'must-end'
 /** How often a node of `aries dev` looks at an SQLite store for its eviction. */
 const DEV_POLL_MS = 500
@@ -134,10 +134,9 @@ class RunningNode implements Running {
     if (hasStarted) {
       // When all members stop, or the others use another store, no node can take the workers.
       const planned = reason !== 'cluster-stops' && reason !== MUST_END
-      if (planned && !this.#node.isAlone) {
-        await Promise.race([this.#node.drain(), sleep(realWorld.clock, STOP_DRAIN_MS)])
-      }
+      if (planned) await this.#node.prepareStop()
       await this.#node.stop(planned)
+      if (end === RESTART) process.env[CUT_RESPONSES] = String(this.#node.cutResponses)
       await this.#admin.stop()
     }
     this.#stopped.resolve(end)
@@ -182,6 +181,8 @@ class RunningNode implements Running {
     const { store, log, entry, isDev, reload, refresh } = this.#init
     const shared = Number(process.env[DEV_CODE]) || undefined
     delete process.env[DEV_CODE]
+    const cutResponses = Number(process.env[CUT_RESPONSES]) || 0
+    delete process.env[CUT_RESPONSES]
     const images = new CodeImages((flags) => openFile(log, flags), shared)
     return new Node(
       { member: this.#member, store, storeCheck: this.#storeCheck, images, log, world: realWorld },
@@ -189,6 +190,7 @@ class RunningNode implements Running {
         // The nodes of `aries dev` share the cores of one machine, so there is nothing to measure.
         entry: isDev ? { ...entry, speed: entry.speed ?? 1 } : entry,
         isDev,
+        cutResponses,
         restart: async () => {
           // Rejects when the configuration on disk is invalid: the node could not start again.
           await reload()

@@ -212,9 +212,14 @@ export class Links {
     for (const processLinks of this.#processes.values()) processLinks.renew()
   }
 
+  /** Closes the links after their last stream. Others can be opened. */
+  closeOpen(): void {
+    for (const processLinks of this.#processes.values()) processLinks.close()
+  }
+
   close(): void {
     this.#isClosed = true
-    for (const processLinks of this.#processes.values()) processLinks.close()
+    this.closeOpen()
     setTimeout(() => this.destroy(), CLOSE_MS).unref()
   }
 

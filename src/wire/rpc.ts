@@ -111,6 +111,8 @@ export interface WorkerInfo extends WorkerId {
   readonly released?: true
   /** Why it cannot move now; undefined when it can move. */
   readonly cannotMove?: string
+  /** Why rebalancing leaves it where it is: a move would restart its application, or take its state from a running response. */
+  readonly staysFor?: 'application' | 'response'
   /** The peers it exchanges the most messages with: other workers, tasks and fronts. */
   readonly traffic?: readonly WorkerTraffic[]
 }
@@ -214,8 +216,27 @@ export interface DrainReport {
   readonly left: readonly StayedWorker[]
   /** Ids of the jobs that still run there. */
   readonly jobs: readonly string[]
+  /** Without `finishTimeoutMs`: long responses that still run there. Absent: none. */
+  readonly responses?: number
+  /** Responses that were cut during the drain. Absent: none. */
+  readonly cut?: number
+  /** They were cut although the drain has waited for them. */
+  readonly hasTimedOut?: true
   readonly ms: number
 }
+
+/** The responses of a node that deploys, moves and stops concern. */
+export interface ResponsesInfo {
+  readonly node: string
+  /** Since the node started. The count goes on through `aries restart`. */
+  readonly cut: number
+  /** Those that still run in processes with old code, and the time that such a process gets. */
+  readonly finishing: number
+  readonly finishTimeoutMs: number
+}
+
+/** Start of a node's status note while a command waits for running work. */
+export const WAITING = 'it waits for running work'
 
 /** Start of a node's status note during a deploy. */
 export const DEPLOYING = 'new code is being deployed'

@@ -220,6 +220,8 @@ export interface NodeReport {
   /** See `TrialInfo`. */
   readonly isFinal?: boolean
   readonly hasStoreTrouble: boolean
+  /** Its moves wait for running responses. */
+  readonly isWaiting?: boolean
   readonly release?: ReleaseFacts
   readonly tallies: Readonly<Record<Side, readonly Tally[]>>
   /** How processes have crashed since the trial began. For the old code, also shortly before. */
@@ -249,6 +251,8 @@ export interface ReleaseFacts {
   readonly oneWay: readonly string[]
   /** See `TrialInfo`. */
   readonly migrated: readonly string[]
+  /** Classes whose workers a move restarts, so that no probe moves them. Absent: the node runs 0.7.0. */
+  readonly applications?: readonly string[]
   /** Classes and tasks that the old release lacks. Absent: the node runs 0.7.0. */
   readonly added?: readonly string[]
 }

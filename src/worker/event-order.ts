@@ -24,7 +24,7 @@ export interface EventScheduler {
   /** Restarts the worker from its stored state. Running and waiting events fail with the error. */
   reset(error: unknown): void
   /** Called when the worker no longer uses this instance. */
-  onClose?: () => void
+  onClose?: (() => void) | undefined
 }
 
 /**

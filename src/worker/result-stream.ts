@@ -134,6 +134,7 @@ export class ResultBytes {
   readonly #read: () => Promise<Uint8Array | undefined>
   readonly #cancel: () => void
   readonly #resolveEnded: () => void
+  #isCut = false
 
   /** `read` resolves with undefined at the end. */
   constructor(read: () => Promise<Uint8Array | undefined>, cancel: () => void) {
@@ -156,6 +157,7 @@ export class ResultBytes {
     let bytes: Uint8Array | undefined
     try {
       bytes = await this.#read()
+      if (this.#isCut) throw new Error('the stream was cut off')
       return bytes
     } finally {
       if (!bytes) this.#resolveEnded()
@@ -165,6 +167,12 @@ export class ResultBytes {
   cancel(): void {
     this.#cancel()
     this.#resolveEnded()
+  }
+
+  /** Like `cancel`, but the caller must not take that for the end. */
+  cut(): void {
+    this.#isCut = true
+    this.cancel()
   }
 }
 

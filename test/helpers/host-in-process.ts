@@ -197,7 +197,7 @@ export class SpoiledHost {
   }
 
   move(id: WorkerId, to: HostAddress, awaitsTurn = false): Promise<MoveReport> {
-    return this.ipc.call('move', { id, to, awaitsTurn })
+    return this.ipc.call('move', { id, to, awaitsTurn }) as Promise<MoveReport>
   }
 
   async request(id: WorkerId, init: RequestInit & { path?: string } = {}): Promise<Answer> {

@@ -63,6 +63,7 @@ function ownHosts(t: Test): IsolatedHosts {
   const own = new IsolatedHosts(
     { world: realWorld },
     {
+      stopsFirst: () => false,
       start: async (worker, generation) =>
         ({
           onlyWorker: worker,

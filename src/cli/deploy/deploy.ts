@@ -3,6 +3,7 @@ import { DEPLOYING, type DeployReport } from '../../wire/rpc.ts'
 import { type AdminClient, withClient } from '../admin/client.ts'
 import { nodesInOrder } from '../admin/node-order.ts'
 import { printReports } from '../admin/reports.ts'
+import { waitText } from '../admin/running-work.ts'
 import type { ReadOptions } from '../terminal/options.ts'
 import { EXIT, remark } from '../terminal/output.ts'
 import { withProgress } from '../terminal/progress.ts'
@@ -115,9 +116,9 @@ function compared(report: DeployReport, newest: DeployReport | undefined): Compa
 
 async function noteOf(client: AdminClient, id: string): Promise<string | undefined> {
   const statuses = await client.call('status')
-  const notes = statuses.find((status) => status.id === id)?.notes
-  const note = notes?.find((each) => each.startsWith(DEPLOYING))
-  return note && `${id}: ${note}`
+  const status = statuses.find((each) => each.id === id)
+  const note = status?.notes.find((each) => each.startsWith(DEPLOYING))
+  return waitText(status) ?? (note && `${id}: ${note}`)
 }
 
 /** Report of one node as text. `before`: the reports of the nodes before it. */

@@ -5,6 +5,7 @@ import { AriesError, toAriesError } from '../../base/errors.ts'
 import { serviceUserOf, useServiceConfig } from '../../config/service.ts'
 import { AdminClient } from '../admin/client.ts'
 import { localKeys, localOrMemberKeys } from '../admin/cluster-keys.ts'
+import { watchResponses } from '../admin/running-work.ts'
 import { releasesCode } from '../members/releases.ts'
 import { confirm } from '../terminal/confirm.ts'
 import { type ConfigOptions, configFileOf, type ReadOptions } from '../terminal/options.ts'
@@ -97,8 +98,11 @@ async function change(
       clients.set(admin, new AdminClient(admin, async () => terms, undefined, CONNECT_TIMEOUT_MS))
     return clients.get(admin)!
   }
+  let watching: ReturnType<typeof watchResponses> | undefined
+  const watch = (client: AdminClient): Promise<unknown> => (watching ??= watchResponses(client))
   const deploy: Tools['deploy'] = async (admin, nodes, durationMs) => {
     const client = clientAt(admin)
+    await watch(client)
     if (durationMs > 0)
       return trialOfPush(client, { nodes, durationMs, generation: nextGeneration }, signal, say)
     for await (const report of rollOut(client, nodes, signal)) {
@@ -108,17 +112,20 @@ async function change(
     return undefined
   }
   const nodeAdmin: Tools['nodeAdmin'] = {
-    nextGeneration: ({ address }) => nextGeneration(clientAt(address)),
+    nextGeneration: async ({ address }) => {
+      const client = clientAt(address)
+      const [generation] = await Promise.all([nextGeneration(client), watch(client)])
+      return generation
+    },
     deploy: ({ id, address }, order) => clientAt(address).call('deploy', { id, ...order }),
     deployTasks: ({ id, address }) => clientAt(address).call('deploytasks', { id }),
     onDeployed: (report) => say(reportText(report, [])),
   }
   try {
     const ask = (question: string): Promise<boolean> => confirm(harmless(question), options.yes)
-    return show(
-      await run(access, { remark: say, confirm: ask, deploy, nodeAdmin, signal }),
-      options,
-    )
+    const output = await run(access, { remark: say, confirm: ask, deploy, nodeAdmin, signal })
+    await watching?.then((remarkOnResponses) => remarkOnResponses())
+    return show(output, options)
   } catch (error) {
     // After a takeover, an open question or the watch of a trial would keep the process alive.
     if (toAriesError(error).code === 'ARIES_E_PUSH_RUNS')

@@ -16,6 +16,7 @@ import {
 } from '../../wire/trial.ts'
 import { type AdminClient, changing } from '../admin/client.ts'
 import { nodesInOrder } from '../admin/node-order.ts'
+import { watchResponses } from '../admin/running-work.ts'
 import type { ReadOptions } from '../terminal/options.ts'
 import { EXIT, ignoreClosedOutput, print, printJson, remark } from '../terminal/output.ts'
 import { onStopSignals } from '../terminal/signals.ts'
@@ -52,8 +53,11 @@ export async function deployOnTrial(options: ReadOptions, plan: TrialPlan): Prom
   })
   try {
     const info = await changing(options, async (client) => {
+      const remarkOnResponses = await watchResponses(client)
       const { id } = await start(client, plan, () => isCancelled)
-      return follow(client, id, () => isCancelled)
+      const result = await follow(client, id, () => isCancelled)
+      await remarkOnResponses()
+      return result
     })
     printResult(info, options)
     return info.stage === 'accepted' ? EXIT.ok : EXIT.failed

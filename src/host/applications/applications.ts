@@ -1,18 +1,174 @@
-/** Runs the applications of `workerFromNode` as a process manager would: see docs/internals/applications.md. */
+/** Loads the applications of `workerFromNode` in the order of their `lifecycle`: see docs/internals/applications.md. */
+import { setTimeout } from 'node:timers/promises'
+import { AriesError } from '../../base/errors.ts'
+import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
+import type { Logger } from '../../base/log.ts'
+import type { Port } from '../../base/port.ts'
+import { type Clock, sleep } from '../../base/world.ts'
+import type { ClassConfig } from '../../config/schema.ts'
 import { type Application, applicationOf } from '../../worker/application.ts'
+import { RESTART_REASON, SERVICE_RESTART } from '../../worker/application-sockets.ts'
+import { describeLoadError } from '../authors/author-errors.ts'
+import type { ResponseQuery } from '../control/child-ipc.ts'
+import type { ServedToHost } from '../control/control-loop.ts'
 import type { ClassLoader } from '../worker/class-loader.ts'
+import type { OpenWorker } from '../worker/open-worker.ts'
+import { runOutsideTurns } from '../worker/turns/turn.ts'
 
-export function manage(
-  classes: ClassLoader,
-  name: string,
-  workerClass: object,
-): Application | undefined {
-  const application = applicationOf(workerClass)
-  if (!application) return undefined
-  application.manager = {
-    isManaged: () => (classes.configs.get(name)?.lifecycle ?? 'embedded') !== 'embedded',
-    load: (load) => load(),
-    untilResponsesEnd: async () => undefined,
+const POLL_MS = 20
+/** An application that does not confirm the close of a WebSocket must not delay its signal for long. */
+const CLOSE_MS = 1_000
+/** The node of the old copy kills it shortly after `stopTimeoutMs`. If the connection outlasts that, the node is gone. */
+const PREDECESSOR_MARGIN_MS = 5_000
+
+interface ApplicationsDeps {
+  readonly classes: ClassLoader
+  readonly clock: Clock
+  readonly log: Logger
+  readonly controlLoop: Port<ServedToHost>
+  readonly responses: (query: ResponseQuery) => number
+}
+
+export class Applications {
+  readonly #deps: ApplicationsDeps
+  readonly #isIsolated: boolean
+  /** By class. */
+  readonly #applications = new Map<string, Application>()
+  /** Each rejects a load that is under way. */
+  readonly #loads = new Set<(error: Error) => void>()
+  /** Resolves when the old copy has ended, for `stop-first`. */
+  #predecessor: Promise<unknown> = Promise.resolve()
+  #webSockets: Promise<unknown> = Promise.resolve()
+  /** The class whose worker is, was or will be in this process. */
+  #ownClass: string | undefined
+
+  constructor(deps: ApplicationsDeps, init: { readonly isIsolated: boolean }) {
+    this.#deps = deps
+    this.#isIsolated = init.isIsolated
+    deps.classes.onLoaded = (name, loaded) => this.#manage(name, applicationOf(loaded))
   }
-  return application
+
+  /** The options of the application that has this process to itself. Undefined: there is none, or it is `embedded`. */
+  get own(): ClassConfig | undefined {
+    const name = this.#ownClass ?? ''
+    return this.#applications.get(name)?.isManaged ? this.#configOf(name) : undefined
+  }
+
+  #manage(name: string, application: Application | undefined): void {
+    if (!application) return
+    const { controlLoop, log } = this.#deps
+    this.#applications.set(name, application)
+    application.manager = {
+      isManaged: () => this.#configOf(name).lifecycle !== 'embedded',
+      load: (load) => this.#load(load),
+      untilResponsesEnd: () => this.untilResponsesEnd(),
+    }
+    if (this.#isIsolated && this.#configOf(name).isolation === 'process') this.#ownClass = name
+    controlLoop.tell('application', { isLoading: false })
+    if (application.isLoadedEarly && this.#configOf(name).lifecycle === 'stop-first') {
+      log.warn(
+        { class: name },
+        'this application loads with the module of its class, so `lifecycle: stop-first` cannot make it wait for its old copy; give `workerFromNode` a function that imports the application',
+      )
+    }
+  }
+
+  /** The last options of each class: an application runs on when its route is removed. */
+  readonly #configs = new Map<string, ClassConfig>()
+
+  #configOf(name: string): ClassConfig {
+    const config = this.#deps.classes.configs.get(name) ?? this.#configs.get(name)!
+    this.#configs.set(name, config)
+    return config
+  }
+
+  async #load<T>(load: () => Promise<T>): Promise<T> {
+    await this.#predecessor
+    const { promise, reject } = Promise.withResolvers<never>()
+    this.#loads.add(reject)
+    try {
+      return await Promise.race([load(), promise])
+    } finally {
+      this.#loads.delete(reject)
+    }
+  }
+
+  /** The application exits. Returns whether it was loading: then a move or a request should learn the reason first. */
+  failLoads(error: Error): boolean {
+    for (const reject of this.#loads) reject(error)
+    return this.#loads.size > 0
+  }
+
+  /** The worker is about to move here. With `start-first`, loads its application while the old copy serves. */
+  async prepare(id: WorkerId): Promise<void> {
+    const { clock, controlLoop } = this.#deps
+    const application = this.#applications.get(id.class)
+    if (!application || application.server) return
+    const { lifecycle, requestTimeoutMs, file } = this.#configOf(id.class)
+    if (lifecycle !== 'start-first') return
+    const late = Promise.withResolvers<never>()
+    const timer = clock.after(requestTimeoutMs, () =>
+      late.reject(new Error(`it took over ${requestTimeoutMs} ms (requestTimeoutMs of its class)`)),
+    )
+    controlLoop.tell('application', { isLoading: true })
+    try {
+      const loading = runOutsideTurns(formatWorkerId(id), () => application.load())
+      await Promise.race([loading, late.promise])
+    } catch (error) {
+      const why = `its application does not load: ${await describeLoadError(file, error)}`
+      throw new AriesError('ARIES_E_WORKER_FAILED', why)
+    } finally {
+      timer.cancel()
+      controlLoop.tell('application', { isLoading: false })
+    }
+  }
+
+  /** The worker has moved here. With `stop-first`, its events wait until the returned function is called. */
+  awaitPredecessor(worker: OpenWorker): (() => void) | undefined {
+    const { lifecycle, stopTimeoutMs } = worker.config
+    if (!worker.isApplication || lifecycle !== 'stop-first') return undefined
+    const { promise, resolve } = Promise.withResolvers<void>()
+    const late = sleep(this.#deps.clock, stopTimeoutMs + PREDECESSOR_MARGIN_MS)
+    this.#predecessor = Promise.race([promise, late])
+    // A paused worker lets no request time out.
+    worker.pause(() => undefined)
+    closeClients(worker)
+    void this.#predecessor.then(() => {
+      const isMoving = worker.onLost !== undefined
+      if (!worker.dropped && !isMoving) worker.resume()
+    })
+    return resolve
+  }
+
+  /** The worker has left the process, or the process ends. */
+  onLeft(worker: OpenWorker): void {
+    if (!worker.isApplication) return
+    const closing = Promise.race([
+      worker.instance.closeWebSockets(),
+      sleep(this.#deps.clock, CLOSE_MS),
+    ])
+    this.#webSockets = Promise.all([this.#webSockets, closing]).then(() => undefined)
+  }
+
+  /** Resolves when the application may be told to stop. `workers`: those that are still here. */
+  async beforeSignal(workers: Iterable<OpenWorker>): Promise<void> {
+    for (const worker of workers) {
+      this.onLeft(worker)
+      closeClients(worker)
+    }
+    // A third copy waits only for this process.
+    await Promise.all([this.#webSockets, this.#predecessor])
+  }
+
+  async untilResponsesEnd(): Promise<void> {
+    const { clock, responses } = this.#deps
+    const beganMs = clock.nowMs()
+    while (responses({ ageMsMin: clock.nowMs() - beganMs }) > 0) await setTimeout(POLL_MS)
+    // A link sends its last bytes in a later round of the event loop.
+    await setTimeout(POLL_MS)
+  }
+}
+
+function closeClients({ sessions }: OpenWorker): void {
+  for (const session of sessions.values()) sessions.close(session, SERVICE_RESTART, RESTART_REASON)
 }

@@ -237,6 +237,10 @@ export class Caller {
     if (dead) this.connections.nodeDown(node)
   }
 
+  get inFlight(): number {
+    return this.#inFlight
+  }
+
   async close(): Promise<void> {
     await this.connections.close()
     this.#shared.owners.close()

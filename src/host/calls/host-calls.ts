@@ -26,6 +26,7 @@ import {
   type ListKeys,
   type OutgoingCall,
 } from '../../worker/workers.ts'
+import { isEventStream } from '../http/open-streams.ts'
 import { readUpTo } from '../http/read-up-to.ts'
 import type { OpenWorker } from '../worker/open-worker.ts'
 import { type IncomingRequest, Reply, RequestMail } from '../worker/request-mail.ts'
@@ -124,13 +125,13 @@ class LocalCall extends RequestMail implements LocalAttempt {
     const { status } = response
     const isStream = response.headers.get('content-type') === RESULT_STREAM
     if (this.incoming.calls !== undefined && isStream) {
-      const answer = { status, headers: [], body: undefined, stream: this.#open(response.body!) }
+      const answer = { status, headers: [], body: undefined, stream: this.#open(response) }
       return { kind: 'answered', answer }
     }
     const headers = [...response.headers].filter(([name]) => !isInnerHeader(name))
     const isPassedOn = this.#passesOn && this.incoming.method !== 'HEAD' && !leanParts(response)
     if (isPassedOn && this.incoming.calls === undefined && response.body) {
-      const answer = { status, headers, body: undefined, stream: this.#open(response.body) }
+      const answer = { status, headers, body: undefined, stream: this.#open(response) }
       return { kind: 'answered', answer }
     }
     const { answerBytesMax } = this.#localDeps
@@ -141,10 +142,19 @@ class LocalCall extends RequestMail implements LocalAttempt {
   }
 
   /** The worker stays awake until the stream is over. */
-  #open(body: ReadableStream<Uint8Array>): ResultBytes {
-    const bytes = ResultBytes.from(body)
-    const open = { isEvents: false, end: () => bytes.cancel() }
-    const { streams } = this.worker!
+  #open({ body, headers }: Response): ResultBytes {
+    const bytes = ResultBytes.from(body!)
+    const { streams, config } = this.worker!
+    // A move would wait for such a stream. Without that limit, it goes on from here.
+    const isEvents =
+      config.finishTimeoutMs !== undefined && isEventStream(headers.get('content-type'))
+    const open = {
+      isEvents,
+      reconnects: isEvents && this.incoming.method === 'GET',
+      arrivedMs: this.arrivedMs,
+      end: () => bytes.cancel(),
+      cut: () => bytes.cut(),
+    }
     streams.add(open)
     void bytes.ended.then(() => streams.remove(open))
     // The caller no longer waits, so it will never read the stream.

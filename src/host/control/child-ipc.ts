@@ -33,8 +33,19 @@ export interface ChildSetup {
   readonly version: string | undefined
 }
 
+/** Selects the running responses of a process. Event streams of a GET never count, because their clients reconnect. */
+export interface ResponseQuery {
+  /** Only those whose requests arrived at least this long ago. */
+  readonly ageMsMin: number
+  readonly endsEventStreams?: boolean
+  /** Their clients get an error. */
+  readonly cuts?: boolean
+}
+
 /** What both hosts and pools serve. */
 export interface ChildMethods {
+  /** Returns the number of those responses. */
+  responses(query: ResponseQuery): number | Promise<number>
   /** A connection that waited for this process. `handle` is undefined if the client has left meanwhile. */
   connection(params: object, handle: unknown): void
   tokens(params: { readonly tokens: MemberCredentials }): void
@@ -44,6 +55,8 @@ export interface ChildMethods {
 
 export interface HostSetup extends ChildSetup {
   readonly incarnation: number
+  /** The process runs a single worker. */
+  readonly isIsolated?: boolean
   /** Id of this process. Claims are made for it; see `HostId` in `src/store/store.ts`. */
   readonly host: number
   /** Absolute: `sqlite:/…/aries.db` or `postgres://…`. */
@@ -92,6 +105,8 @@ export interface HostStats {
   readonly collections: number
   /** Requests that are running or waiting. */
   readonly requests: number
+  /** Requests from other processes whose responses have not ended. */
+  readonly responses: number
   /** Sessions and the links that carry them. */
   readonly connections: number
   readonly ioBytesPerSecond: number

@@ -84,6 +84,10 @@ export interface ServedToHost extends ServedToChild<HostStats, { readonly sample
     readonly owner: OwnerAddress | undefined
     readonly why: GoneReason
   }): void
+  /** The host has cut these responses. `why` completes "were cut, because". */
+  cut(params: { readonly count: number; readonly why: string }): void
+  /** A class of the host is of `workerFromNode`. `isLoading`: a move waits for its application to load. */
+  application(params: { readonly isLoading: boolean }): void
   /** See `Store.onTrouble`. */
   'store-trouble'(params: { readonly trouble: StoreTrouble }): void
 }

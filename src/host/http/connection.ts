@@ -4,7 +4,7 @@ import type { Tokens } from '../../base/keys.ts'
 import { beginsTls, canBeRead, plainRefused } from '../../net/member-tls.ts'
 import { removeHandler } from '../../net/sockets.ts'
 import { resetWhenStuck } from '../../net/stuck-path.ts'
-import { NEVER } from '../../net/time.ts'
+import { cachedNowMs, NEVER } from '../../net/time.ts'
 import { ParsedRequest } from '../../wire/http1/request-head.ts'
 import {
   type ReaderContext,
@@ -84,6 +84,8 @@ export class ServerConnection extends RequestReader<ParsedRequest> implements Re
   /** No handler gets this request. The connection closes after the response. */
   #isLast = false
   #bytesSeen = 0
+  /** When the last request arrived. */
+  beganMs = 0
   /** See `canBeRead`. */
   readonly #canBeRead: boolean
 
@@ -96,6 +98,16 @@ export class ServerConnection extends RequestReader<ParsedRequest> implements Re
     this.#canBeRead = !this.isLinked && canBeRead(stream)
     stream.setNoDelay(true)
     this.listen()
+  }
+
+  /** Whether a request runs, or a slow client has yet to read its response. */
+  get isResponding(): boolean {
+    return this.#exchange !== undefined || !this.out.isDone
+  }
+
+  /** See `ServerExchange`. */
+  get endEventStream(): (() => void) | undefined {
+    return this.#exchange?.endEventStream
   }
 
   // For the exchange.
@@ -167,6 +179,7 @@ export class ServerConnection extends RequestReader<ParsedRequest> implements Re
   protected begin(head: ParsedRequest): void {
     if (head.upgrade !== undefined && this.#upgrades(head)) return
     this.#onRequest?.()
+    this.beganMs = cachedNowMs()
     const { deadlines, limits, handlers, keepAliveLine } = this.#server
     if (!this.body.ended) this.deadlineMs = deadlines.after(limits.bodyTimeoutMs)
     const line = head.minorVersion === 1 ? keepAliveLine : 'connection: keep-alive\r\n'

@@ -8,6 +8,7 @@ import { TlsAcceptor } from '../../net/member-tls.ts'
 import { nodeTransport } from '../../net/node-transport.ts'
 import { Deadlines } from '../../net/time.ts'
 import { MuxLink } from '../../wire/link.ts'
+import type { ResponseQuery } from '../control/child-ipc.ts'
 import {
   ServerConnection,
   type ServerContext,
@@ -87,6 +88,22 @@ export class Http1Server implements ServerContext {
       const isRefused = this.tokens.requiresTls && link.canBeRead
       if (isRefused || !this.tokens.accept(token)) link.close()
     }
+  }
+
+  /** Returns the number of running responses that the query selects. */
+  responses({ ageMsMin, endsEventStreams, cuts }: ResponseQuery): number {
+    const beforeMs = performance.now() - ageMsMin
+    let count = 0
+    for (const connection of [...this.#connections]) {
+      const { endEventStream, isResponding, beganMs } = connection
+      if (endEventStream) {
+        if (endsEventStreams) endEventStream()
+      } else if (isResponding && beganMs <= beforeMs) {
+        count++
+        if (cuts) connection.destroy()
+      }
+    }
+    return count
   }
 
   /** Resolves with the port. `purpose` appears in the error if the port is not available. */

@@ -16,7 +16,7 @@ import { packedCause } from '../../worker/call-error.ts'
 import type { LeanParts } from '../../worker/lean-response.ts'
 import { cancelerOf } from '../../worker/result-stream.ts'
 import { matchesCoding } from './content-coding.ts'
-import type { OpenStreams } from './open-streams.ts'
+import { isEventStream, type OpenStreams } from './open-streams.ts'
 
 /** Receives the body of a request in pieces. */
 export interface BodySink {
@@ -70,6 +70,8 @@ export class ServerExchange {
   onGone: (() => void) | undefined
   /** Called when the peer accepts more data again; see `write`. */
   onDrain: (() => void) | undefined
+  /** Set if the response is an event stream of a GET. Its client reconnects when this has ended the stream. */
+  endEventStream: (() => void) | undefined
   readonly #connection: RequestConnection
   readonly #keepAliveLine: string
   #framing = NONE
@@ -247,8 +249,6 @@ const TICKS_TO_END = 8
 /** A client that opens an event stream waits for the headers, not for the first event. */
 const HEAD_WAITS_MS = 20
 
-const EVENTS = /^\s*text\/event-stream\b/i
-
 const NOTHING = new Uint8Array()
 
 type Chunk = Awaited<ReturnType<ReadableStreamDefaultReader<unknown>['read']>>
@@ -300,11 +300,18 @@ export function sendLean(http: ServerExchange, response: LeanParts, node: string
   http.send(status, `${type}${more}${HEADER.node}: ${node}\r\n`, bytes)
 }
 
+interface Responder {
+  readonly node: string
+  /** Of a worker: its streams, and when the request arrived. */
+  readonly streams?: OpenStreams | undefined
+  readonly arrivedMs?: number
+}
+
 /** Resolves when the response was passed to the connection. Rejects when its body fails. */
 export async function sendResponse(
   http: ServerExchange,
   response: Response,
-  { node, streams }: { readonly node: string; readonly streams?: OpenStreams | undefined },
+  { node, streams, arrivedMs = 0 }: Responder,
   more = '',
 ): Promise<void> {
   const { status, body } = response
@@ -314,17 +321,35 @@ export async function sendResponse(
     return
   }
   const reader: ReadableStreamDefaultReader<unknown> = body.getReader()
+  const end = cancelerOf(reader)
+  const isEvents = isEventStream(response.headers.get('content-type'))
+  const reconnects = isEvents && http.head.method === 'GET'
+  if (reconnects) http.endEventStream = end
+  const cut = (): void => {
+    http.destroy()
+    end()
+  }
+  const open = { isEvents, reconnects, arrivedMs, end, cut }
+  streams?.add(open)
+  try {
+    await sendBody(http, response, reader, node, more)
+  } finally {
+    streams?.remove(open)
+  }
+}
+
+async function sendBody(
+  http: ServerExchange,
+  response: Response,
+  reader: ReadableStreamDefaultReader<unknown>,
+  node: string,
+  more: string,
+): Promise<void> {
+  const { status } = response
   const sendOn = async (first: Uint8Array, next: Promise<Chunk>): Promise<void> => {
-    const isEvents = EVENTS.test(response.headers.get('content-type') ?? '')
-    const open = { isEvents, end: cancelerOf(reader) }
-    streams?.add(open)
-    try {
-      await sendStream(http, reader, first, next)
-      if (http.hasWrongLength)
-        throw new Error('the body of the response does not match its content-length header')
-    } finally {
-      streams?.remove(open)
-    }
+    await sendStream(http, reader, first, next)
+    if (http.hasWrongLength)
+      throw new Error('the body of the response does not match its content-length header')
   }
   const reading = reader.read()
   // An encoding has to be checked with the first bytes of the body.

@@ -1,5 +1,6 @@
 /** A connection between two hosts, for moves or for standbys. */
 
+import type { Socket } from 'node:net'
 import type { Duplex } from 'node:stream'
 import { AriesError } from '../../base/errors.ts'
 import { release } from '../../base/garbage.ts'
@@ -180,6 +181,12 @@ export class HostConnection<Out extends WireMessage, In extends WireMessage> {
       socket.on('drain', done)
       socket.on('close', done)
     })
+  }
+
+  /** Leaves the connection open until the process ends, which tells the other host of that end. */
+  keepUntilExit(): void {
+    this.handlers = NO_HANDLERS
+    ;(this.#socket as Socket).unref()
   }
 
   end(): void {

@@ -10,6 +10,7 @@ import type { HostAddress, OwnerAddress } from '../../wire/headers.ts'
 import type { MoveReport } from '../../wire/rpc.ts'
 import { releaseState } from '../../worker/release.ts'
 import type { OpenWorker } from '../worker/open-worker.ts'
+import { PAUSE_MS_MAX } from '../worker/running-work.ts'
 import { packSessions } from '../worker/sessions/carried.ts'
 import type { DatabaseSource, FileProof } from '../worker/sql/shared-file.ts'
 import type { Mail } from '../worker/turns/mailbox.ts'
@@ -57,6 +58,8 @@ interface MoveSourceInit {
   readonly turnBudgetMs: number
   readonly fenceTimeoutMs: number
   readonly requestTimeoutMs: number
+  /** Set if the move gives way to running work. `commandMs`: see `isBusy`. */
+  readonly patience?: { readonly commandMs: number } | undefined
 }
 
 export class MoveSource {
@@ -73,7 +76,8 @@ export class MoveSource {
   readonly #sessions: number
   /** No other connection can have unsent parts of the state. */
   readonly #ownsMemory: boolean
-  readonly #report = Promise.withResolvers<MoveReport>()
+  readonly #report = Promise.withResolvers<MoveReport | undefined>()
+  #hasGivenWay = false
   /** The target reads the database from its file. */
   #isShared = false
   /** The last message of the target confirmed that the worker has moved. */
@@ -106,7 +110,8 @@ export class MoveSource {
       stateBytes: memoryBytes(worker.state),
       version: worker.version,
       proof: worker.state.source && deps.fileProof?.(),
-      prepareTimeoutMs: PREPARE_TIMEOUT_MS,
+      // The target loads an application before it answers.
+      prepareTimeoutMs: PREPARE_TIMEOUT_MS + (worker.isApplication ? init.requestTimeoutMs : 0),
       copyTimeoutMs: copyLimitMs(worker.state.bytes, init.copyTimeoutMs),
       turnBudgetMs: init.turnBudgetMs,
       fenceTimeoutMs: init.fenceTimeoutMs,
@@ -121,9 +126,9 @@ export class MoveSource {
   /**
    * Rejects with `ARIES_E_MOVE_REFUSED` or `ARIES_E_CLASS_OLDER` when the move did not begin, with
    * `ARIES_E_MOVE_ABORTED` or `ARIES_E_MIGRATE_FAILED` when the worker stays here, and with
-   * `ARIES_E_FENCED` when the worker is lost.
+   * `ARIES_E_FENCED` when the worker is lost. Resolves with undefined when the move has given way to running work.
    */
-  run(): Promise<MoveReport> {
+  run(): Promise<MoveReport | undefined> {
     this.#deps.worker.onLost = (why) => this.#handle({ type: 'worker-lost', why })
     this.#begin()
     return this.#report.promise
@@ -183,7 +188,7 @@ export class MoveSource {
   } = {
     send: ({ message }) => this.#link.send(message),
     copy: ({ readsFiles }) => void this.#startCopy(readsFiles),
-    pause: ({ whole }) => this.#pause(whole),
+    pause: ({ whole }) => this.#pauseUnlessBusy(whole),
     resume: ({ epoch }) => {
       const { worker, onReclaimed } = this.#deps
       if (epoch !== worker.epoch) onReclaimed(worker.id, epoch)
@@ -209,9 +214,40 @@ export class MoveSource {
     end: ({ result }) => this.#end(result),
   }
 
-  #pause(whole: boolean): void {
+  /** A long event or a response may have begun since the node asked whether the worker is busy. */
+  #pauseUnlessBusy(whole: boolean): void {
     const { worker, clock } = this.#deps
+    const { patience } = this.#init
     const pausedMs = clock.nowMs()
+    if (!patience) {
+      this.#pause(whole, pausedMs)
+      return
+    }
+    const timer = clock.after(PAUSE_MS_MAX, () => {
+      if (worker.bindingEvents.length > 0) this.#giveWay()
+    })
+    // The requests of an application hold no move, so there would be no quiet moment to wait for.
+    if (worker.isApplication) {
+      this.#pause(whole, pausedMs)
+      return
+    }
+    worker.instance.endWaits()
+    worker.pause(() => {
+      timer.cancel()
+      if (worker.dropped) return
+      if (worker.streams.hasResponse(patience.commandMs)) this.#giveWay()
+      else this.#pause(whole, pausedMs)
+    })
+  }
+
+  #giveWay(): void {
+    if (this.#core.phase !== 'fence') return
+    this.#hasGivenWay = true
+    this.#handle({ type: 'message', message: { type: 'failed', why: 'the worker is busy' } })
+  }
+
+  #pause(whole: boolean, pausedMs: number): void {
+    const { worker, clock } = this.#deps
     worker.pauseToLeave('moved', this.#init.turnBudgetMs / 2, () => {
       // Its loss has ended the move, and its database is closed.
       if (worker.dropped) return
@@ -265,8 +301,9 @@ export class MoveSource {
     this.#switchedMs = clock.nowMs()
     void this.#stopped().then(() => {
       // The target has confirmed that it has everything, so this connection has no unsent data.
-      if (this.#ownsMemory && this.#isConfirmed) return releaseState(worker.state)
-      return undefined
+      if (!this.#ownsMemory || !this.#isConfirmed) return undefined
+      // A response that found the state empty would end as if it were complete.
+      return worker.streams.hasResponse() ? undefined : releaseState(worker.state)
     })
   }
 
@@ -281,9 +318,12 @@ export class MoveSource {
     worker.onLost = undefined
     // The connection is reused only if both sides know that the move is over. Then no messages of
     // this move are under way.
-    if (result.kind === 'moved' && this.#isConfirmed) links.keep(this.#link)
+    const stopsFirst = worker.isApplication && worker.config.lifecycle === 'stop-first'
+    if (result.kind === 'moved' && stopsFirst) this.#link.keepUntilExit()
+    else if (result.kind === 'moved' && this.#isConfirmed) links.keep(this.#link)
     else this.#link.end()
     if (result.kind === 'moved') this.#report.resolve(this.#reportOf(result))
+    else if (this.#hasGivenWay) this.#report.resolve(undefined)
     else {
       log.warn({ worker: worker.name, to: this.#init.to.node, ...result }, 'move failed')
       const code = (result.kind === 'lost' ? undefined : result.code) ?? CODE[result.kind]

@@ -7,6 +7,7 @@ import type { Clock, TimerHandle } from '../../base/world.ts'
 import type { Store } from '../../store/store.ts'
 import { closeSections } from '../../worker/sparse-sections.ts'
 import type { WorkerClass } from '../../worker/worker.ts'
+import type { Applications } from '../applications/applications.ts'
 import type { Reserve } from '../control/control-loop.ts'
 import type { HostSessions } from '../sessions/sessions.ts'
 import type { ClassLoader } from '../worker/class-loader.ts'
@@ -18,7 +19,7 @@ import type { FileProof } from '../worker/sql/shared-file.ts'
 import type { WorkerTable } from '../worker/worker-table.ts'
 import { claimHandover } from './claim.ts'
 import { copyLimitMs } from './copy.ts'
-import type { HostConnection } from './host-link.ts'
+import { type HostConnection, NO_HANDLERS } from './host-link.ts'
 import { PREPARE_TIMEOUT_MS } from './move-source.ts'
 import type { ToSource, ToTarget } from './protocol/messages.ts'
 import { Target, type TargetEffect, type TargetEvent } from './protocol/target.ts'
@@ -34,6 +35,7 @@ interface MoveTargetDeps {
   readonly clock: Clock
   readonly log: Logger
   readonly reserve: Reserve
+  readonly applications: Pick<Applications, 'prepare' | 'awaitPredecessor'>
   /** This node may own the worker from now on. It must not be opened otherwise until `over` resolves. */
   readonly onClaiming: (id: WorkerId, over: Promise<void>) => void
   readonly onArrived: (id: WorkerId, epoch: number) => void
@@ -69,6 +71,8 @@ export class MoveTarget {
   #queuedMessages: ToTarget[] | undefined
   /** Set from the first claim on: see `onClaiming`. */
   #over: PromiseWithResolvers<void> | undefined
+  /** Set if the worker waits for the end of the source's process, which closes the connection. */
+  #onSourceEnded: (() => void) | undefined
 
   constructor(deps: MoveTargetDeps, init: MoveTargetInit, link: ArrivalLink) {
     this.#deps = deps
@@ -137,6 +141,10 @@ export class MoveTarget {
   } = {
     admit: async (offer) => {
       const refusal = await this.#admit(offer)
+      if (refusal === undefined)
+        await this.#deps.applications
+          .prepare(this.#id!)
+          .catch((error: unknown) => this.#fail(error))
       const classVersion = this.#class ? versionOf(this.#class) : 0
       const readsFiles = this.#proof !== undefined
       const sections = this.#sections
@@ -168,6 +176,10 @@ export class MoveTarget {
 
   #end(why: string | undefined): void {
     if (this.#id) this.#deps.onEnded(this.#id)
+    if (this.#onSourceEnded) {
+      this.#link.handlers = { ...NO_HANDLERS, closed: this.#onSourceEnded }
+      return
+    }
     if (why === undefined) {
       this.#deps.onOver()
       return
@@ -235,6 +247,8 @@ export class MoveTarget {
       const state = { epoch, seq, version, sections, migrated }
       const worker = table.add(id, this.#class!, state)
       sessions.add(worker, carried)
+      // Without the connection, the end of the source cannot be noticed, and has probably happened.
+      if (this.#link.isOpen) this.#onSourceEnded = this.#deps.applications.awaitPredecessor(worker)
       table.begin(worker)
     } catch (error) {
       // If the node has lost its incarnation, that was already logged.

@@ -10,11 +10,13 @@ import type { Store } from '../../store/store.ts'
 import type { HostAddress, OwnerAddress } from '../../wire/headers.ts'
 import type { Links } from '../../wire/links.ts'
 import type { MoveReport } from '../../wire/rpc.ts'
+import type { Applications } from '../applications/applications.ts'
 import type { HostSetup } from '../control/child-ipc.ts'
 import type { Reserve, ServedToHost } from '../control/control-loop.ts'
 import type { HostSessions } from '../sessions/sessions.ts'
 import type { ClassLoader } from '../worker/class-loader.ts'
 import type { OpenWorker } from '../worker/open-worker.ts'
+import { isBusy } from '../worker/running-work.ts'
 import type { Mail } from '../worker/turns/mailbox.ts'
 import type { WorkerTable } from '../worker/worker-table.ts'
 import { HostConnection, MoveLinks, NO_HANDLERS } from './host-link.ts'
@@ -37,6 +39,7 @@ interface MovesDeps {
   readonly reserve: Reserve
   readonly links: Links
   readonly controlLoop: Port<ServedToHost>
+  readonly applications: Applications
 }
 
 function seconds(ms: number): string {
@@ -48,6 +51,10 @@ export interface MoveOrder {
   readonly to: HostAddress
   /** Waits for the running turn even beyond `move.turnBudgetMs`. Set when the move must succeed. */
   readonly awaitsTurn: boolean
+  /** How long ago the command began that moves the worker. Default: 0. */
+  readonly commandAgeMs?: number | undefined
+  /** The worker stays if it is busy: see `isBusy`. */
+  readonly isPatient?: boolean | undefined
 }
 
 export class Moves {
@@ -80,9 +87,20 @@ export class Moves {
     return `work of waitUntil has run for ${seconds(workMs)}; a move waits for it up to ${seconds(background.limitMs)}`
   }
 
-  /** Moves a worker to another host. See `MoveSource.run` for the errors. */
-  async move({ id, to, awaitsTurn }: MoveOrder): Promise<MoveReport> {
+  /** The names of the workers that a patient move would leave here. */
+  busyWorkers(commandAgeMs: number): string[] {
+    const nowMs = this.#deps.clock.nowMs()
+    const busy: string[] = []
+    for (const worker of this.#deps.table.awake.values())
+      if (isBusy(worker, nowMs - commandAgeMs, nowMs)) busy.push(worker.name)
+    return busy
+  }
+
+  /** Moves a worker to another host. See `MoveSource.run` for the results. */
+  async move(order: MoveOrder): Promise<MoveReport | undefined> {
+    const { id, to, awaitsTurn, commandAgeMs = 0, isPatient = false } = order
     const name = formatWorkerId(id)
+    const commandMs = this.#deps.clock.nowMs() - commandAgeMs
     const { node, host } = this.#setup
     if (!this.#deps.table.has(name)) {
       throw new AriesError('ARIES_E_NOT_OWNER', `the worker ${name} is not on node ${node}`)
@@ -112,6 +130,7 @@ export class Moves {
       const { incarnation } = this.#deps.table
       const { requestTimeoutMs = 0 } = classes.configs.get(id.class) ?? {}
       const turnBudgetMs = this.#setup.move.turnBudgetMs + (awaitsTurn ? requestTimeoutMs : 0)
+      const limits = { ...this.#setup.move, turnBudgetMs, requestTimeoutMs }
       const source = new MoveSource(
         {
           worker,
@@ -120,10 +139,10 @@ export class Moves {
           log,
           links: this.#links,
           fileProof: classes.sql?.fileProof,
-          handOver: (left, owner) => this.#handOver(left, owner),
+          handOver: (left, owner) => this.#handOver(left, owner, commandMs),
           onReclaimed: (of, epoch) => controlLoop.tell('arrived', { id: of, epoch }),
         },
-        { node, incarnation, host, to, ...this.#setup.move, turnBudgetMs, requestTimeoutMs },
+        { node, incarnation, host, to, ...limits, patience: isPatient ? { commandMs } : undefined },
         { link, isReused: reused !== undefined },
       )
       return await source.run()
@@ -219,8 +238,9 @@ export class Moves {
     })
   }
 
-  #handOver(worker: OpenWorker, owner: OwnerAddress): readonly Mail[] {
-    const waiting = worker.retire()
+  #handOver(worker: OpenWorker, owner: OwnerAddress, commandMs: number): readonly Mail[] {
+    const waiting = worker.retire(commandMs)
+    this.#deps.applications.onLeft(worker)
     this.#deps.table.remove(worker, owner)
     this.#deps.sessions.onMoved(worker, owner)
     this.#deps.controlLoop.tell('gone', { id: worker.id, owner, why: 'moved' })

@@ -13,7 +13,7 @@ import { Port } from '../../base/port.ts'
 import { residentBytes, threadsByDefault } from '../../base/resources.ts'
 import { FailedModules } from '../authors/author-errors.ts'
 import { OBSERVED_MS, TurnCounts } from '../authors/turn-counts.ts'
-import type { PoolSetup, PoolStats } from '../control/child-ipc.ts'
+import type { PoolSetup, PoolStats, ResponseQuery } from '../control/child-ipc.ts'
 import type { ServedToPool } from '../control/control-loop.ts'
 import { type ExclusiveRun, ExclusiveRunner } from './exclusive-runner.ts'
 import { type SharedThreadPort, SharedThreads } from './shared-threads.ts'
@@ -144,6 +144,7 @@ export class Pool {
       this.#observedUntilMs = performance.now() + OBSERVED_MS
       this.#board.setObserved(true)
     },
+    responses: (query: ResponseQuery) => this.#shared.responses(query),
     /** The routes changed. These tasks replace the previous ones. */
     declare: ({ tasks }: Pick<PoolSetup, 'tasks'>) => this.#declare(tasks),
     tokens: ({ tokens }: Pick<PoolSetup, 'tokens'>) => {

@@ -7,6 +7,7 @@ import { release } from '../../base/garbage.ts'
 import type { Outbox } from '../../net/sockets.ts'
 import { ParsedRequest } from '../../wire/http1/request-head.ts'
 import { MEMBER_LIMITS } from '../http/http1-server.ts'
+import { isEventStream } from '../http/open-streams.ts'
 import { type BodySink, type RequestConnection, ServerExchange } from '../http/server-exchange.ts'
 import type { TaskBody } from './task-body.ts'
 
@@ -98,12 +99,28 @@ export class RelayedRequest {
       this.#wake?.()
     } else if ('broken' in message) this.#http.destroy()
     else {
+      if (!this.#http.answered) this.#noteEventStream(message.answer)
       this.#receivedBytes += message.answer.length
       const isReady = message.answer.length === 0 || this.#http.relay(message.answer)
       if (message.isLast) {
         this.#http.relayed(message.keepAlive)
         this.close()
       } else if (isReady) this.#acknowledge()
+    }
+  }
+
+  /** `begin`: the first bytes of the response. Each message has whole chunks, so the last chunk may follow any. */
+  #noteEventStream(begin: Uint8Array): void {
+    const http = this.#http
+    if (http.head.method !== 'GET') return
+    const bytes = Buffer.from(begin.buffer, begin.byteOffset, begin.length)
+    const head = bytes.toString('latin1', 0, bytes.indexOf('\r\n\r\n'))
+    const isChunked = head.endsWith('\r\ntransfer-encoding: chunked')
+    if (!isChunked || !isEventStream(/^content-type: (.*)/m.exec(head)?.[1])) return
+    http.endEventStream = () => {
+      http.relay(Buffer.from('0\r\n\r\n'))
+      http.onGone?.()
+      http.relayed(http.mayFollow)
     }
   }
 

@@ -18,6 +18,7 @@ import { Tokens } from '../../base/keys.ts'
 import { Port } from '../../base/port.ts'
 import { HEADER, LINK_PROTOCOL } from '../../wire/headers.ts'
 import type { ParsedRequest } from '../../wire/http1/request-head.ts'
+import type { ResponseQuery } from '../control/child-ipc.ts'
 import type { ServerHandlers, Upgrade } from '../http/connection.ts'
 import { Http1Server, MEMBER_LIMITS } from '../http/http1-server.ts'
 import { type ServerExchange, sendError } from '../http/server-exchange.ts'
@@ -120,6 +121,7 @@ class SharedThread implements ServerHandlers {
     /** The task no longer has to run alone. This thread must run the request. */
     returned: ({ run }: { run: number }) => this.#returned(run),
     load: () => this.#load(),
+    responses: (query: ResponseQuery) => this.#server.responses(query),
     close: () => this.#close(),
   }
 

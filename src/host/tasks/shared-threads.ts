@@ -8,7 +8,7 @@ import { entryUrl } from '../../base/child-process.ts'
 import { limitReached } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
 import { Port } from '../../base/port.ts'
-import type { PoolStats } from '../control/child-ipc.ts'
+import type { PoolStats, ResponseQuery } from '../control/child-ipc.ts'
 import type { SharedThreadMethods } from './shared-thread.ts'
 import type { LostLink, ServedToSharedThread, SharedThreadSetup } from './task-thread-ipc.ts'
 import { ThreadRequests, ThreadRow } from './thread-board.ts'
@@ -105,6 +105,15 @@ export class SharedThreads {
       .map((running, index) => running ?? this.#start(index))
     if (threads.length === 1) this.#onlyLoaded = threads[0]
     await Promise.allSettled(threads.map(({ port }) => port.call('load')))
+  }
+
+  /** Resolves with the number of running responses that the query selects. */
+  async responses(query: ResponseQuery): Promise<number> {
+    // A thread that has ended has none.
+    const counts = this.#threads.map((thread) =>
+      thread?.port.call('responses', query).catch(() => 0),
+    )
+    return (await Promise.all(counts)).reduce((sum: number, count = 0) => sum + count, 0)
   }
 
   readonly tellAll: SharedThreadPort['tell'] = (name, ...args) => {

@@ -3,6 +3,7 @@ import { AriesError } from '../../base/errors.ts'
 import type { Logger } from '../../base/log.ts'
 import type { Clock } from '../../base/world.ts'
 import type { ClassConfig } from '../../config/schema.ts'
+import { CLOSE_WEB_SOCKETS } from '../../worker/application.ts'
 import { CallError } from '../../worker/call-error.ts'
 import type { Savepoint } from '../../worker/event-order.ts'
 import { END_WAITS } from '../../worker/event-order.ts'
@@ -113,6 +114,12 @@ export class LiveInstance {
   endWaits(): void {
     const worker = this.#worker as { [END_WAITS]?: () => void } | undefined
     runOutsideTurns(this.#init.name, () => worker?.[END_WAITS]?.())
+  }
+
+  /** See `CLOSE_WEB_SOCKETS`. */
+  async closeWebSockets(): Promise<void> {
+    const worker = this.#worker as { [CLOSE_WEB_SOCKETS]?: () => Promise<void> } | undefined
+    await runOutsideTurns(this.#init.name, () => worker?.[CLOSE_WEB_SOCKETS]?.())
   }
 
   /** Whether a turn has needed the author's object. */

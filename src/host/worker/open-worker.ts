@@ -14,6 +14,7 @@ import type { ClassConfig, Schedule } from '../../config/schema.ts'
 import type { Sample } from '../../sickness/sampler.ts'
 import { FROZEN_SECTION } from '../../store/sections.ts'
 import type { EventKind } from '../../wire/trial.ts'
+import { applicationOf } from '../../worker/application.ts'
 import { type Connect, setOutgoing } from '../../worker/connection.ts'
 import { ANSWER_METHOD } from '../../worker/event-order.ts'
 import { closeSections } from '../../worker/sparse-sections.ts'
@@ -85,6 +86,8 @@ export interface OpenWorkerDeps {
   readonly list: (from: OpenWorker, page: KeyPage) => Promise<string[]>
   /** The worker dropped itself and must be forgotten. */
   readonly onDropped: (worker: OpenWorker, why: DropReason) => void
+  /** See `OpenStreams`. */
+  readonly onCut?: ((why: string) => void) | undefined
   /** A turn has changed hidden sections. */
   readonly onHiddenChange?: (worker: OpenWorker) => void
   /** A turn deleted the worker and is committed. A new one may have begun in its place. */
@@ -113,7 +116,7 @@ export class OpenWorker {
   readonly meter: WorkerMeter
   readonly running: RunningTurns
   readonly sessions: WorkerSessions
-  readonly streams = new OpenStreams()
+  readonly streams: OpenStreams
   readonly background: Background
   readonly unawaited: UnawaitedWork
   config: ClassConfig
@@ -168,6 +171,11 @@ export class OpenWorker {
       onReleased: () => {
         this.#thawedMs = deps.clock.nowMs()
       },
+    })
+    this.streams = new OpenStreams({
+      clock: deps.clock,
+      finishTimeoutMs: () => this.config.finishTimeoutMs,
+      onCut: (why) => deps.onCut?.(why),
     })
     this.meter = new WorkerMeter(deps)
     this.turnEndedMs = this.meter.openedMs
@@ -399,9 +407,18 @@ export class OpenWorker {
 
   /** An asynchronous turn has ended. Does nothing if the turn was aborted before. */
   #asyncEnded(turn: Turn, value: unknown, thrown: unknown): void {
+    if (turn.isDetached) this.#finishDetached(turn, value, thrown)
     if (!this.running.has(turn)) return
     this.#finish(turn, value, thrown)
     this.#pump()
+  }
+
+  #finishDetached(turn: Turn, value: unknown, thrown: unknown): void {
+    const { mail } = turn
+    const failed = thrown ?? mail.fault?.(value)
+    if (failed === undefined) mail.succeed(value)
+    else mail.fail(this.instance.failure(failed, mail))
+    turn.close(turn.seq)
   }
 
   /** Returns the error for which the turn failed. */
@@ -538,7 +555,7 @@ export class OpenWorker {
     this.#events?.replaceScheduler()
     const stop = this.instance.restart()
     if (!this.stopped) void stop('closed')
-    this.streams.leave()
+    this.streams.abandon()
     queueMicrotask(() => {
       for (const session of this.sessions.values()) {
         // Their listeners were in the old instance.
@@ -613,6 +630,21 @@ export class OpenWorker {
 
   get dropped(): boolean {
     return this.commits.dropped
+  }
+
+  /** Whether it is of `workerFromNode`, and its class has a `lifecycle` for that. */
+  get isApplication(): boolean {
+    return applicationOf(this.#deps.workerClass)?.isManaged === true
+  }
+
+  /** The running events that a move has to wait for. */
+  get bindingEvents(): readonly Turn[] {
+    return this.running.concurrent.filter((turn) => !this.#mayDetach(turn))
+  }
+
+  /** An application uses no state of its worker, except for the reply to an `Idempotency-Key`. */
+  #mayDetach({ mail }: Turn): boolean {
+    return mail.kind === 'request' && !mail.keyed && this.isApplication
   }
 
   /** Number of turns that are waiting, running, or finished but not committed. */
@@ -691,6 +723,7 @@ export class OpenWorker {
   /** Like `pause`, for a worker that leaves. Its `stop` is the last turn, undone if it takes longer than `limitMs`. */
   pauseToLeave(reason: StopReason, limitMs: number, onQuiet: () => void): void {
     this.instance.endWaits()
+    this.#detachRequests()
     this.pause(() => {
       // The next host cannot run this mail.
       for (const mail of this.mailbox.takeMatching((one) => one instanceof OutboundMessagesMail))
@@ -717,6 +750,15 @@ export class OpenWorker {
     })
   }
 
+  #detachRequests(): void {
+    const { concurrent } = this.running
+    for (const turn of concurrent.filter((each) => this.#mayDetach(each))) {
+      concurrent.splice(concurrent.indexOf(turn), 1)
+      turn.sample?.discard()
+      turn.isDetached = true
+    }
+  }
+
   /** Continues after `pause`. The epoch is new if a move was cancelled after it had fenced the worker. */
   resume(epoch = this.epoch): void {
     this.commits.epoch = epoch
@@ -734,16 +776,28 @@ export class OpenWorker {
     } else this.#pump()
   }
 
-  /** The worker is no longer here. Returns the waiting mail. */
-  retire(): Mail[] {
+  /** The worker is no longer here. Returns the waiting mail. `commandMs`: it has moved, for a command that began then. */
+  retire(commandMs?: number): Mail[] {
     this.commits.retire()
     this.#deps.committer.whenBack.delete(this.#onStoreBack)
     this.#alarm.stop()
-    this.streams.leave()
-    // Discards its timers and waiting code.
-    this.#events?.scheduler.close()
+    if (commandMs === undefined) this.streams.abandon()
+    else this.streams.leave(commandMs)
+    this.#endCode(commandMs !== undefined)
     this.instance.retire()
     return this.mailbox.takeAll()
+  }
+
+  /** Discards the timers and waiting code of an interleaving worker, unless they still write responses. */
+  #endCode(hasMoved: boolean): void {
+    const scheduler = this.#events?.scheduler
+    if (!scheduler) return
+    scheduler.leave()
+    // An application ends with its process.
+    if (this.isApplication) return
+    const mayFinish = hasMoved && this.config.finishTimeoutMs !== undefined
+    if (mayFinish && this.streams.hasResponse()) this.streams.onEmpty = () => scheduler.close()
+    else scheduler.close()
   }
 
   /** Deletes the worker from the store, then drops it here. Mail that arrives meanwhile begins a new one. */
@@ -782,7 +836,7 @@ export class OpenWorker {
   /** The turn deleted the worker. Returns what happens when it is committed. */
   #resetAfterDelete(): Output {
     const stop = this.instance.restart()
-    this.streams.leave()
+    this.streams.abandon()
     const sessions = [...this.sessions.values()]
     const before = sessions.map(({ closing, isKnown }) => ({ closing, isKnown }))
     for (const session of sessions) {

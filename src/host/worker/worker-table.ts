@@ -76,7 +76,7 @@ export type ForgottenSleeper = Pick<Release, 'id' | 'epoch' | 'wakeMs'>
 interface WorkerTableDeps
   extends Pick<
     OpenWorkerDeps,
-    'committer' | 'clock' | 'log' | 'call' | 'connect' | 'list' | 'onDropped'
+    'committer' | 'clock' | 'log' | 'call' | 'connect' | 'list' | 'onDropped' | 'onCut'
   > {
   readonly store: Store
   readonly classes: ClassLoader
@@ -214,7 +214,7 @@ export class WorkerTable {
   add(id: WorkerId, workerClass: WorkerClass, state: LoadedState): OpenWorker {
     if (this.#fenced)
       throw new AriesError('ARIES_E_FENCED', 'this node has lost its lease in the store')
-    const { committer, clock, log, call, connect, list, onDropped } = this.#deps
+    const { committer, clock, log, call, connect, list, onDropped, onCut } = this.#deps
     const config = this.#deps.classes.configs.get(id.class)
     if (!config)
       throw new AriesError(
@@ -234,6 +234,7 @@ export class WorkerTable {
         call,
         ...(connect && { connect }),
         list,
+        onCut,
         onDropped: (dropped, why) => {
           this.remove(dropped)
           onDropped(dropped, why)

@@ -1,4 +1,4 @@
-import { workConcurrently } from '../../base/concurrency.ts'
+import { type StepAside, workWithWaits } from '../../base/concurrency.ts'
 import { AriesError, ERRORS, type ErrorCode, toAriesError } from '../../base/errors.ts'
 import { formatWorkerId } from '../../base/identity.ts'
 import { sleep, type World } from '../../base/world.ts'
@@ -6,6 +6,7 @@ import type { Mover } from '../placement/mover.ts'
 import type { HostProcess } from '../processes/host-process.ts'
 import type { Hosts } from '../processes/hosts.ts'
 import type { OpenEntry, OpenWorkers } from '../processes/open-workers.ts'
+import type { MoveWait, MoveWaits } from '../running-work/move-waits.ts'
 import type { Canary } from './canaries.ts'
 
 /** How often a failed move is tried before the worker stays. */
@@ -26,6 +27,7 @@ export interface DeployMovesDeps {
   readonly hosts: Hosts
   readonly open: OpenWorkers
   readonly mover: Mover
+  readonly waits: Pick<MoveWaits, 'begin'>
   readonly world: World
 }
 
@@ -33,6 +35,14 @@ interface DeployMovesInit {
   readonly concurrency: () => number
   /** Whether `Hurry` ends the process if its workers do not leave it. */
   readonly isHurried: (host: HostProcess) => boolean
+  /** Whether moves may wait for running work. */
+  readonly mayWait: () => boolean
+}
+
+/** How a move waits for the running work of its worker. */
+interface Waiting {
+  readonly wait: MoveWait | undefined
+  readonly stepAside: StepAside
 }
 
 /** Holds the reason why a deploy must stop. */
@@ -48,6 +58,13 @@ export class Stop {
   }
 }
 
+interface MovesTerms {
+  readonly stop?: Stop
+  readonly endsAtFailure?: boolean
+  readonly isUrgent?: boolean
+  readonly wait?: MoveWait | undefined
+}
+
 /** Moves the workers of a node into a process with newer code. */
 export class DeployMoves {
   readonly #deps: DeployMovesDeps
@@ -56,6 +73,11 @@ export class DeployMoves {
   constructor(deps: DeployMovesDeps, init: DeployMovesInit) {
     this.#deps = deps
     this.#init = init
+  }
+
+  /** The responses that run now keep their workers in place, unless the deploy stops. */
+  beginWait(stop: Stop): MoveWait | undefined {
+    return this.#deps.waits.begin(() => stop.why === undefined && this.#init.mayWait())
   }
 
   /** Workers in processes of an older generation. */
@@ -68,13 +90,18 @@ export class DeployMoves {
    * Moves one worker of each class first. One that does not start goes back, and a second one tries. If that
    * fails too, the deploy stops and all go back. Returns how many run the new code in the end.
    */
-  async canaries(classes: Canary[][], host: HostProcess, stop: Stop): Promise<number> {
+  async canaries(
+    classes: Canary[][],
+    host: HostProcess,
+    stop: Stop,
+    wait: MoveWait | undefined,
+  ): Promise<number> {
     const { hosts, open } = this.#deps
     const tried: OpenEntry[] = []
-    await workConcurrently(
+    await workWithWaits(
       this.#init.concurrency(),
       () => (stop.why === undefined ? classes.pop() : undefined),
-      (workers) => this.#tryClass(workers, host, { stop, tried }),
+      (workers, stepAside) => this.#tryClass(workers, host, { stop, tried, wait, stepAside }),
     )
     let moved = 0
     for (const worker of tried) {
@@ -88,7 +115,7 @@ export class DeployMoves {
   }
 
   /** Moves every worker of an older generation, several at a time. Returns how many were moved. */
-  async all(host: HostProcess, stop: Stop): Promise<number> {
+  async all(host: HostProcess, stop: Stop, wait?: MoveWait): Promise<number> {
     const { mover } = this.#deps
     let moved = 0
     let queue = waitingLast(this.old(host.generation))
@@ -102,13 +129,15 @@ export class DeployMoves {
       }
       return queue.pop()
     }
-    await workConcurrently(this.#concurrencyOf(queue), next, async (worker) => {
+    await workWithWaits(this.#concurrencyOf(queue), next, async (worker, stepAside) => {
       const { id } = worker
       const name = formatWorkerId(id)
       busy.add(name)
+      await wait?.untilFree(id, stepAside)
+      if (stop.why !== undefined) return
       const stays = await this.#move(worker, host, async () => {
         if (await mover.closeUndeclared(id)) return
-        await mover.moveInto(await this.#successor(worker, host), id)
+        await mover.moveInto(await this.#successor(worker, host), id, 'deploy', wait)
         moved++
       })
       if (stays !== undefined) stop.because(`${name} did not move: ${stays}`)
@@ -121,21 +150,23 @@ export class DeployMoves {
   async these(
     workers: readonly OpenEntry[],
     host: HostProcess,
-    { stop = new Stop(), endsAtFailure = false, isUrgent = false } = {},
+    { stop = new Stop(), endsAtFailure = false, isUrgent = false, wait }: MovesTerms = {},
   ): Promise<Map<string, string>> {
     const { mover } = this.#deps
     const stayed = new Map<string, string>()
     const queue = workers.toReversed()
     const isOver = (): boolean => stop.why !== undefined || (endsAtFailure && stayed.size > 0)
     const concurrency = isUrgent ? URGENT_CONCURRENCY : this.#concurrencyOf(workers)
-    await workConcurrently(
+    await workWithWaits(
       concurrency,
       () => (isOver() ? undefined : queue.pop()),
-      async (worker) => {
+      async (worker, stepAside) => {
         const { id } = worker
+        await wait?.untilFree(id, stepAside)
+        if (isOver()) return
         const why = await this.#move(worker, host, async () => {
           if (!(await mover.closeUndeclared(id)))
-            await mover.moveInto(await this.#successor(worker, host), id)
+            await mover.moveInto(await this.#successor(worker, host), id, 'deploy', wait)
         })
         if (why !== undefined) stayed.set(formatWorkerId(id), why)
       },
@@ -164,19 +195,25 @@ export class DeployMoves {
   async #tryClass(
     workers: readonly Canary[],
     host: HostProcess,
-    { stop, tried }: { readonly stop: Stop; readonly tried: OpenEntry[] },
+    {
+      stop,
+      tried,
+      wait,
+      stepAside,
+    }: Waiting & { readonly stop: Stop; readonly tried: OpenEntry[] },
   ): Promise<void> {
     let fault: string | undefined
     // An urgent deploy does not wait long for its canaries.
     const isOverdue = (): boolean => this.#deps.hosts.current?.generation === host.generation
     // The oldest workers first: their states have the longest history.
     for (const worker of workers) {
+      await wait?.untilFree(worker.id, stepAside)
       if (stop.why !== undefined || isOverdue()) return
       // Its old process has crashed, and it has opened with the new code.
       if (worker.host.generation === host.generation) continue
       worker.host.staysWhenEmpty = true
       tried.push(worker)
-      const failure = await this.#try(worker, host, stop)
+      const failure = await this.#try(worker, host, stop, wait)
       if (failure === undefined) return
       const isCodeFault = CODE_FAULTS.has(failure.code)
       if (failure.code === 'ARIES_E_NOT_OWNER' && isOverdue()) return
@@ -196,7 +233,12 @@ export class DeployMoves {
   }
 
   /** Has the worker start with the new code. Resolves with the error if that fails. */
-  async #try(worker: OpenEntry, host: HostProcess, stop: Stop): Promise<AriesError | undefined> {
+  async #try(
+    worker: OpenEntry,
+    host: HostProcess,
+    stop: Stop,
+    wait: MoveWait | undefined,
+  ): Promise<AriesError | undefined> {
     const { mover } = this.#deps
     const { id } = worker
     const name = formatWorkerId(id)
@@ -205,7 +247,7 @@ export class DeployMoves {
       `the worker ${name} is no longer on this node`,
     )
     const stays = await this.#move(worker, host, async () => {
-      failure = await mover.tryInto(await this.#successor(worker, host), id)
+      failure = await mover.tryInto(await this.#successor(worker, host), id, wait)
     })
     if (stays !== undefined) stop.because(`${name} did not move: ${stays}`)
     return failure
@@ -229,7 +271,12 @@ export class DeployMoves {
     const now = this.#deps.open.get(id)
     // After a crash of the old code, the worker may be in the next process with that code.
     if (!now || now.host.generation <= host.generation) return undefined
-    const stays = await this.#move(now, host, () => this.#deps.mover.moveInto(host, id))
+    const { hosts, mover } = this.#deps
+    // The process of an application with `stop-first` has ended, so another one starts.
+    const hasEnded = host.onlyWorker !== undefined && !host.isUsable
+    const stays = await this.#move(now, hasEnded ? now.host : host, async () =>
+      mover.moveInto(hasEnded ? await hosts.successor(id, host) : host, id),
+    )
     if (stays !== undefined) now.host.tell('release', { id })
     return stays
   }
@@ -255,6 +302,8 @@ export class DeployMoves {
         const { code, message } = toAriesError(error)
         // Later tries may fail on leftovers of the first one, such as a running `migrate`.
         why ||= message
+        // An application does not load. Each further try would run its code again.
+        if (code === 'ARIES_E_WORKER_FAILED') break
         if (FINAL_FAULTS.has(code)) {
           why = `${message}. ${ERRORS[code].todo}`
           break

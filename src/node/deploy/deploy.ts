@@ -219,7 +219,8 @@ export class Deploy {
         answer = await this.#holdWorkers(rollout, pool, answer)
       await rollout.beforeFirstShare()
       const next = hosts.siblings(host)
-      const tried = rollout.findCanaries().then((all) => moves.canaries(all, host, stop))
+      const wait = moves.beginWait(stop)
+      const tried = rollout.findCanaries().then((all) => moves.canaries(all, host, stop, wait))
       await rollout.briefly(tried)
       before = hosts.current
       if (stop.why === undefined) {
@@ -227,7 +228,7 @@ export class Deploy {
         await rollout.beforeAllWorkers()
         hosts.promote(host)
         await this.#deps.releases.finish()
-        moved = await moves.all(host, stop)
+        moved = await moves.all(host, stop, wait)
       }
       moved += await tried
       if (stop.why === undefined) await sleep(world.clock, PROBATION_MS)

@@ -44,6 +44,7 @@ export class Hurry {
   readonly #deps: HurryDeps
   readonly #init: HurryInit
   readonly #answers = new WeakMap<HostProcess, Answers>()
+  readonly #ending = new WeakSet<HostProcess>()
   #timer: TimerHandle | undefined
   #departures = 0
   #stuckMs = 0
@@ -78,7 +79,15 @@ export class Hurry {
   }
 
   #press(left: readonly HostProcess[]): void {
-    const { departures, hasStoreTrouble } = this.#deps
+    const { hosts, departures, hasStoreTrouble } = this.#deps
+    for (const host of hosts.all) {
+      if (!host.retiring || !hosts.stopsFirst(host) || this.#ending.has(host)) continue
+      // The other release waits for the end of this application.
+      this.#ending.add(host)
+      host.killAfter(BLOCKED_MS)
+    }
+    // An application moves when its new copy has loaded, which has its own time limit.
+    if (hosts.all.some(({ isLoadingApplication }) => isLoadingApplication)) this.renew()
     // Without the store, nothing can move, and nothing could open again.
     const isStuck = left.length > 0 && departures() === this.#departures && !hasStoreTrouble()
     this.#stuckMs = isStuck ? this.#stuckMs + ROUND_MS : 0
@@ -110,13 +119,13 @@ export class Hurry {
   }
 
   #end(host: HostProcess, why: string): void {
-    const { hosts, log } = this.#deps
+    const { log } = this.#deps
     if (host.stats.awake > 0) {
       log.warn(
         { host: host.id, workers: host.stats.awake },
         `a deploy ends a host process, because ${why}; its workers open again from the store, and their WebSockets close`,
       )
     }
-    hosts.discard(host)
+    host.cutOffAtOnce(`a deploy has ended their host process, because ${why}`)
   }
 }

@@ -1,3 +1,4 @@
+import { formatWorkerId } from '../../base/identity.ts'
 import { sleep } from '../../base/world.ts'
 import { keepsNode } from '../../config/classes.ts'
 import type { Config } from '../../config/schema.ts'
@@ -10,6 +11,7 @@ import type { HostProcess } from '../processes/host-process.ts'
 import type { OpenEntry } from '../processes/open-workers.ts'
 import type { PoolProcess } from '../processes/pool-process.ts'
 import type { Pools } from '../processes/pools.ts'
+import { GRACE_MS } from '../running-work/running-work.ts'
 import { type CanariesDeps, type Canary, findCanaries } from './canaries.ts'
 import { DeployMoves, type DeployMovesDeps, Stop } from './deploy-moves.ts'
 import type { FailedTurns } from './failed-turns.ts'
@@ -18,8 +20,6 @@ import type { NewerCode, NewerCodeDeps } from './newer-code.ts'
 import type { RunningCode } from './running-code.ts'
 import { checkStoredStates, type StoredStatesDeps } from './stored-states.ts'
 
-/** How long an old process may take to finish its running requests. */
-const GRACE_MS = 30_000
 /** How long the old code may take to tell the version of a class. Without an answer, the stored states are searched. */
 const VERSION_MS = { usual: 5_000, urgent: 1_000 }
 /** Enough for healthy canaries. An urgent deploy waits up to four times, and has 15 s in all. */
@@ -84,6 +84,7 @@ export class Rollout {
     this.#init = init
     this.moves = new DeployMoves(deps, {
       concurrency: () => init.config().move.concurrency,
+      mayWait: () => !this.isUrgent && this.#direction !== 'back',
       isHurried: (host) => this.isUrgent && this.#isLeft(host) && !deps.hasStoreTrouble(),
     })
     this.generation = deps.newerCode.beginDeploy(least)
@@ -178,6 +179,11 @@ export class Rollout {
     return version
   }
 
+  /** How long an old process may take to finish its running requests. */
+  get #graceMs(): number {
+    return this.#init.config().finishTimeoutMs ?? GRACE_MS
+  }
+
   get #loadTimeoutMs(): number {
     return this.#init.config().host.requestTimeoutMs
   }
@@ -264,7 +270,10 @@ export class Rollout {
   findCanaries(isPreferred: (worker: OpenEntry) => boolean = () => true): Promise<Canary[][]> {
     const { classes } = this.#init.config()
     const all = this.moves.old(this.generation)
-    const inOrder = [...all.filter(isPreferred), ...all.filter((worker) => !isPreferred(worker))]
+    // All other workers would wait for a canary that waits for its responses.
+    const rankOf = (worker: OpenEntry): number =>
+      2 * Number(!isPreferred(worker)) + Number(hasResponse(worker))
+    const inOrder = [0, 1, 2, 3].flatMap((rank) => all.filter((worker) => rankOf(worker) === rank))
     const old = Map.groupBy(inOrder, ({ id }) => id.class)
     return Promise.all(
       Array.from(classes.keys(), async (name) => {
@@ -291,14 +300,14 @@ export class Rollout {
     for (const old of hosts.serving) {
       if (old.generation >= this.generation) continue
       // A process that was retired without a time limit would run the old code for as long as a client likes.
-      if (old.retiring) old.killAfter(GRACE_MS)
+      if (old.retiring) old.killAfter(hosts.graceOf(old, this.#graceMs))
       else void this.#retire(old, host)
     }
   }
 
   /** Follows `acceptWorkers`. */
   acceptTasks(pool: PoolProcess): void {
-    this.#deps.pools.replace(pool, GRACE_MS)
+    this.#deps.pools.replace(pool, this.#graceMs)
     this.#deps.images.settle(this.generation)
   }
 
@@ -307,7 +316,7 @@ export class Rollout {
     const empty = async (): Promise<void> => {
       await this.moves.all(host, new Stop())
     }
-    await this.#deps.hosts.retire(old, { graceMs: GRACE_MS, empty })
+    await this.#deps.hosts.retire(old, { graceMs: this.#graceMs, empty })
   }
 
   /** New workers open in `before` again. New hosts end unless workers are left in them. */
@@ -316,16 +325,20 @@ export class Rollout {
     this.#direction = undefined
     for (const pool of pools.all) {
       if (pool.generation !== this.generation || pool.retiring) continue
-      if (hasServed || pool === pools.current) pools.withdraw(pool, GRACE_MS)
+      if (hasServed || pool === pools.current) pools.withdraw(pool, this.#graceMs)
       else pools.discard(pool)
     }
     hosts.giveUp(this.generation, before)
     // Includes processes that an earlier deploy left behind and that this one has emptied.
     for (const each of hosts.serving) {
       if (hosts.siblings().includes(each) || each.onlyWorker || each.retiring) continue
-      if (open.openIn(each).length === 0) void hosts.retire(each, { graceMs: GRACE_MS })
+      if (open.openIn(each).length === 0) void hosts.retire(each, { graceMs: this.#graceMs })
     }
     images.settle(hosts.generation, ...newerCode.generations)
     code.refused(this.#changedFiles)
   }
+}
+
+function hasResponse({ id, host }: OpenEntry): boolean {
+  return host.workers.get(formatWorkerId(id))?.staysFor === 'response'
 }

@@ -96,6 +96,11 @@ export class MemoryGuard {
     return `${what} is nearly full, with ${mib(use.memoryBytes)} of ${mib(use.memoryBytesMax)} MiB: ${REMEDY[this.#limit]}`
   }
 
+  /** Whether workers have to leave for the memory of the machine, and not for that of a heap. */
+  get isMachineFull(): boolean {
+    return this.machine !== undefined && isAbove(USHER.above, this.machine)
+  }
+
   isShort(host: HostProcess): boolean {
     return this.#short.has(host)
   }

@@ -166,7 +166,7 @@ export class Balancer {
         stateBytes: worker.stateBytes,
         ageMs: worker.ageMs,
         ...(worker.cannotMove !== undefined && { cannotMove: worker.cannotMove }),
-        stays: this.#init.classStays(worker.class),
+        stays: this.#init.classStays(worker.class) || worker.staysFor !== undefined,
         affinity: affinities.of(worker, worker.traffic),
       }))
   }

@@ -59,6 +59,7 @@ export class HostBalancer {
     if (needed < OVERLOADED && !this.#deps.hosts.byId(id)!.loopMean.isSettled) return []
     return workers
       .filter(({ known }) => !this.#init.classStays(known.class) && known.cannotMove === undefined)
+      .filter(({ known }) => known.staysFor === undefined)
       .map(({ known, loop }) => ({
         id: formatWorkerId(known),
         loop,

@@ -144,7 +144,8 @@ export class HostScaler {
     const { hosts, open, releases, log } = this.#deps
     const mayEmpty = ({ workers }: HostProcess): boolean =>
       Array.from(workers.all()).every(
-        (one) => !one.cannotMove && (one.asleep || !this.#init.classStays(one.class)),
+        (one) =>
+          !one.cannotMove && !one.staysFor && (one.asleep || !this.#init.classStays(one.class)),
       )
     const host = siblings
       .toSorted((a, b) => a.loop - b.loop)

@@ -2,12 +2,14 @@ import { AriesError, toAriesError } from '../../base/errors.ts'
 import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
 import type { Logger } from '../../base/log.ts'
 import type { Membership } from '../../gossip/types.ts'
+import type { MoveOrder } from '../../host/moves/moves.ts'
 import { loopsOf, withLoops } from '../../placement/cost.ts'
 import type { Decision } from '../../placement/types.ts'
 import type { Peers } from '../../wire/peers.ts'
 import type { MoveReport } from '../../wire/rpc.ts'
 import type { HostProcess } from '../processes/host-process.ts'
 import type { OpenWorkers } from '../processes/open-workers.ts'
+import type { MoveWait } from '../running-work/move-waits.ts'
 import type { Affinities } from './affinities.ts'
 import type { Placer } from './placer.ts'
 
@@ -35,6 +37,8 @@ interface MoverInit {
   readonly isAhead: (host: HostProcess) => boolean
   /** Whether the configuration declares the class. */
   readonly isDeclared: (className: string) => boolean
+  /** Whether the configuration has `finishTimeoutMs`. */
+  readonly mayFinish: () => boolean
   /** Whether the host processes of other nodes start with their first worker. */
   readonly hostsStartOnDemand: boolean
 }
@@ -80,9 +84,9 @@ export class Mover {
 
   /**
    * Throws `ARIES_E_MOVE_REFUSED` when the move could not begin, and `ARIES_E_MOVE_ABORTED` when the worker
-   * continues here after all. Does nothing when it is already on `to`.
+   * continues here after all. Does nothing when it is already on `to`. `wait`: the move gives way to running work.
    */
-  async move(id: WorkerId, to: string, decision: Decision): Promise<MoveReport> {
+  async move(id: WorkerId, to: string, decision: Decision, wait?: MoveWait): Promise<MoveReport> {
     const open = this.#deps.open.get(id)
     if (open && to === this.#init.node) return unmoved(id, to, open.epoch)
     const target = this.#target(to)
@@ -93,26 +97,31 @@ export class Mover {
     const hasOneHost = !load || loopsOf(withLoops(load)) === 1
     const isAhead = open !== undefined && this.#init.isAhead(open.host)
     if (shared && hasOneHost && !isAhead && !this.#init.hostsStartOnDemand)
-      return this.#run(id, target, decision)
+      return this.#run(id, target, decision, wait)
     const wish = { ...id, ...(shared && { shared }), ...(isAhead && { isAhead }) }
     const { port } = await this.#deps.peers.call(to, 'berth', wish)
-    return this.#run(id, { ...target, port }, decision)
+    return this.#run(id, { ...target, port }, decision, wait)
   }
 
   /** Moves the worker into another process of this node. */
-  moveInto(host: HostProcess, id: WorkerId, why: LocalReason = 'deploy'): Promise<MoveReport> {
+  moveInto(
+    host: HostProcess,
+    id: WorkerId,
+    why: LocalReason = 'deploy',
+    wait?: MoveWait,
+  ): Promise<MoveReport> {
     const { node, address } = this.#init
-    return this.#run(id, { node, host: address, port: host.port }, why)
+    return this.#run(id, { node, host: address, port: host.port }, why, wait)
   }
 
   /** Like `moveInto`, for a worker that tries the new code. Resolves when it has started, or with the error. */
-  async tryInto(host: HostProcess, id: WorkerId): Promise<AriesError | undefined> {
+  async tryInto(host: HostProcess, id: WorkerId, wait?: MoveWait): Promise<AriesError | undefined> {
     const schema = await this.#deps.open.get(id)?.host.call('schema', { class: id.class })
     const trial = host
       .call('trial', { id, schema: schema ?? [] })
       .then(() => undefined, toAriesError)
     try {
-      await this.moveInto(host, id)
+      await this.moveInto(host, id, 'deploy', wait)
     } catch (error) {
       host.tell('release', { id })
       throw error
@@ -120,7 +129,12 @@ export class Mover {
     return trial
   }
 
-  async #run(id: WorkerId, target: Target, cause: Decision | LocalReason): Promise<MoveReport> {
+  async #run(
+    id: WorkerId,
+    target: Target,
+    cause: Decision | LocalReason,
+    wait: MoveWait | undefined,
+  ): Promise<MoveReport> {
     const [decision, why] = typeof cause === 'string' ? [undefined, cause] : [cause, cause.why]
     const name = formatWorkerId(id)
     const to = target.node
@@ -132,8 +146,11 @@ export class Mover {
     this.#moving.set(name, to)
     try {
       // A deploy and a drain would get stuck on a worker that stays.
-      const awaitsTurn = why === 'deploy' || why === 'drain'
-      const report = await source.call('move', { id, to: target, awaitsTurn })
+      const order = { id, to: target, awaitsTurn: why === 'deploy' || why === 'drain' }
+      const isOptional = why === 'rebalance' || why === 'retire'
+      const report = await (isOptional
+        ? this.#moveUnlessBusy(source, order)
+        : moveWhenFree(source, order, wait))
       this.#done++
       if (decision) this.#deps.placer.remember(id, decision)
       const isForBalance = !decision && why !== 'deploy'
@@ -162,6 +179,15 @@ export class Mover {
     }
   }
 
+  /** A response may have begun since the last report of the host. A known one has not counted, as against `pin`. */
+  async #moveUnlessBusy(source: HostProcess, order: MoveOrder): Promise<MoveReport> {
+    const isKnown = source.workers.get(formatWorkerId(order.id))?.staysFor !== undefined
+    const isPatient = this.#init.mayFinish() && !isKnown
+    const report = await source.call('move', { ...order, isPatient })
+    if (!report) throw refused('the worker has begun a long response')
+    return report
+  }
+
   #target(to: string): Target {
     const member = this.#deps.membership.member(to)
     if (member?.role !== 'node') {
@@ -177,6 +203,19 @@ export class Mover {
     const port = member.meta.hostPorts[0]
     if (port === undefined) throw refused(`node ${to} has no host process now`)
     return { node: to, host: member.host, port }
+  }
+}
+
+async function moveWhenFree(
+  source: HostProcess,
+  order: MoveOrder,
+  wait: MoveWait | undefined,
+): Promise<MoveReport> {
+  for (;;) {
+    const patience = { commandAgeMs: wait?.ageMs, isPatient: wait?.isPatient }
+    const report = await source.call('move', { ...order, ...patience })
+    if (report) return report
+    await wait?.wait(order.id)
   }
 }
 

@@ -8,14 +8,17 @@ import type { MemberCredentials } from '../../base/keys.ts'
 import type { Logger } from '../../base/log.ts'
 import { ownFilesForChild } from '../../base/own-files.ts'
 import { type Arguments, type MethodName, Port, type Result } from '../../base/port.ts'
-import type { World } from '../../base/world.ts'
+import { sleep, type World } from '../../base/world.ts'
 import { environmentForCode } from '../../config/environment.ts'
 import { DEV } from '../../config/running.ts'
-import type { ChildMethods } from '../../host/control/child-ipc.ts'
+import type { ChildMethods, ResponseQuery } from '../../host/control/child-ipc.ts'
 import type { StartDeps } from './code-images.ts'
 
 /** A start takes half a second on an idle machine, and much longer on a busy or swapping one. */
 export const READY_TIMEOUT_MS = 60_000
+
+/** A process that has not counted its responses in this time is blocked, or short of CPU time. */
+const ANSWER_MS = 500
 
 /** Descriptor of the code image in a child process, whose first argument says whether there is one. */
 const IMAGE_FILE = 4
@@ -160,9 +163,18 @@ export class Child<Methods> {
         { role, graceMs },
         'a child process of the node did not finish in time and is killed, so its running requests fail',
       )
-      this.kill()
+      this.onOverdue(graceMs)
     })
     void this.#ended.promise.then(() => kill.cancel())
+  }
+
+  protected onOverdue(_graceMs: number): void {
+    this.kill()
+  }
+
+  /** Resolves when the process has ended. */
+  get ended(): Promise<unknown> {
+    return this.#ended.promise
   }
 
   #fork(): ChildProcess {
@@ -225,7 +237,7 @@ export class Child<Methods> {
 }
 
 /** A host or a pool: it runs one generation of the authors' code, and listens for requests. */
-export class ServerProcess<Methods extends ChildMethods> extends Child<Methods> {
+export abstract class ServerProcess<Methods extends ChildMethods> extends Child<Methods> {
   /** Counted from 1. */
   readonly generation: number
   /** Why modules of authors do not load in the process. */
@@ -233,10 +245,45 @@ export class ServerProcess<Methods extends ChildMethods> extends Child<Methods> 
   /** The process is about to end: it gets no new work, and its end is no crash. */
   retiring = false
   readonly #server = this as unknown as Child<ChildMethods>
+  readonly #deps: StartDeps
+  /** The question for responses that the process has not answered yet. */
+  #asking: Promise<unknown> | undefined
+  #isCutOff = false
 
   constructor(deps: StartDeps, generation: number, init: ChildInit) {
     super(deps, init)
+    this.#deps = deps
     this.generation = generation
+  }
+
+  /** The running responses in its last report. */
+  protected abstract get reportedResponses(): number
+
+  /** The number of running responses that the query selects. Undefined: the process does not answer. */
+  async responses(query: ResponseQuery): Promise<number | undefined> {
+    const late = sleep(this.#deps.world.clock, ANSWER_MS).then(() => undefined)
+    // Questions must not pile up in front of a blocked process.
+    if (this.#asking && (await Promise.race([this.#asking, late])) === undefined) return undefined
+    const asking = this.#server.call('responses', query).catch(() => 0)
+    this.#asking = asking
+    return Promise.race([asking, late])
+  }
+
+  /** Kills the process, and counts its responses. `why` completes "were cut, because". */
+  async cutOff(why: string): Promise<void> {
+    this.cutOffAtOnce(why, await this.responses({ ageMsMin: 0 }))
+  }
+
+  /** Like `cutOff`, for a process that may not answer. */
+  cutOffAtOnce(why: string, responses = this.reportedResponses): void {
+    if (!this.#isCutOff) this.#deps.onCut?.(responses, why)
+    this.#isCutOff = true
+    this.retiring = true
+    this.kill()
+  }
+
+  protected override onOverdue(graceMs: number): void {
+    void this.cutOff(`their process had to end after ${graceMs} ms`)
   }
 
   /** True while the process listens and is not about to end. */

@@ -14,6 +14,8 @@ export interface StartDeps {
   readonly world: World
   /** Variables that a process gets besides those of the node. */
   readonly environment?: () => NodeJS.ProcessEnv
+  /** Counts responses that a process has cut, or that end with it. `why` completes "were cut, because". */
+  readonly onCut?: (count: number, why: string) => void
   /** Gets what the processes of a generation have counted. */
   readonly onTurns?: (generation: number, tallies: readonly Tally[]) => void
 }

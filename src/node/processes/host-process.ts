@@ -42,6 +42,7 @@ const NO_TOTALS: HostTotals = {
   liveHeapBytes: 0,
   collections: 0,
   requests: 0,
+  responses: 0,
   connections: 0,
   ioBytesPerSecond: 0,
 }
@@ -140,6 +141,10 @@ export class HostProcess extends ServerProcess<HostMethods> {
   sentSince = 0
   readonly loopMean = new LoopMean()
   rehearsing = false
+  /** One of its classes is of `workerFromNode`. */
+  hasApplication = false
+  /** A move waits for that application to load here. */
+  isLoadingApplication = false
   /** The process crashed because of the code in it, or had to be killed because of it. */
   crashed = false
   /** It was killed because a turn blocked it beyond every time limit. */
@@ -225,10 +230,19 @@ export class HostProcess extends ServerProcess<HostMethods> {
         if (samples) events.sampled?.(this, samples)
       },
       'store-trouble': ({ trouble }) => events.storeTrouble(trouble),
+      cut: ({ count, why }) => deps.onCut?.(count, why),
+      application: ({ isLoading }) => {
+        this.hasApplication = true
+        this.isLoadingApplication = isLoading
+      },
       limit: addLimitCount,
       turns: ({ tallies }) => deps.onTurns?.(init.generation, tallies),
       printed: ({ lines }) => events.printed(lines),
     })
+  }
+
+  protected get reportedResponses(): number {
+    return this.stats.responses
   }
 
   get heap(): MemoryUse {
@@ -408,7 +422,8 @@ export class HostProcess extends ServerProcess<HostMethods> {
   }
 
   #down(how: string, ranMs: number, signal: NodeJS.Signals | null): void {
-    this.crashed ||= CRASHES.has(signal)
+    const hasExited = signal === null && this.hasApplication && !this.retiring
+    this.crashed ||= CRASHES.has(signal) || (hasExited && this.onlyWorker !== undefined)
     // V8 aborts when the heap is full. Only its output tells that from an abort of native code.
     if (signal === 'SIGABRT') {
       limitReached(

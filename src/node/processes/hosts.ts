@@ -4,7 +4,7 @@ import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
 import { memoryBytesMax } from '../../base/resources.ts'
 import { sleep } from '../../base/world.ts'
 import { isIsolated } from '../../config/classes.ts'
-import type { Config } from '../../config/schema.ts'
+import type { ClassConfig, Config } from '../../config/schema.ts'
 import { HOST_PORTS_MAX } from '../../gossip/packet.ts'
 import type { HostSetup } from '../../host/control/child-ipc.ts'
 import type { HostMethods } from '../../host/main.ts'
@@ -21,6 +21,8 @@ import { KnownWorkers } from './worker-view.ts'
 
 /** For how many crashed processes the replacement is remembered. */
 const REPLACEMENTS_MAX = 64
+/** A host ends by itself when the time of its application is over. The node kills only a host that is blocked. */
+const EXIT_MARGIN_MS = 2_000
 
 interface HostsInit {
   /** The setup of a process that is started now. */
@@ -100,7 +102,8 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
         if (this.quarantine.has(id)) host.tell('kill-first')
         return host
       },
-      retire: (host) => void this.retire(host),
+      retire: (host) => this.#retireIsolated(host),
+      stopsFirst: (host) => this.stopsFirst(host),
       max: isolatedHostsMax(memoryBytesMax()),
     })
     this.#isDormant = init.startsOnDemand
@@ -293,6 +296,29 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
     return this.isIsolated(id) ? this.#isolated.replace(id, host.generation) : host
   }
 
+  /** The options of the application that has the process to itself, and gets SIGTERM before the process ends. */
+  applicationOf({ onlyWorker, hasApplication }: HostProcess): ClassConfig | undefined {
+    const config = hasApplication ? this.#init.classes().get(onlyWorker?.class ?? '') : undefined
+    return isIsolated(config) && config?.lifecycle !== 'embedded' ? config : undefined
+  }
+
+  /** Whether the next copy of its application waits for the end of the process. */
+  stopsFirst(host: HostProcess): boolean {
+    return this.applicationOf(host)?.lifecycle === 'stop-first'
+  }
+
+  override graceOf(host: HostProcess, graceMs: number): number {
+    const stopMs = this.applicationOf(host)?.stopTimeoutMs
+    if (stopMs === undefined) return graceMs
+    return stopMs + EXIT_MARGIN_MS + (this.stopsFirst(host) ? 0 : graceMs)
+  }
+
+  #retireIsolated(host: HostProcess): void {
+    if (!this.stopsFirst(host)) void this.retire(host)
+    // Requests wait for its end.
+    else void this.retire(host, { graceMs: this.graceOf(host, 0), lingerMs: 0 })
+  }
+
   /** The worker is now in the process, or has left it. */
   workerOpenedOrClosed(host: HostProcess, isOpen: boolean): void {
     if (!this.#hasHadWorker) {
@@ -393,7 +419,10 @@ export class Hosts extends Supervisor<HostMethods, HostProcess> {
   protected create(generation: number, onlyWorker?: WorkerId): HostProcess {
     const config = onlyWorker && this.#init.classes().get(onlyWorker.class)
     const memoryMb = config?.memoryMb ?? this.#init.memoryMb
-    const setup = this.#init.setup(++this.#lastId, generation)
+    const setup = {
+      ...this.#init.setup(++this.#lastId, generation),
+      isIsolated: Boolean(onlyWorker),
+    }
     return new HostProcess(
       this.deps,
       { setup, generation, memoryMb, ...(onlyWorker && { onlyWorker }) },

@@ -26,6 +26,8 @@ interface IsolatedHostsInit {
   readonly start: (worker: WorkerId, generation: number) => Promise<HostProcess>
   /** Ends a process that its worker has left, after pending requests are answered. */
   readonly retire: (host: HostProcess) => void
+  /** Whether its worker must not start again before the process has ended. */
+  readonly stopsFirst: (host: HostProcess) => boolean
   /** The most processes at a time. A deploy may start replacements beyond it. */
   readonly max: number
 }
@@ -60,7 +62,7 @@ export class IsolatedHosts {
         const words = `this node already runs its maximum of ${this.#init.max} processes for workers with \`isolation: process\``
         return Promise.reject(new AriesError('ARIES_E_NO_TARGET', words))
       }
-      starting = this.#start(id, generation).finally(() => this.#starting.delete(name))
+      starting = this.#startAfterOld(id, generation).finally(() => this.#starting.delete(name))
       this.#starting.set(name, starting)
     }
     return starting
@@ -83,7 +85,7 @@ export class IsolatedHosts {
   /** The worker has left the process, or never arrived. */
   left(host: HostProcess): void {
     this.used(host)
-    if (host.retiring || host.staysWhenEmpty) return
+    if (host.retiring || (host.staysWhenEmpty && !this.#init.stopsFirst(host))) return
     this.#forget(host)
     if (host.port !== 0) this.#finishing.set(host, this.#world.clock.nowMs())
     this.#init.retire(host)
@@ -117,6 +119,15 @@ export class IsolatedHosts {
     const beforeMs = this.#world.clock.nowMs() - FINISHING_UNCOUNTED_MS
     const lasting = Array.from(this.#finishing.values()).filter((leftMs) => leftMs < beforeMs)
     return this.#hosts.size + this.#starting.size + lasting.length
+  }
+
+  /** An application that has fallen asleep may still be saving. */
+  async #startAfterOld(id: WorkerId, generation: number): Promise<HostProcess> {
+    const name = formatWorkerId(id)
+    for (const host of this.#finishing.keys()) {
+      if (formatWorkerId(host.onlyWorker!) === name && this.#init.stopsFirst(host)) await host.ended
+    }
+    return this.#start(id, generation)
   }
 
   async #start(id: WorkerId, generation: number): Promise<HostProcess> {

@@ -64,4 +64,8 @@ export class PoolProcess extends ServerProcess<PoolMethods> {
       },
     })
   }
+
+  protected get reportedResponses(): number {
+    return this.stats.requests
+  }
 }

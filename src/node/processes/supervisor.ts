@@ -13,6 +13,12 @@ const LINGER_MS = 2_000
 /** How much later a spare is started: that takes a core for a second, which workers need at first. */
 const SPARE_DELAY_MS = 1_000
 
+interface RetireTerms {
+  readonly graceMs?: number
+  readonly empty?: () => Promise<void>
+  readonly lingerMs?: number
+}
+
 interface ProcessKind {
   readonly role: 'host' | 'pool'
   /** What its processes listen for, in the error about a port that is not available. */
@@ -118,7 +124,14 @@ export abstract class Supervisor<Methods extends ChildMethods, P extends ServerP
     this.isStopping = true
     this.#nextStart?.cancel()
     this.#listener?.close()
-    await Promise.all(this.all.map((process) => process.stop(graceMs, keepsSessions)))
+    const stop = (process: P): Promise<void> =>
+      process.stop(keepsSessions ? this.graceOf(process, graceMs) : graceMs, keepsSessions)
+    await Promise.all(this.all.map(stop))
+  }
+
+  /** How long the process may take to end if its responses get `graceMs`. */
+  graceOf(_process: P, graceMs: number): number {
+    return graceMs
   }
 
   /** New work goes to that process from now on, unless it has ended meanwhile. */
@@ -153,11 +166,11 @@ export abstract class Supervisor<Methods extends ChildMethods, P extends ServerP
    */
   async retire(
     process: P,
-    { graceMs, empty }: { graceMs?: number; empty?: () => Promise<void> } = {},
+    { graceMs, empty, lingerMs = LINGER_MS }: RetireTerms = {},
   ): Promise<void> {
     process.retiring = true
     this.#kind.onPortsChanged()
-    await sleep(this.deps.world.clock, LINGER_MS)
+    await sleep(this.deps.world.clock, lingerMs)
     await empty?.()
     if (!this.isStopping) await process.stop(graceMs)
   }

@@ -57,6 +57,8 @@ export class Course {
     const hasStoreTrouble = this.#present.some((report) => report?.hasStoreTrouble)
     if (isReached && !hasStoreTrouble) this.#stageMs += elapsedMs
     if (hasStoreTrouble) this.#info = { ...this.#info, waitsFor: 'the store' }
+    else if (!isReached && this.#present.some((report) => report?.isWaiting))
+      this.#info = { ...this.#info, waitsFor: 'running responses (finishTimeoutMs)' }
     if (isAtLeast(this.#info.stage, 'undoing-tasks')) this.#end(reports, isReached)
     else this.#judge(hasStoreTrouble ? [] : reports, isReached && !hasStoreTrouble, nowMs)
     return this.#order(nowMs)
@@ -78,6 +80,7 @@ export class Course {
       oneWay: joined('oneWay'),
       migrated: joined('migrated'),
       added: joined('added'),
+      applications: joined('applications'),
     }
   }
 
@@ -117,7 +120,7 @@ export class Course {
     const plan = this.#plan
     const index = plan.findIndex(([planned]) => planned === stage)
     const dueMs = plan[index]?.[1] ?? 0
-    const { oneWay, migrated, added } = this.#release
+    const { oneWay, migrated, added, applications } = this.#release
     // A suspicion must not be put off until there is no way back.
     const extraMs = stage === 'share' && oneWay.length > 0 ? durationMs : 0
     const circumstances = {
@@ -126,6 +129,7 @@ export class Course {
       mayProbe: stage !== 'starting' && this.#stageMs <= dueMs + extraMs,
       oneWay,
       added,
+      applications,
     }
     const finding = this.#verdict.round(reports, circumstances, nowMs) ?? this.#failure()
     const laterMs = plan.slice(index + 1).reduce((sum, [, ms]) => sum + ms, 0)

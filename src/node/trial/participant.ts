@@ -40,6 +40,8 @@ export interface ParticipantInit {
   /** See `Node.readFiles`. */
   readonly readFiles: () => Promise<void>
   readonly hasStoreTrouble: () => boolean
+  /** Whether moves wait for running responses. */
+  readonly isWaiting: () => boolean
 }
 
 export class Participant {
@@ -127,6 +129,7 @@ export class Participant {
       follows: { leader, term, stage, ...(finding && { finding }) },
       ...(reached && { reached }),
       ...(failure !== undefined && { failure }),
+      ...(this.#init.isWaiting() && { isWaiting: true }),
       ...(this.codes?.isFinal && { isFinal: true }),
       hasStoreTrouble: this.#init.hasStoreTrouble(),
       ...(this.#release && { release: this.#release }),

@@ -109,6 +109,8 @@ export class Suspicion {
     how: {
       isTask: boolean
       isOneWay: boolean
+      /** A move restarts its workers, so they are judged like those that cannot return. */
+      isApplication?: boolean
       /** Without turns of the old code, the new code is judged by itself. */
       mayBeNew: boolean
       mayProbe: boolean
@@ -129,9 +131,12 @@ export class Suspicion {
     if (!suspicious) return false
     const rateMin = toleratedRate(this.#rateMin)
     const isLatency = this.measure === 'latency'
-    const isFromStart = this.#streaks.get('')?.all === this.#newTurns
+    // An application can be undone, so its trouble counts even if some first turns went well.
+    const startPart = how.isApplication ? 1 / 2 : 1
+    const isFromStart = (this.#streaks.get('')?.all ?? -1) >= startPart * this.#newTurns
+    const isOneWay = how.isOneWay || how.isApplication === true
     this.probe ??= new Probe(
-      { ...how, isLatency, isFromStart, isOfNewWork, suspicious, history, rateMin },
+      { ...how, isOneWay, isLatency, isFromStart, isOfNewWork, suspicious, history, rateMin },
       nowMs,
     )
     // The old code may not know the class, or have no handler for the event.

@@ -15,6 +15,7 @@ import type { Rollout, RolloutDeps } from '../deploy/rollout.ts'
 import type { HostProcess } from '../processes/host-process.ts'
 import type { OpenEntry } from '../processes/open-workers.ts'
 import type { PoolProcess } from '../processes/pool-process.ts'
+import type { MoveWait } from '../running-work/move-waits.ts'
 import { firstShare, isDrawn, SHARE_DIVISOR } from './first-share.ts'
 import type { Observer } from './observer.ts'
 
@@ -49,6 +50,12 @@ export class TwoCodes {
   /** By class: the workers that a comparison has drawn. */
   readonly #compared = new Map<string, readonly string[]>()
   readonly #moving = new Set<string>()
+  /** Ends the moves of probes. */
+  readonly #probes = new Stop()
+  /** Ends the moves of the canaries, which may have waited for responses. */
+  #canaries: Stop | undefined
+  /** Classes whose workers a move restarts. Each worker gets the new code once, and the old code once if that is undone. */
+  #applications: readonly string[] = []
 
   constructor(deps: TwoCodesDeps, init: TwoCodesInit) {
     this.#deps = deps
@@ -92,8 +99,7 @@ export class TwoCodes {
     const isLot = isDrawn(name, this.#init.id)
     const host = this.#host?.isUsable ? this.#host : undefined
     if (this.#stage === 'share') return isLot || this.#share.has(name) ? host : undefined
-    const isCompared =
-      this.#placements.compared.includes(id.class) && !this.#oneWay.includes(id.class)
+    const isCompared = this.#placements.compared.includes(id.class) && this.#mayCompare(id.class)
     if (!isLot || !isCompared) return host
     this.#sentBack.add(name)
     return this.#runningOldHost
@@ -105,6 +111,7 @@ export class TwoCodes {
     const { host, pool, migrated } = await rollout.start(ownStatesOnly)
     this.#host = host
     this.#pool = pool
+    this.#applications = await host.call('applications')
     const classes = [...config().classes.keys()]
     return {
       fingerprint: rollout.fingerprint,
@@ -113,6 +120,7 @@ export class TwoCodes {
       oneWay: this.#oneWay,
       migrated,
       added: rollout.added,
+      applications: this.#applications,
     }
   }
 
@@ -127,13 +135,15 @@ export class TwoCodes {
     await (stage === 'share' ? rollout.beforeFirstShare() : rollout.beforeAllWorkers())
     if (this.stop.why !== undefined) return
     this.#stage = stage
-    if (stage === 'share') return this.#moveFirstShare(first)
+    const wait = rollout.moves.beginWait(this.stop)
+    if (stage === 'share') return this.#moveFirstShare(first, wait)
     if (hosts.current?.generation !== rollout.generation) hosts.promote(this.#host)
     await releases.finish()
     await this.#moveAll(
       rollout.moves
         .old(rollout.generation)
         .filter(({ id }) => !this.#sentBack.has(formatWorkerId(id))),
+      wait,
     )
   }
 
@@ -155,7 +165,8 @@ export class TwoCodes {
 
   /** No more tasks and workers get the new code. */
   recall(): void {
-    this.stop.because('the trial is undone')
+    for (const stop of [this.stop, this.#probes, this.#canaries])
+      stop?.because('the trial is undone')
     this.#init.rollout.turnBack()
     this.#stage = 'undoing'
     this.#placements = { onOld: [], onNew: [], compared: [] }
@@ -163,10 +174,9 @@ export class TwoCodes {
 
   /** Ends new hosts that are blocked. Their workers open with the old code. */
   endBlockedHosts(): void {
-    const { hosts } = this.#deps
-    for (const host of hosts.serving) {
+    for (const host of this.#deps.hosts.serving) {
       if (host.generation === this.#init.rollout.generation && host.silentMs >= BLOCKED_MS)
-        hosts.discard(host)
+        host.cutOffAtOnce('the code on trial has blocked their host process')
     }
   }
 
@@ -194,6 +204,7 @@ export class TwoCodes {
     const { rollout } = this.#init
     this.#placements = { onOld: [], onNew: [], compared: [] }
     this.#sentBack.clear()
+    this.#probes.because('the trial is accepted')
     // The other nodes have accepted the code, so there is no way back. A worker that has not moved is tried again.
     await this.enter('accepted', []).catch(() => undefined)
     if (!this.isComplete)
@@ -204,7 +215,7 @@ export class TwoCodes {
     rollout.acceptTasks(this.#pool!)
   }
 
-  async #moveFirstShare(first: readonly string[]): Promise<void> {
+  async #moveFirstShare(first: readonly string[], wait: MoveWait | undefined): Promise<void> {
     const { hosts, open } = this.#deps
     const { rollout } = this.#init
     const isRepeated = this.#share.size > 0
@@ -213,14 +224,15 @@ export class TwoCodes {
     const entries = (names: Iterable<string>): OpenEntry[] =>
       Array.from(names).flatMap((name) => open.get(parseWorkerId(name)) ?? [])
     // The other workers may need the migrations when they start.
-    await this.#moveAll(entries(first))
+    await this.#moveAll(entries(first), wait)
     if (!isRepeated) {
       const canaries = await rollout.findCanaries(({ id }) => this.#share.has(formatWorkerId(id)))
       const stop = new Stop()
+      this.#canaries = stop
       const untried = canaries.filter(
         ([one]) => !first.some((name) => parseWorkerId(name).class === one?.id.class),
       )
-      await rollout.moves.canaries(untried, this.#host!, stop)
+      await rollout.moves.canaries(untried, this.#host!, stop, wait)
       if (stop.why !== undefined) throw new Error(stop.why)
     }
     await rollout.afterCanaries()
@@ -228,7 +240,7 @@ export class TwoCodes {
     const stranded = rollout.moves
       .old(rollout.generation)
       .filter(({ host }) => host.generation > hosts.generation)
-    await this.#moveAll([...new Set([...entries(this.#share), ...stranded])])
+    await this.#moveAll([...new Set([...entries(this.#share), ...stranded])], wait)
   }
 
   #chooseShare(): string[] {
@@ -244,7 +256,11 @@ export class TwoCodes {
           name,
           kinds,
           isUnfit: Boolean(
-            seen?.hasFailed || figures?.frozen || figures?.vacant || figures?.cannotMove,
+            seen?.hasFailed ||
+              figures?.frozen ||
+              figures?.vacant ||
+              figures?.cannotMove ||
+              figures?.staysFor === 'response',
           ),
         }
       })
@@ -252,17 +268,20 @@ export class TwoCodes {
     })
   }
 
-  async #moveAll(workers: readonly OpenEntry[]): Promise<void> {
+  async #moveAll(workers: readonly OpenEntry[], wait: MoveWait | undefined): Promise<void> {
     const { moves, generation } = this.#init.rollout
     const old = workers.filter(({ host }) => host.generation !== generation)
-    const [stayed] = await moves.these(old, this.#host!, { stop: this.stop, endsAtFailure: true })
+    const [stayed] = await moves.these(old, this.#host!, {
+      stop: this.stop,
+      endsAtFailure: true,
+      wait,
+    })
     if (stayed) throw new Error(`${stayed[0]} did not move: ${stayed[1]}`)
   }
 
   /** A twentieth of the busy workers of each class that is compared. During the first share, the old code has enough. */
   #comparedWorkers({ compared, onNew }: Placements): string[] {
-    const classes =
-      this.#stage === 'share' ? [] : compared.filter((name) => !this.#oneWay.includes(name))
+    const classes = this.#stage === 'share' ? [] : compared.filter((name) => this.#mayCompare(name))
     for (const name of this.#compared.keys())
       if (!classes.includes(name)) this.#compared.delete(name)
     for (const name of classes) {
@@ -271,7 +290,10 @@ export class TwoCodes {
         .sample(0)
         .filter(
           (worker) =>
-            worker.class === name && !worker.cannotMove && !onNew.includes(formatWorkerId(worker)),
+            worker.class === name &&
+            !worker.cannotMove &&
+            !worker.staysFor &&
+            !onNew.includes(formatWorkerId(worker)),
         )
         .map((worker) => ({
           name: formatWorkerId(worker),
@@ -295,10 +317,16 @@ export class TwoCodes {
     if (isThere || !this.#host?.isUsable) return
     if (side === 'old') this.#sentBack.add(name)
     this.#moving.add(name)
+    const { moves } = this.#init.rollout
+    const stop = this.#probes
     void (side === 'old' ? this.#old() : Promise.resolve(this.#host))
-      .then((host) => this.#init.rollout.moves.these([worker], host))
+      .then((host) => moves.these([worker], host, { stop, wait: moves.beginWait(stop) }))
       .catch(() => undefined)
       .finally(() => this.#moving.delete(name))
+  }
+
+  #mayCompare(className: string): boolean {
+    return !this.#oneWay.includes(className) && !this.#applications.includes(className)
   }
 
   get #oneWay(): string[] {

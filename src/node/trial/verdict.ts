@@ -59,6 +59,7 @@ export interface Circumstances {
   readonly mayProbe: boolean
   /** Classes whose workers cannot return to the old code. */
   readonly oneWay: readonly string[]
+  readonly applications?: readonly string[]
   /** Classes and tasks that the old release lacks. An old process that gets their work loads the new code for it. */
   readonly added?: readonly string[]
 }
@@ -79,7 +80,14 @@ export class Verdict {
     circumstances: Circumstances,
     nowMs: number,
   ): Finding | undefined {
-    const { isFirstShare, isChanging, mayProbe, oneWay, added = [] } = circumstances
+    const {
+      isFirstShare,
+      isChanging,
+      mayProbe,
+      oneWay,
+      added = [],
+      applications = [],
+    } = circumstances
     if (this.#isSurge(reports, isFirstShare, nowMs) || isChanging) this.#warmMs = nowMs + WARM_UP_MS
     for (const side of ['old', 'new'] as const) {
       for (const { node, tallies } of reports)
@@ -103,7 +111,9 @@ export class Verdict {
       }
       // Every task and class can take requests, but the old class may have no handler for other events.
       const mayBeNew = added.includes(group.name) || !['request', 'task'].includes(group.kind)
-      const how = { isTask: group.kind === 'task', isOneWay, mayBeNew, mayProbe, taken }
+      const isTask = group.kind === 'task'
+      const isApplication = !isTask && applications.includes(group.name)
+      const how = { isTask, isOneWay, isApplication, mayBeNew, mayProbe, taken }
       const convicting = group.suspicions.find((suspicion) => suspicion.round(nowMs, how))
       if (convicting) return findingOf(group, convicting)
     }

@@ -34,7 +34,7 @@ interface InstanceSchedulerDeps {
 
 export class InstanceScheduler implements EventScheduler {
   readonly gate: Gate = new Gate()
-  onClose?: () => void
+  onClose?: (() => void) | undefined
   /** How many blocks run or wait for others. */
   blocks = 0
   transactions = 0
@@ -179,6 +179,12 @@ export class InstanceScheduler implements EventScheduler {
 
   reset(error: unknown): void {
     if (!this.#isClosed) this.#deps.reset(error)
+  }
+
+  /** The worker is no longer here, but its code goes on until `close`. */
+  leave(): void {
+    this.onClose?.()
+    this.onClose = undefined
   }
 
   /** The instance was replaced, or the worker is no longer here. Waiting code never continues. */

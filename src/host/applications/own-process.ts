@@ -1,0 +1,97 @@
+/** Signals an application that has a process to itself, and lets it end that process: see docs/internals/applications.md. */
+import { setTimeout } from 'node:timers/promises'
+import type { Logger } from '../../base/log.ts'
+import { type Clock, sleep } from '../../base/world.ts'
+import type { ClassConfig } from '../../config/schema.ts'
+import type { Host } from '../host.ts'
+
+/** Requests that fronts have sent before they heard of the end are passed on first: the application may exit at once. */
+const SETTLE_MS = 100
+/** Time for the `close` handlers of an application that ignores the signal. A process manager would give it none. */
+const UNHANDLED_MS = 2_000
+/** At an exit, the last bytes that the application has written may still be on their way through the host. */
+const FLUSH_MS = 1_000
+const REST_MS = 50
+
+interface OwnProcessDeps {
+  readonly host: Host
+  readonly clock: Clock
+  readonly log: Logger
+  /** Closes what keeps the event loop of an idle host alive, except its calls to workers. */
+  readonly release: () => Promise<void>
+  readonly exit: (code?: number | string | null) => never
+}
+
+export class OwnProcess {
+  readonly #deps: OwnProcessDeps
+  #isSignalled = false
+  /** The application has removed its handler and raised the signal again, as Nest does, to end in the default way. */
+  readonly #raisedAgain = Promise.withResolvers<void>()
+
+  constructor(deps: OwnProcessDeps) {
+    this.#deps = deps
+  }
+
+  /** The host's own listener, which keeps the signal from ending the process. */
+  onSignal(): void {
+    if (this.#isSignalled && !hasHandler()) this.#raisedAgain.resolve()
+  }
+
+  /** The application has called `process.exit`. Returns only if something has to leave the process first. */
+  exit(code: number | string | null | undefined): void {
+    const { host, exit } = this.#deps
+    const end = (): never => exit(code ?? process.exitCode)
+    const error = new Error(`it called process.exit(${code ?? ''})`)
+    if (host.applications.failLoads(error)) {
+      void setTimeout(FLUSH_MS).then(end)
+      throw error
+    }
+    if (!this.#isSignalled || host.responses({ ageMsMin: 0 }) === 0) end()
+    void Promise.race([host.applications.untilResponsesEnd(), setTimeout(FLUSH_MS)]).then(end)
+  }
+
+  /** Stops the host. The process ends when the application exits, has nothing more to do, or is out of time. */
+  async stop({ lifecycle, stopTimeoutMs }: ClassConfig): Promise<void> {
+    const { host, clock, release, exit } = this.#deps
+    let isHandled = false
+    await host.finish(false, async () => {
+      await setTimeout(SETTLE_MS)
+      isHandled = hasHandler()
+      process.once('exit', () => host.countCut('their application has exited'))
+      if (lifecycle === 'stop-first') clock.after(stopTimeoutMs, () => this.#giveUp(stopTimeoutMs))
+      this.#signal()
+    })
+    if (isHandled) clock.after(stopTimeoutMs, () => this.#giveUp(stopTimeoutMs))
+    const isDone = isHandled ? this.#raisedAgain.promise : sleep(clock, UNHANDLED_MS)
+    void isDone.then(() => exit(0))
+    // Node ends the process as it would end the application alone. The timers of a call do not keep it alive.
+    process.on('beforeExit', () => void (host.hasCalls && setTimeout(REST_MS)))
+    await release()
+    for (;;) {
+      await host.closeIdleConnections()
+      await sleep(clock, REST_MS)
+    }
+  }
+
+  #signal(): void {
+    this.#isSignalled = true
+    try {
+      process.emit('SIGTERM', 'SIGTERM')
+    } catch (error) {
+      this.#deps.log.error({ err: error }, 'the SIGTERM handler of an application threw an error')
+    }
+  }
+
+  #giveUp(stopTimeoutMs: number): void {
+    this.#deps.log.warn(
+      { stopTimeoutMs },
+      'an application has not exited in time after SIGTERM, so its process is ended; call `process.exit` when it has saved everything, or raise `stopTimeoutMs` of its class',
+    )
+    this.#deps.exit(0)
+  }
+}
+
+/** The first listener is that of the host. */
+function hasHandler(): boolean {
+  return process.listenerCount('SIGTERM') > 1
+}
