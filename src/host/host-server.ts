@@ -116,9 +116,9 @@ class WorkerRequest extends RequestMail implements RequestForMovedWorker {
       return
     }
     const { streams } = this.worker!
-    const { arrivedMs } = this
+    const { arrivedMs, turn: event } = this
     const sent = this.readResult(result, (response) =>
-      sendResponse(this.http, response, { node, streams, arrivedMs }, this.#ownerLine),
+      sendResponse(this.http, response, { node, streams, arrivedMs, event }, this.#ownerLine),
     )
     sent.catch((error: unknown) => {
       this.onBrokenBody(error)

@@ -14,6 +14,7 @@ import { nodeTransport } from '../net/node-transport.ts'
 import type { Store } from '../store/store.ts'
 import { HEADER, type HostAddress } from '../wire/headers.ts'
 import { Links } from '../wire/links.ts'
+import type { ResponseQuery } from '../wire/rpc.ts'
 import { applicationOf } from '../worker/application.ts'
 import { BEFORE_DEPLOY, schemaOf } from '../worker/worker.ts'
 import { workersBy } from '../worker/workers.ts'
@@ -21,7 +22,7 @@ import { Applications } from './applications/applications.ts'
 import { messageOf } from './authors/author-errors.ts'
 import { HostCalls } from './calls/host-calls.ts'
 import { listKeys } from './calls/key-lists.ts'
-import type { HostSetup, ResponseQuery } from './control/child-ipc.ts'
+import type { HostSetup } from './control/child-ipc.ts'
 import type { GoneReason, OwnedWorker, Reserve, ServedToHost } from './control/control-loop.ts'
 import type { LiveHeap } from './control/live-heap.ts'
 import { HeapUse, type MemoryReclaimer, type Shortage } from './control/memory.ts'
@@ -317,10 +318,10 @@ export class Host {
   }
 
   /** Closes the connections to other hosts unless a call runs. The next call opens new ones. */
-  async closeIdleConnections(): Promise<void> {
+  closeIdleConnections(): void {
     if (this.hasCalls) return
     this.#links.closeOpen()
-    await this.#calls.caller.client.close()
+    this.#calls.caller.client.closeWhenIdle()
   }
 
   /** A turn caused an uncaught exception, for example in a timer. */

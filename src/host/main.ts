@@ -16,7 +16,7 @@ import { openStore } from '../store/drivers/open.ts'
 import { resolveAriesForAuthors } from '../worker/author-import.ts'
 import { useLeanResponse } from '../worker/lean-response.ts'
 import { useLeanRequest } from '../worker/request.ts'
-import { OwnProcess } from './applications/own-process.ts'
+import { ApplicationProcess } from './application-process.ts'
 import { isOwnFailure } from './authors/author-errors.ts'
 import { installCodeHooks } from './authors/code-image.ts'
 import { copyPrinted } from './authors/printed.ts'
@@ -52,7 +52,7 @@ const exit = process.exit.bind(process)
 const controlLoop = controlLoopPort<ServedToHost>(PARENT, realWorld.clock)
 reportLimitsTo((counted) => controlLoop.tell('limit', counted))
 let host: Host | undefined
-let ownProcess: OwnProcess | undefined
+let applicationProcess: ApplicationProcess | undefined
 /** Messages that arrived while the store was being opened. */
 const queuedMessages: Message[] = []
 let log: Logger | undefined
@@ -86,7 +86,13 @@ async function start(setup: HostSetup): Promise<void> {
       await store.close()
       process.channel?.unref()
     }
-    ownProcess = new OwnProcess({ host, clock: realWorld.clock, log, release, exit })
+    applicationProcess = new ApplicationProcess({
+      host,
+      clock: realWorld.clock,
+      log,
+      release,
+      exit,
+    })
     for (const message of queuedMessages.splice(0)) controlLoop.receive(message)
     await host.start()
     if (process.env[DEV] === '1') collectAtRest()
@@ -142,7 +148,7 @@ const processMethods = {
   /** See `Host.stop`. */
   shutdown: async ({ keepsSessions }: { keepsSessions: boolean }) => {
     const application = host?.applications.own
-    await (application ? ownProcess!.stop(application) : host?.stop(keepsSessions))
+    await (application ? applicationProcess!.stop(application) : host?.stop(keepsSessions))
     exit(0)
   },
 }
@@ -182,7 +188,8 @@ for (const name of ['exit', 'abort'] as const) {
   process[name] = (code?: number | string | null) => {
     // No code of authors runs before there is a host.
     if (!host) return end(code)
-    if (host.applications.own) return (name === 'exit' ? ownProcess!.exit(code) : end()) as never
+    if (host.applications.own)
+      return (name === 'exit' ? applicationProcess!.exit(code) : end()) as never
     throw new Error(
       `${author() ?? 'a module'} called process.${name}, which would end every worker of the process`,
     )
@@ -191,4 +198,4 @@ for (const name of ['exit', 'abort'] as const) {
 dieWithParent()
 // A terminal sends these signals to the whole process group. The node decides when its host exits.
 process.on('SIGINT', () => undefined)
-process.on('SIGTERM', () => ownProcess?.onSignal())
+process.on('SIGTERM', () => applicationProcess?.onSignal())

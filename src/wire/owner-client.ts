@@ -71,6 +71,14 @@ export class OwnerClient {
     }
   }
 
+  /** Closes the connections when their responses have ended. No attempt may be waiting. */
+  closeWhenIdle(): void {
+    for (const pools of Object.values(this.#pools)) {
+      for (const { connections } of pools.values()) connections.close().catch(() => undefined)
+      pools.clear()
+    }
+  }
+
   async close(): Promise<void> {
     for (const pools of Object.values(this.#pools)) {
       await Promise.all(Array.from(pools.values(), ({ connections }) => connections.destroy()))

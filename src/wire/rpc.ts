@@ -225,6 +225,15 @@ export interface DrainReport {
   readonly ms: number
 }
 
+/** Selects the running responses of a process. Event streams of a GET never count, because their clients reconnect. */
+export interface ResponseQuery {
+  /** Only those whose requests arrived at least this long ago. */
+  readonly ageMsMin: number
+  readonly endsEventStreams?: boolean
+  /** Their clients get an error. */
+  readonly cuts?: boolean
+}
+
 /** The responses of a node that deploys, moves and stops concern. */
 export interface ResponsesInfo {
   readonly node: string

@@ -27,6 +27,8 @@ interface Options extends ClusterOptions {
   readonly workers?: Record<string, typeof Scripted | string>
   /** Names of scripted tasks. */
   readonly tasks?: readonly string[]
+  /** Writes further files into the folder of the modules, before the cluster starts. */
+  readonly before?: (folder: string) => void
 }
 
 /** `arg` is passed as JSON. */
@@ -74,6 +76,7 @@ export class ScriptedCluster {
       })),
       ...others,
     ]
+    options.before?.(app.folder)
     const config = withDefaults(DEFAULTS, { ...given, routes })
     app.cluster = await TestCluster.start({ nodes: 1, ...options, config })
     t.teardown(async () => {

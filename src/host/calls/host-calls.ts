@@ -152,6 +152,7 @@ class LocalCall extends RequestMail implements LocalAttempt {
       isEvents,
       reconnects: isEvents && this.incoming.method === 'GET',
       arrivedMs: this.arrivedMs,
+      event: this.turn,
       end: () => bytes.cancel(),
       cut: () => bytes.cut(),
     }

@@ -8,7 +8,7 @@ import type { PortRange } from '../../base/listen.ts'
 import type { ClassConfig, ConfigFile } from '../../config/schema.ts'
 import type { CommitTimes } from '../../sickness/commit-times.ts'
 import type { Outcome } from '../../sickness/sampler.ts'
-import type { WorkerInfo } from '../../wire/rpc.ts'
+import type { ResponseQuery, WorkerInfo } from '../../wire/rpc.ts'
 import type { CallSettings } from '../calls/caller.ts'
 
 /** Descriptor of a file that the process writes to, and that the node reads after it has ended. */
@@ -31,15 +31,6 @@ export interface ChildSetup {
   readonly logLevel: string
   /** Version of Aries that the node runs. Undefined: older than 0.3.0. */
   readonly version: string | undefined
-}
-
-/** Selects the running responses of a process. Event streams of a GET never count, because their clients reconnect. */
-export interface ResponseQuery {
-  /** Only those whose requests arrived at least this long ago. */
-  readonly ageMsMin: number
-  readonly endsEventStreams?: boolean
-  /** Their clients get an error. */
-  readonly cuts?: boolean
 }
 
 /** What both hosts and pools serve. */

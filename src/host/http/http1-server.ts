@@ -8,7 +8,7 @@ import { TlsAcceptor } from '../../net/member-tls.ts'
 import { nodeTransport } from '../../net/node-transport.ts'
 import { Deadlines } from '../../net/time.ts'
 import { MuxLink } from '../../wire/link.ts'
-import type { ResponseQuery } from '../control/child-ipc.ts'
+import type { ResponseQuery } from '../../wire/rpc.ts'
 import {
   ServerConnection,
   type ServerContext,

@@ -13,6 +13,8 @@ interface OpenStream {
   readonly reconnects: boolean
   /** When its request arrived. */
   readonly arrivedMs: number
+  /** The event of an interleaving worker whose code writes it. */
+  readonly event?: object | undefined
   /** Ends it in the regular way. */
   readonly end: () => void
   /** Ends it so that its client gets an error. */
@@ -84,19 +86,30 @@ export class OpenStreams {
     for (const stream of this.#streams.keys()) if (stream.isEvents) this.#endEvents(stream)
   }
 
+  /** Code of that event has asked for the state, which has left. It may take the error for the end of its response. */
+  cutOf(event: object | undefined): void {
+    for (const stream of this.#streams.keys()) {
+      if (!stream.reconnects && event !== undefined && stream.event === event)
+        this.#cut(stream, 'they needed the state of workers that have left the process')
+    }
+  }
+
+  #cut(stream: OpenStream, why: string): void {
+    this.#deps.onCut(why)
+    stream.cut()
+    this.remove(stream)
+  }
+
   #finish(stream: OpenStream, commandMs: number): void {
-    const { clock, finishTimeoutMs, onCut } = this.#deps
+    const { clock, finishTimeoutMs } = this.#deps
     const limitMs = finishTimeoutMs()
     if (limitMs === undefined || stream.reconnects) {
       if (stream.isEvents) this.#endEvents(stream)
       return
     }
     const leftMs = Math.max(commandMs, stream.arrivedMs) + limitMs - clock.nowMs()
-    const timer = clock.after(Math.max(0, leftMs), () => {
-      onCut(`their workers have left the process, and ${limitMs} ms are over (finishTimeoutMs)`)
-      stream.cut()
-      this.remove(stream)
-    })
+    const why = `their workers have left the process, and ${limitMs} ms are over (finishTimeoutMs)`
+    const timer = clock.after(Math.max(0, leftMs), () => this.#cut(stream, why))
     this.#streams.set(stream, timer)
   }
 

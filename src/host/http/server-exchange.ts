@@ -302,16 +302,17 @@ export function sendLean(http: ServerExchange, response: LeanParts, node: string
 
 interface Responder {
   readonly node: string
-  /** Of a worker: its streams, and when the request arrived. */
+  /** Of a worker: its streams, and what `OpenStream` says of the request. */
   readonly streams?: OpenStreams | undefined
   readonly arrivedMs?: number
+  readonly event?: object | undefined
 }
 
 /** Resolves when the response was passed to the connection. Rejects when its body fails. */
 export async function sendResponse(
   http: ServerExchange,
   response: Response,
-  { node, streams, arrivedMs = 0 }: Responder,
+  { node, streams, arrivedMs = 0, event }: Responder,
   more = '',
 ): Promise<void> {
   const { status, body } = response
@@ -329,7 +330,7 @@ export async function sendResponse(
     http.destroy()
     end()
   }
-  const open = { isEvents, reconnects, arrivedMs, end, cut }
+  const open = { isEvents, reconnects, arrivedMs, event, end, cut }
   streams?.add(open)
   try {
     await sendBody(http, response, reader, node, more)

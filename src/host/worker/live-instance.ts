@@ -69,6 +69,8 @@ export class LiveInstance {
   state: SectionState
   /** Replies by `Idempotency-Key`. A new object after a turn was given up. */
   replies: Replies
+  /** Called when code of an interleaving worker asks for the state while it may not. */
+  onRefused: (() => void) | undefined
   readonly #deps: LiveInstanceDeps
   readonly #init: LiveInstanceInit
   #database: WorkerDatabase | undefined
@@ -383,7 +385,9 @@ export class LiveInstance {
   #stateOf(sections: Iterable<readonly [string, Uint8Array]>): SectionState {
     const { name: worker, events, config, freezeState } = this.#init
     if (events) {
-      const begin = (): void => void events.ensureStep()
+      const begin = (): void => {
+        if (!events.ensureStep()) this.onRefused?.()
+      }
       const bytesMax = (): number => config().stateBytesMax
       return new SectionState(sections, undefined, undefined, { begin, bytesMax })
     }

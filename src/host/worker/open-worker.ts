@@ -796,8 +796,12 @@ export class OpenWorker {
     // An application ends with its process.
     if (this.isApplication) return
     const mayFinish = hasMoved && this.config.finishTimeoutMs !== undefined
-    if (mayFinish && this.streams.hasResponse()) this.streams.onEmpty = () => scheduler.close()
-    else scheduler.close()
+    if (!mayFinish || !this.streams.hasResponse()) {
+      scheduler.close()
+      return
+    }
+    this.streams.onEmpty = () => scheduler.close()
+    this.instance.onRefused = () => this.streams.cutOf(currentTurn.getStore())
   }
 
   /** Deletes the worker from the store, then drops it here. Mail that arrives meanwhile begins a new one. */

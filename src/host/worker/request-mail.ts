@@ -64,7 +64,7 @@ export abstract class RequestMail implements Mail {
   protected readonly incoming: IncomingRequest
   readonly #deps: RequestMailDeps
   #request: Request | undefined
-  #turn: Turn | undefined
+  protected turn: Turn | undefined
   /** The reply to an earlier request with the key. */
   #saved: KeptReply | undefined
   /** Contains its reply, if that was saved. */
@@ -116,7 +116,7 @@ export abstract class RequestMail implements Mail {
   /** Returns a `Response` or a `Reply`, unless the author's code is faulty. */
   run(instance: Worker): unknown {
     const { key } = this.incoming
-    this.#turn = currentTurn.getStore()
+    this.turn = currentTurn.getStore()
     if (key !== undefined) return this.#handleOnce(instance, key)
     return this.#withDurableBody(this.#handle(instance))
   }
@@ -151,7 +151,7 @@ export abstract class RequestMail implements Mail {
   /** Reading a response runs the author's code, which counts as left running by the turn. It never throws, but rejects. */
   protected readResult<T>(result: unknown, read: (response: Response) => Promise<T>): Promise<T> {
     this.#departures = this.worker!.streams.departures
-    return currentTurn.run(this.#turn!, async () => read(responseOf(result)))
+    return currentTurn.run(this.turn!, async () => read(responseOf(result)))
   }
 
   /** The body of the response has failed. The code is not to blame if the client or the worker has left meanwhile. */

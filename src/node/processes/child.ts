@@ -11,7 +11,8 @@ import { type Arguments, type MethodName, Port, type Result } from '../../base/p
 import { sleep, type World } from '../../base/world.ts'
 import { environmentForCode } from '../../config/environment.ts'
 import { DEV } from '../../config/running.ts'
-import type { ChildMethods, ResponseQuery } from '../../host/control/child-ipc.ts'
+import type { ChildMethods } from '../../host/control/child-ipc.ts'
+import type { ResponseQuery } from '../../wire/rpc.ts'
 import type { StartDeps } from './code-images.ts'
 
 /** A start takes half a second on an idle machine, and much longer on a busy or swapping one. */

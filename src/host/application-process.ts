@@ -1,9 +1,9 @@
 /** Signals an application that has a process to itself, and lets it end that process: see docs/internals/applications.md. */
 import { setTimeout } from 'node:timers/promises'
-import type { Logger } from '../../base/log.ts'
-import { type Clock, sleep } from '../../base/world.ts'
-import type { ClassConfig } from '../../config/schema.ts'
-import type { Host } from '../host.ts'
+import type { Logger } from '../base/log.ts'
+import { type Clock, sleep } from '../base/world.ts'
+import type { ClassConfig } from '../config/schema.ts'
+import type { Host } from './host.ts'
 
 /** Requests that fronts have sent before they heard of the end are passed on first: the application may exit at once. */
 const SETTLE_MS = 100
@@ -13,7 +13,7 @@ const UNHANDLED_MS = 2_000
 const FLUSH_MS = 1_000
 const REST_MS = 50
 
-interface OwnProcessDeps {
+interface ApplicationProcessDeps {
   readonly host: Host
   readonly clock: Clock
   readonly log: Logger
@@ -22,13 +22,13 @@ interface OwnProcessDeps {
   readonly exit: (code?: number | string | null) => never
 }
 
-export class OwnProcess {
-  readonly #deps: OwnProcessDeps
+export class ApplicationProcess {
+  readonly #deps: ApplicationProcessDeps
   #isSignalled = false
   /** The application has removed its handler and raised the signal again, as Nest does, to end in the default way. */
   readonly #raisedAgain = Promise.withResolvers<void>()
 
-  constructor(deps: OwnProcessDeps) {
+  constructor(deps: ApplicationProcessDeps) {
     this.#deps = deps
   }
 
@@ -68,7 +68,7 @@ export class OwnProcess {
     process.on('beforeExit', () => void (host.hasCalls && setTimeout(REST_MS)))
     await release()
     for (;;) {
-      await host.closeIdleConnections()
+      host.closeIdleConnections()
       await sleep(clock, REST_MS)
     }
   }

@@ -1,0 +1,175 @@
+/** Running responses of workers and tasks finish through deploys, moves, drains and restarts. */
+import t from 'tap'
+import { Scripted, wait } from '../../helpers/scripted.ts'
+import { type Remote, ScriptedCluster } from '../../helpers/scripted-cluster.ts'
+import { until } from '../../helpers/until.ts'
+import { begin, command, cutResponses, prints } from './answers.ts'
+
+class Interleaving extends Scripted {
+  static readonly interleaving = true
+}
+
+const WAITS = /waits for running work/
+
+/** An event stream that ends with the counter of its worker, when the gate opens. */
+function answerOf(remote: Remote<unknown>, gate: string, method?: string) {
+  const url = remote.url((self, name) => {
+    async function* events() {
+      yield Buffer.from('first,')
+      await wait(name)
+      yield Buffer.from(`last ${(self as Scripted).state?.get('n') ?? ''}`)
+    }
+    const headers = { 'content-type': 'text/event-stream' }
+    return new Response(ReadableStream.from(events()), { headers })
+  }, gate)
+  return begin(url, method)
+}
+
+t.test('in edition 2', async (t) => {
+  const app = await ScriptedCluster.start(t, {
+    nodes: 2,
+    workers: { chat: Scripted, gateway: Interleaving },
+    tasks: ['export', 'feed'],
+    config: { edition: 2, move: { concurrency: 1 } },
+  })
+  const { cluster } = app
+
+  await t.test('a worker serves where it is until its earlier responses have ended', async (t) => {
+    const chat = app.worker('chat')
+    await chat.add()
+    const early = await answerOf(chat, 'early')
+    const events = await answerOf(chat, 'never', 'GET')
+    await chat.shows('staysFor', 'response')
+    const { node } = await chat.info()
+    const idle = app.worker('chat')
+    await idle.add()
+    await idle.move(node)
+    const deploy = command(cluster, 'deploy', '--node', node)
+    await prints(deploy, /waits for running work: responses of chat\/.*at most \d+ s more/)
+    await idle.shows('generation', 2)
+    t.equal(await chat.add(), 2)
+    const late = await answerOf(chat, 'late')
+    t.equal((await chat.info()).generation, 1)
+    app.open('early')
+    t.equal(await early.ended, 'first,last 2')
+    t.equal(await events.ended, 'first,', 'the client of a GET reconnects')
+    t.match(await deploy.ended, { code: 0, stderr: /finishes 1 response with the old code/ })
+    t.equal(await chat.add(), 3)
+    app.open('late')
+    t.equal(await late.ended, 'first,last 2', 'the old process finishes a later response')
+  })
+
+  await t.test('a long event keeps no other client waiting for a move', async (t) => {
+    const gateway = app.worker('gateway')
+    await gateway.add()
+    const { node } = await gateway.info()
+    const first = gateway.run(() => wait('first event'))
+    await app.noted('first event')
+    const moving = gateway.move()
+    await until('the move waits', async () =>
+      WAITS.test((await cluster.get('/api/status')).flatMap(({ notes }) => notes).join()),
+    )
+    const second = gateway.run(() => wait('second event'))
+    await app.noted('second event')
+    app.open('first event')
+    await first
+    for (let i = 0; i < 20; i++) t.equal(await gateway.run((self) => self.node), node)
+    app.open('second event')
+    await second
+    t.not((await moving).to, node)
+  })
+
+  await t.test('a drain ends when a stop would cut nothing', async (t) => {
+    await cluster.post('/api/nodes/n2/drain')
+    // The fronts hear of it a moment later.
+    await until('tasks run on n1', async () => {
+      const nodes = Array.from({ length: 10 }, () => app.task('export').run((ctx) => ctx.node))
+      return (await Promise.all(nodes)).every((node) => node === 'n1')
+    })
+    const download = await answerOf(app.task('export'), 'download')
+    // One task shares its thread by now, and the other is new and runs alone.
+    const feeds = ['export', 'feed'].map((task) => answerOf(app.task(task), 'never', 'GET'))
+    await Promise.all(feeds)
+    await cluster.post('/api/nodes/n2/undrain')
+    await until('n1 knows that n2 is back', async () => {
+      const response = await fetch(`${cluster.adminUrl('n1')}/api/cluster`)
+      return !(await response.text()).includes('"draining":true')
+    })
+    const drain = command(cluster, 'drain', 'n1')
+    await prints(drain, /n1: it waits for running work: 1 response/)
+    for (const feed of feeds) t.equal(await (await feed).ended, 'first,')
+    app.open('download')
+    t.equal(await download.ended, 'first,last ')
+    t.match(await drain.ended, { code: 0, stdout: /its process can be stopped/ })
+    t.equal(await cutResponses(cluster), 0)
+  })
+
+  await t.test('the last node serves until its responses have ended, then restarts', async (t) => {
+    const chat = app.worker('chat')
+    const answer = await answerOf(chat, 'restart')
+    const restart = command(cluster, 'restart', 'n2')
+    await prints(restart, WAITS)
+    t.equal(await chat.add(), 1)
+    app.open('restart')
+    t.equal(await answer.ended, 'first,last 1')
+    t.equal((await restart.ended).code, 0)
+    t.equal(await cutResponses(cluster), 0)
+  })
+
+  await t.test('an urgent deploy waits for no response', async (t) => {
+    const chat = app.worker('chat')
+    const answer = await answerOf(chat, 'urgent')
+    const { body } = await cluster.post('/api/nodes/n2/deploy', { generation: 9, isUrgent: true })
+    t.match(body, { failure: null, left: 0 })
+    await chat.shows('generation', 9)
+    app.open('urgent')
+    t.equal(await answer.ended, 'first,last ')
+  })
+})
+
+t.test('at the limit, clients get an error, and the cut is counted', async (t) => {
+  const app = await ScriptedCluster.start(t, {
+    nodes: 2,
+    workers: { chat: Scripted },
+    tasks: ['export'],
+    config: { finishTimeoutMs: '1s' },
+  })
+  const chat = app.worker('chat')
+  const ofWorker = await answerOf(chat, 'never')
+  const { node } = await chat.info()
+  const drain = await command(app.cluster, 'drain', node).ended
+  t.match(drain, { code: 1, stdout: new RegExp(`${node} has cut 1 running response;`) })
+  t.equal(await ofWorker.ended, 'cut')
+  await app.logged(/running responses were cut, because/)
+
+  const ofTask = await answerOf(app.task('export'), 'never')
+  t.equal((await command(app.cluster, 'deploy').ended).code, 0)
+  t.equal(await ofTask.ended, 'cut')
+  await until('the metric counts both', async () => (await cutResponses(app.cluster)) === 2)
+
+  const atRestart = await answerOf(chat, 'never')
+  const restart = await command(app.cluster, 'restart', (await chat.info()).node).ended
+  t.match(restart, { code: 0, stderr: /warning: n\d has cut 1 running response;/ })
+  t.equal(await atRestart.ended, 'cut')
+})
+
+t.test('without the limit, nothing waits, and the commands say what that costs', async (t) => {
+  const app = await ScriptedCluster.start(t, { nodes: 2, workers: { chat: Scripted } })
+  const chat = app.worker('chat')
+  const events = await answerOf(chat, 'never')
+  const deploy = await command(app.cluster, 'deploy').ended
+  t.match(deploy, { code: 0, stderr: /warning: n\d has cut 1 running response;/ })
+  t.equal(await events.ended, 'first,')
+  t.equal(await cutResponses(app.cluster), 1)
+
+  const download = await begin(
+    chat.url(() => new Response(new ReadableStream({ start: (body) => body.enqueue('first,') }))),
+  )
+  const { node } = await chat.info()
+  await until('the drain names the download', async () => {
+    const { code, stdout } = await command(app.cluster, 'drain', node).ended
+    return code === 0 && /a stop may cut 1 response/.test(stdout) && !/can be stopped/.test(stdout)
+  })
+  await app.cluster.kill(node)
+  t.equal(await download.ended, 'cut')
+})
