@@ -1,9 +1,12 @@
 /** Connects the WebSocket of each client to an application of `workerFromNode`, by a WebSocket in memory. */
+import { AsyncResource } from 'node:async_hooks'
 import type { IncomingMessage } from 'node:http'
 import type { WebSocket } from 'ws'
+import type { PingListener } from '../wire/sessions/session-frames.ts'
 import type { Application } from './application.ts'
 import { connectTo, headersOf, responseFrom, runWithContext } from './from-node.ts'
 import { Opened } from './opened.ts'
+import { RELAY_PINGS, type RelaysPings } from './pings.ts'
 import { sentTarget } from './request.ts'
 import type { TaskContext } from './task.ts'
 import type { WorkerSocket } from './web-socket.ts'
@@ -16,6 +19,9 @@ export const SERVICE_RESTART = 1012
 const INTERNAL_ERROR = 1011
 const NO_STATUS = 1005
 const ABNORMAL_CLOSURE = 1006
+
+/** Pings and pongs that wait for an app that has paused its WebSocket. Further ones are dropped. */
+const UNREAD_PINGS_MAX = 2_048
 
 export const RESTART_REASON = 'the app has started again'
 
@@ -32,9 +38,13 @@ export class ApplicationSockets {
   }
 
   async open(client: WorkerSocket, request: Request): Promise<Response> {
+    const relaysPings = this.#application.isManaged && RELAY_PINGS in client
     const result = await runWithContext(this.#context, () => {
       const localSocket = connectTo(this.#application.server!, request, this.#context)
-      return open(request, localSocket, (socket) => this.#join(client, socket))
+      return open(request, localSocket, !relaysPings, (socket) => {
+        this.#join(client, socket)
+        if (relaysPings) relayPings(client as RelaysPings, socket)
+      })
     })
     if (result instanceof Response) return result
     // The public type does not allow `Opened`, which only runtimes return.
@@ -50,7 +60,10 @@ export class ApplicationSockets {
       // The client has already disconnected.
       if (!this.#sockets.delete(client.id)) return
       if (code === NO_STATUS) client.close()
-      else client.close(code === ABNORMAL_CLOSURE ? INTERNAL_ERROR : code, String(reason))
+      else if (code === ABNORMAL_CLOSURE && !this.#application.isManaged)
+        client.close(INTERNAL_ERROR)
+      // With 1006 the front destroys the connection, and does not wait for a dead client to answer a close frame.
+      else client.close(code, String(reason))
     })
   }
 
@@ -79,10 +92,23 @@ export class ApplicationSockets {
   }
 }
 
+/** Lets the client answer the pings of the app, and shows the app the pings of the client. */
+function relayPings(client: RelaysPings, socket: WebSocket): void {
+  let unread = 0
+  const listener: PingListener = (type, data) => {
+    if (unread >= UNREAD_PINGS_MAX) return
+    unread++
+    // The app's listeners run within this write. What they throw must not reach the code that reads the front's link.
+    queueMicrotask(() => socket[type](data, true, () => unread--))
+  }
+  socket.on('ping', client[RELAY_PINGS](AsyncResource.bind(listener)))
+}
+
 /** Returns the headers of the 101 response, or the app's refusal. `onOpen`: before any message comes. */
 async function open(
   request: Request,
   localSocket: ReturnType<typeof connectTo>,
+  autoPong: boolean,
   onOpen: (socket: WebSocket) => void,
 ): Promise<Response | Headers> {
   // Imported here because most workers do not need `ws`.
@@ -97,6 +123,7 @@ async function open(
       createConnection: () => localSocket,
       headers: Object.fromEntries(copiedHeaders),
       perMessageDeflate: false,
+      autoPong,
       finishRequest: (upgrade) => Object.assign(upgrade, { path: sentTarget(request) }).end(),
     },
   )

@@ -2,7 +2,9 @@ import type { WebSocket } from 'ws'
 import { limitReached } from '../../base/limits.ts'
 import type { Acceptance, ClientEnd, ClientHandlers } from '../../wire/sessions/client-session.ts'
 import { tokenOf } from '../../wire/sessions/resumable.ts'
+import type { PingListener } from '../../wire/sessions/session-frames.ts'
 import type { UpgradedSocket } from '../plan/plan.ts'
+import { RelayedPings } from './relayed-pings.ts'
 
 /** Time for the client to answer a close frame before its connection is destroyed. */
 const CLOSE_TIMEOUT_MS = 2_000
@@ -17,6 +19,8 @@ const LONG_BYTES_MIN = 64 * 1024
 const SHARED_LENGTH_MIN = 1_024
 /** RFC 6455, 5.5: a close frame has 125 bytes, two of which are the code. */
 export const REASON_BYTES_MAX = 123
+/** The data of the front's own pings to a client of an application, which must not get their pongs. */
+const OWN_PING = Buffer.from('aries')
 
 /** Error of `ws` → its close code. Other errors have 1002. */
 const CODE_AFTER: Readonly<Record<string, number>> = {
@@ -36,6 +40,7 @@ export class WebSocketEnd implements ClientEnd {
   #receivedBytes = 0
   /** The unanswered ping: bytes written before it, and the time without data from the client since. */
   #ping: { readonly writtenBytes: number; silentMs: number } | undefined
+  #relayed: RelayedPings | undefined
 
   constructor(ws: WebSocket, handlers: ClientHandlers, socket: UpgradedSocket) {
     this.ws = ws
@@ -43,7 +48,13 @@ export class WebSocketEnd implements ClientEnd {
     ws.on('message', (data: Buffer, isBinary: boolean) => {
       handlers.data(isBinary ? data : data.toString())
     })
-    ws.on('pong', () => {
+    ws.on('pong', (data: Buffer) => {
+      if (this.#relayed && !data.equals(OWN_PING)) {
+        const isForApplication = this.#relayed.awaitsPong
+        this.#relayed.receive('pong', data)
+        // It does not show that the client has read as far as the front's own ping.
+        if (isForApplication) return
+      }
       this.#receivedBytes = this.#ping?.writtenBytes ?? this.#receivedBytes
       this.#ping = undefined
     })
@@ -87,6 +98,17 @@ export class WebSocketEnd implements ClientEnd {
     } else this.ws.send(data, handedOn)
   }
 
+  relayPings(listener: PingListener): void {
+    if (this.#relayed) return
+    const relayed = new RelayedPings(this.ws, listener)
+    this.#relayed = relayed
+    this.ws.on('ping', (data: Buffer) => relayed.receive('ping', data))
+  }
+
+  ping(data: Uint8Array): void {
+    this.#relayed?.ping(data)
+  }
+
   setReading(reads: boolean): void {
     if (!reads && !this.ws.isPaused) this.ws.pause()
     else if (reads && this.ws.isPaused) this.ws.resume()
@@ -117,7 +139,7 @@ export class WebSocketEnd implements ClientEnd {
     this.#readBytes = bytesRead
     if (!this.#ping) {
       this.#ping = { writtenBytes: bytesWritten, silentMs: 0 }
-      ws.ping()
+      ws.ping(this.#relayed && OWN_PING)
       return
     }
     this.#ping.silentMs = hasReceived ? 0 : this.#ping.silentMs + intervalMs
@@ -191,6 +213,14 @@ export class ResumableEnd implements ClientEnd {
 
   acknowledge(n: number): void {
     this.#send(`a${n}`)
+  }
+
+  relayPings(listener: PingListener): void {
+    this.end.relayPings(listener)
+  }
+
+  ping(data: Uint8Array): void {
+    this.end.ping(data)
   }
 
   setReading(reads: boolean): void {

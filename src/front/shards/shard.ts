@@ -145,7 +145,7 @@ export class Shard {
     this.#shardCount = setup.shardCount ?? 1
     this.#sessions = new ClientSessions(
       { log, links, owners: this.#owners, stats },
-      { front: setup.front, shard: setup.shard, boot: setup.boot },
+      { front: setup.front, shard: setup.shard, boot: setup.boot, takesPings: true },
       sessionsLimits(config),
     )
     this.#webSockets = new WebSocketClients({ log, sessions: this.#sessions, stats }, config)

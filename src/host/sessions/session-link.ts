@@ -42,6 +42,7 @@ export class SessionLink implements Link {
   #lastReadMs = 0
   /** Set by the first frame. */
   front: FrontIdentity | undefined
+  takesPings = false
 
   /** `takesData`: see `HEADER.data`. */
   constructor(socket: Duplex, handlers: SessionLinkHandlers, takesData: boolean) {

@@ -231,6 +231,8 @@ export class HostSessions {
     attach: (link, frame) => this.#attach(link, frame),
     message: (link, frame) => this.#message(link, frame),
     ack: (_, { sid, n }) => this.#sessions.get(sid)?.acknowledged(n),
+    ping: (_, { sid, data }) => this.#sessions.get(sid)?.pings?.receive('ping', data),
+    pong: (_, { sid, data }) => this.#sessions.get(sid)?.pings?.receive('pong', data),
     close: (link, frame) => this.#close(link, frame),
     detach: (link, frame) => this.#detach(link, frame),
   }
@@ -270,8 +272,9 @@ export class HostSessions {
     return isOver
   }
 
-  #hello(link: SessionLink, { front, shard, boot }: FrameOf<'hello'>): void {
+  #hello(link: SessionLink, { front, shard, boot, takesPings }: FrameOf<'hello'>): void {
     link.front = { front, shard, boot }
+    link.takesPings = takesPings === true
     for (const session of this.#sessions.values()) {
       const fieldOf = session.front
       const isOld = fieldOf.front === front && fieldOf.shard === shard && fieldOf.boot < boot

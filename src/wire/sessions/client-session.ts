@@ -10,6 +10,7 @@ import {
   type Frame,
   FrameBatch,
   FrameDecoder,
+  type PingListener,
   type PlainAnswer,
   type SessionId,
 } from './session-frames.ts'
@@ -32,6 +33,10 @@ export interface ClientEnd {
   acknowledge?(n: number): void
   /** Reports that the session has ended after the client disconnected. */
   ended?(): void
+  /** Passes the client's pings and pongs to `listener` from now on. */
+  relayPings?(listener: PingListener): void
+  /** Allowed after `relayPings`. */
+  ping?(data: Uint8Array): void
 }
 
 export interface ClientHandlers {
@@ -275,6 +280,8 @@ export class ClientSession {
   #unackedBytes = 0
   /** How many of `#unacked` were sent to the present host. */
   #sentToHost = 0
+  /** The present host has asked for pings and pongs. A host before 0.8.0 would close the link when it gets one. */
+  #relaysPings = false
 
   constructor(sid: SessionId, id: WorkerId, opening: Opening) {
     this.sid = sid
@@ -386,6 +393,13 @@ export class ClientSession {
     return true
   }
 
+  relayPings(): void {
+    this.#relaysPings = true
+    this.client?.relayPings?.((type, data) => {
+      if (this.#relaysPings) this.link?.send({ type, sid: this.sid, data })
+    })
+  }
+
   /** `bytes`: size of the last message. */
   isTooSlow(bytes: number): boolean {
     return (this.client?.bufferedBytes ?? 0) - bytes > CLIENT_BYTES_MAX
@@ -431,6 +445,7 @@ export class ClientSession {
   detach(): void {
     this.link?.sessions.delete(this)
     this.link = undefined
+    this.#relaysPings = false
   }
 
   updateFlow(): void {

@@ -64,11 +64,7 @@ export class ClientSessions {
   #count = 0
   #stopping = false
 
-  constructor(
-    deps: SessionsDeps,
-    init: { readonly front: string; readonly shard: number; readonly boot: number },
-    limits: SessionsLimits,
-  ) {
+  constructor(deps: SessionsDeps, init: Omit<FrameOf<'hello'>, 'type'>, limits: SessionsLimits) {
     this.#deps = deps
     this.#limits = limits
     this.#hello = { type: 'hello', ...init }
@@ -324,6 +320,8 @@ export class ClientSessions {
     if (frame.type === 'accept') this.#accept(session, frame)
     else if (frame.type === 'refuse') this.#refused(session, frame)
     else if (frame.type === 'message') this.#deliver(session, frame)
+    else if (frame.type === 'relay-pings') session.relayPings()
+    else if (frame.type === 'ping') session.client?.ping?.(frame.data)
     else if (frame.type === 'ack') {
       session.acknowledged(frame.n)
       if (session.clientClose !== undefined && !session.hasUnacked) this.#closeAtHost(session)

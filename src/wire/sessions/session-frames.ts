@@ -218,6 +218,9 @@ export interface PlainAnswer {
   readonly body: Uint8Array
 }
 
+/** Gets the pings of a client, which the front has already answered, and its pongs. */
+export type PingListener = (type: 'ping' | 'pong', data: Uint8Array) => void
+
 type MessageFrame = Extract<Frame, { type: 'message' }>
 
 export type Frame =
@@ -227,6 +230,8 @@ export type Frame =
       readonly front: string
       readonly shard: number
       readonly boot: number
+      /** It accepts `relay-pings` and `ping`. Fronts before 0.8.0 do not, nor do workers and tasks that are clients. */
+      readonly takesPings?: boolean
     }
   /** Front → host: a client opens a WebSocket to the worker. The host replies `accept` or `refuse`. */
   | {
@@ -295,6 +300,12 @@ export type Frame =
       readonly n: number
       readonly data: string | Uint8Array
     }
+  /** Host → front: pass on the client's pings and pongs, as long as the session stays on this link. */
+  | { readonly type: 'relay-pings'; readonly sid: SessionId }
+  /** Both directions, after `relay-pings`. It has no number, and is not acknowledged. */
+  | { readonly type: 'ping'; readonly sid: SessionId; readonly data: Uint8Array }
+  /** Front → host, likewise. */
+  | { readonly type: 'pong'; readonly sid: SessionId; readonly data: Uint8Array }
   /** Both directions: all messages up to `n` have been committed (host) or forwarded (front). */
   | { readonly type: 'ack'; readonly sid: SessionId; readonly n: number }
   /**
@@ -318,8 +329,11 @@ export type Frame =
 const sid = text
 const headers = list((pair) => Array.isArray(pair) && pair.length === 2 && pair.every(text))
 
+/** RFC 6455, 5.5: a control frame has at most 125 bytes. */
+const pingData = (value: unknown): boolean => value instanceof Uint8Array && value.length <= 125
+
 const SHAPES: Shapes = {
-  hello: { front: text, shard: count, boot: count },
+  hello: { front: text, shard: count, boot: count, takesPings: optional(flag) },
   open: {
     sid,
     worker: workerName,
@@ -347,6 +361,9 @@ const SHAPES: Shapes = {
     error: optional(record({ code: text, message: text, thrown: optional(bytes) })),
   },
   message: { sid, n: count, data: either(text, bytes) },
+  'relay-pings': { sid },
+  ping: { sid, data: pingData },
+  pong: { sid, data: pingData },
   ack: { sid, n: count },
   close: { sid, code: count, reason: text },
   moved: { sids: list(sid), worker: workerName, owner },

@@ -125,6 +125,7 @@ export class OpenMail extends SessionMail implements Output, ChangesSessions {
     } else {
       session.accepted = true
       session.link?.send({ type: 'accept', sid, ...session.response })
+      session.pings?.onLinked()
       return
     }
     // Messages of the same turn are dropped, and no handler is called.

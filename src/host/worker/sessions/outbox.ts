@@ -3,6 +3,8 @@ import type { CarriedNumbers, OutMessage } from './carried.ts'
 
 /** A connection to a front. Its sessions share it. */
 export interface Link {
+  /** See `hello` in `src/wire/sessions/session-frames.ts`. */
+  readonly takesPings?: boolean
   /** Whether the front has too much to read for this data. */
   isFullFor(data: string | Uint8Array): boolean
   /** Calls `callback` when the front has read enough. */

@@ -9,6 +9,7 @@ import type { TurnCommits } from '../turns/turn-commits.ts'
 import type { Attached } from './attached.ts'
 import type { CarriedNumbers, CarriedSession, FrontIdentity } from './carried.ts'
 import { type Link, Outbox } from './outbox.ts'
+import type { PingRelay } from './ping-relay.ts'
 import type { ChangesSessions, LoggedSession } from './session-events.ts'
 import type { SessionLog } from './session-log.ts'
 import type { SlowClient, SlowClients } from './slow-clients.ts'
@@ -101,6 +102,8 @@ export abstract class WorkerSession implements SlowClient {
   lastApplied = 0
   /** Undefined: no message has arrived yet. */
   inbox: Inbox | undefined
+  /** Undefined: the worker sends no pings. */
+  pings: PingRelay | undefined
   readonly outbox: Outbox = new Outbox(this)
   /** Messages of the client that wait until it has received more. */
   #deferred: DeferredMail[] = []
@@ -283,6 +286,7 @@ export abstract class WorkerSession implements SlowClient {
     this.link = link
     if (this.lastApplied > 0) link.acknowledge(this.id, this.lastApplied)
     this.outbox.sendAfter(seen)
+    this.pings?.onLinked()
     if (this.pendingClose) this.worker.sessions.close(this, ...this.pendingClose)
   }
 

@@ -1,5 +1,7 @@
 import { limitReached } from '../../../base/limits.ts'
+import type { PingListener } from '../../../wire/sessions/session-frames.ts'
 import { type Bytes, copyBytes, viewOf } from '../../../worker/bytes.ts'
+import { RELAY_PINGS, type RelaysPings } from '../../../worker/pings.ts'
 import { decodeValue } from '../../../worker/section.ts'
 import type { WorkerSocket } from '../../../worker/web-socket.ts'
 import type { Worker } from '../../../worker/worker.ts'
@@ -7,6 +9,7 @@ import type { Output, Turn } from '../turns/turn.ts'
 import { type Attached, checkTags, packData } from './attached.ts'
 import type { CarriedWebSocket } from './carried.ts'
 import { MESSAGE_BYTES } from './outbox.ts'
+import { PingRelay } from './ping-relay.ts'
 import { type SessionInit, type SessionWorker, WorkerSession } from './session.ts'
 import type { ChangesSessions, LoggedSession, TurnEvents } from './session-events.ts'
 
@@ -18,7 +21,10 @@ interface WebSocketInit extends SessionInit {
   readonly offered?: readonly string[]
 }
 
-export class WebSocketSession extends WorkerSession implements WorkerSocket, LoggedSession {
+export class WebSocketSession
+  extends WorkerSession
+  implements WorkerSocket, LoggedSession, RelaysPings
+{
   readonly url: string
   /** Only `WorkerSessions.attach` changes it. */
   attached: Attached
@@ -115,6 +121,12 @@ export class WebSocketSession extends WorkerSession implements WorkerSocket, Log
       return
     }
     this.closeAfterTurn(code, String(reason).slice(0, REASON_LENGTH_MAX))
+  }
+
+  [RELAY_PINGS](listener: PingListener): (data: Uint8Array) => void {
+    const pings = new PingRelay(this, listener)
+    this.pings = pings
+    return (data) => pings.ping(copyBytes(data)!)
   }
 
   override get protocol(): string {
