@@ -39,6 +39,11 @@ export class Application {
     if (this.isLoadedEarly) this.#adopt(source as NodeApp)
   }
 
+  /** The source text of its loader function, if it has one. */
+  get loaderText(): string | undefined {
+    return this.isLoadedEarly ? undefined : String(this.#source as () => unknown)
+  }
+
   get isManaged(): boolean {
     return this.manager?.isManaged() === true
   }

@@ -1,5 +1,6 @@
 import { parentPort, workerData } from 'node:worker_threads'
 import { toAriesError } from '../../base/errors.ts'
+import { readApplication } from '../../host/authors/application-files.ts'
 import { describeLoadError } from '../../host/authors/author-errors.ts'
 import { installCodeHooks } from '../../host/authors/code-image.ts'
 import { loadTask } from '../../host/tasks/task-modules.ts'
@@ -8,17 +9,26 @@ import { resolveAriesForAuthors } from '../../worker/author-import.ts'
 import type { WorkerClass } from '../../worker/worker.ts'
 import type { LoadResult, ModuleToLoad } from './modules.ts'
 
-async function load({ kind, name, file, isScheduled }: ModuleToLoad): Promise<LoadResult> {
+async function load(module: ModuleToLoad): Promise<LoadResult> {
+  const { kind, name, file } = module
   try {
-    if (kind === 'task') await loadTask(file)
-    else if (!mayHaveAlarm(await importClass(name, file)) && isScheduled) {
-      return { warning: `the class ${name} has no method "alarm", so its schedules do nothing` }
-    }
+    if (kind === 'class') return await checkClass(module, await importClass(name, file))
+    await loadTask(file)
     return {}
   } catch (error) {
     if (kind === 'class') return { problem: toAriesError(error).message }
     return { problem: `task ${name} does not load: ${await describeLoadError(file, error)}` }
   }
+}
+
+async function checkClass(
+  { name, file, isScheduled, isManaged }: ModuleToLoad,
+  workerClass: WorkerClass,
+): Promise<LoadResult> {
+  const fault = await readApplication(name, file, workerClass)
+  if (fault !== undefined) return isManaged ? { problem: fault } : { warning: fault }
+  if (!isScheduled || mayHaveAlarm(workerClass)) return {}
+  return { warning: `the class ${name} has no method "alarm", so its schedules do nothing` }
 }
 
 /** The method may also be defined as a field, so the source text is searched. */

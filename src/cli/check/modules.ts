@@ -19,6 +19,8 @@ export interface ModuleToLoad {
   readonly file: string
   /** The configuration sets alarms of the class. */
   readonly isScheduled?: boolean
+  /** A deploy refuses the class if its application cannot load. */
+  readonly isManaged?: boolean
 }
 
 /** The thread sends one result for each module, in order. */
@@ -37,8 +39,9 @@ export async function loadModules(
   try {
     const bundle = project && (await bundleInto(image, project, problems))
     const modules: ModuleToLoad[] = [
-      ...Array.from(classes, ([name, { file, schedules }]) => {
-        return { kind: 'class', name, file, isScheduled: schedules !== undefined } as const
+      ...Array.from(classes, ([name, { file, schedules, lifecycle }]) => {
+        const [isScheduled, isManaged] = [schedules !== undefined, lifecycle !== 'embedded']
+        return { kind: 'class', name, file, isScheduled, isManaged } as const
       }),
       ...Array.from(tasks, ([name, file]) => ({ kind: 'task', name, file }) as const),
     ].filter(({ file }) => bundle || file !== project?.file)

@@ -105,6 +105,14 @@ export function storeBundle(file: number, projectFile: string, module: ProjectMo
   })
 }
 
+/**
+ * The key of a name that was resolved before its module ran. It has a key of its own, because only the running module
+ * shows whether it needs the name in order to load, which counts in the fingerprint.
+ */
+export function aheadKey(key: string): string {
+  return `ahead ${key}`
+}
+
 type Resolve = (specifier: string, context: ResolveHookContext) => ResolveFnOutput
 type Load = (url: string, context: LoadHookContext) => LoadFnOutput
 type Parent = { readonly filename?: string | null; readonly loaded?: boolean }
@@ -220,7 +228,8 @@ class KeptCode {
   ): T {
     const kept = this.#image.get(key) as { found: T } | undefined
     if (kept) return kept.found
-    const found = search()
+    const ahead = this.#image.get(aheadKey(key)) as { found: T } | undefined
+    const found = ahead?.found ?? search()
     if (isKept(found)) this.#image.put(key, { found, isEarly })
     return found
   }

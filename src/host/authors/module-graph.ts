@@ -31,15 +31,32 @@ export interface Modules {
   readonly isComplete: boolean
 }
 
-/** Undefined: `isOpen` has said that the image is closed. */
+/** The files that were found for an application of `workerFromNode`, without running it. */
+export interface ApplicationFiles {
+  readonly modules: readonly { readonly url: string; readonly hash: string }[]
+  /** Why the application cannot load, with file and line. */
+  readonly fault?: string | undefined
+}
+
+/** The keys in the image for the application of the class in `file`: that its files are being read, and `ApplicationFiles`. */
+export function applicationKeys(file: string): { begun: string; files: string } {
+  const { href } = pathToFileURL(file)
+  return { begun: `application begun ${href}`, files: `application ${href}` }
+}
+
+/**
+ * `applications`: the entries whose application counts, if they have one. Undefined: `isOpen` has said that the image is
+ * closed.
+ */
 export async function modulesOf(
   image: CodeImage,
   entries: Iterable<string>,
   isOpen: () => boolean,
+  applications: Iterable<string> = [],
 ): Promise<Modules | undefined> {
   const { entryUrls, required } = resolutionsIn(image)
   const urls = new Set(realUrlsOf(entries, entryUrls))
-  const isComplete = [...urls].every((url) => image.has(url))
+  let isComplete = [...urls].every((url) => image.has(url))
   const modules = new Map<string, LoadedModule>()
   for (const url of urls) {
     const module = moduleAt(image, url)
@@ -50,6 +67,13 @@ export async function modulesOf(
     if (modules.size % MODULES_AT_ONCE !== 0) continue
     await setImmediate()
     if (!isOpen()) return undefined
+  }
+  // Only this list counts, and not what the application has loaded, because it has run on some nodes only.
+  for (const keys of Array.from(applications, applicationKeys)) {
+    const found = image.get(keys.files) as ApplicationFiles | undefined
+    if (!found && image.has(keys.begun)) isComplete = false
+    for (const { url, hash } of found?.modules ?? [])
+      modules.set(`application ${url}`, { hash, files: [fileURLToPath(url)], imports: [] })
   }
   return { byUrl: modules, isComplete }
 }

@@ -10,6 +10,7 @@ import { defaultOf } from '../../worker/author-import.ts'
 import type { SectionState } from '../../worker/state.ts'
 import type { WorkerClass } from '../../worker/worker.ts'
 import { schemaOf, sqlFunctionsOf } from '../../worker/worker.ts'
+import { readApplication } from '../authors/application-files.ts'
 import { describeLoadError, FailedModules } from '../authors/author-errors.ts'
 import { hasDurableSessions } from './sessions/session-log.ts'
 
@@ -46,6 +47,7 @@ export class ClassLoader {
       this.#classes.delete(name)
       this.failed.delete(name)
     }
+    for (const [name, loaded] of this.#classes) void this.#readApplication(name, loaded)
   }
 
   get configs(): ReadonlyMap<string, ClassConfig> {
@@ -109,7 +111,13 @@ export class ClassLoader {
       this.#sql = sql
     }
     this.onLoaded?.(name, loaded)
+    void this.#readApplication(name, loaded)
     return loaded
+  }
+
+  async #readApplication(name: string, loaded: WorkerClass): Promise<string | undefined> {
+    const { file, lifecycle = 'embedded' } = this.#configs.get(name) ?? {}
+    return lifecycle === 'embedded' ? undefined : readApplication(name, file!, loaded)
   }
 
   #warnOfMemory(): void {
@@ -122,9 +130,13 @@ export class ClassLoader {
     )
   }
 
-  /** Loads every class. Throws the error of the first class that fails to load. */
+  /** Loads every class. Throws the error of the first class that fails to load, or whose application would. */
   async loadAll(): Promise<void> {
-    await Promise.all(Array.from(this.#configs.keys(), (name) => this.load(name)))
+    const loading = Array.from(this.#configs.keys(), async (name) => {
+      const fault = await this.#readApplication(name, await this.load(name))
+      if (fault !== undefined) throw new AriesError('ARIES_E_WORKER_FAILED', fault)
+    })
+    await Promise.all(loading)
   }
 }
 

@@ -1,0 +1,92 @@
+/** `aries check` finds the faults of an application with a loader function, and refuses none that would run. */
+import t, { type Test } from 'tap'
+import { aries, type Outcome } from '../../helpers/aries.ts'
+
+const LOADER = `async () => (await import('./server.js')).server`
+const CLUSTER = `cluster: test
+epoch: 1
+fronts: [{ id: f1, host: 127.0.0.1, gossip: 7100, admin: 7300 }]
+nodes: [{ id: n1, host: 127.0.0.1, gossip: 7101, data: 7200, admin: 7301 }]`
+const BROKEN = '\nconst a = (;'
+
+/** The files of an application. `loader` is not a file, but replaces the usual loader function. */
+type Files = Readonly<Record<string, string>>
+
+function check(t: Test, applications: Record<string, Files>, edition = 2): Promise<Outcome> {
+  const folders = Object.entries(applications).map(([name, { loader = LOADER, ...files }]) => {
+    const module = `import { workerFromNode } from 'aries'\nexport default workerFromNode(${loader})`
+    return [name, { [`${name}.mjs`]: module, 'package.json': '{}', ...files }] as const
+  })
+  const routes = folders.map(([name]) => ({
+    path: `/${name}`,
+    worker: `${name}/${name}.mjs`,
+    key: 'a',
+  }))
+  const config = { edition, listeners: [{ http: '127.0.0.1:8080' }], routes }
+  const cwd = t.testdir({
+    ...Object.fromEntries(folders),
+    'aries.yaml': JSON.stringify(config),
+    'cluster.yaml': CLUSTER,
+  })
+  return aries(['check', '--config', 'aries.yaml'], { cwd })
+}
+
+t.test('a fault has its file and line', async (t) => {
+  const { code, stderr } = await check(t, {
+    module: { 'server.js': `import './a.js'`, 'a.js': `export {}${BROKEN}` },
+    required: { 'server.js': `const { a } = require('./a')`, 'a.js': BROKEN },
+    mounted: { 'server.js': `app.use('/a', require('./a'))`, 'a.js': BROKEN },
+    typed: { 'server.js': `import './a.ts'`, 'a.ts': 'export {}\nenum A { b }' },
+    twice: { 'server.js': `import './a.ts'`, 'a.ts': 'export let a: 1\nlet a: 2' },
+    missing: { 'server.js': `\nimport a from './a.js'` },
+    uninstalled: { 'server.js': `\nexport * from 'not-installed'` },
+    absent: {},
+    picked: { loader: `() => import('./a.js').then((a) => a.server)`, 'a.js': BROKEN },
+    second: {
+      loader: `async () => { await import('./b.js'); const { a } = await import('./a.js'); return a }`,
+      'a.js': BROKEN,
+      'b.js': '',
+    },
+  })
+  t.not(code, 0)
+  for (const fault of [
+    'module/a.js:2: Unexpected token',
+    'required/a.js:2: Unexpected token',
+    'mounted/a.js:2: Unexpected token',
+    'typed/a.ts:2: TypeScript enum',
+    "twice/a.ts:2: Identifier 'a'",
+    "missing/server.js:2: cannot find the module './a.js'",
+    "uninstalled/server.js:2: cannot find the module 'not-installed'",
+    "absent/absent.mjs:2: cannot find the module './server.js'",
+    'picked/a.js:2: Unexpected token',
+    'second/a.js:2: Unexpected token',
+  ])
+    t.match(stderr, fault)
+})
+
+t.test('what may run is not refused, and is not run', async (t) => {
+  const withBroken = (server: string): Files => ({ 'server.js': server, 'a.js': BROKEN })
+  const outcome = await check(t, {
+    exits: { 'server.js': '#!/usr/bin/env node\nprocess.exit(1)' },
+    optional: { 'server.js': `require('not-installed')` },
+    caught: withBroken(`try {\nrequire('./a')\n} catch {}`),
+    comment: withBroken(`/*\nrequire('./a')\n*/\n// import './a.js'`),
+    template: withBroken("const text = `\nrequire('./a')\n`"),
+    conditional: withBroken(`if (false)\nrequire('./a')\nconst a = false && require('./a')`),
+    returns: withBroken(`if (true) {\n  return\n}\nrequire('./a')`),
+    lazy: withBroken(`export const later = () => import('./a.js')`),
+    types: { 'server.js': `import './a.ts'`, 'a.ts': `import type { A } from './none.ts'` },
+    hooks: withBroken(`require('@babel/register')\nrequire('./a')`),
+    chosen: { loader: `async () => (process.env.A ? await import('./none.js') : () => {})` },
+    fallback: { loader: `async () => { try { await import('./none.js') } catch {} }` },
+    built: { loader: `async () => { build(); return (await import('./none.js')).server }` },
+  })
+  t.match(outcome, { code: 0 })
+  t.notMatch(outcome.stdout + outcome.stderr, /does not load/)
+})
+
+t.test('in edition 1, a fault is a warning', async (t) => {
+  const { code, stdout, stderr } = await check(t, { app: { 'server.js': BROKEN } }, 1)
+  t.equal(code, 0)
+  t.match(stdout + stderr, /warning.*server\.js:2: Unexpected token/)
+})
