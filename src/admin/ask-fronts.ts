@@ -16,11 +16,7 @@ export async function askFronts(
   terms: AdminTerms,
   self: FrontInfo | undefined,
 ): Promise<FrontInfo[]> {
-  const agent = new Agent({
-    connect: adminConnector(() => terms, CONNECT_TIMEOUT_MS),
-    allowH2: false,
-    maxResponseSize: ANSWER_BYTES_MAX,
-  })
+  const agent = agentOf(terms)
   const [token] = adminTokens(terms.keys)
   const others = view
     .cluster()
@@ -31,6 +27,40 @@ export async function askFronts(
   void agent.destroy()
   const reported = answers.flatMap((each) => (each.status === 'fulfilled' ? [each.value] : []))
   return self === undefined ? reported : [self, ...reported]
+}
+
+/** Tells the process that serves at the admin `address` of a front how many responses a replaced process has cut. */
+export async function sendCutResponses(
+  front: { readonly id: string; readonly address: string },
+  terms: AdminTerms,
+  count: number,
+): Promise<void> {
+  const agent = agentOf(terms)
+  const [token] = adminTokens(terms.keys)
+  try {
+    await agent.request({
+      origin: `http://${front.address}`,
+      path: `/api/fronts/${front.id}/cut-responses`,
+      method: 'POST',
+      headers: { ...headersFor(front, token), 'content-type': 'application/json' },
+      body: JSON.stringify({ count }),
+      signal: AbortSignal.timeout(TIMEOUT_MS),
+    })
+  } finally {
+    void agent.destroy()
+  }
+}
+
+function agentOf(terms: AdminTerms): InstanceType<typeof Agent> {
+  return new Agent({
+    connect: adminConnector(() => terms, CONNECT_TIMEOUT_MS),
+    allowH2: false,
+    maxResponseSize: ANSWER_BYTES_MAX,
+  })
+}
+
+function headersFor({ id }: { id: string }, token: string | undefined): Record<string, string> {
+  return { [HEADER.member]: id, ...(token !== undefined && { [HEADER.auth]: token }) }
 }
 
 function isReachable(state: ClusterMember['state']): boolean {
@@ -46,7 +76,7 @@ async function ask(
     origin: `http://${adminAddressOf(front)}`,
     path: '/api/front',
     method: 'GET',
-    headers: { [HEADER.member]: front.id, ...(token !== undefined && { [HEADER.auth]: token }) },
+    headers: headersFor(front, token),
     signal: AbortSignal.timeout(TIMEOUT_MS),
   })
   const answer: unknown = await body.json()

@@ -52,6 +52,8 @@ export interface HandlerDeps {
   readonly refreshStatus?: () => Promise<void>
   /** Only on a front: replaces it with a new process and resolves with that process's pid. */
   readonly replace?: () => Promise<number>
+  /** Only on a front: adds responses that a replaced process has cut to its metrics. */
+  readonly countCutResponses?: (count: number) => void
   /** Only on a front. Undefined: it shares no virtual addresses. */
   readonly addresses?: () =>
     | {
@@ -85,6 +87,7 @@ export function handlersOf(
     requests,
     overview,
     replace,
+    countCutResponses,
     addresses,
     refreshStatus,
     releases,
@@ -180,6 +183,11 @@ export function handlersOf(
       const why =
         'its machine accepts no releases; set `releases` in the configuration of that machine, and restart the member'
       throw new AriesError('ARIES_E_RELEASE_REFUSED', why)
+    },
+    countCutResponses: ({ id, count }) => {
+      if (!countCutResponses || id !== view.self.id) refuse(`"${id}" is not this front`)
+      countCutResponses(count)
+      return {}
     },
     restartFront: async ({ id }) => {
       if (replace && id === view.self.id) return { pid: await replace() }

@@ -607,6 +607,18 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
     ),
     errors: ['ARIES_E_BAD_REQUEST', 'ARIES_E_NOT_REPLACED'],
   }),
+  countCutResponses: operation({
+    http: 'POST /api/fronts/{id}/cut-responses',
+    place: 'member',
+    does: 'Adds to `aries_front_responses_cut_total`. A replaced process of this front, which has no admin port of its own, reports its cut responses here.',
+    answers: answer<Empty>('An empty object.'),
+    errors: ['ARIES_E_BAD_REQUEST'],
+    body: '{"count":1}',
+    params: ({ body: { count } }) =>
+      typeof count === 'number' && Number.isSafeInteger(count) && count > 0
+        ? { count }
+        : refuse('`count` must be a whole number above 0'),
+  }),
   drainFront: operation({
     http: 'POST /api/fronts/{id}/drain',
     place: 'member',

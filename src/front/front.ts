@@ -54,7 +54,7 @@ import { INTERVAL_MS, TrafficHistory } from './metrics/traffic-history.ts'
 import { FrontGates } from './overload/front-gates.ts'
 import { type OverloadReport, OverloadStatus } from './overload/overload-status.ts'
 import { RouteTable } from './routes/routes.ts'
-import type { ShardConfig, TrafficReports } from './shards/shard-ipc.ts'
+import type { ShardConfig, StopTerms, TrafficReports } from './shards/shard-ipc.ts'
 import { Shards } from './shards/shards.ts'
 import { checkAccessFile } from './telemetry/access-log.ts'
 import { SpanExporter } from './telemetry/span-exporter.ts'
@@ -87,6 +87,12 @@ interface FrontInit {
   readonly isDev?: boolean
   readonly warmsUp?: boolean
 }
+
+/**
+ * How long a stop waits for requests. `patient`: for `front.drainTimeoutMs` or `finishTimeoutMs`. `prompt`: only for
+ * `front.drainTimeoutMs`. `hurried`: the whole cluster stops.
+ */
+export type StopPace = 'patient' | 'prompt' | 'hurried'
 
 /** The board is written this often, because its prices change with the age of the load reports. */
 const BOARD_INTERVAL_MS = 100
@@ -223,7 +229,7 @@ export class Front {
       this.#unsubscribe()
       this.#acme?.stop()
       if (joined.status === 'fulfilled' && !this.#hasPredecessor) await membership.leave()
-      if (listening.status === 'fulfilled') await this.#shards.stop(0)
+      if (listening.status === 'fulfilled') await this.#shards.stop({ graceMs: 0 })
       throw joined.status === 'rejected'
         ? joined.reason
         : (listening as PromiseRejectedResult).reason
@@ -275,32 +281,45 @@ export class Front {
     return { inheritance, unlock }
   }
 
-  /** Another process accepts new clients. Those of this one have `front.handoverTimeoutMs` to leave. */
+  /** Another process accepts new clients. Those of this one have `front.handoverTimeoutMs` to leave, or `finishTimeoutMs`. */
   async retire(): Promise<void> {
     const { handoverTimeoutMs: graceMs, handoverSpreadMs: spreadMs } = this.#config.front
     this.certificates.stop()
     this.#acme?.stop()
-    await this.#shards.stop(graceMs, spreadMs)
+    await this.#shards.stop({ graceMs, spreadMs, finishMs: this.#config.finishTimeoutMs })
     await this.#end()
   }
 
-  /** Shortens `retire` to `front.drainTimeoutMs`. */
-  async shortenDrain(): Promise<void> {
-    await this.#shards.stop(this.#config.front.drainTimeoutMs)
+  /** Shortens `retire` to the times of a stop. */
+  shortenDrain(pace: StopPace): Promise<void> {
+    return this.#shards.stop(this.#stopTerms(pace))
   }
 
-  /** Lets requests in flight finish for `front.drainTimeoutMs`. `hurried`: the whole cluster stops. */
-  async stop(hurried = false): Promise<void> {
+  /** Ends `retire` at once. */
+  cutDrain(): Promise<void> {
+    return this.#shards.stop({ graceMs: 0 })
+  }
+
+  #stopTerms(pace: StopPace): StopTerms {
+    const { front, finishTimeoutMs } = this.#config
+    if (pace === 'hurried') return { graceMs: Math.min(front.drainTimeoutMs, HURRIED_GRACE_MS) }
+    return {
+      graceMs: front.drainTimeoutMs,
+      ...(pace === 'patient' && { finishMs: finishTimeoutMs }),
+    }
+  }
+
+  /** Lets requests in flight finish. */
+  async stop(pace: StopPace = 'patient'): Promise<void> {
     await this.#configChange
-    const { drainTimeoutMs } = this.#config.front
-    const graceMs = hurried ? Math.min(drainTimeoutMs, HURRIED_GRACE_MS) : drainTimeoutMs
+    const terms = this.#stopTerms(pace)
     const requests = this.#shards.stats().inFlight
     if (requests > 0)
       this.#deps.log.info(
-        { requests, graceMs },
+        { requests, ...terms },
         'the front is stopping, and is waiting for requests in flight',
       )
-    await this.#shards.stop(graceMs)
+    await this.#shards.stop(terms)
     await this.#end()
     await this.#deps.membership.leave()
   }
@@ -349,6 +368,10 @@ export class Front {
   /** At most about a second old. */
   stats(): FrontStats {
     return this.#shards.stats()
+  }
+
+  countCutResponses(count: number): void {
+    this.#shards.countCutResponses(count)
   }
 
   /** Traffic of each route and target, also at most about a second old. */

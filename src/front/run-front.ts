@@ -1,5 +1,8 @@
+import { sendCutResponses } from '../admin/ask-fronts.ts'
 import type { AdminServer } from '../admin/server.ts'
+import { formatAddress } from '../base/address.ts'
 import type { AriesError } from '../base/errors.ts'
+import { limitReached } from '../base/limits.ts'
 import type { Logger } from '../base/log.ts'
 import { VERSION } from '../base/version.ts'
 import { warmsUp } from '../base/warm-up.ts'
@@ -8,14 +11,16 @@ import { ownEntry } from '../config/own-entry.ts'
 import { needsNodes, worksWithoutNodes } from '../config/routes.ts'
 import type { Running, RunOptions } from '../config/running.ts'
 import type { Config } from '../config/schema.ts'
-import { adminBindOf } from '../config/text/places.ts'
+import { adminBindOf, adminHostOf } from '../config/text/places.ts'
 import { createAdminServer, createMember, type ProcessMember } from '../member/process-parts.ts'
 import type { NodeStatusInfo } from '../wire/rpc.ts'
 import type { VirtualAddresses } from './addresses/virtual-addresses.ts'
-import { Front } from './front.ts'
+import { Front, type StopPace } from './front.ts'
+import { reportCuts } from './handover/cut-reports.ts'
 import type { Inheritance, InheritedAddresses } from './handover/handover.ts'
 import { sendSignal } from './handover/keeper-pipe.ts'
 import { Predecessor, type ReplacedProcess } from './handover/predecessor.ts'
+import { CUT_SIGNAL, limitReplaced, REPLACED_MAX } from './handover/replaced-processes.ts'
 import { isSuccessor, Successor } from './handover/successor.ts'
 import { Heartbeat, IS_SUPERVISED, type Recovery } from './handover/supervised.ts'
 import { FRONT_METRICS } from './metric-tables.ts'
@@ -28,6 +33,14 @@ const NODES_WAIT_MS = 5_000
 const ADMIN_GRACE_MS = 1_000
 /** Reason for `stop`: the successor has ended, so this process is no longer needed as its keeper. */
 const SUCCESSOR_ENDED = 'successor-gone'
+/** Reason for `stop`: the process that was started first has ended. */
+const KEEPER_ENDED = 'keeper-gone'
+const CLUSTER_STOPS = 'cluster-stops'
+
+/** After a crash, a service manager can start the front again only when all its processes have ended. */
+function paceAfter(exitCode: number): StopPace {
+  return exitCode === 0 ? 'patient' : 'prompt'
+}
 
 /** Builds and starts a front that the map declares or that joins: gossip, shards and admin API. */
 export async function runFront(options: RunOptions, recovered?: Recovery): Promise<Running> {
@@ -35,7 +48,7 @@ export async function runFront(options: RunOptions, recovered?: Recovery): Promi
   let successor: Successor | undefined
   let inheritance: Inheritance | undefined
   const member = await createMember('front', options, ownEntry('front', options), async () => {
-    if (isSuccessor()) successor = new Successor(() => void running?.stop('keeper-gone'))
+    if (isSuccessor()) successor = new Successor(() => void running?.stop(KEEPER_ENDED, 'prompt'))
     inheritance = await successor?.inherit()
     return inheritance?.members
   })
@@ -73,6 +86,8 @@ class RunningFront implements Running {
   #failure: string | undefined
   #replacing: Promise<unknown> = Promise.resolve()
   #replaced: ReplacedProcess | undefined
+  /** Pids of the processes before this one that may still finish responses, oldest first. */
+  #earlierPids: readonly number[]
 
   constructor(
     member: ProcessMember,
@@ -85,6 +100,7 @@ class RunningFront implements Running {
     this.#log = log
     this.#successor = successor
     this.#isDev = isDev
+    this.#earlierPids = inheritance?.replaced ?? []
     this.#front = new Front(
       { log, world: realWorld, membership: gossip, peers, sickWatch, heartbeat: this.#heartbeat },
       { config, id, inheritance, isAlone: !successor, isDev, warmsUp: warmsUp() && !isDev },
@@ -107,17 +123,21 @@ class RunningFront implements Running {
       traffic: () => this.#front.trafficCounts(),
       overview: () => this.#front.overview(),
       replace: () => this.#replace('admin API'),
+      countCutResponses: (count) => this.#front.countCutResponses(count),
     })
     member.onTokens = async () => this.#addresses?.setConfig()
     this.#predecessor = new Predecessor(
       {
         log,
         shardCount: () => this.#front.stats().shards,
-        bequeath: () => this.#front.handOver(),
+        bequeath: async () => {
+          const { inheritance: own, unlock } = await this.#front.handOver()
+          return { inheritance: { ...own, replaced: [...this.#earlierPids, process.pid] }, unlock }
+        },
         ports: { open: (addresses) => this.#openPorts(addresses), close: () => this.#closePorts() },
         onLost: (code) => {
           void successor?.keeper?.say({ type: 'ends', code })
-          void this.stop(SUCCESSOR_ENDED)
+          void this.stop(SUCCESSOR_ENDED, paceAfter(code))
         },
         onReplaced: () => successor?.keeper?.leave(),
       },
@@ -138,6 +158,7 @@ class RunningFront implements Running {
         await this.#front.start()
         await this.#openPorts(await this.#successor.serving())
         await this.#successor.complete()
+        this.#earlierPids = limitReplaced(this.#earlierPids)
         joiner?.watch()
       } else {
         await clusterKeys.release()
@@ -170,12 +191,13 @@ class RunningFront implements Running {
       await this.#member.joiner?.start()
       await this.#followAddresses({ held: [], isDraining })
     } catch (error) {
-      await this.#front.stop(true)
+      await this.#front.stop('hurried')
       throw error
     }
   }
 
-  async stop(reason: string): Promise<void> {
+  async stop(reason: string, pace: StopPace = 'patient'): Promise<void> {
+    const isHurried = reason === CLUSTER_STOPS
     await this.#replacing
     if (this.#replaced) {
       this.#log.info({ reason }, 'replaced front stops')
@@ -183,7 +205,7 @@ class RunningFront implements Running {
       // The supervisor may signal an older process of this front, which forwards the signal to its successor.
       if (keeper) keeper.signal('SIGTERM')
       else if (reason !== SUCCESSOR_ENDED && !IS_SUPERVISED) sendSignal(pid, 'SIGTERM')
-      await this.#front.shortenDrain()
+      await this.#front.shortenDrain(isHurried ? 'prompt' : pace)
       return
     }
     if (!this.#isServing) return
@@ -193,10 +215,9 @@ class RunningFront implements Running {
     process.off('SIGUSR2', this.#onReplace)
     await this.#member.clusterKeys.stop()
     this.#member.stopFollowing()
-    const isHurried = reason === 'cluster-stops'
     await this.#addressChange
     if (!isHurried) await this.#addresses?.handOver()
-    await this.#front.stop(isHurried)
+    await this.#front.stop(isHurried ? 'hurried' : pace)
     await this.#addresses?.stop()
     await this.#admin.stop()
     await this.#successor?.ends(0)
@@ -379,10 +400,28 @@ class RunningFront implements Running {
     this.#member.stopFollowing()
     this.#successor?.replaced()
     this.#log.info({ by: by.pid }, 'front is replaced')
-    void by.keeper?.ended.then(() => this.#front.shortenDrain())
-    await this.#front.retire()
+    void by.keeper?.ended.then((code) => this.#front.shortenDrain(paceAfter(code)))
+    const { config, entry } = this.#member
+    const address = formatAddress(adminHostOf(entry), entry.admin)
+    if (config.finishTimeoutMs !== undefined) process.once(CUT_SIGNAL, this.#onTooManyReplaced)
+    await reportCuts(
+      {
+        total: () => this.#front.stats().responsesCut,
+        send: (count) => sendCutResponses({ id: entry.id, address }, config, count),
+      },
+      this.#front.retire(),
+    )
+    process.off(CUT_SIGNAL, this.#onTooManyReplaced)
     this.#log.info('last connection of the replaced front closed')
     await this.#finish(by.keeper ? await by.keeper.ended : 0)
+  }
+
+  readonly #onTooManyReplaced = (): void => {
+    limitReached(
+      'fixed.replacedFronts',
+      `the oldest process of the front cuts its connections, because ${REPLACED_MAX} later processes have been replaced and still run`,
+    )
+    void this.#front.cutDrain()
   }
 
   async #finish(code: number): Promise<void> {

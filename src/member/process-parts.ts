@@ -63,7 +63,13 @@ export function createAdminServer<Figures>(
   log: Logger,
   own: Pick<
     HandlerDeps,
-    'upstreams' | 'requests' | 'overview' | 'replace' | 'addresses' | 'refreshStatus'
+    | 'upstreams'
+    | 'requests'
+    | 'overview'
+    | 'replace'
+    | 'countCutResponses'
+    | 'addresses'
+    | 'refreshStatus'
   > &
     Pick<ServingMember, 'code' | 'traffic'> & {
       readonly status: () => NodeStatusInfo

@@ -52,7 +52,7 @@ t.test('stops all shards if one cannot start', async (t) => {
 t.test('shards refuse a change together, and keep their counters through a crash', async (t) => {
   const shards = twoShards(config)
   await shards.start()
-  t.teardown(() => shards.stop(0))
+  t.teardown(() => shards.stop({ graceMs: 0 }))
   await t.rejects(shards.configure(refused, config), { code: 'ARIES_E_CONFIG' })
   for (let i = 0; i < 5; i++) t.match(await (await dial(t, port)).get('/'), { status: 200 })
   await until('it is reported', () => shards.stats().requests.none['2xx'] === 5)

@@ -214,12 +214,12 @@ export const frontSchema = z
     drainTimeoutMs: ms
       .default(25_000)
       .describe(
-        'Maximum time in milliseconds for requests in flight to finish when the front stops. Tunnels and event streams, which may never finish, get 3 s. Keep it below the time after which your service manager kills the front, usually 30 s for containers.',
+        'Maximum time in milliseconds for requests in flight to finish when the front stops. Tunnels and event streams, which may never finish, get 3 s. `finishTimeoutMs` gives running requests more time. Keep it below the time after which your service manager kills the front, usually 30 s for containers.',
       ),
     handoverTimeoutMs: ms
       .default(60_000)
       .describe(
-        'Maximum time in milliseconds that the connections of a front stay open after a new process has replaced it: tunnels, raw connections and long responses continue until then.',
+        'Maximum time in milliseconds that the connections of a front stay open after a new process has replaced it: tunnels, raw connections and long responses continue until then. `finishTimeoutMs` gives running requests more time.',
       ),
     handoverSpreadMs: ms
       .default(10_000)

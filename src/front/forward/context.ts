@@ -33,6 +33,12 @@ export interface OpenTunnel {
   destroy(): void
 }
 
+export interface LastingResponse {
+  /** Its client reconnects by itself, so it does not have to finish. */
+  readonly isEventStreamOfGet: boolean
+  abort(why: string): void
+}
+
 /** Tracks the open client connections and tunnels. The engine implements it. */
 export interface ClientTracker {
   /** Removes a connection that was closed, handed over or turned into a tunnel. */
@@ -65,7 +71,7 @@ export interface EngineContext extends ReaderContext {
   readonly pools: UpstreamPools
   readonly stats: ShardStats
   /** Exchanges with streamed responses, which may never end: event streams, gRPC calls. */
-  readonly lasting: Set<{ abort(why: string): void }>
+  readonly lasting: Set<LastingResponse>
   /** Total size of the request bodies that are buffered for retries. */
   bufferedBytes: number
   /** The engine is shutting down: each response is the last on its connection. */

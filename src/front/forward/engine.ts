@@ -17,7 +17,13 @@ import { RequestIds } from '../plan/client-request.ts'
 import { fieldLines } from '../plan/field-lines.ts'
 import { Forwarding } from '../plan/forwarding.ts'
 import { timesOf } from '../plan/time-limits.ts'
-import type { ClientConnection, ClientTracker, EngineContext, OpenTunnel } from './context.ts'
+import type {
+  ClientConnection,
+  ClientTracker,
+  EngineContext,
+  LastingResponse,
+  OpenTunnel,
+} from './context.ts'
 import { Http1Connection, replyHeadText } from './http1-client.ts'
 import { Http2Connection } from './http2-client.ts'
 import { errorReply, tooManyClients } from './replies.ts'
@@ -166,15 +172,17 @@ export class Engine implements ClientTracker {
    * Closes idle connections, lets exchanges in flight finish with `Connection: close`, and destroys the rest after
    * `graceMs`. Event streams and tunnels are cut after `LASTING_GRACE_MS`. Connections that were handed over are not
    * affected. `isGraceful`: an idle connection serves one more request, which its client may be sending now, and event
-   * streams and tunnels get the whole `graceMs`.
+   * streams and tunnels get the whole `graceMs`. `finishMs`: running requests get at least this time, except for the
+   * event streams of a GET.
    */
-  async close(graceMs: number, isGraceful = false): Promise<void> {
+  async close(graceMs: number, isGraceful = false, finishMs?: number): Promise<void> {
     const context = this.#context
     context.closing = true
     this.#isOver = !isGraceful
     context.pools.close()
     for (const client of this.#clients) client.shutDown(isGraceful)
-    if (!this.#isEmpty) await this.#whenClientsGone(graceMs, isGraceful)
+    if (!this.#isEmpty) await this.#whenClientsGone(graceMs, isGraceful, finishMs)
+    context.truncationLog.flush()
     context.pools.destroy()
     context.deadlines.stop()
   }
@@ -219,37 +227,62 @@ export class Engine implements ClientTracker {
     this.#checkEmpty()
   }
 
-  #whenClientsGone(graceMs: number, isGraceful: boolean): Promise<void> {
-    const { lasting, log } = this.#context
+  async #whenClientsGone(graceMs: number, isGraceful: boolean, finishMs = 0): Promise<void> {
     const lastingMs = isGraceful ? graceMs : Math.min(graceMs, LASTING_GRACE_MS)
-    return new Promise((resolve) => {
-      const lastingTimer = setTimeout(() => {
-        const [streams, tunnels] = [lasting.size, this.#tunnels.size]
-        if (streams + tunnels > 0)
-          log.info(
-            { streams, tunnels },
-            'the front is stopping, and closes the remaining streaming responses and tunnels, such as WebSockets',
-          )
-        for (const answer of lasting) answer.abort(stopped(lastingMs))
-        for (const tunnel of this.#tunnels) tunnel.destroy()
-      }, lastingMs)
-      const timer = setTimeout(() => {
-        log.warn(
-          { connections: this.#clients.size, graceMs },
-          'the front is stopping, and cuts off the requests that still run',
-        )
-        limitReached(
-          isGraceful ? 'front.handoverTimeoutMs' : 'front.drainTimeoutMs',
-          `requests were cut off, because they still ran ${graceMs} ms after the front began to stop`,
-        )
-        for (const client of this.#clients) client.destroy(stopped(graceMs))
-      }, graceMs)
-      this.#whenEmpty.push(() => {
-        clearTimeout(lastingTimer)
-        clearTimeout(timer)
-        resolve()
+    const timers: NodeJS.Timeout[] = []
+    const after = (ms: number, then: (ms: number) => void): void =>
+      void timers.push(setTimeout(then, ms, ms))
+    if (finishMs > lastingMs) {
+      after(lastingMs, (ms) => {
+        const cutEndless = (): void => this.#cutLasting(ms, (each) => each.isEventStreamOfGet)
+        cutEndless()
+        // A request that still waits for its response may become an event stream or a tunnel.
+        timers.push(setInterval(cutEndless, LASTING_GRACE_MS))
       })
-    })
+    }
+    after(Math.max(lastingMs, finishMs), (ms) => this.#cutLasting(ms, () => true))
+    if (finishMs > graceMs) {
+      after(graceMs, () => this.#closeIdle())
+      after(finishMs, (ms) => this.#cutAll(ms, 'finishTimeoutMs'))
+    } else {
+      const limit = isGraceful ? 'front.handoverTimeoutMs' : 'front.drainTimeoutMs'
+      after(graceMs, (ms) => this.#cutAll(ms, limit))
+    }
+    await new Promise<void>((resolve) => this.#whenEmpty.push(resolve))
+    timers.forEach(clearTimeout)
+  }
+
+  /** Cuts all tunnels, and the streamed responses that `isDue` chooses. */
+  #cutLasting(waitedMs: number, isDue: (stream: LastingResponse) => boolean): void {
+    const { lasting, log } = this.#context
+    const streams = [...lasting].filter(isDue)
+    if (streams.length + this.#tunnels.size === 0) return
+    log.info(
+      { streams: streams.length, tunnels: this.#tunnels.size },
+      'the front is stopping, and closes the remaining streaming responses and tunnels, such as WebSockets',
+    )
+    for (const stream of streams) stream.abort(stopped(waitedMs))
+    for (const tunnel of this.#tunnels) tunnel.destroy()
+  }
+
+  /** From here on, only the requests that run keep their connections. */
+  #closeIdle(): void {
+    this.#isOver = true
+    for (const client of this.#clients) client.dismiss(false)
+  }
+
+  #cutAll(waitedMs: number, limit: string): void {
+    this.#context.log.warn(
+      { connections: this.#clients.size, graceMs: waitedMs },
+      'the front is stopping, and cuts off the requests that still run',
+    )
+    // Without a wait, the caller has its own reason.
+    if (waitedMs > 0)
+      limitReached(
+        limit,
+        `requests were cut off, because they still ran ${waitedMs} ms after the front began to stop`,
+      )
+    for (const client of this.#clients) client.destroy(stopped(waitedMs))
   }
 
   #checkEmpty(): void {

@@ -142,6 +142,11 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
     return !this.#isOver && this.head.pauseLimit === 'streamIdleTimeoutMs'
   }
 
+  get isEventStreamOfGet(): boolean {
+    const attempt = this.#attempt
+    return this.head.method === 'GET' && attempt instanceof Attempt && attempt.sendsEvents
+  }
+
   /** Whether this request changes the head of its response. */
   get isEdited(): boolean {
     const { response, body } = this.#steps
@@ -631,9 +636,7 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
 
   /** Ends the response in order if it is an event stream that its client can ask for again. Returns whether it was. */
   endEventStream(): boolean {
-    const attempt = this.#attempt
-    if (this.head.method !== 'GET' || !(attempt instanceof Attempt) || !attempt.sendsEvents)
-      return false
+    if (!this.isEventStreamOfGet) return false
     this.#stop()
     this.endResponse('')
     return true
@@ -644,6 +647,7 @@ export class Exchange implements AttemptHandler, FileHandler, StepExchange, Body
     if (this.#isOver) return
     this.#stop()
     const { method, path } = this.head
+    this.engine.stats.responsesCut++
     this.engine.truncationLog.report(`${method} ${path}`, this.#targetId, why)
     this.#why = why
     this.#close(0)

@@ -8,6 +8,7 @@ export class TruncationLog {
   readonly #log: Logger
   #lastMs = Number.NEGATIVE_INFINITY
   #suppressed = 0
+  #flushing: NodeJS.Timeout | undefined
 
   constructor(log: Logger) {
     this.#log = log
@@ -18,6 +19,7 @@ export class TruncationLog {
     const nowMs = performance.now()
     if (nowMs - this.#lastMs < LOG_INTERVAL_MS) {
       this.#suppressed++
+      this.#flushing ??= setTimeout(() => this.flush(), LOG_INTERVAL_MS).unref()
       return
     }
     const others = this.#suppressed === 0 ? undefined : { others: this.#suppressed }
@@ -26,6 +28,15 @@ export class TruncationLog {
       'response was cut off before its end',
     )
     this.#lastMs = nowMs
+    this.#suppressed = 0
+  }
+
+  /** Logs the number of the responses that no line has counted yet. */
+  flush(): void {
+    clearTimeout(this.#flushing)
+    this.#flushing = undefined
+    if (this.#suppressed === 0) return
+    this.#log.warn({ others: this.#suppressed }, 'more responses were cut off before their end')
     this.#suppressed = 0
   }
 }

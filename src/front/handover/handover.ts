@@ -28,6 +28,8 @@ export interface Inheritance {
   readonly acme?: AcmeTexts | undefined
   /** What the latency targets have learned. Absent before 0.6.0. */
   readonly gates?: LearnedGates
+  /** Pids of the replaced processes, oldest first, with that of the sender. Absent before 0.8.0. */
+  readonly replaced?: readonly number[]
 }
 
 /** The virtual addresses that the front holds. They stay on their interfaces. */

@@ -20,6 +20,11 @@ import {
 const METRICS = [
   counter('aries_front_retries_total', 'Attempts after the first.', 'retries'),
   counter(
+    'aries_front_responses_cut_total',
+    'Responses that the front cut off before their end: the target failed, a time limit was over, or the front stopped. Includes those of replaced processes. The log has the causes.',
+    'responsesCut',
+  ),
+  counter(
     'aries_front_requests_refused_total',
     'Requests refused before a target was chosen: `rate` (429, `rateLimits`), `lag` (503, `front.shedLagMs`).',
     { why: { rate: 'rateLimited', lag: 'shed' } },

@@ -86,6 +86,8 @@ export interface WarmUpOrder {
 /** The shard lets running requests finish for at most `graceMs`. */
 export interface StopTerms {
   readonly graceMs: number
+  /** `finishTimeoutMs`: running requests get this time if it is longer. Event streams of a GET and tunnels do not. */
+  readonly finishMs?: number | undefined
   /**
    * Set if another process accepts new clients. The connected ones are asked to reconnect there, those with WebSockets
    * within this time.

@@ -388,18 +388,19 @@ export class Shard {
   }
 
   /** Lets running requests finish. `spreadMs`: another process takes over, and clients move there in this time. */
-  async stop({ graceMs, spreadMs }: StopTerms): Promise<void> {
+  async stop({ graceMs, spreadMs, finishMs }: StopTerms): Promise<void> {
     const isReplaced = spreadMs !== undefined
-    const untilMs = performance.now() + graceMs
+    const startMs = performance.now()
     const handshakesOver = this.#listeners.close(isReplaced)
     // A silent client must not use up the time that the others need to move.
     if (isReplaced)
       await Promise.race([handshakesOver, sleep(graceMs / 2, undefined, { ref: false })])
-    const leftMs = Math.max(0, untilMs - performance.now())
+    const waitedMs = Math.floor(performance.now() - startMs)
+    const leftMs = Math.max(0, graceMs - waitedMs)
     const lastingMs = isReplaced ? leftMs : Math.min(leftMs, LASTING_GRACE_MS)
     const dismissed = isReplaced && this.#sessions.dismiss(Math.min(spreadMs, leftMs))
     await Promise.all([
-      this.#engine.close(leftMs, isReplaced),
+      this.#engine.close(leftMs, isReplaced, finishMs && finishMs - waitedMs),
       Promise.resolve(dismissed).then(() => this.#sessions.close(lastingMs)),
       this.#tcpProxy.close(lastingMs),
     ])

@@ -127,10 +127,13 @@ class ShardHandle {
   async stop(terms: StopTerms): Promise<void> {
     this.port.tell('stop', terms)
     const abandoned = Promise.withResolvers<void>()
-    let timer = setTimeout(() => {
-      void this.#thread.terminate()
-      timer = setTimeout(abandoned.resolve, STOP_SLACK_MS)
-    }, terms.graceMs + STOP_SLACK_MS)
+    let timer = setTimeout(
+      () => {
+        void this.#thread.terminate()
+        timer = setTimeout(abandoned.resolve, STOP_SLACK_MS)
+      },
+      Math.max(terms.graceMs, terms.finishMs ?? 0) + STOP_SLACK_MS,
+    )
     await Promise.race([this.#exited, abandoned.promise])
     clearTimeout(timer)
   }
@@ -202,7 +205,7 @@ export class Shards {
     const started = await Promise.allSettled([...this.#handles.values()].map(({ ready }) => ready))
     const failed = started.find((result) => result.status === 'rejected')
     if (failed === undefined) return
-    await this.stop(0)
+    await this.stop({ graceMs: 0 })
     throw failed.reason
   }
 
@@ -266,17 +269,21 @@ export class Shards {
     await Promise.allSettled(handles.map(({ port }) => port.call('challenges', { challenges })))
   }
 
-  /** See `StopTerms`. */
-  async stop(graceMs: number, spreadMs?: number): Promise<void> {
+  async stop(terms: StopTerms): Promise<void> {
     this.#stopping = true
     for (const timer of this.#restartTimers.values()) timer.cancel()
     const handles = [...this.#handles.values()]
-    await Promise.all(handles.map((handle) => handle.stop({ graceMs, spreadMs })))
+    await Promise.all(handles.map((handle) => handle.stop(terms)))
   }
 
   async sockets(): Promise<ListeningSocket[]> {
     const all = await Promise.all([...this.#handles.values()].map((handle) => handle.sockets()))
     return all.flat()
+  }
+
+  /** Adds responses that a replaced process has cut. */
+  countCutResponses(count: number): void {
+    this.#ended.responsesCut += count
   }
 
   stats(): FrontStats {
