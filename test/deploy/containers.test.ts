@@ -5,6 +5,7 @@ import { fileURLToPath } from 'node:url'
 import t, { type Test } from 'tap'
 import { parse } from 'yaml'
 import { loadConfig } from '../../src/config/load.ts'
+import { STOP_MS } from './stop-times.ts'
 
 const CONTAINERS = fileURLToPath(new URL('../../config/deploy/containers/', import.meta.url))
 const COUNTER = `import { Worker } from 'aries'
@@ -27,6 +28,7 @@ function project(t: Test): string {
 interface Service {
   readonly command?: readonly string[]
   readonly volumes: readonly string[]
+  readonly stop_grace_period: string
 }
 
 t.test('the configuration is valid, and Compose has a service for each member', async (t) => {
@@ -39,6 +41,9 @@ t.test('the configuration is valid, and Compose has a service for each member', 
   const { db, ...members } = services
   t.ok(db)
   for (const { volumes } of Object.values(members)) t.ok(volumes.includes('/tmp'), 'on a disk')
+  for (const { command, stop_grace_period: period } of Object.values(members)) {
+    t.ok(Number.parseInt(period, 10) * 1_000 >= STOP_MS[command![0] as 'front' | 'node'], period)
+  }
   const commands = Object.entries(members).map(([name, { command }]) => [name, command])
   t.strictSame(Object.fromEntries(commands), {
     ...Object.fromEntries(

@@ -10,6 +10,7 @@ import t, { type Test } from 'tap'
 import { parse, parseAllDocuments } from 'yaml'
 import { buildProgram } from '../../src/cli/program.ts'
 import { loadConfig } from '../../src/config/load.ts'
+import { STOP_MS } from './stop-times.ts'
 
 const ROOT = fileURLToPath(new URL('../../', import.meta.url))
 const FOLDER = join(ROOT, 'config/deploy/kubernetes')
@@ -63,7 +64,7 @@ t.test('Kubernetes knows all fields', async (t) => {
 
 t.test('the manifests use existing commands, variables, ports and paths', async (t) => {
   const program = buildProgram()
-  const { map, front } = await loadConfig(join(project(t), 'kubernetes/aries.yaml'), {
+  const { map } = await loadConfig(join(project(t), 'kubernetes/aries.yaml'), {
     env: SECRETS,
   })
   const [{ admin, data }] = map.nodes as [(typeof map.nodes)[0]]
@@ -97,7 +98,8 @@ t.test('the manifests use existing commands, variables, ports and paths', async 
     const before = lifecycle!.preStop!.exec!.command!.join(' ')
     const [, drain] = /\baries (\w+)/.exec(before) ?? []
     t.ok(drain === undefined || program.commands.some((each) => each.name() === drain), before)
-    t.ok(podOf(workload).terminationGracePeriodSeconds! >= front.drainTimeoutMs / 1_000 + 15)
+    const stopMs = workload.kind === 'StatefulSet' ? STOP_MS.node : STOP_MS.front
+    t.ok(podOf(workload).terminationGracePeriodSeconds! * 1_000 >= stopMs)
   }
 
   const [nodes] = ofKind<StatefulSet>('StatefulSet') as [StatefulSet]

@@ -3,12 +3,12 @@ import { chmodSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import t from 'tap'
-import { configSchema } from '../../src/config/schema.ts'
 import { startAries } from '../helpers/aries.ts'
 import { TestCluster } from '../helpers/cluster.ts'
 import { configFolder } from '../helpers/config-folder.ts'
 import { freePorts } from '../helpers/ports.ts'
 import { until } from '../helpers/until.ts'
+import { STOP_MS } from './stop-times.ts'
 
 const DEPLOY = fileURLToPath(new URL('../../config/deploy/', import.meta.url))
 const UNITS = ['aries-front@.service', 'aries-node@.service']
@@ -55,12 +55,11 @@ t.test('at a shutdown, members stop before the database of their machine', async
   }
 })
 
-t.test('a front has the time to finish its requests', async (t) => {
-  const { front } = configSchema.parse({
-    listeners: [{ tcp: '127.0.0.1:1', upstreams: ['tcp://127.0.0.1:2'] }],
-  })
-  const stopMs = Number(setting('aries-front@.service', 'TimeoutStopSec')) * 1_000
-  t.ok(stopMs >= front.drainTimeoutMs + 10_000, `${stopMs} ms`)
+t.test('members have the time to finish their requests', async (t) => {
+  for (const role of ['front', 'node'] as const) {
+    const stopMs = Number(setting(`aries-${role}@.service`, 'TimeoutStopSec')) * 1_000
+    t.ok(stopMs >= STOP_MS[role], `${role}: ${stopMs} ms`)
+  }
 })
 
 t.test(

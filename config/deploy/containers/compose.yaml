@@ -15,11 +15,13 @@ x-member: &member
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]
   ulimits: { nofile: 524288 }
-  # A node moves its workers to the others first, and a front finishes its requests.
-  stop_grace_period: 45s
+  # A front finishes its requests (`finishTimeoutMs`, 5 min).
+  stop_grace_period: 345s
 
 x-node: &node
   <<: *member
+  # A node moves its workers. It may wait twice for responses, and once for applications (`stopTimeoutMs`, 30 s).
+  stop_grace_period: 675s
   depends_on: { db: { condition: service_healthy } }
 
 services:

@@ -16,8 +16,8 @@ spec:
   template:
     metadata: { labels: { app: aries-front } }
     spec:
-      # For the requests that a stopping front finishes (`front.drainTimeoutMs`).
-      terminationGracePeriodSeconds: 45
+      # For the requests that a stopping front finishes (`finishTimeoutMs`, 5 min).
+      terminationGracePeriodSeconds: 345
       automountServiceAccountToken: false
       enableServiceLinks: false
       securityContext:

@@ -20,8 +20,9 @@ spec:
   template:
     metadata: { labels: { app: aries-node } }
     spec:
-      # For the drain before the stop.
-      terminationGracePeriodSeconds: 120
+      # For the drain before the stop. It may wait twice for responses (`finishTimeoutMs`, 5 min), and once for
+      # applications (`stopTimeoutMs`, 30 s).
+      terminationGracePeriodSeconds: 750
       automountServiceAccountToken: false
       enableServiceLinks: false
       securityContext:

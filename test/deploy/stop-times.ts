@@ -1,0 +1,12 @@
+import { EDITIONS } from '../../src/config/edition.ts'
+import { classSchema } from '../../src/config/schema/classes.ts'
+
+const finishMs = EDITIONS[2]!.finishTimeoutMs!
+/** For the move of a virtual IP or of the workers, and for the end of the processes. */
+const REST_MS = 45_000
+
+/** How long the stop of a member may take with the defaults of edition 2. */
+export const STOP_MS = {
+  front: finishMs + REST_MS,
+  node: 2 * finishMs + classSchema.parse({}).stopTimeoutMs + REST_MS,
+}
