@@ -1,4 +1,5 @@
 # Kubernetes API servers. TLS passes through, and the checks have their own.
+edition: 2
 accessLog: { file: stdout, tcp: true }
 listeners:
   - tcp: "[::]:6443"

@@ -36,7 +36,8 @@ export const SHARED_FILES: Readonly<Record<string, string>> = {
 }
 
 export const PROJECT_FILES: Readonly<Record<string, string>> = {
-  'config/aries.yaml': `store: sqlite:../data/aries.db
+  'config/aries.yaml': `edition: 2
+store: sqlite:../data/aries.db
 encryption: required
 host: { processes: auto }
 deploy: { trialMs: 1m }
@@ -88,7 +89,8 @@ test('clients receive each visit', async () => {
 
 /** For a folder with a project file. The store is the one that `aries dev` used without a configuration. */
 export const CLUSTER_FILES: Readonly<Record<string, string>> = {
-  'config/aries.yaml': `${PROJECT_SETTING}: ..
+  'config/aries.yaml': `edition: 2
+${PROJECT_SETTING}: ..
 store: sqlite:../.aries/aries.db
 host: { processes: auto }
 deploy: { trialMs: 1m }

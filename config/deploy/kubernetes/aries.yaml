@@ -1,4 +1,5 @@
 # The configuration of all members. They apply a change when Kubernetes has copied it to the pods.
+edition: 2
 map: ./cluster.yaml
 key: ${ARIES_CLUSTER_KEY}
 encryption: required
