@@ -11,6 +11,7 @@ import {
 import { parse as parseToml, TomlError } from 'smol-toml'
 import { toAriesError } from '../../base/errors.ts'
 import { EncodingError, readTextSync } from '../../base/text.ts'
+import { valueAt } from '../../config/issues.ts'
 import type { KeyPath, Position } from '../../config/text/problems.ts'
 
 /** The file in which build tools, such as Cloudflare's plugin for Vite, name their wrangler file. */
@@ -72,16 +73,24 @@ export class WranglerFile {
     this.data = getNodeValue(this.#tree!)
   }
 
-  /** Undefined if it is unknown. In TOML, only top-level keys are found. */
+  /** Undefined if it is unknown. In TOML, a key that several tables have is not found. */
   locate(path: KeyPath): Position | undefined {
     if (this.#tree) {
       const node = findNodeAtLocation(this.#tree, [...path])
       return node && this.#position((node.parent?.type === 'property' ? node.parent : node).offset)
     }
-    const [key] = path
-    const line = new RegExp(`^[ \\t]*(?:\\[{1,2}[ \\t]*)?${key}\\b`, 'm')
-    const found = path.length === 1 ? line.exec(this.#text) : null
+    if (path.length === 0) return undefined
+    const keys = path.map((key) => String(key).replaceAll(/\W/g, '\\$&'))
+    const line = new RegExp(`^[ \\t]*(?:\\[{1,2}[ \\t]*)?${keys.join('\\.')}\\b`, 'm')
+    const found = line.exec(this.#text) ?? this.#onlyAssignment(path, keys.at(-1)!)
     return found ? this.#position(found.index) : undefined
+  }
+
+  /** A key inside a table of TOML can be found without a parser if no other table has that key. */
+  #onlyAssignment(path: KeyPath, key: string): RegExpExecArray | undefined {
+    if (valueAt(this.data, path) === undefined) return undefined
+    const found = [...this.#text.matchAll(new RegExp(`(?<![\\w-])${key}[ \\t]*[=.]`, 'g'))]
+    return found.length === 1 && typeof path.at(-1) === 'string' ? found[0] : undefined
   }
 
   #position(offset: number): Position {

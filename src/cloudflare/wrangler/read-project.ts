@@ -91,6 +91,7 @@ class ProjectReader {
     this.#checkAssets(data, folder)
     this.#checkFlags(data)
     this.#checkMigrations(data)
+    this.#checkUpdateStrategy(data)
     const buckets = bucketsOf(data, name, variables.find)
     const ai = aiOf(data, variables.find)
     const databases = databasesOf(data, variables.find)
@@ -177,6 +178,14 @@ class ProjectReader {
       const why = key in KEYS ? 'belongs at the top level of the file' : 'is not known here'
       this.#problemAt(this.#warnings, [...at, key], `${why}, so it has no effect${hint}`)
     }
+  }
+
+  #checkUpdateStrategy({ durable_objects: objects }: Wrangler): void {
+    if (objects?.['code_update_strategy'] === undefined) return
+    this.#warn(
+      ['durable_objects', 'code_update_strategy'],
+      'has no effect; `finishTimeoutMs` in the configuration of Aries sets how long running responses may finish in a deploy (5 minutes with `edition: 2`)',
+    )
   }
 
   #checkSecrets(missing: readonly string[]): void {

@@ -73,13 +73,15 @@ export const wranglerSchema = z.looseObject({
   secrets: z.looseObject({ required: names }).optional(),
   durable_objects: z
     .looseObject({
-      bindings: z.array(
-        z.looseObject({
-          name: z.string(),
-          class_name: z.string(),
-          script_name: z.string().optional(),
-        }),
-      ),
+      bindings: z
+        .array(
+          z.looseObject({
+            name: z.string(),
+            class_name: z.string(),
+            script_name: z.string().optional(),
+          }),
+        )
+        .default([]),
     })
     .optional(),
   services: z

@@ -253,3 +253,28 @@ t.test('refuses a data folder that is a file', async (t) => {
   t.equal(code, 78)
   t.match(stderr, /^aries: .*data.* cannot be a folder: a file exists where a folder is needed\n/)
 })
+
+for (const [file, text] of [
+  [
+    'wrangler.toml',
+    'main = "index.js"\n\n[durable_objects.code_update_strategy]\nmode = "immediate"',
+  ],
+  [
+    'wrangler.toml',
+    'main = "index.js"\n[durable_objects]\ncode_update_strategy = { mode = "immediate" }',
+  ],
+  [
+    'wrangler.jsonc',
+    '{ "main": "index.js",\n"durable_objects": { "bindings": [],\n"code_update_strategy": {} } }',
+  ],
+] as const) {
+  t.test(`check warns of \`code_update_strategy\` in a ${file}`, async (t) => {
+    const cwd = t.testdir({ 'index.js': 'export default { fetch() {} }', [file]: text })
+    const { code, stdout, stderr } = await aries(['check'], { cwd })
+    t.equal(code, 0)
+    t.match(
+      stdout + stderr,
+      /wrangler\.\w+:3:1: durable_objects\.code_update_strategy: has no effect; `finishTimeoutMs`/,
+    )
+  })
+}
