@@ -11,7 +11,7 @@ export async function workConcurrently<T>(
 }
 
 /** Waits for something without counting against the concurrency. */
-export type StepAside = (wait: Promise<unknown>) => Promise<void>
+export type StepAside = (wait: Promise<void>) => Promise<void>
 
 /** Like `workConcurrently`, for work that may have to wait for minutes. Other items pass it meanwhile. */
 export function workWithWaits<T>(

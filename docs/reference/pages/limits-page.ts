@@ -50,6 +50,8 @@ const TOPICS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
     sessions: 'a host has {SESSIONS_MAX} WebSockets and TCP connections.',
     durableSessions: 'the durable sessions of a worker exceed {SESSIONS_BYTES_MAX}.',
     messageFrames: 'a WebSocket message has too many frames.',
+    pings:
+      '{UNWRITTEN_MAX} pings of an application wait for one client, or a client sends more than {UNSOLICITED_PER_SECOND_MAX} pings and unsolicited pongs in a second. The rest is not passed on.',
     slowClient: 'a client reads the messages of its worker too slowly.',
     waitingMessages: 'a worker handles the messages of a client too slowly.',
     sessionCrashes: 'a message of a client keeps crashing hosts.',

@@ -94,7 +94,7 @@ export class Http1Server implements ServerContext {
   responses({ ageMsMin, endsEventStreams, cuts }: ResponseQuery): number {
     const beforeMs = performance.now() - ageMsMin
     let count = 0
-    for (const connection of [...this.#connections]) {
+    for (const connection of Array.from(this.#connections)) {
       const { endEventStream, isResponding, beganMs } = connection
       if (endEventStream) {
         if (endsEventStreams) endEventStream()

@@ -111,10 +111,10 @@ export class SharedThreads {
   /** Resolves with the number of running responses that the query selects. */
   async responses(query: ResponseQuery): Promise<number> {
     // A thread that has ended has none.
-    const counts = this.#threads.map((thread) =>
-      thread?.port.call('responses', query).catch(() => 0),
+    const counts = this.#threads.flatMap((thread) =>
+      thread ? [thread.port.call('responses', query).catch(() => 0)] : [],
     )
-    return (await Promise.all(counts)).reduce((sum: number, count = 0) => sum + count, 0)
+    return (await Promise.all(counts)).reduce((sum, count) => sum + count, 0)
   }
 
   readonly tellAll: SharedThreadPort['tell'] = (name, ...args) => {

@@ -85,7 +85,7 @@ export class MoveWait {
   }
 
   /** Resolves when the worker may move, has left, or has had its time. */
-  async untilFree(id: WorkerId, stepAside: StepAside = (wait) => wait.then()): Promise<void> {
+  async untilFree(id: WorkerId, stepAside: StepAside = (wait) => wait): Promise<void> {
     if (await this.isBusy(id)) await stepAside(this.wait(id))
   }
 

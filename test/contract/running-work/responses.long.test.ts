@@ -17,7 +17,7 @@ function answerOf(remote: Remote<unknown>, gate: string, method?: string) {
     async function* events() {
       yield Buffer.from('first,')
       await wait(name)
-      yield Buffer.from(`last ${(self as Scripted).state?.get('n') ?? ''}`)
+      yield Buffer.from(`last ${((self as Scripted).state?.get('n') as number | undefined) ?? ''}`)
     }
     const headers = { 'content-type': 'text/event-stream' }
     return new Response(ReadableStream.from(events()), { headers })
@@ -163,7 +163,10 @@ t.test('without the limit, nothing waits, and the commands say what that costs',
   t.equal(await cutResponses(app.cluster), 1)
 
   const download = await begin(
-    chat.url(() => new Response(new ReadableStream({ start: (body) => body.enqueue('first,') }))),
+    chat.url(
+      () =>
+        new Response(new ReadableStream({ start: (body) => body.enqueue(Buffer.from('first,')) })),
+    ),
   )
   const { node } = await chat.info()
   await until('the drain names the download', async () => {
