@@ -15,7 +15,9 @@ const call = async (node: string, name: string, params: object, { timeoutMs = 0 
   return [{ ...WORKER, key: node === 'n2' ? 'z' : 'a' }]
 }
 const membership = { selfId: 'f1', members: () => members }
-const view = new ClusterView({ membership, peers: { call } } as never, {} as never)
+const config: { finishTimeoutMs?: number } = {}
+const init = { config: () => config }
+const view = new ClusterView({ membership, peers: { call } } as never, init as never)
 
 t.test('each place gets the call, with the time of the row', async (t) => {
   const query = { order: 'name', limit: 1 } as const
@@ -33,6 +35,12 @@ t.test('each place gets the call, with the time of the row', async (t) => {
     ['n2', 'workers', query, 2_000],
     ['n3', 'workers', query, 2_000],
   ])
+})
+
+t.test('a drain may take as long as the responses that it waits for', async (t) => {
+  config.finishTimeoutMs = 300_000
+  await view.ask('drain', { id: 'n3' })
+  t.same(calls.at(-1), ['n3', 'drain', {}, 1_500_000])
 })
 
 t.test('a worker that two nodes report is listed once, at its newer owner', async (t) => {

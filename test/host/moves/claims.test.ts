@@ -32,6 +32,7 @@ t.test('a claim that is repeated until the store answers is reported once', asyn
       log: createLogger({ role: 'host', id: 'n2' }, 'silent'),
       table: { has: () => false },
       classes: { load: async () => Worker, sectionsFor: async () => new Map() },
+      applications: { prepare: async () => undefined, awaitPredecessor: () => undefined },
       reserve: async () => undefined,
       onEnded: () => undefined,
       onClaiming: (_id: object, over: Promise<void>) => claiming.push(over),
