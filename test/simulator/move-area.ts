@@ -250,6 +250,7 @@ class MoveRun {
         standby: random.next() < 0.4 && !sleeps ? 1 : 0,
         sleepAfterMs: sleeps ? 5 + randomInt(random, 60) : undefined,
         hasAllEvents: hasOutage,
+        finishTimeoutMs: !script && seed % 3 === 0 ? 1_000 : undefined,
       },
     )
     this.#cluster = cluster

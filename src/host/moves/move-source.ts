@@ -232,11 +232,17 @@ export class MoveSource {
       return
     }
     worker.instance.endWaits()
+    const hasResponse = (): boolean => worker.streams.hasResponse(patience.commandMs)
+    const decide = (): void => {
+      if (this.#core.phase !== 'fence') return
+      if (hasResponse()) this.#giveWay()
+      else this.#pause(whole, pausedMs)
+    }
     worker.pause(() => {
       timer.cancel()
-      if (worker.dropped) return
-      if (worker.streams.hasResponse(patience.commandMs)) this.#giveWay()
-      else this.#pause(whole, pausedMs)
+      // The bodies of the last turns are still being sent, even if they are complete.
+      if (hasResponse()) clock.after(0, decide)
+      else decide()
     })
   }
 

@@ -73,6 +73,8 @@ interface ClusterInit {
   readonly sleepAfterMs?: number | undefined
   /** There is a queue, and a worker has a schedule. */
   readonly hasAllEvents?: boolean
+  /** Moves wait for running work. */
+  readonly finishTimeoutMs?: number | undefined
 }
 
 interface Machine {
@@ -278,7 +280,7 @@ function shown(fields: unknown): string {
 function configOf(
   nodes: readonly string[],
   fronts: readonly string[],
-  { standby, sleepAfterMs, processes, hasAllEvents }: ClusterInit,
+  { standby, sleepAfterMs, processes, hasAllEvents, finishTimeoutMs }: ClusterInit,
 ): Config {
   const host = '127.0.0.1'
   const parsed = configSchema.parse({
@@ -302,6 +304,7 @@ function configOf(
       copyTimeoutMs: COPY_TIMEOUT_MS,
       turnBudgetMs: TURN_BUDGET_MS,
     },
+    finishTimeoutMs,
     log: { level: 'silent' },
   })
   const files = new Map([[CLASS, CLASS_FILE]])
@@ -324,7 +327,7 @@ function configOf(
     tasks: new Map(),
     classes: resolveClasses(
       files,
-      parsed.host,
+      { ...parsed.host, finishTimeoutMs },
       {
         [CLASS]: { standby, readsMax: 4, sqlBytesMax: SQL_BYTES_MAX },
       },
