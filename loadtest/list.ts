@@ -45,6 +45,8 @@ export const BENCHMARKS: readonly (Program & { readonly minutes: number })[] = [
   bench('outage', 2, '10,000 open workers and 5,000 WebSockets while PostgreSQL is away'),
   bench('trials', 12, 'twenty good releases and a bad release on trial, under load'),
   bench('push', 5, 'pushes and a rollback of a large project, under load (root)'),
+  bench('long-answers', 14, 'answers of four minutes through a deploy, a drain and a restart'),
+  bench('hocuspocus', 2, 'lost edits of a Hocuspocus server in ten deploys'),
   bench('moves', 25, 'live moves, their neighbours, and workers whose process is killed'),
   bench('unequal', 3, 'throughput of unequal nodes without moves, with them, and placed by hand'),
   bench('scaling', 10, 'throughput of 1, 2, 4 and 8 equal nodes, for tasks and workers'),

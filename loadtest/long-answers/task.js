@@ -1,0 +1,3 @@
+import { respond } from './answer.js'
+
+export default (request) => respond(request)
