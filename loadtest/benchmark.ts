@@ -16,7 +16,7 @@ export interface Outcome extends Pick<Report, 'setup'> {
   readonly rows: readonly object[]
   /** Tables and sentences. Empty ones are left out. */
   readonly paragraphs: readonly string[]
-  /** What Aries did wrong. With any, the exit code is 1. Speed never decides it. */
+  /** What Aries did wrong. With any, the exit code is 1. Speed decides it only if a time is promised. */
   readonly faults: readonly string[]
 }
 

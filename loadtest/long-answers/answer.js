@@ -7,7 +7,7 @@ export function headersOf(method) {
 }
 
 /** The parts of an answer, evenly spread over its time. `tokenOf` gives the text of each. */
-export async function* partsOf(query, tokenOf = (n) => `${query.get('id')} ${n}`) {
+export async function* partsOf(query, tokenOf = async (n) => `${query.get('id')} ${n}`) {
   const beganMs = Date.now()
   for (let n = 0; n < Number(query.get('tokens')); n++) {
     const waitMs = beganMs + n * Number(query.get('pauseMs')) - Date.now()

@@ -63,6 +63,10 @@ export function figureFiles(folder = join(ROOT, 'docs/figures')): GeneratedFile[
       killed: killedParts(folder),
       outage: plainTables(folder, 'outage'),
     }),
+    filled('docs/results/running-work.md', {
+      answers: plainTables(folder, 'long-answers'),
+      hocuspocus: plainTables(folder, 'hocuspocus'),
+    }),
     filled('docs/results/balancing.md', balancing),
     { file: join(ROOT, 'docs/results/balancing.svg'), text: svg },
     filled('docs/results/overload.md', { results: overload.results }),
