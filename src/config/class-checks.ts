@@ -35,7 +35,7 @@ export function checkClasses(document: ConfigDocument, known: KnownNames): void 
 function checkOptions(
   document: ConfigDocument,
   path: readonly [string, name: string],
-  { isolation, lifecycle, standby, near, pin }: z.output<typeof classSchema>,
+  { isolation, lifecycle, sleepAfterMs = 0, standby, near, pin }: z.output<typeof classSchema>,
   known: KnownNames,
 ): void {
   if (isolation === 'process' && standby > 0) {
@@ -44,6 +44,11 @@ function checkOptions(
   if (lifecycle === 'stop-first' && isolation !== 'process') {
     const words = 'needs `isolation: process`, because the old copy ends with its process'
     document.add([...path, 'lifecycle'], words)
+  }
+  if (lifecycle === 'stop-first' && sleepAfterMs > 0) {
+    const words =
+      'cannot be used with `lifecycle: stop-first`, because the application could wake on another node while it still saves; leave it out'
+    document.add([...path, 'sleepAfterMs'], words)
   }
   for (const [i, node] of [pin ?? []].flat().entries()) {
     checkNode(document, node, [...path, 'pin', ...(Array.isArray(pin) ? [i] : [])], known)

@@ -9,8 +9,8 @@ import type { Host } from './host.ts'
 const SETTLE_MS = 100
 /** Time for the `close` handlers of an application that ignores the signal. A process manager would give it none. */
 const UNHANDLED_MS = 2_000
-/** At an exit, the last bytes that the application has written may still be on their way through the host. */
-const FLUSH_MS = 1_000
+/** After an exit during its load, the process tells the reason to whoever waits for that load. */
+const REPORT_MS = 1_000
 const REST_MS = 50
 
 interface ApplicationProcessDeps {
@@ -33,21 +33,18 @@ export class ApplicationProcess {
   }
 
   /** The host's own listener, which keeps the signal from ending the process. */
-  onSignal(): void {
+  readonly onSignal = (): void => {
     if (this.#isSignalled && !hasHandler()) this.#raisedAgain.resolve()
   }
 
-  /** The application has called `process.exit`. Returns only if something has to leave the process first. */
-  exit(code: number | string | null | undefined): void {
+  /** The application has called `process.exit`. */
+  exit(code: number | string | null | undefined): never {
     const { host, exit } = this.#deps
     const end = (): never => exit(code ?? process.exitCode)
     const error = new Error(`it called process.exit(${code ?? ''})`)
-    if (host.applications.failLoads(error)) {
-      void setTimeout(FLUSH_MS).then(end)
-      throw error
-    }
-    if (!this.#isSignalled || host.responses({ ageMsMin: 0 }) === 0) end()
-    void Promise.race([host.applications.untilResponsesEnd(), setTimeout(FLUSH_MS)]).then(end)
+    if (!host.applications.failLoads(error)) return end()
+    void setTimeout(REPORT_MS).then(end)
+    throw error
   }
 
   /** Stops the host. The process ends when the application exits, has nothing more to do, or is out of time. */
@@ -57,8 +54,8 @@ export class ApplicationProcess {
     await host.finish(false, async () => {
       await setTimeout(SETTLE_MS)
       isHandled = hasHandler()
-      process.once('exit', () => host.countCut('their application has exited'))
-      if (lifecycle === 'stop-first') clock.after(stopTimeoutMs, () => this.#giveUp(stopTimeoutMs))
+      process.once('exit', () => host.cutResponses('their application has exited'))
+      if (lifecycle === 'stop-first') this.#limitStop(stopTimeoutMs)
       this.#signal()
     })
     if (isHandled) clock.after(stopTimeoutMs, () => this.#giveUp(stopTimeoutMs))
@@ -73,13 +70,34 @@ export class ApplicationProcess {
     }
   }
 
+  /** Requests wait for this process. An application may save only when `server.close` has seen its responses end. */
+  #limitStop(stopTimeoutMs: number): void {
+    const { host, clock } = this.#deps
+    const why = 'their application has had half of its stopTimeoutMs, and its next copy waits'
+    clock.after(stopTimeoutMs / 2, () => host.cutResponses(why))
+    clock.after(stopTimeoutMs, () => this.#giveUp(stopTimeoutMs))
+  }
+
+  /**
+   * Libraries such as signal-exit act only if theirs is the only listener, and then raise the signal again. Without the
+   * host's listener, that would end the process before its responses.
+   */
   #signal(): void {
-    this.#isSignalled = true
+    const kill = process.kill
+    process.off('SIGTERM', this.onSignal)
+    process.kill = (pid, signal = 'SIGTERM') => {
+      if (pid !== process.pid || signal !== 'SIGTERM') return kill(pid, signal)
+      this.#raisedAgain.resolve()
+      return true
+    }
     try {
       process.emit('SIGTERM', 'SIGTERM')
     } catch (error) {
       this.#deps.log.error({ err: error }, 'the SIGTERM handler of an application threw an error')
     }
+    process.kill = kill
+    process.prependListener('SIGTERM', this.onSignal)
+    this.#isSignalled = true
   }
 
   #giveUp(stopTimeoutMs: number): void {

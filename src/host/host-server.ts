@@ -12,6 +12,7 @@ import { holderIn } from '../wire/idempotency-holder.ts'
 import { isNotOwner } from '../wire/repeating.ts'
 import { callerIn, parseChain } from '../worker/call-chain.ts'
 import { leanParts } from '../worker/lean-response.ts'
+import type { Applications } from './applications/applications.ts'
 import { checkKey } from './calls/caller.ts'
 import type { Forwarder, RequestForMovedWorker } from './forwarder.ts'
 import type { ServerHandlers, ServerLimits, Upgrade } from './http/connection.ts'
@@ -36,6 +37,7 @@ interface HostServerDeps {
   readonly newWorkers: Pick<NewWorkers, 'claim'>
   readonly tasks: Pick<HostTasks, 'run'>
   readonly forwarder: Forwarder
+  readonly applications: Pick<Applications, 'endingWorker'>
   readonly clock: Clock
   readonly log: Logger
 }
@@ -148,7 +150,8 @@ class WorkerRequest extends RequestMail implements RequestForMovedWorker {
     }
     // Nothing was applied, but the sender may no longer have the body.
     const isLeft = isNotOwner(error.code) && (this.body?.length ?? 0) > 0 && !this.#isGuess
-    if (isLeft && !this.http.over) void forwarder.forwardToOwner(this, refuse)
+    if (isLeft && !this.http.over && !this.worker?.stopsFirst)
+      void forwarder.forwardToOwner(this, refuse)
     else refuse()
   }
 
@@ -159,7 +162,10 @@ class WorkerRequest extends RequestMail implements RequestForMovedWorker {
    */
   moved(owner: OwnerAddress): void {
     const isKept = this.body === undefined || this.#isGuess
-    if (isKept && this.http.head.fields.get(HEADER.epoch) !== undefined) {
+    // The new copy waits for the end of this process, which would wait for a forwarded request.
+    const isAwaited = this.worker?.stopsFirst === true
+    if (isAwaited && !isKept && this.worker.runDetached(this)) return
+    if (isAwaited || (isKept && this.http.head.fields.get(HEADER.epoch) !== undefined)) {
       const error = new AriesError(
         'ARIES_E_NOT_OWNER',
         `the worker moved to node ${owner.node}; send the request again`,
@@ -302,21 +308,26 @@ export class HostServer implements ServerHandlers {
     body?: Buffer,
   ): void {
     const { method, target, host, fields } = http.head
-    const request = new WorkerRequest(this.#deps, http, worker, {
-      method,
-      proto: fields.get('x-forwarded-proto'),
-      host,
-      target,
-      headers: fields,
-      body,
-      calls: fields.get(HEADER.call),
-      takesStreams: fields.get(HEADER.streams) !== undefined,
-      key,
-      holder:
-        key === undefined
-          ? undefined
-          : holderIn(fields, key, fields.get(HEADER.node) !== undefined),
-    })
+    const request = new WorkerRequest(
+      this.#deps,
+      http,
+      worker ?? this.#deps.applications.endingWorker(name),
+      {
+        method,
+        proto: fields.get('x-forwarded-proto'),
+        host,
+        target,
+        headers: fields,
+        body,
+        calls: fields.get(HEADER.call),
+        takesStreams: fields.get(HEADER.streams) !== undefined,
+        key,
+        holder:
+          key === undefined
+            ? undefined
+            : holderIn(fields, key, fields.get(HEADER.node) !== undefined),
+      },
+    )
     if (worker) {
       if (fields.get(HEADER.ifNew) !== undefined && worker.hadTurns) {
         const why = `${name} has just failed over, and its previous host may have applied the request`

@@ -210,6 +210,7 @@ export class Host {
         newWorkers: this.#newWorkers,
         forwarder: this.#forwarder,
         tasks: this.#tasks,
+        applications,
         clock,
         log,
       },
@@ -290,7 +291,8 @@ export class Host {
         if (keepsSessions) await saveSessions(worker, nowMs)
       }),
     )
-    await Promise.all(workers.map(endIfBlank))
+    // Without its owner record, the next copy of an application could start while this one still saves.
+    if (!signal) await Promise.all(workers.map(endIfBlank))
     this.#sessions.end()
     this.#moves.destroy()
     this.#feeds.stop()
@@ -307,9 +309,9 @@ export class Host {
     return this.#server.http1.responses(query)
   }
 
-  /** The process ends now. `why` completes "were cut, because". */
-  countCut(why: string): void {
-    const count = this.responses({ ageMsMin: 0 })
+  /** `why` completes "were cut, because". */
+  cutResponses(why: string, ageMsMin = 0): void {
+    const count = this.responses({ ageMsMin, cuts: true })
     if (count > 0) this.#deps.controlLoop.tell('cut', { count, why })
   }
 
@@ -396,6 +398,10 @@ export class Host {
     'busy-workers': ({ commandAgeMs }: { commandAgeMs: number }) =>
       this.#moves.busyWorkers(commandAgeMs),
     responses: (query: ResponseQuery) => this.responses(query),
+    cut: ({ why, ageMsMin }: { why: string; ageMsMin: number }) => this.cutResponses(why, ageMsMin),
+    /** See `Applications.prepare`. */
+    'load-application': ({ id }: { id: WorkerId }) =>
+      this.#classes.load(id.class).then(() => this.applications.prepare(id)),
     /** The loaded classes whose workers a move restarts. */
     applications: () =>
       [...this.#classes.configs.keys()].filter(

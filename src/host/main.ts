@@ -49,6 +49,7 @@ useLeanRequest()
 
 /** The original, because `process.exit` is replaced below. */
 const exit = process.exit.bind(process)
+const ignore = (): void => undefined
 const controlLoop = controlLoopPort<ServedToHost>(PARENT, realWorld.clock)
 reportLimitsTo((counted) => controlLoop.tell('limit', counted))
 let host: Host | undefined
@@ -93,6 +94,7 @@ async function start(setup: HostSetup): Promise<void> {
       release,
       exit,
     })
+    process.on('SIGTERM', applicationProcess.onSignal).off('SIGTERM', ignore)
     for (const message of queuedMessages.splice(0)) controlLoop.receive(message)
     await host.start()
     if (process.env[DEV] === '1') collectAtRest()
@@ -188,8 +190,7 @@ for (const name of ['exit', 'abort'] as const) {
   process[name] = (code?: number | string | null) => {
     // No code of authors runs before there is a host.
     if (!host) return end(code)
-    if (host.applications.own)
-      return (name === 'exit' ? applicationProcess!.exit(code) : end()) as never
+    if (host.applications.own) return name === 'exit' ? applicationProcess!.exit(code) : end()
     throw new Error(
       `${author() ?? 'a module'} called process.${name}, which would end every worker of the process`,
     )
@@ -197,5 +198,5 @@ for (const name of ['exit', 'abort'] as const) {
 }
 dieWithParent()
 // A terminal sends these signals to the whole process group. The node decides when its host exits.
-process.on('SIGINT', () => undefined)
-process.on('SIGTERM', () => applicationProcess?.onSignal())
+process.on('SIGINT', ignore)
+process.on('SIGTERM', ignore)

@@ -164,7 +164,8 @@ export function nodeParts(
   const watch = new HostWatch(
     { hosts, log },
     {
-      turnMs: (own) =>
+      turnMs: (own, host) =>
+        (host.retiring ? hosts.applicationOf(host)?.stopTimeoutMs : undefined) ??
         (own && classes().get(own.class)?.requestTimeoutMs) ??
         (longestTurnMs(classes().values()) || started.host.requestTimeoutMs),
     },

@@ -34,6 +34,9 @@ export class Applications {
   readonly #isIsolated: boolean
   /** By class. */
   readonly #applications = new Map<string, Application>()
+  /** The last options of each class: an application runs on when its route is removed. */
+  readonly #configs = new Map<string, ClassConfig>()
+  #ending: OpenWorker | undefined
   /** Each rejects a load that is under way. */
   readonly #loads = new Set<(error: Error) => void>()
   /** Resolves when the old copy has ended, for `stop-first`. */
@@ -72,9 +75,6 @@ export class Applications {
       )
     }
   }
-
-  /** The last options of each class: an application runs on when its route is removed. */
-  readonly #configs = new Map<string, ClassConfig>()
 
   #configOf(name: string): ClassConfig {
     const config = this.#deps.classes.configs.get(name) ?? this.#configs.get(name)!
@@ -125,8 +125,8 @@ export class Applications {
 
   /** The worker has moved here. With `stop-first`, its events wait until the returned function is called. */
   awaitPredecessor(worker: OpenWorker): (() => void) | undefined {
-    const { lifecycle, stopTimeoutMs } = worker.config
-    if (!worker.isApplication || lifecycle !== 'stop-first') return undefined
+    if (!worker.stopsFirst) return undefined
+    const { stopTimeoutMs } = worker.config
     const { promise, resolve } = Promise.withResolvers<void>()
     const late = sleep(this.#deps.clock, stopTimeoutMs + PREDECESSOR_MARGIN_MS)
     this.#predecessor = Promise.race([promise, late])
@@ -143,11 +143,23 @@ export class Applications {
   /** The worker has left the process, or the process ends. */
   onLeft(worker: OpenWorker): void {
     if (!worker.isApplication) return
+    if (worker.stopsFirst) this.#ending = worker
     const closing = Promise.race([
       worker.instance.closeWebSockets(),
       sleep(this.#deps.clock, CLOSE_MS),
     ])
     this.#webSockets = Promise.all([this.#webSockets, closing]).then(() => undefined)
+  }
+
+  /** The worker of that name, if it has left and its next copy waits for the end of this process. */
+  endingWorker(name: string): OpenWorker | undefined {
+    return this.#ending?.name === name ? this.#ending : undefined
+  }
+
+  /** Whether the next copy of the worker's application would have to wait for a request that arrived before `commandMs`. */
+  hasRequests(worker: OpenWorker, commandMs: number): boolean {
+    const { responses, clock } = this.#deps
+    return worker.stopsFirst && responses({ ageMsMin: clock.nowMs() - commandMs }) > 0
   }
 
   /** Resolves when the application may be told to stop. `workers`: those that are still here. */

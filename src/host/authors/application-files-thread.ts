@@ -9,11 +9,12 @@ import type { FilesOrder } from './application-files.ts'
 import { aheadKey, CodeImage, type Source } from './code-image.ts'
 import type { ApplicationFiles } from './module-graph.ts'
 import {
+  certainImport,
   changesLoading,
   describeSyntaxError,
   type Import,
-  loaderImports,
   type ModuleText,
+  onlyImports,
   packageOf,
   parseModule,
 } from './module-text.ts'
@@ -95,14 +96,12 @@ async function certainFault(): Promise<string | undefined> {
   const home = [...modules].find(([, { parsed }]) => parsed?.code.includes(order.loader))
   if (!home) return undefined
   const [homeUrl, { parsed, targets }] = home
-  const needed = new Set<string>()
+  const at = certainImport(order.loader)
+  if (at === undefined) return undefined
   const start = parsed!.code.indexOf(order.loader)
-  for (const { at, isFirstCall } of loaderImports(order.loader)) {
-    const [each, target] = [...targets].find(([one]) => one.at === start + at) ?? []
-    if (target !== undefined) needed.add(target)
-    // An earlier call may create the file.
-    else if (each && isFirstCall) return missing(homeUrl, each)
-  }
+  const [first, entry] = [...targets].find(([one]) => one.at === start + at) ?? []
+  if (entry === undefined) return first && missing(homeUrl, first)
+  const needed = new Set([entry])
   for (const url of needed) {
     const found = modules.get(url)
     if (found?.syntaxError) return describeSyntaxError(fileURLToPath(url), found.syntaxError)
@@ -127,6 +126,7 @@ function hashOf(url: string, { text }: FoundModule): string {
 
 readAll(pathToFileURL(realpathSync(order.file)).href)
 const hasOwnLoader =
+  !onlyImports(order.loader) ||
   LOADER_OPTIONS.test(process.env['NODE_OPTIONS'] ?? '') ||
   [...modules.values()].some(({ text, parsed }) => changesLoading(text, parsed?.imports))
 const fault = hasOwnLoader ? undefined : await certainFault()

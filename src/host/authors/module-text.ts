@@ -123,17 +123,25 @@ function alwaysRuns(code: string, at: number): boolean {
   }
 }
 
-/** The calls of `import` and `require` that the loader function always makes, and whose errors it passes on. */
-export function loaderImports(loader: string): { at: number; isFirstCall: boolean }[] {
-  if (ONLY_PICKS.test(loader)) return [{ at: loader.indexOf('import'), isFirstCall: true }]
-  if (/\b(?:catch|then)\b/.test(loader)) return []
-  const body = /^[^)]*\)\s*(?:=>)?/.exec(loader)?.[0].length ?? 0
-  return Array.from(loader.matchAll(CALL)).flatMap(({ 1: call, index: at }) => {
-    const before = loader.slice(body, at)
-    const isAwaited = call === 'require' || /\bawait\s*$/.test(before)
-    if (!isAwaited || CONDITION.test(before)) return []
-    return [{ at, isFirstCall: !/[\w$]\(/.test(before) }]
-  })
+/** Whether the loader function imports one module, before it calls anything that could build or write files. */
+export function onlyImports(loader: string): boolean {
+  const [first, ...others] = loader.matchAll(CALL)
+  if (!first || others.length > 0) return false
+  return !/[\w$]\(/.test(loader.slice(bodyStart(loader), first.index))
+}
+
+/** The offset of that import, if the loader function always makes it, and passes its error on. */
+export function certainImport(loader: string): number | undefined {
+  if (ONLY_PICKS.test(loader)) return loader.indexOf('import')
+  if (/\b(?:catch|then)\b/.test(loader)) return undefined
+  const [{ 1: call, index: at }] = [...loader.matchAll(CALL)] as [RegExpExecArray]
+  const before = loader.slice(bodyStart(loader), at)
+  const isAwaited = call === 'require' || /\bawait\s*$/.test(before)
+  return isAwaited && !CONDITION.test(before) ? at : undefined
+}
+
+function bodyStart(loader: string): number {
+  return /^[^)]*\)\s*(?:=>)?/.exec(loader)?.[0].length ?? 0
 }
 
 /** Whether the module may teach Node other syntax or other names, as tsx and `@babel/register` do. */

@@ -224,7 +224,9 @@ export class MoveSource {
       return
     }
     const timer = clock.after(PAUSE_MS_MAX, () => {
-      if (worker.bindingEvents.length > 0) this.#giveWay()
+      // Timers of an interleaving worker may write without a gap. A turn that runs alone blocks the clients anyway.
+      const { exclusive, interleaves } = worker.running
+      if (!exclusive && (interleaves || worker.bindingEvents.length > 0)) this.#giveWay()
     })
     // The requests of an application hold no move, so there would be no quiet moment to wait for.
     if (worker.isApplication) {
@@ -324,8 +326,7 @@ export class MoveSource {
     worker.onLost = undefined
     // The connection is reused only if both sides know that the move is over. Then no messages of
     // this move are under way.
-    const stopsFirst = worker.isApplication && worker.config.lifecycle === 'stop-first'
-    if (result.kind === 'moved' && stopsFirst) this.#link.keepUntilExit()
+    if (result.kind === 'moved' && worker.stopsFirst) this.#link.keepUntilExit()
     else if (result.kind === 'moved' && this.#isConfirmed) links.keep(this.#link)
     else this.#link.end()
     if (result.kind === 'moved') this.#report.resolve(this.#reportOf(result))

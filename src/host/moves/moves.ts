@@ -91,8 +91,14 @@ export class Moves {
   busyWorkers(commandAgeMs: number): string[] {
     const nowMs = this.#deps.clock.nowMs()
     const busy: string[] = []
-    for (const worker of this.#deps.table.awake.values())
-      if (isBusy(worker, nowMs - commandAgeMs, nowMs)) busy.push(worker.name)
+    const commandMs = nowMs - commandAgeMs
+    for (const worker of this.#deps.table.awake.values()) {
+      if (
+        isBusy(worker, commandMs, nowMs) ||
+        this.#deps.applications.hasRequests(worker, commandMs)
+      )
+        busy.push(worker.name)
+    }
     return busy
   }
 

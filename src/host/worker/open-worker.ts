@@ -413,6 +413,19 @@ export class OpenWorker {
     this.#pump()
   }
 
+  /** The worker has left, and the old copy of its application serves the request. False: it cannot. */
+  runDetached(mail: Mail): boolean {
+    const turn = new Turn(mail, this.name, this.#deps.clock.nowMs(), 'event')
+    if (!this.#mayDetach(turn) || !this.instance.isStarted) return false
+    turn.seq = this.seq
+    const run = async (): Promise<unknown> => currentTurn.run(turn, this.instance.run, turn)
+    run().then(
+      (value) => this.#finishDetached(turn, value, undefined),
+      (error) => this.#finishDetached(turn, undefined, error ?? new Error(messageOf(error))),
+    )
+    return true
+  }
+
   #finishDetached(turn: Turn, value: unknown, thrown: unknown): void {
     const { mail } = turn
     const failed = thrown ?? mail.fault?.(value)
@@ -635,6 +648,11 @@ export class OpenWorker {
   /** Whether it is of `workerFromNode`, and its class has a `lifecycle` for that. */
   get isApplication(): boolean {
     return applicationOf(this.#deps.workerClass)?.isManaged === true
+  }
+
+  /** Whether the next copy of its application waits for the end of this process. */
+  get stopsFirst(): boolean {
+    return this.config.lifecycle === 'stop-first' && this.isApplication
   }
 
   /** The running events that a move has to wait for. */

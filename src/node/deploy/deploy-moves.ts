@@ -98,11 +98,19 @@ export class DeployMoves {
   ): Promise<number> {
     const { hosts, open } = this.#deps
     const tried: OpenEntry[] = []
-    await workWithWaits(
-      this.#init.concurrency(),
-      () => (stop.why === undefined ? classes.pop() : undefined),
-      (workers, stepAside) => this.#tryClass(workers, host, { stop, tried, wait, stepAside }),
-    )
+    const tryAll = (some: Canary[][]): Promise<void> =>
+      workWithWaits(
+        this.#init.concurrency(),
+        () => (stop.why === undefined ? some.pop() : undefined),
+        (workers, stepAside) => this.#tryClass(workers, host, { stop, tried, wait, stepAside }),
+      )
+    // An application restarts when it moves, and again when it returns. So all other code has to start or load first.
+    const names = await host.call('applications').catch((): string[] => [])
+    const isApplication = ([first]: Canary[]): boolean => names.includes(first?.id.class ?? '')
+    const applications = classes.filter(isApplication)
+    await tryAll(classes.filter((workers) => !isApplication(workers)))
+    await Promise.all(applications.map(([first]) => this.#loadApplication(first!, host, stop)))
+    await tryAll(applications)
     let moved = 0
     for (const worker of tried) {
       if (stop.why !== undefined) await this.#moveBack(worker)
@@ -191,6 +199,19 @@ export class DeployMoves {
     return Math.min(URGENT_CONCURRENCY, concurrency() + workers.filter(hasToWait).length)
   }
 
+  async #loadApplication(worker: OpenEntry, host: HostProcess, stop: Stop): Promise<void> {
+    if (stop.why !== undefined || this.#deps.hosts.stopsFirst(worker.host)) return
+    const { id } = worker
+    try {
+      await (await this.#successor(worker, host)).call('load-application', { id })
+    } catch (error) {
+      // Its move meets any other trouble again, and retries.
+      const { code, message } = toAriesError(error)
+      if (code === 'ARIES_E_WORKER_FAILED')
+        stop.because(`${formatWorkerId(id)} did not move: ${message}`)
+    }
+  }
+
   /** Tries workers until one of them starts. Adds those that were moved to `tried`. */
   async #tryClass(
     workers: readonly Canary[],
@@ -211,7 +232,8 @@ export class DeployMoves {
       if (stop.why !== undefined || isOverdue()) return
       // Its old process has crashed, and it has opened with the new code.
       if (worker.host.generation === host.generation) continue
-      worker.host.staysWhenEmpty = true
+      // An application gets its signal when it has left.
+      worker.host.staysWhenEmpty = !this.#deps.hosts.applicationOf(worker.host)
       tried.push(worker)
       const failure = await this.#try(worker, host, stop, wait)
       if (failure === undefined) return
@@ -272,7 +294,7 @@ export class DeployMoves {
     // After a crash of the old code, the worker may be in the next process with that code.
     if (!now || now.host.generation <= host.generation) return undefined
     const { hosts, mover } = this.#deps
-    // The process of an application with `stop-first` has ended, so another one starts.
+    // The process of an application has ended, so another one starts.
     const hasEnded = host.onlyWorker !== undefined && !host.isUsable
     const stays = await this.#move(now, hasEnded ? now.host : host, async () =>
       mover.moveInto(hasEnded ? await hosts.successor(id, host) : host, id),

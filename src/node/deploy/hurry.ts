@@ -44,7 +44,6 @@ export class Hurry {
   readonly #deps: HurryDeps
   readonly #init: HurryInit
   readonly #answers = new WeakMap<HostProcess, Answers>()
-  readonly #ending = new WeakSet<HostProcess>()
   #timer: TimerHandle | undefined
   #departures = 0
   #stuckMs = 0
@@ -80,11 +79,11 @@ export class Hurry {
 
   #press(left: readonly HostProcess[]): void {
     const { hosts, departures, hasStoreTrouble } = this.#deps
-    for (const host of hosts.all) {
-      if (!host.retiring || !hosts.stopsFirst(host) || this.#ending.has(host)) continue
-      // The other release waits for the end of this application.
-      this.#ending.add(host)
-      host.killAfter(BLOCKED_MS)
+    // The other release waits for the end of these applications. They keep their time to save, unless they are blocked.
+    for (const host of hosts.all.filter((each) => each.retiring && hosts.stopsFirst(each))) {
+      const why = 'a rollback or a forced push waits for the end of their application'
+      if (host.silentMs >= BLOCKED_MS) host.cutOffAtOnce(why)
+      else host.tell('cut', { why, ageMsMin: BLOCKED_MS })
     }
     // An application moves when its new copy has loaded, which has its own time limit.
     if (hosts.all.some(({ isLoadingApplication }) => isLoadingApplication)) this.renew()

@@ -18,6 +18,9 @@ type Target = { readonly node: string; readonly host: string; readonly port: num
 /** Why a worker moves within its node. */
 type LocalReason = 'deploy' | 'rebalance' | 'retire'
 
+/** An optional move has not happened, which is no failure. */
+class GaveWay extends AriesError {}
+
 interface MoverDeps {
   readonly membership: Membership
   readonly open: OpenWorkers
@@ -167,6 +170,7 @@ export class Mover {
       )
       return report
     } catch (error) {
+      if (error instanceof GaveWay) throw error
       this.#failed++
       const failure = toAriesError(error).message
       if (decision) this.#deps.placer.remember(id, { ...decision, failure })
@@ -184,7 +188,7 @@ export class Mover {
     const isKnown = source.workers.get(formatWorkerId(order.id))?.staysFor !== undefined
     const isPatient = this.#init.mayFinish() && !isKnown
     const report = await source.call('move', { ...order, isPatient })
-    if (!report) throw refused('the worker has begun a long response')
+    if (!report) throw new GaveWay('ARIES_E_MOVE_REFUSED', 'the worker has begun a long response')
     return report
   }
 

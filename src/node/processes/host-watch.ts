@@ -12,12 +12,12 @@ const TURN_MARGIN_MS = 2_000
 export class HostWatch {
   readonly #hosts: Pick<Hosts, 'all' | 'serving'>
   readonly #log: Logger
-  readonly #turnMs: (own: WorkerId | undefined) => number
+  readonly #turnMs: (own: WorkerId | undefined, host: HostProcess) => number
 
   /** `turnMs`: how long a turn may take, for the given worker or for any in a shared process. */
   constructor(
     deps: { hosts: Pick<Hosts, 'all' | 'serving'>; log: Logger },
-    init: { turnMs: (own: WorkerId | undefined) => number },
+    init: { turnMs: (own: WorkerId | undefined, host: HostProcess) => number },
   ) {
     this.#hosts = deps.hosts
     this.#log = deps.log
@@ -44,7 +44,7 @@ export class HostWatch {
         host.giveUpOpening()
         host.askBlocker()
       }
-      if (silentMs < this.#turnMs(host.onlyWorker) + TURN_MARGIN_MS) continue
+      if (silentMs < this.#turnMs(host.onlyWorker, host) + TURN_MARGIN_MS) continue
       const why = host.isStopped
         ? 'the system does not run the host process, which is replaced; check whether a signal or a debugger stopped it, or the machine is short of memory'
         : 'a worker blocks the host process, which is replaced; check the code of that worker for an endless loop or long synchronous work'

@@ -85,7 +85,7 @@ export class IsolatedHosts {
   /** The worker has left the process, or never arrived. */
   left(host: HostProcess): void {
     this.used(host)
-    if (host.retiring || (host.staysWhenEmpty && !this.#init.stopsFirst(host))) return
+    if (host.retiring || host.staysWhenEmpty) return
     this.#forget(host)
     if (host.port !== 0) this.#finishing.set(host, this.#world.clock.nowMs())
     this.#init.retire(host)
@@ -121,7 +121,7 @@ export class IsolatedHosts {
     return this.#hosts.size + this.#starting.size + lasting.length
   }
 
-  /** An application that has fallen asleep may still be saving. */
+  /** An application whose worker was closed may still be saving. */
   async #startAfterOld(id: WorkerId, generation: number): Promise<HostProcess> {
     const name = formatWorkerId(id)
     for (const host of this.#finishing.keys()) {

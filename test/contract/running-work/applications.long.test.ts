@@ -1,13 +1,15 @@
 /** An application of `workerFromNode` lives as it would under a process manager. */
 import { once } from 'node:events'
 import { writeFileSync } from 'node:fs'
+import { request } from 'node:http'
 import { join } from 'node:path'
+import { text } from 'node:stream/consumers'
 import t from 'tap'
 import { WebSocket } from 'ws'
 import { Scripted } from '../../helpers/scripted.ts'
 import { eventually, ScriptedCluster } from '../../helpers/scripted-cluster.ts'
 import { until } from '../../helpers/until.ts'
-import { begin, command, cutResponses } from './answers.ts'
+import { begin, command, cutResponses, prints } from './answers.ts'
 
 const WS = import.meta.resolve('ws')
 
@@ -18,13 +20,17 @@ const HANDLERS = {
     await workers.get('ledger', 'one').call.add()
     say('saved')
   })`,
-  editor: `wait('saving').then(() => say('saved'))`,
+  editor: `server.close(() => wait('saving').then(() => say('saved')))`,
   plain: undefined,
+  // As the package signal-exit does.
+  library: `setInterval(() => undefined, 1_000)
+    if (process.listenerCount('SIGTERM') === 0) process.kill(process.pid, 'SIGTERM')`,
   stuck: `setInterval(() => undefined, 1_000)`,
 }
 
 const serverOf = (name: keyof typeof HANDLERS, first = ''): string => `
 import { createServer } from 'node:http'
+import { text } from 'node:stream/consumers'
 import { contextOf } from 'aries'
 import { WebSocketServer } from '${WS}'
 import { note, wait } from './scripted.mjs'
@@ -36,6 +42,7 @@ export const server = createServer(async (request, response) => {
   workers = contextOf(request).workers
   const query = new URL(request.url, 'http://host').searchParams
   if (query.has('exits')) setTimeout(() => process.exit(1), 10)
+  if (query.has('reads')) await text(request)
   if (query.has('streams')) response.write('first,')
   if (query.has('gate')) await wait(query.get('gate'))
   response.statusCode = globalThis.status ?? 200
@@ -63,6 +70,7 @@ const app = await ScriptedCluster.start(t, {
     classes: {
       site: own,
       plain: own,
+      library: own,
       editor: { ...own, lifecycle: 'stop-first' },
       stuck: { ...own, stopTimeoutMs: 500 },
     },
@@ -112,6 +120,9 @@ t.test('a release that does not load disturbs nobody', async (t) => {
   const pid = await pidOf('site')
   const { socket } = await connect('site')
   const { node } = await app.worker('site', 'all').info()
+  await pidOf('plain')
+  await app.worker('plain', 'all').move(node)
+  const other = await pidOf('plain')
   const faults = {
     'no database': `throw new Error('no database')`,
     'exit\\(3\\)': 'process.exit(3)',
@@ -123,6 +134,7 @@ t.test('a release that does not load disturbs nobody', async (t) => {
     t.match(stdout, new RegExp(`its application does not load: .*${words}`))
   }
   t.equal(await pidOf('site'), pid)
+  t.equal(await pidOf('plain'), other, 'nor another application')
   t.equal(socket.readyState, WebSocket.OPEN)
   socket.close()
 })
@@ -158,14 +170,17 @@ t.test('an application that exits starts again', async (t) => {
   t.not(String(next), old)
 })
 
-t.test('without a handler, its responses finish, too', async (t) => {
-  const old = await pidOf('plain')
-  const download = await begin(urlOf('plain', 'streams&gate=plain'))
-  await app.worker('plain', 'all').move()
-  t.not(await pidOf('plain'), old)
-  app.open('plain')
-  t.equal(await download.ended, `first,${old}`)
-  await app.noted(`${old} exits`)
+t.test('without a handler of its own, its responses finish, too', async (t) => {
+  for (const name of ['plain', 'library']) {
+    const old = await pidOf(name)
+    const download = await begin(urlOf(name, `streams&gate=${name}`))
+    await app.worker(name, 'all').move()
+    t.not(await pidOf(name), old)
+    if (name === 'library') await app.noted(`${old} SIGTERM`)
+    app.open(name)
+    t.equal(await download.ended, `first,${old}`)
+    await app.noted(`${old} exits`)
+  }
 })
 
 t.test('an application that does not exit is ended', async () => {
@@ -178,8 +193,20 @@ t.test('an application that does not exit is ended', async () => {
 t.test('with `stop-first`, the old copy has ended before the new copy loads', async (t) => {
   const old = await pidOf('editor')
   const { closed } = await connect('editor')
-  await app.worker('editor', 'all').move()
+  const { node } = await app.worker('editor', 'all').info()
+  const early = await begin(urlOf('editor', 'streams&gate=editor'))
+  const deploy = command(cluster, 'drain', node)
+  await prints(deploy, /responses of editor\/all/)
+  const upload = request(urlOf('editor', 'reads'), { method: 'POST' })
+  upload.write('first,')
+  // The upload has then reached the host, too.
+  t.equal(await pidOf('editor'), old)
+  app.open('editor')
+  t.equal(await early.ended, `first,${old}`)
   t.equal((await closed)[0], 1012)
+  await app.noted(`${old} SIGTERM`)
+  const [uploaded] = await once(upload.end('last'), 'response')
+  t.equal(await text(uploaded), old, 'the old copy serves an upload that the move has met')
   const waiting = pidOf('editor')
   await app.noted('saving')
   await app.worker('editor', 'all').shows('sessions', 0)
@@ -194,11 +221,13 @@ t.test('with `stop-first`, the old copy has ended before the new copy loads', as
       `${next} loads`,
     ],
   )
+  t.equal((await deploy.ended).code, 0)
+  await cluster.post(`/api/nodes/${node}/undrain`)
   t.equal(await cutResponses(cluster), 0)
 })
 
 t.test('the stop of the last node signals its applications', async (t) => {
-  await cluster.post('/api/nodes/n1/drain')
+  await until('n1 is drained', async () => (await command(cluster, 'drain', 'n1').ended).code === 0)
   const pid = await pidOf('editor')
   const { closed } = await connect('editor')
   t.equal(await cluster.terminate('n2'), 0)

@@ -96,7 +96,7 @@ t.test('in edition 2', async (t) => {
       return !(await response.text()).includes('"draining":true')
     })
     const drain = command(cluster, 'drain', 'n1')
-    await prints(drain, /n1: it waits for running work: 1 response/)
+    await prints(drain, /n1 waits for running work: 1 response/)
     for (const feed of feeds) t.equal(await (await feed).ended, 'first,')
     app.open('download')
     t.equal(await download.ended, 'first,last ')
