@@ -518,18 +518,21 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   deploy: operation({
     http: 'POST /api/nodes/{id}/deploy',
     place: 'named-node',
-    does: 'Deploys the code of workers and tasks that is on disk, in new processes. Responds when the deploy is complete. If a class has a new version, its migration is first tested on the stored states; with `"ownStatesOnly":true`, only on the workers of this node. With `"holdsTasks":true`, only workers get the new code. Tasks follow when you call `deploy-tasks`, or when no node has deployed for 10 s. With `"holdsWorkers":true`, the new processes start, but get no work. Call `deploy-tasks`, then repeat this request without `holdsWorkers` to move the workers. If you do not within a minute, the node cancels the deploy. With `"isUrgent":true`, running turns get 5 s, and an old host process that is blocked or does not let its workers go is ended.',
+    does: 'Deploys the code of workers and tasks that is on disk, in new processes. Responds when the deploy is complete. If a class has a new version, its migration is first tested on the stored states; with `"ownStatesOnly":true`, only on the workers of this node. With `"holdsTasks":true`, only workers get the new code. Tasks follow when you call `deploy-tasks`, or when no node has deployed for 10 s. With `"holdsWorkers":true`, the new processes start, but get no work. Call `deploy-tasks`, then repeat this request without `holdsWorkers` to move the workers. If you do not within a minute, the node cancels the deploy. With `"isUrgent":true`, running turns get 5 s, and an old host process that is blocked or does not let its workers go is ended. With `"skipsWait":true`, no move waits for a running response.',
     answers: answer<DeployReport>(
       'The number of workers moved to the new process, and the reason if the deploy stopped.',
     ),
     body: '{"generation":2}',
     errors: onNode,
-    params: ({ body: { generation = 0, ownStatesOnly, holdsTasks, holdsWorkers, isUrgent } }) => ({
+    params: ({
+      body: { generation = 0, ownStatesOnly, holdsTasks, holdsWorkers, isUrgent, skipsWait },
+    }) => ({
       generation: wholeNumberOf(generation, 'generation must be a whole number: {"generation":2}'),
       ...(ownStatesOnly === true && { ownStatesOnly }),
       ...(holdsTasks === true && { holdsTasks }),
       ...(holdsWorkers === true && { holdsWorkers }),
       ...(isUrgent === true && { isUrgent }),
+      ...(skipsWait === true && { skipsWait }),
     }),
     // A new version of a class is tried on all its stored states.
     timeoutMs: 6 * 3_600_000,
@@ -575,7 +578,7 @@ and Uint8Array(2) 0aff. Long values are cut, and a line below them has the comma
   canceltrial: operation({
     http: 'POST /api/trials/cancel',
     place: 'all-nodes',
-    does: 'Undoes the code that is on trial. Responds at once.',
+    does: 'Undoes the code that is on trial, and stops a deploy that waits for running responses. Responds at once.',
     answers: answer<readonly TrialInfo[]>('The trial, or an empty list if none runs.'),
     errors: [],
     narrow: newestOfEach,

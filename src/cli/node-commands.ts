@@ -76,7 +76,8 @@ export async function drain(id: string, options: ReadOptions & { force?: true })
       return isDrained(report) ? EXIT.ok : EXIT.failed
     }
     if (!options.json && !cancelSignal.aborted) printReport(report)
-    const hasFailed = report.left.length > 0 || report.jobs.length > 0 || report.hasTimedOut
+    const { left, jobs, hasTimedOut, isCancelled } = report
+    const hasFailed = left.length > 0 || jobs.length > 0 || hasTimedOut || isCancelled
     return hasFailed ? EXIT.failed : EXIT.ok
   })
 }
@@ -128,6 +129,10 @@ export async function drainNode(
 }
 
 function printReport(report: DrainReport): void {
+  if (report.isCancelled) {
+    print(`${report.node} is not drained: it was put back into use meanwhile, so do not stop it`)
+    return
+  }
   print(
     `${report.node} is drained: ${count(report.moved, 'worker')} moved in ${milliseconds(report.ms)}`,
   )

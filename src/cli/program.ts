@@ -358,7 +358,10 @@ All nodes switch at once, and running turns get 5 s.`)
       trialOption,
     )
     .addOption(
-      new Option('--cancel', 'undo the code that is on trial').conflicts(['trial', 'node']),
+      new Option(
+        '--cancel',
+        'undo the code that is on trial, or stop a deploy that waits for responses',
+      ).conflicts(['trial', 'node']),
     )
     .notes(`
 New processes load the modules, and the workers move into them while they serve. No request is lost.

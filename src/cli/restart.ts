@@ -256,6 +256,8 @@ class NodeRestart {
       this.#giveUp(before, error),
     )
     this.#mustNotBeCancelled()
+    if (report.isCancelled)
+      throw new AriesError('ARIES_E_MOVE_REFUSED', 'it was put back into use during its drain')
     const stayed = report.left.find(({ isOnlyHere }) => isOnlyHere !== true)
     const [job] = report.jobs
     if (!stayed && !job) return { moved: report.moved, waited: report.left.length }

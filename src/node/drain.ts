@@ -83,9 +83,8 @@ export class Drain {
       const name = formatWorkerId(id)
       if (!this.#deps.open.has(id) || this.#deps.mover.isMoving(id)) return
       taken.add(name)
-      // A worker that no other node takes is reported at once.
-      if (wait && this.#deps.placer.hasNodeBesides(this.#init.node))
-        await wait.untilFree(id, stepAside)
+      if (wait && (await wait.isBusy(id)) && (await this.#isTaken(id)))
+        await stepAside(wait.wait(id))
       if (!this.#deps.open.has(id)) {
         taken.delete(name)
         return
@@ -106,6 +105,15 @@ export class Drain {
     const ms = Math.round(this.#deps.world.clock.nowMs() - startedMs)
     this.#deps.log.info({ moved, left: left.length, ms }, 'drained')
     return { node: this.#init.node, moved, left, jobs: await jobs, ms }
+  }
+
+  /** A worker that no other node takes is reported without a wait. A node that has just returned needs a moment. */
+  async #isTaken(id: WorkerId): Promise<boolean> {
+    for (let tries = 0; tries <= TRIES_MAX; tries++) {
+      if ((await this.#deps.placer.untaken(id)) === undefined) return true
+      await sleep(this.#deps.world.clock, RETRY_MS)
+    }
+    return false
   }
 
   /** Waits for moves that are already under way: such a worker may stay after all. */

@@ -188,6 +188,7 @@ export class Node {
       ...(responses > 0 && { responses }),
       ...(cut > 0 && { cut }),
       ...(cut > 0 && mayFinish && { hasTimedOut: true }),
+      ...(mayFinish && !isWanted() && { isCancelled: true }),
     }
   }
 
@@ -196,7 +197,7 @@ export class Node {
     const { open, waits, runningWork } = this.#parts
     if (!this.isAlone) {
       const moving = this.#moveOff().then(() => true)
-      for (let spentMs = 0; spentMs < STOP_DRAIN_MS; spentMs += waits.waiting ? 0 : STOP_CHECK_MS)
+      for (let spentMs = 0; spentMs < STOP_DRAIN_MS; spentMs += waits.isWaiting ? 0 : STOP_CHECK_MS)
         if (await Promise.race([moving, sleep(this.#deps.world.clock, STOP_CHECK_MS)])) break
     }
     await runningWork.finish({ isEmpty: !this.isAlone && open.count === 0, isWanted: () => true })

@@ -80,7 +80,7 @@ const FUNCTIONS: NodeFunctions = {
     },
   ],
   deploy: async ({ node, deploy }, params) => {
-    const { generation, ownStatesOnly, holdsTasks, holdsWorkers, isUrgent } = params
+    const { generation, ownStatesOnly, holdsTasks, holdsWorkers, isUrgent, skipsWait } = params
     if (!Number.isSafeInteger(generation))
       throw new AriesError(
         'ARIES_E_BAD_REQUEST',
@@ -92,6 +92,7 @@ const FUNCTIONS: NodeFunctions = {
       holdsTasks: holdsTasks === true,
       holdsWorkers: holdsWorkers === true,
       isUrgent: isUrgent === true,
+      skipsWait: skipsWait === true,
     })
   },
   deploytasks: async ({ deploy }) => {

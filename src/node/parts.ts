@@ -150,7 +150,7 @@ export function nodeParts(
     isPressed: () => memory.note !== undefined || sickLeave.isOut || admission.stopping,
   })
   const runningWork: RunningWork = new RunningWork(
-    { hosts, pools, waits, log, clock, finishTimeoutMs },
+    { node, hosts, pools, waits, log, clock, finishTimeoutMs },
     init.cutResponses ?? 0,
   )
   const isMemoryShort = (): boolean => memory.isMachineFull
@@ -421,7 +421,7 @@ export function nodeParts(
   )
   const trials: Trials = new Trials(
     { hosts, pools, open, mover, releases, deploy, peers, log, world },
-    { node, config, readFiles, hasStoreTrouble, isWaiting: () => waits.waiting !== undefined },
+    { node, config, readFiles, hasStoreTrouble, isWaiting: () => waits.isWaiting },
   )
   const balancer = new Balancer(
     { placer, mover, hosts, affinities, world },

@@ -33,6 +33,8 @@ export const HEADER = {
   data: 'aries-data',
   /** To a host: the workers that are waiting for this call, outermost first (see `formatChain`). */
   chain: 'aries-chain',
+  /** To a host, with a call: see `FirstClient`. */
+  firstClient: 'aries-first-client',
   /** To a pool or host: who sent the `Idempotency-Key` (see `formatHolder`). */
   holder: 'aries-holder',
   /** To a pool or host: the address of a client behind a trusted proxy. It may have written the start of `X-Forwarded-For`. */

@@ -222,6 +222,8 @@ export interface DrainReport {
   readonly cut?: number
   /** They were cut although the drain has waited for them. */
   readonly hasTimedOut?: true
+  /** With `finishTimeoutMs`: the node was put back into use meanwhile. */
+  readonly isCancelled?: true
   readonly ms: number
 }
 
@@ -229,6 +231,8 @@ export interface DrainReport {
 export interface ResponseQuery {
   /** Only those whose requests arrived at least this long ago. */
   readonly ageMsMin: number
+  /** Not the answers to calls of this node's tasks and workers, which would count a response twice. */
+  readonly exceptCallsOf?: string
   readonly endsEventStreams?: boolean
   /** Their clients get an error. */
   readonly cuts?: boolean

@@ -220,7 +220,7 @@ export interface NodeReport {
   /** See `TrialInfo`. */
   readonly isFinal?: boolean
   readonly hasStoreTrouble: boolean
-  /** Its moves wait for running responses. */
+  /** Its moves wait for running responses, and no worker has moved since its last report. */
   readonly isWaiting?: boolean
   readonly release?: ReleaseFacts
   readonly tallies: Readonly<Record<Side, readonly Tally[]>>

@@ -8,6 +8,7 @@ import {
   KEY_BYTES_MAX,
   type WorkerId,
 } from '../base/identity.ts'
+import type { FirstClient } from '../wire/first-client.ts'
 import { isInnerHeader } from '../wire/http1/fields.ts'
 import { holderOfCall, type KeyedRequest, type KeyHolder } from '../wire/idempotency-holder.ts'
 import { CallError, toCallError } from './call-error.ts'
@@ -38,6 +39,7 @@ export interface OutgoingCall {
   readonly key: string | undefined
   /** Set if the key comes from a request: see `forRequest`. */
   readonly holder?: KeyHolder | undefined
+  readonly firstClient?: FirstClient | undefined
   readonly timeoutMs: number | undefined
 }
 

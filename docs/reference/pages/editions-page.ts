@@ -45,6 +45,7 @@ export function editionsPage(): string {
     [
       '- Add the line after **all members are upgraded** to 0.8.0 or later. An older member refuses the configuration with `edition: is not a known key`, and keeps the configuration that it has.',
       '- The line takes effect without a restart. If you have units or manifests of your own, [give a stop enough time](../guides/production.md#systemd) first.',
+      '- A rollback to a release without the line takes its defaults away at once, also for the responses that are running.',
       '- The line belongs to the configuration of the project, and not to that of [a machine that accepts pushes](releases.md).',
       '- The `/etc/aries/aries.yaml` of the Debian package has no such line, so that an upgrade of the package changes no default. Add the line if you write your routes into that file.',
       '- A wrangler file without a configuration, and `aries proxy`, have edition 1.',

@@ -8,7 +8,7 @@ import type { AdminClient } from './client.ts'
 /** What a node waits for, as a line of progress. */
 export function waitText(status: NodeStatusInfo | undefined): string | undefined {
   const note = status?.notes.find((each) => each.startsWith(WAITING))
-  return note && note.replace('it', status!.id)
+  return note?.replace('it', status!.id)
 }
 
 /** Call it before a change. The returned function names the responses that were cut since, and those that still run. */

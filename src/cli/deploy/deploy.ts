@@ -34,7 +34,7 @@ export async function deploy(options: DeployOptions): Promise<number> {
       if (durationMs > 0 && !cancelSignal.aborted) return EXIT.ok
       return printReports(
         options,
-        (client) => rollOut(client, options.node, cancelSignal),
+        (client) => rollOut(client, options.node, { cancelSignal }),
         reportText,
       )
     },
@@ -52,7 +52,7 @@ async function configuredTrialMs(options: ReadOptions): Promise<number> {
 export async function* rollOut(
   client: AdminClient,
   wanted: readonly string[] | undefined,
-  cancelSignal?: AbortSignal,
+  { cancelSignal, skipsWait }: { cancelSignal?: AbortSignal; skipsWait?: true } = {},
 ): AsyncGenerator<ComparedReport> {
   const nodes = await nodesInOrder(client, wanted)
   if (nodes.length === 0) {
@@ -73,6 +73,7 @@ export async function* rollOut(
       const how = {
         ...(id !== nodes[0] && { ownStatesOnly: true }),
         ...(id !== nodes.at(-1) && { holdsTasks: true }),
+        ...(skipsWait && { skipsWait }),
       }
       const { holdsTasks, ...report } = await withProgress(
         () => noteOf(client, id),

@@ -105,11 +105,18 @@ async function change(
     await watch(client)
     if (durationMs > 0)
       return trialOfPush(client, { nodes, durationMs, generation: nextGeneration }, signal, say)
-    for await (const report of rollOut(client, nodes, signal)) {
-      if (report.failure !== null) return `${report.node}: ${report.failure}`
-      say(reportText(report, []))
+    // A node may be waiting for responses, which takes minutes.
+    const stopWait = (): void => void client.call('canceltrial').catch(() => undefined)
+    signal.addEventListener('abort', stopWait)
+    try {
+      for await (const report of rollOut(client, nodes, { cancelSignal: signal })) {
+        if (report.failure !== null) return `${report.node}: ${report.failure}`
+        say(reportText(report, []))
+      }
+      return undefined
+    } finally {
+      signal.removeEventListener('abort', stopWait)
     }
-    return undefined
   }
   const nodeAdmin: Tools['nodeAdmin'] = {
     nextGeneration: async ({ address }) => {

@@ -1,8 +1,10 @@
 /** `aries deploy` with a trial. The nodes run it; the command only starts it, and shows what they do. */
+
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type Column, count, harmless, table } from '../../admin/text.ts'
 import { AriesError, toAriesError } from '../../base/errors.ts'
 import { formatQuantity } from '../../config/text/units.ts'
+import { DEPLOYING } from '../../wire/rpc.ts'
 import {
   bucketEndMs,
   type Comparison,
@@ -16,7 +18,7 @@ import {
 } from '../../wire/trial.ts'
 import { type AdminClient, changing } from '../admin/client.ts'
 import { nodesInOrder } from '../admin/node-order.ts'
-import { watchResponses } from '../admin/running-work.ts'
+import { waitText, watchResponses } from '../admin/running-work.ts'
 import type { ReadOptions } from '../terminal/options.ts'
 import { EXIT, ignoreClosedOutput, print, printJson, remark } from '../terminal/output.ts'
 import { onStopSignals } from '../terminal/signals.ts'
@@ -88,8 +90,13 @@ export async function trialOfPush(
 
 /** `aries deploy --cancel`. Resolves with the exit code: 1 if the new code was accepted first. */
 export async function cancelTrial(options: ReadOptions): Promise<number> {
-  const info = await changing(options, async (client) => {
+  const info = await changing<TrialInfo | { stopped: string }>(options, async (client) => {
+    const statuses = await client.call('status')
     const [running] = await client.call('canceltrial')
+    const waiting = statuses.find(
+      (status) => waitText(status) && status.notes.some((note) => note.startsWith(DEPLOYING)),
+    )
+    if (!running && waiting) return { stopped: waiting.id }
     if (!running)
       throw new AriesError(
         'ARIES_E_BAD_REQUEST',
@@ -97,6 +104,11 @@ export async function cancelTrial(options: ReadOptions): Promise<number> {
       )
     return follow(client, running.id, () => false)
   })
+  if ('stopped' in info) {
+    if (options.json) printJson(info)
+    else print(`${info.stopped} stops its deploy; workers that have moved keep the new code`)
+    return EXIT.ok
+  }
   printResult(info, options)
   return info.stage === 'accepted' ? EXIT.failed : EXIT.ok
 }

@@ -114,7 +114,7 @@ export class AutoDeploy {
     const { reportText, rollOut } = await import('../deploy/deploy.ts')
     return withClient(this.#member, async (client) => {
       const done: DeployReport[] = []
-      for await (const report of rollOut(client, undefined)) {
+      for await (const report of rollOut(client, undefined, { skipsWait: true })) {
         if (report.failure !== null) {
           this.#print(reportText(report, done))
           return false

@@ -231,7 +231,7 @@ export class Engine implements ClientTracker {
     const lastingMs = isGraceful ? graceMs : Math.min(graceMs, LASTING_GRACE_MS)
     const timers: NodeJS.Timeout[] = []
     const after = (ms: number, then: (ms: number) => void): void =>
-      void timers.push(setTimeout(then, ms, ms))
+      void timers.push(setTimeout(then, ms, Math.round(ms)))
     if (finishMs > lastingMs) {
       after(lastingMs, (ms) => {
         const cutEndless = (): void => this.#cutLasting(ms, (each) => each.isEventStreamOfGet)

@@ -61,6 +61,7 @@ function headersOf(
   if (call.calls !== undefined) headers.push(HEADER.call, call.calls, HEADER.streams, '1')
   if (call.key !== undefined) headers.push('idempotency-key', call.key)
   if (call.holder !== undefined) headers.push(HEADER.holder, formatHolder(call.holder))
+  if (call.firstClient) headers.push(HEADER.firstClient, call.firstClient)
   return headers
 }
 

@@ -6,6 +6,7 @@ import { formatWorkerId } from '../../base/identity.ts'
 import { limitReached } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
 import type { Clock } from '../../base/world.ts'
+import { isAskedAgain, isEventStream } from '../../wire/first-client.ts'
 import type { OwnerAddress } from '../../wire/headers.ts'
 import { isInnerHeader } from '../../wire/http1/fields.ts'
 import { holderIn } from '../../wire/idempotency-holder.ts'
@@ -26,7 +27,6 @@ import {
   type ListKeys,
   type OutgoingCall,
 } from '../../worker/workers.ts'
-import { isEventStream } from '../http/open-streams.ts'
 import { readUpTo } from '../http/read-up-to.ts'
 import type { OpenWorker } from '../worker/open-worker.ts'
 import { type IncomingRequest, Reply, RequestMail } from '../worker/request-mail.ts'
@@ -150,7 +150,7 @@ class LocalCall extends RequestMail implements LocalAttempt {
       config.finishTimeoutMs !== undefined && isEventStream(headers.get('content-type'))
     const open = {
       isEvents,
-      reconnects: isEvents && this.incoming.method === 'GET',
+      reconnects: isAskedAgain(this.incoming.method, isEvents, this.firstClient),
       arrivedMs: this.arrivedMs,
       event: this.turn,
       end: () => bytes.cancel(),
@@ -215,7 +215,8 @@ export class HostCalls {
         node = on
       }
       const passesOn = from.running.interleaves
-      const sent = forRequest(call, turn?.mail.keyed)
+      const firstClient = turn?.isOver ? undefined : turn?.mail.firstClient
+      const sent = forRequest({ ...call, firstClient }, turn?.mail.keyed)
       answer = await this.caller.call(sent, { chain, signal, after, reached, passesOn })
       const bytes = (call.body?.length ?? 0) + (answer.body?.length ?? 0)
       from.meter.exchanged({ with: formatWorkerId(call.id), node }, bytes)
@@ -319,7 +320,7 @@ export class HostCalls {
 }
 
 function askedBy(call: OutgoingCall): IncomingRequest {
-  const { method, url, headers, body, calls, key, holder } = call
+  const { method, url, headers, body, calls, key, holder, firstClient } = call
   return {
     method,
     proto: headers.list('x-forwarded-proto'),
@@ -329,6 +330,7 @@ function askedBy(call: OutgoingCall): IncomingRequest {
     body,
     calls,
     takesStreams: true,
+    firstClient,
     key,
     holder: key === undefined ? undefined : (holder ?? holderIn(headers, key, true)),
   }

@@ -5,6 +5,7 @@ import { beginsTls, canBeRead, plainRefused } from '../../net/member-tls.ts'
 import { removeHandler } from '../../net/sockets.ts'
 import { resetWhenStuck } from '../../net/stuck-path.ts'
 import { cachedNowMs, NEVER } from '../../net/time.ts'
+import { HEADER } from '../../wire/headers.ts'
 import { ParsedRequest } from '../../wire/http1/request-head.ts'
 import {
   type ReaderContext,
@@ -108,6 +109,11 @@ export class ServerConnection extends RequestReader<ParsedRequest> implements Re
   /** See `ServerExchange`. */
   get endEventStream(): (() => void) | undefined {
     return this.#exchange?.endEventStream
+  }
+
+  /** The node of the task or worker that has sent the running request. */
+  get callerNode(): string | undefined {
+    return this.#exchange?.head.fields.get(HEADER.node)
   }
 
   // For the exchange.

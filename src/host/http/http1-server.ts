@@ -91,11 +91,12 @@ export class Http1Server implements ServerContext {
   }
 
   /** Returns the number of running responses that the query selects. */
-  responses({ ageMsMin, endsEventStreams, cuts }: ResponseQuery): number {
+  responses({ ageMsMin, exceptCallsOf, endsEventStreams, cuts }: ResponseQuery): number {
     const beforeMs = performance.now() - ageMsMin
     let count = 0
     for (const connection of Array.from(this.#connections)) {
       const { endEventStream, isResponding, beganMs } = connection
+      if (exceptCallsOf !== undefined && connection.callerNode === exceptCallsOf) continue
       if (endEventStream) {
         if (endsEventStreams) endEventStream()
       } else if (isResponding && beganMs <= beforeMs) {

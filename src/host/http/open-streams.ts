@@ -1,11 +1,5 @@
 import type { Clock, TimerHandle } from '../../base/world.ts'
 
-const EVENTS = /^\s*text\/event-stream\b/i
-
-export function isEventStream(contentType: string | null | undefined): boolean {
-  return EVENTS.test(contentType ?? '')
-}
-
 interface OpenStream {
   /** A stream of server-sent events. */
   readonly isEvents: boolean

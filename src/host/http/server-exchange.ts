@@ -7,6 +7,7 @@ import { type AriesError, ERRORS, forClient, REQUEST_ID, requestIdOf } from '../
 import { STATUS_CODES } from '../../base/node-http.ts'
 import { type Outbox, writeChunk } from '../../net/sockets.ts'
 import { dateLine } from '../../net/time.ts'
+import { firstClientOf, isAskedAgain, isEventStream } from '../../wire/first-client.ts'
 import { HEADER } from '../../wire/headers.ts'
 import { isInnerHeader } from '../../wire/http1/fields.ts'
 import type { ParsedRequest } from '../../wire/http1/request-head.ts'
@@ -16,7 +17,7 @@ import { packedCause } from '../../worker/call-error.ts'
 import type { LeanParts } from '../../worker/lean-response.ts'
 import { cancelerOf } from '../../worker/result-stream.ts'
 import { matchesCoding } from './content-coding.ts'
-import { isEventStream, type OpenStreams } from './open-streams.ts'
+import type { OpenStreams } from './open-streams.ts'
 
 /** Receives the body of a request in pieces. */
 export interface BodySink {
@@ -70,7 +71,7 @@ export class ServerExchange {
   onGone: (() => void) | undefined
   /** Called when the peer accepts more data again; see `write`. */
   onDrain: (() => void) | undefined
-  /** Set if the response is an event stream of a GET. Its client reconnects when this has ended the stream. */
+  /** Set if the response is or feeds an event stream of a GET. Its client reconnects when this has ended the stream. */
   endEventStream: (() => void) | undefined
   readonly #connection: RequestConnection
   readonly #keepAliveLine: string
@@ -324,12 +325,13 @@ export async function sendResponse(
   const reader: ReadableStreamDefaultReader<unknown> = body.getReader()
   const end = cancelerOf(reader)
   const isEvents = isEventStream(response.headers.get('content-type'))
-  const reconnects = isEvents && http.head.method === 'GET'
-  if (reconnects) http.endEventStream = end
+  const { method, fields } = http.head
+  const reconnects = isAskedAgain(method, isEvents, firstClientOf(method, fields))
   const cut = (): void => {
     http.destroy()
     end()
   }
+  if (reconnects) http.endEventStream = isEvents ? end : cut
   const open = { isEvents, reconnects, arrivedMs, event, end, cut }
   streams?.add(open)
   try {

@@ -5,9 +5,9 @@
 import type { MessagePort } from 'node:worker_threads'
 import { release } from '../../base/garbage.ts'
 import type { Outbox } from '../../net/sockets.ts'
+import { isEventStream } from '../../wire/first-client.ts'
 import { ParsedRequest } from '../../wire/http1/request-head.ts'
 import { MEMBER_LIMITS } from '../http/http1-server.ts'
-import { isEventStream } from '../http/open-streams.ts'
 import { type BodySink, type RequestConnection, ServerExchange } from '../http/server-exchange.ts'
 import type { TaskBody } from './task-body.ts'
 

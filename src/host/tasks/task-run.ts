@@ -3,6 +3,7 @@ import { ArraySet } from '../../base/array-set.ts'
 import { type AriesError, REQUEST_ID, requestIdOf, toAriesError } from '../../base/errors.ts'
 import { formatWorkerId, type WorkerId } from '../../base/identity.ts'
 import { limitError } from '../../base/limits.ts'
+import { type FirstClient, firstClientOf } from '../../wire/first-client.ts'
 import { HEADER, HOLDS } from '../../wire/headers.ts'
 import { holderIn, type KeyedRequest } from '../../wire/idempotency-holder.ts'
 import type { Workers } from '../../worker/calls.ts'
@@ -96,6 +97,11 @@ export class TaskRun implements TaskContext {
     const { fields, target } = this.#http.head
     const key = fields.list('idempotency-key')
     return key === undefined ? undefined : { key, target, holder: holderIn(fields, key, false) }
+  }
+
+  get firstClient(): FirstClient | undefined {
+    const { method, fields } = this.#http.head
+    return firstClientOf(method, fields)
   }
 
   get requestId(): string | undefined {
@@ -337,7 +343,8 @@ export class TaskRuns {
     const call: MakeCall = (made, signal) => {
       const run = this.current
       if (run !== undefined) run.called = made.id
-      return calls.call(made.key === undefined ? made : forRequest(made, run?.keyed), signal)
+      const sent = { ...made, firstClient: run?.firstClient }
+      return calls.call(made.key === undefined ? sent : forRequest(sent, run?.keyed), signal)
     }
     this.#bodyBytesMax = limits.bodyBytesMax
     this.#place = {

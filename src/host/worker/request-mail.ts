@@ -5,6 +5,7 @@ import { AriesError, type ErrorCode, toAriesError } from '../../base/errors.ts'
 import { limitError } from '../../base/limits.ts'
 import type { Logger } from '../../base/log.ts'
 import type { Clock } from '../../base/world.ts'
+import { type FirstClient, firstClientOf } from '../../wire/first-client.ts'
 import { HEADER, type OwnerAddress } from '../../wire/headers.ts'
 import { isInnerHeader } from '../../wire/http1/fields.ts'
 import { type KeyedRequest, type KeyHolder, mayShareReply } from '../../wire/idempotency-holder.ts'
@@ -36,6 +37,8 @@ export interface IncomingRequest extends RequestParts {
   /** `Idempotency-Key` */
   readonly key: string | undefined
   readonly holder: KeyHolder | undefined
+  /** Of a call within this host. Other requests have it in their headers. */
+  readonly firstClient?: FirstClient | undefined
 }
 
 /** A reply saved by `Idempotency-Key`. `replayed`: it was sent before. */
@@ -94,6 +97,11 @@ export abstract class RequestMail implements Mail {
   get keyed(): KeyedRequest | undefined {
     const { key, target, holder } = this.incoming
     return key === undefined ? undefined : { key, target, holder }
+  }
+
+  get firstClient(): FirstClient | undefined {
+    const { firstClient, method, headers } = this.incoming
+    return firstClient ?? firstClientOf(method, headers)
   }
 
   /** Not with a key, because the reply is saved. */

@@ -27,7 +27,7 @@ export interface DeployMovesDeps {
   readonly hosts: Hosts
   readonly open: OpenWorkers
   readonly mover: Mover
-  readonly waits: Pick<MoveWaits, 'begin'>
+  readonly waits: Pick<MoveWaits, 'begin' | 'isWaiting'>
   readonly world: World
 }
 
@@ -75,9 +75,15 @@ export class DeployMoves {
     this.#init = init
   }
 
-  /** The responses that run now keep their workers in place, unless the deploy stops. */
-  beginWait(stop: Stop): MoveWait | undefined {
-    return this.#deps.waits.begin(() => stop.why === undefined && this.#init.mayWait())
+  /** The responses that run now keep their workers in place, unless the deploy stops. `whyNotWait` stops a deploy that waits. */
+  beginWait(stop: Stop, whyNotWait?: () => string | undefined): MoveWait | undefined {
+    const { waits } = this.#deps
+    return waits.begin(() => {
+      if (!this.#init.mayWait()) return false
+      const why = waits.isWaiting ? whyNotWait?.() : undefined
+      if (why !== undefined) stop.because(why)
+      return stop.why === undefined
+    })
   }
 
   /** Workers in processes of an older generation. */

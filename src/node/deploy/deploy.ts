@@ -18,6 +18,7 @@ const HOLD_MS = 10_000
 const HOLD_CHECK_MS = 500
 const NAMED_MAX = 5
 const CANCELLED = 'the deploy was cancelled'
+const REPLACED = 'another deploy has begun'
 
 interface DeployDeps extends Omit<RolloutDeps, 'code'> {
   readonly member: Pick<Member, 'announce' | 'gossip'>
@@ -32,6 +33,8 @@ interface DeployOptions {
   readonly holdsWorkers?: boolean
   /** See `Hurry`. */
   readonly isUrgent?: boolean
+  /** No move waits for a response. */
+  readonly skipsWait?: boolean
 }
 
 /**
@@ -43,6 +46,7 @@ export class Deploy {
   readonly #init: RolloutInit
   /** Resolves when all deploys so far have ended. */
   #queue: Promise<unknown> = Promise.resolve()
+  #queued = 0
   #rollout: Rollout | undefined
   /** The deploy that has not begun yet. All that ask meanwhile share it. */
   #next: Promise<DeployReport> | undefined
@@ -148,7 +152,7 @@ export class Deploy {
     await Promise.all([pools.untilUnused(oldPool), rollout?.briefly(warm) ?? warm])
   }
 
-  /** Gives up a deploy whose workers wait, or will wait when its processes have started. */
+  /** Gives up a deploy whose workers wait for the tasks or for responses, now or later. */
   cancel(): void {
     if (this.#rollout) this.#rollout.isCancelled = true
     this.#cancelHeld(CANCELLED)
@@ -174,8 +178,10 @@ export class Deploy {
   enqueue(generation: number, work: (rollout: Rollout) => Promise<void>): Promise<void> {
     this.#requestedGeneration = Math.max(this.#requestedGeneration, generation)
     this.#endHold?.()
-    this.#cancelHeld('another deploy has begun')
+    this.#cancelHeld(REPLACED)
+    this.#queued++
     const done = this.#queue.then(async () => {
+      this.#queued--
       this.#rollout = new Rollout(this.#deps, this.#init, this.#requestedGeneration)
       this.#announce({ deploying: 'workers' })
       try {
@@ -198,7 +204,7 @@ export class Deploy {
 
   async #run(
     rollout: Rollout,
-    { ownStatesOnly = false, holdsTasks, holdsWorkers, isUrgent }: DeployOptions,
+    { ownStatesOnly = false, holdsTasks, holdsWorkers, isUrgent, skipsWait }: DeployOptions,
     firstAnswer: Answer,
   ): Promise<void> {
     const { hosts, pools, world, log } = this.#deps
@@ -219,7 +225,7 @@ export class Deploy {
         answer = await this.#holdWorkers(rollout, pool, answer)
       await rollout.beforeFirstShare()
       const next = hosts.siblings(host)
-      const wait = moves.beginWait(stop)
+      const wait = skipsWait ? undefined : moves.beginWait(stop, () => this.#whyNotWait(rollout))
       const tried = rollout.findCanaries().then((all) => moves.canaries(all, host, stop, wait))
       await rollout.briefly(tried)
       before = hosts.current
@@ -271,6 +277,12 @@ export class Deploy {
     if (!holds) return
     await this.#holdTasks(rollout)
     rollout.acceptTasks(accepted.pool)
+  }
+
+  #whyNotWait({ isCancelled, isFinal }: Rollout): string | undefined {
+    if (isFinal) return undefined
+    if (isCancelled) return CANCELLED
+    return this.#queued > 0 ? REPLACED : undefined
   }
 
   /** Gives a first report, and resolves with the function that takes the final report. */

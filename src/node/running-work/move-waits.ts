@@ -26,6 +26,10 @@ export class MoveWaits {
     this.#deps = deps
   }
 
+  get isWaiting(): boolean {
+    return this.#waiting.size > 0
+  }
+
   /** The workers that commands wait for, and until when. Undefined: there are none. */
   get waiting(): { readonly what: string; readonly untilMs: number } | undefined {
     if (this.#waiting.size === 0) return undefined

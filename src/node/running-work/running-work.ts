@@ -18,6 +18,7 @@ const NOTABLE_MS = 1_000
 const SHOWN_STEP_S = 10
 
 interface RunningWorkDeps {
+  readonly node: string
   readonly hosts: Hosts
   readonly pools: Pools
   readonly waits: MoveWaits
@@ -68,7 +69,7 @@ export class RunningWork {
   /** The number of long responses. `isOld`: only in processes that are about to end. */
   count({ isOld = false } = {}): Promise<number> {
     const processes = this.#processes.filter(({ retiring }) => retiring || !isOld)
-    return this.#ask({ ageMsMin: NOTABLE_MS }, processes, 0)
+    return this.#ask({ ageMsMin: NOTABLE_MS, exceptCallsOf: this.#deps.node }, processes, 0)
   }
 
   /** Resolves when a stop would cut nothing. Cuts what still runs after `finishTimeoutMs`. Without that, waits for nothing. */

@@ -69,6 +69,15 @@ export class Course {
     return nodes.filter((node) => !lostNodes.includes(node)).map((node) => this.#reports.get(node))
   }
 
+  /** Nothing changes, but the next stage may be minutes away. The code that serves has to be judged meanwhile. */
+  get #onlyWaits(): boolean {
+    return this.#present.every(
+      (report) =>
+        !report?.hasStoreTrouble &&
+        (report?.isWaiting || hasReached(report?.reached, this.#info.stage)),
+    )
+  }
+
   get #release(): Required<Omit<ReleaseFacts, 'fingerprint'>> {
     const all = [...this.#reports.values()].flatMap(({ release }) => release ?? [])
     const joined = (part: Exclude<keyof ReleaseFacts, 'fingerprint'>): string[] => [
@@ -125,7 +134,7 @@ export class Course {
     const extraMs = stage === 'share' && oneWay.length > 0 ? durationMs : 0
     const circumstances = {
       isFirstShare: !isAtLeast(stage, 'workers'),
-      isChanging: !mayGoOn,
+      isChanging: !mayGoOn && !this.#onlyWaits,
       mayProbe: stage !== 'starting' && this.#stageMs <= dueMs + extraMs,
       oneWay,
       added,

@@ -45,6 +45,8 @@ export interface ParticipantInit {
 }
 
 export class Participant {
+  /** The moves of the node at the last report. */
+  #moves = 0
   /** Set while the trial has its turn among the deploys of the node. */
   codes: TwoCodes | undefined
   readonly #deps: ParticipantDeps
@@ -123,13 +125,16 @@ export class Participant {
     // A node that has ended its part has nothing to do in the stages that the others still pass.
     const reached = this.isDone ? stage : this.#reached
     const failure = this.#failure ?? (this.#isCancelled ? CANCELLED : undefined)
+    const { done } = this.#deps.mover.counts
+    const isWaiting = this.#init.isWaiting() && done === this.#moves
+    this.#moves = done
     return {
       ...EMPTY_REPORT,
       node: this.#init.node,
       follows: { leader, term, stage, ...(finding && { finding }) },
       ...(reached && { reached }),
       ...(failure !== undefined && { failure }),
-      ...(this.#init.isWaiting() && { isWaiting: true }),
+      ...(isWaiting && { isWaiting }),
       ...(this.codes?.isFinal && { isFinal: true }),
       hasStoreTrouble: this.#init.hasStoreTrouble(),
       ...(this.#release && { release: this.#release }),

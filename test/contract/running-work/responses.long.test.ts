@@ -12,8 +12,8 @@ class Interleaving extends Scripted {
 const WAITS = /waits for running work/
 
 /** An event stream that ends with the counter of its worker, when the gate opens. */
-function answerOf(remote: Remote<unknown>, gate: string, method?: string) {
-  const url = remote.url((self, name) => {
+function answerUrl(remote: Remote<unknown>, gate: string): string {
+  return remote.url((self, name) => {
     async function* events() {
       yield Buffer.from('first,')
       await wait(name)
@@ -22,7 +22,10 @@ function answerOf(remote: Remote<unknown>, gate: string, method?: string) {
     const headers = { 'content-type': 'text/event-stream' }
     return new Response(ReadableStream.from(events()), { headers })
   }, gate)
-  return begin(url, method)
+}
+
+function answerOf(remote: Remote<unknown>, gate: string, method?: string) {
+  return begin(answerUrl(remote, gate), method)
 }
 
 t.test('in edition 2', async (t) => {
@@ -79,6 +82,52 @@ t.test('in edition 2', async (t) => {
     t.not((await moving).to, node)
   })
 
+  await t.test(
+    'the client of a task decides whether the stream of a worker finishes',
+    async (t) => {
+      const chat = app.worker('chat')
+      await chat.add()
+      const { node } = await chat.info()
+      const inner = new URL(answerUrl(chat, 'passed on'))
+      const url = app
+        .task('export')
+        .url((ctx, { key, target }) => ctx.workers.get('chat', key).fetch(target), {
+          key: chat.key,
+          target: inner.pathname + inner.search,
+        })
+      const answer = await begin(url)
+      const deploy = command(cluster, 'deploy', '--node', node)
+      await prints(deploy, WAITS)
+      app.open('passed on')
+      t.equal(await answer.ended, 'first,last 1')
+      t.equal((await deploy.ended).code, 0)
+    },
+  )
+
+  await t.test('a deploy that waits can be stopped', async (t) => {
+    const chat = app.worker('chat')
+    await chat.add()
+    const { node } = await chat.info()
+    const answer = await answerOf(chat, 'stopped')
+    const first = command(cluster, 'deploy', '--node', node)
+    await prints(first, WAITS)
+    const second = command(cluster, 'deploy', '--node', node)
+    t.match(await first.ended, { code: 1, stdout: /another deploy has begun/ })
+    await until('the second deploy waits', async () =>
+      WAITS.test((await cluster.get('/api/status')).flatMap(({ notes }) => notes).join()),
+    )
+    t.match(await command(cluster, 'deploy', '--cancel').ended, { code: 0, stdout: /stops its/ })
+    t.match(await second.ended, { code: 1, stdout: /the deploy was cancelled/ })
+
+    const drain = command(cluster, 'drain', node)
+    await prints(drain, WAITS)
+    await cluster.post(`/api/nodes/${node}/undrain`)
+    t.match(await drain.ended, { code: 1, stdout: /is not drained/ }, 'and so can a drain')
+    app.open('stopped')
+    t.equal(await answer.ended, 'first,last 1')
+    t.equal((await command(cluster, 'deploy').ended).code, 0)
+  })
+
   await t.test('a drain ends when a stop would cut nothing', async (t) => {
     await cluster.post('/api/nodes/n2/drain')
     // The fronts hear of it a moment later.
@@ -119,9 +168,9 @@ t.test('in edition 2', async (t) => {
   await t.test('an urgent deploy waits for no response', async (t) => {
     const chat = app.worker('chat')
     const answer = await answerOf(chat, 'urgent')
-    const { body } = await cluster.post('/api/nodes/n2/deploy', { generation: 9, isUrgent: true })
+    const { body } = await cluster.post('/api/nodes/n2/deploy', { generation: 99, isUrgent: true })
     t.match(body, { failure: null, left: 0 })
-    await chat.shows('generation', 9)
+    await chat.shows('generation', 99)
     app.open('urgent')
     t.equal(await answer.ended, 'first,last ')
   })

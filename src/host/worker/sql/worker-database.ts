@@ -264,9 +264,11 @@ export class WorkerDatabase {
 
   /** The open database. */
   #use(): SqliteDatabase {
-    if (this.#isClosed || this.#init.state.access === 'none') {
+    // The state is asked first, because a response that is refused there has to be cut.
+    const { access } = this.#init.state
+    if (this.#isClosed || access === 'none') {
       throw sqlError(
-        'the database can only be used in a turn: code that runs after the response, such as a timer, must call a method of its worker',
+        'the database can only be used in a turn: code that runs after the response, such as a timer, or after the worker has moved, must call a method of its worker',
       )
     }
     this.#sqlite ??= this.#open()

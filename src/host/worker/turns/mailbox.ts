@@ -2,10 +2,12 @@
  * Mail that waits: in the mailbox of its worker, and with its mailbox for the next round of the event loop. The mailbox
  * also decides, for every kind of mail, whether it may run while the store is away.
  */
+
 import { AsyncResource } from 'node:async_hooks'
 import { setImmediate } from 'node:timers'
 import type { AriesError } from '../../../base/errors.ts'
 import type { Clock } from '../../../base/world.ts'
+import type { FirstClient } from '../../../wire/first-client.ts'
 import type { OwnerAddress } from '../../../wire/headers.ts'
 import type { KeyedRequest } from '../../../wire/idempotency-holder.ts'
 import type { EventKind } from '../../../wire/trial.ts'
@@ -25,6 +27,7 @@ export interface Mail {
   readonly requestId?: string | undefined
   /** Set if it has an `Idempotency-Key`. */
   readonly keyed?: KeyedRequest | undefined
+  readonly firstClient?: FirstClient | undefined
   /** The sender is gone, so the mail does not have to run. */
   readonly abandoned: boolean
   /** While the worker is frozen. Undefined: refused. `runs`: it calls no author code, not even `start`. */
