@@ -220,7 +220,7 @@ export interface NodeReport {
   /** See `TrialInfo`. */
   readonly isFinal?: boolean
   readonly hasStoreTrouble: boolean
-  /** Its moves wait for running responses, and no worker has moved since its last report. */
+  /** Its other moves are done, and the remaining moves wait for running responses. */
   readonly isWaiting?: boolean
   readonly release?: ReleaseFacts
   readonly tallies: Readonly<Record<Side, readonly Tally[]>>

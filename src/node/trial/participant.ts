@@ -47,6 +47,7 @@ export interface ParticipantInit {
 export class Participant {
   /** The moves of the node at the last report. */
   #moves = 0
+  #isWaiting = false
   /** Set while the trial has its turn among the deploys of the node. */
   codes: TwoCodes | undefined
   readonly #deps: ParticipantDeps
@@ -126,7 +127,8 @@ export class Participant {
     const reached = this.isDone ? stage : this.#reached
     const failure = this.#failure ?? (this.#isCancelled ? CANCELLED : undefined)
     const { done } = this.#deps.mover.counts
-    const isWaiting = this.#init.isWaiting() && done === this.#moves
+    // The moves of probes go on during a wait, and must not restart the warm-up.
+    this.#isWaiting = this.#init.isWaiting() && (this.#isWaiting || done === this.#moves)
     this.#moves = done
     return {
       ...EMPTY_REPORT,
@@ -134,7 +136,7 @@ export class Participant {
       follows: { leader, term, stage, ...(finding && { finding }) },
       ...(reached && { reached }),
       ...(failure !== undefined && { failure }),
-      ...(isWaiting && { isWaiting }),
+      ...(this.#isWaiting && { isWaiting: true }),
       ...(this.codes?.isFinal && { isFinal: true }),
       hasStoreTrouble: this.#init.hasStoreTrouble(),
       ...(this.#release && { release: this.#release }),

@@ -457,7 +457,9 @@ export class Follower {
     if (this.#ledAttempt || this.ledger.version !== ledger.version) return false
     const last = ledger.history.at(-1)
     const isUrgent = last?.isUrgent === true && last.release === accepted
-    const order = { id: this.#init.id, generation: 0, ...(isUrgent && { isUrgent }) }
+    // The way back from a failed push waits for no response.
+    const skipsWait = stage !== undefined || hasStranded
+    const order = { id: this.#init.id, generation: 0, skipsWait, ...(isUrgent && { isUrgent }) }
     const { failure } = await view.ask('deploy', order)
     if (failure !== null) refuse(failure)
     this.#init.log.info({ release: accepted }, 'the node runs the accepted release')

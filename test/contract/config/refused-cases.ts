@@ -237,6 +237,16 @@ export const REFUSED: readonly {
     says: [/classes\.counter\.standby: cannot be used with `isolation: process`/],
   },
   {
+    name: 'an application that stops first, but shares its process',
+    config: `${CONFIG}classes: { counter: { lifecycle: stop-first } }\n`,
+    says: [/classes\.counter\.lifecycle: needs `isolation: process`/],
+  },
+  {
+    name: 'an application that stops first, and sleeps',
+    config: `${CONFIG}classes: { counter: { isolation: process, lifecycle: stop-first, sleepAfterMs: 1m } }\n`,
+    says: [/classes\.counter\.sleepAfterMs: cannot be used with `lifecycle: stop-first`/],
+  },
+  {
     name: 'a class pinned to a node that the map does not have',
     config: `${CONFIG}classes: { counter: { pin: n9 } }\n`,
     says: [
