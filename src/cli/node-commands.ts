@@ -148,7 +148,10 @@ function printReport(report: DrainReport): void {
 }
 
 async function leftText(client: AdminClient, id: string): Promise<string> {
-  const [{ members }, statuses] = await Promise.all([client.call('cluster'), client.call('status')])
+  const [{ members }, statuses] = await Promise.all([
+    client.call('cluster'),
+    client.call('status').catch(() => []),
+  ])
   const left = members.find((member) => member.id === id)?.workers ?? 0
   return waitText(statuses.find((each) => each.id === id)) ?? `${id}: ${count(left, 'worker')} left`
 }

@@ -1,4 +1,3 @@
-import { sendCutResponses } from '../admin/ask-fronts.ts'
 import type { AdminServer } from '../admin/server.ts'
 import { formatAddress } from '../base/address.ts'
 import type { AriesError } from '../base/errors.ts'
@@ -407,7 +406,10 @@ class RunningFront implements Running {
     await reportCuts(
       {
         total: () => this.#front.stats().responsesCut,
-        send: (count) => sendCutResponses({ id: entry.id, address }, config, count),
+        send: async (count) => {
+          const { sendCutResponses } = await import('../admin/ask-fronts.ts')
+          await sendCutResponses({ id: entry.id, address }, config, count)
+        },
       },
       this.#front.retire(),
     )

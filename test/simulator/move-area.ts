@@ -250,7 +250,8 @@ class MoveRun {
         standby: random.next() < 0.4 && !sleeps ? 1 : 0,
         sleepAfterMs: sleeps ? 5 + randomInt(random, 60) : undefined,
         hasAllEvents: hasOutage,
-        finishTimeoutMs: !script && seed % 3 === 0 ? 1_000 : undefined,
+        // In every weather, and with every number of processes.
+        finishTimeoutMs: !script && seed % 7 < 2 ? 1_000 : undefined,
       },
     )
     this.#cluster = cluster

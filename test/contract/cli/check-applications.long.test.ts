@@ -42,11 +42,6 @@ t.test('a fault has its file and line', async (t) => {
     uninstalled: { 'server.js': `\nexport * from 'not-installed'` },
     absent: {},
     picked: { loader: `() => import('./a.js').then((a) => a.server)`, 'a.js': BROKEN },
-    second: {
-      loader: `async () => { await import('./b.js'); const { a } = await import('./a.js'); return a }`,
-      'a.js': BROKEN,
-      'b.js': '',
-    },
   })
   t.not(code, 0)
   for (const fault of [
@@ -59,7 +54,6 @@ t.test('a fault has its file and line', async (t) => {
     "uninstalled/server.js:2: cannot find the module 'not-installed'",
     "absent/absent.mjs:2: cannot find the module './server.js'",
     'picked/a.js:2: Unexpected token',
-    'second/a.js:2: Unexpected token',
   ])
     t.match(stderr, fault)
 })
@@ -79,6 +73,12 @@ t.test('what may run is not refused, and is not run', async (t) => {
     hooks: withBroken(`require('@babel/register')\nrequire('./a')`),
     chosen: { loader: `async () => (process.env.A ? await import('./none.js') : () => {})` },
     fallback: { loader: `async () => { try { await import('./none.js') } catch {} }` },
+    // The first module may build the second.
+    second: {
+      loader: `async () => { await import('./b.js'); const { a } = await import('./a.js'); return a }`,
+      'a.js': BROKEN,
+      'b.js': '',
+    },
     built: { loader: `async () => { build(); return (await import('./none.js')).server }` },
   })
   t.match(outcome, { code: 0 })

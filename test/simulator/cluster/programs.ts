@@ -93,8 +93,9 @@ function hostProgram(c: ProgramDeps): Program {
 const poolProgram: Program = {
   start(self, reply) {
     return (message) => {
-      const { type } = message as { type: string }
+      const { type, call } = message as { type: string; call: number }
       if (type === 'setup') reply({ type: 'ready', port: POOL_PORT })
+      else if (type === 'responses') reply({ type: 'done', call, result: 0 })
       else if (type === 'shutdown') self.kill()
     }
   },
