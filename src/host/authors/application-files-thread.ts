@@ -103,6 +103,8 @@ async function certainFault(): Promise<string | undefined> {
   if (entry === undefined) return first && missing(homeUrl, first)
   const needed = new Set([entry])
   for (const url of needed) {
+    // A package may teach `require` a dialect of JSON.
+    if (url.endsWith('.json')) continue
     const found = modules.get(url)
     if (found?.syntaxError) return describeSyntaxError(fileURLToPath(url), found.syntaxError)
     for (const [each, target] of found?.targets ?? []) {

@@ -71,6 +71,7 @@ t.test('what may run is not refused, and is not run', async (t) => {
     lazy: withBroken(`export const later = () => import('./a.js')`),
     types: { 'server.js': `import './a.ts'`, 'a.ts': `import type { A } from './none.ts'` },
     hooks: withBroken(`require('@babel/register')\nrequire('./a')`),
+    json: { 'server.js': `require('./a.json')`, 'a.json': '{ /* a hook may read this */ }' },
     chosen: { loader: `async () => (process.env.A ? await import('./none.js') : () => {})` },
     fallback: { loader: `async () => { try { await import('./none.js') } catch {} }` },
     // The first module may build the second.
