@@ -3,6 +3,7 @@ import { limitReached } from '../../base/limits.ts'
 import { cachedNowMs, NEVER } from '../../net/time.ts'
 import type { TimeLimit } from '../../route/step.ts'
 import type { Sample, Work } from '../../sickness/sampler.ts'
+import { isEventStream } from '../../wire/first-client.ts'
 import { HEADER } from '../../wire/headers.ts'
 import {
   DOWN_GRACE_MS,
@@ -535,8 +536,7 @@ export class Attempt implements UpstreamUser, PoolWaiter {
   /** Prepares for a response without a length to become a stream. An event stream is one from the start. */
   #prepareForStream({ fields }: ParsedResponse): void {
     if (!this.#head.carriesMessages) this.#idleLimit = 'streamIdleTimeoutMs'
-    const isOfEvents = fields.get('content-type')?.toLowerCase().startsWith('text/event-stream')
-    this.#isOfEvents = isOfEvents === true
+    this.#isOfEvents = isEventStream(fields.get('content-type'))
     this.#streamAtMs = this.#isOfEvents ? 0 : this.#engine.deadlines.after(STREAM_AFTER_MS)
   }
 
