@@ -58,7 +58,7 @@ t.test('a fault has its file and line', async (t) => {
     t.match(stderr, fault)
 })
 
-t.test('what may run is not refused, and is not run', async (t) => {
+t.test('accepts an application that may run, without running it', async (t) => {
   const withBroken = (server: string): Files => ({ 'server.js': server, 'a.js': BROKEN })
   const outcome = await check(t, {
     exits: { 'server.js': '#!/usr/bin/env node\nprocess.exit(1)' },
