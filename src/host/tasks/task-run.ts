@@ -100,6 +100,8 @@ export class TaskRun implements TaskContext {
   }
 
   get firstClient(): FirstClient | undefined {
+    // Its response is an event stream already, whatever the client has asked for.
+    if (this.#http.endEventStream) return 'reconnects'
     const { method, fields } = this.#http.head
     return firstClientOf(method, fields)
   }
